@@ -140,8 +140,6 @@ bench-sched: build-tools ## simulate a year in a lab, and compare GPU allocation
 	  bin/berth-sim churn --nodes build/eight-nodes.csv --pods $(TRACES)/openb_pod_list_default.csv --load $$load; \
 	done
 	@bin/berth-sim topology --links docs/examples/links.csv
-	@bin/berth-sim mig --cluster docs/examples/mig.yaml
-	@echo "goal for MIG on eight A100 (the published mix of requests is unknown): 72.2 % by slice, 86.8 % by request"
 
 PACK := bash packaging/package/build.sh $(VERSION) $(NFPM)
 

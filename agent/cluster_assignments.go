@@ -65,7 +65,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 		}
 		a.cacheView(&view)
 		a.caches.SetOrders(view.Caches)
-		a.devices.SetOrders(view.ClearedDevices, view.SliceOrders)
+		a.devices.ClearFaults(view.ClearedDevices)
 		a.devices.SetTestOrders(view.TestOrders)
 		a.devices.SetRepairOrders(view.RepairOrders)
 		a.reconcile(ctx)

@@ -24,8 +24,7 @@ import (
 type fakeCluster struct {
 	host *host
 
-	sliceOrders map[string]gpu.SliceOrder  // guarded by mu
-	repairs     map[string]gpu.RepairOrder // guarded by mu
+	repairs map[string]gpu.RepairOrder // guarded by mu
 
 	mu         sync.Mutex
 	at         gpu.Epoch
@@ -164,7 +163,7 @@ func (c *fakeCluster) assignments(ctx context.Context, after gpu.Epoch) (model.A
 		}
 		view := model.AssignmentView{Cluster: "cluster-1", At: c.at, Snapshot: after.Incarnation != c.at.Incarnation, NodeOrders: model.NodeOrders{
 			PurgeVolumes: slices.Clone(c.purges), DeleteLogs: slices.Clone(c.expiries), KillOrphans: slices.Clone(c.reaps),
-			ClearedDevices: maps.Clone(c.cleared), TestOrders: c.testOrders, SliceOrders: maps.Clone(c.sliceOrders)}}
+			ClearedDevices: maps.Clone(c.cleared), TestOrders: c.testOrders}}
 		view.RepairOrders, view.SendVolumes, view.ReceiveVolumes = c.repairs, c.sends, c.receives
 		for run, r := range c.runs {
 			switch {
@@ -279,15 +278,6 @@ func (c *fakeCluster) deleteVolumes(ids ...string) {
 // clearDevice orders the end of a device's faults.
 func (c *fakeCluster) clearDevice(uuid string) {
 	c.applyEntry(func() { c.cleared, c.purgeIndex = map[string]gpu.Epoch{uuid: c.at}, c.at.Index })
-}
-
-// orderSlice orders a MIG slice, and returns the epoch of the order.
-func (c *fakeCluster) orderSlice(device string, order gpu.SliceOrder) (epoch gpu.Epoch) {
-	c.applyEntry(func() {
-		order.Epoch, c.purgeIndex = c.at, c.at.Index
-		c.sliceOrders = map[string]gpu.SliceOrder{device: order}
-	})
-	return order.Epoch
 }
 
 // killOrphans orders the end of quarantined containers.

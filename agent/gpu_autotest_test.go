@@ -356,17 +356,20 @@ func TestFailureUnderLoadStays(t *testing.T) {
 	})
 }
 
-func TestSliceOnDemandIsTestedForItsRun(t *testing.T) {
+func TestNewSliceIsTested(t *testing.T) {
 	onTestedHost(t, nil, func(t *testing.T, h *testedHost) {
+		h.expectTests("at the first start", "0123", "")
+
 		inventory, _ := h.gpus.Inventory(t.Context())
-		inventory.Devices = append(slices.Clone(inventory.Devices), gpu.Info{UUID: uuid(7), Parent: uuid(0)}, gpu.Info{UUID: uuid(8), Parent: uuid(1)})
-		inventory.Sliceable = []gpu.SliceableGPU{{UUID: uuid(0)}}
+		inventory.Devices = append(slices.Clone(inventory.Devices), gpu.Info{UUID: uuid(7), Parent: uuid(0)})
 		h.gpus.Set(inventory)
 		advance(time.Hour)
-		h.expectTests("without a run", "0123 8", "")
+		h.expectTests("with a new slice", "7", "")
+
 		run := h.start(1000, 7)
 		advance(testTime)
-		if h.expectTests("with a run", "7", ""); h.cluster.runState(run).Phase != model.PhaseRunning {
+		h.expectTests("with a run", "", "")
+		if h.cluster.runState(run).Phase != model.PhaseRunning {
 			t.Error("the run hasn't started")
 		}
 	})

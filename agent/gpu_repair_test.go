@@ -268,26 +268,6 @@ func TestResetEndsAFaultThatComesAndGoes(t *testing.T) {
 	})
 }
 
-func TestSliceWaitsForTheEndOfAReset(t *testing.T) {
-	inSynctest(t, func(t *testing.T, h *host) {
-		withSlices(h)
-		d := h.startDaemon("")
-		waitIdle()
-		h.gpus.FailSlices(gpu.ErrResetting)
-		epoch := h.cluster.orderSlice(uuid(0), gpu.SliceOrder{Profile: "3g.40gb"})
-		advance(10 * time.Second)
-		if got, _ := sliceableReport(h.cluster); got.Error != "" {
-			t.Errorf("during the reset: %+v", got)
-		}
-		h.gpus.FailSlices(nil)
-		advance(10 * time.Second)
-		if got, profiles := sliceableReport(h.cluster); got.Order != epoch || profiles != "3g.40gb" {
-			t.Errorf("after the reset: %+v with %s", got, profiles)
-		}
-		d.stop(t)
-	})
-}
-
 // A repair that is canceled while its reset waits for the end of a test resets nothing.
 func TestCanceledResetDoesNothing(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {

@@ -45,10 +45,6 @@ type Device struct {
 	// EvictedAt is the time at which a run was last moved off the device, because of a fault or because a program (not a
 	// person) has drained the device.
 	EvictedAt time.Time `json:"-" cbor:"16,keyasint,omitzero"`
-	// MIGProfiles has the kinds of slices that the node makes on the GPU when runs ask for them; empty: the
-	// node makes none. SliceOrder is the latest order to make a slice, if that order is pending or has failed.
-	MIGProfiles []MIGProfile `json:"mig_profiles,omitempty" cbor:"20,keyasint,omitempty"`
-	SliceOrder  *SliceOrder  `json:"-" cbor:"21,keyasint,omitempty"`
 	// Suspensions counts how often RunsFailSince was set since a run has worked on the device.
 	Suspensions int `json:"-" cbor:"401,keyasint,omitempty"`
 	// TestOrder is the latest order to test the device, until the device has passed the test.

@@ -27,9 +27,6 @@ type Driver interface {
 	Events(ctx context.Context, handle func(Event)) error
 	// ContainerDevice returns what a container needs for a device of the latest inventory.
 	ContainerDevice(info Info) ContainerDevice
-	// MakeSlice removes the MIG slices in order.Remove, and makes the new slice. The GPU must be in Inventory.Sliceable.
-	// If the new slice exists already, MakeSlice changes nothing.
-	MakeSlice(ctx context.Context, gpu string, order SliceOrder) error
 	// FindOpeners returns the processes that must end before the GPUs can be reset, without the driver's own processes.
 	FindOpeners(gpus []Info) (pids []int, err error)
 	// Reset resets GPUs that no process has opened, and removes their MIG devices. Meanwhile Inventory returns the previous

@@ -10,8 +10,6 @@ type Inventory struct {
 	Message       string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"` // for people: why there are no devices, or what is missing
 	Devices       []Info `json:"devices" cbor:"5,keyasint" max:"devices"`
 	Links         []Link `json:"links,omitempty" cbor:"6,keyasint,omitempty" max:"links"`
-	// Sliceable has the GPUs on which this host makes MIG slices when runs ask for them.
-	Sliceable []SliceableGPU `json:"sliceable,omitempty" cbor:"7,keyasint,omitempty" max:"sliceable"`
 	// Faults has the devices that don't work now, by UUID. The agent reports them as the
 	// health of the devices.
 	Faults map[string]Fault `json:"-" cbor:"-"`
@@ -62,9 +60,7 @@ type Info struct {
 	// usable.
 	Unusable       string `json:"unusable,omitempty" cbor:"14,keyasint,omitempty" max:"name"`
 	UnusableAdvice string `json:"unusable_advice,omitempty" cbor:"16,keyasint,omitempty"`
-	// MIGStart is the first memory slice of a MIG device on a GPU in Inventory.Sliceable.
-	MIGStart      int  `json:"mig_start,omitempty" cbor:"15,keyasint,omitempty" max:"slices"`
-	UnifiedMemory bool `json:"unified_memory,omitempty" cbor:"17,keyasint,omitempty" doc:"whether the GPU uses the node's memory, so that GPU memory counts toward a run's memory limit"`
+	UnifiedMemory  bool   `json:"unified_memory,omitempty" cbor:"17,keyasint,omitempty" doc:"whether the GPU uses the node's memory, so that GPU memory counts toward a run's memory limit"`
 	// Board is empty for a MIG device.
 	Board Board `json:"board,omitzero" cbor:"470,keyasint,omitzero"`
 }

@@ -9,8 +9,7 @@ import (
 
 // Select marks devices as unusable that are in exclude, or that aren't in include if include isn't empty. The UUID of a
 // GPU stands for its MIG devices too. Select adds a message about unknown UUIDs, and keeps an earlier reason why a device
-// is unusable. Select also removes the GPUs that it marks from Sliceable, the GPUs on which MIG slices are made on
-// demand. Only for these GPUs is the earlier reason replaced, because it says that slices will be made.
+// is unusable.
 func (i *Inventory) Select(include, exclude []string) {
 	listed := map[string]bool{}
 	for n := range i.Devices {
@@ -27,10 +26,6 @@ func (i *Inventory) Select(include, exclude []string) {
 			reason = "not in [gpu] include"
 		default:
 			continue
-		}
-		sliceable := func(g SliceableGPU) bool { return g.UUID == info.UUID }
-		if at := slices.IndexFunc(i.Sliceable, sliceable); at >= 0 {
-			i.Sliceable, info.Unusable = slices.Delete(slices.Clone(i.Sliceable), at, at+1), reason
 		}
 		info.Unusable = cmp.Or(info.Unusable, reason)
 	}

@@ -106,8 +106,6 @@ type NodeOrders struct {
 	ClearedDevices map[string]gpu.Epoch `json:"cleared_devices,omitempty"`
 	// TestOrders has the devices to test, by UUID.
 	TestOrders map[string]gpu.TestOrder `json:"test_orders,omitempty"`
-	// SliceOrders has the MIG slices to make, by the UUID of the GPU.
-	SliceOrders map[string]gpu.SliceOrder `json:"slice_orders,omitempty"`
 	// RepairOrders has the repairs whose current step the node carries out, by the UUID of the GPU.
 	RepairOrders map[string]gpu.RepairOrder `json:"repair_orders,omitempty"`
 	// AcceptCommand is the command with which a cluster admin allows runs on new or changed hardware of the node; empty:

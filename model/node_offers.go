@@ -27,7 +27,7 @@ type OfferKind string
 // The kinds of offers.
 const (
 	OfferGPU          OfferKind = "gpu"
-	OfferSlices       OfferKind = "slices" // MIG slices of one type on one GPU: existing slices, or slices that the node can make
+	OfferSlices       OfferKind = "slices" // MIG slices of one type on one GPU
 	OfferCPU          OfferKind = "cpu"
 	OfferMemory       OfferKind = "memory"
 	OfferStorage      OfferKind = "storage"

@@ -7,7 +7,6 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -27,8 +26,6 @@ const (
 	MaxNodeImages    = 1000       // stored images
 	MaxNodeOrphans   = 100        // quarantined containers: they have no run, and wait for an operator
 	MaxNodeRuns      = 4096       // live runs in a heartbeat; a bridge of Linux connects 1023 containers
-	MaxSliceableGPUs = 64         // GPUs on which the node makes MIG slices
-	MaxMIGProfiles   = 24         // of a GPU; GPUs have up to 18
 	maxLifetimes     = 256        // final run times in a report
 	maxBoardText     = 30         // bytes of a serial number, a part number or a version of firmware
 	maxNodeCapacity  = 1 << 40    // of each resource: a sum over all nodes can't overflow
@@ -36,22 +33,22 @@ const (
 
 // reportLimits maps each value of the struct tag max, on the fields of a Report, to a limit. The limit applies to the
 // bytes of a string, the length of a list, or the value of a number. Without the tag, a string has at most MaxNodeID
-// bytes, a list has at most MaxReportChanges entries, and a number isn't checked. The tag min sets the lower bound of a
-// number; default: 0.
+// bytes, a list has at most MaxReportChanges entries, and a number isn't checked. A number with a limit can't be
+// negative.
 var reportLimits = map[string]int{
 	"message": MaxReportText, "name": MaxName, "slug": MaxSlug, "text": MaxText, "image": MaxImageReference,
-	"devices": MaxNodeDevices, "links": MaxNodeLinks, "sliceable": MaxSliceableGPUs, "profiles": MaxMIGProfiles, "gpus": MaxGPUCount,
+	"devices": MaxNodeDevices, "links": MaxNodeLinks, "gpus": MaxGPUCount,
 	"images": MaxNodeImages, "orphans": MaxNodeOrphans, "changes": MaxReportChanges, "ports": MaxPorts, "shares": MaxShares, "workspaces": MaxShareWorkspaces,
-	"capacity": maxNodeCapacity, "slices": gpu.MaxMIGSlices, "ranks": MaxGangSize, "notices": gpu.MaxNotices, "board": maxBoardText,
+	"capacity": maxNodeCapacity, "ranks": MaxGangSize, "notices": gpu.MaxNotices, "board": maxBoardText,
 	"part": MaxReportText / 2, "percent": 100, "tolerated": gpu.MaxTolerated, "lifetimes": maxLifetimes,
 }
 
 // reportPart describes a field of a Report, at any depth, or the entries of a list.
 type reportPart struct {
-	index       int // of the field in its struct
-	name        string
-	least, most int
-	parts       []reportPart // the fields of a struct, or one part for the entries of a list
+	index int // of the field in its struct
+	name  string
+	most  int
+	parts []reportPart // the fields of a struct, or one part for the entries of a list
 }
 
 // wholeReport is made once, because reading the tags for each report is slow.
@@ -59,7 +56,6 @@ var wholeReport = sync.OnceValue(func() reportPart { return describeReportPart(r
 
 func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) reportPart {
 	p := reportPart{name: name, most: reportLimits[tag.Get("max")]}
-	p.least, _ = strconv.Atoi(tag.Get("min"))
 	switch t.Kind() {
 	case reflect.Pointer:
 		return describeReportPart(t.Elem(), name, tag)
@@ -86,12 +82,12 @@ func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) repo
 }
 
 // eachPart calls visit for each text, list and number with a limit. For a list without the tag max, most is 0.
-func (r *Report) eachPart(visit func(field string, v reflect.Value, least, most int)) {
+func (r *Report) eachPart(visit func(field string, v reflect.Value, most int)) {
 	whole := wholeReport()
 	whole.walk(reflect.ValueOf(r), visit)
 }
 
-func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Value, least, most int)) {
+func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Value, most int)) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		p.walk(v.Elem(), visit) // nil has no parts
@@ -100,15 +96,15 @@ func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Va
 			p.parts[i].walk(v.Field(p.parts[i].index), visit)
 		}
 	case reflect.Slice:
-		visit(p.name, v, 0, p.most)
+		visit(p.name, v, p.most)
 		for i := range v.Len() {
 			p.parts[0].walk(v.Index(i), visit)
 		}
 	case reflect.String:
-		visit(p.name, v, 0, cmp.Or(p.most, MaxNodeID))
+		visit(p.name, v, cmp.Or(p.most, MaxNodeID))
 	case reflect.Int, reflect.Int64:
 		if p.most > 0 {
-			visit(p.name, v, p.least, p.most)
+			visit(p.name, v, p.most)
 		}
 	}
 }
@@ -139,7 +135,7 @@ func (r *Report) Validate() (err error) {
 			err = cmp.Or(err, error(InvalidField("repair", "unknown value %.40q", repair)))
 		}
 	}
-	r.eachPart(func(field string, v reflect.Value, least, most int) {
+	r.eachPart(func(field string, v reflect.Value, most int) {
 		switch {
 		case err != nil:
 		case v.Kind() == reflect.Slice:
@@ -149,7 +145,7 @@ func (r *Report) Validate() (err error) {
 		case (field == "inventory.devices.uuid" || field == "orphans.container" || field == "volumes.id") && !plainID.MatchString(v.String()):
 			err = InvalidField(field, "ID %q contains invalid characters", v.String())
 		case v.CanInt():
-			err = ValidateRange(field, v.Int(), int64(least), int64(most))
+			err = ValidateRange(field, v.Int(), 0, int64(most))
 		}
 	})
 	return err
@@ -177,14 +173,14 @@ func (r Report) WithinLimits() Report {
 	if text, err := json.Marshal(r); err != nil || json.Unmarshal(text, &short) != nil {
 		return r // never happens: every field can be written as JSON
 	}
-	short.eachPart(func(_ string, v reflect.Value, least, most int) {
+	short.eachPart(func(_ string, v reflect.Value, most int) {
 		switch {
 		case v.Kind() == reflect.Slice && most > 0 && v.Len() > most:
 			v.Set(v.Slice3(0, most, most))
 		case v.Kind() == reflect.String:
 			v.SetString(cutText(v.String(), most))
 		case v.CanInt():
-			v.SetInt(min(max(v.Int(), int64(least)), int64(most)))
+			v.SetInt(min(max(v.Int(), 0), int64(most)))
 		}
 	})
 	if short.Devices != nil {

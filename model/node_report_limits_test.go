@@ -3,7 +3,6 @@ package model
 import (
 	"encoding/json"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
@@ -52,7 +51,7 @@ func TestEveryTextOfAReportHasALimit(t *testing.T) {
 	if err := r.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	r.eachPart(func(_ string, v reflect.Value, _, _ int) {
+	r.eachPart(func(_ string, v reflect.Value, _ int) {
 		if v.Kind() == reflect.String {
 			v.SetString("")
 		}
@@ -73,22 +72,6 @@ func TestReportLimits(t *testing.T) {
 		"access":            func(r *Report, more int) { r.Runs = []RunReport{{Access: make([]AccessInfo, MaxPorts+more)}} },
 		"inventory.devices": func(r *Report, more int) { r.Devices = &gpu.Inventory{Devices: make([]gpu.Info, MaxNodeDevices+more)} },
 		"inventory.links":   func(r *Report, more int) { r.Devices = &gpu.Inventory{Links: make([]gpu.Link, MaxNodeLinks+more)} },
-		"sliceable": func(r *Report, more int) {
-			r.Devices = &gpu.Inventory{Sliceable: make([]gpu.SliceableGPU, MaxSliceableGPUs+more)}
-		},
-		"profiles": func(r *Report, more int) {
-			profiles := slices.Repeat([]gpu.MIGProfile{{Compute: 1, Instances: 1, Size: 1}}, MaxMIGProfiles+more)
-			r.Devices = &gpu.Inventory{Sliceable: []gpu.SliceableGPU{{Profiles: profiles}}}
-		},
-		"starts": func(r *Report, more int) {
-			r.Devices = &gpu.Inventory{Sliceable: []gpu.SliceableGPU{{Profiles: []gpu.MIGProfile{{Compute: 1, Instances: 1, Size: 1, Starts: []int{-more}}}}}}
-		},
-		"memory_slices": func(r *Report, more int) {
-			r.Devices = &gpu.Inventory{Sliceable: []gpu.SliceableGPU{{Profiles: []gpu.MIGProfile{{Compute: 1, Instances: 1, Size: 1 - more}}}}}
-		},
-		"mig_start": func(r *Report, more int) {
-			r.Devices = &gpu.Inventory{Devices: []gpu.Info{{MIGStart: gpu.MaxMIGSlices + more}}}
-		},
 		"images":            func(r *Report, more int) { r.Images = new(make([]NodeImage, MaxNodeImages+more)) },
 		"shares":            func(r *Report, more int) { r.Shares = new(make([]Share, MaxShares+more)) },
 		"shares.workspaces": func(r *Report, more int) { r.Shares = &[]Share{{Workspaces: make([]string, MaxShareWorkspaces+more)}} },

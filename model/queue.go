@@ -26,7 +26,7 @@ type QueueEntry struct {
 	// The expected place and end are absent without an expected start.
 	Node     string    `json:"node,omitempty" doc:"ID of the expected node"`
 	NodeName string    `json:"node_name,omitempty"`
-	GPUs     []int     `json:"gpus,omitempty" doc:"expected GPU indexes, ascending; omitted if the run needs no GPUs or its MIG slice doesn't exist yet"`
+	GPUs     []int     `json:"gpus,omitempty" doc:"expected GPU indexes, ascending; omitted if the run needs no GPUs"`
 	EndsAt   time.Time `json:"ends_at,omitzero" doc:"expected end time, if known"`
 	IsHidden bool      `json:"hidden,omitempty" doc:"whether the run is in a workspace you can't see; if so, only its position, GPU count, placement and times are included"`
 	// Devices has the expected GPUs for the price of the run.

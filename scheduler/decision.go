@@ -17,7 +17,7 @@ type Decision struct {
 	HasReservedPlace bool                 // not placed, but the scheduler keeps resources free for the run
 	IsBackfill       bool                 // uses resources kept for a waiting run, because it will end in time
 	Expected         *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
-	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
+	// Preparation is what a node must do before the run fits there: stop other runs. Zero: nothing.
 	Preparation state.Suggestion
 	Delay       time.Duration // expected time until the volumes of the run and its gang are at their places
 	Ground      model.Ground  // on which the run claims the resources of other runs; 0: none

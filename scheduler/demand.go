@@ -17,14 +17,11 @@ type demand struct {
 	lastMatches bool
 	lastPart    fit.GPUPart // lastPart and lastGrant have the last result of grant
 	lastGrant   *model.Resources
-	freeDevices []int // buffer of candidateOn
-	// acceptsNewSlice is true if the run can wait for a MIG slice that a node makes for it. Gangs and runs with several
-	// slices get existing slices only.
-	acceptsNewSlice bool
-	isSizeFixed     bool      // the cores and the memory are the same on all hosts
-	isMultiGPU      bool      // the run has several GPUs, or is a rank of a gang
-	avoids          avoidance // hosts or GPUs that the current search skips, because runs have failed there
-	ignoresRule     bool      // only for explanations: the run may use all hosts, whatever Request.Nodes says
+	freeDevices []int     // buffer of candidateOn
+	isSizeFixed bool      // the cores and the memory are the same on all hosts
+	isMultiGPU  bool      // the run has several GPUs, or is a rank of a gang
+	avoids      avoidance // hosts or GPUs that the current search skips, because runs have failed there
+	ignoresRule bool      // only for explanations: the run may use all hosts, whatever Request.Nodes says
 }
 
 func newDemand(request *Request) *demand {
@@ -35,7 +32,6 @@ func newDemand(request *Request) *demand {
 	}
 	d.isSizeFixed = r.CPUMilli != 0 && r.MemoryMiB != 0
 	d.isMultiGPU = fit.IsMultiGPU(r, request.IsGangRank)
-	d.acceptsNewSlice = d.count == 1 && request.Gang == "" && gpu.NamesMIG(r.GPUType)
 	return d
 }
 
@@ -62,13 +58,12 @@ type candidate struct {
 	demand         *demand
 	problems       fit.Problems // of the host, without the problems of its GPUs
 	matching       int          // number of devices of the requested kind, including busy and broken devices
-	missing        int          // number of GPUs of the requested kind that the driver doesn't list; existing MIG slices don't count
+	missing        int          // number of GPUs of the requested kind that the driver doesn't list; MIG slices don't count
 	multiGPUFaults int          // number of matching devices for which hasMultiGPUFault is true
 	freeDevices    []int        // indexes of devices with enough room; valid until the next call of candidateOn
 	// unusableReason is the reason of a device of the requested kind that is there but can't be
 	// used; empty: there is none.
 	unusableReason string
-	offersNewSlice bool // the node can make a slice of the requested kind when a GPU has room
 }
 
 // candidateOn checks a host, and counts its devices for the demand. The filters (host_filter.go) judge the result.
@@ -103,9 +98,6 @@ func (d *demand) candidateOn(h *host) candidate {
 		}
 	}
 	c.freeDevices = d.freeDevices
-	if d.acceptsNewSlice {
-		c.findNewSlices()
-	}
 	return c
 }
 

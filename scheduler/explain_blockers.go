@@ -32,9 +32,6 @@ func (r *round) findBlockers(request *Request) []*allocation {
 	if best != nil {
 		return best.blockers
 	}
-	if options, _, _ := r.findSliceOptions(d); len(options) > 0 {
-		return r.findNextPlacement(options, request).blockers
-	}
 	return nil
 }
 

@@ -28,12 +28,6 @@ func (c candidate) describeGPUs() string {
 		}
 	}
 	free := len(c.freeDevices)
-	if free == 0 && c.offersNewSlice {
-		if !c.canMakeSlices() {
-			return fmt.Sprintf("waiting for a %s slice: the GPUs on %s are unavailable (see berth admin device ls)", kindText(d, 1), h.node.Name)
-		}
-		return fmt.Sprintf("waiting for a %s slice: %s has none free and no room to create one", kindText(d, 1), h.node.Name)
-	}
 	text := fmt.Sprintf("waiting for GPUs: needs %s, but %s has %d of %d free", describeGPURequest(d), h.node.Name, free, c.matching)
 	var remarks []string
 	remark := func(n int, what string) {
@@ -88,7 +82,7 @@ func (c candidate) drainedGPUs() (drained []*gpu.Device) {
 	for i := range c.host.devices {
 		info := &c.host.node.Devices[i]
 		isDrainedGPU := c.host.devices[i].status&fit.DeviceDrained != 0 && info.Parent == "" && !info.Missing
-		if isDrainedGPU && (c.competesForGPUs(i) || c.offersNewSlice && len(info.MIGProfiles) > 0) {
+		if isDrainedGPU && c.competesForGPUs(i) {
 			drained = append(drained, info)
 		}
 	}

@@ -30,8 +30,6 @@ func (p *Planner) CheckPossible(view state.View, request Request, runs int) *mod
 // explainImpossibleRuns returns why a number of equal runs could never run at the same time, even on idle
 // hosts; nil: they could.
 func explainImpossibleRuns(hosts []host, d *demand, runs int) *Reason {
-	// A node makes a new MIG slice only for a single run. A gang must fit on existing slices.
-	d.acceptsNewSlice = d.acceptsNewSlice && runs == 1
 	possible := 0
 	for i := range hosts {
 		// New hardware counts too, even if no cluster admin has accepted it yet.
@@ -78,7 +76,11 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 	largest := f.capacityOf(c)
 	switch {
 	case f == kindFilter && largest == 0:
-		return &Reason{Code: CodeKindAbsent, Message: fmt.Sprintf("no node has %s%s; %s", kindText(d, 0), missingSliceText(hosts, d), inventory(hosts, name))}
+		text := fmt.Sprintf("no node has %s; %s", kindText(d, 0), inventory(hosts, name))
+		if needsMissingSlice(hosts, d) {
+			text += ". Request another GPU type, or ask an admin to create a MIG slice with this profile"
+		}
+		return &Reason{Code: CodeKindAbsent, Message: text}
 	case f == kindFilter:
 		return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("no node has %d %s (max %d per node); %s",
 			d.count, kindText(d, d.count), largest, inventory(hosts, name))}
@@ -97,20 +99,21 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 	return &Reason{Code: CodeResourcesImpossible, Message: text}
 }
 
-// missingSliceText says that the requested MIG profile is missing, though the cluster may have
-// GPUs of the same model.
-func missingSliceText(hosts []host, d *demand) string {
+// needsMissingSlice reports whether a run requests a MIG profile that no host has a slice of. A slice that exists but
+// is unusable isn't missing, and the inventory says what's wrong with it.
+func needsMissingSlice(hosts []host, d *demand) bool {
 	if !gpu.NamesMIG(d.request.Resources.GPUType) {
-		return ""
+		return false
 	}
+
 	for i := range hosts {
 		for j := range hosts[i].node.Devices {
-			if d.matches(&hosts[i].node.Devices[j].Info) { // such a slice exists but is unusable; inventory says why
-				return ""
+			if d.matches(&hosts[i].node.Devices[j].Info) {
+				return false
 			}
 		}
 	}
-	return " (no MIG slice with this profile exists)"
+	return true
 }
 
 // inventory lists the devices of hosts by type.

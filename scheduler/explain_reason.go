@@ -33,7 +33,6 @@ const (
 	CodeWaitingForShare     Code = "waiting_for_share"
 	CodeWaitingForImage     Code = "waiting_for_image"
 	CodeWaitingForGPU       Code = "waiting_for_gpu"
-	CodeWaitingForSlice     Code = "waiting_for_slice" // a node makes a MIG slice for the run, or has failed to
 	CodeWaitingForCPU       Code = "waiting_for_cpu"
 	CodeWaitingForMemory    Code = "waiting_for_memory"
 	CodeWaitingForStorage   Code = "waiting_for_storage"

@@ -67,14 +67,7 @@ func (l *lab) start(name string, ranks, gpus int, options ...option) {
 		l.ids[name+strings.Repeat("+", rank)] = model.RankRef(c.ID, rank)
 	}
 	l.must(model.RoleClusterAdmin, user, c)
-	l.settleSlices()
-}
-
-// settleSlices lets the nodes make all slices that the scheduler orders.
-func (l *lab) settleSlices() {
-	for l.settle(); len(l.drivers) > 0 && l.View().Device("n1-0").SliceOrder.IsPending(); l.settle() {
-		l.carryOut("n1", "")
-	}
+	l.settle()
 }
 
 // pass lets time go by, and ends the runs that have finished.
@@ -87,7 +80,7 @@ func (l *lab) pass(d time.Duration) {
 		}
 	}
 	l.endDueRuns()
-	l.settleSlices()
+	l.settle()
 }
 
 func (l *lab) isRunning(name string) bool { return l.runOf(name).Phase == model.PhaseRunning }
@@ -103,7 +96,7 @@ func (l *lab) expectRunning(want bool, names ...string) {
 
 func (l *lab) remove(name string) {
 	l.admin(&state.DeleteInstance{ID: l.ids[name]})
-	l.settleSlices()
+	l.settle()
 }
 
 // notices returns the messages that the owner of an instance has got about waiting runs.
@@ -240,10 +233,10 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 			l.start("bob/big", 1, 8)
 		}, small: fraction(250), told: "8 GPUs"},
 		"MIG slices": {freeze: func(l *lab) {
-			l.slicedNode("n1", 1)
+			l.slicedNode("n1", slices.Repeat([]string{"1g.10gb"}, 7)...)
 			l.start("anna/nb", 1, 1, notebook, slice("1g.10gb"))
-			l.start("bob/big", 1, 1, slice("7g.80gb"))
-		}, small: slice("1g.10gb"), told: "1 GPU"},
+			l.start("bob/big", 1, 7, slice("1g.10gb"))
+		}, small: slice("1g.10gb"), told: "7 GPUs"},
 		"a run with a volume is pinned to the node": {freeze: func(l *lab) {
 			l.start("bob/big", 1, 8, notebook, func(c *state.CreateInstance) {
 				c.Spec.VolumePath, c.Resources.StorageMiB, c.Resources.NodeSelector = "/home", 100, "n1"

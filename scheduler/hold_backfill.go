@@ -8,37 +8,30 @@ import "slices"
 
 // lift takes the reserved places for which isLifted is true off their hosts, and returns these places.
 func (r *round) lift(isLifted func(*reservedPlace) bool) (lifted []*reservedPlace) {
-	for _, list := range []*[]*reservedPlace{&r.sliceRooms, &r.reservedPlaces} {
-		*list = slices.DeleteFunc(*list, func(res *reservedPlace) bool {
-			if !isLifted(res) {
-				return false
-			}
-			if res.room != nil {
-				r.changeHost(res.hostIndex, res.room.release)
-			} else {
-				r.hosts[res.hostIndex] = res.unreserved.clone()
-				r.markChanged(&r.hosts[res.hostIndex])
-			}
-			lifted = append(lifted, res)
-			return true
-		})
-	}
+	r.reservedPlaces = slices.DeleteFunc(r.reservedPlaces, func(res *reservedPlace) bool {
+		if !isLifted(res) {
+			return false
+		}
+
+		r.hosts[res.hostIndex] = res.unreserved.clone()
+		r.markChanged(&r.hosts[res.hostIndex])
+		lifted = append(lifted, res)
+		return true
+	})
 	return lifted
 }
 
-// impose puts new or lifted reserved places on their hosts. A host has at most one reserved place, besides "rooms": parts
-// of a GPU that are kept free for a new MIG slice.
+// impose puts new or lifted reserved places on their hosts. A host has at most one reserved place.
 func (r *round) impose(all ...*reservedPlace) {
 	for _, res := range all {
-		switch h := &r.hosts[res.hostIndex]; {
-		case res.room != nil:
-			r.sliceRooms = append(r.sliceRooms, res)
-			r.changeHost(res.hostIndex, res.room.hold)
-		case r.reservedPlaceOn(h) == nil:
-			res.unreserved = h.clone()
-			r.reservedPlaces = append(r.reservedPlaces, res)
-			r.applyReservedPlace(res)
+		h := &r.hosts[res.hostIndex]
+		if r.reservedPlaceOn(h) != nil {
+			continue
 		}
+
+		res.unreserved = h.clone()
+		r.reservedPlaces = append(r.reservedPlaces, res)
+		r.applyReservedPlace(res)
 	}
 }
 
@@ -52,16 +45,15 @@ func (r *round) liftForBackfill(request *Request) (lifted []*reservedPlace) {
 	return r.lift(func(res *reservedPlace) bool { return request.endsBefore(res.earliest.start, r.now) })
 }
 
-// backfillOrMakeSlice places a run on the reserved places that the run may use, or else tries to order a new MIG slice
-// for the run (makeSlice).
-func (r *round) backfillOrMakeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
-	if lifted := r.liftForBackfill(d.request); lifted != nil {
-		defer r.impose(lifted...)
-		decision, ok = r.placeOnFree(d)
-		if ok {
-			decision.IsBackfill = decision.Reason == nil
-			return decision, nil, true
-		}
+// backfill places a run on the reserved places that the run may use. ok is false if the run fits on none of them.
+func (r *round) backfill(d *demand) (decision Decision, ok bool) {
+	lifted := r.liftForBackfill(d.request)
+	if lifted == nil {
+		return Decision{}, false
 	}
-	return r.makeSlice(d)
+	defer r.impose(lifted...)
+
+	decision, ok = r.placeOnFree(d)
+	decision.IsBackfill = ok && decision.Reason == nil
+	return decision, ok
 }

@@ -25,8 +25,7 @@ type reservedPlace struct {
 	// spare is the capacity that runs without a known end may use: what will be free on the host after the waiting run
 	// has started.
 	spare  fit.Capacity
-	room   *sliceRoom // if not nil, the reserved place is room for a new MIG slice; unreserved, milli and spare are unused then
-	isOwn  bool       // the place blocks only runs of the same user, because that user's runs are in the way
+	isOwn  bool // the place blocks only runs of the same user, because that user's runs are in the way
 	isGang bool
 }
 

@@ -23,7 +23,6 @@ type host struct {
 	hasSlices   bool // some devices are MIG slices
 	freeMilli   int  // free thousandths of all usable devices
 	idleDevices int  // number of usable devices that no run holds
-	sliceKinds  []sliceKind
 	calendar    hostCalendar
 	// These fields describe a reserved place (holdBack).
 	heldBack       fit.Capacity // taken from free for a run with GPUs
@@ -34,15 +33,13 @@ type host struct {
 
 // device is the part of a device that changes during a round.
 type device struct {
-	status      fit.Problems // from fit.DeviceStatus and fit.SliceStatus, without DeviceFaulty on a host where runs may start on faulty devices
+	status      fit.Problems // from fit.DeviceStatus, without DeviceFaulty on a host where runs may start on faulty devices
 	isFaulty    bool         // only runs that accept a fault may start on the device
 	heldMilli   int
-	isExclusive bool           // runs can't share the device
-	firstRun    string         // id of the first run that holds the device; empty: none
-	parent      int            // index of the device that this slice belongs to; -1: not a slice
-	heldSlices  int            // number of this device's slices that runs hold
-	getsSlice   bool           // a slice is made on the device for a run of this round
-	reserved    []gpu.MIGSlice // MIG placements that are reserved for waiting runs
+	isExclusive bool   // runs can't share the device
+	firstRun    string // id of the first run that holds the device; empty: none
+	parent      int    // index of the device that this slice belongs to; -1: not a slice
+	heldSlices  int    // number of this device's slices that runs hold
 }
 
 func (d *device) isUsable() bool { return d.status == 0 }
@@ -61,7 +58,7 @@ func findHost(hosts []host, node string) (at int, found bool) {
 }
 
 func newHost(n *NodeInfo) host {
-	h := host{node: n, devices: make([]device, len(n.Devices)), free: n.Total.Minus(n.Used), sliceKinds: sliceKindsOf(n.Devices)}
+	h := host{node: n, devices: make([]device, len(n.Devices)), free: n.Total.Minus(n.Used)}
 	h.calendar, h.runs = n.calendar, n.Runs
 	h.freeRest = h.free.Minus(n.GPUPart.Total).Plus(n.UsedOfGPUPart)
 	for i := range h.devices {
@@ -103,7 +100,6 @@ func (h *host) loadParents() {
 			continue
 		}
 		h.devices[i].parent = parent
-		h.devices[i].status |= fit.SliceStatus(&h.node.Devices[parent], h.node.Devices[i].UUID)
 	}
 }
 

@@ -150,8 +150,9 @@ func TestReasons(t *testing.T) {
 			n.Devices[1].Parent, n.Devices[1].Type = n.Devices[0].UUID, "A100-SXM4-80GB-MIG-3G.40GB"
 			n.Devices[2].Parent, n.Devices[2].Type = n.Devices[0].UUID, "A100-SXM4-80GB-MIG-3G.40GB"
 		})}, Request{Resources: gpus(1, "a100-sxm4-80gb-mig-1g.10gb")}, CodeKindAbsent,
-			"no node has A100-SXM4-80GB-MIG-1G.10GB (no MIG slice with this profile exists); " +
-				"the cluster has 2 × A100-SXM4-80GB-MIG-3G.40GB on 1 node, 1 × A100-SXM4-80GB (unusable: MIG is enabled)"},
+			"no node has A100-SXM4-80GB-MIG-1G.10GB; " +
+				"the cluster has 2 × A100-SXM4-80GB-MIG-3G.40GB on 1 node, 1 × A100-SXM4-80GB (unusable: MIG is enabled). " +
+				"Request another GPU type, or ask an admin to create a MIG slice with this profile"},
 		{"a slice that is left out", []NodeInfo{withChange(newTestNode("a", a100, 2), func(n *NodeInfo) {
 			n.Devices[0].Unusable = "MIG is enabled"
 			n.Devices[1].Parent, n.Devices[1].Type, n.Devices[1].Unusable = n.Devices[0].UUID, "A100-MIG-3G.40GB", "left out by [gpu] exclude"

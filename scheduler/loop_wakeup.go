@@ -45,7 +45,7 @@ const recheckInterval = 20 * time.Second
 
 // timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
 // the next delayed restart, when a run must give back GPUs that are guaranteed to another workspace (borrowed GPUs), after
-// a late or failed order for a MIG slice, after a failed move, or at the end of the UTC day, when budgets start again.
+// a failed move, or at the end of the UTC day, when budgets start again.
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	consider := func(left time.Duration) {
 		if left <= 0 {
@@ -68,8 +68,6 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			if end := state.NextReclaimEnd(view, now); !end.IsZero() {
 				consider(end.Sub(now))
 			}
-		case r.Reason == string(CodeWaitingForSlice):
-			consider(sliceTimeout)
 		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable),
 			r.Reason == model.ReasonWaitingForKeptPlace, r.Reason == string(CodeWaitingForVolume), r.Reason == model.ReasonCrashLoop:
 			consider(recheckInterval)

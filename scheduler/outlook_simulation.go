@@ -187,8 +187,6 @@ func (s *simulation) step() (next time.Time) {
 			s.start(w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d)
 		case d.Reason.Code == CodeWaitingForBorrowedGPUs && d.Expected != nil:
 			s.start(w, d.Expected.Place, laterTime(s.now, d.Expected.StartsBy), d)
-		case d.Reason.Code == CodeWaitingForSlice && d.HasReservedPlace:
-			s.startOnNewSlice(w, d.Preparation.Node)
 		default:
 			w.reason, w.request.HasReservedPlace = d.Reason, d.HasReservedPlace
 			rest = append(rest, w)
@@ -225,7 +223,7 @@ func (s *simulation) nextChange() (next time.Time) {
 			next = earlierTime(next, onHost[i].endsBy)
 		}
 	}
-	for _, res := range slices.Concat(append(slices.Collect(maps.Values(s.last.ownPlaces)), s.last.reservedPlaces, s.last.sliceRooms)...) {
+	for _, res := range slices.Concat(append(slices.Collect(maps.Values(s.last.ownPlaces)), s.last.reservedPlaces)...) {
 		for _, a := range res.earliest.blockers {
 			if !a.hasEnd() {
 				next = earlierTime(next, a.outgrowsGapAt(res.request.WaitsSince))
@@ -263,21 +261,6 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = at
 	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: d.Delay, isBorrowed: d.Ground != 0, after: s.findPredecessor(place.Node, a.devices)}
-}
-
-// startOnNewSlice starts a run for which the latest round makes a MIG slice. The simulation has no device for the
-// slice, and so makes no further slices on the same GPU.
-func (s *simulation) startOnNewSlice(w *waitingRun, node string) {
-	for i := range s.hosts {
-		for j := range s.hosts[i].devices {
-			s.hosts[i].devices[j].getsSlice = s.last.hosts[i].devices[j].getsSlice
-		}
-	}
-	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
-	s.starts[w.run.ID] = s.now
-	run := *w.run
-	run.Times.Assigned, run.Times.Running = s.now, s.now
-	s.places[w.run.ID] = expectedPlace{Place: model.Place{Node: node}, endsBy: latestEnd(s.view, &run), after: s.findPredecessor(node, nil)}
 }
 
 // end ends the active runs for which isOver returns true, and reports whether a run has ended.

@@ -32,7 +32,6 @@ type round struct {
 
 	// The placements and reserved places of the round so far.
 	reservedPlaces  []*reservedPlace
-	sliceRooms      []*reservedPlace                   // room on GPUs that is reserved for new MIG slices
 	ownPlaces       map[string][]*reservedPlace        // by user: places that block only this user's other runs
 	placed          map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
 	started         map[string][]Decision              // by node: the runs with a place
@@ -178,8 +177,8 @@ func (r *round) place(request *Request) Decision {
 	return decision
 }
 
-// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, stopping other runs
-// (reclaim.go), and a new reserved place.
+// findPlace tries, in this order: free resources, reserved resources (backfill), stopping other runs (reclaim.go),
+// and a new reserved place.
 func (r *round) findPlace(request *Request) Decision {
 	if reason := r.limitRooms.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
@@ -199,7 +198,7 @@ func (r *round) findPlace(request *Request) Decision {
 		}
 		return decision
 	}
-	decision, options, ok := r.backfillOrMakeSlice(d)
+	decision, ok := r.backfill(d)
 	if ok {
 		return decision
 	}
@@ -213,9 +212,6 @@ func (r *round) findPlace(request *Request) Decision {
 			return decision
 		}
 		expected = decision.Expected
-		if decision, ok := r.reserveSlice(d, options); ok {
-			return decision
-		}
 		if blocking := r.findBlockingPlace(d); blocking != nil {
 			reason, r.keptOffPriority = blocking.reasonForOthers(r.now, request.delay), max(r.keptOffPriority, request.Priority)
 		}
@@ -333,14 +329,14 @@ func (r *round) markChanged(h *host) {
 	r.scores.MarkChanged(h.index)
 }
 
-// admit checks limits and budgets for the host, devices or MIG slice of a decision; the price of a run depends on them.
+// admit checks limits and budgets for the host and devices of a decision; the price of a run depends on them.
 // If the run would exceed a limit, admit returns a decision with only that reason. Otherwise it returns d.
 func (r *round) admit(d Decision) Decision {
 	run := r.view.Run(d.Run)
 	if run == nil { // a dry run
 		return d
 	}
-	s := state.Suggestion{Node: cmp.Or(d.Node, d.Preparation.Node), Devices: d.Devices, Slice: d.Preparation.Slice}
+	s := state.Suggestion{Node: d.Node, Devices: d.Devices}
 	if denial := r.view.CheckAdmission(run, &s, r.now); denial != nil {
 		return Decision{Run: d.Run, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}
 	}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"berth/gpu"
-	"berth/gpu/gputest"
 	"berth/model"
 	"berth/model/oci"
 	"berth/scheduler"
@@ -65,8 +64,6 @@ type scene struct {
 	user  string            // who submits runs
 	ids   map[string]string // of instances, by workspace/name
 	shown map[string]string // last printed state of each run
-	// drivers has the GPU drivers of the nodes that make MIG slices.
-	drivers map[string]*gputest.Fake
 }
 
 func newScene(t *testing.T) *scene {
@@ -135,9 +132,7 @@ func (s *scene) command(line string) string {
 		s.admin(&state.FenceNode{Node: words[1]})
 		s.settle()
 	case "sliced-node":
-		s.slicedNode(words[1], number("gpus", 0))
-	case "make-slices": // on a node, which refuses with an error that says why
-		return s.carryOut(words[1], args["why"]) + s.describeChanges()
+		s.slicedNode(words[1], strings.Split(args["slices"], ",")...)
 	case "label", "runs", "pools", "start":
 		return s.poolCommand(words)
 	case "workspace":

@@ -72,17 +72,12 @@ func (r *round) isRestarting(h *host) bool {
 	return h.node.Status == fit.NodeNotReady && r.now.Sub(r.view.Node(h.node.ID).Since) < restartTime
 }
 
-// fitsAtHome reports whether a bound run fits now, also by backfill or on a new MIG slice.
+// fitsAtHome reports whether a bound run fits now, also by backfill.
 func (r *round) fitsAtHome(home *host, d *demand, ranks []*Request) bool {
 	if res := r.reservedPlaceOn(home); res != nil && d.request.endsBefore(res.earliest.start, r.now) {
 		home = &res.unreserved
 	}
-	if d.fitsBehind(ranks, home) {
-		return true
-	}
-	options, ordered, _ := r.findSliceOptions(d)
-	slice, _ := chooseSlice(options, r.scores.Mix)
-	return ordered != nil || slice != nil
+	return d.fitsBehind(ranks, home)
 }
 
 // fitsAtHomeBy reports whether a bound run is known to fit at a time, although the runs before it in the queue go first.

@@ -54,11 +54,6 @@ func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quo
 			q.AddGPU(in, d, int64(a.Milli))
 		}
 	}
-	if s.Slice != nil {
-		if d := s.Slice.device(in); d != nil {
-			q.AddGPU(in, d, int64(r.MilliPerGPU()))
-		}
-	}
 	q.AddHost(in, s.Node, new(GrantOn(in, s.Node, *r)))
 	return q
 }

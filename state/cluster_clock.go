@@ -107,17 +107,11 @@ func (t *entryTx) redateOutcomes(was time.Time) {
 }
 
 // redate moves the times of all devices that are in the future back to the state's time, after the clock was set back.
-// This includes the times of an order to make a MIG slice.
 func (t deviceRules) redate() {
 	for old := range devices.Scan(t, "id") {
 		d := *old
 		d.EvictedAt, d.FaultySince = earliest(d.EvictedAt, t.at), earliest(d.FaultySince, t.at)
-		if o := d.SliceOrder; o != nil && (o.Ordered.After(t.at) || o.Failed.After(t.at)) {
-			order := *o
-			order.Ordered, order.Failed = earliest(o.Ordered, t.at), earliest(o.Failed, t.at)
-			d.SliceOrder = &order
-		}
-		if d.EvictedAt != old.EvictedAt || d.FaultySince != old.FaultySince || d.SliceOrder != old.SliceOrder {
+		if d.EvictedAt != old.EvictedAt || d.FaultySince != old.FaultySince {
 			t.put(&d)
 		}
 	}

@@ -23,8 +23,6 @@ func TestTimesAfterClockReset(t *testing.T) {
 	expectEqual(t, "error of a program", tx.view().Run("r1").ProgramError.At, tx.at)
 
 	changeRow(tx, devices, "GPU-0", func(d *gpu.Device) { d.Health, d.FaultySince = gpu.Unhealthy, was })
-	changeRow(tx, devices, "GPU-1", func(d *gpu.Device) { d.SliceOrder = &gpu.SliceOrder{Ordered: tx.at, Failed: was} })
 	tx.devices.redate()
 	expectEqual(t, "fault", tx.view().Device("GPU-0").FaultySince, tx.at)
-	expectEqual(t, "failed order", tx.view().Device("GPU-1").SliceOrder.Failed, tx.at)
 }

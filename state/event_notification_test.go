@@ -21,7 +21,7 @@ func showQueue(v View, id string) (out string) {
 // unannounced has the event types that notify nobody, by object.
 var unannounced = map[string]string{
 	"cluster": "clock_reset recovered restored updated", "image": "named reinstated unnamed withdrawn", "price": "removed set", "registry": "removed set",
-	"device":   "cleared forgotten moved released repair_canceled repair_started replaced slice_failed slicing",
+	"device":   "cleared forgotten moved released repair_canceled repair_started replaced",
 	"instance": "created entered extended gone restored updated woken", "key": "created revoked rotated", "token": "created revoked", "user": "removed",
 	"kill_switch": "off on", // the ends of the runs are announced
 	"member":      "added blocked changed unblocked", "project": "created deleted updated", "secret": "removed set",

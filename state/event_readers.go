@@ -25,7 +25,7 @@ var readersOf = func() map[string]eventReaders {
 		object, events string
 	}{
 		{readByAll, "cluster", "clock_reset recovered restored updated"},
-		{readByAll, "device", "cleared conflict drained enabled forgotten healthy missing moved notice replaced slice_failed slicing unhealthy"},
+		{readByAll, "device", "cleared conflict drained enabled forgotten healthy missing moved notice replaced unhealthy"},
 		{readByAll, "device", "repair_canceled repair_failed repair_started repaired"},
 		{readByAll, "image", "named unnamed"},
 		{readByAll, "kill_switch", "off on"},

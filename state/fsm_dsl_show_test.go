@@ -254,7 +254,6 @@ func showDevice(d *gpu.Device) string {
 	for _, h := range d.Holders {
 		out += fmt.Sprintf(", %s has %d", h.Run, h.Milli)
 	}
-	out += showSliceOrder(d.SliceOrder)
 	if p := d.Problem(); p != (gpu.Fault{}) {
 		out += fmt.Sprintf(": %s (%s)", p.Message, p.Reason)
 	}

@@ -420,9 +420,6 @@ func (l *line) suggestion() *Suggestion {
 	if v := l.get("on", ""); v != "" {
 		return parseOn(l.t, v)
 	}
-	if v := l.get("new-slice", ""); v != "" {
-		return parseNewSlice(l, v)
-	}
 	for key, kind := range map[string]SuggestionKind{"why": SuggestWait, "impossible": SuggestFail} {
 		if v := l.get(key, ""); v != "" {
 			reason, message, _ := strings.Cut(v, "|")
@@ -468,7 +465,7 @@ func (w *world) buildReport(l *line) Command {
 	}
 	if v := l.all("gpus"); v != nil {
 		r.Devices = parseInventory(l.t, v[0])
-		w.addSlices(l, r.Devices)
+		addSlices(l, r.Devices)
 	}
 	if l.has("ready") {
 		r.Ready = &model.Readiness{Ready: true, Reason: "ready", Text: message.New("it takes work")}

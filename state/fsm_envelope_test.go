@@ -191,10 +191,6 @@ func sampleCommands() []Command {
 		&PutTemplate{Template: model.Template{Name: "demo", Spec: model.Spec{Image: "demo:latest", IdleTimeout: new(int64(3600))}}},
 		&Report{model.Report{Node: "n1", Stamp: model.BootTimestamp{BootID: "b", BoottimeMS: 5},
 			Runs: []model.RunReport{{Run: "r1", Epoch: epoch, Phase: model.PhaseFailed, Reason: "r", Message: "m", LivedMS: 6, Unused: unused}}}},
-		&PlaceRuns{Placements: []Placement{{Run: "r", Suggestion: Suggestion{Node: "n", Slice: &NewSlice{GPU: "GPU-0", Profile: "1g.10gb", Start: 4}}}}},
-		&Report{model.Report{Node: "n", Devices: &gpu.Inventory{Source: "nvml", Devices: []gpu.Info{{UUID: "MIG-0", MIGStart: 4}}, Sliceable: []gpu.SliceableGPU{{
-			UUID: "GPU-0", Order: gpu.Epoch{Incarnation: 1, Index: 2}, Error: "busy",
-			Profiles: []gpu.MIGProfile{{Name: "1g.10gb", MemoryMiB: 9856, Compute: 1, Instances: 7, Size: 1, Starts: []int{0, 4}}}}}}}},
 		&Report{model.Report{Node: "n1", Health: []model.DeviceHealth{{Device: "GPU-0", Health: gpu.Unhealthy, HealthCheck: &gpu.HealthCheck{
 			Failure: "f", ToDevice: 1, FromDevice: 2, ToPeer: 3, LoadSeconds: 4, Temperature: 5, Note: "n"}}}}},
 		&AdmitNode{Token: "t1", Secret: "h", Node: "n1", Name: "host", Role: model.NodeWorker, Key: "k", From: "10.0.0.1"},

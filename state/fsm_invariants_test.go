@@ -41,7 +41,7 @@ var invariantsAll = func() []invariant {
 		{plansHold, nil}, {admissionHolds, nil}, {monthsHold, nil}, {killSwitchStops, nil},
 		{timesKept, nil}, {waitsBounded, nil}, {preemptionsHold, []string{r}},
 		{evictionsHold, []string{r}}, {gpuFailuresFree, []string{r}},
-		{suspensionsHold, []string{d, n}}, {slicesKept, []string{d}}, {externalsHold, nil},
+		{suspensionsHold, []string{d, n}}, {externalsHold, nil},
 		{nodesKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}},
 		{sshKeysHold, []string{authorizedKeys.Name, workspaces.Name}},
 		{secretsHold, []string{secrets.Name, i, workspaces.Name}}, {ordersHold, nil},

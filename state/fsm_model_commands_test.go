@@ -450,8 +450,8 @@ func (m *modelRun) host(t *rapid.T) {
 		defer func() { *b = now }()
 		*b = boot{id: one(t, []string{"boot1", now.id}, "late"), at: now.at + 1e6}
 	}
-	if hostOf(node) == "n2" {
-		m.makeSlice(t, node)
+	if hostOf(node) == "n2" && rarely(t, "other slices") {
+		m.replaceSlice(t)
 	}
 	inventory := m.inventory(node)
 	there := inventory.Devices

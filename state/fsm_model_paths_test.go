@@ -41,7 +41,7 @@ var wanted = []string{
 	"data lost with its node", "quarantined container ended", "token refused",
 	"became guaranteed", "warned about lent GPUs", "keeps lent GPUs after a warning", "gave GPUs back", "made room for a passed run", "waits anew after giving GPUs back",
 	"card to be replaced",
-	"slice ordered", "slice ordered in place of others", "slice made", "slice refused", "placed on a made slice",
+	"placed on a slice", "slice destroyed",
 	"reserved", "reservation moved", "reservation ended", "kept off a reservation",
 	"placed before a reservation", "placed in an own reservation", "stopped for a reservation",
 	"member added", "role changed", "member removed", "last owner kept", "project in use", "project deleted", "started in a project",

@@ -101,10 +101,10 @@ type modelRun struct {
 	saved    []byte // an earlier snapshot
 	log      []Entry
 	answered [][]byte // results by entry
-	mig      migHost
 	seenBy   witnesses
 
-	savedAsked answers // asked, when the snapshot was taken
+	savedAsked answers    // asked, when the snapshot was taken
+	migSlices  []gpu.Info // of slicedGPU
 }
 
 // boot is the present boot of a host.

@@ -80,8 +80,7 @@ const acceptedDeviceProblems = fit.DeviceVendor | fit.DeviceReleasing | fit.Devi
 // check returns why a run can't hold a share of a device now; empty: the run can hold it. milli
 // is the share in thousandths.
 func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, message string) {
-	device := fit.Device{Status: fit.DeviceStatus(d) | fit.SliceStatus(devices.Get(t, "id", d.Parent), d.UUID),
-		HeldMilli: d.HeldMilli(), RelatedHeld: t.isParentOrSliceHeld(d)}
+	device := fit.Device{Status: fit.DeviceStatus(d), HeldMilli: d.HeldMilli(), RelatedHeld: t.isParentOrSliceHeld(d)}
 	device.IsExclusive = d.IsExclusive()
 	problems := (device.Check(milli) | fit.CheckHardware(&d.Info, &run.Resources)) &^ acceptedDeviceProblems
 	onFault := nodes.Get(t, "id", d.Node).Facts.OnFault
@@ -102,8 +101,6 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 			"%s is new or changed and needs a cluster admin's approval. To accept it: berth admin node accept %s", t.name(d), nodeName(t, d.Node))
 	case problems&fit.DeviceBlocked != 0:
 		return "device_blocked", fmt.Sprintf("%s is in use by quarantined container %s", t.name(d), d.Blocked)
-	case problems&fit.DeviceRemoved != 0:
-		return "waiting_for_gpu", fmt.Sprintf("%s is being removed to make room for another slice", t.name(d))
 	case problems&fit.DeviceMismatch != 0:
 		return "device_mismatch", fmt.Sprintf("%s (%s of memory) doesn't match the request", t.name(d), words.Size(d.MemoryMiB))
 	case d.IsOverused():

@@ -20,7 +20,6 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	}
 	d := *old
 	d.Cleared = t.epoch()
-	d.SliceOrder = d.SliceOrder.WithoutFailure()
 	t.devices.put(&d)
 	t.devices.resume(&d)
 	note := "faults cleared by " + t.env.Principal

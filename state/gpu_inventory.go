@@ -35,12 +35,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			foreign = append(foreign, info.UUID)
 			continue
 		}
-		// After a reboot, forget that the node has failed to make a MIG slice.
-		if n.ListedAtBoot != node.Stamp.BootID {
-			n.SliceOrder = n.SliceOrder.WithoutFailure()
-		}
 		n.ListedAtBoot = node.Stamp.BootID
-		t.applySliceable(&n, inv.Sliceable)
 		t.put(&n)
 	}
 	if len(moved) > 0 {

@@ -8,7 +8,7 @@ import (
 
 // NodeOrders returns what a node has to do apart from its runs.
 func (v View) NodeOrders(node string) model.NodeOrders {
-	orders := model.NodeOrders{ClearedDevices: map[string]gpu.Epoch{}, TestOrders: map[string]gpu.TestOrder{}, SliceOrders: map[string]gpu.SliceOrder{}}
+	orders := model.NodeOrders{ClearedDevices: map[string]gpu.Epoch{}, TestOrders: map[string]gpu.TestOrder{}}
 	orders.RepairOrders = map[string]gpu.RepairOrder{}
 	for d := range v.NodeDevices(node) {
 		// Cleared is the log position of the latest "berth admin device clear", which ends the past faults of a device.
@@ -20,9 +20,6 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		}
 		if d.RepairOrder.IsForNode() {
 			orders.RepairOrders[d.UUID] = *d.RepairOrder
-		}
-		if d.SliceOrder.IsPending() {
-			orders.SliceOrders[d.UUID] = *d.SliceOrder
 		}
 	}
 	v.addVolumeOrders(&orders, node)

@@ -38,7 +38,7 @@ func newAdmissionRequest(in memdb.Reader, run *model.Run, s *Suggestion, at time
 	inst, place := instances.Get(in, "id", run.Instance), cmp.Or(s, &Suggestion{})
 	return admissionRequest{workspace: workspaces.Get(in, "id", run.Workspace), user: run.User, at: at, quote: q,
 		minGrantMS: billing.NewMeter(run, inst, q).MinGrantMS(), needs: runTotalsOf(&run.Resources), gangSize: run.Size, isCounted: run.CountedForMonth,
-		isExempt: place.Slice == nil && isExemptFromLimits(in, run, place.Devices, at)}
+		isExempt: isExemptFromLimits(in, run, place.Devices, at)}
 }
 
 // checkAdmission checks the rules of docs/internals/rules/admission.md in the order given there, and

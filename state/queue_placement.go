@@ -31,12 +31,11 @@ type Placement struct {
 type SuggestionKind uint8
 
 const (
-	SuggestPlace     SuggestionKind = iota // start on Node with Devices
-	SuggestWait                            // stay in the queue, with Reason and Message
-	SuggestFail                            // no node could ever run it: fail with Reason and Message, or wait if it's a restart
-	SuggestMakeRoom                        // stop Victims on Ground, and wait for Node and Devices with Message
-	SuggestMakeSlice                       // create Slice on Node, and wait for it with Reason and Message
-	SuggestOverdue                         // become overdue
+	SuggestPlace    SuggestionKind = 0 // start on Node with Devices
+	SuggestWait     SuggestionKind = 1 // stay in the queue, with Reason and Message
+	SuggestFail     SuggestionKind = 2 // no node could ever run it: fail with Reason and Message, or wait if it's a restart
+	SuggestMakeRoom SuggestionKind = 3 // stop Victims on Ground, and wait for Node and Devices with Message
+	SuggestOverdue  SuggestionKind = 5 // become overdue
 )
 
 // Suggestion is the scheduler's decision for a run. Apply checks it again, and leaves the run pending if it doesn't hold.
@@ -54,7 +53,6 @@ type Suggestion struct {
 	// Victims has run IDs. It's empty if the runs in the way are already stopping.
 	Victims []string     `cbor:"8,keyasint,omitempty"`
 	Ground  model.Ground `cbor:"901,keyasint,omitempty"`
-	Slice   *NewSlice    `cbor:"9,keyasint,omitempty"`
 	// IsBackfill says that the run gets a place that is reserved for another run, because the run has a max duration.
 	IsBackfill bool `cbor:"210,keyasint,omitempty"`
 	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
@@ -127,9 +125,6 @@ func (t placer) pendingRun(p *Placement) *model.Run {
 // driver may load late.
 func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 	switch {
-	case s.Kind == SuggestMakeSlice && s.Slice != nil:
-		reason, why := t.devices.orderSlice(run, s)
-		t.runs.setWaitingReason(run, cmp.Or(reason, s.Reason), message.Plain(cmp.Or(why, s.Message)), s.PlaceReserved && reason == "")
 	case s.Kind == SuggestPlace:
 		if reason, message := t.place(run, s, q); reason != "" {
 			t.runs.setWaiting(run, reason, message)

@@ -167,7 +167,7 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 	case existing > free && existing < r.GPUCount && r.Node == "":
 		text += fmt.Sprintf(" (the cluster has %d in total)", existing)
 	case existing > free:
-		text += " (not counting dynamic MIG slices or GPUs that are faulty, drained, or on nodes this workspace can't use)"
+		text += " (not counting GPUs that are faulty, drained, split into MIG slices, or on nodes this workspace can't use)"
 	}
 	return model.Errorf(model.CodeConflict, "%s", text).Advise("To list GPUs: `berth admin device ls`")
 }

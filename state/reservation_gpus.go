@@ -44,17 +44,16 @@ func (t calendarRules) works(d *gpu.Device) bool {
 }
 
 // isReservable reports whether a reservation can have a device. A run could take a GPU through one of its MIG slices, or
-// a slice through its GPU. So a GPU that has or can get slices isn't reservable. A slice is reservable only if runs can't
-// use its GPU, and the node doesn't slice this GPU on demand. A drained GPU is reservable only if its drain ends before
-// the reservation begins.
+// a slice through its GPU. So a GPU that has slices isn't reservable, and a slice is reservable only if runs can't use
+// its GPU. A drained GPU is reservable only if its drain ends before the reservation begins.
 func (t calendarRules) isReservable(r *model.Reservation, d *gpu.Device) bool {
-	if !t.works(d) || !gpu.Matches(r.GPUType, &d.Info) || len(d.MIGProfiles) > 0 || memdb.First(devices.Scan(t, "parent", d.UUID)) != nil {
+	if !t.works(d) || !gpu.Matches(r.GPUType, &d.Info) || memdb.First(devices.Scan(t, "parent", d.UUID)) != nil {
 		return false
 	}
 	if end := d.DrainEnd(); d.IsDrained() && (end.IsZero() || end.After(r.From)) {
 		return false
 	}
-	if parent := devices.Get(t, "id", d.Parent); parent != nil && (parent.Unusable == "" || len(parent.MIGProfiles) > 0) {
+	if parent := devices.Get(t, "id", d.Parent); parent != nil && parent.Unusable == "" {
 		return false
 	}
 	return fit.NodeStatus(nodes.Get(t, "id", d.Node))&(fit.NodeCordoned|fit.NodeDraining) == 0 && t.mayUseNodeOf(r, d)

@@ -75,7 +75,7 @@ func (t *tester) chooseDevices() (requested []string) {
 	var repeated []string
 	for _, d := range t.m.inventory.Load().Devices {
 		health := t.m.host.Checkpoint.Health(d.UUID)
-		if state := t.stateOf(d.UUID); state.delaysRuns() && (state != testDueAtNextRun || t.m.host.Runs.PlacedOn(d.UUID) != "") {
+		if t.stateOf(d.UUID).delaysRuns() {
 			requested = append(requested, d.UUID)
 		} else if devices := t.planRetest(d.UUID, &health); repeated == nil {
 			repeated = devices

@@ -1,5 +1,5 @@
-// Package devices manages a node's GPUs and MIG devices. It lists them, monitors and tests their health, checks for
-// foreign use before and after each run, and creates MIG devices.
+// Package devices manages a node's GPUs and MIG devices. It lists them, monitors and tests their health, and checks
+// for foreign use before and after each run.
 package devices
 
 import (
@@ -81,7 +81,6 @@ type Manager struct {
 	cfg    Config
 	host   Host
 	tester tester
-	slicer slicer
 	judge  judge
 
 	expected expectedState
@@ -113,34 +112,31 @@ func New(cfg Config, host Host) *Manager {
 		m: m, busy: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		endedRuns: map[string]string{}, retests: map[string]backoff{}, cooldownUntil: map[failureKind]time.Duration{},
 	}
-	m.slicer = slicer{m: m, changed: make(chan struct{}, 1), results: map[string]sliceResult{}}
 	m.events.init(host.Checkpoint)
 	m.judge = judge{slot: make(chan struct{}, 1), gpus: map[string]judgedGPU{}}
 	m.repairer = repairer{m: m, changed: make(chan struct{}, 1)}
 	return m
 }
 
-// Run watches, tests and repairs the devices, and makes MIG slices, until ctx ends.
+// Run watches, tests and repairs the devices until ctx ends.
 func (m *Manager) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { m.watchEvents(ctx) })
 	loops.Go(func() { m.tester.run(ctx) })
-	loops.Go(func() { m.slicer.run(ctx) })
 	loops.Go(func() { m.repairer.run(ctx) })
 	loops.Wait()
 }
 
-// Reset forgets the cluster's orders for MIG slices, and makes the next Update report the devices again. Run and Update
+// Reset forgets the cluster's repair orders, and makes the next Update report the devices again. Run and Update
 // must have returned.
 func (m *Manager) Reset() {
 	m.reported = nil
-	m.slicer.setOrders(nil)
 	m.SetRepairOrders(nil)
 }
 
-// SetOrders executes the cluster's latest orders for devices. cleared has, by device, the log position of the latest
-// `berth admin device clear`. orders has, by GPU, the latest order to create a MIG slice.
-func (m *Manager) SetOrders(cleared map[string]gpu.Epoch, orders map[string]gpu.SliceOrder) {
+// ClearFaults executes the cluster's orders to clear the faults of devices. cleared has, by device, the log position of
+// the latest `berth admin device clear`.
+func (m *Manager) ClearFaults(cleared map[string]gpu.Epoch) {
 	hasNewOrder := false
 	for device, at := range cleared {
 		before, isNew := m.host.Checkpoint.Health(device), false
@@ -154,7 +150,6 @@ func (m *Manager) SetOrders(cleared map[string]gpu.Epoch, orders map[string]gpu.
 		m.cfg.GPU.RetryFailed()
 		m.host.CheckNow()
 	}
-	m.slicer.setOrders(orders)
 }
 
 // SetTestOrders stores the cluster's latest orders to test devices, by device.

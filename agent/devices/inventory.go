@@ -22,7 +22,6 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 		m.warn("failed to list GPUs; keeping the previous inventory", err)
 		return nil, nil
 	}
-	m.slicer.addResults(&inventory)
 	load := m.driverLoadID() // an id that changes at each reboot, and each time the driver is loaded
 	m.tester.setDriver(load + "/" + inventory.DriverVersion)
 	m.inventory.Store(&inventory)

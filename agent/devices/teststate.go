@@ -10,7 +10,7 @@ import (
 
 // testState is the place of a device in the life cycle of automatic tests:
 //
-//	testDone → testDue or testDueAtNextRun → testRunning → testDone
+//	testDone → testDue → testRunning → testDone
 //
 // A boot, a load of the driver and DeviceHealth.RequestTest each make a test due. The state is computed and not stored,
 // so it is right after a crash too.
@@ -24,22 +24,18 @@ const (
 	testDone
 	// testDue means that a test starts as soon as possible. Runs wait, and the health of the device is "checking".
 	testDue
-	// testDueAtNextRun is testDue for a MIG slice that is made on demand. The slice stays healthy until a run is placed
-	// on it, because the scheduler would order another slice in place of an unavailable one.
-	testDueAtNextRun
 	// testRunning means that a test holds the device. Runs wait, and the health of the device is "checking".
 	testRunning
 )
 
 func (s testState) delaysRuns() bool {
-	return s == testDue || s == testDueAtNextRun || s == testRunning
+	return s == testDue || s == testRunning
 }
 
 // testFacts is what the testState of a device depends on, apart from the health of the device.
 type testFacts struct {
-	isReserved     bool // by a test
-	isAvailable    bool // automatic tests are on and not paused, the device is real and usable, and no run uses it
-	isMadeOnDemand bool // the device is a MIG slice that the cluster may replace
+	isReserved  bool // by a test
+	isAvailable bool // automatic tests are on and not paused, the device is real and usable, and no run uses it
 	// driverLoadID identifies the present boot and load of the driver. A test counts only while this value stays the same.
 	driverLoadID string
 }
@@ -53,8 +49,6 @@ func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
 		return testBlocked
 	case h.Test.DriverLoadID == f.driverLoadID:
 		return testDone
-	case f.isMadeOnDemand:
-		return testDueAtNextRun
 	}
 	return testDue
 }
@@ -75,8 +69,6 @@ func (t *tester) factsOf(device string) testFacts {
 	}
 	isPaused := t.m.host.Boottime() < t.pause.until
 	f.isAvailable = !isPaused && !d.Simulated && d.Unusable == "" && t.isFree(d)
-	sliceable := t.m.inventory.Load().Sliceable
-	f.isMadeOnDemand = slices.ContainsFunc(sliceable, func(g gpu.SliceableGPU) bool { return g.UUID == d.Parent })
 	return f
 }
 

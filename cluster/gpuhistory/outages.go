@@ -111,7 +111,7 @@ func isSliced(view state.View, d *gpu.Device) bool {
 			return true
 		}
 	}
-	return len(d.MIGProfiles) > 0
+	return false
 }
 
 // maxCause is the length in bytes of the longest cause.

@@ -79,7 +79,7 @@ func TestFractionsAndSlices(t *testing.T) {
 	l := newLab(t, "a")
 	gpus := gpusOf("a", 4)
 	gpus[2].Unusable = "MIG is enabled"
-	slice := gpus[2].NewSlice(&gpu.MIGProfile{Name: "3g.40gb", MemoryMiB: 40_000})
+	slice := gpus[2].NewSlice("3g.40gb", 40_000)
 	slice.UUID, slice.Index = "MIG-1", 0
 	l.report("a", model.Report{Devices: &gpu.Inventory{Source: "simulated", Devices: append(gpus, slice)}})
 	l.runOn("half", "a", model.Resources{GPUCount: 1, GPUType: slice.Type}, model.DeviceAllocation{UUID: "MIG-1", Milli: 1000})

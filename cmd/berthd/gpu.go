@@ -24,7 +24,7 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 	if c.SimulateGPUs == "" {
 		return nvml.NewDriver(nvml.Config{
 			Command:   []string{"/proc/self/exe", nvmlChild},
-			KnownFile: filepath.Join(c.DataDir, "gpus.json"), Include: c.GPU.Include, Exclude: c.GPU.Exclude, MakeSlices: c.GPU.MIGOnDemand,
+			KnownFile: filepath.Join(c.DataDir, "gpus.json"), Include: c.GPU.Include, Exclude: c.GPU.Exclude,
 			LogPositionFile: filepath.Join(c.DataDir, "kernel-log-position"), Graphics: c.GPU.Graphics, Log: daemon.ComponentLog(p.log, "gpu"),
 		}), nil
 	}

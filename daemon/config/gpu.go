@@ -20,7 +20,6 @@ type GPU struct {
 	// The policies are those of model.FaultPolicy.
 	OnFault     string `toml:"on_fault" help:"default GPU fault policy: observe (keep scheduling), exclude (no new runs) or evict (restart runs on other GPUs); empty means exclude, except that restartable jobs move off lost GPUs"`
 	HostPercent int64  `toml:"node_percent" help:"percentage of CPU, memory and disk set aside for GPU runs, split evenly per GPU; CPU-only runs share the rest (0 to disable)"`
-	MIGOnDemand bool   `toml:"mig_on_demand" help:"create MIG slices on demand, removing unused slices to make room (GPUs in MIG mode only)"`
 	Graphics    bool   `toml:"graphics" help:"enable headless OpenGL (EGL) and Vulkan rendering in GPU containers"`
 	HealthCheck bool   `toml:"health_check" help:"run a short health check on free GPUs after a boot, a driver load, a fault or a run that fails shortly after starting (like berth admin node check)"`
 }

@@ -26,7 +26,6 @@ type Fake struct {
 	retries   int
 	watchers  map[chan gpu.Event]bool
 	hangs     bool
-	sliceErr  error // of MakeSlice
 	openers   []int
 	reset     func(context.Context, []gpu.Info) error
 }
@@ -146,7 +145,6 @@ func (f *Fake) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	inventory := f.inventory
 	inventory.Devices = slices.Clone(inventory.Devices)
 	inventory.Links = slices.Clone(inventory.Links)
-	inventory.Sliceable = slices.Clone(inventory.Sliceable)
 	return inventory, nil
 }
 

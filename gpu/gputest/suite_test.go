@@ -18,12 +18,6 @@ func TestFake(t *testing.T) {
 	}
 }
 
-func TestFakeMakesSlices(t *testing.T) {
-	f := New("NVIDIA A100-SXM4-80GB", 1)
-	f.EnableMIG()
-	SlicerSuite(t, func(*testing.T) gpu.Driver { return f })
-}
-
 func TestFakeFailsWhenTold(t *testing.T) {
 	fake, broken := New("Tesla T4", 1), errors.New("driver unresponsive")
 	fake.Fail(broken)

@@ -16,7 +16,6 @@ const (
 	methodProcesses = "processes" // nothing → []gpu.Process
 	methodMemory    = "memory"    // nothing → []gpu.MemoryUse
 	methodWatch     = "watch"     // watchArgs → watchReply
-	methodMakeSlice = "makeslice" // makeSliceArgs → nothing
 )
 
 // request and response are the messages of the protocol, in JSON. Each request has one
@@ -51,7 +50,6 @@ type settings struct {
 	Root        string `json:"root"`
 	Skip        []int  `json:"skip,omitempty"` // indexes of GPUs that the child must not call
 	Only        *int   `json:"only,omitempty"` // index of the only GPU that the child may call
-	MakeSlices  bool   `json:"make_slices,omitempty"`
 }
 
 // includes reports whether the child may call a GPU.

@@ -43,7 +43,7 @@ func (d *Driver) currentChild() (*child, error) {
 		d.status.Restarts++
 	}
 	c.load, d.child = load, c
-	set := settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Skip: d.devices.failedIndexes(), MakeSlices: d.cfg.MakeSlices}
+	set := settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Skip: d.devices.failedIndexes()}
 	// Adding to d.calls can't race with the Wait in Close: mu is held, and the Driver isn't closed.
 	d.calls.Go(func() { _ = d.initChild(c, set) })
 	return c, nil

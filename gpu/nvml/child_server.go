@@ -108,8 +108,6 @@ func (s *server) dispatch(r request, p *progress) (any, error) {
 		return readEachDevice(s, p, s.usedMemoryOf)
 	case methodWatch:
 		return decodeArgs(r, func(args watchArgs) (watchReply, error) { return s.watch(args, p), nil })
-	case methodMakeSlice:
-		return decodeArgs(r, func(args makeSliceArgs) (struct{}, error) { return struct{}{}, s.makeSlice(args, p) })
 	default:
 		return nil, fmt.Errorf("unknown method %q", r.Method)
 	}

@@ -3,7 +3,6 @@ package nvml
 import (
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -78,13 +77,8 @@ func (c *containerDevice) addNode(name string) bool {
 // capabilities returns the capability files of a MIG device in /proc. Each file has the minor number of a device node
 // that a container needs.
 func (s migInstance) capabilities(minor int64) []string {
-	access := instanceCapability(minor, s.GPUInstance)
-	return []string{access, fmt.Sprintf("%s/ci%d/access", path.Dir(access), s.ComputeInstance)}
-}
-
-// instanceCapability returns the file of the capability for a GPU instance.
-func instanceCapability(minor int64, instance int) string {
-	return fmt.Sprintf("proc/driver/nvidia/capabilities/gpu%d/mig/gi%d/access", minor, instance)
+	dir := fmt.Sprintf("proc/driver/nvidia/capabilities/gpu%d/mig/gi%d", minor, s.GPUInstance)
+	return []string{dir + "/access", fmt.Sprintf("%s/ci%d/access", dir, s.ComputeInstance)}
 }
 
 // capabilityNode returns the device node of a capability file in /proc. ok is false if the driver has no such file.

@@ -1,7 +1,6 @@
 package nvml
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +36,7 @@ func makeControlNodes(root string) error {
 	for i := range gpus {
 		nodes = append(nodes, deviceNode(int64(i)))
 	}
-	return makeNodes(root, 0, append(nodes, gpu.DeviceNode{Path: "/dev/nvidiactl", Major: nvidiaMajor, Minor: controlMinor})...)
+	return makeNodes(root, append(nodes, gpu.DeviceNode{Path: "/dev/nvidiactl", Major: nvidiaMajor, Minor: controlMinor})...)
 }
 
 // makeUVMNodes loads the kernel module of the device nodes that CUDA needs, and creates the
@@ -58,13 +57,13 @@ func makeUVMNodes(root string) error {
 			return errors.New("nvidia-uvm isn't in /proc/devices after modprobe")
 		}
 	}
-	return makeNodes(root, 0, gpu.DeviceNode{Path: "/dev/nvidia-uvm", Major: major, Minor: uvmMinor},
+	return makeNodes(root, gpu.DeviceNode{Path: "/dev/nvidia-uvm", Major: major, Minor: uvmMinor},
 		gpu.DeviceNode{Path: "/dev/nvidia-uvm-tools", Major: major, Minor: uvmToolsMinor})
 }
 
-// makeNodes creates missing device nodes with the owner that the driver's parameters name, unless the parameters forbid
-// new nodes. A mode of 0 stands for the mode in these parameters.
-func makeNodes(root string, mode int64, nodes ...gpu.DeviceNode) error {
+// makeNodes creates missing device nodes with the owner and mode that the driver's parameters name, unless the parameters
+// forbid new nodes.
+func makeNodes(root string, nodes ...gpu.DeviceNode) error {
 	numbers, err := readNumbers(filepath.Join(root, "proc/driver/nvidia/params"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -80,9 +79,6 @@ func makeNodes(root string, mode int64, nodes ...gpu.DeviceNode) error {
 			continue
 		}
 		path := filepath.Join(root, node.Path)
-		if filepath.Dir(node.Path) != "/dev" { // such as /dev/nvidia-caps
-			errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o755)) // #nosec G301 -- like /dev
-		}
 		number := unix.Mkdev(uint32(node.Major), uint32(node.Minor))        // #nosec G115 -- numbers of devices
 		if err := unix.Mknod(path, unix.S_IFCHR, int(number)); err != nil { // #nosec G115 -- as above
 			errs = append(errs, fmt.Errorf("create %s: %w", node.Path, err))
@@ -90,20 +86,9 @@ func makeNodes(root string, mode int64, nodes ...gpu.DeviceNode) error {
 		}
 		// The mode isn't an argument of Mknod, because the umask would change the mode.
 		errs = append(errs, os.Chown(path, int(params["DeviceFileUID"]), int(params["DeviceFileGID"])),
-			os.Chmod(path, fs.FileMode(cmp.Or(mode, params["DeviceFileMode"]))&fs.ModePerm)) // #nosec G115 -- bits of a mode
+			os.Chmod(path, fs.FileMode(params["DeviceFileMode"])&fs.ModePerm)) // #nosec G115 -- bits of a mode
 	}
 	return errors.Join(errs...)
-}
-
-// makeCapabilityNode creates the missing device node of a capability file in /proc, as nvidia-modprobe does. The
-// result is nil if the driver has no such file.
-func makeCapabilityNode(root, file string) error {
-	node, ok := capabilityNode(root, file)
-	if !ok || node.Major == 0 {
-		return nil
-	}
-	numbers, _ := readNumbers(filepath.Join(root, file))
-	return makeNodes(root, cmp.Or(numbers["DeviceFileMode"], 0o400), node)
 }
 
 func hasNode(root, name string) bool { return (&containerDevice{root: root}).addNode(name) }

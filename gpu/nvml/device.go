@@ -17,10 +17,9 @@ import (
 type device struct {
 	nvml.Device
 	info       gpu.Info
-	gpu        int               // index of the GPU
-	mig        migInstance       // of a MIG device
-	migEnabled bool              // of a GPU: MIG mode is on
-	sliceable  *gpu.SliceableGPU // nil: no slices can be made on the device
+	gpu        int         // index of the GPU
+	mig        migInstance // of a MIG device
+	migEnabled bool        // of a GPU: MIG mode is on
 	memory     memoryKind
 }
 

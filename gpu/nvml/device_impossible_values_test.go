@@ -115,7 +115,8 @@ func randomControl(r *rand.Rand) []string {
 func TestAnyAnswerIsAccepted(t *testing.T) {
 	s := newStub(t, "new")
 	s.install()
-	s.cfg.MakeSlices, s.cfg.KnownFile, s.cfg.CallTimeout = true, filepath.Join(s.dir, "known"), time.Hour
+	s.cfg.KnownFile = filepath.Join(s.dir, "known")
+	s.cfg.CallTimeout = time.Hour
 	r := rand.New(rand.NewPCG(1, 2))
 	report := gpureport.NewNode(t)
 	var d *Driver

@@ -10,9 +10,8 @@ import (
 
 // knownDevices has all devices of the host, including devices that don't answer. It is the content of Config.KnownFile.
 type knownDevices struct {
-	Known       []gpu.Info         `json:"devices"`
-	Sliceable   []gpu.SliceableGPU `json:"sliceable,omitempty"` // the GPUs on which the host makes MIG slices
-	SwitchPorts switchPorts        `json:"switch_ports,omitempty"`
+	Known       []gpu.Info  `json:"devices"`
+	SwitchPorts switchPorts `json:"switch_ports,omitempty"`
 }
 
 // readKnown returns the devices that saveKnown has written before a restart, or no devices if there
@@ -22,9 +21,6 @@ func readKnown(cfg *Config) knownDevices {
 	text, err := os.ReadFile(cfg.KnownFile)
 	if err != nil || json.Unmarshal(text, &file) != nil {
 		return knownDevices{}
-	}
-	if !cfg.MakeSlices {
-		file.Sliceable = nil
 	}
 	return file
 }

@@ -131,15 +131,8 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	for _, info := range reply.Inventory.Devices {
 		s.seen[info.UUID] = true
 	}
-	sliceable := slices.Clone(reply.Inventory.Sliceable)
-	// A GPU that doesn't answer at the moment stays in the list of GPUs on which MIG slices can be made, so that runs
-	// keep waiting for its slices.
-	for _, g := range s.Sliceable {
-		if !containsDevice(reply.Inventory.Devices, g.UUID) && containsDevice(known, g.UUID) {
-			sliceable = append(sliceable, g)
-		}
-	}
-	s.Known, s.Sliceable, s.SwitchPorts = known, sliceable, s.SwitchPorts.with(reply.SwitchPorts)
+	s.Known = known
+	s.SwitchPorts = s.SwitchPorts.with(reply.SwitchPorts)
 	order := map[string]int{}
 	for i := range known {
 		order[known[i].UUID] = s.indexOf(&known[i])
@@ -171,7 +164,7 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 	inventory := s.latest.Inventory
 	inventory.Source, inventory.DriverVersion = "nvml", cmp.Or(inventory.DriverVersion, driverVersion)
 	inventory.Devices, inventory.Links = append([]gpu.Info{}, s.Known...), slices.Clone(inventory.Links)
-	inventory.Sliceable, inventory.NVLinks = slices.Clone(s.Sliceable), maps.Clone(inventory.NVLinks)
+	inventory.NVLinks = maps.Clone(inventory.NVLinks)
 	for i := range s.Known {
 		if fault := s.faultOf(&s.Known[i]); fault != (gpu.Fault{}) {
 			if inventory.Faults == nil {

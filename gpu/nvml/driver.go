@@ -38,8 +38,6 @@ type Config struct {
 	// Include has the UUIDs of the only usable devices; empty: all. Exclude has the
 	// UUIDs of unusable devices. The UUID of a GPU includes its MIG devices.
 	Include, Exclude []string
-	// MakeSlices allows MakeSlice: the GPUs in MIG mode are then listed in Inventory.Sliceable.
-	MakeSlices bool
 	// Graphics gives containers the files and device nodes for OpenGL and Vulkan.
 	Graphics bool
 

@@ -24,9 +24,6 @@ func (s *server) inventory(p *progress) (inventoryReply, error) {
 	}
 	for _, d := range list.devices {
 		reply.Inventory.Devices = append(reply.Inventory.Devices, d.info)
-		if d.sliceable != nil {
-			reply.Inventory.Sliceable = append(reply.Inventory.Sliceable, *d.sliceable)
-		}
 		if d.info.Parent != "" {
 			reply.MIGInstances[d.info.UUID] = d.mig
 		}

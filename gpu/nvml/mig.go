@@ -6,7 +6,6 @@ import (
 
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 
-	"berth/gpu"
 	"berth/gpu/plausible"
 )
 
@@ -28,12 +27,6 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 		return nil
 	}
 	d.migEnabled = true
-	if profiles := s.migProfilesOf(d); current == pending && len(profiles) > 0 {
-		d.sliceable = &gpu.SliceableGPU{UUID: d.info.UUID}
-		for _, p := range profiles {
-			d.sliceable.Profiles = append(d.sliceable.Profiles, p.MIGProfile)
-		}
-	}
 	if s.lib.hasAll("nvmlDeviceGetMaxMigDeviceCount", "nvmlDeviceGetMigDeviceHandleByIndex") {
 		count, _ := d.GetMaxMigDeviceCount()
 		for i := range min(count, plausible.MaxMIGDevices) {
@@ -48,8 +41,6 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 	}
 	switch {
 	case d.info.Unusable != "":
-	case d.sliceable != nil:
-		d.info.Unusable = "MIG is enabled; slices are created on demand"
 	case len(found) > 0: // CUDA can use only its MIG devices
 		d.info.Unusable = "MIG is enabled"
 		d.info.UnusableAdvice = "Use its MIG devices instead"
@@ -72,7 +63,7 @@ func (s *server) readMIGDevice(parent *device, handle nvml.Device, index int) *d
 		return nil
 	}
 	memoryMiB := int64(memory.Total / mib) // #nosec G115 -- bytes of a memory
-	info := parent.info.NewSlice(&gpu.MIGProfile{Name: s.migProfile(handle), MemoryMiB: memoryMiB})
+	info := parent.info.NewSlice(s.migProfile(handle), memoryMiB)
 	if info.Profile == "" {
 		return nil
 	}
@@ -81,17 +72,6 @@ func (s *server) readMIGDevice(parent *device, handle nvml.Device, index int) *d
 	if s.lib.hasAll("nvmlDeviceGetGpuInstanceId", "nvmlDeviceGetComputeInstanceId") {
 		d.mig.GPUInstance, _ = handle.GetGpuInstanceId()
 		d.mig.ComputeInstance, _ = handle.GetComputeInstanceId()
-	}
-	if parent.sliceable != nil {
-		instance, ret := parent.GetGpuInstanceById(d.mig.GPUInstance)
-		if ret != nvml.SUCCESS {
-			return nil
-		}
-		place, ret := instance.GetInfo()
-		if ret != nvml.SUCCESS {
-			return nil
-		}
-		d.info.MIGStart = int(place.Placement.Start)
 	}
 	return d
 }

@@ -116,28 +116,6 @@ func TestMemorySizeThatJumps(t *testing.T) {
 	}
 }
 
-func TestImpossibleMIGProfiles(t *testing.T) {
-	good := gpu.MIGProfile{Name: "1g.10gb+me", MemoryMiB: 9856, Compute: 1, Instances: 7, Size: 1, Starts: []int{0, 6}}
-	for i, change := range []func(*gpu.MIGProfile){
-		func(*gpu.MIGProfile) {},
-		func(p *gpu.MIGProfile) { p.Name = "1g\n" },
-		func(p *gpu.MIGProfile) { p.MemoryMiB = -1 },
-		func(p *gpu.MIGProfile) { p.Compute = 0 },
-		func(p *gpu.MIGProfile) { p.Instances = math.MaxUint32 },
-		func(p *gpu.MIGProfile) { p.Starts = []int{17} },
-	} {
-		profile := good
-		change(&profile)
-		var f Filter
-		inventory := gpu.Inventory{Devices: []gpu.Info{{UUID: "GPU-0", Model: "A", MemoryMiB: 1}},
-			Sliceable: []gpu.SliceableGPU{{UUID: "GPU-0", Profiles: []gpu.MIGProfile{profile}}}}
-		f.Inventory(&inventory, nil, start)
-		if isGood := i == 0; (len(f.Causes()) == 0) != isGood || (len(inventory.Sliceable) == 1) != isGood {
-			t.Errorf("%+v: %v, %+v", profile, f.Causes(), inventory)
-		}
-	}
-}
-
 func TestImpossibleUseAndEvents(t *testing.T) {
 	var f Filter
 	list(&f, 0, 1000)

@@ -20,7 +20,6 @@ import (
 const (
 	MaxGPUs       = 64 // of a host
 	MaxMIGDevices = 8  // of a GPU
-	maxProfiles   = 24 // of a GPU
 	maxNVLinks    = 256
 	maxMinor      = 253 // device files with higher minor numbers control the whole driver
 )
@@ -82,13 +81,13 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 		for _, d := range g.devices {
 			believed.Devices = append(believed.Devices, f.withoutJump(withPlainTexts(d), now))
 		}
-		believed.Sliceable = append(believed.Sliceable, g.sliceable...)
 	}
 	maps.DeleteFunc(f.changes, func(uuid string, _ change) bool { return findDevice(believed.Devices, uuid) == nil })
 	believed.Links = f.filterLinks(inventory.Links, isReplaced)
 	believed.NVLinks = f.filterNVLinks(inventory.NVLinks, isReplaced, isDisputed)
 	f.listed, inventory.NVLinks = believed, maps.Clone(believed.NVLinks)
-	inventory.Devices, inventory.Sliceable, inventory.Links = slices.Clone(believed.Devices), slices.Clone(believed.Sliceable), slices.Clone(believed.Links)
+	inventory.Devices = slices.Clone(believed.Devices)
+	inventory.Links = slices.Clone(believed.Links)
 }
 
 // Causes says what was impossible in the descriptions of GPUs, by index. The text of a cause never changes, and quotes
@@ -125,8 +124,7 @@ func (f *Filter) noteCause(index int, cause string, now time.Time) {
 
 // group is a GPU with its MIG devices.
 type group struct {
-	devices   []gpu.Info // the GPU first
-	sliceable []gpu.SliceableGPU
+	devices []gpu.Info // the GPU first
 }
 
 // groupByGPU divides an inventory by the order of its devices, because UUIDs may be wrong.
@@ -137,11 +135,7 @@ func groupByGPU(inventory *gpu.Inventory) (groups []group) {
 			last.devices = append(last.devices, d)
 			continue
 		}
-		g := group{devices: []gpu.Info{d}}
-		if at := slices.IndexFunc(inventory.Sliceable, func(s gpu.SliceableGPU) bool { return s.UUID == d.UUID }); at >= 0 {
-			g.sliceable = inventory.Sliceable[at : at+1]
-		}
-		groups = append(groups, g)
+		groups = append(groups, group{devices: []gpu.Info{d}})
 	}
 	return groups
 }
@@ -184,8 +178,6 @@ func (f *Filter) findCause(g group, isTaken map[any]bool) string {
 			return "an invalid name" + of
 		case !isPossibleSize(d.MemoryMiB):
 			return "an invalid memory size" + of
-		case d.MIGStart < 0 || d.MIGStart > gpu.MaxMIGSlices:
-			return "an invalid placement" + of
 		}
 	}
 	switch d, old := &g.devices[0], f.identities[g.devices[0].Index]; {
@@ -193,22 +185,11 @@ func (f *Filter) findCause(g group, isTaken map[any]bool) string {
 		return "an invalid minor number"
 	case old != identity{} && old != identity{d.UUID, d.Minor}: // two runs could get the same GPU
 		return "a changed UUID or minor number"
-	case len(g.sliceable) > 0 && !arePossibleProfiles(g.sliceable[0].Profiles):
-		return "invalid MIG profiles"
 	}
 	return ""
 }
 
 func isPossibleSize(memoryMiB int64) bool { return 0 < memoryMiB && memoryMiB <= maxMemoryMiB }
-
-func arePossibleProfiles(profiles []gpu.MIGProfile) bool {
-	isNoCount := func(n int) bool { return n < 1 || n > gpu.MaxMIGSlices }
-	return len(profiles) <= maxProfiles && !slices.ContainsFunc(profiles, func(p gpu.MIGProfile) bool {
-		return !validProfile.MatchString(p.Name) || !isPossibleSize(p.MemoryMiB) ||
-			slices.ContainsFunc([]int{p.Compute, p.Instances, p.Size, len(p.Starts)}, isNoCount) ||
-			slices.ContainsFunc(p.Starts, func(start int) bool { return isNoCount(start + 1) })
-	})
-}
 
 // substitute returns the devices that take the place of the group at a position, whose description is impossible; none: the
 // GPU can't be identified.

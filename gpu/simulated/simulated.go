@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"time"
 
@@ -172,11 +171,6 @@ func (s *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 
 // nvidiaMajor is the major number of NVIDIA's GPUs in Linux's list of devices.
 const nvidiaMajor = 195
-
-// MakeSlice returns an error, because simulated GPUs have no MIG mode.
-func (s *Driver) MakeSlice(context.Context, string, gpu.SliceOrder) error {
-	return errors.ErrUnsupported
-}
 
 // FindOpeners returns none: no process can open a simulated device.
 func (s *Driver) FindOpeners([]gpu.Info) ([]int, error) { return nil, nil }

@@ -53,16 +53,6 @@ func (m *Mix) Add(r model.Resources) {
 // Total returns the number of requests that count.
 func (m *Mix) Total() int { return m.total }
 
-// GPUTypeFrequencies returns how frequent the requests for each GPU type are, from 0 to 1. It is empty
-// before the mix has seen MinRequests requests.
-func (m *Mix) GPUTypeFrequencies() map[string]float64 {
-	frequencies := map[string]float64{}
-	for _, e := range m.entries {
-		frequencies[e.resources.GPUType] += e.frequency
-	}
-	return frequencies
-}
-
 func (m *Mix) halve() {
 	m.total, m.entriesTotal = 0, 0
 	for r, n := range m.counts {

@@ -51,7 +51,6 @@ const (
 	DeviceFull       // other runs hold too much of the device
 	DeviceRelated    // another run holds the parent of a MIG slice, or a slice of the device
 	DeviceFaulty     // the device has a fault with which a run may start ([model.FaultPolicy.AcceptsFaults])
-	DeviceRemoved    // the node is going to remove the MIG slice
 	DeviceUnaccepted // no cluster admin has accepted the new or changed device of a worker
 	DeviceDrained    // an operator, a program or a repair keeps runs off the device ([gpu.Drain])
 )
@@ -124,7 +123,7 @@ func (n *Node) Check(r *Run) Problems {
 
 // Device is the part of a device's state that decides whether a run can have a GPU fraction.
 type Device struct {
-	Status      Problems // from DeviceStatus and SliceStatus
+	Status      Problems // from DeviceStatus
 	HeldMilli   int      // thousandths that runs hold
 	RelatedHeld bool     // a run holds the parent of this MIG slice, or a slice of this device
 	IsExclusive bool     // only one process at a time can use the device

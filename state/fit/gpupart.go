@@ -83,7 +83,7 @@ func (p GPUPart) KeptRuns(r *model.Resources) int {
 func countOfferedCards(devices []*gpu.Device) (n int64) {
 	for _, d := range devices {
 		isOfferedSlice := func(s *gpu.Device) bool { return s.Parent == d.UUID && s.Unusable == "" }
-		if d.Parent == "" && !d.LeftHost && !d.Unaccepted && (d.Unusable == "" || len(d.MIGProfiles) > 0 || slices.ContainsFunc(devices, isOfferedSlice)) {
+		if d.Parent == "" && !d.LeftHost && !d.Unaccepted && (d.Unusable == "" || slices.ContainsFunc(devices, isOfferedSlice)) {
 			n++
 		}
 	}

@@ -48,21 +48,17 @@ func (c sliceCounter) offersOf(d *gpu.Device) (offers []model.Offer) {
 	case d.Parent == "":
 		offers = append(offers, model.Offer{Kind: model.OfferGPU, GPU: d.UUID, Vendor: d.Vendor, Name: d.Type, Amount: d.MemoryMiB})
 	default:
-		o := offerOfSlices(&d.Info, 0)
+		o := offerOfSlices(&d.Info)
 		c[withoutAmounts(o)]++
 		o.Count = c[withoutAmounts(o)]
 		offers = append(offers, o)
-	}
-	for i := range d.MIGProfiles {
-		slice := d.NewSlice(&d.MIGProfiles[i])
-		offers = append(offers, offerOfSlices(&slice, d.MIGProfiles[i].Instances))
 	}
 	return offers
 }
 
 // offerOfSlices leaves out the UUID of the slice, because a slice that is made again may get another UUID.
-func offerOfSlices(slice *gpu.Info, count int) model.Offer {
-	return model.Offer{Kind: model.OfferSlices, GPU: slice.Parent, Vendor: slice.Vendor, Name: slice.Type, Amount: slice.MemoryMiB, Count: count}
+func offerOfSlices(slice *gpu.Info) model.Offer {
+	return model.Offer{Kind: model.OfferSlices, GPU: slice.Parent, Vendor: slice.Vendor, Name: slice.Type, Amount: slice.MemoryMiB}
 }
 
 func offersOfFacts(f *model.NodeFacts) []model.Offer {

@@ -13,7 +13,7 @@ import (
 
 // TestOperatorChangesWorker follows an honest operator. After each change of a worker, berth says what to type.
 func TestOperatorChangesWorker(t *testing.T) {
-	c := newHosts(t, 2, "--gpu-mig-on-demand=true")
+	c := newHosts(t, 2)
 	worker := c.rack.Hosts[1]
 	const h100, accept = "model=NVIDIA H100", "admin node accept host-2"
 	waiting := func() string { return c.waitingHardware(worker) }
@@ -58,10 +58,10 @@ func TestOperatorChangesWorker(t *testing.T) {
 		t.Errorf("without the share and with a replaced GPU, this hardware waits: %s", got)
 	}
 
-	// MIG is switched on. The slices that berth makes then need no second acceptance.
-	c.must(worker.Driver().Control(h100, "card@1=77", "mig@0=0"))
+	// The operator switches MIG on, and creates three slices.
+	c.must(worker.Driver().Control(h100, "card@1=77", "mig@0=3"))
 	c.must(worker.Driver().SendXid(t.Context(), 0, 154))
-	c.eventually("true", func() string { return fmt.Sprint(strings.Contains(waiting(), "7 × NVIDIA H100-MIG-1G.10GB")) })
+	c.eventually("true", func() string { return fmt.Sprint(strings.Contains(waiting(), "2 × NVIDIA H100-MIG-1G.10GB")) })
 	sliced := c.createOnSlice("sliced", "h100-mig-1g.10gb")
 	c.eventually(model.ReasonWaitingForAcceptance, func() string { return c.instance("sliced").Reason })
 	c.berth(strings.Fields(accept)...)
@@ -71,7 +71,7 @@ func TestOperatorChangesWorker(t *testing.T) {
 	}
 
 	// A memory size that jumps is no new hardware. The impossible size of the other GPU shows that the node has read both.
-	c.must(worker.Driver().Control(h100, "card@1=77", "mig@0=0", "memory@1=163840", "memory_bytes@0=18446744073709551615"))
+	c.must(worker.Driver().Control(h100, "card@1=77", "mig@0=3", "memory@1=163840", "memory_bytes@0=18446744073709551615"))
 	c.must(worker.Driver().SendXid(t.Context(), 0, 154))
 	c.eventually("true", func() string {
 		return fmt.Sprint(strings.Contains(c.berth("admin", "device", "ls"), "invalid memory size"))
@@ -119,4 +119,22 @@ func (c *testCluster) reboot(h *hosts.Host, lines ...string) {
 		n := c.node(h)
 		return fmt.Sprint(n.Ready && n.Facts.BootID != before)
 	})
+}
+
+// createOnSlice creates an instance that needs a MIG slice, and returns the id of the instance.
+func (c *testCluster) createOnSlice(name, gpuType string) string {
+	c.Helper()
+	instance, err := c.client().Instances.Create(c.Context(), model.CreateInstanceRequest{Name: name, Template: model.TemplateChoice{Name: "demo"},
+		Resources: model.ResourceRequest{GPUCount: new(1), GPUType: &gpuType, MemoryMiB: new(int64(64)), StorageMiB: new(int64(64))}})
+	c.must(err)
+	return instance.ID
+}
+
+func (c *testCluster) phase(instance string) string {
+	c.Helper()
+	i, err := c.client().Instances.Get(c.Context(), instance)
+	c.must(err)
+	run, err := c.client().Runs.Get(c.Context(), i.Run)
+	c.must(err)
+	return string(run.Phase)
 }

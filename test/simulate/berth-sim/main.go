@@ -1,5 +1,5 @@
 // Command berth-sim evaluates berth's scheduler on modeled clusters. It can replay recorded requests, simulate a lab's
-// year, exercise GPU topologies and MIG slices, or serve a checker over HTTP.
+// year, exercise GPU topologies, or serve a checker over HTTP.
 package main
 
 import (
@@ -30,6 +30,6 @@ daemon and no GPUs. berth-sim snapshot writes such files for a real cluster.
 
 Exit codes: 0 done, 1 error, 2 wrong usage or value.`,
 	}
-	root.AddCommand(traceCommand(a), churnCommand(a), yearCommand(a), plotCommand(), statsCommand(), migCommand(a), topologyCommand(a), serveCommand(a), snapshotCommand(a))
+	root.AddCommand(traceCommand(a), churnCommand(a), yearCommand(a), plotCommand(), statsCommand(), topologyCommand(a), serveCommand(a), snapshotCommand(a))
 	return root
 }

@@ -166,13 +166,9 @@ func (d *Driver) boot(ctx context.Context) error {
 		return err
 	}
 	d.records = 0
-	layouts, err := filepath.Glob(filepath.Join(d.dir, "mig-*")) // a reboot destroys all MIG instances
-	for _, name := range layouts {
-		err = errors.Join(err, os.Remove(name))
-	}
-	if err := errors.Join(err, d.newBootID(), os.WriteFile(d.mountNamespace(), nil, 0o600)); err != nil {
+	if err := errors.Join(d.newBootID(), os.WriteFile(d.mountNamespace(), nil, 0o600)); err != nil {
 		return err
 	}
-	_, err = runCommand(ctx, "", "unshare", "--mount="+d.mountNamespace(), "--propagation", "slave", "sh", "-euc", mountDriver, "sh", d.dir)
+	_, err := runCommand(ctx, "", "unshare", "--mount="+d.mountNamespace(), "--propagation", "slave", "sh", "-euc", mountDriver, "sh", d.dir)
 	return err
 }
