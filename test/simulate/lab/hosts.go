@@ -153,6 +153,7 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 		lease, untilMidnight := time.Duration(l.View().Meter(run.ID).GrantedMS)*time.Millisecond, (model.DayOf(run.Times.Assigned) + 1).Start().Sub(run.Times.Assigned)
 		at, h.containers = len(h.containers), append(h.containers, &container{task: l.taskOf(run), prepaid: min(lease, untilMidnight)})
 		h.logs[run.ID] = h.containers[at].task.job
+		h.containers[at].task.reservedFrom = l.ownReservationStart(run)
 	}
 	c := h.containers[at]
 	isNew := c.run == nil

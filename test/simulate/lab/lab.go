@@ -91,21 +91,29 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the state makes much garbage
 	l, err := newLab(ctx, c)
 	for err == nil && (l.now.Before(l.end) || len(l.open) > 0 && l.now.Before(l.end.Add(maxOvertime))) {
-		l.advance(l.nextWakeUp())
-		for len(l.agenda) > 0 && !l.agenda[0].at.After(l.now) {
-			next := l.agenda[0]
-			l.agenda = l.agenda[1:]
-			next.do()
-		}
-		l.tendServices()
-		err = errors.Join(l.settle(ctx), l.err, ctx.Err())
-		l.watchQueue()
-		l.watchIdleGPUs()
+		err = l.step(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("simulate %s: %w", words.Time(l.now), err)
 	}
 	return l.conclude(), nil
+}
+
+// step moves the clock to the next time at which something happens, lets it happen, and checks the outcome.
+func (l *lab) step(ctx context.Context) error {
+	l.advance(l.nextWakeUp())
+	for len(l.agenda) > 0 && !l.agenda[0].at.After(l.now) {
+		next := l.agenda[0]
+		l.agenda = l.agenda[1:]
+		next.do()
+	}
+
+	l.tendServices()
+	err := errors.Join(l.settle(ctx), l.err, ctx.Err())
+
+	l.watchQueue()
+	l.watchIdleGPUs()
+	return err
 }
 
 func newLab(ctx context.Context, c Config) (l *lab, err error) {

@@ -9,7 +9,7 @@ import (
 	"berth/test/support/tier"
 )
 
-var firstSeed = flag.Uint64("seed", 1, "seed of TestWeek and TestYear, and first seed of TestMonths")
+var firstSeed = flag.Uint64("seed", 1, "seed of TestWeek, TestOtherSizes and TestYear, and first seed of TestMonths")
 
 // goals hold in the long run. A single week or month may miss them.
 var goals = limits{idlePercent: 2, latePercent: 10}
@@ -38,12 +38,18 @@ var monthLimits = limits{
 
 // simulate runs one seed, and fails the test on any violation.
 func simulate(t *testing.T, days int, seed uint64, services string) *Result {
-	r, err := Run(t.Context(), Config{Days: days, Hosts: DefaultHosts, Seed: seed, Services: services})
+	return simulateConfig(t, Config{Days: days, Hosts: DefaultHosts, Seed: seed, Services: services})
+}
+
+// simulateConfig is simulate for any number of hosts.
+func simulateConfig(t *testing.T, c Config) *Result {
+	r, err := Run(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if t.Log("\n" + r.Tables(3)); len(r.Violations) > 0 {
-		t.Errorf("%d violations; to see all: berth-sim year --days %d --seed %d --services=%s -o json", len(r.Violations), days, seed, services)
+		t.Errorf("%d violations; to see all: berth-sim year --days %d --hosts %d --seed %d --services=%s -o json",
+			len(r.Violations), c.Days, c.Hosts, c.Seed, c.Services)
 	}
 	return r
 }
@@ -91,6 +97,18 @@ func TestMonths(t *testing.T) {
 	t.Log("\n" + Stats(results))
 	requireLimits(t, goals, results...)
 	requireLimits(t, monthLimits, results...)
+}
+
+// TestOtherSizes looks for violations in smaller and larger clusters. The limits on waiting times only apply to
+// DefaultHosts. From eight hosts on, the scheduler reserves more than one place at a time.
+func TestOtherSizes(t *testing.T) {
+	tier.Full(t, "year")
+	for _, hosts := range []int{2, 4, 8} {
+		t.Run(fmt.Sprint(hosts, " hosts"), func(t *testing.T) {
+			t.Parallel()
+			simulateConfig(t, Config{Days: 28, Hosts: hosts, Seed: *firstSeed})
+		})
+	}
 }
 
 // TestServices sends the same week of requests to services that stay awake and to services that sleep.

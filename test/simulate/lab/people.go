@@ -84,6 +84,9 @@ type task struct {
 	loopStops   int // like quickStops, but without the stops for a retry
 	volume      string
 	hasMadeRoom bool
+	// reservedFrom is from when all GPUs of the latest run were reserved for its owner, as known when the run was placed.
+	// It's zero if some weren't.
+	reservedFrom time.Time
 }
 
 func (l *lab) addPeople() {

@@ -43,6 +43,11 @@ type waitingRun struct {
 
 func (w *waitingRun) gpus() int { return w.job.gpus * max(1, w.Size) }
 
+// neededUntil returns the time until which a reservation may keep the run from starting at start.
+func (w *waitingRun) neededUntil(start time.Time) time.Time {
+	return start.Add(time.Hour + w.job.maxDuration)
+}
+
 func newQueueWatch() queueWatch {
 	return queueWatch{byID: map[string]*waitingRun{}, waits: map[string][]float64{}, planner: scheduler.NewPlanner()}
 }
@@ -178,11 +183,28 @@ func (l *lab) checkOverdueRuns() {
 			if isSenior && len(run.Devices) >= w.job.gpus { // even a higher priority takes GPUs back only from smaller runs
 				return false
 			}
-			return !run.Guaranteed && l.jobOf(run).kind != reservedWork && placedAt.After(w.heldAt) &&
+			return !run.Guaranteed && !l.startedByReservation(run, w) && placedAt.After(w.heldAt) &&
 				(run.Priority <= w.Priority && placedAt.After(overdueAt) && !isSenior || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
 		}
 		l.judgeOvertaking(w, (w.Priority > 0 || l.now.After(overdueAt)) && !l.isHeld(w, u) && l.isOvertaken(w, isLater))
 	}
+}
+
+// startedByReservation reports whether a run got its GPUs ahead of a waiting run because an admin had reserved them for
+// its owner. Such a run goes on after the reservation has ended.
+func (l *lab) startedByReservation(run *model.Run, w *waitingRun) bool {
+	from := l.taskOf(run).reservedFrom
+	if from.IsZero() {
+		return false
+	}
+	if !from.After(run.Times.Assigned) {
+		return true
+	}
+
+	// A reservation keeps others off its GPUs before it begins, so its holder can start early. A smaller run then only
+	// borrows the GPUs.
+	wasKeptOff := !from.After(w.neededUntil(run.Times.Assigned))
+	return wasKeptOff && len(run.Devices) >= w.gpus()
 }
 
 // judgeOvertaking reports a run that stays overtaken for too long. Behind a run with an older right, that's a near miss.
@@ -212,6 +234,6 @@ func (l *lab) hasOlderRightWaiting(run *model.Run) bool {
 
 // isOvertaken reports whether a run would fit without the later runs, and only without them.
 func (l *lab) isOvertaken(w *waitingRun, isLater func(*model.Run) bool) bool {
-	soon := l.now.Add(time.Hour + w.job.maxDuration) // reservations until then may keep the run waiting
+	soon := w.neededUntil(l.now)
 	return l.take(l.findRoom("", soon, isLater), w) && !l.take(l.findRoom("", soon, nil), w)
 }

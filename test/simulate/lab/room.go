@@ -45,6 +45,30 @@ func (l *lab) findRoom(user string, reservedBy time.Time, isGone func(*model.Run
 	return free
 }
 
+// ownReservationStart returns from when all GPUs of a run are reserved for its user, or zero if some aren't.
+func (l *lab) ownReservationStart(run *model.Run) time.Time {
+	var latest time.Time
+	for _, d := range run.Devices {
+		hasGPU := func(h model.ReservedHost) bool { return slices.Contains(h.GPUs, d.UUID) }
+
+		var first time.Time
+		for r := range state.Reservations(l.View()) {
+			isOwn := r.User == run.User && r.Until.After(l.now) && slices.ContainsFunc(r.Hosts, hasGPU)
+			if isOwn && (first.IsZero() || r.From.Before(first)) {
+				first = r.From
+			}
+		}
+
+		if first.IsZero() {
+			return time.Time{}
+		}
+		if first.After(latest) {
+			latest = first
+		}
+	}
+	return latest
+}
+
 // take removes the GPUs of a waiting run, or of its whole gang, from the fullest hosts that have enough. It reports
 // whether the run fits; if not, free is unchanged.
 func (l *lab) take(free room, w *waitingRun) bool {
