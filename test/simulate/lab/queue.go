@@ -30,15 +30,18 @@ type queueWatch struct {
 
 type waitingRun struct {
 	*model.Run
-	job            *job
-	since, seenAt  time.Time
-	expectedAt     time.Time // zero: nobody has asked, or the start was unknown
-	firstSince     time.Time // from when it is the longest-waiting run of its user
-	heldAt         time.Time // the latest time at which a budget held it back
-	overtakenSince time.Time // from when only later runs are in its way
-	wrongedSince   time.Time // like overtakenSince, but only while no run with an older right waits
-	unservedSince  time.Time // from when it fits on idle GPUs that no promise holds
-	reported       []string  // kinds of violations and near misses
+	job           *job
+	since, seenAt time.Time
+	expectedAt    time.Time // zero: nobody has asked, or the start was unknown
+	firstSince    time.Time // from when it is the longest-waiting run of its user
+	heldAt        time.Time // the latest time at which a budget held it back
+	// userFullAt and workspaceFullAt are the latest times at which runs that needn't make room for it filled the GPU limit
+	// of its user or workspace.
+	userFullAt, workspaceFullAt time.Time
+	overtakenSince              time.Time // from when only later runs are in its way
+	wrongedSince                time.Time // like overtakenSince, but only while no run with an older right waits
+	unservedSince               time.Time // from when it fits on idle GPUs that no promise holds
+	reported                    []string  // kinds of violations and near misses
 }
 
 func (w *waitingRun) gpus() int { return w.job.gpus * max(1, w.Size) }
@@ -186,8 +189,44 @@ func (l *lab) checkOverdueRuns() {
 			return !run.Guaranteed && !l.startedByReservation(run, w) && placedAt.After(w.heldAt) &&
 				(run.Priority <= w.Priority && placedAt.After(overdueAt) && !isSenior || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
 		}
-		l.judgeOvertaking(w, (w.Priority > 0 || l.now.After(overdueAt)) && !l.isHeld(w, u) && l.isOvertaken(w, isLater))
+		l.noteFullLimits(w, isLater)
+		hasPassed := func(run *model.Run) bool { return isLater(run) && !w.startedOutsideFullLimit(run) }
+		l.judgeOvertaking(w, (w.Priority > 0 || l.now.After(overdueAt)) && !l.isHeld(w, u) && l.isOvertaken(w, hasPassed))
 	}
+}
+
+// noteFullLimits records which GPU limits would hold a run back even without the later runs.
+func (l *lab) noteFullLimits(w *waitingRun, isLater func(*model.Run) bool) {
+	limits := w.job.owner.workspace
+	if limits.gpus == 0 && limits.userGPUs == 0 {
+		return
+	}
+
+	needed := usage{}
+	needed.add(w.Run, w.gpus())
+	for c := range l.containers() {
+		if c.run.Workspace == w.Workspace && !isLater(c.run) {
+			needed.add(c.run, len(c.run.Devices))
+		}
+	}
+
+	nextCheck := l.now.Add(3 * tick)
+	if limits.userGPUs > 0 && needed[w.User] > limits.userGPUs {
+		w.userFullAt = nextCheck
+	}
+	if limits.gpus > 0 && needed[w.Workspace] > limits.gpus {
+		w.workspaceFullAt = nextCheck
+	}
+}
+
+// startedOutsideFullLimit reports whether a run started while a limit held w back, and doesn't count toward that limit.
+// Such a run took nothing that w could have had.
+func (w *waitingRun) startedOutsideFullLimit(run *model.Run) bool {
+	placedAt := run.Times.Assigned
+	if placedAt.Before(w.workspaceFullAt) {
+		return run.Workspace != w.Workspace
+	}
+	return placedAt.Before(w.userFullAt) && run.User != w.User
 }
 
 // startedByReservation reports whether a run got its GPUs ahead of a waiting run because an admin had reserved them for
