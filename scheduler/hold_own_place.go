@@ -28,6 +28,43 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 	return len(r.ownPlaces) == 1 && !reservedPlaces[0].replacesEqualRun()
 }
 
+// ignorePreemptibleOnOwnPlace returns a run's earliest start on a host without the runs that have started on its own place
+// and that it can preempt. e is the start with them, which is the result if there are none.
+//
+// An own place lets other users' runs in. If a preemptible one made the place move to another host, the user's next small
+// run would preempt it, the place would move back, and all this would repeat for each GPU that gets free.
+func (r *round) ignorePreemptibleOnOwnPlace(h *host, d *demand, e *earliestStart) *earliestStart {
+	request := d.request
+	isOwn := func(a *allocation) bool { return a.run.User == request.User && !isEnding(a.run) }
+	canPreempt := func(a *allocation) bool {
+		startedLater := !request.WaitsSince.IsZero() && !a.run.Times.Assigned.Before(request.WaitsSince)
+		return startedLater && a.run.IsPreemptibleBy(request.Workspace, request.Priority)
+	}
+	if !slices.ContainsFunc(e.blockers, isOwn) || !slices.ContainsFunc(e.blockers, canPreempt) {
+		return e
+	}
+
+	rest := h.clone()
+	var remaining []allocation
+	for _, a := range r.forecastOf(h).allocations {
+		if canPreempt(&a) {
+			rest.release(&a)
+		} else {
+			remaining = append(remaining, a)
+		}
+	}
+	rest.forecast = &releaseForecast{allocations: remaining}
+
+	// If no other run is in the way, something has kept the run from preempting them, so it has to wait for them.
+	without := rest.findEarliestStart(d)
+	if without == nil || len(without.blockers) == 0 {
+		return e
+	}
+
+	without.free = e.free
+	return without
+}
+
 // maxOwnPlaces is the number of users for whom a round keeps own places (see markOwnPlace). Each user costs a search on
 // all hosts.
 const maxOwnPlaces = 32

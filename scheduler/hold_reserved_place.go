@@ -87,6 +87,7 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 		if e == nil {
 			continue
 		}
+		e = r.ignorePreemptibleOnOwnPlace(h, d, e)
 		if best == nil || r.isLikelySooner(e, best, d.request) {
 			bestHost, best = i, e
 		}
