@@ -13,6 +13,9 @@ import "slices"
 // goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
 // only the first user in the queue goes first. A run that replaces an equal run never goes first: a series of equal jobs
 // would pass its GPUs on from job to job.
+//
+// But a run that already goes first keeps that right. Going first gets it a better place, so if that place took the right
+// away again, runs would swap places in each round, and each swap is a log entry.
 func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goesFirst bool) {
 	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
 	waitsForOwnRun := func(res *reservedPlace) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }
@@ -24,6 +27,9 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 	}
 	if _, known := r.ownPlaces[user]; !known {
 		r.ownPlaces[user] = nil // imposeOwnPlaces stores the places when it lifts them
+	}
+	if reservedPlaces[0].request.HasReservedPlace {
+		return true
 	}
 	return len(r.ownPlaces) == 1 && !reservedPlaces[0].replacesEqualRun()
 }
