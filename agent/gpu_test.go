@@ -340,3 +340,47 @@ func TestClearedGPU(t *testing.T) {
 		h.cluster.check(t)
 	})
 }
+
+// Neither a restart of berthd nor an operator's order makes a GPU with a permanent defect healthy, even for a moment.
+func TestDefectKeepsAGPUOutOfService(t *testing.T) {
+	for reason, values := range map[string]map[gpu.Quantity]float64{
+		gpu.ReasonRemapFailed:        {gpu.RemapFailed: 1},
+		gpu.ReasonSRAMLimit:          {gpu.SRAMLimitExceeded: 1},
+		gpu.ReasonMemoryUnrepairable: {gpu.MemoryUnrepairable: 1},
+		gpu.ReasonRetiredPagesLimit:  {gpu.RetiredPagesCorrected: 64},
+	} {
+		t.Run(reason, func(t *testing.T) {
+			inSynctest(t, func(t *testing.T, h *host) {
+				h.gpus.SetSamples(gpu.Sample{UUID: uuid(0), Values: values})
+				d := h.startDaemon("")
+				advance(5 * time.Minute)
+
+				d.stop(t)
+				d = h.startDaemon("")
+				advance(5 * time.Minute)
+
+				h.cluster.clearDevice(uuid(0))
+				advance(5 * time.Minute)
+				d.stop(t)
+
+				found := false
+				_, reports := h.cluster.volumeAndHealthReports()
+				for _, report := range reports {
+					if report.Device != uuid(0) {
+						continue
+					}
+
+					hasDefect := report.Health == gpu.Unhealthy && report.Reason == reason
+					if found && !hasDefect {
+						t.Errorf("after the defect was found, the node reported %+v", report)
+					}
+					found = found || hasDefect
+				}
+				if !found {
+					t.Errorf("the defect wasn't reported: %+v", reports)
+				}
+				h.cluster.check(t)
+			})
+		})
+	}
+}

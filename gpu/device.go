@@ -38,8 +38,6 @@ type Device struct {
 	CanClear    bool      `json:"can_clear,omitempty" cbor:"480,keyasint,omitempty" doc:"whether berth admin device clear can clear the fault"`
 	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"warnings that don't affect scheduling"`
 	Tolerated   []string  `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" doc:"names of up to 8 host processes allowed to use the GPU alongside runs"`
-	// ReviewAt is the time at which the notice that the card should be replaced changes or ends; zero: never.
-	ReviewAt time.Time `json:"-" cbor:"470,keyasint,omitzero"`
 	// RepairOrder is the latest repair of the GPU. WithRepairDrains derives from it the drains that the repair needs.
 	RepairOrder *RepairOrder `json:"repair_order,omitempty" cbor:"460,keyasint,omitempty" doc:"most recent repair, if any"`
 	// EvictedAt is the time at which a run was last moved off the device, because of a fault or because a program (not a

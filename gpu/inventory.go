@@ -61,15 +61,8 @@ type Info struct {
 	Unusable       string `json:"unusable,omitempty" cbor:"14,keyasint,omitempty" max:"name"`
 	UnusableAdvice string `json:"unusable_advice,omitempty" cbor:"16,keyasint,omitempty"`
 	UnifiedMemory  bool   `json:"unified_memory,omitempty" cbor:"17,keyasint,omitempty" doc:"whether the GPU uses the node's memory, so that GPU memory counts toward a run's memory limit"`
-	// Board is empty for a MIG device.
-	Board Board `json:"board,omitzero" cbor:"470,keyasint,omitzero"`
-}
-
-// Board identifies the board of a GPU for its vendor. Values that the driver doesn't give are empty.
-type Board struct {
-	Serial     string `json:"serial,omitempty" cbor:"1,keyasint,omitempty" max:"board" doc:"serial number printed on the board, shared by all its GPUs; most consumer cards don't have one"`
-	PartNumber string `json:"part_number,omitempty" cbor:"2,keyasint,omitempty" max:"board"`
-	Firmware   string `json:"firmware,omitempty" cbor:"3,keyasint,omitempty" max:"board" doc:"VBIOS version"`
+	// Serial is empty for a MIG device, and if the driver doesn't report one.
+	Serial string `json:"serial,omitempty" cbor:"470,keyasint,omitempty" max:"serial" doc:"serial number printed on the board, shared by all its GPUs; most consumer cards don't have one"`
 }
 
 // AddMessage adds a sentence to Message.

@@ -30,7 +30,7 @@ func (i *Info) NewSlice(profile string, memoryMiB int64) Info {
 	s.UUID = ""
 	s.Parent = i.UUID
 	s.Unusable = ""
-	s.Board = Board{}
+	s.Serial = ""
 
 	s.Profile = profile
 	s.MemoryMiB = memoryMiB

@@ -3,8 +3,36 @@ package gpu
 import "slices"
 
 // A reason is the machine-readable cause of a Fault, which keeps runs off a device, or of a Notice, which only informs
-// operators. This file groups the reasons by how berth treats them. cardfaults.go has the reasons that point to a defect
-// of the physical card.
+// operators. This file groups the reasons by how berth treats them.
+
+// Reasons of hardware faults that need no special treatment.
+const (
+	ReasonDoubleBitECC      = "ecc_double_bit"
+	ReasonRemapPending      = "row_remap_pending"
+	ReasonRetirementPending = "page_retirement_pending"
+	ReasonInfoROMCorrupt    = "inforom_corrupt"
+	ReasonSimulatedFault    = "simulated_fault"
+)
+
+// The driver numbers the errors of GPUs and of switches between GPUs. The reason of the resulting fault is a
+// prefix and this number, such as xid_79.
+const (
+	ReasonPrefixGPUError    = "xid_"
+	ReasonPrefixSwitchError = "sxid_"
+)
+
+// Reasons of faults of memory that can't be repaired.
+const (
+	ReasonRemapFailed        = "row_remap_failed"
+	ReasonSRAMLimit          = "sram_limit"
+	ReasonMemoryUnrepairable = "memory_unrepairable"
+)
+
+// defectReasons are the reasons of faults for which the vendor takes a card back at once, after its own diagnosis.
+var defectReasons = []string{ReasonRemapFailed, ReasonSRAMLimit, ReasonMemoryUnrepairable, ReasonRetiredPagesLimit}
+
+// IsDefect reports whether no reset and no reboot ends the fault for good, so that the card must be replaced.
+func (f Fault) IsDefect() bool { return slices.Contains(defectReasons, f.Reason) }
 
 // Reasons of faults for which StopsAllPrograms is true. These faults have no severity.
 const (

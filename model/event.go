@@ -20,5 +20,7 @@ type Event struct {
 	InstanceName string `json:"instance_name,omitempty" cbor:"871,keyasint,omitempty" doc:"instance name at the time of the event"`
 	Owner        string `json:"owner,omitempty" cbor:"872,keyasint,omitempty" doc:"owner of the instance or volume at the time of the event"`
 
+	Serials []string `json:"serials,omitempty" cbor:"12,keyasint,omitempty" doc:"serial numbers of the GPUs that the event is about, if they have any"`
+
 	Notification *Notification `json:"notification,omitempty" cbor:"220,keyasint,omitempty" doc:"notification sent for this event, if any"`
 }

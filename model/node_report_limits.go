@@ -27,7 +27,7 @@ const (
 	MaxNodeOrphans   = 100        // quarantined containers: they have no run, and wait for an operator
 	MaxNodeRuns      = 4096       // live runs in a heartbeat; a bridge of Linux connects 1023 containers
 	maxLifetimes     = 256        // final run times in a report
-	maxBoardText     = 30         // bytes of a serial number, a part number or a version of firmware
+	maxSerialText    = 30         // bytes of a serial number
 	maxNodeCapacity  = 1 << 40    // of each resource: a sum over all nodes can't overflow
 )
 
@@ -39,7 +39,7 @@ var reportLimits = map[string]int{
 	"message": MaxReportText, "name": MaxName, "slug": MaxSlug, "text": MaxText, "image": MaxImageReference,
 	"devices": MaxNodeDevices, "links": MaxNodeLinks, "gpus": MaxGPUCount,
 	"images": MaxNodeImages, "orphans": MaxNodeOrphans, "changes": MaxReportChanges, "ports": MaxPorts, "shares": MaxShares, "workspaces": MaxShareWorkspaces,
-	"capacity": maxNodeCapacity, "ranks": MaxGangSize, "notices": gpu.MaxNotices, "board": maxBoardText,
+	"capacity": maxNodeCapacity, "ranks": MaxGangSize, "notices": gpu.MaxNotices, "serial": maxSerialText,
 	"part": MaxReportText / 2, "percent": 100, "tolerated": gpu.MaxTolerated, "lifetimes": maxLifetimes,
 }
 

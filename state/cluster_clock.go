@@ -32,7 +32,6 @@ func (c *ResetClock) apply(t *entryTx) error {
 			t.runs.redate(r, ahead)
 		}
 	}
-	t.cards.redate(ahead)
 	t.devices.redate()
 	for m := range billing.Meters.All(t) {
 		t.books().Redate(m)

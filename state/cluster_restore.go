@@ -190,7 +190,6 @@ func (t restorer) reconcile(present View) {
 		}
 	}
 	t.restoreAudits(present)
-	t.cards.restore(present)
 	for old := range nodes.Scan(t, "id") {
 		if present.Node(old.ID) == nil {
 			continue

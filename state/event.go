@@ -36,6 +36,15 @@ func (t *entryTx) addEvent(e model.Event) {
 
 // addEventOf adds an event about a row.
 func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
+	// Users don't manage the volumes of an array's members.
+	if v, ok := row.(*model.Volume); ok && v.Array != "" && !v.IsLost() {
+		return
+	}
+	t.addEvent(t.eventOf(kind, row, reason, message))
+}
+
+// eventOf returns an event about a row, for callers that set more fields before addEvent.
+func (t *entryTx) eventOf(kind string, row any, reason, message string) model.Event {
 	e := model.Event{Type: kind, Reason: reason, Message: message}
 	switch r := row.(type) {
 	case *model.Run:
@@ -45,15 +54,13 @@ func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
 		e.Object, e.Workspace, e.Instance, e.Job = r.ID, r.Workspace, r.ID, cmp.Or(r.Array, r.Group)
 		e.InstanceName, e.Owner = r.Name, r.Owner
 	case *model.Volume:
-		if r.Array != "" && !r.IsLost() { // users don't manage the volumes of an array's members
-			return
-		}
 		e.Object, e.Workspace, e.Instance, e.Node = r.ID, r.Workspace, r.Instance, r.Node
 		e.InstanceName, e.Owner = r.Name, r.Owner
 	case *model.Node:
 		e.Object, e.Node = r.ID, r.ID
 	case *gpu.Device:
 		e.Object, e.Node = r.UUID, r.Node
+		e.Serials = t.devices.serials(r)
 	case *model.Workspace:
 		e.Object, e.Workspace = r.ID, r.ID
 	case *model.Key:
@@ -65,7 +72,7 @@ func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
 	case *model.JoinToken:
 		e.Object = r.ID
 	}
-	t.addEvent(e)
+	return e
 }
 
 // storeEvents writes the events of the entry, and deletes the oldest rows beyond Capacity.Events. Only whole rows are

@@ -87,7 +87,6 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	billing.JobAccounts,
 	reservations,
 	targets, notificationQueue,
-	cards,
 	billing.CommittedSums, billing.Unsettled,
 	removedUsers,
 	obsoleteFiles, backups, backupFailures, backupWarnings,

@@ -201,6 +201,5 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	}
 	t.runs.applyGuarantees()
 	t.runs.updatePlaceWarnings()
-	t.cards.updateAll()
 	return nil
 }

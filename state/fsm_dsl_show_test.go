@@ -40,8 +40,6 @@ func (w *world) show(l *line) (string, bool) {
 		for d := range v.Devices() {
 			out.WriteString(showDevice(d))
 		}
-	case "cards":
-		out.WriteString(showCards(v, id, l.get("serial", "")))
 	case "nodes":
 		for n := range v.Nodes() {
 			out.WriteString(showNode(n))

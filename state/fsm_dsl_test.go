@@ -556,7 +556,7 @@ func parseInventory(t testing.TB, text string) *gpu.Inventory {
 		p = append(p, []string{"", "A100-SXM4-80GB", "81920", ""}[min(len(p), 4):]...)
 		uuid, address, _ := strings.Cut(p[0], "@")
 		uuid, serial, _ := strings.Cut(uuid, "#")
-		inv.Devices = append(inv.Devices, gpu.Info{UUID: uuid, Board: gpu.Board{Serial: serial}, PCIBusID: address, Index: i, Type: p[1], Vendor: "NVIDIA",
+		inv.Devices = append(inv.Devices, gpu.Info{UUID: uuid, Serial: serial, PCIBusID: address, Index: i, Type: p[1], Vendor: "NVIDIA",
 			MemoryMiB: number(t, p[2]), Unusable: p[3], Parent: parent, UnifiedMemory: p[1] == "GB10"})
 	}
 	return inv

@@ -54,7 +54,6 @@ var invariantsAll = func() []invariant {
 		{reservationsHold, []string{reservations.Name, r, w, members.Name}}, {calendarTicked, nil},
 		{guaranteesHold, []string{r, w}}, {guaranteesCovered, []string{w}}, {reclaimsHold, []string{r}},
 		{savedFilesReturn, []string{r}}, {deletionsAnnounced, []string{v, i}}, {oneClockHolds, []string{i, r, w}},
-		{cardsHold, []string{d, cards.Name}},
 		{usersStay, []string{knownUsers.Name, members.Name}},
 		{removalsHold, []string{removedUsers.Name, members.Name}}, {formerUsersRunNothing, []string{i, r}},
 		{spaceHolds, []string{usedSpaces.Name}}, {storageSumsHold, []string{v, backups.Name}}, {grantsHold, nil}, {livesPaid, nil},

@@ -40,7 +40,6 @@ var wanted = []string{
 	"node fenced and heard again", "node removed", "node joined anew",
 	"data lost with its node", "quarantined container ended", "token refused",
 	"became guaranteed", "warned about lent GPUs", "keeps lent GPUs after a warning", "gave GPUs back", "made room for a passed run", "waits anew after giving GPUs back",
-	"card to be replaced",
 	"placed on a slice", "slice destroyed",
 	"reserved", "reservation moved", "reservation ended", "kept off a reservation",
 	"placed before a reservation", "placed in an own reservation", "stopped for a reservation",

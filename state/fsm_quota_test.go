@@ -30,7 +30,6 @@ var tableBounds = map[string]string{
 	"backup_failures": "one for each subject",
 	"backup_warnings": "one for each owner in a workspace",
 	"cache_clears":    "one for each member, service key or cluster admin in a workspace",
-	"cards":           "maxNodeCards for each node, and maxRemovedNodeCards",
 	"removed_users":   "one row for each workspace and user; only cluster admins add users, and the rows of programs go with their keys",
 	"sign_outs":       "as removed_users, with maxSignOuts in each row",
 	"users":           "only cluster admins and the identity provider bring in new names",

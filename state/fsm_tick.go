@@ -73,7 +73,6 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, nextResume, t.volumes.resume),
 		newTimer(t, nextAbandonment, t.runs.tickAbandonment),
 		newTimer(t, firstDue(devices, "drain_due", drainDueAt), t.devices.tickDrains),
-		newTimer(t, firstDue(devices, "review", deviceReviewAt), t.cards.tick),
 		newTimer(t, firstDue(instances, "expiring", jobDueAt), t.retention.tick),
 		newTimer(t, firstDue(nodes, "lost", lostNodeDueAt), t.nodes.removeLost),
 		newTimer(t, firstDue(imageNames, "due", setupImageDueAt), t.expireSetupImage),

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"berth/gpu"
 	"berth/internal/message"
 	"berth/model"
 	"berth/state/billing"
@@ -45,8 +44,6 @@ type entryTx struct {
 	staleJobs       idQueue        // jobs that may have ended or started again, for retentionRules.updateAll
 	staleImages     idQueue        // digests of images that an instance has stopped using, for dropReplacedImages
 	withdrawnStarts idQueue        // instances that have got a run with a withdrawn image, for cancelWithdrawnStarts
-	staleCards      []cardKey      // GPUs whose devices the entry has written, for cardRules.updateAll
-	cardNotes       []cardNote     // for cardRules.updateAll
 	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees
 	staleWarnings   []string       // ids of nodes, for runRules.updatePlaceWarnings
 
@@ -106,9 +103,6 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 	if to == backups {
 		t.noteImageUse(imageOfBackup(rowAs[model.Backup](was)), imageOfBackup(rowAs[model.Backup](row)))
 	}
-	if to == devices {
-		t.cards.noteDevice(rowAs[gpu.Device](was), rowAs[gpu.Device](row))
-	}
 	t.noteGuaranteeChange(was, row)
 	t.noteWarningChange(was, row)
 	if row == nil && (to == instances || to == volumes || to == reservations) {
@@ -135,7 +129,6 @@ type (
 	restorer        struct{ *entryTx }
 	arrayRules      struct{ *entryTx }
 	calendarRules   struct{ *entryTx } // reservations
-	cardRules       struct{ *entryTx } // histories of GPUs
 	retentionRules  struct{ *entryTx } // the deletion of ended jobs
 )
 
@@ -155,7 +148,6 @@ type rules struct {
 	restorer     restorer
 	arrays       arrayRules
 	calendar     calendarRules
-	cards        cardRules
 	retention    retentionRules
 }
 
@@ -164,7 +156,7 @@ func withRules(t *entryTx) *entryTx {
 	t.rules = rules{
 		runRules{t}, placer{t}, restarter{t}, instanceRules{t}, dependencyRules{t}, deviceRules{t}, volumeRules{t},
 		nodeRules{t}, orphanRules{t}, keyRules{t}, workspaceRules{t}, restorer{t}, arrayRules{t}, calendarRules{t},
-		cardRules{t}, retentionRules{t},
+		retentionRules{t},
 	}
 	return t
 }

@@ -27,8 +27,6 @@ var devices = &memdb.Table[gpu.Device]{Name: "devices", Indexes: []memdb.Index[g
 		return memdb.KeyIf(d.RunFailures.AreSuspicious() && d.RunsFailSince.IsZero(), d.UUID)
 	}},
 	{Name: "drain_due", Key: func(d *gpu.Device) []byte { return dueKey(drainDueAt(d), d.UUID) }},
-	// review: by the time at which the advice to replace the GPU changes or ends
-	{Name: "review", Key: func(d *gpu.Device) []byte { return dueKey(d.ReviewAt, d.UUID) }},
 	// repair: the devices with an active repair, or with the drain of a repair
 	{Name: "repair", Key: func(d *gpu.Device) []byte {
 		return memdb.KeyIf(d.RepairOrder.IsActive() || d.RepairDrain() != "", d.Node, d.UUID)
@@ -165,6 +163,7 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 	e := model.Event{Type: "device.released", Object: d.UUID, Run: rel.Run, Node: node, Message: t.devices.name(d) + " released"}
 	if rel.Stuck {
 		e.Type, e.Reason, e.Message = "device.stuck", "release_unconfirmed", t.name(&n)+": "+n.Holders[i].Message
+		e.Serials = t.serials(&n)
 	}
 	t.addEvent(e)
 	t.updateUnreleased(run)

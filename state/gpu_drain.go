@@ -85,7 +85,6 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	t.putDrained(&n)
 	if isNews {
 		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" has been drained "+drain.Describe())
-		t.cards.addNote(&n, gpu.CardDrained, "drained "+drain.Describe(), "")
 	}
 	t.enforceDeadlines(&n)
 }
@@ -230,7 +229,6 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 	if n.IsDrained() {
 		note += ", but the GPU is still " + n.DescribeDrains()
 		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+": "+note)
-		t.cards.addNote(&n, gpu.CardDrained, note, "")
 		return
 	}
 	for _, enabled := range slices.AppendSeq([]*gpu.Device{&n}, devices.Scan(t, "parent", d.UUID)) {
@@ -239,7 +237,6 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 		t.put(&tested)
 	}
 	t.addEventOf("device.enabled", &n, "", t.name(&n)+": "+note)
-	t.cards.addNote(&n, gpu.CardEnabled, note, "")
 }
 
 // drainDueAt returns when a Tick (the leader's command for work that is due) has to stop the runs of a drained GPU, or

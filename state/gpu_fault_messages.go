@@ -122,7 +122,9 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 			}
 			if message != "" {
 				isTold[run.ID] = true
-				t.addEventOf("run.gpu_faulty", run, d.ShownProblem().Reason, message)
+				e := t.eventOf("run.gpu_faulty", run, d.ShownProblem().Reason, message)
+				e.Serials = t.serials(d)
+				t.addEvent(e)
 			}
 		}
 	}

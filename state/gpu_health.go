@@ -22,9 +22,7 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	d.Cleared = t.epoch()
 	t.devices.put(&d)
 	t.devices.resume(&d)
-	note := "faults cleared by " + t.env.Principal
-	t.addEventOf("device.cleared", &d, "", t.devices.name(&d)+": "+note)
-	t.cards.addNote(&d, gpu.CardCleared, note, "")
+	t.addEventOf("device.cleared", &d, "", t.devices.name(&d)+": faults cleared by "+t.env.Principal)
 	return nil
 }
 
@@ -34,7 +32,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	if d == nil || d.Node != node {
 		return
 	}
-	d = t.setNotices(d, joinNotices(d.Notices, h.Notices))
+	d = t.setNotices(d, h.Notices)
 	n := *d
 	n.Tolerated = h.Tolerated
 	if h.HealthCheck != nil {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -26,6 +27,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 		case old.Node == node.ID:
 			n = *old
 			n.Info, n.Missing, n.LeftHost, n.ReplacedBy = info, false, false, ""
+			// The driver may fail to read the serial number of a broken GPU, which is when its events need it.
+			n.Serial = cmp.Or(info.Serial, old.Serial)
 		case old.LeftHost && len(old.Holders) == 0:
 			moved, from = append(moved, info.UUID), old.Node
 			n.Drains = old.Drains // a move repairs nothing, so a GPU that was taken out of use stays so
@@ -89,7 +92,7 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 		switch {
 		case n.ReplacedBy != "":
 			t.nodes.revokeGPU(&n)
-			t.addEvent(model.Event{Type: "device.replaced", Object: n.ReplacedBy, Node: node.ID,
+			t.addEvent(model.Event{Type: "device.replaced", Object: n.ReplacedBy, Node: node.ID, Serials: t.serials(&n),
 				Message: fmt.Sprintf("%s was replaced by %s (previously %s)", t.name(&n), n.ReplacedBy, n.UUID)})
 		case !d.Missing && devices.Get(t, "id", d.UUID) != nil:
 			missing, names = append(missing, &n), append(names, t.name(&n))
@@ -98,7 +101,10 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 	if len(missing) == 0 {
 		return
 	}
-	t.addEventOf("device.missing", missing[0], gpu.ReasonMissing, "the driver no longer detects "+shortList(names))
+
+	e := t.eventOf("device.missing", missing[0], gpu.ReasonMissing, "the driver no longer detects "+shortList(names))
+	e.Serials = t.serials(missing...)
+	t.addEvent(e)
 	t.addRunFaultEvents(missing...)
 }
 

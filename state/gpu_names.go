@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"berth/gpu"
@@ -20,8 +21,23 @@ func deviceName(in memdb.Reader, d *gpu.Device) string {
 	return d.NameOn(node)
 }
 
-// hardwareCommand matches a suggested command and the ID that it acts on. It omits "device export", which is about a
-// physical card wherever that's installed.
+// serials returns the serial numbers of devices, without duplicates. A MIG slice has the serial number of its GPU.
+func (t deviceRules) serials(list ...*gpu.Device) []string {
+	var serials []string
+	for _, d := range list {
+		serial := d.Serial
+		if parent := devices.Get(t, "id", d.Parent); parent != nil && parent.Node == d.Node {
+			serial = parent.Serial
+		}
+
+		if serial != "" && !slices.Contains(serials, serial) {
+			serials = append(serials, serial)
+		}
+	}
+	return serials
+}
+
+// hardwareCommand matches a suggested command and the ID that it acts on.
 var hardwareCommand = regexp.MustCompile(`(berth admin (?:device (?:clear|enable|get|repair)|node accept) )([\w-]+)`)
 
 // WithHardwareNames replaces GPU UUIDs and node IDs with names in the commands that a message suggests. Agents and

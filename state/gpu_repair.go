@@ -100,11 +100,8 @@ func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.Repair
 	case gpu.RepairSucceeded:
 		t.resume(devices.Get(t, "id", d.UUID))
 		t.addEventOf("device.repaired", d, string(o.Method()), t.name(d)+" repaired: "+message)
-		t.cards.addNote(d, gpu.CardRepaired, "repaired: "+message, o.Method())
 	case gpu.RepairFailed:
-		note := "failed to repair " + t.name(d) + ": " + message
-		t.addEventOf("device.repair_failed", d, string(o.Method()), note)
-		t.cards.addNote(d, gpu.CardRepairFailed, note, o.Method())
+		t.addEventOf("device.repair_failed", d, string(o.Method()), "failed to repair "+t.name(d)+": "+message)
 	default:
 		t.addEventOf("device.repair_canceled", d, string(o.Method()), "repair of "+t.name(d)+" "+message)
 	}

@@ -54,7 +54,6 @@ func (m *modelRun) operate(t *rapid.T) {
 		m.do(t, &ReapOrphan{Node: node, Container: one(t, containers, "container")}, by)
 	case 12:
 		m.do(t, &ClearDevice{UUID: one(t, hardware[hostOf(node)], "device").UUID}, by)
-		m.wearOut(t)
 	case 13:
 		m.do(t, &ForgetDevice{UUID: one(t, hardware[hostOf(node)], "device").UUID}, by)
 	default:
@@ -210,7 +209,6 @@ func (p paths) noteNodes(before, after View, cmd Command, res Result) {
 		if old != nil && d != nil && old.RepairOrder.IsActive() && d.RepairOrder != nil && d.RepairOrder.Step != old.RepairOrder.Step {
 			p.count(true, "repair: "+string(old.RepairOrder.Step)+", then "+string(d.RepairOrder.Step))
 		}
-		p.count(d != nil && !d.ReviewAt.IsZero(), "card to be replaced")
 	}
 	for old, r := range changes(before, after, reapOrders) {
 		_, removes := cmd.(*RemoveNode)

@@ -52,7 +52,6 @@ func (t nodeRules) drop(n *model.Node) {
 	}
 	nodes.Delete(t, n)
 	removedNodes.Put(t, &removedNode{Node: n.ID, Name: n.Name, At: t.at, IsLost: n.IsLost})
-	t.cards.noteRemovedNode(n.ID)
 }
 
 // checkRemoval returns what prevents the removal of a node, and how to solve that.

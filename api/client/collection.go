@@ -120,7 +120,6 @@ type ListOptions struct {
 	Others     bool   // queue: also the runs of workspaces that the caller may not see
 	Node       string // runs, devices, metrics, images, shares: id or name
 	State      string // devices
-	Serial     string // cards
 	Object     string // events, audit: id of the changed object
 	Actor      string // audit: user
 	Action     string // audit: such as delete_instance
@@ -135,7 +134,7 @@ func (o ListOptions) query() params {
 		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest,
 		"current": o.Current, "max_waiting": o.MaxWaiting, "max_ended": o.MaxEnded, "volume": o.Volume, "detached": o.Detached,
 		"node": o.Node, "state": o.State, "object": o.Object, "actor": o.Actor, "action": o.Action,
-		"array": o.Array, "after": o.After, "consistency": o.Consistency, "others": o.Others, "serial": o.Serial,
+		"array": o.Array, "after": o.After, "consistency": o.Consistency, "others": o.Others,
 	}
 }
 

@@ -15,7 +15,7 @@ func Register(r *api.Router) {
 		registerNodes, registerDevices, registerNodeActions, registerShares, registerEvents, registerTemplates, registerInstances,
 		registerInstanceActions, registerUploads, registerRuns, registerMetrics, registerVolumes, registerExec,
 		registerLogs, registerFiles, registerQueue, registerReservations, registerNotifications,
-		registerTimeline, registerAudit, registerCards, registerJoinTokens, registerUsers, registerIdentity,
+		registerTimeline, registerAudit, registerJoinTokens, registerUsers, registerIdentity,
 		registerRunResults, registerJobResults, registerJobMetrics, registerDryRun, registerExplain, registerRetention,
 		registerJobAgain, registerEndpoints, registerInstanceCreate, registerInstanceUpdate, registerOwnershipTransfer,
 		registerWait, registerNodeHealthCheck, registerLedger, registerBackups, registerSaveImage,

@@ -4,16 +4,6 @@ package openapi
 
 // enums has the constants of string types, by package and name of the type.
 var enums = map[string][]string{
-	"berth/gpu.CardEntryKind": {
-		"installed",
-		"removed",
-		"fault",
-		"cleared",
-		"drained",
-		"enabled",
-		"repaired",
-		"repair_failed",
-	},
 	"berth/gpu.EventKind": {
 		"xid",
 		"sxid",

@@ -199,7 +199,7 @@ var singleObjects = map[string]string{
 	"audit": "audit/{number}", "cluster/servers": "cluster/servers/{node}", "cluster/tokens": "cluster/tokens/{id}", "devices": "devices/{uuid}",
 	"events": "events/{id}", "images": "images/{reference}?node={node}", "instances?workspace=*": "instances/{id}", "keys": "keys/{id}", "nodes": "nodes/{id}",
 	"prices": "prices/{resource}?gpu_type={gpu_type}", "registries": "registries/{host}", "runs?workspace=*": "runs/{id}", "shares": "shares/{name}?node={node}",
-	"reservations": "reservations/{name}", "cards": "cards/{uuid}", "volumes/root%2Fi/backups?workspace=lab": "backups/{id}",
+	"reservations": "reservations/{name}", "volumes/root%2Fi/backups?workspace=lab": "backups/{id}",
 	"templates": "templates/{name}", "users": "users/{name}", "volumes?workspace=*": "volumes/{id}", "workspaces": "workspaces/{id}",
 	"withdrawn-images":       "withdrawn-images/{digest}",
 	"notification-targets":   "notification-targets/{id}",

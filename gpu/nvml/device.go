@@ -115,7 +115,7 @@ func (s *server) readDevice(index int) (*device, nvml.Return) {
 			d.info.Capability = fmt.Sprintf("%d.%d", major, minor)
 		}
 	}
-	d.info.Board = s.readBoard(handle)
+	d.info.Serial = s.readSerial(handle)
 	d.info.NUMANode = numaNode(s.settings.Root, d.info.PCIBusID)
 	return d, nvml.SUCCESS
 }

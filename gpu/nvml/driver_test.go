@@ -45,10 +45,10 @@ func TestInventoryOfADriver(t *testing.T) {
 	device := gpu.Info{
 		UUID: gpuUUID(0), Model: "NVIDIA A100-SXM4-80GB", Type: "A100-SXM4-80GB", Vendor: "NVIDIA",
 		MemoryMiB: 81920, PCIBusID: "00000000:07:00.0", NUMANode: -1, Capability: "8.0",
-		Board: gpu.Board{Serial: "1320000000000", PartNumber: "692-2G506-0210-002", Firmware: "92.00.36.00.10"},
+		Serial: "1320000000000",
 	}
 	second := device
-	second.Board.Serial = "1320000000001"
+	second.Serial = "1320000000001"
 	second.UUID, second.Index, second.Minor, second.PCIBusID, second.NUMANode = gpuUUID(1), 1, 1, "00000000:0F:00.0", 1
 	want := gpu.Inventory{
 		Source: "nvml", DriverVersion: "550.54.15", CUDAVersion: "12.4", Devices: []gpu.Info{device, second},

@@ -106,7 +106,7 @@ func simulateDevice(node string, index int, model Model) gpu.Info {
 		NUMANode:   index / perCPU,
 		Capability: model.Capability,
 		Simulated:  true,
-		Board:      gpu.Board{Serial: simulatedSerial(node, index)},
+		Serial:     simulatedSerial(node, index),
 	}
 }
 

@@ -51,9 +51,8 @@ func (c *testCluster) nodes(name string) string {
 	return strings.TrimSpace(out.String())
 }
 
-// otherNotices matches the notices about a card that earlier parts of a test have broken several times, and about a driver
-// that has answered late because the machine is busy.
-var otherNotices = regexp.MustCompile(`(; )?(card should be replaced \(\d+ faults in 30 days\)|GPU driver is responding slowly[^;\n]*)`)
+// otherNotices matches the notice about a driver that has answered late because the machine is busy.
+var otherNotices = regexp.MustCompile(`(; )?GPU driver is responding slowly[^;\n]*`)
 
 // list returns a line for each device of the first host, without the columns of the host and the source, and without otherNotices.
 func (c *testCluster) list() string {
@@ -173,24 +172,21 @@ func testReboot(c *testCluster) {
 		c.Errorf("after the boot:\n%s", c.berth("admin", "device", "ls", "-o", "wide"))
 	}
 	c.berth("admin", "device", "forget", uuid(3))
-	c.checkCards()
+	c.checkSerialsInEvents()
 }
 
-// checkCards checks the histories after testReboot. The card that was GPU 0 has had the faults of the earlier tests.
-func (c *testCluster) checkCards() {
+// checkSerialsInEvents searches the events by serial number after testReboot. The card that was GPU 0 has had the faults
+// of the earlier tests.
+func (c *testCluster) checkSerialsInEvents() {
 	c.Helper()
-	for serial, wanted := range map[string][]string{
-		"1320000000000": {uuid(0), "692-2G506-0210-002", "92.00.36.00.10", c.first().Name + "/1",
-			"driver lost contact with GPU 0", "(Xid 79)", "driver 550.54.15", "faults in 30 days"},
-		"1320000000002": {uuid(2), "removed from " + c.first().Name + "/2"}, // replaced
-		"1320000000003": {uuid(3), "removed from " + c.first().Name + "/3"}, // forgotten
+	events := c.berth("events", "--last", "0", "-o", "wide")
+	for _, want := range []string{
+		`device.unhealthy .*driver lost contact with GPU 0.* 1320000000000 `,
+		`device.replaced .* 1320000000002 `,
+		`device.missing .* 1320000000003 `,
 	} {
-		report := c.berth("admin", "device", "export", serial)
-		c.Log(report)
-		for _, want := range wanted {
-			if !strings.Contains(report, want) {
-				c.Errorf("the report of card %s lacks %q", serial, want)
-			}
+		if !regexp.MustCompile(want).MatchString(events) {
+			c.Errorf("no event matches %q:\n%s", want, events)
 		}
 	}
 }

@@ -16,17 +16,16 @@ var vendorWords = []string{"nvidia-smi", "Xid", "/dev/nvidia", "NVML"}
 // vendorFiles lists the files and folders that may contain vendorWords, with the reasons. gpu/DESIGN.md says where the
 // words of a vendor belong.
 var vendorFiles = map[string]string{
-	"gpu/nvml/":                        "the driver of NVIDIA",
-	"gpu/cuda/":                        "the test of NVIDIA's GPUs",
-	"gpu/simulated/simulated.go":       "programs look for the device nodes of NVIDIA",
-	"daemon/demo/simhost/commands.go":  "the first command that visitors of the demo type",
-	"metrics/driver.go":                "published metrics",
-	"metrics/dcgm.go":                  "published metrics",
-	"agent/doctor/nvidia.go":           "checks of nodes, also without berthd",
-	"cmd/berth/workload/":              "examples with programs of users",
-	"cmd/berth/cli/unknowncommand.go":  "commands of other programs that people type",
-	"cmd/berth/admin/device_export.go": "what the vendor of a card asks for",
-	"cmd/berth/admin/device.go":        "help for people who search for the word",
+	"gpu/nvml/":                       "the driver of NVIDIA",
+	"gpu/cuda/":                       "the test of NVIDIA's GPUs",
+	"gpu/simulated/simulated.go":      "programs look for the device nodes of NVIDIA",
+	"daemon/demo/simhost/commands.go": "the first command that visitors of the demo type",
+	"metrics/driver.go":               "published metrics",
+	"metrics/dcgm.go":                 "published metrics",
+	"agent/doctor/nvidia.go":          "checks of nodes, also without berthd",
+	"cmd/berth/workload/":             "examples with programs of users",
+	"cmd/berth/cli/unknowncommand.go": "commands of other programs that people type",
+	"cmd/berth/admin/device.go":       "help for people who search for the word",
 }
 
 // checkVendorWords reports files with words of NVIDIA, and exceptions that are no longer necessary.

@@ -14,8 +14,7 @@ import (
 func DeviceCommand(a *cli.App) *cobra.Command {
 	return a.Group("device", "Inspect, drain and repair GPUs", []string{"devices", "dev", "gpu", "gpus"}, deviceNames,
 		deviceListCommand(a), deviceGetCommand(a), deviceDrainCommand(a), deviceEnableCommand(a),
-		deviceRepairCommand(a), deviceClearCommand(a), deviceForgetCommand(a),
-		cardListCommand(a), cardHistoryCommand(a), cardExportCommand(a))
+		deviceRepairCommand(a), deviceClearCommand(a), deviceForgetCommand(a))
 }
 
 func deviceListCommand(a *cli.App) *cobra.Command {

@@ -43,7 +43,7 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "UUID", Text: d.UUID},
 		{Label: "Node", Text: n.Node(d.Node)},
 		{Label: "Model", Text: d.Model},
-		{Label: "Serial", Text: d.Board.Serial},
+		{Label: "Serial", Text: d.Serial},
 		{Label: "Type", Text: d.Type},
 		{Label: "Memory", Text: words.Size(d.MemoryMiB)},
 		{Label: "Source", Text: deviceSource(d)},

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,6 +49,7 @@ func eventView(n *cli.NameResolver) output.View[model.Event] {
 			{Title: "NODE", Wide: true, Cell: func(e *model.Event) string { return n.Node(e.Node) }},
 			{Title: "BY", Wide: true, Cell: func(e *model.Event) string { return eventActor(n, e) }},
 			{Title: "OBJECT ID", Wide: true, Cell: func(e *model.Event) string { return e.Object }},
+			{Title: "SERIAL", Wide: true, Cell: func(e *model.Event) string { return strings.Join(e.Serials, ",") }},
 			{Title: "ID", Wide: true, Cell: func(e *model.Event) string { return e.ID }},
 		},
 	}

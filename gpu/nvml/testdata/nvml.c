@@ -245,8 +245,6 @@ EXPORT nvmlReturn_t nvmlDeviceGetSerial(nvmlDevice_t d, char *serial, unsigned i
 	snprintf(serial, length, "%s", text("serial", d.handle->gpu, usual));
 	return NVML_SUCCESS;
 }
-EXPORT nvmlReturn_t nvmlDeviceGetBoardPartNumber(nvmlDevice_t d, char *part, unsigned int length) { DATACENTER(d); snprintf(part, length, "692-2G506-0210-002"); return NVML_SUCCESS; }
-EXPORT nvmlReturn_t nvmlDeviceGetVbiosVersion(nvmlDevice_t d, char *version, unsigned int length) { WHOLE(d); snprintf(version, length, "92.00.36.00.10"); return NVML_SUCCESS; }
 EXPORT nvmlReturn_t nvmlDeviceGetMinorNumber(nvmlDevice_t d, unsigned int *minor) { WHOLE(d); *minor = value(d, "minor", d.handle->gpu); return NVML_SUCCESS; }
 EXPORT nvmlReturn_t nvmlDeviceGetNumaNodeId(nvmlDevice_t d, unsigned int *node) { WHOLE(d); *node = value(d, "numa_node", -1); return *node == -1 ? NVML_ERROR_NOT_SUPPORTED : NVML_SUCCESS; }
 EXPORT nvmlReturn_t nvmlDeviceGetPciInfo_v3(nvmlDevice_t d, nvmlPciInfo_t *p) {

@@ -117,12 +117,3 @@ func (c *cluster) ReportFault(uuid string) error {
 		{Device: uuid, Health: gpu.Healthy},
 	}})
 }
-
-// ReportGPU adds a GPU with a serial number to the host.
-func (c *cluster) ReportGPU(uuid, serial string) error {
-	inventory := simulatedDevices()
-	added := inventory.Devices[0]
-	added.UUID, added.Index, added.PCIBusID, added.Board.Serial = uuid, len(inventory.Devices), "", serial
-	inventory.Devices = append(inventory.Devices, added)
-	return c.report(model.Report{Devices: inventory})
-}

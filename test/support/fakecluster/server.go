@@ -149,7 +149,7 @@ func simulatedDevices() *gpu.Inventory {
 			UUID: fmt.Sprintf("GPU-00000000-0000-0000-0000-%012d", i), Index: 1 - i, Minor: int64(1 - i),
 			Model: "NVIDIA A100-SXM4-80GB", Type: "A100-SXM4-80GB", Vendor: "NVIDIA", MemoryMiB: 81920,
 			PCIBusID: fmt.Sprintf("00000000:%02x:00.0", 8-i), NUMANode: -1, Simulated: true,
-			Board: gpu.Board{Serial: fmt.Sprintf("1324%09d", i), PartNumber: "692-2G506-0210-002", Firmware: "92.00.36.00.10"},
+			Serial: fmt.Sprintf("1324%09d", i),
 		})
 	}
 	return inventory

@@ -1,0 +1,33 @@
+package nvml
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/NVIDIA/go-nvml/pkg/nvml"
+)
+
+// readSerial returns the serial number of a GPU's board, or "" if there is no usable one. A GPU works without a serial
+// number, so errors are ignored.
+func (s *server) readSerial(handle nvml.Device) string {
+	if !s.lib.has("nvmlDeviceGetSerial") {
+		return ""
+	}
+
+	serial, ret := handle.GetSerial()
+	if ret != nvml.SUCCESS {
+		return ""
+	}
+
+	serial = strings.TrimSpace(serial)
+	if !serialText.MatchString(serial) || isPlaceholder(serial) {
+		return ""
+	}
+	return serial
+}
+
+// serialText matches serial numbers. A damaged InfoROM can contain any bytes.
+var serialText = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z._-]{0,29}$`)
+
+// isPlaceholder reports whether a text has only zeros, like the value of a field that was never written.
+func isPlaceholder(text string) bool { return strings.Trim(text, "0.-") == "" }
