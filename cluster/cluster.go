@@ -73,12 +73,9 @@ func Open(cfg Config) (*Cluster, error) {
 	cfg = cfg.withDefaults()
 	c := &Cluster{lifecycle: newLifecycle(), cfg: cfg, log: cfg.Log, openedAt: cfg.Now(), leaderCh: make(chan bool, 8)}
 	c.shutdown = sync.OnceValue(c.closeAll)
-	c.fsm = &fsm{store: cfg.Store, fatal: c.fatal, digests: digest.NewDigester(cfg.Timers.DigestInterval, c.log), events: cfg.EventLog}
+	c.fsm = &fsm{store: cfg.Store, fatal: c.fatal, digests: digest.NewDigester(cfg.Timers.DigestInterval, c.log)}
 	c.Panics = newPanicLog(c.log)
 	cfg.Store.OnPanic(c.Panics.Record)
-	if cfg.EventLog != nil {
-		cfg.Store.OnEvents(cfg.EventLog.Add)
-	}
 	var err error
 	if c.joinState, err = openJoinState(cfg.Dir); err != nil {
 		return nil, err
@@ -172,6 +169,9 @@ func (c *Cluster) startRaft() error {
 				return err
 			}
 		}
+		if err := c.observeNewEvents(); err != nil {
+			return err
+		}
 		latest, err := raft.NewLogCache(maxBatch, c.stores) // caches the newest entries, which replication reads next
 		if err == nil {
 			c.raft, err = raft.NewRaft(conf, c.fsm, latest, c.stores, c.stores.Snapshots(), c.transport)
@@ -191,6 +191,28 @@ func (c *Cluster) startRaft() error {
 	c.proposer = &proposer{onPanic: c.Panics.Record, lifecycle: c.lifecycle, leader: c.leader,
 		raft: c.raft, fsm: c.fsm, prepare: c.cfg.Prepare, queue: make(chan *proposal)}
 	c.reader = newReader(c)
+	return nil
+}
+
+// observeNewEvents passes the events of future log entries to Config.OnEvents. It must be called before Raft starts.
+//
+// Raft applies the stored log again after every start, and doesn't record how far the last process got. Skipping all
+// stored entries never repeats an event, but loses those of entries that the last process hadn't applied yet.
+func (c *Cluster) observeNewEvents() error {
+	if c.cfg.OnEvents == nil {
+		return nil
+	}
+
+	lastStored, err := c.stores.LastIndex()
+	if err != nil {
+		return err
+	}
+
+	c.cfg.Store.OnEvents(func(logIndex uint64, events []state.EventRecord) {
+		if logIndex > lastStored {
+			c.cfg.OnEvents(events)
+		}
+	})
 	return nil
 }
 

@@ -39,8 +39,9 @@ type Config struct {
 	// GPUHistory returns this server's history of GPU use on one day for another server, see Cluster.GPUHistoryOf. May be
 	// nil.
 	GPUHistory func(model.Day) (json.RawMessage, error)
-	// EventLog gets the events of the state. May be nil.
-	EventLog EventLog
+	// OnEvents gets the events of each log entry when this server applies it, except for entries that a restart
+	// replays. The next entry waits until it returns. May be nil.
+	OnEvents func([]state.EventRecord)
 
 	// Listen is the address (host:port) for other hosts. The port opens with the first join
 	// token. Empty: this server stays alone.
@@ -67,16 +68,6 @@ type Config struct {
 // Prepare completes a command just before the command enters the log, on the leader, for example with ids. One
 // goroutine at a time calls Prepare. A command for the log of a later term is prepared again.
 type Prepare func(view state.View, cmd state.Command)
-
-// EventLog is the export of a server's events.
-type EventLog interface {
-	// Add gets events, see state.Store.OnEvents.
-	Add([]state.EventRecord)
-	// Flush is called before each snapshot, because a restart doesn't apply the entries in the snapshot again.
-	Flush()
-	// Read returns events from a number on for another server, see Cluster.EventsOf.
-	Read(from uint64) ([]state.EventRecord, error)
-}
 
 // simulated replaces disk and network in tests with simulated time.
 type simulated struct {

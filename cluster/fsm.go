@@ -22,7 +22,6 @@ type fsm struct {
 	fatal   *fatalError
 	applied notifier // notified after each batch
 	digests *digest.Digester
-	events  EventLog // may be nil
 }
 
 func (f *fsm) view() state.View { return f.store.View() }
@@ -103,7 +102,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.fatal.Get(); err != nil {
 		return nil, fmt.Errorf("can't take a snapshot after a fatal error: %w", err)
 	}
-	return fsmSnapshot{f.store.Snapshot(), f.events}, nil
+	return fsmSnapshot{f.store.Snapshot()}, nil
 }
 
 func (f *fsm) Restore(r io.ReadCloser) error {
@@ -123,14 +122,9 @@ func isNewerData(err error) bool {
 
 type fsmSnapshot struct {
 	*state.Snapshot
-	events EventLog // may be nil
 }
 
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
-	// Export the events first: after a restart, the entries in the snapshot aren't applied again.
-	if s.events != nil {
-		s.events.Flush()
-	}
 	if err := s.Write(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}

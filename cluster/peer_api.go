@@ -20,7 +20,6 @@ import (
 const (
 	pathCertificate = "/node/certificate"
 	pathGPUHistory  = "/server/gpu-history"
-	pathEvents      = "/server/events"
 )
 
 // SetAPI sets the handler for API requests from workers. Each request has the credentials of
@@ -59,16 +58,6 @@ func (c *Cluster) GPUHistoryOf(ctx context.Context, server string, day model.Day
 	}
 	err = link.Call(ctx, client, pathGPUHistory, day, &history)
 	return history, err
-}
-
-// EventsOf returns the result of EventLog.Read on another server.
-func (c *Cluster) EventsOf(ctx context.Context, server string, from uint64) (events []state.EventRecord, err error) {
-	client := c.network.mesh.client(server)
-	if client == nil {
-		return nil, model.Errorf(model.CodeUnavailable, "server %s isn't connected", server)
-	}
-	err = link.Call(ctx, client, pathEvents, from, &events)
-	return events, err
 }
 
 // AgentServer returns a new nodeapi.Server, which answers the requests of a node's agent from this server's state.
@@ -143,9 +132,6 @@ func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 	mux.Handle(pathDiverged, link.Handle(c.handleDiverged))
 	if export := c.cfg.GPUHistory; export != nil {
 		mux.Handle(pathGPUHistory, link.Handle(func(_ context.Context, day model.Day) (json.RawMessage, error) { return export(day) }))
-	}
-	if events := c.cfg.EventLog; events != nil {
-		mux.Handle(pathEvents, link.Handle(func(_ context.Context, from uint64) ([]state.EventRecord, error) { return events.Read(from) }))
 	}
 	mux.HandleFunc("/agent/", c.serveLocalAgent)
 }

@@ -15,7 +15,6 @@ import (
 	"berth/api"
 	"berth/api/server"
 	"berth/cluster"
-	"berth/cluster/eventlog"
 	"berth/cluster/gpuhistory"
 	"berth/cluster/leader"
 	"berth/cluster/notify"
@@ -39,8 +38,7 @@ type Config struct {
 	Boottime func() time.Duration // CLOCK_BOOTTIME
 
 	// Cluster has the addresses, limits and timeouts of a server. Open adds the fields above and the other components.
-	Cluster   cluster.Config
-	EventsDir string // for a server's export of events
+	Cluster cluster.Config
 	// LoadServerSettings is called only on a server, because a worker may lack the files that the settings need.
 	LoadServerSettings func() (ServerSettings, error)
 	// CheckPromotion returns why this worker couldn't start as a server.
@@ -87,7 +85,6 @@ type Daemon struct {
 	settings   atomic.Pointer[ServerSettings]
 	leader     *leader.Leader
 	gpuHistory *gpuhistory.Store
-	eventLog   *eventlog.Log
 }
 
 // serverOrWorker has the methods that cluster.Cluster and cluster.Worker share.
@@ -146,7 +143,6 @@ func (d *Daemon) Close() error {
 	if d.Server == nil {
 		return nil
 	}
-	defer d.eventLog.Flush()
 	return d.Server.Close()
 }
 

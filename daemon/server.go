@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"berth/cluster"
-	"berth/cluster/eventlog"
 	"berth/cluster/gpuhistory"
 	"berth/cluster/leader"
 	"berth/cluster/notify/send"
@@ -56,7 +55,6 @@ func (d *Daemon) openServer() error {
 		OnPanic: func(what string, value any) { d.Server.Panics.Record(what, value) },
 	})
 	d.gpuHistory = gpuhistory.Open(d.config.Dir, d.logOf("gpu-history"))
-	d.eventLog = eventlog.New(d.config.EventsDir, d.logOf("events"))
 	if d.Server, err = cluster.Open(d.clusterConfig()); err != nil {
 		return err
 	}
@@ -71,7 +69,8 @@ func (d *Daemon) clusterConfig() cluster.Config {
 	c.Dir, c.NodeID, c.Name, c.Version, c.Now = d.config.Dir, d.config.NodeID, d.config.Name, d.config.Version, d.config.Now
 	c.Store = cmp.Or(c.Store, state.New())
 	c.Log = d.logOf("cluster")
-	c.GPUHistory, c.EventLog = d.gpuHistory.Export, d.eventLog
+	c.GPUHistory = d.gpuHistory.Export
+	c.OnEvents = d.logEvents
 	c.Prepare, c.OnHeartbeat = d.leader.Prepare, d.leader.RecordHeartbeat
 	c.RunLeader = d.runLeader
 	return c
@@ -96,9 +95,8 @@ func (d *Daemon) serverServices() []Service {
 	recorder := &gpuhistory.Recorder{Store: d.gpuHistory, Cluster: d.Server, NodeID: node, Now: d.config.Now, Log: d.logOf("gpu-history")}
 	transfers := &transfer.Driver{Cluster: d.Server, NodeID: node, Now: d.config.Now, Log: d.logOf("transfers"), OnPanic: d.Server.Panics.Record,
 		IsLeader: d.isLeader}
-	exportEvents := func(ctx context.Context) error { return d.eventLog.Run(ctx, d.Server, node) }
 	watchBackupDir := func(ctx context.Context) error { return d.backupDir.Run(ctx, d.Server) }
-	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(transfers.Run), d.WhenReady(watchBackupDir), exportEvents}
+	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(transfers.Run), d.WhenReady(watchBackupDir)}
 	if remote := d.Server.WebListener(); remote != nil {
 		all = append(all, d.NewHTTPService(remote, d.API.Server(d.API.RemoteHandler())))
 	}

@@ -41,8 +41,7 @@ func (d *Daemon) componentWarnings() []model.StatusWarning {
 		NewWarnings("server_refused", model.SeverityError, d.Server.RefusedServers()...),
 		NewWarnings("rule_failed", model.SeverityError, d.Server.Panics.Warning()),
 		d.storeWarnings(),
-		NewWarnings("history_kept", model.SeverityError, d.historyWarning()),
-		NewWarnings("event_export", model.SeverityError, d.eventLog.Problem(time.Now())))
+		NewWarnings("history_kept", model.SeverityError, d.historyWarning()))
 }
 
 // storeWarnings returns the problems of the place where the cluster stores backups and snapshots.

@@ -132,9 +132,6 @@ func (v View) isPristine() bool {
 func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	saved, replaced := meta.Get(txn, "id", metaKey), t.cluster()
 	restoreAssignedTimes(txn)
-	if last := events.Last(t.Txn); last != nil {
-		t.minEventSeq = last.nextSeq()
-	}
 	t.Txn, t.replacement, t.openBooks = txn, db, nil
 	if saved.Index >= t.index {
 		t.position.LogOffset += saved.Index + 1 - t.index

@@ -81,9 +81,9 @@ func (t *entryTx) storeEvents() *eventRow {
 	if len(t.events) == 0 {
 		return nil
 	}
-	row := &eventRow{Index: t.index, Seq: t.minEventSeq, Events: t.events}
+	row := &eventRow{Index: t.index, Events: t.events}
 	if last := events.Last(t.Txn); last != nil {
-		row.Seq = max(row.Seq, last.nextSeq())
+		row.Seq = last.nextSeq()
 	}
 	var old []*eventRow
 	for first := range events.ScanFrom(t, "id") {
@@ -113,23 +113,21 @@ func (v View) HasRunStartedSince(node string, since time.Time) bool {
 	return false
 }
 
-// EventRecord is an event with its number and the names of its objects, for readers outside the cluster.
+// EventRecord is an event with the names of its objects, for readers outside the cluster.
 type EventRecord struct {
-	Seq uint64 `json:"seq"` // counts the events of the cluster, from 1
 	model.Event
-	WorkspaceName string `json:"workspace_name,omitempty"`
-	InstanceName  string `json:"instance_name,omitempty"`
-	NodeName      string `json:"node_name,omitempty"`
-	User          string `json:"user,omitempty"`      // of the run, otherwise the owner of the instance
-	ExitCode      *int   `json:"exit_code,omitempty"` // only in the event that ends a run
-	OOM           bool   `json:"oom_killed,omitempty"`
+	WorkspaceName string
+	NodeName      string
+	User          string // of the run, otherwise the owner of the instance
+	ExitCode      *int   // only in the event that ends a run
+	OOM           bool
 }
 
 // records returns the events of the row with the names that their objects have in a state.
 func (e *eventRow) records(s announceState) []EventRecord {
 	all := make([]EventRecord, 0, len(e.Events))
 	for _, event := range e.Events {
-		r := EventRecord{Seq: e.Seq + uint64(len(all)) + 1, Event: event}
+		r := EventRecord{Event: event}
 		if w := workspaces.Get(s.txn, "id", r.Workspace); w != nil {
 			r.WorkspaceName = w.Slug
 		}

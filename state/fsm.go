@@ -23,15 +23,15 @@ type Store struct {
 
 // hooks are the functions that a Store calls. Each may be nil.
 type hooks struct {
-	onEvents func([]EventRecord)
+	onEvents func(logIndex uint64, events []EventRecord)
 	onPanic  PanicHandler
 	// plantedBug lets tests cause a panic after a command.
 	plantedBug func(View, Command)
 }
 
-// OnEvents sets a function that gets the events of each applied entry, and all stored events of a restored snapshot.
-// The function must not block. Call OnEvents before the first Apply or Restore.
-func (s *Store) OnEvents(observe func([]EventRecord)) { s.onEvents = observe }
+// OnEvents sets a function that gets the Raft log index and the events of each applied entry. The next entry waits until
+// the function returns. Call OnEvents before the first Apply.
+func (s *Store) OnEvents(observe func(logIndex uint64, events []EventRecord)) { s.onEvents = observe }
 
 // database has the tables since the last restore, and the latest changes of nodes.
 type database struct {
@@ -100,10 +100,15 @@ var unsavedTables = append([]memdb.AnyTable{testCapacity}, derivedTables...)
 
 var schema = memdb.NewSchema(savedTables, unsavedTables)
 
-// exportEvents passes the events of a row, which may be nil, to onEvents. A panic in onEvents is caught: the state keeps
-// the events, and only their export is lost.
-func (h *hooks) exportEvents(row *eventRow, s announceState) {
-	if row != nil && h.onEvents != nil {
-		_ = h.onPanic.Guard("event export", func() error { h.onEvents(row.records(s)); return nil })
+// reportEvents passes the events of a row, which may be nil, to onEvents. A panic in onEvents is caught, and the state
+// keeps the events.
+func (h *hooks) reportEvents(logIndex uint64, row *eventRow, s announceState) {
+	if row == nil || h.onEvents == nil {
+		return
 	}
+
+	_ = h.onPanic.Guard("event logging", func() error {
+		h.onEvents(logIndex, row.records(s))
+		return nil
+	})
 }

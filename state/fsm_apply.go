@@ -108,7 +108,7 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 		b.txn.RollbackTo(0)
 		return Result{}, fmt.Errorf("apply index %d: %w", e.Index, tx.fatal)
 	}
-	b.exportEvents(tx.storedEvents, announceState{tx.view(), tx.deletedRows})
+	b.reportEvents(e.Index, tx.storedEvents, announceState{tx.view(), tx.deletedRows})
 	meta.Put(tx, tx.position)
 	b.txn, b.replacement, b.at = tx.Txn, tx.replacement, time.UnixMicro(tx.position.At).UTC()
 	b.db.changes.add(tx.position.Index, tx.changedNodes)

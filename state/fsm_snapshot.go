@@ -41,10 +41,6 @@ func (s *Store) Restore(r io.Reader) error {
 	restoreAssignedTimes(txn)
 	db.Commit(txn)
 	s.db.Swap(db).Close()
-	v := s.View()
-	for row := range events.Scan(v.txn, "id") {
-		s.exportEvents(row, announceState{View: v})
-	}
 	return nil
 }
 

@@ -53,7 +53,6 @@ type entryTx struct {
 	skipOutcome     bool         // don't store the result for retries: a retry is applied like a new command
 	replacement     *database    // restored database that replaces the present one; nil: none
 	replaced        View         // the state before the restore, if replacement is set
-	minEventSeq     uint64       // after a restore: number of all events of the replaced database
 	fatal           error        // why this server can't follow the log
 
 	storedEvents *eventRow // set by finish; nil: the entry has no events

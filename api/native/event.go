@@ -117,7 +117,7 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 	}}, nil
 }
 
-const gapMessage = "some events may be missing: only the latest 10,000 are kept. The full history is in the history.events_dir directory on each server"
+const gapMessage = "some events may be missing: only the latest 10,000 are kept. Older events are in the berthd log on each server"
 
 // sendEvents sends events until ctx ends or a write fails.
 func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object string) error {

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/cluster"
-	"berth/cluster/eventlog"
 	"berth/cluster/trust"
 	"berth/daemon"
 	"berth/daemon/config"
@@ -162,9 +161,6 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 	})
 	if err != nil || isSameCluster {
 		return joined, err
-	}
-	if err := eventlog.SetAside(c.EventsDir()); err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't move the old cluster's events out of %s: %v\nStop berthd and delete those files\n", c.EventsDir(), err)
 	}
 	return joined, forgetDataVersion(c.DataDir)
 }

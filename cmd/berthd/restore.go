@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -14,7 +13,6 @@ import (
 
 	"berth/agent"
 	"berth/cluster"
-	"berth/cluster/eventlog"
 	"berth/cluster/recovery"
 	"berth/daemon/config"
 	"berth/internal/message"
@@ -122,5 +120,5 @@ func restoreStoppedHost(cmd *cobra.Command, c config.Config, o recovery.Options)
 		return err
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "Restored the cluster with this machine as its only server\nMoved the old files to %s\n", movedTo)
-	return errors.Join(eventlog.SetAside(c.EventsDir()), forgetDataVersion(c.DataDir))
+	return forgetDataVersion(c.DataDir)
 }

@@ -93,7 +93,7 @@ const raftLogSpace = 64 << 20
 func (p *components) daemonConfig() daemon.Config {
 	c := p.config
 	return daemon.Config{
-		Dir: c.DataDir, NodeID: p.node, Name: nodeName(c), Version: version, Log: p.log, Now: wallClock, Boottime: boottime, EventsDir: c.EventsDir(),
+		Dir: c.DataDir, NodeID: p.node, Name: nodeName(c), Version: version, Log: p.log, Now: wallClock, Boottime: boottime,
 		Cluster: cluster.Config{
 			Listen: c.TLSListen, Advertise: c.TLSAdvertise, WebCertificate: p.certificates.forAPI(c.TLS), MaxConnections: int(c.Limits.Connections),
 			LogSpace: raftLogSpace, RaftMultiplier: int(c.Cluster.RaftMultiplier),

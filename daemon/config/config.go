@@ -26,7 +26,7 @@ type Config struct {
 	TLSAdvertise   string `toml:"tls_advertise" help:"address that other nodes use to reach this one, with optional port (default: the default route's address)"`
 	SimulateGPUs   string `toml:"simulate_gpus" help:"simulate GPUs as MODEL:COUNT, e.g. A100-SXM4-80GB:8 (not allowed while an NVIDIA driver is loaded)"`
 	SimulateSteady bool   `toml:"simulate_steady" help:"keep simulated GPUs from occasionally idling or failing"`
-	LogLevel       string `toml:"log_level" reload:"true" help:"log level: debug, info, warn or error"`
+	LogLevel       string `toml:"log_level" reload:"true" help:"log level: debug, info, warn or error (events are always logged)"`
 	LogFormat      string `toml:"log_format" help:"log format: text or json"`
 
 	MaxShutdownGrace string `toml:"max_shutdown_grace" reload:"true" help:"longest time that a reboot or poweroff waits for a run's --stop-grace (0 to 10m)"`

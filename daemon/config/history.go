@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -14,11 +13,6 @@ type History struct {
 	KeepDays    int64  `toml:"keep_days" reload:"true" help:"days to keep finished runs, their ledger entries and audit records"`
 	Export      string `toml:"export" reload:"true" help:"file to export ledger entries to (JSON lines) before they're deleted (empty to disable)"`
 	AuditExport string `toml:"audit_export" reload:"true" help:"file to export audit records to (JSON lines) before they're deleted (empty to disable)"`
-	EventsDir   string `toml:"events_dir" help:"directory for this server's event log (JSON lines), e.g. for Loki or Elastic (default: data_dir/events)"`
-}
-
-func (c *Config) EventsDir() string {
-	return cmp.Or(c.History.EventsDir, filepath.Join(c.DataDir, "events"))
 }
 
 func (h *History) validate() error {
@@ -29,8 +23,6 @@ func (h *History) validate() error {
 		return fmt.Errorf("config: history.export must be an absolute file path, e.g. /var/lib/berth/ledger.jsonl (got %q)", h.Export)
 	case h.AuditExport != "" && (!filepath.IsAbs(h.AuditExport) || h.AuditExport == h.Export):
 		return fmt.Errorf("config: history.audit_export must be an absolute file path different from history.export (got %q)", h.AuditExport)
-	case h.EventsDir != "" && !filepath.IsAbs(h.EventsDir):
-		return fmt.Errorf("config: history.events_dir must be an absolute path, e.g. /var/log/berth (got %q)", h.EventsDir)
 	}
 	return nil
 }

@@ -2,15 +2,14 @@ package faults
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +18,6 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/state"
 	"berth/test/support/hosts"
 	"berth/test/support/ociarchive"
 	"berth/test/support/traffic"
@@ -89,7 +87,7 @@ func TestFleet(t *testing.T) {
 			tr.Errorf("run %s of %s has ended: %+v, %v", run, name, now, err)
 		}
 	}
-	tr.checkExport(runs)
+	tr.checkLoggedEvents(runs)
 }
 
 // formFleet forms the cluster, and imports an image on one worker. The other workers copy the image.
@@ -270,46 +268,36 @@ func (f *fleetUsage) report(t *testing.T) {
 	t.Logf("the latest Raft term is %d", f.terms)
 }
 
-// checkExport waits until the export of each server has the end of each run, and checks that no number is missing.
-func (tr *faultTest) checkExport(ended []model.Run) {
-	for _, h := range tr.servers() {
-		var last, lost uint64
-		tr.must(nil, hosts.Eventually(tr.Context(), func(context.Context) error {
-			records, err := readExport(h)
-			numbers, ends := map[uint64]bool{}, map[string]bool{}
-			for _, r := range records {
-				numbers[r.Seq], ends[r.Run+r.Type], last = true, true, max(last, r.Seq)
-			}
-			delete(numbers, 0) // of the lines that announce a gap
-			lost = last - uint64(len(numbers))
-			for _, run := range ended {
-				if !ends[run.ID+"run."+string(run.Phase)] {
-					return cmp.Or(err, fmt.Errorf("the export of %s lacks the end of run %s", h.Name, run.ID))
-				}
-			}
-			return err
-		}))
-		if tr.Logf("the export of %s: %d events, %d lost", h.Name, last, lost); lost > 0 {
-			tr.Errorf("%s has lost events", h.Name)
-		}
-	}
-}
+// loggedEvent matches an event's log line, and captures its ID, type and object.
+var loggedEvent = regexp.MustCompile(`msg=event component=events id=(\S+) type=(\S+) .*?\bobject=(\S+)`)
 
-// readExport returns the exported events of a server.
-func readExport(h *hosts.Host) (records []state.EventRecord, err error) {
-	files, _ := filepath.Glob(filepath.Join(h.Data(), "events", "events-*.jsonl")) // the pattern is valid
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			return nil, err
-		}
-		for line := range bytes.Lines(text) {
-			var r state.EventRecord
-			if err := json.Unmarshal(line, &r); err != nil {
-				return nil, fmt.Errorf("%s: %q: %w", file, line, err)
+// checkLoggedEvents checks that no server has logged an event twice, in spite of its restarts. A killed server may miss
+// events, so the missing ends of runs are only counted.
+func (tr *faultTest) checkLoggedEvents(ended []model.Run) {
+	type event struct{ kind, object string }
+
+	for _, h := range tr.servers() {
+		ids := map[string]bool{}
+		logged := map[event]bool{}
+		for _, match := range loggedEvent.FindAllStringSubmatch(h.Log(), -1) {
+			id := match[1]
+			if ids[id] {
+				tr.Errorf("%s logged event %s twice", h.Name, id)
 			}
-			records = append(records, r)
+			ids[id] = true
+			logged[event{kind: match[2], object: match[3]}] = true
+		}
+
+		ends := 0
+		for _, run := range ended {
+			if logged[event{kind: "run." + string(run.Phase), object: run.ID}] {
+				ends++
+			}
+		}
+
+		tr.Logf("%s logged %d events, including the ends of %d of %d runs", h.Name, len(ids), ends, len(ended))
+		if ends == 0 {
+			tr.Errorf("%s didn't log the end of any run", h.Name)
 		}
 	}
-	return records, nil
 }

@@ -38,17 +38,12 @@ func TestJoinTwice(t *testing.T) {
 		}
 	}
 	first, second := newToken(server, model.NodeWorker), newToken(server, model.NodeWorker)
-	oldEvents := filepath.Join(worker.Data(), "events", "events-00000001.jsonl") // as after the first start of a package
-	oldVersion := filepath.Join(worker.Data(), "version.json")
-	tr.must(nil, os.MkdirAll(filepath.Dir(oldEvents), 0o700))
-	tr.must(nil, os.WriteFile(oldEvents, []byte(`{"seq":1,"type":"node.ready"}`+"\n"), 0o600))
+	oldVersion := filepath.Join(worker.Data(), "version.json") // as after the first start of a package
+	tr.must(nil, os.MkdirAll(worker.Data(), 0o700))
 	tr.must(nil, os.WriteFile(oldVersion, []byte(`{"cluster_version": 1}`), 0o600))
 	join(worker, server, first, true, "Joined cluster berth as a worker")
 	if _, err := os.Stat(oldVersion); err == nil {
 		t.Error("the host keeps the cluster version of its old cluster, which can prevent a rollback")
-	}
-	if _, err := os.Stat(oldEvents); err == nil {
-		t.Error("the export continues the events of the host's old cluster")
 	}
 	tr.must(nil, worker.Start())
 	for _, file := range []string{first, second} { // used up, and unused

@@ -2,8 +2,7 @@ package gpufaults
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -47,8 +46,8 @@ func TestPortsOfServerAndWorker(t *testing.T) {
 		}
 	}
 	c.eventually("true", func() string {
-		text, _ := os.ReadFile(filepath.Join(c.first().Data(), "events", "events-00000001.jsonl"))
-		return fmt.Sprint(strings.Contains(string(text), `"instance_name":"two","node_name":"`+c.hostOf("two")+`"`))
+		want := `component=events .* instance=two user=root workspace=default node=` + c.hostOf("two")
+		return fmt.Sprint(regexp.MustCompile(want).MatchString(c.first().Log()))
 	})
 	if out, err := worker.NetworkCommand(t.Context(), "ip", "route", "add", "10.189.7.0/24", "dev", "podman1", "table", "52").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -131,6 +131,7 @@ func shorten(text string, limit int) string {
 var private = []*regexp.Regexp{
 	regexp.MustCompile(`(berth_)[a-z0-9]{12}_[0-9a-f]{32,}`),                      // API keys
 	regexp.MustCompile(`(?i)((?:serial(?: number)?|\bPDI|GUID)"? *: *"?)[^"\n]+`), // identify the buyer
+	regexp.MustCompile(`(\bserial=)\S+`),                                          // serial numbers in the events of berthd's log
 	regexp.MustCompile(`(?m)^( +(?:Process )?Name +: ).+`),                        // nvidia-smi -q shows other processes' arguments
 }
 

@@ -34,7 +34,7 @@ var forbiddenWords = []struct {
 // typedNames matches names that people type into a configuration file, a template or a request, so messages must quote
 // the names.
 var typedNames = regexp.MustCompile(
-	`health_check|events_dir|port_range|node_percent|gang_(address|port)|(member|workspace)_gib|max_mib|requests_per_second|key_days|public_key|duration_seconds|secret_file|ssh_host_key`)
+	`health_check|port_range|node_percent|gang_(address|port)|(member|workspace)_gib|max_mib|requests_per_second|key_days|public_key|duration_seconds|secret_file|ssh_host_key`)
 
 // rawArgument matches the arguments of a format that are codes, ids of runs, or numbers without their unit.
 var rawArgument = regexp.MustCompile(`^(\w+\.)*(Reason|StopReason|\w*MiB|\w*Milli|(inst|i|j|job|old)\.Status|(run|last)\.ID)$`)

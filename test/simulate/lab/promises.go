@@ -21,7 +21,7 @@ func newPromiseWatch() promiseWatch {
 }
 
 // readEvents gets the events of each log entry.
-func (l *lab) readEvents(events []state.EventRecord) {
+func (l *lab) readEvents(_ uint64, events []state.EventRecord) {
 	for i := range events {
 		e := &events[i]
 		l.trace(&e.Event)
