@@ -90,10 +90,9 @@ type Config struct {
 	// CanMove reports whether an active run could move to other GPUs, at the latest after other runs have ended.
 	// nil: every run can move.
 	CanMove func(view state.View, run *model.Run) bool
-	// DryRun places up to count copies of a run, one after another, on the nodes whose ids
-	// aren't in excluded. DryRun stops at the first copy that fits nowhere; the last placement
-	// then has the reason.
-	DryRun  func(view state.View, run *model.Run, count int, excluded []string) []model.Placement
+	// DryRun places up to count copies of a run, one after another. It stops at the first copy that fits nowhere; the
+	// last placement then has the reason.
+	DryRun  func(view state.View, run *model.Run, count int) []model.Placement
 	Sender  func() *send.Sender // checks the URLs of notification targets; nil: the zero Sender
 	Metrics http.Handler        // serves /metrics; nil: /metrics is unknown
 	// LocalView and LocalLogs answer the control socket about this node, without the cluster. Both may be nil.

@@ -62,9 +62,9 @@ func explainRun(view state.View, run *model.Run) model.Placement {
 	return toPlacement(view, scheduler.Explain(view, run))
 }
 
-func newDryRun(p *scheduler.Planner) func(state.View, *model.Run, int, []string) []model.Placement {
-	return func(view state.View, run *model.Run, count int, without []string) (out []model.Placement) {
-		for _, d := range p.DryRun(view, scheduler.RequestForRun(view, run), count, without) {
+func newDryRun(p *scheduler.Planner) func(state.View, *model.Run, int) []model.Placement {
+	return func(view state.View, run *model.Run, count int) (out []model.Placement) {
+		for _, d := range p.DryRun(view, scheduler.RequestForRun(view, run), count) {
 			out = append(out, toPlacement(view, d))
 		}
 		return out

@@ -2,26 +2,6 @@ package model
 
 import "time"
 
-// PlacementDryRunRequest asks whether new runs would fit on the nodes now. Resources override
-// those of the template.
-type PlacementDryRunRequest struct {
-	Template      string          `json:"template,omitempty" doc:"template name"`
-	Resources     ResourceRequest `json:"resources,omitzero" doc:"requested resources; omitted fields come from the template"`
-	Count         int             `json:"count,omitempty" minimum:"1" maximum:"1000" doc:"number of runs (default: 1)"`
-	ExcludedNodes []string        `json:"excluded_nodes,omitempty" maxItems:"1000" doc:"IDs or names of nodes to exclude"`
-	Shares        []ShareMount    `json:"shares,omitempty" doc:"shares to mount in addition to the template's, as NAME or NAME:/TARGET"`
-}
-
-// Placements is the answer to a PlacementDryRunRequest. For a single run, Placement has the
-// complete result. For several runs, Placement says whether all fit, and if not, why the next
-// run doesn't.
-type Placements struct {
-	Placement
-	Count  int     `json:"count" doc:"number of runs requested"`
-	Fitted int     `json:"fitted" doc:"number of runs that fit"`
-	Places []Place `json:"places" doc:"placements for the runs that fit"`
-}
-
 // Place is a node with the GPUs that a run would get there.
 type Place struct {
 	Node    string             `json:"node" doc:"node ID"`

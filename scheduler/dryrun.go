@@ -9,28 +9,14 @@ import (
 	"berth/state"
 )
 
-// DryRun returns where up to count equal runs would be placed now, behind all waiting runs. The parameter "without" has
-// the ids of nodes to ignore. The result ends with the first run that gets no place, since the next runs would wait for
-// the same reason. Nothing is reserved.
-func (p *Planner) DryRun(view state.View, request Request, count int, without []string) (decisions []Decision) {
+// DryRun returns where up to count equal runs would be placed now, behind all waiting runs. The result ends with the
+// first run that gets no place, since the next runs would wait for the same reason. Nothing is reserved.
+func (p *Planner) DryRun(view state.View, request Request, count int) (decisions []Decision) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cache.update(view, &p.scores)
 	p.updateMix(view) // the statistics of earlier requests, on which the scores of hosts depend
-	hosts, scores := p.cache.hosts, &p.scores
-	if len(without) > 0 {
-		ignored := make(map[string]bool, len(without))
-		for _, node := range without {
-			ignored[node] = true
-		}
-		hosts = slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return ignored[h.node.ID] })
-		if len(hosts) == 0 {
-			return []Decision{{Run: request.Run, Reason: &Reason{Code: CodeWaitingForNode, Message: "no nodes would remain"}}}
-		}
-		sortHosts(hosts)
-		scores = scores.ForOtherHosts()
-	}
-	r := newRound(view, view.At(), hosts, scores)
+	r := newRound(view, view.At(), p.cache.hosts, &p.scores)
 	defer p.resetHosts(r)
 	r.holdKeptPlaces() // resources that are kept for restarts aren't free
 	run := &model.Run{ID: request.Run, Workspace: request.Workspace, User: request.User, Priority: request.Priority, Resources: request.Resources}

@@ -48,9 +48,9 @@ func TestDryRun(t *testing.T) {
 	r := newReplica(t, 2)
 	r.join(1, 4)
 	p := scheduler.NewPlanner()
-	dry := func(gpus, count int, without ...string) []string {
+	dry := func(gpus, count int) []string {
 		t.Helper()
-		return nodesOf(p.DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(gpus)}, count, without))
+		return nodesOf(p.DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(gpus)}, count))
 	}
 	check := func(what string, got []string, want ...string) {
 		t.Helper()
@@ -59,16 +59,13 @@ func TestDryRun(t *testing.T) {
 		}
 	}
 	const other, full, absent = "other-0", "waiting_for_gpu", "gpu_count_impossible"
+	check("more than any node has", dry(5, 1), absent)
 	check("three pairs", dry(2, 3), node, other, other)
 	for range 2 { // the second dry run gives the same result
 		check("a fourth", dry(2, 9), node, other, other, full)
-		check("without the larger", dry(2, 3, other), node, full)
 	}
-	check("four without the only one that has so many", dry(4, 1, other), absent)
-	check("without any", dry(1, 1, other, node), "waiting_for_node")
 	r.start("waits", 4, nil)
 	check("behind one that waits", dry(2, 3), node, full)
-	check("that has no place there", dry(2, 3, other), node, full)
 	r.apply(model.RoleClusterAdmin, "root", &state.DeleteInstance{ID: "i-waits"})
 	check("once it waits no more", dry(2, 9), node, other, other, full)
 }
@@ -80,8 +77,8 @@ func TestDryRunAgreesWithLoop(t *testing.T) {
 	asked := scheduler.NewPlanner()
 	for i, gpus := range []int{1, 2, 4, 1, 8, 2, 1, 4, 3} {
 		request := scheduler.Request{Run: fmt.Sprint("run-", i), Resources: resourcesWithGPUs(gpus)}
-		d := asked.DryRun(r.View(), request, 1, nil)[0]
-		asked.DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(1)}, 20, []string{d.Node})
+		d := asked.DryRun(r.View(), request, 1)[0]
+		asked.DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(1)}, 20)
 		r.start(request.Run, gpus, nil)
 		runOnce(t, newLoop(r), r)
 		run := r.View().Run(request.Run)
@@ -108,25 +105,23 @@ func BenchmarkDryRun(b *testing.B) {
 	}
 	b.Run("the first", func(b *testing.B) {
 		for b.Loop() {
-			scheduler.NewPlanner().DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(2)}, 3, nil)
+			scheduler.NewPlanner().DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(2)}, 3)
 		}
 	})
 	for _, test := range []struct {
 		name        string
 		gpus, count int
-		without     []string
 	}{
-		{"three", 2, 3, nil},
-		{"three without a node", 2, 3, []string{"other-7"}},
-		{"what fits nowhere", 16, 1, nil},
-		{"a thousand", 1, 1000, nil},
+		{"three", 2, 3},
+		{"what fits nowhere", 16, 1},
+		{"a thousand", 1, 1000},
 	} {
 		b.Run(test.name, func(b *testing.B) {
 			p := scheduler.NewPlanner()
 			request := scheduler.Request{Resources: resourcesWithGPUs(test.gpus)}
-			p.DryRun(r.View(), request, 1, nil)
+			p.DryRun(r.View(), request, 1)
 			for b.Loop() {
-				p.DryRun(r.View(), request, test.count, test.without)
+				p.DryRun(r.View(), request, test.count)
 			}
 		})
 	}
@@ -136,7 +131,7 @@ func TestDryRunReservesNothing(t *testing.T) {
 	r := newReplica(t, 2)
 	r.start("small", 1, nil)
 	runOnce(t, newLoop(r), r)
-	d := scheduler.NewPlanner().DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(2)}, 1, nil)[0]
+	d := scheduler.NewPlanner().DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(2)}, 1)[0]
 	if d.Reason == nil || !strings.Contains(d.Reason.Message, "2 GPUs on host, which would be reserved for this run; 1 free now") {
 		t.Errorf("the answer is %+v", d.Reason)
 	}
@@ -151,7 +146,7 @@ func TestDryRunOfWaitingRun(t *testing.T) {
 		Spec: model.RunSpec{Image: "demo:latest", MaxDuration: 3600}, Start: true, Run: "short",
 	})
 	runOnce(t, newLoop(r), r)
-	e := scheduler.NewPlanner().DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(1)}, 1, nil)[0].Expected
+	e := scheduler.NewPlanner().DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(1)}, 1)[0].Expected
 	if e == nil || e.Node == "" || len(e.Devices) != 1 {
 		t.Fatalf("the expected place is %+v", e)
 	}

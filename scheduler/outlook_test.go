@@ -185,7 +185,7 @@ func TestExpectedStartAfterADrain(t *testing.T) {
 		t.Errorf("without an end: %+v", e)
 	}
 	if got := l.loop.Planner.DryRun(l.View(), scheduler.RequestForRun(l.View(), l.runOf("anna/all")),
-		1, nil); got[0].Reason == nil || !strings.Contains(got[0].Reason.Message, "Xid 48") {
+		1); got[0].Reason == nil || !strings.Contains(got[0].Reason.Message, "Xid 48") {
 		t.Errorf("the dry run: %+v", got[0].Reason)
 	}
 }

@@ -79,7 +79,7 @@ func (r *replica) start(run string, gpus int, s *state.Suggestion) {
 
 // dryRun returns where a new run would be placed.
 func (r *replica) dryRun(p *scheduler.Planner, resources model.Resources) scheduler.Decision {
-	return p.DryRun(r.View(), scheduler.Request{Run: "new", Resources: resources}, 1, nil)[0]
+	return p.DryRun(r.View(), scheduler.Request{Run: "new", Resources: resources}, 1)[0]
 }
 
 func resourcesWithGPUs(gpus int) model.Resources {

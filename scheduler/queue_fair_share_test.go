@@ -391,7 +391,7 @@ func TestDryRunHasTheTurnOfItsUser(t *testing.T) {
 	s.enqueue("lab/anna", 5, job(1))
 	for user, fits := range map[string]bool{"anna": false, "ben": true} {
 		request := scheduler.Request{Run: "new", Workspace: "lab", User: user, Resources: resourcesWithGPUs(1)}
-		if d := s.loop.Planner.DryRun(s.View(), request, 1, nil)[0]; fits != (d.Node != "") {
+		if d := s.loop.Planner.DryRun(s.View(), request, 1)[0]; fits != (d.Node != "") {
 			t.Errorf("the dry run of %s: %+v", user, d)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // Request asks for a node and devices for one run.
 type Request struct {
 	Run               string
-	Workspace         string // empty: a dry run
+	Workspace         string
 	User              string // empty: unknown
 	Priority          int
 	Resources         model.Resources

@@ -20,7 +20,7 @@ var (
 		`GET (templates|prices|instances|runs)(/ID)?`,
 		`GET instances/ID/(explain|files|files/content|files/list|logs|metrics|results|runs|source|utilization|wait)`,
 		`GET runs/ID/results`,
-		`POST (instances|uploads|placements:dry-run)`,
+		`POST (instances|uploads)`,
 		`POST instances/ID/(again|image|restart|start|stop)`,
 		`DELETE instances/ID`,
 	}, "|")) + `)$`)

@@ -121,10 +121,6 @@ func TestRequests(t *testing.T) {
 			_, err := c.InstanceRuns("i").List(ctx, ListOptions{})
 			return err
 		}},
-		{`POST /berth/v1/placements:dry-run {"template":"t"}`, func(ctx context.Context, c *Client) error {
-			_, err := c.DryRun(ctx, model.PlacementDryRunRequest{Template: "t"})
-			return err
-		}},
 		{`DELETE /berth/v1/images?node=h&reference=demo%3Alatest`, func(ctx context.Context, c *Client) error { return c.RemoveImage(ctx, "demo:latest", "h", "") }},
 		{`POST /berth/v1/images?name=x archive`, func(ctx context.Context, c *Client) error {
 			_, err := c.ImportImage(ctx, strings.NewReader("archive"), ImportOptions{Name: "x"}, nil)

@@ -57,11 +57,6 @@ func (c *Client) InstanceOverrides(ctx context.Context, ref string) (*model.Over
 	return requestObject[model.Overrides](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "overrides")})
 }
 
-// DryRun returns where runs would be placed now, or why they fit on no node.
-func (c *Client) DryRun(ctx context.Context, d model.PlacementDryRunRequest) (*model.Placements, error) {
-	return requestObject[model.Placements](ctx, c, request{method: http.MethodPost, path: "/placements:dry-run", body: d})
-}
-
 // InstanceRuns returns the runs of one instance, oldest first.
 func (c *Client) InstanceRuns(ref string) Collection[model.Run] {
 	return collection[model.Run](c, "instances", ref, "runs")

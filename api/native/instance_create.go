@@ -63,7 +63,7 @@ func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance
 
 // createCommand renders the template, encrypts the secrets and resolves the name of the image to a digest.
 func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *model.CreateInstanceRequest) (*state.CreateInstance, error) {
-	t, err := findTemplate(v, "template.name", b.Template.Name)
+	t, err := findTemplate(v, b.Template.Name)
 	if err != nil {
 		return nil, err
 	}

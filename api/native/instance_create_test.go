@@ -41,9 +41,6 @@ func TestObjectsInFields(t *testing.T) {
 				t.Errorf("%s, when the leader answers with %v: %d %s", field, cause, got.Status, got.Body)
 			}
 		}
-		if got := apitest.Request(ctx, mux, "POST", api.BasePath+"/placements:dry-run", `{"excluded_nodes": ["nowhere"]}`); got.Status != want {
-			t.Errorf("an excluded node, when the leader answers with %v: %d %s", cause, got.Status, got.Body)
-		}
 	}
 	if err := native.AsInvalidField("project", model.Errorf(model.CodeConflict, "several")); model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("an ambiguous name: %v", err)

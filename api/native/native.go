@@ -16,7 +16,7 @@ func Register(r *api.Router) {
 		registerInstanceActions, registerUploads, registerRuns, registerMetrics, registerVolumes, registerExec,
 		registerLogs, registerFiles, registerQueue, registerReservations, registerNotifications,
 		registerTimeline, registerAudit, registerJoinTokens, registerUsers, registerIdentity,
-		registerRunResults, registerJobResults, registerJobMetrics, registerDryRun, registerExplain, registerRetention,
+		registerRunResults, registerJobResults, registerJobMetrics, registerExplain, registerRetention,
 		registerJobAgain, registerEndpoints, registerInstanceCreate, registerInstanceUpdate, registerOwnershipTransfer,
 		registerWait, registerNodeHealthCheck, registerLedger, registerBackups, registerSaveImage,
 	} {

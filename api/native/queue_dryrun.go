@@ -2,7 +2,6 @@ package native
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 
@@ -15,77 +14,21 @@ import (
 // A dry run asks the scheduler where a run would be placed now, at which price, and whether a limit would deny it. The
 // run exists only in memory: nothing is proposed.
 
-type dryRunInput struct {
-	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"workspace that would be charged"`
-	Body            model.PlacementDryRunRequest
-}
-
-func registerDryRun(r *api.Router) {
-	api.AddObject(r, "POST /placements:dry-run", "dry-run-placement", "Check whether runs could be scheduled now", dryRun)
-}
-
-func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements, error) {
-	run, defaults := &model.Run{Phase: model.PhasePending, User: v.Caller.User}, model.Resources{}
-	if name := in.Body.Template; name != "" {
-		t, err := findTemplate(v, "template", name)
-		if err != nil {
-			return nil, err
-		}
-		defaults = t.Resources
-		model.Overlay(&run.Spec, &model.Spec{Shares: t.Shares, MaxDuration: t.MaxDuration})
-	}
-	model.Overlay(&run.Spec, &model.Spec{Shares: in.Body.Shares})
-	for _, share := range run.Spec.Shares {
-		if err := share.Validate(); err != nil {
-			return nil, err
-		}
-	}
-	if len(run.Spec.Shares) > 0 { // the workspace decides which shared directories the run may use
-		w, err := v.FindWorkspace(in.WorkspaceHeader)
-		if err != nil {
-			return nil, err
-		}
-		run.Workspace = w.ID
-	}
-	run.Resources = in.Body.Resources.WithDefaults(defaults)
-	if err := run.Resources.Validate(); err != nil {
-		return nil, err
-	}
-	var excluded []string
-	for _, ref := range in.Body.ExcludedNodes {
-		n, err := v.FindNode(ref)
-		if err != nil {
-			return nil, AsInvalidField("excluded_nodes", err)
-		}
-		excluded = append(excluded, n.ID)
-	}
-	return planPlacement(v, run, v.VisibleWorkspace(in.WorkspaceHeader), max(1, in.Body.Count), excluded), nil
-}
-
-// planPlacement returns where count copies of a run would be placed now. The budgets of w pay for the runs; w may be
-// nil.
-func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, excluded []string) *model.Placements {
-	if w != nil {
-		run.FollowWorkspace(w)
-	}
-	allowReservedGPUs(v, run, w)
-	if w != nil && len(w.Pools) > 0 { // the workspace decides which nodes the run may use
-		run.Workspace = w.ID
-	}
-	answers := v.DryRun(v.WithTime(v.Now()), run, count, excluded)
-	if w != nil {
-		run.Workspace, run.User = w.ID, v.Caller.User
-	}
+// planPlacement returns where count copies of a run of workspace w would be placed now.
+func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) model.Placement {
+	run.FollowWorkspace(w)
+	answers := v.DryRun(v.WithTime(v.Now()), run, count)
 	for i := range answers {
 		addPrice(v, run, &answers[i])
 	}
-	if p := &answers[0]; count == 1 && p.Fits && run.Workspace != "" {
+	if p := &answers[0]; count == 1 && p.Fits {
 		if denial := v.CheckAdmission(run, &state.Suggestion{Node: p.Node, Devices: p.Devices}, v.Now()); denial != nil {
 			p.Denied = denial.Message
 		}
 	}
+
 	out := summarizePlacements(answers, count)
-	if out.Denied == "" && w != nil { // the check above covers only a single run that fits now
+	if out.Denied == "" { // the check above covers only a single run that fits now
 		if denial := v.CheckAdmission(run, nil, v.Now()); denial != nil && denial.Code == model.CodeConcurrency {
 			out.Denied = denial.Message
 		}
@@ -115,7 +58,7 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind,
 		Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
 	run.Size = inst.Size
-	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, inst.Size), nil).Placement}
+	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, inst.Size))}
 	sealed := *inst
 	sealed.Secrets = c.Secrets
 	inst.Plan.CachedSetups = images.CachedSetups(v, &sealed)
@@ -163,23 +106,17 @@ func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 
 // summarizePlacements sums up the answers of a dry run. The last answer may be a run that fits
 // nowhere.
-func summarizePlacements(answers []model.Placement, count int) *model.Placements {
-	out := &model.Placements{Placement: answers[len(answers)-1], Count: count, Places: []model.Place{}}
-	for _, p := range answers {
-		if p.Fits {
-			out.Places = append(out.Places, model.Place{Node: p.Node, Devices: p.Devices})
-		}
-	}
-	out.Fitted = len(out.Places)
+func summarizePlacements(answers []model.Placement, count int) model.Placement {
+	out := answers[len(answers)-1]
 	if out.Price != nil && !out.Fits { // the price of one run at its expected place
 		out.Price = &model.RunPrice{Rate: out.Price.Rate * int64(count)}
 	}
 	switch {
 	case count == 1:
 	case out.Fits:
-		out.Placement = model.Placement{Fits: true, Message: fmt.Sprintf("all %d fit now", count), Price: sumPrices(answers)}
-	case out.Fitted > 0:
-		out.Message = fmt.Sprintf("%d of %d fit now. The next one doesn't: %s", out.Fitted, count, out.Message)
+		out = model.Placement{Fits: true, Message: fmt.Sprintf("all %d fit now", count), Price: sumPrices(answers)}
+	case len(answers) > 1:
+		out.Message = fmt.Sprintf("%d of %d fit now. The next one doesn't: %s", len(answers)-1, count, out.Message)
 	}
 	return out
 }
@@ -196,14 +133,4 @@ func sumPrices(all []model.Placement) *model.RunPrice {
 		return nil
 	}
 	return sum
-}
-
-// allowReservedGPUs sets the workspace and the user of a dry run's run if the caller holds a reservation in w, so that the run
-// may use the reserved GPUs. w may be nil.
-func allowReservedGPUs(v *api.View, run *model.Run, w *model.Workspace) {
-	for r := range state.Reservations(v.View) {
-		if w != nil && r.IsHeldBy(w.ID, v.Caller.User) {
-			run.Workspace, run.User = w.ID, v.Caller.User
-		}
-	}
 }

@@ -100,11 +100,11 @@ func deleteTemplate(ctx context.Context, v *api.View, in *deleteTemplateInput) (
 	return nil, err
 }
 
-// findTemplate returns CodeInvalid for an unknown template, which a field of the request names.
-func findTemplate(v *api.View, field, name string) (*model.Template, error) {
+// findTemplate returns CodeInvalid for an unknown template in the field template.name of a request.
+func findTemplate(v *api.View, name string) (*model.Template, error) {
 	t, err := api.Find(v, func() *model.Template { return v.Template(name) })
 	if t != nil || err != nil {
 		return t, err
 	}
-	return nil, model.InvalidField(field, "template %q not found", name).Advise("To list templates: `berth template ls`")
+	return nil, model.InvalidField("template.name", "template %q not found", name).Advise("To list templates: `berth template ls`")
 }

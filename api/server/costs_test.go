@@ -350,14 +350,13 @@ func TestPriceOfAnInstance(t *testing.T) {
 			t.Errorf("%s: %+v at %s", what, p, r.At)
 		}
 	}
-	check("dry run", decode[model.Placements](t, r.request("POST", "placements:dry-run", `{"template":"demo"}`), 200).Price)
-	later := decode[model.Placements](t, r.request("POST", "placements:dry-run", `{"template":"demo","excluded_nodes":["host1"]}`), 200).Price
-	if later == nil || *later != (model.RunPrice{Rate: 2_500_000}) {
-		t.Errorf("the price of a run that would wait is %+v", later)
+	check("dry run", r.plannedPlacement(t, "").Price)
+	later := r.plannedPlacement(t, `,"kind":"job","gang_size":3`).Price
+	if later == nil || *later != (model.RunPrice{Rate: 3 * 2_500_000}) {
+		t.Errorf("the price of a gang that would wait is %+v", later)
 	}
 	r.request("POST", "workspaces/default/kill-switch", `{"active":true}`)
-	if p := decode[model.Placements](t, r.request("POST", "placements:dry-run", `{"template":"demo"}`), 200); !p.Fits ||
-		!strings.Contains(p.Denied, "kill switch") {
+	if p := r.plannedPlacement(t, `,"start":false`); !p.Fits || !strings.Contains(p.Denied, "kill switch") {
 		t.Errorf("during a kill switch, the answer is %+v", p)
 	}
 	r.request("POST", "workspaces/default/kill-switch", `{"active":false}`)

@@ -106,7 +106,7 @@ func TestReadOnlyKey(t *testing.T) {
 	}
 	decode[model.Instance](t, ask("GET", "instances/"+inst.ID, ""), 200)
 	for _, route := range []string{"POST instances/" + inst.ID + "/stop", "DELETE keys/" + k.ID,
-		"PUT instances/" + inst.ID + "/files?path=/x", "POST placements:dry-run"} {
+		"PUT instances/" + inst.ID + "/files?path=/x", "POST instances"} {
 		method, path, _ := strings.Cut(route, " ")
 		wantProblem(t, ask(method, path, `{}`), 403, model.CodeDenied, "read-only")
 	}

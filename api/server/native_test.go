@@ -95,8 +95,8 @@ func TestHealth(t *testing.T) {
 // After a panic, the server still handles requests.
 func TestPanic(t *testing.T) {
 	r := newRig(t)
-	r.api.DryRun = func(state.View, *model.Run, int, []string) []model.Placement { panic("boom") }
-	wantProblem(t, r.request("POST", "placements:dry-run", `{}`), 500, model.CodeInternal, "berthd log")
+	r.api.DryRun = func(state.View, *model.Run, int) []model.Placement { panic("boom") }
+	wantProblem(t, r.dryRun(""), 500, model.CodeInternal, "berthd log")
 	decode[model.Overview](t, r.request("GET", "status", ""), 200)
 }
 

@@ -160,7 +160,7 @@ func FuzzBodies(f *testing.F) {
 	}
 	rig := apitest.FuzzFixture(f, newRig, func(r *rig) *apitest.Cluster { return r.Cluster })
 	const id = "01980000-0000-7000-8000-000000000002"
-	routes := [][2]string{{"POST", "workspaces"}, {"PATCH", "workspaces/" + id}, {"POST", "templates"}, {"POST", "instances"}, {"POST", "placements:dry-run"}}
+	routes := [][2]string{{"POST", "workspaces"}, {"PATCH", "workspaces/" + id}, {"POST", "templates"}, {"POST", "instances"}}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		r := rig(t)
 		for _, route := range routes {

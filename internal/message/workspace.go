@@ -6,7 +6,7 @@ import (
 
 // WorkspaceCommands are the commands of berth that depend on a workspace, separated by "|". A test of the client
 // compares them with the real commands.
-const WorkspaceCommands = "admin audit|admin ledger|admin placement|cache|cp|events|exec|get|image|job|keep|" +
+const WorkspaceCommands = "admin audit|admin ledger|cache|cp|events|exec|get|image|job|keep|" +
 	"key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|" +
 	"start|stop|sync|top|transfer|ui|up|usage|volume|wait|workspace"
 

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"math"
 	"time"
 
 	"berth/gpu"
@@ -110,9 +109,6 @@ func (f *fairShare) userOf(workspace, name string) *user {
 	}
 	u := &user{scope: scope, group: getOrCreate(f.groups, owner), person: getOrCreate(f.accounts, state.RunScope{User: name})}
 	switch m := f.view.Member(workspace, name); {
-	case workspace == "": // a dry run without a workspace comes last
-		u.person = &account{use: use{recentGPUMS: math.Inf(1)}}
-		u.account, u.use = u.person, &u.person.use
 	case m != nil && m.IsConfirmed && owner.User == "":
 		u.account, u.use = u.person, &u.person.use
 	default:

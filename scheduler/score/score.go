@@ -3,9 +3,7 @@
 package score
 
 import (
-	"maps"
 	"math"
-	"slices"
 
 	"berth/gpu"
 	"berth/model"
@@ -100,15 +98,6 @@ func (s *Scorer) Prepare(hosts Hosts) bool {
 		s.refresh(isNewMix)
 	}
 	return true
-}
-
-// ForOtherHosts returns a Scorer for another set of hosts, with the same mix.
-func (s *Scorer) ForOtherHosts() *Scorer {
-	return &Scorer{
-		Mix: s.Mix, entries: s.entries, shapes: s.shapes, smallest: s.smallest, moves: s.moves, wastes: s.wastes,
-		kinds: maps.Clone(s.kinds), samples: slices.Clone(s.samples), shapeKinds: s.shapeKinds,
-		choices: math.MaxInt32, // the next choice computes prices
-	}
 }
 
 func (s *Scorer) refresh(isNewMix bool) {

@@ -219,12 +219,12 @@ func TestTheNinthWaits(t *testing.T) {
 	d := newDaemon(t, "--node-cpu-milli", "16000")
 	d.Up()
 	d.Prepare()
-	asked := d.RunWithInput("", "admin", "placement", "dry-run", "-t", "demo", "--gpus", "1", "--storage", "16MiB", "--count", "9")
-	if asked.Code != 5 || !strings.Contains(asked.Stdout, "8 of 9 fit now. The next one doesn't: ") || !strings.Contains(asked.Stdout, " has no free GPU") {
-		t.Errorf("a dry run with nine GPUs: exit code %d\n%s%s", asked.Code, asked.Stdout, asked.Stderr)
-	}
 	for i := range 8 {
 		d.Create(fmt.Sprintf("box-%d", i), "demo")
+	}
+	asked := d.RunWithInput("", "up", "box-8", "--dry-run", "-t", "demo", "--gpus", "1", "--storage", "16MiB")
+	if asked.Code != 5 || !strings.Contains(asked.Stdout, " has no free GPU") {
+		t.Errorf("a dry run for the ninth GPU: exit code %d\n%s%s", asked.Code, asked.Stdout, asked.Stderr)
 	}
 	ninth := d.RunWithInput("", "up", "-d", "box-8", "-t", "demo", "--gpus", "1", "--storage", "16MiB")
 	if !strings.Contains(ninth.Stdout, "box-8 is pending") {

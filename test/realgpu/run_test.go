@@ -118,7 +118,7 @@ func checkWrongResults(s *suite, ctx context.Context) (string, error) {
 	if !strings.Contains(fmt.Sprint(err), want) || !strings.Contains(out, "computed a wrong value") {
 		return "", fmt.Errorf("berth admin node check says: %s, %w", out, err)
 	}
-	if out, err := s.berth(ctx, "admin", "placement", "dry-run", "--gpus", "2"); !strings.Contains(fmt.Sprint(out, err), "can't be scheduled right now") {
+	if out, err := s.launch(ctx, "run", "plan", []string{"--dry-run", "--gpus", "2"}, "true"); !strings.Contains(fmt.Sprint(out, err), "can't be scheduled right now") {
 		return "", fmt.Errorf("berth would start a run on both GPUs: %s", out)
 	}
 	if err := s.host.Driver().BreakCUDA(ctx, ""); err != nil {

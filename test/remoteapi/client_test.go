@@ -91,7 +91,6 @@ func TestClientAndAPI(t *testing.T) {
 	if why.Status != model.StatusRunning {
 		t.Errorf("why %+v", why)
 	}
-	must[*model.Placements](t)(cl.DryRun(ctx, model.PlacementDryRunRequest{Template: "demo"}))
 	if s := must[*model.Overview](t)(cl.Status(ctx)); s.Nodes.Ready != 1 || s.Runs["running"] != 1 || s.Devices["free"] != 2 {
 		t.Errorf("status %+v", s)
 	}

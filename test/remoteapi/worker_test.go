@@ -36,7 +36,7 @@ func startWorker(t *testing.T, s *fakecluster.Server) (socket string, session *l
 	a, err := server.New(api.Config{
 		Version: "1.2.3-test", NodeID: "worker-1", Log: slog.New(slog.DiscardHandler),
 		Explain:      func(state.View, *model.Run) model.Placement { return model.Placement{} },
-		DryRun:       func(state.View, *model.Run, int, []string) []model.Placement { return nil },
+		DryRun:       func(state.View, *model.Run, int) []model.Placement { return nil },
 		WorkerStatus: func() model.Overview { return model.Overview{Server: "worker-1", Role: model.NodeWorker} },
 		ServerTransport: func() http.RoundTripper {
 			select {

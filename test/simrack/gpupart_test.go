@@ -53,7 +53,7 @@ func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
 		guest, owner := r.Hosts[0].AddMember("guest"), r.Hosts[0].AddMember("owner")
-		owner.Await("fits", "admin", "placement", "dry-run", "--gpus", "4", "-o", "json")
+		owner.Await("fits on", "run", "plan", "--dry-run", "--image", Image, "--gpus", "4", "--", "true")
 		for _, flag := range []string{"--cpus=16.001", "--memory=65GiB", "--storage=1025GiB"} {
 			if text, err := guest.TryBerth(t.Context(), "run", "-d", "huge", "--image", Image, flag, "--", "true"); err == nil ||
 				!strings.Contains(text, "set aside for GPU runs") {

@@ -25,7 +25,7 @@ export const berth = (verb: string, instance: Instance, rest = "") =>
 export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];
 
 /** The commands that depend on a workspace. A test of the command line compares the list with the real commands. */
-const workspaceCommands = "admin audit|admin ledger|admin placement|cache|cp|events|exec|get|image|job|keep|key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|start|stop|sync|top|transfer|ui|up|usage|volume|wait|workspace";
+const workspaceCommands = "admin audit|admin ledger|cache|cp|events|exec|get|image|job|keep|key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|start|stop|sync|top|transfer|ui|up|usage|volume|wait|workspace";
 const workspaceCommand = new RegExp("(?<=^|[\\s(`])berth (?=(?:" + workspaceCommands + ")(?![a-z-]))", "g");
 
 /** Adds the workspace of an object to the commands in a message of the server about this object. */

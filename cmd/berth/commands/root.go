@@ -66,7 +66,7 @@ Exit codes:
 	cli.SetScope(root, cli.ScopeHost, "login", "logout", "context", "admin doctor", "admin runbook", "completion", "basics", "agents", "init")
 	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "admin", "template", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
-	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger", "admin placement")
+	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger")
 	a.AddDefaults(root, workload.FlagCompletions(a))
 	return root
 }
@@ -74,7 +74,6 @@ Exit codes:
 func adminCommand(a *cli.App) *cobra.Command {
 	return a.Group("admin", "Operate the cluster: nodes, GPUs, prices, reservations, users", nil, nil,
 		admin.NodeCommand(a), admin.DeviceCommand(a), clusterCommand(a), admin.DoctorCommand(a), admin.RunbookCommand(a),
-		workload.PlacementCommand(a),
 		admin.ReservationCommand(a), tenancy.PriceCommand(a), tenancy.LedgerCommand(a),
 		admin.RegistryCommand(a), tenancy.UserCommand(a), admin.AuditCommand(a))
 }

@@ -21,7 +21,7 @@ func FlagCompletions(a *cli.App) map[string]cobra.CompletionFunc {
 	return map[string]cobra.CompletionFunc{
 		"template": a.Complete(templateNames), "share": a.Complete(shareNames), "volume": a.Complete(detachedVolumeNames), "project": a.Complete(cli.ProjectTitles),
 		"var": completeVariables(a), "secret": a.Complete(cli.SecretNames), "env": cobra.NoFileCompletions,
-		"instance": a.Complete(cli.InstanceNames), "run": a.Complete(runIDs), "node": nodes, "nodes": nodes, "without": nodes,
+		"instance": a.Complete(cli.InstanceNames), "run": a.Complete(runIDs), "node": nodes, "nodes": nodes,
 	}
 }
 

@@ -27,7 +27,7 @@ func snapshotCommand(a *cli.App) *cobra.Command {
 runs, to two CSV files. Change the files to try a change of the cluster: add or remove nodes,
 or repeat requests.
 
-berth admin placement dry-run answers whether a few more runs would fit now.
+berth run --dry-run answers whether one more job would fit now.
 
 Only runs that you may see are written. A node with GPUs of several types becomes one node
 for each type. In simulations, all nodes take new runs and share their GPUs. Existing files

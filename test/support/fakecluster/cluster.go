@@ -142,8 +142,8 @@ func (c *cluster) explain(view state.View, run *model.Run) model.Placement {
 	return placement(scheduler.Explain(view, run))
 }
 
-func (c *cluster) dryRun(v state.View, run *model.Run, count int, without []string) (out []model.Placement) {
-	for _, d := range scheduler.NewPlanner().DryRun(v, scheduler.RequestForRun(v, run), count, without) {
+func (c *cluster) dryRun(v state.View, run *model.Run, count int) (out []model.Placement) {
+	for _, d := range scheduler.NewPlanner().DryRun(v, scheduler.RequestForRun(v, run), count) {
 		out = append(out, placement(d))
 	}
 	return out
