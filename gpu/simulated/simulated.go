@@ -163,14 +163,15 @@ func (s *Driver) Events(ctx context.Context, _ func(gpu.Event)) error {
 	return ctx.Err()
 }
 
-// ContainerDevice returns the device node of a single GPU. The node has NVIDIA's name and numbers,
-// because programs look for /dev/nvidia*.
+// ContainerDevice returns the device node of a single GPU. The node has NVIDIA's name, because programs look for
+// /dev/nvidia*, but it leads to no device.
 func (s *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
-	return gpu.ContainerDevice{Name: info.UUID, Nodes: []gpu.DeviceNode{{Path: fmt.Sprintf("/dev/nvidia%d", info.Minor), Major: nvidiaMajor, Minor: info.Minor}}}
+	return gpu.ContainerDevice{Name: info.UUID, Nodes: []gpu.DeviceNode{{Path: fmt.Sprintf("/dev/nvidia%d", info.Minor), Major: DeviceMajor, Minor: info.Minor}}}
 }
 
-// nvidiaMajor is the major number of NVIDIA's GPUs in Linux's list of devices.
-const nvidiaMajor = 195
+// DeviceMajor is the major number of simulated GPUs. Linux's list of devices reserves it for sample code, so no driver
+// has it. With NVIDIA's number, a container would get the real GPU that has the same minor number.
+const DeviceMajor = 42
 
 // FindOpeners returns none: no process can open a simulated device.
 func (s *Driver) FindOpeners([]gpu.Info) ([]int, error) { return nil, nil }

@@ -144,10 +144,10 @@ func TestNVLinkBudget(t *testing.T) {
 	}
 }
 
-// A container gets only the node of its own device.
+// A container gets only the node of its own device, which never has the number of a real GPU.
 func TestDeviceNodes(t *testing.T) {
 	for _, d := range inventoryOf(t, New("node-1", simulation(t, "T4:3"))).Devices {
-		want := gpu.ContainerDevice{Name: d.UUID, Nodes: []gpu.DeviceNode{{Path: fmt.Sprintf("/dev/nvidia%d", d.Index), Major: 195, Minor: int64(d.Index)}}}
+		want := gpu.ContainerDevice{Name: d.UUID, Nodes: []gpu.DeviceNode{{Path: fmt.Sprintf("/dev/nvidia%d", d.Index), Major: 42, Minor: int64(d.Index)}}}
 		if diff := cmp.Diff(want, New("node-1", simulation(t, "T4:3")).ContainerDevice(d)); diff != "" {
 			t.Errorf("device %d (-want +got):\n%s", d.Index, diff)
 		}

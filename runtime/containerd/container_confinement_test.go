@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu"
+	"berth/gpu/simulated"
 	"berth/runtime"
 	"berth/runtime/crilog"
 	"berth/runtime/runtimetest"
@@ -109,7 +110,7 @@ func TestDevices(t *testing.T) {
 	for minor := range int64(2) {
 		devices = append(devices, gpu.ContainerDevice{
 			Name:  fmt.Sprintf("GPU-0000000%d", minor),
-			Nodes: []gpu.DeviceNode{{Path: fmt.Sprintf("/dev/nvidia%d", minor), Major: 195, Minor: minor}},
+			Nodes: []gpu.DeviceNode{{Path: fmt.Sprintf("/dev/nvidia%d", minor), Major: simulated.DeviceMajor, Minor: minor}},
 			Env:   map[string]string{"GPU_UUID": fmt.Sprintf("GPU-0000000%d", minor)},
 		})
 	}
@@ -132,7 +133,7 @@ func TestDevices(t *testing.T) {
 		f.newCgroupPath("devices") + "/cgroup.procs; do [ -e $f ] && echo $$ >$f; done; exec cat "
 	for minor, want := range []string{"Operation not permitted", "No such device or address"} {
 		device := filepath.Join(t.TempDir(), "gpu")
-		if err := unix.Mknod(device, unix.S_IFCHR|0o666, int(unix.Mkdev(195, uint32(minor)))); err != nil {
+		if err := unix.Mknod(device, unix.S_IFCHR|0o666, int(unix.Mkdev(simulated.DeviceMajor, uint32(minor)))); err != nil {
 			t.Fatal(err)
 		}
 		if output, _ := exec.CommandContext(t.Context(), "sh", "-c", join+device).CombinedOutput(); !strings.Contains(string(output), want) {

@@ -158,7 +158,7 @@ func checkProfile(ctx context.Context, h *hostTest) error {
 // refuses the access with EPERM.
 func checkDevices(ctx context.Context, h *hostTest) error {
 	const look = `own=$(nsenter -t %[1]s -m -- sh -c 'echo /dev/nvidia[0-9]*'); other=/dev/nvidia$(( (${own#/dev/nvidia} + 1) %% 8 ))
-for node in $own $other; do [ -e $node ] || mknod $node c 195 ${node#/dev/nvidia}; done
+for node in $own $other; do [ -e $node ] || mknod $node c 42 ${node#/dev/nvidia}; done
 cg=/sys/fs/cgroup$(sed 's/^0:://' /proc/%[1]s/cgroup)
 sh -c 'echo $$ > '$cg'/cgroup.procs; cat '$own'; cat '$other 2>&1 || true`
 	out, err := h.sh(ctx, look, h.pid)
