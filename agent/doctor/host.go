@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"berth/gpu/simulated"
 )
 
 // Host gives access to a machine. Tests use a Root with files of their own and replace the
@@ -23,6 +25,9 @@ import (
 type Host struct {
 	Root string // prefix of all paths; empty on a real machine
 	UID  int    // user id of this process
+
+	// IgnoresDriver skips the checks that use the GPU driver or its programs.
+	IgnoresDriver bool
 
 	// Run runs a program with a timeout and returns the standard output.
 	Run func(ctx context.Context, path string, args ...string) (string, error)
@@ -47,7 +52,10 @@ type Filesystem struct {
 
 // ThisHost gives access to the machine on which this process runs.
 func ThisHost() Host {
-	return Host{UID: os.Getuid(), Run: runProgram, Statfs: statfs, Sync: syncTimes, PingGRPC: pingGRPC, Clock: clock}
+	return Host{
+		UID: os.Getuid(), IgnoresDriver: simulated.IgnoresDriver(),
+		Run: runProgram, Statfs: statfs, Sync: syncTimes, PingGRPC: pingGRPC, Clock: clock,
+	}
 }
 
 func (h Host) path(name string) string { return h.Root + name }

@@ -26,7 +26,9 @@ func TestThisHost(t *testing.T) {
 	need.Containers(t)
 	o := healthy().options
 	o.DataDir, o.Programs = t.TempDir(), ""
-	checks := checksByName(t, Check(t.Context(), ThisHost(), o))
+	host := ThisHost()
+	host.IgnoresDriver = true
+	checks := checksByName(t, Check(t.Context(), host, o))
 	for _, name := range []string{
 		"root", "kernel", "kernel-features", "loop-devices", "cgroups", "containerd", "containerd-version",
 		"containerd-cves", "runc", "runc-cves", "e2fsprogs", "firewall", "disk-data-type", "fsync", "memory", "clock", "open-files",

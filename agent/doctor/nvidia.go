@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/gpu/simulated"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -25,6 +26,11 @@ func (e *checker) checkGPUs(ctx context.Context) {
 	if e.IsWSL() {
 		return // checkKernel says why
 	}
+	if e.IgnoresDriver {
+		e.ok("nvidia-driver", "skipped (%s is set)", simulated.IgnoreDriverVariable)
+		return
+	}
+
 	loaded := e.read("/proc/driver/nvidia/version")
 	if loaded == "" {
 		e.checkMissingDriver()

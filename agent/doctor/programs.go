@@ -102,7 +102,7 @@ func (e *checker) checkRunc(ctx context.Context) {
 // Kubernetes on the same host do.
 func (e *checker) checkToolkit(ctx context.Context) {
 	program := e.findProgram("nvidia-ctk")
-	if program == "" {
+	if program == "" || e.IgnoresDriver {
 		return
 	}
 	if version := e.programVersion(ctx, "nvidia-toolkit", program); version != "" {

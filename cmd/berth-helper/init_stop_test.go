@@ -95,13 +95,13 @@ func TestStopReachesTheProgram(t *testing.T) {
 		code        int
 		output      string
 	}{
-		{"sh", `exec $SAVE`, 5, "ready saving saved"},
-		{"sh", `$SAVE; echo next`, 5, "ready saving saved"},
-		{"bash", `$SAVE | (read line; echo $line; sleep 0.3; cat); echo next`, 5, "ready saving saved"},
-		{"sh", `$SAVE & sleep 1000`, 5, "ready saving saved"},
-		{"sh", `(setsid $SAVE &); sleep 1000`, 5, "ready saving saved"},
-		{"sh", `trap 'echo trap; exit 3' TERM; $SAVE`, 3, "ready saving saved trap"},
-		{"bash", `trap 'kill $child; wait $child; exit 3' TERM; $SAVE & child=$!; wait`, 3, "ready saving saved"},
+		{"sh", `exec "$SAVE"`, 5, "ready saving saved"},
+		{"sh", `"$SAVE"; echo next`, 5, "ready saving saved"},
+		{"bash", `"$SAVE" | (read line; echo $line; sleep 0.3; cat); echo next`, 5, "ready saving saved"},
+		{"sh", `"$SAVE" & sleep 1000`, 5, "ready saving saved"},
+		{"sh", `(setsid "$SAVE" &); sleep 1000`, 5, "ready saving saved"},
+		{"sh", `trap 'echo trap; exit 3' TERM; "$SAVE"`, 3, "ready saving saved trap"},
+		{"bash", `trap 'kill $child; wait $child; exit 3' TERM; "$SAVE" & child=$!; wait`, 3, "ready saving saved"},
 		{"sh", `trap 'echo trap; exit 3' TERM; sh -c 'echo ready; exec sleep 1000'`, 3, "ready trap"},
 		{"sh", `echo ready; sleep 1000; echo next`, 143, "ready"},
 	} {
@@ -129,7 +129,7 @@ func TestStopSignal(t *testing.T) {
 // command ends by itself. The signal ends the command only.
 func TestLeftoversGetTerm(t *testing.T) {
 	tier.Gate(t)
-	code, output := startContainer(t, "--", "bash", "-c", "$SAVE & trap 'exit 7' USR1; wait")(unix.SIGUSR1)
+	code, output := startContainer(t, "--", "bash", "-c", `"$SAVE" & trap 'exit 7' USR1; wait`)(unix.SIGUSR1)
 	if code != 7 || output != "ready saving saved" {
 		t.Errorf("exit code %d, output %q", code, output)
 	}

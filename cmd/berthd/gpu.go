@@ -24,11 +24,12 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 	if c.SimulateGPUs == "" {
 		return nvml.NewDriver(nvml.Config{
 			Command:   []string{"/proc/self/exe", nvmlChild},
+			Root:      driverRoot(),
 			KnownFile: filepath.Join(c.DataDir, "gpus.json"), Include: c.GPU.Include, Exclude: c.GPU.Exclude,
 			LogPositionFile: filepath.Join(c.DataDir, "kernel-log-position"), Graphics: c.GPU.Graphics, Log: daemon.ComponentLog(p.log, "gpu"),
 		}), nil
 	}
-	if kernel := nvml.Detect("/"); kernel.Loaded {
+	if kernel := nvml.Detect(driverRoot()); kernel.Loaded {
 		return nil, message.Errorf("can't simulate GPUs while NVIDIA driver %s is loaded", kernel.Version).
 			Advise("Remove simulate_gpus from the config")
 	}
@@ -44,6 +45,14 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 		driver.EnableMishaps()
 	}
 	return driver, nil
+}
+
+// driverRoot returns the directory below which berthd looks for the GPU driver.
+func driverRoot() string {
+	if simulated.IgnoresDriver() {
+		return "/nonexistent"
+	}
+	return "/"
 }
 
 // withoutGPUMemory returns the memory of the host without the memory of GPUs, which the kernel counts too on some hosts.

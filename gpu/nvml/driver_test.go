@@ -529,7 +529,7 @@ func TestChildEndsWithItsParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	daemon := exec.Command(self)
-	daemon.Env = append(os.Environ(), "ROOT="+s.root, asParent+"="+strings.Join(s.cfg.Command, " "))
+	daemon.Env = append(os.Environ(), "ROOT="+s.root, asParent+"="+strings.Join(s.cfg.Command, "\n"))
 	out, err := daemon.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

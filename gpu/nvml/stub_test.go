@@ -52,15 +52,27 @@ func TestMain(m *testing.M) {
 		return
 	}
 	if command := os.Getenv(asParent); command != "" {
-		parent(strings.Fields(command), os.Getenv("ROOT"))
+		parent(strings.Split(command, "\n"), os.Getenv("ROOT"))
 	}
 	tier.Gate(m)
+	hideDriverPrograms()
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
 		if builtIn != "" {
 			os.RemoveAll(builtIn)
 		}
 		os.Exit(code)
 	}))
+}
+
+// hideDriverPrograms puts programs that only fail first in PATH, because this machine may have a real driver.
+func hideDriverPrograms() {
+	dir, err := filepath.Abs("testdata/bin")
+	if err != nil {
+		panic(err)
+	}
+	if err := os.Setenv("PATH", dir+":"+os.Getenv("PATH")); err != nil {
+		panic(err)
+	}
 }
 
 var (

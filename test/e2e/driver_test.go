@@ -20,6 +20,7 @@ import (
 	"berth/runtime/containerd"
 	"berth/runtime/crilog"
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/need"
 	"berth/test/support/ociarchive"
 	"berth/test/support/tier"
 )
@@ -135,6 +136,7 @@ func cudaImage(t *testing.T) []byte {
 // driver files.
 func TestDriverLibrariesInAContainer(t *testing.T) {
 	tier.Gate(t)
+	need.NoGPUDriver(t)
 	driver := stubDriver(t, driverRoot(t))
 	inventory, err := driver.Inventory(t.Context())
 	for errors.Is(err, gpu.ErrStarting) || err == nil && len(inventory.Devices) == 0 && driver.Status().IsSlow {

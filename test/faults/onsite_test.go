@@ -10,6 +10,7 @@ import (
 
 	"berth/api/client"
 	"berth/test/support/hosts"
+	"berth/test/support/need"
 	"berth/test/support/ociarchive"
 )
 
@@ -47,6 +48,7 @@ func (tr *faultTest) startCamera(h *hosts.Host, name string) {
 
 // A worker and a server are cut off. Both show their runs, logs and metrics, also after a restart and after a reboot.
 func TestCutOffNodesAnswerOnSite(t *testing.T) {
+	need.NoGPUDriver(t)
 	tr := newRack(t, hosts.Config{Bin: bin, ServersOnly: 2, WithDriver: true}, 4)
 	ctx, site := tr.Context(), tr.rack.Hosts[2:]
 	for _, h := range site {

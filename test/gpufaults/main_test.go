@@ -47,6 +47,7 @@ func newCluster(t *testing.T, size int, options ...string) *testCluster {
 // because each test costs CPU time.
 func newHosts(t *testing.T, size int, options ...string) *testCluster {
 	t.Helper()
+	need.NoGPUDriver(t)
 	rack, err := hosts.New(t.Context(), hosts.Config{Bin: programs, WithDriver: true, Options: append([]string{"--gpu-health-check=false"}, options...)}, size)
 	if rack == nil {
 		t.Fatal(err)

@@ -44,6 +44,7 @@ func must(t *testing.T, err error) {
 
 // bootMachines boots the machines gpu-1 to gpu-N.
 func bootMachines(t *testing.T, n int) (all []*machine) {
+	need.NoGPUDriver(t)
 	rack, err := hosts.New(t.Context(), hosts.Config{Bin: bin, ServersOnly: n}, n)
 	if rack != nil {
 		t.Cleanup(func() { must(t, rack.Clear(context.Background())) })

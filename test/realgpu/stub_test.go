@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"berth/test/support/hosts"
+	"berth/test/support/need"
 )
 
 // stub makes the stub driver react to the processes that use it, as a real driver does. So the steps are the same on both.
@@ -54,6 +55,7 @@ esac
 `
 
 func newStub(t *testing.T, gpus, busy int, lines ...string) *stub {
+	need.NoGPUDriver(t)
 	s := &stub{t: t, dir: t.TempDir(), gpus: gpus, busy: busy, lines: append(lines, fmt.Sprint("gpus=", gpus)),
 		used: map[string]bool{}, faulted: map[string]bool{}}
 	cards, apps := "", ""

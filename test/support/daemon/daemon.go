@@ -101,7 +101,9 @@ func (d *Daemon) CommandLine() []string {
 		"--http-listen", d.HTTP, "--containerd-address", host.containerd, "--run-dir", filepath.Join(d.Dir, "run"),
 		"--network-bridge", d.Bridge, "--network-subnet", d.Subnet, "--network-port-range", d.Ports,
 		"--network-gang-port", d.gangPort, "--containerd-cgroup-parent", d.Cgroups(), "--containerd-namespace", d.Name,
-		"--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true", "--log-level", "debug"}, d.Args...)
+		"--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true", "--log-level", "debug",
+		"--reserve-storage-mib", "0", // /tmp may be smaller than the default reserve
+	}, d.Args...)
 }
 
 // Start starts the daemon and doesn't wait until the node is ready.

@@ -22,6 +22,7 @@ import (
 	"berth/test/support/need"
 	"berth/test/support/ociarchive"
 	"berth/test/support/programs"
+	"berth/test/support/testenv"
 	"berth/test/support/tier"
 )
 
@@ -41,6 +42,7 @@ var host struct {
 func Main(m *testing.M, suite string) int {
 	host.suite = suite
 	need.Containers(m)
+	testenv.Isolate()
 	clearAbandoned()
 	dir, err := os.MkdirTemp("/tmp", fmt.Sprintf("berth-%s-%d-", suite, os.Getpid()))
 	if err != nil {

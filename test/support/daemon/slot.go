@@ -3,9 +3,14 @@ package daemon
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
+	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -56,7 +61,40 @@ func (s slot) isClean() bool {
 
 func (s slot) name() string   { return fmt.Sprintf("test%d", s) }
 func (s slot) bridge() string { return "berth" + s.name() }
-func (s slot) subnet() string { return fmt.Sprintf("10.%d.%d.0/24", 212+s/250, s%250) }
+
+func (s slot) subnet() string {
+	first := slotNetwork().Addr().As4()
+	return fmt.Sprintf("%d.%d.%d.0/24", first[0], int(first[1])+int(s)/250, 1+s%250)
+}
+
+// slotNetwork returns the network that has the subnets of all slots. It avoids the routes of this machine, such as a
+// VPN's route to 10.0.0.0/8. No slot has the first /24 of the network, which in the last candidate is that of gangs.
+var slotNetwork = sync.OnceValue(func() netip.Prefix {
+	candidates := []string{"10.212.0.0/15", "172.30.0.0/15", "198.18.0.0/15"}
+	routes := foreignRoutes()
+	for _, text := range candidates {
+		network := netip.MustParsePrefix(text)
+		if !slices.ContainsFunc(routes, network.Overlaps) {
+			return network
+		}
+	}
+	return netip.MustParsePrefix(candidates[0]) // berthd reports the overlap
+})
+
+// foreignRoutes returns the networks that this machine routes, except for default routes and the bridges of slots.
+func foreignRoutes() (networks []netip.Prefix) {
+	const minBits = 8 // VPNs replace the default route by two halves
+
+	listing, _ := exec.Command("ip", "-4", "route", "show", "table", "all").Output() // berthd reports an overlap that this misses
+	for line := range strings.Lines(string(listing)) {
+		destination, _, _ := strings.Cut(line, " ")
+		network, err := netip.ParsePrefix(destination)
+		if err == nil && network.Bits() >= minBits && !strings.Contains(line, " dev berthtest") {
+			networks = append(networks, network)
+		}
+	}
+	return networks
+}
 
 // gangPort returns the UDP port for gangs. The clusters of two daemons have the same VXLAN network identifiers.
 func (s slot) gangPort() string { return strconv.Itoa(firstPort + int(s)) }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"berth/api/client"
+	"berth/gpu/simulated"
 	"berth/internal/durablefile"
 	"berth/test/support/policyapi"
 )
@@ -127,6 +128,13 @@ func (h *Host) NetworkCommand(ctx context.Context, args ...string) *exec.Cmd {
 	}
 	cmd := exec.CommandContext(ctx, "nsenter", slices.Concat(enter, []string{"--"}, args)...)
 	cmd.Env = slices.Concat(os.Environ(), h.Env, []string{"STUB_DIR=" + h.driver.dir})
+
+	ignoreDriver := "1"
+	if h.hasDriver() || h.rack.config.RealGPUs {
+		ignoreDriver = ""
+	}
+	cmd.Env = append(cmd.Env, simulated.IgnoreDriverVariable+"="+ignoreDriver)
+
 	if h.hasDriver() {
 		cmd.Env = append(cmd.Env, "PATH="+h.driver.bin()+":"+os.Getenv("PATH"))
 	}

@@ -49,6 +49,16 @@ func (r *runner) runBatch(b batch) {
 	built := r.build(b, packages)
 	defer os.RemoveAll(built.dir)
 
+	if b.hasMinimalEnv {
+		home, env, err := r.makeHome()
+		if err != nil {
+			r.Failed = append(r.Failed, problem{Where: "to create a home directory", Why: []string{err.Error()}})
+			return
+		}
+		defer os.RemoveAll(home)
+		b.env = slices.Concat(b.env, env)
+	}
+
 	var running sync.WaitGroup
 	slots := make(chan struct{}, max(b.packagesAtOnce, 1))
 	for _, pkg := range packages {

@@ -10,8 +10,8 @@ import (
 )
 
 // testVariable matches the environment variables that the tests of "make test" get: those of berth, the user's
-// account, the Go and C toolchains, and downloads.
-var testVariable = regexp.MustCompile(`^(BERTH_\w+|RAPID_\w+|PATH|HOME|USER|TMPDIR|TZ|XDG_(CACHE|CONFIG)_HOME|` +
+// account, the Go and C toolchains, and downloads. TMPDIR is left out, because a socket's path may not fit below it.
+var testVariable = regexp.MustCompile(`^(BERTH_\w+|RAPID_\w+|PATH|HOME|USER|TZ|` +
 	`C?GO\w+|CC|PKG_CONFIG\w*|LD_LIBRARY_PATH|SSL_CERT_\w+|(?i:\w+_proxy))=`)
 
 // minimalEnv returns the variables that tests need, sorted. The cache can't tell which variables a child process

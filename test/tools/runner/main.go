@@ -20,6 +20,7 @@ import (
 )
 
 func main() {
+	isolate()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	r, err := newRunner(ctx, ".", os.Stdout)

@@ -22,6 +22,9 @@ func gateBatch(tier string) batch {
 		isRootless: tier == unit, hasMinimalEnv: tier != gate}
 }
 
+// maxPackagesAtOnce limits the memory that tests use on a machine with many cores. Each package already uses all of them.
+const maxPackagesAtOnce = 8
+
 // runUnitTests also turns on the cache, which the gate and the areas don't use.
 func (r *runner) runUnitTests() {
 	var err error
@@ -30,7 +33,7 @@ func (r *runner) runUnitTests() {
 		r.addNote("test cache unavailable: %v", err)
 	}
 	b := gateBatch(unit)
-	b.packagesAtOnce = goruntime.GOMAXPROCS(0) + 1 // some tests wait for sockets and processes
+	b.packagesAtOnce = min(goruntime.GOMAXPROCS(0)+1, maxPackagesAtOnce) // some tests wait for sockets and processes
 	r.runBatch(b)
 	r.CPU += r.runScript("npm test --silent --prefix web")
 }
@@ -41,7 +44,7 @@ const simrack = "test/simrack"
 func isSmallRack(t test) bool { return t.pkg == simrack && t.tier == unit }
 
 var gateSteps = []step{
-	script(`files=$(gofmt -l $(go list -f '{{.Dir}}/*.go' ./...)) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
+	script(`files=$(gofmt -l $(go list -f '{{.ImportPath}}/*.go' ./... | sed 's,^berth/,,')) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
 	script("env $GO_ENV go vet ./..."),
 	tests(batch{name: "simrack-race", selects: isSmallRack, flags: gateBatch(gate).flags, isRace: true}),
 	tests(gateBatch(gate)),

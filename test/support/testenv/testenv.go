@@ -1,0 +1,47 @@
+// Package testenv keeps tests away from the GPUs and the berth cluster of the machine that they run on.
+package testenv
+
+import (
+	"cmp"
+	"os"
+	"regexp"
+	"strings"
+	"syscall"
+
+	"berth/gpu/simulated"
+)
+
+// testSetting matches the names of the BERTH_* variables that are meant for tests.
+var testSetting = regexp.MustCompile(`^BERTH_(TEST_\w+|UNIT_TESTS|BUSYBOX|SPECS|GPU_DUMPS|TORTURE|SEED|FREEZE|BENCH_\w+)$`)
+
+// Isolate changes the environment and the umask of this process, for the sake of the programs that it starts. Call it
+// before the first test.
+func Isolate() {
+	// Variables such as BERTH_ADDR and BERTH_DATA_DIR would lead berth and berthd to a real cluster.
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, "BERTH_") && !testSetting.MatchString(name) {
+			check(os.Unsetenv(name))
+		}
+	}
+
+	check(os.Setenv(simulated.IgnoreDriverVariable, "1"))
+
+	// Downloads may need the proxy, but curl would also use it for the servers of tests.
+	direct := "localhost,.localhost,127.0.0.1,::1"
+	if others := cmp.Or(os.Getenv("no_proxy"), os.Getenv("NO_PROXY")); others == "*" {
+		direct = others
+	} else if others != "" {
+		direct += "," + others
+	}
+	check(os.Setenv("no_proxy", direct))
+	check(os.Setenv("NO_PROXY", direct))
+
+	syscall.Umask(0o022)
+}
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
