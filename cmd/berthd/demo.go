@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -42,13 +43,20 @@ func runDemo(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
+
+	// The config only accepts loopback addresses, but a container's published port doesn't lead to one.
+	address := cmp.Or(flags["http-listen"], "127.0.0.1:0")
+	if parsed, err := netip.ParseAddrPort(address); err == nil && parsed.Addr().IsUnspecified() {
+		delete(flags, "http-listen")
+	}
+
 	cfg, err := config.Load(version, "", false, func(string) (string, bool) { return "", false }, flags)
 	if err != nil {
 		return err
 	}
-	listener, err := net.Listen("tcp", cmp.Or(flags["http-listen"], "127.0.0.1:0"))
+	listener, err := net.Listen("tcp", address)
 	if err != nil {
-		return message.Errorf("%w", err).Advise("Omit --http-listen to use any free port")
+		return message.Errorf("%w", err).Advise("Choose another port, or omit --http-listen to use any free one")
 	}
 	defer listener.Close()
 	log, listeners := newLog(cfg, cmd.ErrOrStderr()), []net.Listener{listener}

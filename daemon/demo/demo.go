@@ -43,6 +43,10 @@ To try the CLI, run this in another terminal:
 Press Ctrl-C to stop the demo.
 `
 
+const allInterfaces = `The demo is listening on all interfaces, without TLS. In a container, publish it with: -p 127.0.0.1:%[1]s:%[1]s
+
+`
+
 // Run simulates the past of the lab, tells the visitor the address, and serves the lab until ctx ends. Then Run returns nil.
 // The visitor gets the address of the first listener.
 func Run(ctx context.Context, listeners []net.Listener, version string, log *slog.Logger, out io.Writer) error {
@@ -51,6 +55,14 @@ func Run(ctx context.Context, listeners []net.Listener, version string, log *slo
 	if err != nil {
 		return err
 	}
+
+	// The visitor comes through a forwarded port, because sessions without TLS only work on loopback addresses.
+	if net.ParseIP(host).IsUnspecified() {
+		fmt.Fprintf(out, allInterfaces, port)
+		host = "127.0.0.1"
+		address = net.JoinHostPort(host, port)
+	}
+
 	// Browsers send cookies to all ports of a host name. With its own name, the demo doesn't replace the session of a real
 	// berthd at 127.0.0.1.
 	if host == "127.0.0.1" || host == "::1" {

@@ -1,17 +1,18 @@
 #!/usr/bin/env bash
-# Ends "make demo" with the simulated lab, which doesn't need root. The argument says why demo.sh was skipped, and is
-# empty if it ran.
+# Ends "make demo" with the simulated lab, which doesn't need root. The first argument says why demo.sh was skipped, and
+# is empty if it ran. The second is an address to listen on, if the user asked for one.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
-readonly why=${1:-}
+readonly why=${1:-} listen=${2:-}
+unset "${!BERTH@}" # the caller's settings may point at a real cluster
 
 tell_left_out() { [[ -z $why ]] || printf '\ndemo: LEFT OUT: the steps with real containers\n    %s\n' "$why"; }
 
-# The lab runs until Ctrl-C for a person at a terminal.
-if [[ -t 0 && -t 1 && -z ${CI:-} ]]; then
+# The lab runs until Ctrl-C for a person at a terminal, or one who has asked for an address.
+if [[ -n $listen || -t 0 && -t 1 && -z ${CI:-} ]]; then
   tell_left_out
   echo
-  exec bin/berthd run --demo
+  exec bin/berthd run --demo ${listen:+--http-listen "$listen"}
 fi
 
 exec {output}< <(exec bin/berthd run --demo 2>&1)
