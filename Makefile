@@ -21,6 +21,10 @@ ifeq ($(shell nproc 2>/dev/null),2)
 GO_ENV += GOMAXPROCS=1
 GOFLAGS += -p=2
 endif
+# The first build has more temporary files than fit in a small tmpfs on /tmp.
+ifeq ($(TMPDIR)$(GOTMPDIR)$(shell test -w /var/tmp || echo no),)
+GO_ENV += GOTMPDIR=/var/tmp
+endif
 GO := $(GO_ENV) go
 GO_BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION)'
 # "-z lazy" resolves NVML symbols on first use. That lets berthd start on hosts without NVML, since
@@ -36,7 +40,7 @@ NFPM := build/tools/nfpm-$(NFPM_VERSION)
 export PATH := $(CURDIR)/bin/runtime:$(CURDIR)/build/tools:$(shell bash packaging/toolpath.sh)
 # BERTH_BUSYBOX is the static busybox for test and demo images. If /bin/busybox isn't static,
 # packaging/prepare.sh unpacks one to build/tools.
-export BERTH_BUSYBOX = $(shell if [[ -x build/tools/busybox ]]; then echo $(CURDIR)/build/tools/busybox; else echo /bin/busybox; fi)
+export BERTH_BUSYBOX = $(shell if [[ -x build/tools/busybox ]]; then echo "$(CURDIR)/build/tools/busybox"; else echo /bin/busybox; fi)
 # Third-party data for some of the slow tests. See docs/internals/testing.md#external-test-data.
 export BERTH_SPECS ?= $(realpath .testdata/specs)
 export BERTH_GPU_DUMPS ?= $(realpath .testdata/gpu-dumps)
@@ -83,7 +87,7 @@ web/dist/index.html: $(shell find web/src ! -name '*.gen.*') $(wildcard web/*.mj
 	@cd web && npm run --silent build
 
 web/node_modules/.package-lock.json: web/package-lock.json
-	@cd web && npm ci --ignore-scripts --silent
+	@cd web && npm ci --ignore-scripts --no-audit --loglevel=error >/dev/null
 
 build-tools: prepare-build ## build bin/berth-sim, the scheduler simulator
 	$(GO_BUILD) -o bin/berth-sim ./test/simulate/berth-sim
@@ -107,9 +111,9 @@ torture: prepare-full build $(RUNNER) ## run test-full at a larger scale, plus t
 $(RUNNER):
 	@$(GO) build -o $@ ./test/tools/runner
 
-demo: $(if $(WHY_NO_CONTAINERS),prepare-build,prepare-run build-runtime) build-berth ## show two users sharing GPUs in real containers, then open the simulated lab
+demo: $(if $(WHY_NO_CONTAINERS),prepare-build,prepare-run build-runtime) build-berth ## show two users sharing GPUs in real containers, then open the simulated lab (option: DEMO_LISTEN=0.0.0.0:7190)
 	@$(if $(WHY_NO_CONTAINERS),,bash test/tools/demo/demo.sh)
-	@bash test/tools/demo/lab.sh "$(WHY_NO_CONTAINERS)"
+	@bash test/tools/demo/lab.sh "$(WHY_NO_CONTAINERS)" "$(DEMO_LISTEN)"
 
 cluster-demo: prepare-run build ## run a simulated four-node cluster through leader and worker failures
 	go run ./test/tools/cluster-demo
@@ -122,7 +126,7 @@ build/tools/gpu-test:
 	@$(GO_BUILD) -o $@ ./test/realgpu
 
 pictures: prepare-full build ## save screenshots of every demo screen to docs/images
-	FONTCONFIG_FILE=$(CURDIR)/test/tools/pictures/fonts.conf go run ./test/tools/pictures
+	FONTCONFIG_FILE="$(CURDIR)/test/tools/pictures/fonts.conf" go run ./test/tools/pictures
 
 bench: prepare-bench build ## run benchmarks and update docs/performance.md (option: STEPS="run sweep")
 	go run ./test/bench $(STEPS)
@@ -197,14 +201,15 @@ help: ## list targets
 	@sed -n 's/^\([a-z-]*\):.* ## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
 
 prepare-%:
-	@bash packaging/prepare.sh $* $(MAKECMDGOALS)
+	@sh packaging/require-linux.sh $(MAKECMDGOALS)
+	@$(GO_ENV) bash packaging/prepare.sh $* $(MAKECMDGOALS)
 
 # The file name includes the version, and the binary is moved into place last, so make never uses
 # an outdated or partial golangci-lint.
 $(GOLANGCI):
-	GOBIN=$(CURDIR)/build/tools/new $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
+	GOBIN="$(CURDIR)/build/tools/new" $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	mv build/tools/new/golangci-lint $@
 
 $(NFPM):
-	GOBIN=$(CURDIR)/build/tools/new $(GO) install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
+	GOBIN="$(CURDIR)/build/tools/new" $(GO) install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 	mv build/tools/new/nfpm $@

@@ -1,8 +1,10 @@
 package packaging_test
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -46,6 +48,46 @@ func TestUnusableGo(t *testing.T) {
 	for script, want := range map[string]string{"exit 1": "go doesn't work", "echo": "go doesn't work", "echo go1.9.9": "found Go 1.9.9"} {
 		dir := newCheckout(t, map[string]string{"bin/go": script}, "packaging/prepare.sh")
 		wantOutput(t, exec.Command("bash", dir+"/packaging/prepare.sh", "build"), false, want)
+	}
+}
+
+// On macOS, neither command may get as far as a script that needs a newer bash or GNU tools.
+func TestMacOS(t *testing.T) {
+	dir := newCheckout(t, map[string]string{
+		"bin/uname": "echo Darwin", "packaging/prepare.sh": "echo syntax error; exit 2", "test/support/need/root.sh": "echo no root",
+	}, "Makefile", "packaging/toolpath.sh", "packaging/require-linux.sh")
+
+	for _, target := range []string{"demo", "test"} {
+		wantOutput(t, exec.Command("make", "-C", dir, target), false, "make "+target+" needs Linux, and this is macOS")
+	}
+
+	// The guide has the command that make prints.
+	out, _ := exec.Command("make", "-C", dir, "demo").CombinedOutput() // checked above
+	guide := strings.Join(strings.Fields(readFile(t, "../docs/getting-started/try.md")), " ")
+	command := regexp.MustCompile(`(?s)docker run .*?\n\n`).FindString(string(out))
+	if command == "" || !strings.Contains(guide, strings.Join(strings.Fields(command), " ")) {
+		t.Errorf("the guide doesn't have the command %q", command)
+	}
+}
+
+func TestNearlyFullDisk(t *testing.T) {
+	for _, c := range []struct {
+		target  string
+		freeMiB int
+		want    string
+	}{
+		{"demo", 511, "has 511 MiB free, and make demo needs 512 MiB"},
+		{"demo", 1023, "not enough disk space for Go's build cache"},
+		{"demo", 1024, "found Node.js 1.0.0"}, // the next check
+		{"test", 3071, "has 3071 MiB free, and make test needs 3072 MiB"},
+		{"test", 3072, "found Node.js 1.0.0"},
+	} {
+		dir := newCheckout(t, map[string]string{
+			"bin/go":   `if [[ $2 == GOVERSION ]]; then echo go1.99.0; else echo "$PWD/new/cache"; fi`,
+			"bin/stat": fmt.Sprintf("echo '%d * 1048576'", c.freeMiB),
+			"bin/node": "echo v1.0.0", "bin/npm": "",
+		}, "packaging/prepare.sh")
+		wantOutput(t, exec.Command("bash", dir+"/packaging/prepare.sh", "build", c.target), false, c.want)
 	}
 }
 

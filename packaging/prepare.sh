@@ -46,7 +46,6 @@ check_go() {
 }
 
 check_host() {
-	[[ $(uname -s) == Linux ]] || fail "containers require Linux (found $(uname -s))."
 	local why
 	why=$(sh test/support/need/root.sh)
 	[[ -z $why ]] || fail "make $targets: $why."
@@ -57,8 +56,31 @@ check_owner() {
 	local name
 	for name in bin build build/* web/node_modules web/node_modules/.tests web/dist/*; do
 		[[ ! -e $name || -w $name ]] ||
-			fail "$name is owned by another user." "Run: sudo make $targets" "or: sudo chown -R $(id -un) $PWD"
+			fail "$name is owned by another user." "Run: sudo make $targets" "or: sudo chown -R $(id -un) ${PWD@Q}"
 	done
+}
+
+# require_space MIB DIRECTORY PURPOSE fails if the disk of a directory, which may not exist yet, has less free space.
+require_space() {
+	local needed=$1 directory=$2 free
+	until [[ -e $directory ]]; do directory=$(dirname "$directory"); done
+	free=$(($(stat --file-system --format '%a * %S' "$directory") >> 20))
+	((free >= needed)) ||
+		fail "not enough disk space for $3: $2 has $free MiB free, and make ${targets:-build} needs $needed MiB." \
+			"Free up space there, then try again."
+}
+
+# check_space fails now, because a disk that fills up later causes errors that are hard to understand.
+check_space() {
+	local checkout_mib=512 containers_mib=900
+	if [[ $targets == *test* ]]; then
+		checkout_mib=3072 # all test binaries are built before the first one runs
+		containers_mib=1900
+	fi
+	require_space $checkout_mib "$PWD" "the build"
+	require_space 1024 "$(go env GOCACHE)" "Go's build cache"
+	require_space 1024 "${GOTMPDIR:-${TMPDIR:-/tmp}}" "Go's temporary files"
+	[[ $purpose == @(build|runtime|release) ]] || require_space $containers_mib /tmp "containers and their volumes"
 }
 
 # missing_compiler and missing_packages print the packages of missing programs.
@@ -224,6 +246,7 @@ main() {
 	build | runtime | release)
 		check_go
 		check_owner
+		check_space
 		check_compiler
 		check_node
 		[[ $purpose != release ]] || prepare_arm64
@@ -231,6 +254,7 @@ main() {
 	run | test | gate | full | bench | vm | image | emulation)
 		check_go
 		check_host
+		check_space
 		local packages
 		mapfile -t packages < <(missing_packages)
 		((${#packages[@]} == 0)) || install_packages "${packages[@]}"
