@@ -51,9 +51,9 @@ check_cgroup_limits() {
 # check_gpu_access HOLDER OTHER DEVICE checks that only the first job can open a GPU. The other has no device file for
 # it, so a root process joins that job's cgroup and tries the holder's file.
 check_gpu_access() {
-  local want="" pid
-  [[ $gpu_kind == real ]] || want="*No such device or address*" # allowed, but there's no driver
+  local pid want="*No such device or address*" # allowed, but there's no driver
   read -r pid _ <<<"$(processes_of "$(run_of "$1")")"
+  expect "the major number of a simulated GPU" $((0x$(stat -c %t "/proc/$pid/root$3"))) 42
   expect "$1 opening $3" "$(berth exec "$1" -- sh -c "exec 3<>$3" 2>&1)" "$want"
   expect "$2 opening $3" "$(sh -c 'echo $$ >"$1/cgroup.procs" && exec 3<>"$2"' sh \
     "$(cgroup_of "$(run_of "$2")" devices)" "/proc/$pid/root$3" 2>&1)" "*$3: Operation not permitted"
@@ -71,8 +71,5 @@ check_readme() {
   local lines
   lines=$(sed -n '/^```console/,/^```$/{/^```/d;s/^# /root$ /;s,/run/berth/berth.sock,$BERTH_SOCKET,;/./p}' "$repo/README.md")
   [[ -n $lines ]] || fail "README.md has no console block"
-  expect "lines of README.md that the demo didn't print" "$(without_gpus <<<"$lines" | grep -Fxvf <(without_gpus <"$log"))" ""
+  expect "lines of README.md that the demo didn't print" "$(grep -Fxvf "$log" <<<"$lines")" ""
 }
-
-# without_gpus removes GPU models and counts from metrics, because they depend on the machine.
-without_gpus() { sed 's/{type=".*//'; }

@@ -6,18 +6,18 @@ cd "$(dirname "$0")/../../.."
 source test/tools/demo/harness.sh
 source test/tools/demo/checks.sh
 
-begin
+begin "$@"
 start_berthd
 await "a GPU is free" has_free_gpus 1
 gpus=$(free_gpus)
-berth image import "$dir/image.tar"
+berth image import "$image"
 berth template create -f "$repo/test/tools/demo/small.yaml"
 berth template create -f "$repo/test/tools/demo/toy-model.yaml"
 berth admin price set gpu '*' 2.50
 berth workspace set default --spending-limit 200
 add_user anna
 add_user bob
-say "berthd is running with real containers and $gpu_kind GPUs ($gpus free, \$2.50/h each)." \
+say "berthd is running with real containers and simulated GPUs ($gpus free, \$2.50/h each)." \
   "Anna and Bob have their own API keys and share a workspace with a \$200 budget."
 
 chapter "Anna sweeps three learning rates to fit y = 3x + 2 by gradient descent"
@@ -26,9 +26,8 @@ as anna 'berth job metrics tune --sort loss'
 expect "the best fit" "$(awk 'NR == 2 {printf "%s: %.1fx + %.1f", $3, $5, $6}' <<<"$output")" "lr=0.1: 3.0x + 2.0"
 
 chapter "She trains with the best one while Bob works. Each container sees only its own GPU"
-bob_gpus=$((gpus > 1 ? 1 : 0))
 as anna 'berth run -d train -t small --gpus 1 --max-duration 48h --upload . -- ./fit.awk 0.1 1e9'
-as bob "berth run -d debug -t small --gpus $bob_gpus --max-duration 1h -- sleep 3600"
+as bob 'berth run -d debug -t small --gpus 1 --max-duration 1h -- sleep 3600'
 await "Anna's job is running" has_status anna/train RUNNING
 await "Bob's job is running" has_status bob/debug RUNNING
 as anna 'berth exec train -- find /dev -name "nvidia[0-9]*"'
@@ -67,7 +66,7 @@ as root 'curl -s --unix-socket $BERTH_SOCKET localhost/berth/v1/status | jq -c .
 expect "the runs" "$output" '{"pending":1,"running":2,"succeeded":3}'
 as root 'curl -s --unix-socket $BERTH_SOCKET localhost/metrics |
     grep -E "^berth_(devices_allocated|raft_leader|runs_pending_reason)\b.* [1-9]"'
-expect "allocated GPUs" "$(awk '/^berth_devices_allocated/ {n += $NF} END {print n}' <<<"$output")" $((1 + bob_gpus))
+expect "allocated GPUs" "$(awk '/^berth_devices_allocated/ {n += $NF} END {print n}' <<<"$output")" 2
 as root "curl -s --unix-socket \$BERTH_SOCKET localhost/v1/workspace/kill-switch \\
     -H 'Content-Type: application/json' -d '{\"active\": true}' | jq -c '{name, kill_switch}'"
 await "Anna's job is stopped" has_status anna/train STOPPED kill_switch

@@ -1,6 +1,6 @@
 # Plumbing for demo.sh: output, assertions, and a throwaway berthd. After begin, stdout and stderr go to the log, and
 # only file descriptor 3 reaches the screen.
-readonly repo=$PWD log=$PWD/build/demo.log cgroups=/berth-demo
+readonly repo=$PWD log=$PWD/build/demo.log image=$PWD/build/demo.tar
 readonly patience=180 # seconds; only ends a step that hangs
 declare -A keys=([root]="")
 step="Setup" steps=0 failure="" has_passed="" berthd_pid="" bold="" plain=""
@@ -61,35 +61,45 @@ await() {
   echo "ok: $1"
 }
 
-# begin changes to a copy of the sample project in a temporary directory, and configures a berthd that shares nothing
-# with any other on this machine.
-begin() {
+# isolate starts the demo again in a network namespace, where it can't collide with this machine's ports, subnets or
+# firewall. The image is built first, because Go may have to download modules.
+isolate() {
   ((EUID == 0)) || { echo "demo: containers need root: sudo make demo" >&2; exit 1; }
   [[ -x bin/berthd ]] || { echo "demo: bin/berthd is missing: run make demo" >&2; exit 1; }
+  go run ./test/tools/demo-image -o "$image"
+  exec unshare --net bash test/tools/demo/demo.sh --isolated
+}
+
+# begin changes to a copy of the sample project in a temporary directory, and configures a berthd that shares nothing
+# with any other on this machine. It takes the script's arguments.
+begin() {
+  [[ ${1:-} == --isolated ]] || isolate
+  ip link set lo up
+
   [[ ! -t 1 || -n ${NO_COLOR:-} ]] || bold=$'\e[1m' plain=$'\e[0m'
   mkdir -p build
   : >"$log"
   exec 3>&1 >>"$log" 2>&1 </dev/null
 
-  busybox=${BERTH_BUSYBOX:-/bin/busybox}
-  unset "${!BERTH@}" "${!XDG_@}" # the caller's settings may point at a real cluster
-  dir=$(mktemp -d /tmp/berth-demo.XXXXXX)
+  # The caller's settings may point at a real cluster or a proxy.
+  unset "${!BERTH@}" "${!XDG_@}" {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
+  umask 022
+
+  dir=$(mktemp -d /tmp/berth-demo-XXXXXX)
   chmod 711 "$dir" # as berthd expects of its socket directory
-  export PATH=$repo/bin:$PATH BERTH_SOCKET=$dir/berth.sock LC_ALL=C
+  cgroups=/${dir##*/}
+  export PATH=$repo/bin:$PATH HOME=$dir/home/root BERTH_SOCKET=$dir/berth.sock LC_ALL=C
+  export BERTH_TEST_IGNORE_DRIVER=1 # real GPUs may be in use
   settings=(--config /dev/null --name node-1 --data-dir "$dir/data" --run-dir "$dir/run" --socket "$BERTH_SOCKET"
-    --http-listen 127.0.0.1:0 --containerd-cgroup-parent $cgroups --network-bridge berthdemo0 --network-subnet 10.213.0.0/24)
-  gpu_kind=real
-  if [[ ! -e /proc/driver/nvidia/version && ! -d /sys/module/nvidia ]]; then
-    gpu_kind=simulated
-    settings+=(--simulate-gpus A100-SXM4-80GB:8 --simulate-steady=true)
-  fi
+    --http-listen 127.0.0.1:0 --containerd-cgroup-parent "$cgroups" --containerd-namespace "${dir##*/}"
+    --simulate-gpus A100-SXM4-80GB:8 --simulate-steady=true
+    --reserve-storage-mib 0) # /tmp may be smaller than the default reserve
   trap clean_up EXIT
   trap 'fail interrupted' INT TERM HUP
 
-  go run ./test/tools/demo-image -busybox "$busybox" -o "$dir/image.tar"
-  export HOME=$dir/home/root
-  cp -r test/tools/demo/project "$dir"
+  cp -r --no-preserve=mode test/tools/demo/project "$dir"
   cd "$dir/project"
+  chmod +x fit.awk
 }
 
 start_berthd() {
@@ -122,7 +132,7 @@ clean_up() {
     say "demo: FAILED to clean up $dir (see build/demo.log)"
     exit 1
   fi
-  rmdir /sys/fs/cgroup$cgroups /sys/fs/cgroup/*$cgroups 2>/dev/null
+  rmdir /sys/fs/cgroup$cgroups /sys/fs/cgroup/*$cgroups /run/containerd/runc$cgroups 2>/dev/null
   rm -rf --one-file-system "$dir"
   if [[ -z $has_passed ]]; then
     [[ $failure == interrupted ]] || printf '\n%s\n' "$last_lines" >&3
