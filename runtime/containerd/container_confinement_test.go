@@ -131,8 +131,16 @@ func TestDevices(t *testing.T) {
 	// container's device may be opened.
 	join := "for f in /sys/fs/cgroup" + f.newCgroupPath("devices") + "/cgroup.procs /sys/fs/cgroup/devices" +
 		f.newCgroupPath("devices") + "/cgroup.procs; do [ -e $f ] && echo $$ >$f; done; exec cat "
+
+	// The nodes get a file system of their own, because /tmp may have the option nodev.
+	dir := t.TempDir()
+	if err := unix.Mount("nodes", dir, "tmpfs", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+
 	for minor, want := range []string{"Operation not permitted", "No such device or address"} {
-		device := filepath.Join(t.TempDir(), "gpu")
+		device := filepath.Join(dir, fmt.Sprint("gpu", minor))
 		if err := unix.Mknod(device, unix.S_IFCHR|0o666, int(unix.Mkdev(simulated.DeviceMajor, uint32(minor)))); err != nil {
 			t.Fatal(err)
 		}
