@@ -15,6 +15,7 @@ import (
 	"berth/metrics"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
@@ -76,6 +77,7 @@ func queriesOfPanel(t *testing.T, title string) (queries []string) {
 // within 3 % of the price.
 func TestPanelOfCostPerHour(t *testing.T) {
 	tier.Gate(t)
+	need.Programs(t, "promtool")
 	type object = map[string]any
 	var input, checks []object
 	synctest.Test(t, func(t *testing.T) {

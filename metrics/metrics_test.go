@@ -19,6 +19,7 @@ import (
 	"berth/metrics"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
@@ -127,6 +128,7 @@ func TestScrape(t *testing.T) {
 // dcgm-exporter.
 func TestGoldenIsClean(t *testing.T) {
 	tier.Gate(t)
+	need.Programs(t, "promtool")
 	raw, err := os.ReadFile(goldenFile)
 	if err != nil {
 		t.Fatal(err)

@@ -1,10 +1,12 @@
 package packaging_test
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
 
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
@@ -12,6 +14,10 @@ import (
 // also those of code that a module has copied from elsewhere.
 func TestLicenses(t *testing.T) {
 	tier.Gate(t)
+	need.Programs(t, "npm")
+	_, err := os.Stat("../web/node_modules")
+	need.That(t, err == nil, `the web UI's libraries are missing: run "make build"`)
+
 	dir := filepath.Join(t.TempDir(), "licenses")
 	if out, err := exec.Command("package/licenses.sh", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

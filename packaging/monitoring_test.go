@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/support/need"
 	"berth/test/support/tier"
 
 	"go.yaml.in/yaml/v3"
@@ -100,6 +101,7 @@ func readYAML(t *testing.T, path string, into any) {
 
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
+	need.Programs(t, "promtool")
 	if out, err := exec.Command("promtool", args...).CombinedOutput(); err != nil {
 		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 	}

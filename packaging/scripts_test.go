@@ -26,6 +26,7 @@ type system struct {
 
 func newSystem(t *testing.T) system {
 	need.Root(t)
+	need.Busybox(t)
 	s := system{t, t.TempDir()}
 	s.write("/bin/busybox", readFile(t, ociarchive.Busybox()))
 	s.mustRun("chroot", s.root, "/bin/busybox", "sh", "-c",
@@ -93,6 +94,7 @@ func (s system) dpkg(args ...string) {
 // buildPackage builds a package with the scripts of berth, and with the sample configuration as nfpm.yaml describes it.
 // The sample is different in each version.
 func buildPackage(t *testing.T, version string) string {
+	need.Programs(t, "dpkg", "dpkg-deb")
 	s := system{t, t.TempDir()}
 	entry := regexp.MustCompile(`src: docs/examples/berthd.toml, dst: ([^,}]+)(.*)}`).FindStringSubmatch(readFile(t, "nfpm.yaml"))
 	if entry == nil {

@@ -7,12 +7,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
 // The links belong to the owner of the home directory, are made without the helper's capabilities, and never prevent the start.
 func TestModelsAreLinkedAsUser(t *testing.T) {
 	tier.Gate(t)
+	need.Root(t)
 	share := t.TempDir()
 	noErrors(t, os.MkdirAll(share+"/models--a/blobs", 0o755), os.WriteFile(share+"/models--a/blobs/1", nil, 0o644))
 	for _, c := range []struct {

@@ -53,6 +53,7 @@ func TestCUDAProblems(t *testing.T) {
 // TestDeviceNodesAreCreated checks a host that has neither created the device nodes nor
 // loaded the module nvidia-uvm at boot.
 func TestDeviceNodesAreCreated(t *testing.T) {
+	needDevices(t)
 	s := newStub(t, "new")
 	fakeDriver(t, s.root)
 	for _, address := range []string{"0000:07:00.0", "0000:0f:00.0"} {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu"
+	"berth/test/support/need"
 )
 
 const fakeVersion = "550.54.15"
@@ -59,9 +60,19 @@ func fakeDriver(t *testing.T, root string) {
 	}
 }
 
+// canMakeDevices reports whether this process may create device nodes, which usually takes root.
+func canMakeDevices(t *testing.T) bool {
+	return unix.Mknod(filepath.Join(t.TempDir(), "null"), unix.S_IFCHR|0o600, int(unix.Mkdev(1, 3))) == nil
+}
+
+func needDevices(t *testing.T) {
+	need.That(t, canMakeDevices(t), "creating device nodes needs root: run the command with sudo")
+}
+
 // node creates a character device.
 func node(t *testing.T, root, name string, major, minor uint32) {
 	t.Helper()
+	needDevices(t)
 	if err := unix.Mknod(filepath.Join(root, name), unix.S_IFCHR|0o600, int(unix.Mkdev(major, minor))); err != nil {
 		t.Fatalf("make %s: %v", name, err)
 	}
@@ -88,9 +99,19 @@ func TestDriverFiles(t *testing.T) {
 	}
 }
 
-// fakeNodes creates the shared device nodes of a driver.
+// fakeNodes creates the shared device nodes of a driver. Without root they're links to /dev/null, which is enough for
+// the tests that don't check device numbers.
 func fakeNodes(t *testing.T, root string) {
 	t.Helper()
+	if !canMakeDevices(t) {
+		for _, name := range []string{"dev/nvidiactl", "dev/nvidia-uvm", "dev/nvidia-uvm-tools"} {
+			if err := os.Symlink("/dev/null", filepath.Join(root, name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return
+	}
+
 	node(t, root, "dev/nvidiactl", 195, 255)
 	node(t, root, "dev/nvidia-uvm", 507, 0)
 	node(t, root, "dev/nvidia-uvm-tools", 507, 1)

@@ -3,13 +3,13 @@ package containerd
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -39,22 +39,20 @@ type testHost struct {
 	cgroupParent string
 }
 
+// shared is empty until the first test opens it, so the tests that need no containerd run anywhere.
 var shared testHost
+
+var startShared = sync.OnceValue(func() error { return shared.start() })
 
 func TestMain(m *testing.M) {
 	if target := os.Getenv(daemonVariable); target != "" {
 		os.Exit(runExecDaemon(target))
 	}
 	tier.Gate(m)
-	need.Containers(m)
 	os.Exit(runTests(m))
 }
 
 func runTests(m *testing.M) int {
-	if err := shared.start(); err != nil {
-		fmt.Fprintln(os.Stderr, "start containerd:", errors.Join(err, shared.stop()))
-		return 1
-	}
 	code := m.Run()
 	if err := shared.stop(); err != nil {
 		fmt.Fprintln(os.Stderr, "clean up:", err)
@@ -117,6 +115,11 @@ func (h *testHost) open(t testing.TB) *Runtime {
 // openWith returns a Runtime with a changed configuration.
 func (h *testHost) openWith(t testing.TB, change func(*Config)) *Runtime {
 	t.Helper()
+	need.Containers(t)
+	if err := startShared(); err != nil {
+		t.Fatalf("start containerd: %v", err)
+	}
+
 	cfg := Config{
 		Address: h.address, Namespace: h.namespace(), Helper: h.helper(), RunDir: h.dir,
 		CgroupParent: h.cgroupParent, Log: slog.New(slog.DiscardHandler),

@@ -24,6 +24,8 @@ import (
 // newDisk returns the directory of a mounted file system, as Volumes would create it.
 func newDisk(t *testing.T, mib int64) string {
 	t.Helper()
+	need.Root(t)
+	need.Programs(t, "/usr/sbin/mkfs.ext4")
 	image, disk := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	for _, command := range [][]string{
 		{"truncate", fmt.Sprintf("--size=%dM", mib), image}, {"/usr/sbin/mkfs.ext4", "-q", "-m", "0", image}, {"mount", "-o", "loop,nosuid,nodev", image, disk},

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -278,19 +277,8 @@ func (g *testRegistry) offerImage(t *testing.T, remote runtimetest.Remote) strin
 // removed images leave nothing in containerd.
 func (h *testHost) openPulling(t *testing.T, change func(*Config)) *Runtime {
 	t.Helper()
-	cfg := Config{
-		Address: h.address, Namespace: h.namespace(), Helper: h.helper(), RunDir: h.dir,
-		CgroupParent: h.cgroupParent, Log: slog.New(slog.DiscardHandler),
-	}
-	change(&cfg)
-	r, err := New(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		wantNoLeftovers(t, r)
-		r.Close()
-	})
+	r := h.openWith(t, change)
+	t.Cleanup(func() { wantNoLeftovers(t, r) })
 	return r
 }
 

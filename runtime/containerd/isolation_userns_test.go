@@ -6,11 +6,14 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"berth/test/support/need"
 )
 
 // TestUserNamespacesAreKept checks that a second mount with the same ids needs no new namespace, and that
 // a namespace in use stays open after its removal from the cache.
 func TestUserNamespacesAreKept(t *testing.T) {
+	need.Root(t)
 	all := &userNamespaces{}
 	defer all.close()
 	open := func(first int) (file *os.File, namespace uint64) {

@@ -11,10 +11,12 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"berth/runtime"
+	"berth/test/support/need"
 )
 
 // TestRootCannotBeMounted checks that a failed mount of a root file system is an error and leaves no directory.
 func TestRootCannotBeMounted(t *testing.T) {
+	need.Root(t)
 	r := &Runtime{cfg: Config{RunDir: t.TempDir()}}
 	if _, _, err := r.mountRoot("a", mount.Mount{Type: "no-such-type", Source: "none"}); err == nil {
 		t.Fatal("an unknown file system was mounted")

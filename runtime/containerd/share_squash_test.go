@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime/containerd/socketfilter"
+	"berth/test/support/need"
 	"berth/test/support/ociarchive"
 )
 
@@ -21,6 +22,8 @@ const squashAll = "--create-for-user=4242 --create-for-group=4242 --perms=a+rwX"
 // mountExport mounts dir with bindfs, whose file system can't map owners, and returns the mount point.
 func mountExport(t *testing.T, dir, options string) string {
 	t.Helper()
+	need.Root(t)
+	need.Programs(t, "bindfs")
 	target := t.TempDir()
 	args := append(strings.Fields(options), "-o", "attr_timeout=0,entry_timeout=0", dir, target)
 	if output, err := exec.Command("bindfs", args...).CombinedOutput(); err != nil {
@@ -37,6 +40,7 @@ func mountExport(t *testing.T, dir, options string) string {
 // newExport returns an empty directory that belongs to ownerOfShare.
 func newExport(t *testing.T) string {
 	t.Helper()
+	need.Root(t)
 	dir := t.TempDir()
 	if err := errors.Join(os.Chown(dir, ownerOfShare, ownerOfShare), os.Chmod(dir, 0o755)); err != nil {
 		t.Fatal(err)
@@ -130,6 +134,7 @@ func TestRefusedExports(t *testing.T) {
 
 // TestFullExport checks that users still get a container with which they can delete files from a full share.
 func TestFullExport(t *testing.T) {
+	need.Root(t)
 	export := t.TempDir()
 	if err := unix.Mount("tmpfs", export, "tmpfs", 0, "nr_inodes=4,uid=4242,gid=4242,mode=755"); err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"berth/runtime"
+	"berth/test/support/need"
 )
 
 // The gangs of these tests have ranks on the simulated host, and on a second host behind the interface lan0. Package
@@ -39,6 +40,7 @@ func addOtherHost(t *testing.T) string {
 
 func addNamespace(t *testing.T, name string) string {
 	t.Helper()
+	need.Root(t)
 	ns := filepath.Join(t.TempDir(), name)
 	if err := makeNetNS(ns, ns+".sys", setLoopbackUp); err != nil {
 		t.Fatal(err)
@@ -54,6 +56,7 @@ func addNamespace(t *testing.T, name string) string {
 // shell runs commands in a namespace (empty: that of the host) and returns their output.
 func shell(t *testing.T, ns, commands string) (output string) {
 	t.Helper()
+	need.Root(t)
 	if err := within(ns, func() (err error) { output, err = run(t.Context(), "", "sh", "-ec", commands); return err }); err != nil {
 		t.Fatal(commands, ": ", err)
 	}

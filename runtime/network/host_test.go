@@ -43,7 +43,14 @@ var internetNS string // path of the namespace that simulates the Internet
 
 func TestMain(m *testing.M) {
 	tier.Gate(m)
+	if os.Geteuid() != 0 {
+		goleak.VerifyTestMain(m) // Only the tests that don't call need.Root run.
+		return
+	}
+
+	// Root never runs a test outside the namespaces, where a mistake could change the machine's network.
 	need.Root(m)
+	need.Programs(m, "ip", "nft", "iptables")
 	os.Exit(hosts.RunInNamespaces(syscall.CLONE_NEWNET, func(dir string) int { return runTests(m, dir) }))
 }
 
@@ -133,6 +140,7 @@ func command(args ...string) error {
 
 func mustRun(t *testing.T, args ...string) {
 	t.Helper()
+	need.Root(t)
 	if err := command(args...); err != nil {
 		t.Fatal(err)
 	}
@@ -142,6 +150,7 @@ func mustRun(t *testing.T, args ...string) {
 // test.
 func newNetworks(t testing.TB, change func(*Config)) *Networks {
 	t.Helper()
+	need.Root(t)
 	base := t.TempDir()
 	cfg := Config{
 		Dir: filepath.Join(base, "state"), RunDir: filepath.Join(base, "run"),

@@ -7,6 +7,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"berth/test/support/need"
 )
 
 func TestFasterInterface(t *testing.T) {
@@ -59,6 +61,7 @@ func TestFasterInterface(t *testing.T) {
 }
 
 func TestFindInterfaces(t *testing.T) {
+	need.Root(t)
 	used, faster, err := FindInterfaces(netip.MustParseAddr(uplinkAddress))
 	if want := (Interface{Name: "up0", Address: uplinkAddress, MTU: 1400}); err != nil || used != want || faster != (Interface{}) {
 		t.Errorf("used %+v, faster %+v, error %v; want only %+v", used, faster, err, want)

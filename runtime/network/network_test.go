@@ -12,11 +12,13 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
 func TestNetworks(t *testing.T) {
 	tier.MainPath(t)
+	need.Root(t)
 	base := t.TempDir()
 	cfg := Config{
 		Dir: filepath.Join(base, "state"), RunDir: filepath.Join(base, "run"),

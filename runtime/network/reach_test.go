@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"berth/runtime"
+	"berth/test/support/need"
 )
 
 func serveWorld(t *testing.T) {
+	need.Root(t)
 	for _, address := range []string{internet, metadata, deniedServer} {
 		serve(t, internetNS, at(address, 80), address)
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"berth/test/support/need"
 )
 
 func newSparseFile(t *testing.T, mib int64) *os.File {
@@ -45,6 +47,7 @@ func TestConfigureLoopLegacy(t *testing.T) {
 // attachLoopLegacy attaches an image in the same way as attachLoop on kernels before 5.8.
 func attachLoopLegacy(t *testing.T, image *os.File) *loopDevice {
 	t.Helper()
+	need.Root(t)
 	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -74,6 +77,7 @@ func attachLoopLegacy(t *testing.T, image *os.File) *loopDevice {
 }
 
 func TestMissingNode(t *testing.T) {
+	need.Root(t)
 	path := filepath.Join(t.TempDir(), "loop-control")
 	for range 2 {
 		node, err := openDeviceNode(path, unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))

@@ -22,7 +22,11 @@ import (
 // The tests have their own mount namespace, so that the containers of other packages' tests get no copies of the mounts.
 func TestMain(m *testing.M) {
 	tier.Gate(m)
-	need.Root(m)
+	if !need.IsRoot() {
+		goleak.VerifyTestMain(m) // Only the tests that don't call need.Root run.
+		return
+	}
+
 	os.Exit(hosts.RunInNamespaces(0, func(string) int {
 		goleak.VerifyTestMain(m) // ends the process
 		return 0
@@ -52,6 +56,8 @@ func newFixture(t *testing.T) *fixture {
 }
 
 func newBenchFixture(t testing.TB) *fixture {
+	need.Root(t)
+	need.Programs(t, "/usr/sbin/mkfs.ext4")
 	f := &fixture{t: t, dir: t.TempDir()}
 	f.Volumes = f.reopen(volume.Config{})
 	return f

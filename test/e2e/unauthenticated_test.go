@@ -3,13 +3,13 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"berth/model"
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ociarchive"
 )
 
 // unauthenticated is another computer in the network of this host: a network namespace with an address of its own.
@@ -54,7 +54,7 @@ func (s *unauthenticated) openPorts(within string) (open []int) {
 	}
 	for port := first; port <= last; port++ {
 		connect := exec.CommandContext(s.t.Context(), "nsenter", "--net=/run/netns/"+s.namespace,
-			os.Getenv("BERTH_BUSYBOX"), "nc", "-w", "2", hostAddress, fmt.Sprint(port))
+			ociarchive.Busybox(), "nc", "-w", "2", hostAddress, fmt.Sprint(port))
 		connect.Stdin = strings.NewReader("GET / HTTP/1.0\r\n\r\n")
 		if said, _ := connect.Output(); strings.Contains(string(said), "hello") { // a closed port is an error
 			open = append(open, port)

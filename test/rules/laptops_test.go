@@ -11,12 +11,14 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
 // TestClientForWindows builds the client as a release does.
 func TestClientForWindows(t *testing.T) {
 	tier.Gate(t)
+	need.Programs(t, "make")
 	build := exec.Command("make", "build-windows-amd64")
 	build.Dir = root
 	if output, err := build.CombinedOutput(); err != nil {

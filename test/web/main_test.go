@@ -11,11 +11,19 @@ import (
 	"berth/api/client"
 	"berth/test/support/browser"
 	"berth/test/support/daemon"
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
 func TestMain(m *testing.M) {
 	tier.Full(m, "ui")
+
+	_, err := os.Stat("../../web/dist/index.html")
+	need.That(m, err == nil, `the web UI isn't built: run "make build"`)
+	if _, err := browser.FindProgram(); err != nil {
+		tier.Skip(m, err.Error())
+	}
+
 	os.Exit(daemon.Main(m, "web"))
 }
 

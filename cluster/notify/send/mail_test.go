@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
@@ -57,6 +58,9 @@ func writeCertificate(t *testing.T, file string) *x509.CertPool {
 
 func TestMailWithEncryptionAndLogin(t *testing.T) {
 	tier.Gate(t)
+	installed := exec.Command("/usr/bin/python3", "-c", "import aiosmtpd").Run() == nil
+	need.That(t, installed, "the mail server aiosmtpd is missing: install python3-aiosmtpd")
+
 	server := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", mailServers)
 	server.Dir, server.Stderr = t.TempDir(), os.Stderr
 	s := &Sender{Allowed: loopback, lookUp: resolveTo("127.0.0.1"), mailRoots: writeCertificate(t, filepath.Join(server.Dir, "server.pem"))}

@@ -205,9 +205,13 @@ func TestStorm(t *testing.T) {
 // harmless for other readers: no GPU has the address, and Xid 106 is NVIDIA's test message.
 func TestLogOfThisMachine(t *testing.T) {
 	tier.Gate(t)
+	if os.Geteuid() == 0 {
+		tier.SkipUnlessSelected(t, "as root, this test writes a fake GPU error to the kernel's log")
+	}
+
 	const path = "/dev/kmsg"
 	r, err := openReader(path)
-	need.That(t, !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist), "this machine doesn't show the log of its kernel")
+	need.That(t, !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist), "this user can't read the kernel's log: run the command with sudo")
 	l := &testLog{T: t, path: path}
 	l.must(err)
 	defer func() { l.must(unix.Close(r.fd)) }()

@@ -68,7 +68,7 @@ type Options struct {
 
 // New starts Chromium with an empty tab. Close ends Chromium.
 func New(o Options) (*Browser, error) {
-	program, err := findProgram()
+	program, err := FindProgram()
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,8 @@ func New(o Options) (*Browser, error) {
 	return b, nil
 }
 
-func findProgram() (string, error) {
+// FindProgram returns the path of Chromium, or an error that says how to install it.
+func FindProgram() (string, error) {
 	for _, name := range []string{"chromium-headless-shell", "chromium", "google-chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path, nil

@@ -38,7 +38,7 @@ var host struct {
 }
 
 // Main runs the tests of a package and returns the exit code. The short name of the package is in the names of
-// directories and cgroups. Where containers can't run, the package is left out.
+// directories and cgroups. Where containers can't run, the tests are skipped.
 func Main(m *testing.M, suite string) int {
 	host.suite = suite
 	need.Containers(m)
@@ -59,7 +59,7 @@ func Main(m *testing.M, suite string) int {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
-	flag.Parse() // again, because the mark in TestMain has parsed the command line before this default was set
+	flag.Parse() // again, because need.Containers has parsed the command line before this default was set
 	return m.Run()
 }
 

@@ -1,8 +1,10 @@
-// Package need skips tests that can't run on this machine. "make test" lists them, with reasons, at the end. In the
-// gate and "make test-full", a skip is a failure.
+// Package need skips tests that can't run on this machine, with a reason that says what to do. "make test" lists them at
+// the end. In the gate and "make test-full", a skip is a failure.
 package need
 
 import (
+	"cmp"
+	"debug/elf"
 	_ "embed"
 	"fmt"
 	"os"
@@ -13,9 +15,6 @@ import (
 
 	"berth/test/support/tier"
 )
-
-// LeftOut precedes the reason in the output of a test or a package that is left out.
-const LeftOut = "left out: "
 
 // DataHelp is the page that explains how to download third-party test data.
 const DataHelp = "docs/internals/testing.md#external-test-data"
@@ -36,32 +35,36 @@ var whyNotRoot = sync.OnceValue(func() string {
 	return strings.TrimSpace(string(out))
 })
 
-// That leaves out a test, or in TestMain the whole package, unless a condition is true. reason says what is missing.
-func That[S tier.Subject](s S, condition bool, reason string) {
-	if condition {
-		return
+// That skips a test, or in TestMain all tests of the package, unless a condition is true. reason says what is missing.
+func That(s tier.Subject, condition bool, reason string) {
+	if !condition {
+		tier.Skip(s, reason)
 	}
-	if t, ok := any(s).(*testing.T); ok {
-		t.Skip(LeftOut + reason)
-	}
-	fmt.Printf("%s%s\ntesting: warning: no tests to run\n", LeftOut, reason) // the go command shows this warning beside "ok"
-	os.Exit(0)
+}
+
+// IsRoot reports whether this process has the rights that Root requires.
+func IsRoot() bool {
+	return whyNotRoot() == ""
 }
 
 // Root requires the rights to create namespaces, mounts, cgroups and loop devices.
-func Root[S tier.Subject](s S) {
+func Root(s tier.Subject) {
 	if os.Getenv(UnitVariable) != "" {
 		panic("a test that needs root isn't a unit test: give it the mark tier.Gate")
 	}
-	That(s, whyNotRoot() == "", whyNotRoot())
+	That(s, IsRoot(), whyNotRoot())
 }
 
 // Programs requires programs, each given by its name in PATH or by its path.
-func Programs[S tier.Subject](s S, names ...string) {
+func Programs(s tier.Subject, names ...string) {
 	for _, name := range names {
-		_, err := exec.LookPath(name)
-		That(s, err == nil, "the program "+name+" is missing")
+		That(s, isInstalled(name), "the program "+name+" is missing: install it, or add its directory to PATH")
 	}
+}
+
+func isInstalled(program string) bool {
+	_, err := exec.LookPath(program)
+	return err == nil
 }
 
 // Data requires third-party test data, and returns its directory from an environment variable.
@@ -71,8 +74,31 @@ func Data(t *testing.T, variable string) string {
 	return dir
 }
 
-// Containers requires the rights and the programs with which berthd runs containers.
-func Containers[S tier.Subject](s S) {
+// Busybox requires the static busybox from which tests build images and root directories.
+func Busybox(s tier.Subject) {
+	path := cmp.Or(os.Getenv("BERTH_BUSYBOX"), "/bin/busybox")
+	That(s, isStatic(path), path+" is missing or isn't static: install busybox-static, or set BERTH_BUSYBOX to a static busybox")
+}
+
+func isStatic(program string) bool {
+	file, err := elf.Open(program)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+
+	libraries, err := file.ImportedLibraries()
+	return err == nil && len(libraries) == 0
+}
+
+// Containers requires the rights and the programs with which berthd runs containers. It also requires that -run selects
+// the test: like berthd, these tests raise limits of the kernel and load an AppArmor profile, which nobody expects of
+// "go test ./...".
+func Containers(s tier.Subject) {
+	tier.SkipUnlessSelected(s, "tests with containers are slow, need root and change kernel settings")
+
 	Root(s)
-	Programs(s, "containerd", "runc", "ip", "nft", "nsenter")
+	That(s, isInstalled("containerd") && isInstalled("runc"), `containerd or runc is missing: run "make build", and add bin/runtime to PATH`)
+	Programs(s, "ip", "nft", "nsenter")
+	Busybox(s)
 }

@@ -18,6 +18,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"berth/test/support/need"
 )
 
 // Proxy is an nginx with the names localhost and *.localhost.
@@ -35,6 +37,7 @@ type Proxy struct {
 // New prepares the address, the secret and the certificate of a proxy.
 func New(t *testing.T) *Proxy {
 	t.Helper()
+	need.Programs(t, "nginx")
 	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)

@@ -1,54 +1,38 @@
-// Package tier provides markers that control when a test runs. An unmarked test is a unit test: it doesn't need root,
-// and "make test" runs it in parallel with other packages. Marked tests run one package at a time, both there and in
-// the gate.
+// Package tier has the marks that tell test/tools/runner when to run a test. An unmarked test is a unit test: it doesn't
+// need root, and "make test" runs it in parallel with other packages. Marked tests run one package at a time.
 //
-// A marker is a statement in the test function's body. In TestMain, it sets the default for the package. test/tools/runner
-// reads markers from the source. "go test" runs a marked test only when -run selects it, e.g. "-run .". See
-// docs/internals/testing.md for how to choose a tier.
+// A mark is a statement in the test function's body, which the runner reads from the source. In TestMain, it sets the
+// default for the package. See docs/internals/testing.md for how to choose one.
 package tier
 
-import (
-	"flag"
-	"os"
-	"testing"
-)
+import "testing"
 
-// Subject is what a mark applies to: a test, or all tests of a package.
-type Subject interface{ *testing.T | *testing.M }
+// Subject is a testing.TB, or the *testing.M that stands for all tests of a package.
+type Subject any
 
-// MainPath marks a test with real containers or real servers that "make test" runs.
-func MainPath[S Subject](s S) { skipUnlessSelected(s, "make test") }
+// MainPath marks a test with real containers, servers or child processes that "make test" runs. It has no effect on
+// "go test".
+func MainPath(Subject) {}
 
-// Gate marks a test that .ci/run runs after "make test".
-func Gate[S Subject](s S) { skipUnlessSelected(s, "make test-gate") }
+// Gate marks a test that .ci/run runs after "make test". It has no effect on "go test".
+func Gate(Subject) {}
 
-// Full marks a test that only "make test-full" runs. area is a string literal, one of the areas in test/tools/runner/plans.go.
-func Full[S Subject](s S, area string) { skipUnlessSelected(s, "make test-full AREA="+area) }
-
-func skipUnlessSelected(subject any, command string) {
-	if !flag.Parsed() {
-		flag.Parse()
-	}
-	run := flag.Lookup("test.run").Value
-	if run.String() != "" {
+// Full marks a test that only "make test-full" runs. "go test" skips it unless -run selects it. area is a string
+// literal, one of the areas in test/tools/runner/plans.go.
+func Full(s Subject, area string) {
+	if _, wholePackage := s.(*testing.M); wholePackage {
+		SkipUnlessSelected(s, "this suite is slow") // Some of its tests may have another mark.
 		return
 	}
-	switch s := subject.(type) {
-	case *testing.T:
-		s.Skipf("runs in %q, or with the flag -run", command)
-	case *testing.M:
-		_ = run.Set("^$") // a string flag accepts every value
-		if flag.Lookup("test.bench").Value.String() == "" {
-			os.Exit(s.Run()) // prints "no tests to run", without the setup of the package
-		}
-	}
+	SkipUnlessSelected(s, `this test is slow, and belongs to "make test-full AREA=`+area+`"`)
 }
 
 // InvariantMessage is in the output of a failed test that has called Invariant.
 const InvariantMessage = "this test checks an invariant, so the gate doesn't repeat it"
 
-// Invariant says that a failure of the test can mean a lost write, a GPU with two holders, or wrong money. Such a fault
-// may occur in only one run of many, so the gate gives the test no second chance. Helpers may call Invariant too.
+// Invariant says that a failure of the test can mean a lost write, a GPU with two holders, wrong money, or a successful
+// attack. Such a fault may occur in only one run of many, so the gate gives the test no second chance. That includes
+// failures of its subtests. Helpers may call Invariant too.
 func Invariant(t testing.TB) {
 	t.Cleanup(func() {
 		if t.Failed() {

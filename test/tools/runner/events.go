@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"io/fs"
 	"strings"
-
-	"berth/test/support/need"
 )
 
 // record is what "go test -json" has reported about a test, a subtest, or the package itself.
@@ -43,15 +41,19 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 	return byName[""], tests
 }
 
-// leftOutReason returns the reason that package need has printed, if any.
-func (r *record) leftOutReason() (reason string, ok bool) {
-	_, rest, ok := strings.Cut(r.output.String(), need.LeftOut)
-	reason, _, _ = strings.Cut(rest, "\n")
-	return reason, ok
+// skipReason returns the first line of the last message of a skipped test, which is that of t.Skip.
+func (r *record) skipReason() string {
+	reason := "no reason given"
+	for line := range strings.Lines(r.output.String()) {
+		if place := message.FindString(line); place != "" {
+			reason = strings.TrimSpace(strings.TrimPrefix(line, place))
+		}
+	}
+	return reason
 }
 
-// readEvents judges a run of "go test -json" that had to run the given tests, and returns the output of all that hasn't
-// passed. A test has failed also if it hasn't run, or if it was skipped in another way than by package need.
+// readEvents judges a run of "go test -json" that had to run the given tests, and returns the output of all that has
+// failed. A test that didn't start has failed too.
 func readEvents(module fs.FS, pkg string, names []string, e execution) (found result, failedOutput string) {
 	outside, records := parseEvents(e.output)
 	found.CPU = e.cpu
@@ -74,11 +76,7 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 		}
 	}
 	output := outside.output.String()
-	switch reason, isLeftOut := outside.leftOutReason(); {
-	case e.err == nil && isLeftOut && len(records) == 0:
-		for _, name := range names {
-			found.LeftOut = append(found.LeftOut, problem{Where: pkg, Test: name, Why: []string{reason}})
-		}
+	switch {
 	case e.err != nil && (len(found.Failed) == 0 || hasCrashed || crash.MatchString(output)):
 		// The cause comes first: the tests that it has interrupted can be many.
 		found.Failed = append([]problem{{Where: pkg, Why: explainExit(failedOutput+output, e.err)}}, found.Failed...)
@@ -95,7 +93,7 @@ type verdict struct {
 	passed       int
 	leftOut      []string // reasons
 	failedOutput string   // empty: nothing has failed
-	isIncomplete bool     // the test or a subtest was skipped or didn't end
+	isIncomplete bool     // the test or a subtest didn't end
 }
 
 func judgeTest(name string, records []*record) (v verdict) {
@@ -104,17 +102,16 @@ func judgeTest(name string, records []*record) (v verdict) {
 			continue
 		}
 		v.hasStarted = true
-		switch reason, isLeftOut := r.leftOutReason(); {
-		case r.end == "pass":
+		switch r.end {
+		case "pass":
 			v.passed++
-		case r.end == "skip" && isLeftOut:
-			v.leftOut = append(v.leftOut, reason)
-		case r.end == "":
+		case "skip":
+			v.leftOut = append(v.leftOut, r.skipReason())
+		case "":
 			v.failedOutput += r.output.String() + r.name + " didn't end\n"
 			v.isIncomplete = true
 		default:
 			v.failedOutput += r.output.String()
-			v.isIncomplete = v.isIncomplete || r.end == "skip"
 		}
 	}
 	return v

@@ -35,7 +35,9 @@ func TestRepeat(t *testing.T) {
 		{"invariant", "x", failOnce(`tier.Invariant(t); t.Run("sub", (*testing.T).Fail)`, "A"), false, "not repeated"},
 		{"attack", "x", failOnce(slow, "Attack"), false, "not repeated"},
 		{"state machine", "state/billing", failOnce(slow, "A"), false, "not repeated"},
-		{"skip", "x", failOnce(`t.Skip()`, "A"), false, "not repeated"},
+		{"skip", "x", failOnce(`t.Skip("not here")`, "A"), false, "must run here, but was left out: not here"},
+		{"skipped subtest", "x", failOnce(`t.Run("sub", (*testing.T).SkipNow)`, "A"), false, "must run here"},
+		{"skipped package", "x", `func TestA(*testing.T) {}; func TestMain(m *testing.M) { need.That(m, false, "no GPU") }`, false, "left out: no GPU"},
 		{"left out", "x", failOnce(`need.That(t, false, "no root")`, "A"), false, "must run here, but was left out: no root"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

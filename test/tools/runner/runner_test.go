@@ -19,7 +19,7 @@ type trial struct {
 
 // sourceHead is the first line of the test file of a trial. isRun counts its calls in a file, and so makes a test fail
 // in a certain run.
-const sourceHead = `package x; import ("os"; "testing"; "berth/test/support/need"; "berth/test/support/tier"); const _, _ = need.LeftOut, tier.InvariantMessage; ` +
+const sourceHead = `package x; import ("os"; "testing"; "berth/test/support/need"; "berth/test/support/tier"); const _, _ = need.DataHelp, tier.InvariantMessage; ` +
 	`func isRun(t *testing.T, n int) bool { b, _ := os.ReadFile(t.Name()); os.WriteFile(t.Name(), append(b, 0), 0o600); return len(b)+1 == n }` + "\n"
 
 // newTrial returns a trial with one test file in the package pkg.
