@@ -358,7 +358,6 @@ func (f *simResult) simulateSeeds(t *testing.T, first, n, isolations int) {
 }
 
 func TestModel(t *testing.T) {
-	tier.Gate(t)
 	tier.Invariant(t)
 	const fullSize = 260
 	worlds, isolations := 2, fullSize

@@ -213,7 +213,6 @@ func runSeeds(t *testing.T, first, seeds int, p protocol) *findings {
 }
 
 func TestModel(t *testing.T) {
-	tier.Gate(t)
 	first, seeds := 0, 100
 	if testing.Short() {
 		seeds = 20

@@ -54,7 +54,7 @@ func TestMain(m *testing.M) {
 	if command := os.Getenv(asParent); command != "" {
 		parent(strings.Split(command, "\n"), os.Getenv("ROOT"))
 	}
-	tier.Gate(m)
+	tier.MainPath(m) // Some tests give a child process only a second to answer.
 	hideDriverPrograms()
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
 		if builtIn != "" {

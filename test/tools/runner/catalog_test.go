@@ -50,6 +50,13 @@ func TestEachTestHasATier(t *testing.T) {
 	if !slices.Contains(all, test{pkg: "runtime/containerd", name: "TestSuite", tier: mainPath}) {
 		t.Error("make test doesn't test the real containerd")
 	}
+
+	for _, test := range all {
+		isModel := test.name == "TestModel" && strings.HasPrefix(test.pkg, "cluster")
+		if (isModel || test.pkg == "gpu/nvml") && !inTiers(unit, mainPath)(test) {
+			t.Errorf("make test doesn't run %s.%s", test.pkg, test.name)
+		}
+	}
 }
 
 func TestMarks(t *testing.T) {
