@@ -6,6 +6,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"testing/fstest"
 )
@@ -33,7 +34,7 @@ func checkGenerated(t *testing.T, fsys fs.FS) (problems []string) {
 			continue
 		}
 		text := readMatching(t, fsys, name)
-		hasHeader := hasAnyOf(text, "DO NOT EDIT") && generatedHeader.MatchString(text) // the pattern alone is slow
+		hasHeader := strings.Contains(text, "DO NOT EDIT") && generatedHeader.MatchString(text) // the pattern alone is slow
 		switch isMarked := slices.Contains(marked, name); {
 		case hasHeader && !isMarked:
 			problems = append(problems, name+" is generated: add it to .gitattributes")

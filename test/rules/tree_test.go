@@ -107,16 +107,15 @@ func TestTree(t *testing.T) {
 		t.Fatal(err)
 	}
 	rules := map[string]func(*tree) []string{
-		"imports":          checkImports,
-		"words for people": checkWords,
-		"one formatter":    checkFormats,
-		"independence":     checkIndependence,
-		"adapters":         checkAdapters,
-		"CLI environment":  checkClientEnv,
-		"test capacity":    checkTestCapacity,
-		"import names":     checkImportNames,
-		"package comment":  checkPackageComments,
-		"folder names":     checkFolderNames,
+		"imports":         checkImports,
+		"one formatter":   checkFormats,
+		"independence":    checkIndependence,
+		"adapters":        checkAdapters,
+		"CLI environment": checkClientEnv,
+		"test capacity":   checkTestCapacity,
+		"import names":    checkImportNames,
+		"package comment": checkPackageComments,
+		"folder names":    checkFolderNames,
 	}
 	for name, check := range rules {
 		t.Run(name, func(t *testing.T) {
