@@ -9,6 +9,7 @@ import (
 	"berth/agent/samples"
 	"berth/gpu"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 func quarterOfGPU(a *model.Assignment) {
@@ -73,6 +74,7 @@ func TestGPUMemoryAboveTheFractionIsReported(t *testing.T) {
 
 // The node measures before a start and after a failure, since a run can take the memory between two periodic measurements.
 func TestNeighboursOfARunAboveItsFraction(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		c, d := h.cluster, h.startNeighbours(t)
 		c.takeHistory()

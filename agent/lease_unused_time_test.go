@@ -8,6 +8,7 @@ import (
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // setFault sets the fault of a GPU; the zero value repairs the GPU.
@@ -97,6 +98,7 @@ func TestUnusedTime(t *testing.T) {
 // TestAcceptedFaultsAreCharged checks that no run works for free on a GPU with a fault that the operator and the
 // run accept. A lost GPU stays free.
 func TestAcceptedFaultsAreCharged(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		h.conf = func(c *Config) { c.Facts.OnFault = model.FaultObserve }
 		h.gpus.SetSamples(load(0, 0.5), load(1, 0.5))

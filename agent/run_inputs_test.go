@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 func unpackTestInputs(dir string, entries []tar.Header, end io.Reader) error {
@@ -25,6 +26,7 @@ func unpackTestInputs(dir string, entries []tar.Header, end io.Reader) error {
 }
 
 func TestHostileInputs(t *testing.T) {
+	tier.Invariant(t)
 	outside := t.TempDir()
 	for name, entries := range map[string][]tar.Header{
 		"parent":         {{Name: "../" + filepath.Base(outside) + "/a"}},

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // An instance keeps its ports over stops, starts and restarts of the daemon.
@@ -84,6 +85,7 @@ func TestATakenPortIsReplaced(t *testing.T) {
 
 // A port that isn't published gets no host port, also if the instance had one before, as after an upgrade of berthd.
 func TestPortsBehindALogin(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
 		withPorts := func(publish bool) func(a *model.Assignment) {

@@ -9,6 +9,7 @@ import (
 	"berth/agent/pressure"
 	"berth/model"
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 // A running run has the reason of its most urgent shortage, until the shortage is over.
@@ -49,6 +50,7 @@ func TestPressureIsReported(t *testing.T) {
 
 // A program that is killed again and again causes one report in MaxPause.
 func TestReportsOfPressureAreLimited(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		d := h.startRun(t, nil)
 		messages := map[string]bool{}

@@ -16,6 +16,7 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/runtime/runtimetest"
+	"berth/test/support/tier"
 )
 
 func load(device int, utilization float64) gpu.Sample {
@@ -213,6 +214,7 @@ func TestIdleRunsAreReported(t *testing.T) {
 
 // A connection keeps a run only by its traffic: keep-alive messages and the output of a forgotten program are too little.
 func TestTrafficIsUse(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		h.gpus.SetSamples(load(0, 0))
 		d := h.startRun(t, func(a *model.Assignment) { a.Spec.IdleTimeout, a.Resources.CPUMilli = 300, 1000 })

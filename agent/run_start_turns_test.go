@@ -3,6 +3,8 @@ package agent
 import (
 	"testing"
 	"time"
+
+	"berth/test/support/tier"
 )
 
 func TestStartTurns(t *testing.T) {
@@ -51,6 +53,7 @@ func TestSlowTurns(t *testing.T) {
 
 // TestStartTurnsOfUsers checks that a user with many runs can't delay the starts of others.
 func TestStartTurnsOfUsers(t *testing.T) {
+	tier.Invariant(t)
 	turns, now := startTurns{maxStarts: 2}, time.Second
 	newWorker := func() *worker { return &worker{wake: make(chan struct{}, 1)} }
 	greedy, other := "mallory", "anna"

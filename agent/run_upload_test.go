@@ -15,6 +15,7 @@ import (
 	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
+	"berth/test/support/tier"
 )
 
 func withUpload(a *model.Assignment) {
@@ -101,6 +102,7 @@ func TestUploadAfterACrash(t *testing.T) {
 // TestUploadOnAFullHostDisk checks that an archive whose files are much larger than the archive can't fill a
 // disk that doesn't reserve space for volumes, and that the run starts when the disk has space again.
 func TestUploadOnAFullHostDisk(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		var free atomic.Int64
 		free.Store(50 << 30)

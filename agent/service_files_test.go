@@ -14,6 +14,7 @@ import (
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
+	"berth/test/support/tier"
 )
 
 // endRun1 runs run-1 with a volume until its end.
@@ -47,6 +48,7 @@ func blockCopies(h *host) {
 // TestFilesOfAnEndedRun checks that a copy from the disk of an ended run uses a container without GPUs
 // and network, and that the container and the mount are gone some seconds later.
 func TestFilesOfAnEndedRun(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		blockCopies(h)
 		d := h.endRun1(t)
@@ -122,6 +124,7 @@ func TestSlowFileContainer(t *testing.T) {
 // TestAStartEndsCopies checks that neither a copy from a stopped instance nor the file container of a
 // crashed daemon delays the next run.
 func TestAStartEndsCopies(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		blockCopies(h)
 		d := h.endRun1(t)
@@ -161,6 +164,7 @@ func TestAStartEndsCopies(t *testing.T) {
 // TestFileContainersAreLimited checks that a user with several workspaces leaves file containers to other users. The
 // same user can still copy from many stopped instances, one instance after another.
 func TestFileContainersAreLimited(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		blockCopies(h)
 		d := h.startDaemon("")

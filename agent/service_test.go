@@ -21,6 +21,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/crilog"
 	"berth/runtime/runtimetest"
+	"berth/test/support/tier"
 )
 
 func TestExec(t *testing.T) {
@@ -144,6 +145,7 @@ func TestServiceErrors(t *testing.T) {
 }
 
 func TestCopies(t *testing.T) {
+	tier.Invariant(t)
 	inSynctest(t, func(t *testing.T, h *host) {
 		var got string
 		h.OnExec(runtime.HelperPath, func(_ context.Context, call runtimetest.ExecCall) int {

@@ -7,6 +7,7 @@ import (
 
 	"berth/model"
 	"berth/state/statetest"
+	"berth/test/support/tier"
 )
 
 func TestPageCacheIsBounded(t *testing.T) {
@@ -46,6 +47,7 @@ func TestCachedPagesAreNotMadeAgain(t *testing.T) {
 
 // Everybody can compute the checksum of a cursor.
 func TestInventedCursorsAreNotCached(t *testing.T) {
+	tier.Invariant(t)
 	v := viewWithCache()
 	in := &Paging{Limit: 1, Cursor: encodeCursor("users", "invented")}
 	page, err := PaginateCached(v, "users", in, slices.Values([]*model.User{{Name: "anna"}, {Name: "vera"}}), func(u *model.User) string { return u.Name })

@@ -17,6 +17,7 @@ import (
 	"berth/cluster/trust"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // listenAs opens a port with the certificate of a server in a Raft group, and returns its address.
@@ -145,6 +146,7 @@ func TestRecoveryWhileOthersRun(t *testing.T) {
 // TestForgedRecovery connects with a certificate that says that a recovery has replaced the server's Raft group, but
 // that isn't from the cluster's authority. The server must go on.
 func TestForgedRecovery(t *testing.T) {
+	tier.Invariant(t)
 	onMemnet(t, func(t *testing.T) {
 		c := startFirstServer(t)
 		address := c.invite(trust.Worker, 1).Address

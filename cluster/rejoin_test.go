@@ -331,6 +331,7 @@ func TestRejoinAfterRecovery(t *testing.T) {
 
 // A worker has lost its key. After an admin has reset the key, the worker joins as the same node.
 func TestWorkerJoinsWithNewKey(t *testing.T) {
+	tier.Invariant(t)
 	onMemnet(t, func(t *testing.T) {
 		c := startFirstServer(t)
 		i, dir := c.invite(trust.Worker, 2), t.TempDir()
@@ -358,6 +359,7 @@ func TestWorkerJoinsWithNewKey(t *testing.T) {
 
 // Only a member of the cluster can rejoin, only while it is stopped, and a worker gets no keys.
 func TestWhoMayRejoin(t *testing.T) {
+	tier.Invariant(t)
 	onMemnet(t, func(t *testing.T) {
 		all := startThree(t)
 		c := all[0]

@@ -12,6 +12,7 @@ import (
 	"berth/cluster/trust"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // askForRole sends the request for the files of a role with the identity in a data directory.
@@ -53,6 +54,7 @@ func startPromoted(t *testing.T, w *testWorker, listen string) *testServer {
 // The only server and a worker swap roles twice. A second worker is off during the first swap, and finds the new server
 // after berthd connect.
 func TestRolesSwap(t *testing.T) {
+	tier.Invariant(t)
 	onMemnet(t, func(t *testing.T) {
 		first, listen := startFirstServer(t), freePort(t)
 		w, absent := startWorker(t, first.joinWorker("gpu-1", ""), listen), first.joinWorker("gpu-2", "")
@@ -139,6 +141,7 @@ func TestRoleChangeAfterCrashes(t *testing.T) {
 
 // Only the host with the key of a node that an admin has chosen gets the keys of the cluster.
 func TestWhoMayBecomeServer(t *testing.T) {
+	tier.Invariant(t)
 	onMemnet(t, func(t *testing.T) {
 		c, other := startFirstServer(t), startFirstServer(t)
 		hostile, chosen := c.joinWorker("hostile", ""), c.joinWorker("chosen", "")
@@ -177,6 +180,7 @@ func TestWhoMayBecomeServer(t *testing.T) {
 // A worker with an order to become a server has an invalid address, an old berthd or a wrong clock. The node stays a worker,
 // and gets no keys.
 func TestFailedPromotionGivesNoKeys(t *testing.T) {
+	tier.Invariant(t)
 	onMemnet(t, func(t *testing.T) {
 		c := startFirstServer(t)
 		own, err := trust.LoadIdentity(filepath.Join(c.joinWorker("gpu-1", ""), identityFile))

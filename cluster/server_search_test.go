@@ -123,6 +123,7 @@ func samePort(t *testing.T, n int) (addresses, ips []string, port string) {
 // All servers get new addresses at once, and all nodes find the servers by the DNS name in the settings of the cluster.
 // The name also resolves to a server of another cluster.
 func TestServersFoundByName(t *testing.T) {
+	tier.Invariant(t)
 	onMemnet(t, func(t *testing.T) {
 		all := startThree(t)
 		w := startWorker(t, all[0].joinWorker("gpu-1", ""), "")

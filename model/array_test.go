@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"berth/model/process"
+	"berth/test/support/tier"
 )
 
 func TestArrayLayout(t *testing.T) {
@@ -71,6 +72,7 @@ func TestTaskSpec(t *testing.T) {
 
 // Placeholders must not make a task larger than a single job may be.
 func TestArrayLimitsSizeOfTasks(t *testing.T) {
+	tier.Invariant(t)
 	array := &Instance{Name: "s", Kind: KindJob, Spec: RunSpec{Command: []string{strings.Repeat("{a}", 1000)}},
 		JobArray: NewArray(&ArraySpec{Sweep: []SweepParameter{{"a", []string{"1", strings.Repeat("x", MaxSweepValue)}}}})}
 	if err := array.validateArray(); CodeOf(err) != CodeInvalid {

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model/process"
+	"berth/test/support/tier"
 )
 
 func notebook() *Template {
@@ -248,6 +249,7 @@ func TestPortsOfARequest(t *testing.T) {
 
 // TestOnlySSHIsPublishedByDefault checks which ports have an address without a login at berth.
 func TestOnlySSHIsPublishedByDefault(t *testing.T) {
+	tier.Invariant(t)
 	for _, protocol := range portProtocols {
 		if p := (Port{Protocol: protocol}); p.IsPublished() != (protocol == "SSH") {
 			t.Errorf("a port with the protocol %s is published: %t", protocol, p.IsPublished())

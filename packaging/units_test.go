@@ -42,6 +42,7 @@ func TestUnitsArePackaged(t *testing.T) {
 // all other restrictions of the unit stay.
 func TestDaemonUnit(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	unit := readFile(t, "systemd/berthd.service")
 	for line := range strings.Lines(unit) {
 		for _, bad := range []string{"Private", "Protect", "ReadOnly", "ReadWrite", "Inaccessible",

@@ -292,6 +292,7 @@ func TestEndThatIsWeeksAway(t *testing.T) {
 
 // An end that was postponed once is no reason to keep GPUs free.
 func TestEndThatIsPostponed(t *testing.T) {
+	tier.Invariant(t)
 	l := newLab(t, 1)
 	l.start("anna/nb", 1, 1, notebook, l.lifetime(4*time.Hour))
 	l.start("bob/big", 1, 8)
@@ -338,6 +339,7 @@ func TestLimitedRunIsInNobodysWay(t *testing.T) {
 
 // A rank submits huge jobs only to keep GPUs idle.
 func TestHugeJobsFreezeNothing(t *testing.T) {
+	tier.Invariant(t)
 	t.Run("again and again, beside a notebook", func(t *testing.T) {
 		l := newLab(t, 1)
 		l.start("anna/nb", 1, 1, notebook)
@@ -434,6 +436,7 @@ func TestWholeGPUAmongFractions(t *testing.T) {
 }
 
 func TestNoticeFollowsTheWaitingRun(t *testing.T) {
+	tier.Invariant(t)
 	l := newLab(t, 1)
 	l.start("anna/nb", 1, 1, notebook)
 	l.start("bob/big", 1, 8)
@@ -459,6 +462,7 @@ func TestNoticeFollowsTheWaitingRun(t *testing.T) {
 
 // Two users take turns with large jobs, as two sweeps do.
 func TestUsersWhoTakeTurnsFloodNobody(t *testing.T) {
+	tier.Invariant(t)
 	l := newLab(t, 1)
 	l.start("anna/nb", 1, 1, notebook)
 	for i := range 10 {
@@ -502,6 +506,7 @@ func TestNoNoticeAboutOwnJobs(t *testing.T) {
 }
 
 func TestNoticeHidesOtherWorkspaces(t *testing.T) {
+	tier.Invariant(t)
 	l := newLab(t, 1)
 	l.workspace("other", 1000)
 	l.start("anna/nb", 1, 1, notebook)

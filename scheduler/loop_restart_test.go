@@ -13,6 +13,7 @@ import (
 	"berth/scheduler"
 	"berth/state"
 	"berth/state/fit"
+	"berth/test/support/tier"
 )
 
 // createDelayedRestart creates an instance whose run has failed, and returns its next run,
@@ -232,6 +233,7 @@ func TestNoReclaimForReservedGPU(t *testing.T) {
 
 // The cores and the memory of a host are enough for more tiny runs than its heartbeats and its network can hold.
 func TestRunsOfANodeAreLimited(t *testing.T) {
+	tier.Invariant(t)
 	s := newScene(t)
 	s.node("n1", 2, func(f *model.NodeFacts) { f.GPUHostPercent = 50 })
 	const limit = fit.MaxRuns - 2*7 // the GPUs keep the rest
@@ -261,6 +263,7 @@ func TestRunsOfANodeAreLimited(t *testing.T) {
 
 // A run that takes the kept room under a GPU limit because of its early end can't keep this room for longer.
 func TestNoExtensionInKeptRoom(t *testing.T) {
+	tier.Invariant(t)
 	for _, submit := range []string{"submit lab/short-0 gpus=1 max=30m by=bob", "gang lab/short members=2 gpus=1 max=30m by=bob"} {
 		s := newScene(t)
 		for _, line := range []string{"node n1 gpus=8", "workspace lab", "set lab gpus=3", "submit lab/first gpus=1 max=2h by=bob",

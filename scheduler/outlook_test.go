@@ -14,6 +14,7 @@ import (
 	"berth/model"
 	"berth/scheduler"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // nameOf is what a member of the workspace lab may see.
@@ -89,6 +90,7 @@ func TestQueueOfTheFrozenLab(t *testing.T) {
 }
 
 func TestQueueHidesOtherWorkspaces(t *testing.T) {
+	tier.Invariant(t)
 	l := newLab(t, 1)
 	l.workspace("other", 1000)
 	l.start("anna/secret", 1, 1, notebook, inWorkspace("other"))
@@ -101,6 +103,7 @@ func TestQueueHidesOtherWorkspaces(t *testing.T) {
 
 // Two readers share a simulation. Each reader sees only the permitted names.
 func TestReadersShareASimulation(t *testing.T) {
+	tier.Invariant(t)
 	l := newLab(t, 1)
 	l.start("anna/secret", 1, 1, notebook)
 	l.start("anna/job", 1, 7, maxDuration(time.Hour))

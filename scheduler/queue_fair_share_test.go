@@ -12,6 +12,7 @@ import (
 	"berth/scheduler"
 	"berth/scheduler/queue"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 const oneDay = 24 * time.Hour
@@ -187,6 +188,7 @@ func TestBrokenGPUDoesNotCount(t *testing.T) {
 
 // A newcomer has the first turns, but never all GPUs, however much a colleague has used.
 func TestNewcomerCannotFloodTheQueue(t *testing.T) {
+	tier.Invariant(t)
 	s := newTeam(t, 8, "anna", "nina")
 	s.work("lab/anna", 8, 14*oneDay, 0)
 	s.enqueue("lab/nina", 50, job(1))
@@ -278,6 +280,7 @@ func TestRestartWaitsForTurnOfStarter(t *testing.T) {
 }
 
 func TestSecondWorkspaceGivesNoExtraTurns(t *testing.T) {
+	tier.Invariant(t)
 	s := newTeam(t, 8, "anna", "ben")
 	s.addWorkspace("other", "anna")
 	s.work("lab/anna", 1, time.Hour, 0)
@@ -297,6 +300,7 @@ func TestWorkspaceOfOneBesideLargeWorkspace(t *testing.T) {
 }
 
 func TestInventedMembersShareTheirTurns(t *testing.T) {
+	tier.Invariant(t)
 	s := newTeam(t, 8, "ben")
 	s.addWorkspace("other", "eve")
 	for _, name := range []string{"x", "y", "z"} {
@@ -317,6 +321,7 @@ func TestInventedMembersShareTheirTurns(t *testing.T) {
 }
 
 func TestOwnWorkspacesCountForTheirCreator(t *testing.T) {
+	tier.Invariant(t)
 	s := newTeam(t, 8, "ben", "eve")
 	s.admin(&state.UpdateCluster{Creation: new(model.CreationByAnyone)})
 	for _, name := range []string{"x", "y"} {
@@ -337,6 +342,7 @@ func (s team) addServiceKey(id string, role model.Role, by string) {
 }
 
 func TestServiceKeysCountForTheirCreator(t *testing.T) {
+	tier.Invariant(t)
 	for _, worker := range []string{"eve", "key-old"} {
 		s := newTeam(t, 8, "ben", "eve")
 		for _, id := range []string{"old", "a", "b"} {
@@ -374,6 +380,7 @@ func TestServiceKeysShareOneOverdueRun(t *testing.T) {
 
 // A friend adds eve to his workspace. Her use in either workspace counts in the other.
 func TestNewMembershipGivesNoFreshScore(t *testing.T) {
+	tier.Invariant(t)
 	for used, next := range map[string]string{"lab": "other", "other": "lab"} {
 		s := newTeam(t, 8, "ben", "eve")
 		s.addWorkspace("other", "fred")

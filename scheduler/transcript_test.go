@@ -18,6 +18,7 @@ import (
 	"berth/scheduler"
 	"berth/state"
 	"berth/state/statetest"
+	"berth/test/support/tier"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the outputs of transcripts anew")
@@ -25,6 +26,7 @@ var rewrite = flag.Bool("rewrite", false, "write the outputs of transcripts anew
 // TestTranscripts runs the files in testdata/transcripts. A file has comments (lines that begin
 // with #) and commands of scene.command. The expected output of a command follows "----".
 func TestTranscripts(t *testing.T) {
+	tier.Invariant(t)
 	files, err := filepath.Glob("testdata/transcripts/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no transcripts: %v", err)

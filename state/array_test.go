@@ -10,6 +10,7 @@ import (
 	"berth/model/process"
 	"berth/state/billing"
 	"berth/state/memdb"
+	"berth/test/support/tier"
 )
 
 // arrayWorld has a node with four GPUs, the tasks ann and bob, and ann's array s.
@@ -119,6 +120,7 @@ func TestOneEntryCancelsOrDeletesArray(t *testing.T) {
 
 // Limits make tasks wait. Only the removal of the user ends the array.
 func TestArrayKeepsRestrictionsOfItsUser(t *testing.T) {
+	tier.Invariant(t)
 	w := newArrayWorld(t, "", "array=0-3%2")
 	w.start(0, 0)
 	w.want("kill-switch on")
@@ -200,6 +202,7 @@ func TestArrayTaskWaitsForWholePortion(t *testing.T) {
 
 // The rows of tasks don't take the space that colleagues need for their instances.
 func TestArraysLeaveSpaceToOthers(t *testing.T) {
+	tier.Invariant(t)
 	w := newArrayWorld(t, "", "array=0-99")
 	w.want("stop s by=ann")
 	used, _ := spaceOf(w.store.View(), spaceUse{workspace: "w0", kind: spaceObjects}, "")
@@ -210,6 +213,7 @@ func TestArraysLeaveSpaceToOthers(t *testing.T) {
 
 // TestArrayCostsLittle measures the snapshot with 1,000 tasks, without the events, whose number has its own limit.
 func TestArrayCostsLittle(t *testing.T) {
+	tier.Invariant(t)
 	w := newWorld(t)
 	w.play("init\nreport n1 facts ready gpus=GPU-0\nprice gpu:A100=3.60")
 	apply := func(cmd Command, by Caller) { // without the invariants, which read all runs

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // rolesAction is a row of the table of roles in docs/reference/roles.md, with the commands for it.
@@ -166,6 +167,7 @@ func (w *world) allowed(user string, a *rolesAction) string {
 // TestRoles compares the table of roles in docs/reference/roles.md with what the state permits. Each
 // command has a place in the table, or is only for the cluster's own servers and nodes.
 func TestRoles(t *testing.T) {
+	tier.Invariant(t)
 	const file, header = "../docs/reference/roles.md", "| Action | Member | Admin | Owner | Cluster admin |\n|---|---|---|---|---|\n"
 	w := rolesWorld(t)
 	listed := map[Type]bool{typeOf(&StoreAnswer{}): true} // the command changes nothing

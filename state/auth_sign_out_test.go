@@ -3,9 +3,12 @@ package state
 import (
 	"fmt"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 func TestSignOutsAreBounded(t *testing.T) {
+	tier.Invariant(t)
 	w := newWorld(t)
 	w.play("init\nsave\nSignOut User=ann Session=lab by=system")
 	for i := range maxSignOuts + 1 {

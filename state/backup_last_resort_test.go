@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // stoppedWithBackup returns a world in which nb is stopped, and has a backup on n2.
@@ -37,6 +38,7 @@ func TestOutdatedBackupIsNeverCurrent(t *testing.T) {
 }
 
 func TestDeadOrFailingBackupNodeIsReplaced(t *testing.T) {
+	tier.Invariant(t)
 	w, _ := stoppedWithBackup(t)
 	w.want("unreachable n2")
 	w.wantDue("23h", "")

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // wantBackups lets time pass and the leader work, and checks whether a backup of the volume v or of its results is left.
@@ -36,6 +37,7 @@ func (w transferWorld) setRetention(hours int) {
 }
 
 func TestBackupsOutliveEveryDeletion(t *testing.T) {
+	tier.Invariant(t)
 	for name, c := range map[string]struct{ options, script string }{
 		"policy":       {"policy=delete", "delete nb by=ann"},
 		"volume rm":    {"", "delete nb by=ann\nRemoveVolume ID=v by=ann\nRemoveVolume ID=v by=ann"},
@@ -120,6 +122,7 @@ func TestExpiryOfAnArrayLeavesNoBackup(t *testing.T) {
 }
 
 func TestTaskKeepsLastBackups(t *testing.T) {
+	tier.Invariant(t)
 	w, good := stoppedWithBackup(t)
 	const denied = "denied: only cluster admins"
 	w.want("RemoveBackup by=ann ID="+good, denied)
@@ -140,6 +143,7 @@ func TestTaskKeepsLastBackups(t *testing.T) {
 }
 
 func TestFinalDeletion(t *testing.T) {
+	tier.Invariant(t)
 	for _, c := range []struct {
 		created, after string
 		isKept         bool

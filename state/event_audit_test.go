@@ -12,6 +12,7 @@ import (
 
 // A member can't fill the audit log with refused commands, also not with many service keys.
 func TestRefusalsAreCounted(t *testing.T) {
+	tier.Invariant(t)
 	w, _ := newCrowdedWorld(t)
 	first := lastAudit(w.store.View())
 	refuse := func(user, workspace string, times int) (records uint64) {
@@ -63,6 +64,7 @@ func TestRefusalsAreCounted(t *testing.T) {
 // A member can't fill the audit log with changes. The member's own work goes on, and no other change is without a record.
 func TestChangesAreCounted(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	w := newWorld(t)
 	w.play("init\nmember w0 eve\ncreate i1 by=eve\nissue k1 user user=eve")
 	repeat := func(cmd Command, times, wantDone int, wantRecords uint64) {

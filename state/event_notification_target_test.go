@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // buildAddTarget is the verb: notify ID [url=TEXT] [name=NAME] [kind=KIND]…
@@ -28,6 +29,7 @@ func showTargets(v View) (out string) {
 }
 
 func TestLimitsOfTargets(t *testing.T) {
+	tier.Invariant(t)
 	w := newWorld(t)
 	run := func(format string, args ...any) string { return w.command(parseLine(t, fmt.Sprintf(format, args...))) }
 	w.play("init\nmember w0 mary\nnotify first by=mary")

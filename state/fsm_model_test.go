@@ -28,6 +28,7 @@ var commandsWanted = flag.Int64("model.commands", 0, "how many commands TestMode
 // fsm_model_paths_test.go. BERTH_TORTURE=1 makes the test longer, and -short and -race shorter.
 func TestModel(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	steps, atLeast := "250", int64(105_000)
 	switch {
 	case os.Getenv("BERTH_TORTURE") != "":

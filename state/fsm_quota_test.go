@@ -9,6 +9,7 @@ import (
 
 	"berth/model"
 	"berth/model/process"
+	"berth/test/support/tier"
 )
 
 // tableBounds says for each table why users can't make it grow without a limit. A new table needs
@@ -160,6 +161,7 @@ func TestObjectsOfAWorkspaceAreLimited(t *testing.T) {
 
 // Where everybody may create workspaces, all of them together have the space of one.
 func TestWorkspacesOfAUserAreLimited(t *testing.T) {
+	tier.Invariant(t)
 	w, fill := newCrowdedWorld(t)
 	w.store.SetTestCapacity(smallObjectQuota)
 	anyone := model.CreationByAnyone
@@ -247,6 +249,7 @@ func TestRequestsWithAKeyAreLimited(t *testing.T) {
 
 // The stored result of a request counts with its texts: an error may quote the request.
 func TestStoredResultsCountWithTheirTexts(t *testing.T) {
+	tier.Invariant(t)
 	long := strings.Repeat("x", 2*outcomeSpace)
 	for answer, cmd := range map[string]Command{long + long: &StoreAnswer{},
 		"": &CreateInstance{ID: "i1", Workspace: "w0", Name: "one", Kind: model.RunKind(long)}} {
@@ -269,6 +272,7 @@ func TestStoredErrorsCountWithTheirParts(t *testing.T) {
 
 // A member can't stop the others, neither with refused external runs nor with waiting jobs.
 func TestMemberLeavesSpaceToOthers(t *testing.T) {
+	tier.Invariant(t)
 	w, _ := newCrowdedWorld(t)
 	bob := Caller{Principal: "bob", Role: model.RoleMember}
 	w.apply(&SetMember{Workspace: "w0", User: "bob", Role: model.RoleMember, New: true}, rootCaller)
@@ -323,6 +327,7 @@ func TestRestartNeedsSpace(t *testing.T) {
 // An admin of a workspace can create keys in the names of others. Requests with such keys use the
 // space of the workspace.
 func TestRequestsWithForeignNames(t *testing.T) {
+	tier.Invariant(t)
 	w, _ := newCrowdedWorld(t)
 	w.store.SetTestCapacity(func(c *Capacity) { c.RequestBytes = 8 * outcomeSpace })
 	w.apply(&SetMember{Workspace: "w0", User: "bob", Role: model.RoleMember, New: true}, rootCaller)

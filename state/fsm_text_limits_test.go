@@ -61,6 +61,7 @@ func textFields(path string, v reflect.Value, visit func(path string, set func(t
 // The state must not store the text, neither in a row nor in the stored answer.
 func TestAllTextsAreLimited(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	const long, most = 300 << 10, 100 << 10
 	w := rolesWorld(t)
 	anyone := model.CreationByAnyone

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the outputs of transcripts and golden files anew")
@@ -23,6 +24,7 @@ var rewrite = flag.Bool("rewrite", false, "write the outputs of transcripts and 
 // commands are in fsm_dsl_test.go. A new block may have several commands, one in each line;
 // -rewrite makes a block of each. The invariants are checked after each entry.
 func TestTranscripts(t *testing.T) {
+	tier.Invariant(t)
 	files, err := filepath.Glob("testdata/transcripts/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no transcripts: %v", err)

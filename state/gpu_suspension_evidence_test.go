@@ -8,6 +8,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // failingPlace is a cluster of two hosts with four GPUs each, on which programs fail.
@@ -107,6 +108,7 @@ func (p *failingPlace) suspended() string {
 
 // TestRunsFailOnOnePlace lets the runs of several people fail, and checks which GPUs and nodes get no new runs then.
 func TestRunsFailOnOnePlace(t *testing.T) {
+	tier.Invariant(t)
 	three := []string{"anna", "ben", "carla"}
 	eachOf := func(people []string, j job) (jobs []job) {
 		for _, person := range people {
@@ -178,6 +180,7 @@ func TestBusyHostFails(t *testing.T) {
 
 // TestInventedPeople lets a member invent users, workspaces and programs with API keys, whose runs fail on one GPU only.
 func TestInventedPeople(t *testing.T) {
+	tier.Invariant(t)
 	for _, name := range []string{"own workspace", "keys of programs"} {
 		p := newFailingPlace(t, "anna", "ben", "carla")
 		workspace, users := "w0", []string{"key-k1", "key-k2", "key-k3", "key-k4"}

@@ -6,11 +6,13 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // TestDevicesLimit reports new UUIDs again and again. Beyond the limit, only the device of a run
 // stays.
 func TestDevicesLimit(t *testing.T) {
+	tier.Invariant(t)
 	w := newWorld(t)
 	w.play("init\n\nreport n1 facts ready gpus=GPU-held\n\ncreate i1 gpus=1 run=r1 on=n1/GPU-held")
 	for round := range 3 {

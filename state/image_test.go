@@ -9,6 +9,7 @@ import (
 	"berth/model"
 	"berth/model/oci"
 	"berth/model/setupcache"
+	"berth/test/support/tier"
 )
 
 func TestImportScope(t *testing.T) {
@@ -62,6 +63,7 @@ func TestSetupImagesExpire(t *testing.T) {
 }
 
 func TestRemovePublishedImage(t *testing.T) {
+	tier.Invariant(t)
 	const name = "bob.berth/env:latest"
 	digest := fmt.Sprintf("sha256:%064d", 1)
 	workspace := oci.Scope{Workspace: "w0"}

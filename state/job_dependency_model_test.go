@@ -12,6 +12,7 @@ import (
 
 	"berth/model"
 	"berth/state/memdb"
+	"berth/test/support/tier"
 )
 
 // dependencies parses after=JOB,JOB:any; nil without the key.
@@ -190,6 +191,7 @@ func arrayAwaits(before, after View, inst *model.Instance, reason string) error 
 // TestLimitsOfDependencies checks both limits, and that a chain of the greatest length follows its first job. All jobs
 // keep their uploads.
 func TestLimitsOfDependencies(t *testing.T) {
+	tier.Invariant(t)
 	w := newWorld(t)
 	w.play("init")
 	w.play("report n1 facts")

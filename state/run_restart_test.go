@@ -8,6 +8,7 @@ import (
 
 	"berth/model"
 	"berth/model/process"
+	"berth/test/support/tier"
 )
 
 // TestRestartCountBegins requires that a run of exactly RestartCountResetAfter begins a new series of
@@ -24,6 +25,7 @@ func TestRestartCountBegins(t *testing.T) {
 
 // A gang with large variables and a broken image restarts without a limit.
 func TestRestartLoopLeavesSpace(t *testing.T) {
+	tier.Invariant(t)
 	w := arrayWorld{newWorld(t)}
 	w.store.SetTestCapacity(func(c *Capacity) { c.HistoryBytes = 1700 << 10 }) // a member's quarter holds four copies of the gang
 	w.play("init\nreport n1 facts ready\nmember w0 ann\nmember w0 bob")

@@ -9,6 +9,7 @@ import (
 
 	"berth/model"
 	"berth/state/memdb"
+	"berth/test/support/tier"
 )
 
 // transferWorld has three servers, and ann's running instance nb with the volume v on n1.
@@ -146,6 +147,7 @@ func TestMoveIsRefused(t *testing.T) {
 }
 
 func TestServersRefuseDisksOfWorkers(t *testing.T) {
+	tier.Invariant(t)
 	w := newTransferWorld(t, "")
 	w.stop()
 	w.play("SetNodeRole Node=n1 Role=worker\nDemoteNode Node=n1 by=system")

@@ -21,6 +21,7 @@ import (
 
 	"berth/internal/chunked"
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 // files maps paths to "/" for a directory, "->TARGET" for a symlink, "=TARGET" for a hard link, or a file's content.
@@ -188,6 +189,7 @@ func TestRevertedEditIsNewer(t *testing.T) {
 
 // Paths change between files, directories and links that lead outside.
 func TestRandomUpdates(t *testing.T) {
+	tier.Invariant(t)
 	onNode(t, func(t *testing.T, n *node) {
 		random, victim := rand.New(rand.NewPCG(1, 1)), files{"a": "x", "b": "x"}
 		outside := n.add("victim", victim)
@@ -207,6 +209,7 @@ func TestRandomUpdates(t *testing.T) {
 }
 
 func TestHostileArchives(t *testing.T) {
+	tier.Invariant(t)
 	outside := t.TempDir()
 	damaged := original.pack()
 	damaged[len(damaged)-6]++

@@ -12,9 +12,11 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
+	"berth/test/support/tier"
 )
 
 func TestImagesToRemove(t *testing.T) {
+	tier.Invariant(t)
 	day := func(n int) time.Time { return time.Date(2026, 11, n, 0, 0, 0, 0, time.UTC) }
 	pulled := func(reference string, size int64, at, used time.Time) imageUse {
 		return imageUse{Image: runtime.Image{Reference: reference, Digest: "d-" + reference, Size: size, Pulled: at}, LastUsed: used}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/model/oci"
+	"berth/test/support/tier"
 )
 
 func TestLogsToRemove(t *testing.T) {
@@ -42,6 +43,7 @@ func TestLogsToRemove(t *testing.T) {
 // TestRemoveLogs checks that the collector reads the workspaces and sizes of logs, and that a small file
 // counts with minLogSize.
 func TestRemoveLogs(t *testing.T) {
+	tier.Invariant(t)
 	t.Run("two workspaces", func(t *testing.T) {
 		testRemoveLogs(t, func(name string) oci.Scope { return oci.Scope{Workspace: name, Owner: "anna"} })
 	})

@@ -324,6 +324,7 @@ func TestSignalOfAnInit(t *testing.T) {
 // Only the first process of the run gets SIGTERM, even if the deadline is wrong.
 func TestTermIsForTheRightProcess(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	w := start(t, "trap 'echo asked >&2; exit 3' TERM; echo ready; while :; do sleep 0.01; done", "pids", "v2")
 	ended := make(chan error, 1)
 	go func() { ended <- w.cmd.Wait() }()

@@ -12,6 +12,7 @@ import (
 	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
+	"berth/test/support/tier"
 )
 
 // newStore returns a Store without a cluster.
@@ -20,6 +21,7 @@ func newStore(fake *runtimetest.Fake) *Store {
 }
 
 func TestPick(t *testing.T) {
+	tier.Invariant(t)
 	own := oci.Scope{Workspace: "w1", Owner: "eve"}.StoredName("g")
 	images := []runtime.Image{{Reference: "a", Digest: "1"}, {Reference: "b", Digest: "2"}, {Reference: "c", Digest: "2"},
 		{Reference: "w1=d", Digest: "2"}, {Reference: "w1=e", Digest: "4"}, {Reference: "w2=f", Digest: "5"},
@@ -39,6 +41,7 @@ func TestPick(t *testing.T) {
 
 // Runs can't add images without end, since a node reports all its images to the cluster.
 func TestImagesAreLimited(t *testing.T) {
+	tier.Invariant(t)
 	fake := runtimetest.New()
 	fake.Offer(runtimetest.Remote{Reference: "registry.lab/train:1"})
 	s := newStore(fake)
@@ -52,6 +55,7 @@ func TestImagesAreLimited(t *testing.T) {
 
 // A member with many images, or with a slow registry, doesn't delay the pulls of others in the workspace.
 func TestPullsOfAMemberAreLimited(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		fake := runtimetest.New()
 		fake.Offer(runtimetest.Remote{Reference: "registry.lab/train:1"})

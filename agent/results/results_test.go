@@ -27,6 +27,7 @@ func newStore(t *testing.T) (s *Store, dir string, get func() jobmetrics.Summary
 // TestHostileFiles checks that a job can't read files of the host through its metrics, or block the agent.
 func TestHostileFiles(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	secret := filepath.Join(t.TempDir(), "secret.json")
 	if err := os.WriteFile(secret, []byte(`{"password": "okapi"}`), 0o600); err != nil {
 		t.Fatal(err)

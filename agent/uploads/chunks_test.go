@@ -13,9 +13,11 @@ import (
 
 	"berth/internal/chunked"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 func TestChunksAreReused(t *testing.T) {
+	tier.Invariant(t)
 	s, dir := openStore(t)
 	anna, ben := model.UploaderID("w", "w", "anna"), model.UploaderID("w", "w", "ben")
 	must := func(err error) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 func openStore(t *testing.T) (*Store, string) {
@@ -27,6 +28,7 @@ func openStore(t *testing.T) (*Store, string) {
 }
 
 func TestStore(t *testing.T) {
+	tier.Invariant(t)
 	s, dir := openStore(t)
 	anna, ben := model.UploaderID("w", "w", "anna"), model.UploaderID("w", "w", "ben")
 	content := strings.Repeat("0123456789abcdef", model.MaxUploadChunk/16+5)
@@ -94,6 +96,7 @@ func TestStore(t *testing.T) {
 
 // TestUploadsAreLimited checks that a user can't fill the disk of a server.
 func TestUploadsAreLimited(t *testing.T) {
+	tier.Invariant(t)
 	s, dir := openStore(t)
 	prefix := model.UploaderID("w", "w", "anna")
 	big, err := os.Create(filepath.Join(dir, prefix+"big"))
@@ -131,6 +134,7 @@ func TestUploadsAreLimited(t *testing.T) {
 
 // TestUploadsOfManyWorkspaces checks that a user can't fill the disk of a server from many own workspaces.
 func TestUploadsOfManyWorkspaces(t *testing.T) {
+	tier.Invariant(t)
 	s, dir := openStore(t)
 	const eve = "all workspaces of user eve"
 	for i := range model.MaxUploadsTogether/model.MaxUploadsOfUser + 1 {
@@ -169,6 +173,7 @@ func TestAgeOfArchives(t *testing.T) {
 
 // TestSparesAreLimited checks that the oldest spares of a user go first, and that the spares of a colleague stay.
 func TestSparesAreLimited(t *testing.T) {
+	tier.Invariant(t)
 	s, dir := openStore(t)
 	anna, ben := sparePrefix+model.UploaderID("w", "w", "anna"), sparePrefix+model.UploaderID("w", "w", "ben")
 	names := []string{anna + "new", anna + "middle", anna + "old", ben + "oldest"}

@@ -12,6 +12,7 @@ import (
 
 	"berth/internal/connlimit"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // Cluster admins get an answer while members hold all connections.
@@ -54,6 +55,7 @@ func TestAdminsAlwaysGetAConnection(t *testing.T) {
 
 // The visitors of many public pages together have as many connections as one user.
 func TestPublicWebAppsLeaveConnections(t *testing.T) {
+	tier.Invariant(t)
 	g := newGate(t, 0, new(time.Time))
 	admitted, end := make(chan bool), make(chan bool)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

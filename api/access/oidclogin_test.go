@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // annsProvider signs everybody in as ann.
@@ -60,6 +61,7 @@ func (annsProvider) Host() string { return "provider.example" }
 
 // A sign-in at the identity provider issues credentials for the time of its session.
 func TestRestrictionsOfASignIn(t *testing.T) {
+	tier.Invariant(t)
 	now := time.Unix(1_700_000_000, 0)
 	g := newGate(t, 1, &now)
 	g.config.LoginProvider = annsProvider{}

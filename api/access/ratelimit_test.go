@@ -8,6 +8,7 @@ import (
 
 	"berth/api/apitest"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // newGate returns the gate of a server whose clock shows *now.
@@ -39,6 +40,7 @@ func TestRateLimitBoundary(t *testing.T) {
 
 // A user can't multiply the rate with more keys, or write more with larger requests.
 func TestRateOfAUser(t *testing.T) {
+	tier.Invariant(t)
 	now := time.Unix(1_700_000_000, 0)
 	g := newGate(t, 1, &now)
 	request := func(key string) *http.Request {
@@ -68,6 +70,7 @@ func TestRateOfAUser(t *testing.T) {
 // An admin of a workspace can have keys in the names of others. Such keys don't use up what these
 // users may do elsewhere, and many names don't give more.
 func TestRateOfAWorkspace(t *testing.T) {
+	tier.Invariant(t)
 	now := time.Unix(1_700_000_000, 0)
 	g := newGate(t, 1, &now)
 	request := func(user, workspace string) *http.Request {

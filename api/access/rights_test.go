@@ -10,10 +10,12 @@ import (
 	"berth/api/apitest"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // A long request ends at the moment when its API key, its token or its session ends, and not before.
 func TestRightsEndInTime(t *testing.T) {
+	tier.Invariant(t)
 	wait := func(*apitest.Cluster) { time.Sleep(time.Nanosecond) }
 	propose := func(cmd state.Command) func(*apitest.Cluster) {
 		return func(c *apitest.Cluster) { c.As(model.RoleClusterAdmin, "root", cmd) }

@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // No name of an instance, a workspace or a port changes where the address of another instance leads.
 func TestWebAppNames(t *testing.T) {
+	tier.Invariant(t)
 	for label, want := range map[string]webAppName{
 		"nb": {instance: "nb"}, "nb--research": {instance: "nb", workspace: "research"}, "8888--nb": {port: "8888", instance: "nb"},
 		"web--nb--research": {port: "web", instance: "nb", workspace: "research"}, "web--nb": {instance: "web", workspace: "nb"},
@@ -65,6 +67,7 @@ func TestWebAppsOfADomain(t *testing.T) {
 }
 
 func TestLocalPath(t *testing.T) {
+	tier.Invariant(t)
 	for to, want := range map[string]string{"/x?y#z": "/x?y#z", "//evil.example": "/",
 		"https://evil.example": "/", `/\evil.example`: "/", "": "/", "/.berth/login?x": "/"} {
 		if got := localPath(to); got != want {

@@ -238,6 +238,7 @@ func operationsOf(t *testing.T, r *rig, document string) (all []string) {
 // the code hold for any table.
 func TestAuthority(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	w := newTenants(t)
 	const file = "testdata/authority.txt"
 	var table strings.Builder

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // routesWithContents are the GET routes that a read-only key of a cluster admin can't use.
@@ -20,6 +21,7 @@ var routesWithContents = []string{
 // TestReadOnlyKeysGetNoContents sends every request of the five APIs with read-only keys of a cluster admin. The instance
 // has a word in all of its contents. Only the key with read_contents may see this word, and no key the instance's token.
 func TestReadOnlyKeysGetNoContents(t *testing.T) {
+	tier.Invariant(t)
 	const word, token = "okapi", "giraffe"
 	w := newTenants(t)
 	decode[model.Template](t, w.request("POST", "templates", `{"name":"notebook","image":"demo","env":[{"name":"NOTE","value":"${note}"}],

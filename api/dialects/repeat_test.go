@@ -16,6 +16,7 @@ import (
 	"berth/api/apitest"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // The tests of this file send the requests of all five APIs with If-Match and with Idempotency-Key.
@@ -65,6 +66,7 @@ func (w *tenants) addObjects() {
 // TestNoRouteIgnoresIfMatch checks each route with an old ETag, and each route that takes If-Match also with the ETag
 // that the refusal names.
 func TestNoRouteIgnoresIfMatch(t *testing.T) {
+	tier.Invariant(t)
 	w := newTenants(t)
 	w.addObjects()
 	var doc struct {
@@ -146,6 +148,7 @@ func identityOf(a testResponse) map[string]string {
 
 // TestRepeatedSecrets checks who gets the secret of an earlier request, and that the state doesn't contain the secret.
 func TestRepeatedSecrets(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	weaker := decode[model.IssuedKey](t, r.request("POST", "keys", `{"kind":"admin","ttl_seconds":315360000}`), 201)
 	r.now = func() time.Time { return r.At }

@@ -13,6 +13,7 @@ import (
 	"berth/model/oci"
 	"berth/runtime/imagearchive"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // importingAgent reports images after each import.
@@ -29,6 +30,7 @@ func (a importingAgent) ImportImage(_ context.Context, archive io.Reader, _ stri
 // The server reads the names and digests of imported images from the archive. A worker that reports
 // other images causes an error.
 func TestImportOnWorker(t *testing.T) {
+	tier.Invariant(t)
 	var archive bytes.Buffer
 	if err := ociarchive.Write(&archive, ociarchive.Options{Name: "lab/train:1", Busybox: "/bin/true"}); err != nil { // the image never runs
 		t.Fatal(err)

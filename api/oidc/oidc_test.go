@@ -21,6 +21,7 @@ import (
 
 	"berth/api/access"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // The server can't tell a bad token from a good one while the issuer doesn't return its
@@ -80,6 +81,7 @@ func TestTokensDontWaitForSignIns(t *testing.T) {
 
 // Each claim can make a token invalid. The keys of the issuer are fetched once for all tokens.
 func TestClaims(t *testing.T) {
+	tier.Invariant(t)
 	public, private, _ := ed25519.GenerateKey(nil)
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.EdDSA, Key: private}, nil)
 	if err != nil {
@@ -135,6 +137,7 @@ func TestClaims(t *testing.T) {
 
 // No name at the provider is the name of another user of the cluster.
 func TestUserNames(t *testing.T) {
+	tier.Invariant(t)
 	longest := strings.Repeat("a", model.MaxName-len(userPrefix))
 	for name, want := range map[string]string{
 		"root": "oidc:root", "key-abc": "oidc:key-abc", "uid:0": "oidc:uid:0", "oidc:root": "oidc:oidc:root", "ann@lab": "oidc:ann@lab",

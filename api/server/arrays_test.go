@@ -15,11 +15,13 @@ import (
 	"berth/runtime/archive"
 	"berth/runtime/metricsfile"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // TestArrayOfOtherMember sends requests about anna's array as eve: about the array, a task in the queue, a cancelled
 // task, and a task that has no row yet.
 func TestArrayOfOtherMember(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	const body = `{"name":"s","kind":"job","template":{"name":"demo"},"job_array":{"indexes":"0-11%2","sweep":[{"name":"data","values":["patients"]}]}}`
@@ -99,6 +101,7 @@ func TestMetricsOfAnArray(t *testing.T) {
 
 // TestJobAgain submits jobs again: with the code that the first run has unpacked, as a single task, and after a hand-over.
 func TestJobAgain(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	r.withAgent()
 	anna, _ := r.twoMembers()
@@ -138,6 +141,7 @@ func TestJobAgain(t *testing.T) {
 
 // TestWhatAgainLeavesBehind checks the settings that belong to the old job, or to the rights with which it was submitted.
 func TestWhatAgainLeavesBehind(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, _ := r.twoMembers()
 	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Variables: []model.Variable{{Name: "key", Type: model.VarString}},

@@ -10,6 +10,7 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 func gzipped(t *testing.T, text string) string {
@@ -22,6 +23,7 @@ func gzipped(t *testing.T, text string) string {
 }
 
 func TestMediaTypes(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	const body = `{"description":"d"}`
 	patch := func(body string, header ...string) testResponse {
@@ -79,6 +81,7 @@ func TestCompression(t *testing.T) {
 
 // A response with a secret is neither compressed nor cached, also if it is long.
 func TestSecretsAreNotCompressed(t *testing.T) {
+	tier.Invariant(t)
 	r, long := newRig(t), strings.Repeat("x", 1000)
 	decode[model.Template](t, r.request("POST", "templates",
 		`{"name":"t","image":"demo","variables":[{"name":"a","type":"secret","generate":true},{"name":"b","type":"secret","generate":true}]}`), 201)

@@ -14,6 +14,7 @@ import (
 	"berth/api/access"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // lives reports how long a run has lived.
@@ -374,6 +375,7 @@ func TestPriceOfAnInstance(t *testing.T) {
 
 // TestFairShareHidesOtherWorkspaces checks that a member sees their position in the queue, but no names of other workspaces.
 func TestFairShareHidesOtherWorkspaces(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	for _, user := range []string{"anna", "bob"} {
 		body := `{"name":"secret-of-` + user + `","template":{"name":"demo"},"workspace":"` + r.workspaceOf(user, "of-"+user) + `"}`

@@ -13,10 +13,12 @@ import (
 	"berth/model"
 	"berth/model/listing"
 	"berth/model/process"
+	"berth/test/support/tier"
 )
 
 // Each way into the instance of another user leaves an audit record, and is closed while no record can be written.
 func TestEnteringIsAudited(t *testing.T) {
+	tier.Invariant(t)
 	r, workspace := newTeamRig(t)
 	r.putTemplate(notebookTemplate())
 	inst := decode[model.Instance](t, r.requestAs(as("eve"), "POST", "instances",

@@ -21,6 +21,7 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/model/stream"
+	"berth/test/support/tier"
 )
 
 // running creates an instance whose run is running.
@@ -159,6 +160,7 @@ func TestExecRefusals(t *testing.T) {
 
 // A page of another website must not use the rights of the browser's user.
 func TestExecFromAnotherOrigin(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	r.withAgent()
 	s := r.serve(t)

@@ -15,10 +15,12 @@ import (
 	"berth/model/listing"
 	"berth/runtime/archive"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // TestGetFile checks that a browser gets a file of a tenant as a download, never as a page.
 func TestGetFile(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	agent := r.withAgent()
 	r.running("one")

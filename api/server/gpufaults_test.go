@@ -14,6 +14,7 @@ import (
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
+	"berth/test/support/tier"
 )
 
 // From the moment of a fault on, the users of a GPU see the fault and what happens next, in each answer about their
@@ -113,6 +114,7 @@ func TestGPUsWithTheSameFaultShareAWarning(t *testing.T) {
 
 // A monitoring program drains a GPU by any of its names, and can't end the drain of an operator.
 func TestDrainByAProgram(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	r.Report(model.Report{Devices: &gpu.Inventory{Devices: []gpu.Info{{UUID: gpuUUID, Type: "T4", MemoryMiB: 16000, PCIBusID: "00000000:3B:00.0"}}}})
 	r.putTemplate(model.Template{Name: "plain", Spec: model.Spec{Image: "demo"}, Kind: model.KindInteractive})

@@ -13,6 +13,7 @@ import (
 	"berth/model"
 	"berth/model/oci"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 func as(user string) access.Principal { return access.Principal{User: user, Role: model.RoleMember} }
@@ -30,6 +31,7 @@ func newTeamRig(t *testing.T) (*rig, string) {
 // TestRunsOfOthersDontNameImages checks that a member can't choose the image of others with a run of an own
 // image, while the registry can't be reached.
 func TestRunsOfOthersDontNameImages(t *testing.T) {
+	tier.Invariant(t)
 	r, workspace := newTeamRig(t)
 	agent := r.withAgent()
 	agent.resolve = func(model.ImageSource) (string, error) {
@@ -48,6 +50,7 @@ func TestRunsOfOthersDontNameImages(t *testing.T) {
 
 // TestImagesOfWorkspaces checks who may use, see and remove an image that a member has imported.
 func TestImagesOfWorkspaces(t *testing.T) {
+	tier.Invariant(t)
 	r, workspace := newTeamRig(t)
 	agent := r.withAgent()
 	agent.imported = func() {} // store reports the images
@@ -147,6 +150,7 @@ func TestImportAfterTheMembership(t *testing.T) {
 
 // TestImportsOfAUser checks that a user with many workspaces can't occupy all imports of a node.
 func TestImportsOfAUser(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := newTeamRig(t)
 		agent := r.withAgent()
@@ -170,6 +174,7 @@ func TestImportsOfAUser(t *testing.T) {
 
 // TestImagesInManyWorkspaces checks that a user can't take the space for images of others with new workspaces.
 func TestImagesInManyWorkspaces(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anyone := model.CreationByAnyone
 	r.As(model.RoleClusterAdmin, admin, &state.UpdateCluster{Creation: &anyone})
@@ -234,6 +239,7 @@ func TestReplacedImageStaysForAWaitingInstance(t *testing.T) {
 
 // A new user can't run or delete the private images of a removed user with the same name. An admin can delete them.
 func TestImagesOfARemovedUser(t *testing.T) {
+	tier.Invariant(t)
 	r, workspace := newTeamRig(t)
 	agent, eve := r.withAgent(), as("eve")
 	stored := oci.Scope{Workspace: workspace, Owner: "eve"}.StoredName("docker.io/lab/train:1")

@@ -10,6 +10,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 func TestInstanceLife(t *testing.T) {
@@ -192,6 +193,7 @@ func TestInstanceFiltersAndWorkspaces(t *testing.T) {
 }
 
 func TestOnlyMembersSee(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	inst := r.instance("one")
 	outsider := access.Principal{User: "eve", Role: model.RoleMember}

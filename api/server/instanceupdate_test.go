@@ -12,9 +12,11 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 func TestUpdateInstance(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	decode[model.Template](t, r.request("POST", "templates", `{"name":"home","image":"demo","volume_path":"/data","resources":{"storage_mib":100}}`), 201)
 	decode[model.Workspace](t, r.request("PATCH", "workspaces/default", `{"default_idle_timeout_seconds":3600}`), 200)
@@ -109,6 +111,7 @@ func (r *rig) create(by access.Principal, name, fields string) model.Instance {
 }
 
 func TestChangeOfAnActiveRun(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	id := r.create(anna, "nb", `,"max_duration_seconds":3600,"idle_timeout_seconds":600`).Run
@@ -170,6 +173,7 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 
 // An admin grants a priority for a certain time. A member can't give the priority back to keep the place for longer.
 func TestChangeAfterAPriority(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	r.create(eve, "passed", "")
@@ -215,6 +219,7 @@ func TestLeadOfAPreemptingRunEndsWithItsPlace(t *testing.T) {
 
 // A member can't enlarge a run that an admin has started, because the run counts for the limits of the admin.
 func TestChangeOfARunOfAnotherUser(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, _ := r.twoMembers()
 	r.create(anna, "nb", `,"start":false,"max_duration_seconds":3600,"restart_policy":{"mode":"always"}`)
@@ -239,6 +244,7 @@ func TestChangeOfARunOfAnotherUser(t *testing.T) {
 }
 
 func TestChangeOfAWaitingRun(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, _ := r.twoMembers()
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":2}}`)
@@ -268,6 +274,7 @@ func TestChangeOfAWaitingRun(t *testing.T) {
 
 // TestTransferInstance checks that the receiver gets the files and nothing of the previous owner's identity, and that the previous owner keeps only the costs.
 func TestTransferInstance(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	template := notebookTemplate()
@@ -334,6 +341,7 @@ func TestTransferInstance(t *testing.T) {
 
 // A key in a variable of another type stays behind too, and a password that the template has got since isn't empty.
 func TestTransferWithAChangedTemplate(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	template := model.Template{Name: "box", Kind: model.KindInteractive, Variables: []model.Variable{{Name: "key", Type: model.VarString}},
@@ -356,6 +364,7 @@ func TestTransferWithAChangedTemplate(t *testing.T) {
 
 // Transfers can't use up the space of the new owner.
 func TestTransferLeavesRoom(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	command := `,"start":false,"command":["` + strings.Repeat(strings.Repeat("x", 30<<10)+`","`, 8) + `"]`

@@ -8,6 +8,7 @@ import (
 	"berth/internal/message"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // TestInstanceOnAFullDisk checks that a user learns why a running container stands still.
@@ -31,6 +32,7 @@ func TestInstanceOnAFullDisk(t *testing.T) {
 // TestHoldersOfOtherWorkspaces checks that the message of a waiting instance names instances of other
 // workspaces only to those who may see them.
 func TestHoldersOfOtherWorkspaces(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	holder := r.started("merger")
 	r.api.DescribeWait = func(v state.View, _ *model.Run, nameOf func(*model.Run) (name, owner string)) string {

@@ -13,6 +13,7 @@ import (
 	"berth/api/apitest"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // requestWithoutPrincipal sends a request on a connection without an identity.
@@ -98,6 +99,7 @@ func TestWorkspaceKey(t *testing.T) {
 // TestReadOnlyKey checks that a read-only key changes nothing and opens no terminal, also with requests that
 // write no log entry.
 func TestReadOnlyKey(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	inst := r.started("one")
 	k := r.key(`{"kind":"admin","read_only":true}`)
@@ -116,6 +118,7 @@ func TestReadOnlyKey(t *testing.T) {
 // TestKeyOfClients checks that a key with allowed_ips is refused for clients with other addresses. Only a worker
 // can name another address than that of its connection.
 func TestKeyOfClients(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	k := r.key(`{"kind":"admin","allowed_ips":["192.0.2.0/24","2001:db8::1"]}`)
 	here := r.key(`{"kind":"admin","allowed_ips":["127.0.0.1"]}`)

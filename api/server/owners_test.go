@@ -14,6 +14,7 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // twoMembers adds two plain members to the default workspace, and returns them.
@@ -27,6 +28,7 @@ func (r *rig) twoMembers() (anna, eve access.Principal) {
 
 // TestOtherMembers sends each request about an instance of anna as eve, another member.
 func TestOtherMembers(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	r.putTemplate(model.Template{Name: "kept", Spec: model.Spec{Image: "demo", VolumePath: "/data", Command: []string{"serve",
@@ -87,6 +89,7 @@ func TestAuditNamesKeyOfJoinToken(t *testing.T) {
 
 // TestEventsOfOthers requires that members read no events about objects that only admins may list.
 func TestEventsOfOthers(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	if a := r.request("PUT", "registries/ghcr.io", `{"username":"robot","password":"p"}`); a.Status != 200 {
@@ -136,6 +139,7 @@ func TestEventsOfOthers(t *testing.T) {
 // output of an instance ends when its reader leaves the workspace. Changes in other workspaces, and
 // promotions, end no stream.
 func TestStreamsEndWithRights(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	agent := r.withAgent()
 	agent.logs = func(ctx context.Context, _ string, _ model.LogSpec, w io.Writer) error {
@@ -184,6 +188,7 @@ func TestStreamsEndWithRights(t *testing.T) {
 
 // TestStreamsEndWithTheKey checks that an open stream doesn't last longer than its API key.
 func TestStreamsEndWithTheKey(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	r.withAgent().logs = func(ctx context.Context, _ string, _ model.LogSpec, _ io.Writer) error {
 		<-ctx.Done()
@@ -200,6 +205,7 @@ func TestStreamsEndWithTheKey(t *testing.T) {
 // TestRightsThatEndEarly checks that a stream ends if its API key was revoked between the authentication and the
 // beginning of the stream.
 func TestRightsThatEndEarly(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	key := r.key(`{"kind":"admin"}`)
 	r.request("DELETE", "keys/"+key.ID, "")

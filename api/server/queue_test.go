@@ -15,6 +15,7 @@ import (
 	"berth/api/apitest"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // slowForecaster sends each simulation to a test, and so lasts until the test has received the simulation.
@@ -34,6 +35,7 @@ func (slowForecaster) LatestEnd(state.View, *model.Run) time.Time { return time.
 
 // One caller asks for the queue many times at once. The request of a colleague waits for only one of these requests.
 func TestCallersTakeTurnsForTheQueue(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		r, simulations := &rig{Cluster: apitest.NewCluster(t)}, make(slowForecaster)
 		r.api = newAPI(t, r.Cluster, func(c *api.Config) { c.Forecaster = simulations })
@@ -74,6 +76,7 @@ func (f inputForecaster) Queue(v state.View, now time.Time, _ func(*model.Run) (
 
 // Many home screens ask while the state keeps changing. All requests that have waited get one forecast, of the latest state.
 func TestWaitingRequestsShareAForecast(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		r, inputs := &rig{Cluster: apitest.NewCluster(t)}, make(chan string)
 		r.api = newAPI(t, r.Cluster, func(c *api.Config) { c.Forecaster, c.Now = inputForecaster{inputs: inputs}, time.Now })

@@ -15,6 +15,7 @@ import (
 	"berth/api/native"
 	"berth/model"
 	"berth/model/process"
+	"berth/test/support/tier"
 )
 
 // readerRig has the members anna and eve, and a node whose logs show anna's secrets.
@@ -70,6 +71,7 @@ func (r *readerRig) want(status int, by access.Principal, paths ...string) {
 }
 
 func TestReadersGetResultsAndNothingElse(t *testing.T) {
+	tier.Invariant(t)
 	r := newReaderRig(t)
 	run := r.run("s", `"kind":"job","job_array":{"sweep":[{"name":"lr","values":["0.125"]}]}`)
 	opened := []string{"s_0/logs", "s/metrics", "s_0/metrics", "s/results", "s_0/results"}
@@ -131,6 +133,7 @@ func findLogsAsDialect(r *readerRig, name string) (*model.Run, error) {
 }
 
 func TestReadersGetNoSecretsFromLogs(t *testing.T) {
+	tier.Invariant(t)
 	r := newReaderRig(t)
 	r.run("job", `"kind":"job","results_access":"members"`)
 	for by, want := range map[access.Principal]string{r.anna: "loss hunter2 hf_token hf", r.eve: "loss [redacted] [redacted] hf"} {
@@ -149,6 +152,7 @@ func TestReadersGetNoSecretsFromLogs(t *testing.T) {
 }
 
 func TestReadersGetNoSecretsFromResults(t *testing.T) {
+	tier.Invariant(t)
 	r := newReaderRig(t)
 	r.run("job", `"kind":"job","results_access":"members"`)
 	const text = "token: hf_token, in base64: aGZfdG9rZW4"
@@ -204,6 +208,7 @@ func TestTransferFindsCredentialsFromEnv(t *testing.T) {
 }
 
 func TestDefaultReadersOpenOnlyNewJobs(t *testing.T) {
+	tier.Invariant(t)
 	r := newReaderRig(t)
 	r.run("old", `"kind":"job"`)
 	disk := r.run("gone", `"kind":"job"`)
@@ -221,6 +226,7 @@ func TestDefaultReadersOpenOnlyNewJobs(t *testing.T) {
 
 // Readers can't use up the places of the owner, and their streams end with their permission.
 func TestStreamsOfReaders(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		r := newReaderRig(t)
 		r.run("job", `"kind":"job"`)

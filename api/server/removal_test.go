@@ -10,6 +10,7 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 func (r *rig) keyBy(p access.Principal, body string) model.IssuedKey {
@@ -28,6 +29,7 @@ func (r *rig) wantKeys(status int, keys ...model.IssuedKey) {
 
 // An admin of a workspace can't invent a user, act as a user, or use up the limits of a user.
 func TestNamesCantBeTaken(t *testing.T) {
+	tier.Invariant(t)
 	r, workspace := newTeamRig(t)
 	adam := as("adam")
 	wantProblem(t, r.requestAs(adam, "POST", "workspaces/default/members", `{"user":"anna"}`), 404, model.CodeNotFound, "Only cluster admins")
@@ -47,6 +49,7 @@ func TestNamesCantBeTaken(t *testing.T) {
 
 // An admin can't make the restarts of a run count for a user to whom the admin has handed the instance over.
 func TestRestartsInTheNameOfOthers(t *testing.T) {
+	tier.Invariant(t)
 	r, workspace := newTeamRig(t)
 	post := func(method, path, body string) *model.Instance {
 		t.Helper()
@@ -71,6 +74,7 @@ func TestRestartsInTheNameOfOthers(t *testing.T) {
 
 // The removal from one workspace ends the keys for this workspace, and the service keys whose secrets the user has seen.
 func TestRemovalFromOneWorkspace(t *testing.T) {
+	tier.Invariant(t)
 	r, workspace := newTeamRig(t)
 	other := r.As(model.RoleClusterAdmin, "adam", &state.CreateWorkspace{Slug: "other"}).Object
 	adam, service := as("adam"), `{"service":true,"workspace":"default"}`
@@ -99,6 +103,7 @@ func TestRemovalFromOneWorkspace(t *testing.T) {
 
 // A cluster admin loses all credentials, also those in other names.
 func TestRemovalOfAClusterAdmin(t *testing.T) {
+	tier.Invariant(t)
 	for query, statusOfIssued := range map[string]int{"": 401, "?keep_issued=true": 200} {
 		r, _ := newTeamRig(t)
 		olga := access.Principal{User: "olga", Role: model.RoleClusterAdmin}
@@ -172,6 +177,7 @@ func (r *rig) plantAccess(k model.IssuedKey) (wantEnded func()) {
 
 // No chain of creations and rotations hides a credential from the removal of the person who may have made it.
 func TestRemovalFollowsChainsOfKeys(t *testing.T) {
+	tier.Invariant(t)
 	olga, root := access.Principal{User: "olga", Role: model.RoleClusterAdmin}, access.Principal{User: admin, Role: model.RoleClusterAdmin}
 	t.Run("keys that rotate each other", func(t *testing.T) {
 		r, _ := newTeamRig(t)
@@ -215,6 +221,7 @@ func TestRemovalFollowsChainsOfKeys(t *testing.T) {
 
 // An admin keeps no access through the settings of a colleague's instance.
 func TestRemovalClosesInstancesOfOthers(t *testing.T) {
+	tier.Invariant(t)
 	for _, path := range []string{"users/adam", "users/adam?keep_issued=true", "workspaces/default/members/adam"} {
 		r, workspace := newTeamRig(t)
 		for _, user := range []string{"adam", "eve"} {
@@ -234,6 +241,7 @@ func TestRemovalClosesInstancesOfOthers(t *testing.T) {
 
 // The runs that a removed admin has started for a colleague go on. A new user with the name neither reads nor pays them.
 func TestRunsStartedByARemovedAdmin(t *testing.T) {
+	tier.Invariant(t)
 	for _, situation := range []string{"waiting", "active", "restarting"} {
 		t.Run(situation, func(t *testing.T) {
 			r, workspace := newTeamRig(t)
@@ -266,6 +274,7 @@ func TestRunsStartedByARemovedAdmin(t *testing.T) {
 
 // Whichever way a user loses her only workspace, she keeps her key, her webhook, her session and her name.
 func TestUserOutlivesHerWorkspaces(t *testing.T) {
+	tier.Invariant(t)
 	for _, path := range []string{"workspaces/own/members/anna", "workspaces/own"} {
 		r, _ := newTeamRig(t)
 		r.workspaceOf("adam", "own")

@@ -13,6 +13,7 @@ import (
 	"berth/api/access"
 	"berth/api/apitest"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 func TestRequestIDs(t *testing.T) {
@@ -177,6 +178,7 @@ func FuzzBodies(f *testing.F) {
 
 // Texts that no container or replica could use are refused.
 func TestHostileTexts(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	template := func(field string) string { return `{"name":"bad","image":"demo",` + field + `}` }
 	for body, field := range map[string]string{

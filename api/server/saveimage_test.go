@@ -7,6 +7,7 @@ import (
 
 	"berth/api/apitest"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // SaveImage stores an image with the digest of the first of a.images.
@@ -18,6 +19,7 @@ func (a *testAgent) SaveImage(_ context.Context, order model.SaveOrder) (model.S
 
 // TestSaveImage checks whose the image of an admin is, and that a node can't name an existing image.
 func TestSaveImage(t *testing.T) {
+	tier.Invariant(t)
 	r, _ := newTeamRig(t)
 	agent := r.withAgent()
 	r.startInstance(as("eve"), "dev")

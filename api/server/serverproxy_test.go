@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"berth/api"
+	"berth/test/support/tier"
 )
 
 type transportFunc func(*http.Request) (*http.Response, error)
@@ -22,6 +23,7 @@ func proxyTo(t *testing.T, transport func() http.RoundTripper) http.Handler {
 
 // Requests of users can't take all places of the worker's session with a server.
 func TestForwardedRequestsLimit(t *testing.T) {
+	tier.Invariant(t)
 	arrived, end := make(chan struct{}), make(chan struct{})
 	h := proxyTo(t, func() http.RoundTripper {
 		return transportFunc(func(*http.Request) (*http.Response, error) {

@@ -6,11 +6,13 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // TestSharesOfOthers checks that members see the shares that their workspaces may use, and neither paths nor
 // other workspaces.
 func TestSharesOfOthers(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	r.team("vision")
 	r.team("audio")

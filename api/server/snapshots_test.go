@@ -10,10 +10,12 @@ import (
 	"berth/api/access"
 	"berth/model"
 	"berth/model/snapshotfile"
+	"berth/test/support/tier"
 )
 
 // Only cluster admins can save and restore a snapshot.
 func TestSnapshots(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	r.instance("kept")
 	file := r.request("GET", "cluster/snapshot", "")

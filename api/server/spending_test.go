@@ -12,6 +12,7 @@ import (
 	"berth/internal/message"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // newPricedRig returns a server on which a GPU costs one micro-USD a millisecond. The clock of the server is ahead of the
@@ -83,6 +84,7 @@ func TestSumsStayWithinTheLease(t *testing.T) {
 
 // TestForecast follows the forecast of one workspace through active runs, usual days and budgets.
 func TestForecast(t *testing.T) {
+	tier.Invariant(t)
 	const usd, day = 1_000_000, 86_400_000
 	r, later := newPricedRig(t)
 	read := func() model.Spending { return decode[model.Spending](t, r.request("GET", "spending", ""), 200) }

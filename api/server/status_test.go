@@ -17,6 +17,7 @@ import (
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
+	"berth/test/support/tier"
 )
 
 // fleet is a cluster whose nodes and leader give the answers that a test has set. The maps are by node name.
@@ -262,6 +263,7 @@ func TestStatusOfBudgets(t *testing.T) {
 
 // The page offers the command of a warning to admins, so a compromised worker must not choose it.
 func TestNodeSuggestsOnlyCommandsAboutItself(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	r.Agent = &testAgent{}
 	for command, want := range map[string]int{

@@ -9,6 +9,7 @@ import (
 
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // TestFilesWithoutARun checks that the files of a stopped instance and of a deleted job come from the disk
@@ -102,6 +103,7 @@ func (a slowAgent) CopyFrom(ctx context.Context, _, _ string, _ io.Writer) error
 // TestResultsEndWithRights checks that a copy of the results of a deleted job ends when its owner leaves the
 // workspace.
 func TestResultsEndWithRights(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	agent := slowAgent{r.withAgent(), make(chan struct{})}
 	r.Agent = agent

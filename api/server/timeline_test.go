@@ -14,6 +14,7 @@ import (
 	"berth/model/timeline"
 	"berth/scheduler"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // newTimelineRig returns a rig with the real forecast, in which the instance "secret" holds the only GPU for two hours.
@@ -32,6 +33,7 @@ func newTimelineRig(t *testing.T) (*rig, model.Instance) {
 }
 
 func TestTimelineHidesOtherWorkspaces(t *testing.T) {
+	tier.Invariant(t)
 	r, inst := newTimelineRig(t)
 	times := r.View().Run(inst.Run).Times
 	until := r.At.Add(4 * time.Hour)
@@ -65,6 +67,7 @@ func TestTimelineHidesOtherWorkspaces(t *testing.T) {
 
 // The queue, the explanation of an instance, the timeline and the report on fair share have the same forecast.
 func TestOneForecast(t *testing.T) {
+	tier.Invariant(t)
 	r, _ := newTimelineRig(t)
 	next := r.create(adminPrincipal, "next", `,"max_duration_seconds":600`)
 	r.workspaceOf("zoe", "other")

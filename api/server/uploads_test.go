@@ -8,11 +8,13 @@ import (
 	"berth/api/access"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // TestUploadsBelongToTheirUser checks that nobody can start an instance with the files of others, or with files
 // that don't exist.
 func TestUploadsBelongToTheirUser(t *testing.T) {
+	tier.Invariant(t)
 	const gzipMagic = "\x1f\x8b"
 	r := newRig(t)
 	r.withAgent()

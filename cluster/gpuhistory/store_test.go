@@ -17,6 +17,7 @@ import (
 	"berth/model"
 	"berth/model/timeline"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 func fileSize(t testing.TB, dir string) int64 {
@@ -57,6 +58,7 @@ func TestThinning(t *testing.T) {
 }
 
 func TestFloodOfShortRunsKeepsLongRuns(t *testing.T) {
+	tier.Invariant(t)
 	l := newLab(t, "a")
 	l.history.limits.runs = 2
 	l.run("young", "a", 1)

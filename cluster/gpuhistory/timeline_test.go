@@ -16,6 +16,7 @@ import (
 	"berth/model/timeline"
 	"berth/state"
 	"berth/state/statetest"
+	"berth/test/support/tier"
 )
 
 const unknown = timeline.UnknownLoad
@@ -265,6 +266,7 @@ func TestShortRunsAreJoined(t *testing.T) {
 }
 
 func TestPeriods(t *testing.T) {
+	tier.Invariant(t)
 	l := newLab(t, "a")
 	l.measure("a", 10*time.Minute, map[string]float64{uuid("a", 0): 1})
 	year := func(y int) time.Time { return time.Date(y, 1, 1, 0, 0, 1, 0, time.UTC) }

@@ -23,6 +23,7 @@ import (
 	"berth/model/oci"
 	"berth/model/process"
 	"berth/model/stream"
+	"berth/test/support/tier"
 )
 
 // An agent behaves the same over a session and in the same process.
@@ -61,6 +62,7 @@ func throughServer(t *testing.T, h http.Handler) model.NodeService {
 
 // TestHeadersOfANode checks that a client gets no headers of a hostile node except those of the handshake.
 func TestHeadersOfANode(t *testing.T) {
+	tier.Invariant(t)
 	node := throughServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Set-Cookie", "berth_session=x")
 		if ws, err := websocket.Accept(w, r, nil); err == nil {

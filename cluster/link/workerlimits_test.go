@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"berth/cluster/trust"
+	"berth/test/support/tier"
 )
 
 func TestWorkerConnsLimit(t *testing.T) {
+	tier.Invariant(t)
 	var conns nodeConns
 	add := func(role string) *nodeConn {
 		ours, theirs := net.Pipe()

@@ -13,6 +13,7 @@ import (
 	"berth/model"
 	"berth/model/oci"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 func (a uploadAgent) ReadBlob(ctx context.Context, blob oci.Blob, _ int64) (oci.BlobPart, error) {
@@ -37,6 +38,7 @@ func (s *Server) sourcesFor(t *testing.T, view state.View, run string) []blobSou
 // TestReadBlob checks that a node can read only the image of its own runs, from other nodes that have the image for the
 // whole cluster.
 func TestReadBlob(t *testing.T) {
+	tier.Invariant(t)
 	c := newCluster(t, 1)
 	image := "sha256:" + strings.Repeat("1", 64)
 	cmd := createInstance("inst-0", nil)
@@ -104,6 +106,7 @@ func TestReadBlob(t *testing.T) {
 // TestReadBlobOfUnfinishedImage checks that of the nodes that need an image at the same time, the first
 // asks the registry, and the others ask nodes whose runs were placed earlier.
 func TestReadBlobOfUnfinishedImage(t *testing.T) {
+	tier.Invariant(t)
 	c := newCluster(t, 0)
 	const image, other = "registry.lab/train:1", "registry.lab/other:1"
 	start := func(node, image string) {
@@ -155,6 +158,7 @@ func TestReadBlobOfUnfinishedImage(t *testing.T) {
 // TestReadBlobFromBadNode checks that a run gets its image from good nodes although a bad node answers
 // without content, or never.
 func TestReadBlobFromBadNode(t *testing.T) {
+	tier.Invariant(t)
 	c := newCluster(t, 1)
 	cmd := createInstance("inst-0", nil)
 	cmd.Spec.ImageDigest = "sha256:" + strings.Repeat("1", 64)
@@ -211,6 +215,7 @@ func TestReadBlobFromBadNode(t *testing.T) {
 
 // TestReadBlobOfMembers checks that an image that a member has imported is copied only for the runs of this member.
 func TestReadBlobOfMembers(t *testing.T) {
+	tier.Invariant(t)
 	c := newCluster(t, 1)
 	cmd := createInstance("inst-0", nil)
 	cmd.Spec.ImageDigest = "sha256:" + strings.Repeat("1", 64)
@@ -257,6 +262,7 @@ func TestReadBlobOfMembers(t *testing.T) {
 // TestImagePass checks that a node can copy an image without a run only with its own pass, and only while
 // the pass is valid.
 func TestImagePass(t *testing.T) {
+	tier.Invariant(t)
 	c := newCluster(t, 0)
 	c.join("node-2")
 	c.blobs = map[string]blobFunc{testNode: func(context.Context) (oci.BlobPart, error) { return oci.BlobPart{Data: []byte("x")}, nil }}

@@ -8,6 +8,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // reportAs sends a report of any node.
@@ -37,6 +38,7 @@ func newClusterWithGang(t *testing.T) *fakeCluster {
 }
 
 func TestAssignmentOfGangRank(t *testing.T) {
+	tier.Invariant(t)
 	c := newClusterWithGang(t)
 	ranks := []model.AssignedRank{{Name: "train-0", Node: "host-1", Address: "10.0.0.1", VNI: 1},
 		{Name: "train-1", Node: "host-2", Address: "10.0.0.2", VNI: 2}}

@@ -8,6 +8,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // assignGang places a gang of two with a probe on testNode, and returns the assignments of its ranks.
@@ -45,6 +46,7 @@ func (c *fakeCluster) placeGang(t *testing.T, group string) (ranks []model.Assig
 
 // Only the ranks of one attempt of one gang share a secret.
 func TestGangSecret(t *testing.T) {
+	tier.Invariant(t)
 	c := newCluster(t, 0)
 	first, other := c.assignGang(t, "a", false), c.assignGang(t, "b", false)
 	for _, a := range first {

@@ -13,6 +13,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // directTransport lets a handler answer without a network.
@@ -95,6 +96,7 @@ func TestReportWithoutLeader(t *testing.T) {
 // TestLargeSecrets checks that a user can't start so many runs with large secrets that their node can't read
 // its assignments any more.
 func TestLargeSecrets(t *testing.T) {
+	tier.Invariant(t)
 	const large, fitting = 26, 18
 	c := newCluster(t, 1)
 	c.start(testNode, createInstance("small-0", nil), admin)

@@ -7,9 +7,11 @@ import (
 
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 func TestOnlyTheNodeOfARunGetsItsInputs(t *testing.T) {
+	tier.Invariant(t)
 	c := newCluster(t, 1)
 	c.start(testNode, createInstance("inst-0", nil), admin)
 	read := func(node, run string) error {

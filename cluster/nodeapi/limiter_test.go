@@ -13,11 +13,13 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // A node may send a burst, and then only as fast as the log can take from all nodes. Other
 // nodes don't wait.
 func TestReportRate(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		var l RequestLimiter
 		send := func(node string, bytes int) time.Duration {
@@ -71,6 +73,7 @@ func TestGoAheadOfAnotherNode(t *testing.T) {
 
 // A node can't make a server read large requests, nor hold many large answers.
 func TestRequestLimits(t *testing.T) {
+	tier.Invariant(t)
 	c, mux := newCluster(t, 1), http.NewServeMux()
 	var reports RequestLimiter
 	Handler{Reports: &reports}.Register(mux, c.server(testNode))

@@ -18,6 +18,7 @@ import (
 	"berth/model/process"
 	"berth/state"
 	"berth/state/statetest"
+	"berth/test/support/tier"
 )
 
 const testNode = "node-1"
@@ -570,6 +571,7 @@ func TestHeartbeatOfAnotherNode(t *testing.T) {
 // A node gets SSH keys with the bounds of the API key that has stored them or has given them to the instance, and
 // learns of the revocation of this API key.
 func TestRestrictionsOfSSHKeys(t *testing.T) {
+	tier.Invariant(t)
 	c := newCluster(t, 2)
 	c.propose(&state.CreateKey{ID: "k", Kind: model.KeyAdmin, Hash: "h", TTLSeconds: 3600, AllowedIPs: []string{"192.0.2.7", "10.0.0.0/8"}}, admin)
 	limited := admin

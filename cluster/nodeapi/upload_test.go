@@ -9,6 +9,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // uploadAgent stores one upload.
@@ -29,6 +30,7 @@ func (c *fakeCluster) Node(id string) (model.NodeService, error) {
 // TestUploads checks that only the node of a run can read the uploaded files, and that the archive is
 // needed until the files are on the volume of the instance.
 func TestUploads(t *testing.T) {
+	tier.Invariant(t)
 	c := newCluster(t, 1)
 	upload := &model.Upload{ID: model.UploaderID("default", "ws-default", "alice") + strings.Repeat("0", 64), Size: 1, Node: testNode}
 	cmd := createInstance("inst-0", nil)

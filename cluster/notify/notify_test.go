@@ -16,6 +16,7 @@ import (
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
+	"berth/test/support/tier"
 )
 
 // lab is a state with the member anna, a notifier, and targets that record their messages. The URL of a target is its id.
@@ -139,6 +140,7 @@ func deleted(first, last int) (titles []string) {
 }
 
 func TestSlowTargetDelaysNoOther(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		l.answer("hangs", hang)
@@ -263,6 +265,7 @@ func TestRetriesLeaveTheLimitToOtherTargets(t *testing.T) {
 
 // New targets and tests don't give a user more attempts, even if the attempts fail or the user interrupts them.
 func TestNoFloodOfTests(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		l.lead()
@@ -281,6 +284,7 @@ func TestNoFloodOfTests(t *testing.T) {
 }
 
 func TestRightsAreCheckedAtTheDelivery(t *testing.T) {
+	tier.Invariant(t)
 	for name, endRights := range map[string]func(*lab){
 		"removed": func(l *lab) {
 			l.apply(&state.RemoveMember{Workspace: "w0", User: "anna"}, statetest.Admin("root"))

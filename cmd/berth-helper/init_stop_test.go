@@ -129,6 +129,7 @@ func TestStopSignal(t *testing.T) {
 // command ends by itself. The signal ends the command only.
 func TestLeftoversGetTerm(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	code, output := startContainer(t, "--", "bash", "-c", `"$SAVE" & trap 'exit 7' USR1; wait`)(unix.SIGUSR1)
 	if code != 7 || output != "ready saving saved" {
 		t.Errorf("exit code %d, output %q", code, output)

@@ -23,6 +23,7 @@ import (
 
 	"berth/guest/sshd"
 	"berth/test/support/need"
+	"berth/test/support/tier"
 
 	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
@@ -153,6 +154,7 @@ func TestSSHAccess(t *testing.T) {
 
 // The server reads the stored keys at each login.
 func TestStoredSSHKeys(t *testing.T) {
+	tier.Invariant(t)
 	explicit, stored, later := newKey(t), newKey(t), newKey(t)
 	server := startSSHD(t, t.TempDir(), authorized(explicit))
 	for _, test := range []struct{ file, may []ssh.Signer }{
@@ -174,6 +176,7 @@ func TestStoredSSHKeys(t *testing.T) {
 
 // The server enforces the options with which berth limits a key.
 func TestLimitedSSHKeys(t *testing.T) {
+	tier.Invariant(t)
 	key := newKey(t)
 	server := startSSHD(t, t.TempDir(), authorized(newKey(t)))
 	for options, want := range map[string]bool{
@@ -200,6 +203,7 @@ func TestLimitedSSHKeys(t *testing.T) {
 
 // A connection ends when its key is deleted. Connections with other keys go on.
 func TestSSHEndsWithADeletedKey(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	deleted, other := newKey(t), newKey(t)
 	server := startSSHD(t, t.TempDir(), authorized(other))
@@ -216,6 +220,7 @@ func TestSSHEndsWithADeletedKey(t *testing.T) {
 
 // A connection ends when its key expires, and the next login gets the reason.
 func TestSSHKeyExpires(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	key := newKey(t)
 	server := startSSHD(t, t.TempDir(), authorized(newKey(t)))

@@ -20,6 +20,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/internal/message"
 	"berth/test/support/arguments"
+	"berth/test/support/tier"
 )
 
 // sentences are the words after the name berth that begin no command, but continue a sentence.
@@ -166,6 +167,7 @@ func textOf(n ast.Node, visitPart func(ast.Node)) string {
 // TestNoSecretArguments requires that secrets come from files, the environment or standard input. The value of --secret
 // is the name of a stored secret.
 func TestNoSecretArguments(t *testing.T) {
+	tier.Invariant(t)
 	for _, found := range arguments.OfCommands(newRootCommand(&cli.App{}), "secret") {
 		t.Errorf("all users of the host can read the secret of %s", found)
 	}

@@ -5,9 +5,11 @@ import (
 
 	"berth/daemon/config"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 func TestWebhooksObeyTheDenyList(t *testing.T) {
+	tier.Invariant(t)
 	c := config.Default()
 	c.Network.Deny, c.Network.Allow, c.Notify.Allow = []string{"9.9.9.0/24"}, []string{"9.9.9.1/32", "10.0.0.0/8"}, []string{"9.9.9.2"}
 	prepared, err := prepareConfig(c, true)

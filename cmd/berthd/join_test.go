@@ -14,6 +14,7 @@ import (
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
+	"berth/test/support/tier"
 )
 
 // Only a cluster of one node without instances may be given up.
@@ -79,6 +80,7 @@ func TestUnitStartsAgain(t *testing.T) {
 // TestTokenOnTheCommandLine requires that berthd join refuses a token that other users could read, and doesn't repeat
 // the token in the error.
 func TestTokenOnTheCommandLine(t *testing.T) {
+	tier.Invariant(t)
 	token := trust.NewToken(trust.Server, strings.Repeat("0", 64))
 	old := os.Args
 	defer func() { os.Args = old }()

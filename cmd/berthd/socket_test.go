@@ -12,6 +12,7 @@ import (
 
 	"berth/daemon/config"
 	"berth/test/support/ports"
+	"berth/test/support/tier"
 )
 
 // TestSockets checks who can reach the sockets: everybody the API socket, but only root and the
@@ -65,6 +66,7 @@ func TestClosedSocketDir(t *testing.T) {
 // TestPortOfBothLoopbackAddresses attacks as a user of the host who takes the port of berthd at the other loopback
 // address, to which browsers send requests for nb.localhost first.
 func TestPortOfBothLoopbackAddresses(t *testing.T) {
+	tier.Invariant(t)
 	_, port, _ := net.SplitHostPort(ports.Reserve(t))
 	l, err := listen(&config.Config{Socket: filepath.Join(t.TempDir(), "berth.sock"), HTTPListen: "127.0.0.1:" + port}, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 func TestProxyAddresses(t *testing.T) {
@@ -33,6 +35,7 @@ func TestProxyAddresses(t *testing.T) {
 }
 
 func TestProxySecret(t *testing.T) {
+	tier.Invariant(t)
 	secret := strings.Repeat("a", minProxySecret)
 	for text, isValid := range map[string]bool{secret + "\n": true, secret[1:] + "\n": false, secret + "\n" + secret: false} {
 		c := Proxy{URL: "https://gpu.lab", SecretFile: filepath.Join(t.TempDir(), "secret")}

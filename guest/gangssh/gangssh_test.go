@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"berth/test/support/need"
+	"berth/test/support/tier"
 
 	"golang.org/x/sys/unix"
 )
@@ -66,6 +67,7 @@ func fileText(t *testing.T, root, name string) string {
 
 // OpenSSH's client logs in with the files of its own gang, whatever the image has configured, and only with these files.
 func TestSSHInGang(t *testing.T) {
+	tier.Invariant(t)
 	need.Programs(t, "ssh")
 	port := serveGang(t, "ours")
 	configure := func(secret string) string {

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"berth/test/support/tier"
 )
 
 // testConn is a connection from an address.
@@ -122,6 +124,7 @@ func TestPartsOfACaller(t *testing.T) {
 
 // An HTTP/2 connection counts as a connection for each request that is being handled.
 func TestRequestsOfOneConnection(t *testing.T) {
+	tier.Invariant(t)
 	l := New(16) // four for each caller
 	c, _ := connect(l, "192.0.2.1")
 	for i := range 5 {

@@ -7,10 +7,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"berth/test/support/tier"
 )
 
 // The slow request of a stranger ends alone: the connection of the proxy and the requests of other clients go on.
 func TestRequestsOfASharedConnection(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := New(0)
 		shared, raw := connect(l, "192.0.2.1")

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"berth/test/support/tier"
 )
 
 func scan(t testing.TB, value string, content io.Reader) []Finding {
@@ -21,6 +23,7 @@ func scan(t testing.TB, value string, content io.Reader) []Finding {
 }
 
 func TestEncodings(t *testing.T) {
+	tier.Invariant(t)
 	const value, token = `p@ss/w0rd?~>"& x`, "glpat-aB3dE5gH7jK9mN1pQ2sT"
 	encode := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
 	key := "-----BEGIN KEY-----\n" + strings.Repeat("A", 70) + "\n" + encode(fmt.Sprintf("%d", []byte(token))) + "\n-----END KEY-----"
@@ -62,6 +65,7 @@ func TestValueAtTheEndOfTheBuffer(t *testing.T) {
 }
 
 func TestNothingShowsTheValue(t *testing.T) {
+	tier.Invariant(t)
 	const value = "s3cr3t-value"
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)

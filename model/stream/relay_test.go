@@ -9,10 +9,12 @@ import (
 
 	"berth/model"
 	"berth/model/process"
+	"berth/test/support/tier"
 )
 
 // TestFramesOfANode checks which frames of a node a client gets, also if the bytes come one by one.
 func TestFramesOfANode(t *testing.T) {
+	tier.Invariant(t)
 	frame := func(first, length byte, content int) string {
 		return string([]byte{first, length}) + strings.Repeat("x", content)
 	}

@@ -7,6 +7,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // A running job rewrites a result while the result is packed.
@@ -28,6 +30,7 @@ func TestBundleNamesPaddedFile(t *testing.T) {
 
 // A hostile node sends entries that lead out of its folder.
 func TestBundleSkipsHostileEntries(t *testing.T) {
+	tier.Invariant(t)
 	var packed bytes.Buffer
 	var skipped []string
 	bundle := NewBundle(&packed, "")

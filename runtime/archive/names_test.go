@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"berth/internal/platform"
+	"berth/test/support/tier"
 )
 
 func useRulesOfWindows(t *testing.T) {
@@ -19,6 +20,7 @@ func useRulesOfWindows(t *testing.T) {
 
 // TestOtherSpellings unpacks to a file system that ignores case and the form of accents, and has short names.
 func TestOtherSpellings(t *testing.T) {
+	tier.Invariant(t)
 	top := t.TempDir()
 	if _, err := unpack(tarOf(t, file(".git/config", "mine"), file("old", "mine"), file("again", "mine")), top, ""); err != nil {
 		t.Fatal(err)
@@ -44,6 +46,7 @@ func TestOtherSpellings(t *testing.T) {
 }
 
 func TestNamesOnWindows(t *testing.T) {
+	tier.Invariant(t)
 	useRulesOfWindows(t)
 	want := []string{"link", `..\up`, "C:x", "a:stream", ".git./config", "a ", "what?", "NUL", "aux.py", "con .tar.gz", "com1/x", "LPT²", "CONOUT$"}
 	entries := []tar.Header{link("link", "console"), file("console", ""), file("com10", ""), file("a b.aux", ""), file(".env", "")}

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // TestPack checks that a packed directory can be unpacked under another name.
@@ -134,6 +136,7 @@ func TestPackSeveral(t *testing.T) {
 // TestPackStaysInside checks that a copy has nothing from outside of the source, neither through links nor when
 // a directory becomes a link during the copy.
 func TestPackStaysInside(t *testing.T) {
+	tier.Invariant(t)
 	from, outside := t.TempDir(), t.TempDir()
 	for _, err := range []error{
 		os.WriteFile(filepath.Join(outside, "key"), []byte("private"), 0o600), os.Symlink("private", filepath.Join(outside, "link")),

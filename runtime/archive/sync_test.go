@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 func runShell(t *testing.T, dir, script string) string {
@@ -32,6 +34,7 @@ func packCode(t *testing.T, dir string, sync *Sync) *bytes.Buffer {
 }
 
 func TestSync(t *testing.T) {
+	tier.Invariant(t)
 	here, there := t.TempDir(), t.TempDir()
 	root, err := os.OpenRoot(there)
 	if err != nil {

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"berth/test/support/tier"
 )
 
 var testTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -151,6 +153,7 @@ func TestUnpackAgain(t *testing.T) {
 // TestUnpackStaysInside checks that nothing beside the copy changes, and that no link of the copy
 // leads out of it.
 func TestUnpackStaysInside(t *testing.T) {
+	tier.Invariant(t)
 	for name, entries := range map[string][]tar.Header{
 		"a parent":               {dir("x/"), file("x/../../evil", "evil")},
 		"a parent of the copy":   {dir("x/"), file("x/../evil", "evil")},

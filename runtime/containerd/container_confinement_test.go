@@ -17,6 +17,7 @@ import (
 	"berth/runtime/crilog"
 	"berth/runtime/runtimetest"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 func TestLimits(t *testing.T) {
@@ -59,6 +60,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestConfinement(t *testing.T) {
+	tier.Invariant(t)
 	for mode, want := range map[UserNamespaces][]string{
 		UserNamespacesAuto: {"NoNewPrivs:\t0\n", "CapBnd:\t00000000a80425fb\n"},
 		UserNamespacesOff:  {"NoNewPrivs:\t1\n", "CapBnd:\t00000000a00405fb\n"},

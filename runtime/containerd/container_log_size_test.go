@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // TestRotateLog checks that a log at its limit becomes the older file, and that a process that has the
@@ -41,6 +43,7 @@ func TestRotateLog(t *testing.T) {
 }
 
 func TestDumpsToHost(t *testing.T) {
+	tier.Invariant(t)
 	for pattern, want := range map[string]bool{
 		"core\n": false, "core.%p": false, "": false, "|/usr/lib/systemd/systemd-coredump %P": true, "/var/crash/core.%p": true, "@/run/coredump.sock": true,
 	} {

@@ -7,11 +7,13 @@ import (
 
 	"berth/runtime"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // TestProgramsSeeTheirLimits checks the places where programs look for their cores and their memory, in the first
 // process and in a process of Exec, and that root in the container can neither change the limits nor see other cgroups.
 func TestProgramsSeeTheirLimits(t *testing.T) {
+	tier.Invariant(t)
 	f := newFixture(t, ociarchive.Options{})
 	memory, cpu, wantCPU := "memory/memory.limit_in_bytes", "cpu/cpu.cfs_quota_us", "100000"
 	if f.cgroups.Unified {

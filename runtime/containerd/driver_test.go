@@ -14,6 +14,7 @@ import (
 	"berth/model/process"
 	"berth/runtime"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // gpuSpec returns a container with a GPU, whose library only root of the host can read.
@@ -76,6 +77,7 @@ func TestDriverWithoutIDMappedMounts(t *testing.T) {
 // TestHostileLdconfig checks that the ldconfig of an image is isolated like the image's command, and that its failure
 // doesn't prevent the command. The command gets no capabilities and doesn't own the cache, also if it is PID 1.
 func TestHostileLdconfig(t *testing.T) {
+	tier.Invariant(t)
 	const describe = `(for n in mnt pid user net; do readlink /proc/self/ns/$n; done; cat /proc/self/cgroup; grep -E '^(Uid|CapBnd|Seccomp):' /proc/self/status)`
 	f := newFixture(t, ociarchive.Options{User: "berth", Env: []string{"LD_PRELOAD=/tmp/x.so"},
 		Files: map[string][]byte{"sbin/ldconfig": []byte("#!/bin/sh\n(echo -n $LD_PRELOAD; " + describe + ") >/etc/ld.so.cache; exit 1")}})

@@ -23,6 +23,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/imagearchive"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // imageArchive returns an archive with an image that has one layer. An empty config stands for a
@@ -155,6 +156,7 @@ func fillingDisk() func(string, *unix.Statfs_t) error {
 
 // TestImportBoundsDisk imports a small archive whose layer has 512 MiB when it is unpacked.
 func TestImportBoundsDisk(t *testing.T) {
+	tier.Invariant(t)
 	r := shared.open(t)
 	layer, diffID := zeroLayer(t, 512*mib)
 	t.Run("more than one may take", func(t *testing.T) {
@@ -192,6 +194,7 @@ func TestImportBoundsDisk(t *testing.T) {
 
 // TestImagesOfAMember checks that a member can't use up the space of the workspace.
 func TestImagesOfAMember(t *testing.T) {
+	tier.Invariant(t)
 	r := shared.openWith(t, func(c *Config) { c.MaxWorkspaceBytes, c.MaxMemberBytes = 64*mib, 8*mib })
 	importAs := func(owner, name string) error {
 		archive := demoArchive(t, ociarchive.Options{Name: name})
@@ -215,6 +218,7 @@ func TestImagesOfAMember(t *testing.T) {
 // TestImportForWorkspace checks that images of a workspace don't replace the image with the same name, and
 // that they have their own limit.
 func TestImportForWorkspace(t *testing.T) {
+	tier.Invariant(t)
 	r := shared.openWith(t, func(c *Config) { c.MaxWorkspaceBytes = 8 * mib })
 	importNote := func(scope oci.Scope, note string, needed ...string) (runtime.Image, error) {
 		archive := demoArchive(t, ociarchive.Options{Name: "demo:1", Files: map[string][]byte{"opt/note": []byte(note)}})
@@ -346,6 +350,7 @@ func TestBoundsForWorkspaces(t *testing.T) {
 // TestPulledImagesMakeRoom checks that copies from other hosts prevent no import of a workspace, neither the
 // copies of this workspace nor those of many others.
 func TestPulledImagesMakeRoom(t *testing.T) {
+	tier.Invariant(t)
 	r := shared.openWith(t, func(c *Config) { c.MaxWorkspaceBytes = 8 * mib })
 	r.MaxAllWorkspaceImages = 6
 	service := r.client.ImageService()

@@ -27,6 +27,7 @@ import (
 	"berth/runtime/containerd/registry"
 	"berth/runtime/imagearchive"
 	"berth/runtime/runtimetest"
+	"berth/test/support/tier"
 )
 
 // storedObjects lists all blobs, partial blobs, snapshots and leases in containerd.
@@ -84,6 +85,7 @@ func wantPullError(t *testing.T, r *Runtime, source runtime.ImageSource, class e
 // TestPullBounds checks the limits for images of a registry: before they are fetched, during the
 // fetch, and during the unpacking.
 func TestPullBounds(t *testing.T) {
+	tier.Invariant(t)
 	server := newTestRegistry(t)
 	r := shared.openPulling(t, func(c *Config) { c.Registries, c.MaxImport = []registry.Config{server.config()}, 64*mib })
 	layer := fileLayer(t, "file", 100_000)
@@ -402,6 +404,7 @@ func TestSlowUnpacking(t *testing.T) {
 // TestPulledOrImported checks that an import takes the name of a pulled image, but a pull never
 // replaces an imported image, which others may use.
 func TestPulledOrImported(t *testing.T) {
+	tier.Invariant(t)
 	server := newTestRegistry(t)
 	r := shared.openPulling(t, func(c *Config) { c.Registries = []registry.Config{server.config()} })
 	layer, diffID := zeroLayer(t, mib)

@@ -17,6 +17,7 @@ import (
 	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/containerd/registry"
+	"berth/test/support/tier"
 )
 
 // readWhole reads a blob part by part.
@@ -37,6 +38,7 @@ func readWhole(t *testing.T, r *Runtime, blob oci.Blob) (all oci.BlobPart) {
 // TestPullFromPeers checks that a host can send all parts of an image, and no others, and that another host pulls the
 // image from these parts without its registry.
 func TestPullFromPeers(t *testing.T) {
+	tier.Invariant(t)
 	server := newTestRegistry(t)
 	r := shared.openPulling(t, func(c *Config) { c.Registries = []registry.Config{server.config()} })
 	layer, other := fileLayer(t, "large", 6*mib), imageOf(t, "amd64", fileLayer(t, "other", 10))
@@ -116,6 +118,7 @@ func TestPullFromPeers(t *testing.T) {
 
 // TestWrongPeers checks that a host that sends wrong content can't prevent the copy of an image that no registry has.
 func TestWrongPeers(t *testing.T) {
+	tier.Invariant(t)
 	server := newTestRegistry(t)
 	r := shared.openPulling(t, func(c *Config) { c.Registries = []registry.Config{server.config()} })
 	image := imageOf(t, "amd64", fileLayer(t, "mine", mib))

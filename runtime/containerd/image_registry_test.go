@@ -19,6 +19,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/containerd/registry"
+	"berth/test/support/tier"
 )
 
 func wantResolve(t *testing.T, r *Runtime, source runtime.ImageSource, class error, words ...string) {
@@ -164,6 +165,7 @@ func TestRegistryToken(t *testing.T) {
 // TestRegistryRedirect checks redirects to the storage of a registry. The storage must not get the
 // login of the registry, and must not be on this host.
 func TestRegistryRedirect(t *testing.T) {
+	tier.Invariant(t)
 	server, store := newTestRegistry(t), newTestRegistry(t)
 	image := imageOf(t, "amd64", fileLayer(t, "file", 1000))
 	server.push(t, "lab/moved", "1", image)
@@ -356,6 +358,7 @@ func TestRegistryAllowed(t *testing.T) {
 // TestRegistryHidden checks that a user who names registries can't learn which addresses, ports and
 // names exist in the networks of the host.
 func TestRegistryHidden(t *testing.T) {
+	tier.Invariant(t)
 	server := newTestRegistry(t)
 	r := shared.openPulling(t, func(*Config) {})
 	_, open, _ := net.SplitHostPort(server.host)

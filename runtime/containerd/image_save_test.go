@@ -27,6 +27,7 @@ import (
 	"berth/runtime/containerd/layerdiff"
 	"berth/runtime/containerd/registry"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 var (
@@ -206,6 +207,7 @@ func (f *fixture) readBlobs(image runtime.Image) (blobs map[string]oci.BlobPart,
 
 // TestSaveLimits checks that a failed save changes nothing, and that a given image counts once, for its publisher.
 func TestSaveLimits(t *testing.T) {
+	tier.Invariant(t)
 	f := newSaveFixture(t, 10) // enough for one image
 	f.importDemo(ociarchive.Options{})
 	f.startOnDisk("limits", demoImage)
@@ -260,6 +262,7 @@ func (l *interruptedLayer) Write(p []byte) (int, error) {
 
 // TestSaveOfChangingFiles changes a container while the first file of a directory is read.
 func TestSaveOfChangingFiles(t *testing.T) {
+	tier.Invariant(t)
 	f := newFixture(t, ociarchive.Options{})
 	spec, host := f.startOnDisk("changing", demoImage), t.TempDir()
 	if err := os.WriteFile(filepath.Join(host, "second"), []byte("secret of the node"), 0o600); err != nil {

@@ -6,11 +6,14 @@ import (
 	"testing"
 
 	"github.com/containerd/containerd/v2/core/containers"
+
+	"berth/test/support/tier"
 )
 
 // TestIDsOfTwoDaemons checks that two berthd on one host give different ids to their containers, also
 // after a restart, and that deleted containers free their ids.
 func TestIDsOfTwoDaemons(t *testing.T) {
+	tier.Invariant(t)
 	dir := t.TempDir()
 	type daemon struct {
 		*idTable

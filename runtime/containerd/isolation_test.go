@@ -5,10 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // TestRaiseKernelLimits checks that limits are raised, never lowered, and may be missing.
 func TestRaiseKernelLimits(t *testing.T) {
+	tier.Invariant(t)
 	dir := t.TempDir()
 	files := map[string][2]string{ // before, after
 		"kernel/pty/max":                {"4096\n", "1048576"},

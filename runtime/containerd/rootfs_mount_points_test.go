@@ -14,6 +14,7 @@ import (
 
 	"berth/runtime"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // TestCheckMountPoints checks each link with which an image can move a mount to another place.
@@ -99,6 +100,7 @@ func TestLinkAsMountPoint(t *testing.T) {
 // TestHostileUserFiles checks that an image can't block berthd or read a file of the host through its
 // list of users.
 func TestHostileUserFiles(t *testing.T) {
+	tier.Invariant(t)
 	r := shared.open(t)
 	for name, options := range map[string]ociarchive.Options{
 		"pipe":           {Entries: []tar.Header{{Typeflag: tar.TypeFifo, Name: "etc/passwd"}}},

@@ -16,6 +16,7 @@ import (
 	"berth/runtime/containerd/socketfilter"
 	"berth/runtime/runtimetest"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // inside runs a script in a running container and returns its output.
@@ -68,6 +69,7 @@ func makeSpecialFiles(t *testing.T, dir string) {
 // also if the socket is newer than the container, and that the container's own sockets work. Some steps need a kernel that
 // accepts the socket filter; test/vm checks the filter on such a kernel.
 func TestSocketsInShares(t *testing.T) {
+	tier.Invariant(t)
 	dir := newShare(t)
 	f := newSocketFixture(t)
 	const own = "own.stream own.packet own.datagram own.fifo"

@@ -13,6 +13,7 @@ import (
 	"berth/runtime/containerd/socketfilter"
 	"berth/test/support/need"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // squashAll has the options with which bindfs acts like an NFS export with all_squash: the files of all users belong to
@@ -58,6 +59,7 @@ func wantEntries(t *testing.T, dir string, want int) {
 // TestSquashedShare checks that containers on two clients of a file server save and read checkpoints, and that no
 // container starts after the server has stopped squashing users.
 func TestSquashedShare(t *testing.T) {
+	tier.Invariant(t)
 	export := newExport(t)
 	first, second := mountExport(t, export, squashAll), mountExport(t, export, squashAll)
 	f := newFixture(t, ociarchive.Options{User: "berth"})
@@ -102,6 +104,7 @@ func TestSquashedShare(t *testing.T) {
 // TestRefusedExports checks that containers can't write to a file system that can't map owners, unless every user acts
 // there as the owner of the share. The probe must leave no files.
 func TestRefusedExports(t *testing.T) {
+	tier.Invariant(t)
 	r := shared.open(t)
 	const options = "rw,all_squash,anonuid=4242,anongid=4242"
 	for _, test := range []struct {

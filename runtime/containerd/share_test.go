@@ -11,6 +11,7 @@ import (
 
 	"berth/runtime"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // ownerOfShare is a user of the host without other rights.
@@ -35,6 +36,7 @@ func withShare(id, script, dir string, readOnly bool) runtime.Spec {
 // TestSharedWrites checks that containers with different users and ids write to a share as its owner, and
 // that nothing they do there has an effect on the host.
 func TestSharedWrites(t *testing.T) {
+	tier.Invariant(t)
 	dir := newShare(t)
 	if info, err := shared.open(t).CheckShare(dir, false); err != nil || info.Type != "ext4" || info.IsPublicOnly || info.Total == 0 {
 		t.Errorf("the share is %+v, %v", info, err)
@@ -69,6 +71,7 @@ func TestSharedWrites(t *testing.T) {
 // TestSharedReads checks which files containers can read in a read-only share: the files of its owner, and the
 // files that all users may read. If the owner is root, containers can read only files that all users may read.
 func TestSharedReads(t *testing.T) {
+	tier.Invariant(t)
 	dir := newShare(t)
 	at := func(name string) string { return filepath.Join(dir, name) }
 	if err := errors.Join(
@@ -99,6 +102,7 @@ func TestSharedReads(t *testing.T) {
 // TestRefusedShares checks that containers can't use a directory if the operator may have meant another
 // directory, or if containers could harm the host.
 func TestRefusedShares(t *testing.T) {
+	tier.Invariant(t)
 	r := shared.open(t)
 	dir, plain := newShare(t), t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -136,6 +140,7 @@ func TestRefusedShares(t *testing.T) {
 // TestMountsBelowAShare checks that containers can't write to another file system that is mounted below a
 // writable share, such as the disk of the host, but can read it in a read-only share.
 func TestMountsBelowAShare(t *testing.T) {
+	tier.Invariant(t)
 	dir := newShare(t)
 	below := filepath.Join(dir, "below")
 	if err := errors.Join(os.Mkdir(below, 0o755), unix.Mount("tmpfs", below, "tmpfs", 0, "size=1m"),

@@ -11,6 +11,7 @@ import (
 
 	"berth/model/process"
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 // TestCommand checks the combination of entrypoint and command with what Docker starts for the same
@@ -70,6 +71,7 @@ func TestFirstProcess(t *testing.T) {
 // TestOnlyInitHasCapabilities checks that the command and other processes don't inherit the capabilities
 // of PID 1.
 func TestOnlyInitHasCapabilities(t *testing.T) {
+	tier.Invariant(t)
 	p := &specs.Process{Args: []string{runtime.HelperPath, "init"}, User: specs.User{UID: 1000}, Capabilities: &specs.LinuxCapabilities{}}
 	addInitCapabilities(p, false)
 	if !slices.Equal(p.Capabilities.Ambient, []string{"CAP_KILL", "CAP_DAC_OVERRIDE", "CAP_CHOWN"}) {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/opencontainers/go-digest"
+
+	"berth/test/support/tier"
 )
 
 var sum = "sha256:" + strings.Repeat("ab", 32)
@@ -38,6 +40,7 @@ func tarArchive(t *testing.T, headers []tar.Header, content map[string]string) [
 // TestArchiveBounds checks that invalid and too large entries of an archive are rejected before
 // they are stored or decoded.
 func TestArchiveBounds(t *testing.T) {
+	tier.Invariant(t)
 	const zeros = "blobs/sha256/0000000000000000000000000000000000000000000000000000000000000000"
 	files := func(names ...string) (headers []tar.Header) {
 		for _, name := range append([]string{"oci-layout", "index.json"}, names...) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"berth/test/support/need"
+	"berth/test/support/tier"
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/opencontainers/go-digest"
@@ -83,6 +84,7 @@ func TestDockerArchive(t *testing.T) {
 }
 
 func TestDockerArchiveRefused(t *testing.T) {
+	tier.Invariant(t)
 	layer, loop := strings.Repeat("1", 64)+"/layer.tar", strings.Repeat("5", 64)+"/layer.tar"
 	for name, test := range map[string]struct {
 		changed map[string]string
@@ -109,6 +111,7 @@ func TestDockerArchiveRefused(t *testing.T) {
 // TestCompressedArchive reads archives in each compression, and checks that the stream can't make the
 // reader use more memory than maxWindow.
 func TestCompressedArchive(t *testing.T) {
+	tier.Invariant(t)
 	plain := dockerFiles(t, nil)
 	var zipped, small, large bytes.Buffer
 	zip := gzip.NewWriter(&zipped)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/model/listing"
+	"berth/test/support/tier"
 )
 
 func noErrors(t *testing.T, errs ...error) {
@@ -63,6 +64,7 @@ func TestRead(t *testing.T) {
 
 // TestLimits checks the largest listing, and a directory with one file more.
 func TestLimits(t *testing.T) {
+	tier.Invariant(t)
 	dir := t.TempDir()
 	for i := range listing.MaxEntries {
 		noErrors(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), nil, 0o600))

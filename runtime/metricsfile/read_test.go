@@ -59,6 +59,7 @@ var files = []struct{ text, want, problem string }{
 }
 
 func TestParse(t *testing.T) {
+	tier.Invariant(t)
 	for _, file := range files {
 		s := Parse([]byte(file.text))
 		if got := describe(s); got != file.want || !strings.Contains(s.Problem, file.problem) || file.problem == "" && s.Problem != "" {
@@ -90,6 +91,7 @@ func FuzzParse(f *testing.F) {
 
 // TestLargestAnswer checks that thousands of keys give MaxMetrics, and that the worst answer fits the limit of cluster/link.
 func TestLargestAnswer(t *testing.T) {
+	tier.Invariant(t)
 	text := "{"
 	for i := range 2000 {
 		text += fmt.Sprintf(`"%04d%s": "%s",`, i, strings.Repeat("<", jobmetrics.MaxName-4), strings.Repeat("<", 200))
@@ -114,6 +116,7 @@ func (f *endlessLines) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 func TestLongFiles(t *testing.T) {
+	tier.Invariant(t)
 	for _, lines := range []int64{jobmetrics.MaxPoints + 1, 10_000, 1 << 34} {
 		file := &endlessLines{}
 		l := limits{file: 16 << 20, chunk: 1 << 20}

@@ -8,11 +8,14 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"berth/test/support/tier"
 )
 
 // TestDialsNeedNoThreads attacks with a program that listens on a port and accepts no connections. Each connection
 // attempt then waits for minutes. If each attempt occupied a thread, Go would end berthd after 10,000 attempts.
 func TestDialsNeedNoThreads(t *testing.T) {
+	tier.Invariant(t)
 	n := newNetworks(t, nil)
 	a := attach(t, n, "silent")
 	err := inNetNS(a.NetNS, func() error {

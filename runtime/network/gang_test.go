@@ -17,6 +17,7 @@ import (
 
 	"berth/runtime"
 	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // The gangs of these tests have ranks on the simulated host, and on a second host behind the interface lan0. Package
@@ -332,6 +333,7 @@ func TestGangRepair(t *testing.T) {
 }
 
 func TestGangRefused(t *testing.T) {
+	tier.Invariant(t)
 	addOtherHost(t)
 	n := newNetworks(t, nil)
 	wantError := func(spec runtime.NetworkSpec, want error, text string) {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/test/support/hosts"
+	"berth/test/support/tier"
 )
 
 // addRedirects adds the rules of another program, such as kube-proxy, that forward UDP port 8080 to an address.
@@ -27,6 +28,7 @@ func addRedirects(t *testing.T, to string) {
 // TestOnlyRootSendsToTheGangPort checks that no container and no user of a host without gangs can send to the port of
 // gangs on another host, although they reach other ports there.
 func TestOnlyRootSendsToTheGangPort(t *testing.T) {
+	tier.Invariant(t)
 	other := addOtherHost(t)
 	n := newNetworks(t, func(c *Config) { c.Allow, c.DNS = []string{"10.77.0.0/24"}, []string{otherHost} })
 	n.resolvPaths = []string{"/dev/null"}
@@ -79,6 +81,7 @@ func TestOnlyRootSendsToTheGangPort(t *testing.T) {
 
 // TestOnlyItsHostsSendToARank sends VXLAN packets to a rank from all sides.
 func TestOnlyItsHostsSendToARank(t *testing.T) {
+	tier.Invariant(t)
 	other := addOtherHost(t)
 	n := newNetworks(t, func(c *Config) { c.Allow = []string{"10.77.0.0/24"} })
 	rank := attachRank(t, n, rankSpec(newGang("train", 1, thisHost, otherHost), 0))

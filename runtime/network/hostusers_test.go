@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 // asUser calls do on a thread whose new sockets belong to a user without rights.
@@ -75,6 +76,7 @@ func sendEveryWay(t *testing.T, n *Networks, a runtime.Attachment) {
 
 // TestUsersOfTheHost checks that users of the host reach published ports only, and that root reaches all ports.
 func TestUsersOfTheHost(t *testing.T) {
+	tier.Invariant(t)
 	n := newNetworks(t, nil)
 	a := attach(t, n, "a", local(31001, 80), runtime.PublishedPort{HostIP: "0.0.0.0", HostPort: 31002, Container: 80})
 	serve(t, a.NetNS, "0.0.0.0:8888", "notebook")
@@ -105,6 +107,7 @@ func TestUsersOfTheHost(t *testing.T) {
 
 // TestFlushedFirewall checks that nobody reaches a container while the rules are missing, except for berthd's Dial.
 func TestFlushedFirewall(t *testing.T) {
+	tier.Invariant(t)
 	n := newNetworks(t, nil)
 	a, b := attach(t, n, "a"), attach(t, n, "b")
 	addNeighbour(t, "docker0", "bridge", "172.31.1")

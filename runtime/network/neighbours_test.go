@@ -67,6 +67,7 @@ func addNeighbour(t *testing.T, name, kind, subnet string) string {
 // TestNetworksOfOtherPrograms checks that containers don't reach the networks of other programs on
 // the host, even if the network is created after the container and no rule is changed.
 func TestNetworksOfOtherPrograms(t *testing.T) {
+	tier.Invariant(t)
 	serveWorld(t)
 	n := newNetworks(t, func(c *Config) { c.Allow = []string{"172.31.3.0/24", "192.0.2.9/32"} })
 	a := attach(t, n, "a")
@@ -115,6 +116,7 @@ func TestNetworksOfOtherPrograms(t *testing.T) {
 
 // TestReservedNetworks checks that containers reach no metadata service, except for DNS.
 func TestReservedNetworks(t *testing.T) {
+	tier.Invariant(t)
 	n := newNetworks(t, func(c *Config) { c.Allow = []string{"0.0.0.0/0"} })
 	n.resolvPaths = []string{filepath.Join(t.TempDir(), "resolv.conf")}
 	if err := os.WriteFile(n.resolvPaths[0], []byte("nameserver 168.63.129.16\n"), 0o600); err != nil {
@@ -239,6 +241,7 @@ func TestSourcePorts(t *testing.T) {
 // host, and that the others still have their connections.
 func TestConnectionTable(t *testing.T) {
 	tier.Full(t, "busy")
+	tier.Invariant(t)
 	serveWorld(t)
 	n := newNetworks(t, nil)
 	a, b := attach(t, n, "a"), attach(t, n, "b")

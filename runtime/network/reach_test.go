@@ -10,6 +10,7 @@ import (
 
 	"berth/runtime"
 	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 func serveWorld(t *testing.T) {
@@ -20,6 +21,7 @@ func serveWorld(t *testing.T) {
 }
 
 func TestContainerReachesTheInternetOnly(t *testing.T) {
+	tier.Invariant(t)
 	serveWorld(t)
 	serve(t, "", "0.0.0.0:7000", "host")
 	n := newNetworks(t, nil)
@@ -103,6 +105,7 @@ func TestPublishedPortsAreOpenToNeighbors(t *testing.T) {
 // TestOtherHostsDoNotReachIn checks that another host of the same network can't reach
 // containers, even with a route to them or with packets to a loopback address.
 func TestOtherHostsDoNotReachIn(t *testing.T) {
+	tier.Invariant(t)
 	n := newNetworks(t, nil)
 	a := attach(t, n, "a", local(31001, 80))
 	err := inNetNS(internetNS, func() error {
@@ -134,6 +137,7 @@ func TestOtherHostsDoNotReachIn(t *testing.T) {
 }
 
 func TestNoIPv6(t *testing.T) {
+	tier.Invariant(t)
 	n := newNetworks(t, nil)
 	a := attach(t, n, "a")
 	err := inNetNS(a.NetNS, func() error {
@@ -211,6 +215,7 @@ func TestNoIPv6(t *testing.T) {
 // TestSpoofing checks that a container that can send any packet (with CAP_NET_RAW) reaches
 // nothing more than others.
 func TestSpoofing(t *testing.T) {
+	tier.Invariant(t)
 	n := newNetworks(t, nil)
 	a := attach(t, n, "a")
 	b := attach(t, n, "b", local(31001, 80))

@@ -13,11 +13,13 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
+	"berth/test/support/tier"
 )
 
 // TestRoCEInterfaces checks that containers find each other on the card, as the kernel does for an RDMA connection, and
 // that sockets can't use the card. test/vm checks RDMA itself.
 func TestRoCEInterfaces(t *testing.T) {
+	tier.Invariant(t)
 	n := newNetworks(t, nil)
 	var ranks []runtime.Attachment
 	for _, id := range []string{"first", "second"} {

@@ -61,6 +61,7 @@ func newTree(t *testing.T) tree {
 
 func TestFind(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	need.Root(t)
 	const manager = "{/dev/infiniband/rdma_cm 10 58}"
 	for _, test := range []struct {

@@ -16,6 +16,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/archive"
 	"berth/runtime/listdir"
+	"berth/test/support/tier"
 )
 
 var testLimits = Limits{Entries: 64, Bytes: 1 << 20}
@@ -48,6 +49,7 @@ func scan(t *testing.T, volume string) (*Tree, []byte) {
 }
 
 func TestSameAsHelper(t *testing.T) {
+	tier.Invariant(t)
 	volume := inResults(t, t.TempDir(), `mkdir -p a/b a-b empty out; echo 1 >a/b/f; echo 22 >a.txt; : >zero; echo 3 >"$(printf 'x\377')"
 		echo 4 >`+strings.Repeat("n", 200)+`; chmod 4750 a.txt; ln a.txt hard; mkfifo pipe; truncate -s 70K sparse
 		ln -s a/b dir; ln -s ../a.txt a/up; ln -s dir/../b/f around; ln -s none broken; ln -s loop loop; ln -s a.txt/ slash; ln -s ../a a/self
@@ -96,6 +98,7 @@ func TestLinksThroughOtherDirectories(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
+	tier.Invariant(t)
 	for name, script := range map[string]string{
 		"entries":    "mkdir a; touch $(seq 32); cd a; touch $(seq 32)",
 		"sparse":     "truncate -s 1T a",
@@ -113,6 +116,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestReplacedAfterScan(t *testing.T) {
+	tier.Invariant(t)
 	for _, script := range []string{"rm -r a; ln -s ../data a", "ln -sf ../../data/f a/f", "rm a/f; mkfifo a/f", "rm -r a; mkfifo a", ": >a/f"} {
 		volume := inResults(t, t.TempDir(), "mkdir a; echo public >a/f; echo secret >../data/f")
 		tree, _ := scan(t, volume)

@@ -19,6 +19,7 @@ import (
 // TestChown checks that links and deep directories lead Chown nowhere else.
 func TestChown(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	need.Root(t)
 	dir := t.TempDir()
 	deepest := "data" + strings.Repeat("/d", maxChownDepth)

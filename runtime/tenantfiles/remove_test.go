@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"berth/test/support/tier"
 )
 
 // makeDeepTree creates nested directories, each with a file and an empty directory beside the next one.
@@ -51,6 +53,7 @@ func isGone(t *testing.T, parent *os.File, name string) bool {
 
 // TestRemoveDeepTree deletes a tree whose depth exceeds the limit of open files. A recursion fails.
 func TestRemoveDeepTree(t *testing.T) {
+	tier.Invariant(t)
 	parent := openTemp(t)
 	makeDeepTree(t, parent, "tree", 1000)
 	var limit unix.Rlimit

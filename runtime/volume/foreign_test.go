@@ -20,6 +20,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/volume"
+	"berth/test/support/tier"
 )
 
 // debugfs changes an image as an attacker would, with correct checksums.
@@ -55,6 +56,7 @@ func wantRefusal(t *testing.T, attack string, err error, says string) {
 }
 
 func TestHostileFileSystemIsRefused(t *testing.T) {
+	tier.Invariant(t)
 	f, forge := newAttacker(t)
 	const uuid = "11111111-2222-3333-4444-555555555555"
 	dir := t.TempDir()
@@ -87,6 +89,7 @@ func TestHostileFileSystemIsRefused(t *testing.T) {
 }
 
 func TestHostileLayoutIsNeverMounted(t *testing.T) {
+	tier.Invariant(t)
 	f, forge := newAttacker(t)
 	victim := filepath.Join(t.TempDir(), "victim")
 	writeFile(t, victim, "of the node")
@@ -154,6 +157,7 @@ func plantScript(t *testing.T, name, script string) (dir string) {
 }
 
 func TestToolsAreConfined(t *testing.T) {
+	tier.Invariant(t)
 	for name, use := range map[string]func(*fixture) error{
 		"mkfs.ext4": func(f *fixture) error { return f.tryMount("new") },
 		"e2fsck":    func(f *fixture) error { return f.sendTo(f, "vol") },
@@ -181,6 +185,7 @@ func TestToolsAreConfined(t *testing.T) {
 
 // Processes with the same UID can open each other's files through /proc.
 func TestToolCannotOpenAnotherToolsImage(t *testing.T) {
+	tier.Invariant(t)
 	victim, attacker := newFixture(t), newFixture(t)
 	pidPipe := plantScript(t, "mkfs.ext4", `echo $$ >"${0%/*}/pid"; exec sleep 600`) + "/pid"
 	must(t, unix.Mkfifo(pidPipe, 0), os.Chmod(pidPipe, 0o666))

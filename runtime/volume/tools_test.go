@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 func TestExitCodesOfTools(t *testing.T) {
@@ -28,6 +29,7 @@ func TestExitCodesOfTools(t *testing.T) {
 }
 
 func TestOnlyConfineStartsPrograms(t *testing.T) {
+	tier.Invariant(t)
 	starts := regexp.MustCompile(`exec\.(Command|Cmd)|StartProcess|ForkExec`)
 	files, _ := filepath.Glob("*.go")
 	live, _ := filepath.Glob("live/*.go")

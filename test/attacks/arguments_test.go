@@ -17,11 +17,13 @@ import (
 	"berth/model"
 	"berth/test/support/daemon"
 	"berth/test/support/ports"
+	"berth/test/support/tier"
 )
 
 // TestSecretsInArguments reads the command lines and the environments of commands as the user nobody, after the
 // commands have got a secret.
 func TestSecretsInArguments(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	address := ports.Reserve(t)
 	d := daemon.New(t, "--tls-listen", address)
@@ -79,6 +81,7 @@ func readAsNobody(ctx context.Context, pid int, file string) (string, error) {
 
 // TestJoinLines pastes the lines that berth admin cluster token create prints on a terminal into a shell.
 func TestJoinLines(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t, "--tls-listen", ports.Reserve(t))
 	d.Up()
@@ -108,6 +111,7 @@ func TestJoinLines(t *testing.T) {
 // TestSecretsOfTemplates runs the commands of all templates that have secrets with stand-ins for their programs, and
 // requires that no program gets the secret as an argument.
 func TestSecretsOfTemplates(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	const secret = "opensesame"
 	examples, err := filepath.Glob("../../docs/examples/*.yaml")

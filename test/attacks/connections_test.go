@@ -24,6 +24,7 @@ import (
 
 // TestUnauthenticatedClients attacks the ports of a daemon without an API key.
 func TestUnauthenticatedClients(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	port := ports.Reserve(t)
 	d := daemon.New(t, "--tls-listen", port, "--tls-api=true", "--limits-connections", "64")
@@ -151,6 +152,7 @@ func guessJoinTokens(t *testing.T, d *daemon.Daemon) {
 // workspace nest its settings so deeply that programs can't read the list of workspaces.
 func TestFullWorkspace(t *testing.T) {
 	tier.Full(t, "busy")
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

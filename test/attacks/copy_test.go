@@ -14,10 +14,12 @@ import (
 	"testing"
 
 	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // TestCopies attacks people who copy files out of a container, and people who share a host.
 func TestCopies(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

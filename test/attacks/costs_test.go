@@ -11,11 +11,13 @@ import (
 	"berth/model"
 	"berth/test/support/daemon"
 	"berth/test/support/policyapi"
+	"berth/test/support/tier"
 )
 
 // TestReportedCosts lets a member report and reserve as much money as possible for external runs, under a
 // budget of the workspace and then of the cluster. The job of a colleague goes on, and another one starts.
 func TestReportedCosts(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

@@ -19,10 +19,12 @@ import (
 	"berth/model/process"
 	"berth/test/support/daemon"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // TestFiles attacks the host with the files of images and volumes, and with commands in a container.
 func TestFiles(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	// A recursion in a deep directory tree fails with so few open files.

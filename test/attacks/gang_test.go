@@ -20,6 +20,7 @@ import (
 	"berth/runtime/network"
 	"berth/test/support/daemon"
 	"berth/test/support/hosts"
+	"berth/test/support/tier"
 )
 
 // gangLab is a cluster of two hosts with two GPUs each. The gang "train" has three ranks with one GPU each, so two
@@ -142,6 +143,7 @@ func (l *gangLab) readVNI(rank labJob) (vni uint32) {
 
 // TestGangNetwork checks that the ranks of a gang can connect to their peers, and that outsiders reach no rank.
 func TestGangNetwork(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	l := newGangLab(t)
 	l.checkRanks()

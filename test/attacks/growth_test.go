@@ -19,6 +19,7 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 const growthMiB = 1 << 20
@@ -26,6 +27,7 @@ const growthMiB = 1 << 20
 // TestEndlessOutput writes to the output of a container without end, and to the output of a command whose
 // caller has left. The log writer stays within its rate, and berthd stops reading for the caller.
 func TestEndlessOutput(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()
@@ -92,6 +94,7 @@ func writtenBy(t *testing.T, file string) int64 {
 // TestManyLogs runs short jobs whose output exceeds the space for output. The oldest output of the same
 // workspace is deleted, and that of another workspace stays.
 func TestManyLogs(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t, "--logs-max-mib", "2")
 	d.Up()
@@ -128,6 +131,7 @@ func TestManyLogs(t *testing.T) {
 // TestFullHostDisk fills the disk of a host that promises more space than it has. Before the writes of a
 // container fail, the node accepts no runs and the container is frozen. It continues with all its data.
 func TestFullHostDisk(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t, "--node-storage-mib", "100000000")
 	volumes := filepath.Join(d.Data(), "volumes")

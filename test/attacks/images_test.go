@@ -27,6 +27,7 @@ import (
 	"berth/model"
 	"berth/test/support/daemon"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // runImage creates an instance of an image as a user does.
@@ -39,6 +40,7 @@ func runImage(ctx context.Context, c *client.Client, name, image string) (*model
 // TestImages attacks through the names and the content of images: as a member of a workspace, and as
 // a worker.
 func TestImages(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	registry, asked := newRegistry(t), &proxy{}
 	server := httptest.NewServer(asked)

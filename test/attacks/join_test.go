@@ -20,6 +20,7 @@ import (
 	"berth/state"
 	"berth/test/support/daemon"
 	"berth/test/support/ports"
+	"berth/test/support/tier"
 )
 
 // joinHost makes a new data directory a member of the daemon's cluster, as berthd join does.
@@ -64,6 +65,7 @@ func askToJoin(t *testing.T, address string, request map[string]any, certificate
 // token from the operator's terminal, and the certificate that the server shows to anyone. The
 // answer to the server has the keys of the cluster.
 func TestReplayedJoin(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t, "--tls-listen", ports.Reserve(t))
 	d.Up()
@@ -117,6 +119,7 @@ func TestReplayedJoin(t *testing.T) {
 
 // TestRefusedTokenKeepsThePortClosed asks for a join token without the right to create one.
 func TestRefusedTokenKeepsThePortClosed(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	address := ports.Reserve(t)
 	d := daemon.New(t, "--tls-listen", address)

@@ -12,11 +12,13 @@ import (
 	"berth/model"
 	"berth/test/support/daemon"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // TestKernelCalls checks that root in a container can't use the system calls, device nodes and
 // kernel files that give power over the host.
 func TestKernelCalls(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	program := filepath.Join(d.Dir, "kernelcalls")

@@ -6,10 +6,12 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // TestKeysOfMembers checks that a key of a member doesn't permit what needs a cluster admin.
 func TestKeysOfMembers(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

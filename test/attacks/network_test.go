@@ -19,6 +19,7 @@ import (
 	"berth/model"
 	"berth/runtime"
 	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // Addresses of the simulated networks.
@@ -115,6 +116,7 @@ func serve(t *testing.T, namespace, address string) *atomic.Int32 {
 // through the host: other hosts, but no metadata service, no container of Docker, and not the host.
 // One container can't fill the connection tracking table either.
 func TestNetworkOfTheHost(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	f := newFakeHost(t)
 	d := daemon.New(t)

@@ -17,6 +17,7 @@ import (
 	"berth/model"
 	"berth/test/support/daemon"
 	"berth/test/support/ports"
+	"berth/test/support/tier"
 )
 
 // startWorker joins a worker to the daemon's cluster. The test decides what the worker reports.
@@ -55,6 +56,7 @@ func sendReport(d *daemon.Daemon, w *cluster.Worker, r model.Report) (refused er
 // TestForgedReports sends reports with the certificate of a worker: about the GPUs, the name and
 // the runs of another node, and reports of many MiB.
 func TestForgedReports(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t, "--tls-listen", ports.Reserve(t))
 	d.Up()
@@ -124,6 +126,7 @@ func TestForgedReports(t *testing.T) {
 
 // A worker invents a GPU that no other host has, to get the runs of others with their secrets.
 func TestInventedHardware(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t, "--tls-listen", ports.Reserve(t))
 	d.Up()

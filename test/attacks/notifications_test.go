@@ -21,6 +21,7 @@ import (
 	"berth/model"
 	"berth/test/support/daemon"
 	"berth/test/support/ports"
+	"berth/test/support/tier"
 )
 
 // inbox is a web server that accepts and records all requests, except those for paths with "down".
@@ -84,6 +85,7 @@ func startMailServer(t *testing.T) (address string, mails func() string) {
 // TestNotifications lets a member get the end of a job by webhook and by mail. Then the test looks for the member's
 // secrets in the messages, and for the URLs in all that the daemon shows and stores.
 func TestNotifications(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	const hidden = "zebra" // in all secrets
 	smtp, mails := startMailServer(t)

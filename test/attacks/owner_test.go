@@ -13,6 +13,7 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // waysIn are all ways to the contents of the instance nb.
@@ -57,6 +58,7 @@ func wantDenied(t *testing.T, what string, err error) {
 // TestOwnerDecides checks that a member reaches neither the instance of another member nor its
 // volume, also after the deletion of the instance. The owner and an admin do.
 func TestOwnerDecides(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()
@@ -118,6 +120,7 @@ func TestOwnerDecides(t *testing.T) {
 // TestAdminEndsNoWorkspace checks that an admin can't end the workspace of an owner, and that
 // members read no events about logins, tokens and keys.
 func TestAdminEndsNoWorkspace(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

@@ -9,12 +9,14 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // TestReservedGPUsReachTheirHolder checks that a member can't keep GPUs from the holder of a reservation, neither with a
 // run without an end nor by deleting the reservation. The reservation begins without any request, and the member's run
 // starts again when the reservation is gone.
 func TestReservedGPUsReachTheirHolder(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

@@ -23,6 +23,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // createByCommand creates an instance of a built-in template with the image of the tests, and
@@ -36,6 +37,7 @@ func (d *daemon) createByCommand(name, template string, more ...string) string {
 // TestInAndOut checks the commands with which a user exchanges data with a container, such as
 // exec, port-forward and cp.
 func TestInAndOut(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

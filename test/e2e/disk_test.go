@@ -83,6 +83,7 @@ func TestFullDiskOfLogs(t *testing.T) {
 // TestHostDiskIsFull fills the host's disk while an instance runs. The instance can still write as much
 // as its own disk can store, and finds the synced files after a stop and a start.
 func TestHostDiskIsFull(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t, "--reserve-storage-mib", "16", "--gpu-node-percent", "0")
 	volumes := filepath.Join(d.Data(), "volumes")

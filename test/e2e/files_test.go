@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // TestFilesOfStoppedInstances checks that users reach the files of instances that don't run, and that the
 // next start finds what was copied.
 func TestFilesOfStoppedInstances(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

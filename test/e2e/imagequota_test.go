@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // Colleagues who still use old versions of a published image can't fill its publisher's quota, and don't lose the image.
 func TestColleaguesDontFillImageQuota(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t, "--images-member-gib", "1")
 	d.Up()

@@ -23,6 +23,7 @@ func (d *daemon) submitJob(name, line string, more ...string) testdaemon.Result 
 // retries.
 func TestJob(t *testing.T) {
 	tier.MainPath(t)
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -16,6 +16,7 @@ import (
 
 	testdaemon "berth/test/support/daemon"
 	"berth/test/support/ports"
+	"berth/test/support/tier"
 )
 
 // systemd receives the messages that the daemon sends to its service manager.
@@ -177,6 +178,7 @@ func get(t *testing.T, url string) (int, string) {
 // TestInvalidClientsAreRefused checks that berthd refuses users other than root and the members
 // of the group berth, and that the error explains how to get access.
 func TestInvalidClientsAreRefused(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

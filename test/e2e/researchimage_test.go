@@ -16,11 +16,13 @@ import (
 	"berth/model"
 	testdaemon "berth/test/support/daemon"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // TestHabits does what people do who know Docker and SSH, with an image like one made FROM pytorch/pytorch with USER
 // me: /workspace belongs to root, the user's home directory doesn't exist, and sh isn't bash.
 func TestHabits(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 const pipToken = "pypi-AgEIcHlwaS5vcmc7Qx"
@@ -48,6 +49,7 @@ func (p *person) runSmall(name, image, line string, more ...string) string {
 }
 
 func TestImageWithSecretIsNotPublished(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
@@ -86,6 +88,7 @@ func TestImageWithSecretIsNotPublished(t *testing.T) {
 }
 
 func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
@@ -116,6 +119,7 @@ func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
 
 // An admin moves a leaver's work with its environment, unless an image has a secret of the leaver. His own don't matter.
 func TestLeaversEnvironmentIsTransferred(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -183,6 +183,7 @@ tasks:
 // A cloned repository with the same setup command tries to make its image look valid for every upload.
 func TestSetupCantPoisonAnotherRepository(t *testing.T) {
 	tier.Full(t, "python")
+	tier.Invariant(t)
 	anna := newSetupUser(t)
 	for dir, script := range map[string]string{"lab": "echo good >/installed", "clone": `echo evil >/installed
 if (: </proc/1/mem) 2>/dev/null; then echo traceable >/installed; fi

@@ -10,6 +10,7 @@ import (
 	"berth/model"
 	testdaemon "berth/test/support/daemon"
 	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // unauthenticated is another computer in the network of this host: a network namespace with an address of its own.
@@ -66,6 +67,7 @@ func (s *unauthenticated) openPorts(within string) (open []int) {
 // TestUnauthenticatedClientsNeedALogin checks that nobody in the network reaches a page of an instance without a login at berth,
 // unless the owner has published the port. The program of the page has no login of its own, as many editors.
 func TestUnauthenticatedClientsNeedALogin(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	s := newUnauthenticatedClient(t)
 	d := newDaemon(t, "--network-publish-address", hostAddress)

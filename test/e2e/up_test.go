@@ -11,6 +11,7 @@ import (
 
 	"berth/model"
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // TestProjectFile checks that the files of a project's instance stay when its settings change, also uploaded files that
@@ -87,6 +88,7 @@ const cloned = "image: " + testdaemon.ImageName + "\ncpus: 0.2\nmemory: 64MiB\ns
 // TestProjectsArePersonal checks that two people with clones of one repository, and one person with two clones, have an
 // instance for each clone, with its files.
 func TestProjectsArePersonal(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
@@ -113,6 +115,7 @@ func TestProjectsArePersonal(t *testing.T) {
 
 // TestClonedProject checks what a berth.yaml of a stranger can send from the machine of a person who runs berth up.
 func TestClonedProject(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
@@ -147,6 +150,7 @@ func TestClonedProject(t *testing.T) {
 // TestProjectFileOfAnotherUser checks that a file of another user above the working directory isn't used, unless a
 // person names the file.
 func TestProjectFileOfAnotherUser(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

@@ -16,6 +16,7 @@ import (
 // TestWindowsClient takes the client for Windows through the first day of a user.
 func TestWindowsClient(t *testing.T) {
 	tier.Full(t, "clients")
+	tier.Invariant(t)
 	need.Programs(t, "wine", "wineserver", "gcc", "ssh")
 	need.That(t, goruntime.GOARCH == "amd64", "the client for Windows needs amd64")
 	address := ports.Reserve(t)

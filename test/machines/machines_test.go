@@ -135,6 +135,7 @@ func TestDaemonsOnGPUHost(t *testing.T) {
 }
 
 func TestDemoLabBehindPublishedPort(t *testing.T) {
+	tier.Invariant(t)
 	need.Programs(t, "curl")
 	bin := t.TempDir()
 	if err := programs.Build(bin, []string{"berthd"}); err != nil {

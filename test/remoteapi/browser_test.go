@@ -17,6 +17,7 @@ import (
 	"berth/api"
 	"berth/api/oidc"
 	"berth/test/support/fakecluster"
+	"berth/test/support/tier"
 )
 
 // addLogin lets people sign in at the provider as anna. The provider checks PKCE, and redirects only to
@@ -104,6 +105,7 @@ func startWithLogin(t *testing.T) (*provider, *browser) {
 }
 
 func TestLoginAtTheProvider(t *testing.T) {
+	tier.Invariant(t)
 	p, b := startWithLogin(t)
 	if _, _, text := b.get("/ui/session"); !strings.Contains(text, `"provider":"`+strings.TrimPrefix(p.URL, "http://")) {
 		t.Errorf("the page isn't told about the provider: %s", text)
@@ -126,6 +128,7 @@ func TestLoginAtTheProvider(t *testing.T) {
 
 // A callback counts only in the browser that has started the sign-in, and only with its own token.
 func TestForgedCallbacks(t *testing.T) {
+	tier.Invariant(t)
 	p, b := startWithLogin(t)
 	if _, status, text := b.get("/ui/oidc/callback?code=code-1&state=x"); status != 401 || !strings.Contains(text, "started in another browser") {
 		t.Errorf("a callback without a sign-in: %d %s", status, text)

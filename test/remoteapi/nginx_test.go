@@ -148,6 +148,7 @@ func (v *visitor) upgrade(address, origin string) int {
 
 func TestBehindNginx(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	n := startBehindNginx(t)
 	t.Run("sign-in", n.testSignIn)
 	t.Run("pages", n.testWebApps)
@@ -258,6 +259,7 @@ func (n *behindNginx) testStreams(t *testing.T) {
 
 // A proxy with HTTP/2 sends the requests of all its clients on one connection. Each request counts for its own client.
 func TestClientsOfAProxyHaveTheirOwnLimits(t *testing.T) {
+	tier.Invariant(t)
 	const secret = "secret"
 	_, address, admin := startServerWith(t, fakecluster.Config{MaxConnections: 8, API: func(c *api.Config) { // 2 for each user
 		c.Proxy = &access.Proxy{URL: &url.URL{Scheme: "https", Host: "127.0.0.1"}, Secret: secret}

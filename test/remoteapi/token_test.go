@@ -23,6 +23,7 @@ import (
 	"berth/api/client"
 	"berth/api/oidc"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // provider is an identity provider.
@@ -121,6 +122,7 @@ func startWithOIDC(t *testing.T, c oidc.Config) (admin *client.Client, ask func(
 }
 
 func TestTokens(t *testing.T) {
+	tier.Invariant(t)
 	p := newProvider(t)
 	p.down.Store(true)
 	admin, ask := startWithOIDC(t, oidc.Config{Issuer: p.URL, UserClaim: "email", RoleClaim: "roles", AdminRole: "gpu-admins"})
@@ -214,6 +216,7 @@ func TestTokenDecidesMembership(t *testing.T) {
 
 // Whoever gets a name at the provider, or a slug in berth, doesn't get what belongs to others of this name.
 func TestNamesOfOthers(t *testing.T) {
+	tier.Invariant(t)
 	p, ctx := newProvider(t), t.Context()
 	verifier, err := oidc.New(oidc.Config{Issuer: p.URL, Audience: "berth", WorkspaceClaim: "team", RoleClaim: "role"})
 	if err != nil {

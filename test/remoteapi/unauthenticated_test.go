@@ -49,6 +49,7 @@ func holdConnection(t *testing.T, server, from, protocol, request string) {
 // key, nodes and the control socket still get answers, also on new connections.
 func TestUnauthenticatedClientsHoldAllConnections(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	s, address, admin := startServerWith(t, fakecluster.Config{MaxConnections: 64})
 	key := createKey(t, admin, model.KeyUser)
 	session, err := s.DialAsWorker(t.Context(), "worker-1")

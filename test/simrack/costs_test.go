@@ -42,6 +42,7 @@ func TestLostRunIsCharged(t *testing.T) {
 // The registry of a member never finishes the image for one host. Her gang pays for all GPUs, and then gives them back.
 func TestStalledPullIsChargedAndEnds(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	const image = "registry.example.org/mallory/slow:1"
 	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
 		server := r.Hosts[0]

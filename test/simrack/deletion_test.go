@@ -15,6 +15,7 @@ import (
 
 func TestBackupOutlivesDeletion(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		admin := r.Hosts[0]
 		admin.Berth("admin", "cluster", "set", "--trust-worker-volumes")

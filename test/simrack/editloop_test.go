@@ -81,6 +81,7 @@ func TestJobsUploadOnlyChanges(t *testing.T) {
 
 func TestSyncKeepsTheInstanceAndItsEdits(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		anna := newCheckout(r.Hosts[0].AddMember("anna"), "echo '{image: \""+Image+"\", upload: .}' >berth.yaml; touch a b c; echo .env >.gitignore")
 		const up = "up -f DIR/berth.yaml"

@@ -111,6 +111,7 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 }
 
 func TestInputsOfAColleague(t *testing.T) {
+	tier.Invariant(t)
 	Run(t, Config{Servers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
 		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
 		submit(anna, "prep", waits, "--", "score", "0.5")

@@ -4,10 +4,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"berth/test/support/tier"
 )
 
 // A member can't give a colleague a service that takes over his requests, or anything else.
 func TestMemberCannotTransfer(t *testing.T) {
+	tier.Invariant(t)
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		root := r.Hosts[0]
 		eve, bob := root.AddMember("eve"), root.AddMember("bob")
@@ -46,6 +49,7 @@ func saveImage(u *User, name string) {
 
 // The new owner runs the leaver's image on any node, without her copy, and his own image of the same name is untouched.
 func TestLeaversWorkMovesWithItsImage(t *testing.T) {
+	tier.Invariant(t)
 	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
 		root, worker := r.Hosts[0], r.Hosts[1]
 		anna, bob := root.AddMember("anna"), root.AddMember("bob")
@@ -102,6 +106,7 @@ func TestLeaversImageComesFromItsBackup(t *testing.T) {
 }
 
 func TestOlderBackupsStayWithThePreviousOwner(t *testing.T) {
+	tier.Invariant(t)
 	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
 		root := r.Hosts[0]
 		root.do("admin cluster set --trust-worker-volumes")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/cluster/notify/send"
+	"berth/test/support/tier"
 )
 
 func wantRefusal(t *testing.T, u *User, part string, args ...string) {
@@ -22,6 +23,7 @@ func wantRefusal(t *testing.T, u *User, part string, args ...string) {
 // No kind of work of a removed member goes on or starts, also not after the restore of an older snapshot. A new person
 // with the same name gets nothing, and the files can be handed over.
 func TestRemovedMemberIsGone(t *testing.T) {
+	tier.Invariant(t)
 	var messages atomic.Int32
 	notify := func(context.Context, send.Message) error { messages.Add(1); return nil }
 	Run(t, Config{Servers: 1, Notify: notify}, func(t *testing.T, r *Rack) {
@@ -117,6 +119,7 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 
 // An operator forbids ports and pages without a login, also for the instances that exist.
 func TestRequireLogin(t *testing.T) {
+	tier.Invariant(t)
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		root := r.Hosts[0]
 		bob := root.AddMember("bob")

@@ -20,6 +20,7 @@ import (
 	"berth/test/support/browser"
 	"berth/test/support/daemon"
 	"berth/test/support/lab"
+	"berth/test/support/tier"
 )
 
 // nobody is a user without rights.
@@ -27,6 +28,7 @@ const nobody = 65534
 
 // TestDemo starts "berthd run --demo" without root on a host with an installation, and does what a visitor does.
 func TestDemo(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	home := newHomeOfNobody(t)
 	berthd := exec.Command("/proc/self/fd/3", "run", "--demo") // the directory of the program is only for root

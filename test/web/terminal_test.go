@@ -12,6 +12,7 @@ import (
 	"berth/model"
 	"berth/test/support/browser"
 	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // cable is a TCP proxy whose connections a test can cut.
@@ -67,6 +68,7 @@ func (c *cable) setCut(isCut bool) {
 // A terminal comes back with its screen, its shell and its program: after a cut connection, a reload, and a restart of
 // berthd. An admin who opens the terminal of the same instance gets another shell.
 func TestTerminalComesBack(t *testing.T) {
+	tier.Invariant(t)
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

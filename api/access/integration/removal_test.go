@@ -9,6 +9,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 type fixedToken struct{ claims *access.TokenClaims }
@@ -19,6 +20,7 @@ func (f fixedToken) Verify(context.Context, string) (access.TokenClaims, error) 
 
 // A removal ends the tokens, the sessions and the streams of a user of the identity provider.
 func TestRemovalEndsSignIns(t *testing.T) {
+	tier.Invariant(t)
 	for removal, claims := range map[string]access.TokenClaims{
 		"users/ann":                      {Admin: true},
 		"workspaces/default/members/ann": {Workspace: "default", Role: model.RoleMember},

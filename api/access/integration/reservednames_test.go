@@ -8,10 +8,12 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // A public page at a name such as login.gpu.lab could collect the passwords and API keys of the whole lab.
 func TestReservedWebAppNames(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	r.restart(func(c *api.Config) { c.ProviderHost = "Keycloak.gpu.lab:8443" })
 	decode[model.Template](t, r.request("POST", "templates", `{"name":"web","image":"demo","ports":[{"name":"login","number":"80","protocol":"HTTP"}]}`), 201)

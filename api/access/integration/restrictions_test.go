@@ -9,6 +9,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // adminTokens accepts each token as that of a cluster admin.
@@ -21,6 +22,7 @@ func (a adminTokens) Verify(context.Context, string) (access.TokenClaims, error)
 // TestWhatATokenIssues checks that credentials end with the token of the identity provider that has created them, also
 // through a browser, unless the operator allows more.
 func TestWhatATokenIssues(t *testing.T) {
+	tier.Invariant(t)
 	const sshKey = `{"name":"laptop","public_key":"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}`
 	const tokenTime = 30 * time.Second
 	for _, setting := range []time.Duration{0, 10 * time.Minute} {

@@ -14,6 +14,7 @@ import (
 	"berth/api/access"
 	"berth/api/apitest"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 const (
@@ -28,6 +29,7 @@ func withProxy(c *api.Config) {
 
 // Only a proxy with the secret names the address of a client. Other proxies on this host are refused.
 func TestOnlyTheProxyNamesClients(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	key := r.key(`{"kind":"admin","allowed_ips":["198.51.100.7"]}`).Secret
 	ask := func(ctx context.Context, base string, header ...string) testResponse {
@@ -70,6 +72,7 @@ func TestOnlyTheProxyNamesClients(t *testing.T) {
 
 // A client who guesses keys doesn't use up the rate of the proxy's other clients.
 func TestRateOfAClientOfTheProxy(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	r.now = func() time.Time { return r.At }
 	r.restart(withProxy)

@@ -14,6 +14,7 @@ import (
 	"berth/api/access"
 	"berth/api/apitest"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // browser sends requests like a browser that shows berth's page.
@@ -67,6 +68,7 @@ func (b *browser) code() model.LoginCode {
 }
 
 func TestSession(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	b := &browser{rig: r}
 	if info := decode[access.SessionInfo](t, b.send("GET", "/ui/session", ""), 200); info != (access.SessionInfo{}) {
@@ -126,6 +128,7 @@ func TestSessionExpires(t *testing.T) {
 
 // Browsers add the session cookie to requests of other web pages too. berth gives these requests no rights.
 func TestOtherOriginsCantUseTheSession(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	b := &browser{rig: r}
 	b.signInWithKey(r.key(`{"kind":"admin"}`).Secret)
@@ -163,6 +166,7 @@ func TestOtherOriginsCantUseTheSession(t *testing.T) {
 // A browser can reach the control socket through ssh -L. The connection then has the rights of root, also
 // for requests that other pages cause.
 func TestOtherOriginsCantUseTheControlSocket(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	wantProblem(t, r.request("POST", "workspaces", `{"slug":"x"}`, "Sec-Fetch-Site", "cross-site"), 403, model.CodeDenied)
 	wantProblem(t, r.request("POST", "workspaces", `{"slug":"x"}`, "Origin", "https://evil.example"), 403, model.CodeDenied)
@@ -196,6 +200,7 @@ func TestCookiesOfTheTLSPort(t *testing.T) {
 }
 
 func TestLoginCode(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	now := r.At
 	r.now = func() time.Time { return now }
@@ -313,6 +318,7 @@ func TestUIHeaders(t *testing.T) {
 // TestStreamsEndWithTheSession checks that a stream in a browser doesn't last longer than the browser's session. The
 // session is the only limit for a user whom the identity provider has blocked.
 func TestStreamsEndWithTheSession(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	b := &browser{rig: r}
 	info := decode[access.SessionInfo](t, b.signIn(`{"code":"`+b.code().Code+`"}`), 200)

@@ -7,10 +7,12 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // The next person at a shared computer finds the cookies of the web apps that the last one opened.
 func TestSignOutEndsWebApps(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, "")
 	lab, laptop := p.ann, p.signedIn("ann")
 	atHome, _ := p.visit(laptop, "/")
@@ -67,6 +69,7 @@ func TestSignOutWithoutALeader(t *testing.T) {
 
 // Terminals and WebSockets in other tabs end the same way as this stream.
 func TestSignOutEndsStreams(t *testing.T) {
+	tier.Invariant(t)
 	synctest.Test(t, func(t *testing.T) {
 		b := &browser{rig: newRig(t)}
 		b.signIn(`{"code":"` + b.code().Code + `"}`)

@@ -19,6 +19,7 @@ import (
 	"berth/api/access"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // webAppRig has a running instance nb, whose page is a server of the test.
@@ -126,6 +127,7 @@ func (p *webAppRig) visit(b *browser, path string) (*browser, testResponse) {
 }
 
 func TestWebAppLogin(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, "")
 	webApp, a := p.visit(p.ann, "/")
 	if to := a.Header.Get("Location"); a.Status != http.StatusFound || !strings.HasPrefix(to, "/lab?token=") || len(to) < 30 {
@@ -156,6 +158,7 @@ func TestWebAppLogin(t *testing.T) {
 
 // The cookie of a page opens only this page, and no code works twice or elsewhere.
 func TestWebAppCookiesAreSeparate(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, "")
 	webApp, _ := p.visit(p.ann, "/")
 	berth := &browser{rig: p.rig, cookie: strings.Replace(webApp.cookie, "berth_webapp", "berth_session", 1)}
@@ -194,6 +197,7 @@ func TestWebAppLoginAtAnotherServer(t *testing.T) {
 
 // Pages of other instances have neighbouring host names. They can't act in the visitor's name.
 func TestWebAppsCantUseEachOther(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, "")
 	webApp, _ := p.visit(p.ann, "/")
 	for name, test := range map[string]struct {
@@ -225,6 +229,7 @@ func TestWebAppsCantUseEachOther(t *testing.T) {
 // An open page, or a service worker, of an earlier instance can use only the login of its own host name. A later
 // instance with the same name has another one.
 func TestWebAppsOfAReusedName(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, "")
 	old, _ := p.visit(p.ann, "/")
 	p.SetPhase(p.nb.Run, model.PhaseFailed, "exited")
@@ -264,6 +269,7 @@ func TestWebAppsOfANamesake(t *testing.T) {
 
 // Everybody may open a public page, but only people with rights get its token.
 func TestSecretsOfPublicWebApps(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, `,"web_access":"public"`)
 	for user, want := range map[string]bool{"ann": true, "bob": false, "carl": false} {
 		open := p.signedIn(user).send("GET", "/ui/open?app=nb", "")
@@ -277,6 +283,7 @@ func TestSecretsOfPublicWebApps(t *testing.T) {
 }
 
 func TestWhoMayOpenWebApps(t *testing.T) {
+	tier.Invariant(t)
 	for options, want := range map[string]map[string]int{
 		``:                        {"ann": 200, "bob": 404, "root": 200, "carl": 404, "": 401},
 		`,"web_access":"members"`: {"ann": 200, "bob": 200, "root": 200, "carl": 404, "": 401},
@@ -312,6 +319,7 @@ func TestWhoMayOpenWebApps(t *testing.T) {
 
 // Rights count at once, also for an open page. A new instance with an old name needs a new login.
 func TestWebAppRightsEnd(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, `,"web_access":"members"`)
 	visitor, _ := p.visit(p.signedIn("bob"), "/")
 	webApp, _ := p.visit(p.ann, "/")
@@ -372,6 +380,7 @@ func TestWebAppEvents(t *testing.T) {
 
 // The scripts of a page can't keep the visitor from the API.
 func TestWebAppsLeaveTheRateOfTheVisitor(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, "")
 	webApp, _ := p.visit(p.ann, "/")
 	p.restart(func(c *api.Config) { c.RequestsPerSecond = 1 })
@@ -420,6 +429,7 @@ func TestOpenWebAppNeedsASession(t *testing.T) {
 
 // Each instance has an address that leads to the instance, and to no other instance.
 func TestWebAppLabels(t *testing.T) {
+	tier.Invariant(t)
 	r := newRig(t)
 	decode[model.Template](t, r.request("POST", "templates", `{"name":"web","image":"demo","ports":[{"name":"web","number":"80","protocol":"HTTP"}]}`), 201)
 	workspace := r.workspaceOf("ann", "research")
@@ -468,6 +478,7 @@ func TestOpenResponsesEndWithTheRights(t *testing.T) {
 
 // A response without an end stops when the owner closes a public page.
 func TestOpenResponsesEndWhenTheWebAppCloses(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, `,"web_access":"public"`)
 	p.request = func(*http.Request) {
 		p.As(model.RoleMember, "ann", &state.UpdateInstance{ID: p.nb.ID, Spec: model.Spec{WebAccess: "owner"}})
@@ -478,6 +489,7 @@ func TestOpenResponsesEndWhenTheWebAppCloses(t *testing.T) {
 }
 
 func TestRequiredLoginClosesPublicWebApps(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, `,"web_access":"public"`)
 	p.request = func(*http.Request) {
 		p.As(model.RoleClusterAdmin, admin, &state.UpdateCluster{RequiresLogin: new(true)})
@@ -489,6 +501,7 @@ func TestRequiredLoginClosesPublicWebApps(t *testing.T) {
 
 // A visitor opens the page with its token, and gets nothing else. The owner, or the end of the membership, takes that back.
 func TestVisitors(t *testing.T) {
+	tier.Invariant(t)
 	p := newWebAppRig(t, "")
 	join := func(user string) {
 		p.As(model.RoleClusterAdmin, admin, &state.SetMember{Workspace: p.nb.Workspace, User: user, Role: model.RoleMember, New: true})

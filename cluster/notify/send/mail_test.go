@@ -58,6 +58,7 @@ func writeCertificate(t *testing.T, file string) *x509.CertPool {
 
 func TestMailWithEncryptionAndLogin(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	installed := exec.Command("/usr/bin/python3", "-c", "import aiosmtpd").Run() == nil
 	need.That(t, installed, "the mail server aiosmtpd is missing: install python3-aiosmtpd")
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 const secret = "SECRETsecretSECRETsecret"
@@ -45,6 +46,7 @@ func sendTo(t *testing.T, s *Sender, address string) error {
 var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
 
 func TestEveryChatUsesTheGuard(t *testing.T) {
+	tier.Invariant(t)
 	for scheme := range chats {
 		if sampleURLs[scheme] == "" {
 			t.Errorf("%s needs a sample", scheme)
@@ -63,6 +65,7 @@ func TestEveryChatUsesTheGuard(t *testing.T) {
 }
 
 func TestInternalAddresses(t *testing.T) {
+	tier.Invariant(t)
 	s := &Sender{Allowed: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}
 	refused := strings.Fields(`127.0.0.1 127.9.9.9 ::1 0.0.0.0 0.1.2.3 :: 10.0.255.255 10.2.0.0 172.16.0.1 192.168.1.1 169.254.169.254 100.100.100.200
 		fe80::1%eth0 fd00:ec2::254 fec0::1 ::ffff:127.0.0.1 ::127.0.0.1 64:ff9b::a9fe:a9fe 2002:7f00:1:: 168.63.129.16 224.0.0.1 255.255.255.255`)
@@ -88,6 +91,7 @@ func TestInternalAddresses(t *testing.T) {
 }
 
 func TestRedirectsAndAnswers(t *testing.T) {
+	tier.Invariant(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.URL.Path == "/inside":
@@ -127,6 +131,7 @@ func TestRedirectsAndAnswers(t *testing.T) {
 
 // A proxy gets the checked address and no name, so the proxy can't resolve the name to another address.
 func TestProxy(t *testing.T) {
+	tier.Invariant(t)
 	var asked atomic.Value
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked.Store(r.Method + " " + r.Host)
@@ -154,6 +159,7 @@ func TestProxy(t *testing.T) {
 }
 
 func TestInvalidURLs(t *testing.T) {
+	tier.Invariant(t)
 	mail, err := NewMailServer(&url.URL{Scheme: "smtp", Host: "mail.lab"}, model.Secret{}, "berth@lab.org")
 	if err != nil {
 		t.Fatal(err)
@@ -179,6 +185,7 @@ func TestInvalidURLs(t *testing.T) {
 }
 
 func TestChatsGetNoMentions(t *testing.T) {
+	tier.Invariant(t)
 	u, err := url.Parse("ntfy://chat.lab/topic") // the body is the text
 	if err != nil {
 		t.Fatal(err)

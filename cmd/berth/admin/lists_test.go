@@ -16,6 +16,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/gpu"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // clientOf returns the client of a daemon with fixed answers by path.
@@ -36,6 +37,7 @@ func page[T any](items ...T) client.Page[T] { return client.Page[T]{Items: items
 
 // TestVerifyAudit checks the chain over an export and the state, which both have record 2.
 func TestVerifyAudit(t *testing.T) {
+	tier.Invariant(t)
 	var records []model.AuditRecord
 	var lines []string
 	for number, before := uint64(1), ""; number <= 3; number++ {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"berth/cmd/berth/local"
+	"berth/test/support/tier"
 )
 
 // makeFolders creates directories below a new one and returns its path without links.
@@ -69,6 +70,7 @@ func TestIDs(t *testing.T) {
 
 // TestGrants checks that grants belong to one image and one folder, and stay.
 func TestGrants(t *testing.T) {
+	tier.Invariant(t)
 	top := makeFolders(t, "a", "b")
 	t.Setenv("XDG_STATE_HOME", filepath.Join(top, "state"))
 	a, b := find(t, filepath.Join(top, "a")), find(t, filepath.Join(top, "b"))

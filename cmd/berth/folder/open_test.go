@@ -6,10 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // TestOpenInside checks that neither links nor dots lead out of a folder.
 func TestOpenInside(t *testing.T) {
+	tier.Invariant(t)
 	top := makeFolders(t, "project/data/deep", "project2", "home")
 	t.Setenv("XDG_STATE_HOME", filepath.Join(top, "home"))
 	project := filepath.Join(top, "project")

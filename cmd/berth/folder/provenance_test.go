@@ -51,6 +51,7 @@ func TestCompareWithGit(t *testing.T) {
 
 func TestHostileFilters(t *testing.T) {
 	tier.Gate(t)
+	tier.Invariant(t)
 	top := newHome(t)
 	shell(t, top, withSubmodule+`echo 2 >top; echo 2 >lib/code
 		echo '* filter=A.b' >.gitattributes; git config filter.A.b.clean "touch $HOME/attacked; cat"; git config filter.A.b.required true

@@ -38,6 +38,7 @@ func TestNormalizeRemote(t *testing.T) {
 }
 
 func TestRepositoryIdentity(t *testing.T) {
+	tier.Invariant(t)
 	newHome(t)
 	t.Setenv("XDG_STATE_HOME", "")
 	top := makeFolders(t, "source/src", "source/part", "plain/src", "other")

@@ -13,6 +13,7 @@ import (
 	"berth/cmd/berth/local"
 	"berth/runtime/archive"
 	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 func writeFiles(t *testing.T, dir string, files map[string]string) {
@@ -139,6 +140,7 @@ func TestSubmodulesAndWorktrees(t *testing.T) {
 // TestHostileRepository checks that an upload runs no program that the configuration of a repository names, and reads no
 // pipe in place of .gitignore.
 func TestHostileRepository(t *testing.T) {
+	tier.Invariant(t)
 	dir := newHome(t)
 	shell(t, dir, `git init -q; touch code; git add code; mkfifo pipe; ln -s pipe .gitignore
 		git config core.fsmonitor "touch $PWD/attacked; false"`)
@@ -153,6 +155,7 @@ func TestHostileRepository(t *testing.T) {
 
 // TestLinks unpacks uploads, and reads through their links.
 func TestLinks(t *testing.T) {
+	tier.Invariant(t)
 	home := newHome(t)
 	writeFiles(t, home, map[string]string{
 		".ssh/id": "private", "sets/cats/1": "cat", "p/code": "code", "p/.gitignore": "/build\n",
@@ -194,6 +197,7 @@ func TestLinks(t *testing.T) {
 
 // TestLinkIntoGit checks that a link leads into .git only if the followed directory is in .git, as for git-annex.
 func TestLinkIntoGit(t *testing.T) {
+	tier.Invariant(t)
 	dir := newHome(t)
 	shell(t, dir, "git init -q; mkdir .git/annex; touch .git/annex/set; ln -s .git/annex/set; ln -s .git/config token; ln -s .git all")
 	if got := fmt.Sprint(selectAll(dir, dir, filepath.Join(dir, ".git/annex")).Dead); got != "[{"+dir+"/.git [all token]}]" {
@@ -210,6 +214,7 @@ func TestTrackedResultsAreUploaded(t *testing.T) {
 }
 
 func TestOriginDropsReplacedDirectories(t *testing.T) {
+	tier.Invariant(t)
 	dir, env := newHome(t), local.Env{Vars: []string{"HOME=" + t.TempDir()}}
 	shell(t, dir, "mkdir code cache private")
 	if err := (&Origin{Dir: dir + "/code", Followed: []string{dir + "/cache"}}).Save(env, "id"); err != nil {

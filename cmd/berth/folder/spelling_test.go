@@ -3,6 +3,8 @@ package folder
 import (
 	"slices"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // TestIgnoredInOtherSpelling checks that an upload leaves out what git ignores on macOS and Windows.
@@ -23,6 +25,7 @@ func TestIgnoredInOtherSpelling(t *testing.T) {
 }
 
 func TestLinkIntoGitInOtherSpelling(t *testing.T) {
+	tier.Invariant(t)
 	dir := makeFolders(t)
 	writeFiles(t, dir, map[string]string{".GIT/config": "token", ".g\u200cit/config": "token"})
 	shell(t, dir, "ln -s .GIT/config a; ln -s .g\u200cit/config b")

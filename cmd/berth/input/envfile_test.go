@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"berth/cmd/berth/local"
+	"berth/test/support/tier"
 )
 
 func TestReadEnvFile(t *testing.T) {
+	tier.Invariant(t)
 	t.Setenv("OF_HOST", "mine")
 	for text, want := range map[string]string{
 		`A="x y" # comment`:              `A="x y"`,

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"berth/internal/words"
+	"berth/test/support/tier"
 )
 
 // TestNoControlCharacters checks that texts that others have chosen can't control the reader's
 // terminal, in no format, and that JSON and YAML keep the texts.
 func TestNoControlCharacters(t *testing.T) {
+	tier.Invariant(t)
 	evil := "a\x1b[2J\u009b2J\x7f\u202eb\rc"
 	view := View[map[string]string]{
 		ID: func(*map[string]string) string { return "1" }, Name: func(m *map[string]string) string { return (*m)["k"] },
@@ -40,6 +42,7 @@ func TestNoControlCharacters(t *testing.T) {
 }
 
 func TestCSVHasNoFormulas(t *testing.T) {
+	tier.Invariant(t)
 	var b bytes.Buffer
 	w := NewCSVWriter(&b)
 	w.Write([]string{"=1+2", "-5.5", "-x", "@SUM(A1)", "", "a=b"})

@@ -4,11 +4,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // TestLimitAllProcesses checks that containers can't use a quarter of the host's processes. The smaller of
 // two kernel settings limits the processes of the host.
 func TestLimitAllProcesses(t *testing.T) {
+	tier.Invariant(t)
 	for _, c := range []struct{ pids, threads, want string }{
 		{"32768\n", "190000\n", "24576"}, {"4194304\n", "1000\n", "750"}, {"4194304\n", "9999999\n", "3145728"},
 	} {

@@ -20,11 +20,13 @@ import (
 
 	"berth/internal/resume"
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 // TestLayerWithURL checks that an image can't make a pull ask another server for a layer. The server could be in a network
 // of the host.
 func TestLayerWithURL(t *testing.T) {
+	tier.Invariant(t)
 	blob := []byte("layer")
 	serve := func(asked *atomic.Bool) *httptest.Server {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -15,6 +15,7 @@ import (
 
 	"berth/model/oci"
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 const mib = 1 << 20 // bytes
@@ -32,6 +33,7 @@ func openPeerBlob(t *testing.T, p *peers) (*http.Response, error) {
 // TestSilentPeers checks how long a pull waits for other hosts that have no bytes yet, and that a host that has become
 // unreachable doesn't count as a host that is slow.
 func TestSilentPeers(t *testing.T) {
+	tier.Invariant(t)
 	for needsRegistry, limit := range map[bool]time.Duration{true: maxPeerSilence, false: maxImportSilence} {
 		synctest.Test(t, func(t *testing.T) {
 			began, wait := time.Now(), limit-peerPollInterval
@@ -63,6 +65,7 @@ func TestSilentPeers(t *testing.T) {
 // and that hosts that share a slow line to the registry stay with the other hosts. No registry is asked for
 // an image that was imported.
 func TestSlowPeers(t *testing.T) {
+	tier.Invariant(t)
 	const size, needed = 80 * mib, true
 	for _, test := range []struct {
 		registryRate  float64 // bytes per second; the other hosts send 1 MiB per second

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 func TestOfText(t *testing.T) {
@@ -32,6 +34,7 @@ func TestOfText(t *testing.T) {
 
 // TestDocuments searches all documents, examples, messages and help texts for command lines with secrets.
 func TestDocuments(t *testing.T) {
+	tier.Invariant(t)
 	searched := 0
 	err := filepath.WalkDir("../../..", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {

@@ -3,10 +3,8 @@ package main
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 
 	"berth/test/support/tier"
 )
@@ -26,7 +24,7 @@ var neverByChance = regexp.MustCompile(crash.String() + `|\[rapid\] (failed|pani
 func (r *runner) repeatFailed() {
 	switch {
 	case slices.ContainsFunc(r.Failed, func(p problem) bool {
-		return !p.MayBeByChance || invariantPackages.MatchString(p.Where) || r.isAttack(p)
+		return !p.MayBeByChance || invariantPackages.MatchString(p.Where)
 	}):
 		r.addNote("not repeated: a race, a panic, an invariant, an attack, a skip and a failure outside of a test get no second chance")
 		return
@@ -61,10 +59,4 @@ func (r *runner) passesAgain(p problem) bool {
 	}
 	r.addNote("%s was repeated twice, and passed: find the cause, or move the test to make test-full", p.Test)
 	return true
-}
-
-// isAttack reports whether docs/internals/attacks.md names the test as the proof that an attack fails.
-func (r *runner) isAttack(p problem) bool {
-	text, err := os.ReadFile(filepath.Join(r.dir, "docs/internals/attacks.md"))
-	return err != nil || strings.Contains(string(text), "`"+p.Where+"."+p.Test+"`")
 }

@@ -33,7 +33,7 @@ func TestRepeat(t *testing.T) {
 		{"race in a daemon", "x", failOnce(`t.Error("log of berthd:\nWARNING: DATA RACE")`, "A"), false, "not repeated"},
 		{"property", "x", failOnce(`t.Error("[rapid] failed after 3 tests")`, "A"), false, "not repeated"},
 		{"invariant", "x", failOnce(`tier.Invariant(t); t.Run("sub", (*testing.T).Fail)`, "A"), false, "not repeated"},
-		{"attack", "x", failOnce(slow, "Attack"), false, "not repeated"},
+		{"invariant with parallel scripts", "x", failOnce(`tier.Invariant(t); t.Run("sub", func(t *testing.T) { t.Parallel(); t.Fail() })`, "A"), false, "not repeated"},
 		{"state machine", "state/billing", failOnce(slow, "A"), false, "not repeated"},
 		{"skip", "x", failOnce(`t.Skip("not here")`, "A"), false, "must run here, but was left out: not here"},
 		{"skipped subtest", "x", failOnce(`t.Run("sub", (*testing.T).SkipNow)`, "A"), false, "must run here"},

@@ -27,9 +27,8 @@ func newTrial(t *testing.T, pkg, source string) trial {
 	t.Helper()
 	dir, output := t.TempDir(), &strings.Builder{}
 	err := errors.Join(os.CopyFS(dir+"/test/support/tier", os.DirFS("../../support/tier")), os.CopyFS(dir+"/test/support/need", os.DirFS("../../support/need")), os.CopyFS(dir, fstest.MapFS{
-		"go.mod":                    {Data: []byte("module berth\ngo 1.26\n")},
-		"docs/internals/attacks.md": {Data: []byte("`x.TestAttack`")},
-		pkg + "/x_test.go":          {Data: []byte(sourceHead + source)},
+		"go.mod":           {Data: []byte("module berth\ngo 1.26\n")},
+		pkg + "/x_test.go": {Data: []byte(sourceHead + source)},
 	}))
 	if err != nil {
 		t.Fatal(err)
