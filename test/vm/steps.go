@@ -41,6 +41,7 @@ var steps = []step[*hostTest]{
 	{"volumes in use are copied exactly, and a missed write is noticed", copyRunningDisks},
 	{"the watchdog restarts a hanging berthd, and the container continues", watchdog},
 	{"the container continues after a stop of berthd; the next command starts berthd through the socket", activation},
+	{"the journal has each event once, although berthd has restarted", checkEventsInJournal},
 	{"the guard is active and protected, and enforces deadlines while berthd is stopped", checkGuard},
 	{"the container continues during an upgrade, and the new berthd adopts the container", upgrade},
 	{"Docker and berth run beside each other, and a restart of Docker disturbs no container of berth", besideDocker},
@@ -83,6 +84,12 @@ func verifyUnits(ctx context.Context, h *hostTest) error {
 		err = errors.New(out)
 	}
 	return err
+}
+
+// checkEventsInJournal searches the journal as docs/operators/history.md does.
+func checkEventsInJournal(ctx context.Context, h *hostTest) error {
+	const search = `journalctl -u berthd -g component=events | grep 'instance=box '`
+	return h.expect(ctx, "created 1 time", "echo created $("+search+" | grep -c type=instance.created) time")
 }
 
 // doctor checks that "berth admin doctor" exits with 0. The exit code is 0 despite warnings, and the
