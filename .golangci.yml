@@ -27,6 +27,7 @@ linters:
         - os.RemoveAll
         - golang.org/x/sys/unix.Close
         - (io.Closer).Close
+        - (*debug/elf.File).Close
         - (*io.PipeReader).Close
         - (*os.File).Close
         - (*os.Root).Close
