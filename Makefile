@@ -6,6 +6,14 @@ SHELL := /bin/bash
 # Prerequisites must run left to right, even with -j.
 .NOTPARALLEL:
 
+# Settings that are meant for other projects must not break the build.
+# - With CDPATH, "cd web" can lead to another project's directory.
+# - berthd and runc need cgo.
+# - A go.work in a parent directory would hide this module, or change the versions in go.mod.
+unexport CDPATH
+export CGO_ENABLED := 1
+export GOWORK := off
+
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 # Binaries and tests use the same flags, so Go compiles each package only once.
 # - The tags skip libc's host and user lookups, which makes berth and berth-helper static.
@@ -86,8 +94,9 @@ web/dist/index.html: $(shell find web/src ! -name '*.gen.*') $(wildcard web/*.mj
 	@echo "berth: building the web UI"
 	@cd web && npm run --silent build
 
+# The build needs esbuild and its binary, which npm omits if NODE_ENV is production or .npmrc says so.
 web/node_modules/.package-lock.json: web/package-lock.json
-	@cd web && npm ci --ignore-scripts --no-audit --loglevel=error >/dev/null
+	@cd web && npm ci --include=dev --include=optional --ignore-scripts --no-audit --loglevel=error >/dev/null
 
 build-tools: prepare-build ## build bin/berth-sim, the scheduler simulator
 	$(GO_BUILD) -o bin/berth-sim ./test/simulate/berth-sim
