@@ -9,6 +9,10 @@ import (
 // Problem returns why no run can start on a device. The zero value means that runs can start.
 func (d *Device) Problem() Fault {
 	switch {
+	case d.Missing && d.Simulated:
+		return Fault{Reason: ReasonMissing, Severity: Broken,
+			Text: message.New("node no longer simulates this GPU").
+				Advise("To remove it from the inventory: `berth admin device forget %s`", d.UUID)}
 	case d.Missing && d.LeftHost:
 		return Fault{Reason: ReasonMissing, Severity: Broken,
 			Text: message.New("GPU hasn't been detected since the node booted").
