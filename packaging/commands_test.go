@@ -53,6 +53,7 @@ func TestUnusableGo(t *testing.T) {
 
 // On macOS, neither command may get as far as a script that needs a newer bash or GNU tools.
 func TestMacOS(t *testing.T) {
+	need.Programs(t, "make")
 	dir := newCheckout(t, map[string]string{
 		"bin/uname": "echo Darwin", "packaging/prepare.sh": "echo syntax error; exit 2", "test/support/need/root.sh": "echo no root",
 	}, "Makefile", "packaging/toolpath.sh", "packaging/require-linux.sh")
@@ -128,6 +129,7 @@ func TestGateScript(t *testing.T) {
 }
 
 func TestDeletedWebSourceCausesRebuild(t *testing.T) {
+	need.Programs(t, "make")
 	dir := newCheckout(t, map[string]string{"bin/npm": "echo npm $*", "web/src/jobs/old.ts": "", "web/dist/index.html": "",
 		"web/node_modules/.package-lock.json": "", "test/support/need/root.sh": ""},
 		"Makefile", "packaging/toolpath.sh", "web/build.mjs", "web/cycles.mjs", "web/tsconfig.json", "web/package-lock.json", "docs/openapi/native.json")

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"berth/test/support/testenv"
 )
 
 // serve starts a guard with fake processes and a clock at 1000 ms.
@@ -179,7 +181,7 @@ func TestBadInput(t *testing.T) {
 
 // Only the socket of a dead guard is replaced, no other file.
 func TestLeftOverSocket(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "s")
+	socket := filepath.Join(testenv.SocketDir(t), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

@@ -24,6 +24,7 @@ import (
 
 	"berth/internal/message"
 	"berth/model"
+	"berth/test/support/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -338,7 +339,7 @@ func TestCertificateAdvice(t *testing.T) {
 }
 
 func TestOverASocket(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "s")
+	socket := filepath.Join(testenv.SocketDir(t), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/test/support/need"
+	"berth/test/support/testenv"
 )
 
 // asHelper is an environment variable. If asHelper is set, the test binary runs as berth-helper.
@@ -23,6 +24,8 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asWorkload) != "" {
 		os.Exit(saveOnTerm())
 	}
+
+	testenv.Isolate()
 	os.Exit(m.Run())
 }
 

@@ -25,6 +25,7 @@ import (
 	"berth/test/support/need"
 	"berth/test/support/tier"
 
+	"berth/test/support/testenv"
 	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
@@ -423,7 +424,7 @@ func TestSSHRemoteForward(t *testing.T) {
 func TestSSHSocketForward(t *testing.T) {
 	key := newKey(t)
 	client := startSSHD(t, t.TempDir(), authorized(key)).login(t, key)
-	path := filepath.Join(t.TempDir(), "socket")
+	path := filepath.Join(testenv.SocketDir(t), "socket")
 	listener, err := net.Listen("unix", path)
 	noErrors(t, err)
 	defer listener.Close()
@@ -496,7 +497,7 @@ func TestSFTP(t *testing.T) {
 
 // TestOpenSSH checks that the server works with the OpenSSH client.
 func TestOpenSSH(t *testing.T) {
-	need.Programs(t, "ssh")
+	need.SSH(t)
 	_, private, err := ed25519.GenerateKey(nil)
 	noErrors(t, err)
 	signer, err := ssh.NewSignerFromKey(private)

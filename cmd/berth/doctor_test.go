@@ -8,6 +8,7 @@ import (
 
 	"berth/test/support/fakecluster"
 	"berth/test/support/need"
+	"berth/test/support/testenv"
 	"berth/test/support/tier"
 )
 
@@ -15,7 +16,7 @@ import (
 func TestDoctorOnATerminal(t *testing.T) {
 	tier.Gate(t)
 	need.Containers(t)
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	socket := filepath.Join(dir, "s")
 	server, err := fakecluster.Start(socket, filepath.Join(dir, "r"), fakecluster.Config{})
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"berth/model"
 	"berth/test/support/fakecluster"
+	"berth/test/support/testenv"
 )
 
 // terminalUser types at the master side of a pseudo-terminal and reads the screen.
@@ -81,7 +82,7 @@ func (p *terminalUser) waitForText(text string) {
 // TestShell runs a shell in an instance on a terminal: the shell gets the terminal's size, its
 // changes and ^C, and berth restores the terminal's settings at the end.
 func TestShell(t *testing.T) {
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	server, err := fakecluster.Start(filepath.Join(dir, "s"), filepath.Join(dir, "r"), fakecluster.Config{Templates: templates()})
 	if err != nil {
 		t.Fatal(err)

@@ -10,11 +10,12 @@ import (
 
 	"berth/model"
 	"berth/test/support/fakecluster"
+	"berth/test/support/testenv"
 )
 
 func startServer(t *testing.T) *fakecluster.Server {
 	t.Helper()
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	server, err := fakecluster.Start(filepath.Join(dir, "s"), filepath.Join(dir, "r"), fakecluster.Config{Templates: templates()})
 	if err != nil {
 		t.Fatal(err)

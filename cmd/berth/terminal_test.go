@@ -17,6 +17,7 @@ import (
 	"berth/model"
 	"berth/model/oci"
 	"berth/test/support/fakecluster"
+	"berth/test/support/testenv"
 )
 
 // pseudoTerminal opens a pseudo-terminal and returns both sides.
@@ -76,7 +77,7 @@ func runOnTerminal(t *testing.T, args ...string) string {
 }
 
 func TestOnATerminal(t *testing.T) {
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	server, err := fakecluster.Start(filepath.Join(dir, "s"), filepath.Join(dir, "r"), fakecluster.Config{Templates: templates()})
 	if err != nil {
 		t.Fatal(err)
@@ -116,7 +117,7 @@ func TestOnATerminal(t *testing.T) {
 }
 
 func TestPullsOnATerminal(t *testing.T) {
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	server, err := fakecluster.Start(filepath.Join(dir, "s"), filepath.Join(dir, "r"), fakecluster.Config{Templates: templates()})
 	if err != nil {
 		t.Fatal(err)
@@ -156,7 +157,7 @@ func TestPullsOnATerminal(t *testing.T) {
 
 // TestTopOnATerminal checks that berth top shows the GPUs on a terminal until Ctrl-C, or once.
 func TestTopOnATerminal(t *testing.T) {
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	server, err := fakecluster.Start(filepath.Join(dir, "s"), filepath.Join(dir, "r"), fakecluster.Config{Templates: templates()})
 	if err != nil {
 		t.Fatal(err)

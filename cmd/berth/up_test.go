@@ -10,6 +10,7 @@ import (
 
 	"berth/model"
 	"berth/test/support/fakecluster"
+	"berth/test/support/testenv"
 )
 
 // upTest lets something happen while berth up asks a question.
@@ -84,7 +85,7 @@ func upWithoutWaiting(t *testing.T, file string) {
 
 func (u upTest) run(t *testing.T) {
 	t.Helper()
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	server, err := fakecluster.Start(filepath.Join(dir, "s"), filepath.Join(dir, "r"), fakecluster.Config{Templates: templates()})
 	if err != nil {
 		t.Fatal(err)

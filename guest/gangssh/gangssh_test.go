@@ -68,7 +68,7 @@ func fileText(t *testing.T, root, name string) string {
 // OpenSSH's client logs in with the files of its own gang, whatever the image has configured, and only with these files.
 func TestSSHInGang(t *testing.T) {
 	tier.Invariant(t)
-	need.Programs(t, "ssh")
+	need.SSH(t)
 	port := serveGang(t, "ours")
 	configure := func(secret string) string {
 		root := newRoot(t, map[string]string{"etc/ssh/ssh_config": "Port 2222\n", "etc/hosts": "10.0.0.1 train-10\n127.0.0.1\tother train-1\n"})

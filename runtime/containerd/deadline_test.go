@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"berth/runtime/containerd/connection"
+	"berth/test/support/testenv"
 )
 
 // lateContext is a context whose timer fires after its deadline, as on a busy host.
@@ -23,7 +24,7 @@ type lateContext struct {
 func (c lateContext) Deadline() (time.Time, bool) { return c.deadline, true }
 
 func TestContainerdNeverReportsADeadlineFirst(t *testing.T) {
-	listener, err := net.Listen("unix", filepath.Join(t.TempDir(), "s"))
+	listener, err := net.Listen("unix", filepath.Join(testenv.SocketDir(t), "s"))
 	if err != nil {
 		t.Fatal(err)
 	}

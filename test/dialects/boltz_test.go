@@ -14,13 +14,14 @@ import (
 	"berth/model"
 	"berth/test/support/fakecluster"
 	"berth/test/support/need"
+	"berth/test/support/testenv"
 	"berth/test/support/tier"
 )
 
 func TestBoltzClients(t *testing.T) {
 	tier.Full(t, "clients")
 	dir := installClient(t, "boltz")
-	sockets := t.TempDir()
+	sockets := testenv.SocketDir(t)
 	socket := filepath.Join(sockets, "s")
 	server, err := fakecluster.Start(socket, filepath.Join(sockets, "r"), fakecluster.Config{Templates: []model.Template{apitest.DemoTemplate()}})
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/support/fakecluster"
+	"berth/test/support/testenv"
 )
 
 // issueCertificate returns a certificate for an address that is also its own authority.
@@ -37,7 +38,7 @@ func issueCertificate(t *testing.T, key *ecdsa.PrivateKey, address string) *tls.
 func TestOperatorsCertificate(t *testing.T) {
 	for address, right := range map[string]bool{"127.0.0.1": true, "127.0.0.2": false} {
 		shown := issueCertificate(t, newKey(t), address)
-		dir := t.TempDir()
+		dir := testenv.SocketDir(t)
 		socket, file := filepath.Join(dir, "s"), filepath.Join(dir, "ca.pem")
 		s, err := fakecluster.Start(socket, socket+".refused", fakecluster.Config{})
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/support/fakecluster"
+	"berth/test/support/testenv"
 )
 
 const demoImage = "docker.io/library/demo:latest"
@@ -21,7 +22,7 @@ const demoImage = "docker.io/library/demo:latest"
 func startLocal(t *testing.T) (*fakecluster.Server, *client.Client) {
 	t.Helper()
 	t.Cleanup(func() { goleak.VerifyNone(t) })
-	socket := filepath.Join(t.TempDir(), "berth.sock")
+	socket := filepath.Join(testenv.SocketDir(t), "berth.sock")
 	s, err := fakecluster.Start(socket, socket+".refused", fakecluster.Config{Templates: []model.Template{
 		{Name: "demo", Spec: model.Spec{Image: "demo"}, Kind: model.KindInteractive},
 	}})

@@ -18,6 +18,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/support/fakecluster"
+	"berth/test/support/testenv"
 	"berth/test/support/tier"
 )
 
@@ -30,7 +31,7 @@ func startServer(t *testing.T, change func(*api.Config)) (*fakecluster.Server, s
 
 func startServerWith(t *testing.T, config fakecluster.Config) (*fakecluster.Server, string, *client.Client) {
 	t.Helper()
-	socket := filepath.Join(t.TempDir(), "berth.sock")
+	socket := filepath.Join(testenv.SocketDir(t), "berth.sock")
 	config.Templates = []model.Template{{Name: "box", Spec: model.Spec{Image: "demo", StopGrace: new(int64(1))}, Kind: model.KindInteractive}}
 	s, err := fakecluster.Start(socket, socket+".refused", config)
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"berth/model/process"
 	"berth/state"
 	"berth/test/support/fakecluster"
+	"berth/test/support/testenv"
 )
 
 // startWorker serves the API of a worker of s on a socket whose callers are administrators of
@@ -50,7 +51,7 @@ func startWorker(t *testing.T, s *fakecluster.Server) (socket string, session *l
 	if err != nil {
 		t.Fatal(err)
 	}
-	socket = filepath.Join(t.TempDir(), "worker.sock")
+	socket = filepath.Join(testenv.SocketDir(t), "worker.sock")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"berth/cmd/berth/local"
+	"berth/test/support/testenv"
 )
 
 // TestDoctorOnWorker checks that berth admin doctor describes the worker on which it runs, and not the server to which
 // the worker passes requests with an API key.
 func TestDoctorOnWorker(t *testing.T) {
 	t.Setenv("BERTH_TOKEN", "berth_x_y")
-	socket := filepath.Join(t.TempDir(), "s")
+	socket := filepath.Join(testenv.SocketDir(t), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

@@ -62,6 +62,15 @@ func Programs(s tier.Subject, names ...string) {
 	}
 }
 
+// SSH requires an OpenSSH client that works.
+func SSH(s tier.Subject) {
+	Programs(s, "ssh")
+
+	// A container can run with any user ID, but ssh exits at once if that ID has no account.
+	output, err := exec.Command("ssh", "-V").CombinedOutput()
+	That(s, err == nil, "ssh doesn't work for this user: "+strings.TrimSpace(string(output)))
+}
+
 func isInstalled(program string) bool {
 	_, err := exec.LookPath(program)
 	return err == nil

@@ -26,6 +26,7 @@ func Isolate() {
 	}
 
 	check(os.Setenv(simulated.IgnoreDriverVariable, "1"))
+	check(os.Unsetenv("NO_COLOR"))
 
 	// Downloads may need the proxy, but curl would also use it for the servers of tests.
 	direct := "localhost,.localhost,127.0.0.1,::1"

@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
 // TestUsersSettingsStayOutside runs the runner as someone with a real cluster, a strict umask and signed commits.
 func TestUsersSettingsStayOutside(t *testing.T) {
 	tier.Gate(t)
+	need.Programs(t, "npm")
 	tr := newTrial(t, "x", "func TestSettings(t *testing.T) { check(t) }")
 	tr.write("web/package.json", `{"scripts": {"test": "true"}}`)
 	tr.write("x/check_test.go", `package x
