@@ -107,7 +107,9 @@ func (r *runner) dropCached(b batch, names map[string][]string) {
 // runPackage runs some tests of a package, and prints a line for the package and the output of what has failed.
 func (r *runner) runPackage(b batch, built binaries, pkg string, names []string) result {
 	dir, accessLog := filepath.Join(r.dir, pkg), built.paths[pkg]+".log"
-	args := append([]string{"env", "-u", "GOGC", "PWD=" + dir}, b.env...)
+
+	// t.TempDir prefers GOTMPDIR, which may be too long for sockets, or closed to a test that has given up root.
+	args := append([]string{"env", "-u", "GOGC", "-u", "GOTMPDIR", "PWD=" + dir}, b.env...)
 	if temp, ok := makeMemoryDir(pkg); ok {
 		defer os.RemoveAll(temp)
 		args = append(args, "TMPDIR="+temp)

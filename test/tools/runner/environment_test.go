@@ -19,7 +19,7 @@ func TestUsersSettingsStayOutside(t *testing.T) {
 	tr.write("x/check_test.go", `package x
 		import ("os"; "os/exec"; "syscall"; "testing")
 		func check(t *testing.T) {
-			for name, want := range map[string]string{"BERTH_ADDR": "", "BERTH_SEED": "7", "TZ": "UTC", "XDG_CONFIG_HOME": ""} {
+			for name, want := range map[string]string{"BERTH_ADDR": "", "BERTH_SEED": "7", "TZ": "UTC", "XDG_CONFIG_HOME": "", "GOTMPDIR": ""} {
 				if got := os.Getenv(name); got != want {
 					t.Errorf("%s is %q", name, got)
 				}
@@ -45,7 +45,7 @@ func TestUsersSettingsStayOutside(t *testing.T) {
 	cmd := exec.Command("sh", "-c", `umask 077 && exec "$0" unit`, program)
 	cmd.Dir = tr.dir
 	cmd.Env = append(os.Environ(), "GOCACHE="+goCache, "HOME="+tr.dir+"/home", "XDG_CONFIG_HOME="+tr.dir+"/home",
-		"BERTH_ADDR=https://berth.invalid", "BERTH_SEED=7", "TZ=Asia/Tokyo")
+		"BERTH_ADDR=https://berth.invalid", "BERTH_SEED=7", "TZ=Asia/Tokyo", "GOTMPDIR="+t.TempDir())
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
