@@ -1,6 +1,7 @@
 package nvml
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -9,9 +10,15 @@ import (
 	"berth/gpu/gputest"
 )
 
+// inventoryOf waits for the driver's first list, as berthd does. On a busy machine, that takes more than one call.
 func inventoryOf(t *testing.T, reader gpu.Driver) gpu.Inventory {
 	t.Helper()
-	inventory, err := reader.Inventory(t.Context())
+	var inventory gpu.Inventory
+	var err error
+	eventually(t, "the driver has initialized the GPUs", func() bool {
+		inventory, err = reader.Inventory(t.Context())
+		return !errors.Is(err, gpu.ErrStarting)
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
