@@ -88,7 +88,7 @@ func verifyUnits(ctx context.Context, h *hostTest) error {
 
 // checkEventsInJournal searches the journal as docs/operators/history.md does.
 func checkEventsInJournal(ctx context.Context, h *hostTest) error {
-	const search = `journalctl -u berthd -g component=events | grep 'instance=box '`
+	const search = `journalctl -u berthd -g component=events | grep -E 'instance=box([_-][0-9]+)? '`
 	return h.expect(ctx, "created 1 time", "echo created $("+search+" | grep -c type=instance.created) time")
 }
 
