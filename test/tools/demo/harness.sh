@@ -95,7 +95,7 @@ begin() {
     --simulate-gpus A100-SXM4-80GB:8 --simulate-steady=true
     --reserve-storage-mib 0) # /tmp may be smaller than the default reserve
   trap clean_up EXIT
-  trap 'fail interrupted' INT TERM HUP
+  trap 'fail interrupted' INT TERM HUP ALRM PIPE
 
   cp -r --no-preserve=mode test/tools/demo/project "$dir"
   cd "$dir/project"
@@ -116,7 +116,7 @@ is_ready() {
 add_user() { keys[$1]=$(berth member add "$1" --key | grep -om1 'berth_[[:alnum:]_-]*'); }
 
 clean_up() {
-  trap '' INT TERM HUP PIPE # timeout and make both send a signal, and the second must not end the cleanup
+  trap '' INT TERM HUP ALRM PIPE # timeout and make both send a signal, and the second must not end the cleanup
   set +e
   local last_lines
   last_lines=$(tail -n 10 "$log")
