@@ -350,3 +350,23 @@ func TestSpoofing(t *testing.T) {
 		}
 	})
 }
+
+// TestFirstPacketArrives sends a single datagram right after each Attach. The kernel activates a new interface in the
+// background, so one attempt would rarely show a loss.
+func TestFirstPacketArrives(t *testing.T) {
+	n := newNetworks(t, nil)
+	server := openUDP(t, internetNS, at(internet, 443))
+	defer server.Close()
+
+	for i := range 50 {
+		container := attach(t, n, "a")
+		sendTo(t, container.NetNS, "", at(internet, 443), []byte("first"))
+		if _, _, err := server.ReadFrom(make([]byte, 100)); err != nil {
+			t.Fatalf("container %d: %v", i, err)
+		}
+
+		if err := n.Detach(t.Context(), "a"); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

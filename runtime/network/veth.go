@@ -8,9 +8,12 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"berth/internal/retry"
 )
 
 // Each container has a veth pair: the outer end is a port of the host's bridge, the inner end is in the container. In a
@@ -51,7 +54,43 @@ func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, r
 	if err := inNetNS(ns.Name(), func() error { return n.configureInside(bridge, r) }); err != nil {
 		return fmt.Errorf("configure network namespace: %w", err)
 	}
-	return n.attachToBridge(bridge, outer, r.Address)
+	if err := n.attachToBridge(bridge, outer, r.Address); err != nil {
+		return err
+	}
+
+	// The bridge gets its carrier from its ports, so it comes last.
+	if err := inNetNS(ns.Name(), func() error { return waitForCarrier(ctx, r.bridgeInterface()) }); err != nil {
+		return err
+	}
+	if err := waitForCarrier(ctx, outer.Attrs().Name); err != nil {
+		return err
+	}
+	return waitForCarrier(ctx, n.bridge)
+}
+
+// waitForCarrier waits until an interface that was just brought up can send. The kernel notices a carrier in the
+// background, and drops packets until then. On a busy node, that could include a container's first DNS query.
+//
+// It gives up without an error after about two seconds, because a lost packet does less harm than a failed start.
+func waitForCarrier(ctx context.Context, name string) error {
+	const (
+		interval = 2 * time.Millisecond
+		attempts = 1000
+	)
+
+	for range attempts {
+		link, err := netlink.LinkByName(name)
+		if err != nil {
+			return fmt.Errorf("interface %s: %w", name, err)
+		}
+		if link.Attrs().RawFlags&unix.IFF_RUNNING != 0 {
+			return nil
+		}
+		if !retry.Sleep(ctx, interval, nil) {
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 // makeVeth creates a container's veth pair and returns the host's end.
