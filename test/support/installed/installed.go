@@ -1,0 +1,55 @@
+// Package installed keeps the packages that tests download, so that each set of them is installed only once.
+package installed
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+// Once returns the absolute path of the directory under root that has the packages. If there is none yet, it calls
+// install with that path, which doesn't exist at that point. Parallel tests and processes wait for each other.
+func Once(root string, packages []string, install func(dir string) error) (string, error) {
+	root, err := filepath.Abs(root)
+	if err != nil {
+		return "", err
+	}
+	if err := os.MkdirAll(root, 0o755); err != nil {
+		return "", err
+	}
+
+	// Some packages include Go sources, which would otherwise count as part of this module.
+	if err := os.WriteFile(filepath.Join(root, "go.mod"), []byte("module installed\n"), 0o644); err != nil {
+		return "", err
+	}
+
+	// Installed files contain their own path, so a checkout that has moved needs a new directory.
+	names := strings.Join(packages, " ")
+	dir := filepath.Join(root, fmt.Sprintf("%.6x", sha256.Sum256([]byte(root+" "+names))))
+
+	lock, err := os.Create(dir + ".lock")
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		return "", fmt.Errorf("lock %s: %w", lock.Name(), err)
+	}
+
+	marker := filepath.Join(dir, ".complete")
+	if _, err := os.Stat(marker); err == nil {
+		return dir, nil
+	}
+
+	// An interrupted call may have left some of the files.
+	if err := os.RemoveAll(dir); err != nil {
+		return "", err
+	}
+	if err := install(dir); err != nil {
+		return "", err
+	}
+	return dir, os.WriteFile(marker, []byte(names+"\n"), 0o644)
+}
