@@ -51,3 +51,6 @@ const (
 	EventLost         EventKind = "lost"           // the driver has lost the device, or doesn't answer for it
 	EventRecovered    EventKind = "back"           // a lost device answers again
 )
+
+// EventKinds lists all kinds of events.
+var EventKinds = []EventKind{EventError, EventSwitchError, EventSingleBitECC, EventDoubleBitECC, EventLost, EventRecovered}

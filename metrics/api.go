@@ -26,10 +26,12 @@ var requestBuckets = []float64{.001, .005, .02, .1, .5, 2, 10, 60}
 func newAPICounters(registry prometheus.Registerer) *apiCounters {
 	register := promauto.With(registry)
 	return &apiCounters{
-		requests: register.NewCounterVec(prometheus.CounterOpts{Name: "berth_api_requests_total",
-			Help: "Total number of API requests by route, method and status class."}, []string{"route", "method", "code"}),
-		duration: register.NewHistogramVec(prometheus.HistogramOpts{Name: "berth_api_request_duration_seconds",
-			Help: "API request latency, excluding streams and long polls.", Buckets: requestBuckets}, []string{"method"}),
+		requests: newCounterVec(registry, prometheus.CounterOpts{Name: "berth_api_requests_total",
+			Help: "Total number of API requests by route, method and status class."},
+			openEnded("route"), openEnded("method"), openEnded("code")),
+		duration: newHistogramVec(registry, prometheus.HistogramOpts{Name: "berth_api_request_duration_seconds",
+			Help: "API request latency, excluding streams and long polls.", Buckets: requestBuckets},
+			oneOf("method", methods...)),
 		inFlight: register.NewGauge(prometheus.GaugeOpts{Name: "berth_api_requests_in_flight",
 			Help: "Number of API requests in flight, excluding streams and long polls."}),
 		streams: register.NewGauge(prometheus.GaugeOpts{Name: "berth_api_open_streams",
@@ -40,7 +42,13 @@ func newAPICounters(registry prometheus.Registerer) *apiCounters {
 // proxyRoutes are answered by containers, so their errors aren't berthd's. The alert BerthAPIErrors has the same list.
 var proxyRoutes = []string{"service", "web app"}
 
-var methods = []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions}
+// otherMethod stands for every method that isn't in methods.
+const otherMethod = "other"
+
+var methods = []string{
+	http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions,
+	otherMethod,
+}
 
 // Observe counts a request that begins. The caller calls done with the status of the
 // answer. route is the pattern that matched; empty: none. isStream is true for streams and
@@ -51,7 +59,7 @@ func (m *Metrics) Observe(route, method string, isStream bool) (done func(status
 		route = "unknown"
 	}
 	if !slices.Contains(methods, method) {
-		method = "other"
+		method = otherMethod
 	}
 	open := m.api.inFlight
 	if isStream {

@@ -19,8 +19,7 @@ var (
 	budgetExhaustedUsers = gauge("budget_exhausted_users",
 		"Number of users who have exhausted their daily budget. Absent if the workspace has no per-user budget. Leader only.", "workspace")
 	workspaceSpent = counter("workspace_spent_usd_total",
-		"Total amount the workspace has spent in USD, updated every minute. Absent until the workspace's first charge "+
-			"or lease. Leader only.", "workspace")
+		"Total amount the workspace has spent in USD, updated every minute. Leader only.", "workspace")
 	workspaceCostRate = gauge("workspace_cost_rate_usd_per_hour",
 		"Current hourly cost of the workspace's runs in USD. Excludes LLM and tool calls reported by apps outside the "+
 			"cluster. Absent until the workspace's first charge or lease. Leader only.", "workspace")
@@ -28,13 +27,15 @@ var (
 		"Amount reserved for the workspace's active runs but not yet spent, in USD. Absent until the workspace's first "+
 			"charge or lease. Leader only.", "workspace")
 	workspaceIdleGPUs = counter("workspace_idle_gpu_seconds_total",
-		"Total idle GPU time billed to the workspace. Absent if zero. Leader only.", "workspace")
+		"Total idle GPU time billed to the workspace. Leader only.", "workspace")
 	workspaceIdleSpent = counter("workspace_idle_usd_total",
-		"Total amount spent on idle GPUs, in USD. Absent if there was no idle time. Leader only.", "workspace")
+		"Total amount spent on idle GPUs, in USD. Leader only.", "workspace")
 	workspaceMonthlyRuns = gauge("workspace_monthly_runs",
 		"Number of runs counted toward the workspace's monthly run limit. Absent if zero. Leader only.", "workspace")
 	admissionDenials = counter("admission_denials_total",
 		"Total number of times a limit prevented or delayed the start of a run. The code label identifies the limit. Leader only.", "workspace", "code")
+	workspaceCreated = gauge("workspace_created_timestamp_seconds",
+		"Unix time when the workspace was created, which is when its counters were 0. Leader only.", "workspace")
 	killSwitch = gauge("kill_switch",
 		"Whether the kill switch, which stops all runs in a workspace or the cluster, is on. Absent for workspaces "+
 			"where it's off. Leader only.", "scope", "workspace")
@@ -70,16 +71,41 @@ func sendBudget(ch chan<- prometheus.Metric, workspace string, b *billing.Gauge)
 	budgetReserved.send(ch, usd(b.Reserved), workspace, b.Budget)
 }
 
+// sendStoredCounters sends the counters of all workspaces. It sends none while the log is replayed, because Prometheus
+// would take an old, lower count for a reset.
+func (m *Metrics) sendStoredCounters(ch chan<- prometheus.Metric, view state.View, costs state.Costs) {
+	if !m.isReady() {
+		return
+	}
+	for w := range view.Workspaces("") {
+		sendWorkspaceCounters(ch, w, costs)
+	}
+}
+
+// sendWorkspaceCounters sends the counters that are stored in the state, including those that are still 0.
+func sendWorkspaceCounters(ch chan<- prometheus.Metric, w *model.Workspace, costs state.Costs) {
+	workspaceCreated.send(ch, unixSeconds(w.CreatedAt), w.ID)
+
+	account := costs.Account(w.ID)
+	workspaceSpent.send(ch, usd(account.Spent), w.ID)
+	workspaceIdleGPUs.send(ch, float64(account.IdleGPUMS)/1000, w.ID)
+	workspaceIdleSpent.send(ch, usd(account.IdleSpent), w.ID)
+
+	// Nobody can ask for a start in a deleted workspace, so its zeros would only make the scrape larger.
+	deleted := !w.DeletedAt.IsZero()
+	denials := costs.Denials(w.ID, 0)
+	for _, code := range model.AdmissionCodes {
+		if denials[code] > 0 || !deleted {
+			admissionDenials.send(ch, float64(denials[code]), w.ID, string(code))
+		}
+	}
+}
+
 func sendWorkspaceCosts(ch chan<- prometheus.Metric, w *model.Workspace, costs state.Costs, rate int64) {
 	a := costs.Account(w.ID)
-	if a.Spent != 0 || a.Reserved != 0 { // the series starts at 0 when money is first reserved
-		workspaceSpent.send(ch, usd(a.Spent), w.ID)
+	if a.Spent != 0 || a.Reserved != 0 {
 		workspaceCostRate.send(ch, usd(rate), w.ID)
 		workspaceReserved.send(ch, usd(a.Reserved), w.ID)
-	}
-	if a.IdleGPUMS != 0 {
-		workspaceIdleGPUs.send(ch, float64(a.IdleGPUMS)/1000, w.ID)
-		workspaceIdleSpent.send(ch, usd(a.IdleSpent), w.ID)
 	}
 	if n := costs.MonthlyRuns(w.ID); n != 0 {
 		workspaceMonthlyRuns.send(ch, float64(n), w.ID)
@@ -89,9 +115,6 @@ func sendWorkspaceCosts(ch chan<- prometheus.Metric, w *model.Workspace, costs s
 	}
 	if limit := w.Limits.UserDailyBudget; limit != nil {
 		budgetExhaustedUsers.send(ch, float64(costs.ExhaustedUsers(w.ID, *limit)), w.ID)
-	}
-	for denial, n := range costs.Denials(w.ID, 0) {
-		admissionDenials.send(ch, float64(n), w.ID, reasonCode(string(denial)))
 	}
 	if w.KillSwitch {
 		killSwitch.send(ch, 1, "workspace", w.ID)

@@ -260,8 +260,13 @@ func (l *life) recomputeWorkspace(want map[string]float64, view state.View, w *m
 		reserved += view.Meter(r.ID).Reserved
 	}
 	usage := view.Costs(time.Time{}).WorkspaceUsage(w.ID)
+	want["berth_workspace_spent_usd_total"+in] = float64(spent) / 1e6
 	if spent != 0 || reserved != 0 {
-		want["berth_workspace_spent_usd_total"+in], want["berth_workspace_reserved_usd"+in] = float64(spent)/1e6, float64(reserved)/1e6
+		want["berth_workspace_reserved_usd"+in] = float64(reserved) / 1e6
+	}
+	for _, code := range model.AdmissionCodes {
+		name := fmt.Sprintf("berth_admission_denials_total{code=%q,workspace=%q}", code, w.ID)
+		want[name] = l.denied[name]
 	}
 	if usage.MonthlyRuns.Runs != 0 {
 		want["berth_workspace_monthly_runs"+in] = float64(usage.MonthlyRuns.Runs)

@@ -61,6 +61,7 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	if view.Cluster() != nil {
 		costs := view.Costs(time.Now())
 		sendBudgets(ch, view, costs, time.Now())
+		m.sendStoredCounters(ch, view, costs)
 		sendLeases(ch, costs)
 		sendHistory(ch, view, m.History())
 	}

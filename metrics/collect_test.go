@@ -293,6 +293,9 @@ func TestRequests(t *testing.T) {
 		`berth_api_request_duration_seconds_count{method="other"}`:                          1,
 		`berth_api_open_streams`: 0, `berth_api_requests_in_flight`: 0,
 	}
+	for _, unused := range []string{"HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"} {
+		want[`berth_api_request_duration_seconds_count{method="`+unused+`"}`] = 0
+	}
 	got = seriesOf(series(t, scrape(t, m)), "berth_api_requests_total",
 		"berth_api_request_duration_seconds_count", "berth_api_open_streams", "berth_api_requests_in_flight")
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -338,6 +341,9 @@ func TestObserveDriver(t *testing.T) {
 		t.Errorf("-sent +handled:\n%s", diff)
 	}
 	want := map[string]float64{`berth_device_events_total{device="GPU-a",kind="xid"}`: 5, `berth_device_last_xid{device="GPU-a"}`: 79}
+	for _, kind := range []string{"sxid", "ecc_single_bit", "ecc_double_bit", "lost", "back"} {
+		want[`berth_device_events_total{device="GPU-a",kind="`+kind+`"}`] = 0
+	}
 	if diff := cmp.Diff(want, seriesOf(series(t, scrape(t, m)), "berth_device_events_total", "berth_device_last_xid")); diff != "" {
 		t.Errorf("-want +told:\n%s", diff)
 	}

@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"berth/gpu"
 )
@@ -40,13 +39,22 @@ type driverEvents struct {
 }
 
 func newDriverEvents(registry prometheus.Registerer) *driverEvents {
-	return &driverEvents{last: map[string]float64{}, events: promauto.With(registry).NewCounterVec(prometheus.CounterOpts{
+	return &driverEvents{last: map[string]float64{}, events: newCounterVec(registry, prometheus.CounterOpts{
 		Name: "berth_device_events_total",
 		Help: "Total number of device events reported by the driver, by kind.",
-	}, []string{"device", "kind"})}
+	}, openEnded("device"), eventKinds)}
+}
+
+var eventKinds = oneOf("kind", gpu.EventKinds...)
+
+// addDevice exports 0 for each kind of event that the device hasn't had yet.
+func (e *driverEvents) addDevice(uuid string) {
+	startAtZero(e.events, oneOf("device", uuid), eventKinds)
 }
 
 func (e *driverEvents) count(event gpu.Event) {
+	e.addDevice(event.UUID)
+
 	if !event.IsDuplicate {
 		e.events.WithLabelValues(event.UUID, reasonCode(string(event.Kind))).Add(float64(1 + event.Repeats))
 	}
@@ -72,14 +80,22 @@ func (e *driverEvents) collectErrors(ch chan<- prometheus.Metric) {
 	}
 }
 
-// ObserveDriver wraps a driver so that the metrics see all its events and samples. The metrics can't subscribe to
-// events themselves, because the driver reports each event only once. Samples that another caller has fetched save the
-// metrics a call of the driver.
+// ObserveDriver wraps a driver so that the metrics see all its devices, events and samples. The metrics can't subscribe
+// to events themselves, because the driver reports each event only once. Samples that another caller has fetched save
+// the metrics a call of the driver.
 func (m *Metrics) ObserveDriver(d gpu.Driver) gpu.Driver { return observedDriver{d, m} }
 
 type observedDriver struct {
 	gpu.Driver
 	m *Metrics
+}
+
+func (d observedDriver) Inventory(ctx context.Context) (gpu.Inventory, error) {
+	inventory, err := d.Driver.Inventory(ctx)
+	for _, device := range inventory.Devices {
+		d.m.driverEvents.addDevice(device.UUID)
+	}
+	return inventory, err
 }
 
 func (d observedDriver) Events(ctx context.Context, handle func(gpu.Event)) error {

@@ -28,7 +28,7 @@ type Config struct {
 	Node    string // id of this host's node
 	View    func() state.View
 	// Ready is closed once View has all entries that were committed before this daemon
-	// started. Earlier events aren't counted.
+	// started. Earlier events aren't counted. ClusterHandler doesn't need it.
 	Ready      <-chan struct{}
 	Raft       func() Raft
 	Agent      func() Agent
@@ -125,6 +125,20 @@ func (m *Metrics) Run(ctx context.Context) error {
 
 // isLeader reports whether this server sends the metrics of the whole cluster.
 func (m *Metrics) isLeader() bool { return m.Raft().Leader }
+
+// isReady reports whether the state has caught up with the log.
+func (m *Metrics) isReady() bool {
+	if m.Ready == nil {
+		return true
+	}
+
+	select {
+	case <-m.Ready:
+		return true
+	default:
+		return false
+	}
+}
 
 // runEvery calls run at once and then at each interval until ctx ends.
 func runEvery(ctx context.Context, interval time.Duration, run func()) {

@@ -20,7 +20,7 @@ import (
 // servers read the events, but only the leader counts, so that sums over all servers are
 // right.
 type runCounters struct {
-	starts, ends                     *prometheus.CounterVec
+	starts, ends, endsByPhase        *prometheus.CounterVec
 	restarts, evictions, wakes       prometheus.Counter
 	pendingTime, pullTime, startTime prometheus.Histogram
 	deniedRenewals                   *prometheus.CounterVec
@@ -47,8 +47,11 @@ func newRunCounters() *runCounters {
 		return register.NewHistogram(prometheus.HistogramOpts{Name: "berth_" + name, Help: help + ". Counted by the leader.", Buckets: buckets})
 	}
 	c := &runCounters{
-		starts:   register.NewCounterVec(counterOpts("run_starts_total", "Total number of runs started"), []string{"kind"}),
-		ends:     register.NewCounterVec(counterOpts("run_completions_total", "Total number of finished runs by phase and reason"), []string{"phase", "reason"}),
+		starts: newCounterVec(registry, counterOpts("run_starts_total", "Total number of runs started"), oneOf("kind", kinds...)),
+		ends: newCounterVec(registry, counterOpts("run_completions_total", "Total number of finished runs by phase and reason"),
+			openEnded("phase"), openEnded("reason")),
+		endsByPhase: newCounterVec(registry, counterOpts("run_ends_total", "Total number of finished runs by phase"),
+			oneOf("phase", terminalPhases()...)),
 		restarts: register.NewCounter(counterOpts("run_restarts_total", "Total number of runs created by a restart policy")),
 		evictions: register.NewCounter(counterOpts("run_evictions_total",
 			"Total number of runs evicted because of a GPU failure")),
@@ -56,25 +59,26 @@ func newRunCounters() *runCounters {
 		pendingTime: histogram("run_pending_seconds", "Time from when a run is created until it's scheduled", waitBuckets),
 		pullTime:    histogram("run_pull_seconds", "Time spent pulling the image, for runs that had to pull one", startBuckets),
 		startTime:   histogram("run_start_seconds", "Time from when a run is scheduled until it starts", startBuckets),
-		deniedRenewals: register.NewCounterVec(
+		deniedRenewals: newCounterVec(registry,
 			counterOpts("lease_renewals_denied_total",
 				"Total number of lease renewals denied because a budget ran out. The code label identifies the budget"),
-			[]string{"code"}),
+			oneOf("code", model.AdmissionCodes...)),
 		expiredLeases: register.NewCounter(counterOpts("leases_expired_total",
 			"Total number of runs stopped because their lease expired")),
 		unpaidTime: register.NewCounter(counterOpts("lease_overrun_seconds_total",
 			"Total time that runs kept running after their leases expired. Updated when each run finishes")),
 		registry: registry,
 	}
-	for _, k := range kinds {
-		c.starts.WithLabelValues(string(k))
-	}
-	// Prometheus sees no increase in the first value of a series, so it would miss the first failures. Therefore these
-	// series are created now, with the value 0.
-	for _, reason := range slices.Concat(model.HostStartFailures, model.AmbiguousStartFailures) {
-		c.ends.WithLabelValues(string(model.PhaseFailed), reason)
-	}
+
+	// Runs can end with any reason, but the alert BerthStartsFail needs only these.
+	startFailures := slices.Concat(model.HostStartFailures, model.AmbiguousStartFailures)
+	startAtZero(c.ends, oneOf("phase", model.PhaseFailed), oneOf("reason", startFailures...))
+
 	return c
+}
+
+func terminalPhases() []model.Phase {
+	return slices.DeleteFunc(slices.Clone(phases), func(p model.Phase) bool { return !p.IsTerminal() })
 }
 
 // collectRuns counts new events before it sends the counts.
@@ -85,9 +89,7 @@ func (m *Metrics) collectRuns(ch chan<- prometheus.Metric) {
 
 // countNewEvents counts the events since the last call. The first call after m.Ready is closed counts none.
 func (c *runCounters) countNewEvents(m *Metrics) {
-	select {
-	case <-m.Ready:
-	default:
+	if !m.isReady() {
 		return
 	}
 	c.mu.Lock()
@@ -143,6 +145,7 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 		observeDuration(c.pullTime, run.Times.Pulling, run.Times.Starting)
 	case phase.IsTerminal():
 		c.ends.WithLabelValues(name, reasonCode(e.Reason)).Inc()
+		c.endsByPhase.WithLabelValues(name).Inc()
 		c.unpaidTime.Add(float64(run.UnpaidMS) / 1000)
 		c.expiredLeases.Add(boolValue(isLeaseEnd(phase, e.Reason)))
 	}

@@ -46,21 +46,28 @@ func longDevice(n, i int) string { return fmt.Sprintf("GPU-85ee7a79-0d2c-4f14-%0
 
 const (
 	routes  = 80 // of the API
-	largest = 116 << 10
+	largest = 160 << 10
 )
 
 // eightGPUs returns the driver of the first node, with all samples.
 func eightGPUs() *reader {
 	var samples []gpu.Sample
+	var devices []gpu.Info
 	for i := range 8 {
 		samples = append(samples, fullSample(longDevice(0, i)))
+		devices = append(devices, gpu.Info{UUID: longDevice(0, i)})
 	}
-	return &reader{Fake: gputest.New("Tesla T4", 1), samples: func(context.Context) ([]gpu.Sample, error) { return samples, nil }}
+	return &reader{Fake: gputest.New("Tesla T4", 1), devices: devices,
+		samples: func(context.Context) ([]gpu.Sample, error) { return samples, nil }}
 }
 
 // runningMetrics returns a leader's metrics with all samples, after requests to all routes.
 func runningMetrics(ctx context.Context, w *world) *metrics.Metrics {
-	m := metrics.New(config(w, longNode(0), eightGPUs()))
+	driver := eightGPUs()
+	m := metrics.New(config(w, longNode(0), driver))
+	if _, err := m.ObserveDriver(driver).Inventory(ctx); err != nil {
+		w.t.Fatal(err)
+	}
 	go func() { _ = m.Run(ctx) }()
 	synctest.Wait()
 	for r := range routes {

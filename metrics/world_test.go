@@ -115,9 +115,14 @@ type reader struct {
 	status  gpu.DriverStatus
 	samples func(context.Context) ([]gpu.Sample, error)
 	events  []gpu.Event
+	devices []gpu.Info
 }
 
 func (r *reader) Status() gpu.DriverStatus { return r.status }
+
+func (r *reader) Inventory(context.Context) (gpu.Inventory, error) {
+	return gpu.Inventory{Devices: r.devices}, nil
+}
 
 func (r *reader) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	if r.samples == nil {

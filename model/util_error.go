@@ -60,19 +60,23 @@ func (c Code) IsImpossible() bool {
 	return slices.Contains([]Code{CodeGPUKindAbsent, CodeGPUCountImpossible, CodeResourcesImpossible, CodeGPUSharingOff, CodeShareAbsent, CodeNoMatchingNode}, c)
 }
 
+// budgetCodes say that a budget is used up.
+var budgetCodes = []Code{CodeWorkspaceBudget, CodeUserBudget, CodeMonthlyBudget, CodeSpendingLimit, CodeJobBudget}
+
+// AdmissionCodes are all the codes with which admission refuses a start.
+var AdmissionCodes = slices.Concat(budgetCodes, []Code{
+	CodeWorkspaceArchived, CodeKillSwitch, CodeUserBlocked, CodeMonthlyRuns, CodeConcurrency, CodeMissingPrice, CodeCostTooHigh,
+})
+
 // IsAdmission reports whether the code is a refusal of admission: a limit was reached, nothing
 // is broken.
 func (c Code) IsAdmission() bool {
-	switch c {
-	case CodeWorkspaceArchived, CodeKillSwitch, CodeUserBlocked, CodeMonthlyRuns, CodeConcurrency, CodeMissingPrice, CodeCostTooHigh:
-		return true
-	}
-	return c.IsOfBudget()
+	return slices.Contains(AdmissionCodes, c)
 }
 
 // IsOfBudget reports whether the code says that a budget is used up.
 func (c Code) IsOfBudget() bool {
-	return slices.Contains([]Code{CodeWorkspaceBudget, CodeUserBudget, CodeMonthlyBudget, CodeSpendingLimit, CodeJobBudget}, c)
+	return slices.Contains(budgetCodes, c)
 }
 
 // Error is the error type that packages and processes exchange.

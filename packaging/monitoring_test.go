@@ -28,6 +28,7 @@ func families(t *testing.T) map[string]map[string]bool {
 	all := map[string]map[string]bool{
 		// These come from Prometheus itself and from its Go library.
 		"up": {}, "process_resident_memory_bytes": {}, "process_cpu_seconds_total": {},
+		"process_start_time_seconds": {},
 	}
 	line := regexp.MustCompile(`^(\w+)(?:\{(.*)\})? `)
 	label := regexp.MustCompile(`(\w+)="`)

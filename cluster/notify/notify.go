@@ -36,11 +36,18 @@ type Notifier struct {
 // Count is a number of attempts to deliver messages, by result.
 type Count struct{ Delivered, Failed uint64 }
 
-// Counts returns the attempts since the daemon has started, by service.
+// Counts returns the attempts since the daemon has started, by service. It includes the services without attempts,
+// so that their metrics start at 0.
 func (n *Notifier) Counts() map[string]Count {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return maps.Clone(n.counts)
+
+	counts := map[string]Count{}
+	for _, service := range send.Services() {
+		counts[service] = Count{}
+	}
+	maps.Copy(counts, n.counts)
+	return counts
 }
 
 func (n *Notifier) countAttempt(service string, err error) {

@@ -316,3 +316,12 @@ func TestWebhookPayloadHasNames(t *testing.T) {
 		}
 	})
 }
+
+func TestCountsStartAtZero(t *testing.T) {
+	counts := new(Notifier).Counts()
+	for _, service := range []string{send.Webhook, "mailto", "smtp", "slack"} {
+		if count, ok := counts[service]; !ok || count != (Count{}) {
+			t.Errorf("%s doesn't start at 0: %v", service, counts)
+		}
+	}
+}

@@ -3,6 +3,8 @@
 # The annotation status has the code of the warning with which `berth status` shows the same problem, and the
 # annotation runbook the command that prints the steps (docs/runbooks).
 # Series of the leader lose their label instance, so that an alert goes on after a change of the leader.
+# increase() misses what a counter had counted before its first scrape. So if berthd has started within a rule's window,
+# the rule also looks at the counter's value. See "Query counters" in docs/reference/metrics.md.
 groups:
   - name: berth
     rules:
@@ -18,6 +20,17 @@ groups:
         expr: >-
           topk by (job, device) (1, group by (job, device, node_name, index) (berth_device_info)
           or on (job, device) group by (job, device, node_name, index) (last_over_time(berth_device_info[1h])))
+
+      # Each node's own API requests in the last 5 minutes. A route's series appears with its first request, so a series
+      # that is new counts with its whole value.
+      - record: berth:api_requests:increase5m
+        expr: >-
+          sum by (job, instance, code) (
+          increase(berth_api_requests_total{route!~"service|web app"}[5m]) > berth_api_requests_total
+          or (berth_api_requests_total{route!~"service|web app"} unless berth_api_requests_total offset 5m)
+          and on (job, instance) up offset 5m == 1
+          or berth_api_requests_total{route!~"service|web app"} and on (job, instance) time() - process_start_time_seconds < 300
+          or increase(berth_api_requests_total{route!~"service|web app"}[5m]))
 
       - alert: BerthDown
         expr: >-
@@ -89,8 +102,13 @@ groups:
             It's serving stale data and can't take over if another server fails. Check its disk, network and
             log. Run `berth admin cluster status` to see all servers.
 
+      # A server that restarts and wins the election before its next scrape goes from 1 to 1. Only its term shows that.
       - alert: BerthLeaderChangesOften
-        expr: sum by (job) (increase(berth_raft_terms_led_total[1h])) > 5
+        expr: >-
+          sum by (job) (increase(berth_raft_terms_led_total[1h]) > berth_raft_terms_led_total
+          or berth_raft_terms_led_total and on (job, instance) time() - process_start_time_seconds < 3600
+          or increase(berth_raft_terms_led_total[1h])) > 5
+          or changes(max by (job) (berth_raft_term and berth_raft_leader == 1)[1h:]) > 5
         labels: {severity: warning}
         annotations:
           status: leader_changes_often
@@ -169,7 +187,8 @@ groups:
 
       - alert: BerthDriverProcessRestarts
         expr: >-
-          (increase(berth_nvml_restarts_total[1h]) > 3)
+          (increase(berth_nvml_restarts_total[1h]) > 3
+          or berth_nvml_restarts_total > 3 and on (job, instance) time() - process_start_time_seconds < 3600)
           * on (job, instance) group_left (node_name) berth:node_name
         labels: {severity: warning}
         annotations:
@@ -251,9 +270,14 @@ groups:
           description: >-
             Runs on this GPU are slower than usual. Check the fans, air filters and room temperature.
 
+      # The driver keeps this count, so it can grow while nobody scrapes it, or be above 0 when a GPU is first seen.
       - alert: BerthDeviceMemoryErrors
         expr: >-
-          (increase(berth_device_ecc_errors_total{kind="uncorrected"}[1h]) > 0 or berth_device_row_remap_failed == 1)
+          (increase(berth_device_ecc_errors_total{kind="uncorrected"}[1h]) > 0
+          or berth_device_ecc_errors_total{kind="uncorrected"} > last_over_time(berth_device_ecc_errors_total[1d] offset 1h)
+          or (berth_device_ecc_errors_total{kind="uncorrected"} > 0 unless last_over_time(berth_device_ecc_errors_total[1d] offset 1h))
+          and on (job, instance) (up offset 1h == 1 or time() - process_start_time_seconds < 3600)
+          or berth_device_row_remap_failed == 1)
           * on (job, device) group_left (node_name, index) berth:gpu_name
         labels: {severity: warning}
         annotations:
@@ -347,8 +371,11 @@ groups:
 
       - alert: BerthStartsFail
         expr: >-
-          sum by (job, reason) (increase(berth_run_completions_total{phase="failed",
-          reason=~"create_failed|disk_full|guard_unavailable|image_missing|network_failed|no_address|no_port|no_space|node_not_ready|pull_failed|registry_unavailable|share_unavailable|start_failed|unkillable|upload_failed|volume_corrupt|volume_failed"}[30m])) >= 3
+          sum by (job, reason) (increase(berth_run_completions_total{phase="failed"}[30m]) > berth_run_completions_total
+          or berth_run_completions_total{phase="failed"} and on (job, instance) time() - process_start_time_seconds < 1800
+          or increase(berth_run_completions_total{phase="failed"}[30m])) >= 3
+          and on (job, reason) last_over_time(berth_run_completions_total{phase="failed",
+          reason=~"create_failed|disk_full|guard_unavailable|image_missing|network_failed|no_address|no_port|no_space|node_not_ready|pull_failed|registry_unavailable|share_unavailable|start_failed|unkillable|upload_failed|volume_corrupt|volume_failed"}[30m])
         labels: {severity: warning}
         annotations:
           status: starts_fail
@@ -360,8 +387,10 @@ groups:
 
       - alert: BerthReportsFail
         expr: >-
-          (increase(berth_agent_reports_total{result="failed"}[5m]) >= 3
-          unless on (job, instance) increase(berth_agent_reports_total{result="recorded"}[5m]) > 0
+          ((increase(berth_agent_reports_total{result="failed"}[5m]) >= 3
+          or berth_agent_reports_total{result="failed"} >= 3 and on (job, instance) time() - process_start_time_seconds < 300)
+          unless on (job, instance) (increase(berth_agent_reports_total{result="recorded"}[5m]) > 0
+          or berth_agent_reports_total{result="recorded"} > 0 and on (job, instance) time() - process_start_time_seconds < 300)
           unless on (job, instance) (berth_raft_has_leader == 0 or berth_worker_connected_servers == 0)
           unless on (job) max by (job) (berth_raft_has_leader) == 0)
           * on (job, instance) group_left (node_name) berth:node_name
@@ -391,8 +420,8 @@ groups:
 
       - alert: BerthAPIErrors
         expr: >-
-          (sum by (job, instance) (rate(berth_api_requests_total{code="5xx",route!~"service|web app"}[5m]))
-          / sum by (job, instance) (rate(berth_api_requests_total{route!~"service|web app"}[5m])) > 0.05
+          (sum by (job, instance) (berth:api_requests:increase5m{code="5xx"})
+          / sum by (job, instance) (berth:api_requests:increase5m) > 0.05
           unless on (job, instance) (berth_raft_has_leader == 0 or berth_worker_connected_servers == 0)
           unless on (job) max by (job) (berth_raft_has_leader) == 0)
           * on (job, instance) group_left (node_name) berth:node_name
@@ -462,9 +491,14 @@ groups:
             Run `berth status` to see the affected nodes and next steps. This alert covers problems found by
             berthd or `berth admin doctor` that don't have their own alert.
 
+      # This counter is stored in the cluster state and moves with the leader, so increase() would count some denials
+      # twice and others not at all.
       - alert: BerthStartsDenied
         expr: >-
-          sum by (job, workspace, code) (increase(berth_admission_denials_total{code!~"KILL_SWITCH_ACTIVE|WORKSPACE_ARCHIVED"}[30m]))
+          (max by (job, workspace, code) (berth_admission_denials_total{code!~"KILL_SWITCH_ACTIVE|WORKSPACE_ARCHIVED"})
+          and on (job, workspace) time() - berth_workspace_created_timestamp_seconds < 1800
+          or max by (job, workspace, code) (berth_admission_denials_total{code!~"KILL_SWITCH_ACTIVE|WORKSPACE_ARCHIVED"})
+          - min by (job, workspace, code) (min_over_time(berth_admission_denials_total[30m])))
           * on (job, workspace) group_left (slug) max by (job, workspace, slug) (berth_workspace_info) > 30
         labels: {severity: warning}
         annotations:
@@ -476,7 +510,10 @@ groups:
             in a tight loop can also trigger this alert.
 
       - alert: BerthTimeUnpaid
-        expr: sum by (job) (increase(berth_lease_overrun_seconds_total[1h])) > 1
+        expr: >-
+          sum by (job) (increase(berth_lease_overrun_seconds_total[1h]) > berth_lease_overrun_seconds_total
+          or berth_lease_overrun_seconds_total and on (job, instance) time() - process_start_time_seconds < 3600
+          or increase(berth_lease_overrun_seconds_total[1h])) > 1
         labels: {severity: warning}
         annotations:
           status: time_unpaid

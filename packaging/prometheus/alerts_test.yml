@@ -1,4 +1,5 @@
 # Each alert has at least two tests: in one the alert must fire, in the other ("…, silent") it must not.
+# An alert on a counter also has a test ("…, first increment") in which the series first appears above 0.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
@@ -210,6 +211,37 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="BerthLeaderChangesOften", alertstate="firing", job="berth", severity="warning"}'
             value: 1
+  - name: BerthLeaderChangesOften, first increment
+    interval: 1m
+    input_series:
+      - series: 'process_start_time_seconds{job="berth",instance="h1:7182"}'
+        values: '_x5 290x35'
+      - series: 'berth_raft_terms_led_total{job="berth",instance="h1:7182"}'
+        values: '_x5 6x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthLeaderChangesOften", alertstate="firing", job="berth", severity="warning"}'
+            value: 1
+  - name: BerthLeaderChangesOften, restarts between scrapes
+    interval: 1m
+    input_series:
+      - series: 'berth_raft_terms_led_total{job="berth",instance="h1:7182"}'
+        values: '1x10'
+      - series: 'berth_raft_leader{job="berth",instance="h1:7182"}'
+        values: '1x10'
+      - series: 'berth_raft_term{job="berth",instance="h1:7182"}'
+        values: '1+1x10'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthLeaderChangesOften", alertstate="firing", job="berth", severity="warning"}'
+            value: 1
   - name: BerthLeaderChangesOften, silent
     interval: 1m
     input_series:
@@ -372,6 +404,34 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="BerthDriverProcessRestarts", alertstate="firing", instance="h1:7182", job="berth", severity="warning", node_name="h1"}'
             value: 1
+  - name: BerthDriverProcessRestarts, first increment
+    interval: 1m
+    input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x40'
+      - series: 'process_start_time_seconds{job="berth",instance="h1:7182"}'
+        values: '_x5 290x35'
+      - series: 'berth_nvml_restarts_total{job="berth",instance="h1:7182"}'
+        values: '_x5 4x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthDriverProcessRestarts", alertstate="firing", job="berth", severity="warning", instance="h1:7182", node_name="h1"}'
+            value: 1
+  - name: BerthDriverProcessRestarts, old count is silent
+    interval: 1m
+    input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x40'
+      - series: 'process_start_time_seconds{job="berth",instance="h1:7182"}'
+        values: '-90000x40'
+      - series: 'berth_nvml_restarts_total{job="berth",instance="h1:7182"}'
+        values: '_x5 4x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples: []
   - name: BerthDriverProcessRestarts, silent
     interval: 1m
     input_series:
@@ -541,6 +601,62 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="BerthDeviceMemoryErrors", alertstate="firing", device="GPU-a", instance="h1:7182", job="berth", kind="uncorrected", severity="warning", index="0", node_name="h1"}'
             value: 1
+  - name: BerthDeviceMemoryErrors, first increment
+    interval: 1m
+    input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x90'
+      - series: 'process_start_time_seconds{job="berth",instance="h1:7182"}'
+        values: '_x5 290x35'
+      - series: 'berth_device_ecc_errors_total{job="berth",instance="h1:7182",device="GPU-a",kind="uncorrected"}'
+        values: '_x5 1x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthDeviceMemoryErrors", alertstate="firing", job="berth", severity="warning", instance="h1:7182", node_name="h1", device="GPU-a", index="0", kind="uncorrected"}'
+            value: 1
+  - name: BerthDeviceMemoryErrors, first sample of a GPU
+    interval: 1m
+    input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x90'
+      - series: 'up{job="berth",instance="h1:7182"}'
+        values: '1x70'
+      - series: 'berth_device_ecc_errors_total{job="berth",instance="h1:7182",device="GPU-a",kind="uncorrected"}'
+        values: '_x65 1x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 65m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthDeviceMemoryErrors", alertstate="firing", job="berth", severity="warning", instance="h1:7182", node_name="h1", device="GPU-a", index="0", kind="uncorrected"}'
+            value: 1
+  - name: BerthDeviceMemoryErrors, after a long gap
+    interval: 1m
+    input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x90'
+      - series: 'berth_device_ecc_errors_total{job="berth",instance="h1:7182",device="GPU-a",kind="uncorrected"}'
+        values: '0 stale _x63 1x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 65m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthDeviceMemoryErrors", alertstate="firing", job="berth", severity="warning", instance="h1:7182", node_name="h1", device="GPU-a", index="0", kind="uncorrected"}'
+            value: 1
+  - name: BerthDeviceMemoryErrors, old errors are silent after a restart
+    interval: 1m
+    input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x90'
+      - series: 'process_start_time_seconds{job="berth",instance="h1:7182"}'
+        values: '-90000x64 3890x5'
+      - series: 'berth_device_ecc_errors_total{job="berth",instance="h1:7182",device="GPU-a",kind="uncorrected"}'
+        values: '5x70'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 68m
+        exp_samples: []
   - name: BerthDeviceMemoryErrors, silent
     interval: 1m
     input_series:
@@ -568,6 +684,23 @@ tests:
         eval_time: 30m
         exp_samples:
           - labels: 'ALERTS{alertname="BerthDevicePCIeErrors", alertstate="firing", device="GPU-a", instance="h1:7182", job="berth", severity="warning", index="0", node_name="h1"}'
+            value: 1
+  # Only a rate that lasts fires this alert, so the first value makes no difference.
+  - name: BerthDevicePCIeErrors, first increment
+    interval: 1m
+    input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x90'
+      - series: 'berth_device_pcie_replays_total{job="berth",instance="h1:7182",device="GPU-a"}'
+        values: '_x5 400+400x20'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 22m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthDevicePCIeErrors", alertstate="firing", job="berth", severity="warning", instance="h1:7182", node_name="h1", device="GPU-a", index="0"}'
             value: 1
   - name: BerthDevicePCIeErrors, silent
     interval: 1m
@@ -736,6 +869,21 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="BerthStartsFail", alertstate="firing", job="berth", reason="create_failed", severity="warning"}'
             value: 1
+  - name: BerthStartsFail, first increment
+    interval: 1m
+    input_series:
+      - series: 'process_start_time_seconds{job="berth",instance="h1:7182"}'
+        values: '_x5 290x35'
+      - series: 'berth_run_completions_total{job="berth",instance="h1:7182",phase="failed",reason="pull_failed"}'
+        values: '_x5 3x5'
+      - series: 'berth_run_completions_total{job="berth",instance="h1:7182",phase="failed",reason="exited"}'
+        values: '_x5 9x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthStartsFail", alertstate="firing", job="berth", severity="warning", reason="pull_failed"}'
+            value: 1
   - name: BerthStartsFail, silent
     interval: 1m
     input_series:
@@ -768,6 +916,24 @@ tests:
         eval_time: 20m
         exp_samples:
           - labels: 'ALERTS{alertname="BerthReportsFail", alertstate="firing", instance="h1:7182", job="berth", result="failed", severity="warning", node_name="h1"}'
+            value: 1
+  - name: BerthReportsFail, first increment
+    interval: 1m
+    input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x40'
+      - series: 'process_start_time_seconds{job="berth",instance="h1:7182"}'
+        values: '_x5 290x35'
+      - series: 'berth_agent_reports_total{job="berth",instance="h1:7182",result="failed"}'
+        values: '_x5 3+1x10'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthReportsFail", alertstate="firing", job="berth", severity="warning", instance="h1:7182", node_name="h1", result="failed"}'
             value: 1
   - name: BerthReportsFail, silent
     interval: 1m
@@ -820,6 +986,31 @@ tests:
         eval_time: 20m
         exp_samples:
           - labels: 'ALERTS{alertname="BerthAPIErrors", alertstate="firing", instance="h1:7182", job="berth", severity="warning", node_name="h1"}'
+            value: 1
+  # Each route fails only once.
+  - name: BerthAPIErrors, first increment
+    interval: 1m
+    input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x40'
+      - series: 'up{job="berth",instance="h1:7182"}'
+        values: '1x30'
+      - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="2xx",route="/a",method="GET"}'
+        values: '0+1x30'
+      - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="5xx",route="/b",method="GET"}'
+        values: '_x6 1x20'
+      - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="5xx",route="/c",method="GET"}'
+        values: '_x10 1x20'
+      - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="5xx",route="/d",method="GET"}'
+        values: '_x14 1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthAPIErrors", alertstate="firing", job="berth", severity="warning", instance="h1:7182", node_name="h1"}'
             value: 1
   - name: BerthAPIErrors, silent
     interval: 1m
@@ -967,6 +1158,65 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="BerthStartsDenied", alertstate="firing", code="USER_DAILY_BUDGET_EXCEEDED", job="berth", severity="warning", slug="vision", workspace="w1"}'
             value: 1
+  - name: BerthStartsDenied, first increment
+    interval: 1m
+    input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '_x5 1x5'
+      - series: 'berth_workspace_created_timestamp_seconds{job="berth",instance="h1:7182",workspace="w1"}'
+        values: '_x5 290x5'
+      - series: 'berth_admission_denials_total{job="berth",instance="h1:7182",workspace="w1",code="USER_DAILY_BUDGET_EXCEEDED"}'
+        values: '_x5 31x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthStartsDenied", alertstate="firing", job="berth", severity="warning", code="USER_DAILY_BUDGET_EXCEEDED", slug="vision", workspace="w1"}'
+            value: 1
+  - name: BerthStartsDenied, across a change of the leader
+    interval: 1m
+    input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x4 stale'
+      - series: 'berth_admission_denials_total{job="berth",instance="h1:7182",workspace="w1",code="USER_DAILY_BUDGET_EXCEEDED"}'
+        values: '700x4 stale'
+      - series: 'berth_workspace_info{job="berth",instance="h2:7182",workspace="w1",slug="vision"}'
+        values: '_x5 1x5'
+      - series: 'berth_admission_denials_total{job="berth",instance="h2:7182",workspace="w1",code="USER_DAILY_BUDGET_EXCEEDED"}'
+        values: '_x5 731x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthStartsDenied", alertstate="firing", job="berth", severity="warning", code="USER_DAILY_BUDGET_EXCEEDED", slug="vision", workspace="w1"}'
+            value: 1
+  - name: BerthStartsDenied, a leader that returns is silent
+    interval: 1m
+    input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x15'
+      - series: 'berth_admission_denials_total{job="berth",instance="h1:7182",workspace="w1",code="USER_DAILY_BUDGET_EXCEEDED"}'
+        values: '700x4 stale _x4 720x5'
+      - series: 'berth_admission_denials_total{job="berth",instance="h2:7182",workspace="w1",code="USER_DAILY_BUDGET_EXCEEDED"}'
+        values: '_x5 700+5x4 stale'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 12m
+        exp_samples: []
+  - name: BerthStartsDenied, a restored snapshot is silent
+    interval: 1m
+    input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x10'
+      - series: 'berth_admission_denials_total{job="berth",instance="h1:7182",workspace="w1",code="USER_DAILY_BUDGET_EXCEEDED"}'
+        values: '700x4 600x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples: []
   - name: BerthStartsDenied, silent
     interval: 1m
     input_series:
@@ -988,6 +1238,35 @@ tests:
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 80m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthTimeUnpaid", alertstate="firing", job="berth", severity="warning"}'
+            value: 1
+  - name: BerthTimeUnpaid, first increment
+    interval: 1m
+    input_series:
+      - series: 'process_start_time_seconds{job="berth",instance="h1:7182"}'
+        values: '_x5 290x35'
+      - series: 'berth_lease_overrun_seconds_total{job="berth",instance="h1:7182"}'
+        values: '_x5 20x5'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthTimeUnpaid", alertstate="firing", job="berth", severity="warning"}'
+            value: 1
+  - name: BerthTimeUnpaid, same count after a restart
+    interval: 1m
+    input_series:
+      - series: 'process_start_time_seconds{job="berth",instance="h1:7182"}'
+        values: '-90000x4 290x5'
+      - series: 'berth_lease_overrun_seconds_total{job="berth",instance="h1:7182"}'
+        values: '20x10'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
         exp_samples:
           - labels: 'ALERTS{alertname="BerthTimeUnpaid", alertstate="firing", job="berth", severity="warning"}'
             value: 1

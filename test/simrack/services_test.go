@@ -172,7 +172,7 @@ func TestServiceSleepsAndWakes(t *testing.T) {
 		}
 		anna.Await(`woken by a request from bob`, "events")
 		wantResponse(t, h.call("GET /metrics", ""),
-			`hold_seconds_bucket{le="10"} 0\n.*hold_seconds_count 500\n.*result="delivered"} 501\n#.*berth_service_wakes_total 1\n`)
+			`hold_seconds_bucket{le="10"} 0\n.*hold_seconds_count 500\n.*result="delivered"} 501\n.*result="refused"} \d+\n#.*berth_service_wakes_total 1\n`)
 		awaitSleep(anna, "qwen")
 		bob.AwaitRunning("sweep", 2)
 

@@ -9,11 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/textproto"
 	"net/url"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -50,6 +52,12 @@ const (
 	mailto  = "mailto"
 	ownSMTP = "smtp"
 )
+
+// Services returns all values that Target.Service can have.
+func Services() []string {
+	services := []string{Webhook, mailto, ownSMTP}
+	return append(services, slices.Sorted(maps.Keys(chats))...)
+}
 
 // Target is a checked URL.
 type Target struct {
