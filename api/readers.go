@@ -25,11 +25,11 @@ func (v *View) CheckLogReader(inst *model.Instance) error {
 	return cmp.Or(v.Caller.CheckContents(), v.View.CheckLogReader(v.Caller.StateCaller(), inst))
 }
 
-// StreamOutput is Stream for results (TarType) or a log, after CheckReader or CheckLogReader. The stream of a reader ends
+// StreamOutput is Stream for results (BinaryType) or a log, after CheckReader or CheckLogReader. The stream of a reader ends
 // when the owner takes the permission back. It needs no audit record, because the owner has invited the reader.
 func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType, objectID string,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
-	isLog := contentType != TarType
+	isLog := contentType != BinaryType
 	if x := findOutputOwner(v.View, objectID); x == nil || v.CheckOwner(x) == nil {
 		return v.Stream(ctx, raw, contentType, objectID, isLog, write)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"reflect"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -16,11 +17,11 @@ import (
 	"berth/state"
 )
 
-// Media types of streamed bodies.
+// Media types of the native API's streamed bodies. More specific ones, such as application/x-tar and
+// application/x-ndjson, would make openapi-python-client leave the body out of the clients that it generates.
 const (
-	TarType    = "application/x-tar"
-	BinaryType = "application/octet-stream"
-	NDJSON     = "application/x-ndjson"
+	BinaryType = "application/octet-stream"  // files and archives
+	TextType   = "text/plain; charset=utf-8" // logs and newline-delimited JSON
 )
 
 // RawConnection gives a handler the HTTP connection for streamed bodies, which huma would keep in memory.
@@ -57,7 +58,7 @@ func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, obje
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
 	// Enter writes an audit record if the object belongs to another user. entrance is the kind of access in that record.
 	entrance := state.EnterForLogs
-	if contentType == TarType || contentType == BinaryType {
+	if contentType == BinaryType {
 		entrance = state.EnterToRead
 	}
 	ctx, cancel, err := v.Enter(ctx, objectID, entrance)
@@ -84,9 +85,9 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 	if !response.End(model.ErrorOf(err)) {
 		return nil, err
 	}
-	if err != nil && (RequestOf(ctx).IsFromBrowser || access.IsProxied(ctx)) {
-		// The error is in an HTTP trailer, but browsers can't read trailers, and nginx drops them. So the panic breaks
-		// the connection, which both report as a failure.
+	if err != nil && !readsTrailers(ctx) {
+		// The error is in an HTTP trailer, and a client that doesn't see it would take a partial response for a complete
+		// one. The panic breaks the connection, which every client reports as a failure.
 		if !errors.Is(err, context.Canceled) && !errors.Is(err, access.ErrShutdown) {
 			v.Log.Info("response stream failed", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
 		}
@@ -95,9 +96,21 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 	return Answered(), nil
 }
 
-// ReturnStream describes a streamed response. An error after the first byte is in a trailer.
+// readsTrailers reports whether the client will see an HTTP trailer. Most HTTP libraries ignore trailers, so a client
+// has to ask for them. Even then, browsers hide them from pages, and nginx drops them.
+func readsTrailers(ctx context.Context) bool {
+	request := RequestOf(ctx)
+	if request.IsFromBrowser || access.IsProxied(ctx) {
+		return false
+	}
+	return strings.Contains(strings.ToLower(request.Header.Get("TE")), "trailers")
+}
+
+// ReturnStream describes a streamed response.
 func ReturnStream(kind string, schema *huma.Schema) func(*huma.Operation) {
-	return ReturnContent("streamed response; on error, the X-Berth-Error trailer contains a quoted JSON object with code and message", kind, schema)
+	const description = "streamed response; an error after the first byte breaks the connection. " +
+		"If you send TE: trailers, the X-Berth-Error trailer contains the error instead, as a quoted JSON object with code and message"
+	return ReturnContent(description, kind, schema)
 }
 
 // ReturnContent describes a response that the handler writes itself.
@@ -111,6 +124,14 @@ func ReturnContent(description, kind string, schema *huma.Schema) func(*huma.Ope
 func SchemaOf[T any](r *Router) *huma.Schema {
 	t := reflect.TypeFor[T]()
 	return r.OpenAPI().Components.Schemas.Schema(t, true, t.Name())
+}
+
+// JSONLines returns the schema of a text that has one T per line, as JSON.
+func JSONLines[T any](r *Router) *huma.Schema {
+	return &huma.Schema{
+		Type:       huma.TypeString,
+		Extensions: map[string]any{"contentMediaType": "application/x-ndjson", "contentSchema": SchemaOf[T](r)},
+	}
 }
 
 // Binary returns the schema of data that isn't JSON.

@@ -37,13 +37,14 @@ func (raw *RawConnection) Upload() *Upload {
 	return &Upload{from: raw.r.Body, control: http.NewResponseController(raw.w)}
 }
 
-// CheckArchive refuses a body with the wrong content type before the body is read.
+// CheckArchive refuses a body with the wrong content type before the body is read. It also accepts
+// application/x-tar, which browsers and other tools choose for a .tar file.
 func (raw *RawConnection) CheckArchive() error {
 	contentType := raw.r.Header.Get("Content-Type")
 	kind, _, err := mime.ParseMediaType(contentType)
-	if contentType != "" && (err != nil || kind != TarType && kind != BinaryType) {
+	if contentType != "" && (err != nil || kind != "application/x-tar" && kind != BinaryType) {
 		return NewProblem(http.StatusUnsupportedMediaType, model.CodeMalformed,
-			fmt.Sprintf("unsupported content type %[2]q (expected %[1]s)", TarType, contentType), nil)
+			fmt.Sprintf("unsupported content type %[2]q (expected %[1]s)", BinaryType, contentType), nil)
 	}
 	return nil
 }
@@ -91,11 +92,12 @@ func (u *Upload) Read(p []byte) (int, error) {
 }
 
 // TakeStream describes a streamed request body. The operation must read the body with RawConnection.Upload.
-func TakeStream(description string, kinds ...string) func(*huma.Operation) {
+func TakeStream(description string) func(*huma.Operation) {
 	return func(op *huma.Operation) {
-		op.RequestBody = &huma.RequestBody{Required: true, Description: description, Content: map[string]*huma.MediaType{}}
-		for _, kind := range kinds {
-			op.RequestBody.Content[kind] = &huma.MediaType{Schema: Binary()}
+		op.RequestBody = &huma.RequestBody{
+			Required:    true,
+			Description: description,
+			Content:     map[string]*huma.MediaType{BinaryType: {Schema: Binary()}},
 		}
 	}
 }

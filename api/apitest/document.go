@@ -2,10 +2,10 @@ package apitest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
-	"mime"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -37,7 +37,10 @@ type Operation struct {
 type Body struct {
 	Content map[string]struct {
 		Schema struct {
-			Ref string `json:"$ref"`
+			Ref           string `json:"$ref"`
+			ContentSchema struct {
+				Ref string `json:"$ref"`
+			} // describes each line of newline-delimited JSON
 		}
 	}
 }
@@ -121,12 +124,19 @@ func (d *Document) checkAnswer(op *Operation, a Response) error {
 	if !ok {
 		return fmt.Errorf("the statuses are %v", slices.Sorted(maps.Keys(op.Responses)))
 	}
-	kind, _, _ := mime.ParseMediaType(a.Header.Get("Content-Type")) // empty without a body
-	if kind != "application/json" && kind != "application/x-ndjson" {
+
+	contentType := a.Header.Get("Content-Type") // empty without a body
+	content, ok := described.Content[contentType]
+	if !ok && len(a.Body) > 0 {
+		return fmt.Errorf("the media type is %q, not one of %v", contentType, slices.Sorted(maps.Keys(described.Content)))
+	}
+	ref := cmp.Or(content.Schema.Ref, content.Schema.ContentSchema.Ref)
+	if ref == "" {
 		return nil
 	}
+
 	for line := range bytes.Lines(a.Body) {
-		if err := d.Validate(strings.TrimPrefix(described.Content[kind].Schema.Ref, schemaPrefix), line); err != nil {
+		if err := d.Validate(strings.TrimPrefix(ref, schemaPrefix), line); err != nil {
 			return err
 		}
 	}

@@ -47,7 +47,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 // returns what would change. The request is never repeated.
 func (c *Client) RestoreSnapshot(ctx context.Context, file io.Reader, dryRun bool) (*model.RestoreResult, error) {
 	return requestObject[model.RestoreResult](ctx, c, request{method: http.MethodPost, path: "/cluster/snapshot",
-		query: params{"dry_run": dryRun}, stream: file, header: http.Header{"Content-Type": {"application/octet-stream"}}})
+		query: params{"dry_run": dryRun}, stream: file})
 }
 
 // ResetClock sets the cluster's time back to the leader's clock if the cluster's time is ahead.

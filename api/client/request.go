@@ -146,6 +146,7 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 	h := http.Header{}
 	maps.Copy(h, r.header)
+	h.Set("TE", "trailers") // a trailer says why a streamed response ended early
 	if c.options.Token != "" {
 		h.Set("Authorization", "Bearer "+c.options.Token)
 	}
@@ -160,7 +161,7 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 		h.Set("Content-Type", "application/json")
 	}
 	if r.stream != nil {
-		h.Set("Content-Type", cmp.Or(h.Get("Content-Type"), "application/x-tar"))
+		h.Set("Content-Type", "application/octet-stream")
 		h.Set("Expect", "100-continue") // the daemon can reject the request before gigabytes are sent
 	}
 	if r.method != http.MethodGet && r.stream == nil && !r.isHarmless {

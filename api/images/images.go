@@ -28,10 +28,10 @@ func Register(r *api.Router) {
 		"Import images from an archive to a node. Images imported by members are only available in their workspace",
 		api.Once(importImage), api.ReturnCreated,
 		api.TakeStream("output of docker save or podman save, or any tar archive with an OCI image layout; "+
-			"may be compressed with gzip, zstd or xz", api.TarType, api.BinaryType))
+			"may be compressed with gzip, zstd or xz"))
 	api.AddRoute(r, "POST /images/pull", "pull-image", "Pull an image to some or all nodes", pullImage,
 		api.ReturnContent("one NodePullEvent per line; each node's last line contains the image or an error",
-			api.NDJSON, api.SchemaOf[model.NodePullEvent](r)))
+			api.TextType, api.JSONLines[model.NodePullEvent](r)))
 	api.AddObject(r, "POST /images/publish", "publish-image",
 		"Publish one of your images to the workspace. It gets a name like anna.berth/env", publishImage, api.ReturnCreated)
 	api.AddRoute(r, "DELETE /images", "remove-image", "Remove an image from a node", removeImage)

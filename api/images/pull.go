@@ -59,7 +59,7 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 			Advise("Start a node that has it, or import it again")
 	}
 	source.Scope = v.ImportScope(source.Digest, owner)
-	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", true, func(ctx context.Context, d *stream.Response) error {
+	return v.Stream(ctx, &in.RawConnection, api.TextType, "", true, func(ctx context.Context, d *stream.Response) error {
 		pullOnNodes(ctx, v, nodes, source, owner, json.NewEncoder(d))
 		return ctx.Err()
 	})

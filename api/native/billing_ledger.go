@@ -20,8 +20,8 @@ type ledgerInput struct {
 
 func registerLedger(r *api.Router) {
 	api.AddRoute(r, "GET /ledger", "export-ledger",
-		"Export daily costs per run as newline-delimited JSON. Entries that aren't final may still increase", exportLedger,
-		api.ReturnStream(api.NDJSON, api.SchemaOf[model.LedgerEntry](r)), api.ReturnsMetadata)
+		"Export daily costs per run as newline-delimited JSON. Each line is a LedgerEntry. Entries that aren't final may still increase", exportLedger,
+		api.ReturnStream(api.TextType, api.JSONLines[model.LedgerEntry](r)), api.ReturnsMetadata)
 }
 
 // exportLedger writes the entries of one snapshot of the state, however long the export takes. Lines are
@@ -31,7 +31,7 @@ func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.Stre
 	if err != nil {
 		return nil, err
 	}
-	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", false, func(ctx context.Context, d *stream.Response) error {
+	return v.Stream(ctx, &in.RawConnection, api.TextType, "", false, func(ctx context.Context, d *stream.Response) error {
 		out := bufio.NewWriterSize(d, 64<<10)
 		rows := json.NewEncoder(out)
 		for e := range v.Costs(v.At()).Ledger(q.Workspace, q.Since, q.Until) {

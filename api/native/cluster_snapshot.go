@@ -21,7 +21,7 @@ func registerSnapshots(r *api.Router) {
 	api.AddRoute(r, "GET /cluster/snapshot", "save-snapshot",
 		"Download a snapshot of the cluster state", saveSnapshot, api.ReturnStream(api.BinaryType, api.Binary()))
 	api.AddObject(r, "POST /cluster/snapshot", "restore-snapshot", "Restore the cluster state from a snapshot",
-		api.Once(restoreSnapshot), api.TakeStream("streamed snapshot, as returned by GET", api.BinaryType))
+		api.Once(restoreSnapshot), api.TakeStream("streamed snapshot, as returned by GET"))
 }
 
 func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*huma.StreamResponse, error) {

@@ -33,9 +33,9 @@ const (
 func registerFiles(r *api.Router) {
 	api.AddRoute(r, "GET "+filesPath, "copy-from-instance",
 		"Download a file or directory from an instance as a tar archive. "+filesOf,
-		copyFrom, api.ReturnStream(api.TarType, api.Binary()))
+		copyFrom, api.ReturnStream(api.BinaryType, api.Binary()))
 	api.AddRoute(r, "PUT "+filesPath, "copy-to-instance", "Extract a tar archive into a directory in an instance. "+filesOf, copyTo,
-		api.TakeStream("streamed tar archive", api.TarType, api.BinaryType),
+		api.TakeStream("streamed tar archive"),
 		func(op *huma.Operation) { op.DefaultStatus = http.StatusNoContent })
 	api.AddRoute(r, "GET "+filesPath+"/list", "list-files",
 		"List a directory or get file details in an instance. "+filesOf, listFiles)
@@ -49,7 +49,7 @@ func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamRes
 	if err != nil {
 		return nil, err
 	}
-	return v.Stream(ctx, &in.RawConnection, api.TarType, objectID, false, func(ctx context.Context, w *stream.Response) error { return pack(ctx, w) })
+	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false, func(ctx context.Context, w *stream.Response) error { return pack(ctx, w) })
 }
 
 // findArchive returns the writer for a file or directory as a tar archive, and the id of its instance or volume.
@@ -179,11 +179,8 @@ func sendFile(ctx context.Context, pack outputWriter, name string, d *stream.Res
 	return err
 }
 
-// describeDownload makes browsers save the file. The file belongs to a tenant: a browser that showed the file
-// as a page would run its scripts with the rights of the person.
+// describeDownload makes browsers save the file under its own name.
 func describeDownload(header http.Header, name string, size int64) {
 	header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 	header.Set("Content-Length", strconv.FormatInt(size, 10))
-	header.Set("Content-Security-Policy", "sandbox")
-	header.Set("X-Content-Type-Options", "nosniff")
 }

@@ -31,7 +31,7 @@ type jobResultsInput struct {
 func registerJobResults(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/results", "get-job-results", "Download a job's results as a tar archive. "+
 		"For an array or gang, includes every job's results and a table of their parameters and metrics",
-		api.WithTarget(getJobResults), api.ReturnStream(api.TarType, api.Binary()))
+		api.WithTarget(getJobResults), api.ReturnStream(api.BinaryType, api.Binary()))
 }
 
 // getJobResults answers with one folder that has jobs.csv, and a folder with the results of each task. A task
@@ -58,7 +58,7 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 
 // streamJobResults answers with an archive that ends in a result list, which keeps its files out of later uploads.
 func streamJobResults(ctx context.Context, v *api.View, in *jobResultsInput, objectID string, write outputWriter) (*huma.StreamResponse, error) {
-	return v.StreamOutput(ctx, &in.RawConnection, api.TarType, objectID, func(ctx context.Context, w *stream.Response) error {
+	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, objectID, func(ctx context.Context, w *stream.Response) error {
 		return archive.WithResultList(w, func(w io.Writer) error { return write(ctx, w) })
 	})
 }

@@ -21,7 +21,7 @@ const gzipMagic = "\x1f\x8b"
 func registerUploads(r *api.Router) {
 	api.AddObject(r, "POST /uploads", "create-upload",
 		"Upload files for a new instance. Unused uploads are deleted after an hour", api.Once(storeUpload),
-		api.ReturnCreated, api.TakeStream("gzipped tar archive (max 1 GiB)", api.BinaryType))
+		api.ReturnCreated, api.TakeStream("gzipped tar archive (max 1 GiB)"))
 	api.AddObject(r, "GET /uploads/chunks", "get-upload-chunks",
 		"List the chunks of your recent uploads that this server has. The CLI uses this to send only what changed", getUploadChunks)
 }

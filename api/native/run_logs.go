@@ -65,7 +65,7 @@ func previousRun(v *api.View, inst *model.Instance) (*model.Run, error) {
 func registerLogs(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/logs", "get-instance-logs",
 		"Get an instance's logs. Logs are available until their retention period ends",
-		api.WithTarget(getLogs), api.ReturnStream("text/plain; charset=utf-8", &huma.Schema{Type: "string"}))
+		api.WithTarget(getLogs), api.ReturnStream(api.TextType, &huma.Schema{Type: "string"}))
 }
 
 // getLogs returns the output of a run. The run may have ended.
@@ -86,7 +86,7 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 		return nil, err
 	}
 	spec.LineNumbers = in.LineNumbers
-	return StreamLogs(ctx, v, &in.RawConnection, run, spec, "text/plain; charset=utf-8", hideSecrets)
+	return StreamLogs(ctx, v, &in.RawConnection, run, spec, api.TextType, hideSecrets)
 }
 
 // newLogFilter returns the filter that hides the secrets of a run from a reader; nil: the caller gets the log as it is.

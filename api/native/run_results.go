@@ -24,7 +24,7 @@ type runResultsInput struct {
 func registerRunResults(r *api.Router) {
 	api.AddRoute(r, "GET /runs/{id}/results", "get-run-results",
 		"Download a run's $BERTH_RESULTS directory as a tar archive. Also works for finished runs and deleted instances",
-		getRunResults, api.ReturnStream(api.TarType, api.Binary()))
+		getRunResults, api.ReturnStream(api.BinaryType, api.Binary()))
 }
 
 func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.StreamResponse, error) {
@@ -32,7 +32,7 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 	if err != nil {
 		return nil, err
 	}
-	return v.StreamOutput(ctx, &in.RawConnection, api.TarType, found.volume, func(ctx context.Context, w *stream.Response) error {
+	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, found.volume, func(ctx context.Context, w *stream.Response) error {
 		return found.write(ctx, w)
 	})
 }

@@ -86,7 +86,7 @@ func TestOnlyOwnersUseBackups(t *testing.T) {
 	for user, want := range map[string]int{"bob": 403, "adam": 403, "vera": 422} {
 		decode[api.Problem](t, r.requestAs(as(user), "POST", "instances", `{"name":"x","template":{"name":"kept"},"volume":"`+c.ID+`"}`), want)
 	}
-	wantProblem(t, r.requestAs(as("eve"), "PUT", files, "", "Content-Type", api.TarType), 409, model.CodeConflict, "read-only backup")
+	wantProblem(t, r.requestAs(as("eve"), "PUT", files, "", "Content-Type", api.BinaryType), 409, model.CodeConflict, "read-only backup")
 	if a := r.requestAs(as("adam"), "GET", files, ""); a.Status != 200 || len(agent.opened) != 1 || agent.opened[0].ImageDigest != digest {
 		t.Errorf("%d %s, after opening %+v", a.Status, a.Body, agent.opened)
 	}

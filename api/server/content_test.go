@@ -47,7 +47,7 @@ func TestMediaTypes(t *testing.T) {
 	wantProblem(t, patch(gzipped(t, body+strings.Repeat(" ", api.MaxBody-len(body)+1)), "Content-Encoding", "gzip"), 413, model.CodeMalformed)
 	wantProblem(t, patch(body, "Content-Encoding", "gzip"), 400, model.CodeMalformed, "gzip")
 	wantProblem(t, patch(body, "Content-Encoding", "br"), 415, model.CodeMalformed, "Content-Encoding")
-	wantProblem(t, r.request("POST", "images", "x", "Content-Type", api.TarType, "Content-Encoding", "gzip"), 415, model.CodeMalformed, "Content-Encoding")
+	wantProblem(t, r.request("POST", "images", "x", "Content-Type", api.BinaryType, "Content-Encoding", "gzip"), 415, model.CodeMalformed, "Content-Encoding")
 
 	key := decode[model.IssuedKey](t, r.request("POST", "keys", `{"user":"anna","kind":"user"}`), 201)
 	if me := decode[model.Identity](t, r.request("GET", "me", "", "Authorization", "bEARER "+key.Secret), 200); me.User != "anna" {

@@ -273,7 +273,7 @@ func TestUsage(t *testing.T) {
 	}
 
 	a := r.request("GET", "ledger?workspace=default&since=2026-01-02", "")
-	if a.Status != 200 || a.Header.Get("Content-Type") != api.NDJSON || a.Header.Get(http.TrailerPrefix+"X-Berth-Error") != "" {
+	if a.Status != 200 || a.Header.Get("Content-Type") != api.TextType || a.Header.Get(http.TrailerPrefix+"X-Berth-Error") != "" {
 		t.Fatalf("%d %v", a.Status, a.Header)
 	}
 	sum, rows := int64(0), bufio.NewScanner(bytes.NewReader(a.Body))

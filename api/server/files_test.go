@@ -100,11 +100,7 @@ func TestLogsFollow(t *testing.T) {
 			}
 		}
 	}
-	res, err := http.Get(s.url + api.BasePath + "/instances/one/logs?follow=true")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
+	res := s.download(t, "/instances/one/logs?follow=true", "TE", "trailers")
 	for _, text := range []string{"one\n", "two\n"} {
 		write <- text
 		got := make([]byte, len(text))
@@ -166,14 +162,14 @@ func TestFiles(t *testing.T) {
 		return err
 	}
 	a := r.request("GET", "instances/one/files?path=/work/data/", "")
-	if a.Status != 200 || !bytes.Equal(a.Body, big) || a.Header.Get("Content-Type") != api.TarType {
+	if a.Status != 200 || !bytes.Equal(a.Body, big) || a.Header.Get("Content-Type") != api.BinaryType {
 		t.Errorf("%d, %d bytes, %v", a.Status, len(a.Body), a.Header)
 	}
 	req, err := http.NewRequest("PUT", s.url+api.BasePath+"/instances/one/files?path=/work", bytes.NewReader(big))
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Header.Set("Content-Type", api.TarType)
+	req.Header.Set("Content-Type", "application/x-tar") // not in the document, but accepted
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
@@ -188,7 +184,7 @@ func TestFiles(t *testing.T) {
 	for _, path := range []string{"work", "", "%00"} {
 		wantProblem(t, r.request("GET", "instances/one/files?path="+path, ""), 422, model.CodeInvalid, "path")
 	}
-	wantProblem(t, r.request("PUT", "instances/one/files?path=/", "{}"), 415, model.CodeMalformed, api.TarType)
+	wantProblem(t, r.request("PUT", "instances/one/files?path=/", "{}"), 415, model.CodeMalformed, api.BinaryType)
 	agent.copyFrom = func(string, io.Writer) error { return model.Errorf(model.CodeNotFound, "no such file") }
 	wantProblem(t, r.request("GET", "instances/one/files?path=/nope", ""), 404, model.CodeNotFound, "no such file")
 }
@@ -203,11 +199,8 @@ func TestDownloadBreaksOff(t *testing.T) {
 		_, _ = io.WriteString(w, "half")
 		return errors.New("the disk is gone — line 1\nline 2")
 	}
-	res, err := http.Get(s.url + api.BasePath + "/instances/one/files?path=/x")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
+	const path = "/instances/one/files?path=/x"
+	res := s.download(t, path, "TE", "trailers")
 	text, err := io.ReadAll(res.Body)
 	if err != nil || string(text) != "half" {
 		t.Errorf("%q, %v", text, err)
@@ -216,19 +209,63 @@ func TestDownloadBreaksOff(t *testing.T) {
 		t.Errorf("trailer %s, want %s", got, want)
 	}
 
-	// A browser would show a download with a correct end as complete.
-	browser, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.url+api.BasePath+"/instances/one/files?path=/x", nil)
+	// These clients don't read trailers, so they would take a download with a correct end for a complete one.
+	for client, headers := range map[string][]string{
+		"a generated client": nil,
+		"a browser":          {"Sec-Fetch-Site", "same-origin", "TE", "trailers"},
+	} {
+		res := s.download(t, path, headers...)
+		if text, err := io.ReadAll(res.Body); err == nil || string(text) != "half" {
+			t.Errorf("%s gets %q, %v", client, text, err)
+		}
+	}
+}
+
+// Streams have generic media types, so a browser must not guess a type from what a user wrote.
+func TestBrowsersDontRunStreams(t *testing.T) {
+	r := newRig(t)
+	agent := r.withAgent()
+	s := r.serve(t)
+	r.running("one")
+	agent.copyFrom = func(_ string, w io.Writer) error {
+		_, err := io.WriteString(w, "<html><script>alert(1)</script>")
+		return err
+	}
+
+	for path, mediaType := range map[string]string{
+		"/instances/one/files?path=/x": "application/octet-stream",
+		"/ledger":                      "text/plain; charset=utf-8",
+	} {
+		res := s.download(t, path)
+		for name, want := range map[string]string{
+			"Content-Type":            mediaType,
+			"X-Content-Type-Options":  "nosniff",
+			"Content-Security-Policy": "sandbox",
+		} {
+			if got := res.Header.Get(name); got != want {
+				t.Errorf("%s: %s is %q, want %q", path, name, got, want)
+			}
+		}
+	}
+}
+
+// download sends a GET request with headers, given as names and values. The body is closed when the test ends.
+func (s *server) download(t *testing.T, path string, headers ...string) *http.Response {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.url+api.BasePath+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	browser.Header.Set("Sec-Fetch-Site", "same-origin")
-	if res, err = http.DefaultClient.Do(browser); err != nil {
+	for i := 0; i < len(headers); i += 2 {
+		req.Header.Set(headers[i], headers[i+1])
+	}
+
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
 		t.Fatal(err)
 	}
-	defer res.Body.Close()
-	if text, err := io.ReadAll(res.Body); err == nil || string(text) != "half" {
-		t.Errorf("a browser gets %q, %v", text, err)
-	}
+	t.Cleanup(func() { res.Body.Close() })
+	return res
 }
 
 func notebookTemplate() model.Template {

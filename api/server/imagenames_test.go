@@ -97,7 +97,7 @@ func TestImportNamesImage(t *testing.T) {
 		t.Errorf("lab/train:1 is %s, want the image that was imported on the worker", got)
 	}
 	agent.images = []model.NodeImage{latest}
-	decode[api.Page[model.NodeImage]](t, r.request("POST", "images", "x", "Content-Type", api.TarType), 201)
+	decode[api.Page[model.NodeImage]](t, r.request("POST", "images", "x", "Content-Type", api.BinaryType), 201)
 	if got := r.pinned("lab/train:1"); got != latest.Digest {
 		t.Errorf("lab/train:1 is %s, want the image that was imported last", got)
 	}

@@ -180,7 +180,7 @@ func TestImportStreams(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Header.Set("Content-Type", api.TarType)
+	req.Header.Set("Content-Type", api.BinaryType)
 	done := make(chan testResponse, 1)
 	go func() {
 		res, err := http.DefaultClient.Do(req)
@@ -219,11 +219,11 @@ func TestImportStreams(t *testing.T) {
 
 func TestImportRefusals(t *testing.T) {
 	r := newRig(t)
-	tar := []string{"Content-Type", api.TarType}
+	tar := []string{"Content-Type", api.BinaryType}
 	wantProblem(t, r.request("POST", "images", "x", tar...), 503, model.CodeUnavailable, "can't be reached")
 	agent := r.withAgent()
 	wantProblem(t, r.request("POST", "images?node=host2", "x", tar...), 404, model.CodeNotFound, "host2")
-	wantProblem(t, r.request("POST", "images", "{}"), 415, model.CodeMalformed, api.TarType)
+	wantProblem(t, r.request("POST", "images", "{}"), 415, model.CodeMalformed, api.BinaryType)
 	if agent.read.Load() != 0 {
 		t.Errorf("%d bytes of refused archives were read", agent.read.Load())
 	}
@@ -245,7 +245,7 @@ func TestImportGivenUp(t *testing.T) {
 	defer conn.Close()
 	const size = 64 << 20
 	if _, err := fmt.Fprintf(conn, "POST %s/images HTTP/1.1\r\nHost: x\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n",
-		api.BasePath, api.TarType, size); err != nil {
+		api.BasePath, api.BinaryType, size); err != nil {
 		t.Fatal(err)
 	}
 	sent := 0
@@ -272,7 +272,7 @@ func TestImportWaitsForTheReport(t *testing.T) {
 			report := agent.imported
 			agent.imported = func() {}
 			done := make(chan testResponse)
-			go func() { done <- r.request("POST", "images", "x", "Content-Type", api.TarType) }()
+			go func() { done <- r.request("POST", "images", "x", "Content-Type", api.BinaryType) }()
 			synctest.Wait()
 			if late {
 				wantProblem(t, <-done, 503, model.CodeUnavailable, "didn't report")

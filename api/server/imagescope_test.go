@@ -39,7 +39,7 @@ func TestRunsOfOthersDontNameImages(t *testing.T) {
 	}
 	stored := oci.Scope{Workspace: workspace, Owner: "eve"}.StoredName("docker.io/lab/train:1")
 	agent.images = []model.NodeImage{{Reference: stored, Digest: digestOf("e")}}
-	decode[api.Page[model.NodeImage]](t, r.requestAs(as("eve"), "POST", "images", "x", "Content-Type", api.TarType), 201)
+	decode[api.Page[model.NodeImage]](t, r.requestAs(as("eve"), "POST", "images", "x", "Content-Type", api.BinaryType), 201)
 	const body = `{"name":"%s","template":{"name":"demo"},"image":"lab/train:1"}`
 	decode[model.Instance](t, r.requestAs(as("eve"), "POST", "instances", fmt.Sprintf(body, "one")), 201)
 	all := append(agent.images, model.NodeImage{Reference: "evil.example/x:1", Digest: digestOf("e"), Pulled: true})
@@ -71,7 +71,7 @@ func TestImagesOfWorkspaces(t *testing.T) {
 		return digest
 	}
 	own := store(oci.Scope{Workspace: workspace, Owner: "eve"}, "e")
-	imported := decode[api.Page[model.NodeImage]](t, r.requestAs(as("eve"), "POST", "images", "x", "Content-Type", api.TarType), 201)
+	imported := decode[api.Page[model.NodeImage]](t, r.requestAs(as("eve"), "POST", "images", "x", "Content-Type", api.BinaryType), 201)
 	if imported.Items[0].Reference != "docker.io/library/demo:latest" {
 		t.Errorf("imported %+v", imported.Items[0])
 	}
@@ -84,7 +84,7 @@ func TestImagesOfWorkspaces(t *testing.T) {
 	wantProblem(t, r.requestAs(as("bob"), "POST", "instances", `{"name":"x","template":{"name":"demo"},"image":"demo@`+own.Digest+`"}`), 422, model.CodeInvalid)
 
 	shared := store(oci.Scope{Workspace: workspace}, "a")
-	decode[api.Page[model.NodeImage]](t, r.requestAs(as("adam"), "POST", "images", "x", "Content-Type", api.TarType), 201)
+	decode[api.Page[model.NodeImage]](t, r.requestAs(as("adam"), "POST", "images", "x", "Content-Type", api.BinaryType), 201)
 	if got := pinned("bob", "demo"); got != shared.Digest {
 		t.Errorf("bob runs %s, want the image of the workspace", got)
 	}
@@ -111,7 +111,7 @@ func TestImagesOfWorkspaces(t *testing.T) {
 		t.Errorf("a user outside of the workspace sees %d images of %d", n, len(all))
 	}
 	r.workspaceOf("zoe", "other")
-	wantProblem(t, r.requestAs(as("zoe"), "POST", "images?workspace=default", "x", "Content-Type", api.TarType), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(as("zoe"), "POST", "images?workspace=default", "x", "Content-Type", api.BinaryType), 404, model.CodeNotFound)
 	wantProblem(t, r.requestAs(as("zoe"), "DELETE", "images?reference=demo&workspace=default", ""), 404, model.CodeNotFound)
 	other := decode[model.Instance](t, r.requestAs(as("zoe"), "POST", "instances",
 		`{"name":"x","workspace":"other","template":{"name":"demo"},"start":false,"image":"demo"}`), 201)
@@ -142,7 +142,7 @@ func TestImportAfterTheMembership(t *testing.T) {
 		report()
 		r.As(model.RoleClusterAdmin, admin, &state.RemoveMember{Workspace: workspace, User: "eve"})
 	}
-	wantProblem(t, r.requestAs(as("eve"), "POST", "images", "x", "Content-Type", api.TarType), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(as("eve"), "POST", "images", "x", "Content-Type", api.BinaryType), 404, model.CodeNotFound)
 	if agent.removed != agent.images[0].Reference {
 		t.Errorf("the node removed %q, want the new image", agent.removed)
 	}
@@ -161,7 +161,7 @@ func TestImportsOfAUser(t *testing.T) {
 			<-hold // then the requests fail, because no report comes
 		}
 		for _, user := range []string{"eve", "eve", "eve", "bob"} {
-			go r.requestAs(as(user), "POST", "images", "x", "Content-Type", api.TarType)
+			go r.requestAs(as(user), "POST", "images", "x", "Content-Type", api.BinaryType)
 		}
 		synctest.Wait()
 		if n := sending.Load(); n != 3 {
@@ -186,7 +186,7 @@ func TestImagesInManyWorkspaces(t *testing.T) {
 		id := r.As(model.RoleMember, "eve", &state.CreateWorkspace{ID: "workspace-" + slug, Slug: slug}).Object
 		agent.images = []model.NodeImage{{Reference: oci.Scope{Workspace: id}.StoredName("docker.io/lab/train:1"), Digest: digestOf("e")}}
 		all = append(all, agent.images...)
-		answer := r.requestAs(as("eve"), "POST", "images?workspace="+slug, "x", "Content-Type", api.TarType)
+		answer := r.requestAs(as("eve"), "POST", "images?workspace="+slug, "x", "Content-Type", api.BinaryType)
 		if i < 4 {
 			decode[api.Page[model.NodeImage]](t, answer, 201)
 		} else {
@@ -203,7 +203,7 @@ func TestImportNamesNeededImages(t *testing.T) {
 	agent.images = []model.NodeImage{{Reference: scope.StoredName("docker.io/library/demo:latest"), Digest: digestOf("e"), Size: 1}}
 	wantNeeded := func(digests ...string) {
 		t.Helper()
-		decode[api.Page[model.NodeImage]](t, r.requestAs(as("eve"), "POST", "images", "x", "Content-Type", api.TarType), 201)
+		decode[api.Page[model.NodeImage]](t, r.requestAs(as("eve"), "POST", "images", "x", "Content-Type", api.BinaryType), 201)
 		if got := *agent.needed.Load(); !slices.Equal(got, digests) {
 			t.Errorf("the needed images are %v, want %v", got, digests)
 		}
@@ -221,7 +221,7 @@ func TestReplacedImageStaysForAWaitingInstance(t *testing.T) {
 	agent := r.withAgent()
 	importVersion := func(digest string) {
 		agent.images = []model.NodeImage{{Reference: name, Digest: digest, Size: 1}}
-		decode[api.Page[model.NodeImage]](t, r.request("POST", "images", "x", "Content-Type", api.TarType), 201)
+		decode[api.Page[model.NodeImage]](t, r.request("POST", "images", "x", "Content-Type", api.BinaryType), 201)
 	}
 	importVersion(digestOf("a"))
 	decode[model.Instance](t, r.request("POST", "instances", `{"name":"x","template":{"name":"demo"}}`), 201)
@@ -244,7 +244,7 @@ func TestImagesOfARemovedUser(t *testing.T) {
 	agent, eve := r.withAgent(), as("eve")
 	stored := oci.Scope{Workspace: workspace, Owner: "eve"}.StoredName("docker.io/lab/train:1")
 	agent.images = []model.NodeImage{{Reference: stored, Digest: digestOf("e")}}
-	decode[api.Page[model.NodeImage]](t, r.requestAs(eve, "POST", "images", "x", "Content-Type", api.TarType), 201)
+	decode[api.Page[model.NodeImage]](t, r.requestAs(eve, "POST", "images", "x", "Content-Type", api.BinaryType), 201)
 	r.mustRequestAs(eve, "POST", "instances", `{"name":"old","template":{"name":"demo"},"start":false,"image":"lab/train:1"}`)
 	r.mustRequestAs(eve, "DELETE", "instances/old", "")
 	r.request("DELETE", "users/eve", "")

@@ -28,7 +28,7 @@ func (r *rig) putTemplate(tmpl model.Template) {
 
 func pullEvents(t *testing.T, a testResponse) []model.PullEvent {
 	t.Helper()
-	if a.Status != 200 || a.Header.Get("Content-Type") != api.NDJSON {
+	if a.Status != 200 || a.Header.Get("Content-Type") != api.TextType {
 		t.Fatalf("%d %v %s", a.Status, a.Header, a.Body)
 	}
 	var events []model.PullEvent

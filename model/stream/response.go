@@ -46,12 +46,21 @@ func (r *Response) HasBegun() bool {
 }
 
 func (r *Response) begin() {
-	if !r.hasBegun {
-		r.hasBegun = true
-		r.Writer.Header().Set("Content-Type", r.ContentType)
-		r.Writer.Header().Set("Cache-Control", "no-store")
-		r.Writer.WriteHeader(http.StatusOK)
+	if r.hasBegun {
+		return
 	}
+	r.hasBegun = true
+
+	header := r.Writer.Header()
+	header.Set("Content-Type", r.ContentType)
+	header.Set("Cache-Control", "no-store")
+
+	// Streams carry what users wrote, under generic media types. A browser that took one for a page or a script would
+	// run it with the rights of whoever is signed in.
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Content-Security-Policy", "sandbox")
+
+	r.Writer.WriteHeader(http.StatusOK)
 }
 
 func (r *Response) flush() error { return http.NewResponseController(r.Writer).Flush() }

@@ -135,7 +135,7 @@ func (d apiDescriber) addSchema(path, parent string, v any, isRequest bool, oute
 		d.addSchema(path+"."+name, path, property, isRequest, outer)
 		d.addRequirement(path+"."+name, path, slices.Contains(as[[]any](schema["required"]), any(name)), isRequest)
 	}
-	for _, key := range []string{"items", "additionalProperties"} {
+	for _, key := range []string{"items", "additionalProperties", "contentSchema"} {
 		if inner := as[object](schema[key]); inner != nil {
 			d.addSchema(path+"[]", path, inner, isRequest, outer)
 		}

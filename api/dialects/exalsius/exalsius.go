@@ -32,6 +32,7 @@ const (
 	nodesPath     = "/v1/nodes"
 	sshKeysPath   = "/v1/management/ssh-keys"
 	problemType   = "application/problem+json"
+	ndjsonType    = "application/x-ndjson"
 )
 
 func register(r *api.Router) {
@@ -47,7 +48,7 @@ func register(r *api.Router) {
 	api.AddRoute(r, "POST "+workspacePath+"/start", "startWorkspace", "Start a workspace", commandHandler(native.StartCommand), errors)
 	api.AddRoute(r, "POST "+workspacePath+"/stop", "stopWorkspace", "Stop a workspace", commandHandler(native.StopCommand), errors)
 	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs", "Stream workspace logs", api.WithTarget(getLogs), errors,
-		api.ReturnContent("one JSON object per line", api.NDJSON, api.SchemaOf[Line](r)))
+		api.ReturnContent("one JSON object per line", ndjsonType, api.SchemaOf[Line](r)))
 	api.AddRoute(r, "GET /v1/management/workspace-templates", "listWorkspaceTemplates", "List all workspace templates", listTemplates, errors)
 	api.AddRoute(r, "GET "+sshKeysPath, "listSshKeys", "List your SSH keys", listSSHKeys, errors)
 	api.AddRoute(r, "POST "+sshKeysPath, "addSshKey", "Add an SSH key for your workspaces", api.WithTarget(addSSHKey), api.ReturnCreated, errors)

@@ -48,7 +48,7 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 			Timestamp: v.Now().UTC().Truncate(time.Microsecond)}}
 	}
 	return native.StreamLogs(ctx, v, &in.RawConnection, run,
-		model.LogSpec{Follow: in.Follow, Tail: in.Tail, Timestamps: true}, api.NDJSON, toLines)
+		model.LogSpec{Follow: in.Follow, Tail: in.Tail, Timestamps: true}, ndjsonType, toLines)
 }
 
 // maxLine is the number of bytes after which a line without a newline is sent in parts.
