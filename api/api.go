@@ -26,6 +26,9 @@ const BasePath = "/berth/v1"
 // MaxBody limits all request bodies except streamed ones.
 const MaxBody = 1 << 20
 
+// MaxBodyWithDiscarded limits a body that can have Dialect.DiscardedFields. MaxBody still applies to its other fields.
+const MaxBodyWithDiscarded = 32 << 20
+
 // Cluster is the part of the cluster that the API needs. All methods are safe for concurrent
 // use.
 type Cluster interface {

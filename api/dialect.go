@@ -30,6 +30,13 @@ type Dialect struct {
 	UnknownPath string
 	// Streams are the routes whose responses last until the caller ends them.
 	Streams []string
+	// DiscardedFields lists, by route, the top-level fields of a request body that berth has no use for. They're dropped
+	// while the body arrives, so these routes accept up to MaxBodyWithDiscarded bytes. Routes are written as for
+	// AddRoute, but without a trailing slash.
+	DiscardedFields map[string][]string
+	// Completions are the routes that report the end of something that an earlier request started. They have a rate limit
+	// of their own, so a client that has used up its requests can still release what it holds.
+	Completions []string
 	// Register adds the dialect's operations, each with AddRoute.
 	Register func(*Router)
 	// ErrorResponse returns the dialect's form of a problem.

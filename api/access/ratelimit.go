@@ -2,6 +2,7 @@ package access
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"net/http"
 	"sync"
@@ -118,7 +119,20 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 	if caller.Workspace != "" {
 		rates = append(rates, namedRate{&g.workspaceLimiter, names[0]})
 	}
+	if r.Context().Value(completionKey{}) != nil {
+		for i := range rates {
+			rates[i].name = "completion reports from " + rates[i].name
+		}
+	}
 	return rates
+}
+
+type completionKey struct{}
+
+// WithCompletion marks a request that reports the end of something that an earlier request started. Such requests are
+// counted apart from the caller's others, at the same rate, so there's one available for every start that was allowed.
+func WithCompletion(ctx context.Context) context.Context {
+	return context.WithValue(ctx, completionKey{}, true)
 }
 
 // Limit returns CodeTooManyRequests if the caller of a request has too many connections, or sends too many requests.

@@ -84,7 +84,12 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 			fmt.Sprintf("unsupported Content-Encoding %.40q. Send the body uncompressed", coding), nil)
 	}
 	if !isStreamed {
-		if req.Body, err = readBody(w, r); err != nil {
+		if fields := discardedFields(req.Dialect, pattern); fields != nil {
+			req.Body, err = a.readBodyWithout(w, r, fields)
+		} else {
+			req.Body, err = readBody(w, r)
+		}
+		if err != nil {
 			return err
 		}
 		r.Body = io.NopCloser(bytes.NewReader(req.Body))
@@ -110,11 +115,16 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 			body, err = io.ReadAll(http.MaxBytesReader(w, plain, limit))
 		}
 	}
+	return checkBody(body, err)
+}
+
+// checkBody takes the result of reading a body, and returns the body or the error for the client.
+func checkBody(body []byte, err error) ([]byte, error) {
 	var tooLarge *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLarge):
 		return nil, api.NewProblem(http.StatusRequestEntityTooLarge, model.CodeMalformed,
-			fmt.Sprintf("request body too large (max %s)", words.Bytes(limit)), nil)
+			fmt.Sprintf("request body too large (max %s)", words.Bytes(tooLarge.Limit)), nil)
 	case err != nil:
 		return nil, model.Errorf(model.CodeMalformed, "can't read request body: %v", err)
 	case !model.IsWithinJSONDepth(body):

@@ -31,6 +31,9 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 		recorder := &statusRecorder{ResponseWriter: w}
 		start := time.Now()
 		defer a.finishRequest(recorder, r, start)
+		if isCompletion(mux, r, req.Dialect) {
+			r = r.WithContext(access.WithCompletion(r.Context()))
+		}
 		if err := a.Gate.Limit(r); err != nil {
 			api.WriteError(recorder, r, err)
 			return
@@ -83,6 +86,16 @@ func routeOf(pattern string) string {
 		return path
 	}
 	return pattern
+}
+
+// isCompletion reports whether a request is for one of the dialect's Completions. The dialect may be nil.
+func isCompletion(mux *http.ServeMux, r *http.Request, dialect *api.Dialect) bool {
+	if dialect == nil {
+		return false
+	}
+
+	_, pattern := mux.Handler(r)
+	return slices.Contains(dialect.Completions, pattern)
 }
 
 // isLongLived reports whether the client decides how long a request lasts.

@@ -9,6 +9,9 @@ import (
 	"berth/api"
 )
 
+// payloadFields carry an app's own data, such as whole prompts with their images. berth doesn't store them.
+var payloadFields = []string{"metadata", "input_data", "output_data", "error"}
+
 // Dialect returns the routes and the error format.
 func Dialect() *api.Dialect {
 	return &api.Dialect{
@@ -18,6 +21,13 @@ func Dialect() *api.Dialect {
 		FieldNames: strings.NewReplacer("_budget_micro_usd", "_budget_usd", "user_daily_budget:",
 			"user_daily_budget_usd:", "_cost_micro_usd", "_cost_usd", "cost_micro_usd", "cost_usd",
 			"input_micro_usd_per_million_tokens", "input_cost_per_token", "output_micro_usd_per_million_tokens", "output_cost_per_token"),
+		DiscardedFields: map[string][]string{
+			"POST /v1/runs":                       payloadFields,
+			"POST /v1/runs/{id}/end":              payloadFields,
+			"POST /v1/runs/{id}/steps":            payloadFields,
+			"PATCH /v1/runs/{id}/steps/{step_id}": payloadFields,
+		},
+		Completions: []string{"POST /v1/runs/{id}/end", "PATCH /v1/runs/{id}/steps/{step_id}"},
 	}
 }
 

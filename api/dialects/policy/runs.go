@@ -21,6 +21,9 @@ import (
 // lease expires.) Some callers send a request every second, and each renewal is an entry in the Raft log.
 const renewAfter = time.Hour
 
+// commitTimeout is how long a handler waits for a command that has to outlive the request.
+const commitTimeout = time.Minute
+
 // codeRunEnded denies a step (such as a call of a language model) because its run has already ended.
 const codeRunEnded model.Code = "RUN_ALREADY_ENDED"
 
@@ -85,7 +88,7 @@ func (t RunTarget) Find(v *api.View) (*model.Run, error) {
 type endPolicyInput struct {
 	RunTarget
 	Body struct {
-		Status string `json:"status" required:"true" enum:"COMPLETED,FAILED"`
+		Status string `json:"status" required:"true" enum:"COMPLETED,FAILED,BLOCKED" doc:"BLOCKED means that a step was denied, and is recorded as FAILED"`
 	}
 }
 
@@ -111,10 +114,19 @@ type runList struct {
 }
 
 func startRun(ctx context.Context, v *api.View, w *model.Workspace, in *startPolicyInput) (*runAnswer, error) {
-	res, err := v.Propose(ctx, &state.StartExternal{Workspace: w.ID, User: in.Body.User})
+	res, err := proposeDetached(ctx, v, &state.StartExternal{Workspace: w.ID, User: in.Body.User})
 	if err != nil {
 		return nil, err
 	}
+
+	// A client that has hung up never learns the run's ID, so nobody would end the run. With an Idempotency-Key, the
+	// client can still get the ID by retrying.
+	if ctx.Err() != nil && api.RequestOf(ctx).IdempotencyKey == nil {
+		if err := finishRun(ctx, v, res.Run, model.PhaseFailed); err != nil {
+			return nil, err
+		}
+	}
+
 	run, err := v.FindRun(res.Run)
 	if err != nil {
 		return nil, err
@@ -155,21 +167,40 @@ func getRun(ctx context.Context, v *api.View, run *model.Run, _ *RunTarget) (*ap
 	return &api.Response[runDetails]{Body: detailsOf(v, cmp.Or(v.Run(run.ID), run))}, nil
 }
 
-// endRun also succeeds for a run that has already ended, for example because its lease has expired. If endRun failed,
-// Pikarc's client would report that error instead of the result of the program.
+// endRun must accept everything that Pikarc's SDK sends. The SDK ignores the response and never retries, so a refusal
+// would leave the run holding its concurrency slot until its lease expires.
 func endRun(ctx context.Context, v *api.View, run *model.Run, in *endPolicyInput) (*endAnswer, error) {
-	phase := model.PhaseSucceeded
-	if in.Body.Status == "FAILED" {
-		phase = model.PhaseFailed
+	phase := model.PhaseFailed
+	if in.Body.Status == "COMPLETED" {
+		phase = model.PhaseSucceeded
 	}
-	if _, err := v.Propose(ctx, &state.EndExternal{Run: run.ID, Phase: phase}); err != nil && model.CodeOf(err) != model.CodeConflict {
+	if err := finishRun(ctx, v, run.ID, phase); err != nil {
 		return nil, err
 	}
+
 	run = cmp.Or(v.Run(run.ID), run)
 	out := &endAnswer{}
 	out.Body.ID, out.Body.EndedAt = run.ID, api.NilIfZero(run.Times.Ended)
 	out.Body.Status, _ = statusOf(v, run)
 	return out, nil
+}
+
+// finishRun ends a run. It also succeeds if the run has already ended, for example because its lease has expired.
+func finishRun(ctx context.Context, v *api.View, id string, phase model.Phase) error {
+	_, err := proposeDetached(ctx, v, &state.EndExternal{Run: id, Phase: phase})
+	if model.CodeOf(err) == model.CodeConflict {
+		return nil
+	}
+	return err
+}
+
+// proposeDetached proposes a command and waits for its result, even if the client hangs up. The SDK hangs up whenever
+// the app cancels a task.
+func proposeDetached(ctx context.Context, v *api.View, cmd state.Command) (state.Result, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commitTimeout)
+	defer cancel()
+
+	return v.Propose(ctx, cmd)
 }
 
 // renewLease renews the lease of a running run if the caller may do so and the lease is older than

@@ -109,7 +109,7 @@ func endStep(ctx context.Context, v *api.View, run *model.Run, in *endStepInput)
 	}
 	cmd := &state.EndStep{Run: run.ID, ID: model.CanonicalID(in.Step), Cost: reported,
 		PromptTokens: orZero(b.PromptTokens), CompletionTokens: orZero(b.CompletionTokens)}
-	res, err := v.Propose(ctx, cmd)
+	res, err := proposeDetached(ctx, v, cmd)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,147 @@
+package server
+
+import (
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/api"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// largeBodyTimeout is the time that a client has to send a body with discarded fields. It's enough for
+// api.MaxBodyWithDiscarded at 1 Mbit/s.
+const largeBodyTimeout = 5 * time.Minute
+
+var errKeptTooLarge = errors.New("the fields that aren't discarded are too large")
+
+// discardedFields returns the fields to drop from the bodies of a mux pattern, or nil. The dialect may be nil.
+func discardedFields(dialect *api.Dialect, pattern string) []string {
+	if dialect == nil {
+		return nil
+	}
+	return dialect.DiscardedFields[strings.TrimSuffix(pattern, "/{$}")]
+}
+
+// readBodyWithout is like readBody, but empties the values of some top-level fields. Their contents are never held in
+// memory.
+func (a *API) readBodyWithout(w http.ResponseWriter, r *http.Request, fields []string) ([]byte, error) {
+	// Connections without deadlines, such as test recorders, return an error here.
+	control := http.NewResponseController(w)
+	_ = control.SetReadDeadline(time.Now().Add(largeBodyTimeout))
+	defer func() { _ = control.SetReadDeadline(time.Time{}) }()
+
+	filter := &fieldFilter{discard: fields, kept: []byte{}}
+	err := a.copyLargeBody(filter, w, r)
+	if errors.Is(err, errKeptTooLarge) {
+		detail := fmt.Sprintf("request body too large (max %s, not counting %s)", words.Bytes(api.MaxBody), strings.Join(fields, ", "))
+		return nil, api.NewProblem(http.StatusRequestEntityTooLarge, model.CodeMalformed, detail, nil)
+	}
+	return checkBody(filter.kept, err)
+}
+
+// copyLargeBody writes the decompressed body to dst. The size limit applies before and after decompression.
+func (a *API) copyLargeBody(dst io.Writer, w http.ResponseWriter, r *http.Request) error {
+	body := http.MaxBytesReader(w, r.Body, api.MaxBodyWithDiscarded)
+	if !strings.HasSuffix(r.Header.Get("Content-Encoding"), "gzip") {
+		_, err := io.Copy(dst, body)
+		return err
+	}
+
+	plain, err := gzip.NewReader(body)
+	if err != nil {
+		return err
+	}
+	size, err := io.Copy(dst, http.MaxBytesReader(w, plain, api.MaxBodyWithDiscarded))
+
+	// Discarded bytes normally don't count against the rate limit, because they cost the client as much as the server.
+	// That isn't true of compressed ones.
+	a.Gate.ChargeBody(r, int(size))
+	return err
+}
+
+// fieldFilter is a writer that collects a JSON object, and empties each string, array or object that is the value of
+// a discarded field. It only tracks strings and brackets, and leaves validating the result to the parser.
+// encoding/json can't do this job, because its decoder buffers each string in full.
+type fieldFilter struct {
+	discard []string // names of top-level fields
+	kept    []byte   // at most api.MaxBody bytes
+
+	depth    int  // number of open objects and arrays
+	inString bool // a string is open
+	escaped  bool // the previous byte was a backslash that starts an escape sequence
+
+	stringStart  int  // offset in kept of the latest string's contents
+	nameMatches  bool // the latest string is the name of a discarded field
+	discardsNext bool // the next value belongs to a discarded field
+	skipping     bool // a discarded value is open
+}
+
+// Write implements io.Writer. It fails with errKeptTooLarge once the result exceeds api.MaxBody.
+func (f *fieldFilter) Write(p []byte) (int, error) {
+	for i, c := range p {
+		if f.skipping {
+			f.track(c)
+			if f.inString || f.depth > 1 {
+				continue
+			}
+
+			// This quote or bracket closes the value.
+			f.skipping = false
+			f.kept = append(f.kept, c)
+		} else {
+			f.keep(c)
+		}
+
+		if len(f.kept) > api.MaxBody {
+			return i, errKeptTooLarge
+		}
+	}
+	return len(p), nil
+}
+
+// keep handles a byte that isn't inside a discarded value.
+func (f *fieldFilter) keep(c byte) {
+	wasInString := f.inString
+	f.track(c)
+
+	switch {
+	case wasInString:
+		if !f.inString {
+			f.nameMatches = slices.Contains(f.discard, string(f.kept[f.stringStart:]))
+		}
+	case c == ' ' || c == '\t' || c == '\r' || c == '\n':
+		// Whitespace can separate a name, its colon and its value.
+	case f.discardsNext && (c == '"' || c == '[' || c == '{'):
+		f.discardsNext = false
+		f.skipping = true
+	case c == '"':
+		f.stringStart = len(f.kept) + 1
+	default:
+		f.discardsNext = c == ':' && f.depth == 1 && f.nameMatches
+	}
+
+	f.kept = append(f.kept, c)
+}
+
+// track updates the position in the JSON syntax for the next byte.
+func (f *fieldFilter) track(c byte) {
+	switch {
+	case f.escaped:
+		f.escaped = false
+	case c == '"':
+		f.inString = !f.inString
+	case f.inString:
+		f.escaped = c == '\\'
+	case c == '{' || c == '[':
+		f.depth++
+	case c == '}' || c == ']':
+		f.depth--
+	}
+}
