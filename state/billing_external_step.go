@@ -39,10 +39,18 @@ func (c *StartStep) apply(t *entryTx) error {
 	if err := checkNewID("step", c.ID, m.FindStep(c.ID)); err != nil {
 		return err
 	}
+
+	// Clients don't report the calls that they cancel. So that those can't block a long run for good, a new step
+	// replaces an abandoned one.
 	if len(m.Steps) >= model.MaxOpenSteps {
-		return model.Errorf(model.CodeConflict, "too many open steps (%d) in external run %s", len(m.Steps), run.ID).
-			Advise("Report the cost of finished steps first")
+		abandoned := m.AbandonedStep(t.at)
+		if abandoned == nil {
+			return model.Errorf(model.CodeConflict, "too many open steps (%d) in external run %s", len(m.Steps), run.ID).
+				Advise("Report the cost of finished steps first")
+		}
+		t.books().EndStep(run.ID, abandoned, model.StepUsage{})
 	}
+
 	// A quota limits the size of a user's objects in the state. EndStep may add a record of the cost, which the quota
 	// must not refuse. So the quota is checked now, through t.grown.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})

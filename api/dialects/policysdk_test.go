@@ -77,6 +77,28 @@ func TestPolicyClientHangsUp(t *testing.T) {
 	}
 }
 
+// The SDK never reports a call that the app has canceled, for example after a timeout.
+func TestPolicyCanceledCallsExpire(t *testing.T) {
+	r := newRig(t)
+	r.now = func() time.Time { return r.At }
+	steps := "/v1/runs/" + r.startExternalRun(`{}`) + "/steps"
+	oldest := r.created(r.request("POST", steps, modelCall))
+	startedAt := r.At
+
+	var newest string
+	for range model.MaxOpenSteps - 1 {
+		newest = r.created(r.request("POST", steps, modelCall))
+	}
+
+	r.At = startedAt.Add(model.StepReservation - 2*time.Second)
+	wantStatus(t, "a step just within the hour", r.request("POST", steps, modelCall), 409)
+
+	r.At = startedAt.Add(model.StepReservation)
+	wantStatus(t, "a step after an hour", r.request("POST", steps, modelCall), 201)
+	wantStatus(t, "a report of the oldest step", r.request("PATCH", steps+"/"+oldest, `{}`), 404)
+	wantStatus(t, "a report of a newer step", r.request("PATCH", steps+"/"+newest, `{}`), 200)
+}
+
 func TestPolicyRateLimitedClientCanFinish(t *testing.T) {
 	r := newRig(t)
 	key := r.limitedKey()

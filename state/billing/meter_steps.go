@@ -19,6 +19,7 @@ type Step struct {
 	Generation uint64    `cbor:"5,keyasint,omitempty"` // which of the workspace's spending limits counts the step
 	ExpiresAt  time.Time `cbor:"6,keyasint,omitzero"`  // end of the reservation; zero: nothing is reserved
 	Released   int64     `cbor:"7,keyasint,omitempty"` // the estimated cost, after the end of the reservation
+	StartedAt  time.Time `cbor:"8,keyasint,omitzero"`
 }
 
 // Estimate returns the estimated cost, in micro-USD.
@@ -34,6 +35,14 @@ func (m *Meter) FindStep(id string) *Step {
 	return nil
 }
 
+// AbandonedStep returns the oldest open step if it started at least model.StepReservation before now, or else nil.
+func (m *Meter) AbandonedStep(now time.Time) *Step {
+	if len(m.Steps) == 0 || now.Sub(m.Steps[0].StartedAt) < model.StepReservation {
+		return nil
+	}
+	return &m.Steps[0]
+}
+
 // StartStep reserves the estimated cost of a step of an active run, or returns the denial of the
 // first budget that doesn't pay for the step.
 func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Error {
@@ -45,7 +54,7 @@ func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Erro
 			return l.stepDenial(b, scope.workspace, estimate)
 		}
 	}
-	s := Step{ID: id, Model: modelName, Reserved: estimate, Day: day, Generation: scope.generation()}
+	s := Step{ID: id, Model: modelName, Reserved: estimate, Day: day, Generation: scope.generation(), StartedAt: b.at}
 	if estimate > 0 {
 		s.ExpiresAt = b.at.Add(model.StepReservation)
 	}
