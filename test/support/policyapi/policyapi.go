@@ -49,12 +49,6 @@ type Response struct {
 		Outcome string
 		Reason  model.Code
 	}
-	EndedAt string  `json:"ended_at"`
-	Cost    float64 `json:"cost_usd"`
-	Today   struct {
-		Total  float64 `json:"total_usd"`
-		Tokens int64   `json:"total_tokens"`
-	}
 	Detail string // of an error
 }
 
@@ -91,7 +85,7 @@ func (c *Client) Send(ctx context.Context, method, path string, body map[string]
 	}
 	if res.StatusCode >= 300 {
 		code := map[int]model.Code{http.StatusServiceUnavailable: model.CodeUnavailable}[res.StatusCode]
-		return nil, model.Errorf(cmp.Or(code, model.CodeInvalid), "%s %s %s: %s: %s", method, path, text, res.Status, r.Detail)
+		return nil, model.Errorf(cmp.Or(code, model.CodeInvalid), "%s %s %.200s: %s: %s", method, path, text, res.Status, r.Detail)
 	}
 	return &r, nil
 }
