@@ -2,11 +2,13 @@ package dialects_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
 	"berth/api/access"
 	"berth/api/dialects/crud"
+	"berth/model"
 )
 
 // A missing or invalid key gives 401 in the dialect's format.
@@ -56,5 +58,37 @@ func TestCRUDIsDescribed(t *testing.T) {
 	}
 	if operations != 17 {
 		t.Errorf("%d operations are described", operations)
+	}
+}
+
+// PraisonAI's client takes 401 for a failed login, and 403 for a workspace of others.
+func TestPraisonAIClientAfterRemoval(t *testing.T) {
+	r := newRig(t)
+	key := decode[model.IssuedKey](t, r.request("POST", "keys", `{"kind":"user","user":"ann"}`), 201)
+	workspace := "/api/v1/workspaces/" + r.View().DefaultWorkspace().ID
+	want := func(path string, status int) {
+		t.Helper()
+		if a := r.request("GET", path, "", "Authorization", "Bearer "+key.Secret); a.Status != status {
+			t.Errorf("%s: %d %s, want %d", path, a.Status, a.Body, status)
+		}
+	}
+	r.request("POST", workspace+"/members", `{"user_id":"ann"}`)
+	want(workspace, 200)
+	r.request("DELETE", workspace+"/members/ann", "")
+	want(workspace, 403)
+	want("/api/v1/workspaces", 200)
+}
+
+// PraisonAI's client can't request further pages, so the default page for the client is longer than for callers
+// that send an offset.
+func TestCRUDPageSize(t *testing.T) {
+	r := newRig(t)
+	for n := range 50 { // and the default workspace
+		decode[crud.Workspace](t, r.request("POST", crudBase, fmt.Sprintf(`{"name":"team %d"}`, n)), 201)
+	}
+	for query, want := range map[string]int{"": 50, "?offset=0": 10, "?offset=45": 6, "?limit=100": 51, "?limit=20&offset=0": 20, "?limit=3": 3} {
+		if all := decode[[]crud.Workspace](t, r.request("GET", crudBase+"/"+query, ""), 200); len(all) != want {
+			t.Errorf("%q: %d workspaces, want %d", query, len(all), want)
+		}
 	}
 }
