@@ -2,60 +2,62 @@ package e2e
 
 import (
 	"context"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"berth/model"
-	testdaemon "berth/test/support/daemon"
-	"berth/test/support/ports"
 	"berth/test/support/published"
 	"berth/test/support/tier"
 )
 
-// TestExalsiusClientsAsPublished checks that clients that a code generator made from the published
-// exalsius documents can create, use and delete a workspace. The clients refuse responses that differ
-// from their document. The newest client also repeats what exalsius' command line does.
-func TestExalsiusClientsAsPublished(t *testing.T) {
+// TestExalsiusPython runs the guide's example with exalsius's Python client, then checks the rest of the guide's section.
+func TestExalsiusPython(t *testing.T) {
 	tier.Full(t, "clients")
 	t.Parallel()
-	dir := exalsiusClients(t)
-	address := ports.Reserve(t)
-	d := newDaemon(t, "--http-listen", address, "--node-cpu-milli", "16000", "--node-memory-mib", "65536", "--node-storage-mib", "409600")
-	d.Up()
-	d.Prepare()
-	d.jupyter("--name", "quay.io/jupyter/pytorch-notebook:cuda12-latest")
-	d.Run("member", "add", "ada")
-	sshKey := filepath.Join(dir, "key")
-	runIn(t, dir, nil, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", sshKey)
-	env := []string{
-		"BERTH_URL=http://" + address, "BERTH_KEY=" + testdaemon.RunJSON[model.IssuedKey](d.Daemon, "key", "create", "notebooks", "--user", "ada").Secret,
-		"SSH_KEY=" + sshKey, "IMAGE=" + testdaemon.ImageName,
-	}
-	runIn(t, dir, append(env, "VERSION=1.23.0"), "node", "1.23.0/life.js")
-	runIn(t, dir, append(env, "VERSION=1.46.0"), "node", "1.46.0/life.js")
-	runIn(t, dir, append(env, "VERSION=1.46.0"), "node", "1.46.0/deploy.js")
+	u := newSDKUser(t)
+	u.pipInstall("exalsius-api-client")
+	u.Up()
+	u.Prepare()
+	u.jupyter("--name", "quay.io/jupyter/pytorch-notebook:cuda12-latest")
+
+	u.Run("workspace", "create", "vision")
+	u.Run("member", "add", "anna")
+	u.Run("member", "add", "anna", "--workspace", "vision")
+	u.key = u.createKey("--all", "--user", "anna")
+
+	printed := u.python(u.example("import exalsius_api_client"))
+	phase, url, _ := strings.Cut(strings.TrimSpace(printed), "\n")
+	equal(t, "the notebook's status", phase, "RUNNING")
+	status, _ := get(t, url)
+	equal(t, "the status of "+url, status, http.StatusOK)
+
+	u.runChecks("exalsius/checks.py", u.remoteURL, u.key)
 }
 
-// exalsiusClients generates a client from each published document. The programs that use a client are in
-// the folder of its version.
-func exalsiusClients(t *testing.T) (dir string) {
-	t.Helper()
-	dir = t.TempDir()
+// TestExalsiusClientAsPublished checks that a client generated from version 1.23 of exalsius's spec can create, use
+// and delete a workspace. The client rejects responses that differ from the spec.
+func TestExalsiusClientAsPublished(t *testing.T) {
+	tier.Full(t, "clients")
+	t.Parallel()
+	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("../dialects/exalsius")); err != nil {
 		t.Fatal(err)
 	}
+	published.Copy(t, "exalsius-1.23.0-workspaces.json", filepath.Join(dir, "spec.json"))
 	runIn(t, dir, nil, "npm", "ci", "--no-audit", "--no-fund")
-	for _, c := range []struct{ version, document, project string }{
-		{"1.23.0", "exalsius-1.23.0-workspaces.json", "tsconfig.json"}, {"1.46.0", "exalsius-1.46.0-full.json", "tsconfig.deploy.json"},
-	} {
-		published.Copy(t, c.document, filepath.Join(dir, "spec.json"))
-		runIn(t, dir, nil, "npm", "run", "generate")
-		runIn(t, dir, nil, "npx", "tsc", "--project", c.project, "--outDir", c.version)
-	}
-	return dir
+	runIn(t, dir, nil, "npm", "run", "build")
+
+	d := newDaemon(t, "--node-cpu-milli", "16000", "--node-memory-mib", "65536", "--node-storage-mib", "409600")
+	d.Up()
+	d.jupyter("--name", "quay.io/jupyter/pytorch-notebook:cuda12-latest")
+
+	env := []string{"BERTH_URL=http://" + d.HTTP, "BERTH_KEY=" + d.Key("ada", model.RoleMember)}
+	runIn(t, dir, env, "node", "built/life.js")
 }
 
 // runIn runs a program in a folder, for at most three minutes.

@@ -9,7 +9,7 @@ type Workspace = DescribeWorkspaceResponse['workspace'];
 
 client.setConfig({
   baseUrl: `${process.env.BERTH_URL}/v1`,
-  headers: { Authorization: `Bearer ${process.env.BERTH_KEY}`, 'User-Agent': `OpenAPI-Generator/${process.env.VERSION}/python` },
+  headers: { Authorization: `Bearer ${process.env.BERTH_KEY}`, 'User-Agent': 'OpenAPI-Generator/1.23.0/python' },
 });
 
 // waitFor returns a workspace when it has a status. The test that runs the program limits the time.

@@ -32,10 +32,8 @@ async function life() {
   const running = await waitFor(path.workspace_id, 'RUNNING');
   assert.equal(running.resources.gpu_type, 'A100');
   assert.deepEqual(running.template.variables?.notebook_port, '8888');
-  // The name of the address depends on the version.
-  const access = running.access_information?.[0] as { external_ip?: string; external_ips?: string[]; port_number: number; access_description: string };
-  const address = access.external_ip ?? access.external_ips?.[0];
-  assert.equal((await fetch(`http://${address}:${access.port_number}/api`)).status, 200);
+  const access = running.access_information?.[0] as { external_ip: string; port_number: number; access_description: string };
+  assert.equal((await fetch(`http://${access.external_ip}:${access.port_number}/api`)).status, 200);
   assert.equal((await fetch(access.access_description)).status, 200, 'the page with its token');
   const listed = await listWorkspaces({ query: { cluster_id }, throwOnError: true });
   assert.deepEqual([listed.data.total, listed.response.headers.get('X-Total-Count')], [1, '1']);
