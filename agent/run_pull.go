@@ -59,6 +59,7 @@ func (w *worker) pullImage(ctx context.Context, in input) {
 	w.progress.reason = "" // otherwise reportDelay skips the report: ensureImage has used the same reason
 	w.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image)
 	w.startTask(ctx, &w.prepareTask, pullTimeout, func(ctx context.Context) func(input) {
+		start := time.Now()
 		reference, doneBytes, err := w.agent.images.PullForRun(ctx, assignment)
 		if err != nil {
 			return func(in input) {
@@ -69,6 +70,8 @@ func (w *worker) pullImage(ctx context.Context, in input) {
 				w.handlePullError(in, err)
 			}
 		}
+
+		w.agent.countPull(time.Since(start))
 		return func(input) { w.setImage(reference) }
 	})
 }

@@ -32,6 +32,9 @@ func (a *Agent) measure(ctx context.Context) {
 // Samples returns the latest samples of this host's devices.
 func (a *Agent) Samples(ctx context.Context) ([]gpu.Sample, error) { return a.meter.Samples(ctx) }
 
+// LatestSamples is like Samples, but never waits for the driver. It returns nil if there are no recent samples.
+func (a *Agent) LatestSamples() []gpu.Sample { return a.meter.Latest() }
+
 // RunSamples returns the latest measurements of all running containers, in order of run.
 func (a *Agent) RunSamples(context.Context) ([]model.RunSample, error) {
 	list := a.meter.RunSamples()

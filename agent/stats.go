@@ -1,5 +1,7 @@
 package agent
 
+import "time"
+
 // Stats counts the work of an agent since New.
 type Stats struct {
 	Starts         uint64 // started containers
@@ -12,6 +14,9 @@ type Stats struct {
 	ReportFailures uint64 // failed batches, which were sent again
 	Runs           int    // current number of runs, and of containers whose runs aren't known yet
 	Orphans        int    // containers without an assignment, left running for an operator
+
+	Pulls    uint64        // completed pulls of images that runs were waiting for
+	PullTime time.Duration // total duration of those pulls
 }
 
 // Stats returns the current counters.
@@ -28,4 +33,13 @@ func (a *Agent) count(counter *uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	*counter++
+}
+
+// countPull records a completed pull. The run's phase can't tell whether there was one, because every run is in the
+// phase pulling while it's being prepared.
+func (a *Agent) countPull(took time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.stats.Pulls++
+	a.stats.PullTime += took
 }

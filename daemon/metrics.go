@@ -19,6 +19,7 @@ func (d *Daemon) newMetrics(c metrics.Config, gpus gpu.Driver) *metrics.Metrics 
 		samples, _ := d.Agent.RunSamples(context.Background()) // from the agent's memory, which can't fail
 		return samples
 	}
+	c.GPUSamples = func() []gpu.Sample { return d.Agent.LatestSamples() }
 	return metrics.New(c)
 }
 

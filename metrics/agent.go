@@ -1,6 +1,10 @@
 package metrics
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // Agent has the counts of this node's agent since the daemon started.
 type Agent struct {
@@ -10,6 +14,9 @@ type Agent struct {
 	Reports, ReportFailures                uint64 // batches of reports to the cluster
 	Runs                                   int    // managed by the agent now
 	Orphans                                int    // containers that belong to no known run and are left running
+
+	Pulls    uint64        // completed pulls of images that runs were waiting for
+	PullTime time.Duration // total duration of those pulls
 }
 
 var (
@@ -22,6 +29,9 @@ var (
 	agentRuns    = gauge("agent_runs", "Number of runs the agent is managing.")
 	agentOrphans = gauge("agent_quarantined_containers",
 		"Number of containers quarantined because they don't belong to a known run.")
+	agentPulls = counter("agent_image_pulls_total",
+		"Total number of times the agent pulled an image for a run. Runs whose image was already on the node don't count.")
+	agentPullTime = counter("agent_image_pull_seconds_total", "Total time the agent spent on those image pulls.")
 )
 
 func (m *Metrics) collectAgent(ch chan<- prometheus.Metric) {
@@ -36,4 +46,6 @@ func (m *Metrics) collectAgent(ch chan<- prometheus.Metric) {
 	agentReports.send(ch, float64(a.ReportFailures), "failed")
 	agentRuns.send(ch, float64(a.Runs))
 	agentOrphans.send(ch, float64(a.Orphans))
+	agentPulls.send(ch, float64(a.Pulls))
+	agentPullTime.send(ch, a.PullTime.Seconds())
 }

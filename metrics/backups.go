@@ -18,6 +18,10 @@ var (
 	volumesOldestBackup = gauge("volumes_oldest_backup_timestamp_seconds",
 		"Unix time of the last backup of the volume that's furthest behind. 0 if no volume has changed since its last "+
 			"backup. Leader only.")
+	backupsEnabled = gauge("backups_enabled",
+		"Whether automatic backups are on and have somewhere to go: a second node, a directory or a writable bucket. Leader only.")
+	clusterKeySaved = gauge("cluster_key_saved",
+		"Whether an admin has saved the cluster key, which is needed to restore backups. Leader only.")
 )
 
 func sendBackups(ch chan<- prometheus.Metric, view state.View, now time.Time) {
@@ -31,4 +35,10 @@ func sendBackups(ch chan<- prometheus.Metric, view state.View, now time.Time) {
 	volumesByBackup.send(ch, float64(counts.Missing), "missing")
 	backupsLate.send(ch, float64(late))
 	volumesOldestBackup.send(ch, unixSeconds(counts.OldestAt))
+
+	if cluster := view.Cluster(); cluster != nil {
+		enabled := cluster.Interval() > 0 && view.CanStoreBackups() && !view.IsBucketReadOnly()
+		backupsEnabled.send(ch, boolValue(enabled))
+		clusterKeySaved.send(ch, boolValue(cluster.IsKeySaved))
+	}
 }

@@ -56,7 +56,9 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	}
 	view := m.View()
 	sendDevices(ch, view, sendNodes(ch, view))
+	sendDeviceStatuses(ch, view)
 	sendRuns(ch, view)
+	sendServices(ch, view)
 	sendBackups(ch, view, time.Now())
 	if view.Cluster() != nil {
 		costs := view.Costs(time.Now())
@@ -122,7 +124,7 @@ func sendDevices(ch chan<- prometheus.Metric, view state.View, accepting map[str
 		if !isHealthy(d) {
 			f.unhealthy++
 		}
-		if !isHealthy(d) || d.Unusable != "" || d.Blocked != "" || d.Unaccepted || d.IsDrained() || !accepting[d.Node] {
+		if !isHealthy(d) || isDisabled(d) || !accepting[d.Node] {
 			f.unavailable++
 		}
 	}

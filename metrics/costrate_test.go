@@ -20,7 +20,7 @@ import (
 )
 
 // scrapeChargedRun scrapes a leader every 15 seconds for 65 minutes, while a run costs $36 an hour and is charged once
-// a minute. It returns the values of each series about the workspace.
+// a minute. It returns the values of each series about the workspace and about Raft.
 func scrapeChargedRun(t *testing.T) map[string][]string {
 	w := newWorld(t)
 	w.node("node-1", "T4")
@@ -39,7 +39,7 @@ func scrapeChargedRun(t *testing.T) map[string][]string {
 			w.mustApply(model.RoleSystem, "", &state.ChargeRuns{Runs: []model.RunLifetime{{Run: "run-1", LivedMS: lived.Milliseconds()}}})
 		}
 		for name, value := range series(t, scrape(t, m)) {
-			if strings.HasPrefix(name, "berth_workspace_") {
+			if strings.HasPrefix(name, "berth_workspace_") || strings.HasPrefix(name, "berth_raft_") {
 				values[name] = append(values[name], fmt.Sprint(value))
 			}
 		}
@@ -48,7 +48,7 @@ func scrapeChargedRun(t *testing.T) map[string][]string {
 	return values
 }
 
-// queriesOfPanel returns the queries of a panel of the dashboard, as Grafana sends them for scrapes every 15 seconds.
+// queriesOfPanel returns the queries of a panel of the dashboard, for series without a job label.
 func queriesOfPanel(t *testing.T, title string) (queries []string) {
 	var board struct {
 		Panels []struct {
@@ -63,7 +63,7 @@ func queriesOfPanel(t *testing.T, title string) (queries []string) {
 	for _, p := range board.Panels {
 		for _, target := range p.Targets {
 			if p.Title == title {
-				queries = append(queries, strings.NewReplacer("$__rate_interval", "1m", "$job", "").Replace(target.Expr))
+				queries = append(queries, strings.ReplaceAll(target.Expr, "$job", ""))
 			}
 		}
 	}

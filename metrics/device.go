@@ -9,6 +9,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/state/fit"
 )
 
 var (
@@ -63,4 +64,42 @@ func noticeReasons(d *gpu.Device) (reasons []string) {
 
 func isHealthy(d *gpu.Device) bool {
 	return d.Health == gpu.Healthy && !d.Missing && d.RunsFailSince.IsZero()
+}
+
+var devicesByStatus = gauge("devices_by_status",
+	"Number of devices by status: allocated, free, down (unhealthy, stuck, or on a node that's down) or disabled "+
+		"(e.g. drained or cordoned). Each device counts once. Leader only.", "status")
+
+func sendDeviceStatuses(ch chan<- prometheus.Metric, view state.View) {
+	counts := map[string]int{"allocated": 0, "free": 0, "down": 0, "disabled": 0}
+	for node := range view.Nodes() {
+		for device := range view.NodeDevices(node.ID) {
+			counts[deviceStatus(device, node)]++
+		}
+	}
+
+	for status, count := range counts {
+		devicesByStatus.send(ch, float64(count), status)
+	}
+}
+
+// deviceStatus differs from the device's state, which stays free or held when the device or its node fails.
+func deviceStatus(d *gpu.Device, node *model.Node) string {
+	switch {
+	case !node.Reachable || !isHealthy(d) || d.State == gpu.Stuck:
+		return "down"
+	case d.State == gpu.Held || d.State == gpu.Releasing:
+		return "allocated" // Runs continue on a node that's cordoned or isn't ready.
+	case !node.Ready:
+		return "down"
+	case d.State != gpu.Free || isDisabled(d) || fit.NodeStatus(node) != 0:
+		return "disabled"
+	default:
+		return "free"
+	}
+}
+
+// isDisabled reports whether something other than its health or its node keeps new runs off the device.
+func isDisabled(d *gpu.Device) bool {
+	return d.Unusable != "" || d.Blocked != "" || d.Unaccepted || d.IsDrained()
 }

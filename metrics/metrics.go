@@ -34,6 +34,7 @@ type Config struct {
 	Agent      func() Agent
 	GPU        gpu.Driver
 	RunSamples func() []model.RunSample // of this host
+	GPUSamples func() []gpu.Sample      // the agent's latest samples, which say since when a GPU has been idle
 	Disks      func(context.Context) ([]Disk, error)
 	Guard      func(context.Context) (Guard, error) // an error: the guard doesn't answer
 	History    func() History
@@ -80,6 +81,7 @@ func New(c Config) *Metrics {
 		func(ch chan<- prometheus.Metric) { buildInfo.send(ch, 1, m.Version, m.Host) },
 		m.collectRaft, m.collectAgent, m.collectGuard, m.collectDriver, m.driverEvents.collectErrors, m.collectDevices, m.collectDCGM,
 		m.collectRuns, m.collectRunLoad, m.collectNode, m.collectCluster, m.collectSnapshots, m.collectNotifications, m.collectWarnings,
+		m.collectIdleDevices,
 	} {
 		registry.MustRegister(collect)
 	}

@@ -20,12 +20,12 @@ import (
 // servers read the events, but only the leader counts, so that sums over all servers are
 // right.
 type runCounters struct {
-	starts, ends, endsByPhase        *prometheus.CounterVec
-	restarts, evictions, wakes       prometheus.Counter
-	pendingTime, pullTime, startTime prometheus.Histogram
-	deniedRenewals                   *prometheus.CounterVec
-	expiredLeases, unpaidTime        prometheus.Counter
-	registry                         *prometheus.Registry // has the metrics above; collectRuns updates them, then collects them
+	starts, ends, endsByPhase  *prometheus.CounterVec
+	restarts, evictions, wakes prometheus.Counter
+	pendingTime, startTime     prometheus.Histogram
+	deniedRenewals             *prometheus.CounterVec
+	expiredLeases, unpaidTime  prometheus.Counter
+	registry                   *prometheus.Registry // has the metrics above; collectRuns updates them, then collects them
 
 	mu        sync.Mutex
 	lastEvent string // id; empty: no event was read yet
@@ -57,7 +57,6 @@ func newRunCounters() *runCounters {
 			"Total number of runs evicted because of a GPU failure")),
 		wakes:       register.NewCounter(counterOpts("service_wakes_total", "Total number of times a request woke a sleeping service")),
 		pendingTime: histogram("run_pending_seconds", "Time from when a run is created until it's scheduled", waitBuckets),
-		pullTime:    histogram("run_pull_seconds", "Time spent pulling the image, for runs that had to pull one", startBuckets),
 		startTime:   histogram("run_start_seconds", "Time from when a run is scheduled until it starts", startBuckets),
 		deniedRenewals: newCounterVec(registry,
 			counterOpts("lease_renewals_denied_total",
@@ -142,7 +141,6 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 	case phase == model.PhaseRunning:
 		c.starts.WithLabelValues(string(run.Kind)).Inc()
 		observeDuration(c.startTime, run.Times.Assigned, run.Times.Running)
-		observeDuration(c.pullTime, run.Times.Pulling, run.Times.Starting)
 	case phase.IsTerminal():
 		c.ends.WithLabelValues(name, reasonCode(e.Reason)).Inc()
 		c.endsByPhase.WithLabelValues(name).Inc()

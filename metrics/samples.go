@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"berth/gpu"
@@ -10,6 +12,20 @@ import (
 func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
 	for _, r := range m.gpuSamples.get(maxSampleAge) {
 		collectSample(ch, r)
+	}
+}
+
+var deviceIdleTime = deviceFamily(gauge, "idle_seconds",
+	"How long the device has been allocated but unused, in seconds. 0 if it's free or busy, or if its utilization is unknown.")
+
+// collectIdleDevices sends the idle time of each of this node's devices.
+func (m *Metrics) collectIdleDevices(ch chan<- prometheus.Metric) {
+	for _, sample := range m.GPUSamples() {
+		var idle time.Duration
+		if !sample.IdleSince.IsZero() {
+			idle = time.Since(sample.IdleSince)
+		}
+		deviceIdleTime.send(ch, idle.Seconds(), sample.UUID)
 	}
 }
 

@@ -5,7 +5,59 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"berth/model"
+	"berth/state"
 )
+
+var servicesByStatus = gauge("services",
+	"Number of services by status: running, starting, sleeping, stopped or down (failed, restarting after "+
+		"a failure, or on an unreachable node). Leader only.", "status")
+
+func sendServices(ch chan<- prometheus.Metric, view state.View) {
+	counts := map[string]int{"running": 0, "starting": 0, "sleeping": 0, "stopped": 0, "down": 0}
+	for workspace := range view.Workspaces("") {
+		for service := range view.Services(workspace.ID) {
+			if service.Status != model.StatusDeleted {
+				counts[serviceStatus(view, service)]++
+			}
+		}
+	}
+
+	for status, count := range counts {
+		servicesByStatus.send(ch, float64(count), status)
+	}
+}
+
+func serviceStatus(view state.View, service *model.Instance) string {
+	switch {
+	case service.IsSleeping():
+		return "sleeping"
+	case service.Status == model.StatusStopped:
+		return "stopped"
+	case service.Status == model.StatusFailed:
+		return "down"
+	}
+
+	run := view.Run(service.Run)
+	if run == nil {
+		return "starting"
+	}
+
+	// A run keeps its phase while its node is unreachable.
+	if node := view.Node(run.Node); node != nil && !node.Reachable {
+		return "down"
+	}
+
+	switch {
+	case service.Status == model.StatusRunning:
+		return "running"
+	case run.Restarts > 0:
+		return "down" // A service that keeps crashing spends most of its time starting.
+	default:
+		return "starting"
+	}
+}
 
 // serviceCounters counts the requests to services that pass through this server.
 type serviceCounters struct {

@@ -46,7 +46,7 @@ func longDevice(n, i int) string { return fmt.Sprintf("GPU-85ee7a79-0d2c-4f14-%0
 
 const (
 	routes  = 80 // of the API
-	largest = 160 << 10
+	largest = 164 << 10
 )
 
 // eightGPUs returns the driver of the first node, with all samples.

@@ -162,7 +162,8 @@ func config(w *world, n string, r gpu.Driver) metrics.Config {
 			return metrics.Raft{Leader: true, HasLeader: true, Term: 2, TermsLed: 1, CommitIndex: 9, AppliedIndex: 8, SnapshotIndex: 5}
 		},
 		Agent: func() metrics.Agent {
-			return metrics.Agent{Starts: 1, Adoptions: 2, Ends: 3, Kills: 4, Reaped: 5, GoAheads: 9, Reports: 6, ReportFailures: 7, Runs: 10, Orphans: 8}
+			return metrics.Agent{Starts: 1, Adoptions: 2, Ends: 3, Kills: 4, Reaped: 5, GoAheads: 9, Reports: 6, ReportFailures: 7, Runs: 10, Orphans: 8,
+				Pulls: 2, PullTime: 90 * time.Second}
 		},
 		Disks: func(context.Context) ([]metrics.Disk, error) {
 			return []metrics.Disk{{Name: "data", Size: 1000, Free: 600}, {Name: "images", Size: 2000, Free: 300}}, nil
@@ -173,6 +174,17 @@ func config(w *world, n string, r gpu.Driver) metrics.Config {
 					model.RunMemoryUsed: 3 << 28, model.RunGPUUtilization: 0.93, model.RunGPUMemoryUsed: 1 << 30}},
 				{Run: "run-4", Values: map[gpu.Quantity]float64{model.RunCPU: 0}},
 			}
+		},
+		GPUSamples: func() []gpu.Sample {
+			var samples []gpu.Sample
+			for d := range w.store.View().NodeDevices(n) {
+				sample := gpu.Sample{UUID: d.UUID}
+				if d.State == gpu.Held {
+					sample.IdleSince = time.Now().Add(-5 * time.Minute)
+				}
+				samples = append(samples, sample)
+			}
+			return samples
 		},
 		Guard:   func(context.Context) (metrics.Guard, error) { return metrics.Guard{Entries: 3, HasError: true}, nil },
 		History: func() metrics.History { return metrics.History{Retention: 90 * 24 * time.Hour, Failed: true} },

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"berth/test/support/grafana"
 	"berth/test/support/tier"
 
 	"go.yaml.in/yaml/v3"
@@ -54,6 +55,66 @@ func TestNoShortRateOfCharges(t *testing.T) {
 	}
 }
 
+// A stat must not look healthy when berthd is down, whether by its base color or by showing an old value.
+func TestStatsShowUnknownWithoutData(t *testing.T) {
+	for _, p := range grafana.Panels(t, "../"+dashboardFile) {
+		if p.Type != "stat" {
+			continue
+		}
+
+		if got := p.DisplayNoData(); got != grafana.Unknown {
+			t.Errorf("without data, panel %q shows %s, want %s", p.Title, got, grafana.Unknown)
+		}
+		if !p.Targets[0].Instant {
+			t.Errorf("panel %q has a range query, so it would keep showing its last value", p.Title)
+		}
+	}
+}
+
+// Prometheus extrapolates increase and rate, which turns one run into a fraction.
+func TestPanelsDoNotExtrapolate(t *testing.T) {
+	extrapolates := regexp.MustCompile(`\b(increase|rate|delta)\(`)
+	for _, p := range readPanels(t) {
+		for _, target := range p.Targets {
+			if extrapolates.MatchString(target.Expr) {
+				t.Errorf("panel %q extrapolates; subtract the counter's earlier value instead", p.Title)
+			}
+		}
+	}
+}
+
+// After a leader change, Prometheus has the gauges of two leaders until it scrapes the old one again.
+func TestSumsUseOneLeader(t *testing.T) {
+	leaderOnly := regexp.MustCompile(`(?m)^# HELP (\w+) .*Leader only\.$`)
+	for _, help := range leaderOnly.FindAllStringSubmatch(readAll(t, false, "metrics/testdata/scrape.txt"), -1) {
+		summed := regexp.MustCompile(`sum(?: by \([^)]*\) )?\(+` + help[1] + `\{[^}]*\}( and on \(instance\) topk\(1, berth_raft_term)?`)
+		for _, p := range readPanels(t) {
+			for _, target := range p.Targets {
+				for _, match := range summed.FindAllStringSubmatch(target.Expr, -1) {
+					if match[1] == "" {
+						t.Errorf("panel %q sums %s without selecting the newest leader", p.Title, help[1])
+					}
+				}
+			}
+		}
+	}
+}
+
+// Grafana's palette goes by the order of the series, so it can paint "down" green.
+func TestStatusesHaveTheirColors(t *testing.T) {
+	want := map[string]string{
+		"down": "red", "failed": "red", "idle": "orange", "in use": "green", "running": "green", "succeeded": "green",
+	}
+	for _, p := range grafana.Panels(t, "../"+dashboardFile) {
+		for _, target := range p.Targets {
+			name := target.LegendFormat
+			if color, ok := want[name]; ok && p.SeriesColor(name) != color {
+				t.Errorf("in panel %q, %s has the color %q, want %s", p.Title, name, p.SeriesColor(name), color)
+			}
+		}
+	}
+}
+
 // checksOf returns queries whose only result is 1 without labels if a query of the panel has a result, the result has
 // the labels of the legend, and a table has no visible column with ids.
 func checksOf(p *panel, expr, legend string) []string {
@@ -76,7 +137,7 @@ func checksOf(p *panel, expr, legend string) []string {
 func TestDashboardShowsData(t *testing.T) {
 	tier.Gate(t)
 	var series, queries []map[string]any
-	scrape := readAll(t, false, "metrics/testdata/scrape.txt") + "process_resident_memory_bytes 1\nprocess_cpu_seconds_total 1\n"
+	scrape := readAll(t, false, "metrics/testdata/scrape.txt") + "up 1\n"
 	for line := range strings.Lines(scrape) {
 		if strings.HasPrefix(line, "#") || strings.HasPrefix(line, "DCGM_") {
 			continue
@@ -92,7 +153,7 @@ func TestDashboardShowsData(t *testing.T) {
 		}
 		series = append(series, map[string]any{"series": fmt.Sprintf(`%s{job="berth",instance=%q,%s}`, name, instance, labels), "values": values})
 	}
-	variables := strings.NewReplacer("$__rate_interval", "5m", "$job", "berth", "$node", ".*", "$type", ".*")
+	variables := strings.NewReplacer("$__interval", "5m", "$job", "berth")
 	for _, p := range readPanels(t) {
 		for _, target := range p.Targets {
 			for _, check := range checksOf(&p, variables.Replace(target.Expr), target.Legend) {

@@ -27,8 +27,7 @@ func families(t *testing.T) map[string]map[string]bool {
 	}
 	all := map[string]map[string]bool{
 		// These come from Prometheus itself and from its Go library.
-		"up": {}, "process_resident_memory_bytes": {}, "process_cpu_seconds_total": {},
-		"process_start_time_seconds": {},
+		"up": {}, "process_start_time_seconds": {},
 	}
 	line := regexp.MustCompile(`^(\w+)(?:\{(.*)\})? `)
 	label := regexp.MustCompile(`(\w+)="`)
@@ -183,7 +182,7 @@ func TestDashboard(t *testing.T) {
 		t.Fatal(err)
 	}
 	known, ids, group := families(t), map[int]bool{}, ruleGroup{Name: "dashboard"}
-	variables := map[string]string{"$__rate_interval": "5m"}
+	variables := map[string]string{"$__interval": "5m"}
 	for _, v := range board.Templating.List {
 		variables["$"+v.Name] = "x"
 	}
@@ -204,7 +203,7 @@ func TestDashboard(t *testing.T) {
 			for _, name := range slices.Backward(slices.Sorted(maps.Keys(variables))) {
 				expr = strings.ReplaceAll(expr, name, variables[name])
 			}
-			if strings.Contains(expr, "$") {
+			if strings.Contains(strings.ReplaceAll(expr, "$1", ""), "$") { // $1 belongs to label_replace
 				t.Errorf("panel %q uses a variable that there isn't: %s", p.Title, target.Expr)
 			}
 			group.Rules = append(group.Rules, rule{Record: "panel:" + strings.Repeat("x", len(group.Rules)+1), Expr: expr})

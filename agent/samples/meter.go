@@ -131,14 +131,19 @@ func (m *Meter) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	return latest.list, latest.err
 }
 
-// IsIdle reports whether a device is idle. A device whose utilization is unknown counts as used.
-func (m *Meter) IsIdle(device string) bool {
+// Latest is like Samples, but never calls the driver. It returns nil if there are no recent samples.
+func (m *Meter) Latest() []gpu.Sample {
 	latest := m.latest.Load()
 	if latest == nil || latest.err != nil || time.Since(latest.at) > 2*Interval {
-		return false
+		return nil
 	}
-	for i := range latest.list {
-		if r := &latest.list[i]; r.UUID == device {
+	return latest.list
+}
+
+// IsIdle reports whether a device is idle. A device whose utilization is unknown counts as used.
+func (m *Meter) IsIdle(device string) bool {
+	for _, r := range m.Latest() {
+		if r.UUID == device {
 			return r.IsIdle(time.Now())
 		}
 	}
