@@ -202,7 +202,7 @@ func (m *modelRun) do(t *rapid.T, cmd Command, by Caller) Result {
 	}
 	for _, err := range []error{
 		holds(before, after, cmd, res), nothingChanged(before, after, res), authorityHolds(before, cmd, by, res), leasesExpire(before, after, cmd, m.term),
-		tickDone(after, cmd, res), m.seenBy.check(after, cmd, by, res),
+		tickDone(after, cmd, res), m.seenBy.check(after, cmd, by, res), holdersAreMembers(before, after, cmd, by),
 	} {
 		if err != nil {
 			t.Fatalf("entry %d at %s, %T %+v by %+v, which gave %+v: %v", m.index, at.Format(time.RFC3339Nano), cmd, cmd, by, res, err)

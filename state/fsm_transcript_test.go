@@ -146,6 +146,9 @@ func (w *world) apply(cmd Command, by Caller) Result {
 	if err := holds(before, w.store.View(), cmd, res); err != nil {
 		w.t.Fatalf("after entry %d (%T): %v", w.index, cmd, err)
 	}
+	if err := holdersAreMembers(before, w.store.View(), cmd, by); err != nil {
+		w.t.Fatalf("after entry %d (%T): %v", w.index, cmd, err)
+	}
 	return res
 }
 

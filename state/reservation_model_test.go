@@ -115,16 +115,13 @@ func endsBy(v View, run *model.Run, began, by time.Time) bool {
 	return run.Spec.MaxDuration > 0 && !began.Add(maxDuration(run)).After(by) || inst != nil && !inst.ToBeDeletedAt.IsZero() && !inst.ToBeDeletedAt.After(by)
 }
 
-// reservationsHold checks I25: no GPU is in two reservations at a time, a reservation ends with its holder, no run is
-// placed into the reservation of somebody else, and a run is stopped for a reservation only after a warning.
+// reservationsHold checks I25: no GPU is in two reservations at a time, a reservation ends with its workspace, no run
+// is placed into the reservation of somebody else, and a run is stopped for a reservation only after a warning.
 func reservationsHold(before, after View, cmd Command) error {
 	all := collect(Reservations(after))
 	for i, r := range all {
 		if w := after.Workspace(r.Workspace); w.IsArchived() || len(reservedGPUs(r)) > r.GPUCount {
 			return fmt.Errorf("I25: reservation %+v is too large, or its workspace is archived", r)
-		}
-		if !hasMemberAsHolder(after, r) && !isTakenByClusterAdmin(before, after, r) {
-			return fmt.Errorf("I25: reservation %s is for %s, who is no member", r.ID, r.User)
 		}
 		for _, other := range all[:i] {
 			if r.From.Before(other.Until) && other.From.Before(r.Until) &&
@@ -237,10 +234,22 @@ func hasMemberAsHolder(v View, r *model.Reservation) bool {
 	return r.User == "" || m != nil && m.Role != ""
 }
 
-// isTakenByClusterAdmin reports whether the holder of a reservation has given it to themselves, in this entry or before.
-func isTakenByClusterAdmin(before, after View, r *model.Reservation) bool {
-	if old := FindReservation(before, r.ID); old != nil && old.User == r.User && !hasMemberAsHolder(before, old) {
-		return true
+// holdersAreMembers checks the part of I25 that depends on the caller: a reservation is for a member of its workspace,
+// unless somebody with cluster admin rights has taken it for themselves.
+func holdersAreMembers(before, after View, cmd Command, by Caller) error {
+	if _, restores := cmd.(*RestoreSnapshot); restores {
+		return nil
 	}
-	return r.User == r.CreatedBy || audits.Last(after).Actor == r.User
+
+	for r := range Reservations(after) {
+		old := FindReservation(before, r.ID)
+		sameHolder := old != nil && old.Workspace == r.Workspace && old.User == r.User
+		takenEarlier := sameHolder && !hasMemberAsHolder(before, old)
+		takenNow := !sameHolder && by.Principal == r.User && by.isClusterAdmin()
+
+		if !hasMemberAsHolder(after, r) && !takenEarlier && !takenNow {
+			return fmt.Errorf("I25: reservation %s is for %s, who is no member", r.ID, r.User)
+		}
+	}
+	return nil
 }
