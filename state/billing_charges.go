@@ -88,7 +88,7 @@ func (v View) LiveCosts(now time.Time) Costs {
 	return live.Costs(now)
 }
 
-// Meter returns the lease and the money of an active run, nil for other runs.
+// Meter returns the lease and the money of a run, or nil if it has no meter.
 func (v View) Meter(run string) *model.RunMetering {
 	m := billing.Meters.Get(v.txn, run)
 	if m == nil {

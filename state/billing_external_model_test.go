@@ -41,6 +41,9 @@ func (m *modelRun) claimMoney(t *rapid.T) {
 			m.now += 3600e6
 			m.do(t, &Tick{}, Caller{Role: model.RoleSystem})
 		}
+		if rarely(t, "run ends first") {
+			m.do(t, &EndExternal{Run: run, Phase: model.PhaseFailed}, eve)
+		}
 		cost := one(t, []int64{0, more / 4, more, model.MaxUnexpectedCost, model.MaxUnexpectedCost + 1, model.MaxStepCost}, "cost")
 		claim(&EndStep{ID: id, Run: run, Cost: &cost})
 	}

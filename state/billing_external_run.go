@@ -99,9 +99,21 @@ func (c *EndExternal) apply(t *entryTx) error {
 	return nil
 }
 
-// requireExternalRun returns an external run that the caller may change and that hasn't ended. A run of another workspace
-// gives the same error as an unknown run.
+// requireExternalRun returns an external run that the caller may change and that hasn't ended.
 func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
+	run, err := t.findExternalRun(id)
+	if err != nil {
+		return nil, err
+	}
+	if run.Phase.IsTerminal() {
+		return nil, alreadyFinishedError(run)
+	}
+	return run, nil
+}
+
+// findExternalRun returns an external run that the caller may change. A run of another workspace gives the same error
+// as an unknown run.
+func (t *entryTx) findExternalRun(id string) (*model.Run, error) {
 	run := runs.Get(t, "id", id)
 	// A deleted workspace counts too: its runs must be able to end.
 	if run == nil || run.Kind != model.KindExternal || roleOf(t, t.env.Caller, run.Workspace) == "" {
@@ -110,10 +122,11 @@ func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 	if err := checkOwner(t, t.env.Caller, run); err != nil {
 		return nil, err
 	}
-	if run.Phase.IsTerminal() {
-		return nil, model.Errorf(model.CodeConflict, "external run %s already finished (%s: %s)", id, run.Phase, words.Reason(run.Reason))
-	}
 	return run, nil
+}
+
+func alreadyFinishedError(run *model.Run) error {
+	return model.Errorf(model.CodeConflict, "external run %s already finished (%s: %s)", run.ID, run.Phase, words.Reason(run.Reason))
 }
 
 // An external run is a process outside of the cluster, and berth can't verify that this process exists. So the external

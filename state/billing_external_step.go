@@ -14,7 +14,7 @@ import (
 // costs money, such as a call of a language model. The program asks before the step, and reports the cost afterwards.
 
 // StartStep asks for permission for a step of an external run. The estimated cost is reserved
-// until EndStep, until the run ends, or for model.StepReservation.
+// until EndStep, or for model.StepReservation.
 type StartStep struct {
 	Run      string `cbor:"1,keyasint"`
 	ID       string `cbor:"2,keyasint"`
@@ -70,8 +70,36 @@ func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
 	t.put(&n)
 }
 
-// EndStep reports what a step has used. The cost is charged even if a budget is exhausted or a
-// kill switch is on, because the money is already spent. checkReportedCost has the exceptions.
+// closeMeter closes the meter of a run that ended at endedAt, after a lifetime in ms. It updates the cost in n, which
+// the caller must store.
+//
+// Parallel calls can outlive their external run, so a meter with open steps stays until they're all reported, but at
+// most for model.StepReservation. EndStep and Tick call closeMeter again.
+func (t runRules) closeMeter(n *model.Run, lifetime int64, endedAt time.Time) {
+	m := billing.Meters.Get(t, n.ID)
+	deadline := endedAt.Add(model.StepReservation)
+	clockSetBack := endedAt.After(t.at)
+
+	if m != nil && len(m.Steps) > 0 && t.at.Before(deadline) && !clockSetBack {
+		nextRelease := t.books().ExpireSteps(n.ID)
+		n.StepsExpireAt = earliestKnown(nextRelease, deadline)
+		n.Cost = m.Spent()
+		return
+	}
+
+	n.StepsExpireAt = time.Time{}
+	t.books().Close(n, lifetime)
+}
+
+// settleSteps updates an ended external run that still has a meter, and closes the meter if it's time to.
+func (t runRules) settleSteps(run *model.Run) {
+	n := *run
+	t.closeMeter(&n, 0, n.Times.Ended)
+	t.put(&n)
+}
+
+// EndStep reports what a step has used. The cost is charged even if a budget is exhausted, a kill switch is on or the
+// run has recently ended, because the money is already spent. checkReportedCost has the exceptions.
 type EndStep struct {
 	Run              string `cbor:"1,keyasint"`
 	ID               string `cbor:"2,keyasint"`
@@ -81,14 +109,19 @@ type EndStep struct {
 }
 
 func (c *EndStep) apply(t *entryTx) error {
-	run, err := t.requireExternalRun(c.Run)
+	run, err := t.findExternalRun(c.Run)
 	if err != nil {
 		return err
 	}
+	m := billing.Meters.Get(t, run.ID)
+	if m == nil {
+		return alreadyFinishedError(run)
+	}
+
 	if err := c.validate(); err != nil {
 		return err
 	}
-	s := billing.Meters.Get(t, run.ID).FindStep(c.ID)
+	s := m.FindStep(c.ID)
 	if s == nil {
 		return model.Errorf(model.CodeNotFound, "step %.40q not found in external run %s, or already reported", c.ID, run.ID).
 			Advise("A step's cost can only be reported once")
@@ -104,6 +137,10 @@ func (c *EndStep) apply(t *entryTx) error {
 	}
 	t.result.Object, t.result.Run, t.result.Cost = c.ID, run.ID, used.Cost
 	t.books().EndStep(run.ID, s, used)
+
+	if run.Phase.IsTerminal() {
+		t.runs.settleSteps(run)
+	}
 	return nil
 }
 

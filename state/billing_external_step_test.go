@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"berth/model"
+	"berth/state/billing"
 )
 
 // TestLimitsOfStepReports checks the reported cost and tokens of a step.
@@ -73,5 +75,69 @@ func TestStepsNeedSpace(t *testing.T) {
 	}
 	if err := spaceHolds(View{}, restored(t, w.store).View(), nil); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestStepsOutliveTheirRun(t *testing.T) {
+	for name, end := range map[string]Command{
+		"reported end":  &EndExternal{Run: "e1", Phase: model.PhaseFailed},
+		"expired lease": &Tick{},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.play("init\nexternal e1")
+			firstDay := model.DayOf(w.clock)
+			wantTotals := func(spent, reserved int64) {
+				t.Helper()
+				got := w.store.View().Costs(w.clock).DailyTotals(billing.ClusterLevel, "", "", firstDay)
+				expectEqual(t, "spent", got.Spent, spent)
+				expectEqual(t, "reserved", got.Reserved, reserved)
+				expectEqual(t, "cost of the run", w.store.View().Run("e1").Cost, spent)
+			}
+
+			// The steps start shortly before midnight, and the run ends shortly after.
+			leaseEnd := w.store.View().Run("e1").ExpiresAt
+			w.clock = leaseEnd.Add(-10 * time.Minute)
+			for _, id := range []string{"s1", "s2", "s3"} {
+				w.apply(&StartStep{Run: "e1", ID: id, Model: "gpt", Estimate: 100}, rootCaller)
+			}
+			w.clock = leaseEnd
+			w.apply(end, systemCaller)
+			endedAt := w.store.View().Run("e1").Times.Ended
+			wantTotals(0, 300)
+
+			w.apply(&EndStep{Run: "e1", ID: "s1", Cost: new(int64(70))}, rootCaller)
+			wantTotals(70, 200)
+
+			// The estimates expire first.
+			w.clock = endedAt.Add(model.StepReservation - 3*time.Second)
+			w.apply(&Tick{}, systemCaller)
+			w.apply(&EndStep{Run: "e1", ID: "s2", Cost: new(int64(5))}, rootCaller)
+			wantTotals(75, 0)
+
+			w.apply(&Tick{}, systemCaller)
+			if res := w.apply(&EndStep{Run: "e1", ID: "s3", Cost: new(int64(1))}, rootCaller); res.Err == nil {
+				t.Error("a report was accepted more than an hour after the end")
+			}
+			wantTotals(75, 0)
+		})
+	}
+}
+
+// Without a leader, days can pass before the next Tick.
+func TestHistoryWaitsForOpenSteps(t *testing.T) {
+	w := newWorld(t)
+	w.play("init\nexternal e1\nstep s1 of=e1\nend-external e1 failed\nclock 48h")
+	fold := &FoldHistory{Before: w.clock.UnixMicro(), Runs: []string{"e1"}}
+
+	w.apply(fold, systemCaller)
+	if w.store.View().Run("e1") == nil {
+		t.Fatal("the run was deleted before its meter")
+	}
+
+	w.apply(&Tick{}, systemCaller)
+	w.apply(fold, systemCaller)
+	if v := w.store.View(); v.Run("e1") != nil || v.Meter("e1") != nil {
+		t.Error("the run or its meter is left")
 	}
 }

@@ -33,9 +33,9 @@ func (c *FoldHistory) apply(t *entryTx) error {
 }
 
 // isFoldable reports whether FoldHistory may delete a run: the run has ended, its node has released the devices and
-// deleted the log, and the run has no time of expiry, at which the command Tick would delete it.
+// deleted the log, no step can still be reported, and the run has no time of expiry, at which a Tick would delete it.
 func isFoldable(r *model.Run) bool {
-	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() &&
+	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() && r.StepsExpireAt.IsZero() &&
 		(r.Log == "" || r.Log == model.LogDeleted)
 }
 

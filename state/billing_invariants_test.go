@@ -187,10 +187,20 @@ func (a *moneyAudit) compare() error {
 	return nil
 }
 
+// awaitsSteps reports whether an ended run may keep its meter: it has open steps, and a Tick is due within an hour.
+func awaitsSteps(v View, r *model.Run, m *billing.Meter) bool {
+	due := runDueAt(r)
+	limit := earliest(r.Times.Ended, v.At()).Add(model.StepReservation)
+	if v.ClockResets() > 0 { // A reset doesn't move the end of a run.
+		limit = v.At().Add(model.StepReservation)
+	}
+	return r.Kind == model.KindExternal && len(m.Steps) > 0 && !due.IsZero() && !due.After(limit)
+}
+
 func meterHolds(v View, m *billing.Meter) error {
 	r := v.Run(m.Run)
 	switch {
-	case r == nil || !r.Phase.IsActive():
+	case r == nil || !r.Phase.IsActive() && !awaitsSteps(v, r, m):
 		return fmt.Errorf("I5: a meter is left of run %s, which is over", m.Run)
 	case r.Rate != m.Rate || r.Workspace != m.Workspace || r.User != m.User:
 		return fmt.Errorf("I5: the meter of run %s is another's: %+v", m.Run, m)
@@ -218,6 +228,9 @@ func metersComplete(_, v View, _ Command) error {
 		m := billing.Meters.Get(v.txn, r.ID)
 		if r.Phase.IsActive() && m == nil {
 			return fmt.Errorf("I5: run %s is %s and has no meter", r.ID, r.Phase)
+		}
+		if m == nil && !r.StepsExpireAt.IsZero() {
+			return fmt.Errorf("I5: run %s waits for steps and has no meter", r.ID)
 		}
 		if m != nil && m.Node != "" && !m.AssignedAt.Equal(r.Times.Assigned) {
 			return fmt.Errorf("run %s was assigned at %s, its meter says %s", r.ID, r.Times.Assigned, m.AssignedAt)
@@ -262,8 +275,9 @@ func monthTotals(v View, level billing.Level, workspace string, day model.Day) (
 func budgetsHold(before, after View, cmd Command) error {
 	was, is, excess := before.Costs(before.At()), after.Costs(after.At()), int64(0)
 	if c, ok := cmd.(*EndStep); ok && !unchanged(before, after, billing.Meters.Name) { // not refused
-		old, m := billing.Meters.Get(before.txn, c.Run), billing.Meters.Get(after.txn, c.Run)
-		excess = max(0, m.StepCost-old.StepCost-old.FindStep(c.ID).Reserved)
+		old := billing.Meters.Get(before.txn, c.Run)
+		cost := after.WithMeter(after.Run(c.Run), after.At()).Cost - old.StepCost
+		excess = max(0, cost-old.FindStep(c.ID).Reserved)
 	}
 	check := func(what string, limit *int64, b, a int64) error {
 		if limit != nil && a > b+excess && a > *limit {

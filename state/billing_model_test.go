@@ -206,7 +206,7 @@ func (m *modelRun) changeClusterLimits(t *rapid.T) {
 func (m *modelRun) changeExternal(t *rapid.T) {
 	var live []string
 	for r := range m.view().AllRuns() {
-		if r.Kind == model.KindExternal && !r.Phase.IsTerminal() {
+		if r.Kind == model.KindExternal && billing.Meters.Get(m.view().txn, r.ID) != nil {
 			live = append(live, r.ID)
 		}
 	}

@@ -74,7 +74,8 @@ func usageOfRow(v View, e *model.LedgerEntry) billing.Usage {
 }
 
 func isSettled(v View, r *model.Run) bool {
-	return r.Phase.IsTerminal() && billing.Unsettled.Get(v.txn, "id", r.Node, r.ID) == nil
+	hasMeter := billing.Meters.Get(v.txn, r.ID) != nil || billing.Unsettled.Get(v.txn, "id", r.Node, r.ID) != nil
+	return r.Phase.IsTerminal() && !hasMeter
 }
 
 // ledgerForward requires that ledger entries only rise, don't change once their run is

@@ -28,7 +28,7 @@ func (c *ResetClock) apply(t *entryTx) error {
 	t.at, t.position.At = now, t.env.At
 	t.position.ClockResets++
 	for r := range runs.Scan(t, "id") {
-		if !r.Phase.IsTerminal() || !r.ExpiresAt.IsZero() {
+		if !r.Phase.IsTerminal() || !r.ExpiresAt.IsZero() || !r.StepsExpireAt.IsZero() {
 			t.runs.redate(r, ahead)
 		}
 	}

@@ -29,7 +29,8 @@ var wanted = []string{
 	"history folded", "history folded with a cost", "external admitted", "external denied", "external renewed", "external lost", "external ended",
 	"denied external forgotten", "step allowed", "step denied by a budget",
 	"step ended above its estimate", "step with too high a cost",
-	"reservation of a step expired", "run ended with open steps", "unpaid time", "restarted",
+	"reservation of a step expired", "last step reported after the end", "steps of an ended run expired",
+	"unpaid time", "restarted",
 	"failover granted", "max duration reached", "answered again", "key reused",
 	"dependencies met", "dependency failed", "dependency failed up a chain", "failed dependency started again",
 	"array ended", "array ended by its budget", "array started again", "array deleted",
@@ -137,7 +138,9 @@ func (p paths) note(before, after View, cmd Command, res Result) {
 
 func (p paths) noteMeter(before View, old, m *billing.Meter, cmd Command) {
 	if m == nil {
-		p.count(len(old.Steps) > 0, "run ended with open steps")
+		_, reported := cmd.(*EndStep)
+		p.count(reported, "last step reported after the end")
+		p.count(len(old.Steps) > 0 && !reported, "steps of an ended run expired")
 		return
 	}
 	if old == nil {

@@ -116,7 +116,7 @@ func dueKey(at time.Time, id string) []byte {
 }
 
 // runDueAt returns when a Tick has something to do for a run: a start timeout, the end of an external run without
-// renewal, the release of the money reserved for a step (see StartStep), the removal of a denied external run, the
+// renewal, the expiry of an unreported step (see StartStep and closeMeter), the removal of a denied external run, the
 // deletion of a log, the stop of an idle run, or the end of the wait for the ranks of a gang.
 // An external run runs outside of berth. Its client renews it, and reports steps such as calls of a language model.
 func runDueAt(r *model.Run) time.Time {
@@ -129,10 +129,7 @@ func runDueAt(r *model.Run) time.Time {
 	if awaitsGang(r) {
 		return r.GangDeadline
 	}
-	if !r.StepsExpireAt.IsZero() && r.Phase.IsActive() {
-		return earliest(r.ExpiresAt, r.StepsExpireAt)
-	}
-	return r.ExpiresAt
+	return earliestKnown(r.ExpiresAt, r.StepsExpireAt)
 }
 
 func (t runRules) tick(r *model.Run) {
@@ -148,6 +145,8 @@ func (t runRules) tick(r *model.Run) {
 		t.setStepsExpiry(r, t.books().ExpireSteps(r.ID)) // the cost of a step wasn't reported in time
 	case !r.Phase.IsTerminal():
 		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "expired: not renewed in time")
+	case !r.StepsExpireAt.IsZero():
+		t.settleSteps(r)
 	case r.Kind == model.KindExternal:
 		runs.Delete(t, r) // a denied run is part of no count and no total
 	default:

@@ -288,7 +288,8 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 // they are free.
 func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, message string) {
 	n := *run
-	n.Desired, n.ExpiresAt, n.StepsExpireAt = model.RunDesiredStopped, time.Time{}, time.Time{}
+	n.Desired = model.RunDesiredStopped
+	n.ExpiresAt = time.Time{}
 	if m := billing.Meters.Get(t, run.ID); m != nil && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
 		switch {
 		case m.DenialCode != "":
@@ -301,7 +302,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 		phase, reason, message = model.PhaseSucceeded, run.StopReason, run.StopMessage
 	}
 	n.Blockers = nil
-	t.books().Close(&n, lived)
+	t.closeMeter(&n, lived, t.at)
 	if phase == model.PhaseStopped && reason == string(model.CodeJobBudget) {
 		// The denial was written for a job that still ran, so its amounts and its advice no longer apply.
 		if job := instances.Get(t, "id", run.JobID()); job != nil {

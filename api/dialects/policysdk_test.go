@@ -209,3 +209,31 @@ func TestPolicyCompressedBodyCountsInFull(t *testing.T) {
 	wantStatus(t, "over the limit", r.requestWithKey(key, "POST", "/v1/runs/", bomb, "Content-Encoding", "gzip"), 413)
 	wantStatus(t, "the next request", r.requestWithKey(key, "POST", "/v1/runs/", `{}`), 429)
 }
+
+// If one of several parallel calls raises an exception, the SDK ends the run. The other calls report their costs later.
+func TestPolicyCallsFinishAfterTheRun(t *testing.T) {
+	r := newRig(t)
+	r.now = func() time.Time { return r.At }
+	r.request("PATCH", "/v1/workspace/", `{"max_concurrent_runs":1,"daily_budget_usd":3}`)
+	run := "/v1/runs/" + r.startExternalRun(`{}`)
+	first := run + "/steps/" + r.created(r.request("POST", run+"/steps", modelCall))
+	second := run + "/steps/" + r.created(r.request("POST", run+"/steps", modelCall))
+	wantStatus(t, "end of the run", r.request("POST", run+"/end", `{"status":"FAILED"}`), 200)
+
+	// The ended run has given up its slot, and can't make new calls.
+	next := "/v1/runs/" + r.startExternalRun(`{}`)
+	contains(t, r.request("GET", next, ""), `{"status":"RUNNING"}`)
+	contains(t, r.request("POST", run+"/steps", modelCall), `{"status":"BLOCKED"}`)
+
+	wantStatus(t, "a late report", r.request("PATCH", first, `{"cost_usd":1}`), 200)
+	wantStatus(t, "the same report again", r.request("PATCH", first, `{"cost_usd":1}`), 404)
+	contains(t, r.request("GET", run, ""), `{"status":"FAILED","total_usd":1}`)
+
+	wantStatus(t, "the last report", r.request("PATCH", second, `{"cost_usd":2}`), 200)
+	wantStatus(t, "the last report again", r.request("PATCH", second, `{"cost_usd":2}`), 409)
+	contains(t, r.request("GET", run, ""), `{"status":"FAILED","total_usd":3}`)
+	contains(t, r.request("GET", "/v1/usage/summary", ""), `{"today":{"total_usd":3,"total_tokens":0,"run_count":2}}`)
+
+	// The late reports have used up the budget.
+	contains(t, r.request("POST", next+"/steps", modelCall), `{"status":"BLOCKED"}`)
+}

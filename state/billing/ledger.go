@@ -15,7 +15,7 @@ import (
 // the run's Meter, so that a charge changes no row of this table.
 //
 // A step entry has the cost of the calls (steps) that a program outside of berth has made to one language model. Step
-// entries are final after the end of the run.
+// entries are final once the run's meter is closed.
 var Ledger = &memdb.Table[model.LedgerEntry]{Name: "ledger", Indexes: []memdb.Index[model.LedgerEntry]{
 	{Name: "id", Key: ledgerKey},
 	{Name: "day", Key: func(e *model.LedgerEntry) []byte {

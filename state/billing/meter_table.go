@@ -34,7 +34,7 @@ func (p *meterPage) find(run string) (at int, ok bool) {
 // MeterTable is a table of meters by run. Only snapshots have a row for each meter.
 type MeterTable struct{ *memdb.Table[meterPage] }
 
-// Meters has a meter for every active run.
+// Meters has a meter for every active run, and for every ended external run whose open steps can still be reported.
 var Meters = MeterTable{memdb.NewTable("meters", func(p *meterPage) []byte {
 	return memdb.Key(uint64(p.number)) // #nosec G115 -- not negative
 })}

@@ -128,6 +128,28 @@ class SDKTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(replies, ["Hello"] * 8)
         await self.assert_run(run, "COMPLETED", 2)
 
+    async def test_call_outlives_its_run(self):
+        started = asyncio.Event()
+        run_ended = asyncio.Event()
+
+        async def answer_late():
+            started.set()
+            await run_ended.wait()
+
+        async def fail():
+            await started.wait()
+            raise ValueError("no answer")
+
+        with self.assertRaises(ValueError):
+            async with self.guard.run("alice") as run:
+                slow_call = asyncio.create_task(call_model(run, answer_late))
+                await asyncio.gather(slow_call, call_model(run, fail))
+        await self.assert_run(run, "FAILED", 0)
+
+        run_ended.set()
+        await slow_call
+        await self.assert_run(run, "FAILED", 0.25)
+
     async def test_call_after_the_end(self):
         async with self.guard.run("alice") as run:
             pass
