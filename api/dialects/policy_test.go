@@ -178,3 +178,27 @@ func TestPolicyListsAndDenials(t *testing.T) {
 	decode[map[string]any](t, r.request("PUT", "/v1/model-pricing/none", removal), 200)
 	decode[map[string]any](t, r.requestAs(memberPrincipal("ann"), "PUT", "/v1/model-pricing/none", removal), 403)
 }
+
+// Hugging Face, OpenRouter and LiteLLM put slashes in model names, and a model without a price counts as free.
+func TestPriceOfModelWithSlashes(t *testing.T) {
+	r := newRig(t)
+	const body = `{"input_cost_per_token":1e-6,"output_cost_per_token":2e-6}`
+
+	for path, want := range map[string]string{
+		"meta-llama/Llama-3.1-8B":   "meta-llama/Llama-3.1-8B",
+		"meta-llama%2FLlama-3.1-8B": "meta-llama/Llama-3.1-8B",
+		"openrouter/openai/gpt-4o":  "openrouter/openai/gpt-4o",
+	} {
+		price := decode[map[string]any](t, r.request("PUT", "/v1/model-pricing/"+path, body), 200)
+		if price["model"] != want {
+			t.Errorf("PUT %s set the price of %q, want %q", path, price["model"], want)
+		}
+	}
+
+	decode[map[string]any](t, r.requestAs(memberPrincipal("ann"), "PUT", "/v1/model-pricing/a/b", body), 403)
+	decode[map[string]any](t, r.request("PUT", "/v1/model-pricing/gpt-4o/", body), 422)
+
+	if prices := decode[[]any](t, r.request("GET", "/v1/model-pricing/", ""), 200); len(prices) != 2 {
+		t.Errorf("got prices %v, want two", prices)
+	}
+}

@@ -50,6 +50,8 @@ func register(r *api.Router) {
 	api.AddRoute(r, "GET /v1/model-pricing/", "list-model-pricing", "List model prices", listPrices)
 	api.AddRoute(r, "PUT /v1/model-pricing/{model}", "set-model-pricing",
 		"Set a model's price. Set is_active to false to remove it. Requires cluster admin rights", setPrice)
+	api.AddRoute(r, "PUT /v1/model-pricing/{provider}/{name...}", "set-provider-model-pricing",
+		"Set the price of a model whose name has a slash", setPrice, joinModelName)
 	api.AddRoute(r, "GET /v1/api-keys/", "get-api-key", "Get the caller's API key, without its secret", getKey)
 	api.AddRoute(r, "POST /v1/api-keys/regenerate", "regenerate-api-key",
 		"Regenerate the caller's API key. The old secret stops working immediately", regenerateKey)

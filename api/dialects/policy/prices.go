@@ -3,7 +3,10 @@ package policy
 import (
 	"context"
 	"encoding/json"
+	"strings"
 
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	"github.com/google/uuid"
 
 	"berth/api"
@@ -42,7 +45,23 @@ func listPrices(_ context.Context, v *api.View, _ *struct{}) (*api.Response[[]mo
 	return &api.Response[[]modelPrice]{Body: all}, nil
 }
 
+// joinModelName makes an operation build its model parameter from {provider}/{name...}, so that a name such as
+// meta-llama/Llama-3.1-8B needs no escaping. OpenAPI can't describe such a path, so the operation is hidden.
+func joinModelName(op *huma.Operation) {
+	op.Hidden = true
+	op.Middlewares = append(op.Middlewares, func(ctx huma.Context, next func(huma.Context)) {
+		r, _ := humago.Unwrap(ctx)
+		r.SetPathValue("model", r.PathValue("provider")+"/"+r.PathValue("name"))
+		next(ctx)
+	})
+}
+
 func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*api.Response[modelPrice], error) {
+	// A stray slash in the URL would set the price of another name, and leave the intended model free.
+	if strings.HasSuffix(in.Model, "/") {
+		return nil, model.InvalidField("model", "%q must not end with a slash", in.Model)
+	}
+
 	p := &model.ModelPrice{Model: in.Model}
 	for field, amount := range map[string]struct {
 		sent json.Number
