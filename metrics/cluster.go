@@ -58,6 +58,7 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	sendDevices(ch, view, sendNodes(ch, view))
 	sendDeviceStatuses(ch, view)
 	sendRuns(ch, view)
+	sendArrays(ch, view)
 	sendServices(ch, view)
 	sendBackups(ch, view, time.Now())
 	if view.Cluster() != nil {

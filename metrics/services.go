@@ -12,7 +12,7 @@ import (
 
 var servicesByStatus = gauge("services",
 	"Number of services by status: running, starting, sleeping, stopped or down (failed, restarting after "+
-		"a failure, or on an unreachable node). Leader only.", "status")
+		"a failure, missing a GPU, or on an unreachable node). Leader only.", "status")
 
 func sendServices(ch chan<- prometheus.Metric, view state.View) {
 	counts := map[string]int{"running": 0, "starting": 0, "sleeping": 0, "stopped": 0, "down": 0}
@@ -50,13 +50,27 @@ func serviceStatus(view state.View, service *model.Instance) string {
 	}
 
 	switch {
+	case run.Phase.IsActive() && hasLostGPU(view, run):
+		return "down" // The container keeps running if there's no other GPU to move it to.
 	case service.Status == model.StatusRunning:
 		return "running"
+	case run.GPUFailures > 0:
+		return "down" // These restarts don't count in Restarts.
 	case run.Restarts > 0:
 		return "down" // A service that keeps crashing spends most of its time starting.
 	default:
 		return "starting"
 	}
+}
+
+// hasLostGPU reports whether the driver can no longer reach one of the run's GPUs.
+func hasLostGPU(view state.View, run *model.Run) bool {
+	for _, allocation := range run.Devices {
+		if device := view.Device(allocation.UUID); device != nil && device.IsLost() {
+			return true
+		}
+	}
+	return false
 }
 
 // serviceCounters counts the requests to services that pass through this server.

@@ -1,0 +1,44 @@
+package metrics
+
+import (
+	"bytes"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"berth/model"
+	"berth/state"
+)
+
+var arrayTasksWaiting = gauge("array_tasks_waiting",
+	"Number of array tasks that are waiting behind their array's pending runs and have no run yet. "+
+		"Excludes tasks over the array's own concurrency limit. Leader only.")
+
+func sendArrays(ch chan<- prometheus.Metric, view state.View) {
+	// An array that waits for the cluster always has a pending run.
+	arrays := map[string]bool{}
+	for run := range view.PendingRuns() {
+		if run.Array != "" {
+			arrays[run.Array] = true
+		}
+	}
+
+	waiting := 0
+	for id := range arrays {
+		if inst := view.Instance(id); inst != nil {
+			waiting += countTasksWithoutRun(inst.JobArray)
+		}
+	}
+	arrayTasksWaiting.send(ch, float64(waiting))
+}
+
+// countTasksWithoutRun returns how many more tasks would be in the queue if there were no state.ArrayWindow.
+func countTasksWithoutRun(array *model.Array) int {
+	if array.StopReason != "" || array.WaitReason != "" {
+		return 0
+	}
+
+	withRun := bytes.Count(array.States, []byte{model.TaskStored})
+	withoutRun := bytes.Count(array.States, []byte{model.TaskWaiting})
+	allowed := max(0, array.Layout().MaxActive-withRun)
+	return min(withoutRun, allowed)
+}
