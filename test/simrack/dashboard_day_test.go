@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"sync"
@@ -82,8 +83,16 @@ func (d *day) scrapeUntilDone(ctx context.Context, h *Host) {
 
 		loadGPUs(h)
 		at := time.Now()
-		d.recording.Add(h.IP.String()+":7182", at, scrapeMetrics(h))
+		d.recording.Add(h.IP.String()+":7182", at, withSimulatedStart(h, scrapeMetrics(h)))
 	}
+}
+
+var processStartLine = regexp.MustCompile(`(?m)^process_start_time_seconds .*`)
+
+// withSimulatedStart replaces the start time of the test's process in a scrape with that of the host's berthd.
+func withSimulatedStart(h *Host, scrape string) string {
+	start := strconv.FormatInt(h.startedAt.Load(), 10)
+	return processStartLine.ReplaceAllString(scrape, "process_start_time_seconds "+start)
 }
 
 // scrapeMetrics returns a host's response to GET /metrics, or "" if the request fails.

@@ -31,7 +31,7 @@ type Recording struct {
 	text bytes.Buffer // in the OpenMetrics format
 }
 
-// Add records berth's own metrics from a scrape. An empty body means that the scrape failed.
+// Add records berth's own metrics and its start time from a scrape. An empty body means that the scrape failed.
 func (r *Recording) Add(instance string, at time.Time, body string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -41,7 +41,7 @@ func (r *Recording) Add(instance string, at time.Time, body string) {
 	fmt.Fprintf(&r.text, "up{%s} %d %.3f\n", target, min(len(body), 1), timestamp)
 
 	for line := range strings.Lines(body) {
-		if !strings.HasPrefix(line, "berth_") {
+		if !strings.HasPrefix(line, "berth_") && !strings.HasPrefix(line, "process_start_time_seconds ") {
 			continue
 		}
 
