@@ -75,7 +75,11 @@ func (u *exlsUser) checkGuideExample() {
 
 	var shown string
 	for command := range strings.Lines(u.example("exls login")) {
-		shown = u.shWithInput(command, deployAnswers)
+		if strings.Contains(command, " deploy ") {
+			u.deployWithPassword(command, "opensesame")
+			continue
+		}
+		shown = u.sh(command)
 	}
 	wantText(u.T, shown, "RUNNING", "oidc:"+auth0UserID)
 
@@ -90,6 +94,20 @@ func (u *exlsUser) checkGuideExample() {
 		}
 		return nil
 	})
+}
+
+// deployWithPassword runs a deploy command and answers its questions. The password prompt would swallow answers that
+// are typed ahead, so they wait for the next question.
+func (u *exlsUser) deployWithPassword(command, password string) {
+	const script = `
+		: >screen
+		{
+			echo %s
+			until grep -qi -e edit -e exited screen; do sleep 0.1; done
+			printf %s
+		} | %s >screen 2>&1 || { cat screen; exit 1; }`
+	deploy := fmt.Sprintf("(trap 'echo exited' EXIT; %s)", strings.TrimSpace(command))
+	u.sh(fmt.Sprintf(script, password, deployAnswers, deploy))
 }
 
 func (u *exlsUser) checkDevPod() {
