@@ -187,7 +187,8 @@ func TestExalsiusRefusals(t *testing.T) {
 		{body(`"resources":{}`, `"resources":{"cpu_cores":1e300}`), "resources.cpu_cores"},
 		{body(`"resources":{}`, `"resources":{"memory_gb":0}`), "resources.memory_gb"},
 		{body(`"resources":{}`, `"resources":{},"to_be_deleted_at":"tomorrow"`), "to_be_deleted_at"},
-		{body(`"resources":{}`, `"resources":{},"to_be_deleted_at":"2020-01-01T00:00:00"`), "is in the past"},
+		{body(`"resources":{}`, `"resources":{},"to_be_deleted_at":"2020-01-01T00:00:00Z"`), "is in the past"},
+		{body(`"resources":{}`, `"resources":{},"to_be_deleted_at":"2030-01-01T00:00:00.500000"`), "must have a time zone"},
 		{body(`"resources":{}`, `"resources":{},"storage_policy":"burn"`), "storage_policy"},
 	} {
 		if text := exalsiusRefused(t, r.exalsius("POST", "/v1/workspaces", c.body), 400, "bad-request"); !strings.Contains(text, c.says) {

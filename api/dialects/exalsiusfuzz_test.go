@@ -24,7 +24,7 @@ func FuzzExalsius(f *testing.F) {
 	}
 	f.Add("POST", "workspaces", "",
 		`{"name":"a","cluster_id":"CLUSTER","template":{"name":"demo","variables":{"port":1e3,"x":null}},"resources":{"gpu_count":1,`+
-			`"gpu_type":"a100|h100","cpu_cores":0,"storage_gb":1048576},"to_be_deleted_at":"2030-01-01T00:00:00.5","namespace":"x"}`)
+			`"gpu_type":"a100|h100","cpu_cores":0,"storage_gb":1048576},"to_be_deleted_at":"2030-01-01T00:00:00.5Z","namespace":"x"}`)
 	rig := fuzzRig(f, writes("one\ntwo"))
 	f.Fuzz(func(t *testing.T, method, path, query, body string) {
 		r := rig(t)

@@ -3,6 +3,7 @@ package exalsius
 import (
 	"context"
 	"strconv"
+	"time"
 
 	"berth/api"
 	"berth/api/native"
@@ -18,7 +19,7 @@ type New struct {
 	Resources     Hardware `json:"resources" required:"true" doc:"resources to request; omitted fields use the template's defaults"`
 	Namespace     string   `json:"namespace,omitempty" doc:"ignored; berth has no namespaces"`
 	Description   string   `json:"description,omitempty"`
-	ToBeDeletedAt string   `json:"to_be_deleted_at,omitempty" doc:"RFC 3339 timestamp; UTC if no time zone is given"`
+	ToBeDeletedAt string   `json:"to_be_deleted_at,omitempty" doc:"RFC 3339 timestamp, including the time zone"`
 	StoragePolicy string   `json:"storage_policy,omitempty" doc:"berth extension: what happens to the volume on deletion (retain, delete or retain:<days>)"`
 }
 
@@ -92,16 +93,24 @@ func (b *New) request() (*model.CreateInstanceRequest, error) {
 	if b.ToBeDeletedAt == "" {
 		return n, nil
 	}
-	at, err := model.ParseTime("to_be_deleted_at", b.ToBeDeletedAt)
+
+	at, err := parseDeletionTime(b.ToBeDeletedAt)
 	if err != nil {
-		// Python's isoformat writes no zone for a naive datetime.
-		at, err = model.ParseTime("to_be_deleted_at", b.ToBeDeletedAt+"Z")
+		return nil, err
 	}
-	if err != nil {
-		return nil, model.InvalidField("to_be_deleted_at", "invalid timestamp %.60q (expected e.g. 2026-01-31T12:00:00Z)", b.ToBeDeletedAt)
-	}
-	n.ToBeDeletedAt = at.UTC()
+	n.ToBeDeletedAt = at
 	return n, nil
+}
+
+// parseDeletionTime requires a time zone. The Python client sends datetime.now() as local time without one, and
+// guessing UTC would delete the instances of users west of Greenwich hours early.
+func parseDeletionTime(text string) (time.Time, error) {
+	const field = "to_be_deleted_at"
+	if _, err := time.Parse("2006-01-02T15:04:05", text); err == nil {
+		return time.Time{}, model.InvalidField(field, "must have a time zone (got %.60q)", text).
+			Advise("In Python, use datetime.now(timezone.utc) instead of datetime.now()")
+	}
+	return model.ParseTime(field, text)
 }
 
 // variableText accepts several JSON types, since the published document doesn't say which
