@@ -126,7 +126,7 @@ type Agent struct {
 	group           *errgroup.Group // all goroutines of the current call of run
 	hostCheckNow    chan struct{}   // wakes monitorHost
 	hardwareChanged atomic.Bool     // monitorHost must read the devices at once
-	isOffline       atomic.Bool     // heartbeats have been failing for offlineAfter
+	offline         atomic.Bool     // heartbeats have been failing for offlineAfter
 	heartbeatNow    chan struct{}   // wakes sendHeartbeats
 
 	reportedFacts       atomic.Pointer[model.NodeFacts] // nil before the first report

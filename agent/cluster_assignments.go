@@ -14,7 +14,7 @@ import (
 // clusterView is what the cluster wants from this host, according to the latest accepted model.AssignmentView (a
 // snapshot of the node's assignments, or the changes since an earlier view).
 type clusterView struct {
-	isReceived      bool      // a view has arrived since the agent's start or the cluster's last restore
+	received        bool      // a view has arrived since the agent's start or the cluster's last restore
 	at              gpu.Epoch // log position of the view
 	clusterID       string
 	assignments     map[string]*model.Assignment // by run
@@ -29,12 +29,12 @@ type clusterView struct {
 	unsettledRuns   []string
 	acceptCommand   string
 
-	hasReportedOrphans bool   // since isReceived
+	hasReportedOrphans bool   // since received
 	cachedIncarnation  uint64 // of the assignments that were loaded from the cache; 0: none were
 }
 
 // hasAssignments reports whether the assignments have come from the cluster or from the cache.
-func (v *clusterView) hasAssignments() bool { return v.isReceived || v.cachedIncarnation > 0 }
+func (v *clusterView) hasAssignments() bool { return v.received || v.cachedIncarnation > 0 }
 
 // watchAssignments keeps the assignments up to date until ctx ends.
 func (a *Agent) watchAssignments(ctx context.Context) error {
@@ -56,7 +56,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 			return err
 		}
 		// An incarnation above 1 means that the cluster was restored or recovered, so it may not know all volumes here.
-		if !a.view.isReceived && view.At.Incarnation > 1 {
+		if !a.view.received && view.At.Incarnation > 1 {
 			a.reportOldVolumes(ctx, &view)
 		}
 		if !a.acceptView(view) {
@@ -78,7 +78,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 func (a *Agent) acceptView(view model.AssignmentView) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.view.clusterID == view.Cluster && view.At.Less(a.view.at) || !a.view.isReceived && !view.Snapshot {
+	if a.view.clusterID == view.Cluster && view.At.Less(a.view.at) || !a.view.received && !view.Snapshot {
 		return false
 	}
 	if !a.checkpoint.AcceptView(view.Cluster, view.At) {
@@ -104,7 +104,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 			retry.Notify(w.wake)
 		}
 	}
-	a.view.assignments, a.view.clusterID, a.view.at, a.view.isReceived = next, view.Cluster, view.At, true
+	a.view.assignments, a.view.clusterID, a.view.at, a.view.received = next, view.Cluster, view.At, true
 	a.view.orphansToKill, a.view.neededUploads, a.view.acceptCommand = view.KillOrphans, view.Uploads, view.AcceptCommand
 	a.setTransferOrders(&view.NodeOrders)
 	if !slices.Equal(a.view.volumesToDelete, view.PurgeVolumes) || view.Snapshot {

@@ -8,7 +8,7 @@ import (
 )
 
 func TestRestoredView(t *testing.T) {
-	a := &Agent{view: clusterView{isReceived: true, clusterID: "c", at: gpu.Epoch{Incarnation: 2, Index: 9}}}
+	a := &Agent{view: clusterView{received: true, clusterID: "c", at: gpu.Epoch{Incarnation: 2, Index: 9}}}
 	for _, test := range []struct {
 		cluster     string
 		incarnation uint64

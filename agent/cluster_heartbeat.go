@@ -33,7 +33,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 			lastWarning = now
 			a.warn("heartbeat failed, so leases aren't being renewed; will retry", err)
 		}
-		if a.isOffline.Store(now-lastAnswered >= offlineAfter); a.isOffline.Load() {
+		if a.offline.Store(now-lastAnswered >= offlineAfter); a.offline.Load() {
 			a.stopEndedGangs()
 		}
 		retry.Sleep(ctx, model.HeartbeatInterval, a.heartbeatNow)

@@ -60,7 +60,7 @@ type faults struct {
 	delay             time.Duration // of answers to GoAhead
 	reportTakes       time.Duration
 	lag               bool // answers to GoAhead come from an old state
-	isUnkillable      bool // processes survive SIGKILL, so ends may arrive while they run
+	unkillable        bool // processes survive SIGKILL, so ends may arrive while they run
 	grants            bool // leases are granted and renewed
 	refusesHeartbeats bool // heartbeats fail
 }
@@ -342,7 +342,7 @@ func (c *fakeCluster) apply(report model.RunReport) {
 		}
 		return
 	}
-	if report.Phase.IsTerminal() && report.Reason != reasonUnkillable && report.Reason != reasonDisplaced && !c.isUnkillable && c.containerState(report.Run) == runtime.StateRunning {
+	if report.Phase.IsTerminal() && report.Reason != reasonUnkillable && report.Reason != reasonDisplaced && !c.unkillable && c.containerState(report.Run) == runtime.StateRunning {
 		c.broken = append(c.broken, report.Run+": its end was reported while its process runs")
 	}
 	r.Phase, r.reason, r.message, r.modified = report.Phase, report.Reason, report.Message, c.at.Index

@@ -102,9 +102,9 @@ func TestRunIsNotForeignAfterARestart(t *testing.T) {
 // A GPU isn't released while memory of the ended run is in use. The memory of other runs on a shared GPU doesn't count.
 func TestMemoryThatARunLeaves(t *testing.T) {
 	for name, test := range map[string]struct {
-		left   int64 // MiB
-		solve  func(h *host)
-		isHeld bool
+		left  int64 // MiB
+		solve func(h *host)
+		held  bool
 	}{
 		"nothing":           {3, nil, false},
 		"as much as normal": {3 + 64, nil, false},
@@ -122,10 +122,10 @@ func TestMemoryThatARunLeaves(t *testing.T) {
 				c.stop("run-1", "user_stop")
 				advance(killTimeout + retry.MaxBackoff)
 				r := c.runState("run-1")
-				if r.held[uuid(0)] != test.isHeld || r.stuck[uuid(0)] != test.isHeld {
+				if r.held[uuid(0)] != test.held || r.stuck[uuid(0)] != test.held {
 					t.Errorf("held %v, stuck %v: %s", r.held, r.stuck, r.stuckBy)
 				}
-				if test.isHeld {
+				if test.held {
 					if !strings.Contains(r.stuckBy, "B of memory is in use on GPU 0 ("+uuid(0)+")") || !strings.Contains(r.stuckBy, "idle usage is 3 MiB") {
 						t.Errorf("message: %s", r.stuckBy)
 					}

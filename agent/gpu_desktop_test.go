@@ -61,8 +61,8 @@ func TestWhichProcessesAreTolerated(t *testing.T) {
 // The desktop begins while a run has the GPU.
 func TestReleaseBesideADesktop(t *testing.T) {
 	for name, c := range map[string]struct {
-		change  func(*host)
-		isStuck bool
+		change func(*host)
+		stuck  bool
 	}{
 		"memory of no process": {func(h *host) { h.showDesktop(500, 2*500+4096) }, false},
 		"a leak":               {func(h *host) { h.showDesktop(500, 2*500+4097) }, true},
@@ -82,7 +82,7 @@ func TestReleaseBesideADesktop(t *testing.T) {
 			advance(killTimeout + retry.MaxBackoff + time.Minute)
 			r := h.cluster.runState("run-1")
 			_, health := h.cluster.volumeAndHealthReports()
-			if r.held[uuid(0)] != c.isStuck || slices.ContainsFunc(health, func(h model.DeviceHealth) bool { return h.Reason != "" }) {
+			if r.held[uuid(0)] != c.stuck || slices.ContainsFunc(health, func(h model.DeviceHealth) bool { return h.Reason != "" }) {
 				t.Errorf("%s: held %v (%s), health %+v", name, r.held, r.stuckBy, health)
 			}
 			d.stop(t)
@@ -98,8 +98,8 @@ func TestLoadOfADesktopIsNoUseByARun(t *testing.T) {
 			h.showDesktop(500, 500, ofRun...)
 			h.gpus.SetSamples(gpu.Sample{UUID: uuid(0), At: time.Now(), Values: map[gpu.Quantity]float64{gpu.Utilization: 0.3}})
 			advance(2 * time.Minute)
-			if isIdle := d.meter.IsIdle(uuid(0)); isIdle != (ofRun == nil) {
-				t.Errorf("with the processes %v of the run: idle %t", ofRun, isIdle)
+			if idle := d.meter.IsIdle(uuid(0)); idle != (ofRun == nil) {
+				t.Errorf("with the processes %v of the run: idle %t", ofRun, idle)
 			}
 		}
 		d.stop(t)

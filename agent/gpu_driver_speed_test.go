@@ -15,18 +15,18 @@ import (
 // slowDriver has a list of devices, and no other answer in time. If the driver isn't known to be slow, the calls hang.
 type slowDriver struct {
 	gpu.Driver
-	isKnown bool
+	known bool
 }
 
 func (d slowDriver) wait(ctx context.Context) error {
-	if d.isKnown {
+	if d.known {
 		return gpu.ErrSlow
 	}
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-func (d slowDriver) Status() gpu.DriverStatus                                { return gpu.DriverStatus{IsSlow: d.isKnown} }
+func (d slowDriver) Status() gpu.DriverStatus                                { return gpu.DriverStatus{IsSlow: d.known} }
 func (d slowDriver) Samples(ctx context.Context) ([]gpu.Sample, error)       { return nil, d.wait(ctx) }
 func (d slowDriver) Processes(ctx context.Context) ([]gpu.Process, error)    { return nil, d.wait(ctx) }
 func (d slowDriver) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) { return nil, d.wait(ctx) }
@@ -74,7 +74,7 @@ func (d lateMemoryDriver) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, erro
 
 // A missing answer of the driver doesn't free a GPU whose memory was seen in use after the end of a run.
 func TestLeftMemoryWithoutAnswer(t *testing.T) {
-	for name, late := range map[string]slowDriver{"slow driver": {isKnown: true}, "timeout": {}} {
+	for name, late := range map[string]slowDriver{"slow driver": {known: true}, "timeout": {}} {
 		t.Run(name, func(t *testing.T) {
 			inSynctest(t, func(t *testing.T, h *host) {
 				c, isLate := h.cluster, new(atomic.Bool)

@@ -96,16 +96,16 @@ func TestNeighboursOfARunAboveItsFraction(t *testing.T) {
 
 func TestCutOffNodeWarnsAndStopsOveruse(t *testing.T) {
 	for reason, test := range map[string]struct {
-		isUnified bool
-		limit     func(*model.Assignment)
-		mostMiB   int64
+		unified bool
+		limit   func(*model.Assignment)
+		mostMiB int64
 	}{
 		model.ReasonOverGPUFraction: {false, quarterOfGPU, 20768},
 		model.ReasonOverMemoryLimit: {true, func(a *model.Assignment) { a.Resources.MemoryMiB = 4096 }, 4096 - 64}, // the container uses 64 MiB
 	} {
 		inSynctest(t, func(t *testing.T, h *host) {
 			inventory, _ := h.gpus.Inventory(t.Context())
-			inventory.Devices[0].MemoryMiB, inventory.Devices[0].UnifiedMemory = 80000, test.isUnified
+			inventory.Devices[0].MemoryMiB, inventory.Devices[0].UnifiedMemory = 80000, test.unified
 			h.gpus.Set(inventory)
 			h.cgroups(7, "/berth/run-1")
 			c, d := h.cluster, h.startRun(t, test.limit)

@@ -280,8 +280,8 @@ func TestFaultOfGPUWithSlices(t *testing.T) {
 // recovery action. A restart of the daemon alone doesn't end the fault.
 func TestRepairedGPU(t *testing.T) {
 	for name, test := range map[string]struct {
-		repair   func(t *testing.T, h *host)
-		isHealed bool
+		repair func(t *testing.T, h *host)
+		healed bool
 	}{
 		"nothing":             {func(*testing.T, *host) {}, false},
 		"a reloaded driver":   {func(_ *testing.T, h *host) { h.gpus.ReloadDriver("550.54.15/2") }, true},
@@ -310,7 +310,7 @@ func TestRepairedGPU(t *testing.T) {
 					d = h.startDaemon("")
 					advance(time.Minute)
 					_, health := h.cluster.volumeAndHealthReports()
-					if last := health[len(health)-1]; (last.Health == gpu.Healthy) != test.isHealed {
+					if last := health[len(health)-1]; (last.Health == gpu.Healthy) != test.healed {
 						t.Errorf("%+v", health)
 					}
 					d.stop(t)

@@ -5,7 +5,7 @@ import "time"
 // gpuUse says whether the GPUs of a run can work and do work.
 // The agent reports for billing how long each run has lived, and how much of that time its GPUs were broken or idle.
 type gpuUse struct {
-	isBroken    bool          // the run needs all its GPUs, so one broken GPU is enough
+	broken      bool          // the run needs all its GPUs, so one broken GPU is enough
 	idle, total int           // number of GPUs
 	unanswered  time.Duration // for how long a call to the driver has had no answer
 }
@@ -18,7 +18,7 @@ const maxUndecidedTime = 5 * time.Minute
 // the agent doesn't know whether the GPUs work, so that time is left out. The cluster never takes a charge back, so the
 // rest is reported later: as broken time if a GPU gets a fault, or else as used time.
 func (use gpuUse) decidedMS(ageMS int64) int64 {
-	if use.isBroken {
+	if use.broken {
 		return ageMS
 	}
 	// Return at least 1 ms. After a lifetime of 0, addLifetime would count the time that is left out here as used, even
@@ -33,7 +33,7 @@ func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
 	added := livedMS - s.livedMS
 	switch {
 	case added <= 0 || s.livedMS == 0:
-	case use.isBroken:
+	case use.broken:
 		s.unused.BrokenMS += added
 	case use.total > 0:
 		s.unused.IdleMS += added * int64(use.idle) / int64(use.total)
@@ -51,7 +51,7 @@ func (a *Agent) gpuUseOf(run string) (use gpuUse) {
 	use.total = len(assignment.Devices)
 	acceptsFaults := a.cfg.Facts.OnFault.AcceptsFaults(assignment.Spec.OnFault)
 	for _, d := range assignment.Devices {
-		use.isBroken = use.isBroken || a.devices.IsBroken(d.UUID, acceptsFaults)
+		use.broken = use.broken || a.devices.IsBroken(d.UUID, acceptsFaults)
 		use.unanswered = max(use.unanswered, a.devices.UnansweredFor(d.UUID))
 		if a.meter.IsIdle(d.UUID) {
 			use.idle++

@@ -37,5 +37,5 @@ func (a *Agent) deletionOrders() (gc.Orders, bool) {
 	defer a.mu.Unlock()
 	return gc.Orders{Volumes: a.view.volumesToDelete, Trims: a.view.volumesToTrim,
 		Logs: a.view.logsToDelete, Images: a.view.imagesToDelete,
-		WithdrawnImages: a.view.withdrawnImages, PinnedImages: a.view.pinnedImages}, a.view.isReceived && a.containersListed
+		WithdrawnImages: a.view.withdrawnImages, PinnedImages: a.view.pinnedImages}, a.view.received && a.containersListed
 }

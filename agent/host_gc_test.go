@@ -253,7 +253,7 @@ func TestListedContainersKeepTheirNetwork(t *testing.T) {
 		}
 		d.containers["listed"] = runtime.StateRunning
 		d.view.assignments["assigned"] = &model.Assignment{Run: "assigned"}
-		d.view.isReceived, d.containersListed = true, true
+		d.view.received, d.containersListed = true, true
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		d.collector.Run(ctx)

@@ -21,10 +21,10 @@ func TestRDMADevices(t *testing.T) {
 			IsRoCE: true, Names: []string{"mlx5_0"}, Interfaces: []string{"ens1"},
 			Nodes: []gpu.DeviceNode{{Path: "/dev/infiniband/uverbs0", Major: 231, Minor: 192}},
 		}
-		var isDown atomic.Bool
+		var down atomic.Bool
 		h.conf = func(c *Config) {
 			c.RDMA = hostcheck.RDMA{Workspaces: []string{"vision"}, Find: func() (runtime.RDMA, error) {
-				if isDown.Load() {
+				if down.Load() {
 					return runtime.RDMA{}, errors.New("the cable is missing")
 				}
 				return devices, nil
@@ -48,7 +48,7 @@ func TestRDMADevices(t *testing.T) {
 		place("without", "", "vision")
 		place("distrusted", model.RDMARoCE, "audio")
 		place("other-kind", model.RDMAInfiniBand, "vision")
-		isDown.Store(true)
+		down.Store(true)
 		place("down", model.RDMARoCE, "vision")
 
 		specs := h.createdSpecs()

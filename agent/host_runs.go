@@ -128,7 +128,7 @@ func (r hostRuns) HasLogWriter(run string) bool {
 	r.agent.mu.Lock()
 	defer r.agent.mu.Unlock()
 	w := r.agent.workers[run]
-	return r.agent.containerState(run) != "" && (w == nil || !w.isLogComplete)
+	return r.agent.containerState(run) != "" && (w == nil || !w.logComplete)
 }
 
 // containerState returns the latest known state of a run's container; empty: no container. The caller holds mu.
@@ -207,7 +207,7 @@ func (a *Agent) runningContainers() map[string]bool {
 	mustStop := map[string]bool{}
 	for id, w := range a.workers {
 		if w.containerState == runtime.StateRunning {
-			mustStop[id] = w.isStopping
+			mustStop[id] = w.stopping
 		}
 	}
 	return mustStop

@@ -71,7 +71,7 @@ func (in *input) needsGuardQuery() bool {
 	end, _ := p.lifecycle.Deadline()
 	ended := in.container == nil || in.container.State == runtime.StateExited
 	limited := in.assignment.Lease != nil || in.assignment.Spec.MaxDuration > 0
-	return (end.Kill != 0 || ended && limited) && !p.guard.isQueried && p.end == nil
+	return (end.Kill != 0 || ended && limited) && !p.guard.queried && p.end == nil
 }
 
 // isDeadlineReached reports whether the run must end now: the time has come, or the

@@ -12,8 +12,8 @@ import (
 
 func TestWhenADeadlineCounts(t *testing.T) {
 	for name, test := range map[string]struct {
-		change            func(*input)
-		isNext, isReached bool
+		change          func(*input)
+		isNext, reached bool
 	}{
 		"running":             {func(*input) {}, true, false},
 		"killed by the guard": {func(in *input) { in.progress.guard.entry = &guard.Entry{Killed: 1} }, true, true},
@@ -25,7 +25,7 @@ func TestWhenADeadlineCounts(t *testing.T) {
 		in := input{assignment: wanted(model.PhaseRunning), container: containerIn(runtime.StateRunning), now: time.Second}
 		in.progress.lifecycle.Lease = checkpoint.Deadline{Term: 2000, Kill: 3000}
 		test.change(&in)
-		if next := in.nextDeadline(); (next != 0) != test.isNext || in.isDeadlineReached() != test.isReached || in.wasEndedByGuard() != test.isReached {
+		if next := in.nextDeadline(); (next != 0) != test.isNext || in.isDeadlineReached() != test.reached || in.wasEndedByGuard() != test.reached {
 			t.Errorf("%s: next deadline %s, reached %t, ended by the guard %t", name, next, in.isDeadlineReached(), in.wasEndedByGuard())
 		}
 	}

@@ -86,10 +86,10 @@ func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 	if err != nil {
 		return err
 	}
-	isShortened := in.assignment.Lease != nil && in.assignment.Lease.IsShortened
+	shortened := in.assignment.Lease != nil && in.assignment.Lease.IsShortened
 	in.progress.lifecycle = *next
 	d.Notice, d.NoticeText = a.noticePath(w.run), w.expiryNotice(&in, end)
-	if end.Kill == next.Max.Kill || isShortened { // Stop allows an earlier time: Max is only an estimate until the process starts
+	if end.Kill == next.Max.Kill || shortened { // Stop allows an earlier time: Max is only an estimate until the process starts
 		return a.cfg.Guard.Stop(ctx, d)
 	}
 	return a.cfg.Guard.Set(ctx, d)
@@ -105,7 +105,7 @@ func (w *worker) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, erro
 		d.Cgroups, err = w.agent.cfg.CgroupsOf(d.Pid)
 	}
 	if err != nil { // the process has ended
-		w.isContainerStale = true
+		w.containerStale = true
 		return d, fmt.Errorf("read container cgroups: %w", err)
 	}
 	return d, nil
@@ -125,7 +125,7 @@ func (w *worker) handleGuardError(in input, err error) {
 		return
 	}
 	if errors.Is(err, guard.ErrEnded) {
-		p.guard.isQueried = false
+		p.guard.queried = false
 	}
 	w.retryGuard(err)
 }
@@ -149,11 +149,11 @@ func (w *worker) queryGuard(ctx context.Context, in input) {
 	if err != nil {
 		w.retryGuard(err)
 		if p.guard.failures >= maxGuardQueries && !in.isRunning() {
-			p.guard.isQueried, p.guard.entry = true, nil // the report of the end doesn't wait any longer
+			p.guard.queried, p.guard.entry = true, nil // the report of the end doesn't wait any longer
 		}
 		return
 	}
-	p.guard.isQueried, p.guard.failures, p.guard.retryAt, p.guard.entry = true, 0, 0, entry
+	p.guard.queried, p.guard.failures, p.guard.retryAt, p.guard.entry = true, 0, 0, entry
 	stored, _ := p.lifecycle.Deadline()
 	p.guard.deadlineUnknown = entry == nil || entry.Kill < stored.Kill
 	switch {

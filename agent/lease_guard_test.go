@@ -109,7 +109,7 @@ func TestLeaseThatOnlyTheGuardKnows(t *testing.T) {
 		bootID            string
 		stored            checkpoint.Lifecycle
 		ofGuard, wantKill int64
-		isUnknown         bool
+		unknown           bool
 	}{
 		{"boot-1", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 101, 101, false},
 		{"boot-1", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 100, 100, false},
@@ -121,7 +121,7 @@ func TestLeaseThatOnlyTheGuardKnows(t *testing.T) {
 		w.agent.cfg.Guard = listingGuard{entries: []guard.Entry{{Deadline: guard.Deadline{Run: w.run, BootID: test.bootID, Kill: test.ofGuard}}}}
 		w.container, w.progress.lifecycle = containerIn(runtime.StateRunning), test.stored
 		w.queryGuard(t.Context(), w.input())
-		if p := &w.progress; p.lifecycle.Lease.Kill != test.wantKill || p.guard.deadlineUnknown != test.isUnknown {
+		if p := &w.progress; p.lifecycle.Lease.Kill != test.wantKill || p.guard.deadlineUnknown != test.unknown {
 			t.Errorf("%+v: lease %+v, guard %+v", test, p.lifecycle.Lease, p.guard)
 		}
 	}
@@ -134,7 +134,7 @@ func TestQueriesOfAGuardThatDoesNotAnswer(t *testing.T) {
 		w.agent.cfg.Guard, w.container = listingGuard{}, c
 		for query := 1; query <= maxGuardQueries; query++ {
 			w.queryGuard(t.Context(), w.input())
-			if want := query == maxGuardQueries && (c == nil || c.Pid == 0); w.progress.guard.isQueried != want {
+			if want := query == maxGuardQueries && (c == nil || c.Pid == 0); w.progress.guard.queried != want {
 				t.Errorf("container %+v, query %d: has given up: %t", c, query, !want)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 
 // startup measures the time before the start of a run's process, which the cluster charges and limits (model/billing_startup.go).
 type startup struct {
-	isCounting bool
+	counting   bool
 	elapsed    time.Duration
 	pulledMiB  int64        // of the image and the inputs
 	inputBytes atomic.Int64 // received by the latest try; needs no lock
@@ -44,7 +44,7 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 		}
 	}
 	for run, w := range a.workers {
-		if s, assignment := &w.startup, a.view.assignments[run]; s.isCounting && assignment != nil {
+		if s, assignment := &w.startup, a.view.assignments[run]; s.counting && assignment != nil {
 			s.elapsed += elapsed
 			s.pulledMiB = max(s.pulledMiB, pulledMiB[images.OwnerOf(assignment)]+s.inputBytes.Load()>>20)
 			w.process.unused.StartupMS = max(0, s.elapsed-model.FreeStartupTime).Milliseconds()

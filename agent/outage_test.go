@@ -73,7 +73,7 @@ func TestEndDuringAnOutageOfTheRuntime(t *testing.T) {
 func TestStoredEndOfAStuckContainer(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
-		c.isUnkillable = true
+		c.unkillable = true
 		h.startRun(t, nil).stop(t)
 		kept, err := checkpoint.Open(filepath.Join(h.dir, "agent.json"))
 		if err != nil {

@@ -29,7 +29,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 		a.workers[run] = w
 		a.group.Go(func() error { return w.runLoop(ctx) })
 	}
-	if !a.view.isReceived {
+	if !a.view.received {
 		return
 	}
 	a.reportFirstOrphans()
@@ -46,7 +46,7 @@ func (a *Agent) newWorker(run string) *worker {
 	state := a.containers[run]
 	w := &worker{
 		agent: a, run: run, wake: make(chan struct{}, 1), exitResults: make(chan exitResult, 1), doneTasks: make(chan *task, 2),
-		containerState: state, isContainerStale: state != "",
+		containerState: state, containerStale: state != "",
 	}
 	// An earlier agent may have left a network and a mounted volume.
 	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))

@@ -10,11 +10,11 @@ import (
 // updateAPI serves berth's API in the run's network namespace for as long as it has a container. The port is open
 // before the process starts, and opens again when a restarted agent finds the container.
 func (w *worker) updateAPI(ctx context.Context, in *input) {
-	isWanted := in.assignment != nil && in.assignment.Spec.API != "" && in.container != nil && w.agent.cfg.ServeAPI != nil
+	wanted := in.assignment != nil && in.assignment.Spec.API != "" && in.container != nil && w.agent.cfg.ServeAPI != nil
 	switch {
-	case isWanted && w.stopAPI == nil:
+	case wanted && w.stopAPI == nil:
 		w.stopAPI = w.startAPI(ctx, in.assignment.Owner)
-	case !isWanted && w.stopAPI != nil:
+	case !wanted && w.stopAPI != nil:
 		w.stopAPI()
 		w.stopAPI = nil
 	}

@@ -15,8 +15,8 @@ func (a *Agent) newCaches() *caches.Store {
 		Disk: a.cfg.Caches, Dir: filepath.Join(a.cfg.Dir, "cache-uses"), Locks: a.locks, Log: a.cfg.Log,
 		PromisedMiB: a.promisedMiB, Changed: a.checkHardwareNow,
 		IsReady: func() bool {
-			_, isReady := a.deletionOrders()
-			return isReady
+			_, ready := a.deletionOrders()
+			return ready
 		},
 	})
 }

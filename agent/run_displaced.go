@@ -24,7 +24,7 @@ func stepDisplaced(in input) action {
 	case !a.Phase.IsTerminal() && !p.endSent:
 		return action{do: doReportEnd, end: newEndReport(a, model.PhaseFailed, reasonDisplaced,
 			"this run's old container (from before the cluster restore) is still on the node. For details: berth admin node orphans")}
-	case a.Phase.IsTerminal() && a.Unreleased && !p.release.isDone:
+	case a.Phase.IsTerminal() && a.Unreleased && !p.release.done:
 		return action{do: doReleaseUnstarted}
 	}
 	return action{do: doNothing}
@@ -32,6 +32,6 @@ func stepDisplaced(in input) action {
 
 // releaseUnstarted releases the devices of a run that never used them.
 func (w *worker) releaseUnstarted(in input) {
-	w.progress.release.isDone = true
+	w.progress.release.done = true
 	w.agent.reports.Add(model.Report{Released: releasesOf(w.run, in.assignment.Epoch, in.assignment.Devices)})
 }

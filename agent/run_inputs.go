@@ -42,7 +42,7 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 		err = p.unpackInputs(ctx, dir, user, received)
 	}
 	f := &failure{err: err, reason: model.ReasonInputsFailed, message: "can't fetch inputs"}
-	refusal, isFromCluster := errors.AsType[*model.Error](err)
+	refusal, fromCluster := errors.AsType[*model.Error](err)
 	switch size := p.diskSpec().SizeMiB; {
 	case err == nil:
 		resources.Inputs = dir
@@ -55,7 +55,7 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 		f.permanent, f.message = true, "inputs don't fit on the "+words.Size(size)+" volume"
 		needed := size + max(p.assignment.InputsMiB, received.Load()>>20)
 		f.err, f.advice = runtime.ErrNoSpace, fmt.Sprintf("Try again with --storage %s", words.FlagSize((needed+gib-1)/gib*gib))
-	case isFromCluster:
+	case fromCluster:
 		f.permanent, f.err = refusal.Code == model.CodeDenied || refusal.Code == model.CodeInvalid, errors.New(refusal.Message)
 	default:
 		f.permanent = errors.Is(err, runtime.ErrInvalid)

@@ -219,13 +219,13 @@ func TestProbeStatus(t *testing.T) {
 	}
 	a := &model.Assignment{Run: "run-1", Spec: model.RunSpec{Probe: &model.Probe{Port: "80", HTTPPath: "/"}}}
 	p := prober{networks: networks, assignment: a}
-	for status, isReady := range map[int]bool{http.StatusInternalServerError - 1: true, http.StatusInternalServerError: false} {
+	for status, ready := range map[int]bool{http.StatusInternalServerError - 1: true, http.StatusInternalServerError: false} {
 		stop := networks.Serve("run-1", 80, func(conn net.Conn) {
 			defer conn.Close()
 			_, _ = conn.Read(make([]byte, 4096))
 			fmt.Fprintf(conn, "HTTP/1.1 %d x\r\nContent-Length: 0\r\n\r\n", status)
 		})
-		if err := p.once(t.Context()); (err == nil) != isReady {
+		if err := p.once(t.Context()); (err == nil) != ready {
 			t.Errorf("status %d: %v", status, err)
 		}
 		stop()

@@ -45,7 +45,7 @@ type progress struct {
 // guardProgress is what the agent knows about the guard's entry of a run. The guard is a separate process that kills
 // runs at their deadline.
 type guardProgress struct {
-	isQueried         bool         // since the exit of the process or the start of this agent
+	queried           bool         // since the exit of the process or the start of this agent
 	entry             *guard.Entry // result of the query; nil: none
 	deadlineUnknown   bool         // the guard may not have the deadline
 	killedBeforeStart bool         // the guard killed the container before its start
@@ -65,7 +65,7 @@ type stopProgress struct {
 
 // releaseProgress is the progress of the release of a run's devices.
 type releaseProgress struct {
-	isDone        bool
+	done          bool
 	failedAt      time.Duration         // first failure
 	reported      string                // error, as reported
 	orphanDevices []model.DeviceRelease // to release after an orphan was removed

@@ -103,7 +103,7 @@ func (w *worker) releaseDevices(ctx context.Context, in input) {
 	}
 	w.failures = 0
 	a.checkpoint.ReleaseDevices(w.run)
-	w.progress.release.isDone = true
+	w.progress.release.done = true
 	if len(releases) > 0 {
 		a.reports.Add(model.Report{Released: releases})
 	}

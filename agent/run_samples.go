@@ -83,7 +83,7 @@ func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
 	for run, w := range a.workers {
 		assignment := a.view.assignments[run]
 		if assignment != nil && assignment.Phase == model.PhaseRunning && assignment.Desired == model.RunDesiredRunning &&
-			w.containerState == runtime.StateRunning && !w.isStopping {
+			w.containerState == runtime.StateRunning && !w.stopping {
 			list = append(list, assignment)
 		}
 	}

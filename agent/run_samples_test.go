@@ -230,14 +230,14 @@ func TestTrafficIsUse(t *testing.T) {
 		go func() { _, _ = io.Copy(io.Discard, user) }()
 		for _, c := range []struct {
 			input, output int // bytes a minute
-			isIdle        bool
+			idle          bool
 		}{{511, 1<<20 - 1, true}, {512, 0, false}, {0, 0, true}, {0, 1 << 20, false}} {
 			for range 5 {
 				_, _ = user.Write(make([]byte, c.input))
 				_, _ = program.Write(make([]byte, c.output))
 				advance(time.Minute)
 			}
-			if h.cluster.runState("run-1").IsIdle != c.isIdle {
+			if h.cluster.runState("run-1").IsIdle != c.idle {
 				t.Errorf("%+v: the run is reported otherwise", c)
 			}
 		}

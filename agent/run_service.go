@@ -38,9 +38,9 @@ func (r hostRuns) AdmitRequest(run string) error {
 	a := r.agent
 	a.mu.Lock()
 	assignment, w := a.view.assignments[run], a.workers[run]
-	isStopping := assignment == nil || w == nil || w.isStopping || assignment.Desired == model.RunDesiredStopped
+	stopping := assignment == nil || w == nil || w.stopping || assignment.Desired == model.RunDesiredStopped
 	a.mu.Unlock()
-	if isStopping {
+	if stopping {
 		return model.Errorf(model.CodeUnavailable, "service is stopping")
 	}
 	if assignment.IsIdle && a.OpenRequests(run) == 1 { // the next sample could be too late to prevent a needless sleep
@@ -60,8 +60,8 @@ func (a *Agent) AwaitsRequests(device string) bool {
 // wait. Neither does a GPU whose load is unknown or may be a neighbor's: requests show reliably when a service is needed.
 func (a *Agent) measureIdleService(assignment *model.Assignment, list []gpu.Sample) *model.IdleSample {
 	for _, s := range list {
-		_, isKnown := s.Values[gpu.Utilization]
-		if assignment.HasDevice(s.UUID) && isKnown && s.IdleSince.IsZero() && !assignment.Resources.IsShared() {
+		_, known := s.Values[gpu.Utilization]
+		if assignment.HasDevice(s.UUID) && known && s.IdleSince.IsZero() && !assignment.Resources.IsShared() {
 			return nil
 		}
 	}

@@ -11,9 +11,9 @@ import (
 
 func TestServiceDrainsBeforeSleep(t *testing.T) {
 	for name, c := range map[string]struct {
-		reason          string
-		use             model.PortUse
-		isDelayed, ends bool
+		reason        string
+		use           model.PortUse
+		delayed, ends bool
 	}{
 		"request finishes":   {model.ReasonIdle, model.PortRequest, true, true},
 		"request never ends": {model.ReasonIdle, model.PortRequest, true, false},
@@ -31,8 +31,8 @@ func TestServiceDrainsBeforeSleep(t *testing.T) {
 				defer open.Close()
 				h.cluster.stop("run-1", c.reason)
 				advance(time.Minute)
-				if isRunning := len(h.Running()) > 0; isRunning != c.isDelayed {
-					t.Errorf("running a minute after the stop: %t", isRunning)
+				if running := len(h.Running()) > 0; running != c.delayed {
+					t.Errorf("running a minute after the stop: %t", running)
 				}
 				if late, err := d.Dial(t.Context(), "run-1", 80, model.PortRequest); err == nil {
 					late.Close()
@@ -40,7 +40,7 @@ func TestServiceDrainsBeforeSleep(t *testing.T) {
 				}
 				if c.ends {
 					open.Close()
-				} else if c.isDelayed {
+				} else if c.delayed {
 					advance(9 * time.Minute)
 				}
 				advance(time.Second)

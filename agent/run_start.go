@@ -134,13 +134,13 @@ func (w *worker) handleCreateError(in input, err error) {
 		w.reportDelay(in, reasonDeleting, "preparing the volume (deleting or changing ownership of files from an earlier run)")
 		w.retryLater("create", err)
 	case runtime.IsUnavailable(err):
-		w.isContainerStale = true
+		w.containerStale = true
 		w.reportDelay(in, reasonRuntimeDown, "waiting for the node's container runtime to respond")
 		w.retryLater("create", err)
 	default:
 		// The id may belong to a container that the agent hasn't seen yet, or to
 		// leftovers that Inspect doesn't show.
-		w.isContainerStale = errors.Is(err, runtime.ErrExists)
+		w.containerStale = errors.Is(err, runtime.ErrExists)
 		if w.createFailures++; w.createFailures == maxCreateAttempts || errors.Is(err, runtime.ErrInvalid) {
 			w.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonCreateFailed,
 				"can't create the container: "+w.redact(err).Error())
@@ -157,7 +157,7 @@ func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error 
 	a.cfg.Crash(crashBeforeStart)
 	process, err := a.cfg.Runtime.Start(actionCtx, w.run)
 	if err != nil {
-		w.isContainerStale = true
+		w.containerStale = true
 		if runtime.IsUnavailable(err) || errors.Is(err, runtime.ErrNotFound) {
 			w.retryLater("start", err)
 			return nil

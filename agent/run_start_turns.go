@@ -105,7 +105,7 @@ func (w *worker) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration)
 		return true, 0
 	}
 	// All other actions end the turn, unless the run's volume and network are still being prepared in the background.
-	if !in.isPreparing {
+	if !in.preparing {
 		turns.leave(w)
 	}
 	return true, 0

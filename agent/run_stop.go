@@ -46,7 +46,7 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	err := a.cfg.Runtime.Signal(ctx, w.run, w.container.StopSignal)
-	w.isContainerStale = w.isContainerStale || err != nil
+	w.containerStale = w.containerStale || err != nil
 	if err != nil && !errors.Is(err, runtime.ErrNotRunning) {
 		w.reportReason(in, model.PhaseStopping, reasonTermFailed,
 			fmt.Sprintf("can't send SIGTERM (%s); sending SIGKILL in %s", w.redact(err), words.Duration(grace)))
@@ -109,7 +109,7 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 	a.cfg.Crash(crashBeforeKill)
 	a.count(&a.stats.Kills)
 	err := a.cfg.Runtime.Kill(ctx, w.run)
-	w.isContainerStale = true
+	w.containerStale = true
 	if err != nil {
 		w.retryLater("kill", err)
 		return
@@ -120,7 +120,7 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 	c.State, c.Pid, c.Exit = runtime.StateExited, 0, runtime.Exit{At: time.Now()}
 	p.exitedMS = a.cfg.Boottime().Milliseconds()
 	w.setContainer(&c)
-	if in.isContainerStale {
+	if in.containerStale {
 		w.reportDelay(in, reasonKilled, "all processes killed; waiting for the container runtime to confirm")
 	}
 }
@@ -192,7 +192,7 @@ func (w *worker) syncOutput(ctx context.Context) {
 		}
 		w.noteOutsideLinks(ctx)
 		a.mu.Lock()
-		w.isLogComplete = true
+		w.logComplete = true
 		a.mu.Unlock()
 	}
 	err := logwriter.Sync(a.LogPath(w.run))
@@ -211,7 +211,7 @@ const deleteTimeout = 10 * time.Minute
 // handleDeleteError reports why the container can't be deleted and schedules
 // another try. The devices stay held until then.
 func (w *worker) handleDeleteError(in input, err error) {
-	w.isContainerStale, w.progress.stop.deleteFailed = true, true
+	w.containerStale, w.progress.stop.deleteFailed = true, true
 	err = fmt.Errorf("can't remove the container: %w", err)
 	if w.progress.endSent || in.assignment != nil && in.assignment.Phase.IsTerminal() {
 		w.retryRelease(in, "delete", err, deleteTimeout)

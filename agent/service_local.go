@@ -65,8 +65,8 @@ func (a *Agent) localPhase(ctx context.Context, run string) (phase model.Phase, 
 func (a *Agent) LocalLogs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
 	runs := localRuns{hostRuns{a}, func(run string) bool {
 		phase, _ := a.localPhase(ctx, run)
-		_, isKnown := a.checkpoint.Identities()[run]
-		return phase.IsTerminal() || !isKnown
+		_, known := a.checkpoint.Identities()[run]
+		return phase.IsTerminal() || !known
 	}}
 	return runio.New(runio.Config{Node: a.cfg.Facts.Name, Runs: runs, LogPath: a.LogPath}).Logs(ctx, run, spec, w)
 }

@@ -11,17 +11,17 @@ import (
 
 // input is everything that step depends on.
 type input struct {
-	assignment       *model.Assignment  // nil: none
-	container        *runtime.Container // nil: none
-	clusterID        string             // of the assignments
-	bootID           string             // of this host
-	isContainerStale bool               // the runtime doesn't answer, and container is the last known state
-	killOrphan       bool               // an operator has ordered to end this container, which has no run
-	isPreparing      bool               // a task pulls the image or prepares the resources
-	isProbing        bool               // a task probes the container
-	openRequests     int                // to a service
-	progress         progress
-	now              time.Duration // on the boot clock, never 0
+	assignment     *model.Assignment  // nil: none
+	container      *runtime.Container // nil: none
+	clusterID      string             // of the assignments
+	bootID         string             // of this host
+	containerStale bool               // the runtime doesn't answer, and container is the last known state
+	killOrphan     bool               // an operator has ordered to end this container, which has no run
+	preparing      bool               // a task pulls the image or prepares the resources
+	probing        bool               // a task probes the container
+	openRequests   int                // to a service
+	progress       progress
+	now            time.Duration // on the boot clock, never 0
 }
 
 // verb is the kind of an action.
@@ -79,9 +79,9 @@ func step(in input) action {
 	switch {
 	case in.now < p.retryAt && !in.isOverdue():
 		return action{do: doNothing, until: earliest(p.retryAt, in.nextDeadline())}
-	case in.isPreparing: // wait for the task, even if it was canceled
+	case in.preparing: // wait for the task, even if it was canceled
 		return action{do: doNothing}
-	case in.isContainerStale && !in.isRunning():
+	case in.containerStale && !in.isRunning():
 		return action{do: doNothing}
 	case in.assignment == nil && in.container == nil:
 		return stepCleanUp(in)
@@ -155,7 +155,7 @@ func stepRunning(in input) action {
 	p := &in.progress
 	mustAskGuard := in.needsGuardQuery() || in.needsDeadlineUpdate()
 	switch {
-	case !p.exitWatched && !in.isContainerStale:
+	case !p.exitWatched && !in.containerStale:
 		return action{do: doAdopt}
 	case in.isDeadlineReached():
 		return action{do: doExpire}
@@ -165,7 +165,7 @@ func stepRunning(in input) action {
 		return action{do: doSetDeadline}
 	case p.noticeText != warningNotice(in.assignment), p.keysText != keysText(in.assignment):
 		return action{do: doWriteNotice}
-	case in.needsProbe() && !in.isProbing:
+	case in.needsProbe() && !in.probing:
 		return action{do: doProbe}
 	case mustAskGuard:
 		return action{do: doNothing, until: earliest(p.guard.retryAt, in.nextDeadline())}
@@ -232,7 +232,7 @@ func stepStop(in input) action {
 		return action{do: doDelete, end: endReport(in)}
 	case p.stop.killedAt != 0 && !p.stuckReported && in.now >= p.stop.killedAt+killTimeout:
 		return action{do: doReportStuck}
-	case !p.exitWatched && !in.isContainerStale:
+	case !p.exitWatched && !in.containerStale:
 		return action{do: doAdopt}
 	case mayTerm && in.isDraining():
 		return action{do: doNothing, until: in.now + drainPollInterval}
@@ -270,7 +270,7 @@ func stepGone(in input) action {
 		return action{do: doDetach}
 	case p.mountedDisk != "":
 		return action{do: doUnmount}
-	case !p.release.isDone && (!a.Phase.IsTerminal() || a.Unreleased):
+	case !p.release.done && (!a.Phase.IsTerminal() || a.Unreleased):
 		return action{do: doRelease}
 	}
 	return action{do: doNothing}
@@ -283,7 +283,7 @@ func stepCleanUp(in input) action {
 		return action{do: doDetach}
 	case p.mountedDisk != "":
 		return action{do: doUnmount}
-	case len(p.release.orphanDevices) > 0 && !p.release.isDone:
+	case len(p.release.orphanDevices) > 0 && !p.release.done:
 		return action{do: doRelease}
 	}
 	return action{do: doForget}

@@ -141,7 +141,7 @@ func changed(p progress, change func(*progress)) progress {
 
 // runningProgress returns the progress of a run with a running process.
 func runningProgress(change func(*progress)) progress {
-	return changed(progress{exitWatched: true, guard: guardProgress{isQueried: true}}, change)
+	return changed(progress{exitWatched: true, guard: guardProgress{queried: true}}, change)
 }
 
 func TestStep(t *testing.T) {
@@ -242,11 +242,11 @@ func TestStep(t *testing.T) {
 				p.lifecycle = checkpoint.Lifecycle{BootID: "boot-1", StartedMS: hourMS - 30_000, Max: checkpoint.Deadline{Term: hourMS, Kill: hourMS + 30_000}}
 			}), "expire"},
 		{"adopted, guard not asked yet", limited(stampIn(60)), containerIn(runtime.StateRunning),
-			runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), "query-guard"},
+			runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.queried = false }), "query-guard"},
 		{"adopted, guard doesn't answer", limited(stampIn(60)), containerIn(runtime.StateRunning),
 			runningProgress(func(p *progress) {
 				withDeadline(30, 60)(p)
-				p.guard.isQueried, p.guard.retryAt = false, tableNow+time.Second
+				p.guard.queried, p.guard.retryAt = false, tableNow+time.Second
 			}), "nothing until 1s"},
 		{"guard has lost its end", limited(stampIn(60)), containerIn(runtime.StateRunning),
 			runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.deadlineUnknown = true }), "set-deadline"},
@@ -263,7 +263,7 @@ func TestStep(t *testing.T) {
 		{"ended by the guard, and gone", limited(stampIn(0)), nil,
 			runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.entry = &guard.Entry{Killed: hourMS} }), "report-end stopped lease_expired"},
 		{"gone, guard not asked yet", limited(stampIn(0)), nil,
-			runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.isQueried = false }), "query-guard"},
+			runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.queried = false }), "query-guard"},
 		{"something new to read", wanted(model.PhaseRunning), containerIn(runtime.StateRunning),
 			progress{exitWatched: true, noticeText: "old"}, "write-notice"},
 		{"new SSH keys", wanted(model.PhaseRunning), containerIn(runtime.StateRunning),
@@ -290,7 +290,7 @@ func TestStep(t *testing.T) {
 		{"ended, network left", wanted(model.PhaseRunning), nil, progress{end: end, endSent: true, networkAttached: true, mountedDisk: "v"}, "detach"},
 		{"ended, volume left", wanted(model.PhaseRunning), nil, progress{end: end, endSent: true, mountedDisk: "v"}, "unmount"},
 		{"deleted, not reported", wanted(model.PhaseRunning), nil, progress{end: end, endSent: true}, "release"},
-		{"all done here", wanted(model.PhaseRunning), nil, progress{end: end, endSent: true, release: releaseProgress{isDone: true}}, "nothing"},
+		{"all done here", wanted(model.PhaseRunning), nil, progress{end: end, endSent: true, release: releaseProgress{done: true}}, "nothing"},
 
 		// Stopping.
 		{"stop before anything", stopped(model.PhaseAssigned), nil, progress{}, "report-end stopped user_stop"},
@@ -351,7 +351,7 @@ func TestStep(t *testing.T) {
 		{"gone, network left", nil, nil, progress{networkAttached: true, mountedDisk: "v"}, "detach"},
 		{"gone, volume left", nil, nil, progress{mountedDisk: "v"}, "unmount"},
 		{"reaped", nil, nil, progress{release: releaseProgress{orphanDevices: []model.DeviceRelease{{Device: "GPU-1"}}}}, "release"},
-		{"reaped and released", nil, nil, progress{release: releaseProgress{orphanDevices: []model.DeviceRelease{{Device: "GPU-1"}}, isDone: true}}, "forget"},
+		{"reaped and released", nil, nil, progress{release: releaseProgress{orphanDevices: []model.DeviceRelease{{Device: "GPU-1"}}, done: true}}, "forget"},
 		{"reassigned", wanted(model.PhaseRunning), containerIn(runtime.StateRunning), progress{orphanReason: "unknown_run"}, "adopt"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -390,12 +390,12 @@ func TestStepKillsOrphans(t *testing.T) {
 // undo the task.
 func TestStepWaitsForTasks(t *testing.T) {
 	for _, a := range []*model.Assignment{wanted(model.PhasePulling), stopped(model.PhasePulling), nil} {
-		in := input{assignment: a, clusterID: "cluster-1", isPreparing: true, progress: progress{networkAttached: true}, now: tableNow}
+		in := input{assignment: a, clusterID: "cluster-1", preparing: true, progress: progress{networkAttached: true}, now: tableNow}
 		if got := describe(step(in)); got != "nothing" {
 			t.Errorf("%+v: %s", a, got)
 		}
 	}
-	probing := input{assignment: probed(model.PhaseStarting), container: containerIn(runtime.StateRunning), isProbing: true}
+	probing := input{assignment: probed(model.PhaseStarting), container: containerIn(runtime.StateRunning), probing: true}
 	probing.progress = reported(probing.assignment, progress{exitWatched: true})
 	if got := describe(step(probing)); got != "nothing" {
 		t.Errorf("while it is probed: %s", got)
@@ -429,7 +429,7 @@ func TestStepWithoutARuntime(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1",
-				bootID: "boot-1", isContainerStale: true, progress: reported(test.assignment, test.progress), now: tableNow}
+				bootID: "boot-1", containerStale: true, progress: reported(test.assignment, test.progress), now: tableNow}
 			if got := describe(step(in)); got != test.want {
 				t.Errorf("step: %s, want %s", got, test.want)
 			}
@@ -512,7 +512,7 @@ func TestStepDisplaced(t *testing.T) {
 		{unreleased(model.PhaseAssigned), progress{endSent: true}, doNothing},
 		{wanted(model.PhaseFailed), progress{}, doNothing},
 		{unreleased(model.PhaseFailed), progress{}, doReleaseUnstarted},
-		{unreleased(model.PhaseFailed), progress{release: releaseProgress{isDone: true}}, doNothing},
+		{unreleased(model.PhaseFailed), progress{release: releaseProgress{done: true}}, doNothing},
 	} {
 		if got := stepDisplaced(input{assignment: test.assignment, progress: test.progress}).do; got != test.want {
 			t.Errorf("%s, unreleased %t: %s, want %s", test.assignment.Phase, test.assignment.Unreleased, got, test.want)
@@ -534,14 +534,14 @@ func TestBackoffOfTheGuard(t *testing.T) {
 		progress  progress
 		want      verb
 	}{
-		"query": {containerIn(runtime.StateRunning), runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
+		"query": {containerIn(runtime.StateRunning), runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.queried = false }), doQueryGuard},
 		"set": {containerIn(runtime.StateRunning), runningProgress(func(p *progress) {
 			withDeadline(30, 60)(p)
 			p.guard.deadlineUnknown = true
 		}), doSetDeadline},
 		"after exit": {exited(runtime.Exit{Known: true}),
-			changed(progress{}, func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
-		"no container": {nil, runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
+			changed(progress{}, func(p *progress) { withDeadline(30, 60)(p); p.guard.queried = false }), doQueryGuard},
+		"no container": {nil, runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.queried = false }), doQueryGuard},
 	} {
 		for retryAt, want := range map[time.Duration]verb{tableNow: c.want, tableNow + 1: doNothing} {
 			p := reported(a, c.progress)

@@ -121,10 +121,10 @@ func TestIncompleteFileLivesAsLongAsItsOrder(t *testing.T) {
 		advance(6 * time.Minute)
 		c.configure(func() { c.deaf = false })
 		advance(time.Minute)
-		for _, isKept := range []bool{true, false} {
+		for _, kept := range []bool{true, false} {
 			var stream bytes.Buffer
-			if err := d.sendMissing(&stream); err != nil || stream.Len() < chunks.Size != isKept {
-				t.Errorf("%d bytes are missing (%v), want the file kept: %t", stream.Len(), err, isKept)
+			if err := d.sendMissing(&stream); err != nil || stream.Len() < chunks.Size != kept {
+				t.Errorf("%d bytes are missing (%v), want the file kept: %t", stream.Len(), err, kept)
 			}
 			silent, server := io.Pipe()
 			defer server.Close()

@@ -28,9 +28,9 @@ type worker struct {
 	stateContradicted bool                    // the runtime lists another state than containerState
 	containerState    runtime.State           // empty: no container
 	hasRun            bool                    // the container is or was running
-	isLogComplete     bool                    // the container has exited, and its log writer is done
+	logComplete       bool                    // the container has exited, and its log writer is done
 	waitsForLock      bool                    // another run or task holds a lock that this run needs
-	isStopping        bool                    // the cluster or this agent has decided to stop the run
+	stopping          bool                    // the cluster or this agent has decided to stop the run
 	secrets           map[string]model.Secret // kept here because the assignment drops them once the run is running
 	reportedEnd       *model.RunReport
 	gangStop          *model.RunReport // set by stopEndedGangs
@@ -40,20 +40,20 @@ type worker struct {
 	programErrorAt    time.Duration // latest reported error of a program, on the boot clock; 0: none
 
 	// Used by the loop only.
-	container        *runtime.Container
-	lastAssignment   *model.Assignment // kept after the assignment is gone; may be nil
-	isContainerStale bool              // the container must be inspected
-	progress         progress
-	failures         int // in a row
-	createFailures   int
-	inspectFailures  int           // in a row
-	wasAdopted       bool          // this agent has started the container, or has found it running
-	inspectAt        time.Duration // end of the back-off of Inspect
-	pulledBytes      int64         // the furthest that a failed pull got
-	failingSince     time.Duration // first of the current failures before a start; 0: none
-	prepareTask      *task         // pulls the image, or prepares the resources
-	probeTask        *task
-	stopAPI          func() // nil: the container has no API
+	container       *runtime.Container
+	lastAssignment  *model.Assignment // kept after the assignment is gone; may be nil
+	containerStale  bool              // the container must be inspected
+	progress        progress
+	failures        int // in a row
+	createFailures  int
+	inspectFailures int           // in a row
+	wasAdopted      bool          // this agent has started the container, or has found it running
+	inspectAt       time.Duration // end of the back-off of Inspect
+	pulledBytes     int64         // the furthest that a failed pull got
+	failingSince    time.Duration // first of the current failures before a start; 0: none
+	prepareTask     *task         // pulls the image, or prepares the resources
+	probeTask       *task
+	stopAPI         func() // nil: the container has no API
 }
 
 // exitResult is the result of the runtime's Wait.
@@ -100,7 +100,7 @@ func (w *worker) observe(ctx context.Context) input {
 	if w.ordersChanged {
 		w.progress.retryAt, w.failures = 0, 0
 	}
-	w.isContainerStale = w.isContainerStale || w.stateContradicted
+	w.containerStale = w.containerStale || w.stateContradicted
 	w.ordersChanged, w.stateContradicted = false, false
 	if assignment != nil {
 		w.rememberSecrets(assignment)
@@ -109,7 +109,7 @@ func (w *worker) observe(ctx context.Context) input {
 		w.progress.end = cmp.Or(w.progress.end, w.gangStop)
 	}
 	a.mu.Unlock()
-	if w.isContainerStale && a.cfg.Boottime() >= w.inspectAt {
+	if w.containerStale && a.cfg.Boottime() >= w.inspectAt {
 		w.inspect(ctx)
 	}
 	// An orphan is a container without a run in the cluster. With an assignment, the container is no orphan any more.
@@ -126,8 +126,8 @@ func (w *worker) observe(ctx context.Context) input {
 	w.reportMovedAddress(&in)
 	a.mu.Lock()
 	w.enforceOveruse(&in)
-	w.isStopping = in.assignment != nil && in.mustStop()
-	w.startup.isCounting = in.isStartingUp()
+	w.stopping = in.assignment != nil && in.mustStop()
+	w.startup.counting = in.isStartingUp()
 	a.mu.Unlock()
 	if in.isRunning() && (in.assignment == nil || in.mustStop()) {
 		a.transfers.EndBackup(w.progress.mountedDisk) // a paused container couldn't handle its SIGTERM
@@ -141,17 +141,17 @@ func (w *worker) input() input {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return input{
-		assignment:       a.view.assignments[w.run],
-		container:        w.container,
-		clusterID:        a.view.clusterID,
-		killOrphan:       slices.Contains(a.view.orphansToKill, w.run),
-		bootID:           a.cfg.BootID,
-		isContainerStale: w.isContainerStale,
-		isPreparing:      w.prepareTask != nil,
-		isProbing:        w.probeTask != nil,
-		openRequests:     a.OpenRequests(w.run),
-		progress:         w.progress,
-		now:              a.cfg.Boottime(),
+		assignment:     a.view.assignments[w.run],
+		container:      w.container,
+		clusterID:      a.view.clusterID,
+		killOrphan:     slices.Contains(a.view.orphansToKill, w.run),
+		bootID:         a.cfg.BootID,
+		containerStale: w.containerStale,
+		preparing:      w.prepareTask != nil,
+		probing:        w.probeTask != nil,
+		openRequests:   a.OpenRequests(w.run),
+		progress:       w.progress,
+		now:            a.cfg.Boottime(),
 	}
 }
 
@@ -190,7 +190,7 @@ func (w *worker) inspect(ctx context.Context) {
 	default:
 		w.setContainer(&c)
 	}
-	w.isContainerStale, w.inspectFailures, w.inspectAt = false, 0, 0
+	w.containerStale, w.inspectFailures, w.inspectAt = false, 0, 0
 }
 
 // setContainer stores the state of the container. Without a container, the progress
@@ -199,7 +199,7 @@ func (w *worker) setContainer(c *runtime.Container) {
 	p := &w.progress
 	if c == nil || c.State == runtime.StateExited && (w.container == nil || w.container.State != c.State) {
 		// The guard, a separate process that ends runs at their deadlines, may have ended this run: ask it again.
-		p.guard.isQueried = false
+		p.guard.queried = false
 	}
 	w.container = c
 	state := runtime.State("")
@@ -215,7 +215,7 @@ func (w *worker) setContainer(c *runtime.Container) {
 	}
 	w.agent.mu.Lock()
 	w.containerState = state
-	w.isLogComplete = w.isLogComplete && state == runtime.StateExited
+	w.logComplete = w.logComplete && state == runtime.StateExited
 	w.hasRun = w.hasRun || state == runtime.StateRunning || state == runtime.StateExited
 	w.agent.mu.Unlock()
 	w.agent.disk.Wake()
@@ -242,7 +242,7 @@ func (w *worker) wait(ctx context.Context, until time.Duration) {
 func (w *worker) handleExit(end exitResult) {
 	w.progress.exitWatched = false
 	if end.err != nil {
-		w.isContainerStale = true
+		w.containerStale = true
 		return
 	}
 	if w.container != nil {

@@ -30,7 +30,7 @@ func (f *failure) withAdvice(text string) string {
 // or has lasted for startTimeout.
 func (w *worker) failOrRetry(in input, action string, f *failure) {
 	now := w.agent.cfg.Boottime()
-	if w.failingSince == 0 || w.agent.isOffline.Load() { // an outage doesn't use up the retries
+	if w.failingSince == 0 || w.agent.offline.Load() { // an outage doesn't use up the retries
 		w.failingSince = now
 	}
 	text := redact.Text(fmt.Sprintf("%s: %v", f.message, f.err), w.secrets)

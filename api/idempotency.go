@@ -191,7 +191,7 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 		}
 		v.MarkSecret() // a stored response may contain a secret
 		var out *O
-		if _, isRepeated := v.Outcome(state.IdempotencyKey{Scope: i.scope}); !isRepeated {
+		if _, repeated := v.Outcome(state.IdempotencyKey{Scope: i.scope}); !repeated {
 			var err error
 			if out, err = handle(ctx, v, in); err != nil {
 				return nil, err

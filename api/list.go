@@ -86,14 +86,14 @@ func (l LongList[T]) Page(v *View, in *Paging) (*PageResponse[T], error) {
 	counted, after, _ := strings.Cut(position, " ")
 	answer, hasMore := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}, false
 	answer.Total, _ = strconv.Atoi(counted)
-	isCounting, last := l.Total == nil && in.Cursor == "", ""
+	counting, last := l.Total == nil && in.Cursor == "", ""
 	for row := range Filter(l.From(after), func(row *T) bool { return l.Key(row) != after }) {
-		if isCounting {
+		if counting {
 			answer.Total++
 		}
 		if hasMore = len(answer.Body.Items) == in.Limit; !hasMore {
 			answer.Body.Items, last = append(answer.Body.Items, row), l.Key(row)
-		} else if !isCounting {
+		} else if !counting {
 			break
 		}
 	}

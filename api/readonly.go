@@ -25,8 +25,8 @@ func RefuseChanges(ctx context.Context, current any, advice string, names ...str
 	}
 	for _, name := range names {
 		value, isSent := sent[name]
-		isStillEmpty := has[name] == nil && (value == nil || reflect.ValueOf(value).IsZero())
-		if isSent && !isStillEmpty && !reflect.DeepEqual(value, has[name]) {
+		stillEmpty := has[name] == nil && (value == nil || reflect.ValueOf(value).IsZero())
+		if isSent && !stillEmpty && !reflect.DeepEqual(value, has[name]) {
 			return model.InvalidField(name, "can't be changed by this request (%s)", advice)
 		}
 	}

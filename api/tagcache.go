@@ -30,16 +30,16 @@ func (c *TagCache) Put(reference, digest string) {
 	c.put(reference, digest)
 }
 
-// Get returns the last known digest, or "". If isDue is true, the caller should ask the registry; other callers aren't
+// Get returns the last known digest, or "". If due is true, the caller should ask the registry; other callers aren't
 // told so for tagLifetime.
-func (c *TagCache) Get(reference string) (digest string, isDue bool) {
+func (c *TagCache) Get(reference string) (digest string, due bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	tag := c.tags[reference]
-	if isDue = time.Since(tag.checkedAt) >= tagLifetime; isDue {
+	if due = time.Since(tag.checkedAt) >= tagLifetime; due {
 		c.put(reference, tag.digest)
 	}
-	return tag.digest, isDue
+	return tag.digest, due
 }
 
 func (c *TagCache) put(reference, digest string) {

@@ -33,14 +33,14 @@ func TestSlowUploads(t *testing.T) {
 }
 
 func TestUploadRateBoundary(t *testing.T) {
-	for u, isTooSlow := range map[Upload]bool{
+	for u, tooSlow := range map[Upload]bool{
 		{HasMinRate: true, waited: time.Minute}:                                        false,
 		{HasMinRate: true, waited: time.Minute + 1}:                                    true,
 		{HasMinRate: true, waited: 100 * time.Second, received: 100 * minUploadRate}:   false,
 		{HasMinRate: true, waited: 100 * time.Second, received: 100*minUploadRate - 1}: true,
 		{waited: time.Hour}: false,
 	} {
-		if err := u.checkRate(); (err != nil) != isTooSlow {
+		if err := u.checkRate(); (err != nil) != tooSlow {
 			t.Errorf("%+v: %v", u, err)
 		}
 	}

@@ -9,8 +9,8 @@ type copyNumbers struct {
 }
 
 func (c *copyNumbers) numberOf(id string) int32 {
-	number, isKnown := c.numbers[id]
-	if !isKnown {
+	number, known := c.numbers[id]
+	if !known {
 		if c.numbers == nil {
 			c.numbers = map[string]int32{}
 		}
@@ -41,7 +41,7 @@ func (x *chunkIndex) exists(id objectID) bool { return x.places[id].exists }
 
 // storedBy returns "" for an unknown chunk.
 func (x *chunkIndex) storedBy(id objectID) string {
-	if place, isKnown := x.places[id]; isKnown {
+	if place, known := x.places[id]; known {
 		return x.backups.ids[place.storedBy]
 	}
 	return ""

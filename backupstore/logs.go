@@ -31,9 +31,9 @@ type logFilter struct {
 	skippedLines int // at the beginning
 
 	// About the current line:
-	number  int    // from 1
-	time    []byte // as far as it has arrived
-	isShown bool
+	number int    // from 1
+	time   []byte // as far as it has arrived
+	shown  bool
 }
 
 func (f *logFilter) Write(p []byte) (int, error) {
@@ -44,7 +44,7 @@ func (f *logFilter) Write(p []byte) (int, error) {
 		if f.time = append(f.time, piece[:taken]...); missing > 0 && taken == missing {
 			out = f.beginLine(out)
 		}
-		if f.isShown {
+		if f.shown {
 			out = append(out, piece[taken:]...)
 		}
 		if bytes.HasSuffix(piece, newline) {
@@ -59,11 +59,11 @@ func (f *logFilter) Write(p []byte) (int, error) {
 func (f *logFilter) beginLine(out []byte) []byte {
 	written, _ := time.Parse(model.LogTimeLayout, string(f.time)) // a line with a damaged time counts as old
 	f.number++
-	f.isShown = f.number > f.skippedLines && !written.Before(f.spec.Since)
-	if f.isShown && f.spec.LineNumbers {
+	f.shown = f.number > f.skippedLines && !written.Before(f.spec.Since)
+	if f.shown && f.spec.LineNumbers {
 		out = fmt.Appendf(out, "%d ", f.number)
 	}
-	if f.isShown && f.spec.Timestamps {
+	if f.shown && f.spec.Timestamps {
 		out = append(out, f.time...)
 	}
 	return out

@@ -217,11 +217,11 @@ func (s *saver) confirmChunks(ctx context.Context) error {
 		return err
 	}
 	_, err := s.volume.get(ctx, listName(s.ID, markerName))
-	isLost := errors.Is(err, ErrDamaged)
+	lost := errors.Is(err, ErrDamaged)
 	for _, sum := range s.sums.All() {
-		isLost = isLost || !s.index.exists(s.volume.idOf(sum))
+		lost = lost || !s.index.exists(s.volume.idOf(sum))
 	}
-	if isLost {
+	if lost {
 		return errors.New("backup store lost part of the backup during upload")
 	}
 	return err

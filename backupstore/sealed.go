@@ -125,8 +125,8 @@ func (f *sealedFolder) list(ctx context.Context, folder string, limit int64, vis
 		if limit--; limit < 0 {
 			return errLongListing
 		}
-		rest, isInside := strings.CutPrefix(path, prefix)
-		if group, name, _ := strings.Cut(rest, "/"); isInside && isValidElement(group) && isValidElement(name) {
+		rest, inside := strings.CutPrefix(path, prefix)
+		if group, name, _ := strings.Cut(rest, "/"); inside && isValidElement(group) && isValidElement(name) {
 			return visit(group, name, min(max(bytes, 0), model.MaxObjectBytes))
 		}
 		return nil

@@ -82,16 +82,16 @@ func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 	if err := f.fatal.Get(); err != nil {
 		return nil, err
 	}
-	isDue := false
+	due := false
 	results, err := f.store.ApplyBatch(entries, func(entryTime time.Time) bool {
-		isDue = f.digests.IsDue(entryTime)
-		return isDue
+		due = f.digests.IsDue(entryTime)
+		return due
 	})
 	if err != nil {
 		f.fatal.Set(fmt.Errorf("shutting down: can't apply Raft log: %w", err))
 		return results, err
 	}
-	if isDue {
+	if due {
 		f.digests.Start(f.store)
 	}
 	return results, nil

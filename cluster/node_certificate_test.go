@@ -96,7 +96,7 @@ func TestServerReplacesWrongCertificate(t *testing.T) {
 	for _, test := range []struct {
 		issuer *trust.Authority
 		peer   trust.Peer
-		isKept bool
+		kept   bool
 	}{{authority, self, true}, {oldAuthority(t), self, false}, {authority, trust.Peer{Node: "other", Role: trust.Server}, false}} {
 		n := &network{cfg: Config{Dir: t.TempDir(), NodeID: testNode, Now: time.Now, Log: slog.New(slog.DiscardHandler)}, authority: authority}
 		old, err := issueIdentity(test.issuer, nil, test.peer, time.Now())
@@ -106,8 +106,8 @@ func TestServerReplacesWrongCertificate(t *testing.T) {
 		if err := old.Save(filepath.Join(n.cfg.Dir, identityFile)); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.renewIdentity(t.Context()); err != nil || n.identity.Load().Certificate().Equal(old.Certificate()) != test.isKept {
-			t.Errorf("the certificate of %s, kept %t: %v", test.peer, test.isKept, err)
+		if err := n.renewIdentity(t.Context()); err != nil || n.identity.Load().Certificate().Equal(old.Certificate()) != test.kept {
+			t.Errorf("the certificate of %s, kept %t: %v", test.peer, test.kept, err)
 		}
 	}
 }

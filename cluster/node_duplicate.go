@@ -58,9 +58,9 @@ func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peer
 		return false
 	}
 	m.mu.Lock()
-	isSame := older.process == process
+	same := older.process == process
 	m.mu.Unlock()
-	if isSame {
+	if same {
 		return false
 	}
 	other, err := m.processOf(ctx, older)

@@ -11,15 +11,15 @@ import (
 // accepts every server with a valid certificate: its own list of members may be old, and it needs the other servers to
 // catch up.
 func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
-	node, isReady := c.View().Node(p.Node), c.isReady()
+	node, ready := c.View().Node(p.Node), c.isReady()
 	switch {
 	case node != nil && node.Role == p.Role && (node.Key == keyHash || p.Role == trust.Server):
 		return nil // servers issue their own certificates, for any key
-	case p.Role == trust.Server && !isReady:
+	case p.Role == trust.Server && !ready:
 		return nil
 	case p.Role == trust.Server && c.hasLostLeader() && !c.View().HasLeftServers(p.Node):
 		return nil // the leader may be a host that became a server while this server was cut off
-	case node == nil && !isReady:
+	case node == nil && !ready:
 		return model.Errorf(model.CodeUnavailable, "server is still starting")
 	case node == nil:
 		return errUnknownPeer(p)

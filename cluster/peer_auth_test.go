@@ -19,7 +19,7 @@ func TestCheckPeer(t *testing.T) {
 	}
 	for _, test := range []struct {
 		node, role, key string
-		isReady         bool
+		ready           bool
 		want            string // in the error
 	}{
 		{"worker", trust.Worker, key, true, ""},
@@ -34,7 +34,7 @@ func TestCheckPeer(t *testing.T) {
 		{"unknown", trust.Worker, key, true, "removed from this cluster"},
 	} {
 		c := &Cluster{lifecycle: newLifecycle(), fsm: &fsm{store: store.Store}}
-		if test.isReady {
+		if test.ready {
 			c.setReady()
 		}
 		err := c.checkPeer(trust.Peer{Node: test.node, Role: test.role}, test.key)

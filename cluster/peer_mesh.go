@@ -31,7 +31,7 @@ type mesh struct {
 	mu        sync.Mutex
 	conns     map[string][]*peerConn    // by node id, the newest last
 	transfers map[string]*peerTransfers // by node id
-	isClosed  bool
+	closed    bool
 
 	addresses  addressBook
 	dialErrors sync.Map // error of the latest attempt to reach a server by node id; nil: it succeeded

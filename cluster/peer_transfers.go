@@ -28,7 +28,7 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 		m.tasks.Go(old.Close)
 	}
 	t := link.NewTransfers(peer, bandwidth.Node, handler, m.canFailOver)
-	if m.isClosed {
+	if m.closed {
 		t.Close()
 	}
 	if m.transfers == nil {
@@ -74,7 +74,7 @@ func (m *mesh) abortTransfers() {
 // close aborts all transfers, and waits for the mesh's tasks. Their contexts must have ended.
 func (m *mesh) close() {
 	m.mu.Lock()
-	m.isClosed = true
+	m.closed = true
 	m.abortTransfers()
 	m.mu.Unlock()
 	m.tasks.Wait()

@@ -53,8 +53,8 @@ func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command,
 	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	err = p.fsm.waitIndex(waiting, out.Result.Index, p.stopping)
-	isOnlySlow := ctx.Err() == nil && waiting.Err() != nil
-	if err != nil && !isOnlySlow {
+	onlySlow := ctx.Err() == nil && waiting.Err() != nil
+	if err != nil && !onlySlow {
 		return outcome{}, errUnknownOutcome(caller, err)
 	}
 	return outcome{result: out.Result}, nil

@@ -177,7 +177,7 @@ func (r *refusals) add(node string, reason func() *model.Error) error {
 
 // get returns why a server was refused; empty: it wasn't.
 func (r *refusals) get(node string) string {
-	if reason, isRefused := r.Load(node); isRefused {
+	if reason, refused := r.Load(node); refused {
 		return reason.(func() *model.Error)().Message
 	}
 	return ""

@@ -15,13 +15,13 @@ import (
 func TestNewerSnapshotEndsServer(t *testing.T) {
 	content := []byte("berth-snapshot\x63 in a form of the future")
 	sum := sha256.Sum256(content)
-	for isDamaged, snapshot := range map[bool][]byte{false: append(bytes.Clone(content), sum[:]...), true: append(content, make([]byte, len(sum))...)} {
+	for damaged, snapshot := range map[bool][]byte{false: append(bytes.Clone(content), sum[:]...), true: append(content, make([]byte, len(sum))...)} {
 		f := &fsm{store: state.New(), fatal: newFatalError()}
 		err := new(savedJoinState).withAdvice(raftstore.Untrusted(f.Restore(io.NopCloser(bytes.NewReader(snapshot)))))
 		text := err.Error()
-		if strings.Contains(text, "cluster version 99") == isDamaged || strings.Contains(text, "is corrupt") != isDamaged ||
-			strings.Contains(text, shownRestoreAdvice) != isDamaged || (f.fatal.Get() == nil) != isDamaged {
-			t.Errorf("damaged: %t: %v; fatal: %v", isDamaged, err, f.fatal.Get())
+		if strings.Contains(text, "cluster version 99") == damaged || strings.Contains(text, "is corrupt") != damaged ||
+			strings.Contains(text, shownRestoreAdvice) != damaged || (f.fatal.Get() == nil) != damaged {
+			t.Errorf("damaged: %t: %v; fatal: %v", damaged, err, f.fatal.Get())
 		}
 	}
 }

@@ -51,9 +51,9 @@ type indexQueries struct {
 	reader   *reader
 	verified bool
 
-	mu     sync.Mutex
-	next   *indexQuery // not sent yet; nil: nobody waits
-	isBusy bool        // send runs
+	mu   sync.Mutex
+	next *indexQuery // not sent yet; nil: nobody waits
+	busy bool        // send runs
 }
 
 type indexQuery struct {
@@ -70,8 +70,8 @@ func (q *indexQueries) query(ctx context.Context, leader route) (indexAnswer, er
 	}
 	query := q.next
 	query.leader = leader
-	if !q.isBusy {
-		q.isBusy = true
+	if !q.busy {
+		q.busy = true
 		q.reader.tasks.Go(q.send)
 	}
 	q.mu.Unlock()
@@ -89,7 +89,7 @@ func (q *indexQueries) send() {
 		q.mu.Lock()
 		query := q.next
 		q.next = nil
-		q.isBusy = query != nil
+		q.busy = query != nil
 		q.mu.Unlock()
 		if query == nil {
 			return

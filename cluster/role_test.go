@@ -214,7 +214,7 @@ func TestOtherRaftGroupDemotesNobody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for group, isDemoted := range map[string]bool{c.raftGroup.ID: true, "other": false} {
+		for group, demoted := range map[string]bool{c.raftGroup.ID: true, "other": false} {
 			server, err := issueIdentity(c.Authority().WithRaftGroup(model.RaftGroup{ID: group}),
 				worker, trust.Peer{Node: worker.Peer().Node, Role: trust.Server}, c.cfg.Now())
 			if err != nil {
@@ -229,7 +229,7 @@ func TestOtherRaftGroupDemotesNobody(t *testing.T) {
 				files, err = w.ask(t.Context(), c.Address())
 				return err == nil || strings.Contains(err.Error(), "berthd rejoin")
 			})
-			if (files != nil) != isDemoted {
+			if (files != nil) != demoted {
 				t.Errorf("group %s: demoted: %t, %v", group, files != nil, err)
 			}
 		}
@@ -253,8 +253,8 @@ func TestServerWithoutLeaderAcceptsNewServers(t *testing.T) {
 		all[1].stop()
 		all[2].stop()
 		eventually(t, "the leader is lost", func() bool { return c.hasLostLeader() })
-		for name, isAccepted := range map[string]bool{"joined": true, "promoted": true, "demoted": false, "removed": false} {
-			if err := c.checkPeer(trust.Peer{Node: ids[name], Role: trust.Server}, ""); (err == nil) != isAccepted {
+		for name, accepted := range map[string]bool{"joined": true, "promoted": true, "demoted": false, "removed": false} {
+			if err := c.checkPeer(trust.Peer{Node: ids[name], Role: trust.Server}, ""); (err == nil) != accepted {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

@@ -40,8 +40,8 @@ type serverHealth struct {
 
 // update records a new report of the server. lastIndex and term are the leader's.
 func (h *serverHealth) update(r serverReport, lastIndex, term uint64, now time.Time) {
-	isHealthy := r.LastIndex+maxLag >= lastIndex && r.Term == term
-	if !isHealthy {
+	healthy := r.LastIndex+maxLag >= lastIndex && r.Term == term
+	if !healthy {
 		h.healthySince = time.Time{}
 	} else if h.healthySince.IsZero() || now.Sub(h.lastContact) > maxSilence || r.RaftID != h.report.RaftID {
 		h.healthySince = now

@@ -29,13 +29,13 @@ func (c *Cluster) otherServers() map[string]string {
 // listServers returns otherServers, and also saves the addresses in cluster.json: Rejoin can't read them from a damaged
 // log, and a server without a leader can't read them from the state.
 func (c *Cluster) listServers() map[string]string {
-	all, isReady := c.otherServers(), c.isReady()
+	all, ready := c.otherServers(), c.isReady()
 	cluster := c.View().Cluster()
 	if err := c.joinState.update(func(m *JoinState) {
 		if len(all) > 0 {
 			m.Servers = sortedAddresses(all)
 		}
-		if isReady && cluster != nil {
+		if ready && cluster != nil {
 			m.ServerAddresses = cluster.ServerAddresses
 		}
 	}); err != nil {

@@ -44,8 +44,8 @@ type serverSearch struct {
 func (s *serverSearch) serversToDial() map[string]string {
 	all, lacksLeader := s.listed(), s.lacksLeader()
 	for node, address := range s.mesh.addresses.copyFound() {
-		switch _, isListed := all[node]; {
-		case isListed:
+		switch _, listed := all[node]; {
+		case listed:
 		case lacksLeader:
 			all[node] = address
 		default:

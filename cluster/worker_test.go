@@ -37,9 +37,9 @@ func TestWorkerLeavesSilentServer(t *testing.T) {
 			_, _ = answer.WriteString("{}")
 			return answer.Result(), nil
 		})}})
-		for request, isAnswered := range []bool{false, true, true} {
+		for request, answered := range []bool{false, true, true} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			if err := w.callServer(ctx, "/", struct{}{}, nil); (err == nil) != isAnswered {
+			if err := w.callServer(ctx, "/", struct{}{}, nil); (err == nil) != answered {
 				t.Errorf("request %d: %v", request, err)
 			}
 			cancel()

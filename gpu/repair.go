@@ -215,7 +215,7 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 	drains := slices.DeleteFunc(slices.Clone(d.Drains), func(drain Drain) bool { return drain.RepairOf != "" })
 	for _, other := range all {
 		o := other.RepairOrder
-		if isAffected := o.IsActive() && slices.Contains(o.GPUs, d.UUID) || o.HasFailed() && other.UUID == d.UUID; !isAffected {
+		if affected := o.IsActive() && slices.Contains(o.GPUs, d.UUID) || o.HasFailed() && other.UUID == d.UUID; !affected {
 			continue
 		}
 		drain := Drain{By: o.By, Source: "repair", Reason: "repairing GPU " + strconv.Itoa(other.Index),

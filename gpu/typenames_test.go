@@ -124,9 +124,9 @@ func TestMatchTypeByWholeTokens(t *testing.T) {
 		want := false
 		for range rapid.IntRange(1, 3).Draw(t, "items") {
 			item := rapid.SliceOfNDistinct(rapid.SampledFrom(device), 1, len(device), rapid.ID[string]).Draw(t, "item")
-			isForeign := rapid.Bool().Draw(t, "foreign")
-			want = want || slices.Contains(item, device[0]) && !isForeign
-			if isForeign {
+			foreign := rapid.Bool().Draw(t, "foreign")
+			want = want || slices.Contains(item, device[0]) && !foreign
+			if foreign {
 				item = append(item, "X"+device[0])
 			}
 			items = append(items, strings.ToLower(strings.Join(item, rapid.SampledFrom([]string{" ", "-", "_"}).Draw(t, "separator"))))

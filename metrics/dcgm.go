@@ -118,11 +118,11 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 
 func (m *Metrics) sendDCGM(ch chan<- prometheus.Metric, families []dcgmFamily, r *gpu.Sample, labels []string) {
 	for _, f := range families {
-		value, isKnown := r.Values[f.quantity]
+		value, known := r.Values[f.quantity]
 		if f.quantity == "" {
-			value, isKnown = m.driverEvents.lastError(r.UUID), true
+			value, known = m.driverEvents.lastError(r.UUID), true
 		}
-		if isKnown {
+		if known {
 			f.family.send(ch, value/f.unit, labels...)
 		}
 	}

@@ -14,17 +14,17 @@ import (
 )
 
 // countingDriver is a driver whose restarts and PCIe replays follow a counter. The driver stops answering when the
-// counter rises, and answers again after isRepaired.
+// counter rises, and answers again after repaired.
 type countingDriver struct {
 	*gputest.Fake
-	count      *atomic.Uint64
-	isRepaired atomic.Bool
-	began      time.Time
+	count    *atomic.Uint64
+	repaired atomic.Bool
+	began    time.Time
 }
 
 func (d *countingDriver) Status() gpu.DriverStatus {
 	s := gpu.DriverStatus{LastSuccess: time.Now(), Restarts: d.count.Load()}
-	if s.Restarts > 0 && !d.isRepaired.Load() {
+	if s.Restarts > 0 && !d.repaired.Load() {
 		s.LastSuccess = d.began
 	}
 	return s
@@ -71,7 +71,7 @@ func TestTrends(t *testing.T) {
 		}
 		// The driver is read at the moment of a sample, so the first sample can have the earlier reading.
 		wantAfter(2*time.Minute, "leader_changes_often", "reports_fail", "api_errors", "driver_restarts", "driver_silent", "pcie_errors")
-		driver.isRepaired.Store(true)
+		driver.repaired.Store(true)
 		wantAfter(11*time.Minute, "leader_changes_often", "driver_restarts")
 		wantAfter(time.Hour)
 	})

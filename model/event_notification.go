@@ -68,11 +68,11 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 	var names []string
 	for _, info := range NotificationKinds {
 		names = append(names, string(info.Kind))
-		isWanted, isAllowed := slices.Contains(wanted, info.Kind), isAdmin || !info.IsForAdmins
-		if isWanted && !isAllowed {
+		isWanted, allowed := slices.Contains(wanted, info.Kind), isAdmin || !info.IsForAdmins
+		if isWanted && !allowed {
 			return nil, Errorf(CodeDenied, "notifications about %s require cluster admin rights", info.Kind)
 		}
-		if isWanted || len(wanted) == 0 && isAllowed {
+		if isWanted || len(wanted) == 0 && allowed {
 			chosen = append(chosen, info.Kind)
 		}
 	}

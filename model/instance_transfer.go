@@ -22,7 +22,7 @@ func (t *Template) RenderForNewOwner(
 ) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {
 	variables, secrets = map[string]string{}, map[string]Secret{}
 	for _, v := range t.Variables {
-		value, isKnown := old.Template.Variables[v.Name]
+		value, known := old.Template.Variables[v.Name]
 		switch {
 		case v.Type == VarSecret && (v.Generate || v.Required || v.Default != ""):
 			secrets[v.Name] = NewSecret(random())
@@ -30,7 +30,7 @@ func (t *Template) RenderForNewOwner(
 			secrets[v.Name] = NewSecret("")
 		case t.isForSSHKey(&v):
 			variables[v.Name] = ""
-		case isKnown:
+		case known:
 			variables[v.Name] = value
 		default:
 			variables[v.Name] = v.Default

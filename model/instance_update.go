@@ -127,14 +127,14 @@ func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 // active run gets the settings that need no start, and a stopping run gets only the setting that says who may open its
 // web pages.
 func (r *Run) WithSettingsOf(i *Instance) *Run {
-	n, isPending := *r, r.Phase == PhasePending
+	n, pending := *r, r.Phase == PhasePending
 	if r.Desired == RunDesiredStopped || r.Phase == PhaseStopping {
 		n.Spec.WebAccess = i.Spec.WebAccess
 		return &n
 	}
-	n.Spec.CopyChangeable(&i.Spec, isPending)
+	n.Spec.CopyChangeable(&i.Spec, pending)
 	n.Priority, n.Preemptible = i.Priority, i.Preemptible
-	if isPending {
+	if pending {
 		n.Resources, n.Project, n.InheritsOnFault = i.Resources, i.Project, false
 	}
 	return &n

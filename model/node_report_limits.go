@@ -204,7 +204,7 @@ func cutText(text string, most int) string {
 
 // DivideReport returns the changes that fit into one report, and the rest. Releases, volumes and expired results wait
 // until all changes of runs fit, because the cluster ignores the release of a device whose run hasn't ended.
-func DivideReport(all Report) (next, rest Report, isComplete bool) {
+func DivideReport(all Report) (next, rest Report, complete bool) {
 	next = all
 	next.ProgramErrors, rest.ProgramErrors = cutChanges(all.ProgramErrors) // like Health, program errors don't wait for the runs
 	next.Health, rest.Health = cutChanges(all.Health)

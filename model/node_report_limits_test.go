@@ -96,9 +96,9 @@ func TestReportLimits(t *testing.T) {
 // TestNamesInCommands checks that neither a worker nor a user's name adds a command to a line that an administrator pastes.
 func TestNamesInCommands(t *testing.T) {
 	tier.Invariant(t)
-	for id, isRefused := range map[string]bool{"MIG-GPU-5c89852c-d268/1/0": false, "a;reboot": true, "$(reboot)": true, "--all": true} {
+	for id, refused := range map[string]bool{"MIG-GPU-5c89852c-d268/1/0": false, "a;reboot": true, "$(reboot)": true, "--all": true} {
 		for _, r := range []Report{{Devices: &gpu.Inventory{Devices: []gpu.Info{{UUID: id}}}}, {Orphans: &[]Orphan{{Container: id}}}} {
-			if err := r.Validate(); (err != nil) != isRefused {
+			if err := r.Validate(); (err != nil) != refused {
 				t.Errorf("%s: %v", id, err)
 			}
 		}

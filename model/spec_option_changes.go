@@ -90,15 +90,15 @@ func (o *Option) show(v reflect.Value) any {
 func changedKeys(a, b reflect.Value) (keys []string) {
 	for _, lists := range [][2]reflect.Value{{a, b}, {b, a}} {
 		for _, item := range lists[0].Seq2() {
-			isEqual := false
+			equal := false
 			for _, other := range lists[1].Seq2() {
-				isEqual = isEqual || reflect.DeepEqual(item.Interface(), other.Interface())
+				equal = equal || reflect.DeepEqual(item.Interface(), other.Interface())
 			}
-			key, isKeyed := keyOf(item.Interface())
-			if !isKeyed {
+			key, keyed := keyOf(item.Interface())
+			if !keyed {
 				key = item.String()
 			}
-			if !isEqual && !slices.Contains(keys, key) {
+			if !equal && !slices.Contains(keys, key) {
 				keys = append(keys, key)
 			}
 		}

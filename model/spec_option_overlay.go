@@ -53,7 +53,7 @@ type keyed interface {
 }
 
 // keyOf returns the key of a keyed item.
-func keyOf(item any) (key string, isKeyed bool) {
+func keyOf(item any) (key string, keyed bool) {
 	switch v := item.(type) {
 	case process.EnvVar:
 		return v.Name, true
@@ -68,8 +68,8 @@ func keyOf(item any) (key string, isKeyed bool) {
 }
 
 func hasKeys(list reflect.Type) bool {
-	_, isKeyed := keyOf(reflect.Zero(list.Elem()).Interface())
-	return isKeyed
+	_, keyed := keyOf(reflect.Zero(list.Elem()).Interface())
+	return keyed
 }
 
 // isUnset reports whether a layer doesn't set an option, so that the value of the layer below applies.

@@ -45,15 +45,15 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 			public[v.Name] = value
 		}
 	}
-	// isForNode marks the texts in which the node will replace the secrets.
-	layer := t.mapTexts(func(_, text string, isForNode bool) string {
-		if isForNode {
+	// forNode marks the texts in which the node will replace the secrets.
+	layer := t.mapTexts(func(_, text string, forNode bool) string {
+		if forNode {
 			return expandForNode(text, public, secrets)
 		}
 		return expandAll(withoutExec(text, public[CommandVariable]), public)
 	})
 	spec = layer.WithDefaults()
-	if line, isDeclared := public[CommandVariable]; isDeclared && line == "" && slices.Contains(t.Command, "${"+CommandVariable+"}") {
+	if line, declared := public[CommandVariable]; declared && line == "" && slices.Contains(t.Command, "${"+CommandVariable+"}") {
 		spec.Command = nil
 	}
 	spec.resolveProbe()

@@ -116,18 +116,18 @@ type variableUse struct {
 }
 
 func (s *Spec) variableUses() (uses []variableUse) {
-	s.mapTexts(func(field, text string, isForNode bool) string {
+	s.mapTexts(func(field, text string, forNode bool) string {
 		for _, name := range placeholderNames(text) {
-			uses = append(uses, variableUse{name, field, isForNode && field != "probe.http_path"})
+			uses = append(uses, variableUse{name, field, forNode && field != "probe.http_path"})
 		}
 		return text
 	})
 	return uses
 }
 
-// mapTexts returns a copy of the spec, with replace applied to each text that may contain template variables. isForNode
+// mapTexts returns a copy of the spec, with replace applied to each text that may contain template variables. forNode
 // is true for texts in which the node later inserts the values of secrets.
-func (s *Spec) mapTexts(replace func(field, text string, isForNode bool) string) Spec {
+func (s *Spec) mapTexts(replace func(field, text string, forNode bool) string) Spec {
 	t := *s
 	t.Image = replace("image", t.Image, false)
 	t.Entrypoint, t.Command, t.Env, t.Ports = slices.Clone(t.Entrypoint), slices.Clone(t.Command), slices.Clone(t.Env), slices.Clone(t.Ports)

@@ -118,8 +118,8 @@ func limitText(text string) string {
 
 // ErrorOf converts an error into the form for other processes: the first *Error in the chain of err if there is one.
 func ErrorOf(err error) *Error {
-	switch e, isKnown := errors.AsType[*Error](err); {
-	case err == nil || isKnown:
+	switch e, known := errors.AsType[*Error](err); {
+	case err == nil || known:
 		return e
 	case errors.Is(err, context.Canceled):
 		return Errorf(CodeUnavailable, "request canceled: %v", err)

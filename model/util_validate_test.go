@@ -236,8 +236,8 @@ func TestLimitsOfValidation(t *testing.T) {
 		if c.least != noLeast {
 			want[c.least], want[c.least-1] = true, false
 		}
-		for n, isValid := range want {
-			if err := c.validate(n); (err == nil) != isValid {
+		for n, valid := range want {
+			if err := c.validate(n); (err == nil) != valid {
 				t.Errorf("%s: %d gives %v", name, n, err)
 			}
 		}

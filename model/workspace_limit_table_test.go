@@ -43,9 +43,9 @@ func TestChangeLimits(t *testing.T) {
 	for _, l := range Limits {
 		var limits LimitValues
 		for _, c := range []struct {
-			change  Optional[int64]
-			want    *int64
-			isValid bool
+			change Optional[int64]
+			want   *int64
+			valid  bool
 		}{
 			{Some(l.least), &l.least, true}, {Optional[int64]{}, &l.least, true}, {Some(l.least - 1), &l.least, false},
 			{Some(l.most), &l.most, true}, {Some(l.most + 1), &l.most, false}, {Optional[int64]{Set: true}, nil, true},
@@ -53,7 +53,7 @@ func TestChangeLimits(t *testing.T) {
 			var change LimitChanges
 			*LimitIn(&change, l) = c.change
 			err := ChangeLimits(&limits, &change, "", nil)
-			if diff := cmp.Diff(c.want, *LimitIn(&limits, l)); diff != "" || (err == nil) != c.isValid {
+			if diff := cmp.Diff(c.want, *LimitIn(&limits, l)); diff != "" || (err == nil) != c.valid {
 				t.Errorf("%s, %+v: %v %s", l.Name, c.change, err, diff)
 			}
 		}

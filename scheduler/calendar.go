@@ -21,16 +21,16 @@ type calendarInput struct {
 	workspace, user string
 	term            fit.Term  // how long the run may last
 	unbrokenUntil   time.Time // set by findUnbroken: no reservation may stop the run before this time
-	// isConfined says that a limit on runs or GPUs at a time keeps the run off all GPUs but those of its own active
+	// confined says that a limit on runs or GPUs at a time keeps the run off all GPUs but those of its own active
 	// reservations. These limits don't apply there.
-	isConfined bool
+	confined bool
 }
 
 func calendarInputOf(view state.View, run *model.Run, now time.Time) (a calendarInput) {
 	for r := range state.Reservations(view) {
 		a.hasReservations = true
 		if r.IsHeldBy(run.Workspace, run.User) {
-			a.workspace, a.user, a.isConfined = run.Workspace, run.User, view.NeedsReservation(run, now)
+			a.workspace, a.user, a.confined = run.Workspace, run.User, view.NeedsReservation(run, now)
 			break
 		}
 	}
@@ -71,7 +71,7 @@ func (c *hostCalendar) isClearFor(d *demand) bool {
 
 // allowsGPU reports whether the reservations let a run have a GPU.
 func (c *hostCalendar) allowsGPU(d *demand, uuid string) bool {
-	if d.request.calendarInput.isConfined && (c.Calendar == nil || c.preferenceFor(c.occupant(d), uuid) != preferOwnActive) {
+	if d.request.calendarInput.confined && (c.Calendar == nil || c.preferenceFor(c.occupant(d), uuid) != preferOwnActive) {
 		return false
 	}
 	return c.isClearFor(d) || c.CheckGPU(c.occupant(d), uuid, c.now) == nil

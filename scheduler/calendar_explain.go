@@ -53,7 +53,7 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 
 // withConfinement adds to the reason of a waiting run that it may use only the GPUs of its reservation.
 func withConfinement(request *Request, d Decision) Decision {
-	if request.calendarInput.isConfined && d.Reason != nil && slices.Contains(resourceWaits, d.Reason.Code) {
+	if request.calendarInput.confined && d.Reason != nil && slices.Contains(resourceWaits, d.Reason.Code) {
 		const summary = "waiting for reserved GPUs: using unreserved GPUs would exceed a concurrency limit"
 		reason := *d.Reason
 		reason.Message, reason.Summary = summary+"; "+reason.Message+". To see the limits: berth workspace get", summary
@@ -85,15 +85,15 @@ func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obst
 }
 
 // describeObstacle returns the reason of a run that a reservation keeps off a host. The reason doesn't name the holder,
-// who may be in another workspace. isFree is true if the run would start now without the reservation.
-func describeObstacle(h *host, res *model.Reservation, now time.Time, isFree bool) *Reason {
+// who may be in another workspace. free is true if the run would start now without the reservation.
+func describeObstacle(h *host, res *model.Reservation, now time.Time, free bool) *Reason {
 	blocked := fmt.Sprintf("blocked by reservation %s on %s", res.Name, h.node.Name)
 	longest, _ := adviseDuration(res.From.Sub(now))
 	if longest == "" {
 		return &Reason{Code: CodeWaitingForReservation, Message: blocked + " until " + words.Time(res.Until)}
 	}
 	advice := ". It might start sooner with --max-duration " + longest
-	if isFree {
+	if free {
 		advice = ". It would start now with --max-duration " + longest
 	}
 	return &Reason{Code: CodeWaitingForReservation, Message: blocked + " " + res.Period() + advice, Summary: blocked + advice}

@@ -113,10 +113,10 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 			continue
 		}
 		for _, run := range waiting {
-			if _, isDecided := r.calendar.holders[run.ID]; isDecided || !res.IsHeldBy(run.Workspace, run.User) || !couldUse(run, res) {
+			if _, decided := r.calendar.holders[run.ID]; decided || !res.IsHeldBy(run.Workspace, run.User) || !couldUse(run, res) {
 				continue
 			}
-			if _, isGangDecided := r.gangDecisions[run.ID]; !isGangDecided && !r.fitsOnOwnGPUs(run) {
+			if _, gangDecided := r.gangDecisions[run.ID]; !gangDecided && !r.fitsOnOwnGPUs(run) {
 				break
 			}
 			request := requestAt(r.view, run, r.now)

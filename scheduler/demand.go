@@ -18,7 +18,7 @@ type demand struct {
 	lastPart    fit.GPUPart // lastPart and lastGrant have the last result of grant
 	lastGrant   *model.Resources
 	freeDevices []int     // buffer of candidateOn
-	isSizeFixed bool      // the cores and the memory are the same on all hosts
+	sizeFixed   bool      // the cores and the memory are the same on all hosts
 	isMultiGPU  bool      // the run has several GPUs, or is a rank of a gang
 	avoids      avoidance // hosts or GPUs that the current search skips, because runs have failed there
 	ignoresRule bool      // only for explanations: the run may use all hosts, whatever Request.Nodes says
@@ -30,7 +30,7 @@ func newDemand(request *Request) *demand {
 	if r.IsShared() {
 		d.count = max(1, d.count)
 	}
-	d.isSizeFixed = r.CPUMilli != 0 && r.MemoryMiB != 0
+	d.sizeFixed = r.CPUMilli != 0 && r.MemoryMiB != 0
 	d.isMultiGPU = fit.IsMultiGPU(r, request.IsGangRank)
 	return d
 }
@@ -109,7 +109,7 @@ func (d *demand) hasRoomOn(h *host, i int) bool {
 	switch {
 	case !h.hasRoom(i, d.milli),
 		d.avoids != avoidNothing && d.haveRunsFailedOnGPU(h, i),
-		h.devices[i].isFaulty && !h.node.OnFault.AcceptsFaults(d.request.OnFault),
+		h.devices[i].faulty && !h.node.OnFault.AcceptsFaults(d.request.OnFault),
 		d.hasMultiGPUFault(h, i):
 		return false
 	}

@@ -157,7 +157,7 @@ func TestDryRunOfWaitingRun(t *testing.T) {
 
 // TestVolumeKeepsItsStorage requires that nothing waits for the storage of a run whose volume stays after the run.
 func TestVolumeKeepsItsStorage(t *testing.T) {
-	for path, isExpected := range map[string]bool{"": true, "/home": false} {
+	for path, expected := range map[string]bool{"": true, "/home": false} {
 		r := newReplica(t, 0)
 		large := model.Resources{CPUMilli: 100, MemoryMiB: 100, StorageMiB: 400_000}
 		r.apply(model.RoleClusterAdmin, "root", &state.CreateInstance{
@@ -165,7 +165,7 @@ func TestVolumeKeepsItsStorage(t *testing.T) {
 			Spec: model.RunSpec{Image: "demo:latest", MaxDuration: 3600, VolumePath: path}, Start: true, Run: "short",
 		})
 		runOnce(t, newLoop(r), r)
-		if d := r.dryRun(scheduler.NewPlanner(), large); d.Reason == nil || (d.Expected != nil) != isExpected {
+		if d := r.dryRun(scheduler.NewPlanner(), large); d.Reason == nil || (d.Expected != nil) != expected {
 			t.Errorf("volume %q: %+v, expected place %+v", path, d.Reason, d.Expected)
 		}
 	}

@@ -29,7 +29,7 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	request := RequestForRun(view, run)
 	d := newDemand(&request)
 	h := p.waits.closestHost(p.cache.hosts, d)
-	if h == nil || request.calendarInput.isConfined {
+	if h == nil || request.calendarInput.confined {
 		return ""
 	}
 	c := d.candidateOn(h)

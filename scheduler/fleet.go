@@ -28,7 +28,7 @@ func NewFleet(nodes []*NodeInfo) *Fleet {
 func (f *Fleet) Place(request *Request) (on *NodeInfo, devices []int) {
 	f.mix.Add(request.Resources)
 	d := newDemand(request)
-	d.isSizeFixed = true // in recorded requests, 0 cores means none
+	d.sizeFixed = true // in recorded requests, 0 cores means none
 	h, chosen := findBest(f.hosts, &f.scores, d)
 	if h == nil {
 		return nil, nil

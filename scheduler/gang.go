@@ -37,7 +37,7 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	ranks := r.view.Gang(request.Gang)
 	decisions := make([]Decision, len(ranks))
 	failure := gangFailure{fitting: len(ranks)}
-	if !request.calendarInput.isConfined {
+	if !request.calendarInput.confined {
 		failure.reason = cmp.Or(r.checkGangLimits(ranks[0]), r.limitRooms.checkKept(request))
 	}
 	if failure.reason == nil {
@@ -57,8 +57,8 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 		if failure.fitting == len(ranks) || failure.reason.Final() { // reserved places wouldn't help
 			return decisions
 		}
-		isReserved := r.reserveGang(ranks, decisions, failure.fitting)
-		if !isReserved {
+		reserved := r.reserveGang(ranks, decisions, failure.fitting)
+		if !reserved {
 			return decisions
 		}
 	}
@@ -162,7 +162,7 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 		failure.fitting++
 	}
 	if failure.reason == nil {
-		failure.reason = r.checkGangAdmission(decisions, r.isSimulated)
+		failure.reason = r.checkGangAdmission(decisions, r.simulated)
 	}
 	if failure.reason == nil {
 		return failure

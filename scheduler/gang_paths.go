@@ -18,10 +18,10 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 	var try func() bool
 	try = func() bool {
 		attempts++
-		nodes, isFound := search()
+		nodes, found := search()
 		conflict := r.findConflict(nodes)
 		if conflict == nil {
-			return isFound
+			return found
 		}
 		if unsolved == nil || !unsolved.A.HasAddress() && conflict.A.HasAddress() {
 			unsolved = conflict
@@ -43,7 +43,7 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 const maxPathAttempts = 32
 
 // gangSearch looks for the hosts of a gang's ranks. nodes has the ids of the nodes that must reach each other.
-type gangSearch func() (nodes []string, isFound bool)
+type gangSearch func() (nodes []string, found bool)
 
 func (r *round) findConflict(nodes []string) *fit.GangConflict {
 	var hosts []fit.GangHost
@@ -60,14 +60,14 @@ func (r *round) findConflict(nodes []string) *fit.GangConflict {
 func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
 	var excluded []int
 	for i := range r.hosts {
-		if h := &r.hosts[i]; !h.isExcluded && (h.node.ID == avoided.ID || !avoided.HasAddress() && !h.node.Gang.HasAddress()) {
-			h.isExcluded = true
+		if h := &r.hosts[i]; !h.excluded && (h.node.ID == avoided.ID || !avoided.HasAddress() && !h.node.Gang.HasAddress()) {
+			h.excluded = true
 			excluded = append(excluded, i)
 		}
 	}
 	defer func() {
 		for _, i := range excluded {
-			r.hosts[i].isExcluded = false
+			r.hosts[i].excluded = false
 		}
 	}()
 	return try()
@@ -75,7 +75,7 @@ func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
 
 // placeConnected is placeRanks on hosts with working network paths between all pairs.
 func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failure gangFailure) {
-	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
+	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		failure = r.placeRanks(ranks, decisions)
 		if failure.reason != nil && failure.reason.Code == CodeGangUnreachable {
 			for i := range decisions {
@@ -93,7 +93,7 @@ func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failur
 // connectedSlots is slotsForRanks (the earliest future places for all ranks) on hosts with working network paths
 // between all pairs.
 func (r *round) connectedSlots(ranks []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
-	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
+	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		slots = r.slotsForRanks(ranks, startOn)
 		for i := range slots {
 			nodes = append(nodes, r.hosts[slots[i].host].node.ID)
@@ -109,7 +109,7 @@ func (r *round) connectedSlots(ranks []*model.Run, startOn func(*host, *demand) 
 // planConnectedReclaim is planReclaim (which runs to stop, to get borrowed GPUs back) on hosts with
 // working network paths between all pairs.
 func (r *round) planConnectedReclaim(ranks []Request, c claim) (plans []*reclaimPlan) {
-	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
+	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		plans = r.planReclaim(ranks, c)
 		for _, p := range plans {
 			nodes = append(nodes, r.hosts[p.host].node.ID)

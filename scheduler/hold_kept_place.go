@@ -19,8 +19,8 @@ type keptPlace struct {
 // round (one pass over the queue).
 func (r *round) holdKeptPlaces() {
 	for _, ended := range r.view.KeptPlaces(r.now) {
-		i, isKnown := findHost(r.hosts, ended.Node)
-		if !isKnown {
+		i, known := findHost(r.hosts, ended.Node)
+		if !known {
 			continue
 		}
 		a := newAllocation(r.view, &r.hosts[i], ended, ended.Devices, r.now, 0)

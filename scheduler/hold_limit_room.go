@@ -43,15 +43,15 @@ type keptRoom struct {
 // The result is nil if the limit allows the single run, even if the whole gang exceeds the limit: placeRank finds the
 // reason of such a gang.
 func (r *limitRooms) waitForRoom(request *Request) *Reason {
-	if request.Resources.GPUCount == 0 || request.calendarInput.isConfined {
+	if request.Resources.GPUCount == 0 || request.calendarInput.confined {
 		return nil
 	}
 	key := shortfallKey{limitKey: limitKey{request.Workspace, request.User, request.Resources.GPUMilli()}}
 	if request.Gang != "" {
 		key.gangSize = r.runOf(request).Size
 	}
-	shortfall, isKnown := r.shortfalls[key]
-	if !isKnown {
+	shortfall, known := r.shortfalls[key]
+	if !known {
 		run := r.runOf(request)
 		shortfall = state.FindGPUShortfall(r.view, run)
 		if shortfall != nil {
@@ -70,8 +70,8 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 
 // keepRoom keeps the room under a limit for a run, if the run can be expected to start soon.
 func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortfall *state.GPUShortfall) {
-	isKept := slices.ContainsFunc(r.kept, func(k keptRoom) bool { return k.workspace == shortfall.Workspace })
-	if isKept || r.tries >= maxRoomTries {
+	kept := slices.ContainsFunc(r.kept, func(k keptRoom) bool { return k.workspace == shortfall.Workspace })
+	if kept || r.tries >= maxRoomTries {
 		return
 	}
 	r.tries++
@@ -86,8 +86,8 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUSho
 	var all []*allocation
 	for i := range r.hosts {
 		for _, a := range r.allocationsOn(&r.hosts[i]) {
-			isUnderLimit := a.run.Phase.IsActive() && a.run.Resources.GPUCount > 0 && (shortfall.Workspace == "" || a.run.Workspace == shortfall.Workspace)
-			if isUnderLimit && a.run.User != request.User && a.endsSoon(request, r.now) {
+			underLimit := a.run.Phase.IsActive() && a.run.Resources.GPUCount > 0 && (shortfall.Workspace == "" || a.run.Workspace == shortfall.Workspace)
+			if underLimit && a.run.User != request.User && a.endsSoon(request, r.now) {
 				all = append(all, &a)
 			}
 		}
@@ -124,9 +124,9 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 // checkKept returns a reason if a run would take room that is kept for an earlier run in the queue.
 func (r *limitRooms) checkKept(request *Request) *Reason {
 	for _, k := range r.kept {
-		isUnderLimit := request.Resources.GPUCount != 0 && !request.calendarInput.isConfined && (k.workspace == "" || k.workspace == request.Workspace)
+		underLimit := request.Resources.GPUCount != 0 && !request.calendarInput.confined && (k.workspace == "" || k.workspace == request.Workspace)
 		isOwnGang := k.gang != "" && k.gang == request.Gang
-		if isUnderLimit && !isOwnGang && !request.endsBefore(k.start, r.now) {
+		if underLimit && !isOwnGang && !request.endsBefore(k.start, r.now) {
 			return &Reason{Code: CodeWaitingForTurn,
 				Message: "the rest of the workspace or cluster GPU limit is reserved for a larger run ahead in the queue. " +
 					"This run may start sooner with a short --max-duration",

@@ -19,27 +19,27 @@ type host struct {
 	freeRest    fit.Capacity // what is free of the rest of the host beside NodeInfo.GPUPart
 	runs        int          // number of active runs
 	devices     []device
-	isExcluded  bool // the current search for the hosts of a gang skips the host
+	excluded    bool // the current search for the hosts of a gang skips the host
 	hasSlices   bool // some devices are MIG slices
 	freeMilli   int  // free thousandths of all usable devices
 	idleDevices int  // number of usable devices that no run holds
 	calendar    hostCalendar
 	// These fields describe a reserved place (holdBack).
-	heldBack       fit.Capacity // taken from free for a run with GPUs
-	isRestReserved bool         // a run without GPUs waits for the rest
+	heldBack     fit.Capacity // taken from free for a run with GPUs
+	restReserved bool         // a run without GPUs waits for the rest
 	// forecast is nil until a round needs the ends of the runs, and after each change of the host.
 	forecast *releaseForecast
 }
 
 // device is the part of a device that changes during a round.
 type device struct {
-	status      fit.Problems // from fit.DeviceStatus, without DeviceFaulty on a host where runs may start on faulty devices
-	isFaulty    bool         // only runs that accept a fault may start on the device
-	heldMilli   int
-	isExclusive bool   // runs can't share the device
-	firstRun    string // id of the first run that holds the device; empty: none
-	parent      int    // index of the device that this slice belongs to; -1: not a slice
-	heldSlices  int    // number of this device's slices that runs hold
+	status     fit.Problems // from fit.DeviceStatus, without DeviceFaulty on a host where runs may start on faulty devices
+	faulty     bool         // only runs that accept a fault may start on the device
+	heldMilli  int
+	exclusive  bool   // runs can't share the device
+	firstRun   string // id of the first run that holds the device; empty: none
+	parent     int    // index of the device that this slice belongs to; -1: not a slice
+	heldSlices int    // number of this device's slices that runs hold
 }
 
 func (d *device) isUsable() bool { return d.status == 0 }
@@ -63,11 +63,11 @@ func newHost(n *NodeInfo) host {
 	h.freeRest = h.free.Minus(n.GPUPart.Total).Plus(n.UsedOfGPUPart)
 	for i := range h.devices {
 		d, info := &h.devices[i], &n.Devices[i]
-		*d = device{status: fit.DeviceStatus(info), heldMilli: info.HeldMilli(), parent: -1, isExclusive: info.IsExclusive()}
+		*d = device{status: fit.DeviceStatus(info), heldMilli: info.HeldMilli(), parent: -1, exclusive: info.IsExclusive()}
 		// With the fault policy "observe", the host lets runs start on faulty devices.
 		if n.OnFault == model.FaultObserve && d.status&fit.DeviceFaulty != 0 {
 			d.status &^= fit.DeviceFaulty
-			d.isFaulty = true
+			d.faulty = true
 		}
 		if len(info.Holders) > 0 {
 			d.firstRun = info.Holders[0].Run
@@ -106,7 +106,7 @@ func (h *host) loadParents() {
 // hasRoom reports whether a run can have that many thousandths of device i now.
 func (h *host) hasRoom(i, milli int) bool {
 	d := &h.devices[i]
-	state := fit.Device{Status: d.status, HeldMilli: d.heldMilli, IsExclusive: d.isExclusive,
+	state := fit.Device{Status: d.status, HeldMilli: d.heldMilli, IsExclusive: d.exclusive,
 		RelatedHeld: d.heldSlices > 0 || d.parent >= 0 && h.devices[d.parent].heldMilli > 0}
 	return state.Check(milli) == 0
 }
@@ -115,7 +115,7 @@ func (h *host) hasRoom(i, milli int) bool {
 func (h *host) check(d *demand) fit.Problems {
 	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.freeFor(d), Runs: h.runs}
 	n.Runs += h.node.GPUPart.KeptRuns(&d.request.Resources)
-	if h.isExcluded {
+	if h.excluded {
 		n.Status |= fit.NodeCordoned
 	}
 	shares, _ := d.request.Shares.Check(h.node.Shares)

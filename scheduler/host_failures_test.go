@@ -67,12 +67,12 @@ func (j jobs) play(t *testing.T) (r *replica, got result) {
 		if _, err := l.RunOnce(t.Context(), r.View(), now); err != nil {
 			t.Fatal(err)
 		}
-		isActive := false
+		active := false
 		for run := range r.View().AllRuns() {
-			isActive = isActive || !run.Phase.IsTerminal()
+			active = active || !run.Phase.IsTerminal()
 			got.failedRuns += j.advance(r, run, now)
 		}
-		if !isActive {
+		if !active {
 			break
 		}
 	}
@@ -119,10 +119,10 @@ func (j jobs) isBroken(job string) bool {
 func TestFailingGPU(t *testing.T) {
 	tier.Full(t, "gpus")
 	for _, test := range []struct {
-		name        string
-		jobs        jobs
-		most        result
-		isSuspended bool // GPU 0 gets no new runs at the end
+		name      string
+		jobs      jobs
+		most      result
+		suspended bool // GPU 0 gets no new runs at the end
 	}{
 		{"jobs of a minute", jobs{people: 7, each: 2, retries: 2, length: time.Minute}, result{0, 14}, true},
 		{"jobs of an hour", jobs{people: 7, each: 2, retries: 2, length: time.Hour}, result{0, 14}, true},
@@ -138,10 +138,10 @@ func TestFailingGPU(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			r, got := test.jobs.play(t)
-			isSuspended := !r.View().Device("GPU-0").RunsFailSince.IsZero()
-			t.Logf("%+v, GPU 0 gets no new runs: %v", got, isSuspended)
-			if got.failedJobs > test.most.failedJobs || got.failedRuns > test.most.failedRuns || isSuspended != test.isSuspended {
-				t.Errorf("%+v, GPU 0 gets no new runs: %v; want at most %+v, %v", got, isSuspended, test.most, test.isSuspended)
+			suspended := !r.View().Device("GPU-0").RunsFailSince.IsZero()
+			t.Logf("%+v, GPU 0 gets no new runs: %v", got, suspended)
+			if got.failedJobs > test.most.failedJobs || got.failedRuns > test.most.failedRuns || suspended != test.suspended {
+				t.Errorf("%+v, GPU 0 gets no new runs: %v; want at most %+v, %v", got, suspended, test.most, test.suspended)
 			}
 			for d := range r.View().Devices() {
 				if d.UUID != "GPU-0" && !d.RunsFailSince.IsZero() {
@@ -161,7 +161,7 @@ func TestRetryGoesElsewhere(t *testing.T) {
 		name      string
 		gpus      int  // of the job
 		hasVolume bool // the job needs the first host
-		isBusy    bool // GPU-1 of the first host is in use
+		busy      bool // GPU-1 of the first host is in use
 		hosts     int
 		want      string
 
@@ -187,7 +187,7 @@ func TestRetryGoesElsewhere(t *testing.T) {
 					Facts:   &model.NodeFacts{Name: "other", BootID: "boot", CPUMilli: 64000, MemoryMiB: 64000, StorageMiB: 640000, GPUSource: "simulated"},
 				}})
 			}
-			if test.isBusy {
+			if test.busy {
 				r.start("busy", 1, &state.Suggestion{Node: node, Devices: device(1)})
 			}
 			if test.want == model.ReasonWaitingForOtherPlace {

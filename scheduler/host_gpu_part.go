@@ -13,7 +13,7 @@ import (
 // grant returns the resources that the run gets on a host whose GPUs have the given part.
 func (d *demand) grant(part fit.GPUPart) *model.Resources {
 	r := &d.request.Resources
-	if d.isSizeFixed {
+	if d.sizeFixed {
 		return r
 	}
 	if d.lastGrant == nil || part != d.lastPart { // most hosts are equal
@@ -41,7 +41,7 @@ func (h *host) freeFor(d *demand) fit.Capacity {
 	switch {
 	case h.withholdsFrom(d):
 		return h.free.Plus(h.heldBack).Min(h.freeRest)
-	case h.isRestReserved:
+	case h.restReserved:
 		return h.free.Min(h.freeRest.AtLeastZero().Plus(d.ofGPUPart(h)))
 	}
 	return h.free
@@ -64,7 +64,7 @@ func (h *host) take(amount, ofGPUPart fit.Capacity) {
 func (h *host) holdBack(e *earliestStart, spare fit.Capacity) {
 	if e.usesRestOnly { // a run without GPUs keeps nothing from the GPUs while it waits either
 		h.take(h.free.Min(h.freeRest).Minus(spare.AtLeastZero()).AtLeastZero(), fit.Capacity{})
-		h.isRestReserved = true
+		h.restReserved = true
 		return
 	}
 	h.heldBack = h.free.Minus(spare).AtLeastZero()

@@ -16,9 +16,9 @@ type importedImage struct {
 	name      string // as in the request of the user
 	digest    string
 	workspace string // id of the run's workspace
-	// isCopyable is true if a node can get the image from another node, unless the node is configured to refuse images
+	// copyable is true if a node can get the image from another node, unless the node is configured to refuse images
 	// that members of workspaces have imported.
-	isCopyable bool
+	copyable bool
 }
 
 // importedImageOf returns the image of a run if the image was imported from an archive and the owner of the instance may
@@ -27,17 +27,17 @@ func importedImageOf(view state.View, workspace, owner string, spec *model.RunSp
 	if spec.ImageDigest == "" || !view.IsImportedImage(spec.ImageDigest, workspace, owner) {
 		return importedImage{}
 	}
-	isCopyable := view.CanCopyImage(oci.Scope{Workspace: workspace, Owner: owner}, spec)
-	if isCopyable && view.IsImportedImage(spec.ImageDigest, "", "") { // imported for the whole cluster
+	copyable := view.CanCopyImage(oci.Scope{Workspace: workspace, Owner: owner}, spec)
+	if copyable && view.IsImportedImage(spec.ImageDigest, "", "") { // imported for the whole cluster
 		return importedImage{}
 	}
-	return importedImage{spec.Image, spec.ImageDigest, workspace, isCopyable}
+	return importedImage{spec.Image, spec.ImageDigest, workspace, copyable}
 }
 
 // check returns ImageMissing if a node neither has the image nor can get the image. Images of other workspaces
 // don't count.
 func (i *importedImage) check(node *NodeInfo) fit.Problems {
-	if i.digest == "" || i.isCopyable && !node.RefusesMemberImages {
+	if i.digest == "" || i.copyable && !node.RefusesMemberImages {
 		return 0
 	}
 	for n := range node.Images {

@@ -12,7 +12,7 @@ func TestKnownReason(t *testing.T) {
 	for _, c := range []struct {
 		run        model.Run
 		suggestion state.Suggestion
-		isKnown    bool
+		known      bool
 	}{
 		{model.Run{}, state.Suggestion{}, true},
 		{model.Run{}, state.Suggestion{Reason: "other"}, false},
@@ -21,7 +21,7 @@ func TestKnownReason(t *testing.T) {
 		{model.Run{}, state.Suggestion{Kind: state.SuggestFail}, false},
 		{model.Run{Restarts: 1}, state.Suggestion{Kind: state.SuggestFail}, true},
 	} {
-		if got := isKnownReason(&c.run, &c.suggestion); got != c.isKnown {
+		if got := isKnownReason(&c.run, &c.suggestion); got != c.known {
 			t.Errorf("%d restarts, %+v: known %v", c.run.Restarts, c.suggestion, got)
 		}
 	}

@@ -80,9 +80,9 @@ func (o *outlook) positions(yield func(run *model.Run, position int) bool) {
 
 func (o *outlook) simulatedQueue() []*model.Run { return o.queue[:min(len(o.queue), maxSimulatedRuns)] }
 
-// simulateUntilStart simulates until a run starts, or until it is clear that it doesn't. isComplete is false if the run
+// simulateUntilStart simulates until a run starts, or until it is clear that it doesn't. complete is false if the run
 // is too far back in the queue for that.
-func (o *outlook) simulateUntilStart(run *model.Run, position int) (isComplete bool) {
+func (o *outlook) simulateUntilStart(run *model.Run, position int) (complete bool) {
 	return position > 0 && position <= maxSimulatedRuns && o.future.run(func(time.Time) bool { return !o.future.starts[run.ID].IsZero() })
 }
 
@@ -105,7 +105,7 @@ func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Se
 	describe, describeHidden, isVisible := o.entryOf, o.hiddenEntryOf, map[string]bool{}
 	return func(yield func(*model.QueueRow) bool) {
 		for run, position := range o.positions {
-			if _, isKnown := isVisible[run.Workspace]; !isKnown {
+			if _, known := isVisible[run.Workspace]; !known {
 				name, _ := nameOf(run)
 				isVisible[run.Workspace] = name != ""
 			}
@@ -130,10 +130,10 @@ func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nam
 			break
 		}
 	}
-	isSimulated := at >= 0 && at < maxSimulatedRuns
+	simulated := at >= 0 && at < maxSimulatedRuns
 	entry := o.entryOf(run, at+1)
 	entry.MaxRate = state.MaxRate(view, run.Workspace, &run.Resources) * int64(max(1, run.Size))
-	if !isSimulated {
+	if !simulated {
 		return entry
 	}
 	entry.InTheWay = o.listBlockers(at)

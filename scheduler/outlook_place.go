@@ -15,16 +15,16 @@ import (
 // expectedPlace says where a simulation has started a run, and why not earlier.
 type expectedPlace struct {
 	model.Place
-	endsBy     time.Time     // zero: unknown
-	delay      time.Duration // Request.delay
-	isBorrowed bool          // other runs are stopped for the run
-	after      *endedRun     // the run whose end has allowed the start; nil: no run ended at that time
+	endsBy   time.Time     // zero: unknown
+	delay    time.Duration // Request.delay
+	borrowed bool          // other runs are stopped for the run
+	after    *endedRun     // the run whose end has allowed the start; nil: no run ended at that time
 }
 
 // endedRun is a run that has ended in a simulation.
 type endedRun struct {
 	*allocation
-	isStopped bool // before its time was over, to make room
+	stopped bool // before its time was over, to make room
 }
 
 // findPredecessor returns the run whose end lets another run start now on devices of a node. Of the runs that have just
@@ -49,7 +49,7 @@ func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *e
 // explainStart says why a run starts at its expected time, as in "when train ends on gpu-1".
 func (o *outlook) explainStart(run *model.Run) string {
 	view, place, at := o.present.view, o.future.places[run.ID], o.future.starts[run.ID]
-	if place.isBorrowed {
+	if place.borrowed {
 		return "after runs on " + view.Node(place.Node).Name + " are preempted"
 	}
 	for r := range state.Reservations(view) {
@@ -84,7 +84,7 @@ func (o *outlook) describeEnd(ended *endedRun) string {
 	} else if array != nil {
 		name = "a task in " + array.Name
 	}
-	if ended.isStopped {
+	if ended.stopped {
 		return fmt.Sprintf("when %s is stopped on %s", name, view.Node(ended.run.Node).Name)
 	}
 	return fmt.Sprintf("when %s finishes on %s", name, view.Node(ended.run.Node).Name)

@@ -100,7 +100,7 @@ func (s *simulation) withQueue(queue []*model.Run) *simulation {
 // newRound returns a round on copies of the simulation's hosts.
 func (s *simulation) newRound() *round {
 	r := newRound(s.view, s.now, cloneHosts(s.hosts), &score.Scorer{})
-	r.isSimulated = true
+	r.simulated = true
 	r.allocationsOn = func(h *host) []allocation { return slices.Clone(s.runs[h.index]) }
 	maps.Copy(r.placed, s.totals)
 	if s.last != nil {
@@ -109,9 +109,9 @@ func (s *simulation) newRound() *round {
 	return r
 }
 
-// run makes steps until isDone returns true for the time of the next step, or nothing changes any more. isComplete is
+// run makes steps until isDone returns true for the time of the next step, or nothing changes any more. complete is
 // false if the simulation has stopped earlier, at maxWork. A further call goes on from there.
-func (s *simulation) run(isDone func(next time.Time) bool) (isComplete bool) {
+func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
 	if s.last == nil {
 		s.next = s.step()
 	}
@@ -260,7 +260,7 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
 	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = at
-	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: d.Delay, isBorrowed: d.Ground != 0, after: s.findPredecessor(place.Node, a.devices)}
+	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: d.Delay, borrowed: d.Ground != 0, after: s.findPredecessor(place.Node, a.devices)}
 }
 
 // end ends the active runs for which isOver returns true, and reports whether a run has ended.
@@ -278,7 +278,7 @@ func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 				continue
 			}
 			s.hosts[i].release(a)
-			s.ended = append(s.ended, endedRun{allocation: a, isStopped: !a.hasEnd() || a.endsBy.After(s.now)})
+			s.ended = append(s.ended, endedRun{allocation: a, stopped: !a.hasEnd() || a.endsBy.After(s.now)})
 			hasEnded = true
 			if a.run.Phase.IsActive() {
 				addTotals(s.totals, a.run.Workspace, a.run.User, &a.run.Resources, -1)

@@ -81,9 +81,9 @@ func (p *Planner) resetHosts(r *round) {
 // entries as there are requests.
 func (p *Planner) updateMix(view state.View) {
 	index := view.Index()
-	isRecent := p.scores.Mix != nil && index >= p.mixIndex && index-p.mixIndex < uint64(score.MinRequests+p.scores.Mix.Total())
+	recent := p.scores.Mix != nil && index >= p.mixIndex && index-p.mixIndex < uint64(score.MinRequests+p.scores.Mix.Total())
 	// The statistics help to choose between hosts, so a single host needs none.
-	if isRecent || len(p.cache.hosts) < 2 {
+	if recent || len(p.cache.hosts) < 2 {
 		return
 	}
 	p.scores.Mix, p.mixIndex = countRequests(view), index

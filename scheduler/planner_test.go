@@ -294,9 +294,9 @@ func TestExplainChecksTheLimitsOfANewRun(t *testing.T) {
 	r := newReplica(t, 2)
 	r.apply(model.RoleClusterAdmin, "root", &state.UpdateWorkspace{ID: "ws", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1))}})
 	r.start("first", 1, &state.Suggestion{Node: node, Devices: []model.DeviceAllocation{{UUID: "GPU-0", Milli: 1000}}})
-	for workspace, isDenied := range map[string]bool{"ws": true, "": false} {
+	for workspace, denied := range map[string]bool{"ws": true, "": false} {
 		d := scheduler.Explain(r.View(), &model.Run{Workspace: workspace, Resources: resourcesWithGPUs(1)})
-		if (d.Reason != nil) != isDenied || isDenied && model.Code(d.Reason.Code) != model.CodeConcurrency {
+		if (d.Reason != nil) != denied || denied && model.Code(d.Reason.Code) != model.CodeConcurrency {
 			t.Errorf("workspace %q: %+v", workspace, d.Reason)
 		}
 	}

@@ -15,16 +15,16 @@ import (
 
 // claim is the right of a waiting run to stop other runs.
 type claim struct {
-	ground       model.Ground
-	waiting      *model.Run
-	isLimited    bool            // a limit holds the run back
-	isOverBudget bool            // the run fits, but a budget holds it back
-	among        map[string]bool // ids of the only runs that a search considers; nil: all
+	ground     model.Ground
+	waiting    *model.Run
+	limited    bool            // a limit holds the run back
+	overBudget bool            // the run fits, but a budget holds it back
+	among      map[string]bool // ids of the only runs that a search considers; nil: all
 }
 
 func (c claim) mayStop(run *model.Run) bool {
 	g := c.ground.Against(run, c.waiting)
-	return g != 0 && (g != model.GroundOwnArray || c.isLimited) && (c.among == nil || c.among[run.ID])
+	return g != 0 && (g != model.GroundOwnArray || c.limited) && (c.among == nil || c.among[run.ID])
 }
 
 // claimantOf is runOf, but returns a stand-in without an ID for a dry run.
@@ -62,10 +62,10 @@ func newReclaims() reclaims {
 
 // reclaim finds victims for a run, or for all ranks of a gang, and keeps their places free; nil: the runs have no claim,
 // or stopping other runs doesn't help.
-func (r *round) reclaim(ranks []Request, isLimited bool) []Decision {
+func (r *round) reclaim(ranks []Request, limited bool) []Decision {
 	for g := model.GroundGuarantee; g.IsValid(); g++ {
-		c := claim{ground: g, waiting: r.claimantOf(&ranks[0]), isLimited: isLimited}
-		if !r.isWorthSearching(&ranks[0], len(ranks), c) || g == model.GroundTurn && !isLimited && r.startsSoon(&ranks[0]) {
+		c := claim{ground: g, waiting: r.claimantOf(&ranks[0]), limited: limited}
+		if !r.isWorthSearching(&ranks[0], len(ranks), c) || g == model.GroundTurn && !limited && r.startsSoon(&ranks[0]) {
 			continue
 		}
 		if decisions := r.reclaimBy(ranks, c); decisions != nil {
@@ -97,11 +97,11 @@ const maxNeedlessSearches = 8
 // findPlans returns a plan for each rank; nil: the claim is of no use.
 func (r *round) findPlans(ranks []Request, c claim) []*reclaimPlan {
 	plans, shape := r.planConnectedReclaim(ranks, c), r.shapeOf(&ranks[0], len(ranks), c)
-	if plans != nil && c.waiting.ID != "" && !ranks[0].calendarInput.isConfined {
+	if plans != nil && c.waiting.ID != "" && !ranks[0].calendarInput.confined {
 		plans = r.withLimitVictims(ranks, plans, c)
 	}
 	hasVictims := slices.ContainsFunc(plans, func(p *reclaimPlan) bool { return len(p.victims) > 0 })
-	if plans != nil && !hasVictims && c.ground.Rule().FollowsQueue && !shape.isClaimed && !c.isOverBudget { // it waits its turn like any run
+	if plans != nil && !hasVictims && c.ground.Rule().FollowsQueue && !shape.claimed && !c.overBudget { // it waits its turn like any run
 		r.reclaims.needless++
 		r.reclaims.failed[shape] = r.reclaims.needless > maxNeedlessSearches
 		return nil
@@ -147,7 +147,7 @@ func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
 	switch {
 	case freesBudget:
 		r.reclaims.ofBudget = append(r.reclaims.ofBudget, c.waiting)
-	case c.isOverBudget:
+	case c.overBudget:
 		return nil
 	case limit != nil && model.Code(limit.Code) != model.CodeConcurrency:
 		for i := range decisions {
@@ -184,8 +184,8 @@ func (r *round) reclaimForGang(ranks []*model.Run, failure gangFailure) []Decisi
 const maxReclaims = 64
 
 func (r *round) guaranteeLeft(workspace string) int64 {
-	left, isKnown := r.reclaims.left[workspace]
-	if !isKnown {
+	left, known := r.reclaims.left[workspace]
+	if !known {
 		left = state.GuaranteeLeft(r.view, workspace)
 		r.reclaims.left[workspace] = left
 	}
@@ -214,10 +214,10 @@ func (r *round) mayReclaim(request *Request, size int) bool {
 func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
 	var hasGround bool
 	if needs := request.Resources.GPUMilli() * int64(size); c.ground == model.GroundGuarantee {
-		hasGround = (!c.isLimited || state.HasGround(r.view, c.waiting, c.ground, true)) &&
+		hasGround = (!c.limited || state.HasGround(r.view, c.waiting, c.ground, true)) &&
 			needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace))
 	} else {
-		hasGround = state.HasGround(r.view, c.waiting, c.ground, c.isLimited)
+		hasGround = state.HasGround(r.view, c.waiting, c.ground, c.limited)
 	}
 	return hasGround && r.reclaims.count < maxReclaims && !r.reclaims.failed[r.shapeOf(request, size, c)] &&
 		(!c.ground.Rule().FollowsQueue || r.limitRooms.checkKept(request) == nil)
@@ -227,16 +227,16 @@ func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
 // older claim to its turn, so later runs have no further victims.
 type claimShape struct {
 	gangShape
-	ground       model.Ground
-	isClaimed    bool // by an earlier round
-	isOverBudget bool
-	budget       string // the job, if it has its own budget
+	ground     model.Ground
+	claimed    bool // by an earlier round
+	overBudget bool
+	budget     string // the job, if it has its own budget
 }
 
 func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
-	shape := claimShape{gangShape{r.refusalKey(request), size}, c.ground, c.waiting.ClaimedGround() == c.ground, c.isOverBudget, c.waiting.BudgetID()}
+	shape := claimShape{gangShape{r.refusalKey(request), size}, c.ground, c.waiting.ClaimedGround() == c.ground, c.overBudget, c.waiting.BudgetID()}
 	shape.rank.Workspace, shape.rank.Priority = request.Workspace, request.Priority
-	if c.isLimited || c.isOverBudget || size > 1 || c.ground == model.GroundTurn {
+	if c.limited || c.overBudget || size > 1 || c.ground == model.GroundTurn {
 		shape.rank.User = request.User
 	}
 	return shape

@@ -15,7 +15,7 @@ func (r *Reason) isOfBudget() bool { return r != nil && model.Code(r.Code).IsOfB
 
 // reclaimBudget is reclaim for a run or gang that fits, but that a budget denies.
 func (r *round) reclaimBudget(ranks []Request) []Decision {
-	c := claim{ground: model.GroundPreemption, waiting: r.claimantOf(&ranks[0]), isOverBudget: true}
+	c := claim{ground: model.GroundPreemption, waiting: r.claimantOf(&ranks[0]), overBudget: true}
 	if !r.isWorthSearching(&ranks[0], len(ranks), c) {
 		return nil
 	}

@@ -22,7 +22,7 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 		return decision, false
 	}
 	ranks := r.view.StartsWith(run)
-	if request.calendarInput.isConfined && r.fitsOnOwnGPUs(run) { // limits don't apply there
+	if request.calendarInput.confined && r.fitsOnOwnGPUs(run) { // limits don't apply there
 		return decision, false
 	}
 	if !run.IsReclaiming() && !r.exceedsLimits(ranks, nil, nil) || !r.exceedsLimits(ranks, r.placed, nil) {

@@ -23,7 +23,7 @@ type round struct {
 	scores *score.Scorer
 	// allocationsOn returns the runs that were on a host before the round. The caller may change the slice.
 	allocationsOn func(*host) []allocation
-	isSimulated   bool       // the hosts are in a future state, so the state can't check a place
+	simulated     bool       // the hosts are in a future state, so the state can't check a place
 	cachedRun     *model.Run // see runOf
 
 	calendar         roundCalendar       // reservations of GPUs for a period
@@ -168,8 +168,8 @@ func (r *round) place(request *Request) Decision {
 		return decision
 	}
 	key := request.fitKey()
-	reason, isKnown := r.calendar.reasons[key]
-	if !isKnown {
+	reason, known := r.calendar.reasons[key]
+	if !known {
 		reason = cmp.Or(r.explainOwnReservation(request), r.explainReservation(newDemand(request)))
 		r.calendar.reasons[key] = reason
 	}
@@ -255,7 +255,7 @@ func addTotals(all map[state.RunScope]state.RunTotals, workspace, user string, e
 
 // checkLimits returns a reason if a run would exceed a limit together with the runs that the round has placed.
 func (r *round) checkLimits(request *Request) *Reason {
-	if len(r.placed) == 0 || request.calendarInput.isConfined {
+	if len(r.placed) == 0 || request.calendarInput.confined {
 		return nil
 	}
 	key := limitKey{request.Workspace, request.User, state.ResourceTotalsOf(&request.Resources).GPUMilli}

@@ -18,7 +18,7 @@ func TestCanMove(t *testing.T) {
 		"the only GPU":                 {gpus: []int{1}},
 		"another GPU of the node":      {gpus: []int{2}, canMove: true},
 		"another node":                 {gpus: []int{1, 1}, canMove: true},
-		"a busy GPU":                   {gpus: []int{1, 1}, isBusy: true, canMove: true},
+		"a busy GPU":                   {gpus: []int{1, 1}, busy: true, canMove: true},
 		"a node without GPUs":          {gpus: []int{1, 0}},
 		"another broken GPU":           {gpus: []int{2}, broken: 2},
 		"its volume can't move":        {gpus: []int{1, 1}, volume: "/home"},
@@ -49,7 +49,7 @@ func TestCanMove(t *testing.T) {
 type moveCase struct {
 	gpus     []int  // number of GPUs of each node
 	broken   int    // number of broken GPUs of the first node; 0: one
-	isBusy   bool   // another run uses the first GPU of the second node
+	busy     bool   // another run uses the first GPU of the second node
 	volume   string // path
 	hasFiles bool   // the node has created the volume
 	ranks    int    // size of the gang, whose ranks are on different nodes; 0: no gang
@@ -93,7 +93,7 @@ func (c *moveCase) start(t *testing.T) *statetest.Store {
 	for i, p := range place.Placements {
 		report(i, model.Report{Volumes: []model.VolumeReport{{ID: p.Run, OnDisk: c.hasFiles}}})
 	}
-	if c.isBusy {
+	if c.busy {
 		job.ID, job.Run, job.Name = "i9", "r9", "b"
 		s.MustPropose(t, &job, statetest.Admin("root"), at)
 		s.MustPropose(t,

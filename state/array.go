@@ -62,8 +62,8 @@ type arrayUpdate struct {
 	*model.Array
 	inst   *model.Instance
 	layout *model.ArrayLayout
-	// isOutOfMoney says that the budget of the array has ended a task in this entry.
-	isOutOfMoney bool
+	// outOfMoney says that the budget of the array has ended a task in this entry.
+	outOfMoney bool
 }
 
 func (t arrayRules) edit(old *model.Instance) *arrayUpdate {
@@ -87,7 +87,7 @@ func (t arrayRules) update(old *model.Instance) {
 		u.removeEndedTasks()
 	}
 	u.Count(u.countTasks().active)
-	if u.HasEnded() && u.isOutOfMoney && u.StopReason == "" {
+	if u.HasEnded() && u.outOfMoney && u.StopReason == "" {
 		u.stopForBudget()
 	}
 	was := old.JobArray
@@ -184,7 +184,7 @@ func (u *arrayUpdate) removeEndedTasks() {
 			u.States[position] = model.TaskFailed
 			u.ExitCode = max(u.ExitCode, *cmp.Or(run.ExitCode, new(0)))
 		}
-		u.isOutOfMoney = u.isOutOfMoney || run.Reason == string(model.CodeJobBudget)
+		u.outOfMoney = u.outOfMoney || run.Reason == string(model.CodeJobBudget)
 		for _, rank := range gangRanks(u, m) {
 			u.volumes.keepForTask(u.inst, rank, run.Phase == model.PhaseSucceeded)
 			instances.Delete(u, rank)

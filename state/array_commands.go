@@ -68,8 +68,8 @@ func findUnstored(in memdb.Reader, id string) (array *model.Instance, position i
 	return array, position
 }
 
-// changeUnstored starts or cancels a task without a row. isHandled is false for all other ids.
-func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest string) (isHandled bool, err error) {
+// changeUnstored starts or cancels a task without a row. handled is false for all other ids.
+func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest string) (handled bool, err error) {
 	array, position := findUnstored(t, id)
 	if array == nil || InstanceOrTask(t, id) == nil {
 		return false, nil
@@ -78,12 +78,12 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 		return true, err
 	}
 	t.result.Object = id
-	u, isWaiting := t.edit(withDigest(array, imageDigest)), array.JobArray.States[position] == model.TaskWaiting
+	u, waiting := t.edit(withDigest(array, imageDigest)), array.JobArray.States[position] == model.TaskWaiting
 	switch {
-	case desired == model.DesiredRunning && !isWaiting:
+	case desired == model.DesiredRunning && !waiting:
 		u.States[position] = model.TaskWaiting
 		return true, u.resume()
-	case desired == model.DesiredStopped && isWaiting:
+	case desired == model.DesiredStopped && waiting:
 		u.cancelTask(position, model.ReasonStopRequested, t.env.Principal)
 		t.instances.put(u.inst)
 	}

@@ -64,8 +64,8 @@ func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 	for v := range volumes.Scan(t, "job", array.ID) {
 		position, _ := layout.Position(v.Instance)
 		m := instances.Get(t, "id", v.Instance)
-		isWaiting := array.JobArray.States[position] == model.TaskWaiting || m != nil && t.latestRun(m).Phase == model.PhasePending
-		if isWaiting && (id == array.ID || id == v.Instance || strings.HasPrefix(v.Instance, id+"-")) && (v.AwaitsMember || !v.Detached) {
+		waiting := array.JobArray.States[position] == model.TaskWaiting || m != nil && t.latestRun(m).Phase == model.PhasePending
+		if waiting && (id == array.ID || id == v.Instance || strings.HasPrefix(v.Instance, id+"-")) && (v.AwaitsMember || !v.Detached) {
 			t.removeFromInstance(v)
 			t.keepWithJob(v)
 		}

@@ -209,8 +209,8 @@ func (t keyRules) require(id string) (*model.Key, error) {
 	if k == nil {
 		return nil, notFound
 	}
-	isInScope := t.env.Workspace == "" || k.Workspace == t.env.Workspace
-	isOwn := k.User == t.env.Principal && t.env.Role.IsMember() && isInScope
+	inScope := t.env.Workspace == "" || k.Workspace == t.env.Workspace
+	isOwn := k.User == t.env.Principal && t.env.Role.IsMember() && inScope
 	if isOwn || t.env.isClusterAdmin() {
 		return k, nil
 	}

@@ -91,8 +91,8 @@ func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTok
 // findIssuers returns the ids of the API keys with which valid credentials were issued, directly or through other keys.
 func (t keyRules) findIssuers() map[string]bool {
 	var ids []string
-	add := func(isValid bool, issuedWith []string) {
-		if isValid {
+	add := func(valid bool, issuedWith []string) {
+		if valid {
 			ids = append(ids, issuedWith...)
 		}
 	}

@@ -10,12 +10,12 @@ import (
 
 func TestRightsOfKeys(t *testing.T) {
 	newTx := scratch(t)
-	for later, isAllowed := range map[time.Duration]bool{0: true, time.Microsecond: false} {
+	for later, allowed := range map[time.Duration]bool{0: true, time.Microsecond: false} {
 		tx := newTx()
 		keys.Put(tx, &model.Key{ID: "own", Restrictions: model.Restrictions{ExpiresAt: tx.at.Add(time.Hour)}})
 		tx.env.Key = "own"
 		err := tx.keys.checkRestrictions("the key", &model.Restrictions{ExpiresAt: tx.at.Add(time.Hour + later)})
-		expectEqual(t, fmt.Sprint("a key that expires later by ", later), err == nil, isAllowed)
+		expectEqual(t, fmt.Sprint("a key that expires later by ", later), err == nil, allowed)
 	}
 	for issuers, want := range map[int]model.Code{maxIssuers - 1: "", maxIssuers: model.CodeConflict} {
 		tx := newTx()

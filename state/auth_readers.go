@@ -30,8 +30,8 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 // CheckLogReader refuses callers who may not read the log of an instance.
 func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
 	run := v.Run(inst.Run)
-	isStillPublic := run != nil && run.Phase.IsActive() && len(run.Spec.PublicPorts()) > 0 // a closed port stays open until a restart
-	if (inst.MayLogLogins() || isStillPublic) && checkOwner(v, by, inst) != nil {
+	stillPublic := run != nil && run.Phase.IsActive() && len(run.Spec.PublicPorts()) > 0 // a closed port stays open until a restart
+	if (inst.MayLogLogins() || stillPublic) && checkOwner(v, by, inst) != nil {
 		return model.ErrorOf(checkOwner(v, by, inst)).
 			Advise("Logs from interactive instances and jobs with exposed ports can't be shared, since apps like Jupyter print login tokens")
 	}

@@ -33,8 +33,8 @@ func (v View) HasPublicWebApps(inst *model.Instance) bool {
 func (t runRules) describePublishedPorts() string {
 	var names []string
 	for run := range runs.Scan(t, "node") {
-		isOpen := !run.RequiresLogin && slices.ContainsFunc(run.Spec.Ports, func(p model.Port) bool { return p.IsPublished() })
-		if inst := instanceOfLatest(t, run); inst != nil && isOpen && run.Phase.IsActive() {
+		open := !run.RequiresLogin && slices.ContainsFunc(run.Spec.Ports, func(p model.Port) bool { return p.IsPublished() })
+		if inst := instanceOfLatest(t, run); inst != nil && open && run.Phase.IsActive() {
 			names = append(names, t.workspace(inst.Workspace).Slug+"/"+inst.Name)
 		}
 	}

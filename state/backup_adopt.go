@@ -96,8 +96,8 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 // isReplaced reports whether the state has a good backup that makes b unnecessary: a newer one, or the same in b's target.
 func isReplaced(in memdb.Reader, b *model.Backup) bool {
 	for other := range memdb.Filter(backupsOf(in, b.Subject), isIntact) {
-		isSame := other.CreatedAt.Equal(b.CreatedAt) && other.Target == b.Target
-		if isSame || other.CreatedAt.After(b.CreatedAt) {
+		same := other.CreatedAt.Equal(b.CreatedAt) && other.Target == b.Target
+		if same || other.CreatedAt.After(b.CreatedAt) {
 			return true
 		}
 	}
@@ -153,8 +153,8 @@ func (t *entryTx) adoptImage(name *model.ImageName) {
 // it. An array only has runs for its next few tasks.
 func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
 	isFirstOfTask := ended.Array != "" && ended.Group == "" && ended.Attempt == 1
-	isKnown := runs.Get(t, "id", ended.ID) != nil || volumes.Get(t, "id", v.ID) != nil
-	if !isFirstOfTask || isKnown || nodes.Get(t, "id", ended.Node) == nil {
+	known := runs.Get(t, "id", ended.ID) != nil || volumes.Get(t, "id", v.ID) != nil
+	if !isFirstOfTask || known || nodes.Get(t, "id", ended.Node) == nil {
 		return
 	}
 

@@ -80,10 +80,10 @@ func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 }
 
 // gangPlan says whether the ranks of a gang need a new set of backups, and whether they can all begin it.
-type gangPlan struct{ isDue, canBegin bool }
+type gangPlan struct{ due, canBegin bool }
 
 func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
-	if plan, isKnown := p.gangs[rank.Group]; isKnown {
+	if plan, known := p.gangs[rank.Group]; known {
 		return plan
 	}
 	all := volumesOfGang(p.in, rank)
@@ -94,9 +94,9 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 			plan = gangPlan{}
 			break
 		}
-		isSkewed := last != nil && (set == nil || set[0].CreatedAt.Before(last.CreatedAt)) && p.now.Sub(last.CreatedAt) >= skewedSetRetry
+		skewed := last != nil && (set == nil || set[0].CreatedAt.Before(last.CreatedAt)) && p.now.Sub(last.CreatedAt) >= skewedSetRetry
 		next, _ := p.planBackup(s, nil)
-		plan.isDue = plan.isDue || isSkewed || isDueBy(backupDueAt(p.in, s), p.now)
+		plan.due = plan.due || skewed || isDueBy(backupDueAt(p.in, s), p.now)
 		plan.canBegin = plan.canBegin && next != nil && openBackupOf(p.in, s.Subject) == nil && !p.now.Before(BackupFailure(p.in, s.Subject).RetryAt())
 	}
 	p.gangs[rank.Group] = plan

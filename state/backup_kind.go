@@ -55,8 +55,8 @@ type Source struct {
 	SizeMiB          int64  // upper bound
 
 	whyUnreadable string    // empty: the node can send the original now
-	isLost        bool      // no node has the original
-	isAway        bool      // it's lost, or on an unreachable node
+	lost          bool      // no node has the original
+	away          bool      // it's lost, or on an unreachable node
 	changedAt     time.Time // of the original's row
 	slots         int64     // how many of maxOpenSlots a backup takes; 0 counts as 1
 }
@@ -72,13 +72,13 @@ func FindSource(in memdb.Reader, subject model.Subject, now time.Time) *Source {
 		return nil
 	}
 	node := nodes.Get(in, "id", s.Node)
-	s.Subject, s.isLost = subject, s.isLost || node == nil
-	s.isAway = s.isLost || !node.Reachable
+	s.Subject, s.lost = subject, s.lost || node == nil
+	s.away = s.lost || !node.Reachable
 	switch {
 	case s.whyUnreadable != "":
-	case s.isLost:
+	case s.lost:
 		s.whyUnreadable = "the data is no longer on any node"
-	case s.isAway:
+	case s.away:
 		s.whyUnreadable = "node " + node.Name + " is unreachable"
 	}
 	return s
@@ -113,12 +113,12 @@ func isDrained(in memdb.Reader, nodeID string) bool {
 // kind, without repeats.
 func listSubjects(in memdb.Reader, some iter.Seq[*model.Backup], list func(subjectKind) iter.Seq[string]) iter.Seq[model.Subject] {
 	return func(yield func(model.Subject) bool) {
-		isListed, isDone := map[model.Subject]bool{}, false
+		isListed, done := map[model.Subject]bool{}, false
 		add := func(s model.Subject) bool {
-			if !isDone && !isListed[s] {
-				isListed[s], isDone = true, !yield(s)
+			if !done && !isListed[s] {
+				isListed[s], done = true, !yield(s)
 			}
-			return !isDone
+			return !done
 		}
 		for _, kind := range subjectKinds {
 			list(kind)(func(id string) bool { return add(model.Subject{Kind: kind.name(), ID: id}) })

@@ -358,7 +358,7 @@ func backupsHold(before, v View, cmd Command) error {
 func isBackedUp(v View, subject model.Subject, on *model.Node) bool {
 	s := FindSource(v, subject, v.At())
 	isThere := func(node string) bool { return on == nil || on.ID == node }
-	return s != nil && (!s.isLost && isThere(s.Node) || memdb.Count(backupsOf(v, subject), func(b *model.Backup) bool { return isIntact(b) && isThere(b.Target) }) > 0)
+	return s != nil && (!s.lost && isThere(s.Node) || memdb.Count(backupsOf(v, subject), func(b *model.Backup) bool { return isIntact(b) && isThere(b.Target) }) > 0)
 }
 
 func hadNoData(v View, s model.Subject) bool {

@@ -71,12 +71,12 @@ func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 	for inst := range instances.Scan(in, "upload", id) {
 		upload := neededUpload(inst)
 		node, mib := nodes.Get(in, "id", upload.Node), upload.Size>>20
-		isAtHand := node != nil && node.Reachable && node.Role == model.NodeServer
-		if s == nil || isAtHand {
+		atHand := node != nil && node.Reachable && node.Role == model.NodeServer
+		if s == nil || atHand {
 			s = &Source{Workspace: inst.Workspace, Owner: inst.Owner, Name: inst.Name, Node: upload.Node, SizeMiB: model.MaxUploadBytes >> 20,
-				isLost: node != nil && node.Role != model.NodeServer, changedAt: inst.CreatedAt, slots: 1 + mib/mibPerSlot}
+				lost: node != nil && node.Role != model.NodeServer, changedAt: inst.CreatedAt, slots: 1 + mib/mibPerSlot}
 		}
-		if isAtHand {
+		if atHand {
 			break
 		}
 	}

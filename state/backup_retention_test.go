@@ -103,7 +103,7 @@ func TestRetentionLimitsKeptBackups(t *testing.T) {
 }
 
 func TestExpiryOfAnArrayLeavesNoBackup(t *testing.T) {
-	for script, isKept := range map[string]bool{"delete s": true, "clock 72h\ntick\nclock 24h\ntick": false} {
+	for script, kept := range map[string]bool{"delete s": true, "clock 72h\ntick\nclock 24h\ntick": false} {
 		w := transferWorld{newArrayWorld(t, "\nreport n2 facts ready storage=10000", "array=0-0")}
 		w.setRetention(96)
 		w.start(0, 0)
@@ -117,7 +117,7 @@ func TestExpiryOfAnArrayLeavesNoBackup(t *testing.T) {
 		w.finishOutputs(savedData)
 		w.play(script)
 		w.applyDueOutputs()
-		expectEqual(t, script, BackupToRead(w.store.View(), ResultsOf(run)) != nil, isKept)
+		expectEqual(t, script, BackupToRead(w.store.View(), ResultsOf(run)) != nil, kept)
 	}
 }
 
@@ -146,7 +146,7 @@ func TestFinalDeletion(t *testing.T) {
 	tier.Invariant(t)
 	for _, c := range []struct {
 		created, after string
-		isKept         bool
+		kept           bool
 	}{{"delete", "0s", false}, {"retain", "167h", true}, {"retain", "168h", false}} {
 		w := newTransferWorld(t, "policy="+c.created)
 		w.stop()
@@ -154,7 +154,7 @@ func TestFinalDeletion(t *testing.T) {
 		w.setPolicy("delete")
 		w.want("clock " + c.after)
 		w.mustApplyAsAnn(&DeleteInstance{ID: "nb", IsFinal: true})
-		w.wantBackups("0s", c.isKept)
+		w.wantBackups("0s", c.kept)
 	}
 
 	w, _ := stoppedWithBackup(t)

@@ -86,59 +86,59 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	backup := p.locate(s.Subject, node)
 	next, problem := p.findMissing(s)
 	failure, dueAt := BackupFailure(p.in, s.Subject), backupDueAt(p.in, s)
-	isFailing := failure != nil
-	needsRetry := isFailing && !dueAt.IsZero()
-	isMissing := next != nil || problem != "" || needsRetry
+	failing := failure != nil
+	needsRetry := failing && !dueAt.IsZero()
+	missing := next != nil || problem != "" || needsRetry
 
 	hasDataHere := s.Node == node || backup.isHere
-	isSafeElsewhere := backup.isElsewhere && !isMissing
-	if !backup.isAwaited && (!hasDataHere || isSafeElsewhere) {
+	safeElsewhere := backup.elsewhere && !missing
+	if !backup.awaited && (!hasDataHere || safeElsewhere) {
 		return nil
 	}
 
-	if isMissing && failure != nil {
+	if missing && failure != nil {
 		problem = failure.Message
 	}
-	isDue := p.isDue(s)
-	isAlmostReadable := isDue && !s.IsReadable() && !s.isAway
-	isPastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
-	isOverdue := isDue && !s.isLost && isPastDeadline
-	isBlocked := isDue && next == nil && p.lacksRoom(s)
+	due := p.isDue(s)
+	isAlmostReadable := due && !s.IsReadable() && !s.away
+	pastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
+	overdue := due && !s.lost && pastDeadline
+	blocked := due && next == nil && p.lacksRoom(s)
 	return &Risk{
 		Source:     s,
 		Problem:    problem,
 		IsOnlyCopy: hasOnlyCopy(node, s, backup),
 		IsPending:  failure == nil && (next != nil || isAlmostReadable),
-		IsLate:     problem != "" && (isOverdue || isFailing || isBlocked),
+		IsLate:     problem != "" && (overdue || failing || blocked),
 	}
 }
 
 // hasOnlyCopy reports whether a subject would be lost with a node.
 func hasOnlyCopy(node string, s *Source, backup backupLocation) bool {
 	switch {
-	case backup.isAwaited:
+	case backup.awaited:
 		return true
-	case backup.isElsewhere:
+	case backup.elsewhere:
 		return false
-	case backup.isHere && s.isAway:
+	case backup.isHere && s.away:
 		return true
 	}
-	return node != "" && s.Node == node && !s.isLost // the node has the original
+	return node != "" && s.Node == node && !s.lost // the node has the original
 }
 
 // backupLocation says where a subject's newest data is backed up, as seen from one node.
 type backupLocation struct {
-	isHere      bool
-	isElsewhere bool // on another reachable target, or there's no data to lose
-	isAwaited   bool // an instance is going to start from a backup on the node, of any age
+	isHere    bool
+	elsewhere bool // on another reachable target, or there's no data to lose
+	awaited   bool // an instance is going to start from a backup on the node, of any age
 }
 
 func (p *backupPlanner) locate(subject model.Subject, node string) backupLocation {
 	var found backupLocation
 	var newest *model.Backup
 	for b := range backupsOf(p.in, subject) {
-		if b.Target == node && !found.isAwaited {
-			found.isAwaited = memdb.First(instances.Scan(p.in, "backup", b.ID)) != nil
+		if b.Target == node && !found.awaited {
+			found.awaited = memdb.First(instances.Scan(p.in, "backup", b.ID)) != nil
 		}
 		if !isComplete(b) || b.Problem != "" {
 			continue
@@ -148,12 +148,12 @@ func (p *backupPlanner) locate(subject model.Subject, node string) backupLocatio
 		}
 		if newest == nil || !newest.CreatedAt.Equal(b.CreatedAt) { // replicas of a backup share its time
 			newest = b
-			found.isHere, found.isElsewhere = false, false
+			found.isHere, found.elsewhere = false, false
 		}
 		if b.Target == node && b.HasData() {
 			found.isHere = true
 		} else {
-			found.isElsewhere = true
+			found.elsewhere = true
 		}
 	}
 	return found

@@ -68,7 +68,7 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 	dueAt := map[model.Subject]time.Time{}
 	for _, subject := range slices.AppendSeq(earlier, subjects) {
 		source := FindSource(v, subject, now)
-		if _, isListed := dueAt[subject]; isListed || planner.isSettled(subject, source) {
+		if _, listed := dueAt[subject]; listed || planner.isSettled(subject, source) {
 			continue
 		}
 		if s.unsettled, dueAt[subject] = append(s.unsettled, subject), now; source != nil {
@@ -106,5 +106,5 @@ func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 		last := LastBackup(p.in, subject.ID)
 		return count == 0 || count == 1 && last != nil && !isBackupExpired(p.in, last, p.now)
 	}
-	return count > 0 || source.IsReadable() || source.isAway
+	return count > 0 || source.IsReadable() || source.away
 }

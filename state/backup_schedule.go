@@ -134,11 +134,11 @@ func (p *backupPlanner) isInterrupted(open *model.Backup, s *Source) bool {
 
 // findMissing returns the backup that a subject needs now, or why it can't get that backup. Both are empty if it needs none.
 func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) {
-	from, isDue := p.findBackupToCopy(s), p.isDue(s)
+	from, due := p.findBackupToCopy(s), p.isDue(s)
 	switch {
-	case from != nil && (!isDue || !s.IsReadable() || from == newestBackup(p.in, s.Subject, isComplete) && kindOf(s.Subject).dueAt(p.in, s, from).IsZero()):
+	case from != nil && (!due || !s.IsReadable() || from == newestBackup(p.in, s.Subject, isComplete) && kindOf(s.Subject).dueAt(p.in, s, from).IsZero()):
 		return p.planBackup(s, from)
-	case isDue:
+	case due:
 		return p.planBackup(s, nil)
 	}
 	return nil, ""
@@ -146,7 +146,7 @@ func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) 
 
 func (p *backupPlanner) isDue(s *Source) bool {
 	if rank := gangOfVolume(p.in, s.Subject); rank != nil {
-		return p.planGang(rank).isDue
+		return p.planGang(rank).due
 	}
 	return isDueBy(backupDueAt(p.in, s), p.now)
 }
@@ -204,7 +204,7 @@ func isSafe(in memdb.Reader, b *model.Backup, s *Source, now time.Time) bool {
 // needsSecondBackup reports whether a backup has to stand in for an original that is gone, so that the loss of one more
 // node loses nothing. A bucket is enough by itself, and a lost volume gets a new original when it's restored.
 func needsSecondBackup(in memdb.Reader, s *Source, now time.Time) bool {
-	return !s.IsDisk() && backupSettings(in).Bucket == nil && (s.isLost || isGivenUp(nodes.Get(in, "id", s.Node), now))
+	return !s.IsDisk() && backupSettings(in).Bucket == nil && (s.lost || isGivenUp(nodes.Get(in, "id", s.Node), now))
 }
 
 func isGivenUp(n *model.Node, now time.Time) bool {

@@ -13,15 +13,15 @@ import (
 // TestLimitsOfStepReports checks the reported cost and tokens of a step.
 func TestLimitsOfStepReports(t *testing.T) {
 	for _, c := range []struct {
-		end     EndStep
-		isValid bool
+		end   EndStep
+		valid bool
 	}{
 		{EndStep{Cost: ptr(int64(0))}, true}, {EndStep{Cost: ptr(int64(-1))}, false},
 		{EndStep{Cost: ptr(int64(model.MaxStepCost))}, true}, {EndStep{Cost: ptr(int64(model.MaxStepCost + 1))}, false},
 		{EndStep{PromptTokens: model.MaxStepTokens}, true}, {EndStep{PromptTokens: model.MaxStepTokens + 1}, false}, {EndStep{PromptTokens: -1}, false},
 		{EndStep{CompletionTokens: model.MaxStepTokens}, true}, {EndStep{CompletionTokens: model.MaxStepTokens + 1}, false}, {EndStep{CompletionTokens: -1}, false},
 	} {
-		if err := c.end.validate(); (err == nil) != c.isValid {
+		if err := c.end.validate(); (err == nil) != c.valid {
 			t.Errorf("%+v: %v", c.end, err)
 		}
 	}

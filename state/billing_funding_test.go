@@ -25,7 +25,7 @@ func jobsFunded(before, after View, cmd Command) error {
 				sum.OpenJobRate += m.Rate
 			}
 		}
-		if _, isPlaced := cmd.(*PlaceRuns); isPlaced && m.Rate > 0 && billing.Meters.Get(before.txn, m.Run) == nil {
+		if _, placed := cmd.(*PlaceRuns); placed && m.Rate > 0 && billing.Meters.Get(before.txn, m.Run) == nil {
 			if err := cmp.Or(checkFunding(after, m), checkCommitment(before, after, m)); err != nil {
 				return err
 			}

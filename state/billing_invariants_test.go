@@ -329,8 +329,8 @@ func leasesForward(before, after View, cmd Command) error {
 			continue
 		}
 		was, is := old.Lease.End, m.Lease.End
-		isShortened := old.ExtendedMS > 0 && m.Lease.IsShortened && !m.DeadlineConfirmed
-		if is.BootID == was.BootID && is.BoottimeMS < was.BoottimeMS && !isShortened || is != was && m.Lease.GrantNumber <= old.Lease.GrantNumber {
+		shortened := old.ExtendedMS > 0 && m.Lease.IsShortened && !m.DeadlineConfirmed
+		if is.BootID == was.BootID && is.BoottimeMS < was.BoottimeMS && !shortened || is != was && m.Lease.GrantNumber <= old.Lease.GrantNumber {
 			return fmt.Errorf("I2: %T moved the end of run %s's lease from %+v to %+v, grants %d and %d",
 				cmd, m.Run, was, is, old.Lease.GrantNumber, m.Lease.GrantNumber)
 		}

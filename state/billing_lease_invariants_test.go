@@ -31,8 +31,8 @@ func grantsHold(before, after View, cmd Command) error {
 // grantOutlastsOutage: unless money or the max duration limits a new grant, SIGTERM comes no earlier than after the
 // failover time, whatever the stop grace is.
 func grantOutlastsOutage(v View, old, m *billing.Meter) error {
-	isLimited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasJobBudget(v, m.Job))
-	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || isLimited || leaseSlackOf(m) > 0 {
+	limited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasJobBudget(v, m.Job))
+	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || limited || leaseSlackOf(m) > 0 {
 		return nil
 	}
 	grace := m.Lease.End.BoottimeMS - m.Lease.GraceStartMS(v.Run(m.Run).Spec.StopGrace)
@@ -44,8 +44,8 @@ func grantOutlastsOutage(v View, old, m *billing.Meter) error {
 
 // extensionIsFunded: under a budget, a new lease outlasts its grant only within the commitment and the offline limit.
 func extensionIsFunded(v View, old, m *billing.Meter) error {
-	isLimited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasJobBudget(v, m.Job))
-	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || !isLimited {
+	limited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasJobBudget(v, m.Job))
+	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || !limited {
 		return nil
 	}
 	if m.ExtendedMS > min(m.Commitment.EndMS, m.ChargedMS+v.Cluster().OfflineLimit().Milliseconds()) {
@@ -55,12 +55,12 @@ func extensionIsFunded(v View, old, m *billing.Meter) error {
 }
 
 func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
-	isLimited := m.Rate > 0 && (after.Costs(after.At()).HasBudget(m.Workspace, m.User) || hasJobBudget(after, m.Job))
-	deadline := m.FailoverMS > 0 && len(slices.Collect(after.Nodes())) > 1 || isLimited
+	limited := m.Rate > 0 && (after.Costs(after.At()).HasBudget(m.Workspace, m.User) || hasJobBudget(after, m.Job))
+	deadline := m.FailoverMS > 0 && len(slices.Collect(after.Nodes())) > 1 || limited
 	if old == nil || old.Lease.GrantNumber != m.Lease.GrantNumber {
 		if m.Lease.IsDeadline != deadline {
 			return fmt.Errorf("lease: grant %d of run %s by %T is a deadline: %v, rate %d, limited: %v, failover after %d ms", m.Lease.GrantNumber, m.Run, cmd,
-				m.Lease.IsDeadline, m.Rate, isLimited, m.FailoverMS)
+				m.Lease.IsDeadline, m.Rate, limited, m.FailoverMS)
 		}
 		if told := old == nil || old.Lease.IsDeadline || m.Lease.IsDeadline; told && m.LeaseIndex != after.Index() {
 			return fmt.Errorf("lease: grant %d of run %s by %T isn't told to its node", m.Lease.GrantNumber, m.Run, cmd)
@@ -183,8 +183,8 @@ func livesPaid(before, after View, cmd Command) error {
 		if startup := max(m.Unused.StartupMS, said.Unused.StartupMS); startup > 0 {
 			lived = min(max(lived, 0)+startup, (after.At().Sub(now.Times.Assigned) + clockError).Milliseconds())
 		}
-		isLimited := m.Rate > 0 && (before.Costs(before.At()).HasBudget(now.Workspace, now.User) || hasJobBudget(before, now.Array))
-		if free := !m.Lease.IsDeadline && !isLimited; free && now.UnpaidMS > 0 {
+		limited := m.Rate > 0 && (before.Costs(before.At()).HasBudget(now.Workspace, now.User) || hasJobBudget(before, now.Array))
+		if free := !m.Lease.IsDeadline && !limited; free && now.UnpaidMS > 0 {
 			return fmt.Errorf("I5: run %s isn't charged for %d ms, though no budget applies", now.ID, now.UnpaidMS)
 		}
 		if now.ChargedMS+now.UnpaidMS < lived || now.ChargedMS > max(lived, m.ChargedMS) {
@@ -229,8 +229,8 @@ func heldTimeCounts(before, after View, cmd Command) error {
 		if held := hours(said.LivedMS) + hours(said.Unused.StartupMS); m.ChargedMS < min(held, m.GrantedMS) {
 			return fmt.Errorf("I50: run %s has held its place for %d ms, and is charged for %d", m.Run, held, m.ChargedMS)
 		}
-		isLate := run.Spec.MaxDuration > 0 && m.Unused.StartupMS > (9*60+run.Spec.MaxDuration)*1000+said.PulledMiB*500
-		if isLate && said.LivedMS == 0 && !hasStarted(run) && run.Group == "" && isActiveAndNotStopping(run) {
+		late := run.Spec.MaxDuration > 0 && m.Unused.StartupMS > (9*60+run.Spec.MaxDuration)*1000+said.PulledMiB*500
+		if late && said.LivedMS == 0 && !hasStarted(run) && run.Group == "" && isActiveAndNotStopping(run) {
 			return fmt.Errorf("I50: run %s goes on after a start-up of %d ms", m.Run, m.Unused.StartupMS)
 		}
 	}

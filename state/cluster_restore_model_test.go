@@ -29,15 +29,15 @@ func (m *modelRun) recovery(t *rapid.T) {
 	case 2:
 		m.do(t, &RestoreSnapshot{Restore: "x", Parts: 1, SHA256: []byte{1}}, m.caller(t, model.RoleClusterAdmin))
 	case 3:
-		isAhead := coin.Draw(t, "ahead")
-		if isAhead { // with a clock that is ahead, the leader has charged a future day
+		ahead := coin.Draw(t, "ahead")
+		if ahead { // with a clock that is ahead, the leader has charged a future day
 			was := m.skew
 			m.skew = 26 * 3600e6
 			m.renewAll(t)
 			m.skew = was
 		}
 		m.do(t, &ResetClock{}, m.caller(t, model.RoleClusterAdmin))
-		if isAhead { // the next renewal must not go back to the present day
+		if ahead { // the next renewal must not go back to the present day
 			m.renewAll(t)
 		}
 	case 4: // the restored state doesn't know the runs that start after the snapshot

@@ -145,15 +145,15 @@ func TestFitToVersion(t *testing.T) {
 func TestRowsFitVersion(t *testing.T) {
 	known := memdb.NewTable("known", func(*futureFields) []byte { return memdb.Key("row") })
 	future := memdb.NewTable("future", func(*futureCommand) []byte { return memdb.Key("row") })
-	for version, isKept := range map[uint64]bool{98: false, 99: true} {
+	for version, kept := range map[uint64]bool{98: false, 99: true} {
 		// The cluster has the same place among the tables as in the real schema.
 		tx := withRules(&entryTx{Txn: memdb.NewSchema([]memdb.AnyTable{meta, clusters, known, future}, nil).NewDB().Begin()})
 		clusters.Put(tx.Txn, &model.Cluster{Version: version})
 		known.Put(tx, &futureFields{Old: "a", Asked: "b"})
 		future.Put(tx, &futureCommand{})
 		expectEqual(t, "old field", known.Get(tx, "id", "row").Old, "a")
-		expectEqual(t, "new field", known.Get(tx, "id", "row").Asked != "", isKept)
-		expectEqual(t, "new table", future.Get(tx, "id", "row") != nil, isKept)
+		expectEqual(t, "new field", known.Get(tx, "id", "row").Asked != "", kept)
+		expectEqual(t, "new table", future.Get(tx, "id", "row") != nil, kept)
 	}
 }
 

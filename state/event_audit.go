@@ -35,9 +35,9 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	// The records of other callers than cluster admins are limited. Beyond the limit, one record stands for many
 	// commands.
 	if !t.env.isClusterAdmin() {
-		var isRecorded bool
-		n.Count, isRecorded = t.countForAudit(res)
-		if !isRecorded {
+		var recorded bool
+		n.Count, recorded = t.countForAudit(res)
+		if !recorded {
 			return
 		}
 	}

@@ -93,7 +93,7 @@ func (t *entryTx) checkAuditLimit() error {
 // countForAudit counts the command of a caller, and reports whether the command gets a record. Beyond the limit, a
 // command gets one only each time that the count has doubled, such as at 2000, 4000 and 8000. Within the limit, the
 // returned count is 0.
-func (t *entryTx) countForAudit(res Result) (count uint64, isRecorded bool) {
+func (t *entryTx) countForAudit(res Result) (count uint64, recorded bool) {
 	class, limit := t.auditClass, uint64(singleChanges)
 	if res.Err != nil {
 		class, limit = auditRefusal, singleRefusals

@@ -55,8 +55,8 @@ func (t *entryTx) queueNotifications() {
 			receivers = targets.Scan(t, "id")
 		}
 		for n := range receivers {
-			isWanted := slices.ContainsFunc(e.Notification.Kinds, func(k model.NotificationKind) bool { return slices.Contains(n.On, k) })
-			if isWanted && t.view().MayReceive(n, e, t.at) {
+			wanted := slices.ContainsFunc(e.Notification.Kinds, func(k model.NotificationKind) bool { return slices.Contains(n.On, k) })
+			if wanted && t.view().MayReceive(n, e, t.at) {
 				t.enqueue(*n, &QueuedNotification{Target: n.ID, Place: QueuePlace{t.index, uint64(i)}, Event: *e})
 			}
 		}

@@ -33,9 +33,9 @@ func lateVolumesHold(_, v View, _ Command) error {
 	at := v.At().AddDate(1, 0, 0)
 	late := v.LateBackups(at)
 	for x := range volumes.Scan(v, "id") {
-		isListed := slices.ContainsFunc(late, func(r *Risk) bool { return r.ID == x.ID })
-		isWatched := x.Job == "" && !hasResults(v, x) || lacksBackupOfResults(v, x)
-		if isLate := v.CanStoreBackups() && v.WhyBackupIsLate(x, at) != ""; isWatched && isLate && !isListed {
+		listed := slices.ContainsFunc(late, func(r *Risk) bool { return r.ID == x.ID })
+		watched := x.Job == "" && !hasResults(v, x) || lacksBackupOfResults(v, x)
+		if late := v.CanStoreBackups() && v.WhyBackupIsLate(x, at) != ""; watched && late && !listed {
 			return fmt.Errorf("volume %s is late, but isn't listed", x.ID)
 		}
 	}

@@ -152,10 +152,10 @@ func mayDelete(after View, cmd Command, d *gpu.Device) bool {
 		return c.UUID == d.UUID && d.Missing && len(d.Holders) == 0
 	case *Report:
 		isExcess := len(collect(devices.Scan(after.txn, "node", d.Node))) >= model.MaxNodeDevices && len(d.Holders) == 0
-		isReplaced := slices.ContainsFunc(collect(devices.Scan(after.txn, "node", d.Node)), func(other *gpu.Device) bool {
+		replaced := slices.ContainsFunc(collect(devices.Scan(after.txn, "node", d.Node)), func(other *gpu.Device) bool {
 			return other.PCIBusID != "" && other.PCIBusID == d.PCIBusID && other.ListedAtBoot != d.ListedAtBoot
 		})
-		return c.Node == d.Node && (isExcess || d.Parent != "" || isReplaced || d.Unaccepted && len(d.Holders) == 0)
+		return c.Node == d.Node && (isExcess || d.Parent != "" || replaced || d.Unaccepted && len(d.Holders) == 0)
 	}
 	return d.Missing && (d.Parent != "" || d.ReplacedBy != "" || d.Unaccepted)
 }

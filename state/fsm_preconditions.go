@@ -58,8 +58,8 @@ func (t *entryTx) checkPrecondition(cmd Command) error {
 // the command has no such row. The first field of most commands is the key of the row (commandTarget).
 func (t *entryTx) rowOf(cmd Command) any {
 	id := commandTarget(cmd)
-	secret := func(workspace string, isShared bool) *model.NamedSecret {
-		if isShared {
+	secret := func(workspace string, shared bool) *model.NamedSecret {
+		if shared {
 			return secrets.Get(t, "id", workspace, "", id)
 		}
 		return secrets.Get(t, "id", workspace, t.env.Principal, id)

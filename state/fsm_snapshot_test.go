@@ -120,8 +120,8 @@ func TestDamagedSnapshot(t *testing.T) {
 		err := w.store.Restore(bytes.NewReader(damaged))
 		if err == nil {
 			t.Errorf("%s: was restored", name)
-		} else if isChanged := strings.HasPrefix(name, "byte") || strings.HasPrefix(name, "cut") ||
-			name == "of another form"; isChanged && strings.Contains(err.Error(), "newer") {
+		} else if changed := strings.HasPrefix(name, "byte") || strings.HasPrefix(name, "cut") ||
+			name == "of another form"; changed && strings.Contains(err.Error(), "newer") {
 			t.Errorf("%s: damage is taken for a newer version: %v", name, err)
 		}
 	}

@@ -74,9 +74,9 @@ func (t instanceRules) updateGang(id string) {
 	if gang == nil || !gang.IsGang() {
 		return
 	}
-	isDeleted := gang.Desired == model.DesiredDeleted
+	deleted := gang.Desired == model.DesiredDeleted
 	for _, rank := range gangRanks(t, gang) {
-		if isDeleted && rank.Desired != model.DesiredDeleted {
+		if deleted && rank.Desired != model.DesiredDeleted {
 			t.deleteFor(instances.Get(t, "id", rank.ID), "", "deleted along with its gang")
 		}
 	}
@@ -84,7 +84,7 @@ func (t instanceRules) updateGang(id string) {
 	if slices.ContainsFunc(ranks, func(m *model.Instance) bool { return m.ModifyIndex == t.index }) { // a placement may have been rolled back
 		t.put(gang)
 	}
-	if isDeleted && !slices.ContainsFunc(ranks, t.isLive) {
+	if deleted && !slices.ContainsFunc(ranks, t.isLive) {
 		for _, m := range append(ranks, instances.Get(t, "id", id)) {
 			t.remove(m)
 		}

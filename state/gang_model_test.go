@@ -112,8 +112,8 @@ func gangsWhole(_, v View, _ Command) error {
 // with the reason launcher_ended, and such a rank succeeds.
 func launchersEndGangs(_, v View, _ Command) error {
 	for r := range v.AllRuns() {
-		isDone := r.StopReason == model.ReasonLauncherEnded
-		if isDone && (!r.ServesLauncher() || r.Phase.IsTerminal() && r.Phase != model.PhaseSucceeded) {
+		done := r.StopReason == model.ReasonLauncherEnded
+		if done && (!r.ServesLauncher() || r.Phase.IsTerminal() && r.Phase != model.PhaseSucceeded) {
 			return fmt.Errorf("run %s (%+v) was stopped for a launcher, and is %s", r.ID, r.Gang, r.Phase)
 		}
 		if r.ServesLauncher() && r.Phase == model.PhaseSucceeded && r.StopReason == "" && r.Reason != model.ReasonLauncherEnded {
@@ -126,7 +126,7 @@ func launchersEndGangs(_, v View, _ Command) error {
 		if len(ranks) == 0 || ranks[0].Rank != 0 { // the launcher is deleted
 			continue
 		}
-		if l := ranks[0]; l.Phase.IsTerminal() && !endsGang(r) || isDone && l.Phase != model.PhaseSucceeded {
+		if l := ranks[0]; l.Phase.IsTerminal() && !endsGang(r) || done && l.Phase != model.PhaseSucceeded {
 			return fmt.Errorf("run %s is %s, wanted %s (%s), and its launcher is %s", r.ID, r.Phase, r.Desired, r.StopReason, l.Phase)
 		}
 	}

@@ -197,8 +197,8 @@ func (t deviceRules) put(d *gpu.Device) {
 	if d.State != old {
 		d.Since = t.at
 	}
-	switch isFaulty := d.Missing || d.FailsAllRuns(); {
-	case !isFaulty:
+	switch faulty := d.Missing || d.FailsAllRuns(); {
+	case !faulty:
 		d.FaultySince = time.Time{}
 	case d.FaultySince.IsZero():
 		d.FaultySince = t.at

@@ -146,8 +146,8 @@ func (v View) GPUDrainMessage(inst *model.Instance) string {
 func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
 	for _, a := range run.Devices {
 		d := devices.Get(in, "id", a.UUID)
-		isDrained := d != nil && d.Node == run.Node && d.IsDrained()
-		if isDrained && (first == nil || isLaterEnd(first.DrainDeadline(), d.DrainDeadline())) {
+		drained := d != nil && d.Node == run.Node && d.IsDrained()
+		if drained && (first == nil || isLaterEnd(first.DrainDeadline(), d.DrainDeadline())) {
 			first = d
 		}
 	}

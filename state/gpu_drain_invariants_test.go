@@ -34,9 +34,9 @@ func drainsHold(before, after View, cmd Command) error {
 			return fmt.Errorf("I35: %s is back without a test", d.UUID)
 		}
 		for _, drain := range ordered {
-			isKept := slices.ContainsFunc(d.Drains, func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) })
+			kept := slices.ContainsFunc(d.Drains, func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) })
 			c, isEnable := cmd.(*EnableDevice)
-			if !isKept && !drain.HasEnded(after.At()) && (!isEnable || !c.All && c.Source != drain.Source) {
+			if !kept && !drain.HasEnded(after.At()) && (!isEnable || !c.All && c.Source != drain.Source) {
 				return fmt.Errorf("I35: %T has ended the drain of %s %s", cmd, d.UUID, drain.Describe())
 			}
 		}

@@ -41,8 +41,8 @@ func (c *EvictRuns) apply(t *entryTx) error {
 // job and its GPU is lost.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	inst, node := instanceOfLatest(in, run), nodes.Get(in, "id", run.Node)
-	isWanted := inst != nil && inst.Desired == model.DesiredRunning && inst.NextRun == ""
-	if !isWanted || !isActiveAndNotStopping(run) || node == nil || !node.Reachable {
+	wanted := inst != nil && inst.Desired == model.DesiredRunning && inst.NextRun == ""
+	if !wanted || !isActiveAndNotStopping(run) || node == nil || !node.Reachable {
 		return false
 	}
 	gpus := faultyDevicesOf(in, run)

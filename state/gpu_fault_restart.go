@@ -28,10 +28,10 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 	if hasStarted(ended) {
 		counts.gpuFailures++
 	}
-	isEvicted := ended.StopReason == model.ReasonGPUFailed
+	evicted := ended.StopReason == model.ReasonGPUFailed
 	node := nodes.Get(t, "id", ended.Node)
 	avoidsFaultyGPU := node != nil && !node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)
-	if !isEvicted && (counts.gpuFailures > maxGPUFailures || !avoidsFaultyGPU) {
+	if !evicted && (counts.gpuFailures > maxGPUFailures || !avoidsFaultyGPU) {
 		return false
 	}
 	notBefore, when := t.delayAfterUnusableGPUs(ended)

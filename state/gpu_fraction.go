@@ -27,9 +27,9 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	if d == nil || d.Node != node || !slices.ContainsFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run.ID }) {
 		return
 	}
-	isOverFraction := run.Devices[0].IsExceededBy(r.UsedMiB, &d.Info)
-	t.devices.setOverFraction(d, run.ID, isOverFraction)
-	if isOverFraction {
+	overFraction := run.Devices[0].IsExceededBy(r.UsedMiB, &d.Info)
+	t.devices.setOverFraction(d, run.ID, overFraction)
+	if overFraction {
 		t.markNeighbours(d, run.ID)
 	}
 	if isActiveAndNotStopping(run) {

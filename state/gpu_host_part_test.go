@@ -10,9 +10,9 @@ func TestSmallDiskKeepsStorageForGPUs(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0")
 	w.play("report small facts ready gpus=GPU-S storage=18432 node-percent=75")
 	v := w.store.View()
-	for mib, isRefused := range map[int64]bool{8192: false, 8193: true} {
+	for mib, refused := range map[int64]bool{8192: false, 8193: true} {
 		why := whyNodeRefuses(v, v.Node("small"), &model.Volume{Workspace: "w0", SizeMiB: mib}, false)
-		expectEqual(t, "a move is refused", why != "", isRefused)
+		expectEqual(t, "a move is refused", why != "", refused)
 	}
 	w.want("create hog storage=8193 run=hog on=small", "waiting_for_storage")
 	w.want("create rest storage=8192 run=rest on=small", "run.assigned")

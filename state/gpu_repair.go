@@ -249,20 +249,20 @@ func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
 
 // updateRepairDrain drains a node while a repair needs the host. The drain of an operator isn't changed.
 func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
-	n, isNeeded, deadline := *old, false, time.Time{}
+	n, needed, deadline := *old, false, time.Time{}
 	for _, d := range own {
 		if o := d.RepairOrder; o.IsActive() && o.DrainsHost {
-			isNeeded, deadline = true, earliestKnown(deadline, o.Deadline)
+			needed, deadline = true, earliestKnown(deadline, o.Deadline)
 		}
 	}
 	isDrainedByOperator := n.Draining && !n.IsDrainedForRepair
-	isUpToDate := n.Draining == isNeeded && n.DrainDeadline.Equal(deadline)
-	if isDrainedByOperator || isUpToDate {
+	upToDate := n.Draining == needed && n.DrainDeadline.Equal(deadline)
+	if isDrainedByOperator || upToDate {
 		return
 	}
-	n.Draining, n.IsDrainedForRepair, n.DrainDeadline, n.DrainDeadlinePassed = isNeeded, isNeeded, deadline, false
+	n.Draining, n.IsDrainedForRepair, n.DrainDeadline, n.DrainDeadlinePassed = needed, needed, deadline, false
 	t.put(&n)
-	if isNeeded {
+	if needed {
 		t.addEventOf("node.draining", &n, "", "draining node "+n.Name+" for a reboot to repair a GPU")
 	} else {
 		t.addEventOf("node.undrained", &n, "", "node "+n.Name+" is no longer draining: GPU repair ended")

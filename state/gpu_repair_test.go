@@ -51,8 +51,8 @@ func showRepairs(v View) (out string) {
 		}
 		for d := range v.NodeDevices(n.ID) {
 			if o := d.RepairOrder; o != nil {
-				_, isOrdered := v.NodeOrders(n.ID).RepairOrders[d.UUID]
-				out += fmt.Sprintf("%s: %s in %s (sent: %v): %s\n", d.UUID, o.Step, o.BootID, isOrdered, o.Message)
+				_, ordered := v.NodeOrders(n.ID).RepairOrders[d.UUID]
+				out += fmt.Sprintf("%s: %s in %s (sent: %v): %s\n", d.UUID, o.Step, o.BootID, ordered, o.Message)
 			}
 			if d.IsDrained() {
 				out += fmt.Sprintf("%s is %s\n", d.UUID, d.DescribeDrains())
@@ -167,7 +167,7 @@ func TestRepairRefusesBadServiceNames(t *testing.T) {
 		w := newWorld(t)
 		w.play("init\nreport n1 facts ready gpus=GPU-0")
 		out := w.propose(&RepairDevice{UUID: "GPU-0", StopServices: []string{name}}, Caller{Principal: "root", Role: model.RoleClusterAdmin})
-		if isRefused := strings.Contains(out, "must be a service name"); isRefused != want {
+		if refused := strings.Contains(out, "must be a service name"); refused != want {
 			t.Errorf("%s: %s", name, out)
 		}
 	}

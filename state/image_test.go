@@ -33,12 +33,12 @@ func TestImportScope(t *testing.T) {
 func TestSetupImagesExpire(t *testing.T) {
 	tx, anna := scratch(t)(), oci.Scope{Workspace: "w0", Owner: "anna"}
 	image := model.NodeImage{Reference: anna.StoredName(setupcache.ImageName("demo", "job")), Digest: fmt.Sprintf("sha256:%064d", 1)}
-	after := func(days time.Duration, isObsolete bool) {
+	after := func(days time.Duration, obsolete bool) {
 		t.Helper()
 		tx.dropReplacedImages()
 		tx.at = tx.at.Add(days * 24 * time.Hour)
 		expectEqual(t, "tick", (&Tick{Part: TickParts()}).apply(tx), nil)
-		expectEqual(t, "obsolete", tx.view().isObsolete(image), isObsolete)
+		expectEqual(t, "obsolete", tx.view().isObsolete(image), obsolete)
 	}
 	job := &model.Instance{ID: "job", Name: "job", Workspace: "w0", Owner: "anna"}
 	instances.Put(tx, job)

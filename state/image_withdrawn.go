@@ -40,8 +40,8 @@ func (c *WithdrawImage) apply(t *entryTx) error {
 
 // withdrawImage stores a withdrawal, deletes the image's names, tells its users and cancels their starts.
 func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
-	isKnown := t.view().WithdrawnImage(w.Digest) != nil
-	if withdrawnImages.Put(t, w); isKnown {
+	known := t.view().WithdrawnImage(w.Digest) != nil
+	if withdrawnImages.Put(t, w); known {
 		return
 	}
 	for _, name := range slices.Collect(imageNames.Scan(t, "digest", w.Digest)) {

@@ -97,7 +97,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 
 func (c *StartInstance) start(t *entryTx) error {
 	// Not every task of an array has a row. changeUnstored handles the tasks without one.
-	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); isHandled {
+	if handled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); handled {
 		return err
 	}
 	inst, err := t.instances.require(c.ID)
@@ -120,8 +120,8 @@ func (c *StartInstance) start(t *entryTx) error {
 	}
 	t.result.Object = c.ID
 	live := slices.DeleteFunc(gangRanks(t, inst), func(m *model.Instance) bool { return !t.isLive(m) })
-	isStopping := slices.ContainsFunc(live, func(m *model.Instance) bool { return t.latestRun(m).Desired != model.RunDesiredRunning })
-	if c.ImageDigest != "" && len(live) > 0 && !isStopping && t.latestRun(live[0]).Spec.ImageDigest != c.ImageDigest {
+	stopping := slices.ContainsFunc(live, func(m *model.Instance) bool { return t.latestRun(m).Desired != model.RunDesiredRunning })
+	if c.ImageDigest != "" && len(live) > 0 && !stopping && t.latestRun(live[0]).Spec.ImageDigest != c.ImageDigest {
 		return c.replaceWaitingRun(t, inst)
 	}
 	return t.instances.eachRank(inst, c.Run, func(m *model.Instance, id string) error {
@@ -130,7 +130,7 @@ func (c *StartInstance) start(t *entryTx) error {
 		switch run := t.latestRun(m); {
 		case len(live) == 0:
 			return t.runs.start(withDigest(&n, c.ImageDigest), id)
-		case isStopping:
+		case stopping:
 			return t.instances.promiseNextRun(&n, id, c.ImageDigest)
 		case run.IsDelayed(t.at):
 			t.restarter.startNow(run)
@@ -199,7 +199,7 @@ type StopInstance struct {
 }
 
 func (c *StopInstance) apply(t *entryTx) error {
-	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredStopped, ""); isHandled {
+	if handled, err := t.arrays.changeUnstored(c.ID, model.DesiredStopped, ""); handled {
 		return err
 	}
 	inst, err := t.instances.require(c.ID)
@@ -229,7 +229,7 @@ type RestartInstance struct {
 }
 
 func (c *RestartInstance) apply(t *entryTx) error {
-	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); isHandled {
+	if handled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); handled {
 		return err
 	}
 	inst, err := t.instances.require(c.ID)

@@ -168,7 +168,7 @@ func (c *KeepVolume) apply(t *entryTx) error {
 // Until too, because it applies again after a change of owner or the return of the volume's node.
 func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, purgeAt time.Time) {
 	policy, purgeAt = v.Policy, v.PurgeAt
-	byPolicy, isImmediate := model.PurgeTime(v.Policy, now)
+	byPolicy, immediate := model.PurgeTime(v.Policy, now)
 	switch byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, now); {
 	case c.Undo && v.AwaitsNode: // the retention starts when the node returns
 		return model.DefaultStoragePolicy, purgeAt
@@ -179,7 +179,7 @@ func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, p
 	case c.Until.IsZero():
 		return "retain", time.Time{}
 	}
-	if isImmediate || isLaterEnd(c.Until, byPolicy) {
+	if immediate || isLaterEnd(c.Until, byPolicy) {
 		const day = 24 * time.Hour
 		policy = fmt.Sprintf("retain:%d", (c.Until.Sub(now)+day-1)/day)
 	}

@@ -49,9 +49,9 @@ func (v View) Services(workspaceID string) iter.Seq[*model.Instance] {
 	return instances.Scan(v.txn, "service", workspaceID)
 }
 
-func (t runRules) applyServiceIdle(run *model.Run, isIdle bool) {
+func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 	var since time.Time
-	if isIdle {
+	if idle {
 		since = t.at.Add(-model.ServiceIdleAfter)
 	}
 	t.setUnusedSince(run, since)

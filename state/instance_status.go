@@ -18,12 +18,12 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	}
 	reason, message = run.Reason, run.Message
 	// NextRun is set while a restart that a user has asked for waits for the end of the old runs.
-	switch isStopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
-	case isStopping && inst.NextRun != "":
+	switch stopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
+	case stopping && inst.NextRun != "":
 		return model.StatusPending, "restarting", "waiting for the old container to exit"
 	case inst.NextRun != "":
 		return model.StatusPending, "restarting", "waiting for the other ranks to stop"
-	case isStopping:
+	case stopping:
 		reason = "stopping"
 	case hasProcess(run) && run.ProgramError != nil:
 		message += "; " + run.ProgramError.Message + " (at " + words.ExactTime(run.ProgramError.At) + ")"

@@ -268,12 +268,12 @@ type dependencyFacts struct {
 	desired                           model.Desired
 	policy                            model.RestartPolicy
 	readers                           model.ResultsAccess
-	hasUnsuccessfulJobs, isStale      bool
+	hasUnsuccessfulJobs, stale        bool
 }
 
 func dependencyFactsOf(i *model.Instance) dependencyFacts {
 	f := dependencyFacts{name: i.Name, owner: i.Owner, run: i.Run, reason: i.Reason, status: i.Status, desired: i.Desired, policy: i.RestartPolicy,
-		readers: i.ResultsAccess, hasUnsuccessfulJobs: hasUnsuccessfulJobs(i), isStale: i.HasStaleInputs()}
+		readers: i.ResultsAccess, hasUnsuccessfulJobs: hasUnsuccessfulJobs(i), stale: i.HasStaleInputs()}
 	if i.Reason == model.ReasonDependencyFailed {
 		f.message = i.Message
 	}
@@ -324,17 +324,17 @@ func latestRunsOf(in memdb.Reader, inst *model.Instance) (all []*model.Run) {
 // update holds back the parts of a dependent that have yet to be placed, releases them, or updates why they wait.
 func (t dependencyRules) update(inst *model.Instance) {
 	a, run, was := inst.JobArray, t.latestRun(inst), ""
-	isPending := run != nil && run.Phase == model.PhasePending
+	pending := run != nil && run.Phase == model.PhasePending
 	if a != nil {
-		was, isPending = a.WaitReason, a.Counts.Waiting > 0 && a.StopReason == "" && inst.Desired == model.DesiredRunning
-	} else if isPending && run.AwaitsDependencies {
+		was, pending = a.WaitReason, a.Counts.Waiting > 0 && a.StopReason == "" && inst.Desired == model.DesiredRunning
+	} else if pending && run.AwaitsDependencies {
 		was = run.Reason
 	}
-	if was == "" && (!isPending || !lacksInputs(t, inst)) {
+	if was == "" && (!pending || !lacksInputs(t, inst)) {
 		return
 	}
 	reason, why := "", message.Text{}
-	if isPending {
+	if pending {
 		reason, why = explainDependencies(t, inst)
 	}
 	if a != nil && (reason != was || why.Message != a.WaitMessage) {

@@ -107,7 +107,7 @@ func expectedState(v View, inst *model.Instance, depth int) model.DependencyStat
 		if d.NeedsResults && d.AreResultsLost {
 			return model.DependencyFailed
 		}
-		isLive, isSuccess := false, !d.IsLost
+		live, isSuccess := false, !d.IsLost
 		for job := range v.Instances(inst.Workspace, "") {
 			if job.ID != d.ID && job.Group != d.ID {
 				continue
@@ -121,14 +121,14 @@ func expectedState(v View, inst *model.Instance, depth int) model.DependencyStat
 					return s
 				}
 			}
-			isEnded := run != nil && run.Phase.IsTerminal() || a != nil && !bytes.ContainsAny(a.States, "wq")
-			isEndless := !isEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}
-			if d.Condition == model.AfterOK && (d.IsLost || isEndless || a != nil && bytes.ContainsAny(a.States, "fc")) {
+			ended := run != nil && run.Phase.IsTerminal() || a != nil && !bytes.ContainsAny(a.States, "wq")
+			endless := !ended && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}
+			if d.Condition == model.AfterOK && (d.IsLost || endless || a != nil && bytes.ContainsAny(a.States, "fc")) {
 				return model.DependencyFailed
 			}
-			isLive, isSuccess = isLive || !isEnded, isSuccess && isEnded && (a != nil || run.Phase == model.PhaseSucceeded)
+			live, isSuccess = live || !ended, isSuccess && ended && (a != nil || run.Phase == model.PhaseSucceeded)
 		}
-		if isLive {
+		if live {
 			state = model.DependencyWaiting
 		} else if d.Condition == model.AfterOK && !isSuccess {
 			return model.DependencyFailed

@@ -37,13 +37,13 @@ func volumesReplacedOpenly(before, after View, cmd Command) error {
 		if old == nil {
 			continue
 		}
-		isTold := slices.ContainsFunc(events.Last(after.txn).Events, func(e model.Event) bool { return e.Type == "run.volume_replaced" && e.Run == run.ID })
+		told := slices.ContainsFunc(events.Last(after.txn).Events, func(e model.Event) bool { return e.Type == "run.volume_replaced" && e.Run == run.ID })
 		switch {
 		case inst.Kind != model.KindJob || old.CreatedAt.Before(inst.CreatedAt) && before.ClockResets() == 0 || !was.CountedForMonth:
 			return fmt.Errorf("run %s has replaced volume %s, which may have a person's work: %+v", run.ID, old.ID, old)
 		case !slices.ContainsFunc(gangRanks(before, inst), func(m *model.Instance) bool { return hasTroubledVolume(before, m) }):
 			return fmt.Errorf("run %s has replaced volume %s, although its node works", run.ID, old.ID)
-		case !isTold || run.ReplacedVolume != old.ID:
+		case !told || run.ReplacedVolume != old.ID:
 			return fmt.Errorf("run %s has replaced volume %s silently", run.ID, old.ID)
 		case after.Node(old.Node) != nil && (left == nil || left.Purging):
 			return fmt.Errorf("run %s has replaced volume %s, which isn't kept: %+v", run.ID, old.ID, left)
@@ -62,10 +62,10 @@ func hasTroubledVolume(v View, inst *model.Instance) bool {
 	if n == nil || !n.FencedAt.IsZero() {
 		return true
 	}
-	isTroubled := volume.IsLost() || n.Cordoned || n.Draining || !isNodeAllowed(v, n, v.Workspace(inst.Workspace).Pools, v.Run(inst.Run).Resources.NodeSelector) ||
+	troubled := volume.IsLost() || n.Cordoned || n.Draining || !isNodeAllowed(v, n, v.Workspace(inst.Workspace).Pools, v.Run(inst.Run).Resources.NodeSelector) ||
 		(!n.Reachable || !n.Ready) && (v.ClockResets() > 0 || v.At().Sub(n.Since).Seconds() >= float64(inst.FailoverAfter))
 	for d := range v.NodeDevices(n.ID) {
-		isTroubled = isTroubled || d.Problem().Severity.IsBroken() || d.IsDrained()
+		troubled = troubled || d.Problem().Severity.IsBroken() || d.IsDrained()
 	}
-	return isTroubled && inst.FailoverAfter > 0
+	return troubled && inst.FailoverAfter > 0
 }

@@ -77,8 +77,8 @@ func (t instanceRules) putWithParts(old, n *model.Instance) {
 // noteInstance queues the rows that must follow a write. after is nil for a deleted row.
 func (t instanceRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
-	isNewlyDeleted := before != nil && before.Desired != inst.Desired && inst.Desired == model.DesiredDeleted
-	if inst.Group != "" || inst.IsGang() && isNewlyDeleted {
+	newlyDeleted := before != nil && before.Desired != inst.Desired && inst.Desired == model.DesiredDeleted
+	if inst.Group != "" || inst.IsGang() && newlyDeleted {
 		t.staleGangs.add(cmp.Or(inst.Group, inst.ID))
 	}
 	if inst.IsPendingJob() && !inst.IsPart() && inst.JobArray == nil && inst.Reason == string(model.CodeJobBudget) {

@@ -59,8 +59,8 @@ func deletionsAnnounced(before, after View, cmd Command) error {
 		return nil
 	}
 	for old, job := range changes(before, after, instances) {
-		isWarned := old != nil && job != nil && !old.ExpiresSoon() && job.ExpiresSoon()
-		if isWarned && job.ExpiresAt.Sub(after.At()) < after.Workspace(job.Workspace).Retention.WarningTime() {
+		warned := old != nil && job != nil && !old.ExpiresSoon() && job.ExpiresSoon()
+		if warned && job.ExpiresAt.Sub(after.At()) < after.Workspace(job.Workspace).Retention.WarningTime() {
 			return fmt.Errorf("I42: job %s is warned at %s, and expires at %s", job.ID, after.At(), job.ExpiresAt)
 		}
 	}
@@ -97,10 +97,10 @@ func mayPurge(before, after View, v *model.Volume, cmd Command) bool {
 // gives the whole retention, and no log expires before its job or stays without it.
 func oneClockHolds(_, v View, _ Command) error {
 	for job := range v.undeletedInstances() {
-		isLive := slices.ContainsFunc(gangRanks(v, job), func(m *model.Instance) bool {
+		live := slices.ContainsFunc(gangRanks(v, job), func(m *model.Instance) bool {
 			return m.Desired != model.DesiredDeleted && (m.JobArray != nil && !m.JobArray.HasEnded() || m.Run != "" && !v.Run(m.Run).Phase.IsTerminal())
 		})
-		hasEnded := job.Kind == model.KindJob && !isLive && (job.Run != "" || job.JobArray != nil)
+		hasEnded := job.Kind == model.KindJob && !live && (job.Run != "" || job.JobArray != nil)
 		hasClock := hasEnded && !job.IsPart() && !job.Keep && job.ToBeDeletedAt.IsZero() && !strings.HasPrefix(job.Owner, model.FormerUserPrefix)
 		if hasEnded == job.EndedAt.IsZero() || hasClock == job.ExpiresAt.IsZero() ||
 			hasClock && job.ExpiresAt.Sub(job.Since) < v.Workspace(job.Workspace).Retention.Duration() {
@@ -110,8 +110,8 @@ func oneClockHolds(_, v View, _ Command) error {
 	for run := range v.AllRuns() {
 		job := v.Instance(cmp.Or(run.Array, run.Instance))
 		hasJob := job != nil && job.Kind == model.KindJob && job.Desired != model.DesiredDeleted
-		isHeld := run.Log == model.LogKept && run.LogExpiresAt.IsZero()
-		if isHeld && (job == nil || job.Desired == model.DesiredDeleted) || hasJob && job.Run == run.ID && run.Log != "" && !isHeld {
+		held := run.Log == model.LogKept && run.LogExpiresAt.IsZero()
+		if held && (job == nil || job.Desired == model.DesiredDeleted) || hasJob && job.Run == run.ID && run.Log != "" && !held {
 			return fmt.Errorf("I43: the log of run %s is %s until %s, and its job is %+v", run.ID, run.Log, run.LogExpiresAt, job)
 		}
 	}

@@ -24,12 +24,12 @@ func (c *CordonNode) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "node %s is draining", old.Name).
 			Advise("To cancel the drain: `berth admin node undrain %s`", old.Name)
 	}
-	isSuspended := old.CordonReason != "" // the cluster has cordoned the node, because runs fail there
+	suspended := old.CordonReason != "" // the cluster has cordoned the node, because runs fail there
 	liftsOtherBlocks := !c.On && (!old.FencedAt.IsZero() || len(old.FailedPaths) > 0)
-	if old.Cordoned == c.On && !isSuspended && !liftsOtherBlocks {
+	if old.Cordoned == c.On && !suspended && !liftsOtherBlocks {
 		return nil
 	}
-	if isSuspended {
+	if suspended {
 		t.devices.requireTests(old.ID, 0)
 	}
 	n := *old

@@ -129,13 +129,13 @@ func placesAllowed(before, after View, _ Command) error {
 
 // isNodeAllowed reports whether a run with a selector may use a node. own has the pools of the run's workspace.
 func isNodeAllowed(v View, n *model.Node, own []string, selector string) bool {
-	pool, isOpen := n.Labels["pool"], true
+	pool, open := n.Labels["pool"], true
 	for w := range v.Workspaces("") {
-		isOpen = isOpen && (w.IsArchived() || !slices.Contains(w.Pools, pool))
+		open = open && (w.IsArchived() || !slices.Contains(w.Pools, pool))
 	}
-	mayUsePool := slices.Contains(own, pool) || isOpen && (len(own) == 0 || slices.Contains(own, "open"))
-	isSelected := map[string]bool{"": true, "pool=a": pool == "a", "pool!=a": pool != "a", "rack=a": n.Labels["rack"] == "a"}[selector]
-	return !n.NoRuns && mayUsePool && isSelected
+	mayUsePool := slices.Contains(own, pool) || open && (len(own) == 0 || slices.Contains(own, "open"))
+	selected := map[string]bool{"": true, "pool=a": pool == "a", "pool!=a": pool != "a", "rack=a": n.Labels["rack"] == "a"}[selector]
+	return !n.NoRuns && mayUsePool && selected
 }
 
 // labelsStay: only UpdateNode changes the labels of a node, and whether the node takes runs.

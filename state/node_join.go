@@ -196,8 +196,8 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 // chooseName returns the name that a node gets when it asks for the name "wanted". A worker keeps the name with which
 // it joined. A server may take any free name.
 func (t nodeRules) chooseName(n *model.Node, wanted string) string {
-	isFixed := n.Role == model.NodeWorker && n.Name != ""
-	if wanted == n.Name || isFixed || checkNodeName(t, n.ID, wanted) != nil {
+	fixed := n.Role == model.NodeWorker && n.Name != ""
+	if wanted == n.Name || fixed || checkNodeName(t, n.ID, wanted) != nil {
 		return cmp.Or(n.Name, n.ID)
 	}
 	return wanted

@@ -14,13 +14,13 @@ func (l *line) offeredShares() *[]model.Share {
 	}
 	all := []model.Share{}
 	for text := range strings.SplitSeq(v[0], ",") {
-		text, isBroken := strings.CutSuffix(text, "!")
-		name, workspace, isPrivate := strings.Cut(text, ":")
+		text, broken := strings.CutSuffix(text, "!")
+		name, workspace, private := strings.Cut(text, ":")
 		s := model.Share{Name: name, Path: "/srv/" + name, ReadOnly: true}
-		if isPrivate {
+		if private {
 			s.Workspaces = []string{workspace}
 		}
-		if isBroken {
+		if broken {
 			s.Problem = "nothing is mounted"
 		}
 		all = append(all, s)

@@ -25,10 +25,10 @@ type admissionRequest struct {
 	minGrantMS    int64
 	needs         RunTotals
 	gangSize      int          // number of runs with these needs that start together; 0: the run starts alone
-	isCounted     bool         // the run is in the monthly count of runs already
+	counted       bool         // the run is in the monthly count of runs already
 	countsWaiting bool         // waiting interactive runs count as active, so that users can't queue more runs than may run
 	leaving       []*model.Run // active runs that end before the run starts, each once
-	isExempt      bool         // the run starts in its own reservation, so the limits on runs and GPUs at a time don't apply
+	exempt        bool         // the run starts in its own reservation, so the limits on runs and GPUs at a time don't apply
 }
 
 // newAdmissionRequest returns the request for a waiting run at a suggested place.
@@ -37,8 +37,8 @@ func newAdmissionRequest(in memdb.Reader, run *model.Run, s *Suggestion, at time
 	q.Job, q.Run = run.BudgetID(), run
 	inst, place := instances.Get(in, "id", run.Instance), cmp.Or(s, &Suggestion{})
 	return admissionRequest{workspace: workspaces.Get(in, "id", run.Workspace), user: run.User, at: at, quote: q,
-		minGrantMS: billing.NewMeter(run, inst, q).MinGrantMS(), needs: runTotalsOf(&run.Resources), gangSize: run.Size, isCounted: run.CountedForMonth,
-		isExempt: isExemptFromLimits(in, run, place.Devices, at)}
+		minGrantMS: billing.NewMeter(run, inst, q).MinGrantMS(), needs: runTotalsOf(&run.Resources), gangSize: run.Size, counted: run.CountedForMonth,
+		exempt: isExemptFromLimits(in, run, place.Devices, at)}
 }
 
 // checkAdmission checks the rules of docs/internals/rules/admission.md in the order given there, and
@@ -53,7 +53,7 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 	if denial := books.CheckBudgets(q.workspace.ID, q.user, q.quote, q.minGrantMS); denial != nil {
 		return denial
 	}
-	if denial := checkMonthlyRuns(in, q); denial != nil || q.isExempt {
+	if denial := checkMonthlyRuns(in, q); denial != nil || q.exempt {
 		return denial
 	}
 	return checkActiveLimits(in, q.workspace, q.user, q.needs, func(s RunScope) RunTotals {

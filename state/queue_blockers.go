@@ -64,13 +64,13 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID {
 		return nil
 	}
-	isSameRun, elapsed := old.Run == waiting.ID, now.Sub(old.At)
+	sameRun, elapsed := old.Run == waiting.ID, now.Sub(old.At)
 	isDueForOtherUser := old.User != waiting.User && elapsed >= minNoticeInterval
-	isDueForOtherRun := !isSameRun && elapsed >= noticeInterval
+	isDueForOtherRun := !sameRun && elapsed >= noticeInterval
 	switch {
 	case isDueForOtherUser, isDueForOtherRun:
 		return next
-	case isSameRun:
+	case sameRun:
 		return nil
 	}
 	// Another run waits now, but the next message isn't due yet.

@@ -97,9 +97,9 @@ func (t *entryTx) noteGuaranteeChange(was, row any) {
 	case *model.Run:
 		old, _ := was.(*model.Run)
 		// A stop counts too: the rest of a gang may fit into the guarantee.
-		isStopped := old != nil && old.Desired != n.Desired
+		stopped := old != nil && old.Desired != n.Desired
 		wasActive := old != nil && old.Phase.IsActive()
-		changesGPUUse := n.Resources.GPUCount > 0 && (isStopped || n.Phase.IsActive() != wasActive)
+		changesGPUUse := n.Resources.GPUCount > 0 && (stopped || n.Phase.IsActive() != wasActive)
 		wasReclaiming := old != nil && old.Guaranteed && !wasActive
 		if changesGPUUse || wasReclaiming {
 			workspace = n.Workspace
@@ -157,7 +157,7 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 	})
 	positions := map[string]int{} // in gangs, by group
 	for _, r := range all {
-		if at, isKnown := positions[r.Group]; isKnown && r.Group != "" {
+		if at, known := positions[r.Group]; known && r.Group != "" {
 			gangs[at] = append(gangs[at], r)
 			continue
 		}

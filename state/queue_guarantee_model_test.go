@@ -182,15 +182,15 @@ func reclaimsHold(before, after View, cmd Command) error {
 			}
 			continue
 		}
-		isStopped := r.StopReason == model.ReasonReclaimed && old.StopReason != r.StopReason
-		isWarned := r.Warnings.Of(model.ReasonReclaimed) != nil && (old.Warnings.Of(model.ReasonReclaimed) == nil ||
+		stopped := r.StopReason == model.ReasonReclaimed && old.StopReason != r.StopReason
+		warned := r.Warnings.Of(model.ReasonReclaimed) != nil && (old.Warnings.Of(model.ReasonReclaimed) == nil ||
 			!old.Warnings.Of(model.ReasonReclaimed).EndsAt.Equal(r.Warnings.Of(model.ReasonReclaimed).EndsAt))
 		switch {
-		case !isStopped && !isWarned:
+		case !stopped && !warned:
 		case c == nil || !slices.ContainsFunc(c.Placements, func(p Placement) bool { return isEntitled(before, &p, old) }):
 			return fmt.Errorf("I28: run %s (guaranteed: %v) loses its GPUs by %T", r.ID, old.Guaranteed, cmd)
-		case isWarned && r.Warnings.Of(model.ReasonReclaimed).EndsAt.Sub(after.At()) < time.Minute,
-			isStopped && (old.Warnings.Of(model.ReasonReclaimed) == nil || old.Warnings.Of(model.ReasonReclaimed).EndsAt.After(after.At())):
+		case warned && r.Warnings.Of(model.ReasonReclaimed).EndsAt.Sub(after.At()) < time.Minute,
+			stopped && (old.Warnings.Of(model.ReasonReclaimed) == nil || old.Warnings.Of(model.ReasonReclaimed).EndsAt.After(after.At())):
 			return fmt.Errorf("I28: run %s loses its GPUs at %s without a full warning: %+v, %+v",
 				r.ID, after.At(), old.Warnings.Of(model.ReasonReclaimed), r.Warnings.Of(model.ReasonReclaimed))
 		}
@@ -210,8 +210,8 @@ func isEntitled(v View, p *Placement, victim *model.Run) bool {
 		return hasOvertaken || victim.Preemptible && victim.Priority < run.Priority ||
 			victim.Array != "" && victim.User == run.User && run.Kind == model.KindInteractive
 	}
-	isElsewhere := gpuMilliOf(victim) == 0 || victim.Group == "" && p.Suggestion.Node != victim.Node
-	if run.Workspace == victim.Workspace || isElsewhere && !hasClusterLimit(v) {
+	elsewhere := gpuMilliOf(victim) == 0 || victim.Group == "" && p.Suggestion.Node != victim.Node
+	if run.Workspace == victim.Workspace || elsewhere && !hasClusterLimit(v) {
 		return false
 	}
 	held := heldByScope(v)[RunScope{Workspace: run.Workspace}].Resources.GPUMilli

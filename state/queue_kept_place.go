@@ -122,13 +122,13 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 	if !slices.ContainsFunc(ranks, hasPromise) || slices.ContainsFunc(ranks, t.isLive) {
 		return
 	}
-	isCanceled := slices.ContainsFunc(ranks, func(m *model.Instance) bool {
+	canceled := slices.ContainsFunc(ranks, func(m *model.Instance) bool {
 		return m.NextRun == "" || t.runs.checkNewID(m.NextRun) != nil // another run may have got the id
 	})
 	for _, m := range ranks {
 		next := *m
 		next.NextRun, next.NextUser = "", ""
-		if isCanceled {
+		if canceled {
 			t.put(&next)
 			continue
 		}

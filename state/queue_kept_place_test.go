@@ -13,15 +13,15 @@ func placesKept(before, after View, cmd Command) error {
 	_, isRestart := cmd.(*RestartInstance)
 	for i := range instances.Scan(after, "id") {
 		run, old, kept := after.Run(i.Run), before.Run(i.Run), after.Run(i.KeptPlace)
-		isRestarted := isRestart && old != nil && isActiveAndNotStopping(old) && run.StopReason == model.ReasonRestartRequested
-		isPlain := isRestarted && i.Size == 0 && i.Resources == old.Resources && old.Spec.MaxDuration == 0 && len(old.Warnings) == 0 &&
+		restarted := isRestart && old != nil && isActiveAndNotStopping(old) && run.StopReason == model.ReasonRestartRequested
+		isPlain := restarted && i.Size == 0 && i.Resources == old.Resources && old.Spec.MaxDuration == 0 && len(old.Warnings) == 0 &&
 			old.FreeHoldMS <= maxFreeHold.Milliseconds() &&
 			fit.NodeStatus(after.Node(old.Node)) == 0 && drainedGPUOf(after, old) == nil && len(faultyDevicesOf(after, old)) == 0
 		switch {
 		case isPlain && kept != run:
 			return fmt.Errorf("I47: the restart of %s has lost its place", i.ID)
 		case kept == nil:
-		case cmd != nil && before.Instance(i.ID).KeptPlace != kept.ID && !isRestarted:
+		case cmd != nil && before.Instance(i.ID).KeptPlace != kept.ID && !restarted:
 			return fmt.Errorf("I47: %T has kept the place of run %s", cmd, kept.ID)
 		case i.Resources.GPUMilli() > kept.Resources.GPUMilli(), i.NextRun == "" && run.Phase != model.PhasePending:
 			return fmt.Errorf("I47: %s keeps the place of run %s for %+v, and its run is %s", i.ID, kept.ID, i.Resources, run.Phase)

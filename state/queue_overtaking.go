@@ -124,7 +124,7 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 	}
 	var needs RunTotals
 	needs.Add(&waiting.Resources, int64(max(1, waiting.Size)))
-	isFilled := false
+	filled := false
 	for _, l := range activeLimitsOf(in, workspaces.Get(in, "id", waiting.Workspace), waiting.User) {
 		held := CountRuns(in, l.scope, RunsActive).plus(needs)
 		for r := range runs.Scan(in, "overtaking") {
@@ -136,10 +136,10 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 			if l.scope.includes(run) {
 				return true
 			}
-			isFilled = true
+			filled = true
 		}
 	}
-	return !isFilled
+	return !filled
 }
 
 // IsInOwnReservation reports whether all GPUs of an active run belong to active reservations of its user or workspace.

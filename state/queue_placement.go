@@ -91,8 +91,8 @@ func (t placer) applyNext(placements []Placement) (count int) {
 
 func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 	request := newAdmissionRequest(t, run, s, t.at)
-	isSparing := s.Kind == SuggestWait && s.Reason == model.ReasonCrashLoop // it could otherwise make room under a limit
-	if denial := t.admit(request); denial != nil && (!isSparing || denial.Code != model.CodeConcurrency) {
+	sparing := s.Kind == SuggestWait && s.Reason == model.ReasonCrashLoop // it could otherwise make room under a limit
+	if denial := t.admit(request); denial != nil && (!sparing || denial.Code != model.CodeConcurrency) {
 		t.runs.setWaitingReason(run, string(denial.Code), denial.Text, false)
 		t.setBlockers(run.ID, nil)
 		return
@@ -203,12 +203,12 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	f, used, r := &node.Facts, UsedCapacity(t, node), &run.Resources
 	adds := fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, StorageMiB: addedStorage(t, run, volume)}
 	users, previous := "runs", runs.Get(t, "id", instances.Get(t, "id", run.Instance).KeptPlace)
-	isAdopted := run.Epoch != (gpu.Epoch{}) // its container uses the node already
-	if kept := keptFrom(t, node, r, previous); kept != (fit.Capacity{}) && !isAdopted {
+	adopted := run.Epoch != (gpu.Epoch{}) // its container uses the node already
+	if kept := keptFrom(t, node, r, previous); kept != (fit.Capacity{}) && !adopted {
 		used, users = used.Plus(kept), "runs (including capacity set aside for GPUs)"
 	}
 	n := fit.Node{Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "", Runs: CountNodeRuns(t, node.ID), Free: fit.NodeCapacity(f).Minus(used)}
-	if r.GPUCount == 0 && !isAdopted {
+	if r.GPUCount == 0 && !adopted {
 		n.Runs += gpuPartOf(t, node).KeptRuns(r)
 	}
 	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})

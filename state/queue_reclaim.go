@@ -31,9 +31,9 @@ func MayMakeRoom(in memdb.Reader, waiting *model.Run) bool {
 	return false
 }
 
-// HasGround is a cheap test of whether a search for victims could succeed. isLimited says that a limit holds the run back.
+// HasGround is a cheap test of whether a search for victims could succeed. limited says that a limit holds the run back.
 // For a new claim to a guarantee when no limit is in the way, use GuaranteeLeft.
-func HasGround(in memdb.Reader, waiting *model.Run, g model.Ground, isLimited bool) bool {
+func HasGround(in memdb.Reader, waiting *model.Run, g model.Ground, limited bool) bool {
 	hasVictimIn := func(index string) bool {
 		return memdb.First(memdb.Filter(runs.Scan(in, index), func(r *model.Run) bool { return g.Against(r, waiting) == g })) != nil
 	}
@@ -42,14 +42,14 @@ func HasGround(in memdb.Reader, waiting *model.Run, g model.Ground, isLimited bo
 		return true
 	case model.GroundGuarantee:
 		needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
-		return isLimited && needs > 0 && hasClusterLimit(in) && needs <= GuaranteeLeft(in, waiting.Workspace)
+		return limited && needs > 0 && hasClusterLimit(in) && needs <= GuaranteeLeft(in, waiting.Workspace)
 	case model.GroundPreemption:
 		lowest := memdb.First(runs.Scan(in, "preemptible"))
-		return lowest != nil && lowest.HoldingPriority() < waiting.Priority && (!isLimited || arePreemptibleUnderLimits(in, waiting))
+		return lowest != nil && lowest.HoldingPriority() < waiting.Priority && (!limited || arePreemptibleUnderLimits(in, waiting))
 	case model.GroundTurn:
 		return isBound(waiting) && hasVictimIn("overtaking")
 	case model.GroundOwnArray:
-		return isLimited && waiting.Kind == model.KindInteractive && hasVictimIn("node")
+		return limited && waiting.Kind == model.KindInteractive && hasVictimIn("node")
 	default:
 		return false
 	}
@@ -156,8 +156,8 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 		if s.Ground == model.GroundGuarantee && (run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace)) {
 			return nil, reasonReclaimRefused, "can't preempt: the run isn't covered by the workspace's GPU guarantee"
 		}
-		named, isAllowed := t.victimsOf(run, s)
-		if !isAllowed {
+		named, allowed := t.victimsOf(run, s)
+		if !allowed {
 			return nil, reasonReclaimRefused, "the blocking runs can't be preempted"
 		}
 		victims = WithGangs(t, append(victims, named...))
@@ -199,7 +199,7 @@ func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reas
 
 // victimsOf returns the runs that a suggestion names, except for runs that end anyway, and whether the pending run
 // may stop these victims.
-func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, isAllowed bool) {
+func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, allowed bool) {
 	for _, id := range s.Victims {
 		switch v := runs.Get(t, "id", id); {
 		case v == nil || v.Phase.IsTerminal() || v.Desired == model.RunDesiredStopped:

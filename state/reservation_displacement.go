@@ -55,20 +55,20 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 	if !t.at.Before(d.At.Add(-endWarning)) {
 		w.Text = w.Advise("Save your work now")
 	}
-	isDue := !t.at.Before(d.At.Add(-stopGrace(run)))
-	if isDue {
+	due := !t.at.Before(d.At.Add(-stopGrace(run)))
+	if due {
 		w.EndsAt = t.at.Add(stopGrace(run))
 	}
 	n := *run
 	n.Warnings, n.InTheWayOf = n.Warnings.With(w), d.For.ID
-	isAnnounced := old != nil && old.Message == w.Message && run.InTheWayOf == d.For.ID && (isDue || old.EndsAt.Equal(w.EndsAt))
-	if !isAnnounced {
+	announced := old != nil && old.Message == w.Message && run.InTheWayOf == d.For.ID && (due || old.EndsAt.Equal(w.EndsAt))
+	if !announced {
 		t.runs.warn(&n, w)
 	}
-	if isDue {
+	if due {
 		t.runs.stop(&n, model.ReasonReserved, fmt.Sprintf("preempted by reservation %s, %s", d.For.Name, d.For.Period()))
 	}
-	return isDue || !isAnnounced
+	return due || !announced
 }
 
 // displacedAt returns when a Tick (the command that does all work that is due) stops a run for a reservation; zero:

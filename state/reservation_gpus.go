@@ -221,8 +221,8 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 // hosts, and must be on the requested node.
 func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model.Reservation {
 	node := old.Node
-	isUrgent := !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
-	if isUrgent {
+	urgent := !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
+	if urgent {
 		node = ""
 	}
 	uuids := t.filterInUse(old, reservedGPUs(old))
@@ -230,7 +230,7 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 	r := *old
 	newUsable := t.setGPUs(&r, fillUp(uuids, reservedGPUs(old), old.GPUCount))
 	isFullReplacement := newUsable >= r.GPUCount && len(r.Hosts) <= len(old.Hosts)
-	if newUsable <= usable || !isUrgent && !isFullReplacement {
+	if newUsable <= usable || !urgent && !isFullReplacement {
 		return nil
 	}
 	return &r

@@ -162,8 +162,8 @@ func findOverlap(v View, all []*model.Reservation, run *model.Run) *model.Reserv
 		followsOwn := slices.ContainsFunc(all, func(own *model.Reservation) bool {
 			return isHolder(own, run) && own.Covers(v.At()) && !own.Until.After(r.From)
 		})
-		isUnwarned := usesGPUOf(r, run, false) && isActiveAndNotStopping(run) && run.Warnings.Of(model.ReasonReserved) == nil
-		if isUnwarned || !followsOwn && r.From.Before(v.At().Add(needed)) {
+		unwarned := usesGPUOf(r, run, false) && isActiveAndNotStopping(run) && run.Warnings.Of(model.ReasonReserved) == nil
+		if unwarned || !followsOwn && r.From.Before(v.At().Add(needed)) {
 			return r
 		}
 	}
@@ -192,9 +192,9 @@ func calendarTicked(_, v View, _ Command) error {
 					continue
 				}
 				cores += run.Resources.CPUMilli
-				isWarned := run.Warnings.Of(model.ReasonReserved) != nil && !run.Warnings.Of(model.ReasonReserved).EndsAt.After(r.From)
+				warned := run.Warnings.Of(model.ReasonReserved) != nil && !run.Warnings.Of(model.ReasonReserved).EndsAt.After(r.From)
 				began := earliestKnown(run.Times.Assigned, run.Times.Starting, run.Times.Running) // the clock may have been reset
-				if usesGPUOf(r, run, false) && (r.IsActive || !isWarned && !endsBy(v, run, began, r.From)) {
+				if usesGPUOf(r, run, false) && (r.IsActive || !warned && !endsBy(v, run, began, r.From)) {
 					return fmt.Errorf("I26: run %s of %s stays on a GPU of reservation %+v", run.ID, run.User, r)
 				}
 			}
@@ -222,9 +222,9 @@ func (p paths) noteReservations(before, after View, cmd Command) {
 		p.count(run.Reason == model.ReasonWaitingForReservation && old.Reason != run.Reason, "kept off a reservation")
 		p.count(run.StopReason == model.ReasonReserved && old.StopReason == "", "stopped for a reservation")
 		for r := range Reservations(after) {
-			isPlaced := old.Node == "" && usesGPUOf(r, run, true)
-			p.count(isPlaced && !isHolder(r, run), "placed before a reservation")
-			p.count(isPlaced && isHolder(r, run), "placed in an own reservation")
+			placed := old.Node == "" && usesGPUOf(r, run, true)
+			p.count(placed && !isHolder(r, run), "placed before a reservation")
+			p.count(placed && isHolder(r, run), "placed in an own reservation")
 		}
 	}
 }

@@ -107,7 +107,7 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	run := t.next(inst, id)
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	request.countsWaiting = true
-	request.isExempt = fitsInReservations(t, run, t.at) && (run.Kind == model.KindJob || t.hasRoomInReservations(run))
+	request.exempt = fitsInReservations(t, run, t.at) && (run.Kind == model.KindJob || t.hasRoomInReservations(run))
 	denial := t.admit(request)
 	t.dependencies.hold(inst, run)
 	if run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {

@@ -31,8 +31,8 @@ func (t runRules) announceIdleJob(id string, idleMS int64) {
 	if timeout > 0 && timeout <= idleNoticeAfter {
 		return
 	}
-	isDue := run.AnnouncedIdleMS == 0 || idleMS >= run.AnnouncedIdleMS+idleNoticeEvery.Milliseconds()
-	if !isDue {
+	due := run.AnnouncedIdleMS == 0 || idleMS >= run.AnnouncedIdleMS+idleNoticeEvery.Milliseconds()
+	if !due {
 		return
 	}
 
@@ -67,14 +67,14 @@ func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	isIdle := func(rank *model.Run) bool {
 		return rank.ID == run.ID && r.IsIdle || rank.ID != run.ID && rank.IsIdle()
 	}
-	isInUse := slices.ContainsFunc(gang, func(rank *model.Run) bool { return !isIdle(rank) }) || t.view().hasBusyChildren(run)
+	inUse := slices.ContainsFunc(gang, func(rank *model.Run) bool { return !isIdle(rank) }) || t.view().hasBusyChildren(run)
 	for _, rank := range gang {
 		n := *rank
-		n.IsIdleInBusyGang = isInUse && isIdle(rank)
-		switch isWarned := n.Warnings.Of(model.ReasonIdle) != nil; {
-		case isInUse && isWarned:
+		n.IsIdleInBusyGang = inUse && isIdle(rank)
+		switch warned := n.Warnings.Of(model.ReasonIdle) != nil; {
+		case inUse && warned:
 			t.withdrawWarning(&n, model.ReasonIdle, "idle stop canceled: activity resumed")
-		case !isInUse && !isWarned:
+		case !inUse && !warned:
 			n.IdleWarnedAt = t.at
 			t.warnIdle(&n)
 		case n.IsIdleInBusyGang != rank.IsIdleInBusyGang:

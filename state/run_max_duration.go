@@ -93,8 +93,8 @@ func (v View) hasOvertaken(active *model.Run, matches func(waiting *model.Run) b
 func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 	needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
 	return active.Resources.GPUCount > 0 && slices.ContainsFunc(activeLimitsOf(v, v.Workspace(waiting.Workspace), waiting.User), func(l activeLimit) bool {
-		isShared := l.Holds == "gpus" && !l.IsPerUser() && (l.scope.Workspace == "" || l.scope.Workspace == active.Workspace)
-		return isShared && needs <= l.value*1000 && needs+CountRuns(v, l.scope, RunsActive).milli(l.Limit) > l.value*1000
+		shared := l.Holds == "gpus" && !l.IsPerUser() && (l.scope.Workspace == "" || l.scope.Workspace == active.Workspace)
+		return shared && needs <= l.value*1000 && needs+CountRuns(v, l.scope, RunsActive).milli(l.Limit) > l.value*1000
 	})
 }
 

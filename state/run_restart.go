@@ -134,9 +134,9 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 	for _, rank := range gangRanks(t, inst) {
 		n := t.runs.next(rank, t.derivedID())
 		n.Restarts, n.CountedForMonth, n.User = counts.restarts, true, user // a restart isn't another run of the month
-		isChanged := n.Resources != *ended.RequestedResources() || n.Spec.MaxDuration != ended.Spec.MaxDuration
+		changed := n.Resources != *ended.RequestedResources() || n.Spec.MaxDuration != ended.Spec.MaxDuration
 		// Run.User pays for the run. ended.User has asked only for the old settings, so the owner pays for the new ones.
-		if isChanged && rank.IsChangedByOwner {
+		if changed && rank.IsChangedByOwner {
 			n.User = rank.Owner
 		}
 		n.GPUFailures, n.Losses = counts.gpuFailures, countLosses(inst, ended)

@@ -45,13 +45,13 @@ func stopsAnnounced(before, after View, cmd Command) error {
 			r.StopReason == model.ReasonGangRankEnded || r.StopReason == model.ReasonLauncherEnded || r.Spec.IsService() && r.StopReason == model.ReasonIdle {
 			continue
 		}
-		isTold := false
+		told := false
 		for row := range events.Scan(after, "id") {
-			isTold = isTold || (row.Index == after.Index() || inst.Array != "") && slices.ContainsFunc(row.Events, func(e model.Event) bool {
+			told = told || (row.Index == after.Index() || inst.Array != "") && slices.ContainsFunc(row.Events, func(e model.Event) bool {
 				return e.Notification != nil && e.Notification.User == inst.Owner || e.Type == "instance.deleted" && e.Principal == inst.Owner
 			})
 		}
-		if !isTold {
+		if !told {
 			return fmt.Errorf("I46: %s isn't told of the stop of run %s: %s", inst.Owner, r.ID, r.StopMessage)
 		}
 	}

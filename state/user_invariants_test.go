@@ -133,8 +133,8 @@ func (w witnesses) check(v View, cmd Command, by Caller, res Result) error {
 func formerUsersRunNothing(_, v View, _ Command) error {
 	for inst := range instances.Scan(v.txn, "id") {
 		run := v.Run(inst.Run)
-		isWanted := inst.NextRun != "" || run != nil && !run.Phase.IsTerminal() && run.Desired == model.RunDesiredRunning
-		if isWanted && strings.HasPrefix(inst.Owner, model.FormerUserPrefix) {
+		wanted := inst.NextRun != "" || run != nil && !run.Phase.IsTerminal() && run.Desired == model.RunDesiredRunning
+		if wanted && strings.HasPrefix(inst.Owner, model.FormerUserPrefix) {
 			return fmt.Errorf("I53: instance %s of %s has a run that isn't stopped", inst.ID, inst.Owner)
 		}
 	}

@@ -261,8 +261,8 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 		r.count("SSH key", len(publicKeys))
 	}
 	run := r.latestRun(old)
-	isLive := n.NextRun != "" || n.IsSleeping() || run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
-	if !isLive || n.Desired != model.DesiredRunning || n.IsPart() { // a job stops its parts
+	live := n.NextRun != "" || n.IsSleeping() || run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
+	if !live || n.Desired != model.DesiredRunning || n.IsPart() { // a job stops its parts
 		r.instances.put(&n)
 		return
 	}

@@ -34,9 +34,9 @@ func (t restorer) restoreNewVolumes(present View) {
 func (t restorer) attachNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
 		inst, user := instances.Get(t, "id", v.Instance), runUsingVolume(present, v)
-		isUsable := v.OnDisk && !v.Purging && (!v.Detached || v.AwaitsMember) && (user == nil || !user.Phase.IsActive())
+		usable := v.OnDisk && !v.Purging && (!v.Detached || v.AwaitsMember) && (user == nil || !user.Phase.IsActive())
 		lacksVolume := inst != nil && inst.Volume == "" && inst.Desired != model.DesiredDeleted
-		if isUsable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
+		if usable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
 			t.attachNewVolume(inst, v)
 		}
 	}
@@ -60,9 +60,9 @@ const maxFoundVolumes = 2000
 func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	c, l := t.cluster(), r.Found
 	isNewNode := nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince)
-	isKnown := volumeOfFile(t, r.ID) != nil || obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
+	known := volumeOfFile(t, r.ID) != nil || obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
 		memdb.Count(volumes.Scan(t, "incoming"), func(v *model.Volume) bool { return v.Incoming.File == r.ID }) > 0
-	if r.ID == "" || isKnown || isNewNode || volumes.Count(t, "retained", node) >= maxFoundVolumes {
+	if r.ID == "" || known || isNewNode || volumes.Count(t, "retained", node) >= maxFoundVolumes {
 		return
 	}
 	t.addFound(model.Volume{ID: r.ID, Workspace: l.Workspace, Instance: l.Instance, Name: l.Name, Owner: l.Owner, Node: node,

@@ -87,8 +87,8 @@ func MayMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
 // MayGoToServers reports whether a server may receive the volume of an instance, or the backup that the instance starts from.
 func MayGoToServers(in memdb.Reader, inst *model.Instance) bool {
 	v, c := volumes.Get(in, "id", inst.Volume), backups.Get(in, "id", inst.FromBackup)
-	isFromWorker := v != nil && isWorker(in, v.Node) || c != nil && c.IsFromWorker
-	return !isFromWorker || backupSettings(in).TrustsWorkerDisks
+	fromWorker := v != nil && isWorker(in, v.Node) || c != nil && c.IsFromWorker
+	return !fromWorker || backupSettings(in).TrustsWorkerDisks
 }
 
 func isWorker(in memdb.Reader, node string) bool {
@@ -102,13 +102,13 @@ const ServerRefusesDisk = "is a server and doesn't accept volumes from workers (
 
 // chooseTarget returns the best node to receive a volume without a run, or why no node can. If "only" isn't empty, it
 // is the id of the only candidate.
-func chooseTarget(in memdb.Reader, v *model.Volume, isFromWorker bool, only string) (best *model.Node, why string) {
+func chooseTarget(in memdb.Reader, v *model.Volume, fromWorker bool, only string) (best *model.Node, why string) {
 	var refusals []string
 	for node := range nodes.Scan(in, "id") {
 		if node.ID == v.Node || only != "" && node.ID != only {
 			continue
 		}
-		if why := whyNodeRefuses(in, node, v, isFromWorker); why != "" {
+		if why := whyNodeRefuses(in, node, v, fromWorker); why != "" {
 			refusals = append(refusals, "node "+node.Name+" "+why)
 		} else if best == nil || slices.Compare(rankTarget(in, node, v), rankTarget(in, best, v)) > 0 {
 			best = node
@@ -153,13 +153,13 @@ func resourcesOfVolume(in memdb.Reader, v *model.Volume) *model.Resources {
 }
 
 // whyNodeRefuses says why a node can't receive a volume, as the end of a sentence about the node; empty: it can.
-func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, isFromWorker bool) string {
+func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, fromWorker bool) string {
 	switch rule, free := NodeRuleOf(in, v.Workspace, resourcesOfVolume(in, v)), spareStorage(in, node); {
 	case !rule.Allows(node):
 		return rule.Describe(fit.SettingsOf(node))
 	case fit.NodeStatus(node) != 0:
 		return "is unschedulable"
-	case isFromWorker && node.Role != model.NodeWorker && !backupSettings(in).TrustsWorkerDisks:
+	case fromWorker && node.Role != model.NodeWorker && !backupSettings(in).TrustsWorkerDisks:
 		return ServerRefusesDisk
 	case free < v.PromisedMiB():
 		has, needs := words.Sizes(max(0, free), v.PromisedMiB())

@@ -60,7 +60,7 @@ func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
 func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
 	for _, l := range activeLimitsOf(in, q.workspace, q.user) {
 		needs := q.needs.milli(l.Limit) * int64(max(1, q.gangSize))
-		if q.isExempt || needs <= l.value*1000 {
+		if q.exempt || needs <= l.value*1000 {
 			continue
 		}
 		subject := "run"
@@ -141,7 +141,7 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 // or if they are tasks of an array, and those of colleagues. It also waits for runs that it can preempt.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
-	isGuaranteed := HasGround(t, run, model.GroundGuarantee, true)
+	guaranteed := HasGround(t, run, model.GroundGuarantee, true)
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
 	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
 		held := CountRuns(t, s, RunsActive).RunTotals
@@ -150,9 +150,9 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 			held.Resources.GPUMilli += CountRuns(t, RunScope{s.Workspace, run.User}, RunsWaiting).Resources.GPUMilli
 		}
 		for r := range runs.Scan(t, "node") {
-			isAwaited := r.Kind == model.KindJob && r.Phase.IsActive() && (!isOwnJob(r) || hasWaitingJobs || r.Array != "")
-			yields := isGuaranteed && model.GroundGuarantee.Against(r, run) != 0
-			if s.includes(r) && (isAwaited || yields || r.IsPreemptibleBy(run.Workspace, run.Priority)) {
+			awaited := r.Kind == model.KindJob && r.Phase.IsActive() && (!isOwnJob(r) || hasWaitingJobs || r.Array != "")
+			yields := guaranteed && model.GroundGuarantee.Against(r, run) != 0
+			if s.includes(r) && (awaited || yields || r.IsPreemptibleBy(run.Workspace, run.Priority)) {
 				held.Add(&r.Resources, -1)
 			}
 		}

@@ -19,10 +19,10 @@ func TestConcurrencyAtTheLimit(t *testing.T) {
 	}
 	for _, c := range []struct {
 		own, all int64
-		isDenied bool
+		denied   bool
 	}{{4, 4, false}, {5, 5, true}, {0, 6, false}, {0, 7, true}} {
-		if isDenied(c.own, c.all) != c.isDenied {
-			t.Errorf("%d runs of 5, %d of 7 in the cluster: denied is %v", c.own, c.all, !c.isDenied)
+		if isDenied(c.own, c.all) != c.denied {
+			t.Errorf("%d runs of 5, %d of 7 in the cluster: denied is %v", c.own, c.all, !c.denied)
 		}
 	}
 	w.play("cluster-set max=none")

@@ -41,7 +41,7 @@ func (t *entryTx) countMonthlyRun(n *model.Run) {
 
 func checkMonthlyRuns(in memdb.Reader, q admissionRequest) *model.Error {
 	limit := monthlyLimit(q.workspace)
-	if limit == nil || q.isCounted {
+	if limit == nil || q.counted {
 		return nil
 	}
 	if n := monthlyRuns(in, q.workspace.ID, "", model.Month(q.at)); n >= *limit {

@@ -13,9 +13,9 @@ func TestHalfOfTheMonthlyRuns(t *testing.T) {
 	tx.env.Caller = Caller{Principal: "anna", Role: model.RoleMember}
 	months.Put(tx, &month{Workspace: "w0", Month: model.Month(tx.at), Runs: 5})
 	months.Put(tx, &month{Workspace: "w0", User: "anna", Month: model.Month(tx.at), Runs: 3})
-	for limit, isAllowed := range map[int64]bool{8: false, 9: true} {
+	for limit, allowed := range map[int64]bool{8: false, 9: true} {
 		w := changeRow(tx, workspaces, "w0", func(w *model.Workspace) { w.Limits.MonthlyRuns = &limit })
-		expectEqual(t, limit, tx.checkExternalRuns(&model.Run{Workspace: "w0", User: "anna"}, w) == nil, isAllowed)
+		expectEqual(t, limit, tx.checkExternalRuns(&model.Run{Workspace: "w0", User: "anna"}, w) == nil, allowed)
 	}
 }
 

@@ -32,8 +32,8 @@ func TestCeilings(t *testing.T) {
 	w.play("init\n\nworkspace w1 name=team plan=scale\n\nmember w1 olga role=owner\n\nupdate w1 most-daily=5 most-user-daily=4 most-max=3")
 	olga := Caller{Principal: "olga", Role: model.RoleMember}
 	for _, c := range []struct {
-		cmd     UpdateWorkspace
-		isValid bool
+		cmd   UpdateWorkspace
+		valid bool
 	}{
 		{UpdateWorkspace{Limits: model.LimitChanges{DailyBudget: some[int64](5_000_000)}}, true},
 		{UpdateWorkspace{Limits: model.LimitChanges{DailyBudget: some[int64](5_000_001)}}, false},
@@ -44,7 +44,7 @@ func TestCeilings(t *testing.T) {
 		{UpdateWorkspace{Limits: model.LimitChanges{DailyBudget: model.Optional[int64]{Set: true}}}, false},
 	} {
 		c.cmd.ID = "w1"
-		if res := w.apply(&c.cmd, olga); (res.Err == nil) != c.isValid {
+		if res := w.apply(&c.cmd, olga); (res.Err == nil) != c.valid {
 			t.Errorf("%+v: %v", c.cmd, res.Err)
 		}
 	}
@@ -56,10 +56,10 @@ func TestSpendingLimitAtTheUsedMoney(t *testing.T) {
 	w.play("init\n\nworkspace w1 name=team\n\nupdate w1 spending=100\n\nexternal x1 in=w1\n\nstep s1 of=x1 estimate=3.60")
 	root := Caller{Principal: "root", Role: model.RoleClusterAdmin}
 	for _, c := range []struct {
-		amount  int64
-		isValid bool
+		amount int64
+		valid  bool
 	}{{3_599_999, false}, {3_600_000, true}} {
-		if res := w.apply(&UpdateWorkspace{ID: "w1", Limits: model.LimitChanges{SpendingLimit: some(c.amount)}}, root); (res.Err == nil) != c.isValid {
+		if res := w.apply(&UpdateWorkspace{ID: "w1", Limits: model.LimitChanges{SpendingLimit: some(c.amount)}}, root); (res.Err == nil) != c.valid {
 			t.Errorf("spending limit %d with 3600000 used: %v", c.amount, res.Err)
 		}
 	}

@@ -27,10 +27,10 @@ func timeLimitsHold(before, after View, cmd Command) error {
 	for r := range runs.Scan(after.txn, "live") {
 		limits, old := after.Workspace(r.Workspace).Limits, before.Run(r.ID)
 		isAbove := func(seconds int64, limit *int64) bool { return limit != nil && (seconds == 0 || seconds > *limit) }
-		isChanged := old != nil && !isRestore && old.Spec.MaxDuration != r.Spec.MaxDuration
-		switch isPending := r.Phase == model.PhasePending; {
-		case r.Kind == model.KindExternal || !isPending && !isActiveAndNotStopping(r):
-		case (isPending || isChanged) && isAbove(r.Spec.MaxDuration, limits.MaxDuration):
+		changed := old != nil && !isRestore && old.Spec.MaxDuration != r.Spec.MaxDuration
+		switch pending := r.Phase == model.PhasePending; {
+		case r.Kind == model.KindExternal || !pending && !isActiveAndNotStopping(r):
+		case (pending || changed) && isAbove(r.Spec.MaxDuration, limits.MaxDuration):
 			return fmt.Errorf("I57: run %s has a max duration of %d s, and the limit is %d s", r.ID, r.Spec.MaxDuration, *limits.MaxDuration)
 		case r.Resources.GPUCount > 0 && isAbove(r.Spec.IdleTimeout, limits.IdleTimeout):
 			return fmt.Errorf("I57: run %s has an idle timeout of %d s, and the limit is %d s", r.ID, r.Spec.IdleTimeout, *limits.IdleTimeout)

@@ -59,14 +59,14 @@ type Config struct {
 
 // Store manages the caches of a node. It's safe for concurrent use.
 type Store struct {
-	cfg        Config
-	turn       keylock.Locks // one key, held to mount, unmount or delete any cache
-	wake       chan struct{}
-	heldMiB    atomic.Int64
-	orders     atomic.Pointer[model.CacheOrders]
-	answered   chan struct{} // signals new orders to a claim
-	fullness   func(dir string) float64
-	isDiskFull atomic.Bool
+	cfg      Config
+	turn     keylock.Locks // one key, held to mount, unmount or delete any cache
+	wake     chan struct{}
+	heldMiB  atomic.Int64
+	orders   atomic.Pointer[model.CacheOrders]
+	answered chan struct{} // signals new orders to a claim
+	fullness func(dir string) float64
+	diskFull atomic.Bool
 }
 
 // New returns a Store.
@@ -118,8 +118,8 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 		old = list[i]
 	}
 	// With less than this to spare, a job's first download would lock simultaneous jobs out.
-	least, size, isBusy := needMiB+needMiB/4, old.SizeMiB, s.isInUse(id)
-	if isBusy {
+	least, size, busy := needMiB+needMiB/4, old.SizeMiB, s.isInUse(id)
+	if busy {
 		dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: size})
 	} else {
 		dir, size, err = s.allocate(ctx, id, max(size, least), max(size, 2*needMiB))
@@ -133,7 +133,7 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 	}
 	// A full cache grows. Deleting single files would leave tools with half a package or model.
 	if used := int64(s.fullness(dir) * float64(size)); old.ID != "" && size-used < needMiB {
-		if isBusy {
+		if busy {
 			return "", errBusy
 		}
 		if _, _, err := s.allocate(ctx, id, used+least, used+2*needMiB); errors.Is(err, errNoRoom) {

@@ -71,12 +71,12 @@ func (s *Store) evict(ctx context.Context, ids []string) {
 
 // trim evicts the caches that don't fit once incomingMiB more of the disk are taken.
 func (s *Store) trim(ctx context.Context, incomingMiB int64) {
-	isDiskFull := s.isDiskFull.Swap(false)
+	diskFull := s.diskFull.Swap(false)
 	if list, _ := s.cfg.Volumes.List(ctx); len(list) == 0 || !s.cfg.IsReady() {
 		return
 	}
 	u, err := s.measure(ctx)
-	if u.roomMiB -= incomingMiB / 2; isDiskFull {
+	if u.roomMiB -= incomingMiB / 2; diskFull {
 		u.roomMiB = -1
 	}
 	if ids := s.surplus(u); err == nil && len(ids) > 0 {
@@ -96,7 +96,7 @@ func (s *Store) Wake() { retry.Notify(s.wake) }
 
 // EvictAll has all unused caches deleted, because something else has found the disk full.
 func (s *Store) EvictAll() {
-	s.isDiskFull.Store(true)
+	s.diskFull.Store(true)
 	s.Wake()
 }
 

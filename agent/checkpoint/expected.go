@@ -32,12 +32,12 @@ func (h *DeviceHealth) SetType(name string) {
 	}
 }
 
-// markLowValuesRepaired is called after a reset of the GPU or an operator's `berth admin device clear`. With isAccepted, a
+// markLowValuesRepaired is called after a reset of the GPU or an operator's `berth admin device clear`. With accepted, a
 // value that is still low becomes the normal value.
-func (h *DeviceHealth) markLowValuesRepaired(isAccepted bool) {
+func (h *DeviceHealth) markLowValuesRepaired(accepted bool) {
 	for property, e := range h.Expected {
 		if e.IsLow {
-			e.IsRepaired, e.IsAccepted = true, e.IsAccepted || isAccepted
+			e.IsRepaired, e.IsAccepted = true, e.IsAccepted || accepted
 			h.SetExpectation(property, e)
 		}
 	}

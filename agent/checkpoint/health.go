@@ -77,13 +77,13 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	// An operator who clears one problem doesn't mean to declare the others normal. So each command goes one stage
 	// further: the first ends faults and notices of events, the next ones accept blocked copies (see package devices), a low
 	// speed, and at last NVLinks that are down and low settings.
-	isAccepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
-	isAccepting = isAccepting && len(h.Notices[PeerNotices]) == 0
-	if isAccepting && h.HasTestNotice(gpu.ReasonSlow) {
+	accepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
+	accepting = accepting && len(h.Notices[PeerNotices]) == 0
+	if accepting && h.HasTestNotice(gpu.ReasonSlow) {
 		h.Test.Best, h.Test.IsSpeedAccepted = Speeds{}, true
-		isAccepting = false
+		accepting = false
 	}
-	h.markLowValuesRepaired(isAccepting)
+	h.markLowValuesRepaired(accepting)
 	h.clearEvent()
 	h.Memory.accept()
 	h.clearTest()

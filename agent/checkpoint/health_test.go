@@ -69,9 +69,9 @@ func TestNoticesOfSeveralSources(t *testing.T) {
 	}
 	slow, narrow := gpu.Notice{Reason: "slow"}, gpu.Notice{Reason: "narrow"}
 	for i, step := range []struct {
-		source     string
-		set, want  []gpu.Notice
-		isReported bool
+		source    string
+		set, want []gpu.Notice
+		reported  bool
 	}{
 		{"test", []gpu.Notice{slow}, []gpu.Notice{slow}, true},
 		{"sample", []gpu.Notice{narrow}, []gpu.Notice{narrow, slow}, true},
@@ -80,7 +80,7 @@ func TestNoticesOfSeveralSources(t *testing.T) {
 		{"sample", nil, nil, true},
 	} {
 		report, err := f.UpdateHealth("GPU-1", func(h *DeviceHealth) { h.SetNotices(step.source, step.set...) })
-		if err != nil || (report != nil) != step.isReported || report != nil && (report.Health != gpu.Healthy || !slices.Equal(report.Notices, step.want)) {
+		if err != nil || (report != nil) != step.reported || report != nil && (report.Health != gpu.Healthy || !slices.Equal(report.Notices, step.want)) {
 			t.Errorf("step %d: %+v, %v; want %v", i, report, err, step.want)
 		}
 	}

@@ -21,9 +21,9 @@ func IsSameMemory(aMiB, bMiB int64) bool {
 }
 
 // Measure records the memory in use on a device without programs. Measure returns false if usedMiB is more than is normal
-// for the idle device. Only a value that an earlier measurement confirms (isSteady) lowers the normal amount: otherwise
+// for the idle device. Only a value that an earlier measurement confirms (steady) lowers the normal amount: otherwise
 // one value that is wrongly low would make all later values look like a leak.
-func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, isSteady bool) bool {
+func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, steady bool) bool {
 	highest := m.MiB + idleMemoryTolerance
 	if m.DriverLoadID != driverLoadID {
 		highest = max(highest, maxNewIdleMemory)
@@ -33,7 +33,7 @@ func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, isSteady bool) 
 		return false
 	}
 	m.LeftMiB = 0
-	if m.DriverLoadID != driverLoadID || isSteady && usedMiB < m.MiB {
+	if m.DriverLoadID != driverLoadID || steady && usedMiB < m.MiB {
 		m.MiB, m.DriverLoadID = usedMiB, driverLoadID
 	}
 	return true

@@ -30,7 +30,7 @@ func TestIdleMemory(t *testing.T) {
 		if step.accept {
 			m.accept()
 		}
-		if got := m.Measure(step.usedMiB, step.load, true /* isSteady */); got != step.want {
+		if got := m.Measure(step.usedMiB, step.load, true /* steady */); got != step.want {
 			t.Errorf("step %d, %d MiB: %v, want %v", i, step.usedMiB, got, step.want)
 		}
 	}

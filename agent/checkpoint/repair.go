@@ -11,7 +11,7 @@ import (
 func (h *DeviceHealth) NoteReset() {
 	h.clearEvent()
 	// Low values are measurements below what is normal for this GPU. If one stays low, it doesn't become the new normal.
-	h.markLowValuesRepaired(false /* isAccepted */)
+	h.markLowValuesRepaired(false /* accepted */)
 	h.Memory.DriverLoadID = "" // a reset, like a reload of the driver, may change how much memory the idle GPU uses
 }
 

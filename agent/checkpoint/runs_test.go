@@ -27,9 +27,9 @@ func TestEarlierDeadline(t *testing.T) {
 func TestSecondEnd(t *testing.T) {
 	first := model.RunReport{Run: "r", Phase: model.PhaseFailed, Reason: "a"}
 	for _, test := range []struct {
-		phase    model.Phase
-		reason   string
-		isStored bool
+		phase  model.Phase
+		reason string
+		stored bool
 	}{{model.PhaseFailed, "a", true}, {model.PhaseStopped, "a", false}, {model.PhaseFailed, "b", false}} {
 		f, err := Open(filepath.Join(t.TempDir(), "agent.json"))
 		if err == nil {
@@ -38,7 +38,7 @@ func TestSecondEnd(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if end := f.End("r"); (end.Message == "second") != test.isStored {
+		if end := f.End("r"); (end.Message == "second") != test.stored {
 			t.Errorf("%+v: %+v", test, end)
 		}
 	}

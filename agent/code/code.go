@@ -166,11 +166,11 @@ func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, 
 		return nil, err
 	}
 	defer unlock()
-	it, isPrivate, err := s.acquire(r.disk, func(it *item) int { return s.rate(it, a, r) })
+	it, private, err := s.acquire(r.disk, func(it *item) int { return s.rate(it, a, r) })
 	if err != nil {
 		return nil, err
 	}
-	if !isPrivate {
+	if !private {
 		return it.tree, nil
 	}
 	if r.uploader != "" {
@@ -195,17 +195,17 @@ func (s *Store) rate(it *item, a *archive, r request) int {
 	if t == nil {
 		return 0
 	}
-	isSame := t.archive == a.id && t.stamp.owner == r.stamp.owner && t.bytes <= r.maxBytes
+	same := t.archive == a.id && t.stamp.owner == r.stamp.owner && t.bytes <= r.maxBytes
 	switch {
-	case r.uploader == "" && isSame && t.stamp == r.stamp:
+	case r.uploader == "" && same && t.stamp == r.stamp:
 		return exactMatch
 	case r.uploader == "" || it.uploader != r.uploader:
 		return 0
-	case isSame && it.job == r.job:
+	case same && it.job == r.job:
 		return exactMatch
 	case s.isIdle(it):
 		return t.countShared(a)
-	case isSame && s.isLatest(it):
+	case same && s.isLatest(it):
 		return exactMatch
 	}
 	return 0

@@ -49,7 +49,7 @@ type Store struct {
 type item struct {
 	contents
 	dir     string
-	isReady bool     // false while it's being written, and if it predates this process
+	ready   bool     // false while it's being written, and if it predates this process
 	users   []string // disks; also recorded in dir, for the next berthd
 	bytes   int64
 	lastUse time.Time
@@ -87,7 +87,7 @@ func New(cfg Config) (*Store, error) {
 // Run deletes idle items until ctx ends.
 func (s *Store) Run(ctx context.Context) {
 	for retry.Sleep(ctx, time.Minute, nil) {
-		for s.evict(func(it *item) bool { return !it.isReady || time.Since(it.lastUse) > maxIdleTime || !s.hasDiskSpace(0) }) {
+		for s.evict(func(it *item) bool { return !it.ready || time.Since(it.lastUse) > maxIdleTime || !s.hasDiskSpace(0) }) {
 			continue
 		}
 	}
@@ -120,12 +120,12 @@ const exactMatch = math.MaxInt
 
 // acquire makes disk a user of the best item, or of a new one if all are rated 0. Unless it's an exactMatch, the item is
 // private to the caller, who must publish or remove it. rate runs with s.mu held.
-func (s *Store) acquire(disk string, rate func(*item) int) (best *item, isPrivate bool, err error) {
+func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	best, bestRating := &item{dir: filepath.Join(s.cfg.Dir, rand.Text())}, 0
 	for it := range s.items {
-		if !it.isReady {
+		if !it.ready {
 			continue
 		}
 		if rating := rate(it); rating > bestRating {
@@ -139,14 +139,14 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, isPrivat
 		}
 		best.users = append(best.users, disk)
 	}
-	best.isReady, best.lastUse = bestRating == exactMatch, time.Now()
-	return best, !best.isReady, nil
+	best.ready, best.lastUse = bestRating == exactMatch, time.Now()
+	return best, !best.ready, nil
 }
 
 func (s *Store) publish(it *item, c contents) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	it.contents, it.isReady = c, true
+	it.contents, it.ready = c, true
 }
 
 // isIdle drops the users that are done with an item, and reports whether none are left. The caller holds s.mu.
@@ -162,7 +162,7 @@ func (s *Store) isIdle(it *item) bool {
 }
 
 // resize makes room for an item to grow to a size. If a volume depends on the item, it may exceed the store's limit.
-func (s *Store) resize(it *item, bytes int64, isRequired bool) error {
+func (s *Store) resize(it *item, bytes int64, required bool) error {
 	if bytes <= it.bytes { // only the caller changes it
 		return nil
 	}
@@ -174,7 +174,7 @@ func (s *Store) resize(it *item, bytes int64, isRequired bool) error {
 	for !s.hasDiskSpace(growth) || s.size() > s.maxBytes {
 		switch {
 		case s.evict(func(*item) bool { return true }):
-		case isRequired && s.hasDiskSpace(growth):
+		case required && s.hasDiskSpace(growth):
 			return nil
 		default:
 			return ErrNoRoom

@@ -218,7 +218,7 @@ func (u *unpacker) create(e entry, h *tar.Header, content io.Reader) error {
 // finish deletes the files that only the old tree has, and stamps the rest.
 func (u *unpacker) finish() error {
 	for name := range u.old.entries {
-		if _, isKept := u.entries[name]; !isKept && u.hasParent(name) {
+		if _, kept := u.entries[name]; !kept && u.hasParent(name) {
 			if err := os.RemoveAll(filepath.Join(u.dir, name)); err != nil {
 				return err
 			}

@@ -69,7 +69,7 @@ func (t *tester) testNext(ctx context.Context) bool {
 func (t *tester) chooseDevices() (requested []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.isConfigured {
+	if !t.configured {
 		return nil
 	}
 	var repeated []string
@@ -156,14 +156,14 @@ func (t *tester) isAutomatic() bool {
 func (t *tester) setDriver(load string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.driverLoadID, t.isConfigured = load, false
+	t.driverLoadID, t.configured = load, false
 }
 
 // resume lets tests start, after the runtime has learnt the devices.
 func (t *tester) resume() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.isConfigured = true
+	t.configured = true
 	retry.Notify(t.wake)
 }
 

@@ -113,15 +113,15 @@ func (m *Manager) findFailedPairs(results map[string]gpu.HealthCheck) []gpuPair 
 
 // pathKind is the way of a copy between two GPUs.
 type pathKind struct {
-	isStaged, isNVLink bool
-	pcie               gpu.PCIeLink // of a direct copy without NVLink
+	staged, isNVLink bool
+	pcie             gpu.PCIeLink // of a direct copy without NVLink
 }
 
 func (m *Manager) pathOf(p gpuPair) pathKind {
 	links := m.inventory.Load().Links
 	switch i := slices.IndexFunc(links, func(l gpu.Link) bool { return l.A == min(p.a, p.b) && l.B == max(p.a, p.b) }); {
 	case m.historyOf(p).IsStaged:
-		return pathKind{isStaged: true}
+		return pathKind{staged: true}
 	case i < 0:
 		return pathKind{}
 	case links[i].NVLink > 0:

@@ -87,10 +87,10 @@ type Manager struct {
 	events   eventState
 	repairer repairer
 
-	inventory             atomic.Pointer[gpu.Inventory] // the latest; nil: the driver hasn't answered yet
-	tolerated             atomic.Pointer[[]string]      // the current value of Config.Tolerate
-	isConfigured          atomic.Bool                   // the runtime knows the devices
-	isRecoveryReadPlanned atomic.Bool                   // see readRecoveryAction
+	inventory           atomic.Pointer[gpu.Inventory] // the latest; nil: the driver hasn't answered yet
+	tolerated           atomic.Pointer[[]string]      // the current value of Config.Tolerate
+	configured          atomic.Bool                   // the runtime knows the devices
+	recoveryReadPlanned atomic.Bool                   // see readRecoveryAction
 
 	reported *gpu.Inventory // the last reported inventory, used by Update only; nil: not reported yet
 
@@ -156,7 +156,7 @@ func (m *Manager) ClearFaults(cleared map[string]gpu.Epoch) {
 func (m *Manager) SetTestOrders(orders map[string]gpu.TestOrder) { m.tester.setOrders(orders) }
 
 // IsConfigured reports whether the runtime knows the devices of this host.
-func (m *Manager) IsConfigured() bool { return m.isConfigured.Load() }
+func (m *Manager) IsConfigured() bool { return m.configured.Load() }
 
 func (m *Manager) warn(message string, err error, args ...any) {
 	retry.Warn(m.host.Log, message, err, args...)

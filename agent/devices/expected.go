@@ -70,8 +70,8 @@ var settings = []setting{{
 // isPowerLimitIntended reports whether an operator has set the power limit, or a laptop moves power between its processor and
 // its GPU.
 func isPowerLimitIntended(d *gpu.Info, r gpu.Sample) bool {
-	requested, isKnown := r.Values[gpu.RequestedPowerLimit]
-	return d.IsWorkstationCard() || isKnown && r.Values[gpu.PowerLimit] >= requested
+	requested, known := r.Values[gpu.RequestedPowerLimit]
+	return d.IsWorkstationCard() || known && r.Values[gpu.PowerLimit] >= requested
 }
 
 func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
@@ -134,8 +134,8 @@ func (m *Manager) judgeSetting(
 	t, now := m.expected.trendOf(d.UUID, &s.property), m.host.Boottime()
 	isFirst := t.samples == 0
 	t.add(value, now)
-	e, isKnown := h.Expected[s.name]
-	if !isKnown {
+	e, known := h.Expected[s.name]
+	if !known {
 		if t.samples < s.confirmations {
 			return isFirst
 		}
@@ -154,7 +154,7 @@ func (m *Manager) judgeSetting(
 func valuesOfModel(inventory *gpu.Inventory, model string, valueOf func(uuid string) (float64, bool)) (values []float64) {
 	for i := range inventory.Devices {
 		if d := &inventory.Devices[i]; d.Model == model && d.Parent == "" {
-			if value, isKnown := valueOf(d.UUID); isKnown {
+			if value, known := valueOf(d.UUID); known {
 				values = append(values, value)
 			}
 		}

@@ -50,15 +50,15 @@ func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocati
 	if err != nil {
 		return fmt.Errorf("list GPUs: %w", err)
 	}
-	load, isMissing := m.driverLoadID(), false
+	load, missing := m.driverLoadID(), false
 	for _, d := range devices {
 		if !slices.ContainsFunc(inventory.Devices, func(info gpu.Info) bool { return info.UUID == d.UUID }) {
-			isMissing = true
+			missing = true
 			continue
 		}
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(inventory.Faults[d.UUID], load) })
 	}
-	if isMissing {
+	if missing {
 		m.host.Reports.Add(model.Report{Devices: &inventory})
 	}
 	return m.CheckSamples(ctx, &inventory)

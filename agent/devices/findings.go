@@ -22,7 +22,7 @@ type findings map[string]*finding
 type finding struct {
 	isNotice        bool
 	reported        gpu.Fault // the zero value: not confirmed yet, or ended
-	isHeld          bool      // the finding is reported although a sample was without the finding
+	held            bool      // the finding is reported although a sample was without the finding
 	samples         int       // in a row with the finding, up to the latest sample
 	since, lastSeen time.Duration
 	history         flap.History
@@ -64,8 +64,8 @@ func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {
 	return all
 }
 
-// add updates the findings with the next sample. isUrgent says that a run waits for its start.
-func (all findings) add(r *gpu.Sample, now time.Duration, isUrgent bool) {
+// add updates the findings with the next sample. urgent says that a run waits for its start.
+func (all findings) add(r *gpu.Sample, now time.Duration, urgent bool) {
 	seen := map[string]gpu.Fault{}
 	note := func(value gpu.Fault, isNotice bool) {
 		seen[value.Reason], all[value.Reason] = value, cmp.Or(all[value.Reason], &finding{isNotice: isNotice})
@@ -77,7 +77,7 @@ func (all findings) add(r *gpu.Sample, now time.Duration, isUrgent bool) {
 		note(gpu.Fault{Reason: n.Reason, Text: n.Text}, true /* isNotice */)
 	}
 	for reason, value := range seen {
-		all[reason].see(value, now, isUrgent)
+		all[reason].see(value, now, urgent)
 	}
 	// A sample has only one fault. So an unconfirmed fault may hide a milder fault, which hasn't ended.
 	mayHide := r.Fault != gpu.Fault{} && all[r.Fault.Reason].reported == gpu.Fault{}
@@ -90,18 +90,18 @@ func (all findings) add(r *gpu.Sample, now time.Duration, isUrgent bool) {
 }
 
 // see updates the finding after a sample that shows the finding.
-func (f *finding) see(value gpu.Fault, now time.Duration, isUrgent bool) {
+func (f *finding) see(value gpu.Fault, now time.Duration, urgent bool) {
 	f.samples++
 	if f.samples == 1 {
 		f.since = now
 	}
 	f.lastSeen = now
-	isReported := f.reported != gpu.Fault{}
-	if !isReported && gpu.NeedsConfirmation(value.Reason) && !f.isConfirmed(isUrgent && !f.isNotice) {
+	reported := f.reported != gpu.Fault{}
+	if !reported && gpu.NeedsConfirmation(value.Reason) && !f.isConfirmed(urgent && !f.isNotice) {
 		return
 	}
 	f.history.Observe(f.rule(), bootMoment(now), true /* isSeen */)
-	if isReported && value != f.reported && value.Reason != gpu.ReasonFabricDown {
+	if reported && value != f.reported && value.Reason != gpu.ReasonFabricDown {
 		if f.isFlapping() { // the report stays as it is, so that the changes don't fill the log
 			return
 		}
@@ -111,8 +111,8 @@ func (f *finding) see(value gpu.Fault, now time.Duration, isUrgent bool) {
 		value = fabricStarting
 	}
 	// A held finding keeps its report, unless that report only says that the fabric is starting.
-	f.isHeld = f.isHeld && f.isFlapping()
-	if !f.isHeld || f.reported == fabricStarting {
+	f.held = f.held && f.isFlapping()
+	if !f.held || f.reported == fabricStarting {
 		f.reported = value
 	}
 }
@@ -127,8 +127,8 @@ func (f *finding) mayFabricBeStarting(now time.Duration) bool {
 // miss updates the finding after a sample that doesn't show the finding.
 func (f *finding) miss(now time.Duration) {
 	f.samples = 0
-	f.isHeld = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */)
-	if !f.isHeld {
+	f.held = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */)
+	if !f.held {
 		f.reported = gpu.Fault{}
 	}
 }
@@ -157,7 +157,7 @@ func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 		if value == (gpu.Fault{}) {
 			continue
 		}
-		if f.isHeld {
+		if f.held {
 			value.Text = value.Advise("%s%s", flapNote, words.Duration(f.history.Hold(f.rule())))
 		}
 		if f.isNotice {

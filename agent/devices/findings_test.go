@@ -67,7 +67,7 @@ func TestFindingsAreSteady(t *testing.T) {
 		all, got := newFindings(testFaults[c.stored], testNotices[c.stored]), ""
 		for i, letter := range c.samples {
 			now := cmp.Or(c.boot, time.Hour) + time.Duration(i)*30*time.Second
-			all.add(&gpu.Sample{Fault: testFaults[letter], Notices: testNotices[letter]}, now, false /* isUrgent */)
+			all.add(&gpu.Sample{Fault: testFaults[letter], Notices: testNotices[letter]}, now, false /* urgent */)
 			got += letterOf(all.result())
 		}
 		if got != c.want {

@@ -88,7 +88,7 @@ func (m *Manager) sumMemoryByRun(all []*model.Assignment, processes []gpu.Proces
 // name that a program in the container has chosen.
 func findRunOf(cgroup string, all []*model.Assignment) (run *model.Assignment) {
 	for _, a := range all {
-		if before, _, isFound := strings.Cut(cgroup, a.Run); isFound {
+		if before, _, found := strings.Cut(cgroup, a.Run); found {
 			run, cgroup = a, before
 		}
 	}

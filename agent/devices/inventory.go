@@ -53,7 +53,7 @@ func (m *Manager) configure(ctx context.Context, inventory *gpu.Inventory) error
 	if err := m.host.Runtime.SetDevices(ctx, devices); err != nil {
 		return fmt.Errorf("register GPUs with container runtime: %w", err)
 	}
-	m.isConfigured.Store(true)
+	m.configured.Store(true)
 	m.host.Checkpoint.RetainSlices(func(device string) bool { return inventory.GPUIndex(device) >= 0 })
 	report := model.Report{Devices: inventory}
 	for _, d := range inventory.Devices {

@@ -50,8 +50,8 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 	}
 	e.earlier, e.previous = e.previous, counterSample{now, values}
 	// NVLinks has no entry if the links don't matter: for the only GPU of a host, or a GPU in MIG mode.
-	links, isJudged := inventory.NVLinks[device]
-	if !e.history.Observe(linkErrorHold, bootMoment(now), hasErrors) || !isJudged {
+	links, judged := inventory.NVLinks[device]
+	if !e.history.Observe(linkErrorHold, bootMoment(now), hasErrors) || !judged {
 		return nil
 	}
 	return []gpu.Notice{{Reason: "nvlink_errors",

@@ -22,7 +22,7 @@ var linksProperty = property{name: "nvlinks", confirmations: 1}
 type linkState struct {
 	driverLoadID string        // id that changes when the host reboots or the driver is loaded again
 	loadedAt     time.Duration // on the boot clock; 0: the driver was loaded before the agent started
-	isStarting   bool          // all links were down within linkStartTime, and haven't all come up since
+	starting     bool          // all links were down within linkStartTime, and haven't all come up since
 	haveBeenUp   bool          // all links have been up with this load of the driver
 	errors       map[string]*linkErrors
 }
@@ -32,11 +32,11 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 	m.expected.mu.Lock()
 	defer m.expected.mu.Unlock()
 	now := m.host.Boottime()
-	isStarting := m.areLinksStarting(inventory, now)
+	starting := m.areLinksStarting(inventory, now)
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
 		// NVLinks has no entry if the links don't matter: for the only GPU of a host, or a GPU in MIG mode.
-		links, isJudged := inventory.NVLinks[d.UUID]
+		links, judged := inventory.NVLinks[d.UUID]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 			e := expectedLinks(h, d, inventory)
 			if h.Links.Reason == gpu.ReasonLinksStarting {
@@ -44,16 +44,16 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 			}
 			switch {
 			case links.IsUnknown || h.Driver != gpu.Fault{}: // the last finding stays
-			case !isJudged:
+			case !judged:
 				h.Links = gpu.Fault{}
-			case isStarting && float64(links.Up) < e.Normal:
+			case starting && float64(links.Up) < e.Normal:
 				h.Links = gpu.Fault{Reason: gpu.ReasonLinksStarting, Severity: gpu.SingleGPUOnly,
 					Text: message.New("NVLinks are still coming up, which can take a few minutes after the driver loads")}
 			default:
 				t := m.expected.trendOf(d.UUID, &linksProperty)
 				t.add(float64(links.Up), now)
 				e = t.judge(e, &linksProperty, now)
-				if _, isKnown := h.Expected[linksProperty.name]; isKnown || e.Normal > 0 {
+				if _, known := h.Expected[linksProperty.name]; known || e.Normal > 0 {
 					h.SetExpectation(linksProperty.name, e)
 				}
 				h.Links = linkFault(d.UUID, e, links.Advice)
@@ -66,9 +66,9 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 // model and from the other GPUs of the model. If no link is up and the model requires none, no links are expected: the
 // card may just have no NVLink bridge.
 func expectedLinks(h *checkpoint.DeviceHealth, d *gpu.Info, inventory *gpu.Inventory) checkpoint.Expectation {
-	e, isKnown := h.Expected[linksProperty.name]
+	e, known := h.Expected[linksProperty.name]
 	links := inventory.NVLinks[d.UUID]
-	if isKnown || links.Up == 0 && links.Required == 0 {
+	if known || links.Up == 0 && links.Required == 0 {
 		return e
 	}
 	// The host has only some GPUs of a board, as a virtual machine may. Their numbers of links differ, so they aren't
@@ -101,20 +101,20 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 		}
 		s.driverLoadID, s.haveBeenUp = load, false
 	}
-	isAnyUp, isAnyMissing, isHostBlocked := false, false, true
+	isAnyUp, anyMissing, hostBlocked := false, false, true
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
-		if links, isJudged := inventory.NVLinks[d.UUID]; isJudged {
+		if links, judged := inventory.NVLinks[d.UUID]; judged {
 			h := m.host.Checkpoint.Health(d.UUID)
 			isAnyUp = isAnyUp || links.Up > 0
-			isAnyMissing = isAnyMissing || float64(links.Up) < expectedLinks(&h, d, inventory).Normal
-			isHostBlocked = isHostBlocked && h.Sample.StopsAllPrograms()
+			anyMissing = anyMissing || float64(links.Up) < expectedLinks(&h, d, inventory).Normal
+			hostBlocked = hostBlocked && h.Sample.StopsAllPrograms()
 		}
 	}
-	if len(inventory.NVLinks) > 0 && isHostBlocked && !isAnyUp { // the service that trains the links may not run yet
+	if len(inventory.NVLinks) > 0 && hostBlocked && !isAnyUp { // the service that trains the links may not run yet
 		s.loadedAt, s.haveBeenUp = now, false
 	}
-	s.haveBeenUp = s.haveBeenUp || isAnyUp && !isAnyMissing
-	s.isStarting = (s.isStarting || !isAnyUp) && !s.haveBeenUp && now < s.loadedAt+linkStartTime
-	return s.isStarting
+	s.haveBeenUp = s.haveBeenUp || isAnyUp && !anyMissing
+	s.starting = (s.starting || !isAnyUp) && !s.haveBeenUp && now < s.loadedAt+linkStartTime
+	return s.starting
 }

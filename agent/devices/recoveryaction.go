@@ -16,13 +16,13 @@ const recoveryActionDelay = 5 * time.Second
 // driver may choose the action a moment after the event. Further events during this delay cause no additional read,
 // unless an event reports a new action.
 func (m *Manager) readRecoveryAction(event gpu.Event) {
-	isPlanned := m.isRecoveryReadPlanned.Swap(true)
-	if !isPlanned || event.HasNewAction {
+	planned := m.recoveryReadPlanned.Swap(true)
+	if !planned || event.HasNewAction {
 		m.host.CheckNow()
 	}
-	if !isPlanned {
+	if !planned {
 		time.AfterFunc(recoveryActionDelay, func() {
-			m.isRecoveryReadPlanned.Store(false)
+			m.recoveryReadPlanned.Store(false)
 			m.host.CheckNow()
 		})
 	}

@@ -150,13 +150,13 @@ func (r *repairer) reboot(ctx context.Context) gpu.RepairResult {
 
 // test tests the GPUs of an order. The result is about device, the GPU under repair.
 func (r *repairer) test(ctx context.Context, device string, order *gpu.RepairOrder) (result gpu.RepairResult) {
-	retry.Poll(ctx, retry.MaxBackoff, settleTimeout, func() (isFinal bool) {
+	retry.Poll(ctx, retry.MaxBackoff, settleTimeout, func() (final bool) {
 		var inventory *gpu.Inventory
 		if inventory, result = r.readHealth(ctx); inventory == nil {
 			return false
 		}
-		result, isFinal = r.tryTest(ctx, inventory, device, order.GPUs)
-		return isFinal
+		result, final = r.tryTest(ctx, inventory, device, order.GPUs)
+		return final
 	})
 	return result
 }
@@ -180,8 +180,8 @@ func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairRe
 	return &inventory, gpu.RepairResult{}
 }
 
-// tryTest tests the GPUs and their MIG devices once. isFinal is false if the cause of a failure may end by itself.
-func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device string, gpus []string) (result gpu.RepairResult, isFinal bool) {
+// tryTest tests the GPUs and their MIG devices once. final is false if the cause of a failure may end by itself.
+func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device string, gpus []string) (result gpu.RepairResult, final bool) {
 	m := r.m
 	if inventory.GPUIndex(device) < 0 {
 		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}, len(inventory.Devices) > 0
@@ -213,7 +213,7 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 
 // runTest tests all devices, and returns the result for the devices in own. The test repeats the conditions under which
 // a device has failed before: a load, or copies to certain GPUs.
-func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.RepairResult, isFinal bool) {
+func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.RepairResult, final bool) {
 	m, load := r.m, time.Duration(0)
 	for _, uuid := range own {
 		history := m.host.Checkpoint.Health(uuid).Test
@@ -227,8 +227,8 @@ func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.R
 		return gpu.RepairResult{Failure: "can't start the health check: " + err.Error()}, false
 	}
 	for _, uuid := range own {
-		switch v, isTested := results[uuid]; {
-		case !isTested:
+		switch v, tested := results[uuid]; {
+		case !tested:
 			return gpu.RepairResult{Failure: "a finished run hasn't released the GPU", MayNeedReboot: true}, false
 		case v.IsInconclusive:
 			return gpu.RepairResult{Failure: "health check was inconclusive: " + v.Failure}, true

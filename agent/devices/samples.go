@@ -25,11 +25,11 @@ const freshSamplesTimeout = 6 * time.Second
 
 // judge has the findings of all GPUs, and lets only one sample happen at a time.
 type judge struct {
-	slot             chan struct{} // held during a sample, so that the samples are judged in their order
-	begun            atomic.Uint64 // number of the latest sample
-	judged           uint64        // number of the latest sample that has succeeded; guarded by slot
-	waitingRuns      atomic.Int32  // runs that wait in checkFreshSamples
-	isRecheckPlanned atomic.Bool
+	slot           chan struct{} // held during a sample, so that the samples are judged in their order
+	begun          atomic.Uint64 // number of the latest sample
+	judged         uint64        // number of the latest sample that has succeeded; guarded by slot
+	waitingRuns    atomic.Int32  // runs that wait in checkFreshSamples
+	recheckPlanned atomic.Bool
 
 	mu   sync.Mutex
 	gpus map[string]judgedGPU // by UUID
@@ -103,15 +103,15 @@ func (m *Manager) judgeSample(r *gpu.Sample) (gpu.Fault, []gpu.Notice) {
 	j, stored, load := &m.judge, m.host.Checkpoint.Health(r.UUID), m.driverLoadID()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	g, isKnown := j.gpus[r.UUID]
-	if !isKnown || g.load != load || g.cleared != stored.Cleared {
+	g, known := j.gpus[r.UUID]
+	if !known || g.load != load || g.cleared != stored.Cleared {
 		g = judgedGPU{newFindings(stored.Sample, stored.Notices[noticesOfSamples]), load, stored.Cleared}
 		j.gpus[r.UUID] = g
 	}
 	g.add(r, m.host.Boottime(), j.waitingRuns.Load() > 0)
-	if g.hasUnconfirmed(func(*finding) bool { return true }) && !j.isRecheckPlanned.Swap(true) {
+	if g.hasUnconfirmed(func(*finding) bool { return true }) && !j.recheckPlanned.Swap(true) {
 		time.AfterFunc(confirmTime/(confirmSamples-1), func() {
-			j.isRecheckPlanned.Store(false)
+			j.recheckPlanned.Store(false)
 			m.host.CheckNow()
 		})
 	}

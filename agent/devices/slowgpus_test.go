@@ -13,7 +13,7 @@ func TestGPUsThatAreSlowerForAReason(t *testing.T) {
 		gpuType string
 		values  values
 		result  gpu.HealthCheck
-		isSlow  bool
+		slow    bool
 	}{
 		{"T4", nil, copies, true},
 		{"T4", values{gpu.PCIeMaxWidth: 8}, copies, false},
@@ -30,7 +30,7 @@ func TestGPUsThatAreSlowerForAReason(t *testing.T) {
 		h.m.host.Samples = samples.New()
 		h.m.host.Samples.Add("0", c.values)
 		text := h.m.tester.describeSlowness("0", map[string]gpu.HealthCheck{"0": c.result, "1": usual, "2": usual})
-		if (text.Message != "") != c.isSlow {
+		if (text.Message != "") != c.slow {
 			t.Errorf("case %d: %q", i, text.Message)
 		}
 	}

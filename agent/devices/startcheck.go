@@ -62,11 +62,11 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 // of both the host and the run allow faulty GPUs.
 func (m *Manager) findHardwareFault(assignment *model.Assignment, device string) gpu.Fault {
 	fault := m.host.Checkpoint.Health(device).WorstFault()
-	isUnaffected := fault.Severity == gpu.SingleGPUOnly && len(assignment.Devices) == 1 && assignment.Gang == nil
+	unaffected := fault.Severity == gpu.SingleGPUOnly && len(assignment.Devices) == 1 && assignment.Gang == nil
 	if fault.StopsAllPrograms() {
 		return fault
 	}
-	if fault.Severity == "" || isUnaffected || m.host.OnFault.AcceptsFaults(assignment.Spec.OnFault) {
+	if fault.Severity == "" || unaffected || m.host.OnFault.AcceptsFaults(assignment.Spec.OnFault) {
 		return gpu.Fault{}
 	}
 	return fault

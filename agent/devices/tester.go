@@ -35,7 +35,7 @@ type tester struct {
 
 	mu            sync.Mutex // also held during each change of the health of a device
 	driverLoadID  string     // identifies the present boot and load of the driver; a change makes tests due
-	isConfigured  bool       // the runtime knows the devices of the latest inventory
+	configured    bool       // the runtime knows the devices of the latest inventory
 	orders        map[string]delayedOrder
 	endedRuns     map[string]string             // failed runs whose processes have exited, each with one of the devices that it may still hold
 	retests       map[string]backoff            // by device; a run that works resets the delay
@@ -134,12 +134,12 @@ func (t *tester) runTest(ctx context.Context, devices []string, load time.Durati
 func (t *tester) reserve(device string) bool {
 	t.mu.Lock()
 	d := t.m.findDevice(device)
-	isReserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, func(run string) bool { return t.endedRuns[run] != "" })
+	reserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, func(run string) bool { return t.endedRuns[run] != "" })
 	t.mu.Unlock()
-	if isReserved {
+	if reserved {
 		t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.Test.DriverLoadID = testInProgress })
 	}
-	return isReserved
+	return reserved
 }
 
 // release lets runs use all devices of a test again.

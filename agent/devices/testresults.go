@@ -25,8 +25,8 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 	// Without such a peer (lacksPeer), a passed test doesn't end the fault.
 	failedPeers := t.m.listedOf(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
 	lacksPeer := len(failedPeers) > 0 && !slices.ContainsFunc(failedPeers, func(peer string) bool {
-		r, isTested := results[peer]
-		return isTested && (r.Failure == "" || len(r.FailedPeers) > 0)
+		r, tested := results[peer]
+		return tested && (r.Failure == "" || len(r.FailedPeers) > 0)
 	})
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 		// A request for a new test during this test has replaced testInProgress. Its value stays, and causes another
@@ -98,9 +98,9 @@ func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results m
 	}
 	for _, d := range t.m.inventory.Load().Devices {
 		t.mu.Lock()
-		isIdle := t.isIdle(d.UUID)
+		idle := t.isIdle(d.UUID)
 		t.mu.Unlock()
-		if isIdle && d.Parent == "" && t.m.host.Checkpoint.Health(d.UUID).WorstFault() == (gpu.Fault{}) && t.reserve(d.UUID) {
+		if idle && d.Parent == "" && t.m.host.Checkpoint.Health(d.UUID).WorstFault() == (gpu.Fault{}) && t.reserve(d.UUID) {
 			if repeated, err := t.runTest(ctx, append(pair, d.UUID), 0); err == nil {
 				maps.Copy(results, repeated)
 			}

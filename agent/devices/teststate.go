@@ -34,18 +34,18 @@ func (s testState) delaysRuns() bool {
 
 // testFacts is what the testState of a device depends on, apart from the health of the device.
 type testFacts struct {
-	isReserved  bool // by a test
-	isAvailable bool // automatic tests are on and not paused, the device is real and usable, and no run uses it
+	reserved  bool // by a test
+	available bool // automatic tests are on and not paused, the device is real and usable, and no run uses it
 	// driverLoadID identifies the present boot and load of the driver. A test counts only while this value stays the same.
 	driverLoadID string
 }
 
 func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
 	switch {
-	case f.isReserved:
+	case f.reserved:
 		return testRunning
 	// h.Foreign: a process outside of berth uses the device, or an earlier program has left memory in use.
-	case !f.isAvailable || h.HasHardwareFault() || h.Foreign != gpu.Fault{} || h.Test.HasFailedUnderLoad:
+	case !f.available || h.HasHardwareFault() || h.Foreign != gpu.Fault{} || h.Test.HasFailedUnderLoad:
 		return testBlocked
 	case h.Test.DriverLoadID == f.driverLoadID:
 		return testDone
@@ -62,13 +62,13 @@ func (t *tester) stateOf(device string) testState {
 // factsOf reads the checkpoint (the agent's state file), so it must not be called from a function that is updating a
 // device's health there. The caller holds t.mu.
 func (t *tester) factsOf(device string) testFacts {
-	f := testFacts{isReserved: t.isReserved(device), driverLoadID: t.driverLoadID}
+	f := testFacts{reserved: t.isReserved(device), driverLoadID: t.driverLoadID}
 	d := t.m.findDevice(device)
 	if d == nil || !t.isAutomatic() {
 		return f
 	}
-	isPaused := t.m.host.Boottime() < t.pause.until
-	f.isAvailable = !isPaused && !d.Simulated && d.Unusable == "" && t.isFree(d)
+	paused := t.m.host.Boottime() < t.pause.until
+	f.available = !paused && !d.Simulated && d.Unusable == "" && t.isFree(d)
 	return f
 }
 

@@ -43,9 +43,9 @@ func (t *trend) add(value float64, now time.Duration) {
 // begin a finding (e.IsLow), which callers show as a fault or a notice. A value becomes the normal value if it is higher
 // and steady, or if an operator has accepted it.
 func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) checkpoint.Expectation {
-	isSteady := t.samples >= steadySamples && now-t.since >= steadyTime
+	steady := t.samples >= steadySamples && now-t.since >= steadyTime
 	isLow := t.value < e.Normal*(1-p.tolerance)
-	hasImproved := t.value > e.Normal && isSteady && !e.IsLow
+	hasImproved := t.value > e.Normal && steady && !e.IsLow
 	if hasImproved || isLow && e.IsAccepted {
 		t.lows = flap.History{}
 		return checkpoint.Expectation{Normal: t.value}
@@ -53,17 +53,17 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 	if e.IsRepaired {
 		t.lows = flap.History{}
 	}
-	isConfirmed := t.samples >= p.confirmations
-	isFinding := t.lows.Observe(lowValueHold, bootMoment(now), isLow && (e.IsLow || isConfirmed))
+	confirmed := t.samples >= p.confirmations
+	isFinding := t.lows.Observe(lowValueHold, bootMoment(now), isLow && (e.IsLow || confirmed))
 	switch {
 	case !isLow && (!isFinding || !e.IsLow): // there is no finding, or it ends now
 		return checkpoint.Expectation{Normal: e.Normal}
 	case !isLow: // the finding stays until the end of lowValueHold
 		return e
-	case !e.IsLow && !isConfirmed: // too few low values for a new finding
+	case !e.IsLow && !confirmed: // too few low values for a new finding
 		return e
 	}
-	if !e.IsLow || isConfirmed && t.value < e.Low || isSteady { // e.Low is in a message, so it must change rarely
+	if !e.IsLow || confirmed && t.value < e.Low || steady { // e.Low is in a message, so it must change rarely
 		e.Low = t.value
 	}
 	e.IsLow, e.IsRepaired = true, false

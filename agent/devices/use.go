@@ -101,18 +101,18 @@ func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, p
 
 // withProcess adds a process to the use of its device.
 func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) deviceUse {
-	isTolerated := m.isTolerated(p, process)
-	if isTolerated {
+	tolerated := m.isTolerated(p, process)
+	if tolerated {
 		use.tolerated, use.hasDesktop = append(use.tolerated, process.Command), use.hasDesktop || p.IsGraphics
 	}
 	switch {
 	// A process of a run, or a tolerated process of unknown size, is part of the total. So the total doesn't show what
 	// earlier programs have left.
-	case m.ownsCgroup(process.Cgroup), isTolerated && p.UsedMiB <= 0:
+	case m.ownsCgroup(process.Cgroup), tolerated && p.UsedMiB <= 0:
 		if use.memory == memoryMeasured {
 			use.memory = memoryUnknown
 		}
-	case isTolerated:
+	case tolerated:
 		use.toleratedMiB += p.UsedMiB
 		use.memoryMiB = max(0, use.memoryMiB-p.UsedMiB) // processes can share memory
 	case use.foreign == "":

@@ -46,9 +46,9 @@ type Service struct {
 	wake   chan struct{}
 	pauses sync.WaitGroup
 
-	mu        sync.Mutex
-	orders    map[orderKey]*order // nil: not known yet
-	isStopped bool
+	mu      sync.Mutex
+	orders  map[orderKey]*order // nil: not known yet
+	stopped bool
 }
 
 type orderKey struct {
@@ -108,10 +108,10 @@ func (s *Service) Run(ctx context.Context) {
 	s.pauses.Wait()
 }
 
-func (s *Service) setStopped(isStopped bool) {
+func (s *Service) setStopped(stopped bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.isStopped = isStopped; isStopped {
+	if s.stopped = stopped; stopped {
 		for _, o := range s.orders {
 			o.endCall(s.unavailable("berthd is shutting down"))
 		}
@@ -126,7 +126,7 @@ func (s *Service) mayBeOrdered(file string) bool {
 
 // findOrder needs mu.
 func (s *Service) findOrder(key orderKey) (*order, error) {
-	if o := s.orders[key]; o != nil && !s.isStopped {
+	if o := s.orders[key]; o != nil && !s.stopped {
 		return o, nil
 	}
 	return nil, s.unavailable("transfer isn't scheduled")

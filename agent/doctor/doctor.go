@@ -91,7 +91,7 @@ func (e *checker) all() []check {
 // Warnings runs the checks of one cost for berthd, and returns the problems for berth status. Warnings leaves out what
 // berthd reports to the cluster anyway: whether containerd answers, and the health of the GPUs.
 func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []model.StatusWarning) {
-	e := &checker{Host: h, Options: o, isInDaemon: true}
+	e := &checker{Host: h, Options: o, inDaemon: true}
 	for _, check := range e.all() {
 		if check.cost == cost {
 			check.run(ctx)
@@ -127,8 +127,8 @@ func severityOf(c model.Check) model.Severity {
 type checker struct {
 	Host
 	Options
-	isInDaemon bool // see Warnings
-	checks     []model.Check
+	inDaemon bool // see Warnings
+	checks   []model.Check
 }
 
 func (e *checker) ok(name, format string, args ...any) {

@@ -358,9 +358,9 @@ func wantInStatus(t *testing.T, checks map[string]model.Check, warnings []model.
 	}
 	for name, c := range checks {
 		kind, _, _ := strings.Cut(name, "-")
-		isKnown := knownToCluster[name] != "" || (kind == "share" || kind == "gpu") && knownToCluster[kind] != ""
-		isSameDisk := name == "disk-images" && has("disk-data")
-		if c.Status != model.CheckOK && !isKnown && !isSameDisk && !has(name) {
+		known := knownToCluster[name] != "" || (kind == "share" || kind == "gpu") && knownToCluster[kind] != ""
+		sameDisk := name == "disk-images" && has("disk-data")
+		if c.Status != model.CheckOK && !known && !sameDisk && !has(name) {
 			t.Errorf("berth status lacks %+v", c)
 		}
 	}

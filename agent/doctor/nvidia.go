@@ -41,7 +41,7 @@ func (e *checker) checkGPUs(ctx context.Context) {
 	e.ok("nvidia-driver", "NVIDIA driver %s is loaded", version)
 	e.checkDriverLibraries(version)
 	// These checks open all GPUs. In berthd, they would make the reset of a GPU fail, and pile up while the driver hangs.
-	if !e.isInDaemon {
+	if !e.inDaemon {
 		e.checkGPUHealth(ctx) // creates the device nodes, which many hosts lack after a boot
 		e.checkPersistence(ctx)
 	}
@@ -117,8 +117,8 @@ func (e *checker) checkPersistence(ctx context.Context) {
 func (e *checker) checkMissingDriver() {
 	found := 0
 	for _, dir := range e.glob("/sys/bus/pci/devices/*") {
-		isForVMs := e.exists("/sys/bus/pci/drivers/vfio-pci/" + filepath.Base(dir))
-		if !isForVMs && e.read(dir+"/vendor") == "0x10de" && strings.HasPrefix(e.read(dir+"/class"), "0x03") {
+		forVMs := e.exists("/sys/bus/pci/drivers/vfio-pci/" + filepath.Base(dir))
+		if !forVMs && e.read(dir+"/vendor") == "0x10de" && strings.HasPrefix(e.read(dir+"/class"), "0x03") {
 			found++
 		}
 	}

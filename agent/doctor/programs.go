@@ -43,7 +43,7 @@ func (e *checker) findRuntimeProgram(name string) string {
 
 func (e *checker) checkContainerd(ctx context.Context) {
 	program := e.findRuntimeProgram("containerd")
-	if !e.isInDaemon && !e.skipUnlessRoot("containerd") {
+	if !e.inDaemon && !e.skipUnlessRoot("containerd") {
 		e.checkContainerdSocket(ctx, program)
 	}
 	if program == "" {

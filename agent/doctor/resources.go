@@ -53,7 +53,7 @@ func (e *checker) checkDisks(context.Context) {
 	}
 	root := e.containerdRoot()
 	if images := e.checkDiskSpace("disk-images", root); images != nil {
-		if e.isInDaemon && hasDataProblem && data != nil && images.Device == data.Device {
+		if e.inDaemon && hasDataProblem && data != nil && images.Device == data.Device {
 			e.checks = e.checks[:len(e.checks)-1] // one disk gets one warning
 		}
 		if slices.Contains(append(networkTypes, "overlay"), images.Type) {
@@ -177,7 +177,7 @@ func (e *checker) checkClock(context.Context) {
 		e.warn("clock", "", "can't check clock synchronization: %v", err)
 	case c.isTrusted():
 		e.ok("clock", "synchronized (max error %v)", words.Duration(c.MaxError))
-	case e.isInDaemon && e.hasBootedWithin(clockSyncTime):
+	case e.inDaemon && e.hasBootedWithin(clockSyncTime):
 	default:
 		e.warn("clock", "apt install chrony (or systemd-timesyncd), then check chronyc tracking or timedatectl",
 			"clock isn't synchronized: log timestamps may be wrong, and a server whose clock is off by 1s can't remain the leader")

@@ -73,11 +73,11 @@ func (s *Server) ReserveSpace(id string) error {
 // lock locks the volume. lock waits up to lockTimeout until the last run has released the volume.
 func (s *Server) lock(c *container) error {
 	var owner string
-	isLocked := retry.Poll(c.ctx, lockInterval, lockTimeout, func() bool {
+	locked := retry.Poll(c.ctx, lockInterval, lockTimeout, func() bool {
 		owner = s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume))
 		return owner == ""
 	})
-	if !isLocked {
+	if !locked {
 		return model.Errorf(model.CodeConflict, "volume for instance %s is in use by %s", c.disk.Name, owner).Advise("Try again later")
 	}
 	return nil
@@ -131,7 +131,7 @@ func (s *Server) remove(c *container) {
 	for s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume)) == "" {
 		ctx, cancel := context.WithTimeout(base, removeTimeout)
 		var err error
-		if c.isNeeded.Load() {
+		if c.needed.Load() {
 			err = s.deleteContainer(ctx, c.id)
 		}
 		if s.isStopping() { // a report would be lost now; the next agent finds the mount, and reports the change of the volume

@@ -42,12 +42,12 @@ func TestUnknownOwnersShareNoLimit(t *testing.T) {
 }
 
 func TestLimitOfTheNode(t *testing.T) {
-	for count, isRefused := range map[int]bool{maxContainers - 1: false, maxContainers: true} {
+	for count, refused := range map[int]bool{maxContainers - 1: false, maxContainers: true} {
 		s := New(Config{})
 		for i := range count {
 			s.containers[strconv.Itoa(i)] = &container{disk: model.StoredDisk{Workspace: "other"}}
 		}
-		if _, err := s.makeRoom(&model.StoredDisk{Workspace: "w"}); (err != nil) != isRefused {
+		if _, err := s.makeRoom(&model.StoredDisk{Workspace: "w"}); (err != nil) != refused {
 			t.Errorf("beside %d containers: %v", count, err)
 		}
 	}

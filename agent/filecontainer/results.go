@@ -60,8 +60,8 @@ func (s *Server) ReadResults(ctx context.Context, id, path string, read func(con
 		return errTooManyReads
 	}
 	if disk := s.postponedDisk(id); disk != nil {
-		isPacked, err := s.cfg.Packs.Read(disk.Volume, func(t *resultfiles.Tree) error { return read(ctx, t) })
-		if isPacked {
+		packed, err := s.cfg.Packs.Read(disk.Volume, func(t *resultfiles.Tree) error { return read(ctx, t) })
+		if packed {
 			return explainRead(ctx, err)
 		}
 	}
@@ -70,7 +70,7 @@ func (s *Server) ReadResults(ctx context.Context, id, path string, read func(con
 		return err
 	}
 	return s.request(ctx, c, func(ctx context.Context) error {
-		if c.isNeeded.Load() { // the container may be changing the files
+		if c.needed.Load() { // the container may be changing the files
 			return resultfiles.ErrNeedsContainer
 		}
 		tree, err := c.results()

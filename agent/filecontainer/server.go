@@ -102,8 +102,8 @@ type container struct {
 	started chan struct{} // closed when the container is running, or ctx has ended
 	gone    chan struct{} // closed when the container is deleted and the volume is unlocked
 
-	isNeeded   atomic.Bool   // a request has asked for the container, not just the mounted volume
-	wake       chan struct{} // tells serve about isNeeded
+	needed     atomic.Bool   // a request has asked for the container, not just the mounted volume
+	wake       chan struct{} // tells serve about needed
 	unanswered atomic.Int32  // calls of open, minus the requests that ReadResults has answered
 	results    func() (*resultfiles.Tree, error)
 
@@ -237,8 +237,8 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, e
 			"node %s is already copying files for too many stopped instances (max %d %s)", s.cfg.Node, limit, whose).
 			Advise("Try again when another copy finishes")
 	}
-	isDone := unused.opening == 0 && unused.unanswered.Load() <= 0 && !unused.isNeeded.Load()
-	if left := minOpenTime - unused.unusedFor(); left > 0 && !isDone {
+	done := unused.opening == 0 && unused.unanswered.Load() <= 0 && !unused.needed.Load()
+	if left := minOpenTime - unused.unusedFor(); left > 0 && !done {
 		timeout := make(chan struct{})
 		time.AfterFunc(left, func() { close(timeout) })
 		return timeout, nil
@@ -278,7 +278,7 @@ func (s *Server) serve(c *container) {
 		c.end(err)
 	}
 	close(c.opened)
-	for s.endIfIdle(c); c.ctx.Err() == nil && !c.isNeeded.Load(); s.endIfIdle(c) {
+	for s.endIfIdle(c); c.ctx.Err() == nil && !c.needed.Load(); s.endIfIdle(c) {
 		retry.Sleep(c.ctx, idleTime, c.wake)
 	}
 	if c.ctx.Err() == nil {
@@ -320,7 +320,7 @@ func (s *Server) Use(ctx context.Context, id string, work func(context.Context) 
 	s.mu.Lock()
 	c.opening++
 	s.mu.Unlock()
-	c.isNeeded.Store(true)
+	c.needed.Store(true)
 	retry.Notify(c.wake)
 	if err := s.await(ctx, c, c.started); err != nil {
 		return err

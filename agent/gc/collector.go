@@ -176,9 +176,9 @@ func (c *Collector) Run(ctx context.Context) {
 				nextSweep = c.Boottime() + Interval
 			}
 			now := c.Boottime()
-			if isUrgent := c.imagesDue.Swap(false); isUrgent || lastImages == 0 || now >= lastImages+ImageInterval {
+			if urgent := c.imagesDue.Swap(false); urgent || lastImages == 0 || now >= lastImages+ImageInterval {
 				lastImages = now
-				c.removeImages(ctx, orders.PinnedImages, isUrgent)
+				c.removeImages(ctx, orders.PinnedImages, urgent)
 				c.layersDue.Store(true)
 			}
 			if c.layersDue.Swap(false) {

@@ -29,14 +29,14 @@ type ImagePolicy struct {
 }
 
 // removeImages frees space on the disk of the images. A new run that needs a removed image pulls it again. The registry
-// may have dropped a pinned image, so these go only if the lack of space holds up work (isUrgent) and no others are left.
-func (c *Collector) removeImages(ctx context.Context, pinned []string, isUrgent bool) {
+// may have dropped a pinned image, so these go only if the lack of space holds up work (urgent) and no others are left.
+func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bool) {
 	c.images.Policy = c.limits.Load().images
 	if c.images.Policy.High == 0 {
 		return
 	}
 	removed, err := c.images.RunOnce(ctx, time.Now(), func(i runtime.Image) bool { return c.Runs.UsesImage(i) || slices.Contains(pinned, i.Digest) })
-	if isUrgent && len(pinned) > 0 && len(removed) == 0 && err == nil {
+	if urgent && len(pinned) > 0 && len(removed) == 0 && err == nil {
 		removed, err = c.images.RunOnce(ctx, time.Now(), c.Runs.UsesImage)
 	}
 	if err != nil {
@@ -120,9 +120,9 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 	if high <= 0 {
 		return nil
 	}
-	isFull := percent(disk) > float64(high)
+	full := percent(disk) > float64(high)
 	low = min(low, high)
-	if !isFull {
+	if !full {
 		low = 100 // only the number of images counts
 	}
 	stays := map[string]bool{} // by digest
@@ -143,7 +143,7 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 		}
 	}
 	slices.SortFunc(candidates, func(a, b imageUse) int {
-		if order := cmp.Compare(a.Size, b.Size); order != 0 && !isFull {
+		if order := cmp.Compare(a.Size, b.Size); order != 0 && !full {
 			return order
 		}
 		return cmp.Or(latest[a.Digest].Compare(latest[b.Digest]), strings.Compare(a.Digest, b.Digest), strings.Compare(a.Reference, b.Reference))
@@ -211,13 +211,13 @@ func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(
 	}
 	uses := c.recordUse(images, now, inUse)
 	var layersErr error // images are removed nevertheless
-	for high, isFull := c.Policy.High, false; ; {
+	for high, full := c.Policy.High, false; ; {
 		disk, err := c.Store.ImageDisk(ctx)
 		if err != nil {
 			return removed, fmt.Errorf("read image disk usage: %w", err)
 		}
-		if !isFull && high > 0 && percent(disk) > float64(high) {
-			isFull, high = true, max(min(c.Policy.Low, high), 1) // remove down to Low
+		if !full && high > 0 && percent(disk) > float64(high) {
+			full, high = true, max(min(c.Policy.Low, high), 1) // remove down to Low
 			if layersErr = errors.Join(c.Store.RemoveUnfinishedPulls(ctx), c.Store.DiscardLayers(ctx)); layersErr != nil {
 				layersErr = fmt.Errorf("remove unused layers: %w", layersErr)
 			}

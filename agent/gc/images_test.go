@@ -132,9 +132,9 @@ func TestImageCollector(t *testing.T) {
 // ever.
 func TestImagesPulledInAdvance(t *testing.T) {
 	for _, test := range []struct {
-		isUsed    bool
-		passed    time.Duration
-		isRemoved bool
+		used    bool
+		passed  time.Duration
+		removed bool
 	}{{false, maxWaitForUse - time.Hour, false}, {false, maxWaitForUse, true}, {true, time.Hour, true}} {
 		store := runtimetest.New()
 		const reference = "registry.test/a:1"
@@ -144,12 +144,12 @@ func TestImagesPulledInAdvance(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := &imageCollector{Store: store, Policy: ImagePolicy{High: 85, Low: 75}}
-		if _, err := c.RunOnce(t.Context(), image.Pulled, func(runtime.Image) bool { return test.isUsed }); err != nil {
+		if _, err := c.RunOnce(t.Context(), image.Pulled, func(runtime.Image) bool { return test.used }); err != nil {
 			t.Fatal(err)
 		}
 		store.SetImageDisk(runtime.DiskUse{Used: 90, Total: 100})
 		removed, err := c.RunOnce(t.Context(), image.Pulled.Add(test.passed), func(runtime.Image) bool { return false })
-		if err != nil || (len(removed) == 1) != test.isRemoved {
+		if err != nil || (len(removed) == 1) != test.removed {
 			t.Errorf("%+v: removed %v, %v", test, removed, err)
 		}
 	}

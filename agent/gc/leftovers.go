@@ -44,7 +44,7 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 	maps.DeleteFunc(c.temporaryDisks, func(id string, _ bool) bool { return c.releaseIfUnused(ctx, id, c.Volumes.Remove) })
 }
 
-func (c *Collector) releaseIfUnused(ctx context.Context, volume string, release func(context.Context, string) error) (isReleased bool) {
+func (c *Collector) releaseIfUnused(ctx context.Context, volume string, release func(context.Context, string) error) (released bool) {
 	if c.Locks.TryLock(leftoverTask, locks.Volume(volume)) != "" {
 		return false
 	}

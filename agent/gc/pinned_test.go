@@ -28,10 +28,10 @@ func TestPinnedImagesGoLast(t *testing.T) {
 	c := New(Config{Runtime: fake, Runs: withoutRuns{}, Log: slog.New(slog.DiscardHandler), Images: ImagePolicy{High: 85, Low: 75},
 		ImagesChanged: func(context.Context) {}})
 	for i, step := range []struct {
-		isUrgent bool
-		left     int
+		urgent bool
+		left   int
 	}{{true, 1}, {false, 1}, {true, 0}} {
-		c.removeImages(t.Context(), []string{pinned}, step.isUrgent)
+		c.removeImages(t.Context(), []string{pinned}, step.urgent)
 		if left, _ := fake.Images(t.Context()); len(left) != step.left || len(left) == 1 && left[0].Digest != pinned {
 			t.Errorf("step %d leaves %v", i, left)
 		}

@@ -103,7 +103,7 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (mode
 
 // trimMounted carries out an order for the volume that is mounted at dir. The cluster deletes a volume
 // that is reported as empty.
-func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir string) (isEmpty bool, err error) {
+func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir string) (empty bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, err

@@ -32,8 +32,8 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 	}
 	order := model.TrimOrder{Volume: "v", DeletesData: true}
 	for range 2 {
-		if isEmpty, err := c.trimMounted(t.Context(), order, dir); isEmpty || err != nil {
-			t.Fatalf("a volume with results is empty: %v, %v", isEmpty, err)
+		if empty, err := c.trimMounted(t.Context(), order, dir); empty || err != nil {
+			t.Fatalf("a volume with results is empty: %v, %v", empty, err)
 		}
 	}
 	if left, err := os.ReadDir(dir); len(left) != 1 {
@@ -42,8 +42,8 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 	if err := errors.Join(os.Remove(filepath.Join(host, "other/file")), os.Remove(filepath.Join(dir, "results/model"))); err != nil {
 		t.Fatalf("the trim has deleted too much: %v", err)
 	}
-	if isEmpty, err := c.trimMounted(t.Context(), order, dir); !isEmpty || err != nil {
-		t.Errorf("a volume without results is empty: %v, %v", isEmpty, err)
+	if empty, err := c.trimMounted(t.Context(), order, dir); !empty || err != nil {
+		t.Errorf("a volume without results is empty: %v, %v", empty, err)
 	}
 }
 
@@ -54,8 +54,8 @@ func TestVolumeWithCodeIsNotEmpty(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, deletesData := range []bool{false, true} {
-		if isEmpty, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v", DeletesData: deletesData}, dir); isEmpty != deletesData || err != nil {
-			t.Errorf("with DeletesData %v, the volume is empty: %v, %v", deletesData, isEmpty, err)
+		if empty, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v", DeletesData: deletesData}, dir); empty != deletesData || err != nil {
+			t.Errorf("with DeletesData %v, the volume is empty: %v, %v", deletesData, empty, err)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func TestMissingVolumeIsNotEmpty(t *testing.T) {
 // The empty directory below a mount doesn't count as a volume without results.
 func TestTrimOfUnmountedVolume(t *testing.T) {
 	c := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v"}}}})
-	if isEmpty, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v"}, t.TempDir()); isEmpty || err == nil {
-		t.Errorf("the volume is empty: %v, %v", isEmpty, err)
+	if empty, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v"}, t.TempDir()); empty || err == nil {
+		t.Errorf("the volume is empty: %v, %v", empty, err)
 	}
 }

@@ -103,10 +103,10 @@ func TestLimits(t *testing.T) {
 }
 
 func TestLimitsOfTheSignal(t *testing.T) {
-	for signal, isValid := range map[int]bool{-1: false, 0: true, maxSignal: true, maxSignal + 1: false} {
+	for signal, valid := range map[int]bool{-1: false, 0: true, maxSignal: true, maxSignal + 1: false} {
 		d := later("r")
 		d.Signal = signal
-		if err := d.Check(); (err == nil) != isValid {
+		if err := d.Check(); (err == nil) != valid {
 			t.Errorf("signal %d: %v", signal, err)
 		}
 	}

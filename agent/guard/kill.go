@@ -44,18 +44,18 @@ func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is
 func (hostProcesses) killCgroups(dirs []string) (cgroupState, error) {
 	var errs []error
 	var existing []string
-	isEmpty := true
+	empty := true
 	for _, dir := range dirs {
 		switch pids, err := pidsBelow(dir); {
 		case isGone(err):
 		case err != nil: // the cgroup may have processes
-			errs, isEmpty = append(errs, err), false
+			errs, empty = append(errs, err), false
 		default:
-			existing, isEmpty = append(existing, dir), isEmpty && len(pids) == 0
+			existing, empty = append(existing, dir), empty && len(pids) == 0
 		}
 	}
 	switch {
-	case !isEmpty:
+	case !empty:
 		return processesRemain, errors.Join(append(errs, signalAll(existing))...)
 	case len(existing) > 0:
 		return cgroupsEmpty, nil

@@ -240,9 +240,9 @@ func TestSlowClient(t *testing.T) {
 
 func TestLengthOfTheSocket(t *testing.T) {
 	dir := t.TempDir()
-	for n, isValid := range map[int]bool{maxSocketPath: true, maxSocketPath + 1: false} {
+	for n, valid := range map[int]bool{maxSocketPath: true, maxSocketPath + 1: false} {
 		l, err := listen(filepath.Join(dir, strings.Repeat("s", n-len(dir)-1)))
-		if (err == nil) != isValid {
+		if (err == nil) != valid {
 			t.Errorf("a path of %d bytes: %v", n, err)
 		}
 		if l != nil {

@@ -103,14 +103,14 @@ func (t *deadlineTable) kill(r *runTimer, e *Entry, delay time.Duration) (pause,
 
 // setEmptied records whether all processes of the run are gone. New processes reset
 // the time.
-func (t *deadlineTable) setEmptied(r *runTimer, isEmpty bool) {
+func (t *deadlineTable) setEmptied(r *runTimer, empty bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if isEmpty == (r.entry.Emptied != 0) {
+	if empty == (r.entry.Emptied != 0) {
 		return
 	}
 	r.entry.Emptied = 0
-	if isEmpty {
+	if empty {
 		r.entry.Emptied = t.now()
 		t.log.Info("all run processes exited", "run", r.entry.Run, "took_ms", r.entry.Emptied-r.entry.Killed)
 	}

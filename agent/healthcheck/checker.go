@@ -39,11 +39,11 @@ type Config struct {
 
 // Checker runs one test at a time.
 type Checker struct {
-	cfg    Config
-	isBusy atomic.Bool
-	// isStuck reports that the container couldn't be removed, as when a process hangs in the driver. Only the next test
+	cfg  Config
+	busy atomic.Bool
+	// stuck reports that the container couldn't be removed, as when a process hangs in the driver. Only the next test
 	// tries again.
-	isStuck atomic.Bool
+	stuck atomic.Bool
 }
 
 // New returns a Checker.
@@ -53,10 +53,10 @@ func New(cfg Config) *Checker { return &Checker{cfg: cfg} }
 // 0: none. numaNodes has the NUMA nodes of the devices. After an error the devices weren't tested. The container is gone
 // when Run returns, unless a process hangs in the driver. The results are valid in that case too.
 func (v *Checker) Run(ctx context.Context, devices []string, numaNodes []int, load time.Duration) (results map[string]gpu.HealthCheck, err error) {
-	if !v.isBusy.CompareAndSwap(false, true) {
+	if !v.busy.CompareAndSwap(false, true) {
 		return nil, errors.New("another health check is already running")
 	}
-	defer v.isBusy.Store(false)
+	defer v.busy.Store(false)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout+load)
 	defer cancel()
 	if err := v.remove(ctx); err != nil {
@@ -158,7 +158,7 @@ func (v *Checker) RemoveLeftover(ctx context.Context, list []runtime.Container) 
 	if at < 0 {
 		return list, nil
 	}
-	if !v.isBusy.Load() && !v.isStuck.Load() {
+	if !v.busy.Load() && !v.stuck.Load() {
 		if err := errors.Join(v.remove(ctx), v.removeImage(ctx)); err != nil {
 			return nil, err
 		}
@@ -170,7 +170,7 @@ func (v *Checker) RemoveLeftover(ctx context.Context, list []runtime.Container) 
 func (v *Checker) remove(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
-	defer func() { v.isStuck.Store(err != nil) }()
+	defer func() { v.stuck.Store(err != nil) }()
 	if _, err := v.cfg.Runtime.Inspect(ctx, ContainerID); errors.Is(err, runtime.ErrNotFound) {
 		return nil
 	}

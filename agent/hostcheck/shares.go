@@ -62,7 +62,7 @@ func (s *Shares) copyConfigured() []model.Share {
 // checkKey has all that the result of a check depends on, and the name of the share.
 type checkKey struct {
 	name, path string
-	isReadOnly bool
+	readOnly   bool
 }
 
 func keyOf(share model.Share) checkKey { return checkKey{share.Name, share.Path, share.ReadOnly} }
@@ -139,10 +139,10 @@ func (s *Shares) check(share model.Share) model.Share {
 // set stores the state of the shares, and reports a change.
 func (s *Shares) set(current []model.Share) {
 	s.mu.Lock()
-	isSame := slices.EqualFunc(s.current, current, func(x, y model.Share) bool { return reflect.DeepEqual(x, y) })
+	same := slices.EqualFunc(s.current, current, func(x, y model.Share) bool { return reflect.DeepEqual(x, y) })
 	s.current = current
 	s.mu.Unlock()
-	if isSame {
+	if same {
 		return
 	}
 	for _, share := range current {

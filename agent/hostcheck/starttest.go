@@ -34,19 +34,19 @@ const (
 type StartTest struct {
 	networks runtime.Networks
 	volumes  runtime.Volumes
-	isNeeded atomic.Bool
+	needed   atomic.Bool
 	fault    atomic.Pointer[model.Readiness] // nil: containers can start
 }
 
 // NewStartTest returns a StartTest whose first Run tests the host.
 func NewStartTest(networks runtime.Networks, volumes runtime.Volumes) *StartTest {
 	t := &StartTest{networks: networks, volumes: volumes}
-	t.isNeeded.Store(true)
+	t.needed.Store(true)
 	return t
 }
 
 // Require makes the next Run test the host.
-func (t *StartTest) Require() { t.isNeeded.Store(true) }
+func (t *StartTest) Require() { t.needed.Store(true) }
 
 // Fault returns why no container can start on this host, as reported to the cluster; nil: containers can start.
 func (t *StartTest) Fault() *model.Readiness { return t.fault.Load() }
@@ -55,7 +55,7 @@ func (t *StartTest) Fault() *model.Readiness { return t.fault.Load() }
 // test, and after Require. Without this test, a host on which no container can start would always look free, and the
 // scheduler would place most runs there.
 func (t *StartTest) Run(ctx context.Context) model.Readiness {
-	if !t.isNeeded.Swap(false) {
+	if !t.needed.Swap(false) {
 		return model.Readiness{Ready: true}
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTestTimeout)
@@ -70,7 +70,7 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 			Text: message.New("can't set up container networking: %v", err).Advise("New containers will start once this is fixed")}
 	}
 	if !readiness.Ready {
-		t.isNeeded.Store(true)
+		t.needed.Store(true)
 	}
 	return readiness
 }

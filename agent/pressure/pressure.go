@@ -59,7 +59,7 @@ func Watch(ctx context.Context, cfg Config) {
 
 // runState is what Watch remembers of a run. Times are on the boot clock.
 type runState struct {
-	isMeasured         bool
+	measured           bool
 	oomKills, refusals counter
 	message            string        // of the latest report; empty: no pressure
 	pause, nextReport  time.Duration // length and end of the pause after the latest report
@@ -83,10 +83,10 @@ func (c *counter) set(value int64, when string, now time.Duration) bool {
 // update returns the report that follows from a measurement; nil: the cluster is up to date, or the report must wait.
 func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure, now time.Duration) *model.RunReport {
 	reason, message := s.describe(a, measured, now)
-	if !s.isMeasured && reason == a.ResourcePressure { // an earlier daemon has reported the pressure, with the right time
+	if !s.measured && reason == a.ResourcePressure { // an earlier daemon has reported the pressure, with the right time
 		s.message = message
 	}
-	s.isMeasured = true
+	s.measured = true
 	if reason == a.ResourcePressure && message == s.message || now < s.nextReport {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (s *runState) describe(a *model.Assignment, measured runtime.ResourcePressu
 	var parts []string
 	add := func(partReason, text string) { reason, parts = cmp.Or(reason, partReason), append(parts, text) }
 	when := "earlier" // the counters may be older than this daemon
-	if s.isMeasured {
+	if s.measured {
 		when = "at " + words.ExactTime(time.Now())
 	}
 	if measured.Disk != runtime.DiskHasSpace {

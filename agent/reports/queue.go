@@ -72,9 +72,9 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 		err := send(ctx, batch)
 		switch {
 		case err == nil:
-			refused.note(&batch, false /* isRefused */)
+			refused.note(&batch, false /* refused */)
 		case IsRefusal(err):
-			refused.note(&batch, true /* isRefused */)
+			refused.note(&batch, true /* refused */)
 			err = sendParts(ctx, replaceRefused(batch), &refused, send)
 		}
 		if err == nil {
@@ -98,10 +98,10 @@ func sendParts(ctx context.Context, parts []model.Report, refused *refusals, sen
 	for len(parts) > 0 {
 		switch err := send(ctx, parts[0]); {
 		case err == nil:
-			refused.note(&parts[0], false /* isRefused */)
+			refused.note(&parts[0], false /* refused */)
 			parts = parts[1:]
 		case IsRefusal(err):
-			refused.note(&parts[0], true /* isRefused */)
+			refused.note(&parts[0], true /* refused */)
 			parts = append(replaceRefused(parts[0]), parts[1:]...)
 		case ctx.Err() != nil:
 			return err
@@ -126,9 +126,9 @@ func (q *Queue) takeBatch() (batch model.Report, last uint64, ok bool) {
 	if q.lastRecorded == q.lastAdded {
 		return model.Report{}, 0, false
 	}
-	var isComplete bool
-	batch, q.waiting, isComplete = model.DivideReport(q.waiting)
-	if !isComplete {
+	var complete bool
+	batch, q.waiting, complete = model.DivideReport(q.waiting)
+	if !complete {
 		return batch, q.lastRecorded, true
 	}
 	return batch, q.lastAdded, true

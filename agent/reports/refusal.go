@@ -21,29 +21,29 @@ func IsRefusal(err error) bool {
 // refusals tracks which parts of the node's state the cluster has refused.
 type refusals struct {
 	ready                    *model.Readiness // the latest readiness that the cluster has accepted
-	isNodeNotReady           bool             // the cluster has made the node not ready because of a refusal
+	nodeNotReady             bool             // the cluster has made the node not ready because of a refusal
 	lacksFacts, lacksDevices bool             // the cluster has refused the latest facts, or the latest devices
 }
 
 // note stores the outcome of a report.
-func (r *refusals) note(report *model.Report, isRefused bool) {
+func (r *refusals) note(report *model.Report, refused bool) {
 	if report.Facts != nil {
-		r.lacksFacts = isRefused
+		r.lacksFacts = refused
 	}
 	if report.Devices != nil {
-		r.lacksDevices = isRefused
+		r.lacksDevices = refused
 	}
-	if report.Ready != nil && !isRefused {
-		r.ready, r.isNodeNotReady = report.Ready, false
+	if report.Ready != nil && !refused {
+		r.ready, r.nodeNotReady = report.Ready, false
 	}
-	r.isNodeNotReady = r.isNodeNotReady || isRefused
+	r.nodeNotReady = r.nodeNotReady || refused
 }
 
 // takeReadiness returns the readiness to send again after a refusal has marked the node as not ready; nil: nothing is to
 // be sent. While the cluster lacks the facts or the devices, the node must stay not ready, because the cluster can't
 // place runs there correctly.
 func (r *refusals) takeReadiness() *model.Readiness {
-	if !r.isNodeNotReady || r.lacksFacts || r.lacksDevices {
+	if !r.nodeNotReady || r.lacksFacts || r.lacksDevices {
 		return nil
 	}
 	ready := r.ready

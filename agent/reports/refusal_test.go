@@ -19,7 +19,7 @@ type pickyCluster struct {
 	calls    int
 	refused  []model.Report
 	recorded model.Report
-	isReady  bool
+	ready    bool
 }
 
 func (c *pickyCluster) send(_ context.Context, report model.Report) error {
@@ -31,11 +31,11 @@ func (c *pickyCluster) send(_ context.Context, report model.Report) error {
 		return nil
 	}
 	if err := report.Validate(); err != nil {
-		c.refused, c.isReady = append(c.refused, report), false
+		c.refused, c.ready = append(c.refused, report), false
 		return err
 	}
 	if c.recorded = merge(c.recorded, report); report.Ready != nil {
-		c.isReady = report.Ready.Ready
+		c.ready = report.Ready.Ready
 	}
 	return nil
 }
@@ -50,8 +50,8 @@ func TestRefusedReport(t *testing.T) {
 		add := func(report model.Report, wantsReady bool) {
 			t.Helper()
 			q.Add(report)
-			if err := q.Flush(t.Context()); err != nil || c.isReady != wantsReady {
-				t.Errorf("%+v: ready %v, %v", report, c.isReady, err)
+			if err := q.Flush(t.Context()); err != nil || c.ready != wantsReady {
+				t.Errorf("%+v: ready %v, %v", report, c.ready, err)
 			}
 		}
 		add(model.Report{Ready: &model.Readiness{Ready: true}}, true)

@@ -69,7 +69,7 @@ func (p *Packs) Has(volume string) bool {
 }
 
 // Read calls read with a volume's packed results, if it has an intact pack.
-func (p *Packs) Read(volume string, read func(*resultfiles.Tree) error) (isPacked bool, _ error) {
+func (p *Packs) Read(volume string, read func(*resultfiles.Tree) error) (packed bool, _ error) {
 	file, err := os.Open(p.path(volume))
 	if err != nil {
 		return false, err

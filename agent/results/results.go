@@ -65,7 +65,7 @@ func (s *Store) Get(ctx context.Context, request jobmetrics.Request, dirs map[st
 	defer cancel()
 	for _, run := range request.Runs {
 		var summary jobmetrics.Summary
-		if dir, isLive := dirs[run]; isLive {
+		if dir, live := dirs[run]; live {
 			summary = s.readLive(ctx, run, dir).WithCurve(request.Curve)
 		}
 		// The saved summary is read last, because the run may have ended in the meantime.
@@ -147,14 +147,14 @@ func (s *Store) Forget(run string) {
 	delete(s.live, run)
 }
 
-func readMetrics(dir string, isFinished bool) (all jobmetrics.Summary) {
+func readMetrics(dir string, finished bool) (all jobmetrics.Summary) {
 	for _, name := range metricFiles {
 		file, info, err := tenantfiles.Open(dir, name)
 		if err != nil {
 			all.Merge(jobmetrics.Summary{Problem: explain(dir, name, err)})
 			continue
 		}
-		all.Merge(metricsfile.Read(name, pathless{file}, info.Size(), isFinished))
+		all.Merge(metricsfile.Read(name, pathless{file}, info.Size(), finished))
 		_ = file.Close() // nothing was written
 	}
 	return all

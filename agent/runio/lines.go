@@ -21,7 +21,7 @@ type lineWriter struct {
 	number    int    // of the current line, from 1
 	rest      []byte // a record that isn't complete
 	isMidLine bool   // the last record was partial
-	isSkipped bool   // the current line is older than since
+	skipped   bool   // the current line is older than since
 }
 
 func (l *lineWriter) Write(p []byte) (int, error) {
@@ -32,16 +32,16 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 		record := crilog.Parse(line)
 		if !l.isMidLine {
 			written := record.Time.Truncate(time.Millisecond) // as in the output
-			l.isSkipped = written.Before(l.since)
+			l.skipped = written.Before(l.since)
 			l.number++
-			if l.showNumbers && !l.isSkipped {
+			if l.showNumbers && !l.skipped {
 				out.WriteString(strconv.Itoa(l.number) + " ")
 			}
-			if l.showTimes && !l.isSkipped {
+			if l.showTimes && !l.skipped {
 				out.WriteString(written.Format(model.LogTimeLayout))
 			}
 		}
-		if !l.isSkipped {
+		if !l.skipped {
 			out.Write(record.Text)
 		}
 		l.isMidLine = record.IsPartial
@@ -57,7 +57,7 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 
 // endLine ends the current line, if it isn't complete.
 func (l *lineWriter) endLine() error {
-	wasShown := l.isMidLine && !l.isSkipped
+	wasShown := l.isMidLine && !l.skipped
 	l.isMidLine = false
 	if !wasShown {
 		return nil

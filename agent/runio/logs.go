@@ -51,20 +51,20 @@ func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
 	began := time.Now()
 	for lastActive := began; ; {
 		hasEnded := s.cfg.Runs.HasEnded(run) // checked before the read, so that the read includes the last output
-		isComplete := hasEnded && !s.cfg.Runs.HasLogWriter(run)
+		complete := hasEnded && !s.cfg.Runs.HasLogWriter(run)
 		n, err := log.copyNew()
 		if err != nil || ctx.Err() != nil {
 			return s.logError(ctx, errors.Join(err, ctx.Err()))
 		}
 		if n > 0 || !hasEnded {
 			lastActive = time.Now()
-		} else if isComplete || time.Since(lastActive) > logwriter.DrainTime {
+		} else if complete || time.Since(lastActive) > logwriter.DrainTime {
 			return nil
 		}
 		if hasEnded {
 			began = lastActive
 		}
-		if !isComplete {
+		if !complete {
 			retry.Sleep(ctx, min(firstPause+time.Since(began)/16, PollInterval), nil)
 		}
 	}

@@ -82,13 +82,13 @@ func (r *logReader) copyNew() (written int64, err error) {
 				return written, err
 			}
 		}
-		isRotated, err := r.isRotated() // checked before the read: a rotated file doesn't grow
+		rotated, err := r.isRotated() // checked before the read: a rotated file doesn't grow
 		if err != nil {
 			return written, err
 		}
 		n, err := io.Copy(&r.out, r.file)
 		written += n
-		if err != nil || !isRotated {
+		if err != nil || !rotated {
 			return written, err
 		}
 		if r.readUntil, err = lastRecordTime(r.file); err != nil {

@@ -157,7 +157,7 @@ func (m *Meter) measureRuns(ctx context.Context) {
 		current := map[string]cpuTime{}
 		for _, running := range m.cfg.Running() {
 			run := running.Run
-			if _, isMeasured := earlier[run]; !isMeasured {
+			if _, measured := earlier[run]; !measured {
 				earlier[run] = firstCPUTime(running.Started)
 			}
 			usage, err := m.cfg.Usage(ctx, run)
@@ -174,7 +174,7 @@ func (m *Meter) measureRuns(ctx context.Context) {
 			}
 		}
 		for run := range earlier {
-			if _, isRunning := current[run]; !isRunning {
+			if _, running := current[run]; !running {
 				m.store.Remove(run)
 				m.writes.Delete(run)
 			}
@@ -246,7 +246,7 @@ func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]flo
 			out[to] = sums[from]
 		}
 	}
-	if sum, isKnown := out[model.RunGPUUtilization]; isKnown {
+	if sum, known := out[model.RunGPUUtilization]; known {
 		out[model.RunGPUUtilization] = roundToMilli(sum / float64(len(devices)))
 	}
 	return out

@@ -78,7 +78,7 @@ type API struct {
 	// FindWorkspace returns the workspace that a request addresses.
 	FindWorkspace func(r *http.Request, caller Principal) (*model.Workspace, error)
 	// ExpectedStart returns when a queued run is expected to start, or the zero time if that's unknown.
-	ExpectedStart func(view state.View, run string) (at time.Time, isQueued bool)
+	ExpectedStart func(view state.View, run string) (at time.Time, queued bool)
 	// ObserveServiceRequest is called once a request that can wake a service is delivered, refused or canceled. It may be nil.
 	ObserveServiceRequest func(result string, held time.Duration)
 	// StartPath returns the path of a port's page, with the secrets that the caller may see.

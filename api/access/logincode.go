@@ -38,7 +38,7 @@ func (l *loginCodes) use(c *loginCode, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.used, func(_ string, expiresAt time.Time) bool { return !expiresAt.After(now) })
-	if _, isUsed := l.used[c.ID]; isUsed {
+	if _, used := l.used[c.ID]; used {
 		return false
 	}
 	l.used[c.ID] = c.ExpiresAt

@@ -79,9 +79,9 @@ func (g *Gate) finishProviderLogin(w http.ResponseWriter, r *http.Request) {
 
 func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err error) {
 	query := r.URL.Query()
-	isValid := g.openCookie(r, loginCookie, flowPurpose, &flow) && flow.ExpiresAt.After(g.api.Now())
+	valid := g.openCookie(r, loginCookie, flowPurpose, &flow) && flow.ExpiresAt.After(g.api.Now())
 	switch {
-	case !isValid || subtle.ConstantTimeCompare([]byte(flow.State), []byte(query.Get("state"))) != 1:
+	case !valid || subtle.ConstantTimeCompare([]byte(flow.State), []byte(query.Get("state"))) != 1:
 		return flow, s, model.Errorf(model.CodeUnauthorized,
 			"sign-in took longer than %s or was started in another browser", words.Duration(flowTime)).
 			Advise("Sign in again at %s%s", originOf(r), uiPath)

@@ -42,8 +42,8 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 	}
 	g.cancelAt(ctx, login.ExpiresAt, cancel)
 	hasRights := func(v state.View) bool {
-		isKeyValid := caller.Key == "" || isSameKey(key, v.Key(caller.Key))
-		return isKeyValid && !caller.hasLostRun(v) && login.checkEnded(v, caller) == nil && isAllowed(v, caller)
+		keyValid := caller.Key == "" || isSameKey(key, v.Key(caller.Key))
+		return keyValid && !caller.hasLostRun(v) && login.checkEnded(v, caller) == nil && isAllowed(v, caller)
 	}
 	topics := append([]state.Topic{state.TopicMembers, state.TopicKeys, state.TopicRemovals, state.TopicSignOuts}, further...)
 	if caller.Run != "" {

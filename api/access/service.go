@@ -238,16 +238,16 @@ func (h *heldRequest) wake(ctx context.Context, v state.View, inst *model.Instan
 
 // checkQueue fails if a queued run isn't expected to start while the request can wait. The run stays queued.
 func (h *heldRequest) checkQueue(v state.View, inst *model.Instance, run *model.Run) error {
-	isUndecided := run.Reason == model.ReasonWaitingForPlacement || run.Reason == model.ReasonWaitingForKeptPlace
-	if run.Phase != model.PhasePending || isUndecided || run.IsReclaiming() || time.Now().Before(h.nextForecast) {
+	undecided := run.Reason == model.ReasonWaitingForPlacement || run.Reason == model.ReasonWaitingForKeptPlace
+	if run.Phase != model.PhasePending || undecided || run.IsReclaiming() || time.Now().Before(h.nextForecast) {
 		return nil
 	}
 	g := h.gate
 	h.nextForecast = time.Now().Add(recheckInterval)
 	_, err, _ := g.flights.Do(run.ID, func() (any, error) {
-		start, isQueued := g.api.ExpectedStart(v, run.ID)
+		start, queued := g.api.ExpectedStart(v, run.ID)
 		wait, when := start.Sub(g.api.Now()), "its start time is unknown"
-		if !isQueued || !start.IsZero() && wait < maxHold || v.MayGetRoomSoon(run) {
+		if !queued || !start.IsZero() && wait < maxHold || v.MayGetRoomSoon(run) {
 			return nil, nil
 		} else if !start.IsZero() {
 			when = "it's expected to start in " + words.RoughDuration(wait)

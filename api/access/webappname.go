@@ -65,7 +65,7 @@ func (g *Gate) webAppNameOf(r *http.Request) (webAppName, bool) {
 	if !ok || domain == "" {
 		return webAppName{}, false
 	}
-	if n, isValid := parseWebAppName(label); isValid {
+	if n, valid := parseWebAppName(label); valid {
 		return n, true
 	}
 	return webAppName{label: label}, true // leads to no instance

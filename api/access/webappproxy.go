@@ -166,8 +166,8 @@ func isWebSocket(r *http.Request) bool {
 
 // refuseProgram sends an error as JSON. Without X-Should-Retry, OpenAI's clients would repeat a 409 or a 502.
 func (g *Gate) refuseProgram(w http.ResponseWriter, r *http.Request, err error) {
-	_, isFinal := errors.AsType[*FinalError](err)
-	if code := model.CodeOf(err); isFinal || code != model.CodeUnavailable && code != model.CodeTooManyRequests {
+	_, final := errors.AsType[*FinalError](err)
+	if code := model.CodeOf(err); final || code != model.CodeUnavailable && code != model.CodeTooManyRequests {
 		w.Header().Set("X-Should-Retry", "false")
 	}
 	g.api.WriteError(w, r, err)

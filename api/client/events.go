@@ -44,8 +44,8 @@ func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[mode
 			if opened {
 				connected = time.Now()
 			}
-			isFinal := model.CodeOf(err) != model.CodeUnavailable || time.Since(connected) > reconnectTime
-			if err != nil && isFinal || ctx.Err() != nil || !retry.Sleep(ctx, reconnectPause, nil) {
+			final := model.CodeOf(err) != model.CodeUnavailable || time.Since(connected) > reconnectTime
+			if err != nil && final || ctx.Err() != nil || !retry.Sleep(ctx, reconnectPause, nil) {
 				yield(model.Event{}, cmp.Or(ctx.Err(), err))
 				return
 			}

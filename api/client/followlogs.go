@@ -26,9 +26,9 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 			lostAt = time.Now()
 		}
 		wasNeverConnected := isFirst && !opened
-		isOverdue := wasNeverConnected || time.Since(lostAt) > reconnectTime
-		isFinal := model.CodeOf(err) != model.CodeUnavailable || isOverdue && (o.ShouldRetry == nil || !o.ShouldRetry(err))
-		if isFinal || !retry.Sleep(ctx, reconnectPause, nil) {
+		overdue := wasNeverConnected || time.Since(lostAt) > reconnectTime
+		final := model.CodeOf(err) != model.CodeUnavailable || overdue && (o.ShouldRetry == nil || !o.ShouldRetry(err))
+		if final || !retry.Sleep(ctx, reconnectPause, nil) {
 			return err
 		}
 		out.reconnect()
@@ -54,10 +54,10 @@ type resumableLog struct {
 	w         io.Writer
 	showTimes bool
 
-	at       logPosition
-	resume   logPosition // the end of the output that came over earlier connections; no time: all output is new
-	prefix   []byte      // the part of the next line's time that has arrived
-	isInLine bool        // the time of the current line has arrived, but not the end of the line
+	at     logPosition
+	resume logPosition // the end of the output that came over earlier connections; no time: all output is new
+	prefix []byte      // the part of the next line's time that has arrived
+	inLine bool        // the time of the current line has arrived, but not the end of the line
 }
 
 // reconnect prepares for a new connection, on which the server repeats all lines with the last timestamp.
@@ -65,13 +65,13 @@ func (l *resumableLog) reconnect() {
 	if l.resume.time == "" {
 		l.resume = l.at
 	}
-	l.at, l.prefix, l.isInLine = logPosition{}, nil, false
+	l.at, l.prefix, l.inLine = logPosition{}, nil, false
 }
 
 func (l *resumableLog) Write(p []byte) (int, error) {
 	var out bytes.Buffer
 	for rest := p; len(rest) > 0; {
-		if !l.isInLine { // collect the timestamp, which may arrive in pieces
+		if !l.inLine { // collect the timestamp, which may arrive in pieces
 			n := min(logTimeWidth-len(l.prefix), len(rest))
 			l.prefix, rest = append(l.prefix, rest[:n]...), rest[n:]
 			if len(l.prefix) == logTimeWidth {
@@ -80,8 +80,8 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 			continue
 		}
 		end := bytes.IndexByte(rest, '\n') + 1
-		l.isInLine = end == 0
-		if l.isInLine {
+		l.inLine = end == 0
+		if l.inLine {
 			end = len(rest)
 		}
 		repeated := l.repeatedBytes()
@@ -108,7 +108,7 @@ func (l *resumableLog) beginLine() {
 	}
 	l.at.line++
 	l.at.bytes = 0
-	l.isInLine = true
+	l.inLine = true
 	l.prefix = l.prefix[:0]
 }
 

@@ -37,7 +37,7 @@ type request struct {
 	method     string
 	path       string // below /berth/v1
 	isRootPath bool   // path is below the server's root, not below /berth/v1
-	isHarmless bool   // a repetition does no harm, so the request has no Idempotency-Key and needs no leader to store one
+	harmless   bool   // a repetition does no harm, so the request has no Idempotency-Key and needs no leader to store one
 	isDownload bool
 	query      params
 	header     http.Header
@@ -164,7 +164,7 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 		h.Set("Content-Type", "application/octet-stream")
 		h.Set("Expect", "100-continue") // the daemon can reject the request before gigabytes are sent
 	}
-	if r.method != http.MethodGet && r.stream == nil && !r.isHarmless {
+	if r.method != http.MethodGet && r.stream == nil && !r.harmless {
 		key, ok := ctx.Value(idempotencyKey{}).(string)
 		if !ok {
 			key = rand.Text()

@@ -261,8 +261,8 @@ func TestAuthority(t *testing.T) {
 				}
 				continue
 			case "drain": // the key has the name of an owner, but none of the owner's rights
-				if isPermitted := slices.Contains(drainerRoutes, route); isPermitted != (a.Status == 200) ||
-					!isPermitted && a.Status != 403 || strings.Contains(string(a.Body), w.ids["runs"]) {
+				if permitted := slices.Contains(drainerRoutes, route); permitted != (a.Status == 200) ||
+					!permitted && a.Status != 403 || strings.Contains(string(a.Body), w.ids["runs"]) {
 					t.Errorf("%s by a drain key: %d %s", route, a.Status, a.Body)
 				}
 				continue

@@ -51,16 +51,16 @@ func TestReadOnlyKeysGetNoContents(t *testing.T) {
 			return a.Status, string(a.Body)
 		}
 		status, body := send("metadata")
-		isRefused := method != "GET" || slices.Contains(routesWithContents, path)
+		refused := method != "GET" || slices.Contains(routesWithContents, path)
 		// Status 503 means that the handler has asked the node, which isn't there. Only the readings of a node are metadata.
 		asksNode := status == 503 && !strings.HasSuffix(path, "/utilization") && !strings.HasSuffix(path, "/devices/{uuid}/metrics") &&
 			!strings.HasSuffix(path, "/devices/metrics") && !strings.HasSuffix(path, "/runs/metrics")
-		if (status == 403) != isRefused || asksNode || strings.Contains(body, word) || strings.Contains(body, token) {
+		if (status == 403) != refused || asksNode || strings.Contains(body, word) || strings.Contains(body, token) {
 			t.Errorf("%s with a key for metadata: %d %.500s", route, status, body)
 		}
 		status, body = send("contents")
-		isRefused = method != "GET" || strings.HasSuffix(path, "/exec") || strings.HasSuffix(path, "/forward")
-		if (status == 403) != isRefused || strings.Contains(body, token) {
+		refused = method != "GET" || strings.HasSuffix(path, "/exec") || strings.HasSuffix(path, "/forward")
+		if (status == 403) != refused || strings.Contains(body, token) {
 			t.Errorf("%s with a key for contents: %d %.500s", route, status, body)
 		}
 		routesWithWord += min(1, strings.Count(body, word))

@@ -196,8 +196,8 @@ func TestExalsiusAsPublished(t *testing.T) {
 					operation := method + " " + path
 					name := operation + " " + status
 					_, isUnserved := unserved[operation]
-					_, isImpossible := unserved[name]
-					if !seen[name] && !isUnserved && !isImpossible {
+					_, impossible := unserved[name]
+					if !seen[name] && !isUnserved && !impossible {
 						t.Errorf("%s: %s was never given", doc.Info.Version, name)
 					}
 				}

@@ -56,8 +56,8 @@ func (r *teamsRig) want(a testResponse, what string, status int, parts ...string
 	r.T.Helper()
 	isRight := a.Status == status
 	for _, part := range parts {
-		text, isAbsent := strings.CutPrefix(r.expand(part), "!")
-		isRight = isRight && strings.Contains(string(a.Body), text) != isAbsent
+		text, absent := strings.CutPrefix(r.expand(part), "!")
+		isRight = isRight && strings.Contains(string(a.Body), text) != absent
 	}
 	if !isRight {
 		r.T.Errorf("%s: %d %s, want %d with %q", what, a.Status, a.Body, status, parts)

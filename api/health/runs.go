@@ -24,8 +24,8 @@ const (
 // hasStartFailed reports whether a run has recently failed to start, or its node tries the start again.
 func hasStartFailed(run *model.Run, now time.Time) bool {
 	hasFailed := run.Phase == model.PhaseFailed && now.Sub(run.Times.Ended) < startFailureWindow
-	isRetried := run.Phase.IsActive() && run.Times.Running.IsZero()
-	return (hasFailed || isRetried) && model.IsStartFailure(run.Reason)
+	retried := run.Phase.IsActive() && run.Times.Running.IsZero()
+	return (hasFailed || retried) && model.IsStartFailure(run.Reason)
 }
 
 // checkRuns finds nodes where starts fail, runs that have run longer than the budgets had paid for, and runs that have

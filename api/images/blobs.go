@@ -38,8 +38,8 @@ type blobLister struct {
 }
 
 // list returns a document and the blobs below it. An archive may lack some platforms of an index, in whole or in part, so
-// with isOptional the error is CodeNotFound unless the node has all blobs.
-func (l *blobLister) list(ctx context.Context, document digest.Digest, isOptional bool) ([]model.ImageBlob, error) {
+// with optional the error is CodeNotFound unless the node has all blobs.
+func (l *blobLister) list(ctx context.Context, document digest.Digest, optional bool) ([]model.ImageBlob, error) {
 	text, err := l.readDocument(ctx, document)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, isOptiona
 		if part.Size <= 0 || part.Digest.Validate() != nil {
 			continue
 		}
-		if isOptional {
+		if optional {
 			if _, err := l.read(ctx, part.Digest, part.Size); err != nil { // at the end, so without data
 				return nil, err
 			}

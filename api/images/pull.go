@@ -52,8 +52,8 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 	if source.Digest, err = digestToPull(ctx, v, owner, source); err != nil {
 		return nil, err
 	}
-	isImported := v.IsImportedImage(source.Digest, owner.Workspace, owner.Owner)
-	if isImported && !v.CanCopyImage(owner, &model.RunSpec{Image: source.Reference, ImageDigest: source.Digest}) {
+	imported := v.IsImportedImage(source.Digest, owner.Workspace, owner.Owner)
+	if imported && !v.CanCopyImage(owner, &model.RunSpec{Image: source.Reference, ImageDigest: source.Digest}) {
 		return nil, model.Errorf(model.CodeConflict,
 			"imported image %s isn't on any reachable node", source.Reference).
 			Advise("Start a node that has it, or import it again")

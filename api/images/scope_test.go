@@ -68,8 +68,8 @@ func TestWorkspacesWithImages(t *testing.T) {
 		return c.As(model.RoleMember, creator, &state.CreateWorkspace{Slug: fmt.Sprint("w", len(c.Callers))}).Object
 	}
 	own := create("ann")
-	store := func(workspace string, isPulled bool) error {
-		n.Images = append(n.Images, model.NodeImage{Reference: oci.Scope{Workspace: workspace}.StoredName(labImage), Pulled: isPulled})
+	store := func(workspace string, pulled bool) error {
+		n.Images = append(n.Images, model.NodeImage{Reference: oci.Scope{Workspace: workspace}.StoredName(labImage), Pulled: pulled})
 		return checkOtherWorkspaces(viewAs(c, "ann", model.RoleMember), n, own)
 	}
 	for range maxWorkspacesPerUser - 1 {

@@ -29,8 +29,8 @@ func setupKey(v *api.View, job *model.Instance, spec *model.RunSpec) string {
 	var parts []string
 	for _, variable := range spec.Env {
 		// A template's login token or SSH key would keep notebooks and jobs from sharing an image.
-		_, isGenerated := job.Secrets[strings.TrimSuffix(strings.TrimPrefix(variable.Value, "${"), "}")]
-		if (!isGenerated || !strings.HasPrefix(variable.Value, "${")) && !strings.HasPrefix(variable.Name, "BERTH_") {
+		_, generated := job.Secrets[strings.TrimSuffix(strings.TrimPrefix(variable.Value, "${"), "}")]
+		if (!generated || !strings.HasPrefix(variable.Value, "${")) && !strings.HasPrefix(variable.Name, "BERTH_") {
 			parts = append(parts, fmt.Sprintf("%#v", variable))
 		}
 	}
@@ -58,8 +58,8 @@ func CachedSetups(v *api.View, job *model.Instance) (found []setupcache.CachedSe
 	for _, name := range v.SetupImages(owner) {
 		_, image := oci.CutScope(name.Reference)
 		// A setup's report can lie about its inputs, so only its submitter trusts it.
-		isTrusted := name.SavedBy == v.Caller.Instance || name.Digest == cmp.Or(v.Run(v.Caller.Run), &model.Run{}).Spec.ImageDigest
-		if isTrusted && name.Setup.Key == key && v.CanCopyImage(owner, &model.RunSpec{Image: image, ImageDigest: name.Digest}) {
+		trusted := name.SavedBy == v.Caller.Instance || name.Digest == cmp.Or(v.Run(v.Caller.Run), &model.Run{}).Spec.ImageDigest
+		if trusted && name.Setup.Key == key && v.CanCopyImage(owner, &model.RunSpec{Image: image, ImageDigest: name.Digest}) {
 			found = append(found, setupcache.CachedSetup{Image: image, Observation: name.Setup.Observation})
 		}
 	}

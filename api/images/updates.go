@@ -31,8 +31,8 @@ func knownDigest(v *api.View, inst *model.Instance) string {
 	if inst.Kind == model.KindJob || v.IsImportedImage(inst.Spec.ImageDigest, inst.Workspace, inst.Owner) {
 		return ""
 	}
-	digest, isDue := v.Tags.Get(inst.Spec.Image)
-	if isDue {
+	digest, due := v.Tags.Get(inst.Spec.Image)
+	if due {
 		own := *v // the request goes on to change v
 		go func() {
 			if source, err := Source(&own, inst.Spec.Image); err == nil {

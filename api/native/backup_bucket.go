@@ -24,17 +24,17 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 	}
 	old := cmp.Or(v.Cluster().Bucket, &model.Bucket{})
 	b := *cmp.Or(in.Bucket, &model.BucketRequest{URL: old.URL})
-	isSame := b == model.BucketRequest{URL: old.URL} // also if the client sends back what it has read
+	same := b == model.BucketRequest{URL: old.URL} // also if the client sends back what it has read
 	switch {
 	case b.URL == "" && in.TakesOverBucket:
 		return nil, model.Errorf(model.CodeConflict, "no bucket to take over").Advise("Specify one with --bucket")
 	case b.URL == "":
 		return &model.Bucket{}, nil
-	case isSame && !in.TakesOverBucket:
+	case same && !in.TakesOverBucket:
 		return nil, nil
 	case v.IsDemo:
 		return nil, model.Errorf(model.CodeConflict, "backups aren't available in demo mode").Advise("Start berthd without --demo")
-	case isSame && old.IsDirectory():
+	case same && old.IsDirectory():
 		var bucket *model.Bucket
 		err := backupstore.UnlessHung(ctx, old.URL, func() (err error) {
 			bucket, err = takeOverDirectory(ctx, v.Cluster(), old.URL)
@@ -44,7 +44,7 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 			return nil, err
 		}
 		return bucket, nil
-	case isSame:
+	case same:
 		secret, err := v.Service.Cluster.Open(old.SecretKey)
 		if err != nil {
 			return nil, err

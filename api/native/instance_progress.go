@@ -26,14 +26,14 @@ func addPullProgress(v *api.View, inst *model.Instance) {
 	if run == nil || run.Phase != model.PhasePulling {
 		return
 	}
-	if p, isPulling := askPullProgress(v, run.Node, run.ID); isPulling {
+	if p, pulling := askPullProgress(v, run.Node, run.ID); pulling {
 		percent := pullPercent(p)
 		run.PullPercent = &percent
 		inst.Reason, inst.Message = model.ReasonPulling, progressText(p)
 	}
 }
 
-func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, isPulling bool) {
+func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, pulling bool) {
 	if v.PullTime >= maxPullTime {
 		return p, false
 	}
@@ -42,9 +42,9 @@ func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, isPulli
 		return p, false
 	}
 	start := time.Now()
-	p, isPulling = agent.Pulling(run)
+	p, pulling = agent.Pulling(run)
 	v.PullTime += time.Since(start)
-	return p, isPulling
+	return p, pulling
 }
 
 // maxNamedRanks is how many missing ranks of a gang a message names.
@@ -92,7 +92,7 @@ func describeMissingRank(v *api.View, run *model.Run) string {
 	case run.Phase == model.PhaseAssigned:
 		return "is waiting for node " + node.Name
 	}
-	if p, isPulling := askPullProgress(v, run.Node, run.ID); isPulling {
+	if p, pulling := askPullProgress(v, run.Node, run.ID); pulling {
 		return fmt.Sprintf("is pulling its image (%d%%)", pullPercent(p))
 	}
 	if run.Reason == model.ReasonPulling { // the reason stays until the container is created

@@ -42,8 +42,8 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 		}
 	}
 	// A stored warning about a budget was left out above. A new forecast replaces it, even if the end isn't near.
-	isDenied := run.Warnings.Of(model.ReasonAnyBudget) != nil
-	if w := budgetWarning(v, run); w != nil && (isDenied || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime) {
+	denied := run.Warnings.Of(model.ReasonAnyBudget) != nil
+	if w := budgetWarning(v, run); w != nil && (denied || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime) {
 		all = append(all, *w)
 	}
 	return all

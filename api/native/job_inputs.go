@@ -84,7 +84,7 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 	for _, c := range copies {
 		switch {
 		case errors.Is(c.err, errNoFiles), errors.Is(c.err, errNoDisk):
-		case c.isExpendable: // the job has finished without this volume, so its dependents can run without it too
+		case c.expendable: // the job has finished without this volume, so its dependents can run without it too
 			bundle.Skip(path.Join(folder, c.folder), "the volume from an earlier attempt is unavailable")
 		case c.err != nil:
 			return c.err

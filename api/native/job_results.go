@@ -136,7 +136,7 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 		return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
 	case len(copies) == 0 && latest.err != nil:
 		return nil, latest.err
-	case len(copies) == 0 && !latest.files.isOutdated:
+	case len(copies) == 0 && !latest.files.outdated:
 		return streamJobResults(ctx, v, in, latest.files.volume, latest.files.write)
 	}
 	copies = append(copies, latest)
@@ -150,7 +150,7 @@ type resultCopy struct {
 	title, folder string
 	files         *results
 	err           error
-	isExpendable  bool // of an earlier attempt, on a volume that is out of reach and whose results have no backup
+	expendable    bool // of an earlier attempt, on a volume that is out of reach and whose results have no backup
 }
 
 func newResultCopy(v *api.View, title, folder, run string) resultCopy {
@@ -180,7 +180,7 @@ func copiesOfOtherDisks(v *api.View, job *model.Instance, dir string, disks []*m
 			folder = model.ResultsFolder(disk.ID, last.Attempt)
 		}
 		c := newResultCopy(v, job.Name+", "+folder, path.Join(dir, folder), disk.ID)
-		c.isExpendable = state.IsOutOfReach(v, disk) && v.SavedResults(disk) == nil
+		c.expendable = state.IsOutOfReach(v, disk) && v.SavedResults(disk) == nil
 		copies = append(copies, c)
 	}
 	return copies

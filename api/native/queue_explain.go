@@ -69,13 +69,13 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 		return nil
 	}
 	network, hosts := &model.GangNetwork{}, map[string]bool{}
-	isOnOneHost := !slices.ContainsFunc(run.Ranks, func(m model.PlacedRank) bool { return m.Node != run.Node })
+	onOneHost := !slices.ContainsFunc(run.Ranks, func(m model.PlacedRank) bool { return m.Node != run.Node })
 	for _, m := range run.Ranks {
 		shown := model.RankAddress{Name: m.Name, NodeName: m.NodeName}
-		if !isOnOneHost {
+		if !onOneHost {
 			shown.Address = m.Address
 		}
-		if node := v.Node(m.Node); node != nil && !isOnOneHost && node.Facts.GangAddress == m.Address {
+		if node := v.Node(m.Node); node != nil && !onOneHost && node.Facts.GangAddress == m.Address {
 			shown.Interface = node.Facts.GangInterface
 			if problem := node.Facts.GangNetworkProblem().Message; problem != "" && !hosts[m.Node] {
 				network.Warnings = append(network.Warnings, m.NodeName+": "+problem)
@@ -85,7 +85,7 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 		hosts[m.Node] = true
 	}
 	network.Summary = fmt.Sprintf("VXLAN over UDP between %d nodes", len(hosts))
-	if isOnOneHost {
+	if onOneHost {
 		network.Summary = "single node (traffic between ranks stays local)"
 	}
 	if run.RDMA != "" {

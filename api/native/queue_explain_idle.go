@@ -40,7 +40,7 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 
 // describeIdleGPUs says what keeps a run with idle GPUs from being stopped; empty: the GPUs are in use.
 func describeIdleGPUs(run *model.Run, r *model.RunSample, now time.Time) string {
-	if _, isKnown := r.Values[model.RunGPUUtilization]; !isKnown && r.Idle == nil && run.Spec.IdleTimeout > 0 && !run.Spec.IsService() {
+	if _, known := r.Values[model.RunGPUUtilization]; !known && r.Idle == nil && run.Spec.IdleTimeout > 0 && !run.Spec.IsService() {
 		return "GPU utilization is unknown, so the idle timeout doesn't apply"
 	}
 	if r.Idle == nil || now.Sub(r.Idle.GPUsIdleSince) < time.Minute {

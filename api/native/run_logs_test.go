@@ -10,8 +10,8 @@ import (
 
 func TestSinceBoundary(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
-	for since, isValid := range map[string]bool{"0s": true, "-1ns": false, "2026-01-31T12:00:00Z": true, "x": false} {
-		if _, err := (&native.LogRange{Since: since}).LogSpec(now); (err == nil) != isValid {
+	for since, valid := range map[string]bool{"0s": true, "-1ns": false, "2026-01-31T12:00:00Z": true, "x": false} {
+		if _, err := (&native.LogRange{Since: since}).LogSpec(now); (err == nil) != valid {
 			t.Errorf("since %s: %v", since, err)
 		}
 	}

@@ -39,9 +39,9 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 
 // results is the directory $BERTH_RESULTS of a volume.
 type results struct {
-	volume     string
-	write      outputWriter
-	isOutdated bool // write sends an outdated backup, and then fails
+	volume   string
+	write    outputWriter
+	outdated bool // write sends an outdated backup, and then fails
 }
 
 // Errors for a run without a volume.
@@ -104,16 +104,16 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 	}
 	found := &results{volume: volume.ID, write: func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) }}
 	saved, node := v.SavedResults(volume), v.Node(volume.Node)
-	isAway := node == nil || !node.Reachable || volume.IsLost()
+	away := node == nil || !node.Reachable || volume.IsLost()
 	switch {
-	case saved == nil || saved.IsOutdated && !isAway:
+	case saved == nil || saved.IsOutdated && !away:
 		return found, err
 	case err != nil:
 		found.write = savedResults(v, saved)
 	default:
 		found.write = withFallback(v, node, found.write, savedResults(v, saved))
 	}
-	found.isOutdated = saved.IsOutdated
+	found.outdated = saved.IsOutdated
 	return found, nil
 }
 

@@ -58,9 +58,9 @@ func getSecret(_ context.Context, v *api.View, w *model.Workspace, in *secretInp
 }
 
 // findSecret returns a secret of the workspace or of the caller, or nil.
-func findSecret(v *api.View, w *model.Workspace, name string, isShared bool) *model.NamedSecret {
+func findSecret(v *api.View, w *model.Workspace, name string, shared bool) *model.NamedSecret {
 	for s := range v.Secrets(w.ID, v.Caller.User) {
-		if s.Name == name && (s.Owner == "") == isShared {
+		if s.Name == name && (s.Owner == "") == shared {
 			return presentSecret(s)
 		}
 	}

@@ -81,8 +81,8 @@ func removeMember(ctx context.Context, v *api.View, w *model.Workspace, in *Memb
 	return nil, err
 }
 
-func setBlocked(isBlocked bool) func(context.Context, *api.View, *MemberTarget) (*model.Member, error) {
+func setBlocked(blocked bool) func(context.Context, *api.View, *MemberTarget) (*model.Member, error) {
 	return api.WithTarget(func(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*model.Member, error) {
-		return ChangeMember(ctx, v, w, in.User, &state.BlockUser{Workspace: w.ID, User: in.User, Blocked: isBlocked})
+		return ChangeMember(ctx, v, w, in.User, &state.BlockUser{Workspace: w.ID, User: in.User, Blocked: blocked})
 	})
 }

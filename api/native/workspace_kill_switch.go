@@ -94,8 +94,8 @@ func applyKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, on bo
 // addOfflineRuns adds the runs that were stopped before, but may still be spending money on an unreachable node.
 func addOfflineRuns(v *api.View, k *model.KillSwitch) {
 	for _, run := range v.OfflineRuns(v.Now()) {
-		isListed := slices.ContainsFunc(k.Unreachable, func(s model.StoppedRun) bool { return s.Run == run.ID })
-		if !isListed && (k.Workspace == "" || k.Workspace == run.Workspace) {
+		listed := slices.ContainsFunc(k.Unreachable, func(s model.StoppedRun) bool { return s.Run == run.ID })
+		if !listed && (k.Workspace == "" || k.Workspace == run.Workspace) {
 			addStoppedRun(v, k, run)
 		}
 	}

@@ -55,11 +55,11 @@ func normalizeParts(v reflect.Value, indexes []int, part func(reflect.Value, int
 		if v.Kind() == reflect.Struct && v.Field(i).IsZero() && canBeAbsent(v.Type().Field(i)) {
 			continue
 		}
-		filled, isChanged := normalize(part(v, i))
+		filled, changed := normalize(part(v, i))
 		if v.Kind() == reflect.Struct && isInternal(v.Type().Field(i)) {
-			filled, isChanged = reflect.Zero(filled.Type()), true
+			filled, changed = reflect.Zero(filled.Type()), true
 		}
-		if !isChanged {
+		if !changed {
 			continue
 		}
 		if !isCopy {

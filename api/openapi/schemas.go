@@ -180,10 +180,10 @@ func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 	fields := fieldsOf(t)
 	for _, name := range slices.Sorted(maps.Keys(from.Properties)) {
 		p, f := from.Properties[name], fields[name]
-		answer, isFromAnswer := p.Extensions[answerKey].(*huma.Schema)
+		answer, fromAnswer := p.Extensions[answerKey].(*huma.Schema)
 		switch {
 		case isInternal(f):
-		case isFromAnswer:
+		case fromAnswer:
 			to.Properties[name] = s.readOnlyProperty(answer, name)
 		case isInLayer(f, t):
 			to.Properties[name] = s.convertField(p, f, d)
@@ -278,7 +278,7 @@ func fieldsOf(t reflect.Type) map[string]reflect.StructField {
 		switch {
 		case f.Anonymous && name == "":
 			for name, inner := range fieldsOf(deref(f.Type)) {
-				if _, isHidden := fields[name]; !isHidden {
+				if _, hidden := fields[name]; !hidden {
 					fields[name] = inner
 				}
 			}

@@ -162,14 +162,14 @@ func TestFilesOfAMovingVolume(t *testing.T) {
 
 func TestBucketIsTriedOnlyForAdmins(t *testing.T) {
 	r := newBackupRig(t)
-	var isAsked atomic.Bool
+	var asked atomic.Bool
 	s3 := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		isAsked.Store(true)
+		asked.Store(true)
 		w.WriteHeader(http.StatusForbidden)
 	}))
 	defer s3.Close()
 	body := `{"bucket":{"url":"` + s3.URL + `/lab","access_key":"me","secret_key":"hunter2"}}`
-	if wantProblem(t, r.requestAs(as("adam"), "PATCH", "cluster", body), 403, model.CodeDenied); isAsked.Load() {
+	if wantProblem(t, r.requestAs(as("adam"), "PATCH", "cluster", body), 403, model.CodeDenied); asked.Load() {
 		t.Error("the server has connected to the address of a member")
 	}
 	p := wantProblem(t, r.request("PATCH", "cluster", body), 409, model.CodeConflict, "nothing was changed")

@@ -70,9 +70,9 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		return nil
 	}
-	req, isStreamed := api.RequestOf(r.Context()), a.IsStreamed(pattern)
+	req, streamed := api.RequestOf(r.Context()), a.IsStreamed(pattern)
 	codings := []string{"identity", "gzip", "x-gzip"}
-	if isStreamed {
+	if streamed {
 		codings = codings[:1] // an archive has its own compression
 		// The response isn't compressed. A read of the body may continue after the handler, and sets deadlines through the
 		// ResponseWriter. The compressing ResponseWriter would belong to another request by then.
@@ -83,7 +83,7 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 		return api.NewProblem(http.StatusUnsupportedMediaType, model.CodeMalformed,
 			fmt.Sprintf("unsupported Content-Encoding %.40q. Send the body uncompressed", coding), nil)
 	}
-	if !isStreamed {
+	if !streamed {
 		if fields := discardedFields(req.Dialect, pattern); fields != nil {
 			req.Body, err = a.readBodyWithout(w, r, fields)
 		} else {

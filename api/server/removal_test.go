@@ -162,13 +162,13 @@ func (r *rig) plantAccess(k model.IssuedKey) (wantEnded func()) {
 		r.T.Helper()
 		r.wantKeys(401, child)
 		v := r.View()
-		for what, isValid := range map[string]bool{
+		for what, valid := range map[string]bool{
 			"stored SSH key":          v.AuthorizedKeys(workspace, k.User) != nil,
 			"SSH key of the instance": !v.Instance(inst.ID).SSHKeyRestrictions.HasExpired(v.At()),
 			"webhook":                 v.Target(hook.ID) != nil,
 			"join token":              token.ID != "" && v.Token(token.ID).RevokedAt.IsZero(),
 		} {
-			if isValid {
+			if valid {
 				r.T.Errorf("the %s in the name of %s is valid", what, k.User)
 			}
 		}

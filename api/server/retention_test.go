@@ -13,10 +13,10 @@ import (
 // berth status warns before stored data keeps new work from starting, and before logs are deleted early.
 func TestStatusWarnsOfStoredData(t *testing.T) {
 	r := newRig(t)
-	want := func(code string, isWarned bool) {
+	want := func(code string, warned bool) {
 		t.Helper()
-		if body := string(r.request("GET", "status", "").Body); strings.Contains(body, code) != isWarned {
-			t.Errorf("a warning %s is wanted: %v; the status is %s", code, isWarned, body)
+		if body := string(r.request("GET", "status", "").Body); strings.Contains(body, code) != warned {
+			t.Errorf("a warning %s is wanted: %v; the status is %s", code, warned, body)
 		}
 	}
 	r.putTemplate(model.Template{Name: "kept", Spec: model.Spec{Image: "demo", VolumePath: "/data"}, Kind: model.KindJob})

@@ -71,7 +71,7 @@ func encode(t *testing.T, v any) string {
 
 // setAt sets the property with a path such as limits.gpus.
 func setAt(o object, path string, value any) {
-	if name, rest, isNested := strings.Cut(path, "."); isNested {
+	if name, rest, nested := strings.Cut(path, "."); nested {
 		setAt(o[name].(object), rest, value)
 	} else {
 		o[name] = value

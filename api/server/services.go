@@ -61,7 +61,7 @@ func (a *API) divert(route string, matches func(*http.Request) bool, proxy http.
 }
 
 // expectedStart implements access.API.ExpectedStart.
-func expectedStart(v *api.View, run string) (at time.Time, isQueued bool) {
+func expectedStart(v *api.View, run string) (at time.Time, queued bool) {
 	for row := range v.ForecastQueue(func(r *model.Run) (name, owner string) { return r.ID, r.User }) {
 		if row.Run.ID == run {
 			return row.Describe(row.Run, row.Position).StartsAt, true

@@ -36,8 +36,8 @@ func TestUploadsBelongToTheirUser(t *testing.T) {
 	if spec := r.View().Run(inst.Run).Spec; spec.Upload == nil || *spec.Upload != stored || spec.WorkDir != "/workspace/train" {
 		t.Errorf("the run has %+v and %q", spec.Upload, spec.WorkDir)
 	}
-	for user, isShown := range map[*access.Principal]bool{&anna: true, &eve: false} {
-		if run := decode[model.Run](t, r.requestAs(*user, "GET", "runs/"+inst.Run, ""), 200); (run.Spec.Upload != nil) != isShown {
+	for user, shown := range map[*access.Principal]bool{&anna: true, &eve: false} {
+		if run := decode[model.Run](t, r.requestAs(*user, "GET", "runs/"+inst.Run, ""), 200); (run.Spec.Upload != nil) != shown {
 			t.Errorf("%+v is shown to the owner or another member", run.Spec.Upload)
 		}
 	}

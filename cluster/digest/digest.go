@@ -44,7 +44,7 @@ type Digester struct {
 
 	mu       sync.Mutex
 	interval time.Duration // minInterval times a power of two
-	isBusy   bool
+	busy     bool
 	digests  []Digest // the newest last
 }
 
@@ -75,14 +75,14 @@ func (d *Digester) IsDue(entryTime time.Time) bool {
 	d.lastEntry = now
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return !d.isBusy && before/int64(d.interval) != now/int64(d.interval)
+	return !d.busy && before/int64(d.interval) != now/int64(d.interval)
 }
 
 // Start computes a digest of the present state in the background.
 func (d *Digester) Start(s *state.Store) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.isBusy = true
+	d.busy = true
 	snapshot, index := s.Snapshot(), s.View().Index()
 	d.tasks.Go(func() { d.compute(snapshot, index) })
 }
@@ -97,7 +97,7 @@ func (d *Digester) compute(snapshot *state.Snapshot, index uint64) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.isBusy = false
+	d.busy = false
 	d.interval = intervalFor(d.minInterval, took)
 	if err == nil {
 		d.digests = append(d.digests, Digest{index, hex.EncodeToString(sum.Sum(nil))})

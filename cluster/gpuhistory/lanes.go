@@ -21,10 +21,10 @@ type lanes map[int]*gpu.Device
 func lanesOf(view state.View, node string) lanes {
 	all, rest := lanes{}, []*gpu.Device{}
 	devices := slices.Collect(view.NodeDevices(node))
-	for _, isMissing := range []bool{false, true} {
+	for _, missing := range []bool{false, true} {
 		for _, d := range devices {
 			switch {
-			case d.Parent != "" || d.Missing != isMissing || d.ReplacedBy != "":
+			case d.Parent != "" || d.Missing != missing || d.ReplacedBy != "":
 			case all[d.Index] == nil && d.Index >= 0 && d.Index < model.MaxNodeDevices:
 				all[d.Index] = d
 			default:

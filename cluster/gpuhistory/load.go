@@ -76,7 +76,7 @@ type laneKey struct {
 }
 
 // mergeLoad fills the unknown cells.
-func (s *Store) mergeLoad(l *Load) (isChanged bool) {
+func (s *Store) mergeLoad(l *Load) (changed bool) {
 	minutes := l.minutes()
 	for from := l.From; len(minutes) > 0; from = (model.DayOf(from) + 1).Start() {
 		day := model.DayOf(from)
@@ -89,11 +89,11 @@ func (s *Store) mergeLoad(l *Load) (isChanged bool) {
 		}
 		for i, value := range part {
 			if value != unknownCell && cells[first+i] == unknownCell {
-				cells[first+i], isChanged = value, true
+				cells[first+i], changed = value, true
 			}
 		}
 	}
-	return isChanged
+	return changed
 }
 
 // cellsOf returns the cells of a day. If the day has no cells yet, isCoarse selects the resolution.

@@ -46,8 +46,8 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 	for _, r := range samples {
 		d := view.Device(r.UUID)
 		index, ok := lanes.indexOf(d)
-		utilization, isKnown := r.Values[gpu.Utilization]
-		if !ok || !isKnown || math.IsNaN(utilization) {
+		utilization, known := r.Values[gpu.Utilization]
+		if !ok || !known || math.IsNaN(utilization) {
 			continue
 		}
 		if d.Parent == "" {

@@ -155,10 +155,10 @@ func (s *Store) mergeRun(r *Run) bool {
 // mergeIdle joins a span with the spans of the same run and GPU that the span overlaps.
 func (s *Store) mergeIdle(span Idle) bool {
 	spans := s.idle[span.Run]
-	isCovered := slices.ContainsFunc(spans, func(old Idle) bool {
+	covered := slices.ContainsFunc(spans, func(old Idle) bool {
 		return old.GPU == span.GPU && !old.From.After(span.From) && !old.Until.Before(span.Until)
 	})
-	if isCovered || !span.Until.After(span.From) {
+	if covered || !span.Until.After(span.From) {
 		return false
 	}
 	spans = slices.DeleteFunc(spans, func(old Idle) bool {
@@ -194,9 +194,9 @@ func (s *Store) mergeOutage(o Outage) bool {
 	}
 	for i := range s.outages[key] {
 		if old := &s.outages[key][i]; old.From.Before(o.Until) && o.From.Before(old.Until) {
-			isChanged := endsCurrent || o.From.Before(old.From) || o.Until.Before(old.Until)
+			changed := endsCurrent || o.From.Before(old.From) || o.Until.Before(old.Until)
 			old.From, old.Until = earlier(old.From, o.From), earlier(old.Until, o.Until)
-			return isChanged
+			return changed
 		}
 	}
 	s.outages[key] = append(s.outages[key], o)

@@ -152,8 +152,8 @@ func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expire
 			expired = append(expired, previous)
 		}
 		previous = r
-		isKept := !r.At.Before(before) && r.Number > excess
-		if isKept || len(expired) == maxAuditsPerEntry {
+		kept := !r.At.Before(before) && r.Number > excess
+		if kept || len(expired) == maxAuditsPerEntry {
 			break
 		}
 	}

@@ -65,7 +65,7 @@ type world struct {
 	rng      *rand.Rand
 	began    time.Time
 	faulty   bool // new faults still happen
-	isDone   bool
+	done     bool
 	servers  []*server
 	leader   *server // nil: there is none
 	term     uint64
@@ -112,7 +112,7 @@ func (w *world) after(d time.Duration, f func()) *time.Timer {
 	return time.AfterFunc(max(d, 0)+time.Duration(1+w.timers%10_000), func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if !w.isDone {
+		if !w.done {
 			f()
 		}
 	})
@@ -175,7 +175,7 @@ func (w *world) settle() {
 	synctest.Wait()
 	w.mu.Lock()
 	w.checkSettled()
-	w.isDone = true
+	w.done = true
 	for _, s := range w.servers {
 		s.resign()
 	}

@@ -78,8 +78,8 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 		return newUnavailable(unanswered(), rootCause(ctx, err), "call "+pathStream)
 	}
 	defer res.Body.Close()
-	node, isOpen := res.Body.(io.ReadWriteCloser)
-	if !isOpen || res.StatusCode != http.StatusSwitchingProtocols {
+	node, open := res.Body.(io.ReadWriteCloser)
+	if !open || res.StatusCode != http.StatusSwitchingProtocols {
 		return peerError(ctx, readError(res, pathStream), pathStream)
 	}
 	client, buffered, err := http.NewResponseController(w).Hijack()

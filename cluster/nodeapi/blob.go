@@ -21,7 +21,7 @@ const maxBlobWait = 10 * time.Second
 
 type blobSource struct {
 	node         string
-	isGetting    bool // the node is getting the image itself, and may have the blob soon
+	getting      bool // the node is getting the image itself, and may have the blob soon
 	isLastResort bool // a read waits for the node during an outage
 }
 
@@ -146,7 +146,7 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 		case err == nil && (len(part.Data) > 0 || offset > 0 && offset == part.Size): // no blob is empty
 			return part, nil
 		case part.IsSkipped: // that node has the layer unpacked already, and will never fetch the blob
-		case err == nil, source.isGetting, model.CodeOf(err) == model.CodeUnavailable: // Unavailable: the node is sending other parts
+		case err == nil, source.getting, model.CodeOf(err) == model.CodeUnavailable: // Unavailable: the node is sending other parts
 			mayComeLater = true
 		}
 	}
@@ -189,7 +189,7 @@ func (s *Server) blobSources(view state.View, image *neededImage) (sources []blo
 	}
 	for _, n := range s.selectSources(image.before) {
 		if !slices.Contains(sources, blobSource{node: n.ID}) {
-			sources = append(sources, blobSource{node: n.ID, isGetting: true})
+			sources = append(sources, blobSource{node: n.ID, getting: true})
 		}
 	}
 	return sources

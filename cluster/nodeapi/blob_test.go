@@ -163,8 +163,8 @@ func TestReadBlobFromBadNode(t *testing.T) {
 	cmd := createInstance("inst-0", nil)
 	cmd.Spec.ImageDigest = "sha256:" + strings.Repeat("1", 64)
 	c.start(testNode, cmd, admin)
-	report := func(isPulled bool) {
-		images := []model.NodeImage{{Reference: "docker.io/library/demo:latest", Digest: cmd.Spec.ImageDigest, Pulled: isPulled}}
+	report := func(pulled bool) {
+		images := []model.NodeImage{{Reference: "docker.io/library/demo:latest", Digest: cmd.Spec.ImageDigest, Pulled: pulled}}
 		for _, node := range []string{"node-2", "node-3"} {
 			c.join(node)
 			if err := c.server(node).Report(t.Context(),
@@ -221,7 +221,7 @@ func TestReadBlobOfMembers(t *testing.T) {
 	cmd.Spec.ImageDigest = "sha256:" + strings.Repeat("1", 64)
 	c.start(testNode, cmd, admin)
 	c.join("node-2")
-	for scope, isAllowed := range map[oci.Scope]bool{
+	for scope, allowed := range map[oci.Scope]bool{
 		{Workspace: "ws-default"}:                 true,
 		{Workspace: "ws-default", Owner: "alice"}: true,
 		{Workspace: "ws-default", Owner: "bob"}:   false,
@@ -232,7 +232,7 @@ func TestReadBlobOfMembers(t *testing.T) {
 			model.Report{Node: "node-2", Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 3}, Images: &images}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.server(testNode).ReadBlob(t.Context(), model.BlobRequest{Run: "run-inst-0", Digest: "layer"}); (err == nil) != isAllowed {
+		if _, err := c.server(testNode).ReadBlob(t.Context(), model.BlobRequest{Run: "run-inst-0", Digest: "layer"}); (err == nil) != allowed {
 			t.Errorf("image of %+v: %v", scope, err)
 		}
 	}
@@ -243,7 +243,7 @@ func TestReadBlobOfMembers(t *testing.T) {
 	}
 
 	// The node of alice's run is still getting the image that alice has imported.
-	for owner, want := range map[string][]blobSource{"alice": {{node: testNode, isGetting: true}}, "bob": nil} {
+	for owner, want := range map[string][]blobSource{"alice": {{node: testNode, getting: true}}, "bob": nil} {
 		c.propose(&state.SetMember{Workspace: "ws-default", User: owner, Role: model.RoleMember, New: true}, admin)
 		other := createInstance("inst-"+owner, nil)
 		other.Spec.ImageDigest, other.Resources.GPUCount = cmd.Spec.ImageDigest, 0
@@ -267,8 +267,8 @@ func TestImagePass(t *testing.T) {
 	c.join("node-2")
 	c.blobs = map[string]blobFunc{testNode: func(context.Context) (oci.BlobPart, error) { return oci.BlobPart{Data: []byte("x")}, nil }}
 	for name, test := range map[string]struct {
-		pass      model.ImagePass
-		isAllowed bool
+		pass    model.ImagePass
+		allowed bool
 	}{
 		"own":     {model.ImagePass{Node: "node-2", ExpiresAt: time.Now().Add(time.Hour)}, true},
 		"another": {model.ImagePass{Node: testNode, ExpiresAt: time.Now().Add(time.Hour)}, false},
@@ -284,7 +284,7 @@ func TestImagePass(t *testing.T) {
 			t.Fatal(err)
 		}
 		part, err := c.server("node-2").ReadBlob(t.Context(), model.BlobRequest{Pass: &sealed, Digest: "layer"})
-		if (string(part.Data) == "x") != test.isAllowed || (err == nil) != test.isAllowed {
+		if (string(part.Data) == "x") != test.allowed || (err == nil) != test.allowed {
 			t.Errorf("%s pass: %+v, %v", name, part, err)
 		}
 	}

@@ -152,7 +152,7 @@ func (s snapshotSink) end() {
 func (s *snapshotStore) removeIncomplete() {
 	folders, _ := os.ReadDir(s.dir) // after an error, the folders stay until the next snapshot
 	for _, f := range folders {
-		if id, isIncomplete := strings.CutSuffix(f.Name(), incompleteSuffix); isIncomplete && !s.writing[id] {
+		if id, incomplete := strings.CutSuffix(f.Name(), incompleteSuffix); incomplete && !s.writing[id] {
 			_ = os.RemoveAll(filepath.Join(s.dir, f.Name()))
 		}
 	}

@@ -44,7 +44,7 @@ type attempt struct {
 	took        time.Duration
 	urgentIndex uint64
 	retryPause  time.Duration // 0 after a success
-	isOutdated  bool          // the snapshot lacks a command of a person, or changes of instances or backups
+	outdated    bool          // the snapshot lacks a command of a person, or changes of instances or backups
 }
 
 func (a *attempt) nextAt(view state.View) time.Time {
@@ -53,7 +53,7 @@ func (a *attempt) nextAt(view state.View) time.Time {
 		return a.endedAt.Add(min(urgentPauseFactor*a.took, minRoutinePause))
 	case a.retryPause > 0:
 		return a.endedAt.Add(a.retryPause)
-	case a.isOutdated:
+	case a.outdated:
 		return a.endedAt.Add(min(max(routinePauseFactor*a.took, minRoutinePause), maxRoutinePause))
 	}
 	return a.endedAt.Add(maxPause)
@@ -72,16 +72,16 @@ func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 		cancel()
 		seen := view
 		view = cluster.View()
-		last.isOutdated = last.isOutdated || seen.Changed(state.TopicAudits, state.TopicInstances, state.TopicVolumes, state.TopicBackups, state.TopicImageNames)
+		last.outdated = last.outdated || seen.Changed(state.TopicAudits, state.TopicInstances, state.TopicVolumes, state.TopicBackups, state.TopicImageNames)
 	}
 }
 
 func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View, term uint64, lastPause time.Duration) attempt {
 	began := time.Now()
-	isComplete, err := w.writeAll(ctx, cluster, view, term)
+	complete, err := w.writeAll(ctx, cluster, view, term)
 	w.failure.Store(model.ErrorOf(err))
 	a := attempt{endedAt: time.Now(), urgentIndex: view.UrgentIndex()}
-	if isComplete {
+	if complete {
 		a.took = time.Since(began)
 	} else {
 		a.retryPause = min(max(2*lastPause, minRetryPause), maxRetryPause)
@@ -93,7 +93,7 @@ func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View,
 }
 
 // writeAll returns no error for a worker that isn't connected, because berth status has a warning about that node.
-func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View, term uint64) (isComplete bool, err error) {
+func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View, term uint64) (complete bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
 	encode := sync.OnceValues(func() (*snapshots.File, error) { return snapshots.New(view, term, w.Now()) })

@@ -105,17 +105,17 @@ func TestFinishedLogIsComplete(t *testing.T) {
 }
 
 func TestKilledLogWriterIsNoted(t *testing.T) {
-	for _, isKilled := range []bool{false, true} {
+	for _, killed := range []bool{false, true} {
 		file := filepath.Join(t.TempDir(), "log")
-		if l := startLogger(t, "1000000:"+file); isKilled {
+		if l := startLogger(t, "1000000:"+file); killed {
 			_, _ = l.cmd.Process.Kill(), l.cmd.Wait()
 		} else {
 			l.end(t)
 		}
 		logwriter.NoteKilledWriter(file)
 		logwriter.NoteKilledWriter(file)
-		if got, _ := crilog.ReadFile(file); (bytes.Count(got, []byte("output is missing")) == 1) != isKilled {
-			t.Errorf("killed: %v; log: %q", isKilled, got)
+		if got, _ := crilog.ReadFile(file); (bytes.Count(got, []byte("output is missing")) == 1) != killed {
+			t.Errorf("killed: %v; log: %q", killed, got)
 		}
 	}
 }

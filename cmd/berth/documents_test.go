@@ -41,7 +41,7 @@ func TestReferenceOfCommands(t *testing.T) {
 		var actions []string
 		var groups []*cobra.Command
 		for _, sub := range c.Commands() {
-			if isListed := !c.HasParent() || c.Name() == "admin"; sub.IsAvailableCommand() && isListed {
+			if listed := !c.HasParent() || c.Name() == "admin"; sub.IsAvailableCommand() && listed {
 				groups = append(groups, sub)
 			} else if sub.IsAvailableCommand() {
 				actions = append(actions, "`"+sub.Name()+"`")

@@ -16,10 +16,10 @@ func TestWebhooksObeyTheDenyList(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for host, isAllowed := range map[string]bool{
+	for host, allowed := range map[string]bool{
 		"9.9.9.9": false, "[64:ff9b::909:909]": false, "10.0.0.1": false, "9.9.9.1": true, "9.9.9.2": true, "9.9.10.0": true,
 	} {
-		if _, err := prepared.server.Sender.Parse(model.NewSecret("https://" + host + "/hook")); (err == nil) != isAllowed {
+		if _, err := prepared.server.Sender.Parse(model.NewSecret("https://" + host + "/hook")); (err == nil) != allowed {
 			t.Errorf("a webhook at %s: %v", host, err)
 		}
 	}

@@ -44,10 +44,10 @@ func addConfigFlags(cmd *cobra.Command) {
 func configLoader(cmd *cobra.Command) func() (config.Config, error) {
 	flags := map[string]string{}
 	cmd.Flags().Visit(func(f *pflag.Flag) { flags[f.Name] = f.Value.String() })
-	path, isRequired := cmd.Flags().Lookup("config").Value.String(), cmd.Flags().Changed("config")
+	path, required := cmd.Flags().Lookup("config").Value.String(), cmd.Flags().Changed("config")
 	return func() (config.Config, error) {
 		_, err := os.Stat(path)
-		isRequired = isRequired || err == nil
-		return config.Load(version, path, isRequired, os.LookupEnv, flags)
+		required = required || err == nil
+		return config.Load(version, path, required, os.LookupEnv, flags)
 	}
 }

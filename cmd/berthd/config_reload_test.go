@@ -192,12 +192,12 @@ func TestReloadMarks(t *testing.T) {
 	}
 	cmd := runCommand()
 	for _, k := range config.AllKeys(new(config.Config)) {
-		isInHelp := strings.Contains(cmd.Long, "[["+k.Path+"]]")
+		inHelp := strings.Contains(cmd.Long, "[["+k.Path+"]]")
 		if !k.IsArrayOfTables() {
-			isInHelp = strings.HasSuffix(cmd.Flags().Lookup(k.Flag()).Usage, config.ReloadMark)
+			inHelp = strings.HasSuffix(cmd.Flags().Lookup(k.Flag()).Usage, config.ReloadMark)
 		}
-		if isMarked[k.Path] != k.IsReloaded || isInHelp != k.IsReloaded {
-			t.Errorf("%s reloads: %t; marked in the sample file: %t; in the help: %t", k.Path, k.IsReloaded, isMarked[k.Path], isInHelp)
+		if isMarked[k.Path] != k.IsReloaded || inHelp != k.IsReloaded {
+			t.Errorf("%s reloads: %t; marked in the sample file: %t; in the help: %t", k.Path, k.IsReloaded, isMarked[k.Path], inHelp)
 		}
 	}
 }

@@ -38,8 +38,8 @@ func (p *components) watchAddress(ctx context.Context) error {
 			continue // a server can't start before it has a default route
 		}
 		// A server whose port for other nodes is closed isn't restarted.
-		isAlone := isServer && p.daemon.Server.Address() == ""
-		if present != last && !isAlone {
+		alone := isServer && p.daemon.Server.Address() == ""
+		if present != last && !alone {
 			return fmt.Errorf("%w: node address changed from %s to %s", cluster.ErrRestart, cmp.Or(last, "none"), present)
 		}
 		last = present
@@ -51,8 +51,8 @@ func (p *components) watchAddress(ctx context.Context) error {
 func replaceLostAddress(present string) func(string) string {
 	return func(old string) string {
 		ip := net.ParseIP(old)
-		isLost := ip != nil && !ip.IsLoopback() && !ip.IsUnspecified() && !hasAddress(old)
-		if !isLost || net.ParseIP(present).IsLoopback() {
+		lost := ip != nil && !ip.IsLoopback() && !ip.IsUnspecified() && !hasAddress(old)
+		if !lost || net.ParseIP(present).IsLoopback() {
 			return old
 		}
 		return present

@@ -85,7 +85,7 @@ func (s storage) availableWith(freeAndVolumesMiB int64) int64 {
 // diskSpace returns the function with which the agent watches the space for volumes, or nil if the space of mounted
 // volumes is reserved on the disk, so that other files can't take that space.
 func (p *components) diskSpace() (func() (hostcheck.DiskSpace, error), error) {
-	if isReserved, err := p.volumes.ReservesSpace(); isReserved || err != nil {
+	if reserved, err := p.volumes.ReservesSpace(); reserved || err != nil {
 		return nil, err
 	}
 	return func() (hostcheck.DiskSpace, error) {

@@ -54,7 +54,7 @@ even if the token was already used or has expired.`,
 		if err != nil {
 			return err
 		}
-		if isInCluster, err := reportJoined(cmd, cfg, token); isInCluster || err != nil {
+		if inCluster, err := reportJoined(cmd, cfg, token); inCluster || err != nil {
 			return err
 		}
 		joined, err := joinHost(cmd, cfg, token)
@@ -98,7 +98,7 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 
 // reportJoined reports whether this host is in the cluster of the token already, and then prints so. For a host in
 // another cluster with other hosts, reportJoined returns an error. berthd may run meanwhile.
-func reportJoined(cmd *cobra.Command, c config.Config, token string) (isInCluster bool, err error) {
+func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster bool, err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
 	joined, err := cluster.FindJoinedNode(ctx, cluster.JoinConfig{Dir: c.DataDir, Server: cmd.Flags().Arg(0), Token: token})
@@ -146,9 +146,9 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 		return joined, fmt.Errorf("berthd must be stopped first: %w", err)
 	}
 	defer unlock()
-	join, isSameCluster := cluster.Rejoin, true
+	join, sameCluster := cluster.Rejoin, true
 	if token != "" {
-		isSameCluster, _ = checkMayJoin(c) // checkOwnClusterEmpty returns the error
+		sameCluster, _ = checkMayJoin(c) // checkOwnClusterEmpty returns the error
 		if err := checkOwnClusterEmpty(cmd.Context(), c, newLog(c, cmd.ErrOrStderr())); err != nil {
 			return joined, err
 		}
@@ -159,7 +159,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 	joined, err = join(ctx, cluster.JoinConfig{
 		Dir: c.DataDir, Server: cmd.Flags().Arg(0), Token: token, Name: nodeName(c), Listen: c.TLSListen, Advertise: c.TLSAdvertise,
 	})
-	if err != nil || isSameCluster {
+	if err != nil || sameCluster {
 		return joined, err
 	}
 	return joined, forgetDataVersion(c.DataDir)
@@ -167,7 +167,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 
 // checkMayJoin returns an error for a host that is in a cluster with other hosts. The exception is a host without its
 // key, which joins again as the same node: see berth admin node reset-key.
-func checkMayJoin(c config.Config) (isSameNode bool, err error) {
+func checkMayJoin(c config.Config) (sameNode bool, err error) {
 	m, err := cluster.LoadJoinState(c.DataDir)
 	if err != nil || m.IsAlone() {
 		return false, err
@@ -184,7 +184,7 @@ func checkMayJoin(c config.Config) (isSameNode bool, err error) {
 // checkOwnClusterEmpty returns an error if joining another cluster would lose anything of this host's own cluster,
 // which berthd creates at its first start.
 func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger) error {
-	if isSameNode, err := checkMayJoin(c); isSameNode || err != nil {
+	if sameNode, err := checkMayJoin(c); sameNode || err != nil {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(c.DataDir, "raft")); errors.Is(err, os.ErrNotExist) {

@@ -21,8 +21,8 @@ type lateListener struct {
 }
 
 // listenLate opens a TCP address. If the address is in use, the listener tries again at each tick of
-// retry, and isLate is true.
-func listenLate(address string, retry <-chan time.Time) (l net.Listener, isLate bool, err error) {
+// retry, and late is true.
+func listenLate(address string, retry <-chan time.Time) (l net.Listener, late bool, err error) {
 	l, err = net.Listen("tcp", address)
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return l, false, err
@@ -65,11 +65,11 @@ func (l *lateListener) Addr() net.Addr { return l.address }
 // listenOrWait listens on the address of a configuration key. If another program uses the address, listenOrWait returns
 // at once with a listener that keeps trying.
 func listenOrWait(key, address string, log *slog.Logger) (net.Listener, error) {
-	l, isLate, err := listenLate(address, time.Tick(5*time.Second))
+	l, late, err := listenLate(address, time.Tick(5*time.Second))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
-	if isLate {
+	if late {
 		log.Warn(key+" address is in use, possibly by another berthd; will listen once it's free", "address", address)
 	}
 	return l, nil

@@ -14,9 +14,9 @@ func TestAddressInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	retry := make(chan time.Time)
-	l, isLate, err := listenLate(other.Addr().String(), retry)
-	if err != nil || !isLate {
-		t.Fatalf("late: %v, %v", isLate, err)
+	l, late, err := listenLate(other.Addr().String(), retry)
+	if err != nil || !late {
+		t.Fatalf("late: %v, %v", late, err)
 	}
 	accepted := make(chan error)
 	accept := func() {

@@ -30,8 +30,8 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 			return err
 		}
 		log.Info("restarting berthd; containers keep running", "cause", err)
-		isUnderSystemd := os.Getenv("NOTIFY_SOCKET") != ""
-		if ctx.Err() != nil || (isUnderSystemd && live.checkNextStart(log)) {
+		underSystemd := os.Getenv("NOTIFY_SOCKET") != ""
+		if ctx.Err() != nil || (underSystemd && live.checkNextStart(log)) {
 			return nil
 		}
 	}

@@ -308,7 +308,7 @@ func TestConfigCombinations(t *testing.T) {
 		return text
 	}
 	workspaces := func(n int) string { return shares(1) + "workspaces = [" + strings.Repeat("'w',", n) + "]" }
-	for file, isValid := range map[string]bool{
+	for file, valid := range map[string]bool{
 		auth: true,
 		"tls = {api = true, domain = 'a.lab'}\nacme = {names = ['a.lab', '*.a.lab'], dns_command = '/d'}": true,
 		auth + "admin_role = 'a'\nrole_claim = 'r'":                                                       true,
@@ -321,7 +321,7 @@ func TestConfigCombinations(t *testing.T) {
 		workspaces(model.MaxShareWorkspaces):     true,
 		workspaces(model.MaxShareWorkspaces + 1): false,
 	} {
-		if _, err := load(t, file, nil, nil); (err == nil) != isValid {
+		if _, err := load(t, file, nil, nil); (err == nil) != valid {
 			t.Errorf("%.200q: %v", file, err)
 		}
 	}

@@ -37,12 +37,12 @@ func TestProxyAddresses(t *testing.T) {
 func TestProxySecret(t *testing.T) {
 	tier.Invariant(t)
 	secret := strings.Repeat("a", minProxySecret)
-	for text, isValid := range map[string]bool{secret + "\n": true, secret[1:] + "\n": false, secret + "\n" + secret: false} {
+	for text, valid := range map[string]bool{secret + "\n": true, secret[1:] + "\n": false, secret + "\n" + secret: false} {
 		c := Proxy{URL: "https://gpu.lab", SecretFile: filepath.Join(t.TempDir(), "secret")}
 		if err := os.WriteFile(c.SecretFile, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if p, err := c.Load(); (err == nil) != isValid || isValid && p.Secret != secret {
+		if p, err := c.Load(); (err == nil) != valid || valid && p.Secret != secret {
 			t.Errorf("%q: %+v, %v", text, p, err)
 		}
 		if err := os.Chmod(c.SecretFile, 0o644); err != nil {

@@ -136,33 +136,33 @@ func (l *lab) runInRealTime(ctx context.Context) error {
 
 // catchUp simulates all time until the present, in steps from one event to the next.
 func (l *lab) catchUp(ctx context.Context) error {
-	for isPresent := false; !isPresent; {
+	for present := false; !present; {
 		next, wall := l.nextEvent(), l.cluster.clock.wall().UTC()
-		isPresent = !next.Before(wall)
-		if isPresent {
+		present = !next.Before(wall)
+		if present {
 			next = wall
 		}
 		l.setTime(slices.MaxFunc([]time.Time{next, l.cluster.clock.now()}, time.Time.Compare))
 		if err := errors.Join(l.step(ctx), l.failures, ctx.Err()); err != nil {
 			return fmt.Errorf("simulate lab at %s: %w", words.Time(l.now), err)
 		}
-		l.record(ctx, isPresent)
+		l.record(ctx, present)
 	}
 	l.cluster.clock.limit.Store(l.now.Add(clockLead).UnixMicro())
 	return nil
 }
 
 // record writes the history of the GPUs: the past in pieces of a day, the present from samples.
-func (l *lab) record(ctx context.Context, isPresent bool) {
+func (l *lab) record(ctx context.Context, present bool) {
 	view, minute := l.cluster.View(), l.now.Truncate(time.Minute)
 	l.history.Observe(view, l.now)
-	if minute.Sub(l.recordedAt) >= day || isPresent && minute.After(l.recordedAt) {
+	if minute.Sub(l.recordedAt) >= day || present && minute.After(l.recordedAt) {
 		for _, h := range l.cluster.hosts {
 			h.Record(l.history, l.recordedAt, minute)
 		}
 		l.recordedAt = minute
 	}
-	if isPresent && l.now.Sub(l.measuredAt) >= measureInterval {
+	if present && l.now.Sub(l.measuredAt) >= measureInterval {
 		for _, h := range l.cluster.hosts {
 			samples, _ := h.Samples(ctx) // a simulated host always answers
 			l.history.AddSamples(view, h.ID, samples, l.now)

@@ -186,10 +186,10 @@ func orNow(at, now time.Time) time.Time {
 // checkLoad checks that a run has load in its first minutes, and none in the middle of its idle times.
 func (v *visit) checkLoad(answer *timeline.Timeline, host *timeline.NodeLanes, run *timeline.LaneRun) {
 	v.t.Helper()
-	check := func(at, until time.Time, isIdle bool) {
+	check := func(at, until time.Time, idle bool) {
 		load, step := host.Lanes[run.GPUs[0]].Load, int(at.Sub(answer.From)/time.Minute)
-		if until.Sub(at) > 15*time.Minute && step >= 0 && step < len(load) && (load[step] == timeline.UnknownLoad || (load[step] == 0) != isIdle) {
-			v.t.Errorf("%s has the load %d at %s; idle: %t", run.Name, load[step], at, isIdle)
+		if until.Sub(at) > 15*time.Minute && step >= 0 && step < len(load) && (load[step] == timeline.UnknownLoad || (load[step] == 0) != idle) {
+			v.t.Errorf("%s has the load %d at %s; idle: %t", run.Name, load[step], at, idle)
 		}
 	}
 	check(run.From.Add(15*time.Minute), orNow(run.Until, v.wall), false)

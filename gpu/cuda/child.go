@@ -86,8 +86,8 @@ func awaitEnd(messages <-chan message, timeout time.Duration) (last message, exc
 	for end := time.After(timeout); ; {
 		stepTimeout := cmp.Or(last.Timeout, timeout)
 		select {
-		case next, isRunning := <-messages:
-			if !isRunning {
+		case next, running := <-messages:
+			if !running {
 				return last, 0
 			}
 			next.Staged = append(next.Staged, last.Staged...)

@@ -190,7 +190,7 @@ func (d *device) read(offset int, block []uint32) error {
 
 // connect lets the driver copy directly to another device. Between some devices that is impossible, and the driver
 // copies through the memory of the host.
-func (d *device) connect(peer *device) (isStaged bool) {
+func (d *device) connect(peer *device) (staged bool) {
 	return C.cuCtxEnablePeerAccess(peer.context, 0) == cudaErrorPeerAccessUnsupported
 }
 

@@ -34,7 +34,7 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 	for i, uuid := range gpus {
 		result, failedPeers := results[uuid], pairs.failedPeers(uuid, gpus)
 		result.WorkingPeers = pairs.peersWith(uuid, gpus, pairResult.works)
-		result.StagedPeers = pairs.peersWith(uuid, gpus, func(r pairResult) bool { return r.isStaged })
+		result.StagedPeers = pairs.peersWith(uuid, gpus, func(r pairResult) bool { return r.staged })
 		switch {
 		case err == nil:
 			result.ToPeer = speeds[i]
@@ -71,8 +71,8 @@ type pair [2]string
 func newPair(a, b string) pair { return pair{min(a, b), max(a, b)} }
 
 type pairResult struct {
-	err      error
-	isStaged bool // the driver copies through the memory of the host
+	err    error
+	staged bool // the driver copies through the memory of the host
 }
 
 func (r pairResult) works() bool { return r.err == nil }
@@ -108,7 +108,7 @@ func (r pairResults) nextRound(gpus []string) (round []pair) {
 	isTaken := map[string]bool{}
 	for i, a := range gpus {
 		for _, b := range gpus[i+1:] {
-			if _, isTested := r[newPair(a, b)]; !isTested && !isTaken[a] && !isTaken[b] {
+			if _, tested := r[newPair(a, b)]; !tested && !isTaken[a] && !isTaken[b] {
 				round, isTaken[a], isTaken[b] = append(round, newPair(a, b)), true, true
 			}
 		}
@@ -119,7 +119,7 @@ func (r pairResults) nextRound(gpus []string) (round []pair) {
 // peersWith returns the GPUs whose test together with a GPU has a certain result.
 func (r pairResults) peersWith(uuid string, gpus []string, matches func(pairResult) bool) (peers []string) {
 	for _, peer := range gpus {
-		if result, isTested := r[newPair(uuid, peer)]; isTested && matches(result) {
+		if result, tested := r[newPair(uuid, peer)]; tested && matches(result) {
 			peers = append(peers, peer)
 		}
 	}

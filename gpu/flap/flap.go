@@ -25,20 +25,20 @@ type History struct {
 }
 
 // Observe adds a sample with or without the problem, and reports whether the problem counts now.
-func (h *History) Observe(r Rule, now time.Time, isSeen bool) bool {
+func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
 	if now.Sub(h.lastChange) >= h.Hold(r)+MaxHold {
 		h.episodes = 0
 		if h.inEpisode {
 			h.episodes = 1
 		}
 	}
-	if isSeen != h.wasSeen {
-		h.wasSeen, h.lastChange = isSeen, now
+	if seen != h.wasSeen {
+		h.wasSeen, h.lastChange = seen, now
 	}
-	if isSeen && !h.inEpisode {
+	if seen && !h.inEpisode {
 		h.BeginEpisode(now)
 	}
-	if isSeen {
+	if seen {
 		h.lastSeen = now
 	} else if now.Sub(h.lastSeen) >= h.Hold(r) {
 		h.inEpisode = false

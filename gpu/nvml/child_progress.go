@@ -10,9 +10,9 @@ import (
 // step begins, and the parent gives each step a time limit. Only one request at a time calls GPUs, so that the parent
 // knows which GPU is the cause of a hang or a crash.
 type progress struct {
-	server    *server
-	id        uint64 // of the request
-	isCalling bool   // the request holds server.gpuMu
+	server  *server
+	id      uint64 // of the request
+	calling bool   // the request holds server.gpuMu
 
 	mu       sync.Mutex // guards the following fields, and the order of the messages
 	current  step
@@ -24,20 +24,20 @@ type progress struct {
 const progressInterval = 250 * time.Millisecond
 
 // beginGPUCall waits until no other request calls GPUs, and tells the parent which GPU this request calls next.
-// isWaking says that the driver may have to initialise the GPU, so that the parent allows more time.
-func (p *progress) beginGPUCall(gpu int, isWaking bool) {
-	if !p.isCalling && !p.server.gpuMu.TryLock() {
+// waking says that the driver may have to initialise the GPU, so that the parent allows more time.
+func (p *progress) beginGPUCall(gpu int, waking bool) {
+	if !p.calling && !p.server.gpuMu.TryLock() {
 		p.send(step{GPU: noGPU, IsWaiting: true})
 		p.server.gpuMu.Lock()
 	}
-	p.isCalling = true
-	p.send(step{GPU: gpu, IsWaking: isWaking})
+	p.calling = true
+	p.send(step{GPU: gpu, IsWaking: waking})
 }
 
 // endGPUCalls tells the parent that the request calls no GPU any more, and lets other requests call GPUs.
 func (p *progress) endGPUCalls() {
-	if p.isCalling {
-		p.isCalling = false
+	if p.calling {
+		p.calling = false
 		p.send(step{GPU: noGPU})
 		p.server.gpuMu.Unlock()
 	}

@@ -17,9 +17,9 @@ import (
 // longer.
 func TestSlowGPUs(t *testing.T) {
 	for _, test := range []struct {
-		name      string
-		each      time.Duration // of the second GPU
-		isWorking bool
+		name    string
+		each    time.Duration // of the second GPU
+		working bool
 	}{
 		{"at the limit", time.Minute - time.Millisecond, true},
 		{"one is too slow", time.Minute + time.Millisecond, false},
@@ -50,10 +50,10 @@ func TestSlowGPUs(t *testing.T) {
 				}
 				c.handle(response{ID: 1, Result: json.RawMessage("{}")})
 				err = <-ended
-				if test.isWorking && err != nil {
+				if test.working && err != nil {
 					t.Errorf("error %v", err)
 				}
-				if fault := d.devices.failed[1]; !test.isWorking &&
+				if fault := d.devices.failed[1]; !test.working &&
 					(!errors.Is(err, errReplaced) || len(d.devices.failed) != 1 || !strings.Contains(fault.fault.Message, "within 1m")) {
 					t.Errorf("error %v, failed GPUs %v", err, d.devices.failed)
 				}

@@ -17,7 +17,7 @@ func (d *Driver) currentChild() (*child, error) {
 	if d.isClosed() {
 		return nil, errClosed
 	}
-	if d.isResetting {
+	if d.resetting {
 		return nil, gpu.ErrResetting
 	}
 	if d.child != nil && d.child.load != load {
@@ -36,7 +36,7 @@ func (d *Driver) currentChild() (*child, error) {
 	if err != nil {
 		d.delayRestart()
 		d.setUnresponsive(err)
-		d.devices.setDriverFault(withKernelLogAdvice(err.Error()), false /* isBroken */)
+		d.devices.setDriverFault(withKernelLogAdvice(err.Error()), false /* broken */)
 		return nil, fmt.Errorf("%w: %w", gpu.ErrUnresponsive, err)
 	}
 	if d.starts++; d.starts > 1 {

@@ -182,7 +182,7 @@ func TestContainerDevice(t *testing.T) {
 // TestGraphics checks that a container can draw on its own GPU only, if the host offers that, and that the
 // container gets no file that is missing.
 func TestGraphics(t *testing.T) {
-	for _, isOffered := range []bool{true, false} {
+	for _, offered := range []bool{true, false} {
 		s := newStub(t, "new")
 		s.install()
 		node(t, s.root, "dev/nvidia-modeset", 195, 254)
@@ -198,7 +198,7 @@ func TestGraphics(t *testing.T) {
 		if err := os.Symlink("removed.json", s.root+"/etc/vulkan/icd.d/nvidia_old.json"); err != nil {
 			t.Fatal(err)
 		}
-		s.cfg.Graphics = isOffered
+		s.cfg.Graphics = offered
 		d := s.open()
 		device := d.ContainerDevice(infoOf(t, inventoryOf(t, d), gpuUUID(1)))
 		var got []string
@@ -211,15 +211,15 @@ func TestGraphics(t *testing.T) {
 			}
 		}
 		want := []string{"/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools", "/dev/nvidia1"}
-		if isOffered {
+		if offered {
 			want = append(want, "/dev/nvidia-modeset", "/dev/dri/renderD129", "/etc/vulkan/icd.d/nvidia_icd.json", "/usr/share/glvnd/egl_vendor.d/10_nvidia.json")
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
-			t.Errorf("offered: %t (-want +got):\n%s", isOffered, diff)
+			t.Errorf("offered: %t (-want +got):\n%s", offered, diff)
 		}
 		for _, name := range []string{"renderD128", "renderD129"} {
 			if info, err := os.Stat(s.root + "/dev/dri/" + name); err != nil || info.Mode().Perm() != 0o600 {
-				t.Errorf("offered: %t: the mode of %s on the host has changed (%v)", isOffered, name, err)
+				t.Errorf("offered: %t: the mode of %s on the host has changed (%v)", offered, name, err)
 			}
 		}
 	}

@@ -39,7 +39,7 @@ func readEachDevice[T any](s *server, p *progress, read func(*device) []T) ([]T,
 	devices, err := s.listOnce(p)
 	all := []T{}
 	for _, d := range devices {
-		p.beginGPUCall(d.gpu, false /* isWaking */)
+		p.beginGPUCall(d.gpu, false /* waking */)
 		all = append(all, read(d)...)
 	}
 	return all, err
@@ -64,7 +64,7 @@ func (s *server) list(p *progress) (deviceList, error) {
 		if !s.settings.includes(i) {
 			continue
 		}
-		p.beginGPUCall(i, true /* isWaking */)
+		p.beginGPUCall(i, true /* waking */)
 		d, ret := s.readDevice(i)
 		if d == nil && ret == nvml.ERROR_INVALID_ARGUMENT { // the count was too high
 			l.count = i

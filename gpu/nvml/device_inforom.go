@@ -8,8 +8,8 @@ import (
 
 // infoROMResult is the result of the latest validation of a GPU's InfoROM, the flash memory with its records of errors.
 type infoROMResult struct {
-	isKnown, isCorrupt bool
-	next               time.Time // of the next validation
+	known, corrupt bool
+	next           time.Time // of the next validation
 }
 
 // A validation reads the whole InfoROM from the flash memory, which is slow.
@@ -29,11 +29,11 @@ func (s *server) validateInfoROMs(devices []*device, p *progress, now func() tim
 		if began.Before(s.cache.infoROMs[d.info.UUID].next) {
 			continue
 		}
-		p.beginGPUCall(d.gpu, true /* isWaking */) // for the longer time limit
+		p.beginGPUCall(d.gpu, true /* waking */) // for the longer time limit
 		ret := d.ValidateInforom()
-		result := infoROMResult{isKnown: ret == nvml.SUCCESS, next: now().Add(infoROMInterval)}
+		result := infoROMResult{known: ret == nvml.SUCCESS, next: now().Add(infoROMInterval)}
 		if ret == nvml.ERROR_CORRUPTED_INFOROM {
-			result = infoROMResult{isKnown: true, isCorrupt: true, next: now().Add(corruptInfoROMInterval)}
+			result = infoROMResult{known: true, corrupt: true, next: now().Add(corruptInfoROMInterval)}
 		}
 		s.cache.infoROMs = withEntry(s.cache.infoROMs, d.info.UUID, result)
 	}

@@ -28,7 +28,7 @@ func (s *server) readPCIeWidth(d *device, v values) {
 	if width >= normal || !savedPower && !s.savesPower(d) {
 		s.cache.workingWidths = withEntry(s.cache.workingWidths, d.info.UUID, width)
 	}
-	if width, isKnown := s.cache.workingWidths[d.info.UUID]; isKnown {
+	if width, known := s.cache.workingWidths[d.info.UUID]; known {
 		v[gpu.PCIeWidth], v[gpu.PCIeMaxWidth] = float64(width), float64(min(normal, s.wiredLanes(d, width)))
 	}
 }

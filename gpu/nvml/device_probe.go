@@ -16,7 +16,7 @@ var errProbed = errors.New("probe finished")
 // startProbes starts a probe for each failed GPU whose back-off has passed. A probe tests in a separate process whether
 // the GPU answers again. The caller holds mu.
 func (d *Driver) startProbes() {
-	if d.isClosed() || d.isResetting {
+	if d.isClosed() || d.resetting {
 		return
 	}
 	for _, index := range d.devices.failedIndexes() {

@@ -78,7 +78,7 @@ func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	d.suspendChildren(ctx)
 	err := resetGPUs(ctx, gpus, resetTimeout)
 	d.mu.Lock()
-	d.isResetting = false
+	d.resetting = false
 	d.devices.filter.Retry()
 	for _, answer := range d.slow.answers { // an answer from before the reset would bring back the fault
 		answer.at = time.Time{}
@@ -106,7 +106,7 @@ func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 // exit. Then the reset fails with an error of nvidia-smi.
 func (d *Driver) suspendChildren(ctx context.Context) {
 	d.mu.Lock()
-	d.isResetting = true
+	d.resetting = true
 	d.replaceChild()
 	processes := slices.Collect(maps.Keys(d.processes))
 	d.mu.Unlock()

@@ -63,8 +63,8 @@ func (s *server) readHealth(d *device, v values) {
 		}
 	}
 	_, hasECC := v[gpu.ECCMode] // without ECC, the InfoROM has no records of faulty memory
-	if result := s.cache.infoROMs[d.info.UUID]; result.isKnown && hasECC {
-		v[gpu.InfoROMCorrupt] = boolValue(result.isCorrupt)
+	if result := s.cache.infoROMs[d.info.UUID]; result.known && hasECC {
+		v[gpu.InfoROMCorrupt] = boolValue(result.corrupt)
 	}
 	s.readPCIeWidth(d, v)
 	s.readFabric(d, v)

@@ -16,8 +16,8 @@ import (
 // only the GPUs that answer. deviceState adds the GPUs of earlier lists with a fault for each, because runs may still
 // hold them. Driver.mu guards all fields.
 type deviceState struct {
-	latest   inventoryReply // the child's latest list, without the GPUs that don't answer
-	isListed bool           // latest is set
+	latest inventoryReply // the child's latest list, without the GPUs that don't answer
+	listed bool           // latest is set
 	knownDevices
 	saved []byte // the content of Config.KnownFile
 	// driverFault is the reason why the driver can't list the devices; zero: the driver can.
@@ -111,14 +111,14 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	if s.latest.Count != reply.Count {
 		s.filter = plausible.Filter{} // the filter knows GPUs by their indexes too
 	}
-	if s.isListed && s.latest.Count != reply.Count && len(s.failedIndexes()) > 0 {
+	if s.listed && s.latest.Count != reply.Count && len(s.failedIndexes()) > 0 {
 		s.latest.Count = reply.Count
 		s.forgetFailures()
 		return true
 	}
 	reply.Inventory.NVLinks = reply.NVLinks
 	s.filter.Inventory(&reply.Inventory, s.Known, time.Now())
-	s.latest, s.isListed = *reply, true
+	s.latest, s.listed = *reply, true
 	for index, f := range reply.Failed {
 		s.markFailed(index, f.fault(index))
 	}
@@ -184,7 +184,7 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 			inventory.AddMessage(faults.Impossible(index, causes[index]).Message)
 		}
 	}
-	if len(s.Known) == 0 && !s.isListed {
+	if len(s.Known) == 0 && !s.listed {
 		inventory.AddMessage(cmp.Or(s.driverFault.Message, slowStartText.Message))
 	} else if len(s.Known) == 0 {
 		inventory.AddMessage(cmp.Or(s.driverFault.Message, "NVIDIA driver found no GPUs"))
@@ -198,7 +198,7 @@ func (s *deviceState) faultOf(info *gpu.Info) gpu.Fault {
 	switch f := s.failed[index]; {
 	case s.driverFault != gpu.Fault{}:
 		return s.driverFault
-	case !s.isListed:
+	case !s.listed:
 		return gpu.Fault{Reason: "driver_slow", Text: slowStartText}
 	case f != nil && f.fault != (gpu.Fault{}):
 		return f.fault.WithClearCommand(info.UUID)

@@ -86,10 +86,10 @@ type Driver struct {
 	status    gpu.DriverStatus
 	listing   chan struct{} // closed at the end of the current inventory; nil: none is running
 	devices   deviceState
-	// isResetting keeps children from starting.
-	isResetting bool
-	failures    driverFailures
-	slow        slowness
+	// resetting keeps children from starting.
+	resetting bool
+	failures  driverFailures
+	slow      slowness
 }
 
 // NewDriver returns a Driver. The first call starts its child.
@@ -148,7 +148,7 @@ func callDriver[T any](ctx context.Context, d *Driver, method string) ([]T, erro
 	}
 	var reply []T
 	var err error
-	if wait, isSlow := d.answerWait(); isSlow {
+	if wait, slow := d.answerWait(); slow {
 		err = d.callSlowDriver(ctx, method, wait, &reply)
 	} else {
 		err = d.call(ctx, d.callSlot, method, nil, &reply)

@@ -78,9 +78,9 @@ func (d *Driver) countHungGPU(c *child, reason error) {
 // enough, because they may share a PCIe switch that has failed. The caller holds mu.
 func (d *Driver) judgeHungGPUs() {
 	c := d.child
-	isNextLate := c != nil && !c.hasGPUAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
-	if d.failures.hungGPUs >= 2 && isNextLate {
-		d.devices.setDriverFault(withKernelLogAdvice("multiple GPUs stopped responding"), true /* isBroken */)
+	nextLate := c != nil && !c.hasGPUAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
+	if d.failures.hungGPUs >= 2 && nextLate {
+		d.devices.setDriverFault(withKernelLogAdvice("multiple GPUs stopped responding"), true /* broken */)
 	}
 }
 
@@ -93,7 +93,7 @@ func (d *Driver) judgeListError(c *child, err error) {
 		d.devices.setDriverFault(message.Plain(err.Error()), d.countFailure() > 1)
 	case c != nil && c == d.child && errors.Is(err, errNoAnswer) && time.Since(d.failures.last) >= d.cfg.CallTimeout:
 		// The child hangs in the kernel and can't be killed, so there will be no next child.
-		d.devices.setDriverFault(withKernelLogAdvice(c.failure().Error()), true /* isBroken */)
+		d.devices.setDriverFault(withKernelLogAdvice(c.failure().Error()), true /* broken */)
 	}
 }
 
@@ -102,8 +102,8 @@ func (d *Driver) judgeListError(c *child, err error) {
 // nothing, because no child runs during the back-off. The caller holds mu.
 func (d *Driver) endDriverFault(c *child) {
 	d.failures.hungGPUs, d.devices.hangBegan = 0, time.Time{}
-	isStable := !d.failures.isCrashLoop || time.Since(c.started) >= d.cfg.MaxBackoff
-	if d.devices.driverFault == (gpu.Fault{}) || !isStable {
+	stable := !d.failures.isCrashLoop || time.Since(c.started) >= d.cfg.MaxBackoff
+	if d.devices.driverFault == (gpu.Fault{}) || !stable {
 		return
 	}
 	d.devices.driverFault = gpu.Fault{}
@@ -115,12 +115,12 @@ func (d *Driver) endDriverFault(c *child) {
 	}
 }
 
-// setDriverFault stores why the driver can't list the devices. isBroken says that programs can't use the driver either.
-// isBroken is false if only a new process can't load NVML, as after an upgrade of the driver's files. A broken driver keeps
+// setDriverFault stores why the driver can't list the devices. broken says that programs can't use the driver either.
+// broken is false if only a new process can't load NVML, as after an upgrade of the driver's files. A broken driver keeps
 // its first message.
-func (s *deviceState) setDriverFault(text message.Text, isBroken bool) {
+func (s *deviceState) setDriverFault(text message.Text, broken bool) {
 	switch {
-	case !isBroken:
+	case !broken:
 		s.driverFault, s.hangBegan = gpu.Fault{Reason: "driver_failed", Text: text}, time.Time{}
 	case !s.driverFault.Severity.IsBroken():
 		s.driverFault = gpu.Fault{Reason: gpu.ReasonDriverUnresponsive, Severity: gpu.Broken, Repair: gpu.RepairReboot,

@@ -132,9 +132,9 @@ func TestKilledChildBlamesNoGPU(t *testing.T) {
 // Calls that take 20 s each are no hang, however many a request needs. A driver that has been slow gets more time.
 func TestCallsOfASlowDriver(t *testing.T) {
 	for _, test := range []struct {
-		calls     []time.Duration // in seconds
-		isWorking bool
-		isSlow    bool
+		calls   []time.Duration // in seconds
+		working bool
+		slow    bool
 	}{
 		{[]time.Duration{4, 4, 4}, true, false},
 		{[]time.Duration{20, 20, 20, 20, 20, 20, 20, 20}, true, true},
@@ -154,10 +154,10 @@ func TestCallsOfASlowDriver(t *testing.T) {
 				c.handle(response{ID: 1, Step: &step{GPU: 0}})
 				time.Sleep(seconds * time.Second)
 			}
-			isSlow := d.Status().IsSlow
+			slow := d.Status().IsSlow
 			c.handle(response{ID: 1})
-			if err := <-ended; (err == nil) != test.isWorking || isSlow != test.isSlow {
-				t.Errorf("calls %d: error %v, slow %v", test.calls, err, isSlow)
+			if err := <-ended; (err == nil) != test.working || slow != test.slow {
+				t.Errorf("calls %d: error %v, slow %v", test.calls, err, slow)
 			}
 			if time.Sleep(slowPeriod); d.Status().IsSlow {
 				t.Errorf("calls %d: the driver stays slow", test.calls)

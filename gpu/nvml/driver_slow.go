@@ -39,8 +39,8 @@ type lateAnswer struct {
 // isSlow reports whether the driver works, but has answered late recently, or needs longer than slowStart for the first
 // list. The caller holds mu.
 func (d *Driver) isSlow() bool {
-	isStartLate := !d.devices.isListed && d.listing != nil && time.Since(d.slow.listingBegan) > slowStart
-	return (isStartLate || time.Since(d.slow.last) < slowPeriod) && d.devices.driverFault == gpu.Fault{}
+	startLate := !d.devices.listed && d.listing != nil && time.Since(d.slow.listingBegan) > slowStart
+	return (startLate || time.Since(d.slow.last) < slowPeriod) && d.devices.driverFault == gpu.Fault{}
 }
 
 // noteDuration marks the driver as slow if a call took too long. Loading NVML (noGPU) or initialising a GPU (IsWaking)
@@ -79,7 +79,7 @@ func (d *Driver) hangTimeout() time.Duration {
 
 // answerWait returns how long a caller waits for an answer before the caller gets an earlier answer, and whether the driver
 // is slow.
-func (d *Driver) answerWait() (wait time.Duration, isSlow bool) {
+func (d *Driver) answerWait() (wait time.Duration, slow bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.isSlow() {

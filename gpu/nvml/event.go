@@ -18,8 +18,8 @@ const maxRounds = 10
 // Concurrent callers each get a part of the events. Events retries while the driver doesn't answer.
 func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	log := &logSource{driver: d, warned: map[string]bool{}}
-	log.isDisabled = !d.kernelLogMu.TryLock() // only one caller reads the log
-	if !log.isDisabled {
+	log.disabled = !d.kernelLogMu.TryLock() // only one caller reads the log
+	if !log.disabled {
 		defer d.kernelLogMu.Unlock()
 		defer log.close()
 	}
@@ -28,7 +28,7 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	ticker := time.NewTicker(d.cfg.WatchInterval)
 	defer ticker.Stop()
 	var fromNVML []gpu.Event
-	for rounds, isOpen := 0, true; isOpen; {
+	for rounds, open := 0, true; open; {
 		host := d.copyDevices()
 		for _, event := range merger.merge(log.read(host), fromNVML, &host.Inventory, time.Now()) {
 			handle(event)
@@ -40,7 +40,7 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 			source = nil // only the next tick ends the wait
 		}
 		select {
-		case fromNVML, isOpen = <-source:
+		case fromNVML, open = <-source:
 		case <-ticker.C:
 			fromNVML, rounds = nil, 0
 		}

@@ -25,10 +25,10 @@ func logPosition(cfg *Config) kernellog.Position {
 
 // logSource turns the errors that the driver writes to the kernel's log (Xid of GPUs, SXid of NVSwitches) into events.
 type logSource struct {
-	driver     *Driver
-	log        *kernellog.Log // nil: not opened yet, or unreadable
-	isDisabled bool
-	warned     map[string]bool
+	driver   *Driver
+	log      *kernellog.Log // nil: not opened yet, or unreadable
+	disabled bool
+	warned   map[string]bool
 	// hasReports reports that the position in the log must be stored.
 	hasReports bool
 }
@@ -36,12 +36,12 @@ type logSource struct {
 // read returns the events of new reports. The log is opened when the driver has listed the GPUs, because the reports
 // name GPUs by their PCI addresses.
 func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
-	if s.isDisabled || !host.isListed {
+	if s.disabled || !host.listed {
 		return nil
 	}
 	batch, err := s.readBatch()
 	if err != nil {
-		s.isDisabled = true
+		s.disabled = true
 		s.warnOnce("can't read the kernel log, so NVSwitch errors and GPU errors during berthd restarts will be missed. "+
 			"For help: berth admin doctor", "error", err)
 		s.warnIfNotStored(logPosition(&s.driver.cfg).SkipExisting()) // NVML reports the errors from now on
@@ -104,7 +104,7 @@ func (s *logSource) warnOnce(message string, args ...any) {
 // hostDevices is a copy of a Driver's data about the devices.
 type hostDevices struct {
 	gpu.Inventory
-	isListed     bool
+	listed       bool
 	migInstances map[string]migInstance
 	switchPorts  switchPorts
 }
@@ -113,7 +113,7 @@ func (d *Driver) copyDevices() *hostDevices {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := &d.devices
-	return &hostDevices{gpu.Inventory{Devices: slices.Clone(s.Known)}, s.isListed, s.latest.MIGInstances, s.SwitchPorts}
+	return &hostDevices{gpu.Inventory{Devices: slices.Clone(s.Known)}, s.listed, s.latest.MIGInstances, s.SwitchPorts}
 }
 
 // eventsOf returns an event for each device that a report concerns.

@@ -30,7 +30,7 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 		if d.info.Parent != "" {
 			continue
 		}
-		p.beginGPUCall(d.gpu, false /* isWaking */)
+		p.beginGPUCall(d.gpu, false /* waking */)
 		if _, ret := d.GetMemoryInfo(); isLost(ret) {
 			reply.Failed[d.gpu] = failure{IsLost: true, Error: ret.Error()}
 		}
@@ -83,7 +83,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 		if d.info.Parent != "" || w.registered[d.info.UUID] {
 			continue
 		}
-		p.beginGPUCall(d.gpu, false /* isWaking */)
+		p.beginGPUCall(d.gpu, false /* waking */)
 		supported, ret := d.GetSupportedEventTypes()
 		// A GPU without these events counts as registered too. Only a failed registration is tried again.
 		if ret != nvml.SUCCESS || supported&watchedEvents == 0 || d.RegisterEvents(supported&watchedEvents, w.events) == nvml.SUCCESS {

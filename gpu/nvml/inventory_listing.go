@@ -48,7 +48,7 @@ func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	d.judgeHungGPUs()
 	// errStarting makes the whole node wait for the first list. A slow driver can need many minutes for this list, so in
 	// that case there is no error, and only the GPUs are unusable meanwhile.
-	if !d.devices.isListed && d.devices.driverFault == (gpu.Fault{}) && !d.isSlow() {
+	if !d.devices.listed && d.devices.driverFault == (gpu.Fault{}) && !d.isSlow() {
 		return gpu.Inventory{}, errStarting
 	}
 	return d.devices.inventory(Detect(d.cfg.Root).Version), nil

@@ -21,7 +21,7 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 	}
 	counts := make([]nvlinkCounts, len(gpus))
 	for i, d := range gpus {
-		p.beginGPUCall(d.gpu, false /* isWaking */)
+		p.beginGPUCall(d.gpu, false /* waking */)
 		counts[i] = s.nvlinksOf(d)
 	}
 	// A virtual machine may have got its GPUs without their switches or their peers. Then no link is missing. Many
@@ -34,7 +34,7 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 		}
 	}
 	for i, a := range gpus {
-		p.beginGPUCall(a.gpu, false /* isWaking */)
+		p.beginGPUCall(a.gpu, false /* waking */)
 		for j := i + 1; j < len(gpus); j++ {
 			b := gpus[j]
 			links = append(links, gpu.Link{

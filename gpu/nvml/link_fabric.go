@@ -23,7 +23,7 @@ func (s *server) readFabric(d *device, v values) {
 	case info.State == nvml.GPU_FABRIC_STATE_NOT_SUPPORTED:
 		// Older GPUs have no state. CUDA starts on them only while the fabric manager runs.
 		if capability, err := strconv.ParseFloat(d.info.Capability, 64); err == nil && capability < firstRegisteringCapability {
-			if manager := s.cache.fabricManager.check(s.settings.Root); manager.isNeeded {
+			if manager := s.cache.fabricManager.check(s.settings.Root); manager.needed {
 				v[gpu.FabricReady] = boolValue(manager.process != "")
 			}
 		}
@@ -58,7 +58,7 @@ const (
 // fabricManager is what the files in /proc say about NVIDIA's fabric manager.
 type fabricManager struct {
 	isCurrent bool   // the files were read during this request
-	isNeeded  bool   // the host has NVSwitches
+	needed    bool   // the host has NVSwitches
 	process   string // the file with the name of the process; empty: the fabric manager doesn't run
 }
 
@@ -68,8 +68,8 @@ func (m *fabricManager) check(root string) *fabricManager {
 		return m
 	}
 	switches, _ := os.ReadDir(filepath.Join(root, procSwitches)) // without the directory, the host has no switches
-	m.isCurrent, m.isNeeded = true, len(switches) > 0
-	if m.isNeeded && !isFabricManager(m.process) {
+	m.isCurrent, m.needed = true, len(switches) > 0
+	if m.needed && !isFabricManager(m.process) {
 		names, _ := filepath.Glob(filepath.Join(root, "proc/[0-9]*/comm")) // the pattern is valid
 		m.process = ""
 		if i := slices.IndexFunc(names, isFabricManager); i >= 0 {

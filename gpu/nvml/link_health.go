@@ -91,19 +91,19 @@ func (s *server) isAsleep(d *device, link int) bool {
 		return false
 	}
 	// #nosec G115 -- below NVLINK_MAX_LINKS
-	state, isKnown := sumOfFields(d.Device, []nvml.FieldValue{{FieldId: nvml.FI_DEV_NVLINK_GET_STATE, ScopeId: uint32(link)}})
-	return isKnown && state == nvml.NVLINK_STATE_SLEEP
+	state, known := sumOfFields(d.Device, []nvml.FieldValue{{FieldId: nvml.FI_DEV_NVLINK_GET_STATE, ScopeId: uint32(link)}})
+	return known && state == nvml.NVLINK_STATE_SLEEP
 }
 
 // readLinkErrors reads the error counters of the NVLinks. Blackwell has none of the older totals, and counts the
 // recoveries of each link.
 func readLinkErrors(d nvml.Device, v values) nvml.Return {
 	read := func(q gpu.Quantity, fields ...nvml.FieldValue) bool {
-		sum, isKnown := sumOfFields(d, fields)
-		if isKnown {
+		sum, known := sumOfFields(d, fields)
+		if known {
 			v[q] = sum
 		}
-		return isKnown
+		return known
 	}
 	if read(gpu.NVLinkRecoveries, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_RECOVERY_ERROR_COUNT_TOTAL}) {
 		read(gpu.NVLinkReplays, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_REPLAY_ERROR_COUNT_TOTAL})
@@ -119,14 +119,14 @@ func readLinkErrors(d nvml.Device, v values) nvml.Return {
 	return nvml.SUCCESS
 }
 
-// sumOfFields returns the sum of the fields that the GPU has; isKnown is false if the GPU has none.
-func sumOfFields(d nvml.Device, fields []nvml.FieldValue) (sum float64, isKnown bool) {
+// sumOfFields returns the sum of the fields that the GPU has; known is false if the GPU has none.
+func sumOfFields(d nvml.Device, fields []nvml.FieldValue) (sum float64, known bool) {
 	if d.GetFieldValues(fields) != nvml.SUCCESS {
 		return 0, false
 	}
 	for _, f := range fields {
 		value, ok := fieldValue(f)
-		sum, isKnown = sum+value, isKnown || ok
+		sum, known = sum+value, known || ok
 	}
-	return sum, isKnown
+	return sum, known
 }

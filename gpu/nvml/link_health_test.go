@@ -12,9 +12,9 @@ import (
 func describeLinks(states map[string]gpu.NVLinks, devices []gpu.Info) string {
 	var all []string
 	for _, d := range devices {
-		switch state, isJudged := states[d.UUID]; {
+		switch state, judged := states[d.UUID]; {
 		case d.Parent != "":
-		case !isJudged:
+		case !judged:
 			all = append(all, "-")
 		case state.IsUnknown:
 			all = append(all, "?")

@@ -53,7 +53,7 @@ func (s *server) readSwitchPorts(devices []*device, p *progress) switchPorts {
 	}
 	for _, d := range devices {
 		if d.info.Parent == "" {
-			p.beginGPUCall(d.gpu, false /* isWaking */)
+			p.beginGPUCall(d.gpu, false /* waking */)
 			s.portCache.addPortsOf(d)
 		}
 	}

@@ -48,13 +48,13 @@ type sample struct {
 }
 
 // add returns the value to use in place of a new sample; false: the value is unknown.
-func (s *series) add(next sample, l limits, isPossible bool) (float64, bool) {
+func (s *series) add(next sample, l limits, possible bool) (float64, bool) {
 	isJump := !s.believed.at.IsZero() && l.isJump(s.believed.value, next.value)
 	confirmsJump := !s.jumped.at.IsZero() && l.confirms(s.believed.value, s.jumped.value, next.value)
 	switch {
-	case !isPossible && s.impossibleSince.IsZero():
+	case !possible && s.impossibleSince.IsZero():
 		s.impossibleSince = next.at
-	case !isPossible:
+	case !possible:
 	case !isJump, confirmsJump && next.at.Sub(s.jumped.at) >= time.Second:
 		*s = series{believed: next, notice: s.notice}
 	default:

@@ -148,7 +148,7 @@ func (f *Filter) findCauses(groups []group, known []gpu.Info) []string {
 		for i, g := range groups {
 			d := &g.devices[0]
 			old := findGPU(known, d.Index)
-			if isUnchanged := old != nil && old.UUID == d.UUID && old.Minor == d.Minor; isUnchanged != wantsUnchanged {
+			if unchanged := old != nil && old.UUID == d.UUID && old.Minor == d.Minor; unchanged != wantsUnchanged {
 				continue
 			}
 			if causes[i] = f.findCause(g, isTaken); causes[i] == "" {

@@ -20,9 +20,9 @@ func (f *Filter) filterLinks(links []gpu.Link, isReplaced map[string]bool) (beli
 		_, hasA := isReplaced[l.A]
 		_, hasB := isReplaced[l.B]
 		_, hasPair := byPair[pair{l.A, l.B}]
-		isValid := hasA && hasB && l.A != l.B && 0 <= l.NVLink && l.NVLink <= maxNVLinks
+		valid := hasA && hasB && l.A != l.B && 0 <= l.NVLink && l.NVLink <= maxNVLinks
 		keepsEarlier := hasPair && (isReplaced[l.A] || isReplaced[l.B])
-		if isValid && !keepsEarlier {
+		if valid && !keepsEarlier {
 			byPair[pair{l.A, l.B}] = l
 		}
 	}

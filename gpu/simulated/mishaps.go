@@ -38,13 +38,13 @@ func (s *Driver) EnableMishaps() {
 }
 
 // isIdle reports whether a held device is idle. m may be nil.
-func (m *mishaps) isIdle(uuid string, isHeld bool, now time.Time) bool {
+func (m *mishaps) isIdle(uuid string, held bool, now time.Time) bool {
 	if m == nil {
 		return false
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !isHeld {
+	if !held {
 		delete(m.heldSince, uuid)
 		return false
 	}

@@ -19,9 +19,9 @@ func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	now := s.now()
 	samples := make([]gpu.Sample, len(s.inventory.Devices))
 	for i, d := range s.inventory.Devices {
-		isHeld := s.IsHeld != nil && s.IsHeld(d.UUID)
-		work, memory := simulatedUse(d.UUID, now, isHeld)
-		if s.mishaps.isIdle(d.UUID, isHeld, now) || isHeld && s.IsIdle != nil && s.IsIdle(d.UUID) {
+		held := s.IsHeld != nil && s.IsHeld(d.UUID)
+		work, memory := simulatedUse(d.UUID, now, held)
+		if s.mishaps.isIdle(d.UUID, held, now) || held && s.IsIdle != nil && s.IsIdle(d.UUID) {
 			work = 0
 		}
 		if s.mishaps.isBroken(i, len(samples), now) {

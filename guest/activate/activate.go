@@ -60,8 +60,8 @@ func exists(dir, name string) bool {
 // environment that's active now is only replaced if force is set.
 func restore(container, now variables, force bool) variables {
 	bin, active := container.customPython(), now.customPython()
-	isOtherActive := active != bin && isEnvironment(active)
-	mustActivate := bin != "" && (!isOtherActive || force && isEnvironment(bin))
+	otherActive := active != bin && isEnvironment(active)
+	mustActivate := bin != "" && (!otherActive || force && isEnvironment(bin))
 	result, original, first := maps.Clone(now), container.path(), 0
 	if now["JUPYTER_PATH"] == "" {
 		result["JUPYTER_PATH"] = container["JUPYTER_PATH"]

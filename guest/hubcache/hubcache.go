@@ -73,7 +73,7 @@ func (l *linker) linkRepository(shared, private string) error {
 	// Without the directory for snapshots, the library calls the cache corrupted.
 	err = cmp.Or(os.MkdirAll(private+"/blobs", 0o777), os.MkdirAll(private+"/snapshots", 0o777))
 	for _, blob := range blobs {
-		if isComplete := !strings.Contains(blob.Name(), "."); isComplete && err == nil {
+		if complete := !strings.Contains(blob.Name(), "."); complete && err == nil {
 			err = linkBlob(shared+"/blobs/"+blob.Name(), private+"/blobs/"+blob.Name())
 		}
 	}

@@ -155,7 +155,7 @@ func (c *containerInit) mustStop() bool { return c.plan != nil || c.status != ni
 
 // stopProcesses sends the signals that are due. The result is true if init can exit: no other process
 // is running, or the time for the end of the other processes is over.
-func (c *containerInit) stopProcesses() (isDone bool) {
+func (c *containerInit) stopProcesses() (done bool) {
 	if !c.seesAll {
 		return true
 	}

@@ -109,16 +109,16 @@ func (r *stopRound) send(p *process, signals ...unix.Signal) {
 }
 
 // signalPrograms calls signalFirst for each process, and reports whether a program with a handler is still running.
-func (r *stopRound) signalPrograms(list []*process) (isRunning bool) {
+func (r *stopRound) signalPrograms(list []*process) (running bool) {
 	for _, p := range list {
-		isRunning = r.signalFirst(p) || isRunning
+		running = r.signalFirst(p) || running
 	}
-	return isRunning
+	return running
 }
 
 // signalFirst sends the signal to p if p handles the signal, and otherwise to the first programs with
 // a handler on each branch below p. The result is true while such a program is running.
-func (r *stopRound) signalFirst(p *process) (isRunning bool) {
+func (r *stopRound) signalFirst(p *process) (running bool) {
 	switch {
 	case r.isSignaled(p):
 		return true
@@ -128,28 +128,28 @@ func (r *stopRound) signalFirst(p *process) (isRunning bool) {
 		}
 		return true
 	}
-	isRunning = r.signalPrograms(r.children[p.pid])
-	if isRunning && p.handled == 0 && !p.ignoresTerm && !r.suspended.has(p) {
+	running = r.signalPrograms(r.children[p.pid])
+	if running && p.handled == 0 && !p.ignoresTerm && !r.suspended.has(p) {
 		r.suspended.add(p)
 		r.send(p, unix.SIGSTOP)
 	}
-	return isRunning
+	return running
 }
 
 // signalPastLauncher sends a custom stop signal to the programs below p that handle it, unless p does. The result is true
 // while such a program is running.
-func (r *stopRound) signalPastLauncher(p *process) (isRunning bool) {
+func (r *stopRound) signalPastLauncher(p *process) (running bool) {
 	if p.handlesCustomSignal() {
 		return false
 	}
 	for _, child := range r.children[p.pid] {
 		if child.handlesCustomSignal() {
-			isRunning = r.signalFirst(child) || isRunning
+			running = r.signalFirst(child) || running
 		} else {
-			isRunning = r.signalPastLauncher(child) || isRunning
+			running = r.signalPastLauncher(child) || running
 		}
 	}
-	return isRunning
+	return running
 }
 
 func (p *process) handlesCustomSignal() bool { return p.handled != 0 && p.handled != unix.SIGTERM }
@@ -161,15 +161,15 @@ func (p *process) hostsSessions() bool { return p.isShell && p.HasTerminal || p.
 // signalTerminals sends the signal to the programs in the terminals below p, such as the terminals of
 // tmux or Jupyter, because these programs would end with p. The result is true while such a program is
 // running.
-func (r *stopRound) signalTerminals(p *process) (isRunning bool) {
+func (r *stopRound) signalTerminals(p *process) (running bool) {
 	for _, child := range r.children[p.pid] {
 		if child.leadsTerminal() {
-			isRunning = r.signalFirst(child) || isRunning
+			running = r.signalFirst(child) || running
 		} else {
-			isRunning = r.signalTerminals(child) || isRunning
+			running = r.signalTerminals(child) || running
 		}
 	}
-	return isRunning
+	return running
 }
 
 // signal sends the signal to a program with a handler. The foreground job of a shell gets the signal

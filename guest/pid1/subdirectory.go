@@ -25,8 +25,8 @@ func RunInSubdirectory(dir string, command []string) int {
 // anchorFiles keeps an image's entrypoint, such as "python main.py", pointing at the files in root.
 func anchorFiles(entrypoint []string, root string) {
 	for i, word := range entrypoint {
-		isInPath := i == 0 && !strings.Contains(word, "/")
-		if info, err := os.Stat(filepath.Join(root, word)); err == nil && info.Mode().IsRegular() && !isInPath && !filepath.IsAbs(word) {
+		inPath := i == 0 && !strings.Contains(word, "/")
+		if info, err := os.Stat(filepath.Join(root, word)); err == nil && info.Mode().IsRegular() && !inPath && !filepath.IsAbs(word) {
 			entrypoint[i] = filepath.Join(root, word)
 		}
 	}

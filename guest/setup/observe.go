@@ -134,8 +134,8 @@ func (s *snapshot) tree() setupcache.Tree {
 // newPaths returns the topmost paths that the setup created. An upload that has them needs another setup.
 func (s *snapshot) newPaths(built *manifest) (names []string) {
 	for _, out := range built.Outputs {
-		name, isInside := strings.CutPrefix(string(out.Path), s.dir+"/")
-		if isInside && !s.has(name) && s.has(path.Dir(name)) {
+		name, inside := strings.CutPrefix(string(out.Path), s.dir+"/")
+		if inside && !s.has(name) && s.has(path.Dir(name)) {
 			names = append(names, name)
 		}
 	}

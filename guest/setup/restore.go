@@ -104,14 +104,14 @@ func (r *restorer) restoreOutput(out output) error {
 
 // removeEmptyDirs removes a directory that contains only directories. It stops at the first file.
 func removeEmptyDirs(dir string) {
-	isEmpty := true
+	empty := true
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error { // the function returns no error
-		if isEmpty = err == nil && entry.IsDir(); !isEmpty {
+		if empty = err == nil && entry.IsDir(); !empty {
 			return filepath.SkipAll
 		}
 		return nil
 	})
-	if isEmpty {
+	if empty {
 		_ = os.RemoveAll(dir) // if it stays, it counts as the user's
 	}
 }

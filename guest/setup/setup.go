@@ -140,19 +140,19 @@ func (b *build) changedDirs(since time.Time) []string {
 	})
 }
 
-func hasChanged(dir string, since time.Time) (isChanged bool) {
+func hasChanged(dir string, since time.Time) (changed bool) {
 	_ = filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error { // the function returns no error
 		switch {
 		case err != nil || name == dir+"/.conda/environments.txt":
 		case info.IsDir() && name == dir+"/.cache":
 			return filepath.SkipDir
 		case !info.IsDir() && statOf(info).Ctim.Nano() > since.UnixNano():
-			isChanged = true
+			changed = true
 			return filepath.SkipAll
 		}
 		return nil
 	})
-	return isChanged
+	return changed
 }
 
 func writeJSON(name string, value any) error {

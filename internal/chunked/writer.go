@@ -19,14 +19,14 @@ const boundaryBits = 15
 
 // Writer compresses its input in chunks. The output doesn't depend on the sizes of the writes.
 type Writer struct {
-	out             *bufio.Writer // small, so that the receiver can expand references while later ones are being computed
-	series          Series
-	known           map[string]bool
-	gear            [256]uint64 // a random number for each byte value
-	rolling         uint64      // gear hash of the last 64 bytes
-	chunk           []byte
-	isInSmallRecord bool
-	pending         []chan []byte // chunks that are being encoded, in order
+	out           *bufio.Writer // small, so that the receiver can expand references while later ones are being computed
+	series        Series
+	known         map[string]bool
+	gear          [256]uint64 // a random number for each byte value
+	rolling       uint64      // gear hash of the last 64 bytes
+	chunk         []byte
+	inSmallRecord bool
+	pending       []chan []byte // chunks that are being encoded, in order
 }
 
 // NewWriter returns a Writer that sends only references for the known chunks, which come from Index.IDs.
@@ -48,8 +48,8 @@ func (w *Writer) StartRecord(name string, size int64) error {
 	const averageChunk, overhead = minChunk + 1<<boundaryBits, 512
 	// The choice ignores earlier records, so an edit doesn't shift later boundaries.
 	sum := sha256.Sum256([]byte(name))
-	isBoundary := !w.isInSmallRecord || int64(binary.LittleEndian.Uint32(sum[:])%averageChunk) < size+overhead || int64(len(w.chunk))+size > maxChunk-minChunk
-	w.isInSmallRecord = size < averageChunk
+	isBoundary := !w.inSmallRecord || int64(binary.LittleEndian.Uint32(sum[:])%averageChunk) < size+overhead || int64(len(w.chunk))+size > maxChunk-minChunk
+	w.inSmallRecord = size < averageChunk
 	if !isBoundary || len(w.chunk) == 0 {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (w *Writer) Write(p []byte) (written int, err error) {
 func (w *Writer) scan(p []byte) (n int, isBoundary bool) {
 	p = p[:min(len(p), maxChunk-len(w.chunk))]
 	rolling := w.rolling
-	for i := max(0, minChunk-len(w.chunk)); i < len(p) && !w.isInSmallRecord; i++ {
+	for i := max(0, minChunk-len(w.chunk)); i < len(p) && !w.inSmallRecord; i++ {
 		if rolling = rolling<<1 + w.gear[p[i]]; rolling>>(64-boundaryBits) == 0 {
 			return i + 1, true
 		}

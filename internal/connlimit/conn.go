@@ -21,7 +21,7 @@ type Conn struct {
 	pool    *pool         // counts the connection; nil: no limit counts the connection
 	clients []string      // names for which the pool counts the connection
 	element *list.Element // of pool.conns
-	isBusy  bool          // an authenticated client waits for an answer: a full pool doesn't close the connection
+	busy    bool          // an authenticated client waits for an answer: a full pool doesn't close the connection
 	// requests is the number of requests that are being handled: more than one only with HTTP/2.
 	requests int
 }
@@ -113,7 +113,7 @@ func (c *Conn) onStateChange(state http.ConnState) {
 	switch {
 	case c.pool == nil:
 	case state == http.StateIdle:
-		c.isBusy = false
+		c.busy = false
 		c.pool.conns.MoveToBack(c.element)
 		c.stopTimer() // http.Server limits how long a connection is idle
 	case state == http.StateActive && c.pool == &c.limiter.anonymous:

@@ -121,7 +121,7 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 	}
 	c.leavePool()
 	to.add(c, clients)
-	c.isBusy = to == &l.authenticated
+	c.busy = to == &l.authenticated
 	if to == &l.anonymous {
 		c.startTimer()
 	}
@@ -164,7 +164,7 @@ func (p *pool) makeRoom(clients []string, needed int) (replaced *Conn, ok bool) 
 		return nil, true
 	}
 	for e := p.conns.Front(); e != nil; e = e.Next() {
-		if c := e.Value.(*Conn); !c.isBusy && (full == "" || slices.Contains(c.clients, full)) {
+		if c := e.Value.(*Conn); !c.busy && (full == "" || slices.Contains(c.clients, full)) {
 			c.leavePool()
 			return c, true
 		}

@@ -31,7 +31,7 @@ func LimitUnreadBody(h http.Handler) http.Handler {
 		r = r.WithContext(r.Context())
 		r.Body = body
 		defer func() {
-			if !body.isComplete.Load() {
+			if !body.complete.Load() {
 				// The next request gets another deadline. The call fails if the connection is closed.
 				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(UnreadBodyTimeout))
 			}
@@ -43,13 +43,13 @@ func LimitUnreadBody(h http.Handler) http.Handler {
 // trackedBody records whether a body was read to its end.
 type trackedBody struct {
 	io.ReadCloser
-	isComplete atomic.Bool
+	complete atomic.Bool
 }
 
 func (b *trackedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if errors.Is(err, io.EOF) {
-		b.isComplete.Store(true)
+		b.complete.Store(true)
 	}
 	return n, err
 }

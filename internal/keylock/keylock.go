@@ -15,8 +15,8 @@ type Locks struct {
 func (l *Locks) Lock(ctx context.Context, key string) (unlock func(), err error) {
 	released := make(chan struct{})
 	for ctx.Err() == nil {
-		other, isHeld := l.held.LoadOrStore(key, released)
-		if !isHeld {
+		other, held := l.held.LoadOrStore(key, released)
+		if !held {
 			return func() {
 				l.held.Delete(key)
 				close(released)

@@ -44,8 +44,8 @@ func Of(err error) Text {
 		return Plain(err.Error())
 	}
 	parts := inner.Parts()
-	before, after, isShown := strings.Cut(err.Error(), inner.Error())
-	if !isShown {
+	before, after, shown := strings.Cut(err.Error(), inner.Error())
+	if !shown {
 		return Plain(err.Error())
 	}
 	text := Plain(before + parts.Brief() + after).add([]string{parts.Advice})

@@ -36,8 +36,8 @@ type carrier struct {
 	silence *time.Timer // nil without Config.Timeout
 
 	// Guarded by conn.mu.
-	isGreeted, isPingDue bool
-	sent, acknowledged   int64
+	greeted, pingDue   bool
+	sent, acknowledged int64
 }
 
 // run returns when the wire has failed, or both ends have sent their last frame. It closes the wire.
@@ -73,13 +73,13 @@ func (k *carrier) ping(ctx context.Context, tick <-chan time.Time) {
 		case <-ctx.Done():
 			return
 		case <-tick:
-			k.conn.update(func() { k.isPingDue = true })
+			k.conn.update(func() { k.pingDue = true })
 		}
 	}
 }
 
 func (k *carrier) newHeader() header {
-	k.acknowledged, k.isPingDue = k.conn.in.start, false
+	k.acknowledged, k.pingDue = k.conn.in.start, false
 	return header{Received: k.conn.in.end, Read: k.conn.in.start, Mbit: uint32(k.conn.config.Limit.Mbit())}
 }
 
@@ -100,22 +100,22 @@ func (k *carrier) send(ctx context.Context, h header) error {
 		if _, err := k.wire.Write(frame); err != nil || h.IsLast {
 			return err
 		}
-		if !k.conn.await(ctx, func() (isDue bool) { h, data, isDue = k.nextFrame(); return isDue }) {
+		if !k.conn.await(ctx, func() (due bool) { h, data, due = k.nextFrame(); return due }) {
 			return ctx.Err()
 		}
 	}
 }
 
-func (k *carrier) nextFrame() (h header, data []byte, isDue bool) {
+func (k *carrier) nextFrame() (h header, data []byte, due bool) {
 	c := k.conn
-	if !k.isGreeted {
+	if !k.greeted {
 		return h, nil, false
 	}
-	isLast := c.isPeerClosed || c.isClient && c.isClosed || c.isOutComplete && k.sent == c.out.end
+	isLast := c.peerClosed || c.isClient && c.closed || c.outComplete && k.sent == c.out.end
 	if !isLast {
 		data = c.config.PeerLimit.Burst(c.config.Limit.Burst(c.out.at(k.sent)))
 	}
-	if len(data) == 0 && !isLast && !k.isPingDue && c.in.start-k.acknowledged < ackBytes {
+	if len(data) == 0 && !isLast && !k.pingDue && c.in.start-k.acknowledged < ackBytes {
 		return h, nil, false
 	}
 	k.sent += int64(len(data))
@@ -172,13 +172,13 @@ func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
 // apply doesn't trust the peer's numbers.
 func (k *carrier) apply(h header, data []byte) error {
 	c, sent := k.conn, k.sent
-	if !k.isGreeted {
+	if !k.greeted {
 		sent = h.Received
 	}
 	if h.Read < c.out.start || h.Read > sent || sent > c.out.end || c.in.size()+int64(len(data)) > window {
 		return errProtocol
 	}
-	k.sent, k.isGreeted, c.isPeerClosed = sent, true, h.IsLast
+	k.sent, k.greeted, c.peerClosed = sent, true, h.IsLast
 	c.in.add(data)
 	c.out.dropBefore(h.Read)
 	c.config.PeerLimit.Set(int64(h.Mbit))

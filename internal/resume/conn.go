@@ -46,12 +46,12 @@ type Conn struct {
 	ctx      context.Context // ends when the Conn has failed, or has nothing left to do
 	abort    context.CancelCauseFunc
 
-	mu                     sync.Mutex
-	changed                *sync.Cond
-	out                    queue // written here, and not yet read by the peer's user
-	in                     queue // received, and not yet read
-	isClosed, isPeerClosed bool
-	isOutComplete          bool // out has everything that was written before Close
+	mu                 sync.Mutex
+	changed            *sync.Cond
+	out                queue // written here, and not yet read by the peer's user
+	in                 queue // received, and not yet read
+	closed, peerClosed bool
+	outComplete        bool // out has everything that was written before Close
 }
 
 func newConn(ctx context.Context, config Config, isClient bool) *Conn {
@@ -94,7 +94,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 // can't take effect after an outage.
 func (c *Conn) Close() error {
 	err := c.Conn.Close()
-	c.update(func() { c.isClosed = true })
+	c.update(func() { c.closed = true })
 	limit := lingerTime
 	if c.isClient {
 		limit = MaxOutage
@@ -115,14 +115,14 @@ func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadW
 	for deadline := time.Now().Add(MaxOutage); ; {
 		k := &carrier{conn: c, wire: wire}
 		k.run()
-		if c.isPeerClosed { // only the carrier writes this
+		if c.peerClosed { // only the carrier writes this
 			if c.isClient { // a server has no use for the rest of a canceled request
 				delivery.Wait()
 			}
 			c.abort(io.EOF)
 			return
 		}
-		if k.isGreeted {
+		if k.greeted {
 			deadline = time.Now().Add(MaxOutage)
 		}
 		ctx, cancel := context.WithDeadlineCause(c.ctx, deadline, ErrGone)
@@ -138,15 +138,15 @@ func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadW
 
 // collect queues what the user writes.
 func (c *Conn) collect() {
-	defer c.update(func() { c.isOutComplete = true })
+	defer c.update(func() { c.outComplete = true })
 	buffer := make([]byte, blockSize)
-	for c.await(c.ctx, func() bool { return c.out.size() <= window-blockSize || c.isClosed || c.isPeerClosed }) {
+	for c.await(c.ctx, func() bool { return c.out.size() <= window-blockSize || c.closed || c.peerClosed }) {
 		n, err := c.pipe.Read(buffer)
 		if err != nil {
 			return
 		}
 		c.update(func() {
-			if !c.isPeerClosed {
+			if !c.peerClosed {
 				c.out.add(buffer[:n])
 			}
 		})
@@ -159,7 +159,7 @@ func (c *Conn) deliver() {
 	var data []byte
 	hasNews := func() bool {
 		data = c.config.Limit.Burst(c.in.at(c.in.start))
-		return len(data) > 0 || c.isPeerClosed
+		return len(data) > 0 || c.peerClosed
 	}
 	for c.await(c.ctx, hasNews) && len(data) > 0 {
 		c.config.Limit.WaitToReceive(c.ctx, len(data))

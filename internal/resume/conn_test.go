@@ -25,7 +25,7 @@ type testLink struct {
 	server   Server
 	accepted chan *Conn
 	speed    bandwidth.Limit
-	isSilent bool         // an outage loses bytes without an error
+	silent   bool         // an outage loses bytes without an error
 	changes  atomic.Int64 // odd during an outage
 	bytes    atomic.Int64
 	owner    atomic.Value
@@ -42,7 +42,7 @@ func (w testWire) Write(p []byte) (int, error) {
 	switch {
 	case w.link.changes.Load() == w.epoch:
 		return w.Conn.Write(p)
-	case !w.link.isSilent:
+	case !w.link.silent:
 		w.Close()
 	}
 	return len(p), nil
@@ -97,9 +97,9 @@ func (l *testLink) send(from, to *Conn, size int) {
 }
 
 func TestFlappingLink(t *testing.T) {
-	for _, isSilent := range []bool{false, true} {
+	for _, silent := range []bool{false, true} {
 		runLink(t, func(l *testLink) {
-			l.isSilent = isSilent
+			l.silent = silent
 			client, server := l.connect()
 			go func() {
 				for l.Context().Err() == nil {
@@ -111,7 +111,7 @@ func TestFlappingLink(t *testing.T) {
 			l.send(client, server, size)
 			l.send(server, client, size)
 			// A silent testWire keeps accepting bytes, unlike TCP.
-			if ratio := float64(l.bytes.Load()) / (2 * size); ratio > 1.05 && !isSilent || l.changes.Load() < 8 {
+			if ratio := float64(l.bytes.Load()) / (2 * size); ratio > 1.05 && !silent || l.changes.Load() < 8 {
 				l.Errorf("sent %.2f times the size, in %d outages", ratio, l.changes.Load()/2)
 			}
 		})

@@ -139,15 +139,15 @@ func (c *Conn) Serve(server *http.Server) {
 
 // listener has a single connection.
 type listener struct {
-	conn       net.Conn
-	isAccepted bool
+	conn     net.Conn
+	accepted bool
 }
 
 func (l *listener) Accept() (net.Conn, error) {
-	if l.isAccepted {
+	if l.accepted {
 		return nil, net.ErrClosed
 	}
-	l.isAccepted = true
+	l.accepted = true
 	return l.conn, nil
 }
 

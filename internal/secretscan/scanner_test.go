@@ -29,7 +29,7 @@ func TestEncodings(t *testing.T) {
 	key := "-----BEGIN KEY-----\n" + strings.Repeat("A", 70) + "\n" + encode(fmt.Sprintf("%d", []byte(token))) + "\n-----END KEY-----"
 	for _, c := range []struct {
 		value, content string
-		isFound        bool
+		found          bool
 	}{
 		{value + "\n", value, true},
 		{value, "https://u:p%40ss%2Fw0rd%3F~%3E%22%26%20x@host", true},
@@ -49,7 +49,7 @@ func TestEncodings(t *testing.T) {
 		{"supersecret", "supersecret", true},
 		{"xxxxxxxxxxxx", "xxxxxxxxxxxx", false},
 	} {
-		if found := scan(t, c.value, iotest.OneByteReader(strings.NewReader(c.content))); (len(found) == 1) != c.isFound {
+		if found := scan(t, c.value, iotest.OneByteReader(strings.NewReader(c.content))); (len(found) == 1) != c.found {
 			t.Errorf("%q in %q: %v", c.value, c.content, found)
 		}
 	}

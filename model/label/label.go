@@ -111,20 +111,20 @@ func Parse(text string) (s Selector, err error) {
 	if len(text) > MaxSelector {
 		return nil, fmt.Errorf("too long (%d bytes, max %d)", len(text), MaxSelector)
 	}
-	key, isNegated := Node, false
+	key, negated := Node, false
 	for word := range strings.SplitSeq(text, ",") {
 		value := word
 		if before, after, found := strings.Cut(word, "="); found {
-			key, isNegated = strings.CutSuffix(before, "!")
+			key, negated = strings.CutSuffix(before, "!")
 			key, value = strings.TrimSpace(key), after
 		}
 		value = strings.TrimSpace(value)
 		if key == "" || value == "" || strings.ContainsFunc(key+value, isInvalidCharacter) {
 			return nil, fmt.Errorf("invalid selector %.70q: expected KEY=VALUE, KEY!=VALUE or node names, e.g. pool=teaching or gpu-1,gpu-2", word)
 		}
-		at := slices.IndexFunc(s, func(t Term) bool { return t.Key == strings.ToLower(key) && t.IsNegated == isNegated })
+		at := slices.IndexFunc(s, func(t Term) bool { return t.Key == strings.ToLower(key) && t.IsNegated == negated })
 		if at < 0 {
-			at, s = len(s), append(s, Term{Key: strings.ToLower(key), IsNegated: isNegated})
+			at, s = len(s), append(s, Term{Key: strings.ToLower(key), IsNegated: negated})
 		}
 		s[at].Values = append(s[at].Values, value)
 	}

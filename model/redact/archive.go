@@ -43,10 +43,10 @@ func maskEntries(w io.Writer, from io.Reader, forms []string) error {
 	}
 	names, in, out := strings.NewReplacer(pairs...), tar.NewReader(bufio.NewReader(from)), tar.NewWriter(w)
 	content, buffer := newWriter(out, forms, mask), make([]byte, 32<<10)
-	for isEmpty := true; ; isEmpty = false {
+	for empty := true; ; empty = false {
 		entry, err := in.Next()
 		if errors.Is(err, io.EOF) {
-			if err = nil; !isEmpty {
+			if err = nil; !empty {
 				err = out.Close()
 			}
 			_, late := io.Copy(io.Discard, from) // write may still fail

@@ -37,8 +37,8 @@ func (w *Writer) Close() error { return w.replace(w.rest, true) }
 func (w *Writer) replace(text string, isEnd bool) (err error) {
 	out := make([]byte, 0, len(text))
 	for text != "" {
-		size, isUndecided := w.match(text, isEnd)
-		if isUndecided {
+		size, undecided := w.match(text, isEnd)
+		if undecided {
 			break
 		} else if size > 0 {
 			out, text = append(out, w.mask(size)...), text[size:]
@@ -52,8 +52,8 @@ func (w *Writer) replace(text string, isEnd bool) (err error) {
 	return err
 }
 
-// match returns the length of the secret with which a text begins; 0: none. isUndecided means that the next bytes decide.
-func (w *Writer) match(text string, isEnd bool) (size int, isUndecided bool) {
+// match returns the length of the secret with which a text begins; 0: none. undecided means that the next bytes decide.
+func (w *Writer) match(text string, isEnd bool) (size int, undecided bool) {
 	for _, form := range w.forms[text[0]] {
 		if strings.HasPrefix(text, form) {
 			return len(form), false

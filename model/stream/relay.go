@@ -41,7 +41,7 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	frames := &frameScanner{}
 	err := frames.copy(client, node)
 	// No End is sent after a close frame, or after a frame that is incomplete or invalid.
-	if frames.isClosed || frames.isMidFrame() {
+	if frames.closed || frames.isMidFrame() {
 		return
 	}
 	if err == nil {
@@ -58,9 +58,9 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 
 // frameScanner reads the headers of the frames in a stream of bytes.
 type frameScanner struct {
-	header   []byte // of the current frame, incomplete
-	missing  int    // bytes of the current frame's content
-	isClosed bool   // the last frame ends the websocket
+	header  []byte // of the current frame, incomplete
+	missing int    // bytes of the current frame's content
+	closed  bool   // the last frame ends the websocket
 }
 
 var errBadFrame = errors.New("received an invalid frame from the node")
@@ -99,7 +99,7 @@ func (f *frameScanner) scan(p []byte) error {
 			content > maxMessage:
 			return errBadFrame
 		case len(f.header) == header:
-			f.isClosed = f.header[0] == finalClose
+			f.closed = f.header[0] == finalClose
 			f.missing, f.header = content, f.header[:0]
 		}
 	}

@@ -23,7 +23,7 @@ func TestFramesOfANode(t *testing.T) {
 	}
 	for _, test := range []struct {
 		name, sent string
-		isRefused  bool
+		refused    bool
 	}{
 		{"small frames", frame(finalBinary, 0, 0) + frame(finalBinary, 125, 125) + frame(finalPing, 3, 3) + frame(finalPong, 0, 0), false},
 		{"a medium frame", string([]byte{finalBinary, 126, 1, 0}) + strings.Repeat("x", 256), false},
@@ -38,12 +38,12 @@ func TestFramesOfANode(t *testing.T) {
 		var got bytes.Buffer
 		f := &frameScanner{}
 		err := f.copy(&got, iotest.OneByteReader(strings.NewReader(test.sent+frame(finalClose, 0, 0))))
-		if (err != nil) != test.isRefused || err == nil && (got.Len() != len(test.sent)+2 || !f.isClosed || f.isMidFrame()) {
+		if (err != nil) != test.refused || err == nil && (got.Len() != len(test.sent)+2 || !f.closed || f.isMidFrame()) {
 			t.Errorf("%s: %d of %d bytes came, %v", test.name, got.Len(), len(test.sent)+2, err)
 		}
 	}
 	f := &frameScanner{}
-	if err := f.copy(new(bytes.Buffer), strings.NewReader(frame(finalBinary, 5, 4))); err != nil || !f.isMidFrame() || f.isClosed {
+	if err := f.copy(new(bytes.Buffer), strings.NewReader(frame(finalBinary, 5, 4))); err != nil || !f.isMidFrame() || f.closed {
 		t.Errorf("an incomplete frame: %+v, %v", f, err)
 	}
 }

@@ -76,7 +76,7 @@ func (r *Response) Write(p []byte) (int, error) {
 
 // End ends the response with an error, or nil. If the result is false, nothing was sent, and the caller must answer
 // with the error.
-func (r *Response) End(err *model.Error) (isAnswered bool) {
+func (r *Response) End(err *model.Error) (answered bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.hasEnded = true

@@ -31,11 +31,11 @@ type nameChecker struct {
 	latest openDir             // of the latest name; the user of the nameChecker closes it
 }
 
-// knownNames has the names that the copy has created in a directory, and if isListed, also all other names.
+// knownNames has the names that the copy has created in a directory, and if listed, also all other names.
 type knownNames struct {
-	dir      string
-	names    map[string]bool
-	isListed bool
+	dir    string
+	names  map[string]bool
+	listed bool
 }
 
 func newNameChecker(root *os.Root) *nameChecker {
@@ -65,7 +65,7 @@ func (c *nameChecker) check(name string) error {
 		known.names[base] = true
 		return nil
 	}
-	if err == nil && !known.isListed {
+	if err == nil && !known.listed {
 		err = c.list(known)
 	}
 	if err == nil && !known.names[base] {
@@ -84,6 +84,6 @@ func (c *nameChecker) list(known *knownNames) error {
 	for _, name := range names {
 		known.names[name] = true
 	}
-	known.isListed = err == nil
+	known.listed = err == nil
 	return err
 }

@@ -32,11 +32,11 @@ func Subtree(w io.Writer, load func(io.Writer) error, name string) (err error) {
 
 // copySubtree renames the subtree to base. If name leads through a link, it only returns the name to try instead.
 func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err error) {
-	in, out, isFound := tar.NewReader(r), tar.NewWriter(w), false
+	in, out, found := tar.NewReader(r), tar.NewWriter(w), false
 	for {
 		entry, err := in.Next()
 		switch {
-		case errors.Is(err, io.EOF) && isFound:
+		case errors.Is(err, io.EOF) && found:
 			if _, err := io.Copy(io.Discard, r); err != nil { // the sender may report a problem at the end
 				return "", err
 			}
@@ -46,14 +46,14 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err 
 		case err != nil:
 			return "", err
 		}
-		if rest, ok := strings.CutPrefix(name+"/", entry.Name+"/"); ok && !isFound && entry.Typeflag == tar.TypeSymlink && !path.IsAbs(entry.Linkname) {
+		if rest, ok := strings.CutPrefix(name+"/", entry.Name+"/"); ok && !found && entry.Typeflag == tar.TypeSymlink && !path.IsAbs(entry.Linkname) {
 			return path.Join(path.Dir(entry.Name), entry.Linkname, rest), nil
 		}
 		rest, isBelow := strings.CutPrefix(entry.Name, name)
 		if !isBelow || rest != "" && rest[0] != '/' {
 			continue
 		}
-		entry.Name, isFound = base+rest, true
+		entry.Name, found = base+rest, true
 		if err := out.WriteHeader(entry); err != nil {
 			return "", err
 		}

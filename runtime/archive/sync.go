@@ -182,7 +182,7 @@ func (s *syncer) install(staged, name, version string) error {
 	case !s.mayReplace(name, current):
 		return s.remove(staged)
 	default:
-		if isDone, err := s.replace(staged, name, current, version); !isDone {
+		if done, err := s.replace(staged, name, current, version); !done {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ import (
 const maxReplacedBytes = 16 << 20
 
 // replace moves staged to name if that still has the version current. Either way, it disposes of staged.
-func (s *syncer) replace(staged, name, current, version string) (isDone bool, err error) {
+func (s *syncer) replace(staged, name, current, version string) (done bool, err error) {
 	root := s.u.root
 	s.u.closeDir()
 	s.u.checked = ""
@@ -30,14 +30,14 @@ func (s *syncer) replace(staged, name, current, version string) (isDone bool, er
 			return true, nil
 		}
 	} else if err = exchange(root, staged, name); err == nil {
-		if isDone = s.mayDrop(staged, current); !isDone && (exchange(root, staged, name) != nil || !s.isUntouched(staged, version)) {
+		if done = s.mayDrop(staged, current); !done && (exchange(root, staged, name) != nil || !s.isUntouched(staged, version)) {
 			return false, s.rescue(staged, name)
 		}
-		if isDone {
+		if done {
 			version = current
 		}
 		s.retire(staged, name, version)
-		return isDone, nil
+		return done, nil
 	}
 	if errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist) { // created or deleted just now
 		err = nil

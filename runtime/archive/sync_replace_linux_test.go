@@ -45,8 +45,8 @@ func TestSyncKeepsWritesAfterItsCheck(t *testing.T) {
 	runShell(t, there, "cd p; echo 9 | tee changed created deleted")
 	s.discard("p/deleted", old)
 	for name, current := range map[string]string{"p/changed": old, "p/created": "", "p/late": old} {
-		if isDone, err := s.replace(name+"~", name, current, fresh); err != nil || isDone != (name == "p/late") {
-			t.Errorf("%s: got %v, %v", name, isDone, err)
+		if done, err := s.replace(name+"~", name, current, fresh); err != nil || done != (name == "p/late") {
+			t.Errorf("%s: got %v, %v", name, done, err)
 		}
 	}
 	runShell(t, there, "echo 9 >unseen")

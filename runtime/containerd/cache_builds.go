@@ -30,8 +30,8 @@ func divertBuilds(env []string, target, hidden string) []string {
 	}
 	var defaults []string
 	for _, dir := range buildDirs {
-		isConfigured := dir.config != "" && hasContent(filepath.Dir(hidden), dir.config)
-		if !isConfigured && !hasContent(hidden, dir.name) && !slices.ContainsFunc(dir.movedBy, isElsewhere) {
+		configured := dir.config != "" && hasContent(filepath.Dir(hidden), dir.config)
+		if !configured && !hasContent(hidden, dir.name) && !slices.ContainsFunc(dir.movedBy, isElsewhere) {
 			defaults = append(defaults, dir.variable+"=/tmp/berth-"+dir.name)
 		}
 	}

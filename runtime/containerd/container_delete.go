@@ -38,8 +38,8 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	if err := r.cgroups.Kill(ctx, path); err != nil {
 		return err
 	}
-	isKnown, err := r.deleteTask(ctx, record.ID)
-	if err == nil && !isKnown {
+	known, err := r.deleteTask(ctx, record.ID)
+	if err == nil && !known {
 		err = r.endForgottenTask(ctx, record.ID, path)
 	}
 	if err != nil {
@@ -69,10 +69,10 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	return nil
 }
 
-// deleteTask waits until containerd has noticed the end of a dead process, and deletes the task. isKnown is false if
+// deleteTask waits until containerd has noticed the end of a dead process, and deletes the task. known is false if
 // containerd has no such task. While containerd cleans up after a dead shim, calls fail with
 // various errors. Therefore deleteTask tries again for shimCleanupTimeout.
-func (r *Runtime) deleteTask(ctx context.Context, id string) (isKnown bool, err error) {
+func (r *Runtime) deleteTask(ctx context.Context, id string) (known bool, err error) {
 	service := r.client.TaskService()
 	for deadline := time.Now().Add(shimCleanupTimeout); ; {
 		// An error of Wait means that there is no process to wait for.

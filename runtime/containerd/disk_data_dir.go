@@ -61,14 +61,14 @@ func recordedUser(dir string) string {
 // prepared the directory for that user. So if the image's user is root, a new directory keeps the owners from the image,
 // and an existing directory is given to the owner of the image's directory.
 func (r *Runtime) prepareDataDir(ctx context.Context, root, code string, m runtime.Mount, user specs.User) error {
-	from, stat, isInImage := findDir(root, m.Target)
+	from, stat, inImage := findDir(root, m.Target)
 	if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) {
-		if err := createDataDir(ctx, m.Source, from, code, isInImage); err != nil {
+		if err := createDataDir(ctx, m.Source, from, code, inImage); err != nil {
 			return fmt.Errorf("copy image files to volume: %w", err)
 		}
 	}
 	owner := user
-	if user.UID == 0 && isInImage {
+	if user.UID == 0 && inImage {
 		owner = specs.User{UID: stat.Uid, GID: stat.Gid}
 	}
 	if user.UID != 0 || recordedUser(m.Source) != "" {
@@ -117,12 +117,12 @@ func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User)
 
 // createDataDir creates dir as a copy of the image's directory from, or empty. The directory gets its final name when
 // the copy is complete and on disk, so that a crash leaves no incomplete directory.
-func createDataDir(ctx context.Context, dir, from, code string, isInImage bool) error {
+func createDataDir(ctx context.Context, dir, from, code string, inImage bool) error {
 	work := dir + ".new"
 	if err := removeTree(ctx, work); err != nil {
 		return err
 	}
-	if isInImage {
+	if inImage {
 		err := continuity.CopyDir(work, from)
 		if err == nil && code != "" {
 			err = uncoverCode(ctx, work, code)

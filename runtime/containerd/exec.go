@@ -184,7 +184,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 		}
 		err = fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
 	}
-	e.pipes.isDiscarding.Store(true)
+	e.pipes.discarding.Store(true)
 	e.pipes.markEnded()
 	<-drained
 	return 0, err

@@ -50,10 +50,10 @@ type pipes struct {
 	outputs       []*os.File // reading ends
 	outputWriters []*os.File // writing ends; prevent an EOF until the shim has opened its own
 
-	reading      sync.WaitGroup // the goroutines that read the outputs
-	ended        atomic.Bool    // the process has ended
-	heldOpen     atomic.Bool    // another process held an output open after the end of the process
-	isDiscarding atomic.Bool    // the caller wants no more output
+	reading    sync.WaitGroup // the goroutines that read the outputs
+	ended      atomic.Bool    // the process has ended
+	heldOpen   atomic.Bool    // another process held an output open after the end of the process
+	discarding atomic.Bool    // the caller wants no more output
 }
 
 func newPipes(dir string, terminal, input bool) (_ *pipes, err error) {
@@ -191,7 +191,7 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 		if ended {
 			_ = output.SetReadDeadline(now.Add(quietTime))
 		}
-		if ended && p.isDiscarding.Load() {
+		if ended && p.discarding.Load() {
 			if discardUntil.IsZero() {
 				discardUntil = now.Add(quietTime)
 			} else if now.After(discardUntil) {
@@ -200,7 +200,7 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 			}
 		}
 		n, err := output.Read(buffer)
-		if n > 0 && !p.isDiscarding.Load() {
+		if n > 0 && !p.discarding.Load() {
 			if _, err := w.Write(buffer[:n]); err != nil {
 				return err
 			}

@@ -20,12 +20,12 @@ import (
 // imageDetails has the properties of an image that Create needs. They depend only on the digest, so
 // Runtime caches them.
 type imageDetails struct {
-	config        ocispec.ImageConfig
-	user          specs.User
-	home          string // home directory of the user; empty: none to which the user can write
-	isUserUnnamed bool   // /etc/passwd doesn't have the user
-	parent        string // key of the snapshot of all layers: their chain id
-	homePlace     string // where the image's HOME, or else home, leads; empty: nowhere
+	config      ocispec.ImageConfig
+	user        specs.User
+	home        string // home directory of the user; empty: none to which the user can write
+	userUnnamed bool   // /etc/passwd doesn't have the user
+	parent      string // key of the snapshot of all layers: their chain id
+	homePlace   string // where the image's HOME, or else home, leads; empty: nowhere
 }
 
 func (d *imageDetails) layerBase() layerBase {
@@ -97,7 +97,7 @@ func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDe
 	defer func() { _ = snapshotter.Remove(context.WithoutCancel(ctx), key) }()
 	return details, r.withReadOnlyMount(layers, func(root string) (err error) {
 		details.user, details.home, err = readUser(root, details.config.User)
-		details.isUserUnnamed = details.home == "" && details.user.UID != 0
+		details.userUnnamed = details.home == "" && details.user.UID != 0
 		if !canWriteTo(root, details.home, details.user) {
 			details.home = ""
 		}

@@ -79,8 +79,8 @@ func canWriteTo(root, dir string, u specs.User) bool {
 		return true
 	}
 	_, stat, ok := findDir(root, dir)
-	isInGroup := stat.Gid == u.GID || slices.Contains(u.AdditionalGids, stat.Gid)
-	return ok && (stat.Uid == u.UID || isInGroup && stat.Mode&unix.S_IWGRP != 0 || stat.Mode&unix.S_IWOTH != 0)
+	inGroup := stat.Gid == u.GID || slices.Contains(u.AdditionalGids, stat.Gid)
+	return ok && (stat.Uid == u.UID || inGroup && stat.Mode&unix.S_IWGRP != 0 || stat.Mode&unix.S_IWOTH != 0)
 }
 
 // findDir returns the path on the host of a directory of the image that is mounted at root. ok is false if the image

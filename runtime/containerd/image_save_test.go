@@ -164,8 +164,8 @@ func TestSaveWithDiscardedLayers(t *testing.T) {
 		f.remove(password)
 		mustDiscard(t, f.Runtime)
 		blobs, layers := f.readBlobs(saved.Image)
-		if isShared := bytes.Contains(base.manifest, []byte(layers[0])); isShared != (password == "right") {
-			t.Errorf("%s password: the image has the layer of its base: %t", password, isShared)
+		if shared := bytes.Contains(base.manifest, []byte(layers[0])); shared != (password == "right") {
+			t.Errorf("%s password: the image has the layer of its base: %t", password, shared)
 		}
 		wantNoLeftovers(t, f.Runtime)
 		peers := func(_ context.Context, name string, offset int64, _ int) (oci.BlobPart, error) {

@@ -123,8 +123,8 @@ func TestInspectionChangesNothing(t *testing.T) {
 			t.Errorf("%s: %.200q", path, got)
 		}
 	}
-	for dir, isKept := range map[string]bool{"/srv/anna": false, "/workspace": true} {
-		if got, ok := f.inspect(disk, "tar-in", dir); ok != isKept {
+	for dir, kept := range map[string]bool{"/srv/anna": false, "/workspace": true} {
+		if got, ok := f.inspect(disk, "tar-in", dir); ok != kept {
 			t.Errorf("a write to %s succeeds: %v: %s", dir, ok, got)
 		}
 	}

@@ -50,11 +50,11 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 		return err
 	}
 	hasSameBase, isDisposable := readLayerBase(current) == base, exists(disposable)
-	isUnused := hasSameBase && len(firstNames(filepath.Join(current, runtime.LayerUpper), 1)) == 0
+	unused := hasSameBase && len(firstNames(filepath.Join(current, runtime.LayerUpper), 1)) == 0
 	switch {
-	case policy == runtime.RootInspect, isUnused && policy == runtime.RootDelete && isDisposable:
+	case policy == runtime.RootInspect, unused && policy == runtime.RootDelete && isDisposable:
 		return nil
-	case hasSameBase && policy == runtime.RootKeep, isUnused && policy == runtime.RootSetAside:
+	case hasSameBase && policy == runtime.RootKeep, unused && policy == runtime.RootSetAside:
 		return ignoreNotExist(os.Remove(disposable))
 	case policy == runtime.RootDelete && isDisposable:
 		old = filepath.Join(disk, scratchDir)
@@ -107,13 +107,13 @@ func removeTree(ctx context.Context, path string) error {
 	return tenantfiles.RemoveAll(ctx, parent, filepath.Base(path))
 }
 
-func makeRootLayer(dir string, base layerBase, isDisposable bool) error {
+func makeRootLayer(dir string, base layerBase, disposable bool) error {
 	for _, name := range []string{"", runtime.LayerUpper, runtime.LayerWork} {
 		if err := makeRootDir(filepath.Join(dir, name)); err != nil { // upper becomes the root directory of the container
 			return err
 		}
 	}
-	if isDisposable {
+	if disposable {
 		if err := os.WriteFile(filepath.Join(dir, runtime.LayerDisposable), nil, 0o600); err != nil {
 			return err
 		}

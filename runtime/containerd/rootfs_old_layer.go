@@ -132,8 +132,8 @@ func (m *homeMover) copyUp(dir string) error {
 	if exists(target) {
 		return nil
 	}
-	_, stat, isInImage := findDir(m.image, dir)
-	if !isInImage {
+	_, stat, inImage := findDir(m.image, dir)
+	if !inImage {
 		stat = unix.Stat_t{Mode: 0o755}
 	}
 	if err := errors.Join(ignoreNotExist(os.Remove(work)), os.Mkdir(work, 0o700)); err != nil {

@@ -168,13 +168,13 @@ func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) 
 		return err
 	}
 	defer dir.Close()
-	tree, isMapped, err := r.cloneShare(dir, m.ReadOnly, user)
+	tree, mapped, err := r.cloneShare(dir, m.ReadOnly, user)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(tree)
 	if !m.ReadOnly {
-		if err := r.checkWriters(dir, isMapped, false); err != nil { // the options of an NFS export can change at any time
+		if err := r.checkWriters(dir, mapped, false); err != nil { // the options of an NFS export can change at any time
 			return err
 		}
 	}

@@ -53,20 +53,20 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	}
 	// A trial mount shows whether the share can be mapped.
 	anyUser := runtime.User{UID: uint32(DefaultIDRange.First), GID: uint32(DefaultIDRange.First)}
-	tree, isMapped, err := r.cloneShare(dir, readOnly, anyUser)
+	tree, mapped, err := r.cloneShare(dir, readOnly, anyUser)
 	if err != nil {
 		return info, err
 	}
 	defer unix.Close(tree)
-	info.IsPublicOnly = readOnly && !isMapped
+	info.IsPublicOnly = readOnly && !mapped
 	if _, err := r.socketFilter(); err != nil {
 		info.OpenSockets = err.Error()
 	}
 	const readableByAll = unix.S_IROTH | unix.S_IXOTH
 	switch {
 	case !readOnly:
-		return info, r.checkWriters(dir, isMapped, true)
-	case !isMapped && stat.Mode&readableByAll != readableByAll:
+		return info, r.checkWriters(dir, mapped, true)
+	case !mapped && stat.Mode&readableByAll != readableByAll:
 		return info, message.Errorf("directory isn't world-readable, so containers can't read it").Advise("Run chmod o+rx on it")
 	}
 	return info, nil
@@ -106,8 +106,8 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 // checkWriters checks that containers act in a writable share as its owner, and reach no socket of the host there.
 // If the share isn't mapped, the file server must treat all users as the owner. checkSquash tests that. With
 // mayUseCache, an earlier test of the file server is enough.
-func (r *Runtime) checkWriters(dir *os.File, isMapped, mayUseCache bool) error {
-	if err := r.checkNoSockets(dir, isMapped); err != nil || isMapped {
+func (r *Runtime) checkWriters(dir *os.File, mapped, mayUseCache bool) error {
+	if err := r.checkNoSockets(dir, mapped); err != nil || mapped {
 		return err
 	}
 	return r.checkSquash(dir, mayUseCache)
@@ -120,7 +120,7 @@ var boundPath = regexp.MustCompile(`(?m)^(?:\S+ +){7}(.+)$`)
 // possible on a host without the socket filter, for the sockets that belong to the owner of the share, and in a share that
 // isn't mapped for other sockets too. checkNoSockets finds the sockets that exist now and that were bound to a path
 // below dir or relative to dir.
-func (r *Runtime) checkNoSockets(dir *os.File, isMapped bool) error {
+func (r *Runtime) checkNoSockets(dir *os.File, mapped bool) error {
 	if _, err := r.socketFilter(); err == nil {
 		return nil
 	}
@@ -137,7 +137,7 @@ func (r *Runtime) checkNoSockets(dir *os.File, isMapped bool) error {
 		}
 		isSocket := stat.Mode&unix.S_IFMT == unix.S_IFSOCK
 		belongsToOwner := stat.Uid == owner.Uid && stat.Gid == owner.Gid
-		if isSocket && (!isMapped || belongsToOwner) {
+		if isSocket && (!mapped || belongsToOwner) {
 			return message.Errorf("containers could reach a host process through socket %q", name).
 				Advise("Move the socket out of the share, or set read_only = true")
 		}
@@ -152,8 +152,8 @@ func mountOf(file *os.File) (*mountinfo.Info, error) {
 		return nil, err
 	}
 	found, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
-		isSame := uint64(m.ID) == stat.Mnt_id // #nosec G115 -- not negative
-		return !isSame, isSame
+		same := uint64(m.ID) == stat.Mnt_id // #nosec G115 -- not negative
+		return !same, same
 	})
 	if err != nil || len(found) == 0 {
 		return nil, cmp.Or(err, errors.New("no longer mounted"))

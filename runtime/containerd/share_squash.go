@@ -47,8 +47,8 @@ func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 		return nil
 	}
 	err := probeSquash(dir, &stat)
-	isFull := errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
-	if err == nil || isFull && cached == share { // users need a container to delete files from a full share
+	full := errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
+	if err == nil || full && cached == share { // users need a container to delete files from a full share
 		r.squashedShares.Store(dir.Name(), share)
 		return nil
 	}

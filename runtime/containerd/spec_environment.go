@@ -31,7 +31,7 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	// Python buffers its output unless the output is a terminal. The log would get lines late, and lose lines at a
 	// kill.
 	defaults := []string{"PATH=" + defaultPath, "HOME=" + home, "PYTHONUNBUFFERED=1"}
-	if image.isUserUnnamed { // without a name, Python's getpass.getuser fails, and with it the import of PyTorch's compiler
+	if image.userUnnamed { // without a name, Python's getpass.getuser fails, and with it the import of PyTorch's compiler
 		defaults = append(defaults, "USER="+strconv.Itoa(int(image.user.UID)))
 	}
 	base := mergeEnv(defaults, image.config.Env)

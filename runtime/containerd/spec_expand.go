@@ -48,7 +48,7 @@ type expansion struct {
 }
 
 func (e *expansion) lookUp(name string) (value string, isSet bool) {
-	if text, isPending := e.pending[name]; isPending {
+	if text, pending := e.pending[name]; pending {
 		delete(e.pending, name)
 		value = e.expand(name, text)
 		e.values[name] = strings.NewReplacer(":"+noEntry, "", noEntry+":", "", noEntry, "").Replace(value)
@@ -65,12 +65,12 @@ const noEntry = "\x00"
 func (e *expansion) expand(owner, text string) string {
 	return envReference.ReplaceAllStringFunc(text, func(reference string) string {
 		m := envReference.FindStringSubmatch(reference)
-		isEscaped, name, operator, alternative := m[1] != "", m[2]+m[3], m[4], m[5]
+		escaped, name, operator, alternative := m[1] != "", m[2]+m[3], m[4], m[5]
 		value, isSet := e.lookUp(name)
 		switch {
 		case !isSet && operator == "" && name != owner && (!process.IsSearchPath(name) || !process.IsSearchPath(owner)):
 			return reference
-		case isEscaped:
+		case escaped:
 			return reference[1:]
 		case operator == "-" && value == "", operator == "+" && value != "":
 			value = e.expand(owner, alternative)

@@ -47,7 +47,7 @@ func validateSpec(spec runtime.Spec) error {
 
 // reservedPath reports whether a mount on target would hide files that the kernel or berth provides
 // in every container. parent is the reserved directory.
-func reservedPath(target string) (parent string, isReserved bool) {
+func reservedPath(target string) (parent string, reserved bool) {
 	target = path.Clean(target)
 	switch target {
 	case "/":

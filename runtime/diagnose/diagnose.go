@@ -44,16 +44,16 @@ func HasSuspects(command []string, code int) bool { return len(suspectsOf(comman
 // suspectsOf returns the files of a command that may have caused the exit code. A script that a shell reads is always
 // a suspect, because a shell continues after errors.
 func suspectsOf(command []string, code int) []suspect {
-	isNotStarted := code == ExitCannotRun || code == ExitNotFound || code == exitOfRunc
+	notStarted := code == ExitCannotRun || code == ExitNotFound || code == exitOfRunc
 	hasFailed := code > 0 && code < ExitCannotRun
 	found := slices.DeleteFunc(filesOf(command, "", executed), func(s suspect) bool {
 		isNamedByPath := strings.Contains(s.name, "/")
-		mayBeCause := s.use == readByShell || isNotStarted || hasFailed && isNamedByPath
+		mayBeCause := s.use == readByShell || notStarted || hasFailed && isNamedByPath
 		return !mayBeCause
 	})
 	// An entrypoint may have failed to start its first argument. exitOfRunc doesn't count here: runc starts only the
 	// entrypoint itself, and many programs exit with 255, such as Python after sys.exit(-1).
-	if isNotStarted && code != exitOfRunc && len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0]) {
+	if notStarted && code != exitOfRunc && len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0]) {
 		found = append(found, suspect{name: command[1], use: executedByShell}) // the command after an entrypoint
 	}
 	return found[:min(len(found), maxSuspects)]

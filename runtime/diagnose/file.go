@@ -67,8 +67,8 @@ func (s suspect) check() string {
 func (s suspect) hasWindowsLineEnds(head string) bool {
 	first, _, _ := strings.Cut(head, "\n")
 	interpreter := interpreterOf(head)
-	isForShell := s.use == readByShell || interpreter == "" || IsShell(interpreter)
-	return !strings.Contains(head, "\x00") && (strings.HasSuffix(first, "\r") || isForShell && strings.Contains(head, "\r\n"))
+	forShell := s.use == readByShell || interpreter == "" || IsShell(interpreter)
+	return !strings.Contains(head, "\x00") && (strings.HasSuffix(first, "\r") || forShell && strings.Contains(head, "\r\n"))
 }
 
 // interpreterOf returns the program that the line with #! names, also through env; empty: there is no such line.
@@ -111,8 +111,8 @@ func checkProgram(name string, file io.ReaderAt) string {
 	if err != nil {
 		return ""
 	}
-	architecture, isKnown := architectures[program.Machine]
-	if !isKnown {
+	architecture, known := architectures[program.Machine]
+	if !known {
 		architecture = program.Machine.String()
 	}
 	runsHere := architecture == goruntime.GOARCH || architecture == "386" && goruntime.GOARCH == "amd64"

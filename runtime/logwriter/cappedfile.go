@@ -29,8 +29,8 @@ type CappedFile struct {
 	dropped int64 // bytes since the last successful write
 	dropErr error // why the latest write has failed
 
-	hasRateNote   bool // the current file has rateNote
-	isRateNoteDue bool
+	hasRateNote bool // the current file has rateNote
+	rateNoteDue bool
 }
 
 func (c *CappedFile) Write(p []byte) (int, error) {
@@ -44,7 +44,7 @@ func (c *CappedFile) record(stream string, output []byte) {
 	defer c.mu.Unlock()
 	stored := 0
 	if c.writeDropNote() {
-		if end := bytes.IndexByte(output, '\n') + 1; c.isRateNoteDue && end > 0 {
+		if end := bytes.IndexByte(output, '\n') + 1; c.rateNoteDue && end > 0 {
 			stored = c.store(stream, output[:end])
 			c.writeDueRateNote()
 			stored += c.store(stream, output[end:])
@@ -73,14 +73,14 @@ func (c *CappedFile) writeDropNote() bool {
 func (c *CappedFile) writeRateNote() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.isRateNoteDue = !c.hasRateNote; !c.midLine {
+	if c.rateNoteDue = !c.hasRateNote; !c.midLine {
 		c.writeDueRateNote()
 	}
 }
 
 func (c *CappedFile) writeDueRateNote() {
-	if c.isRateNoteDue {
-		c.isRateNoteDue, c.hasRateNote = false, c.writeNote(rateNote)
+	if c.rateNoteDue {
+		c.rateNoteDue, c.hasRateNote = false, c.writeNote(rateNote)
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 )
 
 func TestParseTarget(t *testing.T) {
-	for target, isValid := range map[string]bool{"1:f": true, "0:f": false, "-1:f": false, "1:": false, "f": false} {
-		if _, _, err := parseTarget(target); (err == nil) != isValid {
+	for target, valid := range map[string]bool{"1:f": true, "0:f": false, "-1:f": false, "1:": false, "f": false} {
+		if _, _, err := parseTarget(target); (err == nil) != valid {
 			t.Errorf("%q: %v", target, err)
 		}
 	}
@@ -23,16 +23,16 @@ func TestLogAtItsLimit(t *testing.T) {
 	file := &CappedFile{Path: path, Limit: 2 * recordSize("ab")}
 	defer file.Close()
 	for _, step := range []struct {
-		text      string
-		size      int64
-		isRotated bool
+		text    string
+		size    int64
+		rotated bool
 	}{{"ab", recordSize("ab"), false}, {"cd", 2 * recordSize("ab"), false}, {"e", recordSize("e"), true}} {
 		file.record(crilog.Stdout, []byte(step.text))
 		info, err := os.Stat(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := os.Stat(path + ".1"); info.Size() != step.size || (err == nil) != step.isRotated {
+		if _, err := os.Stat(path + ".1"); info.Size() != step.size || (err == nil) != step.rotated {
 			t.Errorf("after %q: %d bytes, want %d; rotated: %v", step.text, info.Size(), step.size, err)
 		}
 	}

@@ -34,7 +34,7 @@ func newOutputLimiter() *outputLimiter {
 
 // delay counts a read of n bytes and returns how long the logger must wait before the next read, and
 // whether the reason is the amount of output.
-func (l *outputLimiter) delay(n int, now time.Time) (delay time.Duration, isTooMuch bool) {
+func (l *outputLimiter) delay(n int, now time.Time) (delay time.Duration, tooMuch bool) {
 	forBytes, forRead := l.bytes.ReserveN(now, n).DelayFrom(now), l.reads.ReserveN(now, 1).DelayFrom(now)
 	return max(forBytes, forRead), forBytes > 0
 }
@@ -49,8 +49,8 @@ func (l *outputLimiter) copyOutput(log *CappedFile, name string, stream io.Reade
 		}
 		log.record(name, buffer[:n])
 		lines := bytes.Count(buffer[:n], []byte("\n"))
-		pause, isTooMuch := l.delay(n+lines*crilog.HeaderSize, time.Now()) // each line needs a header in the log
-		if isTooMuch {
+		pause, tooMuch := l.delay(n+lines*crilog.HeaderSize, time.Now()) // each line needs a header in the log
+		if tooMuch {
 			log.writeRateNote()
 		}
 		time.Sleep(pause)

@@ -25,7 +25,7 @@ type parser struct {
 
 	linesBefore            int // in the earlier texts
 	badLines, firstBadLine int
-	isTruncated            bool // the text ends inside of an object
+	truncated              bool // the text ends inside of an object
 }
 
 // parseLines parses a text, and keeps no reference to it. After an error, parsing goes on at the next line that begins
@@ -40,7 +40,7 @@ func (p *parser) parseLines(text []byte, isLast bool) {
 			continue
 		}
 		if p.at >= len(text) && isLast {
-			p.isTruncated = true
+			p.truncated = true
 			return
 		}
 		p.badLines++
@@ -139,9 +139,9 @@ func (p *parser) parseValue(depth int, r *record, key []byte) bool {
 	return ok
 }
 
-// parseList parses a list. If isWanted is set, the objects of the list are records, and its numbers replace all earlier
+// parseList parses a list. If wanted is set, the objects of the list are records, and its numbers replace all earlier
 // values of its key. Keras writes its history in this way: {"loss": [0.9, 0.5]}. Lists in lists are ignored.
-func (p *parser) parseList(depth int, isWanted bool) bool {
+func (p *parser) parseList(depth int, wanted bool) bool {
 	p.at++
 	if p.accept(']') {
 		return true
@@ -149,9 +149,9 @@ func (p *parser) parseList(depth int, isWanted bool) bool {
 	var numbers *series
 	for ok := true; ok && p.skipSpace() && depth <= maxDepth; {
 		switch c := p.text[p.at]; {
-		case c == '{' && isWanted:
+		case c == '{' && wanted:
 			ok = p.parseRecords(depth + 1)
-		case c == '{' || c == '[' || !isWanted:
+		case c == '{' || c == '[' || !wanted:
 			ok = p.parseValue(depth+1, nil, nil)
 		default:
 			var v value

@@ -29,13 +29,13 @@ func Parse(text []byte) jobmetrics.Summary {
 	return Read("metrics.json", bytes.NewReader(text), int64(len(text)), true)
 }
 
-// Read returns the summary of a file with JSON objects. name is for messages. Unless isFinished is set, the job may
+// Read returns the summary of a file with JSON objects. name is for messages. Unless finished is set, the job may
 // still write the file, so an incomplete last object isn't a problem.
-func Read(name string, file io.ReaderAt, size int64, isFinished bool) jobmetrics.Summary {
-	return limits{MaxBytes, ChunkBytes}.read(name, file, size, isFinished)
+func Read(name string, file io.ReaderAt, size int64, finished bool) jobmetrics.Summary {
+	return limits{MaxBytes, ChunkBytes}.read(name, file, size, finished)
 }
 
-func (l limits) read(name string, file io.ReaderAt, size int64, isFinished bool) jobmetrics.Summary {
+func (l limits) read(name string, file io.ReaderAt, size int64, finished bool) jobmetrics.Summary {
 	p := &reader{parser: parser{table: newTable()}, file: file, buffer: make([]byte, min(size, l.chunk))}
 	var err error
 	if size > l.file {
@@ -56,10 +56,10 @@ func (l limits) read(name string, file io.ReaderAt, size int64, isFinished bool)
 		s.AddProblem(fmt.Sprintf(`invalid JSON on line %d of %s. Write a single object like {"loss": 0.3}, or one object per line`, p.firstBadLine, name))
 	case p.badLines > 0:
 		s.AddProblem(fmt.Sprintf("skipped lines in %s that aren't JSON objects (first on line %d)", name, p.firstBadLine))
-	case p.isTruncated && isFinished:
+	case p.truncated && finished:
 		s.AddProblem("skipped an incomplete JSON object at the end of " + name)
 	}
-	if p.table.isIncomplete {
+	if p.table.incomplete {
 		s.AddProblem(fmt.Sprintf("showing only the first %d keys in %s (max key length %d bytes)", jobmetrics.MaxMetrics, name, jobmetrics.MaxName))
 	}
 	return s
@@ -78,7 +78,7 @@ var objectStart = []byte("\n{")
 
 // readRange parses the objects that begin in a range of the file.
 func (p *reader) readRange(offset, end int64) error {
-	for isAtObject := offset == 0; offset < end; {
+	for atObject := offset == 0; offset < end; {
 		n, err := p.file.ReadAt(p.buffer[:min(int64(len(p.buffer)), end-offset)], offset)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
@@ -92,16 +92,16 @@ func (p *reader) readRange(offset, end int64) error {
 		next := offset + int64(len(text))
 		if offset == 0 {
 			text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")) // byte order mark
-		} else if start := bytes.Index(text, objectStart); !isAtObject && start >= 0 {
+		} else if start := bytes.Index(text, objectStart); !atObject && start >= 0 {
 			text = text[start+1:]
-		} else if !isAtObject {
+		} else if !atObject {
 			text = nil
 		}
 		p.parseLines(text, isLast)
 		if isLast {
 			break
 		}
-		offset, isAtObject = next, cut >= 0
+		offset, atObject = next, cut >= 0
 	}
 	return nil
 }

@@ -13,9 +13,9 @@ import (
 // is a record. Each of the first MaxMetrics keys gets a series, from which a curve is drawn. A key such as "step" is the
 // x axis for the other values of its record.
 type table struct {
-	byName       map[string]*series
-	all          []*series
-	isIncomplete bool // a key was left out
+	byName     map[string]*series
+	all        []*series
+	incomplete bool // a key was left out
 }
 
 func newTable() *table { return &table{byName: map[string]*series{}} }
@@ -65,7 +65,7 @@ func (t *table) find(name []byte) *series {
 		return s
 	}
 	if len(t.all) == jobmetrics.MaxMetrics || len(name) > jobmetrics.MaxName {
-		t.isIncomplete = true
+		t.incomplete = true
 		return nil
 	}
 	s := &series{name: string(name)}

@@ -29,8 +29,8 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 		start = last.Next()
 	}
 	for address := start; ; {
-		isForeign := slices.ContainsFunc(overlaps, func(u usedNetwork) bool { return u.prefix.Bits() > n.subnet.Bits() && u.prefix.Contains(address) })
-		if !used[address] && !isForeign {
+		foreign := slices.ContainsFunc(overlaps, func(u usedNetwork) bool { return u.prefix.Bits() > n.subnet.Bits() && u.prefix.Contains(address) })
+		if !used[address] && !foreign {
 			n.lastAddress = address
 			return address, nil
 		}

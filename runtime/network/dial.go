@@ -67,14 +67,14 @@ func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 	hasStarted := false
 	var failure error
 	// Write calls the function at once, and again whenever the socket is writable, until the function returns true.
-	err = raw.Write(func(fd uintptr) (isDone bool) {
+	err = raw.Write(func(fd uintptr) (done bool) {
 		if !hasStarted {
 			hasStarted = true
 			failure = unix.Connect(int(fd), target)
 			return !errors.Is(failure, unix.EINPROGRESS)
 		}
-		isDone, failure = connectResult(int(fd))
-		return isDone
+		done, failure = connectResult(int(fd))
+		return done
 	})
 	switch {
 	case ctx.Err() != nil:
@@ -87,7 +87,7 @@ func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 
 // connectResult returns the result of a connection attempt. The kernel can wake the caller before the attempt has
 // ended.
-func connectResult(fd int) (isDone bool, err error) {
+func connectResult(fd int) (done bool, err error) {
 	code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR)
 	if err == nil && code != 0 {
 		err = unix.Errno(code)

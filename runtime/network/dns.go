@@ -91,7 +91,7 @@ func (n *Networks) reachableFilter() func(netip.Addr) bool {
 	return func(address netip.Addr) bool {
 		contains := func(p netip.Prefix) bool { return p.Contains(address) }
 		isHost := address.IsLoopback() || address.IsUnspecified() || own[address] || n.subnet.Contains(address)
-		isDenied := slices.ContainsFunc(policy.deny, contains) && !slices.ContainsFunc(policy.allow, contains)
-		return address.Is4() && !isHost && !isDenied
+		denied := slices.ContainsFunc(policy.deny, contains) && !slices.ContainsFunc(policy.allow, contains)
+		return address.Is4() && !isHost && !denied
 	}
 }

@@ -55,14 +55,14 @@ func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 	}
 	hasRemote := len(remoteHosts(gang)) > 0
 	for rank, peer := range gang.Ranks {
-		isTaken := slices.ContainsFunc(gang.Ranks[:rank], func(m runtime.GangRank) bool { return m.VNI == peer.VNI })
-		isReachable := peer.Host.Is4() && peer.Host.IsGlobalUnicast() && !n.subnet.Contains(peer.Host)
+		taken := slices.ContainsFunc(gang.Ranks[:rank], func(m runtime.GangRank) bool { return m.VNI == peer.VNI })
+		reachable := peer.Host.Is4() && peer.Host.IsGlobalUnicast() && !n.subnet.Contains(peer.Host)
 		switch {
 		case !rankName.MatchString(peer.Name):
 			return fmt.Errorf("name %q for rank %d must be a host name: %w", peer.Name, rank, runtime.ErrInvalid)
-		case peer.VNI == 0 || peer.VNI > maxVNI || isTaken:
+		case peer.VNI == 0 || peer.VNI > maxVNI || taken:
 			return fmt.Errorf("VNI %d for %s must be unique and between 1 and %d: %w", peer.VNI, peer.Name, maxVNI, runtime.ErrInvalid)
-		case hasRemote && !isReachable:
+		case hasRemote && !reachable:
 			return message.Errorf("the node running %s has gang address %s, which other nodes can't reach: %w",
 				peer.Name, peer.Host, runtime.ErrInvalid).Advise("Set network.gang_address on that node")
 		}

@@ -15,7 +15,7 @@ func TestFasterInterface(t *testing.T) {
 	type row struct {
 		name, kind, address string
 		master, parent      int // index, from 1
-		isDown              bool
+		down                bool
 	}
 	slow := row{name: "slow", kind: "device", address: "10.0.0.5"}
 	for name, test := range map[string]struct {
@@ -28,7 +28,7 @@ func TestFasterInterface(t *testing.T) {
 		"card without address":  {[]row{slow, {name: "fast", kind: "device"}}, ""},
 		"link-local address":    {[]row{slow, {name: "fast", kind: "device", address: "169.254.0.5"}}, ""},
 		"IPv6 address":          {[]row{slow, {name: "fast", kind: "device", address: "fd00::5"}}, ""},
-		"card without carrier":  {[]row{slow, {name: "fast", kind: "device", address: "10.1.0.5", isDown: true}}, ""},
+		"card without carrier":  {[]row{slow, {name: "fast", kind: "device", address: "10.1.0.5", down: true}}, ""},
 		"VLAN on the same card": {[]row{slow, {name: "v", kind: "vlan", address: "10.1.0.5", parent: 1}}, ""},
 		"bridge on a VLAN on a bond": {[]row{slow, {name: "fast", kind: "device", master: 3}, {name: "b", kind: "bond"},
 			{name: "v", kind: "vlan", parent: 3, master: 5}, {name: "br", kind: "bridge", address: "10.1.0.5"}}, "br"},
@@ -42,7 +42,7 @@ func TestFasterInterface(t *testing.T) {
 		var addresses []netlink.Addr
 		for i, r := range test.rows {
 			attrs := netlink.LinkAttrs{Index: i + 1, Name: r.name, MasterIndex: r.master, ParentIndex: r.parent, NetNsID: -1, MTU: 9000, Flags: net.FlagUp}
-			if !r.isDown {
+			if !r.down {
 				attrs.RawFlags = unix.IFF_RUNNING
 			}
 			host.all = append(host.all, &netlink.GenericLink{LinkAttrs: attrs, LinkType: r.kind})

@@ -72,8 +72,8 @@ func (c acceptChain) corrections(listing string) string {
 	jump := c.builtin + " -j " + c.name
 	var rules []string
 	exists := false
-	jumps := 0             // from the built-in chain to this chain
-	isJumpTooLate := false // a rule drops packets before the jump
+	jumps := 0           // from the built-in chain to this chain
+	jumpTooLate := false // a rule drops packets before the jump
 	for line := range strings.Lines(listing) {
 		line = strings.TrimSpace(line)
 		switch {
@@ -84,15 +84,15 @@ func (c acceptChain) corrections(listing string) string {
 		case line == "-A "+jump:
 			jumps++
 		case jumps == 0 && strings.HasPrefix(line, "-A "+c.builtin+" ") && (strings.Contains(line, "-j DROP") || strings.Contains(line, "-j REJECT")):
-			isJumpTooLate = true
+			jumpTooLate = true
 		}
 	}
 	reset := ":" + c.name + " - [0:0]\n" + strings.Repeat("-D "+jump+"\n", jumps) // declaring a chain empties it
-	isCorrect := jumps == 1 && !isJumpTooLate && slices.Equal(rules, c.rules)
+	correct := jumps == 1 && !jumpTooLate && slices.Equal(rules, c.rules)
 	switch {
 	case len(c.rules) == 0 && exists:
 		return reset + "-X " + c.name + "\n"
-	case len(c.rules) == 0, isCorrect:
+	case len(c.rules) == 0, correct:
 		return ""
 	}
 	return reset + strings.Join(c.rules, "\n") + "\n-I " + c.builtin + " 1 -j " + c.name + "\n"

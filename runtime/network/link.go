@@ -38,7 +38,7 @@ func ensureMAC(link netlink.Link, mac net.HardwareAddr) error {
 // findLink returns nil if the interface doesn't exist.
 func findLink(name string) (netlink.Link, error) {
 	link, err := netlink.LinkByName(name)
-	if _, isMissing := errors.AsType[netlink.LinkNotFoundError](err); isMissing {
+	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
 		return nil, nil
 	}
 	if err != nil {

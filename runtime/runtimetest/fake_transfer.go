@@ -91,7 +91,7 @@ func (f *FakeVolumes) ListReceived(ctx context.Context, id string, to io.Writer)
 	return list.Encode(to)
 }
 
-func (f *FakeVolumes) listPart(id string) (list *chunks.List, isComplete bool) {
+func (f *FakeVolumes) listPart(id string) (list *chunks.List, complete bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	list = &chunks.List{}
@@ -106,8 +106,8 @@ func (f *FakeVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stre
 	if err := f.enter(ctx, "Receive"); err != nil {
 		return err
 	}
-	base, isComplete := f.listPart(spec.ID)
-	if isComplete {
+	base, complete := f.listPart(spec.ID)
+	if complete {
 		return nil
 	}
 	reader, err := chunks.NewReader(stream, base, spec.SizeMiB)

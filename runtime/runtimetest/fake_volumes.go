@@ -32,11 +32,11 @@ type FakeVolumes struct {
 var _ runtime.Volumes = (*FakeVolumes)(nil)
 
 type fakeVolume struct {
-	isReserved bool
-	sizeMiB    int64
-	mounted    bool
-	holders    int
-	uses       int // rises with each call that ends a Send
+	reserved bool
+	sizeMiB  int64
+	mounted  bool
+	holders  int
+	uses     int // rises with each call that ends a Send
 }
 
 // NewFakeVolumes returns a FakeVolumes without volumes. The directory dir must not be used
@@ -102,7 +102,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 		f.volumes[spec.ID] = v
 	}
 	v.uses++
-	v.sizeMiB, v.isReserved = max(v.sizeMiB, spec.SizeMiB), v.mounted && v.isReserved || !spec.IsUnreserved
+	v.sizeMiB, v.reserved = max(v.sizeMiB, spec.SizeMiB), v.mounted && v.reserved || !spec.IsUnreserved
 	if v.mounted {
 		return f.path(spec.ID), nil
 	}
@@ -117,7 +117,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 func (f *FakeVolumes) IsReserved(id string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.volumes[id].isReserved
+	return f.volumes[id].reserved
 }
 
 func (f *FakeVolumes) create(spec runtime.VolumeSpec) error {

@@ -42,11 +42,11 @@ func TestChown(t *testing.T) {
 	if err := chown.Continue(t.Context(), parent, "data"); err != nil {
 		t.Fatal(err)
 	}
-	for name, isChanged := range map[string]bool{
+	for name, changed := range map[string]bool{
 		"data": true, "data/link": true, "data/pipe": true, deepest: true, deepest + "/beyond": false, "host": false, "host/file": false,
 	} {
 		var stat unix.Stat_t
-		if err := unix.Lstat(filepath.Join(dir, name), &stat); err != nil || (stat.Uid == 12 && stat.Gid == 34) != isChanged {
+		if err := unix.Lstat(filepath.Join(dir, name), &stat); err != nil || (stat.Uid == 12 && stat.Gid == 34) != changed {
 			t.Errorf("%s belongs to %d:%d, %v", name, stat.Uid, stat.Gid, err)
 		}
 	}

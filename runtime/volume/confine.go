@@ -97,16 +97,16 @@ func killAllIn(network *os.File) {
 		return
 	}
 	const maxPasses = 100 // they may fork meanwhile
-	for pass, isFound := 0, true; isFound && pass < maxPasses; pass++ {
-		isFound = false
+	for pass, found := 0, true; found && pass < maxPasses; pass++ {
+		found = false
 		processes, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
 		for _, dir := range processes {
 			if other, err := os.Stat(dir + "/ns/net"); err == nil && os.SameFile(own, other) {
 				pid, _ := strconv.Atoi(filepath.Base(dir))
-				isFound = syscall.Kill(pid, syscall.SIGKILL) == nil || isFound
+				found = syscall.Kill(pid, syscall.SIGKILL) == nil || found
 			}
 		}
-		if isFound {
+		if found {
 			time.Sleep(10 * time.Millisecond)
 		}
 	}

@@ -18,11 +18,11 @@ import (
 // Inspect implements runtime.Volumes. Like the lists, it doesn't wait for other calls: if another call changes the
 // volume at the same time, Inspect returns the state before or after the change.
 func (v *Volumes) Inspect(ctx context.Context, id string) (runtime.Volume, error) {
-	isMounted, err := v.isMounted(id)
+	mounted, err := v.isMounted(id)
 	if err != nil {
 		return runtime.Volume{}, err
 	}
-	list, err := v.describe(ctx, []string{id}, func(string) bool { return isMounted })
+	list, err := v.describe(ctx, []string{id}, func(string) bool { return mounted })
 	if len(list) == 0 {
 		return runtime.Volume{}, cmp.Or(err, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound))
 	}

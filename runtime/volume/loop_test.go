@@ -28,10 +28,10 @@ func newSparseFile(t *testing.T, mib int64) *os.File {
 func TestConfigureLoopLegacy(t *testing.T) {
 	image := newSparseFile(t, 8)
 	device := attachLoopLegacy(t, image)
-	if isBacked, err := device.isBackedBy(image); !isBacked || err != nil {
+	if backed, err := device.isBackedBy(image); !backed || err != nil {
 		t.Errorf("the image isn't the backing file of the device: %v", err)
 	}
-	if isBacked, err := device.isBackedBy(newSparseFile(t, 8)); isBacked || err != nil {
+	if backed, err := device.isBackedBy(newSparseFile(t, 8)); backed || err != nil {
 		t.Errorf("another file counts as the backing file of the device: %v", err)
 	}
 	status, err := unix.IoctlLoopGetStatus64(int(device.Fd()))

@@ -14,7 +14,7 @@ import (
 
 // findMount returns the topmost mount at the mount point of a volume, or nil if there is none.
 func (v *Volumes) findMount(id string) (*mountinfo.Info, error) {
-	if isMounted, err := v.isMounted(id); !isMounted || err != nil {
+	if mounted, err := v.isMounted(id); !mounted || err != nil {
 		return nil, err
 	}
 	path := v.mountPath(id)
@@ -35,9 +35,9 @@ func (v *Volumes) mountedIDs() (ids []string, err error) {
 		return nil, fmt.Errorf("list mounted volumes: %w", err)
 	}
 	for _, entry := range entries {
-		if isMounted, err := v.isMounted(entry.Name()); err != nil {
+		if mounted, err := v.isMounted(entry.Name()); err != nil {
 			return nil, err
-		} else if isMounted {
+		} else if mounted {
 			ids = append(ids, entry.Name())
 		}
 	}
@@ -46,11 +46,11 @@ func (v *Volumes) mountedIDs() (ids []string, err error) {
 
 // isMounted is much cheaper than reading the mount table, which grows with the number of containers.
 func (v *Volumes) isMounted(id string) (bool, error) {
-	isMounted, err := mountinfo.Mounted(v.mountPath(id))
+	mounted, err := mountinfo.Mounted(v.mountPath(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	return isMounted, err
+	return mounted, err
 }
 
 // openMountedDevice opens the loop device of a mount. The result is nil if the mounted device

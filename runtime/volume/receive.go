@@ -56,11 +56,11 @@ func (v *Volumes) listPart(ctx context.Context, id string) (*chunks.List, error)
 // Receive implements runtime.Volumes.
 func (v *Volumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64)) error {
 	return v.withPart(ctx, spec.ID, func() (err error) {
-		base, isListed := v.listed.LoadAndDelete(spec.ID)
+		base, listed := v.listed.LoadAndDelete(spec.ID)
 		if _, err := v.images.Lstat(spec.ID + imageSuffix); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		if !isListed {
+		if !listed {
 			if base, err = v.listPart(ctx, spec.ID); err != nil {
 				return err
 			}

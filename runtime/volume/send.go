@@ -24,10 +24,10 @@ func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer v.sends.CompareAndDelete(id, &cancel)
-	var isMounted bool
+	var mounted bool
 	retry.Poll(ctx, sendPollInterval, v.inUseTimeout, func() bool {
 		err = v.withVolume(ctx, id, func() (err error) {
-			if isMounted, err = v.checkSendable(ctx, id, pause != nil); err == nil {
+			if mounted, err = v.checkSendable(ctx, id, pause != nil); err == nil {
 				v.cancelSend(id)
 				v.sends.Store(id, &cancel)
 			}
@@ -38,7 +38,7 @@ func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream
 	if err != nil {
 		return err
 	}
-	if stream = (contextWriter{ctx, stream}); isMounted {
+	if stream = (contextWriter{ctx, stream}); mounted {
 		err = v.sendMounted(ctx, id, base, stream, pause)
 	} else {
 		err = v.sendUnmounted(ctx, id, base, stream)
@@ -50,7 +50,7 @@ func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream
 }
 
 // checkSendable returns ErrInUse if the image can change unnoticed, such as after a lazy unmount.
-func (v *Volumes) checkSendable(ctx context.Context, id string, canPause bool) (isMounted bool, err error) {
+func (v *Volumes) checkSendable(ctx context.Context, id string, canPause bool) (mounted bool, err error) {
 	image, err := v.images.Open(id + imageSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("image file is missing: %w", runtime.ErrNotFound)

@@ -26,7 +26,7 @@ const (
 // Sync implements runtime.Volumes.
 func (v *Volumes) Sync(ctx context.Context, id string) error {
 	return v.withVolume(ctx, id, func() error {
-		if isMounted, err := v.isMounted(id); !isMounted || err != nil {
+		if mounted, err := v.isMounted(id); !mounted || err != nil {
 			return err
 		}
 		return durablefile.SyncFilesystem(v.mountPath(id))
@@ -169,7 +169,7 @@ func (v *Volumes) trimFreeBlocks(id string) {
 	// The range is a struct fstrim_range of linux/fs.h, and fitrim is the ioctl FITRIM.
 	blocks := struct{ start, length, smallest uint64 }{length: math.MaxUint64}
 	const fitrim = 0xc0185879
-	if isMounted, err := v.isMounted(id); !isMounted || err != nil {
+	if mounted, err := v.isMounted(id); !mounted || err != nil {
 		return
 	}
 	dir, err := os.Open(v.mountPath(id))

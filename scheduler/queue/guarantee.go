@@ -57,7 +57,7 @@ func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaran
 		if r.Group != "" {
 			hasSeenGang[r.Group] = true
 		}
-		if _, isKnown := left[r.Workspace]; !isKnown {
+		if _, known := left[r.Workspace]; !known {
 			left[r.Workspace] = state.GuaranteeLeft(view, r.Workspace)
 		}
 		if needs := r.Resources.GPUMilli() * int64(max(1, r.Size)); needs <= left[r.Workspace] {

@@ -11,10 +11,10 @@ type turnHeap[T interface{ key() *turnKey }] []T
 
 // turnKey is the place of an item in a turnHeap.
 type turnKey struct {
-	score    float64
-	age      int // position of the item's oldest run among all waiting runs; lower is older
-	index    int
-	isInHeap bool
+	score  float64
+	age    int // position of the item's oldest run among all waiting runs; lower is older
+	index  int
+	inHeap bool
 }
 
 func (k *turnKey) key() *turnKey { return k }
@@ -23,18 +23,18 @@ func (k *turnKey) key() *turnKey { return k }
 func (h *turnHeap[T]) put(item T, score float64, age int) {
 	k := item.key()
 	k.score, k.age = score, age
-	if k.isInHeap {
+	if k.inHeap {
 		heap.Fix(h, k.index)
 		return
 	}
-	k.index, k.isInHeap = len(*h), true
+	k.index, k.inHeap = len(*h), true
 	heap.Push(h, item)
 }
 
 func (h *turnHeap[T]) remove(item T) {
-	if k := item.key(); k.isInHeap {
+	if k := item.key(); k.inHeap {
 		heap.Remove(h, k.index)
-		k.isInHeap = false
+		k.inHeap = false
 	}
 }
 

@@ -146,8 +146,8 @@ func (f *fairShare) gpuFraction(types string) float64 {
 	if types == "" {
 		return 1
 	}
-	fraction, isKnown := f.fractions[types]
-	if isKnown {
+	fraction, known := f.fractions[types]
+	if known {
 		return fraction
 	}
 	_, largest := gpu.Sevenths(strings.ReplaceAll(types, "+", ","))

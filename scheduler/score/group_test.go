@@ -20,18 +20,18 @@ type fakeHosts struct {
 
 type fakeHost struct {
 	Host
-	isClosed, hasNoStorage bool
+	closed, hasNoStorage bool
 }
 
 func (f *fakeHosts) Len() int           { return len(f.hosts) }
 func (f *fakeHosts) Less(a, b int) bool { return a < b }
 func (f *fakeHosts) Describe(host int) (Host, bool) {
-	return f.hosts[host].Host, !f.hosts[host].isClosed
+	return f.hosts[host].Host, !f.hosts[host].closed
 }
 
 func (f *fakeHosts) Fits(host int) bool {
 	h, r := &f.hosts[host], &f.request
-	if h.isClosed || h.hasNoStorage || r.CPUMilli > h.CPUMilli || r.MemoryMiB > h.MemoryMiB || r.IsShared() && !h.AllowsSharing {
+	if h.closed || h.hasNoStorage || r.CPUMilli > h.CPUMilli || r.MemoryMiB > h.MemoryMiB || r.IsShared() && !h.AllowsSharing {
 		return false
 	}
 	free := 0
@@ -109,7 +109,7 @@ func TestGroupsDontChangeTheChoice(t *testing.T) {
 		for range 12 {
 			i := rapid.IntRange(0, len(hosts.hosts)-1).Draw(t, "changed host")
 			hosts.hosts[i] = drawHost(t)
-			hosts.hosts[i].isClosed, hosts.hosts[i].hasNoStorage = rapid.IntRange(0, 4).Draw(t, "closed") == 0, rapid.IntRange(0, 4).Draw(t, "full") == 0
+			hosts.hosts[i].closed, hosts.hosts[i].hasNoStorage = rapid.IntRange(0, 4).Draw(t, "closed") == 0, rapid.IntRange(0, 4).Draw(t, "full") == 0
 			s.MarkChanged(i)
 			hosts.request = drawRequest(t)
 			if !s.Prepare(hosts) {

@@ -228,9 +228,9 @@ func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Noti
 		return nil
 	}
 	run, a := in.Run(inst.Run), inst.JobArray
-	isCutShort := run != nil && (!run.Phase.IsTerminal() || in.hasEvent("run.stopped", run.ID)) && !isStoppedByOwner(inst, run.StopReason, run.StoppedBy) ||
+	cutShort := run != nil && (!run.Phase.IsTerminal() || in.hasEvent("run.stopped", run.ID)) && !isStoppedByOwner(inst, run.StopReason, run.StoppedBy) ||
 		a != nil && !a.HasEnded() && !isStoppedByOwner(inst, a.StopReason, a.StoppedBy)
-	return withMessage("was deleted", endKinds("", isCutShort)...)(in, e, inst)
+	return withMessage("was deleted", endKinds("", cutShort)...)(in, e, inst)
 }
 
 // memberRemoved tells a user that their removal has stopped their work, whose events they can no longer read.

@@ -89,8 +89,8 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	}
 	isForecast := isOfBudget(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
 	for _, other := range in.gangRuns(inst, in.Run(e.Run)) {
-		isWarned := slices.ContainsFunc(other.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
-		if (isWarned || isForecast && other.IsBudgetEndAnnounced) && !in.hasEvent(e.Type, other.ID) {
+		warned := slices.ContainsFunc(other.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
+		if (warned || isForecast && other.IsBudgetEndAnnounced) && !in.hasEvent(e.Type, other.ID) {
 			return nil // an earlier entry has announced the end of the gang
 		}
 	}
@@ -128,16 +128,16 @@ func (in entry) gangRuns(inst *model.Instance, run *model.Run) (all []*model.Run
 // announced.
 func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	ended := in.gangRuns(inst, in.Run(e.Run))
-	isWanted := slices.ContainsFunc(ended, func(r *model.Run) bool { return isEndWanted(in.Instance(r.Instance), r) })
+	wanted := slices.ContainsFunc(ended, func(r *model.Run) bool { return isEndWanted(in.Instance(r.Instance), r) })
 	run := inst.FindEndCause(ended)
 	next := in.Run(inst.Run)
 	startsAgain := next != nil && next.ID != e.Run
-	isInRestartLoop := run != nil && startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run)
-	if run == nil || isInRestartLoop || isWanted || isEndWanted(inst, run) {
+	inRestartLoop := run != nil && startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run)
+	if run == nil || inRestartLoop || wanted || isEndWanted(inst, run) {
 		return nil
 	}
-	isRequeued := run.Phase == model.PhaseStopped && startsAgain || inst.IsSleeping()
-	n := &model.Notification{Kinds: endKinds(cmp.Or(run.StopReason, run.Reason), run.Phase != model.PhaseSucceeded && !isRequeued)}
+	requeued := run.Phase == model.PhaseStopped && startsAgain || inst.IsSleeping()
+	n := &model.Notification{Kinds: endKinds(cmp.Or(run.StopReason, run.Reason), run.Phase != model.PhaseSucceeded && !requeued)}
 	switch run.Phase {
 	case model.PhaseSucceeded:
 		n.Title, n.Text = "succeeded", "exit code 0"

@@ -175,7 +175,7 @@ func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Ti
 	if wanted <= left {
 		return
 	}
-	if _, isKnown := f.usedUpAt[l]; !isKnown && (l.period != daily || from.Equal(f.now.at)) {
+	if _, known := f.usedUpAt[l]; !known && (l.period != daily || from.Equal(f.now.at)) {
 		minutes := sort.Search(int(until.Sub(from)/time.Minute), func(minutes int) bool {
 			cost := int64(0)
 			for _, s := range spenders {
@@ -258,7 +258,7 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 // is nil if one of the workspaces has no such budget, or if other workspaces spend from the budget too.
 func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (limit *int64, usedUpAt time.Time) {
 	var sum, spent int64
-	isEnough, today := false, model.DayOf(f.now.at)
+	enough, today := false, model.DayOf(f.now.at)
 	for _, w := range workspaces {
 		l, isSet := k.budgetOf(f.now.state, w, "")
 		if !isSet {
@@ -272,13 +272,13 @@ func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (lim
 		if at := f.usedUpAt[l]; at.After(usedUpAt) {
 			usedUpAt = at
 		} else if at.IsZero() {
-			isEnough = true
+			enough = true
 		}
 	}
 	switch {
 	case k.level == ClusterLevel && spent < f.then.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly).Spent:
 		return nil, time.Time{}
-	case isEnough:
+	case enough:
 		return &sum, time.Time{}
 	}
 	return &sum, usedUpAt

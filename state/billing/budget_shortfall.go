@@ -54,8 +54,8 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		if m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS && l.keepsCommitments(b) {
 			return nil
 		}
-		s, isKnown := b.forecasts[*l]
-		if !isKnown {
+		s, known := b.forecasts[*l]
+		if !known {
 			s = l.forecast(b, w, nil)
 			b.forecasts[*l] = s
 		}

@@ -92,7 +92,7 @@ func TestCheckBudgetsAtTheLimit(t *testing.T) {
 	for _, kind := range testedKinds {
 		for _, c := range []struct {
 			used, rate int64
-			isDenied   bool
+			denied     bool
 		}{
 			{limit - 1, 0, false}, {limit, 0, true}, {limit + 1, 0, true},
 			{limit - minGrantMS, testRate, false}, {limit - minGrantMS + 1, testRate, true},
@@ -101,7 +101,7 @@ func TestCheckBudgetsAtTheLimit(t *testing.T) {
 			s.setBudget(kind, limit)
 			s.spend(c.used)
 			denial := Read(s, noon).CheckBudgets("w1", "alice", Quote{Rate: c.rate}, minGrantMS)
-			if (denial != nil) != c.isDenied {
+			if (denial != nil) != c.denied {
 				t.Errorf("%s of %d, %d used, rate %d: %v", kind, limit, c.used, c.rate, denial)
 			}
 		}
@@ -123,11 +123,11 @@ func TestGauges(t *testing.T) {
 
 // The price of a gang's other members counts for the first member's shortest grant.
 func TestCheckBudgetsOfGang(t *testing.T) {
-	for left, isDenied := range map[int64]bool{180_000: false, 179_999: true} {
+	for left, denied := range map[int64]bool{180_000: false, 179_999: true} {
 		s := newFakeState()
 		s.setBudget(WorkspaceDaily, left)
 		q := Quote{Rate: testRate, OtherRanksRate: 2 * testRate}
-		if denial := Read(s, noon).CheckBudgets("w1", "alice", q, 60_000); (denial != nil) != isDenied {
+		if denial := Read(s, noon).CheckBudgets("w1", "alice", q, 60_000); (denial != nil) != denied {
 			t.Errorf("%d left for 3 members: %v", left, denial)
 		}
 	}

@@ -194,14 +194,14 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	if plan.deniedBy != nil {
 		plan.span.to = m.GrantedMS
 	}
-	isShortened := plan.leasedMS() < m.ExtendedMS // a budget or a limit was lowered
+	shortened := plan.leasedMS() < m.ExtendedMS // a budget or a limit was lowered
 	m.ExtendedMS = plan.extendedMS
 	if plan.deniedBy != nil {
 		if m.DenialCode != plan.deniedBy.code {
 			denial := plan.deniedBy.denial(b, b.state.Workspace(m.Workspace), m.Rate, m.MinGrantMS())
 			m.DenialCode, m.DenialMessage = denial.Code, denial.Message
 		}
-		if l.End.BootID == heartbeat.BootID && lifetime > 0 && !isShortened && !m.isPostponed(heartbeat, lifetime) {
+		if l.End.BootID == heartbeat.BootID && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime) {
 			if l.IsDeadline != plan.isDeadline {
 				l.IsDeadline, m.LeaseIndex = plan.isDeadline, b.index
 			}
@@ -212,7 +212,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	}
 	b.reserve(m, plan.span)
 	end := model.BootTimestamp{BootID: heartbeat.BootID, BoottimeMS: m.leaseEndMS(heartbeat, lifetime)}
-	if isShortened {
+	if shortened {
 		end.BoottimeMS = max(end.BoottimeMS, heartbeat.BoottimeMS)
 		m.DeadlineConfirmed, m.MayHaveLaterDeadline = false, true
 	} else if l.End.BootID == heartbeat.BootID {
@@ -223,7 +223,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	}
 	granted := end.BoottimeMS - heartbeat.BoottimeMS
 	*l = model.Lease{GrantNumber: l.GrantNumber + 1, GrantedMS: granted, PaidUntil: b.at.Add(millis(granted)), IsDeadline: plan.isDeadline, End: end,
-		IsShortened: isShortened || l.IsShortened && !m.DeadlineConfirmed}
+		IsShortened: shortened || l.IsShortened && !m.DeadlineConfirmed}
 }
 
 // LeaseState is the lease of an active run at a heartbeat of the run's node.

@@ -231,7 +231,7 @@ func TestRedate(t *testing.T) {
 	for _, c := range []struct {
 		openDay, reservedDay model.Day
 		wantDay              model.Day // of the reservation
-		isPosted             bool
+		posted               bool
 	}{
 		{today, today, today, false}, {today - 1, today, today, false}, {today, today + 1, today, false}, {today + 1, today + 1, today, true},
 	} {
@@ -244,11 +244,11 @@ func TestRedate(t *testing.T) {
 		if row := Meters.Get(s, "r"); row != nil {
 			got = row
 		}
-		if len(got.Reservations) != 1 || got.Reservations[0] != (ReservedPeriod{Day: c.wantDay, EndMS: 9}) || got.hasOpenEntry() == c.isPosted {
+		if len(got.Reservations) != 1 || got.Reservations[0] != (ReservedPeriod{Day: c.wantDay, EndMS: 9}) || got.hasOpenEntry() == c.posted {
 			t.Errorf("entry of day %d, reservation of day %d: %+v", c.openDay-today, c.reservedDay-today, got)
 		}
-		if isWritten := Meters.Get(s, "r") != nil; isWritten != (c.reservedDay > today) {
-			t.Errorf("entry of day %d, reservation of day %d: the meter was written: %v", c.openDay-today, c.reservedDay-today, isWritten)
+		if written := Meters.Get(s, "r") != nil; written != (c.reservedDay > today) {
+			t.Errorf("entry of day %d, reservation of day %d: the meter was written: %v", c.openDay-today, c.reservedDay-today, written)
 		}
 	}
 }

@@ -86,7 +86,7 @@ type FreeGPU struct {
 
 // choiceCost says how good a choice of GPUs is. Earlier fields count more.
 type choiceCost struct {
-	isAway   bool
+	away     bool
 	lostWork int64         // of the runs of other users that would be stopped
 	taken    int           // GPUs that runs of the holder would still use at the start
 	added    int           // GPUs that the reservation doesn't have yet
@@ -94,12 +94,12 @@ type choiceCost struct {
 }
 
 func (c choiceCost) compare(o choiceCost) int {
-	return cmp.Or(compareBools(c.isAway, o.isAway), cmp.Compare(c.lostWork, o.lostWork),
+	return cmp.Or(compareBools(c.away, o.away), cmp.Compare(c.lostWork, o.lostWork),
 		cmp.Compare(c.taken, o.taken), cmp.Compare(c.added, o.added), cmp.Compare(c.idle, o.idle))
 }
 
 func (c choiceCost) plus(o choiceCost) choiceCost {
-	return choiceCost{c.isAway, c.lostWork + o.lostWork, c.taken + o.taken, c.added + o.added, c.idle + o.idle}
+	return choiceCost{c.away, c.lostWork + o.lostWork, c.taken + o.taken, c.added + o.added, c.idle + o.idle}
 }
 
 // gpuOption is a GPU with the cost of its choice.
@@ -137,7 +137,7 @@ func (h *FreeHost) choose(r *model.Reservation, n int, stopped stops, now time.T
 	SortBookings(with.Bookings)
 	// The reserved cores and memory can need further stops.
 	c.uuids, c.stops = host.GPUs, h.stopsFor(&with, now).without(h.stopsFor(&h.Calendar, now)).without(stopped)
-	c.cost.isAway, c.cost.lostWork = h.IsAway, c.stops.lostWork()
+	c.cost.away, c.cost.lostWork = h.IsAway, c.stops.lostWork()
 	return c
 }
 

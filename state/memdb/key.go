@@ -51,8 +51,8 @@ func appendText(b []byte, text string) []byte {
 }
 
 // KeyIf returns the joined key, or nil if the row doesn't belong into the index.
-func KeyIf(isIndexed bool, parts ...any) []byte {
-	if !isIndexed {
+func KeyIf(indexed bool, parts ...any) []byte {
+	if !indexed {
 		return nil
 	}
 	return Key(parts...)

@@ -126,7 +126,7 @@ func ScanMentioning[T any](t *Table[T], from Reader, texts []string, index strin
 }
 
 func mayMention[T any](t *Table[T], stored any, texts []string) bool {
-	if _, isCold := stored.(*coldRow[T]); !isCold {
+	if _, cold := stored.(*coldRow[T]); !cold {
 		return true
 	}
 	data, err := t.encode(stored)

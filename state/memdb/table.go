@@ -58,7 +58,7 @@ type AnyTable interface {
 	assignTrees(first int) (trees int)
 	treeRange() (first, trees int)
 	indexKey(index int, row any) []byte
-	toStored(row any) (stored any, isCold bool)
+	toStored(row any) (stored any, cold bool)
 	loadAny(stored any) any
 	pack(latest *Txn, stored any, with *compressor)
 }

@@ -33,8 +33,8 @@ func (t *Txn) Tables() *Txn { return t }
 // PutRow writes a row in the place of the one with the same id, which it returns.
 func (t *Txn) PutRow(to AnyTable, row any) (previous any) {
 	first, _ := to.treeRange()
-	stored, isCold := to.toStored(row)
-	if isCold {
+	stored, cold := to.toStored(row)
+	if cold {
 		t.coldRows = append(t.coldRows, writtenRow{to, stored})
 	}
 	previous = to.loadAny(t.set(first, to.indexKey(0, row), stored))

@@ -50,8 +50,8 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 func releaseOf(view state.View) string {
 	var oldest model.NodeFacts
 	for n := range view.Nodes() {
-		isKnown := n.Role == model.NodeServer && n.Facts.ClusterVersion >= view.Cluster().Version
-		if isKnown && (oldest.ClusterVersion == 0 || n.Facts.ClusterVersion < oldest.ClusterVersion) {
+		known := n.Role == model.NodeServer && n.Facts.ClusterVersion >= view.Cluster().Version
+		if known && (oldest.ClusterVersion == 0 || n.Facts.ClusterVersion < oldest.ClusterVersion) {
 			oldest = n.Facts
 		}
 	}

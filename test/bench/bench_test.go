@@ -40,13 +40,13 @@ func TestPlotSkipsMissingPeers(t *testing.T) {
 }
 
 func TestFailedVerificationAbortsStepAndCleansUp(t *testing.T) {
-	isClean := false
+	clean := false
 	err := runBench(t.Context(), func(b *bench) {
-		b.cleanup(func(context.Context) error { isClean = true; return nil })
+		b.cleanup(func(context.Context) error { clean = true; return nil })
 		expect("results", 199, 200)
 		t.Error("the step continued")
 	})
-	if err == nil || err.Error() != "results: got 199, want 200" || !isClean {
-		t.Errorf("error %v, cleaned up: %t", err, isClean)
+	if err == nil || err.Error() != "results: got 199, want 200" || !clean {
+		t.Errorf("error %v, cleaned up: %t", err, clean)
 	}
 }

@@ -67,7 +67,7 @@ func run(ctx context.Context, names []string) (failures error) {
 	}
 	measured, _ := loadReports(names)
 	fmt.Print(formatTable(measured.Results))
-	if whole, isComplete := loadReports(all); isComplete && !isTiny {
+	if whole, complete := loadReports(all); complete && !isTiny {
 		return errors.Join(failures, writePage(whole))
 	}
 	return failures

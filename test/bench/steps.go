@@ -65,16 +65,16 @@ func (s step) runAndSave(ctx context.Context) error {
 }
 
 // loadReports merges the latest reports of some steps.
-func loadReports(names []string) (merged report, isComplete bool) {
-	isComplete = true
+func loadReports(names []string) (merged report, complete bool) {
+	complete = true
 	for _, name := range names {
 		var r report
 		text, err := os.ReadFile(reportFile(name))
-		isComplete = errors.Join(err, json.Unmarshal(text, &r)) == nil && isComplete
+		complete = errors.Join(err, json.Unmarshal(text, &r)) == nil && complete
 		merged.Origins, merged.Results = append(merged.Origins, r.Origins...), append(merged.Results, r.Results...)
 	}
 	slices.Sort(merged.Origins)
 	merged.Origins = slices.Compact(merged.Origins)
 	slices.SortFunc(merged.Results, func(a, b result) int { return int(a.Goal - b.Goal) })
-	return merged, isComplete
+	return merged, complete
 }

@@ -77,7 +77,7 @@ func TestLongQueueKeepsItsOrder(t *testing.T) {
 	l.settle()
 	for i, id := range append(ids, low) {
 		run, last := l.View().Run(id), l.View().Run(ids[len(ids)-1])
-		if isPlaced := run.Node != ""; isPlaced != (i < gpus) {
+		if placed := run.Node != ""; placed != (i < gpus) {
 			t.Fatalf("job %d is %s: %s", i, run.Phase, run.Message)
 		}
 		if i == len(ids)/2 && run.Message != last.Message {

@@ -140,7 +140,7 @@ func TestPowerCuts(t *testing.T) {
 }
 
 // cutDuring cuts the power after a delay, or as soon as the write is acknowledged.
-func (p *powerTest) cutDuring(w write, delay time.Duration, victims []*hosts.Host) (after time.Duration, isAcknowledged bool) {
+func (p *powerTest) cutDuring(w write, delay time.Duration, victims []*hosts.Host) (after time.Duration, acknowledged bool) {
 	ctx, cancel := context.WithCancel(p.Context())
 	defer cancel()
 	began, ended := time.Now(), make(chan error, 1)

@@ -12,7 +12,7 @@ import (
 type write struct {
 	run func(context.Context) error
 	// check runs after the boot. An acknowledged write must have survived, and any other must be repeatable.
-	check func(isAcknowledged bool)
+	check func(acknowledged bool)
 }
 
 // writeKinds prepare writes while instance nb is running. The token is both their data and the name of new objects.
@@ -35,8 +35,8 @@ func (p *powerTest) command(line string, args ...string) func(context.Context) e
 
 // repeatable returns a write whose command runs again unless it was acknowledged.
 func (p *powerTest) repeatable(line string, check func()) write {
-	return write{p.command(line), func(isAcknowledged bool) {
-		if !isAcknowledged {
+	return write{p.command(line), func(acknowledged bool) {
+		if !acknowledged {
 			p.resumeNotebook()
 			p.eventually(p.command(line))
 		}
@@ -46,8 +46,8 @@ func (p *powerTest) repeatable(line string, check func()) write {
 
 // creating returns a write that creates an instance or a job. One that wasn't acknowledged must be removable.
 func (p *powerTest) creating(name string, run func(context.Context) error, check func()) write {
-	return write{run, func(isAcknowledged bool) {
-		if isAcknowledged {
+	return write{run, func(acknowledged bool) {
+		if acknowledged {
 			check()
 		}
 		if p.command("get", name)(p.Context()) == nil {
@@ -110,8 +110,8 @@ func (p *powerTest) restore(token string) write {
 	id := p.berth("volume backup nb -o name")
 	p.shell("nb", "rm /data/token")
 	p.berth("stop nb --wait")
-	return write{p.command("volume restore --start nb@" + id), func(isAcknowledged bool) {
-		if p.resumeNotebook(); isAcknowledged {
+	return write{p.command("volume restore --start nb@" + id), func(acknowledged bool) {
+		if p.resumeNotebook(); acknowledged {
 			p.want("restored file", p.shell("nb", "cat /data/token"), token)
 		}
 	}}
@@ -126,8 +126,8 @@ func (p *powerTest) copyIn(token string) write {
 
 func (p *powerTest) stop(token string) write {
 	p.shell("nb", "echo "+token+" >/"+token)
-	return write{p.command("stop nb --wait"), func(isAcknowledged bool) {
-		if p.resumeNotebook(); isAcknowledged {
+	return write{p.command("stop nb --wait"), func(acknowledged bool) {
+		if p.resumeNotebook(); acknowledged {
 			p.want("file of a stopped instance", p.shell("nb", "cat /"+token), token)
 		}
 	}}

@@ -115,10 +115,10 @@ func (d apiDescriber) addContent(path, route string, body object, isRequest bool
 const refusesOldClients = "would refuse requests of the release's clients: accept what was accepted"
 
 // addRequirement describes that a value must be present. A request may lose the rule, and an answer may get the rule.
-func (d apiDescriber) addRequirement(path, parent string, isRequired, isRequest bool) {
-	if isRequired && isRequest {
+func (d apiDescriber) addRequirement(path, parent string, required, isRequest bool) {
+	if required && isRequest {
 		d.parts[path+" (required)"] = Part{Parent: parent, IsRestriction: true, IfNew: refusesOldClients}
-	} else if isRequired {
+	} else if required {
 		d.parts[path+" (required)"] = Part{Parent: path}
 	}
 }

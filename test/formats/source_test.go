@@ -123,7 +123,7 @@ func hasTag(s *ast.StructType, key string) bool {
 // addStruct describes a struct, and the structs without tags that it contains.
 func (d sourceDescriber) addStruct(tag, name string, s *ast.StructType) {
 	parent := tag + " " + name
-	if _, isKnown := d.parts[parent]; isKnown {
+	if _, known := d.parts[parent]; known {
 		return
 	}
 	d.parts[parent] = Part{}

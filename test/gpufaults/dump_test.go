@@ -47,7 +47,7 @@ var (
 )
 
 // number returns the value at the first path that has one, as the driver's number. Spaces separate the paths.
-func (e element) number(paths string) (n int, isKnown bool) {
+func (e element) number(paths string) (n int, known bool) {
 	for path := range strings.FieldsSeq(paths) {
 		if n, isWord := numbersOfWords[e.text(path)]; isWord {
 			return n, true
@@ -77,7 +77,7 @@ var pathsOfKeys = map[string]string{
 func stubValues(g element) map[string]int {
 	v := map[string]int{"nvlinks": 0, "throttle": 0}
 	for key, paths := range pathsOfKeys {
-		if n, isKnown := g.number(paths); isKnown {
+		if n, known := g.number(paths); known {
 			v[key] = n
 		}
 	}

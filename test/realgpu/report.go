@@ -49,7 +49,7 @@ type report struct {
 	versions   string
 	results    []result
 	whyStopped error
-	isFinished bool
+	finished   bool
 	commands   []section // name is the command line
 	sections   []section
 }
@@ -87,7 +87,7 @@ func (r *report) isPassed() bool { return r.count(failed)+r.count(notRun) == 0 }
 func (r *report) total() string {
 	outcome := "FAILED"
 	switch {
-	case !r.isFinished:
+	case !r.finished:
 		outcome = "INCOMPLETE"
 	case r.isPassed():
 		outcome = "PASSED"

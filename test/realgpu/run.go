@@ -53,17 +53,17 @@ The test puts unused GPUs under load. It doesn't reset or reconfigure them.
 `
 
 // run runs all steps and reports whether they passed. However it ends, it cleans up and prints the report's path last.
-func run(o options) (isPassed bool) {
+func run(o options) (passed bool) {
 	ctx, stop := o.newContext()
 	defer stop()
 	s := &suite{options: o, report: &report{path: o.report, began: time.Now()}}
 	fmt.Fprint(o.out, intro)
-	isSetupBroken := false
+	setupBroken := false
 	for i, next := range slices.Concat(setupSteps, o.steps) {
-		if isSetupBroken || ctx.Err() != nil {
+		if setupBroken || ctx.Err() != nil {
 			s.report.results = append(s.report.results, result{verdict: notRun, name: next.name})
 		} else if s.runStep(ctx, next) == failed && i < len(setupSteps) {
-			isSetupBroken = true
+			setupBroken = true
 		}
 	}
 	if s.report.whyStopped = context.Cause(ctx); s.report.whyStopped != nil {
@@ -72,7 +72,7 @@ func run(o options) (isPassed bool) {
 	ctx = context.WithoutCancel(ctx)
 	s.runStep(ctx, step{"Collect diagnostics", (*suite).collect})
 	s.runStep(ctx, step{"Clean up", (*suite).cleanUp})
-	s.report.isFinished = true
+	s.report.finished = true
 	fmt.Fprintf(o.out, "\n%s\n", s.report.total())
 	if err := s.report.save(); err != nil {
 		fmt.Fprintf(o.out, "Can't write the report: %v\n", err)

@@ -38,7 +38,7 @@ func runToEnd(t *testing.T, o options, driver *stub, shouldPass bool) string {
 	t.Helper()
 	var out strings.Builder
 	o.out = io.MultiWriter(&out, t.Output())
-	isPassed := run(o)
+	passed := run(o)
 	content, err := os.ReadFile(o.report)
 	if err != nil {
 		t.Fatal(err)
@@ -49,8 +49,8 @@ func runToEnd(t *testing.T, o options, driver *stub, shouldPass bool) string {
 			t.Log(report)
 		}
 	})
-	if isPassed != shouldPass {
-		t.Errorf("passed: %t, want %t", isPassed, shouldPass)
+	if passed != shouldPass {
+		t.Errorf("passed: %t, want %t", passed, shouldPass)
 	}
 	if !strings.HasSuffix(out.String(), " "+o.report+"\n") {
 		t.Error("the output doesn't end with the report's path")

@@ -91,11 +91,11 @@ func compareValues(values map[gpu.Quantity]float64, answers []string) (string, e
 	var details []string
 	for i, c := range comparisons {
 		want, err := strconv.ParseFloat(answers[i], 64)
-		got, isKnown := values[c.quantity]
+		got, known := values[c.quantity]
 		switch got *= c.scale; {
 		case err != nil: // [N/A]
 			details = append(details, fmt.Sprintf("%s not reported", c.quantity))
-		case !isKnown:
+		case !known:
 			return "", fmt.Errorf("berth has no %s, but nvidia-smi says %.0f%s", c.quantity, want, c.unit)
 		case math.Abs(got-want) > want/4+c.tolerance:
 			return "", fmt.Errorf("%s is %.0f%s in berth, but %.0f%[3]s in nvidia-smi", c.quantity, got, c.unit, want)

@@ -53,9 +53,9 @@ func (s *suite) checkInventory(ctx context.Context) (details string, err error) 
 	})
 	byType := map[string][]gpu.Device{}
 	for _, d := range devices {
-		isChosen := slices.ContainsFunc(s.cards, func(c card) bool { return c.uuid == d.UUID })
+		chosen := slices.ContainsFunc(s.cards, func(c card) bool { return c.uuid == d.UUID })
 		switch {
-		case !isChosen:
+		case !chosen:
 		case d.Unusable != "":
 			details += fmt.Sprintf("GPU %d: %s\n", d.Index, d.Unusable)
 		case d.State != gpu.Free:

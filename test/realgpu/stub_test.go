@@ -104,8 +104,8 @@ func (s *stub) attach(h *hosts.Host) error {
 
 // cudaProcess is a process on the host that has opened a GPU.
 type cudaProcess struct {
-	pid, uuid                     string
-	isPaused, isFaulty, isInBerth bool
+	pid, uuid               string
+	paused, faulty, inBerth bool
 }
 
 func (s *stub) findProcesses() (found []cudaProcess) {
@@ -116,13 +116,13 @@ func (s *stub) findProcesses() (found []cudaProcess) {
 			return string(text)
 		}
 		line := read("cmdline")
-		p := cudaProcess{pid: filepath.Base(dir), isFaulty: line == "sleep\x00300\x00"} // what the buggy job becomes
-		if !p.isFaulty && !strings.Contains(line, "\x00check-gpus-compute-child\x00one\x00") {
+		p := cudaProcess{pid: filepath.Base(dir), faulty: line == "sleep\x00300\x00"} // what the buggy job becomes
+		if !p.faulty && !strings.Contains(line, "\x00check-gpus-compute-child\x00one\x00") {
 			continue
 		}
 		environment := read("environ")
-		p.isInBerth = strings.Contains(read("cgroup"), s.host.CgroupParent()+"/")
-		if !p.isInBerth && !strings.Contains(environment, s.host.Socket()) {
+		p.inBerth = strings.Contains(read("cgroup"), s.host.CgroupParent()+"/")
+		if !p.inBerth && !strings.Contains(environment, s.host.Socket()) {
 			continue // of another test
 		}
 		for _, name := range []string{"BERTH_GPU_UUIDS=", "CUDA_VISIBLE_DEVICES="} {
@@ -130,7 +130,7 @@ func (s *stub) findProcesses() (found []cudaProcess) {
 				p.uuid, _, _ = strings.Cut(value, "\x00")
 			}
 		}
-		p.isPaused = strings.Contains(read("stat"), ") T ")
+		p.paused = strings.Contains(read("stat"), ") T ")
 		found = append(found, p)
 	}
 	return found
@@ -147,14 +147,14 @@ func (s *stub) update(ctx context.Context) (err error) {
 			switch {
 			case p.uuid != stubUUID(i):
 				continue
-			case p.isFaulty && !s.faulted[p.pid]:
+			case p.faulty && !s.faulted[p.pid]:
 				s.faulted[p.pid], err = true, s.host.Driver().SendXid(ctx, i, 31)
-			case !p.isFaulty && !p.isPaused:
+			case !p.faulty && !p.paused:
 				utilization = 98
 			}
 			s.used[p.uuid] = true
 			lines = append(lines, fmt.Sprintf("compute_process@%d=%s,8192", i, p.pid))
-			if !p.isInBerth {
+			if !p.inBerth {
 				lines = append(lines, "# foreign")
 			}
 		}

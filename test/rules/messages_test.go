@@ -51,10 +51,10 @@ func TestNoProgramReadsMessages(t *testing.T) {
 	}
 	files := os.DirFS(root)
 	err := fs.WalkDir(files, ".", func(path string, entry fs.DirEntry, err error) error {
-		switch isExempt := mayReadMessages.MatchString(path); {
-		case err == nil && isExempt && entry.IsDir():
+		switch exempt := mayReadMessages.MatchString(path); {
+		case err == nil && exempt && entry.IsDir():
 			return fs.SkipDir
-		case err != nil || isExempt || !sourceFile.MatchString(path):
+		case err != nil || exempt || !sourceFile.MatchString(path):
 			return err
 		}
 		text, err := fs.ReadFile(files, path)

@@ -47,14 +47,14 @@ func checkVendorWords(fsys fs.FS, t *tree, exceptions map[string]string) (proble
 			if f.isTest() || word < 0 {
 				continue
 			}
-			isAllowed := false
+			allowed := false
 			for name := range exceptions {
 				if strings.HasPrefix(f.path, name) {
-					isAllowed = true
+					allowed = true
 					delete(unused, name)
 				}
 			}
-			if !isAllowed {
+			if !allowed {
 				problems = append(problems, f.path+": "+vendorWords[word]+" belongs in gpu/nvml: see gpu/DESIGN.md")
 			}
 		}

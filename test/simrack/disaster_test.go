@@ -284,7 +284,7 @@ func TestTwoMachinesLoseServer(t *testing.T) {
 }
 
 func TestTwoMachinesLoseWorker(t *testing.T) {
-	for name, isRemoved := range map[string]bool{"unreachable": false, "removed": true} {
+	for name, removed := range map[string]bool{"unreachable": false, "removed": true} {
 		t.Run(name, func(t *testing.T) {
 			Run(t, twoNodes, func(t *testing.T, r *Rack) {
 				server, worker := r.Hosts[0], r.Hosts[1]
@@ -292,7 +292,7 @@ func TestTwoMachinesLoseWorker(t *testing.T) {
 				wantRefusal(t, server.User, "is still reachable", "admin", "node", "restore", worker.Name, "--yes")
 				r.PowerOff(worker)
 				server.Await("host-2 is unreachable", "status")
-				if isRemoved {
+				if removed {
 					server.Berth("admin", "node", "fence", worker.Name, "--yes")
 					server.Berth("admin", "node", "remove", worker.Name, "--yes", "--lose-volumes")
 				}

@@ -27,9 +27,9 @@ func TestNotificationsSurviveLeaderFailure(t *testing.T) {
 	notify := func(ctx context.Context, m send.Message) error {
 		mu.Lock()
 		jobs, ids = append(jobs, strings.Fields(m.Title)[2]), append(ids, m.ID)
-		isHeld := len(ids) == 2
+		held := len(ids) == 2
 		mu.Unlock()
-		if isHeld {
+		if held {
 			<-ctx.Done()
 		}
 		return ctx.Err()

@@ -121,9 +121,9 @@ func TestSaveDoesNotChangeInstances(t *testing.T) {
 }
 
 func TestWithdrawnImage(t *testing.T) {
-	var isTold atomic.Bool
+	var told atomic.Bool
 	notify := func(_ context.Context, m send.Message) error {
-		isTold.CompareAndSwap(false, strings.Contains(m.Title+m.Text, "berth start box --pull"))
+		told.CompareAndSwap(false, strings.Contains(m.Title+m.Text, "berth start box --pull"))
 		return nil
 	}
 	Run(t, Config{Servers: 1, Notify: notify}, func(t *testing.T, r *Rack) {
@@ -153,7 +153,7 @@ func TestWithdrawnImage(t *testing.T) {
 		if list := root.Berth("image", "ls"); strings.Contains(list, bad[:19]) {
 			t.Errorf("the node keeps the image:\n%s", list)
 		}
-		if !isTold.Load() {
+		if !told.Load() {
 			t.Error("the owner wasn't notified")
 		}
 		root.Berth("admin", "cluster", "snapshot", "restore", snapshot, "--yes")

@@ -24,7 +24,7 @@ func TestRestoreKeepsNewDisks(t *testing.T) {
 		}
 		return 1
 	}}
-	for name, isStateLost := range map[string]bool{"state replaced": false, "state lost": true} {
+	for name, stateLost := range map[string]bool{"state replaced": false, "state lost": true} {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{Servers: 1, Programs: programs}, func(t *testing.T, r *Rack) {
 				server, file := r.Hosts[0], filepath.Join(t.TempDir(), "snapshot")
@@ -37,14 +37,14 @@ func TestRestoreKeepsNewDisks(t *testing.T) {
 				server.Berth("workspace", "create", "lab")
 				submit(server.User, "other", "--workspace", "lab", "--", "count", "runs")
 				server.Await("exit code 1", "get", "other", "--workspace", "lab")
-				if isStateLost {
+				if stateLost {
 					server.Stop()
 					r.Must(os.RemoveAll(filepath.Join(server.Dir, "raft")))
 					server.Start()
 				}
 				server.Await("restored to", "admin", "cluster", "snapshot", "restore", file, "--yes")
 				anna.Await(run.Volume+`.*"detached": true.*"owner": "anna"`, "volume", "ls", "-o", "json")
-				if !isStateLost {
+				if !stateLost {
 					anna.Await(`"job": "`+run.Instance, "volume", "ls", "-o", "json") // so the disk counts as history
 				}
 				submit(anna, "second", "--volume", run.Volume, waits, "--", "count", "runs")
@@ -60,7 +60,7 @@ func TestRestoreKeepsNewDisks(t *testing.T) {
 
 // The restore quarantines a container that has ended, or is gone, when the agent of its host comes back.
 func TestVanishedContainerBlocksNoGPU(t *testing.T) {
-	for name, isDeleted := range map[string]bool{"ended": false, "deleted": true} {
+	for name, deleted := range map[string]bool{"ended": false, "deleted": true} {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
 				server, worker, file := r.Hosts[0], r.Hosts[1], filepath.Join(t.TempDir(), "snapshot")
@@ -70,7 +70,7 @@ func TestVanishedContainerBlocksNoGPU(t *testing.T) {
 				run, _ := server.AwaitRunning("gone", 1)
 				r.Kill(worker)
 				worker.Containers.VanishAll()
-				if isDeleted {
+				if deleted {
 					r.Must(worker.Containers.Delete(t.Context(), run.ID))
 				}
 				server.Berth("admin", "cluster", "snapshot", "restore", file, "--yes")

@@ -21,7 +21,7 @@ type emergency struct {
 	config Config
 	// provoke returns pairs of a word in the runbook and its value in this cluster.
 	provoke func(*drill) []string
-	isNamed bool         // berth status names the runbook
+	named   bool         // berth status names the runbook
 	check   func(*drill) // after the last command
 }
 
@@ -165,14 +165,14 @@ func TestRunbooks(t *testing.T) {
 	tier.Gate(t)
 	for _, book := range runbooks.All() {
 		t.Run(book.Name, func(t *testing.T) {
-			e, isKnown := emergencies[book.Name]
-			if !isKnown {
+			e, known := emergencies[book.Name]
+			if !known {
 				t.Fatal("the runbook has no emergency")
 			}
 			Run(t, e.config, func(t *testing.T, rack *Rack) {
 				r := &drill{Rack: rack, beforeLine: map[string]func(){}}
 				names := strings.NewReplacer(append(e.provoke(r), "gpu-", "host-", "'", "")...)
-				if e.isNamed {
+				if e.named {
 					r.Hosts[0].Await("berth admin runbook "+book.Name, "status")
 				}
 				for _, block := range shellBlock.FindAllStringSubmatch(book.Text, -1) {

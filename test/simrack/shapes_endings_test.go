@@ -29,15 +29,15 @@ import (
 //   - Dependents wait during a restart. After the end, --after train:any is released, and --after train only on success.
 type ending struct {
 	flags       string // for berth run and berth up
-	isQueued    bool   // the cause strikes before the first start, while the node is cordoned
+	queued      bool   // the cause strikes before the first start, while the node is cordoned
 	needsWorker bool   // the work runs on a node other than the server
 	cause       action
 	repair      action // removes the cause
 
 	status   string // with --restart never; RUNNING means that the work is requeued under any policy
 	restarts bool   // with --restart on-failure
-	isSilent bool   // no notification
-	isFinal  bool   // berth start is refused
+	silent   bool   // no notification
+	final    bool   // berth start is refused
 	// dependents is the reason of both dependents, if the cause affects them too.
 	dependents string
 	startup    time.Duration // charged in addition to the run time
@@ -55,20 +55,20 @@ const (
 
 // endings is keyed by "REASON" or "REASON, VARIANT".
 var endings = map[string]ending{
-	"exited, success": {cause: forAll(func(w *work) { w.exit(0) }), status: succeeded, isSilent: true},
+	"exited, success": {cause: forAll(func(w *work) { w.exit(0) }), status: succeeded, silent: true},
 	"exited":          {cause: crash(func(c *Containers, id string) { c.Exit(id, 3) }), status: failed, restarts: true},
 	"exit_unknown":    {cause: crash((*Containers).Vanish), status: failed, restarts: true},
 	"oom_killed":      {cause: crash((*Containers).OOMKill), status: failed, restarts: true},
 
-	"stop_requested":           {cause: each("stop train"), status: canceled, isSilent: true},
+	"stop_requested":           {cause: each("stop train"), status: canceled, silent: true},
 	"stop_requested, by admin": {cause: each("sudo stop train"), status: canceled},
-	"stop_requested, in queue": {isQueued: true, cause: each("sudo stop train"), repair: openNode, status: canceled},
+	"stop_requested, in queue": {queued: true, cause: each("sudo stop train"), repair: openNode, status: canceled},
 	"restart_requested":        {cause: each("restart train"), status: requeued},
-	"deleted":                  {cause: each("rm train --yes"), status: deleted, isSilent: true, isFinal: true},
-	"deleted, by admin":        {cause: each("sudo rm train --yes"), status: deleted, isFinal: true},
-	"deleted, lifetime":        {flags: "--lifetime 30s", status: deleted, isFinal: true},
-	"user_removed":             {cause: each("sudo member rm {team}"), status: canceled, isFinal: true},
-	"workspace_archived":       {cause: each("sudo workspace archive {team} --yes"), status: canceled, dependents: "workspace_archived", isFinal: true},
+	"deleted":                  {cause: each("rm train --yes"), status: deleted, silent: true, final: true},
+	"deleted, by admin":        {cause: each("sudo rm train --yes"), status: deleted, final: true},
+	"deleted, lifetime":        {flags: "--lifetime 30s", status: deleted, final: true},
+	"user_removed":             {cause: each("sudo member rm {team}"), status: canceled, final: true},
+	"workspace_archived":       {cause: each("sudo workspace archive {team} --yes"), status: canceled, dependents: "workspace_archived", final: true},
 	"kill_switch":              {cause: once("admin cluster kill-switch on --yes"), repair: once("admin cluster kill-switch off"), status: canceled},
 
 	"max_duration": {flags: "--max-duration 30s", status: failed},
@@ -92,12 +92,12 @@ var endings = map[string]ending{
 	"node_rebooted": {needsWorker: true, cause: inOrder(powerOff, powerOn), status: failed, restarts: true},
 	"node_fenced":   {needsWorker: true, cause: inOrder(powerOff, once("admin node fence {node} --yes")), repair: powerOn, status: failed, restarts: true},
 	"lease_expired": {needsWorker: true, flags: "--restart on-unreachable:1m", cause: cutOff, repair: reconnect, status: failed, restarts: true},
-	"abandoned":     {needsWorker: true, cause: inOrder(powerOff, each("stop train")), repair: powerOn, status: failed, isSilent: true},
+	"abandoned":     {needsWorker: true, cause: inOrder(powerOff, each("stop train")), repair: powerOn, status: failed, silent: true},
 
-	"node_unreachable": {isQueued: true, needsWorker: true, cause: inOrder(cutOff, openNode), repair: reconnect, status: requeued},
-	"start_failed":     {isQueued: true, cause: inOrder(failStarts, openNode), status: failed, restarts: true},
-	"start_too_slow":   {isQueued: true, flags: "--max-duration 2m --image " + remoteImage, cause: stallPulls, startup: 11 * time.Minute, unsure: 2 * time.Minute, status: canceled},
-	"image_withdrawn": {isQueued: true, flags: "--image " + remoteImage, cause: onImage("image withdraw %s --reason CVE --yes"),
+	"node_unreachable": {queued: true, needsWorker: true, cause: inOrder(cutOff, openNode), repair: reconnect, status: requeued},
+	"start_failed":     {queued: true, cause: inOrder(failStarts, openNode), status: failed, restarts: true},
+	"start_too_slow":   {queued: true, flags: "--max-duration 2m --image " + remoteImage, cause: stallPulls, startup: 11 * time.Minute, unsure: 2 * time.Minute, status: canceled},
+	"image_withdrawn": {queued: true, flags: "--image " + remoteImage, cause: onImage("image withdraw %s --reason CVE --yes"),
 		repair: inOrder(onImage("image reinstate %s"), openNode), status: canceled},
 }
 
@@ -225,14 +225,14 @@ func (e ending) test(t *testing.T, row string) {
 	runTestbed(t, config, func(t *testing.T, b *testbed) {
 		b.admin("admin cluster set --backup-interval off")
 		offerImage(b)
-		if e.isQueued {
+		if e.queued {
 			b.admin("admin node cordon {node}")
 		}
 		var all []*trial
 		for _, shape := range shapes {
 			all = append(all, e.submit(b, shape, model.RestartNever), e.submit(b, shape, model.RestartOnFailure))
 		}
-		if !e.isQueued {
+		if !e.queued {
 			b.awaitRunning()
 		}
 		inOrder(e.cause)(b)
@@ -321,7 +321,7 @@ func (e ending) checkOutcome(c *trial) {
 	titles := slices.DeleteFunc(slices.Clone(c.bed.titles), func(title string) bool { return !strings.Contains(title, c.team) })
 	c.bed.mu.Unlock()
 	// A failure is worth a notification even if a restart follows.
-	if want := map[bool]int{true: 1}[!e.isSilent && (hasEnded || e.status == failed)]; len(titles) != want {
+	if want := map[bool]int{true: 1}[!e.silent && (hasEnded || e.status == failed)]; len(titles) != want {
 		c.expect("notifications", fmt.Sprintf("%q", titles), want)
 	}
 
@@ -381,8 +381,8 @@ func (e ending) checkCharges(c *trial, job *model.Instance) {
 func (e ending) checkNextStart(c *trial) {
 	if !c.isRunning() {
 		out, err := c.try("start train --yes")
-		if (err != nil) != e.isFinal {
-			c.expect("berth start", out, map[bool]string{false: "success", true: "an error"}[e.isFinal])
+		if (err != nil) != e.final {
+			c.expect("berth start", out, map[bool]string{false: "success", true: "an error"}[e.final])
 		}
 		if err != nil {
 			return
@@ -390,7 +390,7 @@ func (e ending) checkNextStart(c *trial) {
 	}
 	if !eventually(time.Minute, c.isRunning) {
 		c.expect("after berth start", c.must("ps -a --mine"), requeued)
-	} else if !e.isQueued {
+	} else if !e.queued {
 		c.expect("resumed from checkpoints", c.hasResumed(), true)
 	}
 }

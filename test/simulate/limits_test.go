@@ -11,9 +11,9 @@ func TestValuesAtTheirLimits(t *testing.T) {
 	}
 	request := func(r Request) error { return r.Check() }
 	for _, c := range []struct {
-		name    string
-		err     error
-		isValid bool
+		name  string
+		err   error
+		valid bool
 	}{
 		{"no cores", node(func(n *Node) { n.CPUMilli = 0 }), true},
 		{"negative cores", node(func(n *Node) { n.CPUMilli = -1 }), false},
@@ -43,7 +43,7 @@ func TestValuesAtTheirLimits(t *testing.T) {
 		{"the highest score", (&Link{}).add(maxGPUs * scoreOfNVLink), true},
 		{"too high a score", (&Link{}).add(maxGPUs*scoreOfNVLink + 1), false},
 	} {
-		if (c.err == nil) != c.isValid {
+		if (c.err == nil) != c.valid {
 			t.Errorf("%s: %v", c.name, c.err)
 		}
 	}

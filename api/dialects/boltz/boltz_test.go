@@ -55,12 +55,12 @@ func TestServerErrorBoundary(t *testing.T) {
 func TestRangeBoundaries(t *testing.T) {
 	for _, c := range []struct {
 		start, end string
-		isValid    bool
+		valid      bool
 	}{
 		{"1970-01-01T00:00:00Z", "1970-02-01T00:00:00Z", true}, {"1970-01-01T00:00:00Z", "1970-02-01T00:00:01Z", false},
 		{"1969-12-31T23:59:59Z", "1970-01-02T00:00:00Z", false},
 	} {
-		if _, err := (&usageInput{StartingAt: c.start, EndingAt: c.end, Window: "HOUR"}).timeRange(); (err == nil) != c.isValid {
+		if _, err := (&usageInput{StartingAt: c.start, EndingAt: c.end, Window: "HOUR"}).timeRange(); (err == nil) != c.valid {
 			t.Errorf("%s to %s: %v", c.start, c.end, err)
 		}
 	}

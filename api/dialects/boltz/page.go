@@ -40,7 +40,7 @@ func newPage[R, T any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string, sh
 // boltz-compute-api always pages forward: if its first request has a before_id, each later request has
 // this before_id and an after_id.
 func rowsBetween[R any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string) (found []R, hasMore bool) {
-	isBackward := cursor.Before != "" && cursor.After == ""
+	backward := cursor.Before != "" && cursor.After == ""
 	for row := range rows {
 		id := idOf(row)
 		if id <= cursor.After {
@@ -51,7 +51,7 @@ func rowsBetween[R any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string) (
 		}
 		if len(found) == cursor.Limit {
 			hasMore = true
-			if !isBackward {
+			if !backward {
 				break
 			}
 			found = found[1:]

@@ -110,7 +110,7 @@ var rules = []struct{ humaPrefix, kind, msg string }{
 	{"request body is required", "missing", "Field required"},
 }
 
-func issueOf(d *huma.ErrorDetail, isMalformed bool) Issue {
+func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
 	i := Issue{Type: "value_error", Loc: strings.Split(d.Location, "."), Msg: "Value error, " + d.Message, Input: d.Value}
 	switch {
 	case i.Loc[0] == "query": // every value of a query is a text
@@ -132,7 +132,7 @@ func issueOf(d *huma.ErrorDetail, isMalformed bool) Issue {
 			return i
 		}
 	}
-	if isMalformed {
+	if malformed {
 		i.Type, i.Msg = "json_invalid", "JSON decode error: "+d.Message
 	}
 	return i

@@ -76,8 +76,8 @@ var errRequestFailed = errors.New("request failed")
 // findChatEndpoint checks the URL of a chat, and returns where its first request would go. For that, it sends a
 // message through an HTTP client that only records the URL.
 func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
-	service, isKnown := chats[u.Scheme]
-	if !isKnown {
+	service, known := chats[u.Scheme]
+	if !known {
 		return nil, fmt.Errorf("must start with mailto:, smtp://, https:// (signed webhook), or %s://",
 			strings.Join(slices.Sorted(maps.Keys(chats)), "://, "))
 	}

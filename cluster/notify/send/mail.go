@@ -156,7 +156,7 @@ func (s *MailServer) logIn(conn net.Conn, roots *x509.CertPool) (*smtp.Client, e
 	if err := client.Hello(s.domain()); err != nil {
 		return nil, err
 	}
-	if isOffered, _ := client.Extension("STARTTLS"); isOffered && s.usesStartTLS {
+	if offered, _ := client.Extension("STARTTLS"); offered && s.usesStartTLS {
 		if err := client.StartTLS(config); err != nil {
 			return nil, err
 		}
@@ -164,7 +164,7 @@ func (s *MailServer) logIn(conn net.Conn, roots *x509.CertPool) (*smtp.Client, e
 	if s.user == "" {
 		return client, nil
 	}
-	if _, isEncrypted := client.TLSConnectionState(); !isEncrypted && s.host != "localhost" && s.host != "127.0.0.1" {
+	if _, encrypted := client.TLSConnectionState(); !encrypted && s.host != "localhost" && s.host != "127.0.0.1" {
 		return nil, failure("won't send the mail password over an unencrypted connection. Use a TLS port such as 587 or 465")
 	}
 	return client, client.Auth(smtp.PlainAuth("", s.user, s.password.Reveal(), s.host))

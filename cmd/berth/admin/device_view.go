@@ -112,11 +112,11 @@ func deviceMessages(d *gpu.Device) (messages []string) {
 func problemCause(d *gpu.Device) string {
 	var causes []string
 	problem := d.ShownProblem()
-	isInRepair := problem.Reason == gpu.ReasonDrained && d.RepairDrain() != ""
-	if isInRepair || problem.Message != "" && problem.Reason != gpu.ReasonDrained {
+	inRepair := problem.Reason == gpu.ReasonDrained && d.RepairDrain() != ""
+	if inRepair || problem.Message != "" && problem.Reason != gpu.ReasonDrained {
 		causes = append(causes, problem.Brief())
 	}
-	if d.IsDrained() && !isInRepair {
+	if d.IsDrained() && !inRepair {
 		causes = append(causes, drainSummary(d))
 	}
 	return strings.Join(append(causes, output.Map(d.Notices, gpu.Notice.Brief)...), "; ")

@@ -84,8 +84,8 @@ occurrence. For --until, that's the next one after the start.`,
 			if err := cmp.Or(flags.setGPUs(args[0]), cli.RejectBoth(c, "for", "until"), flags.setPeriod(time.Now())); err != nil {
 				return err
 			}
-			return reserve(a, cli.NewNameResolver(c.Context(), cl), flags.request.DryRun, func(isDryRun bool) (*model.Reservation, error) {
-				flags.request.DryRun = isDryRun
+			return reserve(a, cli.NewNameResolver(c.Context(), cl), flags.request.DryRun, func(dryRun bool) (*model.Reservation, error) {
+				flags.request.DryRun = dryRun
 				return cl.Reservations.Create(c.Context(), flags.request)
 			})
 		}),
@@ -127,8 +127,8 @@ func (f *reserveFlags) setPeriod(now time.Time) error {
 
 // reserve makes or changes a reservation by a call of send. If runs are in the way, reserve first asks for confirmation
 // on a terminal.
-func reserve(a *cli.App, n *cli.NameResolver, isDryRun bool, send func(isDryRun bool) (*model.Reservation, error)) error {
-	if !isDryRun && !a.Yes && a.IsInteractive() {
+func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool) (*model.Reservation, error)) error {
+	if !dryRun && !a.Yes && a.IsInteractive() {
 		r, err := send(true)
 		if err == nil && len(r.InTheWay) > 0 {
 			err = a.ConfirmEffects(describeRunsInTheWay(n, r), "Reserve %s from %s?", reservedText(n, r), localMoment(r.From))
@@ -137,12 +137,12 @@ func reserve(a *cli.App, n *cli.NameResolver, isDryRun bool, send func(isDryRun 
 			return err
 		}
 	}
-	r, err := send(isDryRun)
+	r, err := send(dryRun)
 	if err != nil {
 		return err
 	}
 	head := "reservation " + r.Name
-	if isDryRun {
+	if dryRun {
 		head = "dry run (nothing reserved)"
 	}
 	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil || !a.IsForPeople() {

@@ -41,8 +41,8 @@ For time formats, see berth admin reservation create --help-all`,
 			if change.Workspace != "" && change.User == nil {
 				change.User = new("")
 			}
-			return reserve(a, cli.NewNameResolver(c.Context(), cl), change.DryRun, func(isDryRun bool) (*model.Reservation, error) {
-				change.DryRun = isDryRun
+			return reserve(a, cli.NewNameResolver(c.Context(), cl), change.DryRun, func(dryRun bool) (*model.Reservation, error) {
+				change.DryRun = dryRun
 				return cl.Reservations.Update(c.Context(), old.ID, change, 0)
 			})
 		}),

@@ -31,8 +31,8 @@ Links in runbooks are relative to /usr/share/doc/berth/runbooks.`,
 			if len(args) == 0 {
 				return output.PrintList(a.Printer, runbookView, runbooks.All())
 			}
-			r, isKnown := runbooks.Find(args[0])
-			if !isKnown {
+			r, known := runbooks.Find(args[0])
+			if !known {
 				return model.Errorf(model.CodeNotFound, "runbook %.40q not found", args[0]).Advise("To list runbooks: `berth admin runbook`")
 			}
 			if a.IsMachineReadable() {
@@ -56,8 +56,8 @@ var runbookView = output.View[runbooks.Runbook]{
 func runbookCommands(warnings []model.StatusWarning) string {
 	var commands []string
 	for _, w := range warnings {
-		r, isKnown := runbooks.Find(w.Code)
-		if command := "berth admin runbook " + r.Name; isKnown && w.Severity != model.SeverityInfo && !slices.Contains(commands, command) {
+		r, known := runbooks.Find(w.Code)
+		if command := "berth admin runbook " + r.Name; known && w.Severity != model.SeverityInfo && !slices.Contains(commands, command) {
 			commands = append(commands, command)
 		}
 	}

@@ -61,11 +61,11 @@ func (a *App) completeArguments(c *cobra.Command, names NameLister) {
 	}
 	isChoice := func(at int) bool { return at >= 0 && at < len(arguments) && strings.Contains(arguments[at], "|") }
 	c.ValidArgsFunction = func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		isRepeated := len(arguments) == 1 && strings.Contains(arguments[0], "...")
+		repeated := len(arguments) == 1 && strings.Contains(arguments[0], "...")
 		switch at := len(args); {
 		case isChoice(at):
 			return strings.Split(arguments[at], "|"), cobra.ShellCompDirectiveNoFileComp
-		case at < len(arguments) && (at == 0 || isChoice(at-1)), isRepeated:
+		case at < len(arguments) && (at == 0 || isChoice(at-1)), repeated:
 			return a.Complete(names)(c, args, start)
 		}
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -88,7 +88,7 @@ func (a *App) CompleteFlag(c *cobra.Command, flag string, complete cobra.Complet
 // completeFlags completes the flags with fixed values, and the flags whose names are in completions.
 func (a *App) completeFlags(c *cobra.Command, completions map[string]cobra.CompletionFunc) {
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if _, isComplete := c.GetFlagCompletionFunc(f.Name); isComplete {
+		if _, complete := c.GetFlagCompletionFunc(f.Name); complete {
 			return
 		}
 		if fixed, ok := f.Value.(interface{ Words() []string }); ok && fixed.Words() != nil {

@@ -70,7 +70,7 @@ func (n *NameResolver) Instance(id string) string {
 	if n.instances == nil && id != "" {
 		n.addInstances(recentJobs)
 	}
-	if _, isKnown := n.instances[id]; !isKnown && id != "" && n.mayLackJobs {
+	if _, known := n.instances[id]; !known && id != "" && n.mayLackJobs {
 		n.findOlderJob(id)
 	}
 	return cmp.Or(n.instances[id], id)

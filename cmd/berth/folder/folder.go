@@ -72,7 +72,7 @@ func identify(env local.Env, seed, path string) (id, name string) {
 	machine, _ := os.Hostname() // error ignored: the path alone then names the folder
 	name = machine + ":" + path
 	identity := name // includes the host name: another machine may have another folder at the same path
-	if below, isInHome := belowHome(env, path); isInHome {
+	if below, inHome := belowHome(env, path); inHome {
 		identity = filepath.Join("~", below)
 		name = machine + ":" + identity
 	}
@@ -101,7 +101,7 @@ func stateDir(env local.Env) (string, error) {
 }
 
 // belowHome returns path relative to the home directory. path must be absolute and without symbolic links.
-func belowHome(env local.Env, path string) (below string, isInHome bool) {
+func belowHome(env local.Env, path string) (below string, inHome bool) {
 	home, err := env.HomeDir()
 	if err == nil {
 		home, err = platform.ResolveLinks(home)

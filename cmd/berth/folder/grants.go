@@ -30,8 +30,8 @@ func (f *Folder) readGrants() grants {
 	if err == nil {
 		err = json.Unmarshal(text, &g)
 	}
-	isIntact := err == nil && g.Images != nil
-	if !isIntact || g.Birth == "" || g.Birth != f.birth() {
+	intact := err == nil && g.Images != nil
+	if !intact || g.Birth == "" || g.Birth != f.birth() {
 		return grants{Images: map[string][]string{}}
 	}
 	return g

@@ -161,8 +161,8 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	if isGitName(filepath.Base(file)) || own.Ignored {
 		return true
 	}
-	isIncluded := own.Matched || repo.tracked[r.key(file)] // by a line with ! in a .berthignore, or by git's index
-	if !isIncluded && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
+	included := own.Matched || repo.tracked[r.key(file)] // by a line with ! in a .berthignore, or by git's index
+	if !included && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
 		if repo.indexErr != nil && !repo.hasWarned {
 			r.warnings = append(r.warnings,
 				fmt.Sprintf("skipping all files that match .gitignore, even committed ones, because git can't list the files in %s: %v",

@@ -23,7 +23,7 @@ func TestOpenInside(t *testing.T) {
 		}
 	}
 	f := find(t, project)
-	for path, isInside := range map[string]bool{
+	for path, inside := range map[string]bool{
 		".": true, "data": true, "inside": true, "data/../data": true, "..": false, "../project2": false, "../home": false,
 		"outside": false, "absolute": false, "chain": false, "inside/up": false, "/": false,
 	} {
@@ -34,8 +34,8 @@ func TestOpenInside(t *testing.T) {
 		if err == nil {
 			root.Close()
 		}
-		if (err == nil) != isInside || err != nil && !errors.Is(err, ErrOutside) {
-			t.Errorf("%s: %v, want inside: %t", path, err, isInside)
+		if (err == nil) != inside || err != nil && !errors.Is(err, ErrOutside) {
+			t.Errorf("%s: %v, want inside: %t", path, err, inside)
 		}
 	}
 	if _, err := f.OpenFile(filepath.Join(project, "none")); !errors.Is(err, fs.ErrNotExist) {

@@ -136,7 +136,7 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 }
 
 // addMissing lists a tracked file that isn't uploaded, or its topmost missing directory.
-func (c *comparison) addMissing(file string, isSparse bool) {
+func (c *comparison) addMissing(file string, sparse bool) {
 	slash := ""
 	for len(filepath.Dir(file)) > len(c.dir) && c.uploaded[filepath.Dir(file)] == nil {
 		file, slash = filepath.Dir(file), "/"
@@ -144,7 +144,7 @@ func (c *comparison) addMissing(file string, isSparse bool) {
 	list := &c.Ignored
 	switch rule := c.rules.berthIgnore.MatchDetail(c.rules.key(file) + slash); {
 	case rule.Ignored && !strings.HasPrefix(rule.Pattern, "/"):
-	case !rule.Ignored && isSparse:
+	case !rule.Ignored && sparse:
 		list = &c.Sparse
 	default: // deleted, or left out by its exact path
 		return

@@ -69,9 +69,9 @@ func TestHostileFilters(t *testing.T) {
 
 func TestIncludingGitIsRefused(t *testing.T) {
 	dir := newHome(t)
-	for rule, isRefused := range map[string]bool{"!.git": true, "!/.git/\r": true, "!**/.git/HEAD": true, "!.github": false, "!*": false} {
+	for rule, refused := range map[string]bool{"!.git": true, "!/.git/\r": true, "!**/.git/HEAD": true, "!.github": false, "!*": false} {
 		writeFiles(t, dir, map[string]string{".berthignore": "a\n" + rule + "\n"})
-		if err := selectAll(dir).Err; strings.Contains(fmt.Sprint(err), ".berthignore:2: can't upload .git") != isRefused {
+		if err := selectAll(dir).Err; strings.Contains(fmt.Sprint(err), ".berthignore:2: can't upload .git") != refused {
 			t.Errorf("%q: %v", rule, err)
 		}
 	}

@@ -13,7 +13,7 @@ func checkGroups(t *testing.T, groups [][]string, resultOf func(string) string) 
 	seen := map[string]string{}
 	for _, group := range groups {
 		want := resultOf(group[0])
-		if other, isTaken := seen[want]; isTaken {
+		if other, taken := seen[want]; taken {
 			t.Errorf("%s and %s are both %q", other, group[0], want)
 		}
 		seen[want] = group[0]

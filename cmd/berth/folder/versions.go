@@ -28,8 +28,8 @@ func (s *Selection) VersionPlugins() (found []VersionPlugin) {
 		}
 		text := readSmallFile(e.File)
 		for _, p := range versionPlugins {
-			isKnown := slices.ContainsFunc(found, func(f VersionPlugin) bool { return f.Variable == p.variable })
-			if !isKnown && regexp.MustCompile(`(?m)^[^#\n]*(`+p.pattern+`)`).MatchString(text) {
+			known := slices.ContainsFunc(found, func(f VersionPlugin) bool { return f.Variable == p.variable })
+			if !known && regexp.MustCompile(`(?m)^[^#\n]*(`+p.pattern+`)`).MatchString(text) {
 				found = append(found, VersionPlugin{e.Name, p.variable})
 			}
 		}

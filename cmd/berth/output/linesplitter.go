@@ -59,13 +59,13 @@ func (s *LineSplitter) flush(endsLine bool) error {
 		s.line.Time, s.line.Text, _ = strings.Cut(s.line.Text, " ")
 		s.state = afterTimestamp
 	}
-	isShown := s.line.Text != "" || endsLine && s.state == afterTimestamp
+	shown := s.line.Text != "" || endsLine && s.state == afterTimestamp
 	if endsLine {
 		s.state = atLineStart
-	} else if isShown {
+	} else if shown {
 		s.state = afterText
 	}
-	if !isShown {
+	if !shown {
 		return nil
 	}
 	return s.emit(s.line)

@@ -71,9 +71,9 @@ func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool
 		}
 	}
 	clock = time.Duration(h*3600+m*60+s) * time.Second
-	isInRange := clock <= 24*time.Hour && m < 60 && s < 60
-	isNumberAlone := hour != "" && minute == "" && half == ""
-	return clock, isInRange && !isNumberAlone
+	inRange := clock <= 24*time.Hour && m < 60 && s < 60
+	numberAlone := hour != "" && minute == "" && half == ""
+	return clock, inRange && !numberAlone
 }
 
 // findDays returns the first day that a word and a date can mean, and the next such day if there is one. Each day is

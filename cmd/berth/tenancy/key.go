@@ -121,8 +121,8 @@ Revoking your own key also revokes the new one.`,
 // showKey prints a new API key. A terminal gets the login command for the key's user; scripts get the secret alone.
 // workspace names the key's workspace; empty: unknown.
 func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.IssuedKey, workspace string) error {
-	isForLogin := made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain && !made.ServicesOnly
-	if isForLogin && a.IsForPeople() && prompt.IsTerminal(a.Stdout) {
+	forLogin := made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain && !made.ServicesOnly
+	if forLogin && a.IsForPeople() && prompt.IsTerminal(a.Stdout) {
 		return printLogin(ctx, a, cl, made, workspace)
 	}
 	return a.PrintResult(made, made.ID, "%s", made.Secret)

@@ -178,8 +178,8 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 	f.BoolFunc("confirm-slug",
 		"approve the slug for use in SSO claims and share permissions (cluster admins)",
 		func(text string) error {
-			isConfirmed, err := strconv.ParseBool(text)
-			change.SlugUnconfirmed = new(!isConfirmed)
+			confirmed, err := strconv.ParseBool(text)
+			change.SlugUnconfirmed = new(!confirmed)
 			return err
 		})
 	f.Var(quantity.TextFlag(&change.Description), "description", "new description")

@@ -66,8 +66,8 @@ func TestAffectedRuns(t *testing.T) {
 }
 
 func TestParseRetention(t *testing.T) {
-	for text, isValid := range map[string]bool{"7d": true, "36h": true, "7": false, "7dh": false, "d": false} {
-		if got, err := parseRetention(text); (err == nil) != isValid {
+	for text, valid := range map[string]bool{"7d": true, "36h": true, "7": false, "7dh": false, "d": false} {
+		if got, err := parseRetention(text); (err == nil) != valid {
 			t.Errorf("%s: %+v, %v", text, got, err)
 		}
 	}

@@ -82,7 +82,7 @@ func TestSettingHints(t *testing.T) {
 
 func TestInterruptDuringCreation(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
-	j := &jobCanceler{isEnabled: true}
+	j := &jobCanceler{enabled: true}
 	for range 2 { // the second request must not be sent
 		_, _ = j.track(ctx, func(ctx context.Context) (*model.Instance, error) {
 			interrupt()

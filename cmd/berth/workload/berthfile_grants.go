@@ -36,10 +36,10 @@ const (
 	maxGrantText = 800
 )
 
-// obtainGrants shows the grants that the image doesn't have yet, asks question, and stores the grants. isAnswered
+// obtainGrants shows the grants that the image doesn't have yet, asks question, and stores the grants. answered
 // reports whether the user was asked: not without new grants, and not with --trust. others are further grants that
 // don't come from grantsOfFile.
-func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string, others ...grant) (isAnswered bool, err error) {
+func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string, others ...grant) (answered bool, err error) {
 	if n.file == nil {
 		return false, nil
 	}
@@ -197,8 +197,8 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 // isOnlyTemplate reports that the file chooses at most the template.
 func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool) {
 	file, typed := &n.fromFile.request, &n.typed
-	add := func(setting, value string, isOverridden bool) {
-		if value != "" && !isOverridden {
+	add := func(setting, value string, overridden bool) {
+		if value != "" && !overridden {
 			choices = append(choices, setting+" "+value)
 		}
 	}

@@ -69,9 +69,9 @@ func TestGrantsOfFile(t *testing.T) {
 
 func TestLongestGrant(t *testing.T) {
 	a := &cli.App{Console: prompt.Console{Stderr: io.Discard}}
-	for length, isShown := range map[int]bool{maxGrantText: true, maxGrantText + 1: false} {
+	for length, shown := range map[int]bool{maxGrantText: true, maxGrantText + 1: false} {
 		err := (&createFlags{file: &berthFile{}}).showGrants(a, "image", []grant{{"secrets", []string{strings.Repeat("x", length)}}}, false)
-		if (err == nil) != isShown {
+		if (err == nil) != shown {
 			t.Errorf("%d bytes: %v", length, err)
 		}
 	}

@@ -141,7 +141,7 @@ func grantsOf(i *model.Instance) []string {
 func publicText(i *model.Instance) string {
 	var subjects []string
 	for _, grant := range grantsOf(i) {
-		if subject, isPublic := strings.CutSuffix(grant, "="+cli.WhoPublic); isPublic {
+		if subject, public := strings.CutSuffix(grant, "="+cli.WhoPublic); public {
 			subjects = append(subjects, subject)
 		}
 	}

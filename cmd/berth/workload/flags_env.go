@@ -104,8 +104,8 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 
 // hasReferences reports whether the node should expand $NAME in text, which is NAME=VALUE or NAME. On the command line,
 // the local shell may have inserted arbitrary data, so only search paths are expanded there.
-func hasReferences(text string, isInBerthFile bool) bool {
-	return strings.Contains(text, "$") && !redact.IsSecretVariable(text) && (isInBerthFile || process.IsSearchPath(variableName(text)))
+func hasReferences(text string, inBerthFile bool) bool {
+	return strings.Contains(text, "$") && !redact.IsSecretVariable(text) && (inBerthFile || process.IsSearchPath(variableName(text)))
 }
 
 // overrideEnv puts a task's variables on top of the shared ones. A task's PATH=/tools:$PATH extends the shared PATH.

@@ -40,7 +40,7 @@ can't be reached (e.g. the instance failed) and 6 on timeout.`,
 					return canceler.run(c.Context(), cl, w.timeout, func(ctx context.Context) error { return waitForJob(ctx, a, cl, inst, w) })
 				}
 			}
-			if canceler.isEnabled {
+			if canceler.enabled {
 				return cli.Usagef("--cancel-on-exit only works when waiting for a job to finish")
 			}
 			if w.logs {

@@ -19,15 +19,15 @@ import (
 
 // jobCanceler implements --cancel-on-exit. It wraps a whole command, so it covers every way of giving up early.
 type jobCanceler struct {
-	isEnabled bool
-	jobs      []*model.Instance // those to cancel; never a setup that another command started
+	enabled bool
+	jobs    []*model.Instance // those to cancel; never a setup that another command started
 }
 
 // cancelTimeout limits each wait for the server after an interrupt.
 const cancelTimeout = 20 * time.Second
 
 func (j *jobCanceler) addFlag(c *cobra.Command) {
-	c.Flags().BoolVar(&j.isEnabled, "cancel-on-exit", false, "cancel the job if this command is interrupted or times out")
+	c.Flags().BoolVar(&j.enabled, "cancel-on-exit", false, "cancel the job if this command is interrupted or times out")
 }
 
 // create creates a job that is canceled with the command.
@@ -37,7 +37,7 @@ func (j *jobCanceler) create(ctx context.Context, cl *client.Client, r *model.Cr
 
 // track is create for any request. An interrupt doesn't abort the request, because the server may create the job anyway.
 func (j *jobCanceler) track(ctx context.Context, create func(context.Context) (*model.Instance, error)) (*model.Instance, error) {
-	if !j.isEnabled {
+	if !j.enabled {
 		return create(ctx)
 	} else if ctx.Err() != nil {
 		return nil, ctx.Err()
@@ -56,7 +56,7 @@ func (j *jobCanceler) track(ctx context.Context, create func(context.Context) (*
 
 // run runs a command, and cancels its unfinished jobs if it fails. The timeout covers the whole command, including a setup.
 func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.Duration, command func(context.Context) error) error {
-	if !j.isEnabled {
+	if !j.enabled {
 		return command(ctx)
 	}
 	signal.Ignore(syscall.SIGPIPE) // in "berth run | tee", tee gets the interrupt too and exits first

@@ -75,7 +75,7 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 		return nil
 	}
 	name, sign := order, 1.0
-	if rest, isDescending := strings.CutPrefix(order, "-"); isDescending {
+	if rest, descending := strings.CutPrefix(order, "-"); descending {
 		name, sign = rest, -1
 	}
 	if !slices.Contains(names, name) {

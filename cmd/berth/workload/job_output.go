@@ -28,12 +28,12 @@ type jobOutput struct {
 	// array, any number above 0 stands for each task's latest attempt.
 	firstAttempt int
 	firstRange   client.LogOptions
-	isAsync      bool // show doesn't wait for the runs that it follows
+	async        bool // show doesn't wait for the runs that it follows
 
 	attempt       int                           // the attempt whose output is being shown; 0: none yet
 	stopFollowing map[string]context.CancelFunc // by id, for each run that is or was followed
 	followers     streamPool
-	isDraining    atomic.Bool         // the followed runs have ended
+	draining      atomic.Bool         // the followed runs have ended
 	lines         *output.RankedLines // nil: the job has one container
 
 	// Only for arrays:
@@ -44,7 +44,7 @@ type jobOutput struct {
 }
 
 func newJobOutput(a *cli.App, cl *client.Client, job *model.Instance) *jobOutput {
-	o := &jobOutput{a: a, cl: cl, job: job, isAsync: job.HasParts(), stopFollowing: map[string]context.CancelFunc{}}
+	o := &jobOutput{a: a, cl: cl, job: job, async: job.HasParts(), stopFollowing: map[string]context.CancelFunc{}}
 	if job.HasParts() {
 		o.lines = newRankedLines(a, job)
 	}
@@ -137,10 +137,10 @@ func (o *jobOutput) followNewRuns(ctx context.Context) {
 	}
 	for i := range runs {
 		r := &runs[i]
-		stop, isFollowed := o.stopFollowing[r.ID]
-		if isFollowed && r.Phase == model.PhaseLost {
+		stop, followed := o.stopFollowing[r.ID]
+		if followed && r.Phase == model.PhaseLost {
 			stop() // the output of a lost node may never end, and would delay the next attempt
-		} else if !isFollowed && r.Attempt >= o.firstAttemptOf(r) {
+		} else if !followed && r.Attempt >= o.firstAttemptOf(r) {
 			o.follow(ctx, r)
 		}
 	}
@@ -152,7 +152,7 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 	if r.Attempt == o.firstAttemptOf(r) {
 		options.Tail, options.Since = o.firstRange.Tail, o.firstRange.Since
 	}
-	if !o.isAsync {
+	if !o.async {
 		o.warn(ctx, "logs", o.copyLogs(ctx, o.job.ID, options))
 		return
 	}
@@ -167,7 +167,7 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 	o.attempt = max(o.attempt, r.Attempt)
 	var warning sync.Once
 	options.ShouldRetry = func(err error) bool { // the node may come back
-		if o.isDraining.Load() || o.job.JobArray != nil && r.Phase.IsTerminal() { // other tasks need the slot
+		if o.draining.Load() || o.job.JobArray != nil && r.Phase.IsTerminal() { // other tasks need the slot
 			return false
 		}
 		warning.Do(func() { o.warn(ctx, "logs (retrying)", err) })
@@ -221,9 +221,9 @@ func (o *jobOutput) finish(ctx context.Context) {
 
 // drain waits for the remaining output of runs that have ended.
 func (o *jobOutput) drain() {
-	o.isDraining.Store(true)
+	o.draining.Store(true)
 	o.followers.wait()
-	o.isDraining.Store(false)
+	o.draining.Store(false)
 }
 
 // close stops following.

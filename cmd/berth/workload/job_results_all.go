@@ -76,15 +76,15 @@ func listContainers(ctx context.Context, cl *client.Client, job *model.Instance)
 func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string, allFiles bool) (hasResults bool, err error) {
 	run := m.LatestRun
 	// A lost run counts as started: its node may have started it and failed before it could report that.
-	isUnstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
-	hasNeverStarted := m.Attempts == 0 || m.Attempts == 1 && run != nil && isUnstarted
+	unstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
+	hasNeverStarted := m.Attempts == 0 || m.Attempts == 1 && run != nil && unstarted
 	// A task that was given to another user has files without a run.
 	mayHaveFiles := m.Volume != "" || m.JobStatus() == model.JobSucceeded
 	if hasNeverStarted && !mayHaveFiles {
 		return false, nil
 	}
 	runs := []model.Run{{ID: m.Run, Volume: m.Volume}}
-	if m.Attempts > 1 || isUnstarted {
+	if m.Attempts > 1 || unstarted {
 		if runs, err = findRunsWithResults(ctx, cl, m.ID, ""); model.CodeOf(err) == model.CodeConflict { // no attempt has started
 			return false, nil
 		} else if err != nil {

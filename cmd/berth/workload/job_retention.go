@@ -46,7 +46,7 @@ func keptUntilCell(j *model.Instance) string {
 type pruneFlags struct {
 	olderThan     *time.Duration
 	status, owner string
-	isDryRun      bool
+	dryRun        bool
 }
 
 func jobPruneCommand(a *cli.App) *cobra.Command {
@@ -68,7 +68,7 @@ backups are kept for up to 7 days.`,
 	c.Flags().Var(quantity.WordFlag(&f.status, model.JobSucceeded, model.JobCancelled, string(model.StatusFailed)), "status",
 		"only jobs with this status: SUCCEEDED, CANCELLED or FAILED")
 	c.Flags().StringVar(&f.owner, "user", "", "prune this user's jobs, or * for everyone's (workspace owners and admins only)")
-	c.Flags().BoolVar(&f.isDryRun, "dry-run", false, "list the jobs without deleting them")
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the jobs without deleting them")
 	return a.WithYesFlag(c)
 }
 
@@ -85,7 +85,7 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 	if len(jobs) == 0 {
 		effect = "No jobs to prune"
 	}
-	if f.isDryRun || len(jobs) == 0 {
+	if f.dryRun || len(jobs) == 0 {
 		a.PrintNote("%s", effect)
 		return nil
 	}
@@ -114,9 +114,9 @@ func (f *pruneFlags) selectJobs(ctx context.Context, cl *client.Client) (selecte
 	for i := range all {
 		j := &all[i]
 		isOfOwner := f.owner == "" || f.owner == "*" || f.owner == j.Owner
-		isPrunable := !j.EndedAt.IsZero() && !j.IsKeptAt(time.Now())
-		isOldEnough := f.olderThan == nil || time.Since(j.EndedAt) >= *f.olderThan
-		if isPrunable && isOfOwner && isOldEnough && (f.status == "" || f.status == j.JobStatus()) {
+		prunable := !j.EndedAt.IsZero() && !j.IsKeptAt(time.Now())
+		oldEnough := f.olderThan == nil || time.Since(j.EndedAt) >= *f.olderThan
+		if prunable && isOfOwner && oldEnough && (f.status == "" || f.status == j.JobStatus()) {
 			selected = append(selected, *j)
 		}
 	}

@@ -18,7 +18,7 @@ type dependencyGraph struct {
 }
 
 func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err error) {
-	if id, isLoaded := g.ids[ref]; isLoaded || ref == "" {
+	if id, loaded := g.ids[ref]; loaded || ref == "" {
 		return id, nil
 	}
 	inst, err := g.cl.Instances.Get(ctx, ref)

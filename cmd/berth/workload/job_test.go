@@ -38,8 +38,8 @@ func TestJobExitError(t *testing.T) {
 }
 
 func TestGangSizes(t *testing.T) {
-	for size, isValid := range map[int]bool{model.MinGangSize - 1: false, model.MinGangSize: true, model.MaxGangSize: true, model.MaxGangSize + 1: false} {
-		if err := taskLevel.flags(&requestFlags{}).Set("gang", fmt.Sprint(size)); (err == nil) != isValid {
+	for size, valid := range map[int]bool{model.MinGangSize - 1: false, model.MinGangSize: true, model.MaxGangSize: true, model.MaxGangSize + 1: false} {
+		if err := taskLevel.flags(&requestFlags{}).Set("gang", fmt.Sprint(size)); (err == nil) != valid {
 			t.Errorf("%d members: %v", size, err)
 		}
 	}

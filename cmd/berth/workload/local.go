@@ -22,7 +22,7 @@ import (
 // the cluster.
 func listWithLocalView(c *cobra.Command, a *cli.App, cl *client.Client, w *cli.WatchFlags, listCluster func() error) error {
 	view, err := cl.LocalView(c.Context())
-	isFiltered := slices.ContainsFunc([]string{"mine", "array", "status", "kind"}, c.Flags().Changed)
+	filtered := slices.ContainsFunc([]string{"mine", "array", "status", "kind"}, c.Flags().Changed)
 	switch {
 	case err != nil:
 		return err
@@ -30,11 +30,11 @@ func listWithLocalView(c *cobra.Command, a *cli.App, cl *client.Client, w *cli.W
 		return listCluster()
 	case view.HasClusterState:
 		a.PrintNote("note: %s, so this list may be out of date", view.Why)
-		if err := listCluster(); err != nil || !mayCutList(a, c) || isFiltered || len(view.Runs) == 0 {
+		if err := listCluster(); err != nil || !mayCutList(a, c) || filtered || len(view.Runs) == 0 {
 			return err
 		}
 		a.PrintNote("Currently on %s:", view.Node)
-	case isFiltered:
+	case filtered:
 		return model.Errorf(model.CodeUnavailable, "can't filter the list: %s", view.Why).Advise("To see this node's runs: `berth ps`")
 	default:
 		a.PrintNote("note: showing only the runs on %s (%s)", view.Node, view.Why)

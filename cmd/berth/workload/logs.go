@@ -102,7 +102,7 @@ func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *m
 	}
 	out := newJobOutput(a, cl, inst)
 	defer out.close()
-	out.firstAttempt, out.firstRange, out.isAsync = inst.Attempts, o, true
+	out.firstAttempt, out.firstRange, out.async = inst.Attempts, o, true
 	if inst.Run == "" { // an array, or a task that's waiting for its next run
 		out.firstAttempt++
 	}
@@ -120,8 +120,8 @@ func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *m
 		out.show(ctx) // a short run may never be seen running
 	})
 	p.Clear()
-	isFailedOrDeleted := model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound
-	if err != nil && !isFailedOrDeleted {
+	failedOrDeleted := model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound
+	if err != nil && !failedOrDeleted {
 		return cmp.Or(ctx.Err(), err)
 	}
 	last, err := cl.Instances.Get(ctx, job.ID)

@@ -17,8 +17,8 @@ const tableRows = 100
 
 // mayCutList reports whether a command prints one table. Formats for programs and --watch get all rows.
 func mayCutList(a *cli.App, c *cobra.Command) bool {
-	isWatched, _ := c.Flags().GetBool("watch")
-	return a.IsForPeople() && !isWatched
+	watched, _ := c.Flags().GetBool("watch")
+	return a.IsForPeople() && !watched
 }
 
 func noteOmitted(a *cli.App, c *cobra.Command, count int, noun, advice string) {

@@ -73,7 +73,7 @@ func runCommand(a *cli.App) *cobra.Command {
 			}
 			if len(names) > 0 && r.request.Name != "" && r.like != "" {
 				return nameTwiceError(names[0], r.request.Name)
-			} else if r.detach && r.canceler.isEnabled {
+			} else if r.detach && r.canceler.enabled {
 				return cli.Usagef("can't combine --cancel-on-exit with --detach")
 			}
 			return r.canceler.run(c.Context(), cl, r.timeout, func(ctx context.Context) error {

@@ -52,8 +52,8 @@ func (n *createFlags) findSetup(ctx context.Context, env local.Env, cl *client.C
 	}
 	s := &setup{request: request, files: files.Tree(), cached: planned.Plan.CachedSetups, refusal: refuseImpossible(planned)}
 	for _, c := range s.cached {
-		isHidden := n.keepsVolume() && slices.Contains(c.ChangedDirs, base.DataDir())
-		if !isHidden && c.Inputs.Digest(s.files) == c.Digest {
+		hidden := n.keepsVolume() && slices.Contains(c.ChangedDirs, base.DataDir())
+		if !hidden && c.Inputs.Digest(s.files) == c.Digest {
 			s.usable = append(s.usable, c.Image)
 		}
 	}

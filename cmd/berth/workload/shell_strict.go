@@ -111,7 +111,7 @@ func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
 
 func (e *scriptEditor) checkPipe(pipe *syntax.BinaryCmd) {
 	_, isSimple := pipe.X.Cmd.(*syntax.CallExpr) // in "yes | a | b", only yes may fail
-	if isEndless := isSimple && endlessWriter.MatchString(e.text(pipe.X.Cmd)); !isEndless && !partialReader.MatchString(e.text(pipe.Y.Cmd)) {
+	if endless := isSimple && endlessWriter.MatchString(e.text(pipe.X.Cmd)); !endless && !partialReader.MatchString(e.text(pipe.Y.Cmd)) {
 		e.needsPipefail = true
 		return
 	}

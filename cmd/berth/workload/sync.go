@@ -147,7 +147,7 @@ func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, i
 	report("Synced %s to %s: %s", done.Updated)
 	report("Deleted %s from %s: %s", done.Deleted)
 	report("Kept %s created in %s: %s", done.Kept)
-	if err == nil && t.isFileIncomplete {
+	if err == nil && t.fileIncomplete {
 		err = errors.New("sync is incomplete: some local files are unreadable or changing")
 	}
 	return done, err
@@ -194,7 +194,7 @@ func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Inst
 	}
 	changes := archive.Diff(before, current, policy)
 	changes.Deleted = slices.DeleteFunc(changes.Deleted, files.IsExcluded)
-	if t.isFileIncomplete { // an unreadable file looks like a deleted one
+	if t.fileIncomplete { // an unreadable file looks like a deleted one
 		changes.Deleted = nil
 	}
 	t.noteResults(files)

@@ -23,10 +23,10 @@ type transfer struct {
 	done       archive.Stats
 
 	// Notes are messages about single files. A container decides how many files there are, so only the first notes are kept.
-	notes            []string
-	noteCount        int
-	isFileIncomplete bool
-	sawEdit          bool // a file changed or vanished during packCode
+	notes          []string
+	noteCount      int
+	fileIncomplete bool
+	sawEdit        bool // a file changed or vanished during packCode
 
 	// protected has the paths that excludeProtected left out. They get their own line, which other notes can't push out.
 	protected []string
@@ -47,12 +47,12 @@ func (t *transfer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (t *transfer) addNote(note string, isFileIncomplete bool) {
+func (t *transfer) addNote(note string, fileIncomplete bool) {
 	t.noteCount++
 	if t.noteCount <= maxCopyNotes {
 		t.notes = append(t.notes, note)
 	}
-	t.isFileIncomplete = t.isFileIncomplete || isFileIncomplete
+	t.fileIncomplete = t.fileIncomplete || fileIncomplete
 }
 
 // skip notes an entry of an archive that isn't copied.
@@ -61,7 +61,7 @@ func (t *transfer) skip(entry *tar.Header, reason string) {
 }
 
 func (t *transfer) noteBackup(name, backup string) {
-	t.addNote(backupText(name, backup), false /* isFileIncomplete */)
+	t.addNote(backupText(name, backup), false /* fileIncomplete */)
 }
 
 func backupText(name, backup string) string {
@@ -70,7 +70,7 @@ func backupText(name, backup string) string {
 
 // pack writes an archive of local files.
 func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
-	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true /* isFileIncomplete */) }, sources...)
+	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true /* fileIncomplete */) }, sources...)
 	return err
 }
 
@@ -78,27 +78,27 @@ func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
 func (t *transfer) packCode(w io.Writer, sync *archive.Sync, files *folder.Selection) (err error) {
 	t.done, err = archive.PackCode(w, func(err error) {
 		t.sawEdit = t.sawEdit || errors.Is(err, archive.ErrChanged) || errors.Is(err, fs.ErrNotExist)
-		t.addNote(err.Error(), true /* isFileIncomplete */)
+		t.addNote(err.Error(), true /* fileIncomplete */)
 	}, sync, files.Sources...)
 	return err
 }
 
 func (t *transfer) noteResults(files *folder.Selection) {
 	if len(files.Results) > 0 {
-		t.addNote("Skipping downloaded results (to include one, add !PATH to .berthignore): "+summarizeNames(files.Results), false /* isFileIncomplete */)
+		t.addNote("Skipping downloaded results (to include one, add !PATH to .berthignore): "+summarizeNames(files.Results), false /* fileIncomplete */)
 	}
 }
 
 func (t *transfer) noteWarnings(files *folder.Selection) {
 	if len(files.Credentials) > 0 {
 		t.addNote("Skipping files that may contain credentials (to include one, add !PATH to an untracked .berthignore): "+summarizeNames(files.Credentials),
-			false /* isFileIncomplete */)
+			false /* fileIncomplete */)
 	}
 	for _, warning := range files.Warnings {
-		t.addNote(warning, false /* isFileIncomplete */)
+		t.addNote(warning, false /* fileIncomplete */)
 	}
 	for _, links := range files.Dead {
-		t.addNote(deadLinksText(t.a.Env, links), false /* isFileIncomplete */)
+		t.addNote(deadLinksText(t.a.Env, links), false /* fileIncomplete */)
 	}
 }
 
@@ -125,7 +125,7 @@ func (t *transfer) finish(err error, destination string) error {
 		return err
 	}
 	t.a.PrintLine("Copied %s (%s) to %s", words.Count(t.done.Files, "file"), words.Bytes(t.done.Bytes), destination)
-	if t.isFileIncomplete {
+	if t.fileIncomplete {
 		return errors.New("some files were skipped or only partially copied")
 	}
 	return nil

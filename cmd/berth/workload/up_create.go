@@ -129,8 +129,8 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 		}
 	}
 	question = fmt.Sprintf(question, u.request.Name)
-	isAnswered, err := u.obtainGrants(ctx, a, cl, image, question, others...)
-	if err != nil || isAnswered {
+	answered, err := u.obtainGrants(ctx, a, cl, image, question, others...)
+	if err != nil || answered {
 		return err
 	}
 	return a.ConfirmOnTerminal("%s", question)

@@ -221,8 +221,8 @@ func (u *upFlags) applyPortAccess(access map[string]string) {
 func (u *upFlags) dropAccessToRemovedPorts(ctx context.Context, cl *client.Client) error {
 	// A port without a number refers to one of the template. If it's on this command line, the server checks it.
 	isKeptReference := func(p model.Port) bool {
-		isTyped := u.access.has(cli.Access{What: cli.AccessPort, Port: p.Name})
-		return p.Number == "" && !isTyped && u.kept.PortAccess[p.Name] != ""
+		typed := u.access.has(cli.Access{What: cli.AccessPort, Port: p.Name})
+		return p.Number == "" && !typed && u.kept.PortAccess[p.Name] != ""
 	}
 	if u.kept == nil || !slices.ContainsFunc(u.request.Ports, isKeptReference) {
 		return nil

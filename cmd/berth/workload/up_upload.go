@@ -18,7 +18,7 @@ import (
 // (old), the volume may have the directory already, with changes that people have made there. An upload would overwrite
 // these changes, so in this case sendFiles uploads only if --upload is on the command line, and otherwise syncs.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
-	u.upload.isSynced = true
+	u.upload.synced = true
 	if old != nil && u.upload.dir == "" && u.request.WorkDir != "" {
 		return u.keepUpload(ctx, a, cl, old)
 	}

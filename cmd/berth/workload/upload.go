@@ -39,8 +39,8 @@ type uploadFlags struct {
 	name          string // of the directory in the instance; empty: the local name
 	allowsAnyName bool   // a sync accepts a directory with any name
 
-	isSynced bool           // send prepares the instance for later syncs
-	origin   *folder.Origin // set by send
+	synced bool           // send prepares the instance for later syncs
+	origin *folder.Origin // set by send
 
 	setup *setupcache.Observation // what the image was built from; nil: it isn't a setup's
 }
@@ -112,7 +112,7 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
 	var sync *archive.Sync
-	if u.isSynced {
+	if u.synced {
 		sync = &archive.Sync{Policy: archive.Initial}
 	}
 	err = pipe(func(w io.Writer) error {

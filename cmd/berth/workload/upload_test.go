@@ -18,7 +18,7 @@ import (
 )
 
 func TestUploadRechecksSetupInputs(t *testing.T) {
-	for edited, isRefused := range map[string]bool{"core.c": true, "train.py": false} {
+	for edited, refused := range map[string]bool{"core.c": true, "train.py": false} {
 		a := &cli.App{Printer: &output.Printer{Stdout: io.Discard}, Console: prompt.Console{Stderr: io.Discard}}
 		u := &uploadFlags{dir: t.TempDir(), setup: &setupcache.Observation{Inputs: setupcache.Inputs{Read: []string{"core.c"}}}}
 		write := func(name, text string) {
@@ -43,7 +43,7 @@ func TestUploadRechecksSetupInputs(t *testing.T) {
 		if err == nil {
 			err = u.send(t.Context(), a, cl, &model.CreateInstanceRequest{})
 		}
-		if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "changed during the upload") {
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "changed during the upload") {
 			t.Errorf("after an edit of %s: %v", edited, err)
 		}
 	}

@@ -31,8 +31,8 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 	if spec.IsKeptTerminal() {
 		return 0, h.runKeptTerminal(ctx, &c, spec, streams)
 	}
-	args, isInteractive := unwrapShell(spec.Command)
-	if isInteractive {
+	args, interactive := unwrapShell(spec.Command)
+	if interactive {
 		return 0, h.runShell(ctx, &c, spec.Size, streams)
 	}
 	output, code := h.runCommand(&c, args)
@@ -45,7 +45,7 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 
 // unwrapShell returns the words of LINE for "sh -c LINE", and any other program as it is. A shell without -c and an empty
 // command are interactive.
-func unwrapShell(command []string) (args []string, isInteractive bool) {
+func unwrapShell(command []string) (args []string, interactive bool) {
 	shells := []string{path.Base(process.HelperPath), "sh", "bash"}
 	if len(command) > 0 && !slices.Contains(shells, path.Base(command[0])) {
 		return command, false

@@ -109,9 +109,9 @@ func (h *Host) stamp() model.BootTimestamp {
 
 // report sends changes to the cluster, in as many reports as the changes need.
 func (h *Host) report(ctx context.Context, changes *model.Report) error {
-	for rest, isComplete := *changes, false; !isComplete; {
+	for rest, complete := *changes, false; !complete; {
 		var next model.Report
-		next, rest, isComplete = model.DivideReport(rest)
+		next, rest, complete = model.DivideReport(rest)
 		next.Node, next.Stamp = h.ID, h.stamp()
 		if _, err := h.Cluster.Propose(ctx, &state.Report{Report: next}, state.Caller{Principal: h.ID, Role: model.RoleNode}); err != nil {
 			return fmt.Errorf("report status of node %s: %w", h.Name, err)
@@ -287,8 +287,8 @@ func (h *Host) end(run *model.Run, c container, end *model.RunReport, r *model.R
 
 // needsIdleWarning reports whether a run with an idle timeout has been idle for so long that its owner is warned.
 func (c *container) needsIdleWarning(run *model.Run, age time.Duration) bool {
-	span, isIdle := c.idleSpanAt(age)
-	return isIdle && run.Spec.WatchesIdleness() && age >= span.From+run.Spec.IdleWarningAfter()
+	span, idle := c.idleSpanAt(age)
+	return idle && run.Spec.WatchesIdleness() && age >= span.From+run.Spec.IdleWarningAfter()
 }
 
 // NextEvent returns the next time at which the host has something to report; zero: no such time is known.

@@ -33,7 +33,7 @@ func (c *container) logAt(now time.Time) []logLine {
 	}
 	age, interval := c.ageAt(now), c.logInterval()
 	for at := interval; at <= age && c.Pattern != Command; at += interval {
-		if _, isIdle := c.idleSpanAt(at); !isIdle {
+		if _, idle := c.idleSpanAt(at); !idle {
 			lines = append(lines, logLine{at, c.logText(at, int(at/interval))})
 		}
 	}

@@ -82,7 +82,7 @@ func (p Program) WithParameters(values map[string]string) Program {
 	return p
 }
 
-func (p *Program) idleSpanAt(age time.Duration) (span Span, isIdle bool) {
+func (p *Program) idleSpanAt(age time.Duration) (span Span, idle bool) {
 	for _, s := range p.Idle {
 		if s.From <= age && age < s.To {
 			return s, true
@@ -124,7 +124,7 @@ func wave(seed uint64, age, period time.Duration) float64 {
 
 // loadAt returns the utilization of the GPU with an index, from 0 to 1. Only an idle GPU has no load.
 func (c *container) loadAt(age time.Duration, index int) float64 {
-	if _, isIdle := c.idleSpanAt(age); isIdle {
+	if _, idle := c.idleSpanAt(age); idle {
 		return 0
 	}
 	jitter := wave(c.seed+uint64(index), age, 25*time.Second) // #nosec G115 -- not negative

@@ -28,7 +28,7 @@ func (h *Host) measureGPU(containers []container, index int, at time.Time) gpu.S
 	if c := holderAt(containers, r.UUID, at); c != nil {
 		age := at.Sub(c.started)
 		load, memory = c.loadAt(age, index), c.memoryAt(age)
-		if span, isIdle := c.idleSpanAt(age); isIdle {
+		if span, idle := c.idleSpanAt(age); idle {
 			r.IdleSince = c.started.Add(span.From)
 		}
 	}
@@ -142,7 +142,7 @@ func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistor
 // appendValues adds the quantities whose history a real agent keeps.
 func appendValues(series model.MetricSeries, values map[gpu.Quantity]float64) {
 	for _, q := range []gpu.Quantity{gpu.Utilization, gpu.MemoryUsed, gpu.MemoryTotal, gpu.Power, gpu.Temperature, model.RunCPU, model.RunMemoryLimit} {
-		if value, isKnown := values[q]; isKnown {
+		if value, known := values[q]; known {
 			series[q] = append(series[q], new(float32(value)))
 		}
 	}

@@ -148,8 +148,8 @@ func slowdownFault(v values, index int) gpu.Fault {
 
 // noticesOf returns the findings that keep no run off a GPU.
 func noticesOf(v values, index int) (notices []gpu.Notice) {
-	add := func(isFound bool, reason, finding, do string) {
-		if isFound {
+	add := func(found bool, reason, finding, do string) {
+		if found {
 			notices = append(notices, gpu.Notice{Reason: reason, Text: newText(finding, do, index)})
 		}
 	}

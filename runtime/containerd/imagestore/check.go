@@ -51,14 +51,14 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 	}
 	needsRepair := false
 	for _, l := range layers {
-		isDamaged, err := s.isDamaged(ctx, l, depth)
+		damaged, err := s.isDamaged(ctx, l, depth)
 		if connection.IsNotFound(err) { // CreateSnapshot will unpack the blob
 			err = s.checkBlob(ctx, l.blob)
 		}
 		if err != nil {
 			return err
 		}
-		needsRepair = needsRepair || isDamaged
+		needsRepair = needsRepair || damaged
 	}
 	if !needsRepair {
 		return nil

@@ -201,7 +201,7 @@ func (s *Store) isUnpacked(ctx context.Context, found *imageParts, layer ocispec
 // fetchBlob fetches a blob into containerd, which checks the digest.
 func (p *pull) fetchBlob(ctx context.Context, d ocispec.Descriptor) error {
 	err := p.remote.Fetch(ctx, p.contentStore(), d, func(done int64) { p.meter.setDone(d.Digest, done) })
-	if _, isExplained := errors.AsType[*runtime.PullError](err); isExplained || ctx.Err() != nil {
+	if _, explained := errors.AsType[*runtime.PullError](err); explained || ctx.Err() != nil {
 		return err
 	}
 	return p.client.WrapError(err, "store blob %s", d.Digest)

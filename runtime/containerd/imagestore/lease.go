@@ -65,7 +65,7 @@ func (s *Store) RemoveUnfinishedPulls(ctx context.Context) error {
 		return s.client.WrapError(err, "list containerd leases")
 	}
 	for _, lease := range list {
-		if _, isRunning := s.pullMeters.Load(lease.Labels[labelPull]); !isRunning {
+		if _, running := s.pullMeters.Load(lease.Labels[labelPull]); !running {
 			s.deleteLease(ctx, lease)
 		}
 	}

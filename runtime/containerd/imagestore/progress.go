@@ -15,9 +15,9 @@ const progressInterval = 250 * time.Millisecond
 
 // progressMeter measures the progress of a pull.
 type progressMeter struct {
-	mu          sync.Mutex
-	blobs       map[digest.Digest]*blobProgress
-	isUnpacking bool
+	mu        sync.Mutex
+	blobs     map[digest.Digest]*blobProgress
+	unpacking bool
 }
 
 type blobProgress struct {
@@ -54,7 +54,7 @@ func (s *Store) reportProgress(fullName string, own *progressMeter, report func(
 func (m *progressMeter) progress(reference string) oci.PullProgress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p := oci.PullProgress{Reference: reference, Unpacking: m.isUnpacking}
+	p := oci.PullProgress{Reference: reference, Unpacking: m.unpacking}
 	for _, blob := range m.blobs {
 		p.TotalBytes += blob.size
 		p.DoneBytes += blob.done
@@ -89,5 +89,5 @@ func (m *progressMeter) setDone(name digest.Digest, done int64) {
 func (m *progressMeter) setUnpacking() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.isUnpacking = true
+	m.unpacking = true
 }

@@ -24,11 +24,11 @@ func (s *Store) repairLayers(ctx context.Context, image images.Image, applier di
 		return err
 	}
 	for _, l := range layers {
-		isDamaged, err := s.isDamaged(ctx, l, runtime.CheckQuick)
+		damaged, err := s.isDamaged(ctx, l, runtime.CheckQuick)
 		if err != nil {
 			return connection.IgnoreNotFound(err) // the remaining layers aren't unpacked yet
 		}
-		if !isDamaged {
+		if !damaged {
 			continue
 		}
 		s.cfg.Log.Warn("image layer is damaged; repairing it", "image", image.Name, "layer", l.blob.Digest)

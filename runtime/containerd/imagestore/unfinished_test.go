@@ -13,10 +13,10 @@ import (
 // the files of these layers. Other hosts then don't wait for these layers.
 func TestSkippedLayer(t *testing.T) {
 	layer := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayer, Digest: digest.FromString("layer"), Size: 10}
-	for _, isUnpacked := range []bool{false, true} {
-		image := &unfinishedImage{unpacked: map[digest.Digest]bool{layer.Digest: isUnpacked}, ingests: []string{t.TempDir()}}
-		if part, err := image.read(t.Context(), layer, 0); err != nil || part.IsSkipped != isUnpacked || part.Size != 10 {
-			t.Errorf("unpacked %t: %+v, %v", isUnpacked, part, err)
+	for _, unpacked := range []bool{false, true} {
+		image := &unfinishedImage{unpacked: map[digest.Digest]bool{layer.Digest: unpacked}, ingests: []string{t.TempDir()}}
+		if part, err := image.read(t.Context(), layer, 0); err != nil || part.IsSkipped != unpacked || part.Size != 10 {
+			t.Errorf("unpacked %t: %+v, %v", unpacked, part, err)
 		}
 	}
 }

@@ -125,8 +125,8 @@ func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added 
 		if !errors.Is(err, runtime.ErrNoSpace) {
 			return err
 		}
-		isNodeFull := errors.Is(err, errManyImages)
-		oldest := slices.IndexFunc(pulled, func(i images.Image) bool { return isNodeFull || oci.WorkspaceOf(i.Name) == workspace })
+		nodeFull := errors.Is(err, errManyImages)
+		oldest := slices.IndexFunc(pulled, func(i images.Image) bool { return nodeFull || oci.WorkspaceOf(i.Name) == workspace })
 		if oldest < 0 {
 			return err
 		}
@@ -158,7 +158,7 @@ func (s *Store) listUnreplaced(ctx context.Context, added []images.Image) ([]ima
 		return nil, s.client.WrapError(err, "list images")
 	}
 	return slices.DeleteFunc(all, func(image images.Image) bool {
-		isReplaced := slices.ContainsFunc(added, func(other images.Image) bool { return other.Name == image.Name })
-		return isReplaced || oci.WorkspaceOf(image.Name) == ""
+		replaced := slices.ContainsFunc(added, func(other images.Image) bool { return other.Name == image.Name })
+		return replaced || oci.WorkspaceOf(image.Name) == ""
 	}), nil
 }

@@ -50,9 +50,9 @@ func RunFindSecrets(dir string) error {
 	}
 	s := treeScanner{secretscan.NewScanner(request.Search), map[[2]uint64]bool{}}
 	err = filepath.WalkDir("/", func(name string, entry fs.DirEntry, err error) error {
-		if isSkipped := slices.Contains(request.Skip, name); isSkipped && entry.IsDir() {
+		if skipped := slices.Contains(request.Skip, name); skipped && entry.IsDir() {
 			return fs.SkipDir
-		} else if err == nil && !isSkipped {
+		} else if err == nil && !skipped {
 			err = s.scanEntry(name, entry)
 		}
 		if failed, ok := errors.AsType[*fs.PathError](err); ok { // the path may contain a secret

@@ -18,20 +18,20 @@ type endpoint struct {
 	registry string // as in references, such as docker.io
 	address  address
 	isMirror bool
-	// isKnown is true for Docker Hub, and for a registry with a configuration or a login. Only then may an error say
+	// known is true for Docker Hub, and for a registry with a configuration or a login. Only then may an error say
 	// that the host name doesn't exist: users must not explore the network of the host.
-	isKnown  bool
+	known    bool
 	password string // removed from all errors
 	resolver remotes.Resolver
 	fetcher  remotes.Fetcher
 	progress resume.Progress
-	isBroken atomic.Bool // a mirror has failed and isn't used again
+	broken   atomic.Bool // a mirror has failed and isn't used again
 	after    *endpoint   // the endpoint is used only after the failure of this mirror; nil: always
 }
 
 // isUsable reports whether a pull may use the endpoint at this time.
 func (e *endpoint) isUsable() bool {
-	return !e.isBroken.Load() && (e.after == nil || e.after.isBroken.Load())
+	return !e.broken.Load() && (e.after == nil || e.after.broken.Load())
 }
 
 func (e *endpoint) name() string {

@@ -114,14 +114,14 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 }
 
 // explainConnection describes a failed connection. Users must not explore the private network of the host, so a missing
-// DNS name and a name with a forbidden address get the same text. The exception is e.isKnown: Docker Hub, a configured
+// DNS name and a name with a forbidden address get the same text. The exception is e.known: Docker Hub, a configured
 // registry, or a registry with a saved login.
 func (e *endpoint) explainConnection(err error) *runtime.PullError {
 	var invalid x509.CertificateInvalidError
 	var timeout net.Error
 	reason, advice := "", ""
 	switch {
-	case hasType[*net.DNSError](err) && e.isKnown:
+	case hasType[*net.DNSError](err) && e.known:
 		reason, advice = "DNS lookup failed", "Check the node's network and DNS, or "+adviceImport
 	case hasType[*net.DNSError](err), errors.Is(err, errForbidden):
 		reason, advice = "no public address found", "Check the name and the node's DNS. For a registry on a private network, log in "+

@@ -19,7 +19,7 @@ import (
 func TestExplainError(t *testing.T) {
 	e := &endpoint{registry: "r.lab", password: "sesame"}
 	lost := &url.Error{Op: "Get", URL: "https://registry-1.docker.io/v2/", Err: &net.DNSError{Name: "registry-1.docker.io"}}
-	if err := (&endpoint{registry: "docker.io", isKnown: true}).explainError(lost); !strings.HasPrefix(err.Error(),
+	if err := (&endpoint{registry: "docker.io", known: true}).explainError(lost); !strings.HasPrefix(err.Error(),
 		"registry docker.io is unreachable: DNS lookup failed. Check the node's network") {
 		t.Errorf("without a network: %v", err)
 	}

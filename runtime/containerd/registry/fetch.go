@@ -54,8 +54,8 @@ func (e *endpoint) fetch(ctx context.Context, store content.Store, d ocispec.Des
 	if ctx.Err() != nil {
 		return false, err
 	}
-	isTooShort := source.err == nil && errors.Is(err, io.ErrUnexpectedEOF) // although the answer was complete
-	isWrongContent := errdefs.IsFailedPrecondition(err) || errdefs.IsInvalidArgument(err) || isTooShort
+	tooShort := source.err == nil && errors.Is(err, io.ErrUnexpectedEOF) // although the answer was complete
+	isWrongContent := errdefs.IsFailedPrecondition(err) || errdefs.IsInvalidArgument(err) || tooShort
 	if isWrongContent || isRangeRefused(err) {
 		_ = store.Abort(ctx, remotes.MakeRefKey(ctx, d)) // fails if there is no partial blob
 		retry = source.resumed || !source.requested

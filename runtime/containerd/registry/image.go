@@ -54,8 +54,8 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	addresses := c.addresses(registry)
 	own := addresses[len(addresses)-1]
 	m := &Image{FullName: parsed.String(), StoredName: stored, name: source.Reference}
-	isNamed := source.Username != "" || c.isNamed(registry)
-	m.connections = c.connect(own.hostPort(), isNamed)
+	named := source.Username != "" || c.isNamed(registry)
+	m.connections = c.connect(own.hostPort(), named)
 	if hasPeers {
 		if err := m.addPeers(ctx, source.Peers); err != nil {
 			return nil, fmt.Errorf("%w: image %s: %w", runtime.ErrInvalid, source.Reference, err)
@@ -65,7 +65,7 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 		return m, nil
 	}
 	for i, address := range addresses {
-		e := &endpoint{registry: registry, address: address, isMirror: i < len(addresses)-1, isKnown: isNamed || registry == oci.DefaultRegistry}
+		e := &endpoint{registry: registry, address: address, isMirror: i < len(addresses)-1, known: named || registry == oci.DefaultRegistry}
 		login := source
 		if address.hostPort() != own.hostPort() { // a mirror doesn't get the login of the registry
 			login.Username, login.Password = "", ""
@@ -110,8 +110,8 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			}
 			return failure
 		}
-		e.isBroken.Store(!errors.Is(failure, runtime.ErrNotFound))
-		if e.address.host != peerHost || e.isBroken.Load() { // no note if other nodes just lack the image
+		e.broken.Store(!errors.Is(failure, runtime.ErrNotFound))
+		if e.address.host != peerHost || e.broken.Load() { // no note if other nodes just lack the image
 			notes = append(notes, failure.Reason)
 		}
 	}
@@ -146,7 +146,7 @@ func (e *storeError) Unwrap() error { return e.error }
 func (m *Image) Resolve(ctx context.Context) (ocispec.Descriptor, error) {
 	found, err := m.askForDescriptor(ctx)
 	if errors.Is(err, runtime.ErrRegistry) && m.peers != nil && m.peers.needsRegistry.Load() {
-		m.peers.isRegistryDown.Store(true)
+		m.peers.registryDown.Store(true)
 		return m.askForDescriptor(ctx)
 	}
 	return found, err

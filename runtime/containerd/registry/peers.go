@@ -45,11 +45,11 @@ const (
 type peers struct {
 	read   runtime.BlobReader
 	source int // as in runtime.BlobReader: selects one host; 0: any host
-	// isRegistryDown is set when the registry is unavailable and can't check the access to the image. Then the other
+	// registryDown is set when the registry is unavailable and can't check the access to the image. Then the other
 	// hosts serve the image without this check.
-	isRegistryDown atomic.Bool
-	needsRegistry  atomic.Bool // the other hosts have the image, but the registry must permit the use
-	speed          speedTest
+	registryDown  atomic.Bool
+	needsRegistry atomic.Bool // the other hosts have the image, but the registry must permit the use
+	speed         speedTest
 }
 
 // addPeers adds the other hosts of the cluster as the first endpoints, like mirrors. The first endpoint stands
@@ -58,7 +58,7 @@ type peers struct {
 func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err error) {
 	for source := range 1 + oci.MaxBlobSources {
 		p := &peers{read: read, source: source}
-		e := &endpoint{address: address{scheme: "https", host: peerHost, path: "/v2"}, isMirror: true, isKnown: true}
+		e := &endpoint{address: address{scheme: "https", host: peerHost, path: "/v2"}, isMirror: true, known: true}
 		e.resolver = e.newResolver(&http.Client{Transport: p}, nil)
 		if e.fetcher, err = e.resolver.Fetcher(ctx, m.FullName); err != nil {
 			return err
@@ -89,7 +89,7 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 		part.Size = int64(len(part.Data))
 		part.MediaType, err = checkPeerDocument(name, part.Data)
 	}
-	if err == nil && request.Method == http.MethodHead && part.NeedsRegistry && !t.isRegistryDown.Load() {
+	if err == nil && request.Method == http.MethodHead && part.NeedsRegistry && !t.registryDown.Load() {
 		t.needsRegistry.Store(true)
 		err = runtime.ErrNotFound
 	}
@@ -192,8 +192,8 @@ func (b *peerBody) next() ([]byte, error) {
 func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocument bool) (oci.BlobPart, error) {
 	for began := time.Now(); ; {
 		part, err := t.readOnce(ctx, name, offset)
-		isAtEnd := part.Size > 0 && offset == part.Size
-		if err != nil || len(part.Data) > 0 || isAtEnd {
+		atEnd := part.Size > 0 && offset == part.Size
+		if err != nil || len(part.Data) > 0 || atEnd {
 			return part, err
 		}
 		limit := maxImportSilence

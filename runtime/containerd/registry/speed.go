@@ -30,29 +30,29 @@ type speedTest struct {
 	// registry has the mirrors and the registry of the image, in the order of their use.
 	registry []*endpoint
 
-	mu     sync.Mutex    // locked during a test
-	next   time.Time     // earliest time of the next test
-	pause  time.Duration // between two tests; doubles with each test
-	isSlow bool
+	mu    sync.Mutex    // locked during a test
+	next  time.Time     // earliest time of the next test
+	pause time.Duration // between two tests; doubles with each test
+	slow  bool
 }
 
 // compare returns the next bytes of a blob from the registry if a test is due, and errSlowPeers if the
 // last test found the registry faster. Otherwise the result is empty.
 func (s *speedTest) compare(b *peerBody) ([]byte, error) {
-	if !b.needsRegistry || b.peers.isRegistryDown.Load() { // an imported image has no registry
+	if !b.needsRegistry || b.peers.registryDown.Load() { // an imported image has no registry
 		return nil, nil
 	}
 	if !s.mu.TryLock() { // the copy of another blob is testing
 		return nil, nil
 	}
 	defer s.mu.Unlock()
-	if s.isSlow {
+	if s.slow {
 		return nil, errSlowPeers
 	}
 	passed := time.Since(b.began)
 	rate := float64(b.received) / passed.Seconds()
-	isNearlyDone := float64(b.size-b.offset) < rate*speedTestTime.Seconds()
-	if passed < speedTestTime || time.Now().Before(s.next) || isNearlyDone {
+	nearlyDone := float64(b.size-b.offset) < rate*speedTestTime.Seconds()
+	if passed < speedTestTime || time.Now().Before(s.next) || nearlyDone {
 		return nil, nil
 	}
 	s.pause = 2 * max(s.pause, speedTestTime)
@@ -63,7 +63,7 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 		if err != nil && len(data) == 0 {
 			continue
 		}
-		s.isSlow = registryRate > speedFactor*rate
+		s.slow = registryRate > speedFactor*rate
 		return data, nil
 	}
 	return nil, nil

@@ -38,15 +38,15 @@ var (
 type connections struct {
 	*Client
 	registry string // host:port of the image's registry
-	isNamed  bool   // the configuration names the registry, or the pull has a login for it
+	named    bool   // the configuration names the registry, or the pull has a login for it
 	// transports has a transport for each host:port with a CAFile, and one with the key "" for all other hosts.
 	transports map[string]*http.Transport
 }
 
 // connect returns the connections for a pull from a registry. No request is sent. close must be
 // called.
-func (c *Client) connect(registry string, isNamed bool) *connections {
-	n := &connections{Client: c, registry: registry, isNamed: isNamed, transports: map[string]*http.Transport{}}
+func (c *Client) connect(registry string, named bool) *connections {
+	n := &connections{Client: c, registry: registry, named: named, transports: map[string]*http.Transport{}}
 	n.transports[""] = n.newTransport(nil)
 	for key, roots := range c.roots {
 		n.transports[key] = n.newTransport(roots)
@@ -97,12 +97,12 @@ func (c *connections) dial(ctx context.Context, network, target string) (net.Con
 // the host.
 func (c *connections) mayReach(target string, address netip.Addr) bool {
 	switch {
-	case c.configured[target], c.isNamed && target == c.registry:
+	case c.configured[target], c.named && target == c.registry:
 		return true
 	case runtime.IsReserved(address):
 		return false
 	}
-	return c.isNamed || !isPrivate(address) && !c.denied.Has(address)
+	return c.named || !isPrivate(address) && !c.denied.Has(address)
 }
 
 // timeoutConn is a connection whose Read fails if no data comes for stallTimeout.

@@ -17,19 +17,19 @@ import (
 func TestLoginAfterRedirect(t *testing.T) {
 	first := httptest.NewRequest(http.MethodGet, "https://r.lab/v2/", nil)
 	for _, c := range []struct {
-		target             string
-		redirects          int
-		isSame, isFollowed bool
+		target         string
+		redirects      int
+		same, followed bool
 	}{
 		{"https://r.lab/a", maxRedirects - 1, true, true}, {"https://r.lab/a", maxRedirects, true, false},
 		{"http://r.lab/a", 1, false, true}, {"https://other.lab/a", 1, false, true},
 	} {
 		request, via := httptest.NewRequest(http.MethodGet, c.target, nil), slices.Repeat([]*http.Request{first}, c.redirects)
 		request.Header.Set("Authorization", "secret")
-		if err := new(connections).tokenClient().CheckRedirect(request, via); (err == nil) != (c.isSame && c.isFollowed) {
+		if err := new(connections).tokenClient().CheckRedirect(request, via); (err == nil) != (c.same && c.followed) {
 			t.Errorf("%+v: the request for a token: %v", c, err)
 		}
-		if err := dropLogin(request, via); (err == nil) != c.isFollowed || (request.Header.Get("Authorization") != "") != c.isSame {
+		if err := dropLogin(request, via); (err == nil) != c.followed || (request.Header.Get("Authorization") != "") != c.same {
 			t.Errorf("%+v: %v, headers %v", c, err, request.Header)
 		}
 	}

@@ -260,11 +260,11 @@ func (t *transfer) syncAndCollect(ctx context.Context) error {
 // collect makes the marked chunks due, waits until their writes are in the image, and checks that no write was missed.
 func (t *transfer) collect(ctx context.Context) error {
 	t.tracker.takeMarks(t.due)
-	isMissed, err := t.tracker.waitForWrites(ctx)
+	missed, err := t.tracker.waitForWrites(ctx)
 	switch {
-	case isMissed && t.hasMissed:
+	case missed && t.hasMissed:
 		return errMissed
-	case isMissed:
+	case missed:
 		t.log.Warn("missed some volume writes; rereading the entire volume", "volume", t.disk.ID)
 		t.hasMissed = true
 		t.due.addAll()

@@ -95,15 +95,15 @@ func (t *tracker) isMarked(index int64) bool {
 	return marks[index%wordSize] != 0
 }
 
-// waitForWrites waits for a moment at which all issued writes are in the image. isMissed reports that the device has
+// waitForWrites waits for a moment at which all issued writes are in the image. missed reports that the device has
 // counted other writes than the program since the last such moment, so that the marks are worthless.
-func (t *tracker) waitForWrites(ctx context.Context) (isMissed bool, err error) {
+func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
 	var candidate, readings int64
 	for since := time.Now(); ctx.Err() == nil; time.Sleep(time.Millisecond) {
-		switch unseen, isWriting, err := t.readCounters(); {
+		switch unseen, writing, err := t.readCounters(); {
 		case err != nil:
 			return false, err
-		case isWriting:
+		case writing:
 		case t.unseen != nil && unseen == *t.unseen:
 			return false, nil
 		case readings == 0 || unseen != candidate:
@@ -111,15 +111,15 @@ func (t *tracker) waitForWrites(ctx context.Context) (isMissed bool, err error) 
 		case readings < confirmReadings || time.Since(since) < confirmTime:
 			readings++
 		default:
-			isMissed, t.unseen = t.unseen != nil, &unseen
-			return isMissed, nil
+			missed, t.unseen = t.unseen != nil, &unseen
+			return missed, nil
 		}
 	}
 	return false, context.Cause(ctx)
 }
 
 // readCounters returns the sectors that the device has completed minus those that the program has counted.
-func (t *tracker) readCounters() (unseen int64, isWriting bool, err error) {
+func (t *tracker) readCounters() (unseen int64, writing bool, err error) {
 	issued := t.words[0].Load()
 	inFlight, err := t.readSum("inflight", 1)
 	completed, statErr := t.readSum("stat", 6, 13) // written and discarded

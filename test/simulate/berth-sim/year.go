@@ -39,7 +39,7 @@ the first cases of each kind, and the JSON has all, with the figures of each wee
 		if config.Hosts < 2 || config.Days < 1 {
 			return cli.Usagef("--hosts %d --days %d: the lab needs at least 2 hosts and 1 day", config.Hosts, config.Days)
 		}
-		if _, isKnown := lab.ServiceModes[config.Services]; !isKnown && config.Services != "" {
+		if _, known := lab.ServiceModes[config.Services]; !known && config.Services != "" {
 			return cli.Usagef("--services must be awake, sleeping or priority")
 		}
 		r, err := lab.Run(c.Context(), config)

@@ -91,10 +91,10 @@ func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 
 func (l *lab) drainHost() {
 	h, length := pick(l, l.hosts...), l.between(3*time.Hour, 8*time.Hour)
-	h.isDraining = true
+	h.draining = true
 	l.must(admin, &state.DrainNode{Node: h.name, Seconds: 2 * 60 * 60})
 	l.after(length, func() {
-		h.isDraining = false
+		h.draining = false
 		l.must(admin, &state.DrainNode{Node: h.name, Off: true})
 	})
 }
@@ -111,7 +111,7 @@ func (l *lab) breakGPU() {
 }
 
 func (l *lab) setHealth(h *host, health model.DeviceHealth) {
-	if h.isDown {
+	if h.down {
 		l.after(time.Hour, func() { l.setHealth(h, health) })
 		return
 	}
@@ -138,7 +138,7 @@ func (l *lab) replacePerson() {
 	l.after(2*week, func() {
 		for inst := range l.View().Instances(p.workspace.id, "") {
 			if j := l.jobs[inst.ID]; j != nil && j.owner == p && strings.HasPrefix(inst.Owner, model.FormerUserPrefix) {
-				j.isDeleted = true
+				j.deleted = true
 				l.request("delete", admin, &state.DeleteInstance{ID: inst.ID})
 			}
 		}

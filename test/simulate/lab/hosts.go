@@ -17,17 +17,17 @@ const gpusPerHost = 8
 
 // host obeys the state as an agent does. Its processes start at once, and end at once after SIGTERM.
 type host struct {
-	name               string
-	gpus               []string // UUIDs
-	boots              int
-	bootedAt           time.Time
-	isDown, isDraining bool
-	brokenGPUs         map[string]bool
-	runs               []*model.Run // that hold GPUs according to the state, also while the host is down
-	containers         []*container
-	disks              map[string]*disk // by file
-	logs               map[string]*job  // by run
-	beatAt             time.Time        // of the latest heartbeat
+	name           string
+	gpus           []string // UUIDs
+	boots          int
+	bootedAt       time.Time
+	down, draining bool
+	brokenGPUs     map[string]bool
+	runs           []*model.Run // that hold GPUs according to the state, also while the host is down
+	containers     []*container
+	disks          map[string]*disk // by file
+	logs           map[string]*job  // by run
+	beatAt         time.Time        // of the latest heartbeat
 }
 
 type disk struct {
@@ -75,7 +75,7 @@ func (l *lab) containers() iter.Seq[*container] {
 }
 
 func (l *lab) boot(h *host) {
-	h.boots, h.bootedAt, h.isDown = h.boots+1, l.now, false
+	h.boots, h.bootedAt, h.down = h.boots+1, l.now, false
 	devices := &gpu.Inventory{Source: "simulated"}
 	for i, uuid := range h.gpus {
 		devices.Devices = append(devices.Devices, gpu.Info{UUID: uuid, Index: i, Minor: int64(i), Type: "H100", Model: "H100", MemoryMiB: 80_000})
@@ -87,13 +87,13 @@ func (l *lab) boot(h *host) {
 
 // crash ends all processes of a host, which is silent until its next boot.
 func (l *lab) crash(h *host) {
-	if !h.isDown {
+	if !h.down {
 		l.sendHeartbeat(h, true) // a real host has listed all its runs seconds ago
 	}
 	for len(h.containers) > 0 {
 		l.removeContainer(h, h.containers[0], "host_lost")
 	}
-	h.isDown = true
+	h.down = true
 	l.after(time.Minute, func() {}) // the leader notices the silence
 }
 
@@ -120,7 +120,7 @@ func (l *lab) syncHost(h *host) (hasReleased bool) {
 	var r model.Report
 	h.runs = h.runs[:0]
 	for run := range l.View().NodeRuns(h.name) {
-		if h.isDown || l.syncRun(h, run, &r) {
+		if h.down || l.syncRun(h, run, &r) {
 			h.runs = append(h.runs, run)
 			continue
 		}
@@ -134,7 +134,7 @@ func (l *lab) syncHost(h *host) (hasReleased bool) {
 	if len(r.Runs)+len(r.Released) > 0 {
 		l.report(h, &r)
 	}
-	if !h.isDown && !h.beatAt.Equal(l.now) {
+	if !h.down && !h.beatAt.Equal(l.now) {
 		l.sendHeartbeat(h, l.now.Truncate(day/4).Equal(l.now))
 	}
 	return len(r.Released) > 0
@@ -265,7 +265,7 @@ func (l *lab) endMoves() {
 			continue
 		}
 		from, to, cmd := l.host(v.Node), l.host(v.Incoming.Node), &state.EndMove{Volume: v.ID, File: v.Incoming.File}
-		if d := from.disks[v.FileID()]; from.isDown || to.isDown {
+		if d := from.disks[v.FileID()]; from.down || to.down {
 			cmd.Error = "the connection is lost"
 		} else if d != nil {
 			to.disks[v.Incoming.File], d.hasMoved = new(*d), true
@@ -278,7 +278,7 @@ func (l *lab) endMoves() {
 // followOrders deletes logs and disks as the state says.
 func (l *lab) followOrders() {
 	for _, h := range l.hosts {
-		if h.isDown {
+		if h.down {
 			continue
 		}
 		orders := l.View().NodeOrders(h.name)

@@ -65,14 +65,14 @@ type job struct {
 	after                 *job
 	onStart               func() // called at the first start
 
-	isNotebook, isPreemptible, hasCheckpoints bool
-	isService                                 bool // isNotebook is set too
+	isNotebook, preemptible, hasCheckpoints bool
+	isService                               bool // isNotebook is set too
 
 	id                   string
 	tasks                map[string]*task
 	submittedAt, endedAt time.Time
 	hasStarted           bool
-	isDeleted            bool // on purpose, by a person
+	deleted              bool // on purpose, by a person
 }
 
 // task is the work of one instance, or of one task of an array, over all its attempts.
@@ -150,7 +150,7 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 	c := &state.CreateInstance{ID: l.newID(), Run: l.newID(), Workspace: j.owner.workspace.id, Name: fmt.Sprint("work", l.ids), Kind: model.KindJob, Start: true,
 		Spec:      model.RunSpec{Image: "demo", Stoppable: true, StopGrace: model.DefaultStopGrace, MaxDuration: int64(j.maxDuration.Seconds())},
 		Resources: model.Resources{GPUCount: j.gpus, CPUMilli: 8000 * int64(j.gpus), MemoryMiB: 65_536 * int64(j.gpus), NodeSelector: j.host},
-		Policies:  model.Policies{Priority: j.priority, Preemptible: j.isPreemptible}}
+		Policies:  model.Policies{Priority: j.priority, Preemptible: j.preemptible}}
 	if j.dataMiB > 0 {
 		c.Spec.VolumePath, c.Resources.StorageMiB = "/data", max(10<<10, 2*j.dataMiB)
 	}
@@ -213,14 +213,14 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 
 // ask sends a command about a job for its owner, unless the owner or the job is gone.
 func (l *lab) ask(j *job, what string, cmd state.Command) {
-	if j.owner.removedAt.IsZero() && !j.isDeleted {
+	if j.owner.removedAt.IsZero() && !j.deleted {
 		l.request(what, j.owner.caller(), cmd)
 	}
 }
 
 func (l *lab) delete(j *job) {
 	l.ask(j, "delete", &state.DeleteInstance{ID: j.id})
-	j.isDeleted = true
+	j.deleted = true
 }
 
 // reviewJobs notes which jobs have ended. Owners delete the jobs whose dependencies have failed.
@@ -283,7 +283,7 @@ func (l *lab) noteEnd(c *container, reason string) {
 	} else if !t.job.isNotebook {
 		lost = float64(t.job.gpus) * c.age(l.now).Hours()
 	}
-	if reason != model.ReasonExited && c.run.StoppedBy == "" && !t.job.isDeleted {
+	if reason != model.ReasonExited && c.run.StoppedBy == "" && !t.job.deleted {
 		stops := l.result.Stops[reason]
 		l.result.Stops[reason] = Stops{stops.Runs + 1, stops.LostGPUHours + lost}
 		t.hasMadeRoom = t.hasMadeRoom || reason == model.ReasonReclaimed || reason == model.ReasonReserved

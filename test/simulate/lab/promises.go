@@ -63,7 +63,7 @@ func (l *lab) checkStart(h *host, c *container) {
 // checkDeletion checks that the owner has deleted a job, or was warned in time that its files will be deleted.
 func (l *lab) checkDeletion(j *job, what, volume string) {
 	isInTime := func(at time.Time) bool { return at.After(j.endedAt) && l.now.Sub(at) >= model.PurgeWarning }
-	if !j.isDeleted && !l.wasTold(volume, "volume.purge_soon", func(e model.Event) bool { return isInTime(e.At) }) &&
+	if !j.deleted && !l.wasTold(volume, "volume.purge_soon", func(e model.Event) bool { return isInTime(e.At) }) &&
 		(j.endedAt.IsZero() || !slices.ContainsFunc(j.owner.notices, isInTime)) {
 		l.violate("deleted without notice", nil, "%s (%s %s of %s)", what, j.kind, j.id, j.owner.name)
 	}
@@ -75,7 +75,7 @@ var unforeseeableStops = []string{model.ReasonGPUFailed, model.ReasonGangRankEnd
 // checkWarned checks that the owner knows of a stop before the process gets SIGTERM.
 func (l *lab) checkWarned(run *model.Run, reason string) {
 	j := l.jobOf(run)
-	if run.StoppedBy != "" || j.isDeleted || !j.owner.removedAt.IsZero() {
+	if run.StoppedBy != "" || j.deleted || !j.owner.removedAt.IsZero() {
 		return
 	}
 	needsNoWarning := slices.Contains(unforeseeableStops, reason) || reason == model.ReasonPreempted && run.Preemptible ||

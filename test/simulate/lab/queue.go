@@ -247,8 +247,8 @@ func (l *lab) startedByReservation(run *model.Run, w *waitingRun) bool {
 }
 
 // judgeOvertaking reports a run that stays overtaken for too long. Behind a run with an older right, that's a near miss.
-func (l *lab) judgeOvertaking(w *waitingRun, isOvertaken bool) {
-	if !isOvertaken {
+func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
+	if !overtaken {
 		w.overtakenSince, w.wrongedSince = time.Time{}, time.Time{}
 		return
 	}

@@ -25,7 +25,7 @@ func (l *lab) findRoom(user string, reservedBy time.Time, isGone func(*model.Run
 	}
 	free := make(room, len(l.hosts))
 	for i, h := range l.hosts {
-		if h.isDown || h.isDraining {
+		if h.down || h.draining {
 			continue
 		}
 		isUsable := func(uuid string) bool { return !h.brokenGPUs[uuid] && !slices.Contains(reserved, uuid) }
@@ -131,11 +131,11 @@ func (l *lab) isHeld(w *waitingRun, u usage) bool {
 		return true
 	case limits.dailyBudget > 0 && model.Code(w.Reason).IsOfBudget(), w.NotBefore.After(l.now):
 		return true
-	case !slices.ContainsFunc(l.hosts, func(h *host) bool { return h.isDown }):
+	case !slices.ContainsFunc(l.hosts, func(h *host) bool { return h.down }):
 		return false
 	}
 	return slices.ContainsFunc(l.View().StartsWith(w.Run), func(run *model.Run) bool {
 		v := l.View().Volume(l.View().Instance(run.Instance).Volume)
-		return v != nil && l.host(v.Node).isDown
+		return v != nil && l.host(v.Node).down
 	})
 }

@@ -113,19 +113,19 @@ func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Ti
 // service as soon as it's needed.
 func (l *lab) tendServices() {
 	for _, s := range l.services {
-		inst, isNeeded := l.View().Instance(s.id), s.hasRequestBy(l.now)
+		inst, needed := l.View().Instance(s.id), s.hasRequestBy(l.now)
 		switch c, _ := l.serverOf(s); {
 		case c != nil:
-			if isIdle := !isNeeded && !l.idleAt(s).After(l.now); isIdle != c.run.IsIdle() {
-				l.report(l.host(c.run.Node), &model.Report{Idle: &[]model.RunIdle{{Run: c.run.ID, Epoch: c.run.Epoch, IsIdle: isIdle}}})
+			if idle := !needed && !l.idleAt(s).After(l.now); idle != c.run.IsIdle() {
+				l.report(l.host(c.run.Node), &model.Report{Idle: &[]model.RunIdle{{Run: c.run.ID, Epoch: c.run.Epoch, IsIdle: idle}}})
 			}
-		case isNeeded && inst.IsSleeping():
+		case needed && inst.IsSleeping():
 			l.must(s.owner.caller(), &state.WakeService{ID: s.id})
 			l.noteSubmitted(s.job)
 			l.result.ServiceUse.Wakes++
-		case isNeeded && inst.Status == model.StatusFailed:
+		case needed && inst.Status == model.StatusFailed:
 			l.ask(s.job, "start", &state.StartInstance{ID: s.id, Run: l.newID()})
-		case isNeeded && inst.Status == model.StatusStopped:
+		case needed && inst.Status == model.StatusStopped:
 			l.violate("a service stays off", l.View().Run(inst.Run), "it hasn't failed, and its owner hasn't stopped it")
 		}
 	}

@@ -99,7 +99,7 @@ func (l *lab) planJob(p *person) func() {
 	case 3:
 		j.kind, j.priority = "job with a priority", 10
 	case 4, 5, 6:
-		j.kind, j.priority, j.isPreemptible, j.hasCheckpoints = "preemptible job", -10, true, true
+		j.kind, j.priority, j.preemptible, j.hasCheckpoints = "preemptible job", -10, true, true
 	}
 	return func() { l.submit(j) }
 }

@@ -28,7 +28,7 @@ func (r *Rack) AddShare(ctx context.Context, name string) (string, error) {
 // AddReadOnlyShare gives all hosts a directory of this machine as a share. It works only before a berthd starts.
 func (r *Rack) AddReadOnlyShare(name, dir string) error { return r.configureShare(name, dir, true) }
 
-func (r *Rack) configureShare(name, dir string, isReadOnly bool) error {
+func (r *Rack) configureShare(name, dir string, readOnly bool) error {
 	config := filepath.Join(r.dir, "berthd.toml")
 	shares, err := os.ReadFile(config)
 	if err != nil { // the first share
@@ -36,5 +36,5 @@ func (r *Rack) configureShare(name, dir string, isReadOnly bool) error {
 			h.Options = append(h.Options, "--config", config)
 		}
 	}
-	return os.WriteFile(config, fmt.Appendf(shares, "[[share]]\nname = %q\npath = %q\nread_only = %t\n", name, dir, isReadOnly), 0o600)
+	return os.WriteFile(config, fmt.Appendf(shares, "[[share]]\nname = %q\npath = %q\nread_only = %t\n", name, dir, readOnly), 0o600)
 }

@@ -26,7 +26,7 @@ type batch struct {
 	packagesAtOnce int      // 0: one
 	isRace         bool
 	hasMinimalEnv  bool
-	isRootless     bool // root gives up its rights, so that a test can't depend on them unnoticed
+	rootless       bool // root gives up its rights, so that a test can't depend on them unnoticed
 }
 
 // runBatch builds all packages of a batch before it runs any, so no test competes with the compiler.
@@ -114,7 +114,7 @@ func (r *runner) runPackage(b batch, built binaries, pkg string, names []string)
 		defer os.RemoveAll(temp)
 		args = append(args, "TMPDIR="+temp)
 	}
-	if b.isRootless { // GOGC saves CPU time; in other batches, real daemons must run as they do on a host
+	if b.rootless { // GOGC saves CPU time; in other batches, real daemons must run as they do on a host
 		args = append(args, "GOGC=400", need.UnitVariable+"=1")
 		if r.canGiveUpRoot() {
 			args = append(args, strings.Fields(withoutRoot)...)

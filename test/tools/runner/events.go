@@ -70,9 +70,9 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 		}
 		if t.failedOutput != "" {
 			found.Failed = append(found.Failed,
-				problem{pkg, name, explainTest(module, pkg, t.failedOutput), !t.isIncomplete && !neverByChance.MatchString(t.failedOutput)})
+				problem{pkg, name, explainTest(module, pkg, t.failedOutput), !t.incomplete && !neverByChance.MatchString(t.failedOutput)})
 			failedOutput += t.failedOutput
-			hasCrashed = hasCrashed || t.isIncomplete
+			hasCrashed = hasCrashed || t.incomplete
 		}
 	}
 	output := outside.output.String()
@@ -93,7 +93,7 @@ type verdict struct {
 	passed       int
 	leftOut      []string // reasons
 	failedOutput string   // empty: nothing has failed
-	isIncomplete bool     // the test or a subtest didn't end
+	incomplete   bool     // the test or a subtest didn't end
 }
 
 func judgeTest(name string, records []*record) (v verdict) {
@@ -109,7 +109,7 @@ func judgeTest(name string, records []*record) (v verdict) {
 			v.leftOut = append(v.leftOut, r.skipReason())
 		case "":
 			v.failedOutput += r.output.String() + r.name + " didn't end\n"
-			v.isIncomplete = true
+			v.incomplete = true
 		default:
 			v.failedOutput += r.output.String()
 		}

@@ -19,7 +19,7 @@ func gateBatch(tier string) batch {
 		timeout = "-test.timeout=15m"
 	}
 	return batch{name: tier, selects: inTiers(tier), flags: []string{"-test.short", timeout}, env: []string{"RAPID_SEED=1"},
-		isRootless: tier == unit, hasMinimalEnv: tier != gate}
+		rootless: tier == unit, hasMinimalEnv: tier != gate}
 }
 
 // maxPackagesAtOnce limits the memory that tests use on a machine with many cores. Each package already uses all of them.
