@@ -104,8 +104,13 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 			retry.Notify(w.wake)
 		}
 	}
-	a.view.assignments, a.view.clusterID, a.view.at, a.view.received = next, view.Cluster, view.At, true
-	a.view.orphansToKill, a.view.neededUploads, a.view.acceptCommand = view.KillOrphans, view.Uploads, view.AcceptCommand
+	a.view.assignments = next
+	a.view.clusterID = view.Cluster
+	a.view.at = view.At
+	a.view.received = true
+	a.view.orphansToKill = view.KillOrphans
+	a.view.neededUploads = view.Uploads
+	a.view.acceptCommand = view.AcceptCommand
 	a.setTransferOrders(&view.NodeOrders)
 	if !slices.Equal(a.view.volumesToDelete, view.PurgeVolumes) || view.Snapshot {
 		a.view.volumesToDelete = view.PurgeVolumes
@@ -119,7 +124,8 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		a.collector.Wake()
 	}
 	if !slices.Equal(a.view.logsToDelete, view.DeleteLogs) || !slices.Equal(a.view.imagesToDelete, view.DeleteImages) {
-		a.view.logsToDelete, a.view.imagesToDelete = view.DeleteLogs, view.DeleteImages
+		a.view.logsToDelete = view.DeleteLogs
+		a.view.imagesToDelete = view.DeleteImages
 		a.collector.Wake()
 	}
 	a.view.pinnedImages = view.PinnedImages

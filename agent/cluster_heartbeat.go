@@ -21,14 +21,16 @@ const (
 func (a *Agent) sendHeartbeats(ctx context.Context) {
 	var lastWarning, lastSaved, lastAnswered time.Duration
 	for ctx.Err() == nil {
-		b, now := a.newHeartbeat(), a.cfg.Boottime()
+		b := a.newHeartbeat()
+		now := a.cfg.Boottime()
 		if lastSaved == 0 || now >= lastSaved+saveLifetimeInterval {
 			lastSaved = now
 			a.saveLifetimes(b.Runs)
 		}
 		if err := a.sendHeartbeat(ctx, b); err == nil {
 			a.addStartupTime(min(now-lastAnswered, model.HeartbeatInterval))
-			lastWarning, lastAnswered = 0, now
+			lastWarning = 0
+			lastAnswered = now
 		} else if lastWarning == 0 || now >= lastWarning+heartbeatWarnInterval {
 			lastWarning = now
 			a.warn("heartbeat failed, so leases aren't being renewed; will retry", err)

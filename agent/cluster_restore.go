@@ -37,11 +37,14 @@ func (a *Agent) reset() {
 	a.images.Reset()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.view, a.containersListed = clusterView{assignments: map[string]*model.Assignment{}}, false
+	a.view = clusterView{assignments: map[string]*model.Assignment{}}
+	a.containersListed = false
 	select {
 	case <-a.synced:
 		a.synced = make(chan struct{})
 	default: // callers keep waiting on the same channel
 	}
-	a.containers, a.workers, a.orphans = map[string]runtime.State{}, map[string]*worker{}, map[string]model.Orphan{}
+	a.containers = map[string]runtime.State{}
+	a.workers = map[string]*worker{}
+	a.orphans = map[string]model.Orphan{}
 }

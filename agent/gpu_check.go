@@ -28,7 +28,8 @@ func (in *input) needsDeviceCheck() bool {
 // checkDevices starts a task that checks whether the GPUs of the run can be used. If not, the run goes back to the
 // queue.
 func (w *worker) checkDevices(ctx context.Context, in input) {
-	a, assignment := w.agent, in.assignment
+	a := w.agent
+	assignment := in.assignment
 	w.startTask(ctx, &w.prepareTask, deviceCheckTimeout, func(ctx context.Context) func(input) {
 		fault, err := a.devices.CheckBeforeStart(ctx, assignment)
 		if err != nil && ctx.Err() != nil {

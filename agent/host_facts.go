@@ -13,7 +13,8 @@ import (
 func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *hostReport) (err error) {
 	facts := a.cfg.Facts
 	facts.BootID, facts.PublishAddress = a.cfg.BootID, a.cfg.Publish.Address()
-	facts.Runtime, facts.Weakness = info.Name+" "+info.Version, info.Weakness
+	facts.Runtime = info.Name + " " + info.Version
+	facts.Weakness = info.Weakness
 	if info.Runc != "" {
 		facts.Runtime += ", runc " + info.Runc
 	}
@@ -36,8 +37,10 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	facts.RefusesMemberImages = a.refusesMemberImages.Load()
 	a.addInterfaces(&facts)
 	facts.RDMA = a.cfg.RDMA.Facts()
-	facts.GPUSource, facts.GPUMessage = inventory.Source, inventory.Message
-	facts.DriverVersion, facts.CUDAVersion = inventory.DriverVersion, inventory.CUDAVersion
+	facts.GPUSource = inventory.Source
+	facts.GPUMessage = inventory.Message
+	facts.DriverVersion = inventory.DriverVersion
+	facts.CUDAVersion = inventory.CUDAVersion
 	if last.facts == nil || *last.facts != facts {
 		last.facts = &facts
 		a.reportedFacts.Store(&facts)
@@ -58,7 +61,8 @@ func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 		a.warn("failed to list network interfaces", err)
 		used, faster = a.Facts().GangInterface, a.Facts().FasterInterface
 	}
-	facts.GangInterface, facts.FasterInterface = used, faster
+	facts.GangInterface = used
+	facts.FasterInterface = faster
 }
 
 // Facts returns the properties of this host as they were last reported.

@@ -29,7 +29,8 @@ func (r hostRuns) HasContainer(run string) bool {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	w, assignment := a.workers[run], a.view.assignments[run]
+	w := a.workers[run]
+	assignment := a.view.assignments[run]
 	return a.containers[run] != "" || w != nil && w.containerState != "" || assignment != nil && !assignment.Phase.IsTerminal()
 }
 

@@ -25,7 +25,8 @@ func (in *input) nowMS() int64 { return in.now.Milliseconds() }
 // live without contact to the cluster), and the end of its max_duration. The end of a lease moves earlier only if the
 // cluster says that it was shortened, and an end on the clock of another boot is ignored.
 func (in *input) wantedDeadlines() (lease, maxDuration checkpoint.Deadline) {
-	a, stored := in.assignment, &in.progress.lifecycle
+	a := in.assignment
+	stored := &in.progress.lifecycle
 	if l := a.Lease; l != nil {
 		lease = stored.Lease
 		if l.End.BootID == in.bootID && (l.End.BoottimeMS > lease.Kill || l.IsShortened && l.End.BoottimeMS < lease.Kill) {

@@ -47,7 +47,8 @@ const graceSlack = time.Second
 func (w *worker) setDeadline(ctx context.Context, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	a, p := w.agent, &w.progress
+	a := w.agent
+	p := &w.progress
 	next := p.lifecycle
 	if next.StartedMS == 0 {
 		next.BootID = a.cfg.BootID
@@ -66,7 +67,8 @@ func (w *worker) setDeadline(ctx context.Context, in input) error {
 	}
 	// Crash has an effect only in tests.
 	a.cfg.Crash(crashAfterDeadlineSet)
-	p.guard.deadlineUnknown, p.guard.failures = false, 0
+	p.guard.deadlineUnknown = false
+	p.guard.failures = 0
 	w.resetFailures()
 	if err := w.saveLifecycle(next); err != nil {
 		return err
@@ -115,7 +117,8 @@ func (w *worker) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, erro
 // startTimeout. Later the agent tries without limit, while the old deadline stays
 // in force.
 func (w *worker) handleGuardError(in input, err error) {
-	a, p := w.agent, &w.progress
+	a := w.agent
+	p := &w.progress
 	if in.container.State == runtime.StateCreated {
 		p.guard.killedBeforeStart = errors.Is(err, guard.ErrEnded)
 		w.failOrRetry(in, "register deadline", &failure{
@@ -153,7 +156,10 @@ func (w *worker) queryGuard(ctx context.Context, in input) {
 		}
 		return
 	}
-	p.guard.queried, p.guard.failures, p.guard.retryAt, p.guard.entry = true, 0, 0, entry
+	p.guard.queried = true
+	p.guard.failures = 0
+	p.guard.retryAt = 0
+	p.guard.entry = entry
 	stored, _ := p.lifecycle.Deadline()
 	p.guard.deadlineUnknown = entry == nil || entry.Kill < stored.Kill
 	switch {

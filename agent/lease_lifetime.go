@@ -39,7 +39,8 @@ func (a *Agent) lifetimeAt(w *worker, at int64) int64 {
 // publishProcess copies the state of the run's process to w.process, which the heartbeats read. In the other direction,
 // publishProcess copies the lifetime that the heartbeats have measured to the run's lifecycle.
 func (w *worker) publishProcess() {
-	a, l := w.agent, &w.progress.lifecycle
+	a := w.agent
+	l := &w.progress.lifecycle
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	l.LivedMS = max(l.LivedMS, w.process.livedMS)
@@ -49,7 +50,8 @@ func (w *worker) publishProcess() {
 	}
 	if l.BootID == a.cfg.BootID && l.StartedMS != 0 {
 		next.startedMS = l.StartedMS
-		next.pid, next.startTicks = w.process.pid, w.process.startTicks
+		next.pid = w.process.pid
+		next.startTicks = w.process.startTicks
 		switch {
 		case w.container == nil || w.container.Pid == 0:
 			next.pid = 0
@@ -60,13 +62,15 @@ func (w *worker) publishProcess() {
 			}
 		case w.container.Pid != w.process.pid:
 			ticks, err := a.cfg.ProcessStart(w.container.Pid)
-			next.pid, next.startTicks = w.container.Pid, ticks
+			next.pid = w.container.Pid
+			next.startTicks = ticks
 			if err != nil {
 				next.pid = 0
 			}
 		}
 	}
-	w.process, l.Unused = next, next.unused
+	w.process = next
+	l.Unused = next.unused
 }
 
 // saveLifetimes stores the lifetimes of runs on disk. A failure is only logged: the lifetimes matter only for runs
@@ -87,7 +91,8 @@ func (w *worker) saveLifecycle(l checkpoint.Lifecycle) error {
 // recordStart stores when the run's process started. A zero time means now. An error means that the checkpoint can't be
 // written.
 func (w *worker) recordStart(at time.Time) error {
-	a, l := w.agent, w.progress.lifecycle
+	a := w.agent
+	l := w.progress.lifecycle
 	if l.StartedMS != 0 {
 		return nil
 	}

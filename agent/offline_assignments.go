@@ -82,6 +82,7 @@ func (a *Agent) useCachedAssignments() {
 			c.Assignment.Secrets[name] = model.NewSecret(string(secret))
 		}
 		a.view.assignments[c.Assignment.Run] = &c.Assignment
-		a.view.clusterID, a.view.cachedIncarnation = c.Cluster, c.At.Incarnation
+		a.view.clusterID = c.Cluster
+		a.view.cachedIncarnation = c.At.Incarnation
 	}
 }

@@ -37,7 +37,8 @@ func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 
 // mayRestart reports whether the process exited on its own in this boot, and the policy calls for a restart.
 func (in *input) mayRestart(end *model.RunReport) bool {
-	a, p := in.assignment, &in.progress
+	a := in.assignment
+	p := &in.progress
 	return end != nil && a.RestartPolicy != nil && a.RestartPolicy.ShouldRestart(end.Phase) && !p.hasFoundLeader &&
 		p.end == nil && p.lifecycle.StartedMS != 0 && p.lifecycle.BootID == in.bootID
 }
@@ -74,7 +75,8 @@ func (w *worker) findLeader(ctx context.Context) {
 // restart records a local restart. The next steps delete the old container and start a new one. An error means that the
 // checkpoint can't be written.
 func (w *worker) restart(end *model.RunReport, in input) error {
-	p, l := &w.progress, w.progress.lifecycle
+	p := &w.progress
+	l := w.progress.lifecycle
 	count, _ := in.nextRestart()
 	l.Restarts = model.LocalRestarts{Total: l.Restarts.Total + 1, Count: count, EarlierMS: in.livedMS(), LastExit: end.Message}
 	l.FirstStartedMS, l.StartedMS, l.LivedMS = cmp.Or(l.FirstStartedMS, l.StartedMS), 0, in.livedMS()
@@ -82,7 +84,9 @@ func (w *worker) restart(end *model.RunReport, in input) error {
 		return err
 	}
 	w.runLog().Info("restarting locally because the cluster is unreachable", "restart", count, "exit", end.Message)
-	p.leaderMissedAt, p.guard.entry, w.createFailures = 0, nil, 0
+	p.leaderMissedAt = 0
+	p.guard.entry = nil
+	w.createFailures = 0
 	w.agent.cfg.Crash(crashAfterRestartSaved)
 	return nil
 }

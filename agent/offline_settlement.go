@@ -36,7 +36,8 @@ func (a *Agent) finalLifetimes(runs []string) (all []model.RunLifetime) {
 	for _, run := range runs {
 		l := a.checkpoint.Lifecycle(run, a.cfg.BootID)
 		if end := a.checkpoint.End(run); end != nil && end.LivedMS > l.LivedMS {
-			l.LivedMS, l.Unused = end.LivedMS, end.Unused
+			l.LivedMS = end.LivedMS
+			l.Unused = end.Unused
 		}
 		all = append(all, model.RunLifetime{Run: run, LivedMS: l.LivedMS, Unused: l.Unused, Restarts: l.Restarts.Count})
 	}

@@ -52,7 +52,8 @@ func (a *Agent) newWorker(run string) *worker {
 	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))
 	w.progress.end, w.progress.stop.graceStart = a.checkpoint.End(run), a.checkpoint.GraceStart(run, a.cfg.BootID)
 	w.progress.lifecycle = a.checkpoint.Lifecycle(run, a.cfg.BootID)
-	w.process.livedMS, w.process.unused = w.progress.lifecycle.LivedMS, w.progress.lifecycle.Unused
+	w.process.livedMS = w.progress.lifecycle.LivedMS
+	w.process.unused = w.progress.lifecycle.Unused
 	w.progress.guard.deadlineUnknown = true // until the guard, the process that enforces deadlines, is queried
 	return w
 }

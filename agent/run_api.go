@@ -22,7 +22,9 @@ func (w *worker) updateAPI(ctx context.Context, in *input) {
 
 func (w *worker) startAPI(ctx context.Context, owner string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	cfg, log, done := &w.agent.cfg, w.runLog(), make(chan struct{})
+	cfg := &w.agent.cfg
+	log := w.runLog()
+	done := make(chan struct{})
 	listener, err := cfg.Networks.Listen(ctx, w.run, model.InsidePort)
 	w.agent.group.Go(func() error {
 		defer close(done)

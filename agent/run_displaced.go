@@ -19,7 +19,8 @@ func (in *input) hasDisplacedContainer() bool {
 // stepDisplaced ends the run but leaves its container alone. The container becomes an orphan (a container without an
 // assignment) once the cluster has recorded the end.
 func stepDisplaced(in input) action {
-	p, a := &in.progress, in.assignment
+	p := &in.progress
+	a := in.assignment
 	switch {
 	case !a.Phase.IsTerminal() && !p.endSent:
 		return action{do: doReportEnd, end: newEndReport(a, model.PhaseFailed, reasonDisplaced,

@@ -30,10 +30,12 @@ func endReport(in input) *model.RunReport {
 		end.Phase = model.PhaseFailed
 	}
 	if end.LivedMS == 0 {
-		end.LivedMS, end.Unused = in.livedMS(), in.progress.lifecycle.Unused
+		end.LivedMS = in.livedMS()
+		end.Unused = in.progress.lifecycle.Unused
 	}
 	if c := in.container; end.ExitCode == nil && c != nil && c.State == runtime.StateExited && c.Exit.Known {
-		end.ExitCode, end.OOM = &c.Exit.Code, c.Exit.OOM
+		end.ExitCode = &c.Exit.Code
+		end.OOM = c.Exit.OOM
 	}
 	return &end
 }

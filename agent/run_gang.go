@@ -103,7 +103,8 @@ func firstCause(unreachable []runtime.UnreachableRank) (ranks []int, droppedMTU 
 
 // explainUnreachable names the first rank that doesn't answer, and says what to do.
 func explainUnreachable(gang *model.AssignedGang, ranks []int, droppedMTU, port int) string {
-	own, peer := gang.Ranks[gang.Rank], gang.Ranks[ranks[0]]
+	own := gang.Ranks[gang.Rank]
+	peer := gang.Ranks[ranks[0]]
 	who := peer.Name
 	if len(ranks) > 1 {
 		who += " and " + words.Count(len(ranks)-1, "other rank")

@@ -48,7 +48,8 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 		resources.Inputs = dir
 		return nil
 	case errors.Is(err, errHostDiskFull):
-		f.err, f.reason = runtime.ErrNoSpace, model.ReasonDiskFull
+		f.err = runtime.ErrNoSpace
+		f.reason = model.ReasonDiskFull
 		f.message = fmt.Sprintf("node %s is too low on disk space for the inputs", p.agent.cfg.Facts.Name)
 	case errors.Is(err, runtime.ErrNoSpace):
 		const gib = 1024
@@ -56,7 +57,8 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 		needed := size + max(p.assignment.InputsMiB, received.Load()>>20)
 		f.err, f.advice = runtime.ErrNoSpace, fmt.Sprintf("Try again with --storage %s", words.FlagSize((needed+gib-1)/gib*gib))
 	case fromCluster:
-		f.permanent, f.err = refusal.Code == model.CodeDenied || refusal.Code == model.CodeInvalid, errors.New(refusal.Message)
+		f.permanent = refusal.Code == model.CodeDenied || refusal.Code == model.CodeInvalid
+		f.err = errors.New(refusal.Message)
 	default:
 		f.permanent = errors.Is(err, runtime.ErrInvalid)
 	}

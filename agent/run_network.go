@@ -31,7 +31,8 @@ func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, 
 	if err != nil {
 		return explainNetworkError(p.agent.cfg.Facts.Name, err), nil
 	}
-	resources.Network, resources.RDMA = attachment, p.rdma
+	resources.Network = attachment
+	resources.RDMA = p.rdma
 	p.agent.cfg.Crash(crashAfterAttach)
 	return nil, moved
 }
@@ -121,9 +122,13 @@ func explainNetworkError(node string, err error) *failure {
 	case errors.Is(err, runtime.ErrInvalid):
 		f.permanent = true
 	case errors.Is(err, runtime.ErrNoAddress):
-		f.reason, f.message, f.advice = reasonNoAddress, "node "+node+" is out of container IP addresses", "Expand its [network] subnet"
+		f.reason = reasonNoAddress
+		f.message = "node " + node + " is out of container IP addresses"
+		f.advice = "Expand its [network] subnet"
 	case errors.Is(err, runtime.ErrPortTaken), errors.Is(err, checkpoint.ErrNoPorts):
-		f.reason, f.message, f.advice = reasonNoPort, "node "+node+" is out of ports", "Expand its [network] port_range"
+		f.reason = reasonNoPort
+		f.message = "node " + node + " is out of ports"
+		f.advice = "Expand its [network] port_range"
 	}
 	return f
 }

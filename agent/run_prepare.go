@@ -32,7 +32,8 @@ type preparer struct {
 // prepareResources starts a task that mounts the volume and attaches the network in parallel. An error means that the
 // checkpoint (the agent's state file, which has the host ports) can't be written.
 func (w *worker) prepareResources(ctx context.Context, in input) error {
-	a, assignment := w.agent, in.assignment
+	a := w.agent
+	assignment := in.assignment
 	a.mu.Lock()
 	w.waitsForLock = true // set before TryLock, so that no unlock is missed
 	a.mu.Unlock()

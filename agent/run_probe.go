@@ -142,7 +142,8 @@ func (p *prober) once(ctx context.Context) error {
 }
 
 func probeURL(a *model.Assignment, secrets map[string]model.Secret) string {
-	p, scheme := a.Spec.Probe, "http"
+	p := a.Spec.Probe
+	scheme := "http"
 	for _, port := range a.Spec.Ports {
 		if port.Number == p.Port && port.Protocol == "HTTPS" {
 			scheme = "https"

@@ -28,8 +28,10 @@ func (w *worker) detachNetwork(ctx context.Context, in input) {
 		return
 	}
 	a.cfg.Crash(crashAfterDetach)
-	w.failures, w.progress.release.failedAt = 0, 0
-	w.progress.networkAttached, w.progress.resources = false, nil
+	w.failures = 0
+	w.progress.release.failedAt = 0
+	w.progress.networkAttached = false
+	w.progress.resources = nil
 	w.unlockIfUnused()
 }
 
@@ -37,7 +39,8 @@ func (w *worker) detachNetwork(ctx context.Context, in input) {
 // volume, or deletes the temporary disk of the run. The call may take long, because
 // unused blocks are returned to the host.
 func (w *worker) unmountDisk(ctx context.Context, in input) {
-	a, id := w.agent, w.progress.mountedDisk
+	a := w.agent
+	id := w.progress.mountedDisk
 	// TryLock returns the other owner of the lock, or "" on success.
 	if a.locks.TryLock(w.run, locks.Volume(id)) == "" {
 		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
@@ -57,8 +60,10 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 		a.cfg.Crash(crashAfterUnmount)
 		a.reportIdleVolume(ctx, id)
 	}
-	w.failures, w.progress.release.failedAt = 0, 0
-	w.progress.mountedDisk, w.progress.resources = "", nil
+	w.failures = 0
+	w.progress.release.failedAt = 0
+	w.progress.mountedDisk = ""
+	w.progress.resources = nil
 	a.results.Forget(w.run)
 	w.unlockIfUnused()
 }
@@ -120,7 +125,8 @@ func (w *worker) heldDevices(in input) []model.DeviceRelease {
 // retryRelease schedules another try. After the timeout it reports the devices as
 // stuck, with err as the reason.
 func (w *worker) retryRelease(in input, action string, err error, timeout time.Duration) {
-	p, now := &w.progress, w.agent.cfg.Boottime()
+	p := &w.progress
+	now := w.agent.cfg.Boottime()
 	p.release.failedAt = cmp.Or(p.release.failedAt, now)
 	w.retryLater(action, err)
 	text := message.Plain(w.redact(err).Error())
@@ -139,7 +145,8 @@ func (w *worker) retryRelease(in input, action string, err error, timeout time.D
 // reportStuckDevices tells the cluster why devices can't be released.
 func (w *worker) reportStuckDevices(releases []model.DeviceRelease, text message.Text) {
 	for i := range releases {
-		releases[i].Stuck, releases[i].Text = true, text
+		releases[i].Stuck = true
+		releases[i].Text = text
 	}
 	w.agent.reports.Add(model.Report{Released: releases})
 }

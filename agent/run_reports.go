@@ -40,7 +40,8 @@ func (w *worker) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 	if w.progress.phase != phase || w.progress.reason != reason {
 		w.runLog().Info("run status changed", "phase", phase, "reason", reason, "message", message)
 	}
-	w.progress.phase, w.progress.reason = phase, reason
+	w.progress.phase = phase
+	w.progress.reason = reason
 	run := model.RunReport{Run: a.Run, Epoch: a.Epoch, Phase: phase, Reason: reason, Message: message, LocalRestarts: w.progress.lifecycle.Restarts}
 	w.agent.mu.Lock()
 	run.LivedMS = w.agent.lifetimeAt(w, w.agent.cfg.Boottime().Milliseconds())
@@ -79,8 +80,10 @@ func (w *worker) reportEndAndVolume(ctx context.Context, end model.RunReport, a 
 }
 
 func (w *worker) reportEnd(end *model.RunReport) {
-	w.progress.end, w.progress.endSent = end, true
-	w.progress.phase, w.progress.reason = end.Phase, end.Reason
+	w.progress.end = end
+	w.progress.endSent = true
+	w.progress.phase = end.Phase
+	w.progress.reason = end.Reason
 	w.logEnd(end)
 	w.agent.count(&w.agent.stats.Ends)
 	w.agent.reports.Add(model.Report{Runs: []model.RunReport{*end}})

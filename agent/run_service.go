@@ -37,7 +37,8 @@ func (in *input) isDraining() bool {
 func (r hostRuns) AdmitRequest(run string) error {
 	a := r.agent
 	a.mu.Lock()
-	assignment, w := a.view.assignments[run], a.workers[run]
+	assignment := a.view.assignments[run]
+	w := a.workers[run]
 	stopping := assignment == nil || w == nil || w.stopping || assignment.Desired == model.RunDesiredStopped
 	a.mu.Unlock()
 	if stopping {

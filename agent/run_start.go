@@ -172,7 +172,8 @@ func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error 
 	w.failures = 0
 	a.cfg.Crash(crashAfterStart)
 	c := *w.container
-	c.State, c.Pid = runtime.StateRunning, process.Pid
+	c.State = runtime.StateRunning
+	c.Pid = process.Pid
 	w.setContainer(&c)
 	w.watchExit(ctx)
 	if err := w.recordStart(process.StartedAt); err != nil {

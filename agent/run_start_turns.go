@@ -36,7 +36,8 @@ func (s *startTurns) take(w *worker, user string, now time.Duration) (ok bool, a
 	defer s.mu.Unlock()
 	at := slices.IndexFunc(s.queue, func(t turn) bool { return t.worker == w })
 	if at < 0 {
-		at, s.queue = len(s.queue), append(s.queue, turn{worker: w, user: user})
+		at = len(s.queue)
+		s.queue = append(s.queue, turn{worker: w, user: user})
 	}
 	if s.queue[at].began != 0 {
 		return true, 0

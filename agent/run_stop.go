@@ -21,7 +21,9 @@ import (
 // of the daemon extends the grace period. An error means that the checkpoint, the agent's file on disk, can't be
 // written.
 func (w *worker) terminate(ctx context.Context, in input) error {
-	a, p, grace := w.agent, &w.progress, in.stopGrace()
+	a := w.agent
+	p := &w.progress
+	grace := in.stopGrace()
 	if p.stop.graceStart == 0 {
 		// p.end says how the agent has decided to end the run. Save it first: otherwise, after a crash, the next agent
 		// would let the container run on.
@@ -74,12 +76,15 @@ func (w *worker) explainStop(in input) (reason, message string) {
 	p := &w.progress
 	left := min(in.stopGrace(), w.killAt()-p.stop.graceStart).Round(time.Second)
 	// A container without an assignment belongs to no run, as after the restore of a snapshot: it is "in quarantine".
-	reason, cause := "restored", "quarantined container stopped by an admin"
+	reason = "restored"
+	cause := "quarantined container stopped by an admin"
 	if in.assignment != nil {
-		reason, cause = stopReason(in.assignment), in.assignment.StopMessage
+		reason = stopReason(in.assignment)
+		cause = in.assignment.StopMessage
 	}
 	if p.end != nil {
-		reason, cause = p.end.Reason, p.end.Message
+		reason = p.end.Reason
+		cause = p.end.Message
 	}
 	message = fmt.Sprintf("sent %s, will send SIGKILL in %s", cmp.Or(in.assignment, &model.Assignment{}).Spec.StopSignalName(), words.Duration(left))
 	if cause != "" {
@@ -105,7 +110,8 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	a, p, now := w.agent, &w.progress, w.agent.cfg.Boottime()
-	p.stop.killedAt, p.stop.nextKillAt = cmp.Or(p.stop.killedAt, now), now+killTimeout
+	p.stop.killedAt = cmp.Or(p.stop.killedAt, now)
+	p.stop.nextKillAt = now + killTimeout
 	a.cfg.Crash(crashBeforeKill)
 	a.count(&a.stats.Kills)
 	err := a.cfg.Runtime.Kill(ctx, w.run)
@@ -117,7 +123,9 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 	w.failures = 0
 	a.cfg.Crash(crashAfterKill)
 	c := *w.container
-	c.State, c.Pid, c.Exit = runtime.StateExited, 0, runtime.Exit{At: time.Now()}
+	c.State = runtime.StateExited
+	c.Pid = 0
+	c.Exit = runtime.Exit{At: time.Now()}
 	p.exitedMS = a.cfg.Boottime().Milliseconds()
 	w.setContainer(&c)
 	if in.containerStale {
@@ -146,7 +154,8 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 	if next.end == nil && (in.assignment == nil || in.assignment.Phase.IsTerminal()) {
 		w.logEndByCluster(in)
 	}
-	w.failures, w.progress.release.failedAt = 0, 0
+	w.failures = 0
+	w.progress.release.failedAt = 0
 	w.clearDeadline(ctx)
 	a.removeNotice(w.run)
 	if in.assignment == nil {
@@ -211,7 +220,8 @@ const deleteTimeout = 10 * time.Minute
 // handleDeleteError reports why the container can't be deleted and schedules
 // another try. The devices stay held until then.
 func (w *worker) handleDeleteError(in input, err error) {
-	w.containerStale, w.progress.stop.deleteFailed = true, true
+	w.containerStale = true
+	w.progress.stop.deleteFailed = true
 	err = fmt.Errorf("can't remove the container: %w", err)
 	if w.progress.endSent || in.assignment != nil && in.assignment.Phase.IsTerminal() {
 		w.retryRelease(in, "delete", err, deleteTimeout)
@@ -230,7 +240,8 @@ func (w *worker) reportStuck(in input) {
 	p.stuckReported = true
 	if a := in.assignment; in.owesEndReport() {
 		stuck := *cmp.Or(p.end, newEndReport(a, model.PhaseFailed, reasonUnkillable, text.Message))
-		stuck.LivedMS, stuck.Unused = in.livedMS(), in.progress.lifecycle.Unused
+		stuck.LivedMS = in.livedMS()
+		stuck.Unused = in.progress.lifecycle.Unused
 		w.reportEnd(&stuck)
 	}
 	placement, _ := containerspec.ParseLabels(w.container)

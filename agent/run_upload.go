@@ -71,7 +71,8 @@ func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *c
 	if p.assignment.Spec.Upload == nil {
 		return p.openCode(ctx, image, resources)
 	}
-	markPath, mark := filepath.Join(resources.Disk, runtime.DiskUploadMark), p.assignment.Instance+" "+p.assignment.Spec.Upload.ID
+	markPath := filepath.Join(resources.Disk, runtime.DiskUploadMark)
+	mark := p.assignment.Instance + " " + p.assignment.Spec.Upload.ID
 	if _, _, isTask := model.SplitTaskRef(p.assignment.Instance); isTask {
 		// The id of an array's task changes when the array gets another owner. The mark doesn't need this id, because
 		// the disk never moves to another instance.
@@ -100,7 +101,9 @@ func (p *preparer) addUpload(ctx context.Context, image string, resources *conta
 			return err
 		}
 		p.agent.cfg.Log.Info("can't share uploaded files; unpacking a private copy", "run", p.run, "reason", err)
-		resources.Code, archive.offset, archive.data = "", 0, nil
+		resources.Code = ""
+		archive.offset = 0
+		archive.data = nil
 	}
 	if err := p.openCode(ctx, image, resources); err != nil {
 		return err

@@ -24,7 +24,8 @@ func (a *Agent) Stats() Stats {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	stats := a.stats
-	stats.Runs, stats.Orphans = max(len(a.workers), len(a.containers)), len(a.orphans)
+	stats.Runs = max(len(a.workers), len(a.containers))
+	stats.Orphans = len(a.orphans)
 	return stats
 }
 

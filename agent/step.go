@@ -260,7 +260,8 @@ func (in *input) getsGracePeriod() bool {
 
 // stepGone handles a terminal run without a container.
 func stepGone(in input) action {
-	p, a := &in.progress, in.assignment
+	p := &in.progress
+	a := in.assignment
 	switch {
 	case in.owesEndReport() && in.needsGuardQuery():
 		return stepQueryGuard(in)

@@ -28,7 +28,8 @@ func (w *worker) reportVolumeIncoming(in input) {
 // mountDisk mounts the volume of the run, and creates the volume if it is new. A run without a volume gets a temporary
 // disk, so that no run writes to the disk of the host.
 func (p *preparer) mountDisk(ctx context.Context, image string, resources *containerspec.Resources) *failure {
-	id, disk := containerspec.VolumeID(p.assignment), p.diskSpec()
+	id := containerspec.VolumeID(p.assignment)
+	disk := p.diskSpec()
 	name := "the volume"
 	if id == "" {
 		name = "a temporary volume"
@@ -42,18 +43,21 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 	f := &failure{err: err, reason: hostcheck.ReasonVolumeFailed, message: fmt.Sprintf("can't mount %s on node %s", name, node)}
 	switch {
 	case errors.Is(err, errNoImageUser):
-		f.permanent, f.reason = errors.Is(err, runtime.ErrInvalid), reasonImageInvalid
+		f.permanent = errors.Is(err, runtime.ErrInvalid)
+		f.reason = reasonImageInvalid
 		f.message = "can't use image " + p.assignment.Spec.Image
 	case errors.Is(err, errVolumeLost):
 		f.err = errors.Join(err, p.agent.packs.Delete(id))
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
-		f.permanent, f.reason = true, model.ReasonVolumeLost
+		f.permanent = true
+		f.reason = model.ReasonVolumeLost
 		f.message = fmt.Sprintf("volume on node %s was lost, and won't be replaced with an empty one automatically", node)
 	case errors.Is(err, runtime.ErrNoSpace):
 		f.reason = reasonNoSpace
 		f.message = fmt.Sprintf("not enough disk space on node %s for %s (%s)", node, name, words.Size(disk.SizeMiB))
 	case errors.Is(err, runtime.ErrCorrupt):
-		f.permanent, f.reason = true, reasonVolumeCorrupt
+		f.permanent = true
+		f.reason = reasonVolumeCorrupt
 		f.message = fmt.Sprintf("volume %s on node %s is corrupted and was left as is for an admin to repair", id, node)
 	case errors.Is(err, runtime.ErrInvalid):
 		f.permanent = true
@@ -67,7 +71,8 @@ func (p *preparer) diskSpec() runtime.VolumeSpec {
 }
 
 func (p *preparer) tryMount(ctx context.Context, image string, resources *containerspec.Resources) error {
-	a, volumes := p.assignment, p.agent.cfg.Volumes
+	a := p.assignment
+	volumes := p.agent.cfg.Volumes
 	if containerspec.VolumeID(a) == "" {
 		dir, err := volumes.Mount(ctx, p.diskSpec())
 		resources.Disk = dir

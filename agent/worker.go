@@ -98,10 +98,12 @@ func (w *worker) observe(ctx context.Context) input {
 	a.mu.Lock()
 	assignment := a.view.assignments[w.run]
 	if w.ordersChanged {
-		w.progress.retryAt, w.failures = 0, 0
+		w.progress.retryAt = 0
+		w.failures = 0
 	}
 	w.containerStale = w.containerStale || w.stateContradicted
-	w.ordersChanged, w.stateContradicted = false, false
+	w.ordersChanged = false
+	w.stateContradicted = false
 	if assignment != nil {
 		w.rememberSecrets(assignment)
 	}
@@ -190,7 +192,9 @@ func (w *worker) inspect(ctx context.Context) {
 	default:
 		w.setContainer(&c)
 	}
-	w.containerStale, w.inspectFailures, w.inspectAt = false, 0, 0
+	w.containerStale = false
+	w.inspectFailures = 0
+	w.inspectAt = 0
 }
 
 // setContainer stores the state of the container. Without a container, the progress
@@ -204,7 +208,10 @@ func (w *worker) setContainer(c *runtime.Container) {
 	w.container = c
 	state := runtime.State("")
 	if c == nil {
-		p.devicesReserved, p.exitWatched, p.stop, p.guard.killedBeforeStart = false, false, stopProgress{}, false
+		p.devicesReserved = false
+		p.exitWatched = false
+		p.stop = stopProgress{}
+		p.guard.killedBeforeStart = false
 		p.hasReachedGang = false
 	} else {
 		state = c.State
@@ -247,7 +254,9 @@ func (w *worker) handleExit(end exitResult) {
 	}
 	if w.container != nil {
 		c := *w.container
-		c.State, c.Pid, c.Exit = runtime.StateExited, 0, end.exit
+		c.State = runtime.StateExited
+		c.Pid = 0
+		c.Exit = end.exit
 		w.setContainer(&c)
 	}
 }

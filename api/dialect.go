@@ -56,7 +56,8 @@ func (s *Service) DialectOf(path string) (found *Dialect) {
 	for _, d := range s.Dialects {
 		for _, prefix := range d.Paths {
 			if len(prefix) > longest && matchesPath(path, prefix) {
-				found, longest = d, len(prefix)
+				found = d
+				longest = len(prefix)
 			}
 		}
 	}
@@ -131,7 +132,8 @@ func (d *Dialect) withFieldNames(p Problem) *Problem {
 				p.Detail = strings.Replace(p.Detail, words.Field(field), field, 1)
 			}
 		}
-		p.Detail, p.Fields = d.FieldNames.Replace(p.Detail), fields
+		p.Detail = d.FieldNames.Replace(p.Detail)
+		p.Fields = fields
 	}
 	return &p
 }

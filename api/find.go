@@ -21,7 +21,8 @@ func Find[T comparable](v *View, lookUp func() T) (T, error) {
 	if err != nil {
 		return none, err
 	}
-	v.View, v.verify = verified, nil
+	v.View = verified
+	v.verify = nil
 	return lookUp(), nil
 }
 

@@ -84,9 +84,11 @@ func (l LongList[T]) Page(v *View, in *Paging) (*PageResponse[T], error) {
 		return nil, err
 	}
 	counted, after, _ := strings.Cut(position, " ")
-	answer, hasMore := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}, false
+	answer := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}
+	hasMore := false
 	answer.Total, _ = strconv.Atoi(counted)
-	counting, last := l.Total == nil && in.Cursor == "", ""
+	counting := l.Total == nil && in.Cursor == ""
+	last := ""
 	for row := range Filter(l.From(after), func(row *T) bool { return l.Key(row) != after }) {
 		if counting {
 			answer.Total++

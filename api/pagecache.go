@@ -49,7 +49,9 @@ func (p *pageCache) put(index uint64, id pageKey, answer any, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.index != index || p.size+size > pageCacheBytes {
-		p.index, p.pages, p.size = index, map[pageKey]any{}, 0
+		p.index = index
+		p.pages = map[pageKey]any{}
+		p.size = 0
 	}
 	p.pages[id] = answer
 	p.size += size

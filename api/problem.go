@@ -84,7 +84,9 @@ func ProblemOf(err error) *Problem {
 		status = final.Status
 	}
 	p := NewProblem(status, e.Code, e.Message, e.Fields)
-	p.Cause, p.Advice, p.Command = e.Cause, e.Advice, e.Command
+	p.Cause = e.Cause
+	p.Advice = e.Advice
+	p.Command = e.Command
 	return p
 }
 
@@ -119,8 +121,10 @@ type errorBody interface {
 
 // errorBodyOf returns an error in the format of the request's API.
 func errorBodyOf(ctx context.Context, err error) errorBody {
-	p, req := ProblemOf(err), RequestOf(ctx)
-	p.RequestID, p.Instance = req.ID, req.Path
+	p := ProblemOf(err)
+	req := RequestOf(ctx)
+	p.RequestID = req.ID
+	p.Instance = req.Path
 	if ref := addressedWorkspace(ctx); ref != "" {
 		p.Instance = WorkspacePrefix + url.PathEscape(ref) + req.Path
 	}

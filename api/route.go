@@ -28,7 +28,10 @@ func newRouter(title string, configure func(*huma.Config)) *Router {
 	c := huma.DefaultConfig(title, "") // Serve sets the version
 	// Responses have no $schema field, there is no documentation page that loads scripts from
 	// other hosts, and serveOpenAPI serves the document.
-	c.CreateHooks, c.SchemasPath, c.DocsPath, c.OpenAPIPath = nil, "", "", ""
+	c.CreateHooks = nil
+	c.SchemasPath = ""
+	c.DocsPath = ""
+	c.OpenAPIPath = ""
 	c.FieldsOptionalByDefault = true
 	c.Formats = formats
 	c.Transformers = []huma.Transformer{transformError}
@@ -116,7 +119,8 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 	}
 	if path, ok := strings.CutSuffix(op.Path, "/"); ok {
 		withoutSlash := r.newOperation(pattern, id, summary, options)
-		withoutSlash.Path, withoutSlash.Hidden = path, true
+		withoutSlash.Path = path
+		withoutSlash.Hidden = true
 		huma.Register(r.API, withoutSlash, withView(handle))
 		op.Path += "{$}"
 	}

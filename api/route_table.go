@@ -26,7 +26,8 @@ type handlerList struct {
 
 // HandleFunc implements humago.Mux.
 func (l *handlerList) HandleFunc(pattern string, handle func(http.ResponseWriter, *http.Request)) {
-	l.patterns, l.funcs = append(l.patterns, pattern), append(l.funcs, handle)
+	l.patterns = append(l.patterns, pattern)
+	l.funcs = append(l.funcs, handle)
 }
 
 // serviceKey is the context key for the Service that received a request.

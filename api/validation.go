@@ -44,7 +44,8 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 	var unknown Unknown
 	for _, e := range m.Errors {
 		// The state's own errors use the same paths, such as "resources.gpu_count".
-		field, rule := strings.TrimPrefix(e.Location, "body."), ruleText(e)
+		field := strings.TrimPrefix(e.Location, "body.")
+		rule := ruleText(e)
 		if named, _ := splitTypeError(e.Message); named != "" {
 			field = named
 		}
@@ -52,7 +53,8 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 		sentences = append(sentences, field+": "+rule)
 		switch {
 		case isUnknownValue(e):
-			unknown.Fields, unknown.Values = append(unknown.Fields, field), append(unknown.Values, field)
+			unknown.Fields = append(unknown.Fields, field)
+			unknown.Values = append(unknown.Values, field)
 		case e.Message == validation.MsgUnexpectedProperty || e.Message == "unknown query parameter":
 			unknown.Fields = append(unknown.Fields, field)
 		}
@@ -78,7 +80,8 @@ func parseRangeError(e *huma.ErrorDetail) (sign rune, bound, value int64, ok boo
 	var limit float64
 	number, isNumber := e.Value.(float64)
 	_, err := fmt.Sscanf(e.Message, "expected number %c= %g", &sign, &limit)
-	bound, value = int64(limit), int64(number)
+	bound = int64(limit)
+	value = int64(number)
 	return sign, bound, value, err == nil && isNumber && float64(bound) == limit && float64(value) == number
 }
 

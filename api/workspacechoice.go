@@ -103,7 +103,8 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 			Advise("To list workspaces: `berth workspace ls`")
 	}
 	var slugs []string
-	choices, problem := v.implicitWorkspaces(), "you belong to multiple workspaces"
+	choices := v.implicitWorkspaces()
+	problem := "you belong to multiple workspaces"
 	if len(choices) == 0 {
 		choices = slices.DeleteFunc(slices.Collect(v.VisibleWorkspaces()), (*model.Workspace).IsArchived)
 		problem = "you haven't chosen any of the workspaces you were added to"

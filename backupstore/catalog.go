@@ -33,7 +33,8 @@ func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 		c := StoredBackup{Volume: elements[0], Ref: Ref{elements[2], strings.TrimPrefix(elements[3], headPrefix)}}
 		h, err := OpenVolume(store, keys, c.Volume).readHead(ctx, c.Ref)
 		if err == nil {
-			c.Description, c.DataMiB = h.Description, h.DataMiB
+			c.Description = h.Description
+			c.DataMiB = h.DataMiB
 		}
 		return c, err
 	})

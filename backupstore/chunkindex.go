@@ -15,7 +15,8 @@ func (c *copyNumbers) numberOf(id string) int32 {
 			c.numbers = map[string]int32{}
 		}
 		id, number = strings.Clone(id), int32(len(c.ids)) // id may be a piece of a long text
-		c.ids, c.numbers[id] = append(c.ids, id), number
+		c.ids = append(c.ids, id)
+		c.numbers[id] = number
 	}
 	return number
 }

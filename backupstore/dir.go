@@ -106,7 +106,8 @@ func (d *Dir) checkSpace(needed int64) error {
 	if err := d.statfs(d.root, &disk); err != nil {
 		return err
 	}
-	free, reserve := int64(disk.Bavail)*disk.Bsize, min(maxReserveBytes, int64(disk.Blocks)*disk.Bsize/5)
+	free := int64(disk.Bavail) * disk.Bsize
+	reserve := min(maxReserveBytes, int64(disk.Blocks)*disk.Bsize/5)
 	if free-needed < reserve {
 		return model.Errorf(model.CodeConflict, "backup disk is full: %s has %s free, and %s is reserved for the node",
 			d.root, words.Bytes(free), words.Bytes(reserve))

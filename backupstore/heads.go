@@ -49,7 +49,8 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 
 // Read returns the record that the writer has put into the head, and sets the fields of b that only the store knows.
 func (h Head) Read(ctx context.Context, store model.ObjectStore, keys Keys, b *model.Backup) (record []byte, err error) {
-	b.Head, b.StoredMiB = h.Name, h.Bytes>>20
+	b.Head = h.Name
+	b.StoredMiB = h.Bytes >> 20
 	if h.volume == "" {
 		stream, err := OpenOutputs(store, keys).Open(ctx, h.ID, h.Name)
 		b.HasMetrics = stream.Metrics != nil

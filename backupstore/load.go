@@ -108,7 +108,8 @@ func (v *Volume) Check(ctx context.Context, ref Ref) error {
 	if err := v.listChunks(ctx, maxChunksOfVolume(h.SizeMiB), index.noteListed); err != nil {
 		return err
 	}
-	wanted, left := checkedChunks, len(index.places)
+	wanted := checkedChunks
+	left := len(index.places)
 	for id := range index.places {
 		// A chunk that the listing lacks is read too, so that a faulty listing doesn't condemn a good backup.
 		if rand.IntN(left) < wanted || !index.exists(id) {

@@ -76,7 +76,8 @@ func Probe(ctx context.Context, store model.ObjectStore) error {
 	if err := store.Put(ctx, name, []byte(name)); err != nil {
 		return err
 	}
-	readErr, deleteErr := readProbe(ctx, store, name), store.Delete(ctx, name)
+	readErr := readProbe(ctx, store, name)
+	deleteErr := store.Delete(ctx, name)
 	if readErr != nil {
 		return readErr
 	}

@@ -81,7 +81,8 @@ func (s *Snapshots) Has(ctx context.Context, folder string) (bool, error) {
 
 // pruneSeries deletes old and incomplete snapshots. It ignores those after newest, which a later leader writes.
 func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) error {
-	heads, parts := map[string][]string{}, map[string][]string{}
+	heads := map[string][]string{}
+	parts := map[string][]string{}
 	err := s.list(ctx, series, maxListObjects, func(snapshot, name string, _ int64) error {
 		switch object := s.prefix + path.Join(series, snapshot, name); {
 		case snapshot > newest:
@@ -95,12 +96,16 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 	if err != nil {
 		return err
 	}
-	complete, hasHour, hasDay := slices.Sorted(maps.Keys(heads)), map[string]bool{}, map[string]bool{}
+	complete := slices.Sorted(maps.Keys(heads))
+	hasHour := map[string]bool{}
+	hasDay := map[string]bool{}
 	for i, snapshot := range slices.Backward(complete) {
 		_, taken, _ := strings.Cut(snapshot, "-")
-		day, hour := fmt.Sprintf("%.8s", taken), fmt.Sprintf("%.11s", taken)
+		day := fmt.Sprintf("%.8s", taken)
+		hour := fmt.Sprintf("%.11s", taken)
 		if i >= len(complete)-recentSnapshots || !hasHour[hour] && len(hasHour) < snapshotHours || !hasDay[day] && len(hasDay) < snapshotDays {
-			hasHour[hour], hasDay[day] = true, true
+			hasHour[hour] = true
+			hasDay[day] = true
 			delete(heads, snapshot)
 			delete(parts, snapshot)
 		}

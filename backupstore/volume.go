@@ -76,7 +76,8 @@ func parseEntry(line string) (e entry, ok bool) {
 	index, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 	sum, storedBy, _ := strings.Cut(rest, " ")
 	number, err := strconv.ParseInt(index, 10, 64)
-	e.index, e.storedBy = number, storedBy
+	e.index = number
+	e.storedBy = storedBy
 	ok = err == nil && decodeHex(e.sum[:], sum)
 	return e, ok
 }

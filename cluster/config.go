@@ -106,7 +106,8 @@ func (cfg Config) withDefaults() Config {
 	if cfg.OnHeartbeat == nil {
 		cfg.OnHeartbeat = func(model.Heartbeat) {}
 	}
-	t, multiplier := &cfg.Timers, time.Duration(max(cfg.RaftMultiplier, 1))
+	t := &cfg.Timers
+	multiplier := time.Duration(max(cfg.RaftMultiplier, 1))
 	t.Heartbeat = cmp.Or(t.Heartbeat, 200*time.Millisecond*multiplier)
 	t.Election = cmp.Or(t.Election, 200*time.Millisecond*multiplier)
 	t.Lease = cmp.Or(t.Lease, 150*time.Millisecond*multiplier)

@@ -60,7 +60,8 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 		for i, res := range results {
 			out[positions[i]] = res
 		}
-		commands, positions = commands[len(results):], positions[len(results):]
+		commands = commands[len(results):]
+		positions = positions[len(results):]
 		if err != nil {
 			for _, i := range positions {
 				out[i] = err

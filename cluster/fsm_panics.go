@@ -36,7 +36,8 @@ func (p *PanicLog) Record(what string, value any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Since(p.loggedAt[what]) >= panicInterval {
-		p.latest, p.loggedAt[what] = what, time.Now()
+		p.latest = what
+		p.loggedAt[what] = time.Now()
 		p.log.Error("recovered from panic", "in", what, "error", fmt.Sprint("panic: ", value),
 			"stack", string(debug.Stack()))
 	}

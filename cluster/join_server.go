@@ -61,7 +61,8 @@ func (c *Cluster) joinHandler() http.Handler {
 // handleJoin makes a host a member of the cluster. A host without a valid token causes no entry
 // in the log.
 func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
-	now, view := c.cfg.Now(), c.View()
+	now := c.cfg.Now()
+	view := c.View()
 	certificate, from := link.JoiningHost(ctx)
 	if view.Cluster() == nil {
 		return joinAnswer{}, model.Errorf(model.CodeUnavailable, "server is still starting").Advise("Try again in a moment")

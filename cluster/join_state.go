@@ -143,7 +143,8 @@ func (s *savedJoinState) withAdvice(err error) error {
 // checkUsable returns an error for a server with a diverged state, and for a server that has JoinState.InQuorum set
 // and has lost its log.
 func (s *savedJoinState) checkUsable() error {
-	m, raftDir := s.get(), filepath.Join(s.dir, raftFolder)
+	m := s.get()
+	raftDir := filepath.Join(s.dir, raftFolder)
 	if m.Diverged != "" {
 		return raftstore.Untrusted(fmt.Errorf("this server's Raft log is no longer usable: %s", m.Diverged))
 	}

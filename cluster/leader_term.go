@@ -110,8 +110,10 @@ func (t *termRunner) setLeading(isLeader bool) {
 		return
 	}
 	ctx, cancel := context.WithCancel(t.ctx)
-	before, done := t.last, make(chan struct{})
-	t.cancel, t.last = cancel, done
+	before := t.last
+	done := make(chan struct{})
+	t.cancel = cancel
+	t.last = done
 	go func() {
 		defer close(done)
 		defer cancel()

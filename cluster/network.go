@@ -78,7 +78,8 @@ func (n *network) openPort() error {
 	if err != nil {
 		return errors.Join(err, port.Close())
 	}
-	n.port, n.address = port, address
+	n.port = port
+	n.address = address
 	n.tasks.Go(func() {
 		if err := port.Run(n.ctx, n.joinHandler, func(s *link.Session) { n.mesh.serve(n.ctx, s) }); err != nil && n.ctx.Err() == nil {
 			n.fatal.Set(fmt.Errorf("cluster port %s failed: %w", address, err))

@@ -41,7 +41,8 @@ func (m *mesh) renewIdentity(ctx context.Context, identity *atomic.Pointer[trust
 // renewIdentity loads the server's certificate, and issues a new certificate after half of its
 // validity. A server has the authority's key and needs no help for that.
 func (n *network) renewIdentity(context.Context) error {
-	path, now := filepath.Join(n.cfg.Dir, identityFile), n.cfg.Now()
+	path := filepath.Join(n.cfg.Dir, identityFile)
+	now := n.cfg.Now()
 	self := trust.Peer{Node: n.cfg.NodeID, Role: trust.Server}
 	old, err := trust.LoadIdentity(path)
 	switch {

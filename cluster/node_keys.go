@@ -13,7 +13,8 @@ import (
 // openKeys reads secret.key. Only a server without other servers creates the file.
 func (c *Cluster) openKeys() (err error) {
 	const advice = "To fetch the file from another server: `berthd rejoin`"
-	path, m := filepath.Join(c.cfg.Dir, keysFile), c.joinState.get()
+	path := filepath.Join(c.cfg.Dir, keysFile)
+	m := c.joinState.get()
 	if m.IsAlone() {
 		c.Keyring, err = keyring.Open(path)
 		return err

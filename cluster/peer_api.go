@@ -83,7 +83,8 @@ type peerSession interface {
 // has expired may only ask for the next certificate. Workers may use the API for agents and may forward API requests of
 // users. Servers may also use the paths of handleServers.
 func (c *Cluster) peerHandler(s peerSession) http.Handler {
-	mux, peer := http.NewServeMux(), s.Peer()
+	mux := http.NewServeMux()
+	peer := s.Peer()
 	mux.Handle(pathCertificate, http.MaxBytesHandler(link.Handle(func(context.Context, struct{}) (certificateAnswer, error) {
 		return c.issueCertificate(peer.Node, s.PublicKey())
 	}), nodeapi.MaxQuestionBytes))

@@ -11,7 +11,8 @@ import (
 // accepts every server with a valid certificate: its own list of members may be old, and it needs the other servers to
 // catch up.
 func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
-	node, ready := c.View().Node(p.Node), c.isReady()
+	node := c.View().Node(p.Node)
+	ready := c.isReady()
 	switch {
 	case node != nil && node.Role == p.Role && (node.Key == keyHash || p.Role == trust.Server):
 		return nil // servers issue their own certificates, for any key

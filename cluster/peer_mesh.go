@@ -181,12 +181,14 @@ func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 // maintainSession keeps a session to one server until ctx ends. It logs repeated errors only
 // once.
 func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
-	pause, logged := minDialPause, ""
+	pause := minDialPause
+	logged := ""
 	for ctx.Err() == nil {
 		address := m.addresses.get(node, listed)
 		s, err := m.dial(ctx, node, address)
 		if err == nil {
-			pause, logged = minDialPause, ""
+			pause = minDialPause
+			logged = ""
 			release := m.addresses.use(node, s.RemoteAddr().String())
 			// serve has its own goroutine, so that it can't delay the next dial: it waits for all its requests, and a
 			// request can outlive the session, for example when a disk hangs.

@@ -23,7 +23,8 @@ type Probe struct {
 
 // String returns the address with the result.
 func (p Probe) String() string {
-	where, result := p.Address, "server "+p.Node
+	where := p.Address
+	result := "server " + p.Node
 	if p.Name != "" {
 		where = p.Name + " = " + p.Address
 	}

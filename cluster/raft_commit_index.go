@@ -57,12 +57,14 @@ func (c *Cluster) announceCommitsTo(node string) {
 // and keeps Raft's rules: this server leads in the term of the message, and a follower with a
 // different log refuses the message.
 func (c *Cluster) sendCommitIndex(ctx context.Context, node string) {
-	term, index := c.raft.CurrentTerm(), c.raft.CommitIndex()
+	term := c.raft.CurrentTerm()
+	index := c.raft.CommitIndex()
 	var entry raft.Log
 	if c.raft.State() != raft.Leader || c.stores.GetLog(index, &entry) != nil {
 		return
 	}
-	to, self := latestServers(configurationOf(c.raft))[node], c.transport.EncodePeer(c.raftID, c.transport.LocalAddr())
+	to := latestServers(configurationOf(c.raft))[node]
+	self := c.transport.EncodePeer(c.raftID, c.transport.LocalAddr())
 	for c.raft.State() == raft.Leader && c.raft.CurrentTerm() == term {
 		var answer raft.AppendEntriesResponse
 		err := c.transport.AppendEntries(to.ID, to.Address, &raft.AppendEntriesRequest{

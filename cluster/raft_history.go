@@ -44,7 +44,8 @@ func readRaftHistory(stores *raftstore.Store, restore func(io.Reader) error, app
 		case raft.LogConfiguration:
 			h.configuration = raft.DecodeConfiguration(entry.Data)
 		}
-		h.index, h.term = entry.Index, entry.Term
+		h.index = entry.Index
+		h.term = entry.Term
 	}
 	return h, err
 }

@@ -31,7 +31,8 @@ type Draft struct {
 
 // OpenDraft starts a Draft for the node with a data directory, where berthd must not run. The caller calls Discard.
 func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logger) (_ *Draft, err error) {
-	d, dir := &Draft{dataDir: dataDir, stop: func() error { return nil }}, filepath.Join(dataDir, draftFolder)
+	d := &Draft{dataDir: dataDir, stop: func() error { return nil }}
+	dir := filepath.Join(dataDir, draftFolder)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, d.Discard())

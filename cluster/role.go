@@ -45,7 +45,8 @@ func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
 		servers := w.serversToAsk()
 		pause = min(2*pause, maxRolePause)
 		if len(servers) == 0 {
-			pause, logged = minRolePause, ""
+			pause = minRolePause
+			logged = ""
 		}
 		for _, address := range servers {
 			files, err := w.ask(ctx, address)
@@ -74,7 +75,8 @@ func (w *roleWatcher) serversToAsk() (addresses []string) {
 
 // ask asks a server for the role of this host, and returns the files for that role; nil: the role is unchanged.
 func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error) {
-	own, old := w.mesh.link.Identity(), w.joinState.get()
+	own := w.mesh.link.Identity()
+	old := w.joinState.get()
 	request := roleRequest{joinRequest: joinRequest{Version: state.Version, Now: time.Now()}}
 	var err error
 	if request.Address, err = w.serverAddress(); err != nil {

@@ -135,7 +135,8 @@ func (a *autopilotLoop) servers() []autopilot.Server {
 // health.
 func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 	configuration := configurationOf(a.c.raft)
-	all, configured := map[raft.ServerID]*autopilot.Server{}, latestServers(configuration)
+	all := map[raft.ServerID]*autopilot.Server{}
+	configured := latestServers(configuration)
 	for n := range a.c.View().Nodes() {
 		if n.Role == trust.Server {
 			id := a.raftID(n.ID, configured)
@@ -190,7 +191,8 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 }
 
 func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
-	id, address := raft.ServerID(next.ID), raft.ServerAddress(next.Address)
+	id := raft.ServerID(next.ID)
+	address := raft.ServerAddress(next.Address)
 	switch next.Kind {
 	case autopilot.Remove:
 		return a.c.raft.RemoveServer(id, 0, serverTimeout)
@@ -207,7 +209,8 @@ func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 // raiseVersion raises the cluster version (the version of the state's format) as soon as all nodes support a newer one.
 // It also checks the servers' answers to pollServer, which are more recent than the versions in the state.
 func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server) error {
-	view, supported := a.c.View(), a.supportedVersion(all)
+	view := a.c.View()
+	supported := a.supportedVersion(all)
 	if view.Cluster() == nil || supported <= view.Cluster().Version || view.VersionObstacles(supported) != "" {
 		return nil
 	}

@@ -46,13 +46,16 @@ func (h *serverHealth) update(r serverReport, lastIndex, term uint64, now time.T
 	} else if h.healthySince.IsZero() || now.Sub(h.lastContact) > maxSilence || r.RaftID != h.report.RaftID {
 		h.healthySince = now
 	}
-	h.report, h.lastContact, h.divergedAt = r, now, 0
+	h.report = r
+	h.lastContact = now
+	h.divergedAt = 0
 }
 
 // describe sets the fields of s that depend on the server's health. HealthyFor is at least 1 ns for a healthy
 // server, because 0 means that the server isn't healthy.
 func (h *serverHealth) describe(s *autopilot.Server, lastIndex uint64, now time.Time) {
-	s.DivergedAt, s.ClockOffset = h.divergedAt, h.clockOffset
+	s.DivergedAt = h.divergedAt
+	s.ClockOffset = h.clockOffset
 	if silence := now.Sub(h.lastContact); silence > maxSilence {
 		s.SilentFor = silence
 		return

@@ -29,7 +29,8 @@ func (c *Cluster) otherServers() map[string]string {
 // listServers returns otherServers, and also saves the addresses in cluster.json: Rejoin can't read them from a damaged
 // log, and a server without a leader can't read them from the state.
 func (c *Cluster) listServers() map[string]string {
-	all, ready := c.otherServers(), c.isReady()
+	all := c.otherServers()
+	ready := c.isReady()
 	cluster := c.View().Cluster()
 	if err := c.joinState.update(func(m *JoinState) {
 		if len(all) > 0 {
@@ -84,9 +85,11 @@ func (c *Cluster) knownServers() []nodeapi.ServerAddress {
 
 // clusterInfoOf returns what a worker learns with each heartbeat.
 func (c *Cluster) clusterInfoOf(node string) nodeapi.ClusterInfo {
-	m, view := nodeapi.ClusterInfo{Servers: c.knownServers()}, c.View()
+	m := nodeapi.ClusterInfo{Servers: c.knownServers()}
+	view := c.View()
 	if n := view.Node(node); n != nil && view.Cluster() != nil {
-		m.ServerAddresses, m.Role = view.Cluster().ServerAddresses, cmp.Or(n.NextRole, n.Role)
+		m.ServerAddresses = view.Cluster().ServerAddresses
+		m.Role = cmp.Or(n.NextRole, n.Role)
 	}
 	return m
 }

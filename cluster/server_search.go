@@ -42,7 +42,8 @@ type serverSearch struct {
 // serversToDial returns the listed servers. Without contact to a leader, the list may be out of date, so the result
 // then also has all other servers that a search has found.
 func (s *serverSearch) serversToDial() map[string]string {
-	all, lacksLeader := s.listed(), s.lacksLeader()
+	all := s.listed()
+	lacksLeader := s.lacksLeader()
 	for node, address := range s.mesh.addresses.copyFound() {
 		switch _, listed := all[node]; {
 		case listed:
@@ -80,7 +81,9 @@ func (s *serverSearch) isNeeded() bool {
 
 // searchOnce asks at all known addresses which server is there, and reports whether a server has a new address.
 func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
-	own, book, listed := s.mesh.link.Identity(), &s.mesh.addresses, s.listed()
+	own := s.mesh.link.Identity()
+	book := &s.mesh.addresses
+	listed := s.listed()
 	m := s.joinState.get()
 	addresses := slices.Concat(m.knownAddresses(s.joinState.dir), slices.Collect(maps.Values(listed)), s.askServers(ctx))
 	probes := probeAll(ctx, own, addresses, slices.Collect(maps.Values(book.copyInUse())))

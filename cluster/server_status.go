@@ -50,9 +50,13 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		if h == nil {
 			return out
 		}
-		r, out.ClockOffsetMS = h.report, h.clockOffset.Milliseconds()
+		r = h.report
+		out.ClockOffsetMS = h.clockOffset.Milliseconds()
 	}
-	out.Version, out.Term, out.Index, out.CertificateExpiresAt = r.Version, r.Term, r.LastIndex, r.Certificate
+	out.Version = r.Version
+	out.Term = r.Term
+	out.Index = r.LastIndex
+	out.CertificateExpiresAt = r.Certificate
 	switch offset := time.Duration(out.ClockOffsetMS) * time.Millisecond; {
 	case s.DivergedAt > 0:
 		out.Message = fmt.Sprintf("stopped: state diverged from the majority at index %d. On that node, run: berthd rejoin", s.DivergedAt)

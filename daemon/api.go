@@ -18,19 +18,27 @@ func NewAPI(c api.Config) (*server.API, error) {
 	planner := scheduler.NewPlanner() // the leader has another planner, so that requests don't delay placements
 	c.Log, c.Dialects, c.UI = ComponentLog(c.Log, "api"), dialects.All(), web.Handler()
 	c.Explain, c.DryRun = explainRun, newDryRun(planner)
-	c.DescribeWait, c.Forecaster, c.CanMove = planner.DescribeWait, planner, planner.CanMove
+	c.DescribeWait = planner.DescribeWait
+	c.Forecaster = planner
+	c.CanMove = planner.CanMove
 	return server.New(c)
 }
 
 func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (err error) {
-	c.NodeID, c.Version, c.Log = d.config.NodeID, d.config.Version, d.config.Log
+	c.NodeID = d.config.NodeID
+	c.Version = d.config.Version
+	c.Log = d.config.Log
 	c.Metrics, c.Observe = d.Metrics.Handler(), d.Metrics.Observe
 	c.ObserveServiceRequest = d.Metrics.ObserveServiceRequest
-	c.LocalView, c.LocalLogs = d.localView, d.Agent.LocalLogs
+	c.LocalView = d.localView
+	c.LocalLogs = d.Agent.LocalLogs
 	if d.Server == nil {
-		c.WorkerStatus, c.ServerTransport = d.workerOverview, d.worker.APITransport
+		c.WorkerStatus = d.workerOverview
+		c.ServerTransport = d.worker.APITransport
 	} else {
-		c.Cluster, c.GPUHistory, c.Sender = apiCluster{d.Server, addAddresses}, d.gpuHistory, d.sender
+		c.Cluster = apiCluster{d.Server, addAddresses}
+		c.GPUHistory = d.gpuHistory
+		c.Sender = d.sender
 	}
 	d.API, err = NewAPI(c)
 	if err == nil && d.Server != nil {

@@ -126,7 +126,10 @@ func (d *Daemon) Attach(h Host) error {
 }
 
 func (d *Daemon) openAgent(c agent.Config) (err error) {
-	c.Node, c.BootID, c.Dir, c.Boottime = d.config.NodeID, c.Facts.BootID, d.config.Dir, d.config.Boottime
+	c.Node = d.config.NodeID
+	c.BootID = c.Facts.BootID
+	c.Dir = d.config.Dir
+	c.Boottime = d.config.Boottime
 	c.Cluster, c.IsOnlyHost, c.Warnings, c.Log = replayGate{d.agentClient, d}, d.isOnlyHost, d.warnings, d.logOf("agent")
 	c.ServeAPI = func(ctx context.Context, run, owner string, l net.Listener) error {
 		return d.API.ServeInside(ctx, run, owner, l)

@@ -11,9 +11,17 @@ import (
 // newMetrics adds the components as sources. The agent doesn't exist yet, because it needs the metrics, so it is read
 // through functions.
 func (d *Daemon) newMetrics(c metrics.Config, gpus gpu.Driver) *metrics.Metrics {
-	c.Version, c.Node, c.Host, c.GPU = d.config.Version, d.config.NodeID, d.config.Name, gpus
-	c.View, c.Ready, c.Raft, c.Warnings = d.view, d.Ready, d.raftMetrics, d.warnings
-	c.History, c.Snapshots, c.Deliveries = d.historyMetrics, d.snapshotMetrics, d.deliveryMetrics
+	c.Version = d.config.Version
+	c.Node = d.config.NodeID
+	c.Host = d.config.Name
+	c.GPU = gpus
+	c.View = d.view
+	c.Ready = d.Ready
+	c.Raft = d.raftMetrics
+	c.Warnings = d.warnings
+	c.History = d.historyMetrics
+	c.Snapshots = d.snapshotMetrics
+	c.Deliveries = d.deliveryMetrics
 	c.Agent = func() metrics.Agent { return metrics.Agent(d.Agent.Stats()) }
 	c.RunSamples = func() []model.RunSample {
 		samples, _ := d.Agent.RunSamples(context.Background()) // from the agent's memory, which can't fail

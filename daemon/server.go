@@ -31,7 +31,8 @@ type ServerSettings struct {
 // NewLeader returns the component that works while this server is the leader, with the built-in templates and the
 // settings of a new cluster.
 func NewLeader(clusterName string, c leader.Config) *leader.Leader {
-	c.Templates, c.NewCluster = packaging.Templates(), state.InitCluster{Name: clusterName, AutoAccept: model.AutoAcceptNever}
+	c.Templates = packaging.Templates()
+	c.NewCluster = state.InitCluster{Name: clusterName, AutoAccept: model.AutoAcceptNever}
 	return leader.New(c)
 }
 
@@ -66,12 +67,17 @@ func (d *Daemon) openServer() error {
 
 func (d *Daemon) clusterConfig() cluster.Config {
 	c := d.config.Cluster
-	c.Dir, c.NodeID, c.Name, c.Version, c.Now = d.config.Dir, d.config.NodeID, d.config.Name, d.config.Version, d.config.Now
+	c.Dir = d.config.Dir
+	c.NodeID = d.config.NodeID
+	c.Name = d.config.Name
+	c.Version = d.config.Version
+	c.Now = d.config.Now
 	c.Store = cmp.Or(c.Store, state.New())
 	c.Log = d.logOf("cluster")
 	c.GPUHistory = d.gpuHistory.Export
 	c.OnEvents = d.logEvents
-	c.Prepare, c.OnHeartbeat = d.leader.Prepare, d.leader.RecordHeartbeat
+	c.Prepare = d.leader.Prepare
+	c.OnHeartbeat = d.leader.RecordHeartbeat
 	c.RunLeader = d.runLeader
 	return c
 }

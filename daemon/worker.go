@@ -21,14 +21,17 @@ func (d *Daemon) openWorker() (err error) {
 	close(ready)
 	d.Ready = ready           // a worker has no log to replay
 	d.view = state.New().View // stays empty
-	d.node, d.agentClient = d.worker, d.worker
+	d.node = d.worker
+	d.agentClient = d.worker
 	d.snapshots = &snapshots.Schedule{} // a worker has no state to save
 	return nil
 }
 
 // workerOverview is the answer of a worker's control socket to `berth status`.
 func (d *Daemon) workerOverview() model.Overview {
-	stats, connected, err := d.Agent.Stats(), d.worker.ConnectedServers(), d.worker.ConnectionError()
+	stats := d.Agent.Stats()
+	connected := d.worker.ConnectedServers()
+	err := d.worker.ConnectionError()
 	o := model.Overview{Server: d.config.NodeID, Version: d.config.Version,
 		Role: trust.Worker, Runs: map[string]int{"here": stats.Runs}, Warnings: []model.StatusWarning{}}
 	if len(connected) == 0 {
@@ -48,7 +51,8 @@ func (d *Daemon) workerOverview() model.Overview {
 			Code: model.WarningGangNetwork, Kind: "node", ID: d.config.NodeID, Text: problem})
 	}
 	for _, w := range d.warnings() {
-		w.Kind, w.ID = "node", d.config.NodeID
+		w.Kind = "node"
+		w.ID = d.config.NodeID
 		o.Warnings = append(o.Warnings, w)
 	}
 	o.Warnings = health.Arrange(o.Warnings)

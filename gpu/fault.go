@@ -35,7 +35,8 @@ const NodePlaceholder = "NODE"
 // WithClearCommand appends the command "berth admin device clear" to the message. An operator needs the command after a
 // repair that berth hasn't made and can't detect.
 func (f Fault) WithClearCommand(uuid string) Fault {
-	f.Text, f.CanClear = f.Advise("If you fixed it another way: `berth admin device clear %s`", uuid), true
+	f.Text = f.Advise("If you fixed it another way: `berth admin device clear %s`", uuid)
+	f.CanClear = true
 	return f
 }
 

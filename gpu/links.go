@@ -31,7 +31,8 @@ func PCIeLinks() []PCIeLink {
 // Score returns how well two devices are connected (docs/internals/rules/devices.md): 100 per NVLink, plus 10
 // (different CPUs) to 60 (same board) for PCIe. An unknown PCIe link and the zero Link get the lowest score.
 func (l Link) Score() int {
-	links, steps := PCIeLinks(), 1
+	links := PCIeLinks()
+	steps := 1
 	if at := slices.Index(links, l.PCIe); at >= 0 {
 		steps = len(links) - at
 	}

@@ -12,14 +12,16 @@ var computeSlices = regexp.MustCompile(`MIG-?(?:\d+C\.)?([1-7])G`)
 func Sevenths(request string) (smallest, largest int64) {
 	smallest = SeventhsPerCard
 	for name := range Alternatives(request) {
-		low, high := int64(SeventhsPerCard), int64(SeventhsPerCard)
+		low := int64(SeventhsPerCard)
+		high := int64(SeventhsPerCard)
 		if found := computeSlices.FindStringSubmatch(name); found != nil {
 			low = int64(found[1][0] - '0')
 			high = low
 		} else if NamesMIG(name) {
 			low = 1
 		}
-		smallest, largest = min(smallest, low), max(largest, high)
+		smallest = min(smallest, low)
+		largest = max(largest, high)
 	}
 	return smallest, max(smallest, largest)
 }

@@ -39,7 +39,8 @@ func indexText(d *Device, gpuIndexes map[string]int) string {
 // FindOnHost returns the device of a host with an index ("3", "3:0") or a PCI address; nil: there is none, or there are
 // several. A missing device keeps its last index and address, so a device that the driver lists takes precedence.
 func FindOnHost(place string, onHost []*Device) *Device {
-	address, indexes := canonicalPCIAddress(place), gpuIndexes(onHost)
+	address := canonicalPCIAddress(place)
+	indexes := gpuIndexes(onHost)
 	var listed, missing []*Device
 	for _, d := range onHost {
 		hasAddress := address != "" && d.Parent == "" && canonicalPCIAddress(d.PCIBusID) == address

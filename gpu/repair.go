@@ -171,7 +171,8 @@ func (d *Device) NeedsReboot() bool { return d.Missing || d.Repair == RepairRebo
 func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 	o := *d.RepairOrder
 	if result.Failure == "" && o.Step == RepairTesting && (d.Missing || d.Health != Healthy && !d.IsBeingTested()) {
-		result.Failure, result.MayNeedReboot = "GPU is still faulty: "+cmp.Or(d.Brief(), "not listed by the driver"), true
+		result.Failure = "GPU is still faulty: " + cmp.Or(d.Brief(), "not listed by the driver")
+		result.MayNeedReboot = true
 	}
 	switch {
 	case result.Failure == "" && o.Step == RepairResetting:
@@ -183,7 +184,9 @@ func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 		}
 	case result.Failure == "": // only a new boot ends the step rebooting
 	case result.MayNeedReboot && o.MayReboot && !o.DrainsHost && !o.HasRebooted:
-		o.Step, o.DrainsHost, o.ResetFailure = RepairDraining, true, result.Failure
+		o.Step = RepairDraining
+		o.DrainsHost = true
+		o.ResetFailure = result.Failure
 	default:
 		// The names come from the node, and nextAction puts them into a shell command. So all must be valid names.
 		if !slices.ContainsFunc(result.NeededServices, func(name string) bool { return !IsServiceName(name) }) {
@@ -221,10 +224,12 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 		drain := Drain{By: o.By, Source: "repair", Reason: "repairing GPU " + strconv.Itoa(other.Index),
 			Since: now, Deadline: o.Deadline, RepairOf: other.UUID}
 		if o.HasFailed() {
-			drain.Reason, drain.Deadline = "repair failed", time.Time{}
+			drain.Reason = "repair failed"
+			drain.Deadline = time.Time{}
 		}
 		if i := slices.IndexFunc(d.Drains, func(old Drain) bool { return old.RepairOf == other.UUID }); i >= 0 {
-			drain.Since, drain.DeadlinePassed = d.Drains[i].Since, d.Drains[i].DeadlinePassed && d.Drains[i].Deadline.Equal(drain.Deadline)
+			drain.Since = d.Drains[i].Since
+			drain.DeadlinePassed = d.Drains[i].DeadlinePassed && d.Drains[i].Deadline.Equal(drain.Deadline)
 		}
 		drains = append(drains, drain)
 	}

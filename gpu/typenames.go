@@ -58,7 +58,8 @@ func matchName(name, deviceType string) bool {
 		return true // the most frequent case
 	}
 	model := modelIndex(deviceType)
-	hasModel, hasDetail := NamesMIG(name), false
+	hasModel := NamesMIG(name)
+	hasDetail := false
 	for word := range strings.SplitSeq(strings.ReplaceAll(name, "-GB", "GB"), "-") { // people write "80 GB"
 		begin, end := findWord(deviceType, word)
 		if end == 0 {

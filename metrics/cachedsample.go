@@ -32,7 +32,8 @@ func (c *cachedSample[T]) refresh(ctx context.Context, interval time.Duration, r
 func (c *cachedSample[T]) set(value T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.value, c.readAt = value, time.Now()
+	c.value = value
+	c.readAt = time.Now()
 }
 
 // age is very long when there is no value yet.

@@ -72,7 +72,8 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 
 // sendNodes sends the metrics of all nodes. It returns, by node id, whether each node accepts new runs.
 func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
-	accepting, status := map[string]bool{}, map[string]int{"ready": 0, "not_ready": 0, "unreachable": 0}
+	accepting := map[string]bool{}
+	status := map[string]int{"ready": 0, "not_ready": 0, "unreachable": 0}
 	for n := range view.Nodes() {
 		switch {
 		case !n.Reachable:
@@ -151,7 +152,8 @@ func sendRuns(ch chan<- prometheus.Metric, view state.View) {
 			runsByPhase.send(ch, float64(counts[[2]string{string(k), string(p)}]), string(k), string(p))
 		}
 	}
-	byReason, byWorkspace := map[string]int{}, map[string]int{}
+	byReason := map[string]int{}
+	byWorkspace := map[string]int{}
 	var oldest time.Time
 	for r := range view.PendingRuns() {
 		byReason[reasonCode(r.Reason)]++

@@ -120,7 +120,8 @@ func (m *Metrics) sendDCGM(ch chan<- prometheus.Metric, families []dcgmFamily, r
 	for _, f := range families {
 		value, known := r.Values[f.quantity]
 		if f.quantity == "" {
-			value, known = m.driverEvents.lastError(r.UUID), true
+			value = m.driverEvents.lastError(r.UUID)
+			known = true
 		}
 		if known {
 			f.family.send(ch, value/f.unit, labels...)

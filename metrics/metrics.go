@@ -92,7 +92,8 @@ func New(c Config) *Metrics {
 // ClusterHandler serves only the Raft and cluster-wide metrics, for a cluster without real nodes. It uses c.View, c.Raft
 // and c.History.
 func ClusterHandler(c Config) http.Handler {
-	m, registry := &Metrics{Config: c}, prometheus.NewRegistry()
+	m := &Metrics{Config: c}
+	registry := prometheus.NewRegistry()
 	registry.MustRegister(collector(m.collectRaft), collector(m.collectCluster))
 	return serve(registry)
 }

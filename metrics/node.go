@@ -42,7 +42,8 @@ func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
 		diskSize.send(ch, float64(d.Size), m.Node, d.Name)
 		diskFree.send(ch, float64(d.Free), m.Node, d.Name)
 	}
-	view, isLeader := m.View(), m.isLeader()
+	view := m.View()
+	isLeader := m.isLeader()
 	for n := range view.Nodes() {
 		if n.ID == m.Node || isLeader && n.Role == model.NodeWorker { // a worker has no state, so the leader exports its metrics
 			sendNode(ch, view, n)

@@ -93,7 +93,8 @@ func (c *runCounters) countNewEvents(m *Metrics) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	view, isLeader := m.View(), m.isLeader()
+	view := m.View()
+	isLeader := m.isLeader()
 	if c.lastEvent == "" || eventIndex(c.lastEvent) > view.Index() { // after a restore, the state may be older than the event
 		// An event id is LOG_INDEX.NUMBER, so this id comes after all events of the current state.
 		c.lastEvent = fmt.Sprintf("%d.%d", view.Index(), math.MaxUint32)

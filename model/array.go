@@ -151,7 +151,10 @@ func (a *Array) WithStop(reason, message, by string) *Array {
 		return a
 	}
 	n := *a
-	n.StopReason, n.StopMessage, n.WaitReason, n.WaitMessage = reason, message, "", ""
+	n.StopReason = reason
+	n.StopMessage = message
+	n.WaitReason = ""
+	n.WaitMessage = ""
 	n.StoppedBy = by
 	return &n
 }

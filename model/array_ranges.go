@@ -53,7 +53,9 @@ func expandRanges(values []string) (all []string, err error) {
 // numbersOfRange computes with exact fractions, so that three steps of 0.1 give 0.3.
 func numbersOfRange(firstText, lastText, stepText string) (numbers []string, ok bool) {
 	stepText, isFactor := strings.CutPrefix(stepText, "x")
-	n, last, step := decimal(firstText), decimal(lastText), decimal(stepText)
+	n := decimal(firstText)
+	last := decimal(lastText)
+	step := decimal(stepText)
 	if n != nil && last != nil && n.IsInt() && last.IsInt() && stepText == "" && !isFactor {
 		step = big.NewRat(1, 1)
 	}

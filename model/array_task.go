@@ -39,7 +39,8 @@ func (a *Array) ValuesOf(ref string) map[string]string {
 func (i *Instance) Task(l *ArrayLayout, position int) *Instance {
 	number := l.Number(position)
 	m := i.newPart(TaskRef(i.ID, number), TaskRef(i.Name, number))
-	m.Array, m.StoragePolicy = i.ID, "delete"
+	m.Array = i.ID
+	m.StoragePolicy = "delete"
 	return m
 }
 
@@ -51,7 +52,8 @@ func (i *Instance) TaskSpec(values map[string]string) RunSpec {
 	for at := range s.Env {
 		s.Env[at].Value = replacePlaceholders(s.Env[at].Value, values)
 	}
-	index, size := values[indexParameter], strconv.Itoa(len(i.JobArray.States))
+	index := values[indexParameter]
+	size := strconv.Itoa(len(i.JobArray.States))
 	s.Env = append(s.Env, process.EnvVar{Name: "BERTH_ARRAY_NAME", Value: i.Name},
 		process.EnvVar{Name: "BERTH_ARRAY_INDEX", Value: index}, process.EnvVar{Name: "BERTH_ARRAY_SIZE", Value: size})
 	for _, p := range i.JobArray.Sweep {
@@ -83,7 +85,9 @@ func (i *Instance) NoContainerError(command string) error { return i.askForPart(
 func (i *Instance) NoVolumeError() error { return i.askForPart("volume", "%s") }
 
 func (i *Instance) askForPart(what, command string) error {
-	kind, part, first := "a gang", "task", i.Name
+	kind := "a gang"
+	part := "task"
+	first := i.Name
 	if i.JobArray != nil {
 		kind, first = "an array", TaskRef(first, i.JobArray.Layout().Number(0))
 	}
@@ -99,14 +103,16 @@ const TaskTableName = "jobs.csv"
 
 // TaskTable returns a row of titles, and a row with the status, the values and the metrics of each task from the API.
 func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) {
-	metrics, summaries := jobmetrics.Names(reports), jobmetrics.ByInstance(reports)
+	metrics := jobmetrics.Names(reports)
+	summaries := jobmetrics.ByInstance(reports)
 	for i := range tasks {
 		m := &tasks[i]
 		names := slices.Sorted(maps.Keys(m.Values))
 		if i == 0 {
 			rows = append(rows, slices.Concat([]string{"folder", "status", "exit_code"}, names, metrics))
 		}
-		row, summary := []string{m.PartNumber(), m.JobStatus(), ""}, summaries[m.ID]
+		row := []string{m.PartNumber(), m.JobStatus(), ""}
+		summary := summaries[m.ID]
 		if ofTask, ok := summaries[m.Group]; ok && m.Rank == 0 { // rank 0 reports for a task
 			summary = ofTask
 		}

@@ -66,7 +66,8 @@ func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 			issued[id] = append(issued[id], other)
 		}
 	}
-	family, isSeen := []*Key{k}, map[string]bool{k.ID: true}
+	family := []*Key{k}
+	isSeen := map[string]bool{k.ID: true}
 	for i := 0; i < len(family); i++ {
 		for _, other := range issued[family[i].ID] {
 			if !isSeen[other.ID] {

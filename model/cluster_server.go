@@ -63,7 +63,8 @@ func NormalizeServerAddresses(field string, addresses []string) (all []string, _
 	for _, address := range addresses {
 		host, port, err := net.SplitHostPort(address)
 		if err != nil {
-			host, port = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]"), defaultServerPort
+			host = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
+			port = defaultServerPort
 		}
 		host = strings.ToLower(host)
 		ip, ipErr := netip.ParseAddr(host)

@@ -76,7 +76,8 @@ func (c *AuditVerifier) Verify(r *AuditRecord) error {
 	case r.Hash != r.ChainHash(c.latest.Hash):
 		return fmt.Errorf("audit record %d or the one before it was modified after it was written", r.Number)
 	}
-	c.latest, c.digests = r, append(c.digests, digest)
+	c.latest = r
+	c.digests = append(c.digests, digest)
 	return nil
 }
 

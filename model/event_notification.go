@@ -68,7 +68,8 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 	var names []string
 	for _, info := range NotificationKinds {
 		names = append(names, string(info.Kind))
-		isWanted, allowed := slices.Contains(wanted, info.Kind), isAdmin || !info.IsForAdmins
+		isWanted := slices.Contains(wanted, info.Kind)
+		allowed := isAdmin || !info.IsForAdmins
 		if isWanted && !allowed {
 			return nil, Errorf(CodeDenied, "notifications about %s require cluster admin rights", info.Kind)
 		}

@@ -40,7 +40,8 @@ const (
 // Frameworks with one process per rank read RANK and WORLD_SIZE; launchers such as torchrun
 // overwrite both.
 func (g Gang) Env() []process.EnvVar {
-	rank, size := strconv.Itoa(g.Rank), strconv.Itoa(g.Size)
+	rank := strconv.Itoa(g.Rank)
+	size := strconv.Itoa(g.Size)
 	return []process.EnvVar{{Name: "BERTH_GROUP", Value: g.Group}, {Name: "BERTH_RANK", Value: rank},
 		{Name: "BERTH_SIZE", Value: size}, {Name: "RANK", Value: rank}, {Name: "WORLD_SIZE", Value: size}}
 }
@@ -62,8 +63,12 @@ func RankRef(gang string, rank int) string { return gang + "-" + strconv.Itoa(ra
 // NewRank returns a rank of a gang, without a run. The job's own variables override those of Gang.Env.
 func (i *Instance) NewRank(rank int) *Instance {
 	m := i.newPart(RankRef(i.ID, rank), RankRef(i.Name, rank))
-	m.Group, m.Rank, m.Template = i.ID, rank, i.Template
-	m.ToBeDeletedAt, m.Warning, m.EndedAt = i.ToBeDeletedAt, i.Warning, i.EndedAt
+	m.Group = i.ID
+	m.Rank = rank
+	m.Template = i.Template
+	m.ToBeDeletedAt = i.ToBeDeletedAt
+	m.Warning = i.Warning
+	m.EndedAt = i.EndedAt
 	spec := Spec{Env: m.Gang.Env()}
 	Overlay(&spec, &Spec{Env: i.Spec.Env})
 	m.Spec.Env = spec.Env

@@ -78,7 +78,8 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 	merged := *t
 	merged.Probe = t.probeWithPortName()
 	Overlay(&merged.Spec, &requested)
-	before, now := t.variableUses(), merged.variableUses()
+	before := t.variableUses()
+	now := merged.variableUses()
 	isNoLongerUsed := func(v Variable) bool {
 		isUse := func(use variableUse) bool { return use.name == v.Name }
 		return slices.ContainsFunc(before, isUse) && !slices.ContainsFunc(now, isUse)

@@ -20,7 +20,8 @@ type TransferOwnershipRequest struct {
 func (t *Template) RenderForNewOwner(
 	old *Instance, oldSecrets map[string]Secret, random func() string,
 ) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {
-	variables, secrets = map[string]string{}, map[string]Secret{}
+	variables = map[string]string{}
+	secrets = map[string]Secret{}
 	for _, v := range t.Variables {
 		value, known := old.Template.Variables[v.Name]
 		switch {

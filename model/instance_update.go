@@ -31,7 +31,8 @@ type ChangeableOptions Spec
 // Changeable returns the options that can change, without the options that are 0 or empty.
 func (s *RunSpec) Changeable() *ChangeableOptions {
 	shown := &ChangeableOptions{StopGrace: new(s.StopGrace)} // an absent grace time would mean the default, not 0
-	from, to := reflect.ValueOf(s).Elem(), reflect.ValueOf(shown).Elem()
+	from := reflect.ValueOf(s).Elem()
+	to := reflect.ValueOf(shown).Elem()
 	for i, o := range layerTypes[from.Type()] {
 		// The tag see:"members" marks the options that all members of the workspace may read.
 		if o.change == "" || o.see != "members" || from.Field(i).IsZero() {
@@ -76,9 +77,11 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 		"max_parallel": i.JobArray.MaxParallel() != next.JobArray.MaxParallel(),
 	}
 	for _, pair := range [][2]any{{i.Spec, next.Spec}, {i.Policies, next.Policies}} {
-		have, want := reflect.ValueOf(pair[0]), reflect.ValueOf(pair[1])
+		have := reflect.ValueOf(pair[0])
+		want := reflect.ValueOf(pair[1])
 		for at, o := range layerTypes[have.Type()] {
-			a, b := have.Field(at), want.Field(at)
+			a := have.Field(at)
+			b := want.Field(at)
 			differs[o.Name] = (!isUnset(a) || !isUnset(b)) && !reflect.DeepEqual(a.Interface(), b.Interface())
 		}
 	}
@@ -112,7 +115,8 @@ func (i *Instance) RenderChange(requested Spec) (Spec, error) {
 
 // CopyChangeable copies the options that can change. Without withStart, the options that need a start stay.
 func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
-	source, target := reflect.ValueOf(from).Elem(), reflect.ValueOf(s).Elem()
+	source := reflect.ValueOf(from).Elem()
+	target := reflect.ValueOf(s).Elem()
 	for at, o := range layerTypes[source.Type()] {
 		if o.change == "always" || o.change != "" && withStart {
 			target.Field(at).Set(source.Field(at))
@@ -127,15 +131,19 @@ func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 // active run gets the settings that need no start, and a stopping run gets only the setting that says who may open its
 // web pages.
 func (r *Run) WithSettingsOf(i *Instance) *Run {
-	n, pending := *r, r.Phase == PhasePending
+	n := *r
+	pending := r.Phase == PhasePending
 	if r.Desired == RunDesiredStopped || r.Phase == PhaseStopping {
 		n.Spec.WebAccess = i.Spec.WebAccess
 		return &n
 	}
 	n.Spec.CopyChangeable(&i.Spec, pending)
-	n.Priority, n.Preemptible = i.Priority, i.Preemptible
+	n.Priority = i.Priority
+	n.Preemptible = i.Preemptible
 	if pending {
-		n.Resources, n.Project, n.InheritsOnFault = i.Resources, i.Project, false
+		n.Resources = i.Resources
+		n.Project = i.Project
+		n.InheritsOnFault = false
 	}
 	return &n
 }
@@ -149,8 +157,11 @@ func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	if run.InheritsOnFault {
 		started.Spec.OnFault = ""
 	}
-	started.Resources, started.Project = *run.RequestedResources(), run.Project
-	started.Priority, started.Preemptible, started.FailoverAfter = run.Priority, run.Preemptible, failoverAfter
+	started.Resources = *run.RequestedResources()
+	started.Project = run.Project
+	started.Priority = run.Priority
+	started.Preemptible = run.Preemptible
+	started.FailoverAfter = failoverAfter
 	started.Spec.Ports = i.Spec.Ports
 	return append(started.ChangesTo(i), portAccessChanges(&run.Spec, &i.Spec)...)
 }

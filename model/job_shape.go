@@ -97,9 +97,14 @@ func (i *Instance) newPart(id, name string) *Instance {
 }
 
 func (i *Instance) copySettings(from *Instance) {
-	i.Project, i.Resources, i.Policies, i.Budget = from.Project, from.Resources, from.Policies, from.Budget
-	i.HasDefaultFailover, i.IsChangedByOwner = from.HasDefaultFailover, from.IsChangedByOwner
-	i.WebUsers, i.WebAccessChangedBy = from.WebUsers, from.WebAccessChangedBy
+	i.Project = from.Project
+	i.Resources = from.Resources
+	i.Policies = from.Policies
+	i.Budget = from.Budget
+	i.HasDefaultFailover = from.HasDefaultFailover
+	i.IsChangedByOwner = from.IsChangedByOwner
+	i.WebUsers = from.WebUsers
+	i.WebAccessChangedBy = from.WebAccessChangedBy
 }
 
 // UpdatedPart returns a copy of one of the instance's tasks or ranks, with the instance's current name and settings.
@@ -116,7 +121,10 @@ func (i *Instance) UpdatedPart(old *Instance) *Instance {
 	n := *old
 	n.copySettings(fresh)
 	n.Spec.CopyChangeable(&fresh.Spec, true)
-	n.Name, n.ToBeDeletedAt, n.Warning, n.EndedAt = fresh.Name, fresh.ToBeDeletedAt, fresh.Warning, fresh.EndedAt
+	n.Name = fresh.Name
+	n.ToBeDeletedAt = fresh.ToBeDeletedAt
+	n.Warning = fresh.Warning
+	n.EndedAt = fresh.EndedAt
 	return &n
 }
 

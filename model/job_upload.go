@@ -33,7 +33,8 @@ type UploadChunks struct {
 // can use these uploads. limitOwner names the group that shares MaxUploadsTogether: the workspace, or all workspaces of
 // its creator.
 func UploaderID(limitOwner, workspace, user string) string {
-	groupHash, userHash := sha256.Sum256([]byte(limitOwner)), sha256.Sum256([]byte(workspace+"\x00"+user))
+	groupHash := sha256.Sum256([]byte(limitOwner))
+	userHash := sha256.Sum256([]byte(workspace + "\x00" + user))
 	return hex.EncodeToString(groupHash[:4]) + hex.EncodeToString(userHash[:8]) + "-"
 }
 

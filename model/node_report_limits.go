@@ -211,8 +211,12 @@ func DivideReport(all Report) (next, rest Report, complete bool) {
 	n := countFittingRuns(all.Runs)
 	next.Runs, rest.Runs = all.Runs[:n:n], all.Runs[n:]
 	if len(rest.Runs) > 0 {
-		rest.Released, rest.Volumes, rest.Expired = all.Released, all.Volumes, all.Expired
-		next.Released, next.Volumes, next.Expired = nil, nil, nil
+		rest.Released = all.Released
+		rest.Volumes = all.Volumes
+		rest.Expired = all.Expired
+		next.Released = nil
+		next.Volumes = nil
+		next.Expired = nil
 		return next, rest, false
 	}
 	next.Released, rest.Released = cutChanges(all.Released)

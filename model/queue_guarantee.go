@@ -51,7 +51,8 @@ func (r *Resources) MayStopAll(victims []*Run) bool {
 	var sum, largest int64
 	for _, v := range victims {
 		milli := int64(v.Resources.MilliPerGPU())
-		sum, largest = sum+milli, max(largest, milli)
+		sum = sum + milli
+		largest = max(largest, milli)
 	}
 	return sum-largest < r.GPUMilli()
 }

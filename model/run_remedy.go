@@ -27,7 +27,8 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 			flag = "--" + name + " " + format(value)
 		}
 	}
-	had, has := &run.Resources, &i.Resources
+	had := &run.Resources
+	has := &i.Resources
 	switch reason := run.Reason; {
 	case run.Phase != PhaseFailed && run.ResourcePressure() == "":
 	case reason == ReasonShmFull && run.Spec.ShmMiB != 0 && run.Spec.ShmMiB < had.MemoryMiB:

@@ -29,7 +29,8 @@ func ChangesTo(have, want, layer any) []Change {
 
 func changes(have, want reflect.Value, layer reflect.Type) (all []Change) {
 	for i, o := range layerTypes[layer] {
-		a, b := have.Field(i), want.Field(i)
+		a := have.Field(i)
+		b := want.Field(i)
 		switch {
 		case layerTypes[a.Type()] != nil:
 			all = append(all, changes(a, b, layer.Field(i).Type)...)
@@ -56,7 +57,8 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 			}
 		}
 	}
-	have, want := i.Resources, next.Resources
+	have := i.Resources
+	want := next.Resources
 	have.GPUFraction, want.GPUFraction = have.MilliPerGPU(), want.MilliPerGPU() // both 0 and 1000 mean a whole GPU
 	all = slices.Concat(all, ChangesTo(&have, &want, &ResourceRequest{}),
 		ChangesTo(&i.Spec, &next.Spec, &i.Spec), ChangesTo(&i.Policies, &next.Policies, &i.Policies), []Change{

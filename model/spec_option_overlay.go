@@ -21,7 +21,8 @@ func overlay(below, layer reflect.Value) {
 		removeReplaced(below.Addr().Interface(), spec)
 	}
 	for i, o := range layerTypes[layer.Type()] {
-		to, from := below.Field(i), layer.Field(i)
+		to := below.Field(i)
+		from := layer.Field(i)
 		switch {
 		case isUnset(from):
 		case from.Kind() == reflect.Struct && layerTypes[from.Type()] != nil:
@@ -94,9 +95,13 @@ func removeReplaced(below any, layer *Spec) {
 	var secrets *[]SecretRef
 	switch b := below.(type) {
 	case *Spec:
-		command, env, secrets = &b.Command, &b.Env, &b.Secrets
+		command = &b.Command
+		env = &b.Env
+		secrets = &b.Secrets
 	case *RunSpec:
-		command, env, secrets = &b.Command, &b.Env, &b.Secrets
+		command = &b.Command
+		env = &b.Env
+		secrets = &b.Secrets
 	}
 	if len(layer.Entrypoint) > 0 {
 		*command = nil

@@ -71,7 +71,8 @@ func OptionsOf(layer any) (options []Option) {
 
 // ForMembers returns the options that all members of the workspace may read.
 func (s *RunSpec) ForMembers() (shown RunSpec) {
-	from, to := reflect.ValueOf(s).Elem(), reflect.ValueOf(&shown).Elem()
+	from := reflect.ValueOf(s).Elem()
+	to := reflect.ValueOf(&shown).Elem()
 	for i, o := range layerTypes[from.Type()] {
 		if o.see == "members" {
 			to.Field(i).Set(from.Field(i))

@@ -21,7 +21,8 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 			return spec, nil, nil, InvalidField("template.variables."+name, "not defined by template %s (available: %s)", t.Name, t.variableNames())
 		}
 	}
-	public, secrets = map[string]string{}, map[string]Secret{}
+	public = map[string]string{}
+	secrets = map[string]Secret{}
 	for i := range t.Variables {
 		v := &t.Variables[i]
 		value, given := values[v.Name]
@@ -106,8 +107,12 @@ func (t *Template) ForKind(kind RunKind) *Template {
 		return t
 	}
 	n := *t
-	n.Kind, n.PolicyRequest, n.Probe, n.IdleTimeout = kind, PolicyRequest{}, nil, nil
-	n.Serve, n.Models = nil, nil
+	n.Kind = kind
+	n.PolicyRequest = PolicyRequest{}
+	n.Probe = nil
+	n.IdleTimeout = nil
+	n.Serve = nil
+	n.Models = nil
 	return &n
 }
 

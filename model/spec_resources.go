@@ -56,7 +56,8 @@ const (
 // AtLeast returns the resources with the smallest amounts that a run can get for cores and memory that are left open.
 func (r *Resources) AtLeast() *Resources {
 	least := *r
-	least.CPUMilli, least.MemoryMiB = cmp.Or(r.CPUMilli, DefaultCPUMilli), cmp.Or(r.MemoryMiB, DefaultMemoryMiB)
+	least.CPUMilli = cmp.Or(r.CPUMilli, DefaultCPUMilli)
+	least.MemoryMiB = cmp.Or(r.MemoryMiB, DefaultMemoryMiB)
 	return &least
 }
 

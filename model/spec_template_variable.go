@@ -130,7 +130,10 @@ func (s *Spec) variableUses() (uses []variableUse) {
 func (s *Spec) mapTexts(replace func(field, text string, forNode bool) string) Spec {
 	t := *s
 	t.Image = replace("image", t.Image, false)
-	t.Entrypoint, t.Command, t.Env, t.Ports = slices.Clone(t.Entrypoint), slices.Clone(t.Command), slices.Clone(t.Env), slices.Clone(t.Ports)
+	t.Entrypoint = slices.Clone(t.Entrypoint)
+	t.Command = slices.Clone(t.Command)
+	t.Env = slices.Clone(t.Env)
+	t.Ports = slices.Clone(t.Ports)
 	for i := range t.Entrypoint {
 		t.Entrypoint[i] = replace("entrypoint", t.Entrypoint[i], false)
 	}

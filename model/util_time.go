@@ -16,7 +16,8 @@ var timeText = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(:\d\d(?:[.,
 func ParseTime(field, text string) (time.Time, error) {
 	if m := timeText.FindStringSubmatch(strings.ToUpper(text)); m != nil {
 		sign := cmp.Or(strings.TrimSpace(m[4]), "+")
-		date, clock := m[1], m[2]+cmp.Or(m[3], ":00")
+		date := m[1]
+		clock := m[2] + cmp.Or(m[3], ":00")
 		offset := cmp.Or(m[5], "00") + ":" + cmp.Or(m[6], "00")
 		at, err := time.Parse(time.RFC3339, date+"T"+clock+sign+offset)
 		if err == nil {

@@ -76,7 +76,8 @@ const MaxJSONDepth = 32
 
 // IsWithinJSONDepth reports whether a JSON text has at most MaxJSONDepth levels. The text may be invalid.
 func IsWithinJSONDepth(text []byte) bool {
-	depth, inString := 0, false
+	depth := 0
+	inString := false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case inString && c == '\\':

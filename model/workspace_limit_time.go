@@ -46,9 +46,11 @@ func (r *Run) AskedDuration(inst *Instance) int64 {
 // WithTimeLimits returns a copy of the instance with the max duration and the idle timeout that its next run gets. A nil
 // workspace has no limits.
 func (i *Instance) WithTimeLimits(w *Workspace) *Instance {
-	n, next := *i, Run{Phase: PhasePending, Resources: i.Resources, Spec: i.Spec}
+	n := *i
+	next := Run{Phase: PhasePending, Resources: i.Resources, Spec: i.Spec}
 	next.FollowWorkspace(cmp.Or(w, &Workspace{}))
-	n.Spec.MaxDuration, n.Spec.IdleTimeout = next.Spec.MaxDuration, next.Spec.IdleTimeout
+	n.Spec.MaxDuration = next.Spec.MaxDuration
+	n.Spec.IdleTimeout = next.Spec.IdleTimeout
 	return &n
 }
 

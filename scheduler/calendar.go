@@ -51,7 +51,8 @@ type hostCalendar struct {
 
 // occupant returns the entry that a new run would have in the calendar.
 func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
-	a, r := &d.request.calendarInput, d.grant(c.gpuPart)
+	a := &d.request.calendarInput
+	r := d.grant(c.gpuPart)
 	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(c.startOf(d)), StopGrace: a.term.StopGrace,
 		NeedsUntil: c.neededUntil(d), Uses: fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}}
 }
@@ -155,7 +156,8 @@ func (r *round) initCalendar() {
 	for res := range state.Reservations(r.view) {
 		for _, reserved := range res.Hosts {
 			if i, ok := findHost(r.hosts, reserved.Node); ok && r.hosts[i].calendar.Calendar != nil && !slices.Contains(r.calendar.hosts, i) {
-				r.hosts[i].calendar.now, r.hosts[i].forecast = r.now, nil
+				r.hosts[i].calendar.now = r.now
+				r.hosts[i].forecast = nil
 				r.calendar.hosts = append(r.calendar.hosts, i)
 			}
 		}

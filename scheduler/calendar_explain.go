@@ -31,7 +31,8 @@ func (r *round) explainReservation(d *demand) *Reason {
 // explainOwnReservation says that a run waits for a future reservation of its own user or workspace; nil: the run would
 // fit into no such reservation.
 func (r *round) explainOwnReservation(request *Request) *Reason {
-	d, first := newDemand(request), (*model.Reservation)(nil)
+	d := newDemand(request)
+	first := (*model.Reservation)(nil)
 	for _, i := range r.calendar.hosts {
 		h := &r.hosts[i]
 		for _, b := range h.calendar.Bookings {
@@ -56,7 +57,8 @@ func withConfinement(request *Request, d Decision) Decision {
 	if request.calendarInput.confined && d.Reason != nil && slices.Contains(resourceWaits, d.Reason.Code) {
 		const summary = "waiting for reserved GPUs: using unreserved GPUs would exceed a concurrency limit"
 		reason := *d.Reason
-		reason.Message, reason.Summary = summary+"; "+reason.Message+". To see the limits: berth workspace get", summary
+		reason.Message = summary + "; " + reason.Message + ". To see the limits: berth workspace get"
+		reason.Summary = summary
 		d.Reason = &reason
 	}
 	return d
@@ -78,7 +80,8 @@ func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obst
 			return !d.fitsOn(&h)
 		})
 		if n > 0 && n <= len(all.Bookings) && (obstacle == nil || all.Bookings[n-1].From.After(obstacle.From)) {
-			on, obstacle = &r.hosts[i], all.Bookings[n-1].Reservation
+			on = &r.hosts[i]
+			obstacle = all.Bookings[n-1].Reservation
 		}
 	}
 	return on, obstacle
@@ -117,7 +120,8 @@ var advisedDurations = []struct {
 func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
 	for _, row := range advisedDurations {
 		for _, n := range row.counts {
-			term, placed := fit.Term{MaxDuration: time.Duration(n) * row.unit}, time.Unix(0, 0)
+			term := fit.Term{MaxDuration: time.Duration(n) * row.unit}
+			placed := time.Unix(0, 0)
 			if needed := term.End(placed).Sub(placed) + min(term.MaxDuration/2, time.Minute); needed < left {
 				return fmt.Sprintf("%d%s", n, row.symbol), left - needed
 			}

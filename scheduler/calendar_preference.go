@@ -28,7 +28,8 @@ func findUnbroken(hosts []host, scores *score.Scorer, d *demand) (best *host, ch
 		}
 	}
 	slices.SortFunc(starts, time.Time.Compare)
-	longer, request := *d, *d.request
+	longer := *d
+	request := *d.request
 	longer.request = &request
 	for _, start := range slices.CompactFunc(starts, time.Time.Equal) {
 		request.calendarInput.unbrokenUntil = start.Add(time.Nanosecond)
@@ -36,7 +37,8 @@ func findUnbroken(hosts []host, scores *score.Scorer, d *demand) (best *host, ch
 		if h == nil {
 			break
 		}
-		best, chosen = h, devices
+		best = h
+		chosen = devices
 	}
 	return best, chosen
 }
@@ -79,7 +81,9 @@ func findPreferred(hosts []host, d *demand) (best *host, chosen []int, sum prefe
 			continue
 		}
 		if devices, p := choosePreferred(d.candidateOn(h)); p > sum || p == sum && best != nil && bestPossibleRank(h).before(bestPossibleRank(best)) {
-			best, chosen, sum = h, devices, p
+			best = h
+			chosen = devices
+			sum = p
 		}
 	}
 	return best, chosen, sum
@@ -88,7 +92,8 @@ func findPreferred(hosts []host, d *demand) (best *host, chosen []int, sum prefe
 // choosePreferred is chooseDevices for a host with reservations.
 func choosePreferred(c candidate) (chosen []int, sum preference) {
 	var byPreference [preferOwnActive + 1][]int
-	o, rest := c.host.calendar.occupant(c.demand), *c.demand
+	o := c.host.calendar.occupant(c.demand)
+	rest := *c.demand
 	for _, i := range c.freeDevices {
 		p := c.host.calendar.preferenceFor(o, c.host.node.Devices[i].UUID)
 		byPreference[p] = append(byPreference[p], i)
@@ -127,7 +132,8 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 
 // fitsOnOwnGPUs reports whether a run, with all ranks of its gang, fits now on the GPUs of its active reservations.
 func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
-	ranks, hosts := r.view.StartsWith(run), []host(nil)
+	ranks := r.view.StartsWith(run)
+	hosts := []host(nil)
 	for _, i := range r.calendar.hosts {
 		hosts = append(hosts, r.hosts[i].clone())
 	}

@@ -48,7 +48,9 @@ func (d *demand) matches(info *gpu.Info) bool {
 		match = fit.CheckHardware(info, &d.request.Resources) == 0
 		d.matchCache[k] = match
 	}
-	d.hasLast, d.lastKind, d.lastMatches = true, k, match
+	d.hasLast = true
+	d.lastKind = k
+	d.lastMatches = match
 	return match
 }
 

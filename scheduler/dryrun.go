@@ -59,7 +59,8 @@ func Explain(view state.View, run *model.Run) Decision {
 	if reason != nil {
 		return Decision{Run: run.ID, Reason: reason}
 	}
-	cache, scores := hostCache{}, &score.Scorer{Mix: countRequests(view)}
+	cache := hostCache{}
+	scores := &score.Scorer{Mix: countRequests(view)}
 	cache.update(view, scores)
 	r := newRound(view, view.At(), cache.hosts, scores)
 	r.holdKeptPlaces()

@@ -30,7 +30,8 @@ func explain(hosts []host, d *demand) *Reason {
 // The code of the result comes from the host that is closest to fitting: the host that gets furthest in the list of
 // filters.
 func explainBusy(hosts []host, d *demand) *Reason {
-	closest, reached := schedulableFilter, -1
+	closest := schedulableFilter
+	reached := -1
 	filters := append(slices.Clone(filters), reservedFilter)
 	failing := make([]map[string][]string, len(filters)) // for each filter: description → names of the hosts
 	largest := make([]int64, len(filters))
@@ -39,18 +40,21 @@ func explainBusy(hosts []host, d *demand) *Reason {
 		c := d.candidateOn(&hosts[i])
 		// If a host passes all filters, its free resources must be reserved for other waiting runs.
 		f := cmp.Or(firstFailedFilter(c), reservedFilter)
-		at, label := slices.Index(filters, f), ""
+		at := slices.Index(filters, f)
+		label := ""
 		if failing[at] == nil {
 			failing[at] = map[string][]string{}
 		}
 		if f.describe != nil {
 			label = f.describe(c)
 		} else if free := max(0, f.available(c)); free >= largest[at] {
-			largest[at], roomiest[at] = free, c
+			largest[at] = free
+			roomiest[at] = c
 		}
 		failing[at][label] = append(failing[at][label], c.host.node.Name)
 		if at > reached && canEverFit(c) {
-			closest, reached = f, at
+			closest = f
+			reached = at
 		}
 	}
 	var parts []string
@@ -129,14 +133,16 @@ func sentenceAbout(names []string, description string) string {
 // describeLack says that hosts have too little of a resource. It is for filters that have no text of their own
 // (f.describe is nil). free is the largest amount that one of the hosts has.
 func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
-	d, only := c.demand, "only"
+	d := c.demand
+	only := "only"
 	if areSeveral {
 		only = "at most"
 	}
 	if f != gpuFilter {
 		has, needs := formatPair(f, free, f.requested(c))
 		if free <= 0 {
-			has, only = f.noun, "no"
+			has = f.noun
+			only = "no"
 		}
 		return fmt.Sprintf("has %s %s free%s (needs %s)", only, has, c.restText(), needs)
 	}

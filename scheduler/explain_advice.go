@@ -44,7 +44,8 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 		return time.Time{} // for example, GPUs that another workspace must give back come no sooner for a smaller run
 	}
 	for _, kind := range possibleChanges(o.queue[at], o.present.hosts) {
-		smaller, largest := kind[:len(kind)-1], kind[len(kind)-1]
+		smaller := kind[:len(kind)-1]
+		largest := kind[len(kind)-1]
 		// Try the largest change first. If it doesn't help, the smaller ones aren't tried.
 		best := startWith(largest, expected)
 		if best.IsZero() {
@@ -134,7 +135,8 @@ func largestGrant(r model.Resources, hosts []host) *model.Resources {
 	largest := r
 	for i := range hosts {
 		granted := hosts[i].node.GPUPart.Grant(r)
-		largest.CPUMilli, largest.MemoryMiB = max(largest.CPUMilli, granted.CPUMilli), max(largest.MemoryMiB, granted.MemoryMiB)
+		largest.CPUMilli = max(largest.CPUMilli, granted.CPUMilli)
+		largest.MemoryMiB = max(largest.MemoryMiB, granted.MemoryMiB)
 	}
 	return &largest
 }

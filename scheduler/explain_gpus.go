@@ -12,8 +12,11 @@ import (
 
 // describeGPUs says how many GPUs of the requested type the run needs, and how many are free on the host.
 func (c candidate) describeGPUs() string {
-	d, h := c.demand, c.host
-	broken, tested, overused := 0, 0, 0
+	d := c.demand
+	h := c.host
+	broken := 0
+	tested := 0
+	overused := 0
 	for i := range h.devices {
 		info := &h.node.Devices[i]
 		switch {

@@ -72,11 +72,14 @@ func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) s
 	}
 	slices.SortStableFunc(all, func(a, b holder) int { return cmp.Or(cmp.Compare(b.amount, a.amount), cmp.Compare(a.name, b.name)) })
 	var parts []string
-	more, hidden, hiddenAmount := 0, 0, int64(0)
+	more := 0
+	hidden := 0
+	hiddenAmount := int64(0)
 	for _, h := range all {
 		switch {
 		case h.name == "":
-			hidden, hiddenAmount = hidden+1, hiddenAmount+h.amount
+			hidden = hidden + 1
+			hiddenAmount = hiddenAmount + h.amount
 		case len(parts) == maxNamedHolders:
 			more++
 		default:

@@ -118,7 +118,9 @@ func needsMissingSlice(hosts []host, d *demand) bool {
 
 // inventory lists the devices of hosts by type.
 func inventory(hosts []host, subject string) string {
-	devices, nodes, unusable := map[string]int{}, map[string]int{}, map[string]int{}
+	devices := map[string]int{}
+	nodes := map[string]int{}
+	unusable := map[string]int{}
 	for i := range hosts {
 		here := map[string]bool{}
 		for j := range hosts[i].node.Devices {

@@ -19,7 +19,8 @@ func infoIfAccepted(n *model.Node, devices []gpu.Device, used fit.Capacity) *Nod
 		return nil
 	}
 	node := *n
-	node.Shares, node.Offers = n.Offers.Shares, nil
+	node.Shares = n.Offers.Shares
+	node.Offers = nil
 	if n.Offers.Facts != nil {
 		node.Facts = *n.Offers.Facts
 	}
@@ -44,7 +45,8 @@ func describeUnaccepted(hosts []host, d *demand) string {
 		if hosts[i].node.IfAccepted == nil {
 			continue
 		}
-		now, accepted := &hosts[i], hosts[i].ifAccepted()
+		now := &hosts[i]
+		accepted := hosts[i].ifAccepted()
 		becomesPossible := d.maxRunsOn(now) == 0 && d.maxRunsOn(accepted) > 0
 		// newHost leaves out the placements of the current pass over the queue, which the host accepted lacks too.
 		beginsToFit := d.fitsOn(accepted) && !d.fitsOn(new(newHost(now.node)))
@@ -62,7 +64,8 @@ func unacceptedText(n *NodeInfo) string {
 // explainUnacceptedGang returns the reason for a gang that fits only with waiting hardware; nil: the gang doesn't fit with
 // this hardware either. The gang must be too large for the accepted hardware.
 func explainUnacceptedGang(hosts []host, d *demand, size int) *Reason {
-	possible, text := 0, ""
+	possible := 0
+	text := ""
 	for i := range hosts {
 		ranks := d.maxRunsOn(hosts[i].ifAccepted())
 		possible = min(size, possible+ranks)

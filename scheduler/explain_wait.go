@@ -87,15 +87,20 @@ func (c *waitCache) closestHost(hosts []host, d *demand) *host {
 // findClosest returns the index of the host on which the fewest kinds of resources are missing, and among
 // equal hosts the host with the most free resources; -1: no host could run the demand if other runs ended.
 func findClosest(hosts []host, d *demand) int {
-	closest, missing, free := -1, math.MaxInt, freeResources{}
+	closest := -1
+	missing := math.MaxInt
+	free := freeResources{}
 	for i := range hosts {
 		h := &hosts[i]
 		if !h.isBlockedByRunsOnly(d) {
 			continue
 		}
-		n, f := len(d.candidateOn(h).shortfalls()), d.freeResourcesOn(h)
+		n := len(d.candidateOn(h).shortfalls())
+		f := d.freeResourcesOn(h)
 		if cmp.Or(cmp.Compare(n, missing), free.compare(f)) < 0 {
-			closest, missing, free = i, n, f
+			closest = i
+			missing = n
+			free = f
 		}
 	}
 	return closest

@@ -130,7 +130,8 @@ func (r *round) gangShapes(ranks []*model.Run) (withOwner, shape gangShape) {
 	first := requestAt(r.view, ranks[0], r.now)
 	shape = gangShape{r.refusalKey(&first), len(ranks)}
 	withOwner = shape
-	withOwner.rank.Workspace, withOwner.rank.User = first.Workspace, first.User
+	withOwner.rank.Workspace = first.Workspace
+	withOwner.rank.User = first.User
 	return withOwner, shape
 }
 

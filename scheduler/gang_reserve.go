@@ -52,7 +52,8 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, cmp.Or(cause.Summary, cause.Message)
 	}
 	for i := range decisions {
-		decisions[i].Reason, decisions[i].HasReservedPlace = reason, goesFirst
+		decisions[i].Reason = reason
+		decisions[i].HasReservedPlace = goesFirst
 	}
 	r.impose(reservedPlaces...)
 	return true
@@ -72,7 +73,8 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	if more := len(names) - maxNames; more > 0 {
 		names = append(names[:maxNames], fmt.Sprintf("%d more", more))
 	}
-	text, end := fmt.Sprintf("waiting for resources for %d ranks: capacity reserved on %s", size, strings.Join(names, ", ")), ""
+	text := fmt.Sprintf("waiting for resources for %d ranks: capacity reserved on %s", size, strings.Join(names, ", "))
+	end := ""
 	if e := reservedPlaces[0].earliest; e.start.After(r.now) {
 		end = " (starts by " + words.Time(e.start) + ")"
 	}
@@ -82,7 +84,8 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 // placesForSlots returns one reserved place for each host with slots. All these places get the latest start time of
 // any slot.
 func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlace) {
-	start, known := time.Time{}, true
+	start := time.Time{}
+	known := true
 	for i := range slices.Backward(slots) {
 		s := &slots[i]
 		known = known && !s.earliest.start.IsZero()

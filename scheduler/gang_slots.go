@@ -19,7 +19,8 @@ type gangSlot struct {
 
 // missing returns what the ranks on the host need and the host doesn't have free yet.
 func (s *gangSlot) missing() freeResources {
-	needs, free := s.earliest.needs, s.earliest.attained
+	needs := s.earliest.needs
+	free := s.earliest.attained
 	return freeResources{int64(s.demand.count) - free.devices, needs.CPUMilli - free.cpu, needs.MemoryMiB - free.memory}
 }
 
@@ -68,16 +69,21 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*host, *demand
 		for i := range found {
 			found[i].rank = order[i]
 		}
-		all, order = append(all, found...), order[sameNode:]
+		all = append(all, found...)
+		order = order[sameNode:]
 	}
 	return all
 }
 
 // sumRequests returns one request for the needs of two.
 func sumRequests(a, b *Request) Request {
-	sum, x, y := *a, &a.Resources, &b.Resources
-	sum.Resources.GPUCount, sum.Resources.CPUMilli = x.GPUCount+y.GPUCount, x.CPUMilli+y.CPUMilli
-	sum.Resources.MemoryMiB, sum.Resources.StorageMiB = x.MemoryMiB+y.MemoryMiB, x.StorageMiB+y.StorageMiB
+	sum := *a
+	x := &a.Resources
+	y := &b.Resources
+	sum.Resources.GPUCount = x.GPUCount + y.GPUCount
+	sum.Resources.CPUMilli = x.CPUMilli + y.CPUMilli
+	sum.Resources.MemoryMiB = x.MemoryMiB + y.MemoryMiB
+	sum.Resources.StorageMiB = x.StorageMiB + y.StorageMiB
 	sum.addedRanks++
 	sum.volume.hasFreeHost = a.volume.hasFreeHost || b.volume.hasFreeHost
 	sum.ExistingVolumeMiB += b.ExistingVolumeMiB

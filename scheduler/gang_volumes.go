@@ -11,7 +11,9 @@ import (
 
 // rankRequests returns the requests of a gang's ranks after decideMove. All ranks wait for the longest transfer.
 func (r *round) rankRequests(ranks []*model.Run) []Request {
-	requests, decided, delay := make([]Request, len(ranks)), make([]*Request, len(ranks)), time.Duration(0)
+	requests := make([]Request, len(ranks))
+	decided := make([]*Request, len(ranks))
+	delay := time.Duration(0)
 	for i, m := range ranks {
 		requests[i] = requestAt(r.view, m, r.now)
 		decided[i] = r.decideMove(&requests[i], decided[:i]...)
@@ -49,7 +51,8 @@ func (r *round) hasFiles(run *model.Run) bool {
 // slotsForRanks returns the earliest slots for all ranks, with or without moves of their volumes.
 func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*host, *demand) *earliestStart) []gangSlot {
 	moving := r.rankRequests(ranks)
-	staying, slowest := slices.Clone(moving), Request{}
+	staying := slices.Clone(moving)
+	slowest := Request{}
 	for i, request := range moving {
 		staying[i] = request.boundToNode()
 		if request.volume.mayMove && request.maxHomeWait() > slowest.maxHomeWait() {

@@ -120,12 +120,14 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 		if !d.fitsOn(&later) {
 			continue
 		}
-		start, blockers := lastEnd(ended), neededEnds(later.clone(), d, ended)
+		start := lastEnd(ended)
+		blockers := neededEnds(later.clone(), d, ended)
 		e := h.newEarliestStart(&later, d)
 		if start.IsZero() {
 			e = h.startAtUnknownTime(d, e.expected)
 		}
-		e.start, e.blockers = start, blockers
+		e.start = start
+		e.blockers = blockers
 		return e
 	}
 	return nil
@@ -181,6 +183,7 @@ func (h *host) newEarliestStart(later *host, d *demand) *earliestStart {
 }
 
 func (d *demand) freeResourcesOn(h *host) freeResources {
-	r, free := d.needsOn(h), h.freeFor(d)
+	r := d.needsOn(h)
+	free := h.freeFor(d)
 	return freeResources{int64(min(d.count, len(d.candidateOn(h).freeDevices))), min(r.CPUMilli, free.CPUMilli), min(r.MemoryMiB, free.MemoryMiB)}
 }

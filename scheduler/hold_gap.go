@@ -55,7 +55,8 @@ func (a *allocation) endsSoon(request *Request, now time.Time) bool {
 
 // outgrowsGapAt returns the time from which an allocation without a known end is too old for the gap of a waiting run.
 func (a *allocation) outgrowsGapAt(waitsSince time.Time) time.Time {
-	began, gap := a.run.Times.Assigned, minGap
+	began := a.run.Times.Assigned
+	gap := minGap
 	if a.run.Kind == model.KindJob {
 		// The job's age grows faster than the gap. They are equal at age = (began - waitsSince + age) / waitPerGap.
 		gap = max(gap, min(began.Sub(waitsSince)/(waitPerGap-1), maxGap))

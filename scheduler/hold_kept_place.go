@@ -83,12 +83,14 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	if res := r.reservedPlaceOn(h); res != nil {
 		trial = res.unreserved.clone()
 		if !slices.ContainsFunc(res.earliest.blockers, isKept) {
-			trial.free, trial.freeRest = h.free, h.freeRest
+			trial.free = h.free
+			trial.freeRest = h.freeRest
 		}
 	}
 	trial.free, trial.freeRest = trial.free.AtLeastZero(), trial.freeRest.AtLeastZero()
 	trial.release(&k.allocation)
-	free, chosen := d.candidateOn(&trial).freeDevices, []int(nil)
+	free := d.candidateOn(&trial).freeDevices
+	chosen := []int(nil)
 	for _, held := range k.devices {
 		if h.devices[held.index].status == fit.DeviceReleasing {
 			return Decision{Reason: &Reason{Code: model.ReasonWaitingForKeptPlace, Message: "restarting: waiting for its GPUs to be released"}}

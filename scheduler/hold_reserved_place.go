@@ -89,14 +89,17 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 		}
 		e = r.ignorePreemptibleOnOwnPlace(h, d, e)
 		if best == nil || r.isLikelySooner(e, best, d.request) {
-			bestHost, best = i, e
+			bestHost = i
+			best = e
 		}
 		if h.node.ID == d.request.Node {
-			homeHost, home = i, e
+			homeHost = i
+			home = e
 		}
 	}
 	if home != nil && r.isWorthStaying(home, best, d.request) {
-		bestHost, best = homeHost, home
+		bestHost = homeHost
+		best = home
 	}
 	if best == nil {
 		return nil

@@ -59,10 +59,12 @@ func findHost(hosts []host, node string) (at int, found bool) {
 
 func newHost(n *NodeInfo) host {
 	h := host{node: n, devices: make([]device, len(n.Devices)), free: n.Total.Minus(n.Used)}
-	h.calendar, h.runs = n.calendar, n.Runs
+	h.calendar = n.calendar
+	h.runs = n.Runs
 	h.freeRest = h.free.Minus(n.GPUPart.Total).Plus(n.UsedOfGPUPart)
 	for i := range h.devices {
-		d, info := &h.devices[i], &n.Devices[i]
+		d := &h.devices[i]
+		info := &n.Devices[i]
 		*d = device{status: fit.DeviceStatus(info), heldMilli: info.HeldMilli(), parent: -1, exclusive: info.IsExclusive()}
 		// With the fault policy "observe", the host lets runs start on faulty devices.
 		if n.OnFault == model.FaultObserve && d.status&fit.DeviceFaulty != 0 {
@@ -188,7 +190,8 @@ func (h *host) endDrains(at time.Time) {
 
 // updateTotals computes the sums over all devices.
 func (h *host) updateTotals() {
-	h.freeMilli, h.idleDevices = 0, 0
+	h.freeMilli = 0
+	h.idleDevices = 0
 	for i := range h.devices {
 		h.devices[i].heldSlices = 0
 	}
@@ -207,7 +210,9 @@ func (h *host) updateTotals() {
 // withoutRuns returns the host as if no run were there, and with only the GPUs that would then be usable for the demand.
 func (h *host) withoutRuns(demand *demand) host {
 	node := *h.node
-	node.Used, node.UsedOfGPUPart, node.Runs = fit.Capacity{}, fit.Capacity{}, 0
+	node.Used = fit.Capacity{}
+	node.UsedOfGPUPart = fit.Capacity{}
+	node.Runs = 0
 	node.Devices = nil
 	for i, d := range h.node.Devices {
 		if d.IsBeingTested() { // a test ends soon, like a run

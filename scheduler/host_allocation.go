@@ -119,8 +119,12 @@ func allocationsOn(view state.View, h *host, now time.Time) []allocation {
 // newAllocation returns the allocation of a pending run that is placed on a host at a time, and starts after a delay.
 func newAllocation(view state.View, h *host, pending *model.Run, devices []model.DeviceAllocation, at time.Time, delay time.Duration) allocation {
 	run, needs := *pending, h.node.GPUPart.Grant(pending.Resources)
-	run.Resources, run.Devices = needs, devices
-	run.Phase, run.Node, run.Times.Assigned, run.Times.Running = model.PhaseRunning, h.node.ID, at, at.Add(delay)
+	run.Resources = needs
+	run.Devices = devices
+	run.Phase = model.PhaseRunning
+	run.Node = h.node.ID
+	run.Times.Assigned = at
+	run.Times.Running = at.Add(delay)
 	a := allocation{run: &run, usage: fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB}, endsBy: latestEnd(view, &run)}
 	a.ofGPUPart, a.endsBy = h.node.GPUPart.UsedBy(&needs), earlierTime(a.endsBy, h.calendar.findStop(&run, at))
 	if run.Spec.VolumePath == "" { // a volume stays after the run

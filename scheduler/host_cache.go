@@ -22,7 +22,8 @@ func (c *hostCache) update(view state.View, scores *score.Scorer) {
 	c.mark = mark
 	// The changes since the mark are unknown, so all nodes are read again.
 	if !ok {
-		c.hosts, c.stale = nil, map[string]bool{}
+		c.hosts = nil
+		c.stale = map[string]bool{}
 		for n := range view.Nodes() {
 			c.stale[n.ID] = true
 		}

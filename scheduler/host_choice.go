@@ -74,7 +74,8 @@ func bestFit(hosts []host, d *demand) (best *host) {
 			continue
 		}
 		if r := rankOf(c); best == nil || r.before(bestRank) {
-			best, bestRank = c.host, r
+			best = c.host
+			bestRank = r
 		}
 	}
 	return best

@@ -64,7 +64,8 @@ func (d *demand) haveRunsFailedOnGPU(h *host, i int) bool {
 // hasInstanceFailedOnGPU reports whether an earlier run of the instance has failed on a device of a host, or on a slice of the
 // same GPU.
 func (d *demand) hasInstanceFailedOnGPU(h *host, i int) bool {
-	failed, info := d.request.Failed, &h.node.Devices[i].Info
+	failed := d.request.Failed
+	info := &h.node.Devices[i].Info
 	return failed != nil && (slices.Contains(failed.Devices, info.UUID) || info.Parent != "" && slices.Contains(failed.Devices, info.Parent))
 }
 
@@ -84,13 +85,15 @@ func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 	if failed == nil || r.claimantOf(d.request).IsReclaiming() { // other runs must not have been stopped in vain
 		return nil
 	}
-	where, until := "node "+h.node.Name, time.Time{}
+	where := "node " + h.node.Name
+	until := time.Time{}
 	if len(chosen) == 0 {
 		until = failed.WaitUntil[h.node.ID]
 	}
 	for _, i := range chosen {
 		if at := failed.WaitUntil[h.node.Devices[i].UUID]; at.After(until) {
-			where, until = h.deviceName(i), at
+			where = h.deviceName(i)
+			until = at
 		}
 	}
 	if !until.After(r.now) || !r.fitsElsewhere(d) {

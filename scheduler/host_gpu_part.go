@@ -17,10 +17,13 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 		return r
 	}
 	if d.lastGrant == nil || part != d.lastPart { // most hosts are equal
-		ranks, sum := 1+d.request.addedRanks, *r
+		ranks := 1 + d.request.addedRanks
+		sum := *r
 		each := part.Grant(model.Resources{GPUCount: r.GPUCount / ranks, GPUFraction: r.GPUFraction, GPUType: r.GPUType})
-		sum.CPUMilli, sum.MemoryMiB = cmp.Or(r.CPUMilli, int64(ranks)*each.CPUMilli), cmp.Or(r.MemoryMiB, int64(ranks)*each.MemoryMiB)
-		d.lastPart, d.lastGrant = part, &sum
+		sum.CPUMilli = cmp.Or(r.CPUMilli, int64(ranks)*each.CPUMilli)
+		sum.MemoryMiB = cmp.Or(r.MemoryMiB, int64(ranks)*each.MemoryMiB)
+		d.lastPart = part
+		d.lastGrant = &sum
 	}
 	return d.lastGrant
 }

@@ -47,7 +47,8 @@ func explainOnAllowedHosts(hosts []host, d *demand, check func(hosts []host, d *
 	unlimited := *d
 	unlimited.ignoresRule = true
 	if check(hosts, &unlimited, "the cluster") == nil {
-		reason.Code, reason.Summary = CodeNoMatchingNode, "waiting for a node: doesn't fit on any eligible node"
+		reason.Code = CodeNoMatchingNode
+		reason.Summary = "waiting for a node: doesn't fit on any eligible node"
 	}
 	reason.Message = fmt.Sprintf("restricted to %d of %s (%s): %s",
 		len(allowed), words.Count(len(hosts), "node"), d.request.Nodes.Limits(settingsOf(hosts)), reason.Message)

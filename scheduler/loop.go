@@ -56,7 +56,9 @@ const (
 func (l *Loop) Run(ctx context.Context) error {
 	var last []state.Placement
 	for repeats := 0; ; {
-		view, now, started := l.Cluster.View(), l.Now(), time.Now()
+		view := l.Cluster.View()
+		now := l.Now()
+		started := time.Now()
 		proposed, err := l.RunOnce(ctx, view, now)
 		if err != nil {
 			if ctx.Err() != nil {
@@ -107,7 +109,8 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		close(entries)
 		err = proposing.Wait()
 	}()
-	builder, hasPlaced := entryBuilder{entries: entries}, false
+	builder := entryBuilder{entries: entries}
+	hasPlaced := false
 	for _, run := range pending.Overdue(view, now) {
 		builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: state.Suggestion{Kind: state.SuggestOverdue}}, "")
 	}
@@ -177,7 +180,8 @@ func (b *entryBuilder) add(p state.Placement, gang string) {
 // order matters where a limit leaves room for some of the runs only.
 func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-chan []state.Placement) (err error) {
 	var pending []func() error
-	hasRenewed, hasBudget := false, func(p state.Placement) bool {
+	hasRenewed := false
+	hasBudget := func(p state.Placement) bool {
 		run := costs.Run(p.Run)
 		return p.Suggestion.Node != "" && (run.HasBudget || costs.HasBudget(run.Workspace, run.User))
 	}

@@ -24,7 +24,8 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 	wait := ctx
 	d, ok := timeUntilDue(view, now)
 	if queue.HasRunsBehindFront(view) && (!ok || d > wholeInterval) {
-		d, ok = wholeInterval, true
+		d = wholeInterval
+		ok = true
 	}
 	if ok {
 		var cancel context.CancelFunc
@@ -52,7 +53,8 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			left = overdueRetryDelay
 		}
 		if !ok || left < d {
-			d, ok = left, true
+			d = left
+			ok = true
 		}
 	}
 	// Messages of waiting runs suggest a max duration that ends before a reservation. That advice gets out of date.

@@ -102,7 +102,9 @@ func (p *Planner) sharedOutlook(view state.View, now time.Time) *outlook {
 func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Seq[*model.QueueRow] {
 	o := *p.sharedOutlook(view, now)
 	o.nameOf, o.causes = nameOf, map[Request]string{} // the causes contain names
-	describe, describeHidden, isVisible := o.entryOf, o.hiddenEntryOf, map[string]bool{}
+	describe := o.entryOf
+	describeHidden := o.hiddenEntryOf
+	isVisible := map[string]bool{}
 	return func(yield func(*model.QueueRow) bool) {
 		for run, position := range o.positions {
 			if _, known := isVisible[run.Workspace]; !known {
@@ -111,7 +113,8 @@ func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Se
 			}
 			row := &model.QueueRow{Run: run, Position: position, Describe: describe}
 			if !isVisible[run.Workspace] {
-				row.IsHidden, row.Describe = true, describeHidden
+				row.IsHidden = true
+				row.Describe = describeHidden
 			}
 			if (position > 0 || !row.IsHidden) && !yield(row) {
 				return
@@ -149,8 +152,14 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	e.Name, _ = o.nameOf(run)
-	e.IsHidden, e.Run, e.Instance, e.Workspace, e.User = false, run.ID, run.Instance, run.Workspace, run.User
-	e.Resources, e.Reason, e.Gang = run.Resources, run.Reason, run.Group
+	e.IsHidden = false
+	e.Run = run.ID
+	e.Instance = run.Instance
+	e.Workspace = run.Workspace
+	e.User = run.User
+	e.Resources = run.Resources
+	e.Reason = run.Reason
+	e.Gang = run.Group
 	if run.Array != "" {
 		if array := o.present.view.Instance(run.Array); array != nil {
 			e.Array = array.Name
@@ -178,7 +187,9 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.simulateUntilStart(run, position)
-	view, place, needs := o.present.view, o.future.places[run.ID], &run.Resources
+	view := o.present.view
+	place := o.future.places[run.ID]
+	needs := &run.Resources
 	e := &model.QueueEntry{IsHidden: true, Position: position, Since: run.Since, StartsAt: o.future.starts[run.ID].UTC(), EndsAt: place.endsBy.UTC(),
 		Resources: model.Resources{GPUCount: needs.GPUCount, GPUFraction: needs.GPUFraction}, Node: place.Node, Devices: place.Devices}
 	if n := view.Node(place.Node); n != nil {
@@ -232,12 +243,14 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 		return cmp.Or(cmp.Compare(boolToInt(a.run.Kind == model.KindInteractive), boolToInt(b.run.Kind == model.KindInteractive)),
 			b.run.Times.Assigned.Compare(a.run.Times.Assigned))
 	}).run
-	who, comma := "a run in another workspace", ""
+	who := "a run in another workspace"
+	comma := ""
 	if name, owner := o.nameOf(first); name != "" {
 		who = fmt.Sprintf("%s (%s)", name, owner)
 	}
 	if !o.future.starts[first.ID].IsZero() {
-		who, comma = who+", which starts first", ","
+		who = who + ", which starts first"
+		comma = ","
 	}
 	switch {
 	case len(blockers) > 1:

@@ -33,14 +33,16 @@ type endedRun struct {
 func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *endedRun) {
 	bestScore := -1
 	for i := range s.ended {
-		ended, score := &s.ended[i], 0
+		ended := &s.ended[i]
+		score := 0
 		if ended.run.Node == node {
 			score = 1 + boolToInt(slices.ContainsFunc(ended.devices, func(held heldDevice) bool {
 				return slices.ContainsFunc(devices, func(d heldDevice) bool { return d.index == held.index })
 			}))
 		}
 		if score > bestScore {
-			best, bestScore = ended, score
+			best = ended
+			bestScore = score
 		}
 	}
 	return best
@@ -48,7 +50,9 @@ func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *e
 
 // explainStart says why a run starts at its expected time, as in "when train ends on gpu-1".
 func (o *outlook) explainStart(run *model.Run) string {
-	view, place, at := o.present.view, o.future.places[run.ID], o.future.starts[run.ID]
+	view := o.present.view
+	place := o.future.places[run.ID]
+	at := o.future.starts[run.ID]
 	if place.borrowed {
 		return "after runs on " + view.Node(place.Node).Name + " are preempted"
 	}

@@ -120,7 +120,8 @@ func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
 			return false
 		}
 		if s.next.After(s.now) {
-			s.now, s.ended = s.next, nil
+			s.now = s.next
+			s.ended = nil
 		}
 		s.end(func(a *allocation) bool { return a.hasEnd() && !a.endsBy.After(s.next) || s.isOnReservedGPU(a.run) })
 		for i := range s.hosts {
@@ -160,7 +161,8 @@ func (s *simulation) waitingRuns() (runs []*model.Run) {
 
 // step runs one round, and returns the time of the next change; zero: nothing changes by itself.
 func (s *simulation) step() (next time.Time) {
-	r, decisions := s.newRound(), s.decisions[:len(s.waiting)]
+	r := s.newRound()
+	decisions := s.decisions[:len(s.waiting)]
 	if len(r.calendar.hosts) > 0 {
 		r.placeReservationHolders(s.waitingRuns())
 	}
@@ -169,7 +171,8 @@ func (s *simulation) step() (next time.Time) {
 		if at := w.request.volume.retryAt; at.After(s.now) {
 			next = earlierTime(next, at)
 		} else if !at.IsZero() {
-			w.request.volume, w.group = requestAt(s.view, w.run, s.now).volume, new(equalRuns)
+			w.request.volume = requestAt(s.view, w.run, s.now).volume
+			w.group = new(equalRuns)
 		}
 		decisions[i] = s.decide(r, w)
 	}
@@ -188,7 +191,8 @@ func (s *simulation) step() (next time.Time) {
 		case d.Reason.Code == CodeWaitingForBorrowedGPUs && d.Expected != nil:
 			s.start(w, d.Expected.Place, laterTime(s.now, d.Expected.StartsBy), d)
 		default:
-			w.reason, w.request.HasReservedPlace = d.Reason, d.HasReservedPlace
+			w.reason = d.Reason
+			w.request.HasReservedPlace = d.HasReservedPlace
 			rest = append(rest, w)
 		}
 	}
@@ -255,7 +259,8 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 	for _, held := range a.devices {
 		chosen = append(chosen, held.index)
 	}
-	h.calendar.now, w.request.delay = s.now, d.Delay
+	h.calendar.now = s.now
+	w.request.delay = d.Delay
 	h.allocate(newDemand(&w.request), chosen)
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
 	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)

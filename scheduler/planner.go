@@ -43,7 +43,9 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		// node and GPUs, and users who have booked GPUs (a reservation) get these GPUs.
 		r.holdKeptPlaces()
 		r.placeReservationHolders(waiting)
-		placed, placedRanks, lowest := 0, map[string]int{}, model.MinPriority
+		placed := 0
+		placedRanks := map[string]int{}
+		lowest := model.MinPriority
 		for i, run := range waiting {
 			// Never stop between the ranks of a gang (Group).
 			if (placed >= maxRoundPlacements || run.Priority < lowest) && (run.Group == "" || run.Group != waiting[i-1].Group) {
@@ -86,7 +88,8 @@ func (p *Planner) updateMix(view state.View) {
 	if recent || len(p.cache.hosts) < 2 {
 		return
 	}
-	p.scores.Mix, p.mixIndex = countRequests(view), index
+	p.scores.Mix = countRequests(view)
+	p.mixIndex = index
 }
 
 // countRequests counts the resource requests of all active and pending runs. A long run is seen by more calls than a

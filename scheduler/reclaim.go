@@ -96,7 +96,8 @@ const maxNeedlessSearches = 8
 
 // findPlans returns a plan for each rank; nil: the claim is of no use.
 func (r *round) findPlans(ranks []Request, c claim) []*reclaimPlan {
-	plans, shape := r.planConnectedReclaim(ranks, c), r.shapeOf(&ranks[0], len(ranks), c)
+	plans := r.planConnectedReclaim(ranks, c)
+	shape := r.shapeOf(&ranks[0], len(ranks), c)
 	if plans != nil && c.waiting.ID != "" && !ranks[0].calendarInput.confined {
 		plans = r.withLimitVictims(ranks, plans, c)
 	}
@@ -235,7 +236,8 @@ type claimShape struct {
 
 func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
 	shape := claimShape{gangShape{r.refusalKey(request), size}, c.ground, c.waiting.ClaimedGround() == c.ground, c.overBudget, c.waiting.BudgetID()}
-	shape.rank.Workspace, shape.rank.Priority = request.Workspace, request.Priority
+	shape.rank.Workspace = request.Workspace
+	shape.rank.Priority = request.Priority
 	if c.limited || c.overBudget || size > 1 || c.ground == model.GroundTurn {
 		shape.rank.User = request.User
 	}
@@ -263,7 +265,8 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, c claim) [
 	}
 	decisions := make([]Decision, len(places))
 	for i, p := range plans {
-		reason, run := p.reason(r.hosts[p.host].node.Name, c), r.view.Run(places[i].Run)
+		reason := p.reason(r.hosts[p.host].node.Name, c)
+		run := r.view.Run(places[i].Run)
 		changesState = changesState || run == nil || run.Message != reason.Message ||
 			run.ClaimedGround() != c.ground || run.Guaranteed != (c.ground == model.GroundGuarantee)
 		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true, Delay: places[i].Delay, Ground: c.ground,

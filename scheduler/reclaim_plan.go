@@ -31,7 +31,8 @@ func victimsOf(plans []*reclaimPlan) (victims []*model.Run) {
 }
 
 func (p *reclaimPlan) reason(node string, c claim) *Reason {
-	action, rule := "preempting", c.ground.Rule()
+	action := "preempting"
+	rule := c.ground.Rule()
 	if p.demand.request.Run == "" { // a dry run
 		action = "would preempt"
 	}

@@ -44,7 +44,9 @@ type Request struct {
 func RequestForRun(view state.View, run *model.Run) Request { return requestAt(view, run, view.At()) }
 
 func requestAt(view state.View, run *model.Run, now time.Time) Request {
-	inst, owner, hasRetry := view.Instance(run.Instance), run.User, false
+	inst := view.Instance(run.Instance)
+	owner := run.User
+	hasRetry := false
 	if inst != nil {
 		owner, hasRetry = inst.Owner, inst.RestartPolicy.AllowsRestart(inst.Kind, run.Restarts)
 	}
@@ -66,7 +68,9 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 
 // withSpec adds what the spec and the workspace of a run say about its place. owner is the owner of the instance; empty: not known yet.
 func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Request {
-	r.TimeLimit, r.OnFault, r.ImageDigest = timeLimit(spec), spec.OnFault, spec.ImageDigest
+	r.TimeLimit = timeLimit(spec)
+	r.OnFault = spec.OnFault
+	r.ImageDigest = spec.ImageDigest
 	r.Nodes = state.NodeRuleOf(view, r.Workspace, &r.Resources)
 	r.Shares, r.Image = fit.SharesOf(view.Workspace(r.Workspace), spec.Shares), importedImageOf(view, r.Workspace, owner, spec)
 	return r
@@ -76,12 +80,19 @@ func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Re
 // equal keys fit on the same hosts.
 func (r *Request) fitKey() Request {
 	key := *r
-	key.Run, key.Gang, key.Workspace, key.User = "", "", "", ""
+	key.Run = ""
+	key.Gang = ""
+	key.Workspace = ""
+	key.User = ""
 	// These fields decide only about the order of runs.
-	key.Priority, key.WaitsSince = 0, time.Time{}
-	key.HasReservedPlace, key.IsGuaranteed = false, false
+	key.Priority = 0
+	key.WaitsSince = time.Time{}
+	key.HasReservedPlace = false
+	key.IsGuaranteed = false
 	// These fields choose only among the hosts on which the run fits.
-	key.ImageDigest, key.Failed, key.HasRetry = "", nil, false
+	key.ImageDigest = ""
+	key.Failed = nil
+	key.HasRetry = false
 	return key
 }
 

@@ -131,7 +131,8 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	if run := r.runOf(request); run != nil {
 		key.kind, key.array = run.Kind, cmp.Or(run.Array, run.BudgetID())
 	}
-	key.Workspace, key.User = request.Workspace, request.User
+	key.Workspace = request.Workspace
+	key.User = request.User
 	if reason := r.deniedRequests[key]; reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
@@ -205,7 +206,8 @@ func (r *round) findPlace(request *Request) Decision {
 	if decisions := r.reclaim([]Request{*request}, false); decisions != nil {
 		return decisions[0]
 	}
-	reason, expected := r.explain(d), (*model.ExpectedPlace)(nil)
+	reason := r.explain(d)
+	expected := (*model.ExpectedPlace)(nil)
 	if !reason.Final() {
 		decision, ok = r.reserve(d, reason)
 		if ok {
@@ -213,7 +215,8 @@ func (r *round) findPlace(request *Request) Decision {
 		}
 		expected = decision.Expected
 		if blocking := r.findBlockingPlace(d); blocking != nil {
-			reason, r.keptOffPriority = blocking.reasonForOthers(r.now, request.delay), max(r.keptOffPriority, request.Priority)
+			reason = blocking.reasonForOthers(r.now, request.delay)
+			r.keptOffPriority = max(r.keptOffPriority, request.Priority)
 		}
 	}
 	r.unplaceable[r.refusalKey(request)] = refusal{reason, waited}
@@ -274,7 +277,8 @@ func (r *round) refuse(request *Request, reason *Reason) Decision {
 	if reason.AdviceFormat != "" {
 		if run := r.runOf(request); run != nil && r.view.Instance(run.Instance) != nil {
 			advised := *reason
-			advised.Message, advised.AdviceFormat = reason.Message+fmt.Sprintf(reason.AdviceFormat, r.view.Instance(run.Instance).Name), ""
+			advised.Message = reason.Message + fmt.Sprintf(reason.AdviceFormat, r.view.Instance(run.Instance).Name)
+			advised.AdviceFormat = ""
 			reason = &advised
 		}
 	}
@@ -310,7 +314,8 @@ func (r *round) allocate(h *host, d *demand, chosen []int) {
 
 // changeHost changes a host so that the change stays when the reserved place of the host is removed.
 func (r *round) changeHost(index int, change func(*host)) {
-	h, res := &r.hosts[index], placeAt(r.reservedPlaces, index)
+	h := &r.hosts[index]
+	res := placeAt(r.reservedPlaces, index)
 	if res != nil {
 		h = &res.unreserved
 	}

@@ -70,7 +70,9 @@ func (r Request) boundToNode() Request {
 
 // withoutNode returns the request for a run to which the node of its volume is a node like others.
 func (r Request) withoutNode() Request {
-	r.Node, r.ExistingVolumeMiB, r.volume.mayMove = "", 0, false
+	r.Node = ""
+	r.ExistingVolumeMiB = 0
+	r.volume.mayMove = false
 	return r
 }
 

@@ -17,7 +17,8 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	if request.Node == "" || request.volume.mayMove && slices.ContainsFunc(hosts, isOtherChoice) {
 		return nil
 	}
-	name, problem := request.Node, "is no longer in the cluster"
+	name := request.Node
+	problem := "is no longer in the cluster"
 	if i, found := findHost(hosts, request.Node); found {
 		name, problem = hosts[i].node.Name, d.candidateOn(&hosts[i]).describeHome()
 	}

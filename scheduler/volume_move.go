@@ -44,7 +44,8 @@ func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 	if !hasHome {
 		return &moving
 	}
-	home, d := &r.hosts[at], newDemand(new(request.boundToNode()))
+	home := &r.hosts[at]
+	d := newDemand(new(request.boundToNode()))
 	ranks = slices.DeleteFunc(slices.Clone(ranks), func(m *Request) bool { return !m.isBound() || m.Node != request.Node })
 	switch {
 	case r.fitsAtHome(home, d, ranks):

@@ -168,7 +168,8 @@ func (u *arrayUpdate) removeEndedTasks() {
 			continue
 		}
 		if ms := max(1, run.ChargedMS); run.Phase == model.PhaseSucceeded {
-			u.ShortestMS, u.LongestMS = min(cmp.Or(u.ShortestMS, ms), ms), max(u.LongestMS, ms)
+			u.ShortestMS = min(cmp.Or(u.ShortestMS, ms), ms)
+			u.LongestMS = max(u.LongestMS, ms)
 		}
 		position, _ := u.layout.Position(m.ID)
 		switch {
@@ -241,7 +242,8 @@ const idOrderAt = len("01234567-89ab-8")
 // is empty, unless the task has a single run whose ID is known already.
 func (u *arrayUpdate) addTask(position int, runID string) error {
 	task := u.inst.Task(u.layout, position)
-	task.Spec, task.CreatedAt = u.inst.TaskSpec(u.layout.Values(position)), u.at
+	task.Spec = u.inst.TaskSpec(u.layout.Values(position))
+	task.CreatedAt = u.at
 	if err := cmp.Or(u.instances.checkSecrets(task), checkSpaceOf(u, spaceUse{workspace: task.Workspace, user: u.User, kind: spaceRuns})); err != nil {
 		return err
 	}
@@ -268,7 +270,9 @@ func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Insta
 	ranks = newRanks(task)
 	for _, m := range ranks {
 		for run := range runs.Scan(in, "task", m.ID) {
-			m.Run, m.Attempts, m.PastCost = run.ID, run.Attempt, m.PastCost+run.Cost
+			m.Run = run.ID
+			m.Attempts = run.Attempt
+			m.PastCost = m.PastCost + run.Cost
 		}
 	}
 	if task.IsGang() {

@@ -22,7 +22,8 @@ func (t arrayRules) start(inst *model.Instance) error {
 			Advise("To rerun a single task: `berth start %s`", model.TaskRef(inst.Name, a.Layout().Number(0)))
 	}
 	u := t.edit(inst)
-	u.ExitCode, u.Interruption = 0, ""
+	u.ExitCode = 0
+	u.Interruption = ""
 	for position, s := range u.States {
 		if hasSucceeded || s == model.TaskFailed || s == model.TaskCancelled {
 			u.States[position] = model.TaskWaiting
@@ -45,8 +46,11 @@ func (u *arrayUpdate) resume() error {
 	if err := u.dependencies.holdArray(u.inst); err != nil {
 		return err
 	}
-	u.inst.Desired, u.inst.Spec.FreshRoot = model.DesiredRunning, false
-	u.User, u.StopReason, u.StopMessage = cmp.Or(u.env.Principal, u.inst.Owner), "", ""
+	u.inst.Desired = model.DesiredRunning
+	u.inst.Spec.FreshRoot = false
+	u.User = cmp.Or(u.env.Principal, u.inst.Owner)
+	u.StopReason = ""
+	u.StopMessage = ""
 	u.Count(u.Counts.Running)
 	u.instances.put(u.inst)
 	return cmp.Or(u.instances.checkStartable(u.inst), checkSpaceOf(u, spaceUse{workspace: u.inst.Workspace, user: u.User, kind: spaceRuns}))
@@ -78,7 +82,8 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 		return true, err
 	}
 	t.result.Object = id
-	u, waiting := t.edit(withDigest(array, imageDigest)), array.JobArray.States[position] == model.TaskWaiting
+	u := t.edit(withDigest(array, imageDigest))
+	waiting := array.JobArray.States[position] == model.TaskWaiting
 	switch {
 	case desired == model.DesiredRunning && !waiting:
 		u.States[position] = model.TaskWaiting
@@ -110,7 +115,8 @@ func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
 			}
 		}
 	}
-	t.result.Object, t.result.Run = inst.ID, ""
+	t.result.Object = inst.ID
+	t.result.Run = ""
 	return nil
 }
 

@@ -35,27 +35,41 @@ func describeUnstored(in memdb.Reader, array, m *model.Instance, state model.Tas
 	addEarlierRuns(in, m)
 	run := runs.Get(in, "id", m.Run)
 	if run != nil {
-		m.Resources, m.Since = run.Resources, run.Since
+		m.Resources = run.Resources
+		m.Since = run.Since
 	}
 	if v := awaitingVolume(in, m); v != nil {
 		m.Volume = v.ID
 	}
 	switch {
 	case state == model.TaskWaiting:
-		m.Status, m.Reason, m.Message, m.Run = model.StatusPending, "waiting_in_array", "waiting for earlier tasks", ""
+		m.Status = model.StatusPending
+		m.Reason = "waiting_in_array"
+		m.Message = "waiting for earlier tasks"
+		m.Run = ""
 		if most := array.JobArray.MaxParallel(); most > 0 {
 			m.Message += fmt.Sprintf(" (max %d at a time). To change the limit: berth set %s --max-parallel NUMBER", most, array.Name)
 		}
 	case state == model.TaskCancelled && (run == nil || run.Phase != model.PhaseStopped):
-		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, model.ReasonStopRequested, "canceled"
+		m.Desired = model.DesiredStopped
+		m.Status = model.StatusStopped
+		m.Reason = model.ReasonStopRequested
+		m.Message = "canceled"
 	case state == model.TaskCancelled:
-		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, run.Reason, run.Message
+		m.Desired = model.DesiredStopped
+		m.Status = model.StatusStopped
+		m.Reason = run.Reason
+		m.Message = run.Message
 	case m.Group != "" && run != nil:
 		m.Status, m.Reason, m.Message = deriveStatus(m, run)
 	case state == model.TaskSucceeded:
-		m.Status, m.Reason, m.Message = model.StatusStopped, model.ReasonExited, cmp.Or(run, &deletedRun).Message
+		m.Status = model.StatusStopped
+		m.Reason = model.ReasonExited
+		m.Message = cmp.Or(run, &deletedRun).Message
 	default:
-		m.Status, m.Reason, m.Message = model.StatusFailed, cmp.Or(run, &deletedRun).Reason, cmp.Or(run, &deletedRun).Message
+		m.Status = model.StatusFailed
+		m.Reason = cmp.Or(run, &deletedRun).Reason
+		m.Message = cmp.Or(run, &deletedRun).Message
 	}
 	return m
 }

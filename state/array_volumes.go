@@ -24,12 +24,15 @@ func (t volumeRules) keepForTask(array, m *model.Instance, hasSucceeded bool) {
 		return
 	}
 	n := *v
-	n.Detached, n.AwaitsMember, n.Policy = true, true, model.PolicyWithJob
+	n.Detached = true
+	n.AwaitsMember = true
+	n.Policy = model.PolicyWithJob
 	if !v.IsLost() {
 		n.TrimIndex = t.index
 	}
 	if hasSucceeded && array.StoragePolicy == "delete" {
-		n.AwaitsMember, n.Policy = false, "delete"
+		n.AwaitsMember = false
+		n.Policy = "delete"
 	}
 	t.put(&n)
 }
@@ -46,7 +49,10 @@ func (t volumeRules) returnToTask(m *model.Instance, run *model.Run) {
 		return
 	}
 	n := *v
-	n.Name, n.Detached, n.TrimIndex, n.AwaitsMember = m.Name, false, 0, false
+	n.Name = m.Name
+	n.Detached = false
+	n.TrimIndex = 0
+	n.AwaitsMember = false
 	t.put(&n)
 	m.Volume = v.ID
 	// If an earlier attempt has unpacked the user's uploaded files, unpacking them again would overwrite the task's
@@ -79,7 +85,8 @@ func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
 		return
 	}
 	n := *v
-	n.TrimIndex, n.IdleMiB = 0, cmp.Or(r.IdleMiB, n.IdleMiB)
+	n.TrimIndex = 0
+	n.IdleMiB = cmp.Or(r.IdleMiB, n.IdleMiB)
 	t.put(&n)
 	if r.IsEmpty {
 		t.purge(&n, "the task left no files")

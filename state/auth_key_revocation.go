@@ -30,7 +30,8 @@ func (c *RevokeKey) apply(t *entryTx) error {
 		t.keys.revoke(old)
 		return nil
 	}
-	family, endedKeys := t.keys.findRevocable(old), 0
+	family := t.keys.findRevocable(old)
+	endedKeys := 0
 	for _, k := range family {
 		if k != old && k.Status(t.at) == "valid" {
 			endedKeys++
@@ -116,7 +117,8 @@ func (t keyRules) findIssuers() map[string]bool {
 	isIssuer := map[string]bool{}
 	for i := 0; i < len(ids); i++ {
 		if k := keys.Get(t, "id", ids[i]); k != nil && !isIssuer[k.ID] {
-			isIssuer[k.ID], ids = true, append(ids, k.IssuedWith...)
+			isIssuer[k.ID] = true
+			ids = append(ids, k.IssuedWith...)
 		}
 	}
 	return isIssuer
@@ -127,7 +129,8 @@ func (t keyRules) revoke(old *model.Key) {
 		return
 	}
 	n := *old
-	n.RevokedAt, n.ModifyIndex = t.at, t.index
+	n.RevokedAt = t.at
+	n.ModifyIndex = t.index
 	keys.Put(t, &n)
 	t.addKeyEvent(&n, "revoked")
 	t.removeServiceUser(&n)

@@ -260,7 +260,8 @@ func (t runRules) resetIdleParent(child *model.Instance) {
 		switch n := *run; {
 		case !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped:
 		case run.IsIdleInBusyGang || run.IsIdleService():
-			n.IsIdleInBusyGang, n.UnusedSince = false, time.Time{}
+			n.IsIdleInBusyGang = false
+			n.UnusedSince = time.Time{}
 			t.put(&n)
 		case run.IsIdle() && t.view().hasBusyChildren(run):
 			t.withdrawWarning(&n, model.ReasonIdle, childrenAreActive)

@@ -106,7 +106,8 @@ func openBackupOf(in memdb.Reader, s model.Subject) *model.Backup {
 }
 
 func (t *entryTx) beginBackup(b *model.Backup) {
-	b.ID, b.Number = t.derivedID(), t.index
+	b.ID = t.derivedID()
+	b.Number = t.index
 	backups.Put(t, b)
 }
 
@@ -127,9 +128,12 @@ func (c *EndBackup) apply(t *entryTx) error {
 	if open == nil || open.Phase != model.BackupOpen {
 		return nil
 	}
-	source, why, isNoRoom := FindSource(t, open.Subject, t.at), c.Error, c.IsNoRoom
+	source := FindSource(t, open.Subject, t.at)
+	why := c.Error
+	isNoRoom := c.IsNoRoom
 	if room := RoomFor(t, open, open.Target); why == "" && c.StoredMiB > room {
-		why, isNoRoom = fmt.Sprintf("node %s has only %s left for backups", nodeName(t, open.Target), words.Size(room)), true
+		why = fmt.Sprintf("node %s has only %s left for backups", nodeName(t, open.Target), words.Size(room))
+		isNoRoom = true
 	}
 	if source == nil || why != "" {
 		fullNode := ""
@@ -223,7 +227,9 @@ func (t *entryTx) deleteBackup(b *model.Backup) {
 		return
 	}
 	n := *b
-	n.Phase, n.Base, n.From = model.BackupDeleting, "", ""
+	n.Phase = model.BackupDeleting
+	n.Base = ""
+	n.From = ""
 	backups.Put(t, &n)
 }
 

@@ -254,7 +254,8 @@ func mayContinueOn(in memdb.Reader, inst *model.Instance, v *model.Volume) bool 
 	if inst == nil || inst.Desired == model.DesiredDeleted || inst.Owner != v.Owner || v.Detached || v.Job != "" || nodes.Get(in, "id", v.Node) == nil {
 		return false
 	}
-	present, run := volumes.Get(in, "id", inst.Volume), runs.Get(in, "id", inst.Run)
+	present := volumes.Get(in, "id", inst.Volume)
+	run := runs.Get(in, "id", inst.Run)
 	return (present == nil || present.CreatedAt.Before(v.CreatedAt)) && (run == nil || !run.Phase.IsActive() || !nodes.Get(in, "id", run.Node).Reachable)
 }
 

@@ -59,10 +59,12 @@ func (v View) HasFailedBackups() bool {
 // dropBucketClaim makes the bucket read-only.
 func (t *entryTx) dropBucketClaim() {
 	n := *t.cluster()
-	n.LastClaim, n.ModifyIndex = "", t.index
+	n.LastClaim = ""
+	n.ModifyIndex = t.index
 	if n.Bucket != nil {
 		n.Bucket = new(*n.Bucket)
-		n.Bucket.Claim, n.Bucket.IsReadOnly = model.BucketClaim{}, true
+		n.Bucket.Claim = model.BucketClaim{}
+		n.Bucket.IsReadOnly = true
 	}
 	clusters.Put(t, &n)
 }

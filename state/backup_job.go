@@ -64,7 +64,8 @@ func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 	}
 	for _, first := range slices.Concat(candidates[:min(1, len(all))]...) {
 		var set []*model.Backup
-		earliest, latest := first.CapturedAt, first.CapturedAt
+		earliest := first.CapturedAt
+		latest := first.CapturedAt
 		for _, own := range candidates {
 			if i := slices.IndexFunc(own, func(b *model.Backup) bool { return b.CreatedAt.Equal(first.CreatedAt) }); i >= 0 {
 				set = append(set, own[i])
@@ -87,9 +88,11 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 		return plan
 	}
 	all := volumesOfGang(p.in, rank)
-	plan, set := gangPlan{canBegin: true}, findResumeSet(p.in, all)
+	plan := gangPlan{canBegin: true}
+	set := findResumeSet(p.in, all)
 	for _, v := range all {
-		s, last := FindSource(p.in, v.Subject(), p.now), LastBackup(p.in, v.ID)
+		s := FindSource(p.in, v.Subject(), p.now)
+		last := LastBackup(p.in, v.ID)
 		if s == nil || (volumeKind{}).dueAt(p.in, s, nil).IsZero() { // the gang isn't running
 			plan = gangPlan{}
 			break
@@ -173,15 +176,18 @@ func nextResume(in memdb.Reader) (*model.Run, time.Time) {
 // go back too. The old volumes are kept.
 func (t volumeRules) resume(run *model.Run) {
 	job := instances.Get(t, "id", run.Instance)
-	ranks, lostNode := gangRanks(t, job), nodeName(t, instanceVolume(t, run).Node)
+	ranks := gangRanks(t, job)
+	lostNode := nodeName(t, instanceVolume(t, run).Node)
 	for i, from := range findSetOfIdleGang(t, job) {
-		inst, old := *instances.Get(t, "id", ranks[i].ID), volumes.Get(t, "id", ranks[i].Volume)
+		inst := *instances.Get(t, "id", ranks[i].ID)
+		old := volumes.Get(t, "id", ranks[i].Volume)
 		if old.Job == "" { // it was transferred, and may have a person's work
 			t.setAside(&inst)
 		} else {
 			t.keepWithJob(old)
 		}
-		inst.Volume, inst.FromBackup = "", from.ID
+		inst.Volume = ""
+		inst.FromBackup = from.ID
 		t.instances.put(&inst)
 		if pending := t.latestRun(&inst); pending.Phase == model.PhasePending {
 			t.runs.put(new(*pending)) // wakes the scheduler

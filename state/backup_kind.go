@@ -72,7 +72,8 @@ func FindSource(in memdb.Reader, subject model.Subject, now time.Time) *Source {
 		return nil
 	}
 	node := nodes.Get(in, "id", s.Node)
-	s.Subject, s.lost = subject, s.lost || node == nil
+	s.Subject = subject
+	s.lost = s.lost || node == nil
 	s.away = s.lost || !node.Reachable
 	switch {
 	case s.whyUnreadable != "":
@@ -113,7 +114,8 @@ func isDrained(in memdb.Reader, nodeID string) bool {
 // kind, without repeats.
 func listSubjects(in memdb.Reader, some iter.Seq[*model.Backup], list func(subjectKind) iter.Seq[string]) iter.Seq[model.Subject] {
 	return func(yield func(model.Subject) bool) {
-		isListed, done := map[model.Subject]bool{}, false
+		isListed := map[model.Subject]bool{}
+		done := false
 		add := func(s model.Subject) bool {
 			if !done && !isListed[s] {
 				isListed[s], done = true, !yield(s)

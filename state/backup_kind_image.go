@@ -88,7 +88,8 @@ func (blobKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 	if link == nil {
 		return nil
 	}
-	name, mib := imageNames.Get(in, "id", link.Reference), link.Bytes>>20
+	name := imageNames.Get(in, "id", link.Reference)
+	mib := link.Bytes >> 20
 	_, shown := oci.CutScope(name.Reference)
 	s := &Source{Workspace: name.Workspace, Owner: ownerOfImage(name), Name: shown, SizeMiB: mib + 1, slots: 1 + mib/mibPerSlot, changedAt: name.UpdatedAt}
 	if holders := BlobHolders(in, BlobOf(name, link.Digest)); len(holders) > 0 && holders[0].isOriginal {

@@ -28,7 +28,8 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 	if run == nil || run.Log != model.LogKept && !hasAdoptedLog(in, run) {
 		return nil
 	}
-	job, node := instances.Get(in, "id", cmp.Or(run.Array, run.Instance)), nodes.Get(in, "id", run.Node)
+	job := instances.Get(in, "id", cmp.Or(run.Array, run.Instance))
+	node := nodes.Get(in, "id", run.Node)
 	if job == nil { // no request can name the log of a deleted job
 		return nil
 	}

@@ -77,7 +77,8 @@ func isInteractive(in memdb.Reader, v *model.Volume) bool {
 
 // hasOnlyBackupOfResults reports whether the results of a volume have a backup, and the whole volume has no newer one.
 func hasOnlyBackupOfResults(in memdb.Reader, v *model.Volume) bool {
-	saved, whole := BackupToRead(in, ResultsOf(v.ID)), LastBackup(in, v.ID)
+	saved := BackupToRead(in, ResultsOf(v.ID))
+	whole := LastBackup(in, v.ID)
 	return saved != nil && (whole == nil || whole.CreatedAt.Before(saved.CreatedAt))
 }
 

@@ -70,7 +70,8 @@ func (uploadKind) name() model.SubjectKind { return model.SubjectUpload }
 func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 	for inst := range instances.Scan(in, "upload", id) {
 		upload := neededUpload(inst)
-		node, mib := nodes.Get(in, "id", upload.Node), upload.Size>>20
+		node := nodes.Get(in, "id", upload.Node)
+		mib := upload.Size >> 20
 		atHand := node != nil && node.Reachable && node.Role == model.NodeServer
 		if s == nil || atHand {
 			s = &Source{Workspace: inst.Workspace, Owner: inst.Owner, Name: inst.Name, Node: upload.Node, SizeMiB: model.MaxUploadBytes >> 20,

@@ -69,7 +69,8 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 		if use.Owner == b.Owner {
 			own = *use
 		} else {
-			others.MiB, others.SecondaryMiB = others.MiB+use.MiB, others.SecondaryMiB+use.SecondaryMiB
+			others.MiB = others.MiB + use.MiB
+			others.SecondaryMiB = others.SecondaryMiB + use.SecondaryMiB
 		}
 	}
 	for old := range backupsOf(in, b.Subject) {

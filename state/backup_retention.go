@@ -71,7 +71,10 @@ func withKeptBackup(in memdb.Reader, v *model.Volume, text string) string {
 // keepOnlyBackups records that the disk of a deleted volume is gone.
 func (t volumeRules) keepOnlyBackups(v *model.Volume) {
 	n := *v
-	n.OnDisk, n.TrimIndex, n.Reason, n.Message = false, 0, model.ReasonVolumeLost, "deleted"
+	n.OnDisk = false
+	n.TrimIndex = 0
+	n.Reason = model.ReasonVolumeLost
+	n.Message = "deleted"
 	t.put(&n)
 }
 

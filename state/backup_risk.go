@@ -85,7 +85,8 @@ func findRisks(in memdb.Reader, now time.Time, subjects iter.Seq[model.Subject],
 func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	backup := p.locate(s.Subject, node)
 	next, problem := p.findMissing(s)
-	failure, dueAt := BackupFailure(p.in, s.Subject), backupDueAt(p.in, s)
+	failure := BackupFailure(p.in, s.Subject)
+	dueAt := backupDueAt(p.in, s)
 	failing := failure != nil
 	needsRetry := failing && !dueAt.IsZero()
 	missing := next != nil || problem != "" || needsRetry
@@ -148,7 +149,8 @@ func (p *backupPlanner) locate(subject model.Subject, node string) backupLocatio
 		}
 		if newest == nil || !newest.CreatedAt.Equal(b.CreatedAt) { // replicas of a backup share its time
 			newest = b
-			found.isHere, found.elsewhere = false, false
+			found.isHere = false
+			found.elsewhere = false
 		}
 		if b.Target == node && b.HasData() {
 			found.isHere = true

@@ -25,7 +25,8 @@ type BackupScan struct {
 
 // All reads all subjects, and so all completed jobs.
 func (s *BackupScan) All(v View, now time.Time) []Command {
-	s.targets, s.unsettled = describeTargets(v, now), nil
+	s.targets = describeTargets(v, now)
+	s.unsettled = nil
 	due := s.scan(v, now, listSubjects(v, v.AllBackups(), func(k subjectKind) iter.Seq[string] { return k.all(v, anyID) }))
 	if len(v.lateBackupsToWarnOf(now)) > 0 {
 		due = append(due, &UpdateBackups{WarnsOwners: true})
@@ -60,8 +61,10 @@ func describeTargets(v View, now time.Time) string {
 }
 
 func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject]) []Command {
-	earlier, planner := s.unsettled, newBackupPlanner(v, now)
-	s.scanned, s.unsettled = v, nil
+	earlier := s.unsettled
+	planner := newBackupPlanner(v, now)
+	s.scanned = v
+	s.unsettled = nil
 	if !v.CanStoreBackups() && memdb.First(v.AllBackups()) == nil {
 		return nil
 	}

@@ -134,7 +134,8 @@ func (p *backupPlanner) isInterrupted(open *model.Backup, s *Source) bool {
 
 // findMissing returns the backup that a subject needs now, or why it can't get that backup. Both are empty if it needs none.
 func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) {
-	from, due := p.findBackupToCopy(s), p.isDue(s)
+	from := p.findBackupToCopy(s)
+	due := p.isDue(s)
 	switch {
 	case from != nil && (!due || !s.IsReadable() || from == newestBackup(p.in, s.Subject, isComplete) && kindOf(s.Subject).dueAt(p.in, s, from).IsZero()):
 		return p.planBackup(s, from)
@@ -155,7 +156,8 @@ func isDueBy(at, now time.Time) bool { return !at.IsZero() && !now.Before(at) }
 
 // backupDueAt returns when the original of a subject has to be read for a backup; zero: never.
 func backupDueAt(in memdb.Reader, s *Source) time.Time {
-	kind, last := kindOf(s.Subject), newestBackup(in, s.Subject, isComplete)
+	kind := kindOf(s.Subject)
+	last := newestBackup(in, s.Subject, isComplete)
 	if first := kind.dueAt(in, s, nil); last == nil || first.IsZero() {
 		return first
 	}
@@ -234,7 +236,9 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	switch {
 	case from != nil:
 		next = new(*from)
-		next.From, next.Head, next.StoredMiB = from.ID, "", 0
+		next.From = from.ID
+		next.Head = ""
+		next.StoredMiB = 0
 	case !s.IsReadable():
 		return nil, s.whyUnreadable
 	case s.IsDisk():

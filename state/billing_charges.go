@@ -35,7 +35,8 @@ func (c *ChargeRuns) apply(t *entryTx) error {
 // duration. The start-up is the time from the placement to the start of the process. The node enforces no deadline during
 // this time, so the state must stop the run.
 func (t runRules) limitStartup(r *model.RunLifetime) {
-	run, m := runs.Get(t, "id", r.Run), billing.Meters.Get(t, r.Run)
+	run := runs.Get(t, "id", r.Run)
+	m := billing.Meters.Get(t, r.Run)
 	elapsed := model.FreeStartupTime + time.Duration(m.Unused.StartupMS)*time.Millisecond
 	switch {
 	case r.LivedMS > 0 || hasStarted(run):

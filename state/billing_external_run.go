@@ -42,7 +42,8 @@ func (c *StartExternal) apply(t *entryTx) error {
 		Phase: model.PhasePending, Desired: model.RunDesiredRunning, Since: t.at, ExpiresAt: t.at.Add(model.ExternalLease)}
 	run.IsUserUnverified = run.User != t.env.Principal && !t.env.isClusterAdmin()
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
-	t.result.Object, t.result.Run = run.ID, run.ID
+	t.result.Object = run.ID
+	t.result.Run = run.ID
 	t.claimBooks(run)
 	denial := t.admit(admissionRequest{workspace: w, user: run.User, at: t.at, needs: runTotalsOf(&run.Resources), countsWaiting: true})
 	if denial = cmp.Or(denial, t.checkExternalRuns(run, w)); denial != nil {
@@ -69,7 +70,8 @@ func (c *RenewExternal) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	t.result.Object, t.result.Run = run.ID, run.ID
+	t.result.Object = run.ID
+	t.result.Run = run.ID
 	w := t.workspace(run.Workspace)
 	if denial := cmp.Or(checkKillSwitch(t, w), checkArchived(w)); denial != nil {
 		return denial
@@ -94,7 +96,8 @@ func (c *EndExternal) apply(t *entryTx) error {
 	if c.Phase != model.PhaseSucceeded && c.Phase != model.PhaseFailed {
 		return model.InvalidField("phase", "must be succeeded or failed (got %.40q)", c.Phase)
 	}
-	t.result.Object, t.result.Run = run.ID, run.ID
+	t.result.Object = run.ID
+	t.result.Run = run.ID
 	t.runs.end(run, c.Phase, string(c.Phase), "reported by "+t.env.Principal)
 	return nil
 }
@@ -142,15 +145,18 @@ func (t *entryTx) claimOf(run *model.Run) billing.Claim {
 
 // checkExternalRuns refuses one more external run if the caller would take more than half.
 func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.Error {
-	claim, month := t.claimOf(run), model.Month(t.at)
+	claim := t.claimOf(run)
+	month := model.Month(t.at)
 	if limit := w.Limits.MaxConcurrentRuns; claim.HalfOfWorkspace && limit != nil {
-		own, left := CountRuns(t, RunScope{w.ID, run.User}, RunsActive).External, *limit-runCountOf(t, w.ID, RunsActive)-runCountOf(t, w.ID, RunsWaiting)
+		own := CountRuns(t, RunScope{w.ID, run.User}, RunsActive).External
+		left := *limit - runCountOf(t, w.ID, RunsActive) - runCountOf(t, w.ID, RunsWaiting)
 		if own >= left {
 			return halfError(model.CodeConcurrency, "user "+run.User, own, left, "Wait for one of your external runs to finish")
 		}
 	}
 	if limit := monthlyLimit(w); claim.HalfOfWorkspace && limit != nil {
-		own, left := monthlyRuns(t, w.ID, run.User, month), *limit-monthlyRuns(t, w.ID, "", month)
+		own := monthlyRuns(t, w.ID, run.User, month)
+		left := *limit - monthlyRuns(t, w.ID, "", month)
 		if own >= left {
 			return halfError(model.CodeMonthlyRuns, "user "+run.User, own, left, "Wait until next month")
 		}

@@ -54,7 +54,8 @@ func (c *StartStep) apply(t *entryTx) error {
 	// A quota limits the size of a user's objects in the state. EndStep may add a record of the cost, which the quota
 	// must not refuse. So the quota is checked now, through t.grown.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
-	t.result.Object, t.result.Run = c.ID, run.ID
+	t.result.Object = c.ID
+	t.result.Run = run.ID
 	if denial := t.claimBooks(run).StartStep(run.ID, c.ID, c.Model, c.Estimate); denial != nil {
 		return denial
 	}
@@ -135,7 +136,9 @@ func (c *EndStep) apply(t *entryTx) error {
 	if err := t.checkReportedCost(run, s, used.Cost); err != nil {
 		return err
 	}
-	t.result.Object, t.result.Run, t.result.Cost = c.ID, run.ID, used.Cost
+	t.result.Object = c.ID
+	t.result.Run = run.ID
+	t.result.Cost = used.Cost
 	t.books().EndStep(run.ID, s, used)
 
 	if run.Phase.IsTerminal() {

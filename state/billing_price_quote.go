@@ -106,6 +106,7 @@ func (v View) UnchargedGPU(run *model.Run) *gpu.Device {
 // paysForBrokenGPU reports whether a run has a broken GPU, and is charged because it accepts the fault: its fault policy
 // is "observe", which lets runs use faulty GPUs.
 func paysForBrokenGPU(in memdb.Reader, run *model.Run) bool {
-	d, node := brokenGPUOf(in, run), nodes.Get(in, "id", run.Node)
+	d := brokenGPUOf(in, run)
+	node := nodes.Get(in, "id", run.Node)
 	return d != nil && !d.IsLost() && node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault)
 }

@@ -42,9 +42,11 @@ func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*mod
 
 // expenseOf returns what a run will cost from a time on, until its earliest known end. A run without a process starts at that time.
 func (m Costs) expenseOf(run *model.Run, rate int64, from time.Time) billing.Expense {
-	e, n := billing.Expense{Workspace: run.Workspace, User: run.User, Rate: rate, From: from, Until: from}, *run
+	e := billing.Expense{Workspace: run.Workspace, User: run.User, Rate: rate, From: from, Until: from}
+	n := *run
 	if n.Times.Running.IsZero() {
-		n.Times, n.ExpiresAt = model.RunTimes{Running: from}, time.Time{}
+		n.Times = model.RunTimes{Running: from}
+		n.ExpiresAt = time.Time{}
 	}
 	n.Warnings = n.Warnings.Without(model.ReasonAnyBudget) // the forecast finds the end of a budget by itself
 	if inst := m.Instance(run.Instance); inst != nil && run.Desired == model.RunDesiredRunning {

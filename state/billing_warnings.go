@@ -19,7 +19,8 @@ import (
 // BudgetWarning returns when a budget ends an active run, and what a caller can do about the end; nil: the budgets pay.
 // The time is a forecast until the renewal of the lease is denied.
 func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
-	short, denial := m.ShortfallsOf(run.ID), run.Warnings.Of(model.ReasonAnyBudget)
+	short := m.ShortfallsOf(run.ID)
+	denial := run.Warnings.Of(model.ReasonAnyBudget)
 	switch {
 	case len(short) == 0 && denial != nil:
 		return new(*denial)
@@ -29,7 +30,8 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	w := &model.Warning{Reason: string(short[0].Code), EndsAt: short[0].EndsAt, Text: message.Plain(short[0].Title + " is projected to run out"),
 		Fix: m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by)}
 	if denial != nil {
-		w.EndsAt, w.Message = denial.EndsAt, short[0].Title+" is running out"
+		w.EndsAt = denial.EndsAt
+		w.Message = short[0].Title + " is running out"
 	}
 	w.Message += describeGrace(run, stopGrace(run))
 	return w

@@ -25,7 +25,8 @@ func (c *ResetClock) apply(t *entryTx) error {
 	if ahead <= 0 {
 		return nil // the state's time isn't ahead
 	}
-	t.at, t.position.At = now, t.env.At
+	t.at = now
+	t.position.At = t.env.At
 	t.position.ClockResets++
 	for r := range runs.Scan(t, "id") {
 		if !r.Phase.IsTerminal() || !r.ExpiresAt.IsZero() || !r.StepsExpireAt.IsZero() {

@@ -29,7 +29,9 @@ func nextIncarnation(current, saved *model.Cluster) uint64 {
 // early. A lease counts as expired only after the node has confirmed the new end.
 func (t restorer) beginIncarnation(number uint64) {
 	c := *t.cluster()
-	c.Incarnation, c.IncarnationSince, c.ModifyIndex = number, t.at, t.index
+	c.Incarnation = number
+	c.IncarnationSince = t.at
+	c.ModifyIndex = t.index
 	clusters.Put(t, &c)
 	for old := range nodes.Scan(t, "id") {
 		n := *old
@@ -43,7 +45,8 @@ func (t restorer) beginIncarnation(number uint64) {
 	// entry. If it hasn't, the next report sets a new deadline.
 	for old := range runs.Scan(t, "connected") {
 		n := *old
-		n.GangDeadline, n.ModifyIndex = time.Time{}, t.index
+		n.GangDeadline = time.Time{}
+		n.ModifyIndex = t.index
 		runs.Put(t, &n)
 	}
 }
@@ -53,7 +56,10 @@ const reasonRestored = "restored"
 
 // markUnreported keeps new runs off a node until its agent reports again. The caller writes the node.
 func (t restorer) markUnreported(n *model.Node) {
-	n.Ready, n.Reason, n.Since, n.ModifyIndex = false, reasonRestored, t.at, t.index
+	n.Ready = false
+	n.Reason = reasonRestored
+	n.Since = t.at
+	n.ModifyIndex = t.index
 	n.Text = message.New("no heartbeat since the cluster was restored")
 }
 

@@ -29,7 +29,8 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 		t.moveStore(*c.MovedStore, c.Node)
 	}
 	n := *t.cluster()
-	n.Recovery.WaitSeconds, n.Recovery.TrustsBackups = c.Recovery.WaitSeconds, c.Recovery.TrustsBackups
+	n.Recovery.WaitSeconds = c.Recovery.WaitSeconds
+	n.Recovery.TrustsBackups = c.Recovery.TrustsBackups
 	n.IsKeySaved = true // the operator has just brought the key
 	if c.Bucket != nil {
 		n.Bucket, n.LastClaim = c.Bucket, c.Bucket.Claim.ID
@@ -42,7 +43,8 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 func (t nodeRules) makeOnlyServer(id string) {
 	for old := range nodes.Scan(t, "id") {
 		n := *old
-		n.Reachable, n.NextRole = n.ID == id, ""
+		n.Reachable = n.ID == id
+		n.NextRole = ""
 		t.put(&n)
 		if isServer(&n) && n.ID != id {
 			t.demote(&n)
@@ -92,7 +94,8 @@ func (*EndRecovery) apply(t *entryTx) error {
 	}
 	t.nodes.lose(t.view().AwaitedNodes(), n.Recovery.TrustsBackups)
 	n = *t.cluster()
-	n.Recovery.WaitSeconds, n.Recovery.TrustsBackups = 0, false
+	n.Recovery.WaitSeconds = 0
+	n.Recovery.TrustsBackups = false
 	clusters.Put(t, &n)
 	return nil
 }

@@ -72,12 +72,15 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		return model.ErrorOf(t.deniedError("can't restore a snapshot: it may contain unrestricted API keys, and " +
 			t.keys.callerCredential() + " has an expiration or IP restriction")).Advise("Run the restore as root on a server")
 	}
-	content, sum, n := []io.Reader{}, sha256.New(), uint64(0)
+	content := []io.Reader{}
+	sum := sha256.New()
+	n := uint64(0)
 	for p := range parts.Scan(t, "id") {
 		if p.Restore != c.Restore || p.Number != n {
 			break
 		}
-		content, n = append(content, bytes.NewReader(p.Data)), n+1
+		content = append(content, bytes.NewReader(p.Data))
+		n = n + 1
 		sum.Write(p.Data)
 	}
 	if n != c.Parts || !bytes.Equal(sum.Sum(nil), c.SHA256) {
@@ -91,7 +94,8 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		t.fatal = fmt.Errorf("the cluster was restored from a snapshot that this server can't read: %w", err)
 		return t.fatal
 	}
-	present, saved := t.view(), View{txn: txn}
+	present := t.view()
+	saved := View{txn: txn}
 	if err := present.CheckRestorable(saved.Cluster()); err != nil {
 		return err
 	}
@@ -130,15 +134,19 @@ func (v View) isPristine() bool {
 // replaceState continues the entry in the restored database. The index of the entry becomes
 // higher than those of both states, so that events, epochs and versions stay in order.
 func (t restorer) replaceState(db *database, txn *memdb.Txn) {
-	saved, replaced := meta.Get(txn, "id", metaKey), t.cluster()
+	saved := meta.Get(txn, "id", metaKey)
+	replaced := t.cluster()
 	restoreAssignedTimes(txn)
-	t.Txn, t.replacement, t.openBooks = txn, db, nil
+	t.Txn = txn
+	t.replacement = db
+	t.openBooks = nil
 	if saved.Index >= t.index {
 		t.position.LogOffset += saved.Index + 1 - t.index
 		t.index = saved.Index + 1
 	}
 	t.position.Index, t.result.Index = t.index, t.index
-	t.position.At, t.position.OutcomeCursor = max(t.position.At, saved.At), ""
+	t.position.At = max(t.position.At, saved.At)
+	t.position.OutcomeCursor = ""
 	t.at = time.UnixMicro(t.position.At).UTC()
 	n := *t.cluster()
 	next := nextIncarnation(replaced, &n)
@@ -210,7 +218,11 @@ func (t restorer) restoreVolumeOwners(present View) {
 		}
 		t.volumes.removeFromInstance(old)
 		n := *current
-		n.Detached, n.Purging, n.PurgeAt, n.Policy, n.Incoming = true, false, time.Time{}, "retain", nil
+		n.Detached = true
+		n.Purging = false
+		n.PurgeAt = time.Time{}
+		n.Policy = "retain"
+		n.Incoming = nil
 		n.Array, n.AwaitsMember = "", false // the snapshot lacks the new owner's array, and lists hide the volumes of arrays
 		t.volumes.put(&n)
 		t.addEventOf("volume.detached", &n, "restored",

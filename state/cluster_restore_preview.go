@@ -46,7 +46,8 @@ func missingInstances(in, from View) []string {
 func (v View) orphanedRun(n *model.Node, container string) model.StoppedRun {
 	s := model.StoppedRun{Run: container, Node: n.ID, NodeName: n.Name}
 	if r := v.Run(container); r != nil {
-		s.Instance, s.User = r.Instance, r.User
+		s.Instance = r.Instance
+		s.User = r.User
 		if i := v.Instance(r.Instance); i != nil {
 			s.Name = i.Name
 		}

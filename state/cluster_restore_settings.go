@@ -40,7 +40,9 @@ func (t restorer) keepSafeSettings(present View) {
 			continue
 		}
 		if n.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, n.PurgeAt) { // a user has kept or attached the volume
-			n.Policy, n.PurgeAt, n.Job = current.Policy, current.PurgeAt, ""
+			n.Policy = current.Policy
+			n.PurgeAt = current.PurgeAt
+			n.Job = ""
 			if n.PurgeAt.IsZero() {
 				n.Policy = "retain"
 			}
@@ -51,11 +53,13 @@ func (t restorer) keepSafeSettings(present View) {
 
 func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model.Workspace) {
 	if current.DefaultResultsAccess == model.ResultsOwner && w.DefaultResultsAccess != model.ResultsOwner {
-		w.DefaultResultsAccess, w.ModifyIndex = model.ResultsOwner, t.index
+		w.DefaultResultsAccess = model.ResultsOwner
+		w.ModifyIndex = t.index
 		workspaces.Put(t, new(w))
 	}
 	if current.Retention.Duration() > w.Retention.Duration() {
-		w.Retention, w.ModifyIndex = current.Retention, t.index
+		w.Retention = current.Retention
+		w.ModifyIndex = t.index
 		workspaces.Put(t, &w)
 		t.retention.followWorkspace(w.ID)
 	}
@@ -64,7 +68,8 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		// The role with fewer rights wins. repeatRemovals handles removed users.
 		role := firstAmong(m.Role, cmp.Or(now.Role, m.Role), "", model.RoleMember, model.RoleAdmin)
 		if role != m.Role || now.Blocked && !m.Blocked {
-			m.Role, m.Blocked = role, m.Blocked || now.Blocked
+			m.Role = role
+			m.Blocked = m.Blocked || now.Blocked
 			t.workspaces.putMember(&m)
 		}
 	}
@@ -96,7 +101,9 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	n, current := *old, present.Instance(old.JobID())
 	if current == nil { // deleted since the snapshot: its last settings are unknown, so only the owner gets its web page and its results
 		current = new(*old)
-		current.Spec.WebAccess, current.WebUsers, current.ResultsAccess = model.WebOwner, nil, model.ResultsOwner
+		current.Spec.WebAccess = model.WebOwner
+		current.WebUsers = nil
+		current.ResultsAccess = model.ResultsOwner
 	}
 	n.Spec.WebAccess = firstAmong(n.Spec.WebAccess, current.Spec.WebAccess, model.WebOwner, model.WebMembers)
 	n.ResultsAccess = firstAmong(n.ResultsAccess, current.ResultsAccess, model.ResultsOwner)

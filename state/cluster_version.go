@@ -35,7 +35,8 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 		return err
 	}
 	n := *old
-	n.Version, n.ModifyIndex = c.To, t.index
+	n.Version = c.To
+	n.ModifyIndex = t.index
 	clusters.Put(t, &n)
 	t.addEventOf("cluster.updated", &n, "",
 		fmt.Sprintf("cluster %s upgraded to cluster version %d; nodes can't roll back to a berthd that doesn't support it", n.Name, c.To))

@@ -48,25 +48,42 @@ func (t *entryTx) eventOf(kind string, row any, reason, message string) model.Ev
 	e := model.Event{Type: kind, Reason: reason, Message: message}
 	switch r := row.(type) {
 	case *model.Run:
-		e.Object, e.Workspace, e.Instance, e.Run, e.Node = r.ID, r.Workspace, r.Instance, r.ID, r.Node
+		e.Object = r.ID
+		e.Workspace = r.Workspace
+		e.Instance = r.Instance
+		e.Run = r.ID
+		e.Node = r.Node
 		e.Job = cmp.Or(r.Array, r.Group)
 	case *model.Instance:
-		e.Object, e.Workspace, e.Instance, e.Job = r.ID, r.Workspace, r.ID, cmp.Or(r.Array, r.Group)
-		e.InstanceName, e.Owner = r.Name, r.Owner
+		e.Object = r.ID
+		e.Workspace = r.Workspace
+		e.Instance = r.ID
+		e.Job = cmp.Or(r.Array, r.Group)
+		e.InstanceName = r.Name
+		e.Owner = r.Owner
 	case *model.Volume:
-		e.Object, e.Workspace, e.Instance, e.Node = r.ID, r.Workspace, r.Instance, r.Node
-		e.InstanceName, e.Owner = r.Name, r.Owner
+		e.Object = r.ID
+		e.Workspace = r.Workspace
+		e.Instance = r.Instance
+		e.Node = r.Node
+		e.InstanceName = r.Name
+		e.Owner = r.Owner
 	case *model.Node:
-		e.Object, e.Node = r.ID, r.ID
+		e.Object = r.ID
+		e.Node = r.ID
 	case *gpu.Device:
-		e.Object, e.Node = r.UUID, r.Node
+		e.Object = r.UUID
+		e.Node = r.Node
 		e.Serials = t.devices.serials(r)
 	case *model.Workspace:
-		e.Object, e.Workspace = r.ID, r.ID
+		e.Object = r.ID
+		e.Workspace = r.ID
 	case *model.Key:
-		e.Object, e.Workspace = r.ID, r.Workspace
+		e.Object = r.ID
+		e.Workspace = r.Workspace
 	case *model.Project:
-		e.Object, e.Workspace = r.ID, r.Workspace
+		e.Object = r.ID
+		e.Workspace = r.Workspace
 	case *model.Cluster:
 		e.Object = r.ID
 	case *model.JoinToken:
@@ -135,12 +152,14 @@ func (e *eventRow) records(s announceState) []EventRecord {
 			r.NodeName = n.Name
 		}
 		if inst := s.Instance(r.Instance); inst != nil {
-			r.InstanceName, r.User = inst.Name, inst.Owner
+			r.InstanceName = inst.Name
+			r.User = inst.Owner
 		}
 		if run := s.Run(r.Run); run != nil {
 			r.User = run.User
 			if run.Phase.IsTerminal() && r.Type == "run."+string(run.Phase) {
-				r.ExitCode, r.OOM = run.ExitCode, run.OOM
+				r.ExitCode = run.ExitCode
+				r.OOM = run.OOM
 			}
 		}
 		all = append(all, r)

@@ -44,7 +44,8 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	n.Workspace = t.targetWorkspace(n.Target)
 	before := ""
 	if last := audits.Last(t.Txn); last != nil {
-		n.Number, before = last.Number+1, last.Hash
+		n.Number = last.Number + 1
+		before = last.Hash
 	}
 	n.Hash = n.ChainHash(before)
 	audits.Put(t, n)

@@ -94,9 +94,11 @@ func (t *entryTx) checkAuditLimit() error {
 // command gets one only each time that the count has doubled, such as at 2000, 4000 and 8000. Within the limit, the
 // returned count is 0.
 func (t *entryTx) countForAudit(res Result) (count uint64, recorded bool) {
-	class, limit := t.auditClass, uint64(singleChanges)
+	class := t.auditClass
+	limit := uint64(singleChanges)
 	if res.Err != nil {
-		class, limit = auditRefusal, singleRefusals
+		class = auditRefusal
+		limit = singleRefusals
 	}
 	n := t.auditCountOf(class)
 	n.Count++

@@ -113,7 +113,8 @@ func (c *RecordDelivery) apply(t *entryTx) error {
 		n.PendingTest = 0
 	}
 	if c.Error != "" {
-		n.LastError, n.FailingSince = c.Error, cmp.Or(n.FailingSince, t.at)
+		n.LastError = c.Error
+		n.FailingSince = cmp.Or(n.FailingSince, t.at)
 		t.putTarget(&n)
 		return nil
 	}
@@ -123,7 +124,9 @@ func (c *RecordDelivery) apply(t *entryTx) error {
 	}
 	n.Dropped = max(0, n.Dropped-c.Dropped)
 	if !c.IsDiscarded {
-		n.DeliveredAt, n.LastError, n.FailingSince = t.at, "", time.Time{}
+		n.DeliveredAt = t.at
+		n.LastError = ""
+		n.FailingSince = time.Time{}
 	}
 	t.putTarget(&n)
 	return nil

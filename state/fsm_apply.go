@@ -98,7 +98,9 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	// Indexes in the state never fall, so after a restore or a recovery they can be ahead of the Raft log's indexes.
 	ahead := before.LogOffset + offset
 	now := before
-	now.Index, now.At, now.LogOffset = e.Index+ahead, max(before.At, env.At), ahead
+	now.Index = e.Index + ahead
+	now.At = max(before.At, env.At)
+	now.LogOffset = ahead
 	b.txn.DiscardUndo()
 	tx, res := b.applyOrRefuse(cmd, func() *entryTx {
 		b.txn.RollbackTo(0)
@@ -110,7 +112,9 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	}
 	b.reportEvents(e.Index, tx.storedEvents, announceState{tx.view(), tx.deletedRows})
 	meta.Put(tx, tx.position)
-	b.txn, b.replacement, b.at = tx.Txn, tx.replacement, time.UnixMicro(tx.position.At).UTC()
+	b.txn = tx.Txn
+	b.replacement = tx.replacement
+	b.at = time.UnixMicro(tx.position.At).UTC()
 	b.db.changes.add(tx.position.Index, tx.changedNodes)
 	return res, nil
 }
@@ -120,7 +124,9 @@ func (t *entryTx) finish(cmd Command, res Result) {
 	if res.Err != nil {
 		// The writes of a refused command are rolled back. Its result is still stored below, for retries.
 		t.RollbackTo(0)
-		t.events, t.openBooks, t.changedNodes = nil, nil, nil
+		t.events = nil
+		t.openBooks = nil
+		t.changedNodes = nil
 		t.countDenial(t.deniedWorkspace, res.Err.Code)
 	}
 	t.storeOutcome(res)
@@ -159,10 +165,16 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 		return old
 	}
 	t.result = Result{Index: t.index}
-	txn, at, position := t.Txn, t.at, *t.position
+	txn := t.Txn
+	at := t.at
+	position := *t.position
 	if err := t.applyCommand(cmd); err != nil {
 		// finish rolls back the rows. A restore and a reset of the clock have changed more.
-		t.Txn, t.replacement, t.index, t.at, *t.position = txn, nil, position.Index, at, position
+		t.Txn = txn
+		t.replacement = nil
+		t.index = position.Index
+		t.at = at
+		*t.position = position
 		return Result{Index: t.index, Err: model.ErrorOf(err)}
 	}
 	return t.result

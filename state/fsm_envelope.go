@@ -135,7 +135,8 @@ func decodeFrame(entry []byte) ([]byte, error) {
 		return nil, newerEntryError(fmt.Errorf("unknown frame version %d", entry[0]))
 	}
 	payload := entry[frameHeader:]
-	want, got := binary.BigEndian.Uint32(entry[1:]), crc32.Checksum(payload, castagnoli)
+	want := binary.BigEndian.Uint32(entry[1:])
+	got := crc32.Checksum(payload, castagnoli)
 	if want != got {
 		return nil, fmt.Errorf("log entry is corrupt: checksum mismatch (want %08x, got %08x)", want, got)
 	}

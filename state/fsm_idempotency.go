@@ -95,7 +95,8 @@ func (t *entryTx) storeOutcome(r Result) {
 			o.Result.Answer = idem.Answer
 		}
 		if t.env.Role.IsMember() {
-			o.User, o.Workspace = t.env.Principal, t.env.Workspace
+			o.User = t.env.Principal
+			o.Workspace = t.env.Workspace
 		}
 		outcomes.Put(t, o)
 	}
@@ -106,7 +107,8 @@ func (t *entryTx) storeOutcome(r Result) {
 // in the end.
 func (t *entryTx) pruneOutcomes() {
 	var old []*outcome
-	checked, next := 0, ""
+	checked := 0
+	next := ""
 	for o := range outcomes.ScanFrom(t, "id", t.position.OutcomeCursor) {
 		if checked == outcomesScannedPerEntry {
 			next = o.ID

@@ -220,7 +220,8 @@ func ownerName(in memdb.Reader, owner string) string {
 // updateSpace updates the sums after a write; nil stands for no row. It returns the space of the
 // row if the row has become larger, or has left the history.
 func updateSpace(txn *memdb.Txn, before, after any) (grown spaceUse) {
-	from, to := spaceUseOf(before), spaceUseOf(after)
+	from := spaceUseOf(before)
+	to := spaceUseOf(after)
 	if from == to {
 		return spaceUse{}
 	}

@@ -93,7 +93,8 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		t.grown = append(t.grown, s)
 	}
 	if to == instances {
-		old, now := rowAs[model.Instance](was), rowAs[model.Instance](row)
+		old := rowAs[model.Instance](was)
+		now := rowAs[model.Instance](row)
 		t.dependencies.noteInstance(old, now)
 		t.instances.noteInstance(old, now)
 		t.noteImageUse(neededDigest(old), neededDigest(now))
@@ -163,11 +164,16 @@ func withRules(t *entryTx) *entryTx {
 // withSavepoint calls a function, and rolls back its writes if it returns a reason.
 func (t *entryTx) withSavepoint(do func() (string, message.Text)) (reason string, why message.Text) {
 	t.flushBooks() // changes from before the savepoint must survive the rollback
-	savepoint, events, nodes, enders := t.Savepoint(), len(t.events), len(t.changedNodes), len(t.gangEndingRuns)
+	savepoint := t.Savepoint()
+	events := len(t.events)
+	nodes := len(t.changedNodes)
+	enders := len(t.gangEndingRuns)
 	if reason, why = do(); reason != "" {
 		t.RollbackTo(savepoint)
 		t.openBooks = nil
-		t.events, t.changedNodes, t.gangEndingRuns = t.events[:events], t.changedNodes[:nodes], t.gangEndingRuns[:enders]
+		t.events = t.events[:events]
+		t.changedNodes = t.changedNodes[:nodes]
+		t.gangEndingRuns = t.gangEndingRuns[:enders]
 	}
 	return reason, why
 }

@@ -36,7 +36,8 @@ func (v View) At() time.Time {
 
 // WithTime returns a view whose time has advanced to now. In a quiet cluster, the last entry can be hours old.
 func (v View) WithTime(now time.Time) View {
-	p, txn := positionOf(v.txn), v.txn.Fork()
+	p := positionOf(v.txn)
+	txn := v.txn.Fork()
 	p.At = v.effectiveTime(now).UnixMicro()
 	meta.Put(txn, &p)
 	return View{txn: txn, db: v.db}

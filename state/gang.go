@@ -50,9 +50,11 @@ func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance)
 			latest = append(latest, run)
 		}
 		if m.Desired != model.DesiredRunning {
-			desired, gang.StoppedBy = model.DesiredStopped, m.StoppedBy
+			desired = model.DesiredStopped
+			gang.StoppedBy = m.StoppedBy
 		}
-		gang.PastCost, gang.Attempts = gang.PastCost+m.PastCost, max(gang.Attempts, m.Attempts)
+		gang.PastCost = gang.PastCost + m.PastCost
+		gang.Attempts = max(gang.Attempts, m.Attempts)
 	}
 	if len(latest) == 0 {
 		return
@@ -61,11 +63,14 @@ func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance)
 		gang.Desired = desired
 	}
 	first := ranks[0]
-	gang.Run, gang.NextRun = decidingRun(gang, latest).ID, ""
+	gang.Run = decidingRun(gang, latest).ID
+	gang.NextRun = ""
 	if gang.Desired == model.DesiredRunning {
 		gang.NextRun = first.NextRun
 	}
-	gang.Spec.ImageDigest, gang.Spec.Upload, gang.Code = first.Spec.ImageDigest, first.Spec.Upload, first.Code
+	gang.Spec.ImageDigest = first.Spec.ImageDigest
+	gang.Spec.Upload = first.Spec.Upload
+	gang.Code = first.Code
 }
 
 // updateGang rewrites a gang after a change to its ranks, or carries out its deletion. It ignores other IDs.

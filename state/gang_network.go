@@ -15,7 +15,8 @@ import (
 
 // connectGang gives each rank of a placed gang a VXLAN network identifier (VNI) and the places of all ranks.
 func (t placer) connectGang(placements []Placement) {
-	ranks, vnis := make([]model.PlacedRank, len(placements)), t.takeVNIs(len(placements))
+	ranks := make([]model.PlacedRank, len(placements))
+	vnis := t.takeVNIs(len(placements))
 	for i := range placements {
 		run := runs.Get(t, "id", placements[i].Run)
 		node := nodes.Get(t, "id", run.Node)
@@ -25,7 +26,9 @@ func (t placer) connectGang(placements []Placement) {
 	rdma := t.commonRDMA(ranks)
 	for i := range ranks {
 		n := *runs.Get(t, "id", ranks[i].Run)
-		n.Ranks, n.GangWait, n.RDMA = ranks, model.GangAwaitsContainers, rdma
+		n.Ranks = ranks
+		n.GangWait = model.GangAwaitsContainers
+		n.RDMA = rdma
 		t.runs.put(&n)
 	}
 }

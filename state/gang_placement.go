@@ -39,7 +39,8 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 		laterRate += quoteFor(t, &first.Resources, &ranks[i].Suggestion).Rate
 	}
 	for i := range ranks {
-		s, run := &ranks[i].Suggestion, t.pendingRun(&ranks[i])
+		s := &ranks[i].Suggestion
+		run := t.pendingRun(&ranks[i])
 		if run == nil || s.Kind != SuggestPlace { // a run that is named twice isn't pending any more
 			return model.ReasonWaitingForGang, message.New("waiting for resources for %d ranks", first.Size)
 		}
@@ -49,7 +50,8 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 		request.quote.OtherRanksRate = laterRate
 		request.quote.IsGangOnOneNode = !slices.ContainsFunc(ranks, func(p Placement) bool { return p.Suggestion.Node != s.Node })
 		if denial := t.admit(request); denial != nil {
-			reason, why = string(denial.Code), denial.Text
+			reason = string(denial.Code)
+			why = denial.Text
 		} else {
 			reason, why.Message = place(run, s, request.quote)
 		}
@@ -66,13 +68,15 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 // leadingGangSize returns how many of the first placements belong to one gang, if at least one of them has a node. It
 // returns 0 otherwise: the placements then assign no run to a node, and are applied one by one.
 func (t placer) leadingGangSize(placements []Placement) (n int) {
-	group, placed := "", false
+	group := ""
+	placed := false
 	for i := range placements {
 		run := t.pendingRun(&placements[i])
 		if run == nil || run.Group == "" || i > 0 && run.Group != group {
 			break
 		}
-		group, n = run.Group, i+1
+		group = run.Group
+		n = i + 1
 		placed = placed || placements[i].Suggestion.Kind == SuggestPlace
 	}
 	if !placed {

@@ -76,17 +76,21 @@ func (t runRules) advanceGangs(node string) {
 }
 
 func (t runRules) advanceGang(run *model.Run) {
-	least, most, lacksVolume := rankStarted, rankUnprepared, false
+	least := rankStarted
+	most := rankUnprepared
+	lacksVolume := false
 	for i := range run.Ranks {
 		m := runs.Get(t, "id", run.Ranks[i].Run)
 		if m != nil && endsGang(m) {
 			return
 		}
 		r := readinessOf(t, m)
-		least, most = min(least, r), max(most, r)
+		least = min(least, r)
+		most = max(most, r)
 		lacksVolume = lacksVolume || m != nil && awaitsVolume(t, m)
 	}
-	wait, deadline := run.GangWait, run.GangDeadline
+	wait := run.GangWait
+	deadline := run.GangDeadline
 	if most > rankUnprepared && deadline.IsZero() && !lacksVolume { // a move may take hours
 		deadline = t.at.Add(model.GangStartTimeout)
 	}
@@ -94,7 +98,8 @@ func (t runRules) advanceGang(run *model.Run) {
 	case wait == "":
 		return
 	case least >= rankConnected || most == rankStarted: // a rank may have started before a restore
-		wait, deadline = "", time.Time{}
+		wait = ""
+		deadline = time.Time{}
 	case least == rankCreated:
 		wait = model.GangAwaitsPings
 	case lacksVolume:
@@ -112,7 +117,8 @@ func (t runRules) setGangWait(run *model.Run, wait model.GangWait, deadline time
 	for i := range run.Ranks {
 		if m := runs.Get(t, "id", run.Ranks[i].Run); m != nil {
 			n := *m
-			n.GangWait, n.GangDeadline = wait, deadline
+			n.GangWait = wait
+			n.GangDeadline = deadline
 			t.put(&n)
 		}
 	}

@@ -69,15 +69,19 @@ func (t deviceRules) requireDrainable(uuid string) (*gpu.Device, error) {
 // drain adds a drain to a GPU, or replaces the drain of the same owner. A program may repeat its request any number of
 // times: a repetition doesn't postpone the deadline, and causes no event if it only extends the drain (Until).
 func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
-	n, isNews := *d, true
-	n.Drains, drain.Since = slices.Clone(d.Drains), t.at
+	n := *d
+	isNews := true
+	n.Drains = slices.Clone(d.Drains)
+	drain.Since = t.at
 	if i := slices.IndexFunc(n.Drains, func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) }); i < 0 {
 		n.Drains = append(n.Drains, drain)
 	} else {
 		old := n.Drains[i]
-		drain.Since, drain.Reason = old.Since, cmp.Or(drain.Reason, old.Reason)
+		drain.Since = old.Since
+		drain.Reason = cmp.Or(drain.Reason, old.Reason)
 		if drain.DeadlineSeconds == old.DeadlineSeconds && drain.Deadline.IsZero() == old.Deadline.IsZero() {
-			drain.Deadline, drain.DeadlinePassed = old.Deadline, old.DeadlinePassed
+			drain.Deadline = old.Deadline
+			drain.DeadlinePassed = old.DeadlinePassed
 		}
 		isNews = drain.Reason != old.Reason || !drain.Deadline.Equal(old.Deadline) || drain.Until.IsZero() != old.Until.IsZero() || drain.Until.Before(old.Until)
 		n.Drains[i] = drain
@@ -212,7 +216,8 @@ func (c *EnableDevice) apply(t *entryTx) error {
 // endDrains removes the drains of a GPU for which isEnded is true. After the last drain, the node tests the GPU before
 // the next run. how is the end of the event's message, such as "has reached its end".
 func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how string) {
-	n, owners := *d, []string{}
+	n := *d
+	owners := []string{}
 	n.Drains = nil
 	for _, drain := range d.Drains {
 		if isEnded(drain) {
@@ -273,7 +278,8 @@ func (t deviceRules) restoreDrains(present View) {
 		if restored == nil {
 			n.Holders = nil
 		}
-		n.Drains, n.RepairOrder = slices.Clone(current.Drains), current.RepairOrder
+		n.Drains = slices.Clone(current.Drains)
+		n.RepairOrder = current.RepairOrder
 		for i := range n.Drains {
 			n.Drains[i].DeadlinePassed = false // the next tick also stops runs that the restore brought back
 		}

@@ -40,13 +40,15 @@ func (c *EvictRuns) apply(t *entryTx) error {
 // The policy (OnFault) of the run has precedence over that of the host. Without both, a started run moves only if it is a
 // job and its GPU is lost.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
-	inst, node := instanceOfLatest(in, run), nodes.Get(in, "id", run.Node)
+	inst := instanceOfLatest(in, run)
+	node := nodes.Get(in, "id", run.Node)
 	wanted := inst != nil && inst.Desired == model.DesiredRunning && inst.NextRun == ""
 	if !wanted || !isActiveAndNotStopping(run) || node == nil || !node.Reachable {
 		return false
 	}
 	gpus := faultyDevicesOf(in, run)
-	own, host := run.Spec.OnFault, node.Facts.OnFault
+	own := run.Spec.OnFault
+	host := node.Facts.OnFault
 	switch {
 	case len(gpus) == 0 || mayCauseGPUFaults(run, gpus) || host.AcceptsFaults(own) || !mayRunAgain(inst, run):
 		return false

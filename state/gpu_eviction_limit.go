@@ -25,7 +25,8 @@ const (
 )
 
 func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
-	l, total := &evictionLimit{}, 0
+	l := &evictionLimit{}
+	total := 0
 	for d := range devices.Scan(in, "id") {
 		// Not counted: MIG slices, GPUs that were taken out of their host, and new GPUs that no cluster admin has
 		// accepted.

@@ -49,7 +49,9 @@ func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gp
 
 // describeFault says since when a GPU has a fault, for the users of its runs.
 func describeFault(in memdb.Reader, d *gpu.Device) string {
-	name, since, problem := deviceName(in, d), words.Time(d.FaultySince), d.ShownProblem()
+	name := deviceName(in, d)
+	since := words.Time(d.FaultySince)
+	problem := d.ShownProblem()
 	switch {
 	case problem.Reason == gpu.ReasonDriverUnresponsive:
 		return fmt.Sprintf("the driver for %s has been unresponsive since %s", name, since)

@@ -40,7 +40,12 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 		result.At = t.at
 		n.HealthCheck = &result
 	}
-	n.Health, n.Reason, n.Text, n.Severity, n.Repair, n.CanClear = h.Health, h.Reason, h.Text, h.Severity, h.Repair, h.CanClear
+	n.Health = h.Health
+	n.Reason = h.Reason
+	n.Text = h.Text
+	n.Severity = h.Severity
+	n.Repair = h.Repair
+	n.CanClear = h.CanClear
 	// A test is no fault, but a device with a fault stays unhealthy until the end of its test. A routine reason
 	// (IsRoutine) stands for a normal wait, such as for a test, and causes no event.
 	hadFault := d.Health != gpu.Healthy && (d.IsBeingTested() || !gpu.IsRoutine(d.Reason))

@@ -28,7 +28,8 @@ func GrantOn(in memdb.Reader, node string, r model.Resources) model.Resources {
 // withGrantOn returns a copy of a pending run with the resources that the run would get on a node.
 func withGrantOn(in memdb.Reader, node string, run *model.Run) *model.Run {
 	n := *run
-	n.IsCPUAuto, n.IsMemoryAuto = run.Resources.CPUMilli == 0, run.Resources.MemoryMiB == 0
+	n.IsCPUAuto = run.Resources.CPUMilli == 0
+	n.IsMemoryAuto = run.Resources.MemoryMiB == 0
 	n.Resources = GrantOn(in, node, run.Resources)
 	return &n
 }
@@ -74,7 +75,8 @@ func FactsFor(in memdb.Reader, node *model.Node, r *model.Resources) *model.Node
 	f := node.Facts
 	if r.GPUCount == 0 {
 		part := gpuPartOf(in, node).Total
-		f.MemoryMiB, f.StorageMiB = f.MemoryMiB-part.MemoryMiB, f.StorageMiB-part.StorageMiB
+		f.MemoryMiB = f.MemoryMiB - part.MemoryMiB
+		f.StorageMiB = f.StorageMiB - part.StorageMiB
 	}
 	return &f
 }

@@ -13,7 +13,8 @@ import (
 // any more stays, marked as missing, since a run may hold it. A device of another node stays
 // there, unless it has left its host.
 func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
-	listed, added := map[string]bool{}, map[string]string{}
+	listed := map[string]bool{}
+	added := map[string]string{}
 	var foreign, moved []string
 	from := ""
 	for _, info := range inv.Devices {
@@ -26,11 +27,15 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			added[info.PCIBusID] = info.UUID
 		case old.Node == node.ID:
 			n = *old
-			n.Info, n.Missing, n.LeftHost, n.ReplacedBy = info, false, false, ""
+			n.Info = info
+			n.Missing = false
+			n.LeftHost = false
+			n.ReplacedBy = ""
 			// The driver may fail to read the serial number of a broken GPU, which is when its events need it.
 			n.Serial = cmp.Or(info.Serial, old.Serial)
 		case old.LeftHost && len(old.Holders) == 0:
-			moved, from = append(moved, info.UUID), old.Node
+			moved = append(moved, info.UUID)
+			from = old.Node
 			n.Drains = old.Drains // a move repairs nothing, so a GPU that was taken out of use stays so
 			t.nodes.revokeGPU(old)
 			added[info.PCIBusID] = info.UUID
@@ -83,7 +88,8 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 			continue
 		}
 		n := *d
-		n.Missing, n.LeftHost = true, hasLeft
+		n.Missing = true
+		n.LeftHost = hasLeft
 		if hasLeft && d.Parent == "" && d.PCIBusID != "" {
 			n.ReplacedBy = added[d.PCIBusID]
 		}

@@ -50,7 +50,8 @@ func withHardwareNames(in memdb.Reader, text string) string {
 	}
 	return hardwareCommand.ReplaceAllStringFunc(text, func(match string) string {
 		parts := hardwareCommand.FindStringSubmatch(match)
-		command, id := parts[1], parts[2]
+		command := parts[1]
+		id := parts[2]
 		if strings.HasPrefix(command, "berth admin node ") {
 			return command + nodeName(in, id)
 		}

@@ -31,7 +31,8 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	node, name := nodes.Get(t, "id", d.Node), t.devices.name(d)
+	node := nodes.Get(t, "id", d.Node)
+	name := t.devices.name(d)
 	o := gpu.RepairOrder{Epoch: t.epoch(), By: t.env.Principal, Step: gpu.RepairWaiting,
 		Since: t.at, GPUs: gpu.ResetGroup(&d.Info, node.Links), BootID: node.Stamp.BootID}
 	if d.RepairOrder.IsActive() {
@@ -94,7 +95,8 @@ func (t deviceRules) putRepair(d *gpu.Device, o gpu.RepairOrder) {
 
 // endRepair stores the final step of a repair, and adds the event.
 func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.RepairStep, message string) {
-	o.Step, o.Message = step, message
+	o.Step = step
+	o.Message = message
 	t.putRepair(d, o)
 	switch step {
 	case gpu.RepairSucceeded:
@@ -144,9 +146,12 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 		t.endRepair(d, o, gpu.RepairCanceled, "canceled by a cluster restore")
 		return
 	case o.BootID != node.Stamp.BootID: // each boot resets the GPU, whoever has caused the boot
-		o.Step, o.BootID, o.HasRebooted = gpu.RepairTesting, node.Stamp.BootID, true
+		o.Step = gpu.RepairTesting
+		o.BootID = node.Stamp.BootID
+		o.HasRebooted = true
 	case o.Step == gpu.RepairWaiting && o.MayReboot && d.NeedsReboot():
-		o.Step, o.DrainsHost = gpu.RepairDraining, true
+		o.Step = gpu.RepairDraining
+		o.DrainsHost = true
 	}
 	obstacle := ""
 	switch o.Step {
@@ -203,7 +208,8 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 	if wait := describeWait(node, o, live); wait != "" || !isServer(node) {
 		return wait
 	}
-	servers, away := 1, []string{}
+	servers := 1
+	away := []string{}
 	for other := range nodes.Scan(t, "id") {
 		if !isServer(other) || other.ID == node.ID {
 			continue
@@ -249,7 +255,9 @@ func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
 
 // updateRepairDrain drains a node while a repair needs the host. The drain of an operator isn't changed.
 func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
-	n, needed, deadline := *old, false, time.Time{}
+	n := *old
+	needed := false
+	deadline := time.Time{}
 	for _, d := range own {
 		if o := d.RepairOrder; o.IsActive() && o.DrainsHost {
 			needed, deadline = true, earliestKnown(deadline, o.Deadline)
@@ -260,7 +268,10 @@ func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
 	if isDrainedByOperator || upToDate {
 		return
 	}
-	n.Draining, n.IsDrainedForRepair, n.DrainDeadline, n.DrainDeadlinePassed = needed, needed, deadline, false
+	n.Draining = needed
+	n.IsDrainedForRepair = needed
+	n.DrainDeadline = deadline
+	n.DrainDeadlinePassed = false
 	t.put(&n)
 	if needed {
 		t.addEventOf("node.draining", &n, "", "draining node "+n.Name+" for a reboot to repair a GPU")

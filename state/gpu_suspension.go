@@ -168,7 +168,8 @@ func (t deviceRules) requireTests(node string, delay time.Duration) {
 
 // applyHealthCheck ends the suspension of a device and of its node if the device has passed the ordered test.
 func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
-	d, result := devices.Get(t, "id", h.Device), h.HealthCheck
+	d := devices.Get(t, "id", h.Device)
+	result := h.HealthCheck
 	if d == nil || d.Node != node || result == nil || result.Failure != "" || d.TestOrder == (gpu.TestOrder{}) || result.Order != d.TestOrder.Epoch {
 		return
 	}
@@ -190,7 +191,8 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 func (t deviceRules) resume(d *gpu.Device) {
 	if len(d.RunFailures) > 0 || !d.RunsFailSince.IsZero() {
 		n := *d
-		n.RunFailures, n.RunsFailSince = nil, time.Time{}
+		n.RunFailures = nil
+		n.RunsFailSince = time.Time{}
 		t.put(&n)
 	}
 }
@@ -199,7 +201,9 @@ func (t deviceRules) resume(d *gpu.Device) {
 // failures on a node.
 func resumeNode(n *model.Node) {
 	n.Cordoned = n.Cordoned && n.CordonReason == ""
-	n.CordonReason, n.RunFailures, n.FailedPaths = "", nil, nil
+	n.CordonReason = ""
+	n.RunFailures = nil
+	n.FailedPaths = nil
 }
 
 // resumeAll lets new runs start on all devices of a node again, because the host or its driver was started anew.

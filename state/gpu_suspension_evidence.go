@@ -123,11 +123,13 @@ func (t runRules) setFailures(p runPlace, failures gpu.RunFailures) runPlace {
 func (t runRules) forgetFailures(p runPlace) {
 	if d := p.device; d != nil && (len(d.RunFailures) > 0 || d.Suspensions > 0) {
 		n := *d
-		n.RunFailures, n.Suspensions = nil, 0
+		n.RunFailures = nil
+		n.Suspensions = 0
 		t.devices.put(&n)
 	} else if d == nil && (len(p.node.RunFailures) > 0 || p.node.Suspensions > 0) {
 		n := *p.node
-		n.RunFailures, n.Suspensions = nil, 0
+		n.RunFailures = nil
+		n.Suspensions = 0
 		nodes.Put(t, &n)
 	}
 }
@@ -140,7 +142,8 @@ const (
 
 // addFailure returns the failures with that of a run. The first failure stays, because it says since when runs fail.
 func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.RunFailures {
-	person, same := personBehind(in, run), 1
+	person := personBehind(in, run)
+	same := 1
 	added := gpu.RunFailures{{Run: run.ID}} // the latest first
 	for i, f := range slices.Backward(failures) {
 		failed := runs.Get(in, "id", f.Run)
@@ -272,7 +275,8 @@ func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 		for _, run := range comparisonRuns(in, p) {
 			works := run.Times.Running.Add(gpu.QuickFailureTime)
 			if run.Phase == model.PhaseRunning && (at.IsZero() || works.Before(at)) && !slices.Equal(markFailures(in, p, run), p.failures()) {
-				place, at = p, works
+				place = p
+				at = works
 			}
 		}
 	}

@@ -190,7 +190,8 @@ func (v View) RunOwner(run *model.Run) oci.Scope {
 // still use. An imported image must still be known; that of a registry may have to be pulled again.
 func (v View) canReturnTo(inst *model.Instance, origin model.BackupOrigin) bool {
 	isImported := func(digest string) bool { return v.IsImportedImage(digest, inst.Workspace, inst.Owner) }
-	then, now := origin.ImageDigest, inst.Spec.ImageDigest
+	then := origin.ImageDigest
+	now := inst.Spec.ImageDigest
 	if then == "" || then == now || origin.Image != inst.Spec.Image || inst.Group != "" || inst.Array != "" || v.WithdrawnImage(then) != nil {
 		return false
 	}

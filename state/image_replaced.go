@@ -179,8 +179,10 @@ func ImagesToKeep(in memdb.Reader, node *model.Node, stored string) (digests []s
 func (t *entryTx) keepReplacedImage(old *model.ImageName) {
 	if isImageNeeded(t, old) {
 		n := *old
-		n.Reference, n.ModifyIndex = oci.ReplacedName(old.Reference, old.Digest), t.index
-		n.Setup, n.ExpiresAt = nil, time.Time{}
+		n.Reference = oci.ReplacedName(old.Reference, old.Digest)
+		n.ModifyIndex = t.index
+		n.Setup = nil
+		n.ExpiresAt = time.Time{}
 		imageNames.Put(t, &n)
 	}
 }

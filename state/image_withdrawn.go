@@ -32,7 +32,8 @@ func (c *WithdrawImage) apply(t *entryTx) error {
 	t.addEvent(model.Event{Type: "image.withdrawn", Object: c.Digest, Message: fmt.Sprintf("image %s withdrawn by %s: %s", c.Digest, t.env.Principal, c.Message)})
 	w := &model.WithdrawnImage{Digest: c.Digest, Message: c.Message, User: t.env.Principal, CreatedAt: t.at}
 	if old := t.view().WithdrawnImage(c.Digest); old != nil {
-		w.User, w.CreatedAt = old.User, old.CreatedAt
+		w.User = old.User
+		w.CreatedAt = old.CreatedAt
 	}
 	t.instances.withdrawImage(w)
 	return nil

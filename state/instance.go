@@ -126,7 +126,8 @@ func (c *StartInstance) start(t *entryTx) error {
 	}
 	return t.instances.eachRank(inst, c.Run, func(m *model.Instance, id string) error {
 		n := *m
-		n.Spec.FreshRoot, t.result.Run = n.Spec.FreshRoot || c.FreshRoot, m.Run
+		n.Spec.FreshRoot = n.Spec.FreshRoot || c.FreshRoot
+		t.result.Run = m.Run
 		switch run := t.latestRun(m); {
 		case len(live) == 0:
 			return t.runs.start(withDigest(&n, c.ImageDigest), id)
@@ -184,7 +185,9 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	if err := cmp.Or(t.instances.checkStartable(n), t.runs.checkNewID(run), t.dependencies.checkStart(n)); err != nil {
 		return err
 	}
-	n.Desired, n.NextRun, n.NextUser = model.DesiredRunning, run, t.env.Principal
+	n.Desired = model.DesiredRunning
+	n.NextRun = run
+	n.NextUser = t.env.Principal
 	t.result.Run = run
 	t.put(n)
 	// Count the next run against the limit on the state's size now (checkSpace): the entry that ends the current run
@@ -210,7 +213,8 @@ func (c *StopInstance) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't stop %s: its template sets stoppable = false", inst.Name).
 			Advise("To delete it instead: `berth rm %s`", inst.Name)
 	}
-	t.result.Object, t.result.Run = c.ID, inst.Run
+	t.result.Object = c.ID
+	t.result.Run = inst.Run
 	why := "requested by " + t.env.Principal // shown as "Stopped (requested by bob)"
 	if inst.JobArray != nil {                // follows the task counts
 		why = "stop " + why
@@ -305,7 +309,9 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 		return
 	}
 	n := *inst
-	n.Desired, n.NextRun, n.NextUser = model.DesiredStopped, "", ""
+	n.Desired = model.DesiredStopped
+	n.NextRun = ""
+	n.NextUser = ""
 	if inst.Desired == model.DesiredRunning {
 		n.StoppedBy = t.requesterOfStop(reason)
 	}
@@ -380,7 +386,8 @@ func (t instanceRules) put(inst *model.Instance) {
 	if n.Status != model.StatusRunning {
 		n.Access = nil
 	}
-	n.UpdatedAt, n.ModifyIndex = t.at, t.index
+	n.UpdatedAt = t.at
+	n.ModifyIndex = t.index
 	was := rowAs[model.Instance](t.PutRow(instances, &n))
 	t.reserveReleasedNames(was, &n)
 	if run != nil {

@@ -32,7 +32,8 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 		n := *rank
 		if v := volumes.Get(t, "id", n.Volume); c.IsFinal && v != nil && v.Policy == "delete" {
 			detached := *v
-			detached.Detached, n.Volume = true, ""
+			detached.Detached = true
+			n.Volume = ""
 			t.volumes.purge(&detached, "its instance was "+why)
 			t.instances.put(&n)
 		}
@@ -51,7 +52,11 @@ func (t instanceRules) delete(inst *model.Instance, why string) { t.deleteFor(in
 func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	t.dependencies.loseResults(inst)
 	n := *inst
-	n.Desired, n.NextRun, n.NextUser, n.DeletedAt, n.Warning = model.DesiredDeleted, "", "", t.at, nil
+	n.Desired = model.DesiredDeleted
+	n.NextRun = ""
+	n.NextUser = ""
+	n.DeletedAt = t.at
+	n.Warning = nil
 	message := "instance " + n.Name + " " + why
 	t.retention.releaseFiles(&n)
 	if fate := t.volumes.detach(&n); fate != "" {

@@ -74,7 +74,8 @@ func (t *entryTx) runsWithIdleTimeout(all []*model.Instance) (found []*model.Run
 // be meant for the deletion of the instance.
 func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.Run, hasDeletion bool) error {
 	until := cmp.Or(c.Until, t.at.Add(model.DefaultIdleKeep)).UTC()
-	latest, limit := t.at.Add(model.MaxIdleTimeout*time.Second), "the max idle timeout is "+words.Seconds(model.MaxIdleTimeout)
+	latest := t.at.Add(model.MaxIdleTimeout * time.Second)
+	limit := "the max idle timeout is " + words.Seconds(model.MaxIdleTimeout)
 	for _, run := range idle {
 		if deadline := t.view().keepDeadline(run, t.at); !deadline.IsZero() && deadline.Before(latest) {
 			w := t.workspace(run.Workspace)
@@ -86,7 +87,8 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 		if !hasDeletion && (!c.Until.IsZero() || !latest.After(t.at)) {
 			return model.InvalidField("until", "%s", text)
 		}
-		until, t.result.Notice = latest, text
+		until = latest
+		t.result.Notice = text
 	}
 	for _, run := range idle {
 		n := *run
@@ -110,13 +112,20 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 // postponeDeletion changes the lifetime and the retention of one instance. retentionRules.updateAll then derives the expiry,
 // which always leaves time for a warning.
 func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
-	n, until, what := *old, c.Until.UTC(), "will be kept until "+words.Time(c.Until)
+	n := *old
+	until := c.Until.UTC()
+	what := "will be kept until " + words.Time(c.Until)
 	switch isJob := old.Kind == model.KindJob; {
 	case c.Undo && old.IsKeptAt(t.at):
-		n.Keep, n.KeptUntil, n.Expiry, what = false, time.Time{}, model.Expiry{EndedAt: old.EndedAt}, "reverted to the default retention"
+		n.Keep = false
+		n.KeptUntil = time.Time{}
+		n.Expiry = model.Expiry{EndedAt: old.EndedAt}
+		what = "reverted to the default retention"
 	case c.Undo:
 	case until.IsZero():
-		n.Keep, n.ToBeDeletedAt, what = isJob, time.Time{}, "will be kept until someone deletes it"
+		n.Keep = isJob
+		n.ToBeDeletedAt = time.Time{}
+		what = "will be kept until someone deletes it"
 	case !old.ToBeDeletedAt.IsZero():
 		n.ToBeDeletedAt = latestOf(old.ToBeDeletedAt, until)
 	case isJob && !old.Keep:
@@ -156,7 +165,9 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	if n.Policy, n.PurgeAt = c.retention(v, t.at); n.Policy == v.Policy && n.PurgeAt.Equal(v.PurgeAt) {
 		return nil
 	}
-	n.Job, n.ShowsBackup, n.PurgeAnnounced = "", "", v.PurgeAnnounced && n.PurgeAt.Equal(v.PurgeAt)
+	n.Job = ""
+	n.ShowsBackup = ""
+	n.PurgeAnnounced = v.PurgeAnnounced && n.PurgeAt.Equal(v.PurgeAt)
 	t.volumes.protectBackups(&n)
 	t.volumes.put(&n)
 	end := cmp.Or(words.Time(cmp.Or(n.PurgeAt, c.Until)), "someone deletes it")
@@ -167,7 +178,8 @@ func (c *KeepVolume) apply(t *entryTx) error {
 // retention returns the storage policy and the deletion time that a volume has after the command. The policy must cover
 // Until too, because it applies again after a change of owner or the return of the volume's node.
 func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, purgeAt time.Time) {
-	policy, purgeAt = v.Policy, v.PurgeAt
+	policy = v.Policy
+	purgeAt = v.PurgeAt
 	byPolicy, immediate := model.PurgeTime(v.Policy, now)
 	switch byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, now); {
 	case c.Undo && v.AwaitsNode: // the retention starts when the node returns

@@ -123,7 +123,8 @@ func (t instanceRules) retireName(old *model.Instance) (number int) {
 		number++
 	}
 	n := *old
-	n.Name, n.EarlierJobs = earlierName(name, number), 0
+	n.Name = earlierName(name, number)
+	n.EarlierJobs = 0
 	t.putWithParts(old, &n)
 	t.addEventOf("instance.updated", &n, "", "job "+name+" renamed to "+n.Name+" because its name was reused")
 	t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s (its files and results are kept)", name, n.Name)

@@ -16,7 +16,8 @@ type WakeService struct {
 }
 
 func (c *WakeService) apply(t *entryTx) error {
-	inst, caller := instances.Get(t, "id", c.ID), t.env.Caller
+	inst := instances.Get(t, "id", c.ID)
+	caller := t.env.Caller
 	if inst == nil || !t.view().MayCall(caller, inst) {
 		return model.Errorf(model.CodeNotFound, "service %.40q not found", c.ID)
 	}
@@ -61,7 +62,8 @@ func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 // runs, it gets no warning, because sleep loses nothing.
 func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 	n := *run
-	n.UnusedSince, n.IdleWarningTerm = since, t.term
+	n.UnusedSince = since
+	n.IdleWarningTerm = t.term
 	if n.IsIdleInBusyGang = !since.IsZero() && t.view().hasBusyChildren(run); n.IsIdleInBusyGang {
 		n.UnusedSince = time.Time{}
 	}

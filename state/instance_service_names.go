@@ -34,7 +34,8 @@ func routedNames(inst *model.Instance) (names []string) {
 
 // reserveReleasedNames follows each write of an instance. old may be nil.
 func (t instanceRules) reserveReleasedNames(old, n *model.Instance) {
-	had, has := routedNames(old), routedNames(n)
+	had := routedNames(old)
+	has := routedNames(n)
 	if slices.Equal(had, has) {
 		return
 	}
@@ -49,7 +50,8 @@ func (t instanceRules) reserveReleasedNames(old, n *model.Instance) {
 		return slices.Contains(has, r.Key) || r.Until.Before(t.at) || counts[r.Owner] > maxReservedNames
 	})
 	if !slices.Equal(all, w.ReservedNames) {
-		w.ReservedNames, w.ModifyIndex = append([]model.ReservedName(nil), all...), t.index
+		w.ReservedNames = append([]model.ReservedName(nil), all...)
+		w.ModifyIndex = t.index
 		workspaces.Put(t, &w)
 	}
 }

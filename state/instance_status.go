@@ -16,7 +16,8 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	case run == nil:
 		return model.StatusStopped, "never_started", "never started"
 	}
-	reason, message = run.Reason, run.Message
+	reason = run.Reason
+	message = run.Message
 	// NextRun is set while a restart that a user has asked for waits for the end of the old runs.
 	switch stopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
 	case stopping && inst.NextRun != "":

@@ -84,9 +84,13 @@ func (c *TransferInstance) apply(t *entryTx) error {
 
 // replace deletes an instance, and writes the instance of the new owner, which gets the volumes.
 func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
-	n.Desired, n.Volume, n.FromBackup, n.Spec.Upload = model.DesiredStopped, old.Volume, old.FromBackup, old.Spec.Upload
+	n.Desired = model.DesiredStopped
+	n.Volume = old.Volume
+	n.FromBackup = old.FromBackup
+	n.Spec.Upload = old.Spec.Upload
 	if old.Code != nil { // drop the uploaded archive: it may have files that the previous owner has deleted from the volume
-		n.Code, n.Spec.Upload = &model.Upload{}, nil
+		n.Code = &model.Upload{}
+		n.Spec.Upload = nil
 	}
 	t.dependencies.loseResults(old)
 	t.volumes.transferLeftBehind(old, n)
@@ -96,7 +100,10 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 	n.IsNamesake = t.instances.isNamesake(n)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
 		given := *v
-		given.Instance, given.Owner, given.Job, given.Scope = n.ID, c.To, "", ""
+		given.Instance = n.ID
+		given.Owner = c.To
+		given.Job = ""
+		given.Scope = ""
 		t.volumes.put(&given)
 		t.volumes.transferBackups(v, &given)
 	}
@@ -126,9 +133,13 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", old.ID) {
 		if v.Detached && !v.Purging {
 			given := *v
-			given.Instance, given.Job, given.Owner, given.Scope = n.ID, n.ID, n.Owner, ""
+			given.Instance = n.ID
+			given.Job = n.ID
+			given.Owner = n.Owner
+			given.Scope = ""
 			if v.Array != "" {
-				given.Instance, given.Array = n.ID+strings.TrimPrefix(v.Instance, old.ID), n.ID
+				given.Instance = n.ID + strings.TrimPrefix(v.Instance, old.ID)
+				given.Array = n.ID
 			}
 			t.put(&given)
 			t.transferBackups(v, &given)
@@ -146,19 +157,27 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 	}
 	if a := old.JobArray; a != nil {
 		n.JobArray = a.Clone()
-		n.JobArray.User, n.JobArray.StopReason, n.JobArray.StopMessage = c.To, model.ReasonStopRequested, ""
+		n.JobArray.User = c.To
+		n.JobArray.StopReason = model.ReasonStopRequested
+		n.JobArray.StopMessage = ""
 	}
 	if old.Budget != nil { // the account of the new job begins at 0
 		n.Budget = new(max(1, *old.Budget-t.books().JobAccount(old.ID).Spent))
 	}
 	// A priority above 0 isn't transferred, because only a cluster admin may grant it.
-	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
-	n.Spec.Env, n.Spec.Secrets, n.Spec.WebAccess, n.ResultsAccess = c.Env, nil, model.WebOwner, model.ResultsOwner
+	n.Template.Variables = c.Variables
+	n.Priority = min(old.Priority, 0)
+	n.Spec.Env = c.Env
+	n.Spec.Secrets = nil
+	n.Spec.WebAccess = model.WebOwner
+	n.ResultsAccess = model.ResultsOwner
 	n.Spec.API = ""                    // the old owner's code must not act for the new owner
 	if n.Spec.Cache != model.NoCache { // the old owner's code must not reach a cache of the new owner
 		n.Spec.Cache = ""
 	}
-	n.Spec.Ports, n.Spec.Command, n.Spec.Entrypoint = slices.Clone(old.Spec.Ports), slices.Clone(old.Spec.Command), slices.Clone(old.Spec.Entrypoint)
+	n.Spec.Ports = slices.Clone(old.Spec.Ports)
+	n.Spec.Command = slices.Clone(old.Spec.Command)
+	n.Spec.Entrypoint = slices.Clone(old.Spec.Entrypoint)
 	for i := range n.Spec.Ports {
 		n.Spec.Ports[i].Publish = false
 	}
@@ -248,7 +267,10 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	}
 
 	n := *v
-	n.Owner, n.Job, n.ShowsBackup, n.Scope = c.To, "", "", ""
+	n.Owner = c.To
+	n.Job = ""
+	n.ShowsBackup = ""
+	n.Scope = ""
 	if n.Policy == model.PolicyWithJob {
 		n.Policy = model.DefaultStoragePolicy
 	}

@@ -121,7 +121,8 @@ func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 		return nil
 	}
 	next := *run
-	next.Resources, next.Devices = n.Resources, nil
+	next.Resources = n.Resources
+	next.Devices = nil
 	if denial := checkSizeLimits(t, newAdmissionRequest(t, &next, nil, t.at)); denial != nil {
 		return denial
 	}
@@ -149,7 +150,9 @@ func (c *UpdateInstance) NextRequest(v View) *model.Run {
 // the workspace, as a new instance does. An instance without GPUs has no idle timeout.
 func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.Instance {
 	n := *old
-	n.Name, n.Description, n.Project = *cmp.Or(c.Name, &n.Name), *cmp.Or(c.Description, &n.Description), *cmp.Or(c.Project, &n.Project)
+	n.Name = *cmp.Or(c.Name, &n.Name)
+	n.Description = *cmp.Or(c.Description, &n.Description)
+	n.Project = *cmp.Or(c.Project, &n.Project)
 	if c.ToBeDeletedAt.Set {
 		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
 	}

@@ -166,7 +166,8 @@ func (t dependencyRules) holdArray(inst *model.Instance) error {
 		return nil
 	}
 	reason, why := explainDependencies(t, inst)
-	inst.JobArray.WaitReason, inst.JobArray.WaitMessage = reason, why.Message
+	inst.JobArray.WaitReason = reason
+	inst.JobArray.WaitMessage = why.Message
 	return t.checkStart(inst)
 }
 
@@ -174,7 +175,10 @@ func (t dependencyRules) holdArray(inst *model.Instance) error {
 func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 	if reason, why := explainDependencies(t, inst); reason != "" {
 		// update sets the reason of a failed dependency, together with the event.
-		run.AwaitsDependencies, run.Reason, run.Message, run.Advice = true, model.ReasonWaitingForDependency, why.Message, why.Advice
+		run.AwaitsDependencies = true
+		run.Reason = model.ReasonWaitingForDependency
+		run.Message = why.Message
+		run.Advice = why.Advice
 	}
 }
 
@@ -230,7 +234,8 @@ func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Depend
 	for todo := []string{self}; len(todo) > 0; todo = todo[1:] {
 		for link := range dependencyLinks.Scan(t, "id", todo[0]) {
 			if id := link.Dependent; !follows[id] {
-				follows[id], todo = true, append(todo, id)
+				follows[id] = true
+				todo = append(todo, id)
 			}
 		}
 	}
@@ -252,7 +257,8 @@ func (t dependencyRules) keepResult(inst *model.Instance) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
 		d := &n.After[indexOfDependency(n.After, id)]
-		d.Job, d.IsLost = inst.JobName(), d.IsLost || !isSuccess
+		d.Job = inst.JobName()
+		d.IsLost = d.IsLost || !isSuccess
 		hasLink := dependencyLinks.Get(t, "id", freedName(inst), n.ID) != nil
 		if d.IsUsed && d.AreResultsLost && !hasLink {
 			d.FreedName = freedName(inst)
@@ -284,7 +290,8 @@ func dependencyFactsOf(i *model.Instance) dependencyFacts {
 // stands for no row.
 func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
-	before, after = cmp.Or(before, &noInstance), cmp.Or(after, &noInstance)
+	before = cmp.Or(before, &noInstance)
+	after = cmp.Or(after, &noInstance)
 	hasChanged := dependencyFactsOf(before) != dependencyFactsOf(after)
 	if hasChanged && len(after.After) > 0 || !slices.Equal(before.After, after.After) {
 		t.staleDependents.add(inst.ID)
@@ -326,21 +333,24 @@ func (t dependencyRules) update(inst *model.Instance) {
 	a, run, was := inst.JobArray, t.latestRun(inst), ""
 	pending := run != nil && run.Phase == model.PhasePending
 	if a != nil {
-		was, pending = a.WaitReason, a.Counts.Waiting > 0 && a.StopReason == "" && inst.Desired == model.DesiredRunning
+		was = a.WaitReason
+		pending = a.Counts.Waiting > 0 && a.StopReason == "" && inst.Desired == model.DesiredRunning
 	} else if pending && run.AwaitsDependencies {
 		was = run.Reason
 	}
 	if was == "" && (!pending || !lacksInputs(t, inst)) {
 		return
 	}
-	reason, why := "", message.Text{}
+	reason := ""
+	why := message.Text{}
 	if pending {
 		reason, why = explainDependencies(t, inst)
 	}
 	if a != nil && (reason != was || why.Message != a.WaitMessage) {
 		n := *inst
 		n.JobArray = a.Clone()
-		n.JobArray.WaitReason, n.JobArray.WaitMessage = reason, why.Message
+		n.JobArray.WaitReason = reason
+		n.JobArray.WaitMessage = why.Message
 		t.instances.put(&n)
 	}
 	for _, run := range latestRunsOf(t, inst) {
@@ -359,7 +369,8 @@ func (t dependencyRules) setWait(run *model.Run, reason string, why message.Text
 		t.release(run)
 	case reason != "" && run.Phase == model.PhasePending:
 		n := *run
-		n.AwaitsDependencies, n.Blockers = true, nil
+		n.AwaitsDependencies = true
+		n.Blockers = nil
 		t.runs.setWaitingReason(&n, reason, why, false)
 	}
 }

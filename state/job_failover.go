@@ -25,7 +25,8 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	if v == nil {
 		return ""
 	}
-	node, due := nodes.Get(in, "id", v.Node), failoverDueAt(in, run)
+	node := nodes.Get(in, "id", v.Node)
+	due := failoverDueAt(in, run)
 	isTimeOver := !due.IsZero() && !isFailoverAhead(run, due)
 	switch {
 	case node == nil:
@@ -94,7 +95,8 @@ func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	if !FailsOver(in, run) {
 		return time.Time{}
 	}
-	inst, node := instances.Get(in, "id", run.Instance), nodes.Get(in, "id", instanceVolume(in, run).Node)
+	inst := instances.Get(in, "id", run.Instance)
+	node := nodes.Get(in, "id", instanceVolume(in, run).Node)
 	if node == nil || node.Reachable && node.Ready {
 		return time.Time{}
 	}
@@ -110,7 +112,8 @@ func isFailoverAhead(run *model.Run, due time.Time) bool {
 func nextFailover(in memdb.Reader) (next *model.Run, at time.Time) {
 	for run := range runs.Scan(in, "restarting") {
 		if due := failoverDueAt(in, run); isPendingJobRestart(run) && isFailoverAhead(run, due) && (next == nil || due.Before(at)) {
-			next, at = run, due
+			next = run
+			at = due
 		}
 	}
 	return next, at

@@ -39,7 +39,10 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 	switch {
 	case !v.NeedsResults || v.State == model.DependencyFailed:
 	case v.AreResultsLost:
-		v.State, v.job, v.problem, v.command = model.DependencyFailed, nil, "was deleted or transferred along with its results", ""
+		v.State = model.DependencyFailed
+		v.job = nil
+		v.problem = "was deleted or transferred along with its results"
+		v.command = ""
 	case v.IsClosed:
 		v.State, v.job, v.problem = model.DependencyFailed, job, "has results that only "+job.Owner+" can read"
 		v.command = "berth set " + v.Job + " --access results=members"

@@ -46,9 +46,11 @@ func hasReadInputs(in memdb.Reader, inst *model.Instance) bool {
 func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependency) {
 	switch at := indexOfDependency(dependent.After, d.ID); {
 	case at >= 0 && dependent.After[at].ReplacedBy == "": // otherwise the user is choosing the older job on purpose
-		d.IsUsed, d.IsStale = dependent.After[at].IsUsed, dependent.After[at].IsStale
+		d.IsUsed = dependent.After[at].IsUsed
+		d.IsStale = dependent.After[at].IsStale
 	case at < 0 && d.NeedsResults && dependent.ID != "" && (dependent.HasStaleInputs() || hasReadInputs(in, dependent)):
-		d.IsUsed, d.IsStale = true, true
+		d.IsUsed = true
+		d.IsStale = true
 	}
 }
 
@@ -60,7 +62,8 @@ func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Depe
 	if !hasResultsFor(in, d.ID, dependent.Owner) {
 		return ""
 	}
-	name, v := dependent.Name, judgeDependency(in, d)
+	name := dependent.Name
+	v := judgeDependency(in, d)
 	switch {
 	case d.ReplacedBy != "":
 		return fmt.Sprintf("%s uses the results of %s, which was replaced by %s", name, v.Job, d.ReplacedBy)
@@ -82,7 +85,8 @@ func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Ins
 	n.After = slices.Clone(n.After)
 	for i := range n.After {
 		d := &n.After[i]
-		d.IsUsed, d.IsStale = d.IsUsed && keepsTasks, d.IsStale && keepsTasks
+		d.IsUsed = d.IsUsed && keepsTasks
+		d.IsStale = d.IsStale && keepsTasks
 		if name := d.ReplacedBy; t.followReplacement(&n, d) {
 			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", n.Name, name)
 		}
@@ -106,7 +110,8 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 		return false
 	}
 	owner, name := model.SplitOwnedRef(d.ReplacedBy)
-	old, named := instances.Get(t, "id", d.ID), instancesOf(t, dependent.Workspace, owner, name)
+	old := instances.Get(t, "id", d.ID)
+	named := instancesOf(t, dependent.Workspace, owner, name)
 	at := slices.IndexFunc(named, func(job *model.Instance) bool {
 		if old != nil {
 			return job.LocalFolder.Scope == old.LocalFolder.Scope
@@ -126,7 +131,9 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	if old != nil {
 		next.Job = d.Job // the folder in $BERTH_INPUTS
 	}
-	next.Condition, next.IsUsed, next.IsStale = d.Condition, d.IsUsed, d.IsStale
+	next.Condition = d.Condition
+	next.IsUsed = d.IsUsed
+	next.IsStale = d.IsStale
 	*d = next
 	return true
 }

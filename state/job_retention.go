@@ -71,7 +71,8 @@ func (t retentionRules) put(job *model.Instance, e model.Expiry) {
 // shorter retention deletes nothing within PurgeWarning, so that a mistake can be corrected.
 func (t retentionRules) followWorkspace(id string) (notice string) {
 	t.volumes.shortenProtection(t.workspace(id))
-	earlier, first := 0, time.Time{}
+	earlier := 0
+	first := time.Time{}
 	for job := range instances.Scan(t, "workspace", id) {
 		if jobDueAt(job).IsZero() {
 			continue

@@ -114,11 +114,14 @@ func (c *SetReachable) apply(t *entryTx) error {
 		return nil
 	}
 	n := *old
-	n.Reachable, n.Since, n.ModifyIndex = c.Reachable, t.at, t.index
+	n.Reachable = c.Reachable
+	n.Since = t.at
+	n.ModifyIndex = t.index
 	nodes.Put(t, &n)
 	e := model.Event{Type: "node.reachable", Object: n.ID, Node: n.ID, Message: "node " + n.Name + " is reachable again"}
 	if !c.Reachable {
-		e.Type, e.Reason = "node.unreachable", model.ReasonNodeUnreachable
+		e.Type = "node.unreachable"
+		e.Reason = model.ReasonNodeUnreachable
 		e.Message = "node " + n.Name + " is unreachable; its runs continue, but those with a budget will stop unless the node reconnects in time"
 	}
 	t.addEvent(e)
@@ -152,7 +155,8 @@ func (v View) HasSeveralNodes() bool {
 }
 
 func (t nodeRules) put(n *model.Node) {
-	n.UpdatedAt, n.ModifyIndex = t.at, t.index
+	n.UpdatedAt = t.at
+	n.ModifyIndex = t.index
 	nodes.Put(t, n)
 }
 

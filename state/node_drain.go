@@ -35,10 +35,13 @@ func (c *CordonNode) apply(t *entryTx) error {
 	n := *old
 	resumeNode(&n)
 	n.Cordoned = c.On
-	kind, message := "node.cordoned", "cordoned by "
+	kind := "node.cordoned"
+	message := "cordoned by "
 	if !c.On {
-		n.FencedAt, n.IsLost = time.Time{}, false
-		kind, message = "node.uncordoned", "uncordoned by "
+		n.FencedAt = time.Time{}
+		n.IsLost = false
+		kind = "node.uncordoned"
+		message = "uncordoned by "
 	}
 	t.nodes.put(&n)
 	t.addEventOf(kind, &n, "", "node "+n.Name+" "+message+t.env.Principal)
@@ -68,7 +71,9 @@ func (c *DrainNode) apply(t *entryTx) error {
 	n.DrainsVolumes = !c.Off && (c.Volumes || old.DrainsVolumes)
 	if c.Off {
 		if old.Draining {
-			n.Draining, n.DrainDeadline, n.DrainDeadlinePassed = false, time.Time{}, false
+			n.Draining = false
+			n.DrainDeadline = time.Time{}
+			n.DrainDeadlinePassed = false
 			t.nodes.put(&n)
 			t.addEventOf("node.undrained", &n, "", "node "+n.Name+" undrained by "+t.env.Principal)
 		}
@@ -77,7 +82,9 @@ func (c *DrainNode) apply(t *entryTx) error {
 	if most := int64(model.MaxDrainTimeout.Seconds()); c.Seconds < 0 || c.Seconds > most {
 		return model.InvalidField("deadline_seconds", "%s", words.OutOfRange("deadline_seconds", c.Seconds, 0, most))
 	}
-	n.Draining, n.DrainDeadline, n.DrainDeadlinePassed = true, t.at.Add(time.Duration(c.Seconds)*time.Second), false
+	n.Draining = true
+	n.DrainDeadline = t.at.Add(time.Duration(c.Seconds) * time.Second)
+	n.DrainDeadlinePassed = false
 	t.nodes.put(&n)
 	until := "now"
 	if c.Seconds > 0 {

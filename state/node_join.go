@@ -33,13 +33,15 @@ func (c *AdmitNode) apply(t *entryTx) error {
 		return err
 	}
 	t.result.Object = c.Node
-	token, old := tokens.Get(t, "id", c.Token), nodes.Get(t, "id", c.Node)
+	token := tokens.Get(t, "id", c.Token)
+	old := nodes.Get(t, "id", c.Node)
 	if c.isRepeated(token, old) {
 		return nil
 	}
 	t.nodes.removeReplaced(c.Node, c.Name)
 	used := *token
-	used.UsesLeft, used.ModifyIndex = used.UsesLeft-1, t.index
+	used.UsesLeft = used.UsesLeft - 1
+	used.ModifyIndex = t.index
 	used.Nodes = append(slices.Clone(used.Nodes), c.Node)
 	from := ""
 	if c.From != "" {
@@ -61,9 +63,14 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	// Cancel an admin's order to make this worker a server. Servers have the keys for all secrets, and a host that has
 	// only shown a worker's join token must not get them.
 	if n.NextRole == model.NodeServer && n.Key != c.Key {
-		n.NextRole, n.RoleProblem = "", "the node rejoined with a new key, so its role must be set again"
+		n.NextRole = ""
+		n.RoleProblem = "the node rejoined with a new key, so its role must be set again"
 	}
-	n.Name, n.Role, n.Address, n.Key, n.JoinedFrom = c.Name, c.Role, c.Address, c.Key, c.From
+	n.Name = c.Name
+	n.Role = c.Role
+	n.Address = c.Address
+	n.Key = c.Key
+	n.JoinedFrom = c.From
 	t.nodes.put(&n)
 	t.addEventOf("node.joined", &n, "",
 		"node "+n.Name+" joined as a "+n.Role+from+" using token "+token.ID+" (created by "+token.CreatedBy+")")
@@ -233,7 +240,9 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 			Text: message.New(agentStarting)}
 	}
 	n := *old
-	n.Role, n.Address, n.Key = c.Role, c.Address, cmp.Or(c.Key, n.Key)
+	n.Role = c.Role
+	n.Address = c.Address
+	n.Key = cmp.Or(c.Key, n.Key)
 	if c.Name != "" {
 		n.Name = t.nodes.chooseName(&n, c.Name)
 	}

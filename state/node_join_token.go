@@ -82,7 +82,8 @@ func (c *RevokeToken) apply(t *entryTx) error {
 
 func (t nodeRules) revokeToken(old *model.JoinToken) {
 	n := *old
-	n.RevokedAt, n.ModifyIndex = t.at, t.index
+	n.RevokedAt = t.at
+	n.ModifyIndex = t.index
 	tokens.Put(t, &n)
 	t.addEventOf("token.revoked", &n, "", "join token "+n.ID+" revoked by "+t.env.Principal)
 }

@@ -41,7 +41,8 @@ func (t nodeRules) lose(ids []string, trustsBackups bool) {
 	for _, id := range ids {
 		if old := nodes.Get(t, "id", id); old != nil && !old.IsLost {
 			n := *old
-			n.IsLost, n.FencedAt = true, t.at
+			n.IsLost = true
+			n.FencedAt = t.at
 			t.put(&n)
 			t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" marked as lost; restoring its instances from backups")
 		}

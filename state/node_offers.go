@@ -53,7 +53,8 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		return
 	}
 	old := *cmp.Or(n.Offers, &model.Offers{})
-	offers, policy := old, t.cluster().AutoAccept
+	offers := old
+	policy := t.cluster().AutoAccept
 	if r.Facts != nil {
 		offers.Facts = new(n.Facts)
 	}
@@ -97,7 +98,8 @@ func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept mode
 	}
 	accepted := fit.NewAccepted(offers.Accepted)
 	if waiting := accepted.Uncovered(present); !slices.Equal(waiting, offers.Waiting) {
-		offers.Waiting, offers.WaitingIndex = waiting, t.index
+		offers.Waiting = waiting
+		offers.WaitingIndex = t.index
 	}
 	n.Offers, n.Shares = &offers, accepted.LimitShares(offers.Shares)
 	if offers.Facts != nil {
@@ -121,7 +123,8 @@ func (t nodeRules) revokeGPU(d *gpu.Device) {
 	if old.Offers == nil {
 		return
 	}
-	n, offers := *old, *old.Offers
+	n := *old
+	offers := *old.Offers
 	offers.Accepted = slices.DeleteFunc(slices.Clone(offers.Accepted), func(o model.Offer) bool { return o.GPU == d.UUID })
 	n.Offers = &offers
 	t.put(&n)

@@ -44,7 +44,9 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	volume := cmp.Or(volumeOfFile(t, o.Volume), &model.Volume{ID: o.Volume}).ID
 	inst = t.volumes.returnFound(inst, n.ID, volume)
 	run := t.runs.next(inst, o.Container)
-	run.User, run.Volume, run.Epoch = inst.Owner, volume, o.Epoch
+	run.User = inst.Owner
+	run.Volume = volume
+	run.Epoch = o.Epoch
 	run.Spec.MaxDuration = inst.Spec.MaxDuration // the limit of the workspace could end the old container without a warning
 	s := &Suggestion{Node: n.ID, Stamp: c.Stamp}
 	for _, uuid := range o.Devices {
@@ -114,7 +116,8 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 // mismatch returns how the volume or the devices of a container differ from what a run of its
 // instance would have; empty: they don't.
 func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) string {
-	r, volume := &run.Resources, VolumeOf(t, run)
+	r := &run.Resources
+	volume := VolumeOf(t, run)
 	if !matchesRequest(run, held) {
 		milli := 0
 		for _, a := range held {

@@ -112,7 +112,8 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 // use have too few GPUs. The guarantees of the workspaces that can use no other nodes count too. w may differ from the
 // row of the workspace.
 func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
-	closed, others := closedPools(in), int64(0)
+	closed := closedPools(in)
+	others := int64(0)
 	own := fit.NewNodeRule("", w.Pools, closed)
 	for other := range workspaces.Scan(in, "guaranteed") {
 		rule := fit.NewNodeRule("", other.Pools, closed)

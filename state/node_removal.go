@@ -116,7 +116,9 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 			n.AwaitsNode = false
 			n.PurgeAt, _ = model.PurgeTime(n.Policy, t.at)
 		}
-		n.OnDisk, n.Reason, n.Message = false, model.ReasonVolumeLost, "node "+node.Name+" was removed from the cluster"
+		n.OnDisk = false
+		n.Reason = model.ReasonVolumeLost
+		n.Message = "node " + node.Name + " was removed from the cluster"
 		t.put(&n)
 		t.addEventOf("volume.lost", &n, n.Reason, "volume "+n.Name+" was lost when node "+node.Name+" was removed")
 		return

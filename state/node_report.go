@@ -124,12 +124,15 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		n.Ready, n.Reason, n.Text, n.Since = false, "starting", message.New(agentStarting), t.at
 	}
 	if rebooted {
-		n.Orphans, n.FencedAt = nil, time.Time{}
+		n.Orphans = nil
+		n.FencedAt = time.Time{}
 		resumeNode(&n)
 		past := append(slices.Clone(n.PastBoots), old.Stamp.BootID)
 		n.PastBoots = past[max(0, len(past)-maxPastBoots):]
 	}
-	n.Stamp, n.UpdatedAt, n.ModifyIndex = r.Stamp, t.at, t.index
+	n.Stamp = r.Stamp
+	n.UpdatedAt = t.at
+	n.ModifyIndex = t.index
 	if r.BasicFacts != nil {
 		t.setBasicFacts(&n, r.BasicFacts)
 	}
@@ -174,7 +177,8 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
 	t.addDiskEvent(n, facts.DiskProblem)
 	knownFaster := n.Facts.FasterInterface.Name
-	n.Name, n.Facts = t.chooseName(n, facts.Name), *facts
+	n.Name = t.chooseName(n, facts.Name)
+	n.Facts = *facts
 	n.Facts.Name = n.Name
 	n.Facts.DNSProblem = withSafeCommand(t, n.ID, facts.DNSProblem)
 	if faster := facts.FasterInterface.Name; faster != "" && faster != knownFaster {
@@ -188,10 +192,13 @@ func (t nodeRules) setBasicFacts(n *model.Node, v *model.BasicFacts) {
 	if n.Name == "" {
 		n.Name = t.chooseName(n, v.Name)
 	}
-	n.Facts.Version, n.Facts.ClusterVersion = v.Version, v.ClusterVersion
+	n.Facts.Version = v.Version
+	n.Facts.ClusterVersion = v.ClusterVersion
 	if n.Offers != nil && n.Offers.Facts != nil {
-		offers, facts := *n.Offers, *n.Offers.Facts
-		facts.Version, facts.ClusterVersion = v.Version, v.ClusterVersion
+		offers := *n.Offers
+		facts := *n.Offers.Facts
+		facts.Version = v.Version
+		facts.ClusterVersion = v.ClusterVersion
 		offers.Facts, n.Offers = &facts, &offers
 	}
 }

@@ -20,13 +20,16 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	n, news := *old, " will become a "
-	n.NextRole, n.RoleProblem = c.Role, ""
+	n := *old
+	news := " will become a "
+	n.NextRole = c.Role
+	n.RoleProblem = ""
 	switch {
 	case !isNodeRole(c.Role):
 		return invalidRole(c.Role)
 	case c.Role == old.Role:
-		n.NextRole, news = "", " will remain a "
+		n.NextRole = ""
+		news = " will remain a "
 	case c.Role == model.NodeWorker:
 		err = t.nodes.checkDemotion(old)
 	case !old.Reachable:
@@ -54,7 +57,8 @@ func isStayingServer(n *model.Node) bool { return isServer(n) && n.NextRole == "
 
 // checkDemotion returns an error unless most of the servers that stay are reachable.
 func (t nodeRules) checkDemotion(leaving *model.Node) error {
-	staying, unreachable := 0, []string{}
+	staying := 0
+	unreachable := []string{}
 	for n := range nodes.Scan(t, "id") {
 		if n.ID == leaving.ID || !isStayingServer(n) {
 			continue
@@ -118,7 +122,10 @@ func (t nodeRules) promote(old *model.Node, address string) *model.Node {
 		t.acceptOffers(old, "on promotion to server")
 	}
 	n := *nodes.Get(t, "id", old.ID)
-	n.Role, n.NextRole, n.Address, n.Offers = model.NodeServer, "", address, nil
+	n.Role = model.NodeServer
+	n.NextRole = ""
+	n.Address = address
+	n.Offers = nil
 	t.put(&n)
 	return &n
 }
@@ -143,7 +150,10 @@ func (c *DemoteNode) apply(t *entryTx) error {
 
 func (t nodeRules) demote(old *model.Node) {
 	n := *old
-	n.Role, n.NextRole, n.Address, n.DemotedAt = model.NodeWorker, "", "", t.at
+	n.Role = model.NodeWorker
+	n.NextRole = ""
+	n.Address = ""
+	n.DemotedAt = t.at
 	worker := t.storeOffers(&n, model.Offers{Facts: new(old.Facts), Shares: old.Shares}, model.AllReportParts)
 	t.addEventOf("node.role_changed", worker, "", "node "+n.Name+" is now a worker")
 }

@@ -34,8 +34,10 @@ type admissionRequest struct {
 // newAdmissionRequest returns the request for a waiting run at a suggested place.
 func newAdmissionRequest(in memdb.Reader, run *model.Run, s *Suggestion, at time.Time) admissionRequest {
 	q := quoteFor(in, &run.Resources, s)
-	q.Job, q.Run = run.BudgetID(), run
-	inst, place := instances.Get(in, "id", run.Instance), cmp.Or(s, &Suggestion{})
+	q.Job = run.BudgetID()
+	q.Run = run
+	inst := instances.Get(in, "id", run.Instance)
+	place := cmp.Or(s, &Suggestion{})
 	return admissionRequest{workspace: workspaces.Get(in, "id", run.Workspace), user: run.User, at: at, quote: q,
 		minGrantMS: billing.NewMeter(run, inst, q).MinGrantMS(), needs: runTotalsOf(&run.Resources), gangSize: run.Size, counted: run.CountedForMonth,
 		exempt: isExemptFromLimits(in, run, place.Devices, at)}
@@ -132,7 +134,8 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 	if !run.HasBudget && !t.books().HasBudget(run.Workspace, run.User) {
 		return nil
 	}
-	r, volume := &run.Resources, VolumeOf(t, run)
+	r := &run.Resources
+	volume := VolumeOf(t, run)
 	for node := range memdb.Filter(nodes.Scan(t, "id"), NodeRuleOf(t, run.Workspace, r).Allows) {
 		s := &Suggestion{Node: node.ID}
 		for d := range devices.Scan(t, "node", node.ID) {
@@ -156,6 +159,7 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 // kept money pays for each job until its max duration. Most jobs end earlier and free the rest, so an interactive run
 // waits instead of being refused.
 func (t runRules) waitsForCommittedMoney(q admissionRequest) bool {
-	q.quote.IgnoresCommitments, q.quote.Run = true, nil
+	q.quote.IgnoresCommitments = true
+	q.quote.Run = nil
 	return checkAdmission(t, t.books(), q) == nil
 }

@@ -56,7 +56,8 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 	if blocker == nil || !blocker.Phase.IsActive() {
 		return nil
 	}
-	old, next := blocker.Notice, &model.Notice{Run: waiting.ID, User: waiting.User, At: now}
+	old := blocker.Notice
+	next := &model.Notice{Run: waiting.ID, User: waiting.User, At: now}
 	if old == nil {
 		return next
 	}
@@ -64,7 +65,8 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID {
 		return nil
 	}
-	sameRun, elapsed := old.Run == waiting.ID, now.Sub(old.At)
+	sameRun := old.Run == waiting.ID
+	elapsed := now.Sub(old.At)
 	isDueForOtherUser := old.User != waiting.User && elapsed >= minNoticeInterval
 	isDueForOtherRun := !sameRun && elapsed >= noticeInterval
 	switch {
@@ -101,7 +103,9 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	if waiting == nil {
 		return ""
 	}
-	who, name, needs := "a run in another workspace", instanceName(in, blocker), GrantOn(in, blocker.Node, waiting.Resources)
+	who := "a run in another workspace"
+	name := instanceName(in, blocker)
+	needs := GrantOn(in, blocker.Node, waiting.Resources)
 	if canSee(waiting.Workspace) {
 		who = fmt.Sprintf("%s (%s)", instanceName(in, waiting), waiting.User)
 	}

@@ -37,7 +37,8 @@ func freeHoldAfter(old *model.Run) int64 {
 // restartInPlace stops the run of an instance, or the runs of its gang, and promises the next runs. The next run of the
 // named instance gets the given id.
 func (t instanceRules) restartInPlace(named *model.Instance, run, digest string) error {
-	ranks, obstacle := gangRanks(t, named), ""
+	ranks := gangRanks(t, named)
+	obstacle := ""
 	err := t.eachRank(named, run, func(m *model.Instance, id string) error {
 		obstacle = cmp.Or(obstacle, t.whyPlaceIsLost(m, t.latestRun(m)))
 		return t.promiseNextRun(m, id, digest)
@@ -99,7 +100,8 @@ func hasRoomToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model
 }
 
 func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {
-	old, next := &run.Resources, &inst.Resources
+	old := &run.Resources
+	next := &inst.Resources
 	return next.GPUCount > old.GPUCount || next.GPUCount > 0 && next.MilliPerGPU() > old.MilliPerGPU()
 }
 
@@ -107,7 +109,8 @@ func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {
 // run is placed, is canceled, or waits for more than the release of its GPUs and its volume. The right also ends with
 // settings that whyPlaceIsLost hasn't checked.
 func (t instanceRules) needsKeptPlace(inst *model.Instance, latest *model.Run) bool {
-	kept, stored := runs.Get(t, "id", inst.KeptPlace), instances.Get(t, "id", inst.ID)
+	kept := runs.Get(t, "id", inst.KeptPlace)
+	stored := instances.Get(t, "id", inst.ID)
 	if kept == nil || stored == nil || needsMoreGPUs(inst, kept) || inst.Spec.MaxDuration != stored.Spec.MaxDuration {
 		return false
 	}
@@ -127,7 +130,8 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 	})
 	for _, m := range ranks {
 		next := *m
-		next.NextRun, next.NextUser = "", ""
+		next.NextRun = ""
+		next.NextUser = ""
 		if canceled {
 			t.put(&next)
 			continue
@@ -139,7 +143,8 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 			// A restart begins the max duration again, and the owner can repeat that. So the scheduler can't rely on the
 			// end.
 			run.IsEndPostponed = old.IsEndPostponed || old.Spec.MaxDuration > 0
-			run.FreeHoldMS, run.OvertookAt = freeHoldAfter(old), old.OvertookAt
+			run.FreeHoldMS = freeHoldAfter(old)
+			run.OvertookAt = old.OvertookAt
 			if t.workspace(m.Workspace).Limits.MaxDuration != nil {
 				run.EarlierHoldMS = heldTime(old, t.at).Milliseconds()
 			}

@@ -174,9 +174,16 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 // reserved.
 func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billing.Quote, epoch gpu.Epoch, volume *model.Volume) {
 	n := *run
-	n.Node, n.Devices, n.Epoch = node.ID, s.Devices, epoch
-	n.Unreleased, n.IsBackfill, n.IsPlacedByPriority = len(s.Devices) > 0, s.IsBackfill, n.Priority > 0
-	n.Rate, n.ExpiresAt, n.PlaceReserved, n.Blockers = q.Rate, time.Time{}, false, nil
+	n.Node = node.ID
+	n.Devices = s.Devices
+	n.Epoch = epoch
+	n.Unreleased = len(s.Devices) > 0
+	n.IsBackfill = s.IsBackfill
+	n.IsPlacedByPriority = n.Priority > 0
+	n.Rate = q.Rate
+	n.ExpiresAt = time.Time{}
+	n.PlaceReserved = false
+	n.Blockers = nil
 	n.RequiresLogin = t.cluster().RequiresLogin
 	t.countMonthlyRun(&n)
 	t.books().Start(billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q), s.Stamp, node.Stamp.BootID)
@@ -187,7 +194,8 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	if len(n.Devices) > 0 {
 		message += " with " + words.Count(len(n.Devices), "GPU")
 	}
-	n.Phase, n.Times.Assigned = model.PhaseAssigned, t.at
+	n.Phase = model.PhaseAssigned
+	n.Times.Assigned = t.at
 	t.endOtherOverdueRuns(&n)
 	if t.noteOvertaking(&n); isOvertaking(t, &n) {
 		message += "; overtook a larger queued run and will be preempted when that run can start"
@@ -200,12 +208,16 @@ const reasonShare = "waiting_for_share"
 // checkNode returns why a run doesn't fit on a node, GPUs aside; empty: it fits. volume
 // is the volume that the run would have there.
 func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume) (reason, message string) {
-	f, used, r := &node.Facts, UsedCapacity(t, node), &run.Resources
+	f := &node.Facts
+	used := UsedCapacity(t, node)
+	r := &run.Resources
 	adds := fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, StorageMiB: addedStorage(t, run, volume)}
-	users, previous := "runs", runs.Get(t, "id", instances.Get(t, "id", run.Instance).KeptPlace)
+	users := "runs"
+	previous := runs.Get(t, "id", instances.Get(t, "id", run.Instance).KeptPlace)
 	adopted := run.Epoch != (gpu.Epoch{}) // its container uses the node already
 	if kept := keptFrom(t, node, r, previous); kept != (fit.Capacity{}) && !adopted {
-		used, users = used.Plus(kept), "runs (including capacity set aside for GPUs)"
+		used = used.Plus(kept)
+		users = "runs (including capacity set aside for GPUs)"
 	}
 	n := fit.Node{Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "", Runs: CountNodeRuns(t, node.ID), Free: fit.NodeCapacity(f).Minus(used)}
 	if r.GPUCount == 0 && !adopted {

@@ -76,7 +76,8 @@ func arePreemptibleUnderLimits(in memdb.Reader, waiting *model.Run) bool {
 func (t placer) reclaim(ranks []Placement) {
 	t.runs.applyGuarantees() // earlier placements of the entry count
 	victims, reason, why := t.checkReclaim(ranks)
-	waiting, ground := runs.Get(t, "id", ranks[0].Run), ranks[0].Suggestion.Ground
+	waiting := runs.Get(t, "id", ranks[0].Run)
+	ground := ranks[0].Suggestion.Ground
 	for i := range ranks {
 		t.setBlockers(ranks[i].Run, nil)
 		run := runs.Get(t, "id", ranks[i].Run)
@@ -86,13 +87,16 @@ func (t placer) reclaim(ranks []Placement) {
 		}
 		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, message.Plain(ranks[i].Suggestion.Message), true)
 		if n := *runs.Get(t, "id", run.ID); n.Ground != ground || n.Guaranteed != (ground == model.GroundGuarantee) {
-			n.Ground, n.Guaranteed = ground, ground == model.GroundGuarantee
+			n.Ground = ground
+			n.Guaranteed = ground == model.GroundGuarantee
 			t.runs.put(&n)
 		}
 	}
 	end, areWarned := ReclaimEnd(ground, victims, t.at)
 	for _, v := range victims {
-		rule, inst, why := ground.Rule(), instances.Get(t, "id", v.Instance), t.runs.explainReclaim(v, waiting, ground)
+		rule := ground.Rule()
+		inst := instances.Get(t, "id", v.Instance)
+		why := t.runs.explainReclaim(v, waiting, ground)
 		switch w := v.Warnings.Of(rule.StopReason); {
 		case !areWarned && (w == nil || !w.EndsAt.Equal(end)):
 			t.runs.warn(v, model.Warning{Reason: rule.StopReason, EndsAt: end, Text: message.Plain(why)})
@@ -143,7 +147,8 @@ const reasonReclaimRefused = "reclaim_refused"
 func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, message string) {
 	added := int64(0) // thousandths of GPUs that don't count for the guarantee yet
 	for i := range ranks {
-		run, s := runs.Get(t, "id", ranks[i].Run), &ranks[i].Suggestion
+		run := runs.Get(t, "id", ranks[i].Run)
+		s := &ranks[i].Suggestion
 		if len(ranks) != max(1, run.Size) || slices.ContainsFunc(ranks[:i], func(p Placement) bool { return p.Run == run.ID }) {
 			return nil, "waiting_for_gang", fmt.Sprintf("waiting for resources for %d ranks", run.Size)
 		}
@@ -177,7 +182,8 @@ func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reas
 	books := t.view().booksWithout(leaving, t.at)
 	var planned []*model.Run // the ranks so far, as if they were placed
 	for i := range ranks {
-		run, s := *runs.Get(t, "id", ranks[i].Run), &ranks[i].Suggestion
+		run := *runs.Get(t, "id", ranks[i].Run)
+		s := &ranks[i].Suggestion
 		request := newAdmissionRequest(t, &run, s, t.at)
 		request.needs.Add(&run.Resources, int64(i))
 		request.gangSize = 0 // request.needs already includes the earlier ranks of the gang
@@ -255,12 +261,15 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 	if node == nil || fit.NodeStatus(node) != 0 || !mayRunOn(t, run, node) || !matchesRequest(run, run.Devices) {
 		return false
 	}
-	cpu, memory, held := node.Facts.CPUMilli, node.Facts.MemoryMiB, map[string]int{}
+	cpu := node.Facts.CPUMilli
+	memory := node.Facts.MemoryMiB
+	held := map[string]int{}
 	for _, r := range slices.Concat(slices.Collect(runs.Scan(t, "node", node.ID)), planned, []*model.Run{run}) {
 		if r.Node != node.ID || r.Phase.IsTerminal() || slices.Contains(leaving, r) {
 			continue
 		}
-		cpu, memory = cpu-r.Resources.CPUMilli, memory-r.Resources.MemoryMiB
+		cpu = cpu - r.Resources.CPUMilli
+		memory = memory - r.Resources.MemoryMiB
 		for _, a := range r.Devices {
 			held[a.UUID] += a.Milli
 		}

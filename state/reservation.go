@@ -66,7 +66,8 @@ func (c *CreateReservation) apply(t *entryTx) error {
 
 // put writes a reservation that a command has made or changed, and updates the warnings of the runs in its way.
 func (t calendarRules) put(r *model.Reservation, event, verb string) {
-	r.ModifyIndex, t.result.Object = t.index, r.ID
+	r.ModifyIndex = t.index
+	t.result.Object = r.ID
 	reservations.Put(t, r)
 	t.announce(event, r, fmt.Sprintf("%s %s: %s %s", verb, t.env.Principal, t.describeGPUs(r), r.Period()))
 	t.updateRuns()
@@ -89,7 +90,8 @@ func (t calendarRules) setPeriod(r *model.Reservation, from, until time.Time, se
 	if until.IsZero() {
 		until = from.Add(time.Duration(min(max(seconds, 0), 1<<32)) * time.Second) // the bounds prevent an overflow
 	}
-	r.From, r.Until = from.UTC().Truncate(time.Second), until.UTC().Truncate(time.Second)
+	r.From = from.UTC().Truncate(time.Second)
+	r.Until = until.UTC().Truncate(time.Second)
 	r.IsActive = r.Covers(t.at)
 }
 
@@ -212,8 +214,11 @@ func (c *UpdateReservation) apply(t *entryTx) error {
 }
 
 func (c *UpdateReservation) merge(t *entryTx, old *model.Reservation) *model.Reservation {
-	r, from := *old, cmp.Or(c.From, old.From)
-	r.Workspace, r.User, r.GPUCount = cmp.Or(c.Workspace, old.Workspace), *cmp.Or(c.User, &old.User), *cmp.Or(c.GPUCount, &old.GPUCount)
+	r := *old
+	from := cmp.Or(c.From, old.From)
+	r.Workspace = cmp.Or(c.Workspace, old.Workspace)
+	r.User = *cmp.Or(c.User, &old.User)
+	r.GPUCount = *cmp.Or(c.GPUCount, &old.GPUCount)
 	if c.StartsNow {
 		from = t.at
 	}
@@ -298,7 +303,8 @@ func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 	}
 	for _, b := range bookingsOn(in, d.Node) {
 		if slices.Contains(b.Host.GPUs, d.UUID) {
-			shown.Reservation, shown.ReservedFrom = b.Name, b.From
+			shown.Reservation = b.Name
+			shown.ReservedFrom = b.From
 			if b.IsActive && shown.State == gpu.Free {
 				shown.State = gpu.Reserved
 			}

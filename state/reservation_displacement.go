@@ -31,7 +31,8 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 	for run := range runs.Scan(t, "displaced") {
 		if !isInTheWay[run.ID] {
 			n := *run
-			n.InTheWayOf, hasChanged = "", true
+			n.InTheWayOf = ""
+			hasChanged = true
 			t.runs.withdrawWarning(&n, model.ReasonReserved, "stop canceled: no longer blocking a reservation")
 		}
 	}
@@ -42,7 +43,8 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 // so that the grace time (from SIGTERM to SIGKILL) ends when the reservation begins. A reservation that begins at once,
 // or moves away from a broken GPU, waits for the shortest time of a warning.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
-	old, soonest := run.Warnings.Of(model.ReasonReserved), t.at.Add(model.ReclaimWarningTime+stopGrace(run))
+	old := run.Warnings.Of(model.ReasonReserved)
+	soonest := t.at.Add(model.ReclaimWarningTime + stopGrace(run))
 	if old != nil {
 		soonest = earliest(soonest, old.EndsAt)
 	}
@@ -60,7 +62,8 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 		w.EndsAt = t.at.Add(stopGrace(run))
 	}
 	n := *run
-	n.Warnings, n.InTheWayOf = n.Warnings.With(w), d.For.ID
+	n.Warnings = n.Warnings.With(w)
+	n.InTheWayOf = d.For.ID
 	announced := old != nil && old.Message == w.Message && run.InTheWayOf == d.For.ID && (due || old.EndsAt.Equal(w.EndsAt))
 	if !announced {
 		t.runs.warn(&n, w)

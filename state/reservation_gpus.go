@@ -189,7 +189,8 @@ func (t calendarRules) addStops(r *model.Reservation, h *fit.FreeHost) {
 // exist any more, and GPUs on nodes that the workspace may not use, because other workspaces need these GPUs. The caller
 // writes r.
 func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int) {
-	r.Hosts, r.Problem = []model.ReservedHost{}, ""
+	r.Hosts = []model.ReservedHost{}
+	r.Problem = ""
 	for _, uuid := range slices.Sorted(slices.Values(uuids)) {
 		d := devices.Get(t, "id", uuid)
 		if d == nil || !t.mayUseNodeOf(r, d) && !t.isInUse(r, d) {
@@ -197,10 +198,14 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 		}
 		i := slices.IndexFunc(r.Hosts, func(h model.ReservedHost) bool { return h.Node == d.Node })
 		if i < 0 {
-			i, r.Hosts = len(r.Hosts), append(r.Hosts, model.ReservedHost{Node: d.Node})
+			i = len(r.Hosts)
+			r.Hosts = append(r.Hosts, model.ReservedHost{Node: d.Node})
 		}
-		h, portion := &r.Hosts[i], t.portionOf(d)
-		h.GPUs, h.CPUMilli, h.MemoryMiB = append(h.GPUs, uuid), h.CPUMilli+portion.CPUMilli, h.MemoryMiB+portion.MemoryMiB
+		h := &r.Hosts[i]
+		portion := t.portionOf(d)
+		h.GPUs = append(h.GPUs, uuid)
+		h.CPUMilli = h.CPUMilli + portion.CPUMilli
+		h.MemoryMiB = h.MemoryMiB + portion.MemoryMiB
 		if t.isReservable(r, d) || t.isInUse(r, d) {
 			usable++
 		} else {

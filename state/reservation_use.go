@@ -41,7 +41,8 @@ func fitsInReservations(in memdb.Reader, run *model.Run, at time.Time) bool {
 	}
 	for _, d := range ownReservedGPUs(in, run, at) {
 		free := freeMilli[d.Node] + gpu.MilliPerDevice
-		ranks, freeMilli[d.Node] = ranks+free/needs, free%needs
+		ranks = ranks + free/needs
+		freeMilli[d.Node] = free % needs
 	}
 	return ranks >= int64(max(1, run.Size))
 }
@@ -105,7 +106,8 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 
 // FindObstacle says what will keep the holder from using all GPUs of a reservation to its end; empty: nothing is known.
 func (m Costs) FindObstacle(r *model.Reservation) string {
-	w, from := m.Workspace(r.Workspace), latestOf(r.From, m.at)
+	w := m.Workspace(r.Workspace)
+	from := latestOf(r.From, m.at)
 	var quote billing.Quote
 	for _, h := range r.Hosts {
 		for _, uuid := range h.GPUs {

@@ -190,7 +190,9 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 	runs.Put(t, run)
 	n := *inst
-	n.Run, n.Desired, n.Attempts = run.ID, model.DesiredRunning, run.Attempt
+	n.Run = run.ID
+	n.Desired = model.DesiredRunning
+	n.Attempts = run.Attempt
 	n.Spec.FreshRoot = false // for this run only
 	t.instances.put(&n)
 	t.shrinkReplaced(run.Replaces)
@@ -211,7 +213,10 @@ func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Te
 		return
 	}
 	n := *run
-	n.Reason, n.Message, n.Advice, n.PlaceReserved = reason, why.Message, why.Advice, placeReserved
+	n.Reason = reason
+	n.Message = why.Message
+	n.Advice = why.Advice
+	n.PlaceReserved = placeReserved
 	t.updateStartTimeout(&n, run.Reason)
 	t.announceIfStuck(&n)
 	t.put(&n)
@@ -253,8 +258,11 @@ func (t runRules) stop(run *model.Run, reason, message string) {
 	if run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
 		return
 	}
-	n.Desired, n.Reason, n.Message = model.RunDesiredStopped, reason, message
-	n.StopReason, n.StopMessage = reason, message
+	n.Desired = model.RunDesiredStopped
+	n.Reason = reason
+	n.Message = message
+	n.StopReason = reason
+	n.StopMessage = message
 	t.put(&n)
 	t.addEventOf("run.stop_requested", &n, reason, message)
 }
@@ -293,13 +301,16 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	if m := billing.Meters.Get(t, run.ID); m != nil && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
 		switch {
 		case m.DenialCode != "":
-			reason, message = string(m.DenialCode), "prepaid time ran out: "+m.DenialMessage
+			reason = string(m.DenialCode)
+			message = "prepaid time ran out: " + m.DenialMessage
 		case run.StopReason == "" || run.StopReason == model.ReasonGangRankEnded: // only the outage ended it
 			phase = model.PhaseLost
 		}
 	}
 	if run.StopReason == model.ReasonLauncherEnded { // rank 0 has finished the gang's work, so this exit doesn't matter
-		phase, reason, message = model.PhaseSucceeded, run.StopReason, run.StopMessage
+		phase = model.PhaseSucceeded
+		reason = run.StopReason
+		message = run.StopMessage
 	}
 	n.Blockers = nil
 	t.closeMeter(&n, lived, t.at)
@@ -320,7 +331,10 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 
 // setPhase writes a run with a later phase.
 func (t runRules) setPhase(n *model.Run, phase model.Phase, reason, message string) {
-	n.Phase, n.Reason, n.Message, n.Since = phase, reason, message, t.at
+	n.Phase = phase
+	n.Reason = reason
+	n.Message = message
+	n.Since = t.at
 	n.AwaitsDependencies = false
 	n.Times.SetPhaseTime(phase, t.at)
 	t.put(n)

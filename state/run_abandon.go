@@ -81,7 +81,8 @@ func nextAbandonment(in memdb.Reader) (next *model.Run, at time.Time) {
 				continue
 			}
 			if next == nil || due.Before(at) {
-				next, at = run, due
+				next = run
+				at = due
 			}
 		}
 	}
@@ -102,7 +103,8 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	n := *volumes.Get(t, "id", inst.Volume)
 	node := nodes.Get(t, "id", n.Node)
 	inst.Volume = ""
-	n.Detached, n.Job = true, ""
+	n.Detached = true
+	n.Job = ""
 	byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, t.at)
 	if byPolicy, _ := model.PurgeTime(n.Policy, t.at); n.Policy != "retain" && byPolicy.Before(byDefault) {
 		n.Policy = model.DefaultStoragePolicy

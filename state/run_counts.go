@@ -96,7 +96,8 @@ func runGroupOf(r *model.Run) string {
 
 // updateRunCounts updates the counts after a run was written; nil stands for no row.
 func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
-	from, to := runGroupOf(before), runGroupOf(after)
+	from := runGroupOf(before)
+	to := runGroupOf(after)
 	if from == to && (from == "" || before.User == after.User && before.Resources == after.Resources && before.Preemptible == after.Preemptible) {
 		return
 	}

@@ -39,10 +39,12 @@ func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 	if resetsCounts(inst, ended) || isStartedByUser(ended) {
 		n.CrashLoop = model.CrashLoop{}
 	} else if hasWorked {
-		n.CrashLoop.Count, n.CrashLoop.LastAt = 0, time.Time{}
+		n.CrashLoop.Count = 0
+		n.CrashLoop.LastAt = time.Time{}
 	}
 	if !hasWorked && ended.Reason != model.ReasonGPUFailed && (ended.Phase == model.PhaseFailed || ended.Phase == model.PhaseSucceeded) {
-		n.CrashLoop.Count, n.CrashLoop.LastAt = min(n.CrashLoop.Count+1, maxCountedCrashes), t.at
+		n.CrashLoop.Count = min(n.CrashLoop.Count+1, maxCountedCrashes)
+		n.CrashLoop.LastAt = t.at
 	}
 	if n.CrashLoop != holder.CrashLoop {
 		t.instances.put(&n)

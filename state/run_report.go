@@ -27,13 +27,15 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 			t.publishAccess(&n, r) // the address of the host has changed
 		}
 		if run.Reason != r.Reason || run.Message != r.Message {
-			n.Reason, n.Message = r.Reason, r.Message
+			n.Reason = r.Reason
+			n.Message = r.Message
 			t.put(&n)
 			t.addPressureEvent(run, &n)
 		}
 	case !run.Phase.CanBecome(r.Phase): // a phase never goes back
 	case r.Phase.IsTerminal():
-		n.ExitCode, n.OOM = r.ExitCode, r.OOM
+		n.ExitCode = r.ExitCode
+		n.OOM = r.OOM
 		if n.Group != "" && n.StopReason == "" && (r.Reason == model.ReasonGangRankEnded || r.Reason == model.ReasonLauncherEnded) {
 			n.StopReason, n.StopMessage = r.Reason, r.Message // the node stopped this rank while it was offline
 		}
@@ -49,7 +51,9 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		// In a gang with a launcher, member 0 runs the command and the others only serve SSH. An early end of such a
 		// member must count as a failure: a success doesn't end the gang, so member 0 would wait for ever.
 		if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" {
-			phase, reason, message = model.PhaseFailed, model.ReasonEndedBeforeLauncher, "container exited before rank 0 finished"
+			phase = model.PhaseFailed
+			reason = model.ReasonEndedBeforeLauncher
+			message = "container exited before rank 0 finished"
 		}
 		t.endAt(&n, lived, phase, reason, message)
 	default:

@@ -109,7 +109,8 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 	if policy.MaxRestarts > 0 {
 		which = fmt.Sprintf("restart %d of %d", count, policy.MaxRestarts)
 	}
-	when, notBefore := "now", time.Time{}
+	when := "now"
+	notBefore := time.Time{}
 	if delay > 0 {
 		notBefore = t.at.Add(delay)
 		when = "at " + words.ExactTime(notBefore)
@@ -141,7 +142,8 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 		}
 		n.GPUFailures, n.Losses = counts.gpuFailures, countLosses(inst, ended)
 		n.Timeouts = ended.Timeouts
-		n.NotBefore, n.Message = notBefore, message
+		n.NotBefore = notBefore
+		n.Message = message
 		if ended.Phase == model.PhaseStopped { // the cluster has stopped the run, so it keeps its age in the queue
 			n.QueueKey = cmp.Or(ended.QueueKey, ended.ID)
 		}
@@ -208,7 +210,8 @@ func (t restarter) giveUp(run *model.Run, why string) {
 // begins again.
 func (t restarter) startNow(run *model.Run) {
 	n := *run
-	n.NotBefore, n.Restarts = time.Time{}, 0
+	n.NotBefore = time.Time{}
+	n.Restarts = 0
 	t.runs.setWaiting(&n, model.ReasonWaitingForPlacement, "started early by "+t.env.Principal)
 }
 
@@ -229,7 +232,8 @@ func (t runRules) noteLocalRestarts(run *model.Run, r model.LocalRestarts) *mode
 		return run
 	}
 	n := *run
-	n.Restarts, n.LocalRestarts = r.Count, model.LocalRestarts{Total: r.Total, EarlierMS: r.EarlierMS}
+	n.Restarts = r.Count
+	n.LocalRestarts = model.LocalRestarts{Total: r.Total, EarlierMS: r.EarlierMS}
 	t.put(&n)
 	t.addEventOf("run.restarted", &n, "", fmt.Sprintf("restarted %s while node %s was offline; last exit: %s",
 		words.Count(added, "time"), nodeName(t, n.Node), r.LastExit))
@@ -273,7 +277,10 @@ func (t runRules) shrinkReplaced(id string) {
 		return
 	}
 	n := *old
-	n.Spec.Env, n.Spec.Command, n.Spec.Entrypoint, n.Spec.Probe = nil, nil, nil, nil
+	n.Spec.Env = nil
+	n.Spec.Command = nil
+	n.Spec.Entrypoint = nil
+	n.Spec.Probe = nil
 	t.put(&n)
 }
 

@@ -20,7 +20,8 @@ const endWarning = time.Hour
 
 // warn writes a run with a new or changed warning, and tells the owner.
 func (t runRules) warn(run *model.Run, w model.Warning) {
-	n, stored := *run, w
+	n := *run
+	stored := w
 	stored.Fix = model.Fix{} // not stored: the advice on how to prevent the stop depends on who reads the warning
 	n.Warnings = n.Warnings.With(stored)
 	t.putWarned(&n, &w)
@@ -85,7 +86,8 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 
 // findLeaseEnd warns if the node is unreachable and will stop the run at the end of its lease (the time paid in advance).
 func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
-	node, m := nodes.Get(in, "id", run.Node), billing.Meters.Get(in, run.ID)
+	node := nodes.Get(in, "id", run.Node)
+	m := billing.Meters.Get(in, run.ID)
 	if node.Reachable || !m.Lease.IsDeadline || m.MaxDurationMS > 0 && max(m.GrantedMS, m.ExtendedMS) >= m.MaxDurationMS {
 		return model.Warning{}
 	}

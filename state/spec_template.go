@@ -33,7 +33,10 @@ func (c *PutTemplate) apply(t *entryTx) error {
 
 func (t *entryTx) putTemplate(from *model.Template, builtIn bool) {
 	n := *from
-	n.BuiltIn, n.CreatedAt, n.UpdatedAt, n.ModifyIndex = builtIn, t.at, t.at, t.index
+	n.BuiltIn = builtIn
+	n.CreatedAt = t.at
+	n.UpdatedAt = t.at
+	n.ModifyIndex = t.index
 	if old := templates.Get(t, "id", n.Name); old != nil {
 		n.CreatedAt = old.CreatedAt
 	}
@@ -89,7 +92,10 @@ func (c *InstallTemplates) apply(t *entryTx) error {
 // origin.
 func SameTemplate(a, b *model.Template) bool {
 	content := func(t model.Template) []byte {
-		t.BuiltIn, t.CreatedAt, t.UpdatedAt, t.ModifyIndex = false, time.Time{}, time.Time{}, 0
+		t.BuiltIn = false
+		t.CreatedAt = time.Time{}
+		t.UpdatedAt = time.Time{}
+		t.ModifyIndex = 0
 		return must(memdb.Marshal(t))
 	}
 	return bytes.Equal(content(*a), content(*b))

@@ -56,7 +56,8 @@ func (c *SetMember) apply(t *entryTx) error {
 	}
 	t.result.Object = c.User
 	if !m.IsConfirmed && t.env.isClusterAdmin() {
-		m.IsConfirmed, m.IsUnsolicited = true, false
+		m.IsConfirmed = true
+		m.IsUnsolicited = false
 		t.workspaces.putMember(new(m))
 	}
 	if was == c.Role {
@@ -65,8 +66,10 @@ func (c *SetMember) apply(t *entryTx) error {
 	e := model.Event{Type: "member.changed", Object: c.User, Workspace: w.ID,
 		Message: c.User + "'s role in workspace " + w.Slug + " changed from " + string(was) + " to " + string(c.Role)}
 	if c.New {
-		m.CreatedAt, m.IsUnsolicited = t.at, !m.IsConfirmed
-		e.Type, e.Message = "member.added", c.User+" added to workspace "+w.Slug+" as "+string(c.Role)
+		m.CreatedAt = t.at
+		m.IsUnsolicited = !m.IsConfirmed
+		e.Type = "member.added"
+		e.Message = c.User + " added to workspace " + w.Slug + " as " + string(c.Role)
 	}
 	t.workspaces.putMember(&m)
 	t.addEvent(e)
@@ -123,7 +126,8 @@ func colourFor(in memdb.Reader, user string) int {
 	}
 	const maxCounted = 500 // among more users, each colour is in use many times
 	var uses [1 + model.Colours]int
-	counted, last := 0, ""
+	counted := 0
+	last := ""
 	for m := range members.Scan(in, "user") {
 		if m.User == last {
 			continue
@@ -206,7 +210,8 @@ func (c *BlockUser) apply(t *entryTx) error {
 	t.result.Object = c.User
 	e := model.Event{Type: "member.unblocked", Object: c.User, Workspace: w.ID, Message: "user " + c.User + " unblocked"}
 	if c.Blocked {
-		e.Type, e.Message = "member.blocked", "user "+c.User+" blocked from starting runs; active runs aren't affected"
+		e.Type = "member.blocked"
+		e.Message = "user " + c.User + " blocked from starting runs; active runs aren't affected"
 	}
 	t.addEvent(e)
 	return nil

@@ -234,7 +234,9 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 		if r.workspaces.isLastOwner(w, m.Role) && w.DeletedAt.IsZero() {
 			r.notes = append(r.notes, "Workspace "+w.Slug+" no longer has an owner")
 		}
-		m.Role, m.IsConfirmed, m.IsUnsolicited = "", false, false
+		m.Role = ""
+		m.IsConfirmed = false
+		m.IsUnsolicited = false
 		r.workspaces.putMember(&m)
 		r.addEvent(model.Event{Type: "member.removed", Object: user, Workspace: w.ID, Message: user + " was removed from workspace " + w.Slug})
 	}
@@ -254,8 +256,11 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 // retireInstance stops an instance, and keeps it so that an admin can give it to another user.
 func (r *removal) retireInstance(old *model.Instance, why string) {
 	n := *old
-	n.Owner, n.ToBeDeletedAt, n.Warning = model.FormerUserPrefix+old.Owner, time.Time{}, nil
-	n.Spec.WebAccess, n.WebUsers = model.WebOwner, nil
+	n.Owner = model.FormerUserPrefix + old.Owner
+	n.ToBeDeletedAt = time.Time{}
+	n.Warning = nil
+	n.Spec.WebAccess = model.WebOwner
+	n.WebUsers = nil
 	if publicKeys, _ := n.Spec.SplitSSHKeys(); len(publicKeys) > 0 && !n.SSHKeyRestrictions.HasExpired(r.at) {
 		n.SSHKeyRestrictions.ExpiresAt = r.at
 		r.count("SSH key", len(publicKeys))
@@ -275,7 +280,9 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 func (r *removal) keepVolume(v model.Volume) {
 	v.Owner = model.FormerUserPrefix + v.Owner
 	if v.Detached && !v.Purging && !v.PurgeAt.IsZero() {
-		v.Policy, v.PurgeAt, v.PurgeAnnounced = "retain", time.Time{}, false
+		v.Policy = "retain"
+		v.PurgeAt = time.Time{}
+		v.PurgeAnnounced = false
 	}
 	if !v.Purging {
 		r.keptVolumes++

@@ -51,12 +51,14 @@ func (q *idQueue) add(id string) {
 		q.isQueued = map[string]bool{}
 	}
 	if !q.isQueued[id] {
-		q.ids, q.isQueued[id] = append(q.ids, id), true
+		q.ids = append(q.ids, id)
+		q.isQueued[id] = true
 	}
 }
 
 func (q *idQueue) next() (id string) {
-	id, q.ids = q.ids[0], q.ids[1:]
+	id = q.ids[0]
+	q.ids = q.ids[1:]
 	delete(q.isQueued, id)
 	return id
 }

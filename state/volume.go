@@ -146,7 +146,8 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 // plan returns the volume that a run would have on a node: the instance's volume, moved and grown if necessary, or a new
 // one. Nothing is written. The volume is nil if the run doesn't use one.
 func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, reason, message string) {
-	inst, old := instances.Get(t, "id", run.Instance), instanceVolume(t, run)
+	inst := instances.Get(t, "id", run.Instance)
+	old := instanceVolume(t, run)
 	if inst == nil || !needsVolume(run) {
 		return nil, "", ""
 	}
@@ -209,7 +210,8 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 		v.ID = t.derivedID()
 	}
 	c := backups.Get(t, "id", inst.FromBackup)
-	v.SizeMiB, v.Incoming = max(v.SizeMiB, c.SizeMiB), &model.Move{Node: node.ID, Backup: c.ID, Run: run.ID, DataMiB: c.DataMiB}
+	v.SizeMiB = max(v.SizeMiB, c.SizeMiB)
+	v.Incoming = &model.Move{Node: node.ID, Backup: c.ID, Run: run.ID, DataMiB: c.DataMiB}
 	return v, "", ""
 }
 
@@ -274,7 +276,9 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 		return
 	}
 	n := *v
-	n.Detached, n.AwaitsMember, n.Policy = true, false, model.PolicyWithJob
+	n.Detached = true
+	n.AwaitsMember = false
+	n.Policy = model.PolicyWithJob
 	t.put(&n)
 	t.addDetachedEvent(&n, "will be kept until the job is deleted")
 }
@@ -311,8 +315,12 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	}
 	n := *v
 	n.Instance, n.Name, n.Owner, n.Policy, n.Scope = inst.ID, inst.Name, inst.Owner, storagePolicy(inst), inst.JobScope()
-	n.Detached, n.PurgeAnnounced, n.PurgeAt, n.Job = false, false, time.Time{}, ""
-	n.AwaitsNode, n.ShowsBackup = false, ""
+	n.Detached = false
+	n.PurgeAnnounced = false
+	n.PurgeAt = time.Time{}
+	n.Job = ""
+	n.AwaitsNode = false
+	n.ShowsBackup = ""
 	t.put(&n)
 	t.addEventOf("volume.attached", &n, "", fmt.Sprintf("volume %s attached to instance %s", v.Name, inst.Name))
 	inst.Volume = v.ID
@@ -329,7 +337,8 @@ func (t volumeRules) followInstance(inst *model.Instance) {
 }
 
 func (t volumeRules) put(v *model.Volume) {
-	v.UpdatedAt, v.ModifyIndex = t.at, t.index
+	v.UpdatedAt = t.at
+	v.ModifyIndex = t.index
 	t.expireWithWorkspace(v)
 	t.followDeletion(v)
 	if v.IsErased() && removedNodes.Get(t, "id", v.Node) != nil { // no node can confirm the deletion

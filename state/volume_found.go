@@ -33,7 +33,8 @@ func (t restorer) restoreNewVolumes(present View) {
 // operator adopts such a container as a run, its volume is attached then.
 func (t restorer) attachNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
-		inst, user := instances.Get(t, "id", v.Instance), runUsingVolume(present, v)
+		inst := instances.Get(t, "id", v.Instance)
+		user := runUsingVolume(present, v)
 		usable := v.OnDisk && !v.Purging && (!v.Detached || v.AwaitsMember) && (user == nil || !user.Phase.IsActive())
 		lacksVolume := inst != nil && inst.Volume == "" && inst.Desired != model.DesiredDeleted
 		if usable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
@@ -58,7 +59,8 @@ const maxFoundVolumes = 2000
 // applyFound adds a found volume from the label that its node reports. A node that has joined after the restore can't
 // have such a volume, so its reports are ignored.
 func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
-	c, l := t.cluster(), r.Found
+	c := t.cluster()
+	l := r.Found
 	isNewNode := nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince)
 	known := volumeOfFile(t, r.ID) != nil || obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
 		memdb.Count(volumes.Scan(t, "incoming"), func(v *model.Volume) bool { return v.Incoming.File == r.ID }) > 0
@@ -83,7 +85,9 @@ func (t volumeRules) putFound(v model.Volume) {
 		if !hasBackup(t, &v) {
 			return
 		}
-		v.OnDisk, v.Reason, v.Message = false, model.ReasonVolumeLost, "only backups remain"
+		v.OnDisk = false
+		v.Reason = model.ReasonVolumeLost
+		v.Message = "only backups remain"
 	}
 	if w == nil {
 		w = t.workspaces.ensureRestored()
@@ -102,7 +106,9 @@ func (t volumeRules) putFound(v model.Volume) {
 	message := fmt.Sprintf("found a volume for instance %s (%s) that's newer than the restored snapshot; keeping it until someone deletes it. %s",
 		v.Name, v.Owner, advice)
 	v.Owner = restoredOwner(t, v.Workspace, v.Owner)
-	v.Workspace, v.Detached, v.Policy = w.ID, true, "retain"
+	v.Workspace = w.ID
+	v.Detached = true
+	v.Policy = "retain"
 	t.put(&v)
 	if !v.Purging {
 		t.addEventOf("volume.detached", &v, "restored", message)
@@ -147,10 +153,13 @@ func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.I
 	if v.Instance != inst.ID || v.Workspace != inst.Workspace || !hasSameOwner {
 		return inst
 	}
-	attached, n := *v, *inst
+	attached := *v
+	n := *inst
 	attached.OnDisk = true
-	attached.Detached, attached.AwaitsNode = false, false
-	attached.PurgeAt, attached.PurgeAnnounced = time.Time{}, false
+	attached.Detached = false
+	attached.AwaitsNode = false
+	attached.PurgeAt = time.Time{}
+	attached.PurgeAnnounced = false
 	attached.ShowsBackup = ""
 	attached.Name, attached.Owner, attached.Array, attached.Scope = inst.Name, inst.Owner, inst.Array, inst.JobScope()
 	attached.Policy = storagePolicy(inst)
@@ -158,7 +167,8 @@ func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.I
 		attached.Job = cmp.Or(inst.Array, inst.ID)
 	}
 	t.put(&attached)
-	n.Volume, n.FromBackup = id, ""
+	n.Volume = id
+	n.FromBackup = ""
 	t.instances.put(&n)
 	return instances.Get(t, "id", inst.ID)
 }

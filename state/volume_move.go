@@ -86,7 +86,8 @@ func MayMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
 
 // MayGoToServers reports whether a server may receive the volume of an instance, or the backup that the instance starts from.
 func MayGoToServers(in memdb.Reader, inst *model.Instance) bool {
-	v, c := volumes.Get(in, "id", inst.Volume), backups.Get(in, "id", inst.FromBackup)
+	v := volumes.Get(in, "id", inst.Volume)
+	c := backups.Get(in, "id", inst.FromBackup)
 	fromWorker := v != nil && isWorker(in, v.Node) || c != nil && c.IsFromWorker
 	return !fromWorker || backupSettings(in).TrustsWorkerDisks
 }
@@ -135,7 +136,8 @@ func rankTarget(in memdb.Reader, node *model.Node, v *model.Volume) []int64 {
 	if v.MoveFailure != nil && v.MoveFailure.Target == node.ID {
 		return nil
 	}
-	r, gpus := resourcesOfVolume(in, v), 0
+	r := resourcesOfVolume(in, v)
+	gpus := 0
 	for d := range devices.Scan(in, "node", node.ID) {
 		if gpus < r.GPUCount && fit.CheckHardware(&d.Info, r) == 0 {
 			gpus++

@@ -35,7 +35,8 @@ func (v View) IncomingVolumes() iter.Seq[*model.Volume] { return volumes.Scan(v,
 // beginMove completes the new Incoming of a volume, and writes the volume.
 func (t volumeRules) beginMove(v *model.Volume) {
 	a := v.Incoming
-	a.File, a.Since = v.ID, t.at
+	a.File = v.ID
+	a.Since = t.at
 	if v.IsMoving() {
 		a.File = t.derivedID()
 		t.cancelOpenBackup(v.Subject())
@@ -81,10 +82,15 @@ func (c *EndMove) apply(t *entryTx) error {
 }
 
 func (t volumeRules) finishMove(v *model.Volume) {
-	n, a := *v, v.Incoming
-	n.Incoming, n.MoveFailure, n.OnDisk, n.RestoredFrom = nil, nil, true, cmp.Or(a.Backup, v.RestoredFrom)
+	n := *v
+	a := v.Incoming
+	n.Incoming = nil
+	n.MoveFailure = nil
+	n.OnDisk = true
+	n.RestoredFrom = cmp.Or(a.Backup, v.RestoredFrom)
 	if v.IsMoving() {
-		n.Node, n.File = a.Node, a.File
+		n.Node = a.Node
+		n.File = a.File
 		t.addObsoleteFile(v.Node, v.FileID(), v.PromisedMiB())
 	} else if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
 		restored := *inst
@@ -113,7 +119,9 @@ func (t volumeRules) cancelMove(v *model.Volume, why string) {
 // dropMove ends a move and the run that waits for it. A moving volume stays on its node; the new volume of a
 // restore is deleted.
 func (t volumeRules) dropMove(v *model.Volume, why string) {
-	message, phase, reason := describeMove(t, v)+" didn't complete: "+why, model.PhaseStopped, model.ReasonMoveFailed
+	message := describeMove(t, v) + " didn't complete: " + why
+	phase := model.PhaseStopped
+	reason := model.ReasonMoveFailed
 	if v.IsMoving() {
 		n := *v
 		n.Incoming = nil
@@ -121,7 +129,8 @@ func (t volumeRules) dropMove(v *model.Volume, why string) {
 	} else {
 		t.removeFromInstance(v)
 		volumes.Delete(t, v)
-		phase, reason = model.PhaseFailed, model.ReasonRestoreFailed
+		phase = model.PhaseFailed
+		reason = model.ReasonRestoreFailed
 	}
 	t.addEventOf("volume.move_failed", v, reason, message)
 	if old := runs.Get(t, "id", v.Incoming.Run); old != nil {
@@ -182,10 +191,15 @@ func (t restorer) restorePlaces(present View) {
 	for old := range volumes.Scan(t, "id") {
 		n, current := *old, cmp.Or(present.Volume(old.ID), old)
 		if current.File != old.File {
-			n.Node, n.File, n.IdleMiB = current.Node, current.File, current.IdleMiB
-			n.OnDisk, n.Reason, n.Message = current.OnDisk, current.Reason, current.Message
+			n.Node = current.Node
+			n.File = current.File
+			n.IdleMiB = current.IdleMiB
+			n.OnDisk = current.OnDisk
+			n.Reason = current.Reason
+			n.Message = current.Message
 		}
-		n.SizeMiB, n.IdleSince = max(n.SizeMiB, current.SizeMiB), current.IdleSince
+		n.SizeMiB = max(n.SizeMiB, current.SizeMiB)
+		n.IdleSince = current.IdleSince
 		if current.IdleMiB == 0 && n.IdleMiB != 0 {
 			n.IdleSince = t.at // a run has changed the volume until now
 		}

@@ -36,13 +36,15 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		t.markLost(&n, r.Message)
 	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0: // the node has measured an unused volume
 		if t.isIdle(v) || v.IsMoving() {
-			n.IdleMiB, n.IdleSince = r.IdleMiB, t.at
+			n.IdleMiB = r.IdleMiB
+			n.IdleSince = t.at
 			t.put(&n)
 		}
 	case r.OnDisk && (!v.OnDisk || v.IsLost()): // created, or found again
 		t.markOnDisk(v, r)
 	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message: // the node can't delete the volume yet
-		n.Reason, n.Message = "purge_waits", r.Message
+		n.Reason = "purge_waits"
+		n.Message = r.Message
 		t.put(&n)
 		t.addEventOf("volume.purge_waits", &n, n.Reason, n.Message)
 	}
@@ -54,7 +56,8 @@ func (t volumeRules) markLost(n *model.Volume, why string) {
 	if !n.OnDisk {
 		return
 	}
-	n.OnDisk, n.Reason = false, model.ReasonVolumeLost
+	n.OnDisk = false
+	n.Reason = model.ReasonVolumeLost
 	n.Message = cmp.Or(why, "not found on disk")
 	t.put(n)
 	t.addEventOf("volume.lost", n, n.Reason, fmt.Sprintf("volume %s is missing from node %s: %s", n.Name, nodeName(t, n.Node), n.Message))
@@ -76,7 +79,9 @@ func (t volumeRules) finishPurge(v *model.Volume) {
 // markOnDisk records that the node has created a volume, or found a lost one.
 func (t volumeRules) markOnDisk(v *model.Volume, r *model.VolumeReport) {
 	n := *v
-	n.OnDisk, n.Reason, n.Message = true, "", ""
+	n.OnDisk = true
+	n.Reason = ""
+	n.Message = ""
 	if r.IdleMiB != 0 && t.isIdle(v) {
 		n.IdleMiB, n.IdleSince = r.IdleMiB, t.at // the report of the creation was lost in a crash of the node
 	}

@@ -52,7 +52,8 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 // expireWithJob deletes the volume of a deleted job at the end of the job's retention, and returns that time in words.
 func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string) {
 	t.protectBackups(v)
-	v.PurgeAt, v.Purging = end, !end.After(t.at)
+	v.PurgeAt = end
+	v.Purging = !end.After(t.at)
 	// If the end is near, the event about the deletion of the job counts as the warning.
 	v.PurgeAnnounced = end.Sub(t.at) < model.PurgeWarning
 	t.put(v)
@@ -73,7 +74,8 @@ func (t volumeRules) expireWithWorkspace(v *model.Volume) {
 		return
 	}
 	if latest, _ := model.PurgeTime(model.DefaultStoragePolicy, w.DeletedAt); v.PurgeAt.IsZero() || v.PurgeAt.After(latest) {
-		v.Policy, v.PurgeAt = model.DefaultStoragePolicy, latest
+		v.Policy = model.DefaultStoragePolicy
+		v.PurgeAt = latest
 	}
 }
 

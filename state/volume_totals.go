@@ -43,11 +43,14 @@ func storageOfRow(row any) (s StorageSums) {
 		s = StorageSums{Target: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
 		switch one := (VolumeSum{1, r.SizeMiB}); {
 		case r.IsLost() && r.Detached && !r.AwaitsMember: // its instance has another volume now, or was deleted, so the alarm ends
-			s.PromisedMiB, s.Detached = 0, one
+			s.PromisedMiB = 0
+			s.Detached = one
 		case r.IsLost():
-			s.PromisedMiB, s.Lost = 0, one
+			s.PromisedMiB = 0
+			s.Lost = one
 		case r.Detached:
-			s.DetachedMiB, s.Detached = s.PromisedMiB, one
+			s.DetachedMiB = s.PromisedMiB
+			s.Detached = one
 		default:
 			s.Attached = one
 		}

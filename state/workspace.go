@@ -61,7 +61,8 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 		return err
 	}
 	if !t.env.isClusterAdmin() {
-		w.CreatedBy, w.SlugUnconfirmed = t.env.Principal, true
+		w.CreatedBy = t.env.Principal
+		w.SlugUnconfirmed = true
 	}
 	workspaces.Put(t, w)
 	if u := t.env.Principal; u != "" {
@@ -174,7 +175,8 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 			return err
 		}
 	}
-	w.UpdatedAt, w.ModifyIndex = t.at, t.index
+	w.UpdatedAt = t.at
+	w.ModifyIndex = t.index
 	workspaces.Put(t, &w)
 	t.result.Object = w.ID
 	t.addEventOf("workspace.updated", &w, "", "workspace "+w.Slug+" updated")
@@ -209,7 +211,8 @@ func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 		// broken before its start keeps this policy. Otherwise a change of the policy would make its GPU free of charge.
 		if paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &n) && hasStarted(old) &&
 			!brokenGPUOf(t, old).FaultySince.After(cmp.Or(old.Times.Starting, old.Times.Running)) {
-			n.Spec.OnFault, n.InheritsOnFault = model.FaultObserve, false
+			n.Spec.OnFault = model.FaultObserve
+			n.InheritsOnFault = false
 		}
 		t.runs.put(&n)
 	}
@@ -269,7 +272,9 @@ func (t workspaceRules) moveDefault(w *model.Workspace) error {
 		return model.Errorf(model.CodeConflict, "can't make workspace %s the default: it's archived", w.Slug)
 	}
 	old := *workspaces.Get(t, "default", "default")
-	old.IsDefault, old.UpdatedAt, old.ModifyIndex = false, t.at, t.index
+	old.IsDefault = false
+	old.UpdatedAt = t.at
+	old.ModifyIndex = t.index
 	workspaces.Put(t, &old)
 	w.IsDefault = true
 	return nil
@@ -300,7 +305,9 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 		return nil, model.Errorf(model.CodeConflict, "can't archive the default workspace").Advise("Make another workspace the default first")
 	}
 	w := *old
-	w.ArchivedAt, w.UpdatedAt, w.ModifyIndex = t.at, t.at, t.index
+	w.ArchivedAt = t.at
+	w.UpdatedAt = t.at
+	w.ModifyIndex = t.index
 	workspaces.Put(t, &w)
 	if err := t.releasePools(old); err != nil {
 		return nil, err
@@ -355,7 +362,9 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 		}
 	}
 	n := *w
-	n.DeletedAt, n.UpdatedAt, n.ModifyIndex = t.at, t.at, t.index
+	n.DeletedAt = t.at
+	n.UpdatedAt = t.at
+	n.ModifyIndex = t.index
 	workspaces.Put(t, &n)
 	t.workspaces.deleteObjects(n.ID)
 	t.removeTargets(func(target *model.NotificationTarget) bool { return target.Workspace == n.ID })
@@ -366,11 +375,13 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 
 // checkNoKeptVolumes refuses a workspace with files that would outlast their instances, on a disk or in a backup.
 func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
-	count, owners := 0, map[string]bool{}
+	count := 0
+	owners := map[string]bool{}
 	for v := range volumes.Scan(t, "workspace", w.ID) {
 		isGivenUp := v.Purging || v.ShowsBackup != "" || !v.Detached && v.Policy == "delete"
 		if !isGivenUp && (v.OnDisk || hasBackup(t, v)) {
-			count, owners[v.Owner] = count+1, true
+			count = count + 1
+			owners[v.Owner] = true
 		}
 	}
 	if count == 0 {

@@ -48,7 +48,8 @@ func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, af
 	e := model.Event{Type: "kill_switch.off", Object: object, Workspace: workspace,
 		Message: "kill switch turned off for " + owner + "; queued runs can start, but stopped runs won't restart"}
 	if after {
-		e.Type, e.Message = "kill_switch.on", "kill switch turned on for "+owner+"; stopping all runs and blocking new ones"
+		e.Type = "kill_switch.on"
+		e.Message = "kill switch turned on for " + owner + "; stopping all runs and blocking new ones"
 	}
 	t.addEvent(e)
 }

@@ -40,7 +40,8 @@ func (t workspaceRules) changeLimits(w *model.Workspace, plan *model.Plan, limit
 func withoutUnchanged(changes *model.LimitChanges, current *model.LimitValues) *model.LimitChanges {
 	rest := *changes
 	for _, l := range model.Limits {
-		change, has := model.LimitIn(&rest, l), *model.LimitIn(current, l)
+		change := model.LimitIn(&rest, l)
+		has := *model.LimitIn(current, l)
 		if !model.IsAbove(change.Value, has) && !model.IsAbove(has, change.Value) {
 			*change = model.Optional[int64]{}
 		}
@@ -51,7 +52,9 @@ func withoutUnchanged(changes *model.LimitChanges, current *model.LimitValues) *
 // checkLimit returns why the caller can't set a limit of a workspace to n. A limit that a cluster admin sets above the
 // ceiling raises the ceiling.
 func (t workspaceRules) checkLimit(w *model.Workspace, l *model.Limit, n *int64) error {
-	notAdmin, ofPlan, ceiling := t.requireAdmin(), w.Plan.Limits(), model.LimitIn(&w.Limits.Ceilings, l)
+	notAdmin := t.requireAdmin()
+	ofPlan := w.Plan.Limits()
+	ceiling := model.LimitIn(&w.Limits.Ceilings, l)
 	switch fixed := *model.LimitIn(&ofPlan, l); {
 	case l.IsForAdmins && notAdmin != nil:
 		return notAdmin
@@ -77,7 +80,8 @@ func (t workspaceRules) checkGuarantee(w *model.Workspace, before int64) error {
 	if w.GuaranteedMilli() <= before {
 		return nil
 	}
-	others, total := GuaranteedGPUs(t)-before/gpu.MilliPerDevice, countGPUs(t, func(n *model.Node) bool { return !n.NoRuns })
+	others := GuaranteedGPUs(t) - before/gpu.MilliPerDevice
+	total := countGPUs(t, func(n *model.Node) bool { return !n.NoRuns })
 	if n := *w.Limits.GuaranteedGPUs; others+n > total {
 		return model.InvalidField("guaranteed_gpus",
 			"can't guarantee that many GPUs (%d): the cluster has %s, with %d guaranteed to other workspaces. Use %d or fewer, or lower another guarantee first",
@@ -99,7 +103,8 @@ func (t workspaceRules) limitToPlan(w *model.Workspace) {
 	ofPlan := w.Plan.Limits()
 	var removed []string
 	for _, l := range model.Limits {
-		own, fixed := model.LimitIn(&w.Limits.LimitTable, l), *model.LimitIn(&ofPlan, l)
+		own := model.LimitIn(&w.Limits.LimitTable, l)
+		fixed := *model.LimitIn(&ofPlan, l)
 		if !w.Plan.Includes(l.Plan) && (fixed == nil || model.IsAbove(*own, fixed)) {
 			if *own != nil && fixed == nil {
 				removed = append(removed, "--"+l.Flag)

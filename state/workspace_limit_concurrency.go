@@ -46,9 +46,11 @@ func hasClusterLimit(in memdb.Reader) bool {
 
 // describe returns the holder of the limit, and the command that changes the limit.
 func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
-	holder, command = "the cluster", "berth admin cluster set"
+	holder = "the cluster"
+	command = "berth admin cluster set"
 	if l.scope.Workspace != "" {
-		holder, command = "workspace "+w.Slug, "berth workspace set "+w.Slug
+		holder = "workspace " + w.Slug
+		command = "berth workspace set " + w.Slug
 	}
 	if l.scope.User != "" {
 		holder = "user " + l.scope.User + " in " + holder
@@ -87,7 +89,8 @@ func countMilli(milli int64, unit string) string {
 // held returns the present totals of a scope.
 func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs RunTotals, held func(RunScope) RunTotals) *model.Error {
 	for _, l := range activeLimitsOf(in, w, user) {
-		has, more := held(l.scope).milli(l.Limit), needs.milli(l.Limit)
+		has := held(l.scope).milli(l.Limit)
+		more := needs.milli(l.Limit)
 		if more == 0 || has+more <= l.value*1000 {
 			continue
 		}
@@ -123,7 +126,8 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 	var needs RunTotals
 	needs.Add(&run.Resources, int64(max(1, run.Size)))
 	for _, l := range activeLimitsOf(in, workspaces.Get(in, "id", run.Workspace), run.User) {
-		room, more := l.value*1000-CountRuns(in, l.scope, RunsActive).milli(l.Limit), needs.milli(l.Limit)
+		room := l.value*1000 - CountRuns(in, l.scope, RunsActive).milli(l.Limit)
+		more := needs.milli(l.Limit)
 		switch {
 		case more == 0 || more <= room:
 		case l.Holds != "gpus" || l.IsPerUser() || room <= 0 || more > l.value*1000:

@@ -47,7 +47,8 @@ func (m Costs) limitGap(run *model.Run) string {
 		return ""
 	}
 	hasBudget := m.HasBudget(run.Workspace, run.User)
-	meter, node := m.Meter(run.ID), m.Node(run.Node)
+	meter := m.Meter(run.ID)
+	node := m.Node(run.Node)
 	// run.Rate is the hourly price from the placement. now.Rate is what the same run would cost if it were placed now.
 	now := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
 	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})

@@ -114,7 +114,8 @@ func (t workspaceRules) putProject(p *model.Project, what string) error {
 	if err := p.Validate(); err != nil {
 		return err
 	}
-	p.UpdatedAt, p.ModifyIndex = t.at, t.index
+	p.UpdatedAt = t.at
+	p.ModifyIndex = t.index
 	projects.Put(t, p)
 	t.result.Object = p.ID
 	t.addProjectEvent(p, what)

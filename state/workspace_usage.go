@@ -13,7 +13,8 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 	if w == nil {
 		return nil
 	}
-	a, month := m.Account(id), model.Month(m.at)
+	a := m.Account(id)
+	month := model.Month(m.at)
 	u := &model.WorkspaceUsage{Workspace: id, Slug: w.Slug, At: m.at, Spent: a.Spent, Reserved: a.Reserved,
 		Concurrency: m.concurrencyUsage(w), DeniedToday: m.Denials(id, model.DayOf(m.at)), Budgets: m.BudgetUsages(w),
 		MonthlyRuns: model.MonthlyUsage{Month: month, Limit: monthlyLimit(w), ResetsAt: monthEnd(m.at),

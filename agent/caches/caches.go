@@ -118,7 +118,9 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 		old = list[i]
 	}
 	// With less than this to spare, a job's first download would lock simultaneous jobs out.
-	least, size, busy := needMiB+needMiB/4, old.SizeMiB, s.isInUse(id)
+	least := needMiB + needMiB/4
+	size := old.SizeMiB
+	busy := s.isInUse(id)
 	if busy {
 		dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: size})
 	} else {
@@ -155,7 +157,8 @@ func (s *Store) allocate(ctx context.Context, id string, leastMiB, mostMiB int64
 	if sizeMiB -= excess; err != nil || sizeMiB < leastMiB {
 		return "", 0, cmp.Or(err, errNoRoom)
 	}
-	u.idle, u.roomMiB = slices.DeleteFunc(u.idle, func(v runtime.Volume) bool { return v.ID == id }), u.roomMiB-sizeMiB
+	u.idle = slices.DeleteFunc(u.idle, func(v runtime.Volume) bool { return v.ID == id })
+	u.roomMiB = u.roomMiB - sizeMiB
 	s.evict(ctx, s.surplus(u))
 	dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: sizeMiB})
 	return dir, sizeMiB, err

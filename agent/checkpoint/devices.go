@@ -55,7 +55,8 @@ func (f *File) ReserveDevices(a *model.Assignment) error {
 	for _, d := range a.Devices {
 		last := next.Devices[d.UUID]
 		if !a.Epoch.Less(last.Epoch) {
-			last.Run, last.Epoch = a.Run, a.Epoch
+			last.Run = a.Run
+			last.Epoch = a.Epoch
 		}
 		if isWholeDevice(d) {
 			last.WholeDevice = a.Epoch
@@ -79,7 +80,8 @@ func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error 
 	if a.Epoch.Less(last.WholeDevice) || isWholeDevice(d) && a.Epoch.Less(last.Epoch) {
 		return &StalePlacementError{device: d.UUID, last: last}
 	}
-	sum, other := d.Milli, ""
+	sum := d.Milli
+	other := ""
 	for run, milli := range f.holders[d.UUID] {
 		if run != a.Run {
 			sum += milli

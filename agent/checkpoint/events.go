@@ -65,7 +65,9 @@ func (h *DeviceHealth) clearEvent() {
 
 // clearEventFault removes only h.Event, and keeps h.FinalEvent and the notices.
 func (h *DeviceHealth) clearEventFault() {
-	h.Event, h.EventMS, h.Undecided = gpu.Fault{}, 0, ""
+	h.Event = gpu.Fault{}
+	h.EventMS = 0
+	h.Undecided = ""
 	if h.FinalEvent == (gpu.Fault{}) && len(h.Notices[eventSource]) == 0 {
 		h.DriverLoadID = ""
 	}
@@ -83,9 +85,12 @@ func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64
 		}
 		return
 	}
-	h.Event, h.EventMS, h.Undecided = fault, atMS, ""
+	h.Event = fault
+	h.EventMS = atMS
+	h.Undecided = ""
 	if hasAction {
-		h.Undecided, h.Event.Severity = fault.Severity, gpu.Worn
+		h.Undecided = fault.Severity
+		h.Event.Severity = gpu.Worn
 	}
 }
 
@@ -98,6 +103,7 @@ func (h *DeviceHealth) Decide(hasAction bool, untilMS int64) {
 	case hasAction:
 		h.clearEventFault()
 	case h.Undecided != "":
-		h.Event.Severity, h.Undecided = h.Undecided, ""
+		h.Event.Severity = h.Undecided
+		h.Undecided = ""
 	}
 }

@@ -28,7 +28,8 @@ func (h *DeviceHealth) SetExpectation(property string, e Expectation) {
 // SetType forgets all expectations if the GPU had another type before, as a virtual GPU has after a change of its profile.
 func (h *DeviceHealth) SetType(name string) {
 	if h.ExpectedType != name {
-		h.ExpectedType, h.Expected = name, nil
+		h.ExpectedType = name
+		h.Expected = nil
 	}
 }
 
@@ -37,7 +38,8 @@ func (h *DeviceHealth) SetType(name string) {
 func (h *DeviceHealth) markLowValuesRepaired(accepted bool) {
 	for property, e := range h.Expected {
 		if e.IsLow {
-			e.IsRepaired, e.IsAccepted = true, e.IsAccepted || accepted
+			e.IsRepaired = true
+			e.IsAccepted = e.IsAccepted || accepted
 			h.SetExpectation(property, e)
 		}
 	}

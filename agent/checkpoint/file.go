@@ -93,8 +93,12 @@ func (f *File) AcceptView(cluster string, at gpu.Epoch) bool {
 			health[device] = h
 		}
 		next := newData()
-		next.Cluster, next.Health, next.StoppedServices = cluster, health, f.data.StoppedServices
-		next.Ports, next.LastPort, next.PortStarts = f.data.Ports, f.data.LastPort, f.data.PortStarts
+		next.Cluster = cluster
+		next.Health = health
+		next.StoppedServices = f.data.StoppedServices
+		next.Ports = f.data.Ports
+		next.LastPort = f.data.LastPort
+		next.PortStarts = f.data.PortStarts
 		f.data = next
 	}
 	return !at.Less(f.data.HighestEpoch)

@@ -80,7 +80,8 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	accepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
 	accepting = accepting && len(h.Notices[PeerNotices]) == 0
 	if accepting && h.HasTestNotice(gpu.ReasonSlow) {
-		h.Test.Best, h.Test.IsSpeedAccepted = Speeds{}, true
+		h.Test.Best = Speeds{}
+		h.Test.IsSpeedAccepted = true
 		accepting = false
 	}
 	h.markLowValuesRepaired(accepting)

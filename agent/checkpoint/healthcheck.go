@@ -31,7 +31,8 @@ type Speeds [3]int64
 // kernel in its own way. An empty version is unknown.
 func (t *TestHistory) SetDriverVersion(version string) {
 	if version != "" && version != t.DriverVersion {
-		t.Best[0], t.DriverVersion = 0, version
+		t.Best[0] = 0
+		t.DriverVersion = version
 	}
 }
 
@@ -49,14 +50,18 @@ func (h *DeviceHealth) HasTestNotice(reason string) bool {
 // clearTest forgets the failure of the latest test, and requests a new test.
 func (h *DeviceHealth) clearTest() {
 	h.SetNotices(TestNotices)
-	h.HealthCheck, h.Test.FailedPeers, h.Test.HasFailedUnderLoad = gpu.Fault{}, nil, false
+	h.HealthCheck = gpu.Fault{}
+	h.Test.FailedPeers = nil
+	h.Test.HasFailedUnderLoad = false
 	h.RequestTest()
 }
 
 // HasHardwareFault reports whether the device has a fault that keeps all runs away, and that neither a test nor a
 // process outside of berth has caused.
 func (h DeviceHealth) HasHardwareFault() bool {
-	h.Foreign, h.HealthCheck, h.AwaitedTest = gpu.Fault{}, gpu.Fault{}, gpu.Fault{}
+	h.Foreign = gpu.Fault{}
+	h.HealthCheck = gpu.Fault{}
+	h.AwaitedTest = gpu.Fault{}
 	fault := h.WorstFault()
 	return fault != gpu.Fault{} && fault.Severity != gpu.SingleGPUOnly
 }

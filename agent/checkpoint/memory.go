@@ -34,7 +34,8 @@ func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, steady bool) bo
 	}
 	m.LeftMiB = 0
 	if m.DriverLoadID != driverLoadID || steady && usedMiB < m.MiB {
-		m.MiB, m.DriverLoadID = usedMiB, driverLoadID
+		m.MiB = usedMiB
+		m.DriverLoadID = driverLoadID
 	}
 	return true
 }
@@ -42,6 +43,7 @@ func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, steady bool) bo
 // accept makes the memory that is in use now normal for the idle device.
 func (m *IdleMemory) accept() {
 	if m.LeftMiB > 0 {
-		m.MiB, m.LeftMiB = m.LeftMiB, 0
+		m.MiB = m.LeftMiB
+		m.LeftMiB = 0
 	}
 }

@@ -118,7 +118,8 @@ func (f *File) MovePorts(replace func(address string) string) {
 	defer f.mu.Unlock()
 	for owner, ports := range f.data.Ports {
 		if address := replace(ports.Address); address != ports.Address {
-			ports.Address, ports.HasMoved = address, true
+			ports.Address = address
+			ports.HasMoved = true
 			f.data.Ports[owner] = ports
 			_ = f.save(f.data) // after an error, the change reaches the disk with the next save
 		}

@@ -33,6 +33,7 @@ func (f *File) SetStoppedServices(services []string) error {
 
 // FaultWithoutTest returns the worst fault that a successful test of the device wouldn't end.
 func (h DeviceHealth) FaultWithoutTest() gpu.Fault {
-	h.HealthCheck, h.AwaitedTest = gpu.Fault{}, gpu.Fault{}
+	h.HealthCheck = gpu.Fault{}
+	h.AwaitedTest = gpu.Fault{}
 	return h.WorstFault()
 }

@@ -113,7 +113,8 @@ func (f *File) SaveLifetimes(runs []model.RunLifetime) error {
 	next.Lifecycles = maps.Clone(f.data.Lifecycles)
 	for _, run := range runs {
 		if l, ok := next.Lifecycles[run.Run]; ok && run.LivedMS > l.LivedMS {
-			l.LivedMS, l.Unused = run.LivedMS, run.Unused
+			l.LivedMS = run.LivedMS
+			l.Unused = run.Unused
 			next.Lifecycles[run.Run] = l
 		}
 	}
@@ -133,7 +134,8 @@ func (f *File) Lifecycle(run, bootID string) Lifecycle {
 		return Lifecycle{BootID: bootID}
 	}
 	if l.BootID != bootID {
-		l.Lease, l.Max = Deadline{}, Deadline{}
+		l.Lease = Deadline{}
+		l.Max = Deadline{}
 	}
 	return l
 }

@@ -123,13 +123,15 @@ const exactMatch = math.MaxInt
 func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	best, bestRating := &item{dir: filepath.Join(s.cfg.Dir, rand.Text())}, 0
+	best = &item{dir: filepath.Join(s.cfg.Dir, rand.Text())}
+	bestRating := 0
 	for it := range s.items {
 		if !it.ready {
 			continue
 		}
 		if rating := rate(it); rating > bestRating {
-			best, bestRating = it, rating
+			best = it
+			bestRating = rating
 		}
 	}
 	s.items[best] = true
@@ -139,14 +141,16 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private 
 		}
 		best.users = append(best.users, disk)
 	}
-	best.ready, best.lastUse = bestRating == exactMatch, time.Now()
+	best.ready = bestRating == exactMatch
+	best.lastUse = time.Now()
 	return best, !best.ready, nil
 }
 
 func (s *Store) publish(it *item, c contents) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	it.contents, it.ready = c, true
+	it.contents = c
+	it.ready = true
 }
 
 // isIdle drops the users that are done with an item, and reports whether none are left. The caller holds s.mu.

@@ -148,7 +148,8 @@ func (u *unpacker) admit(e entry) error {
 	if _, isDuplicate := u.entries[e.name]; isDuplicate || e.name == "." || len(e.name) > maxPath || !filepath.IsLocal(e.name) || !u.hasParent(e.name) {
 		return fmt.Errorf("%w: entry %.100q", ErrUnshareable, e.name)
 	}
-	u.entries[e.name], u.order = e, append(u.order, e.name)
+	u.entries[e.name] = e
+	u.order = append(u.order, e.name)
 	u.bytes += e.bytes
 	return u.reserve(u.bytes)
 }

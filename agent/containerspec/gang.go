@@ -46,8 +46,10 @@ func GangFiles(a *model.Assignment) map[string]string {
 // NCCL_HOSTID must not be among the variables: DeepSpeed, Horovod and MPICH would copy its value from the rank that
 // starts the processes to all ranks. NCCL tells ranks on one host apart by their host names.
 func frameworkEnv(a *model.Assignment) map[string]string {
-	rank, master := strconv.Itoa(a.Gang.Rank), a.Gang.Ranks[0].Name
-	hostFile, hydraHostFile := path.Join(NoticeDir, hostFileName), path.Join(NoticeDir, hydraHostFileName)
+	rank := strconv.Itoa(a.Gang.Rank)
+	master := a.Gang.Ranks[0].Name
+	hostFile := path.Join(NoticeDir, hostFileName)
+	hydraHostFile := path.Join(NoticeDir, hydraHostFileName)
 	env := map[string]string{
 		// The defaults of the flags of torchrun. accelerate launch uses the parser of torchrun.
 		"PET_NNODES":         strconv.Itoa(len(a.Gang.Ranks)),
@@ -106,7 +108,9 @@ func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
 		prelude = append(prelude, "--launcher")
 	default:
 		note := "serving SSH until the command in " + a.Gang.Ranks[0].Name + " exits"
-		spec.Entrypoint, spec.Args, spec.Init = []string{runtime.HelperPath}, []string{"pause", note}, new(true)
+		spec.Entrypoint = []string{runtime.HelperPath}
+		spec.Args = []string{"pause", note}
+		spec.Init = new(true)
 	}
 	prependPrelude(spec, prelude)
 }

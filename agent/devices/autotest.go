@@ -156,7 +156,8 @@ func (t *tester) isAutomatic() bool {
 func (t *tester) setDriver(load string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.driverLoadID, t.configured = load, false
+	t.driverLoadID = load
+	t.configured = false
 }
 
 // resume lets tests start, after the runtime has learnt the devices.

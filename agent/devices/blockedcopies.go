@@ -83,7 +83,8 @@ func (m *Manager) storePairs(results map[string]gpu.HealthCheck) {
 	for uuid, r := range results {
 		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) {
 			for peer := range results {
-				works, hasFailed := slices.Contains(r.WorkingPeers, peer), gpuPair{uuid, peer}.hasFailedIn(results)
+				works := slices.Contains(r.WorkingPeers, peer)
+				hasFailed := gpuPair{uuid, peer}.hasFailedIn(results)
 				if works || hasFailed && !h.Test.Peers[peer].IsBlocked {
 					h.Test.SetPeer(peer, checkpoint.Peer{Works: works, IsStaged: slices.Contains(r.StagedPeers, peer)})
 				}

@@ -139,7 +139,8 @@ func (m *Manager) Reset() {
 func (m *Manager) ClearFaults(cleared map[string]gpu.Epoch) {
 	hasNewOrder := false
 	for device, at := range cleared {
-		before, isNew := m.host.Checkpoint.Health(device), false
+		before := m.host.Checkpoint.Health(device)
+		isNew := false
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) { isNew = h.Clear(at) })
 		if isNew {
 			hasNewOrder = true

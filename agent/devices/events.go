@@ -36,7 +36,8 @@ type deviceReason struct{ device, reason string }
 func (s *eventState) init(file *checkpoint.File) {
 	s.listed, s.loadsAtStart = make(chan struct{}), file.EventLoads()
 	s.setListed = sync.OnceFunc(func() { close(s.listed) })
-	s.undecidedAt, s.programErrors = map[deviceReason]time.Duration{}, map[deviceReason][]failedProgram{}
+	s.undecidedAt = map[deviceReason]time.Duration{}
+	s.programErrors = map[deviceReason][]failedProgram{}
 }
 
 // watchEvents updates the health of devices from the driver's events until ctx ends. watchEvents waits for the first
@@ -100,7 +101,9 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 		m.updateHealth(event.UUID, (*checkpoint.DeviceHealth).RequestTest) // the test decides
 		return
 	}
-	load, now, hasAction := m.driverLoadID(), m.host.Boottime(), m.hasRecoveryAction(event.UUID)
+	load := m.driverLoadID()
+	now := m.host.Boottime()
+	hasAction := m.hasRecoveryAction(event.UUID)
 	if key := (deviceReason{event.UUID, event.Fault.Reason}); hasAction && !event.IsFinal {
 		if at, ok := m.events.undecidedAt[key]; ok && now-at < undecidedInterval {
 			return

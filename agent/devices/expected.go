@@ -131,7 +131,8 @@ func (m *Manager) judgeSetting(
 		h.SetExpectation(s.name, checkpoint.Expectation{Normal: value})
 		return false
 	}
-	t, now := m.expected.trendOf(d.UUID, &s.property), m.host.Boottime()
+	t := m.expected.trendOf(d.UUID, &s.property)
+	now := m.host.Boottime()
 	isFirst := t.samples == 0
 	t.add(value, now)
 	e, known := h.Expected[s.name]

@@ -50,7 +50,8 @@ func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocati
 	if err != nil {
 		return fmt.Errorf("list GPUs: %w", err)
 	}
-	load, missing := m.driverLoadID(), false
+	load := m.driverLoadID()
+	missing := false
 	for _, d := range devices {
 		if !slices.ContainsFunc(inventory.Devices, func(info gpu.Info) bool { return info.UUID == d.UUID }) {
 			missing = true

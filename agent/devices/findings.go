@@ -68,7 +68,8 @@ func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {
 func (all findings) add(r *gpu.Sample, now time.Duration, urgent bool) {
 	seen := map[string]gpu.Fault{}
 	note := func(value gpu.Fault, isNotice bool) {
-		seen[value.Reason], all[value.Reason] = value, cmp.Or(all[value.Reason], &finding{isNotice: isNotice})
+		seen[value.Reason] = value
+		all[value.Reason] = cmp.Or(all[value.Reason], &finding{isNotice: isNotice})
 	}
 	if r.Fault != (gpu.Fault{}) {
 		note(r.Fault, false /* isNotice */)

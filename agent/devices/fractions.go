@@ -44,13 +44,16 @@ func firstGPUOf(inventory *gpu.Inventory, a *model.Assignment) *gpu.Info {
 
 // reportOveruse is CheckOveruse for a list of processes. It returns the runs that are above their fraction.
 func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process) (overFraction []*model.Assignment) {
-	all, list := m.limitedRuns(inventory), []model.RunGPUMemory{}
+	all := m.limitedRuns(inventory)
+	list := []model.RunGPUMemory{}
 	usedMiB, isIncomplete := m.sumMemoryByRun(all, processes)
 	for _, a := range all {
-		d, used := firstGPUOf(inventory, a), model.RunGPUMemory{Run: a.Run, Epoch: a.Epoch, UsedMiB: usedMiB[a]}
+		d := firstGPUOf(inventory, a)
+		used := model.RunGPUMemory{Run: a.Run, Epoch: a.Epoch, UsedMiB: usedMiB[a]}
 		if d.UnifiedMemory {
 			usage, err := m.host.Runtime.Usage(ctx, a.Run)
-			used.ContainerMiB, isIncomplete[a] = usage.Memory>>20, isIncomplete[a] || err != nil
+			used.ContainerMiB = usage.Memory >> 20
+			isIncomplete[a] = isIncomplete[a] || err != nil
 		}
 		warning := used.Check(a.Name, a.Resources.MemoryMiB, a.Devices[0], d)
 		if warning == nil && isIncomplete[a] {
@@ -73,7 +76,8 @@ func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, p
 // sumMemoryByRun returns the memory that the processes of runs use on their GPUs. A sum is incomplete if the driver
 // doesn't know the size of a process.
 func (m *Manager) sumMemoryByRun(all []*model.Assignment, processes []gpu.Process) (usedMiB map[*model.Assignment]int64, isIncomplete map[*model.Assignment]bool) {
-	usedMiB, isIncomplete = map[*model.Assignment]int64{}, map[*model.Assignment]bool{}
+	usedMiB = map[*model.Assignment]int64{}
+	isIncomplete = map[*model.Assignment]bool{}
 	for _, p := range processes {
 		process, _ := m.cfg.ProcessOf(p.PID)
 		if a := findRunOf(process.Cgroup, all); a != nil && a.HasDevice(p.UUID) {
@@ -89,7 +93,8 @@ func (m *Manager) sumMemoryByRun(all []*model.Assignment, processes []gpu.Proces
 func findRunOf(cgroup string, all []*model.Assignment) (run *model.Assignment) {
 	for _, a := range all {
 		if before, _, found := strings.Cut(cgroup, a.Run); found {
-			run, cgroup = a, before
+			run = a
+			cgroup = before
 		}
 	}
 	return run

@@ -48,7 +48,8 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 			hasErrors = true
 		}
 	}
-	e.earlier, e.previous = e.previous, counterSample{now, values}
+	e.earlier = e.previous
+	e.previous = counterSample{now, values}
 	// NVLinks has no entry if the links don't matter: for the only GPU of a host, or a GPU in MIG mode.
 	links, judged := inventory.NVLinks[device]
 	if !e.history.Observe(linkErrorHold, bootMoment(now), hasErrors) || !judged {

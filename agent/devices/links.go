@@ -99,9 +99,12 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 		if s.driverLoadID != "" {
 			s.loadedAt = now
 		}
-		s.driverLoadID, s.haveBeenUp = load, false
+		s.driverLoadID = load
+		s.haveBeenUp = false
 	}
-	isAnyUp, anyMissing, hostBlocked := false, false, true
+	isAnyUp := false
+	anyMissing := false
+	hostBlocked := true
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
 		if links, judged := inventory.NVLinks[d.UUID]; judged {
@@ -112,7 +115,8 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 		}
 	}
 	if len(inventory.NVLinks) > 0 && hostBlocked && !isAnyUp { // the service that trains the links may not run yet
-		s.loadedAt, s.haveBeenUp = now, false
+		s.loadedAt = now
+		s.haveBeenUp = false
 	}
 	s.haveBeenUp = s.haveBeenUp || isAnyUp && !anyMissing
 	s.starting = (s.starting || !isAnyUp) && !s.haveBeenUp && now < s.loadedAt+linkStartTime

@@ -95,7 +95,8 @@ func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairO
 		if ctx.Err() != nil { // an interrupted step hasn't failed
 			return
 		}
-		result.Epoch, result.Step = order.Epoch, order.Step
+		result.Epoch = order.Epoch
+		result.Step = order.Step
 		r.results[device] = result
 	}
 	r.m.tester.mu.Lock() // keeps the order of reports about the device
@@ -200,7 +201,8 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 		case d.Unusable != "" || m.cfg.HealthChecker == nil:
 			result.Untested = cmp.Or(d.Unusable, "GPU health checks aren't available on this node")
 		case parent == device:
-			own, all = append(own, d.UUID), append(all, d.UUID)
+			own = append(own, d.UUID)
+			all = append(all, d.UUID)
 		default:
 			all = append(all, d.UUID)
 		}
@@ -214,7 +216,8 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 // runTest tests all devices, and returns the result for the devices in own. The test repeats the conditions under which
 // a device has failed before: a load, or copies to certain GPUs.
 func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.RepairResult, final bool) {
-	m, load := r.m, time.Duration(0)
+	m := r.m
+	load := time.Duration(0)
 	for _, uuid := range own {
 		history := m.host.Checkpoint.Health(uuid).Test
 		all = append(all, m.listedOf(history.FailedPeers)...)

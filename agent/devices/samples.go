@@ -100,7 +100,9 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 
 // judgeSample returns the steady fault and notices of a GPU after its next sample.
 func (m *Manager) judgeSample(r *gpu.Sample) (gpu.Fault, []gpu.Notice) {
-	j, stored, load := &m.judge, m.host.Checkpoint.Health(r.UUID), m.driverLoadID()
+	j := &m.judge
+	stored := m.host.Checkpoint.Health(r.UUID)
+	load := m.driverLoadID()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	g, known := j.gpus[r.UUID]

@@ -24,8 +24,11 @@ func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Health
 			continue
 		}
 		if alone, err := t.runTest(ctx, []string{uuid}, 0); err == nil {
-			r, again := results[uuid], alone[uuid]
-			r.Compute, r.ToDevice, r.FromDevice = max(r.Compute, again.Compute), max(r.ToDevice, again.ToDevice), max(r.FromDevice, again.FromDevice)
+			r := results[uuid]
+			again := alone[uuid]
+			r.Compute = max(r.Compute, again.Compute)
+			r.ToDevice = max(r.ToDevice, again.ToDevice)
+			r.FromDevice = max(r.FromDevice, again.FromDevice)
 			results[uuid] = r
 			messages[uuid] = t.describeSlowness(uuid, results)
 		}
@@ -55,21 +58,26 @@ func speedsOf(r gpu.HealthCheck) checkpoint.Speeds {
 // describeSlowness compares the result of a GPU with the other GPUs of its type, and with the GPU's best result. The text
 // is empty unless the GPU is slow. MIG slices aren't judged, because slices share the link and the power of their GPU.
 func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthCheck) message.Text {
-	d, own := t.m.findDevice(uuid), t.m.host.Checkpoint.Health(uuid).Test
+	d := t.m.findDevice(uuid)
+	own := t.m.host.Checkpoint.Health(uuid).Test
 	if d == nil || d.Parent != "" {
 		return message.Text{}
 	}
 	// Speed 0 is for computing; 1 and 2 are for copies to and from the GPU.
 	for i, speed := range speedsOf(results[uuid]) {
-		expected, than := own.Best[i], "its previous speed"
+		expected := own.Best[i]
+		than := "its previous speed"
 		// IsSpeedAccepted: an operator has declared it normal that this GPU is slower than the others.
 		if usual := t.usualSpeed(d, i, results); !own.IsSpeedAccepted && usual > expected {
-			expected, than = usual, "the speed of other GPUs of this type"
+			expected = usual
+			than = "the speed of other GPUs of this type"
 		}
 		if ratio := float64(speed) / float64(expected); speed > 0 && ratio < slowRatio {
-			work, advice := "running", "Check its cooling, clocks and power limit"
+			work := "running"
+			advice := "Check its cooling, clocks and power limit"
 			if i > 0 {
-				work, advice = "transferring data", "Check that it's seated properly and its PCIe link is at full width"
+				work = "transferring data"
+				advice = "Check that it's seated properly and its PCIe link is at full width"
 			}
 			return message.New("GPU is %s at about %.0f%% of %s", work, 10*max(1, math.Round(10*ratio)), than).
 				AdviseFromTable(advice).Advise("If this is expected: `berth admin device clear %s`", uuid)

@@ -32,7 +32,8 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 		// A request for a new test during this test has replaced testInProgress. Its value stays, and causes another
 		// test.
 		if h.Test.DriverLoadID == testInProgress {
-			h.Test.DriverLoadID, result.Order = t.driverLoadID, h.Test.Order
+			h.Test.DriverLoadID = t.driverLoadID
+			result.Order = h.Test.Order
 		}
 		t.retests[device] = backoff{count: t.retests[device].count}
 		if result.IsInconclusive {
@@ -40,7 +41,8 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 			return
 		}
 		if fault != (gpu.Fault{}) || !lacksPeer {
-			h.HealthCheck, h.Test.FailedPeers = fault, result.FailedPeers
+			h.HealthCheck = fault
+			h.Test.FailedPeers = result.FailedPeers
 			h.Test.HasFailedUnderLoad = fault.Severity.IsBroken() && result.LoadSeconds > 0
 		}
 		h.SetNotices(checkpoint.TestNotices) // removes the notices of the previous test
@@ -71,7 +73,8 @@ func (t *tester) faultOf(device string, results map[string]gpu.HealthCheck) gpu.
 		for _, peer := range r.FailedPeers {
 			peers = append(peers, fmt.Sprint(t.m.inventory.Load().GPUIndex(peer)))
 		}
-		f.Reason, f.Severity = gpu.ReasonPeerCopiesFail, gpu.SingleGPUOnly
+		f.Reason = gpu.ReasonPeerCopiesFail
+		f.Severity = gpu.SingleGPUOnly
 		f.Text = message.New("health check failed when paired with GPU %s: %s", strings.Join(peers, ", "), r.Failure).
 			Advise("Single-GPU runs can still use it")
 	}
@@ -115,7 +118,8 @@ func (t *tester) excusePeers(results map[string]gpu.HealthCheck) {
 	isNew := func(uuid string) bool { return len(t.m.host.Checkpoint.Health(uuid).Test.FailedPeers) == 0 }
 	for uuid, r := range results {
 		if len(r.FailedPeers) > 0 && isNew(uuid) && !slices.ContainsFunc(r.FailedPeers, isNew) {
-			r.Failure, r.FailedPeers = "", nil
+			r.Failure = ""
+			r.FailedPeers = nil
 			results[uuid] = r
 		}
 	}

@@ -78,7 +78,8 @@ func (m *Manager) storeTolerated(device string, use deviceUse) {
 		names = append(names, unusualInName.ReplaceAllString(name, "?"))
 	}
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-		h.Tolerated, h.HasDesktop = names[:min(len(names), gpu.MaxTolerated)], use.hasDesktop
+		h.Tolerated = names[:min(len(names), gpu.MaxTolerated)]
+		h.HasDesktop = use.hasDesktop
 	})
 }
 

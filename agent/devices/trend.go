@@ -34,7 +34,9 @@ type trend struct {
 
 func (t *trend) add(value float64, now time.Duration) {
 	if t.samples == 0 || value != t.value {
-		t.value, t.samples, t.since = value, 0, now
+		t.value = value
+		t.samples = 0
+		t.since = now
 	}
 	t.samples++
 }
@@ -66,6 +68,7 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 	if !e.IsLow || confirmed && t.value < e.Low || steady { // e.Low is in a message, so it must change rarely
 		e.Low = t.value
 	}
-	e.IsLow, e.IsRepaired = true, false
+	e.IsLow = true
+	e.IsRepaired = false
 	return e
 }

@@ -72,9 +72,11 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 		case use.memory != memoryMeasured:
 			use.memory = memoryDoubtful
 		case wasMeasured && !checkpoint.IsSameMemory(before, use.memoryMiB):
-			use.memory, m.idleMemory[d.UUID] = memoryDoubtful, use.memoryMiB
+			use.memory = memoryDoubtful
+			m.idleMemory[d.UUID] = use.memoryMiB
 		default:
-			use.memory, m.idleMemory[d.UUID] = memorySteady, use.memoryMiB
+			use.memory = memorySteady
+			m.idleMemory[d.UUID] = use.memoryMiB
 		}
 		m.storeTolerated(d.UUID, use)
 		m.judgeUse(d, inventory.GPUIndex(d.UUID), use)
@@ -103,7 +105,8 @@ func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, p
 func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) deviceUse {
 	tolerated := m.isTolerated(p, process)
 	if tolerated {
-		use.tolerated, use.hasDesktop = append(use.tolerated, process.Command), use.hasDesktop || p.IsGraphics
+		use.tolerated = append(use.tolerated, process.Command)
+		use.hasDesktop = use.hasDesktop || p.IsGraphics
 	}
 	switch {
 	// A process of a run, or a tolerated process of unknown size, is part of the total. So the total doesn't show what

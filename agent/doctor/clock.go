@@ -39,7 +39,8 @@ func (c Clock) isTrusted() bool {
 // Problem says why the clock can't be believed, and what to do. The text is empty if the time is plausible.
 func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
 	const setTime = "Set the time with NTP or date -s"
-	last, reads := lastBelieved(dataDir), words.Time(c.Now)
+	last := lastBelieved(dataDir)
+	reads := words.Time(c.Now)
 	var why string
 	switch gap := c.Now.Sub(last); {
 	case c.Now.Year() < firstYear:

@@ -72,7 +72,8 @@ var neededFeatures = []kernelFeature{
 }
 
 func (e *checker) checkFeatures(context.Context) {
-	modules, config := e.kernelModules(), e.kernelConfig()
+	modules := e.kernelModules()
+	config := e.kernelConfig()
 	var absent, unknown, there []string
 	for _, f := range neededFeatures {
 		switch has, known := e.hasFeature(f, modules, config); {

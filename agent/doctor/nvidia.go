@@ -195,7 +195,8 @@ func (e *checker) checkDeviceNodes() {
 		}
 	}
 	missing := slices.DeleteFunc(want, func(path string) bool { return e.deviceMajor(path) != "" })
-	uvm, loaded := e.deviceMajor("/dev/nvidia-uvm"), uvmMajorPattern.FindStringSubmatch(e.read("/proc/devices"))
+	uvm := e.deviceMajor("/dev/nvidia-uvm")
+	loaded := uvmMajorPattern.FindStringSubmatch(e.read("/proc/devices"))
 	switch {
 	case (len(missing) > 0 || uvm == "") && e.skipUnlessRoot("nvidia-devices"): // root would have created the nodes
 	case len(missing) > 0:

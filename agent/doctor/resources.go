@@ -154,7 +154,8 @@ func (e *checker) checkMemory(context.Context) {
 			sizes[name] = n * kib
 		}
 	}
-	total, available := sizes["MemTotal"], sizes["MemAvailable"]
+	total := sizes["MemTotal"]
+	available := sizes["MemAvailable"]
 	switch {
 	case total == 0:
 		e.warn("memory", "", "can't determine memory size: MemTotal not found in /proc/meminfo")
@@ -193,7 +194,8 @@ func (e *checker) hasBootedWithin(limit time.Duration) bool {
 // checkOpenFiles checks the limit of open files of berthd. If berthd isn't running, it checks the limit
 // of this process, which a berthd started from the same shell would inherit.
 func (e *checker) checkOpenFiles(context.Context) {
-	who, limits := "berthd", e.read(fmt.Sprintf("/proc/%d/limits", e.daemonPid()))
+	who := "berthd"
+	limits := e.read(fmt.Sprintf("/proc/%d/limits", e.daemonPid()))
 	if limits == "" {
 		who, limits = "the current user", e.read("/proc/self/limits")
 	}

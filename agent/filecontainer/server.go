@@ -224,10 +224,12 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 // caller waits until retryAfter is closed, and repeats the call. The caller holds mu.
 func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
 	count, unused := s.containersOf(disk, sameUser)
-	limit, whose := maxPerUser, "per user"
+	limit := maxPerUser
+	whose := "per user"
 	if count < limit {
 		count, unused = s.containersOf(disk, sameWorkspace)
-		limit, whose = maxPerWorkspace, "per workspace"
+		limit = maxPerWorkspace
+		whose = "per workspace"
 	}
 	switch {
 	case count < limit && len(s.containers) < maxContainers:

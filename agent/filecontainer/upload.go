@@ -36,7 +36,10 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, 
 	}
 	// A temporary container does the work. It has the image and the limits of the run, but no GPUs and no secrets.
 	unpacker := *a
-	unpacker.Run, unpacker.Devices, unpacker.Secrets, unpacker.Gang = id, nil, nil, nil
+	unpacker.Run = id
+	unpacker.Devices = nil
+	unpacker.Secrets = nil
+	unpacker.Gang = nil
 	unpacker.Spec = model.RunSpec{ImageDigest: a.Spec.ImageDigest, VolumePath: a.Spec.DataDir(), Entrypoint: []string{runtime.HelperPath, "pause"}}
 	spec := containerspec.New(s.cfg.ClusterID(), image, "", &unpacker, disk)
 	err := s.runUnpacker(ctx, spec, unpacker.Spec.VolumePath, archive)

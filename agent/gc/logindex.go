@@ -41,7 +41,9 @@ func (x *logIndex) reload() error {
 	if err != nil {
 		return err
 	}
-	x.ended, x.bytes, x.strays = map[string]endedLog{}, 0, map[string][]string{}
+	x.ended = map[string]endedLog{}
+	x.bytes = 0
+	x.strays = map[string][]string{}
 	for _, entry := range entries {
 		if run, suffix, isLog := strings.Cut(entry.Name(), ".log"); isLog && (suffix == "" || suffix[0] == '.') {
 			x.unmeasured.Store(run, true)

@@ -31,7 +31,8 @@ const (
 // logs take much space, AddEndedLog starts a sweep.
 func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 	c.logs.unmeasured.Store(run, true)
-	now, path := time.Now(), filepath.Join(c.LogDir, run+".log")
+	now := time.Now()
+	path := filepath.Join(c.LogDir, run+".log")
 	for _, name := range []string{path, path + logwriter.RotatedSuffix} {
 		info, err := os.Stat(name)
 		if err != nil || os.Chtimes(name, now, now) != nil {
@@ -119,7 +120,10 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 	})
 	type person struct{ workspace, owner string }
 	var people []person
-	queues, ofPerson, ofWorkspace, total := map[person][]endedLog{}, map[person]int64{}, map[string]int64{}, int64(0)
+	queues := map[person][]endedLog{}
+	ofPerson := map[person]int64{}
+	ofWorkspace := map[string]int64{}
+	total := int64(0)
 	count := func(p person, size int64) {
 		ofPerson[p] += size
 		ofWorkspace[p.workspace] += size

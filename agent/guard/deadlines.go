@@ -74,7 +74,9 @@ func (t *deadlineTable) start(ctx context.Context) error {
 		return err
 	}
 	t.ctx = ctx
-	t.timers, t.unsaved, t.saveNow = map[string]*runTimer{}, map[string]bool{}, make(chan struct{}, 1)
+	t.timers = map[string]*runTimer{}
+	t.unsaved = map[string]bool{}
+	t.saveNow = make(chan struct{}, 1)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range problems {
@@ -203,7 +205,8 @@ func (t *deadlineTable) fillStatus(s *Status) {
 	s.Damaged = t.store.countDamaged()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.Entries, s.LastError = len(t.timers), t.lastError
+	s.Entries = len(t.timers)
+	s.LastError = t.lastError
 }
 
 // recordFailure stores an error for the status and returns it.

@@ -49,9 +49,11 @@ func (hostProcesses) killCgroups(dirs []string) (cgroupState, error) {
 		switch pids, err := pidsBelow(dir); {
 		case isGone(err):
 		case err != nil: // the cgroup may have processes
-			errs, empty = append(errs, err), false
+			errs = append(errs, err)
+			empty = false
 		default:
-			existing, empty = append(existing, dir), empty && len(pids) == 0
+			existing = append(existing, dir)
+			empty = empty && len(pids) == 0
 		}
 	}
 	switch {

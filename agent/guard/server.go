@@ -176,7 +176,8 @@ func (s *Server) serve(ctx context.Context, l net.Listener) {
 func (s *Server) serveConn(ctx context.Context, conn net.Conn, quit func()) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	lines, out := bufio.NewScanner(conn), json.NewEncoder(conn)
+	lines := bufio.NewScanner(conn)
+	out := json.NewEncoder(conn)
 	lines.Buffer(nil, maxLine)
 	for conn.SetDeadline(time.Now().Add(readTimeout)) == nil && lines.Scan() {
 		replies, mustQuit := s.handleRequest(lines.Bytes())

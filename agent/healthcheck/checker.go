@@ -92,7 +92,8 @@ func (v *Checker) runContainer(ctx context.Context, devices []string, numaNodes 
 	}
 	spec := containerspec.New("", Image, v.cfg.LogPath, assignment(devices, load, v.cfg.Program), &containerspec.Resources{Shares: mounts})
 	if len(numaNodes) == 1 { // copies from the memory of another NUMA node may have less than half the speed
-		spec.OwnCores, spec.NUMANodes = true, numaNodes
+		spec.OwnCores = true
+		spec.NUMANodes = numaNodes
 	}
 	if _, err := v.cfg.Runtime.Create(ctx, spec); err != nil {
 		return fmt.Errorf("create health check container: %w", err)

@@ -127,7 +127,8 @@ func (d *Disk) update(space DiskSpace) (before, now diskLevel) {
 func (d *Disk) freezeContainers(ctx context.Context) {
 	d.freezeMu.Lock()
 	defer d.freezeMu.Unlock()
-	running, level := d.cfg.Running(), d.current()
+	running := d.cfg.Running()
+	level := d.current()
 	maps.DeleteFunc(d.thawed, func(id string, _ bool) bool {
 		_, isRunning := running[id]
 		return !isRunning

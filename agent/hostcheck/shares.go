@@ -95,7 +95,8 @@ func (s *Shares) Run(ctx context.Context) {
 		}
 		deadline, cancel := context.WithTimeout(ctx, shareTimeout)
 		for i, share := range current {
-			result, timeout := checks[keyOf(share)], deadline.Done()
+			result := checks[keyOf(share)]
+			timeout := deadline.Done()
 			if len(result) > 0 { // prefer a finished check, even if the timeout has expired
 				timeout = nil
 			}

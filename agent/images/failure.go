@@ -40,7 +40,8 @@ func explain(image, node string, err error) Failure {
 			break
 		}
 	}
-	f.Err, f.Message = err, fmt.Sprintf("node %s can't pull image %s", node, image)
+	f.Err = err
+	f.Message = fmt.Sprintf("node %s can't pull image %s", node, image)
 	if f.isOfRegistry() {
 		f.Message = "image " + image
 	}

@@ -63,7 +63,8 @@ func New(cfg Config) *Store {
 func (s *Store) Reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.images, s.pulls = nil, map[string]oci.PullProgress{}
+	s.images = nil
+	s.pulls = map[string]oci.PullProgress{}
 }
 
 // Forget makes the next Find read the images again.
@@ -96,7 +97,8 @@ func (s *Store) Find(ctx context.Context, owner oci.Scope, reference, digest str
 func matchImage(images []runtime.Image, owner oci.Scope, reference, digest string) (found string, ok bool) {
 	best := 0
 	for _, image := range images {
-		rank, workspace := 1, oci.WorkspaceOf(image.Reference)
+		rank := 1
+		workspace := oci.WorkspaceOf(image.Reference)
 		switch {
 		case image.Digest != digest || workspace != "" && workspace != owner.Workspace:
 			continue
@@ -108,7 +110,9 @@ func matchImage(images []runtime.Image, owner oci.Scope, reference, digest strin
 			rank = 2
 		}
 		if rank >= best {
-			found, ok, best = image.Reference, true, rank
+			found = image.Reference
+			ok = true
+			best = rank
 		}
 	}
 	return found, ok

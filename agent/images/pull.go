@@ -118,7 +118,9 @@ func (s *Store) sourceWithPeers(source model.ImageSource) runtime.ImageSource {
 func (s *Store) readBlobsWith(request model.BlobRequest) runtime.BlobReader {
 	return func(ctx context.Context, digest string, offset int64, source int) (oci.BlobPart, error) {
 		request := request
-		request.Digest, request.Offset, request.Source = digest, offset, source
+		request.Digest = digest
+		request.Offset = offset
+		request.Source = source
 		part, err := s.cfg.Peers.ReadBlob(ctx, request)
 		if model.CodeOf(err) == model.CodeNotFound {
 			err = fmt.Errorf("%w: %w", runtime.ErrNotFound, err)

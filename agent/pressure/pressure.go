@@ -93,7 +93,8 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 	if now > s.nextReport+MaxPause {
 		s.pause = 0
 	}
-	s.message, s.pause = message, min(max(2*s.pause, Interval), MaxPause)
+	s.message = message
+	s.pause = min(max(2*s.pause, Interval), MaxPause)
 	s.nextReport = now + s.pause
 	return &model.RunReport{
 		Run: a.Run, Epoch: a.Epoch, Phase: model.PhaseRunning, Reason: cmp.Or(reason, "running"), Message: cmp.Or(message, model.MessageRunning),

@@ -145,7 +145,8 @@ func (q *Queue) setRecorded(last uint64) {
 // merge keeps only the latest.
 func merge(earlier, later model.Report) model.Report {
 	if later.Facts != nil {
-		earlier.Facts, earlier.RDMAWorkspaces = later.Facts, later.RDMAWorkspaces
+		earlier.Facts = later.Facts
+		earlier.RDMAWorkspaces = later.RDMAWorkspaces
 	}
 	if later.Lifetimes != nil {
 		earlier.Lifetimes = later.Lifetimes

@@ -34,7 +34,8 @@ func (r *refusals) note(report *model.Report, refused bool) {
 		r.lacksDevices = refused
 	}
 	if report.Ready != nil && !refused {
-		r.ready, r.nodeNotReady = report.Ready, false
+		r.ready = report.Ready
+		r.nodeNotReady = false
 	}
 	r.nodeNotReady = r.nodeNotReady || refused
 }
@@ -70,7 +71,8 @@ func replaceRefused(report model.Report) []model.Report {
 			short.Text = message.New(refused)
 		}
 		if reflect.DeepEqual(short, h) { // refused even without details: an older server may not know these two values
-			short.Severity, short.Repair = "", ""
+			short.Severity = ""
+			short.Repair = ""
 		}
 		plain.Health = append(plain.Health, short)
 	}
@@ -88,7 +90,12 @@ func divide(report model.Report) (parts []model.Report) {
 		parts = append(parts, model.Report{Facts: report.Facts, RDMAWorkspaces: report.RDMAWorkspaces})
 	}
 	rest := report
-	rest.Facts, rest.RDMAWorkspaces, rest.Devices, rest.Health, rest.ProgramErrors, rest.Ready = nil, nil, nil, nil, nil, nil
+	rest.Facts = nil
+	rest.RDMAWorkspaces = nil
+	rest.Devices = nil
+	rest.Health = nil
+	rest.ProgramErrors = nil
+	rest.Ready = nil
 	groups := []model.Report{{Devices: report.Devices}, {Health: report.Health}, {ProgramErrors: report.ProgramErrors}, rest, {Ready: report.Ready}}
 	for _, group := range groups {
 		all := reflect.ValueOf(group)

@@ -30,7 +30,8 @@ func (s *Server) exec(ctx context.Context, run, key string, spec process.ExecSpe
 		if len(spec.Command) > 0 || spec.Terminal {
 			return 0, model.InvalidField("ssh", "can't be combined with a command or terminal (the SSH client requests those)")
 		}
-		spec.Command, spec.SSH = []string{runtime.HelperPath, "ssh"}, false
+		spec.Command = []string{runtime.HelperPath, "ssh"}
+		spec.SSH = false
 	}
 	if len(spec.Command) == 0 {
 		return 0, model.InvalidField("command", "is required")
@@ -89,7 +90,8 @@ func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStream
 func (s *Server) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
 	key := run
 	if path == "" {
-		key, path = "results of "+run, runtime.ResultsPath
+		key = "results of " + run
+		path = runtime.ResultsPath
 	}
 	return s.runHelper(ctx, run, key, []string{"tar-out", path}, process.ExecStreams{Stdout: w})
 }

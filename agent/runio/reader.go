@@ -95,7 +95,8 @@ func (r *logReader) copyNew() (written int64, err error) {
 			return written, err
 		}
 		r.file.Close()
-		r.file, r.out.rest = nil, nil
+		r.file = nil
+		r.out.rest = nil
 	}
 }
 

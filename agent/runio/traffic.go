@@ -30,11 +30,16 @@ func (t *traffic) add(input, output int) {
 	defer t.mu.Unlock()
 	now := time.Now()
 	if now.Sub(t.windowStart) >= trafficWindow {
-		t.windowStart, t.input, t.output = now, 0, 0
+		t.windowStart = now
+		t.input = 0
+		t.output = 0
 	}
-	t.input, t.output = t.input+input, t.output+output
+	t.input = t.input + input
+	t.output = t.output + output
 	if t.input >= usedInput || t.output >= usedOutput {
-		t.usedAt, t.input, t.output = now, 0, 0
+		t.usedAt = now
+		t.input = 0
+		t.output = 0
 	}
 }
 

@@ -231,7 +231,8 @@ func (m *Meter) RunSamples() []model.RunSample {
 // gpuValues returns the mean utilization and the sum of the memory of a run's GPUs. A quantity that is unknown for
 // one of the GPUs is missing.
 func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]float64 {
-	sums, known := map[gpu.Quantity]float64{}, map[gpu.Quantity]int{}
+	sums := map[gpu.Quantity]float64{}
+	known := map[gpu.Quantity]int{}
 	for _, d := range devices {
 		values, _ := m.store.Latest(d.UUID)
 		for q, value := range values {

@@ -65,7 +65,8 @@ func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 		x = &series{first: at, last: at - 1, history: map[gpu.Quantity]*[length]float32{}}
 		s.series[id] = x
 	}
-	x.latest, x.latestAt = values, now
+	x.latest = values
+	x.latestAt = now
 	x.advance(at)
 	for _, q := range storedQuantities {
 		if value, known := values[q]; known {
@@ -119,7 +120,8 @@ func (s *Store) Latest(id string) (map[gpu.Quantity]float64, time.Time) {
 func (s *Store) Mean(id string, q gpu.Quantity, span time.Duration) (mean float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x, count := s.series[id], int64(span/Interval)
+	x := s.series[id]
+	count := int64(span / Interval)
 	if x == nil || time.Since(x.latestAt) > maxAge {
 		return 0
 	}
@@ -142,7 +144,8 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 	}
 	now := time.Now()
 	current := s.interval(now)
-	from, to := max(x.first, current-length+1), x.last
+	from := max(x.first, current-length+1)
+	to := x.last
 	start := now.Add(-now.Sub(s.start)) // on the current wall clock
 	for i := from; i <= to; i++ {
 		h.Times = append(h.Times, start.Add(time.Duration(i)*Interval).Unix())

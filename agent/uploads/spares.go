@@ -26,7 +26,8 @@ const (
 
 // move renames an archive, and sets its time to now.
 func (s *Store) move(from, to string) error {
-	now, path := time.Now(), filepath.Join(s.dir, from)
+	now := time.Now()
+	path := filepath.Join(s.dir, from)
 	if err := os.Chtimes(path, now, now); err != nil {
 		return err
 	}
@@ -58,13 +59,16 @@ func (s *Store) removeSpares() error {
 	}
 	slices.SortFunc(spares, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	hasSpace := disk.Bavail >= disk.Blocks/minFreeDivisor
-	ofUser, ofGroup := map[string]int64{}, map[string]int64{}
+	ofUser := map[string]int64{}
+	ofGroup := map[string]int64{}
 	for _, spare := range spares {
 		// The id of an archive begins with the id of its uploader, up to the first "-".
 		user, _, _ := strings.Cut(strings.TrimPrefix(spare.Name(), sparePrefix), "-")
-		group, size := model.UploadGroup(user), max(spare.Size(), minSize)
+		group := model.UploadGroup(user)
+		size := max(spare.Size(), minSize)
 		if time.Since(spare.ModTime()) < maxSpareAge && ofUser[user]+size <= maxSparesOfUser && ofGroup[group]+size <= maxSparesTogether && hasSpace {
-			ofUser[user], ofGroup[group] = ofUser[user]+size, ofGroup[group]+size
+			ofUser[user] = ofUser[user] + size
+			ofGroup[group] = ofGroup[group] + size
 			continue
 		}
 		err = errors.Join(err, os.Remove(filepath.Join(s.dir, spare.Name())))

@@ -89,7 +89,8 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 	case model.KeyDrain:
 		p.Role = model.RoleDrainer
 	case model.KeyMetrics:
-		p.Role, p.MetricsOnly = "", true
+		p.Role = ""
+		p.MetricsOnly = true
 	}
 	return p, session{Key: text, ExpiresAt: k.ExpiresAt}, nil
 }

@@ -105,7 +105,8 @@ type Gate struct {
 
 // New returns a gate. The caller runs Gate.Run.
 func New(c Config, api API) *Gate {
-	c.LocalURL, c.PublicURL = cmp.Or(c.LocalURL, &url.URL{}), cmp.Or(c.PublicURL, &url.URL{})
+	c.LocalURL = cmp.Or(c.LocalURL, &url.URL{})
+	c.PublicURL = cmp.Or(c.PublicURL, &url.URL{})
 	g := &Gate{config: c, api: api, codes: loginCodes{startedAt: api.Now(), used: map[string]time.Time{}}}
 	g.visits.at = map[visit]time.Time{}
 	g.SetRequestsPerSecond(c.RequestsPerSecond)

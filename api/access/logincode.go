@@ -71,7 +71,8 @@ func (g *Gate) newCode(from session) loginCode {
 // redeemCode returns the session in a one-time code for a purpose.
 func (g *Gate) redeemCode(purpose, text string) (session, error) {
 	var c loginCode
-	now, advice := g.api.Now(), "Run berth ui again"
+	now := g.api.Now()
+	advice := "Run berth ui again"
 	if purpose != codePurpose {
 		advice = "Open the web app's URL again"
 	}

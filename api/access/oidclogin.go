@@ -96,7 +96,8 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 	// The token's expiry limits how long the token itself is accepted, often some minutes. The session
 	// lasts as long as any other.
 	s = s.limitTime(g.api.Now())
-	claims.IssuedAt, claims.ExpiresAt = s.IssuedAt, s.ExpiresAt
+	claims.IssuedAt = s.IssuedAt
+	claims.ExpiresAt = s.ExpiresAt
 	s.Principal, err = g.callerOfClaims(r.Context(), claims)
 	return flow, s, err
 }

@@ -45,7 +45,8 @@ func (r *rateLimiter) setRate(perSecond int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.perSecond != perSecond {
-		r.perSecond, r.callers = perSecond, nil
+		r.perSecond = perSecond
+		r.callers = nil
 	}
 }
 

@@ -79,7 +79,8 @@ func checkLocalRequest(r *http.Request) (*http.Request, error) {
 
 // checkProxy checks a request that claims to come from the operator's proxy.
 func (g *Gate) checkProxy(r *http.Request) error {
-	p, host := g.config.Proxy, hostName(r.Host)
+	p := g.config.Proxy
+	host := hostName(r.Host)
 	problem := ""
 	switch {
 	case p == nil:

@@ -39,11 +39,15 @@ func parseWebAppName(label string) (webAppName, bool) {
 	case len(parts) == 1:
 		n.instance = parts[0]
 	case len(parts) == 2 && isPortNumber(parts[0]):
-		n.port, n.instance = parts[0], parts[1]
+		n.port = parts[0]
+		n.instance = parts[1]
 	case len(parts) == 2:
-		n.instance, n.workspace = parts[0], parts[1]
+		n.instance = parts[0]
+		n.workspace = parts[1]
 	case len(parts) == 3:
-		n.port, n.instance, n.workspace = parts[0], parts[1], parts[2]
+		n.port = parts[0]
+		n.instance = parts[1]
+		n.workspace = parts[2]
 	}
 	isLabel := len(label) <= model.MaxSlug && strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 	return n, isLabel && n.instance != "" && !slices.Contains(parts, "")
@@ -157,7 +161,8 @@ func webAppPort(inst *model.Instance, ref string) *model.Port {
 func (g *Gate) WebAppURL(ctx context.Context, v state.View, inst *model.Instance, port string) string {
 	base, domain := g.config.PublicURL, g.config.PublicURL.Hostname()
 	if g.hasLocalWebApps(ctx) {
-		base, domain = g.config.LocalURL, localDomain
+		base = g.config.LocalURL
+		domain = localDomain
 	}
 	at := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == port && p.HasWebApp() })
 	if at < 0 || base.Host == "" || inst.Array != "" || inst.JobArray != nil { // array tasks have no valid host names

@@ -112,7 +112,8 @@ func (m *Manager) Run(ctx context.Context) error {
 		if m.renewAll(ctx) {
 			retry = minRetry
 		} else {
-			wait, retry = retry, min(2*retry, maxRetry)
+			wait = retry
+			retry = min(2*retry, maxRetry)
 		}
 		select {
 		case <-time.After(wait):
@@ -234,7 +235,8 @@ func (i silentIssuer) PreCheck(ctx context.Context, names []string, _ bool) erro
 // Warning returns what an operator must know about the first certificate with a problem; empty: nothing.
 func (m *Manager) Warning(now time.Time) string {
 	m.mu.Lock()
-	certificates, failures := maps.Clone(m.certificates), maps.Clone(m.failures)
+	certificates := maps.Clone(m.certificates)
+	failures := maps.Clone(m.failures)
 	m.mu.Unlock()
 	for _, name := range m.cfg.Names {
 		effect := "browsers can't connect to " + name + " until it has a certificate"

@@ -10,7 +10,8 @@ import (
 // 500 log entries the function makes a new fixture, so that lists stay short, and fails
 // the test when memory of the old fixtures is still in use.
 func FuzzFixture[F any](f *testing.F, newFixture func(testing.TB) F, clusterOf func(F) *Cluster) func(*testing.T) F {
-	fixture, first := newFixture(f), uint64(0)
+	fixture := newFixture(f)
+	first := uint64(0)
 	return func(t *testing.T) F {
 		if clusterOf(fixture).Store.Index > 500 {
 			fixture = newFixture(t) // f must not be used inside the fuzz target

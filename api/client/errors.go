@@ -123,10 +123,12 @@ func decodeProblem(res *http.Response) error {
 
 // foreignResponseError explains an unsuccessful response that another program has sent, such as a reverse proxy.
 func foreignResponseError(res *http.Response) error {
-	code, advice := model.CodeInternal, "Check the address"
+	code := model.CodeInternal
+	advice := "Check the address"
 	switch res.StatusCode {
 	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		code, advice = model.CodeUnavailable, "A proxy can't reach berthd. Try again, or ask an operator whether berthd is running"
+		code = model.CodeUnavailable
+		advice = "A proxy can't reach berthd. Try again, or ask an operator whether berthd is running"
 	case http.StatusRequestEntityTooLarge:
 		advice = "A proxy is limiting the upload size. Ask an operator to remove the limit"
 	}

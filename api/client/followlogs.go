@@ -18,7 +18,8 @@ import (
 // reconnects for up to reconnectTime and continues where the output broke off.
 func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.Writer) error {
 	out := &resumableLog{w: w, showTimes: o.Timestamps}
-	o.Follow, o.Timestamps = true, true
+	o.Follow = true
+	o.Timestamps = true
 	var lostAt time.Time // when the last connection ended; zero: there was none yet
 	for isFirst := true; ; isFirst = false {
 		opened, err := c.streamLogs(ctx, ref, o, out)
@@ -33,7 +34,8 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 		}
 		out.reconnect()
 		if out.resume.time != "" {
-			o.Since, o.Tail = out.resume.time, nil
+			o.Since = out.resume.time
+			o.Tail = nil
 		}
 	}
 }
@@ -65,7 +67,9 @@ func (l *resumableLog) reconnect() {
 	if l.resume.time == "" {
 		l.resume = l.at
 	}
-	l.at, l.prefix, l.inLine = logPosition{}, nil, false
+	l.at = logPosition{}
+	l.prefix = nil
+	l.inLine = false
 }
 
 func (l *resumableLog) Write(p []byte) (int, error) {
@@ -73,7 +77,8 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		if !l.inLine { // collect the timestamp, which may arrive in pieces
 			n := min(logTimeWidth-len(l.prefix), len(rest))
-			l.prefix, rest = append(l.prefix, rest[:n]...), rest[n:]
+			l.prefix = append(l.prefix, rest[:n]...)
+			rest = rest[n:]
 			if len(l.prefix) == logTimeWidth {
 				l.beginLine()
 			}

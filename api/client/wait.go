@@ -59,7 +59,8 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 		if progress != nil && (last == nil || inst.ModifyIndex != last.ModifyIndex || inst.Message != last.Message) {
 			progress(inst)
 		}
-		last, ref = inst, inst.ID
+		last = inst
+		ref = inst.ID
 		if time.Until(deadline) <= 0 {
 			return inst, model.Errorf(model.CodeUnavailable, "timed out after %[3]s waiting for %[1]s to be %[2]s: it %[4]s",
 				inst.Name, phase, words.Duration(timeout), inst.DescribeStatus(inst.LatestRun))

@@ -48,7 +48,9 @@ func (f *findings) checkBudgets(v *api.View) {
 		denials := costs.Denials(w.ID, model.DayOf(v.Now()))
 		for _, code := range slices.Sorted(maps.Keys(denials)) {
 			if denials[code] > maxDenials && code != model.CodeKillSwitch && code != model.CodeCostTooHigh { // both have their own warnings
-				about.Severity, about.Code, about.Reason = model.SeverityInfo, "starts_denied", string(code)
+				about.Severity = model.SeverityInfo
+				about.Code = "starts_denied"
+				about.Reason = string(code)
 				f.add(about, message.New("%d start requests were denied or delayed in workspace %s today (%s)",
 					denials[code], w.Slug, words.Reason(string(code))).
 					Advise("To see the limit: `%s`", about.More))

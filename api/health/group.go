@@ -94,7 +94,8 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 			names[keyOf(w)] = append(names[keyOf(w)], name)
 		}
 	}
-	grouped, isShown := []model.StatusWarning{}, map[key]bool{}
+	grouped := []model.StatusWarning{}
+	isShown := map[key]bool{}
 	for _, w := range warnings {
 		k := keyOf(&w)
 		if all := names[k]; len(all) >= minGroup {
@@ -104,7 +105,8 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 			isShown[k] = true
 			noun := w.Kind
 			if len(w.Nodes) > 0 {
-				noun, w.Nodes = "node", all
+				noun = "node"
+				w.Nodes = all
 			}
 			w.Text = w.Prefix("%d %ss (%s), e.g. ", len(all), noun, namesText(all))
 		}

@@ -22,7 +22,8 @@ var codePattern = regexp.MustCompile(`^[a-z0-9_-]{0,48}$`)
 // askHosts adds the warnings that only the nodes know. Every server is connected to every node, so no leader is needed.
 func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 	nodes := slices.Collect(v.Nodes())
-	answers, errs := make([][]model.StatusWarning, len(nodes)), make([]error, len(nodes))
+	answers := make([][]model.StatusWarning, len(nodes))
+	errs := make([]error, len(nodes))
 	var requests sync.WaitGroup
 	for i, n := range nodes {
 		if !n.Reachable && hasLeader { // only a leader keeps Reachable up to date
@@ -64,7 +65,8 @@ func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning
 			continue
 		}
 		if w.Code == "" || !codePattern.MatchString(w.Code) || !codePattern.MatchString(w.Reason) {
-			w.Code, w.Reason = "other", ""
+			w.Code = "other"
+			w.Reason = ""
 		}
 		if !slices.Contains(severities, w.Severity) {
 			w.Severity = model.SeverityWarning

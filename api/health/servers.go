@@ -28,7 +28,8 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 			message.New("can't get server status from the leader: %v", err))
 		return
 	}
-	voters, healthy := 0, 0
+	voters := 0
+	healthy := 0
 	for i := range servers {
 		s := &servers[i]
 		if n := v.Node(s.Node); n != nil {

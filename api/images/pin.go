@@ -228,7 +228,9 @@ func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, er
 	if err := checkSetupKept(v, job); err != nil {
 		return "", err
 	}
-	workspace, owner, earlier := job.Workspace, v.Caller.User, &job.Spec
+	workspace := job.Workspace
+	owner := v.Caller.User
+	earlier := &job.Spec
 	if scopes := scopesOf(workspace, owner); !hasImage(v, scopes, earlier.ImageDigest) || findLocal(v, scopes, earlier.Image) != "" {
 		return Pin(ctx, v, workspace, owner, earlier.Image)
 	}

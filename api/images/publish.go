@@ -35,7 +35,8 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 		return nil, model.Errorf(model.CodeNotFound, "you don't own an image named %s in workspace %s", in.Body.Reference, w.Slug).
 			Advise("To list images and their owners: `berth image ls`")
 	}
-	scope, published := oci.Scope{Workspace: w.ID}, reference.PublishedBy(v.Caller.User)
+	scope := oci.Scope{Workspace: w.ID}
+	published := reference.PublishedBy(v.Caller.User)
 	if !v.CanManage(w.ID) && !v.IsPublisherOf(v.Caller.User, w.ID, published.String()) { // the node must not replace the image
 		return nil, model.Errorf(model.CodeConflict, "image %s was already published by someone else", published).
 			Advise("Save your image under a different name")

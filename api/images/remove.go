@@ -42,7 +42,8 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	}
 	stored, holders := findInScope(v, nodes, scope, in.Reference)
 	if scope == (oci.Scope{}) {
-		stored, holders = clusterImageName(node, in.Reference, reference), []*model.Node{node}
+		stored = clusterImageName(node, in.Reference, reference)
+		holders = []*model.Node{node}
 	}
 	// The name goes first, because the state refuses to take the image away from an instance.
 	if name := v.ImageName(scope.StoredName(reference.String())); name != nil && !isOnOtherNode(v.View, holders, name) {

@@ -170,7 +170,8 @@ func findNamedImage(v *api.View, stored string) (node *model.Node, image model.N
 	for n := range v.Nodes() {
 		for _, has := range n.Images {
 			if has.Reference == stored && has.Digest == name.Digest && (node == nil || n.Reachable && (!node.Reachable || image.Pulled)) {
-				node, image = n, has
+				node = n
+				image = has
 			}
 		}
 	}

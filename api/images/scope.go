@@ -74,7 +74,8 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 // Otherwise it is the caller's own image, or else the image of the workspace; for cluster admins, an image of the cluster
 // comes first. Images of the cluster are looked for on n, and the others on all of nodes.
 func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeImageInput) (oci.Scope, error) {
-	reference, owner := in.Reference, in.Owner
+	reference := in.Reference
+	owner := in.Owner
 	isOfCluster := slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == reference })
 	if v.IsClusterAdmin() && owner == "" && isOfCluster {
 		return oci.Scope{}, nil
@@ -117,7 +118,8 @@ func findInScope(v *api.View, nodes []*model.Node, scope oci.Scope, reference st
 	}
 	for _, n := range nodes {
 		if err == nil && slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == name }) {
-			stored, holders = name, append(holders, n)
+			stored = name
+			holders = append(holders, n)
 		}
 	}
 	return stored, holders

@@ -24,7 +24,9 @@ func taskKey(name string) string {
 // addJobFields adds the job's expiry to a task or rank, and the values of its task.
 func addJobFields(v *api.View, inst *model.Instance) {
 	job := state.JobOf(v, inst)
-	inst.Expiry, inst.Keep, inst.KeptUntil = job.Expiry, job.Keep, job.KeptUntil
+	inst.Expiry = job.Expiry
+	inst.Keep = job.Keep
+	inst.KeptUntil = job.KeptUntil
 	if job != inst && job.JobArray != nil && v.CheckReader(job) == nil {
 		inst.Values = job.JobArray.ValuesOf(inst.ID)
 	}
@@ -53,7 +55,8 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	if next := nextTask(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
 		shown := *next
 		addWaitMessage(v, &shown)
-		inst.Cause, inst.Advice = next.Name+": "+shown.Text().Brief(), shown.Advice
+		inst.Cause = next.Name + ": " + shown.Text().Brief()
+		inst.Advice = shown.Advice
 		inst.Message += "; " + next.Name + ": " + shown.Message
 		if inst.Status == model.StatusPending {
 			inst.Reason = next.Reason

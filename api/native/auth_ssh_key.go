@@ -119,7 +119,8 @@ func RemoveSSHKey(ctx context.Context, v *api.View, workspaceRef, ref string) er
 	if err != nil {
 		return err
 	}
-	id, keys := model.CanonicalID(ref), SSHKeys(v, w.ID)
+	id := model.CanonicalID(ref)
+	keys := SSHKeys(v, w.ID)
 	if i := slices.IndexFunc(keys, func(k *model.SSHKey) bool { return k.Name == ref }); i >= 0 {
 		id = keys[i].ID
 	}

@@ -123,7 +123,8 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 	}
 	all = slices.DeleteFunc(all, func(c *model.Backup) bool { return !c.IsUsable() })
 	if inst != nil { // the name alone isn't enough: an admin can transfer a volume with any name and any programs
-		all, ref = slices.DeleteFunc(all, func(c *model.Backup) bool { return state.VolumeOfBackup(v, v.Backup(c.ID)).Instance != inst.ID }), inst.Name
+		all = slices.DeleteFunc(all, func(c *model.Backup) bool { return state.VolumeOfBackup(v, v.Backup(c.ID)).Instance != inst.ID })
+		ref = inst.Name
 	}
 	// A volume that the instance has left gets a last backup afterwards, which isn't the state of the instance at that time.
 	isOfPresent := func(c *model.Backup) bool { return !c.IsOfDetached }
@@ -134,7 +135,8 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 	case err == nil:
 		all, wanted = slices.DeleteFunc(all, func(c *model.Backup) bool { return c.CreatedAt.After(until) }), wanted+" as of "+words.Time(until)
 	default:
-		all, wanted = nil, "backup with that ID"
+		all = nil
+		wanted = "backup with that ID"
 	}
 	if all = preferBackups(all, isOfPresent); len(all) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).Advise("To list backups: `berth volume backups %s`", ref)

@@ -167,7 +167,9 @@ func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.R
 		switch c := state.BackupToRead(v.View, state.LogOf(report.Run)); {
 		case c == nil:
 		case !c.HasMetrics:
-			report.Problem, report.IsHostSilent, report.IsMissing = "", false, false
+			report.Problem = ""
+			report.IsHostSilent = false
+			report.IsMissing = false
 		default:
 			requests.Go(func() error {
 				err := readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error {

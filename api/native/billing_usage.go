@@ -106,7 +106,8 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 		return q, model.InvalidField("until", "%s is before the start date (%s)", q.Until, q.Since)
 	}
 	// v.Chosen is set if the URL limits the request to one workspace.
-	ref, seesAll := in.Ref(), v.IsClusterAdmin() && v.Chosen == ""
+	ref := in.Ref()
+	seesAll := v.IsClusterAdmin() && v.Chosen == ""
 	if seesAll && (ref == "" || ref == "*") {
 		return q, nil
 	}

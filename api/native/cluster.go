@@ -36,7 +36,8 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses
 	change.OfflineLimitSeconds = b.OfflineLimitSeconds
-	change.BackupIntervalSeconds, change.TrustsWorkerDisks = b.BackupIntervalSeconds, b.TrustsWorkerDisks
+	change.BackupIntervalSeconds = b.BackupIntervalSeconds
+	change.TrustsWorkerDisks = b.TrustsWorkerDisks
 	change.IsKeySaved = b.IsKeySaved
 	var err error
 	if change.Bucket, err = prepareBucket(ctx, v, b); err != nil {

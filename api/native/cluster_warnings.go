@@ -109,13 +109,15 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "limit_without_effect", Kind: "workspace", ID: w.ID, Name: w.Slug}
 	if w.KillSwitch && !w.IsArchived() {
 		killSwitch := about
-		killSwitch.Code, killSwitch.More = "kill_switch", "berth workspace kill-switch off "+w.Slug
+		killSwitch.Code = "kill_switch"
+		killSwitch.More = "berth workspace kill-switch off " + w.Slug
 		warn(s, killSwitch, message.New("kill switch is on in workspace %s, so no runs can start", w.Slug).
 			Advise("To turn it off: `%s`", killSwitch.More))
 	}
 	if n := v.Costs(v.Now()).Denials(w.ID, model.DayOf(v.Now()))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
 		refused := about
-		refused.Code, refused.More = "costs_refused", "berth events"
+		refused.Code = "costs_refused"
+		refused.More = "berth events"
 		warn(s, refused,
 			message.New("workspace %s: rejected %s from external runs today because the cost was too high", w.Slug, words.Count(n, "cost report")).
 				Advise("To see the sender: `%s`", refused.More))

@@ -90,7 +90,8 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 	}
 	var secret string
 	if to.Service == send.Webhook {
-		secret, to.SigningSecret = send.NewSigningSecret(), &model.SealedSecret{}
+		secret = send.NewSigningSecret()
+		to.SigningSecret = &model.SealedSecret{}
 		if *to.SigningSecret, err = v.Service.Cluster.Seal(model.NewSecret(secret)); err != nil {
 			return nil, err
 		}
@@ -119,7 +120,8 @@ const fingerprintPurpose = "notification targets"
 // fingerprintURL returns model.Destination.Fingerprint for a URL of the caller. The state compares fingerprints as text, so
 // a URL that the caller already has keeps its fingerprint, even if that names an older key.
 func fingerprintURL(v *api.View, url model.Secret) string {
-	keys, data := v.Service.Cluster.DeriveKeys(fingerprintPurpose), v.Caller.User+"\x00"+url.Reveal()
+	keys := v.Service.Cluster.DeriveKeys(fingerprintPurpose)
+	data := v.Caller.User + "\x00" + url.Reveal()
 	for t := range v.Targets() {
 		if t.User == v.Caller.User && t.Workspace == v.Caller.Workspace && keys.Verify(data, t.Fingerprint) == nil {
 			return t.Fingerprint

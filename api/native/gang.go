@@ -30,7 +30,9 @@ func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.
 	}
 	m := ranks[at]
 	gang.Run, gang.LatestRun, gang.Reason, gang.Price = m.Run, m.LatestRun, m.Reason, priceOfAll(ranks)
-	gang.NextStart, gang.PublicPorts, gang.Remedy = m.NextStart, m.PublicPorts, m.Remedy
+	gang.NextStart = m.NextStart
+	gang.PublicPorts = m.PublicPorts
+	gang.Remedy = m.Remedy
 	text := m.Text()
 	isAboutAll := m.Message == model.MessageRunning || m.Message == model.MessageReady || m.Reason == model.ReasonWaitingForGang
 	if !isAboutAll && slices.ContainsFunc(ranks, func(other *model.Instance) bool { return other.Message != m.Message }) {
@@ -43,13 +45,17 @@ func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.
 func addRank(gang, m *model.Instance) {
 	gang.GangRanks = append(gang.GangRanks,
 		model.RankSummary{ID: m.ID, Name: m.Name, Rank: m.Rank, Status: m.Status, Reason: m.Reason, Cost: m.Cost, LatestRun: m.LatestRun})
-	gang.Cost, gang.CostRate, gang.Borrowed = gang.Cost+m.Cost, gang.CostRate+m.CostRate, gang.Borrowed || m.Borrowed
-	gang.InTheWay, gang.MayBeRunningOn = cmp.Or(gang.InTheWay, m.InTheWay), cmp.Or(gang.MayBeRunningOn, m.MayBeRunningOn)
+	gang.Cost = gang.Cost + m.Cost
+	gang.CostRate = gang.CostRate + m.CostRate
+	gang.Borrowed = gang.Borrowed || m.Borrowed
+	gang.InTheWay = cmp.Or(gang.InTheWay, m.InTheWay)
+	gang.MayBeRunningOn = cmp.Or(gang.MayBeRunningOn, m.MayBeRunningOn)
 	if len(m.Warnings) > 0 && (len(gang.Warnings) == 0 || m.Warnings[0].EndsAt.Before(gang.Warnings[0].EndsAt)) {
 		gang.Warnings = m.Warnings
 	}
 	if !m.EndsAt.IsZero() && (gang.EndsAt.IsZero() || m.EndsAt.Before(gang.EndsAt)) {
-		gang.EndsAt, gang.EndsReason = m.EndsAt, m.EndsReason
+		gang.EndsAt = m.EndsAt
+		gang.EndsReason = m.EndsReason
 	}
 }
 

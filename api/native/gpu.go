@@ -78,7 +78,8 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 // presentDevice adds the name, the reservation, and the reason why no run can start on the GPU. In Holders (the runs that use the
 // GPU), presentDevice clears the ids of runs that the caller may not see.
 func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
-	shown, problem := *state.WithReservation(v.View, d), d.ShownProblem()
+	shown := *state.WithReservation(v.View, d)
+	problem := d.ShownProblem()
 	shown.Reason, shown.Text, shown.CanClear = problem.Reason, problem.Map(v.WithHardwareNames), problem.CanClear
 	shown.Notices = slices.Clone(d.Notices)
 	for i, notice := range d.Notices {

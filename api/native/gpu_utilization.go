@@ -75,7 +75,8 @@ func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout t
 			defer mu.Unlock()
 			if err != nil {
 				v.Log.Debug("failed to get node metrics", "node", node, "error", err)
-				unavailable, failure = append(unavailable, node), err
+				unavailable = append(unavailable, node)
+				failure = err
 			}
 			for _, r := range samples {
 				add(node, r)
@@ -119,10 +120,12 @@ func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*mod
 	if err != nil {
 		return nil, err
 	}
-	runs, nodes := []*model.Run{}, []string{}
+	runs := []*model.Run{}
+	nodes := []string{}
 	for run := range active {
 		if run.Instance != "" && hasContainer(run) {
-			runs, nodes = append(runs, run), append(nodes, run.Node)
+			runs = append(runs, run)
+			nodes = append(nodes, run.Node)
 		}
 	}
 	slices.Sort(nodes)

@@ -34,7 +34,8 @@ func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 	}
 	for _, reason := range reasons {
 		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
-		first, about := gpus[0], model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
+		first := gpus[0]
+		about := model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
 		if p := first.ShownProblem(); p.Severity == gpu.SingleGPUOnly {
 			warnAboutGPUs(v, s, about, n, gpus, p.Prefix(" limited to single-GPU runs (%s): ", words.Reason(reason)))
 			continue
@@ -106,7 +107,8 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 // warnAboutGuarantees adds a warning if the reachable nodes have fewer working GPUs than are guaranteed to all
 // workspaces together.
 func warnAboutGuarantees(v *api.View, to *model.Overview) {
-	guaranteed, working := state.GuaranteedGPUs(v.View), int64(0)
+	guaranteed := state.GuaranteedGPUs(v.View)
+	working := int64(0)
 	for d := range v.Devices() {
 		if state.IsWholeGPU(d) && !d.Problem().Severity.IsBroken() && !d.IsDrained() && v.Node(d.Node).Reachable && !v.Node(d.Node).NoRuns {
 			working++

@@ -167,7 +167,8 @@ func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instanc
 	inst := v.Instance(old.Object)
 	switch {
 	case inst == nil:
-		lastKnown.ID, lastKnown.Run = old.Object, old.Run
+		lastKnown.ID = old.Object
+		lastKnown.Run = old.Run
 		inst = asDeleted(lastKnown)
 	case !v.CanSee(inst.Workspace):
 		return nil, model.Errorf(model.CodeNotFound, "instance %q not found", old.Object).
@@ -179,8 +180,11 @@ func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instanc
 // asDeleted returns a copy of an instance with status DELETED.
 func asDeleted(inst *model.Instance) *model.Instance {
 	n := *inst
-	n.Desired, n.Status, n.Access = model.DesiredDeleted, model.StatusDeleted, nil
-	n.Reason, n.Message = "deleted", model.MessageGone
+	n.Desired = model.DesiredDeleted
+	n.Status = model.StatusDeleted
+	n.Access = nil
+	n.Reason = "deleted"
+	n.Message = model.MessageGone
 	n.Kind = cmp.Or(n.Kind, model.KindInteractive) // the kind of a deleted instance may be unknown, but answers must have a kind
 	return &n
 }

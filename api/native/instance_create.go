@@ -130,7 +130,8 @@ func chooseOverrides(t *model.Template, b *model.CreateInstanceRequest) *model.O
 func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, from string, pull bool) (string, error) {
 	var earlier model.RunSpec
 	if c := v.Backup(from); c != nil {
-		earlier.Image, earlier.ImageDigest = c.Origin.Image, c.Origin.ImageDigest
+		earlier.Image = c.Origin.Image
+		earlier.ImageDigest = c.Origin.ImageDigest
 	} else if volume := v.Volume(from); volume != nil {
 		earlier = cmp.Or(lastRunOn(v, volume), runOfDetached(v, volume)).Spec
 	} else if parent := v.Run(v.Caller.Run); parent != nil && !images.IsSavedByCaller(v, image) {

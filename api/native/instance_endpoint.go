@@ -46,7 +46,8 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 		}
 		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedWebApps(ctx, v, inst)}, nil
 	}
-	secrets, expand := secretNames(v, inst), model.PathWithoutSecrets
+	secrets := secretNames(v, inst)
+	expand := model.PathWithoutSecrets
 	if !in.HideSecrets {
 		var err error
 		if secrets, err = revealSecrets(ctx, v, inst); err != nil {

@@ -115,7 +115,8 @@ func waitForStop(ctx context.Context, v *api.View, inst *model.Instance) (*model
 }
 
 func isStopping(v *api.View, inst *model.Instance) bool {
-	run, volume := v.Run(inst.Run), v.Volume(inst.Volume)
+	run := v.Run(inst.Run)
+	volume := v.Volume(inst.Volume)
 	return run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredStopped && volume != nil && volume.OnDisk
 }
 
@@ -167,19 +168,24 @@ const unknownDataDir = "/workspace"
 
 // runOfDetached returns what is known about the last run on a detached volume.
 func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
-	c, run := v.Backup(volume.ShowsBackup), model.Run{}
+	c := v.Backup(volume.ShowsBackup)
+	run := model.Run{}
 	if c != nil {
 		volume = cmp.Or(v.Volume(c.Subject.ID), volume)
 	}
 	if last := lastRunOn(v, volume); last != nil {
 		run = *last
 	} else if inst := v.Instance(volume.Instance); inst != nil {
-		run.Kind, run.Spec = inst.Kind, inst.Spec
+		run.Kind = inst.Kind
+		run.Spec = inst.Spec
 	} else if c == nil {
 		c = state.LastBackup(v.View, volume.ID)
 	}
 	if c != nil && c.Origin.VolumePath != "" {
-		run.Kind, run.Spec.Image, run.Spec.ImageDigest, run.Spec.VolumePath = c.Origin.Kind, c.Origin.Image, c.Origin.ImageDigest, c.Origin.VolumePath
+		run.Kind = c.Origin.Kind
+		run.Spec.Image = c.Origin.Image
+		run.Spec.ImageDigest = c.Origin.ImageDigest
+		run.Spec.VolumePath = c.Origin.VolumePath
 	}
 	run.Spec.VolumePath = cmp.Or(run.Spec.VolumePath, unknownDataDir)
 	return &run

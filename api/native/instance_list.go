@@ -124,7 +124,8 @@ func (in *listInstancesInput) selectLive(v *api.View, workspaces []*model.Worksp
 		for run := range v.ActiveRuns(w.ID) {
 			for _, id := range slices.Compact([]string{run.Instance, cmp.Or(run.Group, run.Instance)}) {
 				if job := v.View.Instance(id); job != nil && job.IsPendingJob() && matches(job) && !isPlaced[id] {
-					rows, isPlaced[id] = append(rows, job), true
+					rows = append(rows, job)
+					isPlaced[id] = true
 				}
 			}
 		}
@@ -149,7 +150,8 @@ func (in *listInstancesInput) selectEndedJobs(v *api.View, w *model.Workspace, m
 			break
 		}
 		if job.IsEndedJob() && !job.IsPart() && matches(job) {
-			jobs, left = append(jobs, job), left-1
+			jobs = append(jobs, job)
+			left = left - 1
 		}
 	}
 	return jobs

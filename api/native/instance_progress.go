@@ -60,7 +60,8 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	if len(missing) == 0 {
 		return
 	}
-	inst.Reason, inst.Message = model.ReasonWaitingForGang, fmt.Sprintf("%d of %d ranks ready", run.Size-len(missing), run.Size)
+	inst.Reason = model.ReasonWaitingForGang
+	inst.Message = fmt.Sprintf("%d of %d ranks ready", run.Size-len(missing), run.Size)
 	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, func(m *model.Run) bool { return !isPinging(v, m) }) {
 		inst.Message = fmt.Sprintf("all %d ranks ready; checking connectivity", run.Size)
 		return

@@ -128,7 +128,8 @@ func (r *chunkReader) Read(p []byte) (n int, err error) {
 		}
 	}
 	n = copy(p, r.chunk)
-	r.chunk, r.offset = r.chunk[n:], r.offset+int64(n)
+	r.chunk = r.chunk[n:]
+	r.offset = r.offset + int64(n)
 	return n, nil
 }
 
@@ -154,7 +155,8 @@ func givenVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
 
 // checkVolumeForSecrets is checkInstanceForSecrets for a detached volume.
 func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume) error {
-	what, last := "the volume for "+volume.Name, &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: runOfDetached(v, volume).Spec}
+	what := "the volume for " + volume.Name
+	last := &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: runOfDetached(v, volume).Spec}
 	if err := checkSecretsExist(v, what, last); err != nil {
 		return err
 	}

@@ -49,7 +49,10 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	spec.Ports = append(spec.Ports, ports...)
 	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt,
 		Resources: b.Resources, Spec: spec, Policies: b.PolicyRequest, After: b.After}
-	cmd.Budget, cmd.WebUsers, cmd.Keep, cmd.MaxParallel = b.Budget, b.WebUsers, b.Keep, b.MaxParallel
+	cmd.Budget = b.Budget
+	cmd.WebUsers = b.WebUsers
+	cmd.Keep = b.Keep
+	cmd.MaxParallel = b.MaxParallel
 	if b.Description.Set {
 		cmd.Description = new(model.TextOf(b.Description.Value))
 	}

@@ -66,7 +66,9 @@ func addIDs(v *api.View, inst, out *model.Instance) {
 }
 
 func setMessage(inst *model.Instance, text message.Text) {
-	inst.Message, inst.Cause, inst.Advice = text.Message, text.Cause, text.Advice
+	inst.Message = text.Message
+	inst.Cause = text.Cause
+	inst.Advice = text.Advice
 }
 
 // addLatestRun adds the latest run, the cost of all runs and the earliest known end to an instance.
@@ -78,7 +80,8 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 		return
 	}
 	if w := budgetWarning(v, run); w != nil && (inst.EndsAt.IsZero() || w.EndsAt.Before(inst.EndsAt)) {
-		inst.EndsAt, inst.EndsReason = w.EndsAt, w.Reason
+		inst.EndsAt = w.EndsAt
+		inst.EndsReason = w.Reason
 	}
 	inst.LatestRun, inst.InTheWay = run.Summary(), state.InTheWayMessage(v.View, run, v.CanSee)
 	inst.Borrowed = state.IsBorrowed(v.View, run)
@@ -94,7 +97,8 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 // addUnchargedCost adds to the cost of an instance or an array what a run has cost since its latest charge.
 func addUnchargedCost(v *api.View, inst *model.Instance, run string) {
 	cost, rate := v.UnchargedCost(run, v.Now())
-	inst.Cost, inst.CostRate = inst.Cost+cost, inst.CostRate+rate
+	inst.Cost = inst.Cost + cost
+	inst.CostRate = inst.CostRate + rate
 }
 
 // addNextStart adds the settings that the active run of an instance doesn't have.
@@ -151,10 +155,12 @@ func addRemedy(v *api.View, inst *model.Instance) {
 func addGPUFault(v *api.View, inst *model.Instance) {
 	message := v.GPUFaultMessage(inst, v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
 	if message != "" {
-		inst.Reason, inst.Message = model.ReasonGPUFaulty, message
+		inst.Reason = model.ReasonGPUFaulty
+		inst.Message = message
 	}
 	if message := v.GPUDrainMessage(inst); message != "" {
-		inst.Reason, inst.Message = model.ReasonGPUDrained, message
+		inst.Reason = model.ReasonGPUDrained
+		inst.Message = message
 	}
 }
 
@@ -171,7 +177,9 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 		if v.CheckOwner(inst) == nil {
 			text = text.Advise("%s", v.AdviseWithoutNode(inst))
 		}
-		inst.Reason, inst.Message, inst.Advice = model.ReasonNodeUnreachable, text.Message, text.Advice
+		inst.Reason = model.ReasonNodeUnreachable
+		inst.Message = text.Message
+		inst.Advice = text.Advice
 		return
 	}
 	run := v.Run(inst.Run)
@@ -179,7 +187,8 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 		return
 	}
 	if node := v.Node(run.Node); node != nil && !node.Ready && node.Reason == model.ReasonDiskFull {
-		inst.Reason, inst.Message = node.Reason, fmt.Sprintf("node %s: %s", node.Name, node.Message)
+		inst.Reason = node.Reason
+		inst.Message = fmt.Sprintf("node %s: %s", node.Name, node.Message)
 	}
 }
 
@@ -233,8 +242,12 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 		return inst
 	}
 	n := *inst
-	n.Template.Variables, n.Access, n.Spec.ImageDigest, n.LocalFolder = nil, nil, "", model.LocalFolder{}
-	n.SSHKeyRestrictions, n.Spec.Provenance = model.Restrictions{}, nil
+	n.Template.Variables = nil
+	n.Access = nil
+	n.Spec.ImageDigest = ""
+	n.LocalFolder = model.LocalFolder{}
+	n.SSHKeyRestrictions = model.Restrictions{}
+	n.Spec.Provenance = nil
 	if n.JobArray != nil && v.CheckReader(inst) != nil {
 		n.JobArray = new(*n.JobArray)
 		n.JobArray.Sweep = nil

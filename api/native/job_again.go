@@ -70,7 +70,8 @@ func originalOf(v *api.View, job *model.Instance) *model.Instance {
 	if array := v.Instance(job.Array); array != nil {
 		original = *array
 		original.Name, original.Spec = job.Name, array.TaskSpec(array.JobArray.ValuesOf(job.ID))
-		original.JobArray, original.Budget = nil, nil
+		original.JobArray = nil
+		original.Budget = nil
 	}
 	original.Spec.Upload = cmp.Or(original.Spec.Upload, original.Code)
 	return &original
@@ -133,7 +134,8 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 		cmd.Budget = b.Budget.Value
 	}
 	if len(b.Command) > 0 {
-		cmd.Spec.Command, cmd.Template.Variables = b.Command, maps.Clone(job.Template.Variables)
+		cmd.Spec.Command = b.Command
+		cmd.Template.Variables = maps.Clone(job.Template.Variables)
 		delete(cmd.Template.Variables, "command") // has the old command
 	}
 	return cmd

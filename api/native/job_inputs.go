@@ -105,7 +105,8 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 
 // explainMissingInput adds to an error which results a run lacks, and what its owner can do.
 func explainMissingInput(v *api.View, run *model.Run, job *model.Instance, err error) error {
-	cause, name := model.ErrorOf(err), v.Instance(cmp.Or(run.JobID(), run.Instance)).Name
+	cause := model.ErrorOf(err)
+	name := v.Instance(cmp.Or(run.JobID(), run.Instance)).Name
 	return model.Errorf(cause.Code, "can't read results from %s: %s", job.Name, cause.Message).
 		Advise("Once `berth job results %s` succeeds, run `berth start %s` (or remove the dependencies with `berth set %s --after none`)", job.Name, name, name)
 }

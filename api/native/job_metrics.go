@@ -109,7 +109,8 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 				if err != nil { // after the first error, the node isn't asked again
 					for _, run := range runs {
 						ofNode[run].Problem = problem
-						ofNode[run].IsHostSilent, ofNode[run].IsMissing = node != nil, true
+						ofNode[run].IsHostSilent = node != nil
+						ofNode[run].IsMissing = true
 					}
 				}
 			}

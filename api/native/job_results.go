@@ -104,7 +104,8 @@ func copiesOfJobs(v *api.View, array *model.Instance, jobs []model.Instance, rep
 			reports = reports[1:]
 		} else if own := disks[m.ID]; len(own) > 0 { // after a transfer, only the volumes are left
 			id := cmp.Or(m.Volume, own[len(own)-1].ID)
-			run, hasFiles = &model.Run{ID: id, Volume: id}, true
+			run = &model.Run{ID: id, Volume: id}
+			hasFiles = true
 		}
 		copies = append(copies, copiesOfOtherDisks(v, m, m.PartNumber(), disks[m.ID], run.Volume)...)
 		// An empty report doesn't prove an empty disk: the node deletes the report of an ended run with the log, and

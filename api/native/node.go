@@ -56,7 +56,10 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 	}
 	for i := range shown.Orphans {
 		if o := &shown.Orphans[i]; !v.IsClusterAdmin() {
-			o.Container, o.Instance, o.Volume, o.Cluster = "", "", "", ""
+			o.Container = ""
+			o.Instance = ""
+			o.Volume = ""
+			o.Cluster = ""
 		}
 	}
 	return shown

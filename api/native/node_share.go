@@ -55,7 +55,8 @@ func sharesOn(v *api.View, nodes []*model.Node) (shares []*model.ShareOnNode) {
 				if len(s.Workspaces) > 0 && !slices.ContainsFunc(workspaces, s.Allows) {
 					continue
 				}
-				s.Path, s.Workspaces = "", nil
+				s.Path = ""
+				s.Workspaces = nil
 			}
 			shares = append(shares, &model.ShareOnNode{Node: n.ID, NodeName: n.Name, Share: s})
 		}

@@ -68,7 +68,8 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 	if len(run.Ranks) == 0 || !run.Phase.IsActive() {
 		return nil
 	}
-	network, hosts := &model.GangNetwork{}, map[string]bool{}
+	network := &model.GangNetwork{}
+	hosts := map[string]bool{}
 	onOneHost := !slices.ContainsFunc(run.Ranks, func(m model.PlacedRank) bool { return m.Node != run.Node })
 	for _, m := range run.Ranks {
 		shown := model.RankAddress{Name: m.Name, NodeName: m.NodeName}

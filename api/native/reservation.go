@@ -76,7 +76,9 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 	if v.CanSee(r.Workspace) {
 		out.Note = v.Costs(v.Now()).FindObstacle(r)
 	} else {
-		out.Workspace, out.User, out.CreatedBy = "", "", ""
+		out.Workspace = ""
+		out.User = ""
+		out.CreatedBy = ""
 	}
 	for _, h := range r.Hosts {
 		for run := range v.NodeRuns(h.Node) {
@@ -183,7 +185,9 @@ func tryNewReservation(v *api.View, cmd *state.CreateReservation) (*model.Reserv
 	cmd.ID = "dry-run"
 	r, err := tryReservation(v, cmd, cmd.ID)
 	if err == nil {
-		r.ID, r.Name, r.ModifyIndex = "", cmd.Name, 0
+		r.ID = ""
+		r.Name = cmd.Name
+		r.ModifyIndex = 0
 	}
 	return r, err
 }

@@ -127,7 +127,8 @@ func listInstanceRuns(_ context.Context, v *api.View, inst *model.Instance, in *
 // presentRun adds the cost of a run so far, and its lease (the time that is already paid for). Only the owner of the run
 // or its instance and the owners and admins of the workspace see the command and its environment.
 func presentRun(v *api.View, run *model.Run) *model.Run {
-	n, inst := *v.WithMeter(run, v.Now()), v.Instance(run.Instance)
+	n := *v.WithMeter(run, v.Now())
+	inst := v.Instance(run.Instance)
 	n.Borrowed = state.IsBorrowed(v.View, run)
 	if v.CheckOwner(run) != nil && (inst == nil || v.CheckOwner(inst) != nil) {
 		n.Spec = run.Spec.ForMembers()

@@ -43,7 +43,8 @@ func (r *LogRange) LogSpec(now time.Time) (model.LogSpec, error) {
 	}
 	at, err := model.ParseTime("since", r.Since)
 	if age, durationErr := time.ParseDuration(r.Since); durationErr == nil && age >= 0 {
-		at, err = now.Add(-age), nil
+		at = now.Add(-age)
+		err = nil
 	}
 	if err != nil {
 		return spec, model.InvalidField("since", "must be a duration like 10m or a timestamp like 2026-01-31T12:00:00Z (got %q)", r.Since)

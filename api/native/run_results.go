@@ -103,7 +103,8 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 		files.disk.Reader = v.Caller.User
 	}
 	found := &results{volume: volume.ID, write: func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) }}
-	saved, node := v.SavedResults(volume), v.Node(volume.Node)
+	saved := v.SavedResults(volume)
+	node := v.Node(volume.Node)
 	away := node == nil || !node.Reachable || volume.IsLost()
 	switch {
 	case saved == nil || saved.IsOutdated && !away:

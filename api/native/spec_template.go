@@ -56,7 +56,10 @@ func createTemplate(ctx context.Context, v *api.View, in *createTemplateInput) (
 // sameTemplate ignores the fields that berth sets itself.
 func sameTemplate(x, y model.Template) bool {
 	for _, t := range []*model.Template{&x, &y} {
-		t.BuiltIn, t.CreatedAt, t.UpdatedAt, t.ModifyIndex = false, time.Time{}, time.Time{}, 0
+		t.BuiltIn = false
+		t.CreatedAt = time.Time{}
+		t.UpdatedAt = time.Time{}
+		t.ModifyIndex = 0
 	}
 	xs, errX := json.Marshal(x)
 	ys, errY := json.Marshal(y)

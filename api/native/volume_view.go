@@ -49,7 +49,8 @@ func askReceivedMiB(v *api.View, a *model.Move) int64 {
 }
 
 func describeMove(v *api.View, volume *model.Volume) string {
-	a, action := volume.Incoming, "restoring volume on"
+	a := volume.Incoming
+	action := "restoring volume on"
 	if volume.IsMoving() {
 		action = "moving volume from " + nodeName(v, volume.Node) + " to"
 	}
@@ -106,7 +107,8 @@ func countBackups(v *api.View, s *model.Overview) {
 // warnAboutBackups adds one warning for all late backups in a workspace that concern the caller. The zero workspace
 // stands for the images of the cluster.
 func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLate []*state.Risk) {
-	names, example := map[string]bool{}, ""
+	names := map[string]bool{}
+	example := ""
 	for _, risk := range allLate {
 		if risk.Workspace == w.ID && (risk.Owner == v.Caller.User || v.IsClusterAdmin() || v.CanManage(w.ID)) {
 			names[risk.String()], example = true, cmp.Or(example, risk.String()+": "+risk.Problem)
@@ -116,12 +118,15 @@ func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLat
 		return
 	}
 	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "backup_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
-	count, place := words.Count(len(names), "overdue backup"), "workspace "+w.Slug
+	count := words.Count(len(names), "overdue backup")
+	place := "workspace " + w.Slug
 	if len(allLate) == state.MaxLateBackups {
 		count = "at least " + count
 	}
 	if w.ID == "" {
-		about.Kind, about.More, place = "cluster", "berth image ls", "the cluster"
+		about.Kind = "cluster"
+		about.More = "berth image ls"
+		place = "the cluster"
 	}
 	warn(s, about, message.New("%s has %s (e.g. %s)", place, count, example))
 }

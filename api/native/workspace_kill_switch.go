@@ -105,7 +105,9 @@ func newKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 	k := &model.KillSwitch{Active: v.Cluster().KillSwitch, Name: v.Cluster().Name, Runs: []model.StoppedRun{},
 		Unreachable: []model.StoppedRun{}}
 	if w != nil {
-		k.Active, k.Workspace, k.Name = w.KillSwitch, w.ID, w.Slug
+		k.Active = w.KillSwitch
+		k.Workspace = w.ID
+		k.Name = w.Slug
 	}
 	return k
 }

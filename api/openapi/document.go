@@ -92,7 +92,8 @@ func splitSummary(summary, description string) (string, string) {
 func publishParameter(p huma.Param) *huma.Param {
 	s := *p.Schema
 	p.Description = cmp.Or(p.Description, s.Description)
-	s.Nullable, s.Description = false, ""
+	s.Nullable = false
+	s.Description = ""
 	p.Schema = &s
 	return &p
 }
@@ -141,7 +142,9 @@ func resolve(registry huma.Registry, s *huma.Schema) *huma.Schema {
 func AcceptAnswers(registered *huma.OpenAPI) {
 	registry := registered.Components.Schemas
 	for _, op := range operationsOf(registered) {
-		request, answer, object := requestSchema(op), answerSchema(op), answerSchema(registered.Paths[op.Path].Get)
+		request := requestSchema(op)
+		answer := answerSchema(op)
+		object := answerSchema(registered.Paths[op.Path].Get)
 		if request != nil && answer != nil && object != nil && answer.Ref == object.Ref {
 			addReadOnly(registry, resolve(registry, request), resolve(registry, object), true)
 		}

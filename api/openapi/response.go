@@ -57,13 +57,15 @@ func normalizeParts(v reflect.Value, indexes []int, part func(reflect.Value, int
 		}
 		filled, changed := normalize(part(v, i))
 		if v.Kind() == reflect.Struct && isInternal(v.Type().Field(i)) {
-			filled, changed = reflect.Zero(filled.Type()), true
+			filled = reflect.Zero(filled.Type())
+			changed = true
 		}
 		if !changed {
 			continue
 		}
 		if !isCopy {
-			v, isCopy = shallowCopy(v), true
+			v = shallowCopy(v)
+			isCopy = true
 		}
 		part(v, i).Set(filled)
 	}

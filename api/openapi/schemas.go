@@ -119,7 +119,8 @@ func (s *schemaSet) convert(from *huma.Schema, t reflect.Type, d direction) *hum
 		to.Ref = s.publishObject(to.Ref, d)
 	case t == nil:
 	case t == reflect.TypeFor[json.RawMessage]():
-		to.Type, to.AdditionalProperties = huma.TypeObject, true
+		to.Type = huma.TypeObject
+		to.AdditionalProperties = true
 	case t == reflect.TypeFor[model.Day]():
 		to.Format = "date"
 	case t.Kind() == reflect.Slice && to.Items != nil:
@@ -130,7 +131,10 @@ func (s *schemaSet) convert(from *huma.Schema, t reflect.Type, d direction) *hum
 			to.Extensions = map[string]any{"propertyNames": &huma.Schema{Ref: s.publishEnum(t.Key())}}
 		}
 	case Values(t) != nil && (to.Enum == nil || slices.Equal(to.Enum, enumOf(t))):
-		to.Ref, to.Type, to.Enum, to.Nullable = s.publishEnum(t), "", nil, false
+		to.Ref = s.publishEnum(t)
+		to.Type = ""
+		to.Enum = nil
+		to.Nullable = false
 	}
 	return &to
 }
@@ -175,11 +179,13 @@ func (s *schemaSet) publishObject(ref string, d direction) string {
 }
 
 func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
-	from, t := s.registered.SchemaFromRef(ref), s.registered.TypeFromRef(ref)
+	from := s.registered.SchemaFromRef(ref)
+	t := s.registered.TypeFromRef(ref)
 	to := &huma.Schema{Type: huma.TypeObject, Nullable: from.Nullable, Properties: map[string]*huma.Schema{}}
 	fields := fieldsOf(t)
 	for _, name := range slices.Sorted(maps.Keys(from.Properties)) {
-		p, f := from.Properties[name], fields[name]
+		p := from.Properties[name]
+		f := fields[name]
 		answer, fromAnswer := p.Extensions[answerKey].(*huma.Schema)
 		switch {
 		case isInternal(f):
@@ -227,7 +233,8 @@ func (s *schemaSet) convertField(from *huma.Schema, f reflect.StructField, d dir
 	if most, err := strconv.ParseFloat(f.Tag.Get("most"), 64); err == nil {
 		least, _ := strconv.ParseFloat(f.Tag.Get("least"), 64) // 0 without the tag
 		// The tags "least" and "most" give the range of an option. 0 is always valid, so the minimum must not exclude it.
-		to.Minimum, to.Maximum = cmp.Or(to.Minimum, new(min(least, 0))), &most
+		to.Minimum = cmp.Or(to.Minimum, new(min(least, 0)))
+		to.Maximum = &most
 	}
 	return to
 }

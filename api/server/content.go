@@ -70,7 +70,8 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		return nil
 	}
-	req, streamed := api.RequestOf(r.Context()), a.IsStreamed(pattern)
+	req := api.RequestOf(r.Context())
+	streamed := a.IsStreamed(pattern)
 	codings := []string{"identity", "gzip", "x-gzip"}
 	if streamed {
 		codings = codings[:1] // an archive has its own compression

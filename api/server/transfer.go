@@ -37,7 +37,8 @@ func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
 				http.NotFound(w, r)
 				return
 			}
-			r.RemoteAddr, r.TLS = outer.RemoteAddr, outer.TLS
+			r.RemoteAddr = outer.RemoteAddr
+			r.TLS = outer.TLS
 			routes.ServeHTTP(w, r)
 		})))
 	})

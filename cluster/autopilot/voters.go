@@ -221,7 +221,8 @@ func countVoters(all []Server) (n int) {
 // faultTolerance returns how many more voters may fail; negative: there is no quorum. votes
 // selects the voters.
 func faultTolerance(all []Server, votes func(*Server) bool) int {
-	voters, answering := 0, 0
+	voters := 0
+	answering := 0
 	for i := range all {
 		if votes(&all[i]) {
 			voters++

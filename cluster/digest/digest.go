@@ -71,7 +71,8 @@ func (d *Digester) IsDue(entryTime time.Time) bool {
 	if !d.enabled.Load() {
 		return false
 	}
-	before, now := d.lastEntry, entryTime.UnixNano()
+	before := d.lastEntry
+	now := entryTime.UnixNano()
 	d.lastEntry = now
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -83,7 +84,8 @@ func (d *Digester) Start(s *state.Store) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.busy = true
-	snapshot, index := s.Snapshot(), s.View().Index()
+	snapshot := s.Snapshot()
+	index := s.View().Index()
 	d.tasks.Go(func() { d.compute(snapshot, index) })
 }
 

@@ -19,7 +19,8 @@ type lanes map[int]*gpu.Device
 // another GPU. The missing GPU then gets the first free lane. A worker may report any index, so a GPU with an index out
 // of range gets a free lane too.
 func lanesOf(view state.View, node string) lanes {
-	all, rest := lanes{}, []*gpu.Device{}
+	all := lanes{}
+	rest := []*gpu.Device{}
 	devices := slices.Collect(view.NodeDevices(node))
 	for _, missing := range []bool{false, true} {
 		for _, d := range devices {
@@ -34,7 +35,8 @@ func lanesOf(view state.View, node string) lanes {
 	}
 	for index := 0; len(rest) > 0; index++ {
 		if all[index] == nil {
-			all[index], rest = rest[0], rest[1:]
+			all[index] = rest[0]
+			rest = rest[1:]
 		}
 	}
 	return all

@@ -42,9 +42,13 @@ func newLoad(lane laneKey, from time.Time, cells []cell) *Load {
 }
 
 func splitCells(cells []cell) (means, lows, highs []byte) {
-	means, lows, highs = make([]byte, len(cells)), make([]byte, len(cells)), make([]byte, len(cells))
+	means = make([]byte, len(cells))
+	lows = make([]byte, len(cells))
+	highs = make([]byte, len(cells))
 	for i, c := range cells {
-		means[i], lows[i], highs[i] = c.mean, c.low, c.high
+		means[i] = c.mean
+		lows[i] = c.low
+		highs[i] = c.high
 	}
 	return means, lows, highs
 }
@@ -60,7 +64,8 @@ func (l *Load) minutes() (cells []cell) {
 		if percent > 100 {
 			c = unknownCell
 		} else if i < len(l.Min) && i < len(l.Max) {
-			c.low, c.high = min(percent, l.Min[i]), min(100, max(percent, l.Max[i]))
+			c.low = min(percent, l.Min[i])
+			c.high = min(100, max(percent, l.Max[i]))
 		}
 		for range width {
 			cells = append(cells, c)
@@ -85,11 +90,13 @@ func (s *Store) mergeLoad(l *Load) (changed bool) {
 		minutes = minutes[len(part):]
 		cells := s.cellsOf(laneKey{l.Node, l.GPU}, day, l.IsCoarse)
 		if len(cells) == coarseCells {
-			part, first = downsample(part, first), first/coarseMinutes
+			part = downsample(part, first)
+			first = first / coarseMinutes
 		}
 		for i, value := range part {
 			if value != unknownCell && cells[first+i] == unknownCell {
-				cells[first+i], changed = value, true
+				cells[first+i] = value
+				changed = true
 			}
 		}
 	}
@@ -140,14 +147,17 @@ func (s *Store) pruneLoads(now time.Time) {
 // loadOf returns the load of a lane in each step of a window, without unknown steps at the end.
 func (s *Store) loadOf(lane laneKey, w *window) []cell {
 	// All times are minutes since 1970. A cell counts for a step with the minutes that both have in common.
-	first, step := w.from.Unix()/60, w.stepSeconds/60
+	first := w.from.Unix() / 60
+	step := w.stepSeconds / 60
 	end := (earlier(w.to, w.now).Unix() + 59) / 60
 	summaries := make([]summary, max(0, (end-first+step-1)/step))
 	end = first + int64(len(summaries))*step
 	for day, cells := range s.loads[lane] {
-		start, width := int64(day)*minutesPerDay, int64(minutesPerDay/len(cells))
+		start := int64(day) * minutesPerDay
+		width := int64(minutesPerDay / len(cells))
 		for at, last := max(first, start), min(end, start+minutesPerDay); at < last; {
-			cell, i := (at-start)/width, (at-first)/step
+			cell := (at - start) / width
+			i := (at - first) / step
 			next := min(start+(cell+1)*width, first+(i+1)*step)
 			summaries[i].add(cells[cell], next-at)
 			at = next
@@ -172,8 +182,10 @@ func (s *summary) add(c cell, weight int64) {
 	if s.weight == 0 {
 		s.low = c.low
 	}
-	s.sum, s.weight = s.sum+int64(c.mean)*weight, s.weight+weight
-	s.low, s.high = min(s.low, c.low), max(s.high, c.high)
+	s.sum = s.sum + int64(c.mean)*weight
+	s.weight = s.weight + weight
+	s.low = min(s.low, c.low)
+	s.high = max(s.high, c.high)
 }
 
 func (s *summary) cell() cell {

@@ -36,7 +36,8 @@ func (s *Store) Observe(view state.View, now time.Time) {
 	}
 	s.endForgottenRuns(view, now)
 	s.observeOutages(view, lanes, now)
-	s.observed, s.observedAt = view, epoch
+	s.observed = view
+	s.observedAt = epoch
 }
 
 // endForgottenRuns ends the runs that the state doesn't have any more: after a restore of an older backup, or after this
@@ -48,7 +49,8 @@ func (s *Store) endForgottenRuns(view state.View, now time.Time) {
 		}
 		if run := view.Run(id); run == nil || !run.Phase.IsActive() {
 			ended := *r
-			ended.Until, ended.Phase = later(r.From, now).UTC(), model.PhaseLost
+			ended.Until = later(r.From, now).UTC()
+			ended.Phase = model.PhaseLost
 			s.add(record{Run: &ended})
 		}
 	}
@@ -68,7 +70,8 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 			continue
 		}
 		r.GPUs = append(r.GPUs, index)
-		r.GPUType, r.Slice = lanes[index].Type, d.Profile
+		r.GPUType = lanes[index].Type
+		r.Slice = d.Profile
 		r.FractionMilli = held.Milli % gpu.MilliPerDevice // 0: the whole GPU
 		if d.Parent != "" {                               // a MIG slice
 			r.FractionMilli = max(1, lanes.portionOf(d, index)*held.Milli/gpu.MilliPerDevice)

@@ -47,14 +47,16 @@ func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) 
 func outagesOf(view state.View, n *model.Node, lanes lanes) (all []Outage) {
 	add := func(o timeline.Outage, indexes ...int) {
 		outage := Outage{Outage: o, Node: n.ID}
-		outage.GPUs, outage.From = indexes, o.From.UTC()
+		outage.GPUs = indexes
+		outage.From = o.From.UTC()
 		for _, index := range indexes {
 			price, _ := billing.FindGPUPrice(view, lanes[index])
 			outage.Rate += price
 		}
 		all = append(all, outage)
 	}
-	whole, indexes := outageOfNode(view, n), slices.Sorted(maps.Keys(lanes))
+	whole := outageOfNode(view, n)
+	indexes := slices.Sorted(maps.Keys(lanes))
 	if whole.Kind != "" && len(lanes) > 0 {
 		add(whole, indexes...)
 	}

@@ -114,7 +114,8 @@ func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.No
 	if h == nil {
 		h = &timeline.NodeLanes{ID: node, Name: name, IsRemoved: true}
 		if n := b.view.Node(node); n != nil {
-			h.Name, h.IsRemoved = n.Name, false
+			h.Name = n.Name
+			h.IsRemoved = false
 		}
 		b.hosts[node] = h
 	}
@@ -154,7 +155,8 @@ func (b *query) completeLanes(h *timeline.NodeLanes) {
 			}
 		}
 		if d := b.lanes.of(h.ID)[lane.Index]; d != nil && n != nil {
-			lane.UUID, lane.Type = d.UUID, d.Type
+			lane.UUID = d.UUID
+			lane.Type = d.Type
 			lane.Rate, _ = billing.FindGPUPrice(b.view, d)
 			lane.IsFree = outageOfNode(b.view, n).Kind == "" && state.WithReservation(b.view, d).State == gpu.Free
 		}
@@ -186,7 +188,8 @@ func (b *query) addReservations() {
 			slices.Sort(indexes)
 			shown := timeline.LaneReservation{ID: r.ID, Name: r.Name, GPUs: onLanes(b.hosts[part.Node], slices.Compact(indexes)), From: r.From, Until: r.Until}
 			if b.CanSee(r.Workspace) {
-				shown.User, shown.Workspace = r.User, r.Workspace
+				shown.User = r.User
+				shown.Workspace = r.Workspace
 			}
 			if h := b.hosts[part.Node]; shown.GPUs != nil {
 				h.Reservations = append(h.Reservations, shown)

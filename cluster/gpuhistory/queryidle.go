@@ -36,13 +36,15 @@ func (b *query) withIdleSpans(stored *Run) *Run {
 
 // idleSpansOf returns all idle spans of a run. GPUs that were idle at the same time have one span.
 func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
-	latest, end := b.store.samples[r.Node], cmp.Or(r.Until, b.now)
+	latest := b.store.samples[r.Node]
+	end := cmp.Or(r.Until, b.now)
 	for _, idle := range b.store.idle[r.Run] {
 		until := earlier(idle.Until, end)
 		shown := until
 		isGPUIdleNow := r.Until.IsZero() && latest.isFresh(b.now) && latest.isIdle[runLane{r.Run, idle.GPU}]
 		if isGPUIdleNow && idle.Until.After(latest.at.Add(-maxClockError)) { // this span goes on
-			until, shown = b.now, time.Time{}
+			until = b.now
+			shown = time.Time{}
 		}
 		if !until.After(idle.From) {
 			continue
@@ -50,7 +52,8 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 		if len(spans) == 0 || !isSameTime(spans[len(spans)-1].From, idle.From) || !isSameTime(spans[len(spans)-1].Until, shown) {
 			spans = append(spans, timeline.IdleSpan{From: idle.From, Until: shown})
 		}
-		span, rate := &spans[len(spans)-1], r.Rate/int64(len(r.GPUs))
+		span := &spans[len(spans)-1]
+		rate := r.Rate / int64(len(r.GPUs))
 		span.GPUs = append(span.GPUs, idle.GPU)
 		slices.Sort(span.GPUs)
 		span.Rate += rate

@@ -70,7 +70,8 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 	isShort := func(from, until time.Time) bool { return !until.IsZero() && until.Unix()-from.Unix() < b.stepSeconds }
 	open := map[laneKey]*Run{} // the latest short run, by its first lane
 	for _, stored := range runs {
-		r, lane := b.withIdleSpans(stored), laneKey{stored.Node, stored.GPUs[0]}
+		r := b.withIdleSpans(stored)
+		lane := laneKey{stored.Node, stored.GPUs[0]}
 		last := open[lane]
 		if last != nil && isShort(r.From, r.Until) && isShort(last.Until, r.From) && isSameWork(last, r) {
 			last.join(r)
@@ -101,12 +102,14 @@ func isSameWork(a, b *Run) bool {
 func (r *Run) join(next *Run) {
 	r.Count = max(1, r.Count) + 1
 	r.Run = "" // several runs have no id
-	r.Until, r.Phase = later(r.Until, next.Until), next.Phase
+	r.Until = later(r.Until, next.Until)
+	r.Phase = next.Phase
 	r.Cost += next.Cost
 	r.IdleCost += next.IdleCost
 	r.Idle = append(r.Idle, next.Idle...)
 	if r.Instance != next.Instance {
-		r.Instance, r.Name = "", cmp.Or(r.Array, r.Name)
+		r.Instance = ""
+		r.Name = cmp.Or(r.Array, r.Name)
 	}
 }
 
@@ -114,13 +117,15 @@ func (r *Run) join(next *Run) {
 func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
 	if r.Workspace == "" || !b.CanSee(r.Workspace) {
 		for i := range r.Idle {
-			r.Idle[i].Rate, r.Idle[i].Cost = 0, 0
+			r.Idle[i].Rate = 0
+			r.Idle[i].Cost = 0
 		}
 		return timeline.LaneRun{GPUs: r.GPUs, From: r.From, Until: r.Until, EndsBy: r.EndsBy,
 			FractionMilli: r.FractionMilli, Slice: r.Slice, Count: r.Count, IsHidden: true, Idle: r.Idle}
 	}
 	if b.view.Instance(cmp.Or(r.ArrayID, r.Instance)) == nil { // tasks of an array exist as long as the array
-		r.Instance, r.ArrayID = "", ""
+		r.Instance = ""
+		r.ArrayID = ""
 	}
 	r.Name = cmp.Or(r.Name, namelessRun)
 	return r

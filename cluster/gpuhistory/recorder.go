@@ -112,7 +112,8 @@ func (r *Recorder) saveRegularly(ctx context.Context) {
 		if now := r.Now(); now.Sub(prunedAt).Abs() >= pruneInterval {
 			r.Store.Observe(r.Cluster.View(), now)
 			r.Store.prune(now)
-			prunedAt, err = now, nil
+			prunedAt = now
+			err = nil
 		}
 		if err != nil {
 			return

@@ -53,10 +53,12 @@ func keepLongest[T any](items []T, limit int, oldest time.Time, period func(T) (
 	if len(items) <= limit {
 		return items
 	}
-	lengths, order := make([]time.Duration, len(items)), make([]int, len(items))
+	lengths := make([]time.Duration, len(items))
+	order := make([]int, len(items))
 	for i, x := range items {
 		from, until := period(x)
-		lengths[i], order[i] = until.Sub(from), i
+		lengths[i] = until.Sub(from)
+		order[i] = i
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Or(cmp.Compare(lengths[b], lengths[a]), cmp.Compare(a, b)) })
 	slices.Sort(order[:limit])

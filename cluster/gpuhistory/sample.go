@@ -40,7 +40,8 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 	s.Observe(view, now) // record new runs first: the idle spans below refer to them
 	lanes := lanesOf(view, node)
 	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*summary{}, isIdle: map[runLane]bool{}}
-	whole, sliced := map[int]float64{}, map[int]float64{}
+	whole := map[int]float64{}
+	sliced := map[int]float64{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range samples {
@@ -71,7 +72,8 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 
 // addSample replaces the latest sample of a node, and updates the cell of the present minute.
 func (s *Store) addSample(node string, next *sample) {
-	minute, day := next.at.Truncate(time.Minute), model.DayOf(next.at)
+	minute := next.at.Truncate(time.Minute)
+	day := model.DayOf(next.at)
 	if last := s.samples[node]; last != nil && last.at.Truncate(time.Minute).Equal(minute) {
 		next.minute = last.minute
 	} else if last != nil {

@@ -139,10 +139,17 @@ func (s *Store) mergeRun(r *Run) bool {
 		if r.Phase == model.PhaseLost && !old.Until.IsZero() && r.Until.After(old.Until) { // another server has guessed the end
 			return false
 		}
-		r.GPUs, r.FractionMilli, r.Slice, r.GPUType = old.GPUs, old.FractionMilli, old.Slice, old.GPUType
+		r.GPUs = old.GPUs
+		r.FractionMilli = old.FractionMilli
+		r.Slice = old.Slice
+		r.GPUType = old.GPUType
 		r.NodeName = cmp.Or(r.NodeName, old.NodeName)
 		if old.Name != "" && (r.Name == "" || !old.Until.IsZero()) { // an ended run keeps its name and owner
-			r.Name, r.Owner, r.Array, r.Project, r.WorkspaceSlug = old.Name, old.Owner, old.Array, old.Project, old.WorkspaceSlug
+			r.Name = old.Name
+			r.Owner = old.Owner
+			r.Array = old.Array
+			r.Project = old.Project
+			r.WorkspaceSlug = old.WorkspaceSlug
 		}
 	}
 	if len(r.GPUs) == 0 || reflect.DeepEqual(r, old) {

@@ -24,7 +24,8 @@ type evictor struct {
 // Run works until ctx ends, which is no error. Changes of devices, nodes and runs wake the evictor.
 func (e *evictor) Run(ctx context.Context) error {
 	return repeat(ctx, func() error {
-		view, started := e.cluster.View(), time.Now()
+		view := e.cluster.View()
+		started := time.Now()
 		next, err := e.RunOnce(ctx, view)
 		if err == nil {
 			retry.Sleep(ctx, min(10*time.Since(started), evictionRetry), nil) // frequent changes must not keep a core busy

@@ -40,7 +40,8 @@ type grant struct {
 // observeGrants reads the leases with confirmed deadlines of a node. The wait for a lease's
 // expiry begins when the lease is first seen, which is after its entry was applied.
 func (m *leaseManager) observeGrants(view state.View, node string, now time.Duration) map[string]grant {
-	old, grants := m.grants[node], map[string]grant{}
+	old := m.grants[node]
+	grants := map[string]grant{}
 	for run := range view.NodeRuns(node) {
 		lease := view.ExpirableLease(run.ID)
 		if lease == nil {

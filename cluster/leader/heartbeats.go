@@ -75,7 +75,8 @@ func (h *heartbeatTable) recentStamp(node *model.Node) *model.BootTimestamp {
 func (h *heartbeatTable) latest(node *model.Node) (latest receivedBeat, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	beats, isPast := h.beats[node.ID], func(r receivedBeat) bool { return slices.Contains(node.PastBoots, r.beat.Stamp.BootID) }
+	beats := h.beats[node.ID]
+	isPast := func(r receivedBeat) bool { return slices.Contains(node.PastBoots, r.beat.Stamp.BootID) }
 	if len(node.PastBoots) > 0 && slices.ContainsFunc(beats, isPast) {
 		beats = slices.DeleteFunc(beats, isPast)
 		h.beats[node.ID] = beats

@@ -73,7 +73,8 @@ func (h *history) Run(ctx context.Context, cluster proposer) error {
 // until the next call. The export is on the disk before the deletion is proposed: after
 // a crash in between, the same rows are exported again.
 func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Duration, err error) {
-	view, now := cluster.View(), cluster.Now()
+	view := cluster.View()
+	now := cluster.Now()
 	next = min((model.DayOf(now) + 1).Start().Sub(now), checkInterval)
 	runs, before := h.expiredRuns(view, now)
 	excess := excessRuns(view, before)

@@ -33,7 +33,8 @@ func (s *ticker) Run(ctx context.Context) error {
 // RunOnce proposes a Tick if something in the view is due, and returns the time until more is due;
 // noTimeout: nothing becomes due unless the state changes.
 func (s *ticker) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
-	due, now := view.NextTickAt(), s.cluster.Now()
+	due := view.NextTickAt()
+	now := s.cluster.Now()
 	if due.IsZero() {
 		return noTimeout, nil
 	}

@@ -55,7 +55,8 @@ func serveDisks(mux *http.ServeMux, agent model.NodeService) {
 // allowLateReads is for handlers that leave behind a goroutine which reads the body. http.Server forbids such a read.
 func allowLateReads(handle http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		conn, body := http.NewResponseController(w), &guardedBody{r.Body, make(chan struct{}, 1)}
+		conn := http.NewResponseController(w)
+		body := &guardedBody{r.Body, make(chan struct{}, 1)}
 		_ = conn.EnableFullDuplex()           // HTTP/1 always supports full duplex
 		w.Header().Set("Connection", "close") // the rest of the body must not be taken for the next request
 		r = r.WithContext(r.Context())

@@ -32,9 +32,11 @@ func writeAnswer(w http.ResponseWriter, r *http.Request, out any, err error) {
 		writeError(w, err)
 		return
 	}
-	kind, encode := jsonType, func() ([]byte, error) { return json.Marshal(out) }
+	kind := jsonType
+	encode := func() ([]byte, error) { return json.Marshal(out) }
 	if binary, ok := out.(encoding.BinaryMarshaler); ok {
-		kind, encode = bytesType, binary.MarshalBinary
+		kind = bytesType
+		encode = binary.MarshalBinary
 	}
 	text, err := encode()
 	if err != nil {

@@ -136,7 +136,8 @@ func readGreeting(conn net.Conn) error {
 	if n > maxGreeting {
 		return errors.New("server handshake is too long (is berthd running at that address?)")
 	}
-	text, refusal := make([]byte, n), &model.Error{}
+	text := make([]byte, n)
+	refusal := &model.Error{}
 	if _, err := io.ReadFull(conn, text); err != nil {
 		return fmt.Errorf("%w (reason truncated: %w)", ErrRefused, err)
 	}

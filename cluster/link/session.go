@@ -45,7 +45,9 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 	config.EnableKeepAlive = false // runPings replaces the keep-alive
 	config.ConnectionWriteTimeout = streamWriteTimeout
 	config.MaxIncomingStreams = math.MaxUint32 // streamListener limits the streams of a worker
-	config.MaxStreamWindowSize, config.MaxMessageSize, config.ReadBufSize = maxStreamWindow, maxMessage, maxMessage
+	config.MaxStreamWindowSize = maxStreamWindow
+	config.MaxMessageSize = maxMessage
+	config.ReadBufSize = maxMessage
 	config.LogOutput = slog.NewLogLogger(c.Log.With("peer", info.peer.Node).Handler(), slog.LevelDebug).Writer() // Serve returns the error of a session
 	start := yamux.Server
 	if dials {

@@ -52,5 +52,6 @@ func (m *streamMemory) Done() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	grownWindows.Add(-m.grown)
-	m.grown, m.ended = 0, true
+	m.grown = 0
+	m.ended = true
 }

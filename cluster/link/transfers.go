@@ -63,14 +63,16 @@ func (t *Transfers) Use(s *Session) (release func()) {
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.sessions, t.lostAt = slices.DeleteFunc(t.sessions, func(other *Session) bool { return other == s }), time.Now()
+		t.sessions = slices.DeleteFunc(t.sessions, func(other *Session) bool { return other == s })
+		t.lostAt = time.Now()
 	}
 }
 
 // session returns ErrNotSent during an outage, and resume.ErrGone once waiting is pointless.
 func (t *Transfers) session() (*Session, error) {
 	t.mu.Lock()
-	sessions, outage := slices.Clone(t.sessions), time.Since(t.lostAt)
+	sessions := slices.Clone(t.sessions)
+	outage := time.Since(t.lostAt)
 	t.mu.Unlock()
 	switch {
 	case t.ctx.Err() != nil:

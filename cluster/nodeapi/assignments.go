@@ -31,7 +31,8 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 				return model.AssignmentView{}, err
 			}
 			if s.hasChanges(&out) {
-				s.sent, s.runs = out, runs
+				s.sent = out
+				s.runs = runs
 				s.sent.Upsert, s.sent.Removed = nil, nil // the assignments hold secrets
 				return out, nil
 			}
@@ -58,7 +59,8 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 	if complete || s.lastView.Changed(state.TopicCacheClears) {
 		s.generations = view.CacheGenerations()
 	}
-	out.Caches.Generations, s.lastView = s.generations, &view
+	out.Caches.Generations = s.generations
+	s.lastView = &view
 	runs := sentRuns{}
 	for run := range view.NodeRuns(s.node) {
 		keys := ownersKeys(view, run)
@@ -95,7 +97,8 @@ const maxViewBytes = 48 << 20
 // limitSize fails the runs with the largest assignments until the view fits into maxViewBytes. Otherwise the large
 // commands, secrets or SSH keys of one user would prevent the node from reading any assignment.
 func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs sentRuns) error {
-	sizes, total := map[string]int{}, 0
+	sizes := map[string]int{}
+	total := 0
 	for i := range out.Upsert {
 		a := &out.Upsert[i]
 		text, err := json.Marshal(toWire(model.AssignmentView{Upsert: out.Upsert[i : i+1]}))
@@ -143,9 +146,11 @@ func lastChange(view state.View, run *model.Run) uint64 {
 
 // failRun ends a run with missing or unreadable secrets. The owner of the run sees why.
 func (s *Server) failRun(ctx context.Context, run *model.Run, why error) error {
-	reason, message := "secret_unreadable", why.Error()
+	reason := "secret_unreadable"
+	message := why.Error()
 	if missing, ok := errors.AsType[*model.Error](why); ok {
-		reason, message = "secret_missing", missing.Message
+		reason = "secret_missing"
+		message = missing.Message
 	} else {
 		s.log.Error("failed to decrypt run secrets", "run", run.ID, "error", why)
 	}

@@ -32,7 +32,8 @@ func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimes
 
 // whyNotStart returns why a run must not start now; empty: the run may start.
 func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTimestamp) string {
-	lease, w := hardLease(view, run), view.Workspace(run.Workspace)
+	lease := hardLease(view, run)
+	w := view.Workspace(run.Workspace)
 	switch {
 	case run.Node != s.node: // a node learns nothing else about the runs of other nodes
 		return "run isn't assigned to this node"

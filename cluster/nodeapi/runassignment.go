@@ -31,7 +31,8 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		a.Spec.Probe = nil
 	}
 	a.IsIdle, a.ResourcePressure = run.IsIdle(), run.ResourcePressure()
-	a.Warnings, a.User = slices.Clone(run.Warnings), run.User
+	a.Warnings = slices.Clone(run.Warnings)
+	a.User = run.User
 	if w := view.Workspace(run.Workspace); w != nil {
 		a.WorkspaceName = w.Slug
 	}
@@ -47,7 +48,8 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	}
 	a.IsNeverRetried = !state.RestartsAfterGPUFailure(inst, run)
 	if restartsLocally(inst, run) {
-		a.RestartPolicy, a.Restarts = new(inst.RestartPolicy), run.Restarts
+		a.RestartPolicy = new(inst.RestartPolicy)
+		a.Restarts = run.Restarts
 	}
 	if !canStart(run) {
 		if a.RestartPolicy == nil || s.openSecrets(&a, inst, view) != nil { // a deleted secret doesn't stop a running process
@@ -71,7 +73,10 @@ func restartsLocally(inst *model.Instance, run *model.Run) bool {
 
 // withoutCommand removes what a node needs only to create a container.
 func withoutCommand(a model.Assignment) model.Assignment {
-	a.Spec.Entrypoint, a.Spec.Command, a.Secrets, a.RestartPolicy = nil, nil, nil, nil
+	a.Spec.Entrypoint = nil
+	a.Spec.Command = nil
+	a.Secrets = nil
+	a.RestartPolicy = nil
 	a.Spec.Env = nil
 	return a
 }

@@ -75,7 +75,8 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 		record.Through = q.Place
 	}
 	if len(events) == 0 {
-		record.IsDiscarded, record.Dropped = true, t.Dropped
+		record.IsDiscarded = true
+		record.Dropped = t.Dropped
 		return send.Message{}, record
 	}
 	m := messageOf(view, events[0])
@@ -83,7 +84,8 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 		m.ID += fmt.Sprintf("_%d_%s", len(events), t.ID)
 	}
 	if len(events) > 1 {
-		m.Title, m.Text = fmt.Sprintf("%s (+%d more)", m.Title, len(events)-1), ""
+		m.Title = fmt.Sprintf("%s (+%d more)", m.Title, len(events)-1)
+		m.Text = ""
 		for _, e := range events {
 			m.Text += paragraphOf(e)
 		}

@@ -195,7 +195,8 @@ func (w *worker) deliver(ctx context.Context, view state.View, t *model.Notifica
 	if _, proposeErr := w.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); proposeErr != nil {
 		w.noteFailure() // the message is sent again, but not at once
 	} else if err == nil {
-		w.failingSince, w.hasReportedDrops = time.Time{}, record.Dropped > 0
+		w.failingSince = time.Time{}
+		w.hasReportedDrops = record.Dropped > 0
 	}
 }
 

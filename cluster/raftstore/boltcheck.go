@@ -110,7 +110,8 @@ func checkPages(path string) error {
 			return fmt.Errorf("checksum mismatch in meta page %d", page)
 		}
 		if transaction := binary.NativeEndian.Uint64(meta[metaTransaction:]); transaction >= newest {
-			root, newest = binary.NativeEndian.Uint64(meta[metaRoot:]), transaction
+			root = binary.NativeEndian.Uint64(meta[metaRoot:])
+			newest = transaction
 		}
 	}
 	return b.checkPage(root)
@@ -138,12 +139,15 @@ func (b *boltFile) checkPage(id uint64) error {
 // previous element, so a damaged offset or size is found.
 func (b *boltFile) checkElements(id uint64, page []byte) error {
 	number := func(offset int) int { return int(binary.NativeEndian.Uint32(page[offset:])) }
-	kind, count := binary.NativeEndian.Uint16(page[headerKind:]), int(binary.NativeEndian.Uint16(page[headerCount:]))
+	kind := binary.NativeEndian.Uint16(page[headerKind:])
+	count := int(binary.NativeEndian.Uint16(page[headerCount:]))
 	end := pageHeader * (1 + count)
 	for at := pageHeader; at <= pageHeader*count; at += pageHeader {
 		// An element of a branch page has position, key size (4 bytes each) and the id of a child page (8 bytes). An
 		// element of a leaf page has flags, position, key size and value size (4 bytes each).
-		position, keySize, valueSize := number(at), number(at+4), 0
+		position := number(at)
+		keySize := number(at + 4)
+		valueSize := 0
 		if kind == leafPage {
 			position, keySize, valueSize = number(at+4), number(at+8), number(at+12)
 		}

@@ -25,7 +25,8 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 	if err != nil {
 		return err
 	}
-	isListed, found := map[[2]string]bool{}, []*state.AdoptBackup{}
+	isListed := map[[2]string]bool{}
+	found := []*state.AdoptBackup{}
 	for _, head := range heads {
 		if isListed[[2]string{head.ID, head.Name}] = true; view.Backup(head.ID) != nil {
 			continue
@@ -99,7 +100,8 @@ func readHead(ctx context.Context, keys backupstore.Keys, store model.ObjectStor
 // readUnreadStore leaves the store of an unreachable node unread.
 func readUnreadStore(ctx context.Context, cluster Cluster, target string) error {
 	view := cluster.View()
-	bucket, node := view.Cluster().Bucket, view.Node(target)
+	bucket := view.Cluster().Bucket
+	node := view.Node(target)
 	switch {
 	case node == nil && (target != "" || bucket == nil): // the store is gone
 		return propose(ctx, cluster, &state.EndStoreRead{Target: target})

@@ -78,7 +78,8 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.wake = wake
-	obsolete, used := maps.Clone(p.begun), usage{}
+	obsolete := maps.Clone(p.begun)
+	used := usage{}
 	for _, t := range tasks {
 		delete(obsolete, t.taskKey)
 	}

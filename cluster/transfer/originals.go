@@ -53,7 +53,8 @@ func (a *attempt) openResults(ctx context.Context, node model.NodeService) (orig
 
 // sendResults writes nothing if no job was the last to use the volume.
 func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.Writer) error {
-	volume, last := a.view.Volume(a.subject.ID), &model.Run{}
+	volume := a.view.Volume(a.subject.ID)
+	last := &model.Run{}
 	if volume.Job != "" {
 		last.Kind = model.KindJob
 	}
@@ -104,7 +105,8 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 			}
 			switch part, err := node.ReadBlob(ctx, holders[0].Blob, offset); {
 			case model.CodeOf(err) == model.CodeNotFound && len(holders) > 1:
-				holders, node = holders[1:], nil
+				holders = holders[1:]
+				node = nil
 			case errors.Is(err, link.ErrBroken), errors.Is(err, link.ErrNotSent):
 				return nil, err
 			case model.CodeOf(err) != model.CodeUnavailable || !retry.Sleep(ctx, busyPause, nil):

@@ -24,7 +24,8 @@ const readTimeout = 30 * time.Second
 // original, or else the backup. The error has model.CodeNotFound if neither can come back.
 func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int64) ([]byte, error) {
 	view := c.View()
-	server, saved := view.Node(upload.Node), state.BackupToRead(view, state.UploadOf(upload.ID))
+	server := view.Node(upload.Node)
+	saved := state.BackupToRead(view, state.UploadOf(upload.ID))
 	failure := error(model.Errorf(model.CodeNotFound, "uploaded files no longer exist").Advise("Create a new instance to upload them again"))
 	if server != nil && (server.Reachable || saved == nil) {
 		data, err := readOriginalUpload(ctx, c, upload, offset)

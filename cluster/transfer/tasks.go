@@ -78,7 +78,8 @@ func findIncoming(view state.View) (tasks []task) {
 		a := v.Incoming
 		t := task{taskKey{kindMove, a.File}, v.Subject(), nil, view.Backup(a.Backup), v.Node, a.Node, a.DataMiB, a.Since}
 		if t.read != nil {
-			t.kind, t.from = kindRestore, t.read.Target
+			t.kind = kindRestore
+			t.from = t.read.Target
 		} else if a.Run != "" {
 			t.kind = kindAwaitedMove
 		}
@@ -90,14 +91,17 @@ func findIncoming(view state.View) (tasks []task) {
 // findBackupTasks returns the backups to write, delete and check.
 func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 	for b := range view.OpenBackups() {
-		s, read := state.FindSource(view, b.Subject, now), view.Backup(b.From)
+		s := state.FindSource(view, b.Subject, now)
+		read := view.Backup(b.From)
 		switch t := (task{taskKey{kindBackup, b.ID}, b.Subject, b, read, "", b.Target, 0, b.CreatedAt}); {
 		case s == nil:
 		case read != nil:
-			t.from, t.dataMiB = read.Target, max(s.SizeMiB, read.DataMiB)
+			t.from = read.Target
+			t.dataMiB = max(s.SizeMiB, read.DataMiB)
 			tasks = append(tasks, t)
 		case b.ReadsDisk() || b.From == "" && (s.IsReadable() || state.IsBrieflyAway(view.Node(s.Node), now)):
-			t.from, t.dataMiB = s.Node, s.SizeMiB
+			t.from = s.Node
+			t.dataMiB = s.SizeMiB
 			tasks = append(tasks, t)
 		}
 	}

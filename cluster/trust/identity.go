@@ -46,7 +46,8 @@ func newIdentity(key *ecdsa.PrivateKey, certificates []*x509.Certificate) (*Iden
 	if key == nil || len(certificates) != 2 {
 		return nil, errors.New("node identity requires a key, a node certificate and a CA certificate")
 	}
-	leaf, authority := certificates[0], certificates[1]
+	leaf := certificates[0]
+	authority := certificates[1]
 	if !key.PublicKey.Equal(leaf.PublicKey) {
 		return nil, errors.New("node certificate doesn't match its key")
 	}

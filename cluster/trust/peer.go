@@ -66,11 +66,14 @@ func NeedsRenewal(err error) bool {
 // VerifyCertificate returns the node that a certificate of the authority names. If the error is one of NeedsRenewal,
 // it returns the Peer too. It doesn't check whether the node is still a member.
 func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) (Peer, error) {
-	at, problem := now, error(nil)
+	at := now
+	problem := error(nil)
 	if now.Before(certificate.NotBefore) {
-		at, problem = certificate.NotAfter, ErrNotYetValid
+		at = certificate.NotAfter
+		problem = ErrNotYetValid
 	} else if now.After(certificate.NotAfter) {
-		at, problem = certificate.NotAfter, ErrExpired
+		at = certificate.NotAfter
+		problem = ErrExpired
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(authority)

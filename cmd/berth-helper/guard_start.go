@@ -27,7 +27,8 @@ const (
 // A running guard holds the lock of the directory. If no guard answers after the first attempt, the second attempt kills
 // the holder of the lock first. The next guard loads the stored deadlines.
 func startGuard(a guardArgs) error {
-	ctx, client := context.Background(), guard.NewClient(a.socket)
+	ctx := context.Background()
+	client := guard.NewClient(a.socket)
 	s, err := client.Status(ctx)
 	for attempt := 0; err != nil && attempt < 2; attempt++ {
 		if pid := guard.LockHolder(a.dir); pid > 1 && attempt > 0 {

@@ -137,7 +137,8 @@ func formatSnapshots(all []backupstore.Snapshot) string {
 }
 
 func (r storeReader) extractBackup(args []string) error {
-	id, path := args[0], args[1]
+	id := args[0]
+	path := args[1]
 	if output, err := backupstore.OpenOutputs(r.store, r.keys).Find(r.cmd.Context(), id); err != nil {
 		return err
 	} else if output != nil {

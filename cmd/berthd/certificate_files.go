@@ -130,7 +130,8 @@ func (f *certificateFiles) warning(now time.Time) string {
 		return fmt.Sprintf("still using the previous certificate because %s failed to load: %v", f.cert, err)
 	}
 	const advice = "Replace the certificate and key files; berthd reloads them automatically"
-	start, end := certificate.Leaf.NotBefore, certificate.Leaf.NotAfter
+	start := certificate.Leaf.NotBefore
+	end := certificate.Leaf.NotAfter
 	switch left := end.Sub(now); {
 	case left <= 0:
 		return fmt.Sprintf("certificate %s expired at %s, so clients can't connect. %s", f.cert, words.Time(end), advice)

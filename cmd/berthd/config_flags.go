@@ -44,7 +44,8 @@ func addConfigFlags(cmd *cobra.Command) {
 func configLoader(cmd *cobra.Command) func() (config.Config, error) {
 	flags := map[string]string{}
 	cmd.Flags().Visit(func(f *pflag.Flag) { flags[f.Name] = f.Value.String() })
-	path, required := cmd.Flags().Lookup("config").Value.String(), cmd.Flags().Changed("config")
+	path := cmd.Flags().Lookup("config").Value.String()
+	required := cmd.Flags().Changed("config")
 	return func() (config.Config, error) {
 		_, err := os.Stat(path)
 		required = required || err == nil

@@ -61,7 +61,9 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 		return
 	}
 	l.mu.Lock()
-	l.active, l.refusal, l.restartKeys = next, nil, restartKeys
+	l.active = next
+	l.refusal = nil
+	l.restartKeys = restartKeys
 	l.level.Set(next.SlogLevel())
 	bandwidth.Node.Set(next.Network.TransferMbit)
 	l.mu.Unlock()

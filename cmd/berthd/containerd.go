@@ -25,11 +25,17 @@ func openRuntime(ctx context.Context, c config.Config, log *slog.Logger) (*conta
 		return nil, err
 	}
 	cfg := imageConfig(c)
-	cfg.Address, cfg.CgroupParent, cfg.Namespace = c.Containerd.Address, c.Containerd.CgroupParent, c.Containerd.Namespace
-	cfg.Helper, cfg.HostDirs, cfg.RunDir = helper, []string{c.DataDir}, c.RunDir
+	cfg.Address = c.Containerd.Address
+	cfg.CgroupParent = c.Containerd.CgroupParent
+	cfg.Namespace = c.Containerd.Namespace
+	cfg.Helper = helper
+	cfg.HostDirs = []string{c.DataDir}
+	cfg.RunDir = c.RunDir
 	cfg.Client, _ = findProgram("berth") // only runs that need it fail
-	cfg.UserNamespaces, cfg.IDs = containerd.UserNamespaces(c.Isolation.UserNamespace), ids
-	cfg.AllowInsecure, cfg.Log = c.Containerd.AllowInsecure, log
+	cfg.UserNamespaces = containerd.UserNamespaces(c.Isolation.UserNamespace)
+	cfg.IDs = ids
+	cfg.AllowInsecure = c.Containerd.AllowInsecure
+	cfg.Log = log
 	return containerd.OpenHost(ctx, c.DataDir, cfg)
 }
 

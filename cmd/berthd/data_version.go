@@ -28,7 +28,8 @@ type dataVersion struct {
 
 // readDataVersion returns an error if this berthd is too old for a data directory. It changes nothing.
 func readDataVersion(dir string) (dataVersion, error) {
-	path, v := filepath.Join(dir, dataVersionFile), dataVersion{}
+	path := filepath.Join(dir, dataVersionFile)
+	v := dataVersion{}
 	text, err := os.ReadFile(path) // #nosec G304 -- below the operator's data_dir
 	if errors.Is(err, fs.ErrNotExist) {
 		return v, nil

@@ -59,7 +59,8 @@ func runDemo(cmd *cobra.Command) (err error) {
 		return message.Errorf("%w", err).Advise("Choose another port, or omit --http-listen to use any free one")
 	}
 	defer listener.Close()
-	log, listeners := newLog(cfg, cmd.ErrOrStderr()), []net.Listener{listener}
+	log := newLog(cfg, cmd.ErrOrStderr())
+	listeners := []net.Listener{listener}
 	if address := otherLoopback(listener.Addr().String()); address != "" {
 		if other, err := listenOrWait("http_listen", address, log); err == nil { // fails on a host without IPv6
 			defer other.Close()

@@ -33,7 +33,8 @@ func (s *sourceAddress) find() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if time.Since(s.searched) > addressInterval || !hasAddress(s.address) {
-		s.address, s.searched = findSourceAddress(s.destinations(), s.address), time.Now()
+		s.address = findSourceAddress(s.destinations(), s.address)
+		s.searched = time.Now()
 	}
 	return cmp.Or(s.address, "127.0.0.1")
 }

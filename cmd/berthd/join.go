@@ -146,7 +146,8 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 		return joined, fmt.Errorf("berthd must be stopped first: %w", err)
 	}
 	defer unlock()
-	join, sameCluster := cluster.Rejoin, true
+	join := cluster.Rejoin
+	sameCluster := true
 	if token != "" {
 		sameCluster, _ = checkMayJoin(c) // checkOwnClusterEmpty returns the error
 		if err := checkOwnClusterEmpty(cmd.Context(), c, newLog(c, cmd.ErrOrStderr())); err != nil {

@@ -66,7 +66,8 @@ Run berthd rejoin on each one to add it back.`,
 }
 
 func describeRecovery(r *cluster.Recovery, dir string) []string {
-	info, counts := r.View.Cluster(), r.View.Contents()
+	info := r.View.Cluster()
+	counts := r.View.Contents()
 	lines := []string{
 		fmt.Sprintf("%s contains cluster %s (%s), incarnation %d, up to Raft index %d (term %d), as of %s:",
 			dir, info.Name, info.ID, info.Incarnation, r.Index, r.Term, words.ExactTime(r.View.At())),

@@ -45,7 +45,8 @@ type hostCheck struct {
 const maxCheckTime = 3 * time.Minute
 
 func (p *components) newHostChecks() []*hostCheck {
-	c, host := p.config, doctor.ThisHost()
+	c := p.config
+	host := doctor.ThisHost()
 	if clockOffset() != 0 {
 		host.Clock = func() (doctor.Clock, error) { return readClock(), nil }
 	}

@@ -66,7 +66,8 @@ func (a *Auth) Configure(config *api.Config) error {
 	if err != nil {
 		return err
 	}
-	config.TokenVerifier, config.KeyLifetime = verifier, time.Duration(a.KeyDays)*24*time.Hour
+	config.TokenVerifier = verifier
+	config.KeyLifetime = time.Duration(a.KeyDays) * 24 * time.Hour
 	config.ProviderHost = verifier.Host()
 	if a.ClientID == "" {
 		return nil

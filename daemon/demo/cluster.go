@@ -55,7 +55,8 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	view, now := c.View(), c.clock.now()
+	view := c.View()
+	now := c.clock.now()
 	index := view.LogIndex() + 1
 	switch cmd := cmd.(type) {
 	case *state.CreateInstance:

@@ -77,7 +77,8 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		random: mathrand.New(mathrand.NewPCG(1, 2))} // #nosec G404 -- made-up work
 	founding := l.opening.Add(-past)
 	l.setTime(founding)
-	l.history, l.recordedAt = gpuhistory.New(), founding.Truncate(time.Minute)
+	l.history = gpuhistory.New()
+	l.recordedAt = founding.Truncate(time.Minute)
 	lead := daemon.NewLeader("demo", leader.Config{
 		Log: slog.New(slog.DiscardHandler), History: leader.HistoryConfig{Retention: historyRetention},
 		Now: c.clock.now, Boottime: func() time.Duration { return c.clock.now().Sub(founding) },
@@ -97,7 +98,8 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		}
 		c.hosts = append(c.hosts, host)
 	}
-	config.Cluster, config.NodeID = c, c.hosts[0].ID
+	config.Cluster = c
+	config.NodeID = c.hosts[0].ID
 	config.Now = c.clock.now
 	config.GPUHistory = l.history
 	config.IsDemo = true
@@ -137,7 +139,8 @@ func (l *lab) runInRealTime(ctx context.Context) error {
 // catchUp simulates all time until the present, in steps from one event to the next.
 func (l *lab) catchUp(ctx context.Context) error {
 	for present := false; !present; {
-		next, wall := l.nextEvent(), l.cluster.clock.wall().UTC()
+		next := l.nextEvent()
+		wall := l.cluster.clock.wall().UTC()
 		present = !next.Before(wall)
 		if present {
 			next = wall
@@ -154,7 +157,8 @@ func (l *lab) catchUp(ctx context.Context) error {
 
 // record writes the history of the GPUs: the past in pieces of a day, the present from samples.
 func (l *lab) record(ctx context.Context, present bool) {
-	view, minute := l.cluster.View(), l.now.Truncate(time.Minute)
+	view := l.cluster.View()
+	minute := l.now.Truncate(time.Minute)
 	l.history.Observe(view, l.now)
 	if minute.Sub(l.recordedAt) >= day || present && minute.After(l.recordedAt) {
 		for _, h := range l.cluster.hosts {

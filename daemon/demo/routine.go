@@ -52,18 +52,21 @@ func (l *lab) randomHours(least, most float64) time.Duration {
 }
 
 func (l *lab) inventWork() *work {
-	who, kind := people[l.random.IntN(len(people))], routineWork[l.random.IntN(len(routineWork))]
+	who := people[l.random.IntN(len(people))]
+	kind := routineWork[l.random.IntN(len(routineWork))]
 	length := l.randomHours(kind.shortest, kind.longest)
 	w := newJob(who.name, who.topic, kind.gpus, []string{h100, h100, a100}[l.random.IntN(3)], length)
 	w.program.Pattern = kind.pattern
 	switch chance := l.random.Float64(); {
 	case w.isNotebook():
-		w.name, w.limit = who.topic+"-notes", notebookLimit
+		w.name = who.topic + "-notes"
+		w.limit = notebookLimit
 		if chance < 0.55 { // the owner forgets the notebook, so it becomes idle
 			w.program.Idle = []simhost.Span{{From: l.randomHours(0.2*length.Hours(), 0.6*length.Hours()), To: simhost.Forever}}
 		}
 	case chance < 0.06:
-		w.program.Length, w.program.Diverges = length/3, true
+		w.program.Length = length / 3
+		w.program.Diverges = true
 	}
 	return w
 }
@@ -71,7 +74,8 @@ func (l *lab) inventWork() *work {
 // isWorthSubmitting keeps the queue short. Jobs may wait for an H100. Other work must fit at once, and leaves an A100 for
 // the person who tries the demo.
 func (l *lab) isWorthSubmitting(w *work) bool {
-	view, free := l.cluster.View(), 0
+	view := l.cluster.View()
+	free := 0
 	if w.gpuType == h100 && !w.isNotebook() {
 		return len(slices.Collect(view.PendingRuns())) < 2
 	}

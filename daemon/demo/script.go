@@ -76,7 +76,8 @@ const notebookLimit = 12 * time.Hour
 
 func (s *scene) work() *work {
 	w := newJob(s.owner, s.name, s.last-s.first+1, []string{h100, h100, a100}[s.host], hours(s.to-s.from))
-	w.place, w.program.Pattern = &s.place, s.pattern
+	w.place = &s.place
+	w.program.Pattern = s.pattern
 	for span := range slices.Chunk(s.idle, 2) {
 		idle := simhost.Span{From: hours(span[0] - s.from), To: simhost.Forever}
 		if len(span) == 2 {
@@ -129,7 +130,8 @@ func (l *lab) planScript() {
 		})
 	}
 
-	h100b, a100a := l.cluster.hosts[1], l.cluster.hosts[2]
+	h100b := l.cluster.hosts[1]
+	a100a := l.cluster.hosts[2]
 	at(-220, func(ctx context.Context) error { return a100a.BreakGPU(ctx, 6) })
 	at(-203, func(ctx context.Context) error { return a100a.RepairGPU(ctx, 6) })
 	at(-7.5, func(ctx context.Context) error { return h100b.BreakGPU(ctx, 7) })

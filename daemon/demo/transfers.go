@@ -30,7 +30,9 @@ func (l *lab) transferVolumes(ctx context.Context) {
 	for c := range view.OpenBackups() {
 		end := &state.EndBackup{ID: c.ID} // logs and results stay empty, so that nobody tries to read them
 		if data := simhost.DataMiB(c.SizeMiB); c.Subject.IsDisk() {
-			end.Head, end.DataMiB, end.StoredMiB = c.ID, data, data/2
+			end.Head = c.ID
+			end.DataMiB = data
+			end.StoredMiB = data / 2
 		}
 		propose(end)
 	}

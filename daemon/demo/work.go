@@ -36,13 +36,17 @@ func (w *work) request() *model.CreateInstanceRequest {
 		Resources: model.ResourceRequest{GPUCount: &w.gpus, GPUType: &w.gpuType,
 			CPUMilli: new(8000 * gpus), MemoryMiB: new(64 << 10 * gpus), StorageMiB: new(int64(50 << 10))},
 	}
-	r.StoragePolicy, r.MaxDuration = "delete", new(int64(w.limit.Seconds()))
+	r.StoragePolicy = "delete"
+	r.MaxDuration = new(int64(w.limit.Seconds()))
 	if w.isNotebook() {
 		return r
 	}
 	if w.program.Pattern == simhost.Serving {
-		r.Template, r.Kind = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}, model.KindInteractive
-		r.Serve, r.Models, r.WebAccess = new(int64(8000)), []string{"lab/" + w.name + "-8b"}, model.WebMembers
+		r.Template = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}
+		r.Kind = model.KindInteractive
+		r.Serve = new(int64(8000))
+		r.Models = []string{"lab/" + w.name + "-8b"}
+		r.WebAccess = model.WebMembers
 		r.Command = []string{"python", "serve.py"}
 		return r
 	}

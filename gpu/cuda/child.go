@@ -42,7 +42,8 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 	cmd := exec.CommandContext(ctx, c.Command[0], args...) // #nosec G204 -- this program
 	cmd.Env = append(os.Environ(), visibleDevices+"="+devices, "GOTRACEBACK=none")
 	var stderr strings.Builder
-	cmd.Stderr, cmd.WaitDelay = &stderr, exitTimeout
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = exitTimeout
 	output, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()

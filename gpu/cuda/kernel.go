@@ -53,7 +53,8 @@ func (s linearFunction) then(next linearFunction) linearFunction {
 
 // functionOfRounds returns the function that the kernel computes in a number of rounds.
 func functionOfRounds(rounds uint32) linearFunction {
-	result, power := linearFunction{factor: 1}, oneRound
+	result := linearFunction{factor: 1}
+	power := oneRound
 	for ; rounds > 0; rounds >>= 1 {
 		if rounds&1 == 1 {
 			result = result.then(power)

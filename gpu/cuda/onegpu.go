@@ -105,7 +105,8 @@ func (t *gpuTest) prepare(load time.Duration) error {
 func (t *gpuTest) compute(load time.Duration) error {
 	// The first launch has only the work of one block, because the driver ends long kernels on a GPU with a display.
 	rounds := uint32(testRounds / (t.device.size / blockSize)) // #nosec G115 -- at most testRounds
-	expected, offset := linearFunction{factor: 1}, 0
+	expected := linearFunction{factor: 1}
+	offset := 0
 	for began := time.Now(); ; {
 		launched := time.Now()
 		if err := t.device.advance(t.device.size, rounds); err != nil {

@@ -32,7 +32,8 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 	}
 	hasFailedPair := slices.ContainsFunc(gpus, func(uuid string) bool { return len(pairs.failedPeers(uuid, gpus)) > 0 })
 	for i, uuid := range gpus {
-		result, failedPeers := results[uuid], pairs.failedPeers(uuid, gpus)
+		result := results[uuid]
+		failedPeers := pairs.failedPeers(uuid, gpus)
 		result.WorkingPeers = pairs.peersWith(uuid, gpus, pairResult.works)
 		result.StagedPeers = pairs.peersWith(uuid, gpus, func(r pairResult) bool { return r.staged })
 		switch {
@@ -84,7 +85,8 @@ type pairResults map[pair]pairResult
 
 // testPairs tests pairs of GPUs, to find the cause of a failure of all GPUs together.
 func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
-	results, config := pairResults{}, Config{Command: c.Command, timeout: pairTimeout}
+	results := pairResults{}
+	config := Config{Command: c.Command, timeout: pairTimeout}
 	for began := time.Now(); time.Since(began) < searchTimeout && ctx.Err() == nil; {
 		round := results.nextRound(gpus)
 		if len(round) == 0 {

@@ -26,7 +26,8 @@ func testPeers(send func(message)) ([]int64, error) {
 		return nil, err
 	}
 	count := len(devices)
-	speeds, seed := make([]int64, count), uint32(0)
+	speeds := make([]int64, count)
+	seed := uint32(0)
 	for i, from := range devices {
 		for distance := 1; distance < count; distance++ {
 			j := (i + distance) % count

@@ -33,7 +33,8 @@ func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
 		}
 	}
 	if seen != h.wasSeen {
-		h.wasSeen, h.lastChange = seen, now
+		h.wasSeen = seen
+		h.lastChange = now
 	}
 	if seen && !h.inEpisode {
 		h.BeginEpisode(now)
@@ -48,7 +49,9 @@ func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
 
 // BeginEpisode counts a return of the problem. Callers need the method only for a problem that changes without going away.
 func (h *History) BeginEpisode(now time.Time) {
-	h.episodes, h.inEpisode, h.lastChange = h.episodes+1, true, now
+	h.episodes = h.episodes + 1
+	h.inEpisode = true
+	h.lastChange = now
 }
 
 // Hold returns for how long the problem must stay away until the latest episode ends.

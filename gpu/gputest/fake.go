@@ -56,7 +56,8 @@ func New(model string, count int) *Fake {
 func (f *Fake) Set(inventory gpu.Inventory) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.inventory, f.err = inventory, nil
+	f.inventory = inventory
+	f.err = nil
 }
 
 // ReloadDriver changes the load of the driver in the status.
@@ -128,7 +129,8 @@ func (f *Fake) checkCall(ctx context.Context) error {
 		f.status.Unresponsive, f.status.Message = errors.Is(f.err, gpu.ErrUnresponsive), f.err.Error()
 		return f.err
 	}
-	f.status.Unresponsive, f.status.Message = false, ""
+	f.status.Unresponsive = false
+	f.status.Message = ""
 	if f.inventory.Source != "none" {
 		f.status.LastSuccess = time.Now()
 	}

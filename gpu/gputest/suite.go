@@ -17,7 +17,8 @@ import (
 func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	t.Helper()
 	t.Run("stable across calls and readers", func(t *testing.T) {
-		first, second := open(t), open(t)
+		first := open(t)
+		second := open(t)
 		want := readInventory(t, first)
 		if diff := cmp.Diff(want, readInventory(t, first)); diff != "" {
 			t.Errorf("second call returned a different inventory (-first +second):\n%s", diff)
@@ -34,8 +35,10 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	t.Run("results are copies", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
-		want, changed := readInventory(t, reader), readInventory(t, reader)
-		want.Devices, want.Links = slices.Clone(want.Devices), slices.Clone(want.Links)
+		want := readInventory(t, reader)
+		changed := readInventory(t, reader)
+		want.Devices = slices.Clone(want.Devices)
+		want.Links = slices.Clone(want.Links)
 		clear(changed.Devices)
 		clear(changed.Links)
 		if diff := cmp.Diff(want, readInventory(t, reader)); diff != "" {
@@ -114,7 +117,8 @@ func sourceProblems(inventory gpu.Inventory) (problems []string) {
 }
 
 func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (problems []string) {
-	minors, buses := map[int64]string{}, map[string]string{}
+	minors := map[int64]string{}
+	buses := map[string]string{}
 	for _, d := range inventory.Devices {
 		bad := func(format string, args ...any) {
 			problems = append(problems, d.UUID+": "+fmt.Sprintf(format, args...))
@@ -146,7 +150,8 @@ func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (proble
 		if other, ok := buses[d.PCIBusID]; ok && d.PCIBusID != "" {
 			bad("PCI address %s is also used by %s", d.PCIBusID, other)
 		}
-		minors[d.Minor], buses[d.PCIBusID] = d.UUID, d.UUID
+		minors[d.Minor] = d.UUID
+		buses[d.PCIBusID] = d.UUID
 	}
 	return problems
 }

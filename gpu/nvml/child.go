@@ -69,7 +69,8 @@ func startChild(command []string, onStepEnd func(step, time.Duration), onExit fu
 		pending: map[uint64]*pendingRequest{}, started: time.Now(), onStepEnd: onStepEnd,
 	}
 	c.cmd = exec.Command(command[0], command[1:]...) // #nosec G204 -- the command is berthd itself
-	c.cmd.Stderr, c.cmd.WaitDelay = &c.stderr, stderrDelay
+	c.cmd.Stderr = &c.stderr
+	c.cmd.WaitDelay = stderrDelay
 	c.cmd.Env = append(os.Environ(), "GOTRACEBACK=none") // keeps the report of a crash short
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	started := make(chan error, 1)

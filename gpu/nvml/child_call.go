@@ -146,7 +146,8 @@ func (d *Driver) recordAnswer(c *child, r response) (json.RawMessage, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if c == d.child {
-		d.status.Unresponsive, d.status.Message = false, r.Error
+		d.status.Unresponsive = false
+		d.status.Message = r.Error
 	}
 	if r.Error != "" {
 		return nil, fmt.Errorf("GPU driver: %s", r.Error)

@@ -80,7 +80,8 @@ func (s *server) answer(r request) {
 		answer.Result, err = json.Marshal(result)
 	}
 	if err != nil {
-		answer.Error, answer.Result = err.Error(), nil
+		answer.Error = err.Error()
+		answer.Result = nil
 	}
 	s.send(answer)
 }
@@ -127,6 +128,7 @@ func (s *server) hello(set settings) (struct{}, error) {
 	if err != nil && nodesErr != nil {
 		err = fmt.Errorf("%w (%w)", err, nodesErr)
 	}
-	s.settings, s.lib = set, lib
+	s.settings = set
+	s.lib = lib
 	return struct{}{}, err
 }

@@ -35,7 +35,8 @@ type containerDevice struct {
 func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	d.mu.Lock()
 	latest := &d.devices.latest
-	files, mig := slices.Clone(latest.Files), latest.MIGInstances[info.UUID]
+	files := slices.Clone(latest.Files)
+	mig := latest.MIGInstances[info.UUID]
 	cuda, _, _ := strings.Cut(latest.Inventory.CUDAVersion, ".")
 	d.mu.Unlock()
 	c := containerDevice{gpu.ContainerDevice{Name: info.UUID, Files: files}, d.cfg.Root}

@@ -44,7 +44,8 @@ func (d *Driver) RetryFailed() {
 	defer d.mu.Unlock()
 	d.devices.filter.Retry()
 	for _, f := range d.devices.failed {
-		f.probes, f.nextProbe = 0, time.Now()
+		f.probes = 0
+		f.nextProbe = time.Now()
 	}
 }
 

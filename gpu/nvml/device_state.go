@@ -48,27 +48,32 @@ func (s *deviceState) markFailed(index int, fault gpu.Fault) {
 		s.failed[index] = f
 	}
 	if f.fault == (gpu.Fault{}) {
-		f.fault, f.hangBegan = fault, s.hangBegan
+		f.fault = fault
+		f.hangBegan = s.hangBegan
 		s.addEvents(gpu.EventLost, index)
 	}
 }
 
 // markRecovered stores that a GPU answers again.
 func (s *deviceState) markRecovered(index int) {
-	s.failed[index].fault, s.failed[index].hangBegan = gpu.Fault{}, time.Time{}
+	s.failed[index].fault = gpu.Fault{}
+	s.failed[index].hangBegan = time.Time{}
 	s.addEvents(gpu.EventRecovered, index)
 }
 
 // forgetFailures makes the next child call all GPUs.
 func (s *deviceState) forgetFailures() {
-	s.driverFault, s.hangBegan, s.failed = gpu.Fault{}, time.Time{}, map[int]*failedGPU{}
+	s.driverFault = gpu.Fault{}
+	s.hangBegan = time.Time{}
+	s.failed = map[int]*failedGPU{}
 }
 
 // noteDriverReload is called after the driver was loaded again. GPUs that the next list doesn't have
 // are then forgotten, because a GPU can leave the host while the driver isn't loaded.
 func (s *deviceState) noteDriverReload() {
 	s.forgetFailures()
-	s.seen, s.filter = map[string]bool{}, plausible.Filter{}
+	s.seen = map[string]bool{}
+	s.filter = plausible.Filter{}
 }
 
 func (s *deviceState) failedIndexes() (indexes []int) {
@@ -118,7 +123,8 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	}
 	reply.Inventory.NVLinks = reply.NVLinks
 	s.filter.Inventory(&reply.Inventory, s.Known, time.Now())
-	s.latest, s.listed = *reply, true
+	s.latest = *reply
+	s.listed = true
 	for index, f := range reply.Failed {
 		s.markFailed(index, f.fault(index))
 	}
@@ -162,8 +168,10 @@ func containsDevice(list []gpu.Info, uuid string) bool {
 // inventory returns all known devices, with a fault for each that doesn't work.
 func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 	inventory := s.latest.Inventory
-	inventory.Source, inventory.DriverVersion = "nvml", cmp.Or(inventory.DriverVersion, driverVersion)
-	inventory.Devices, inventory.Links = append([]gpu.Info{}, s.Known...), slices.Clone(inventory.Links)
+	inventory.Source = "nvml"
+	inventory.DriverVersion = cmp.Or(inventory.DriverVersion, driverVersion)
+	inventory.Devices = append([]gpu.Info{}, s.Known...)
+	inventory.Links = slices.Clone(inventory.Links)
 	inventory.NVLinks = maps.Clone(inventory.NVLinks)
 	for i := range s.Known {
 		if fault := s.faultOf(&s.Known[i]); fault != (gpu.Fault{}) {

@@ -101,13 +101,15 @@ func (d *Driver) judgeListError(c *child, err error) {
 // first live for MaxBackoff, which also resets the back-off of restarts. A period without failures alone would prove
 // nothing, because no child runs during the back-off. The caller holds mu.
 func (d *Driver) endDriverFault(c *child) {
-	d.failures.hungGPUs, d.devices.hangBegan = 0, time.Time{}
+	d.failures.hungGPUs = 0
+	d.devices.hangBegan = time.Time{}
 	stable := !d.failures.isCrashLoop || time.Since(c.started) >= d.cfg.MaxBackoff
 	if d.devices.driverFault == (gpu.Fault{}) || !stable {
 		return
 	}
 	d.devices.driverFault = gpu.Fault{}
-	d.failures.isCrashLoop, d.failures.recovered = false, time.Now()
+	d.failures.isCrashLoop = false
+	d.failures.recovered = time.Now()
 	for _, f := range d.devices.failed { // the GPU may have failed only because the driver did
 		if f.probes == 0 {
 			f.nextProbe = time.Now()
@@ -121,7 +123,8 @@ func (d *Driver) endDriverFault(c *child) {
 func (s *deviceState) setDriverFault(text message.Text, broken bool) {
 	switch {
 	case !broken:
-		s.driverFault, s.hangBegan = gpu.Fault{Reason: "driver_failed", Text: text}, time.Time{}
+		s.driverFault = gpu.Fault{Reason: "driver_failed", Text: text}
+		s.hangBegan = time.Time{}
 	case !s.driverFault.Severity.IsBroken():
 		s.driverFault = gpu.Fault{Reason: gpu.ReasonDriverUnresponsive, Severity: gpu.Broken, Repair: gpu.RepairReboot,
 			Text: text.Prefix("GPU driver failed: ")}

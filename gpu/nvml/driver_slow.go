@@ -59,7 +59,8 @@ func (d *Driver) noteDuration(s step, took time.Duration) {
 		d.cfg.Log.Warn("GPU driver is responding slowly", "index", s.GPU, "took", took.Round(time.Millisecond))
 		d.slow.longest = 0
 	}
-	d.slow.last, d.slow.longest = time.Now(), max(d.slow.longest, took.Round(time.Second))
+	d.slow.last = time.Now()
+	d.slow.longest = max(d.slow.longest, took.Round(time.Second))
 }
 
 // hangTimeout returns after which time a call counts as a hang. A driver that has answered late gets more time, so that a
@@ -126,7 +127,8 @@ func (d *Driver) startLateAnswer(method string) (answer *lateAnswer, done <-chan
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		if err == nil {
-			answer.result, answer.at = result, time.Now()
+			answer.result = result
+			answer.at = time.Now()
 		}
 		close(answer.done)
 		answer.done = nil

@@ -23,7 +23,8 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 		defer d.kernelLogMu.Unlock()
 		defer log.close()
 	}
-	batches, merger := make(chan []gpu.Event), newMerger()
+	batches := make(chan []gpu.Event)
+	merger := newMerger()
 	go d.sendEvents(ctx, batches)
 	ticker := time.NewTicker(d.cfg.WatchInterval)
 	defer ticker.Stop()
@@ -42,7 +43,8 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 		select {
 		case fromNVML, open = <-source:
 		case <-ticker.C:
-			fromNVML, rounds = nil, 0
+			fromNVML = nil
+			rounds = 0
 		}
 	}
 	return cmp.Or(ctx.Err(), errClosed)

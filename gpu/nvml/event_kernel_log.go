@@ -58,7 +58,8 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 			s.warnOnce("kernel log reports an error for unknown GPU "+report.Address, "xid", report.Code)
 		}
 		for _, event := range found {
-			event.At, event.IsOld = now, batch.IsOld
+			event.At = now
+			event.IsOld = batch.IsOld
 			events = append(events, event)
 		}
 	}

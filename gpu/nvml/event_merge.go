@@ -80,7 +80,8 @@ func (m *merger) silenceCleanups(events []gpu.Event, host *gpu.Inventory, now ti
 	}
 	for i := range events {
 		if e := &events[i]; e.Kind == gpu.EventError && e.Code == faults.CleanupXid && now.Sub(m.lastError[host.GPUOf(e.UUID)]) <= sameIncident {
-			e.ProgramError, e.IfRepeated = gpu.Fault{}, gpu.Notice{}
+			e.ProgramError = gpu.Fault{}
+			e.IfRepeated = gpu.Notice{}
 		}
 	}
 }

@@ -77,7 +77,8 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 		if ret != nvml.SUCCESS {
 			return nil
 		}
-		w.events, w.registered = set, map[string]bool{}
+		w.events = set
+		w.registered = map[string]bool{}
 	}
 	for _, d := range devices {
 		if d.info.Parent != "" || w.registered[d.info.UUID] {
@@ -100,7 +101,8 @@ func (s *server) toEvent(devices []*device, data nvml.EventData) (gpu.Event, boo
 	event := gpu.Event{At: time.Now()}
 	switch data.EventType {
 	case nvml.EventTypeXidCriticalError:
-		event.Kind, event.Code = gpu.EventError, data.EventData
+		event.Kind = gpu.EventError
+		event.Code = data.EventData
 	case nvml.EventTypeSingleBitEccError:
 		event.Kind = gpu.EventSingleBitECC
 	case nvml.EventTypeDoubleBitEccError:

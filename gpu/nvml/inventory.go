@@ -44,7 +44,8 @@ func (s *server) driverVersion() string {
 }
 
 func (s *server) cudaVersion() string {
-	version, ret := 0, nvml.ERROR_FUNCTION_NOT_FOUND
+	version := 0
+	ret := nvml.ERROR_FUNCTION_NOT_FOUND
 	switch {
 	case s.lib.has("nvmlSystemGetCudaDriverVersion_v2"):
 		version, ret = s.lib.SystemGetCudaDriverVersion_v2()

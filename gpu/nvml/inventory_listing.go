@@ -64,7 +64,8 @@ func (d *Driver) startListing() (<-chan struct{}, error) {
 	}
 	if d.listing == nil {
 		listed := make(chan struct{})
-		d.listing, d.slow.listingBegan = listed, time.Now()
+		d.listing = listed
+		d.slow.listingBegan = time.Now()
 		d.calls.Go(func() {
 			d.updateDevices()
 			d.mu.Lock()

@@ -68,7 +68,8 @@ func (m *fabricManager) check(root string) *fabricManager {
 		return m
 	}
 	switches, _ := os.ReadDir(filepath.Join(root, procSwitches)) // without the directory, the host has no switches
-	m.isCurrent, m.needed = true, len(switches) > 0
+	m.isCurrent = true
+	m.needed = len(switches) > 0
 	if m.needed && !isFabricManager(m.process) {
 		names, _ := filepath.Glob(filepath.Join(root, "proc/[0-9]*/comm")) // the pattern is valid
 		m.process = ""

@@ -64,7 +64,8 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 	// If no GPU has, the host has only a part of the board.
 	isPartOfMesh := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return len(c.direct) > 1 }) &&
 		!slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 && c.down == 0 })
-	states, isOneCutOff := map[string]gpu.NVLinks{}, len(gpus) < total
+	states := map[string]gpu.NVLinks{}
+	isOneCutOff := len(gpus) < total
 	for i, d := range gpus {
 		c := &counts[i]
 		state := gpu.NVLinks{Up: c.up, IsPartOfMesh: isPartOfMesh, IsUnknown: c.hasError, Advice: faults.LinkAdvice(d.gpu),
@@ -126,7 +127,8 @@ func sumOfFields(d nvml.Device, fields []nvml.FieldValue) (sum float64, known bo
 	}
 	for _, f := range fields {
 		value, ok := fieldValue(f)
-		sum, known = sum+value, known || ok
+		sum = sum + value
+		known = known || ok
 	}
 	return sum, known
 }

@@ -88,7 +88,8 @@ func (c *portCache) addPortsOf(d *device) {
 			continue
 		}
 		if port, ok := fieldValue(fields[0]); ok {
-			c.ports[portName(pciAddress(remote), int(port))], c.isNamed[key] = d.info.UUID, true
+			c.ports[portName(pciAddress(remote), int(port))] = d.info.UUID
+			c.isNamed[key] = true
 		}
 	}
 }

@@ -67,7 +67,8 @@ func (s *server) readMIGDevice(parent *device, handle nvml.Device, index int) *d
 	if info.Profile == "" {
 		return nil
 	}
-	info.UUID, info.Index = uuid, index
+	info.UUID = uuid
+	info.Index = index
 	d := &device{Device: handle, gpu: parent.gpu, info: info, memory: parent.memory}
 	if s.lib.hasAll("nvmlDeviceGetGpuInstanceId", "nvmlDeviceGetComputeInstanceId") {
 		d.mig.GPUInstance, _ = handle.GetGpuInstanceId()

@@ -54,7 +54,9 @@ type impossibleGPU struct {
 // earlier description and a valid UUID, the GPU is left out. Causes then returns the reasons.
 func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.Time) {
 	if f.identities == nil {
-		f.identities, f.changes, f.impossible = map[int]identity{}, map[string]change{}, map[int]*impossibleGPU{}
+		f.identities = map[int]identity{}
+		f.changes = map[string]change{}
+		f.impossible = map[int]*impossibleGPU{}
 	}
 	for _, version := range []*string{&inventory.DriverVersion, &inventory.CUDAVersion} {
 		if !validVersion.MatchString(*version) {
@@ -85,7 +87,8 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 	maps.DeleteFunc(f.changes, func(uuid string, _ change) bool { return findDevice(believed.Devices, uuid) == nil })
 	believed.Links = f.filterLinks(inventory.Links, isReplaced)
 	believed.NVLinks = f.filterNVLinks(inventory.NVLinks, isReplaced, isDisputed)
-	f.listed, inventory.NVLinks = believed, maps.Clone(believed.NVLinks)
+	f.listed = believed
+	inventory.NVLinks = maps.Clone(believed.NVLinks)
 	inventory.Devices = slices.Clone(believed.Devices)
 	inventory.Links = slices.Clone(believed.Links)
 }
@@ -143,7 +146,8 @@ func groupByGPU(inventory *gpu.Inventory) (groups []group) {
 // findCauses returns what is impossible in each group; empty: nothing. Of two GPUs with the same UUID or minor number, the
 // GPU that had the value before is right, or else the first.
 func (f *Filter) findCauses(groups []group, known []gpu.Info) []string {
-	causes, isTaken := make([]string, len(groups)), map[any]bool{}
+	causes := make([]string, len(groups))
+	isTaken := map[any]bool{}
 	for _, wantsUnchanged := range []bool{true, false} { // two passes: unchanged GPUs take their values first
 		for i, g := range groups {
 			d := &g.devices[0]
@@ -214,12 +218,16 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 	}
 	switch {
 	case old != nil && old.Parent == "" && isFree(old.UUID):
-		d.UUID, d.Model, d.Type, d.MemoryMiB = old.UUID, old.Model, old.Type, old.MemoryMiB
+		d.UUID = old.UUID
+		d.Model = old.Model
+		d.Type = old.Type
+		d.MemoryMiB = old.MemoryMiB
 	case !isFree(d.UUID):
 		return group{}
 	}
 	if !validModel.MatchString(d.Model) {
-		d.Model, d.Type = "unknown", "UNKNOWN"
+		d.Model = "unknown"
+		d.Type = "UNKNOWN"
 	}
 	if !isPossibleSize(d.MemoryMiB) {
 		d.MemoryMiB = 0
@@ -233,13 +241,15 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 // withPlainTexts empties each text of a description that is long or isn't printable. The fields Unusable and
 // UnusableAdvice stay, because they don't come from the driver.
 func withPlainTexts(d gpu.Info) gpu.Info {
-	unusable, advice := d.Unusable, d.UnusableAdvice
+	unusable := d.Unusable
+	advice := d.UnusableAdvice
 	for v, i := reflect.ValueOf(&d).Elem(), 0; i < v.NumField(); i++ {
 		if field := v.Field(i); field.Kind() == reflect.String && !plainText.MatchString(field.String()) {
 			field.SetString("")
 		}
 	}
-	d.Unusable, d.UnusableAdvice = unusable, advice
+	d.Unusable = unusable
+	d.UnusableAdvice = advice
 	return d
 }
 
@@ -256,7 +266,8 @@ func steadyValues(d *gpu.Info) string {
 
 // withoutJump returns a description with the earlier steady values, until other values have lasted for changeTime.
 func (f *Filter) withoutJump(d gpu.Info, now time.Time) gpu.Info {
-	old, values := findDevice(f.listed.Devices, d.UUID), steadyValues(&d)
+	old := findDevice(f.listed.Devices, d.UUID)
+	values := steadyValues(&d)
 	if old == nil || old.Model != d.Model || old.MemoryMiB == 0 || steadyValues(old) == values {
 		delete(f.changes, d.UUID)
 		return d
@@ -265,7 +276,9 @@ func (f *Filter) withoutJump(d gpu.Info, now time.Time) gpu.Info {
 		f.changes[d.UUID] = change{values, now}
 	}
 	if now.Sub(f.changes[d.UUID].since) < changeTime {
-		d.MemoryMiB, d.PCIBusID, d.Capability = old.MemoryMiB, old.PCIBusID, old.Capability
+		d.MemoryMiB = old.MemoryMiB
+		d.PCIBusID = old.PCIBusID
+		d.Capability = old.Capability
 	}
 	return d
 }

@@ -86,7 +86,8 @@ const maxPowerFactor = 3
 // isPossible reports whether a device can have a value together with the other values of the same reading. memoryMiB is
 // the size of the device's memory; 0: unknown.
 func isPossible(q gpu.Quantity, values map[gpu.Quantity]float64, memoryMiB int64) bool {
-	value, l := values[q], limitsOf(q)
+	value := values[q]
+	l := limitsOf(q)
 	if !(l.least <= value && value <= l.most) || value == math.MaxUint32 { // drivers set all bits of a value that isn't available
 		return false
 	}

@@ -25,7 +25,8 @@ func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 			work = 0
 		}
 		if s.mishaps.isBroken(i, len(samples), now) {
-			work, samples[i].Fault = 0, simulatedFault
+			work = 0
+			samples[i].Fault = simulatedFault
 		}
 		samples[i].UUID, samples[i].At, samples[i].Values = d.UUID, now, s.model.Values(d.UUID, work, memory)
 	}

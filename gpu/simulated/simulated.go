@@ -66,7 +66,8 @@ func New(node string, sim Simulation) *Driver {
 	}
 	for i := range sim.Count {
 		for j := i + 1; j < sim.Count; j++ {
-			a, b := inventory.Devices[i].UUID, inventory.Devices[j].UUID
+			a := inventory.Devices[i].UUID
+			b := inventory.Devices[j].UUID
 			inventory.Links = append(inventory.Links, gpu.Link{
 				A: min(a, b), B: max(a, b),
 				NVLink: simulatedNVLinks(sim.Model, i, j),

@@ -59,10 +59,13 @@ func exists(dir, name string) bool {
 // restore returns the variables that bring back the container's environment, keeping any additions to PATH. Another
 // environment that's active now is only replaced if force is set.
 func restore(container, now variables, force bool) variables {
-	bin, active := container.customPython(), now.customPython()
+	bin := container.customPython()
+	active := now.customPython()
 	otherActive := active != bin && isEnvironment(active)
 	mustActivate := bin != "" && (!otherActive || force && isEnvironment(bin))
-	result, original, first := maps.Clone(now), container.path(), 0
+	result := maps.Clone(now)
+	original := container.path()
+	first := 0
 	if now["JUPYTER_PATH"] == "" {
 		result["JUPYTER_PATH"] = container["JUPYTER_PATH"]
 	}

@@ -33,7 +33,8 @@ Host *
 // another owner.
 func configureSSHClient(root string, ranks []gangRank, port, secret string) error {
 	dir := filepath.Join(root, "etc/ssh/berth")
-	keyPath, knownHostsPath := filepath.Join(dir, "key"), filepath.Join(dir, "known_hosts")
+	keyPath := filepath.Join(dir, "key")
+	knownHostsPath := filepath.Join(dir, "known_hosts")
 	key, err := ssh.MarshalPrivateKey(gangKey(secret, clientRole), "berth")
 	if err != nil {
 		return err

@@ -43,7 +43,8 @@ func ParseArgs(args []string) (g Args, ok bool) {
 	if len(args) < 4 || args[0] != "--port" {
 		return g, false
 	}
-	g.port, args = args[1], args[2:]
+	g.port = args[1]
+	args = args[2:]
 	g.isLauncher = args[0] == "--launcher"
 	if g.isLauncher {
 		args = args[1:]

@@ -31,7 +31,9 @@ func startGangServer(port string) error {
 	}
 	defer socket.Close()
 	cmd := exec.Command(os.Args[0], "sshd", "--gang") // #nosec G204 -- this program
-	cmd.ExtraFiles, cmd.Stderr, cmd.SysProcAttr = []*os.File{socket}, os.Stderr, &unix.SysProcAttr{Setsid: true}
+	cmd.ExtraFiles = []*os.File{socket}
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	started := make(chan error)
 	go func() {
 		goruntime.LockOSThread() // never unlocked, so that no other goroutine gets the thread without capabilities
@@ -59,6 +61,7 @@ func RunServer() error {
 	if err := errors.Join(err, socket.Close()); err != nil {
 		return err
 	}
-	host, client := signerOf(gangKey(secret, hostRole)), signerOf(gangKey(secret, clientRole))
+	host := signerOf(gangKey(secret, hostRole))
+	client := signerOf(gangKey(secret, clientRole))
 	return sshd.ServeKey(ctx, listener, host, client.PublicKey(), maxGangLogins)
 }

@@ -38,7 +38,8 @@ type Args struct {
 
 // ParseArgs parses the arguments of `berth-helper init`.
 func ParseArgs(args []string) (parsed Args, ok bool) {
-	stop, words := unix.SIGTERM, 0
+	stop := unix.SIGTERM
+	words := 0
 	for ; len(args) > 2 && args[0] != "--"; args = args[2:] {
 		switch number, _ := strconv.Atoi(args[1]); {
 		case args[0] == "--stop-signal" && number >= 1 && number <= 64:
@@ -164,7 +165,8 @@ func (c *containerInit) stopProcesses() (done bool) {
 		return !reap(c.recordEnd) // threads of a zombie may still end
 	}
 	if c.plan == nil {
-		c.plan, c.killAt = newStopPlan(), time.Now().Add(leftoverGrace)
+		c.plan = newStopPlan()
+		c.killAt = time.Now().Add(leftoverGrace)
 	}
 	for _, order := range c.plan.next(live, time.Now()) {
 		_ = unix.Kill(order.pid, order.signal) // ESRCH: the process has just ended
@@ -190,7 +192,8 @@ func spawn(args []string) (pid, code int) {
 	}
 	goruntime.LockOSThread() // capabilities are per thread, and LookPath and ForkExec must run with the reduced set
 	defer goruntime.UnlockOSThread()
-	path, err := "", DropCapabilities()
+	path := ""
+	err := DropCapabilities()
 	if err == nil {
 		path, err = exec.LookPath(args[0])
 	}

@@ -18,7 +18,9 @@ func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File
 	}
 	defer terminal.Close()
 	_ = size.Apply(master)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
+	cmd.Stdin = terminal
+	cmd.Stdout = terminal
+	cmd.Stderr = terminal
 	if nameVariable != "" {
 		cmd.Env = append(cmd.Env, nameVariable+"="+terminal.Name())
 	}

@@ -79,7 +79,9 @@ func (p *sessionProcess) startPiped() (err error) {
 	if p.stderr, stderr, err = os.Pipe(); err != nil {
 		return err
 	}
-	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = stdin, stdout, stderr
+	p.cmd.Stdin = stdin
+	p.cmd.Stdout = stdout
+	p.cmd.Stderr = stderr
 	return p.cmd.Start()
 }
 

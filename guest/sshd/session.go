@@ -166,7 +166,8 @@ var sshSignals = []unix.Signal{
 
 // signal sends a signal, named as in RFC 4254, to the process of the session.
 func (x *session) signal(name string) bool {
-	number, p := unix.SignalNum("SIG"+name), x.process.Load()
+	number := unix.SignalNum("SIG" + name)
+	p := x.process.Load()
 	return slices.Contains(sshSignals, number) && p != nil && p.cmd.Process.Signal(number) == nil
 }
 

@@ -35,7 +35,8 @@ func (s *scrollback) add(output []byte) {
 		cut := maxScrollback / 2
 		cut += max(0, bytes.IndexAny(s.text[cut:cut+4096], "\n\x1b"))
 		s.rememberModes(s.text[:cut])
-		s.text, s.isCut = slices.Delete(s.text, 0, cut), true
+		s.text = slices.Delete(s.text, 0, cut)
+		s.isCut = true
 	}
 	s.text = append(s.text, output...)
 }

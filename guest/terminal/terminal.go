@@ -119,7 +119,8 @@ func startHolder(name string, command []string) error {
 	defer socket.Close()
 	columns, rows, _ := term.GetSize(0)
 	holder := exec.Command("/proc/self/exe", append([]string{"terminal-holder", strconv.Itoa(columns), strconv.Itoa(rows)}, command...)...)
-	holder.Args[0], holder.ExtraFiles = os.Args[0], []*os.File{socket}
+	holder.Args[0] = os.Args[0]
+	holder.ExtraFiles = []*os.File{socket}
 	holder.SysProcAttr = &unix.SysProcAttr{Setsid: true} // the end of a connection sends SIGHUP to the group of the client
 	return holder.Start()
 }

@@ -34,7 +34,8 @@ func (l *Limit) Set(mbit int64) {
 	if l.mbit.Swap(mbit) != mbit {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.sent, l.received = time.Time{}, time.Time{}
+		l.sent = time.Time{}
+		l.received = time.Time{}
 	}
 }
 

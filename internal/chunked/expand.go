@@ -31,7 +31,8 @@ type Index map[string]*io.SectionReader
 
 // Add indexes a file and reports whether it belongs to the series. Files added earlier take precedence.
 func (x Index) Add(file io.ReaderAt, series Series) bool {
-	data, offset := make([]byte, headerSize), int64(0)
+	data := make([]byte, headerSize)
+	offset := int64(0)
 	for range MaxIndexed {
 		n, _ := file.ReadAt(data, offset) // what can't be read is sent again
 		h, ok := parseHeader(data[:n])

@@ -94,12 +94,15 @@ var (
 func newChunk() []byte { return buffers.Get().(*[maxChunk]byte)[:0] }
 
 func (w *Writer) writeChunk() error {
-	chunk, member := w.chunk, make(chan []byte, 1)
+	chunk := w.chunk
+	member := make(chan []byte, 1)
 	go func() {
 		member <- w.encode(chunk)
 		buffers.Put((*[maxChunk]byte)(chunk[:maxChunk]))
 	}()
-	w.chunk, w.rolling, w.pending = newChunk(), 0, append(w.pending, member)
+	w.chunk = newChunk()
+	w.rolling = 0
+	w.pending = append(w.pending, member)
 	return w.drainTo(maxPending)
 }
 

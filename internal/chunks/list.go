@@ -127,7 +127,8 @@ func (l *List) Sum() Sum {
 
 // Decode reads the encoded list of an image with at most maxChunks chunks. It may read beyond the end of the list.
 func Decode(r io.Reader, maxChunks int64) (*List, error) {
-	l, in := &List{}, bufio.NewReaderSize(r, 64<<10)
+	l := &List{}
+	in := bufio.NewReaderSize(r, 64<<10)
 	for next := int64(0); ; {
 		e, err := readEntry(in, maxChunks)
 		switch {

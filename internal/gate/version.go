@@ -18,9 +18,11 @@ type NewerDataError struct {
 }
 
 func (e *NewerDataError) Error() string {
-	writer, wanted := "a newer berthd", "the same berthd version as the other servers"
+	writer := "a newer berthd"
+	wanted := "the same berthd version as the other servers"
 	if e.Release != "" {
-		writer, wanted = "berthd "+e.Release, "berthd "+e.Release+" or later"
+		writer = "berthd " + e.Release
+		wanted = "berthd " + e.Release + " or later"
 	}
 	detail := fmt.Sprintf("cluster version %d", e.Version)
 	if e.Version == 0 {

@@ -52,12 +52,14 @@ func (t Text) Prefix(format string, args ...any) Text {
 func (t Text) Advise(format string, args ...any) Text {
 	// Backquotes in the arguments must not mark a command. Formatting a second time, with spaces in place of the
 	// format's backquotes, reveals which ones came from the format.
-	marked, unmarked := fmt.Sprintf(format, args...), fmt.Sprintf(strings.ReplaceAll(format, "`", " "), args...)
+	marked := fmt.Sprintf(format, args...)
+	unmarked := fmt.Sprintf(strings.ReplaceAll(format, "`", " "), args...)
 	var pieces []string
 	start := 0
 	for i := range min(len(marked), len(unmarked)) {
 		if marked[i] != unmarked[i] {
-			pieces, start = append(pieces, marked[start:i]), i+1
+			pieces = append(pieces, marked[start:i])
+			start = i + 1
 		}
 	}
 	return t.add(append(pieces, marked[start:]))
@@ -110,7 +112,8 @@ func (t Text) AdviceLines() []string {
 // UpToCommand returns the message without the advice that follows its command.
 func (t Text) UpToCommand() Text {
 	if lines := t.AdviceLines(); len(lines) > 1 {
-		t.Message, t.Advice = t.Cause+separator+lines[0], lines[0]
+		t.Message = t.Cause + separator + lines[0]
+		t.Advice = lines[0]
 	}
 	return t
 }

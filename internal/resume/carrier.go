@@ -79,7 +79,8 @@ func (k *carrier) ping(ctx context.Context, tick <-chan time.Time) {
 }
 
 func (k *carrier) newHeader() header {
-	k.acknowledged, k.pingDue = k.conn.in.start, false
+	k.acknowledged = k.conn.in.start
+	k.pingDue = false
 	return header{Received: k.conn.in.end, Read: k.conn.in.start, Mbit: uint32(k.conn.config.Limit.Mbit())}
 }
 
@@ -171,14 +172,17 @@ func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
 
 // apply doesn't trust the peer's numbers.
 func (k *carrier) apply(h header, data []byte) error {
-	c, sent := k.conn, k.sent
+	c := k.conn
+	sent := k.sent
 	if !k.greeted {
 		sent = h.Received
 	}
 	if h.Read < c.out.start || h.Read > sent || sent > c.out.end || c.in.size()+int64(len(data)) > window {
 		return errProtocol
 	}
-	k.sent, k.greeted, c.peerClosed = sent, true, h.IsLast
+	k.sent = sent
+	k.greeted = true
+	c.peerClosed = h.IsLast
 	c.in.add(data)
 	c.out.dropBefore(h.Read)
 	c.config.PeerLimit.Set(int64(h.Mbit))

@@ -21,7 +21,8 @@ func (q *queue) add(p []byte) {
 			q.blocks = append(q.blocks, q.takeBlock())
 		}
 		n := copy(q.blocks[len(q.blocks)-1][q.end%blockSize:], p)
-		p, q.end = p[n:], q.end+int64(n)
+		p = p[n:]
+		q.end = q.end + int64(n)
 	}
 }
 
@@ -47,5 +48,6 @@ func (q *queue) dropBefore(offset int64) {
 	n := offset/blockSize - q.start/blockSize
 	q.spare = append(q.spare, q.blocks[:min(int(n), maxSpareBlocks-len(q.spare))]...)
 	clear(q.blocks[:n])
-	q.start, q.blocks = offset, q.blocks[n:]
+	q.start = offset
+	q.blocks = q.blocks[n:]
 }

@@ -33,7 +33,8 @@ type accepted struct {
 // Accept answers a Dialer's request. The caller has authenticated owner, and only the same owner can resume a connection.
 // The result is nil unless the request opens a new one, which is aborted when lifetime ends.
 func (s *Server) Accept(lifetime context.Context, w http.ResponseWriter, r *http.Request, owner string) *Conn {
-	key, isNew := connKey{owner, cmp.Or(r.Header.Get(openHeader), r.Header.Get(resumeHeader))}, r.Header.Get(openHeader) != ""
+	key := connKey{owner, cmp.Or(r.Header.Get(openHeader), r.Header.Get(resumeHeader))}
+	isNew := r.Header.Get(openHeader) != ""
 	if r.Header.Get("Upgrade") != protocol || len(key.id) > maxIDLength {
 		w.WriteHeader(http.StatusBadRequest)
 		return nil

@@ -55,7 +55,8 @@ func tokensIn(value string) []string {
 
 func encodings(plain string) []string {
 	quoted, _ := json.Marshal(plain) // a string can always be encoded
-	inJSON, inQuery := string(quoted[1:len(quoted)-1]), url.QueryEscape(plain)
+	inJSON := string(quoted[1 : len(quoted)-1])
+	inQuery := url.QueryEscape(plain)
 	inURL := strings.ReplaceAll(inQuery, "+", "%20")
 	forms := []string{
 		plain, hex.EncodeToString([]byte(plain)),

@@ -33,7 +33,8 @@ type Scanner struct {
 func NewScanner(search Search) *Scanner {
 	s := &Scanner{search: search, byTail: map[uint16][]Fingerprint{}}
 	for _, f := range search.Fingerprints {
-		s.hasTail[f.Tail], s.byTail[f.Tail] = true, append(s.byTail[f.Tail], f)
+		s.hasTail[f.Tail] = true
+		s.byTail[f.Tail] = append(s.byTail[f.Tail], f)
 	}
 	return s
 }
@@ -43,7 +44,8 @@ func (s *Scanner) Findings() []Finding { return s.findings }
 
 // Add records a finding.
 func (s *Scanner) Add(f Finding) {
-	f.Secret, f.File = fmt.Sprintf("%.100s", f.Secret), fmt.Sprintf("%.200s", f.File)
+	f.Secret = fmt.Sprintf("%.100s", f.Secret)
+	f.File = fmt.Sprintf("%.200s", f.File)
 	if len(s.findings) < maxFindings && !slices.Contains(s.findings, f) {
 		s.findings = append(s.findings, f)
 	}

@@ -6,9 +6,11 @@ import "strings"
 // Nearest returns the known name that is most similar to a misspelled name, or "" if no name is similar.
 // Upper case, blanks, hyphens and underscores make no difference, and two letters may be wrong.
 func Nearest(name string, known []string) string {
-	best, least := "", 3
+	best := ""
+	least := 3
 	for _, k := range known {
-		short, long := plainLetters(name), plainLetters(k)
+		short := plainLetters(name)
+		long := plainLetters(k)
 		if len(short) > len(long) {
 			short, long = long, short
 		}
@@ -18,7 +20,8 @@ func Nearest(name string, known []string) string {
 		}
 		// At most half of the letters may differ: otherwise all very short names would be similar.
 		if distance < least && distance < len(long)/2+1 {
-			best, least = k, distance
+			best = k
+			least = distance
 		}
 	}
 	return best

@@ -30,7 +30,9 @@ func Amount(field string, n int64) string {
 
 // OutOfRange says that a number of a field of the API is below least or above most.
 func OutOfRange(field string, n, least, most int64) string {
-	value, from, to := Amount(field, n), Amount(field, least), Amount(field, most)
+	value := Amount(field, n)
+	from := Amount(field, least)
+	to := Amount(field, most)
 	if value == to && strings.HasSuffix(field, "_mib") {
 		value, to = Sizes(n, most)
 	}

@@ -39,7 +39,8 @@ func Bytes[N int | int64 | uint64](n N) string {
 func PartOfSize(part, whole int64) string {
 	unit, bytes := unitOf(float64(whole) * bytesPerMiB)
 	if unit == "TiB" && whole < 10<<20 {
-		unit, bytes = "GiB", 1<<30
+		unit = "GiB"
+		bytes = 1 << 30
 	}
 	return rounded(float64(part)*bytesPerMiB/bytes, 1) + "/" + rounded(float64(whole)*bytesPerMiB/bytes, 1) + " " + unit
 }
@@ -48,10 +49,12 @@ const bytesPerMiB = 1 << 20
 
 // unitOf returns the largest unit that isn't larger than a size in bytes.
 func unitOf(size float64) (unit string, bytes float64) {
-	unit, bytes = "B", 1
+	unit = "B"
+	bytes = 1
 	for _, next := range []string{"KiB", "MiB", "GiB", "TiB", "PiB"} {
 		if math.Abs(size) >= 1024*bytes {
-			unit, bytes = next, 1024*bytes
+			unit = next
+			bytes = 1024 * bytes
 		}
 	}
 	return unit, bytes
@@ -107,14 +110,16 @@ func Seconds(seconds int64) string {
 	}
 	var text string
 	if seconds >= 48*3600 {
-		text, seconds = fmt.Sprintf("%dd", seconds/86400), seconds%86400
+		text = fmt.Sprintf("%dd", seconds/86400)
+		seconds = seconds % 86400
 	}
 	for _, unit := range []struct {
 		seconds int64
 		name    string
 	}{{3600, "h"}, {60, "m"}, {1, "s"}} {
 		if seconds >= unit.seconds {
-			text, seconds = fmt.Sprintf("%s%d%s", text, seconds/unit.seconds, unit.name), seconds%unit.seconds
+			text = fmt.Sprintf("%s%d%s", text, seconds/unit.seconds, unit.name)
+			seconds = seconds % unit.seconds
 		}
 	}
 	return text
@@ -178,7 +183,8 @@ func Money(micro int64) string {
 func ExactMoney(micro int64) string {
 	digits, isNegative := strings.CutPrefix(fmt.Sprintf("%+08d", micro), "-")
 	digits = strings.TrimPrefix(digits, "+")
-	whole, decimals := digits[:len(digits)-6], digits[len(digits)-6:]
+	whole := digits[:len(digits)-6]
+	decimals := digits[len(digits)-6:]
 	for i := len(whole) - 3; i > 0; i -= 3 {
 		whole = whole[:i] + "," + whole[i:]
 	}
@@ -191,9 +197,11 @@ func ExactMoney(micro int64) string {
 
 // BitRate returns the speed of a network, such as "940 Mbit/s" or "2.5 Gbit/s".
 func BitRate(bitsPerSecond int64) string {
-	value, unit := float64(bitsPerSecond)/1e6, " Mbit/s"
+	value := float64(bitsPerSecond) / 1e6
+	unit := " Mbit/s"
 	if value >= 1000 {
-		value, unit = value/1000, " Gbit/s"
+		value = value / 1000
+		unit = " Gbit/s"
 	}
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + unit
 }

@@ -9,7 +9,8 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 	if len(points) <= limit {
 		return points
 	}
-	inner, intervals := points[1:len(points)-1], float64((limit-2)/2)
+	inner := points[1 : len(points)-1]
+	intervals := float64((limit - 2) / 2)
 	first, _ := xy(inner[0])
 	last, _ := xy(inner[len(inner)-1])
 	intervalOf := func(i int) float64 {
@@ -27,7 +28,8 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 	}
 	kept := append(make([]P, 0, limit), points[0])
 	for i := 0; i < len(inner); {
-		low, high := i, i
+		low := i
+		high := i
 		for interval := intervalOf(i); i < len(inner) && intervalOf(i) == interval; i++ {
 			if valueOf(i) < valueOf(low) {
 				low = i
@@ -54,7 +56,8 @@ func (c *Curve) downsampled(limit int) *Curve {
 	}
 	short := &Curve{Axis: c.Axis}
 	for _, i := range Downsample(indexes, limit, c.point) {
-		short.Steps, short.Values = append(short.Steps, c.Steps[i]), append(short.Values, c.Values[i])
+		short.Steps = append(short.Steps, c.Steps[i])
+		short.Values = append(short.Values, c.Values[i])
 	}
 	return short
 }

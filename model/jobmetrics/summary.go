@@ -77,7 +77,8 @@ func (s Summary) WithCurve(name string) Summary {
 	if name == Everything {
 		return s
 	}
-	s.Metrics, s.Files = slices.Clone(s.Metrics), nil
+	s.Metrics = slices.Clone(s.Metrics)
+	s.Files = nil
 	for i := range s.Metrics {
 		if m := &s.Metrics[i]; m.Name == name {
 			m.Curve = m.Curve.downsampled(MaxComparedPoints)
@@ -114,7 +115,8 @@ func (s *Summary) Merge(second Summary) {
 	for _, m := range second.Metrics {
 		switch at := s.indexOf(m.Name); {
 		case at >= 0 && m.Curve == nil:
-			s.Metrics[at].Value, s.Metrics[at].Text = m.Value, m.Text
+			s.Metrics[at].Value = m.Value
+			s.Metrics[at].Text = m.Text
 		case at >= 0:
 			s.Metrics[at] = m
 		case len(s.Metrics) < MaxMetrics:
@@ -138,7 +140,8 @@ func Names(reports []Report) (names []string) {
 	for i := range reports {
 		for _, m := range reports[i].Metrics {
 			if !isKnown[m.Name] && len(names) < MaxMetrics {
-				isKnown[m.Name], names = true, append(names, m.Name)
+				isKnown[m.Name] = true
+				names = append(names, m.Name)
 			}
 		}
 	}

@@ -111,12 +111,14 @@ func Parse(text string) (s Selector, err error) {
 	if len(text) > MaxSelector {
 		return nil, fmt.Errorf("too long (%d bytes, max %d)", len(text), MaxSelector)
 	}
-	key, negated := Node, false
+	key := Node
+	negated := false
 	for word := range strings.SplitSeq(text, ",") {
 		value := word
 		if before, after, found := strings.Cut(word, "="); found {
 			key, negated = strings.CutSuffix(before, "!")
-			key, value = strings.TrimSpace(key), after
+			key = strings.TrimSpace(key)
+			value = after
 		}
 		value = strings.TrimSpace(value)
 		if key == "" || value == "" || strings.ContainsFunc(key+value, isInvalidCharacter) {

@@ -99,7 +99,8 @@ func (r Reference) WithDigest(text string) (Reference, error) {
 	if r.digest != "" && r.digest != text {
 		return Reference{}, newReferenceError(r.String(), fmt.Sprintf("digest doesn't match the required digest %s", text))
 	}
-	r.tag, r.digest = "", text
+	r.tag = ""
+	r.digest = text
 	return r, nil
 }
 

@@ -42,7 +42,8 @@ func ShellCommand(args ...string) []string { return append([]string{HelperPath, 
 // InKeptTerminal returns the spec of a process that shows a terminal which outlives the connection. The command of s
 // runs only if the container has no terminal with the name. If s has no command, the process ends the terminal.
 func (s ExecSpec) InKeptTerminal(name string) ExecSpec {
-	s.Command, s.Terminal = append([]string{HelperPath, "terminal", name}, s.Command...), true
+	s.Command = append([]string{HelperPath, "terminal", name}, s.Command...)
+	s.Terminal = true
 	return s
 }
 

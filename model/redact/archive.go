@@ -41,8 +41,11 @@ func maskEntries(w io.Writer, from io.Reader, forms []string) error {
 	for _, form := range forms {
 		pairs = append(pairs, form, mask(len(form)))
 	}
-	names, in, out := strings.NewReplacer(pairs...), tar.NewReader(bufio.NewReader(from)), tar.NewWriter(w)
-	content, buffer := newWriter(out, forms, mask), make([]byte, 32<<10)
+	names := strings.NewReplacer(pairs...)
+	in := tar.NewReader(bufio.NewReader(from))
+	out := tar.NewWriter(w)
+	content := newWriter(out, forms, mask)
+	buffer := make([]byte, 32<<10)
 	for empty := true; ; empty = false {
 		entry, err := in.Next()
 		if errors.Is(err, io.EOF) {

@@ -41,9 +41,11 @@ func (w *Writer) replace(text string, isEnd bool) (err error) {
 		if undecided {
 			break
 		} else if size > 0 {
-			out, text = append(out, w.mask(size)...), text[size:]
+			out = append(out, w.mask(size)...)
+			text = text[size:]
 		} else {
-			out, text = append(out, text[0]), text[1:]
+			out = append(out, text[0])
+			text = text[1:]
 		}
 	}
 	if w.rest = text; len(out) > 0 {

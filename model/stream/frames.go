@@ -43,12 +43,14 @@ func frameSizes(p []byte) (header, content int) {
 	content = int(p[1] &^ maskBit)
 	switch content {
 	case length16:
-		header, content = 4, 0
+		header = 4
+		content = 0
 		if len(p) >= header {
 			content = int(binary.BigEndian.Uint16(p[2:]))
 		}
 	case length64:
-		header, content = 10, 0
+		header = 10
+		content = 0
 		if len(p) >= header {
 			content = int(min(binary.BigEndian.Uint64(p[2:]), math.MaxInt)) // #nosec G115 -- see min
 		}

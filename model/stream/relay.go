@@ -89,10 +89,12 @@ func (f *frameScanner) scan(p []byte) error {
 	for len(p) > 0 {
 		if f.missing > 0 {
 			n := min(f.missing, len(p))
-			f.missing, p = f.missing-n, p[n:]
+			f.missing = f.missing - n
+			p = p[n:]
 			continue
 		}
-		f.header, p = append(f.header, p[0]), p[1:]
+		f.header = append(f.header, p[0])
+		p = p[1:]
 		switch header, content := frameSizes(f.header); {
 		case !slices.Contains([]byte{finalBinary, finalClose, finalPing, finalPong}, f.header[0]),
 			len(f.header) > 1 && f.header[1]&maskBit != 0, // only clients mask their frames
@@ -100,7 +102,8 @@ func (f *frameScanner) scan(p []byte) error {
 			return errBadFrame
 		case len(f.header) == header:
 			f.closed = f.header[0] == finalClose
-			f.missing, f.header = content, f.header[:0]
+			f.missing = content
+			f.header = f.header[:0]
 		}
 	}
 	return nil

@@ -281,7 +281,8 @@ func (w *writer) Write(p []byte) (written int, err error) {
 		if err != nil {
 			return written, err
 		}
-		p, written = p[n:], written+n
+		p = p[n:]
+		written = written + n
 	}
 	return written, nil
 }

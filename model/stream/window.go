@@ -67,7 +67,8 @@ func (w *receiveWindow) space() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.blocks) == 0 || w.end == blockSize {
-		w.blocks, w.end = append(w.blocks, blockPool.Get().(*block)), 0
+		w.blocks = append(w.blocks, blockPool.Get().(*block))
+		w.end = 0
 	}
 	w.filling = true
 	return w.blocks[len(w.blocks)-1][w.end:blockSize]
@@ -81,7 +82,8 @@ func (w *receiveWindow) add(n int) error {
 		return errors.New("peer exceeded the flow control window")
 	}
 	if !w.ended {
-		w.end, w.unread = w.end+n, w.unread+n
+		w.end = w.end + n
+		w.unread = w.unread + n
 		w.wake.Broadcast()
 	}
 	return nil
@@ -102,9 +104,11 @@ func (w *receiveWindow) freeBlocks() {
 			return
 		}
 		blockPool.Put(w.blocks[0])
-		w.blocks, w.begin = w.blocks[1:], 0
+		w.blocks = w.blocks[1:]
+		w.begin = 0
 	}
-	w.blocks, w.end = nil, 0
+	w.blocks = nil
+	w.end = 0
 }
 
 // next waits for unread bytes and returns those in the first block. The slice is valid until the call of advance.
@@ -128,13 +132,15 @@ func (w *receiveWindow) next() ([]byte, error) {
 func (w *receiveWindow) advance(n int) (credit int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.begin, w.unread = w.begin+n, w.unread-n
+	w.begin = w.begin + n
+	w.unread = w.unread - n
 	w.freeBlocks()
 	w.unacknowledged += n
 	if w.unacknowledged < w.size/4 || w.ended {
 		return 0
 	}
-	credit, w.unacknowledged = w.unacknowledged, 0
+	credit = w.unacknowledged
+	w.unacknowledged = 0
 	return credit + w.grow()
 }
 
@@ -157,7 +163,8 @@ func (w *receiveWindow) close(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.ended {
-		w.ended, w.err = true, err
+		w.ended = true
+		w.err = err
 		extraWindows.Add(int64(Window - w.size))
 		w.wake.Broadcast()
 	}

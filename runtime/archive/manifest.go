@@ -35,7 +35,8 @@ func (m Manifest) Encode() (text []byte) {
 
 // DecodeManifest reads the output of Encode, and skips other lines.
 func DecodeManifest(r io.Reader) (Manifest, error) {
-	m, lines := Manifest{}, bufio.NewScanner(io.LimitReader(r, maxManifestBytes))
+	m := Manifest{}
+	lines := bufio.NewScanner(io.LimitReader(r, maxManifestBytes))
 	for lines.Scan() {
 		version, quoted, _ := strings.Cut(lines.Text(), " ")
 		if name, err := strconv.Unquote(quoted); err == nil {
@@ -66,7 +67,9 @@ func replaceFile(root *os.Root, name string, text []byte) error {
 
 // HashEntries returns the versions that a sync would record for an archive.
 func HashEntries(r io.Reader) (Manifest, error) {
-	m, u, buffer := Manifest{}, &unpacker{entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize))}, make([]byte, bufferSize)
+	m := Manifest{}
+	u := &unpacker{entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize))}
+	buffer := make([]byte, bufferSize)
 	return m, u.forEachEntry(func(name string, entry *tar.Header) error {
 		content := sha256.New()
 		_, err := io.CopyBuffer(content, u.entries, buffer)

@@ -51,7 +51,9 @@ func newNameChecker(root *os.Root) *nameChecker {
 
 // check is called before a name is created, replaced or entered. The directory of the name must have been checked.
 func (c *nameChecker) check(name string) error {
-	dir, base, depth := path.Dir(name), path.Base(name), strings.Count(name, "/")
+	dir := path.Dir(name)
+	base := path.Base(name)
+	depth := strings.Count(name, "/")
 	if platform.IsWindows && invalidOnWindows.MatchString(base) {
 		return refusal(fmt.Sprintf("name %.200q isn't allowed on Windows", base))
 	}

@@ -65,7 +65,8 @@ func (u *unpacker) openDir(name string) (*os.File, error) {
 	u.closeDir()
 	dir, err := u.root.Open(name)
 	if err == nil {
-		u.dir, u.dirName = dir, name
+		u.dir = dir
+		u.dirName = name
 	}
 	return dir, err
 }

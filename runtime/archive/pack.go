@@ -85,7 +85,8 @@ func (p *packer) pack(w io.Writer, sources []Source) (Stats, error) {
 	if p.records, _ = w.(recordWriter); p.records == nil {
 		w = out
 	}
-	p.tar, p.buffer = tar.NewWriter(w), make([]byte, bufferSize)
+	p.tar = tar.NewWriter(w)
+	p.buffer = make([]byte, bufferSize)
 	if p.sync != nil {
 		if err := p.sync.writeHeaders(p.tar, sources[0].Name); err != nil {
 			return p.stats, err
@@ -136,7 +137,8 @@ func (p *packer) addSource(source Source) error {
 		if err != nil {
 			return p.leaveOut(err)
 		}
-		file, name := filepath.Join(top, below), path.Join(source.Name, below)
+		file := filepath.Join(top, below)
+		name := path.Join(source.Name, below)
 		if !p.isWanted(name) {
 			return nil
 		}

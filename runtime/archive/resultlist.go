@@ -137,7 +137,10 @@ const (
 
 func appendResultList(w io.Writer, r io.Reader) error {
 	held := &holdingWriter{w: w}
-	in, list, top, newest := tar.NewReader(io.TeeReader(r, held)), []byte(resultListComment), "", time.Time{}
+	in := tar.NewReader(io.TeeReader(r, held))
+	list := []byte(resultListComment)
+	top := ""
+	newest := time.Time{}
 	entry, err := in.Next()
 	for ; err == nil; entry, err = in.Next() {
 		if dir, below, ok := strings.Cut(path.Clean(entry.Name), "/"); ok && len(list) < maxStreamedList {
@@ -153,7 +156,8 @@ func appendResultList(w io.Writer, r io.Reader) error {
 		return cmp.Or(held.err, err)
 	}
 	// The hash keeps the lists of two archives apart if they're unpacked in the same place.
-	name, out := fmt.Sprintf("%s/%s-%.4x", top, ResultListName, sha256.Sum256(list)), tar.NewWriter(w)
+	name := fmt.Sprintf("%s/%s-%.4x", top, ResultListName, sha256.Sum256(list))
+	out := tar.NewWriter(w)
 	headerErr := out.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(list)), ModTime: newest})
 	_, writeErr := out.Write(list)
 	_, readErr := io.Copy(io.Discard, r)

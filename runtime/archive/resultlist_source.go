@@ -68,7 +68,8 @@ func (l *ResultList) setAside() (string, error) {
 // to. If it's interrupted, the remaining results are still listed, so the next download moves them.
 func moveResults(root *os.Root, from, to string) error {
 	listed := LoadManifest(root, path.Join(from, ResultListName))
-	moving, staying := Manifest{}, Manifest{}
+	moving := Manifest{}
+	staying := Manifest{}
 	for name, version := range listed {
 		info, err := root.Lstat(path.Join(from, name))
 		switch {

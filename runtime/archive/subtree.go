@@ -32,7 +32,9 @@ func Subtree(w io.Writer, load func(io.Writer) error, name string) (err error) {
 
 // copySubtree renames the subtree to base. If name leads through a link, it only returns the name to try instead.
 func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err error) {
-	in, out, found := tar.NewReader(r), tar.NewWriter(w), false
+	in := tar.NewReader(r)
+	out := tar.NewWriter(w)
+	found := false
 	for {
 		entry, err := in.Next()
 		switch {
@@ -53,7 +55,8 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err 
 		if !isBelow || rest != "" && rest[0] != '/' {
 			continue
 		}
-		entry.Name, found = base+rest, true
+		entry.Name = base + rest
+		found = true
 		if err := out.WriteHeader(entry); err != nil {
 			return "", err
 		}

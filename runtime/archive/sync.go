@@ -145,7 +145,8 @@ func (s *syncer) delete(name string) {
 
 // add unpacks an entry unless it conflicts.
 func (s *syncer) add(name string, entry *tar.Header) error {
-	u, staged := s.u, name
+	u := s.u
+	staged := name
 	if s.policy != Initial {
 		if !s.isReachable(name) {
 			return nil

@@ -94,7 +94,8 @@ func (s *syncer) retire(file, name, version string) {
 func (s *syncer) sweepReplaced(dir string) {
 	entries, _ := fs.ReadDir(s.u.root.FS(), s.replacedDir())
 	for _, e := range entries {
-		file, parts := path.Join(s.replacedDir(), e.Name()), strings.SplitN(e.Name(), " ", 3)
+		file := path.Join(s.replacedDir(), e.Name())
+		parts := strings.SplitN(e.Name(), " ", 3)
 		if s.isUntouched(file, parts[0]) {
 			_ = s.remove(file)
 		} else {

@@ -67,7 +67,8 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 	}
 	defer func() { _ = root.Close() }() // only a handle: no data is lost
 	u := &unpacker{Options: o, root: root, entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)), buffer: make([]byte, bufferSize)}
-	u.names, u.started = newNameChecker(root), time.Now()
+	u.names = newNameChecker(root)
+	u.started = time.Now()
 	defer u.closeDir()
 	defer u.names.latest.close()
 	if o.Name == "" {

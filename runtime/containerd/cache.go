@@ -55,7 +55,8 @@ func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci 
 func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.Spec) (string, error) {
 	for _, m := range c.spec.Mounts {
 		if m.FromImage && isBelow(target, m.Target) { // the home directory is the data directory
-			data, below := r.mountSource(c.spec, m.Source, c.ids), strings.TrimPrefix(target, path.Clean(m.Target))
+			data := r.mountSource(c.spec, m.Source, c.ids)
+			below := strings.TrimPrefix(target, path.Clean(m.Target))
 			if place, err := tenantfiles.Resolve(data, below); err != nil || place != below {
 				return "", errCachePlace
 			}
@@ -71,12 +72,14 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 
 // stageCache mounts the cache at staged, with the entries of hidden on top.
 func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
-	first, user := int(c.ids.first), c.details.user
+	first := int(c.ids.first)
+	user := c.details.user
 	tree := cacheTree{uid: first + int(user.UID), gid: first + int(user.GID)}
 	// Some images start as root and then become the owner of the home directory.
 	var home unix.Stat_t
 	if user.UID == 0 && unix.Lstat(filepath.Dir(hidden), &home) == nil {
-		tree.uid, tree.gid = int(home.Uid), int(home.Gid)
+		tree.uid = int(home.Uid)
+		tree.gid = int(home.Gid)
 	}
 	if os.Mkdir(hidden, 0o700) == nil { // runc would create it for root, and a later attempt may get no cache
 		_ = os.Lchown(hidden, tree.uid, tree.gid)

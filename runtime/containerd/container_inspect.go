@@ -94,12 +94,14 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 	}
 	switch process.GetStatus() {
 	case tasktypes.Status_CREATED:
-		c.State, c.Pid = runtime.StateCreated, int(process.Pid)
+		c.State = runtime.StateCreated
+		c.Pid = int(process.Pid)
 		if hasExecuted(process.Pid) {
 			c.State = runtime.StateRunning
 		}
 	case tasktypes.Status_RUNNING, tasktypes.Status_PAUSED, tasktypes.Status_PAUSING:
-		c.State, c.Pid = runtime.StateRunning, int(process.Pid)
+		c.State = runtime.StateRunning
+		c.Pid = int(process.Pid)
 	case tasktypes.Status_STOPPED:
 		c.State = runtime.StateExited
 		c.Exit = r.describeExit(record.ID, path, process.ExitStatus, process.ExitedAt.AsTime())

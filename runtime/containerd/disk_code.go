@@ -23,7 +23,9 @@ func (r *Runtime) dataPath(id string) string { return filepath.Join(r.cfg.tempMo
 // has created the container, and after an error too.
 func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
 	disk := r.diskPath(c.spec, c.ids)
-	lower, upper, work := c.spec.Code, filepath.Join(disk, runtime.DiskData), filepath.Join(disk, runtime.DiskDataWork)
+	lower := c.spec.Code
+	upper := filepath.Join(disk, runtime.DiskData)
+	work := filepath.Join(disk, runtime.DiskDataWork)
 	if lower == "" || !exists(upper) { // a view doesn't create the directory
 		return func() {}, nil
 	}
@@ -74,7 +76,8 @@ func mountOverlay(target string, options ...string) error {
 func uncoverCode(ctx context.Context, data, code string) error {
 	entries, err := os.ReadDir(data)
 	for i := 0; i < len(entries) && err == nil; i++ {
-		fromImage, uploaded := filepath.Join(data, entries[i].Name()), filepath.Join(code, entries[i].Name())
+		fromImage := filepath.Join(data, entries[i].Name())
+		uploaded := filepath.Join(code, entries[i].Name())
 		switch info, statErr := os.Lstat(uploaded); {
 		case errors.Is(statErr, fs.ErrNotExist):
 		case statErr != nil:

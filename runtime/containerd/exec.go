@@ -192,7 +192,8 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 
 // wait waits for the end of the process. If ctx ends or containerd fails, wait kills the process.
 func (e *execution) wait(ctx context.Context) (int, error) {
-	service, request := e.r.client.TaskService(), &tasks.WaitRequest{ContainerID: e.dir.container, ExecID: e.dir.exec}
+	service := e.r.client.TaskService()
+	request := &tasks.WaitRequest{ContainerID: e.dir.container, ExecID: e.dir.exec}
 	response, err := service.Wait(ctx, request)
 	if err == nil {
 		return int(response.ExitStatus), nil

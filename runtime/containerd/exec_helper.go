@@ -32,7 +32,9 @@ const (
 func (r *Runtime) askHelper(ctx context.Context, record containers.Container, p specs.Process, args ...string) (output string, code int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, helperTimeout)
 	defer cancel()
-	p.Args, p.Terminal, p.ConsoleSize = append([]string{runtime.HelperPath}, args...), false, nil
+	p.Args = append([]string{runtime.HelperPath}, args...)
+	p.Terminal = false
+	p.ConsoleSize = nil
 	var out helperOutput
 	code, err = r.runProcess(ctx, record, &p, process.ExecStreams{Stdout: &out})
 	return strings.TrimSpace(string(out)), code, err
@@ -84,9 +86,11 @@ func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *s
 // explainFailure asks berth-helper why a process has failed; code and err are the results of runProcess. The
 // explanation is added to err if the process couldn't start, and otherwise to the output of the process.
 func (r *Runtime) explainFailure(ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams, code int, err error) error {
-	out, lineEnd := streams.Stderr, "\n"
+	out := streams.Stderr
+	lineEnd := "\n"
 	if p.Terminal {
-		out, lineEnd = streams.Stdout, "\r\n"
+		out = streams.Stdout
+		lineEnd = "\r\n"
 	}
 	if errors.Is(err, runtime.ErrInvalid) {
 		code = diagnose.ExitCannotRun

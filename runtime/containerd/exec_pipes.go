@@ -80,7 +80,8 @@ func newPipes(dir string, terminal, input bool) (_ *pipes, err error) {
 func (p *pipes) addOutput(dir, name string) (path string, err error) {
 	path, read, write, err := makePipe(dir, name)
 	if err == nil {
-		p.outputs, p.outputWriters = append(p.outputs, read), append(p.outputWriters, write)
+		p.outputs = append(p.outputs, read)
+		p.outputWriters = append(p.outputWriters, write)
 	}
 	return path, err
 }
@@ -187,7 +188,8 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 	buffer := make([]byte, pipeBuffer)
 	var discardUntil time.Time // when to stop discarding; zero: the caller still wants the output
 	for {
-		ended, now := p.ended.Load(), time.Now()
+		ended := p.ended.Load()
+		now := time.Now()
 		if ended {
 			_ = output.SetReadDeadline(now.Add(quietTime))
 		}

@@ -90,7 +90,8 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 	if len(p.Args) > 0 && path.Base(p.Args[0]) == "bash" {
 		p.Env = mergeEnv([]string{process.ActivateAtPrompt}, p.Env)
 	}
-	p.Terminal, p.ConsoleSize = spec.Terminal, nil
+	p.Terminal = spec.Terminal
+	p.ConsoleSize = nil
 	if spec.Terminal {
 		p.Env = mergeEnv([]string{"TERM=xterm"}, p.Env)
 		if spec.Size != (process.TerminalSize{}) {

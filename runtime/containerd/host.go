@@ -37,7 +37,9 @@ func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, er
 	if err := choice.checkSettings(want, dataDir); err != nil {
 		return nil, err
 	}
-	cfg.Address, cfg.CgroupParent, cfg.Namespace = choice.Address, choice.CgroupParent, choice.Namespace
+	cfg.Address = choice.Address
+	cfg.CgroupParent = choice.CgroupParent
+	cfg.Namespace = choice.Namespace
 	r, err := New(ctx, cfg)
 	if err != nil {
 		return nil, err

@@ -46,7 +46,8 @@ func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Lo
 		if err != nil {
 			return nil, fmt.Errorf("start bundled containerd: %w", err)
 		}
-		choice.Address, choice.Own = address, true
+		choice.Address = address
+		choice.Own = true
 	}
 	log.Info("selected containerd for this data directory (can't be changed later)", "address", choice.Address, "own", choice.Own)
 	return &choice, choice.write(dataDir)

@@ -84,7 +84,8 @@ func (r *Runtime) runcVersion(ctx context.Context) (string, error) {
 	if version == "" { // runc reports its version since 1.1
 		return "", fmt.Errorf("%w: runc for containerd at %s doesn't report its version", runtime.ErrInsecure, r.cfg.Address)
 	}
-	r.runc.version, r.runc.readAt = version, time.Now()
+	r.runc.version = version
+	r.runc.readAt = time.Now()
 	return version, nil
 }
 

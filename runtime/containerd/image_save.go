@@ -60,7 +60,8 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 		}
 		return nil
 	})
-	saved.Logins, saved.Packages = report.Logins, report.Packages
+	saved.Logins = report.Logins
+	saved.Packages = report.Packages
 	return saved, err
 }
 

@@ -150,7 +150,8 @@ func (t *idTable) load(ctx context.Context, list func(context.Context, ...string
 	if err := os.MkdirAll(t.claimDir, 0o700); err != nil {
 		return err
 	}
-	used, claimed := map[string]int64{}, map[string]bool{}
+	used := map[string]int64{}
+	claimed := map[string]bool{}
 	for _, c := range existing {
 		first, err := strconv.ParseInt(c.Labels[idLabel], 10, 64)
 		if err != nil {

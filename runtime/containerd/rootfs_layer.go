@@ -36,7 +36,8 @@ func readLayerBase(dir string) (base layerBase) {
 	user, _ := tenantfiles.ReadFile(dir, runtime.LayerUser, maxLayerRecord)
 	ids, home, _ := strings.Cut(string(user), " ")
 	_, _ = fmt.Sscanf(ids, "%d:%d", &base.uid, &base.gid)
-	base.chain, base.home = string(chain), home
+	base.chain = string(chain)
+	base.home = home
 	return base
 }
 
@@ -44,12 +45,14 @@ func readLayerBase(dir string) (base layerBase) {
 // the layer that is there. It can be repeated after an error or a crash.
 func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 	disk, policy, base := c.spec.Disk, c.spec.Root, c.details.layerBase()
-	current, old := filepath.Join(disk, runtime.DiskRoot), filepath.Join(disk, runtime.DiskOldRoot)
+	current := filepath.Join(disk, runtime.DiskRoot)
+	old := filepath.Join(disk, runtime.DiskOldRoot)
 	disposable := filepath.Join(current, runtime.LayerDisposable)
 	if err := r.completeRootLayer(ctx, c); err != nil {
 		return err
 	}
-	hasSameBase, isDisposable := readLayerBase(current) == base, exists(disposable)
+	hasSameBase := readLayerBase(current) == base
+	isDisposable := exists(disposable)
 	unused := hasSameBase && len(firstNames(filepath.Join(current, runtime.LayerUpper), 1)) == 0
 	switch {
 	case policy == runtime.RootInspect, unused && policy == runtime.RootDelete && isDisposable:

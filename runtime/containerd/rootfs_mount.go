@@ -18,7 +18,8 @@ import (
 // The files aren't trusted. Other users of the host can't reach the mount, because its parent directory is
 // private. Until allowPrograms, devices can't be opened on the mount, and no programs can run.
 func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ func(), err error) {
-	root, layers := filepath.Join(r.cfg.tempMountsDir(), "root-"+container), filepath.Join(r.cfg.tempMountsDir(), "layers-"+container)
+	root := filepath.Join(r.cfg.tempMountsDir(), "root-"+container)
+	layers := filepath.Join(r.cfg.tempMountsDir(), "layers-"+container)
 	// Errors ignored: at the next start of berthd, removeStaleMounts unmounts the files.
 	unmount := func() { _, _ = removeMount(root), removeMount(layers) }
 	defer func() {
@@ -53,7 +54,8 @@ func allowPrograms(root string) error {
 // returns the overlay with these layers. containerd would do the same, but would start a process for a new
 // user namespace each time.
 func (r *Runtime) mapLayers(overlay mount.Mount, target string) (mount.Mount, error) {
-	values, others := map[string]string{}, []string{}
+	values := map[string]string{}
+	others := []string{}
 	for _, option := range overlay.Options {
 		name, value, _ := strings.Cut(option, "=")
 		if slices.Contains([]string{"uidmap", "gidmap", "lowerdir"}, name) {

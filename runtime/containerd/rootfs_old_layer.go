@@ -54,9 +54,11 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 // keepHomes moves the home directory of the old image's user to that of the new image's user. /root and the directories
 // in /home keep their paths. image is the directory at which the new image is mounted.
 func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) error {
-	oldDir, newDir := filepath.Join(c.spec.Disk, runtime.DiskOldRoot), filepath.Join(c.spec.Disk, runtime.DiskRoot)
+	oldDir := filepath.Join(c.spec.Disk, runtime.DiskOldRoot)
+	newDir := filepath.Join(c.spec.Disk, runtime.DiskRoot)
 	m := homeMover{from: filepath.Join(oldDir, runtime.LayerUpper), to: filepath.Join(newDir, runtime.LayerUpper), image: image, mounts: c.spec.Mounts}
-	before, now := readLayerBase(oldDir), readLayerBase(newDir)
+	before := readLayerBase(oldDir)
+	now := readLayerBase(newDir)
 	home := m.findPlace(now.home)
 	if home == "" { // for example, the data directory is mounted there
 		home = m.findPlace(before.home)
@@ -128,7 +130,8 @@ func (m *homeMover) move(dir, place string) error {
 // copyUp creates a missing directory in the new layer with the owner and the mode that it has in the image, because the
 // container sees those of the layer.
 func (m *homeMover) copyUp(dir string) error {
-	target, work := filepath.Join(m.to, dir), filepath.Join(filepath.Dir(m.to), "new-dir")
+	target := filepath.Join(m.to, dir)
+	work := filepath.Join(filepath.Dir(m.to), "new-dir")
 	if exists(target) {
 		return nil
 	}

@@ -28,7 +28,8 @@ func (c *creation) chooseView() {
 	c.spec.Mounts = slices.DeleteFunc(slices.Clone(c.spec.Mounts), func(m runtime.Mount) bool { return !exists(m.Source) })
 	if base.chain != "" {
 		details := *c.details
-		details.user, details.home = specs.User{UID: base.uid, GID: base.gid}, base.home
+		details.user = specs.User{UID: base.uid, GID: base.gid}
+		details.home = base.home
 		c.details = &details
 	}
 }

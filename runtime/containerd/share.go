@@ -70,10 +70,12 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes); err != nil {
 		return -1, false, errors.Join(fmt.Errorf("set mount attributes (requires Linux 5.12 or later): %w", err), unix.Close(tree))
 	}
-	uid, gid := stat.Uid, stat.Gid
+	uid := stat.Uid
+	gid := stat.Gid
 	isOfRoot := stat.Uid == 0 || stat.Gid == 0
 	if isOfRoot {
-		uid, gid = unusedID, unusedID
+		uid = unusedID
+		gid = unusedID
 	}
 	if _, err := r.socketFilter(); err != nil && readOnly {
 		gid = unusedID

@@ -126,7 +126,8 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 // startService makes systemd start containerd in a separate cgroup: the installed unit now and at
 // every boot, or a new unit now.
 func startService(ctx context.Context, cfg SpawnConfig, binary, address string, timeout time.Duration) error {
-	command, log := []string{"systemctl", "enable", "--now", cfg.Unit}, "journalctl -u "+cfg.Unit
+	command := []string{"systemctl", "enable", "--now", cfg.Unit}
+	log := "journalctl -u " + cfg.Unit
 	if cfg.Unit == "" {
 		log = filepath.Join(filepath.Dir(address), logName)
 		command = transientUnitCommand(binary, log)
@@ -239,7 +240,8 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 	cmd := exec.Command("/bin/sh", "-c", `umask 022 && exec "$0" "$@"`, binary, "--config", filepath.Join(dir, configName))
 	cmd.Dir = "/"
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), isFromServiceManager), pathVariable(binary), maxProcsVariable())
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	// Under nohup, berthd ignores SIGHUP. containerd and the programs in containers would inherit that, and would
 	// survive a closed terminal. A child process gets the default action for a signal that its parent handles, so berthd

@@ -33,7 +33,8 @@ const stopSignalLabel = "berth.dev/stop-signal"
 // commandOf returns the program of a container and its arguments, as Docker combines them: a command
 // replaces the command of the image, and an entrypoint replaces the entrypoint and the command of the image.
 func commandOf(spec runtime.Spec, image ocispec.ImageConfig) []string {
-	entrypoint, args := image.Entrypoint, spec.Args
+	entrypoint := image.Entrypoint
+	args := spec.Args
 	switch {
 	case len(spec.Entrypoint) > 0:
 		entrypoint = spec.Entrypoint
@@ -120,7 +121,8 @@ func addInitCapabilities(p *specs.Process, hasPrelude bool) {
 	isInit := len(p.Args) > 1 && p.Args[0] == runtime.HelperPath && p.Args[1] == "init"
 	if p.User.UID != 0 && (isInit || hasPrelude) {
 		needed := []string{"CAP_KILL", "CAP_DAC_OVERRIDE", "CAP_CHOWN"}
-		p.Capabilities.Inheritable, p.Capabilities.Ambient = needed, needed
+		p.Capabilities.Inheritable = needed
+		p.Capabilities.Ambient = needed
 	}
 }
 

@@ -54,7 +54,8 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 		env = mergeEnv(env, []string{"PATH=" + strings.Join(dirs, ":")})
 	}
 	for _, name := range []string{"CONDA_PREFIX", "VIRTUAL_ENV"} { // naming an environment activates it
-		prefix, dirs := envValue(own, name), envValue(env, "PATH")
+		prefix := envValue(own, name)
+		dirs := envValue(env, "PATH")
 		if bin := path.Join(prefix, "bin"); prefix != "" && !slices.Contains(strings.Split(dirs, ":"), bin) {
 			env = mergeEnv(env, []string{"PATH=" + bin + ":" + dirs})
 		}

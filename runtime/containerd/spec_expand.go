@@ -65,7 +65,10 @@ const noEntry = "\x00"
 func (e *expansion) expand(owner, text string) string {
 	return envReference.ReplaceAllStringFunc(text, func(reference string) string {
 		m := envReference.FindStringSubmatch(reference)
-		escaped, name, operator, alternative := m[1] != "", m[2]+m[3], m[4], m[5]
+		escaped := m[1] != ""
+		name := m[2] + m[3]
+		operator := m[4]
+		alternative := m[5]
 		value, isSet := e.lookUp(name)
 		switch {
 		case !isSet && operator == "" && name != owner && (!process.IsSearchPath(name) || !process.IsSearchPath(owner)):

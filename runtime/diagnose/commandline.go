@@ -84,7 +84,8 @@ func splitLine(line string) (commands [][]string) {
 			break
 		}
 		if strings.ContainsAny(text[:1], ";&|()\n") {
-			commands, words = append(commands, words), nil
+			commands = append(commands, words)
+			words = nil
 			continue
 		}
 		word := quoted.ReplaceAllString(text, "$1$2$3")

@@ -24,7 +24,8 @@ var architectures = map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH6
 // check returns a sentence for the user that says why s can't run. A suspect is a script or program that a failed
 // command names. The result is empty if check finds no cause, or if the file doesn't exist.
 func (s suspect) check() string {
-	name, isOutsideOfPath := resolve(s.dir, s.name), false
+	name := resolve(s.dir, s.name)
+	isOutsideOfPath := false
 	if s.use != readByShell && !strings.Contains(s.name, "/") {
 		found, err := exec.LookPath(s.name)
 		switch {

@@ -79,8 +79,10 @@ func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 
 // readFiles reads the whole archive, and stores its blobs.
 func (a *Archive) readFiles(plain io.Reader) error {
-	a.files, a.documents = tar.NewReader(plain), map[string][]byte{}
-	a.blobs, a.links = map[string]ocispec.Descriptor{}, map[string]string{}
+	a.files = tar.NewReader(plain)
+	a.documents = map[string][]byte{}
+	a.blobs = map[string]ocispec.Descriptor{}
+	a.links = map[string]string{}
 	for entries := 0; ; entries++ {
 		header, err := a.files.Next()
 		if err == io.EOF {

@@ -53,7 +53,8 @@ func Decompress(stream io.Reader) (plain io.Reader, closePlain func(), err error
 	case zstdCompressed:
 		var decoder *zstd.Decoder
 		if decoder, err = zstd.NewReader(buffered, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow)); err == nil {
-			plain, closePlain = decoder, decoder.Close
+			plain = decoder
+			closePlain = decoder.Close
 		}
 	}
 	if err != nil {

@@ -32,7 +32,8 @@ type dockerImage struct {
 
 // addLink records a link to a file of the archive.
 func (a *Archive) addLink(header *tar.Header) error {
-	name, target := path.Clean(header.Name), path.Clean(header.Linkname)
+	name := path.Clean(header.Name)
+	target := path.Clean(header.Linkname)
 	if header.Typeflag == tar.TypeSymlink {
 		target = path.Join(path.Dir(name), header.Linkname)
 	}

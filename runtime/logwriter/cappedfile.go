@@ -143,7 +143,8 @@ func (c *CappedFile) open() {
 		c.dropErr = err
 		return
 	}
-	c.file, c.size = file, 0
+	c.file = file
+	c.size = 0
 	_ = unix.Setxattr(c.Path, openAttribute, nil, 0) // without it, there's only no note
 	if info, err := file.Stat(); err == nil {
 		c.size = info.Size()

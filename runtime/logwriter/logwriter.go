@@ -42,7 +42,8 @@ func Run(target string) int {
 	// The shim sends SIGTERM when the container is deleted, but the last lines may still be in the pipe.
 	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 
-	stdout, stderr := openPipe(fdStdout), openPipe(fdStderr)
+	stdout := openPipe(fdStdout)
+	stderr := openPipe(fdStderr)
 	finished := make(chan os.Signal, 1)
 	signal.Notify(finished, finishSignal)
 	go func() {

@@ -35,7 +35,8 @@ func newOutputLimiter() *outputLimiter {
 // delay counts a read of n bytes and returns how long the logger must wait before the next read, and
 // whether the reason is the amount of output.
 func (l *outputLimiter) delay(n int, now time.Time) (delay time.Duration, tooMuch bool) {
-	forBytes, forRead := l.bytes.ReserveN(now, n).DelayFrom(now), l.reads.ReserveN(now, 1).DelayFrom(now)
+	forBytes := l.bytes.ReserveN(now, n).DelayFrom(now)
+	forRead := l.reads.ReserveN(now, 1).DelayFrom(now)
 	return max(forBytes, forRead), forBytes > 0
 }
 

@@ -190,7 +190,8 @@ func (f *redrawFilter) openSpan(s *screen) {
 
 // closeSpan ends the open span, and removes the one that it has redrawn.
 func (f *redrawFilter) closeSpan(s *screen) {
-	next, old := s.open, s.replaced
+	next := s.open
+	old := s.replaced
 	s.open = nil
 	s.replaced = nil
 	s.continues = false

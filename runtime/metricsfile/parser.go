@@ -31,7 +31,8 @@ type parser struct {
 // parseLines parses a text, and keeps no reference to it. After an error, parsing goes on at the next line that begins
 // with a brace. Unless isLast is set, such a line follows the text.
 func (p *parser) parseLines(text []byte, isLast bool) {
-	p.text, p.at = text, 0
+	p.text = text
+	p.at = 0
 	defer func() { p.text, p.linesBefore = nil, p.linesBefore+bytes.Count(text, []byte("\n")) }()
 	for p.skipSpace() {
 		start := p.at
@@ -194,7 +195,8 @@ func (p *parser) parseString() (text []byte, ok bool) {
 	if !p.accept('"') {
 		return nil, false
 	}
-	start, hasEscapes := p.at, false
+	start := p.at
+	hasEscapes := false
 	for ; p.at < len(p.text) && p.text[p.at] != '\n'; p.at++ {
 		switch c := p.text[p.at]; {
 		case c == '\\':

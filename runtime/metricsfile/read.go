@@ -101,18 +101,22 @@ func (p *reader) readRange(offset, end int64) error {
 		if isLast {
 			break
 		}
-		offset, atObject = next, cut >= 0
+		offset = next
+		atObject = cut >= 0
 	}
 	return nil
 }
 
 // readSamples reads the last half bytes of the file, and as many again in samples of the rest.
 func (p *reader) readSamples(size, half int64) error {
-	distance, sampleSize := (size-half)/samples, half/samples
+	distance := (size - half) / samples
+	sampleSize := half / samples
 	for i := range int64(samples + 1) {
-		offset, end := i*distance, i*distance+sampleSize
+		offset := i * distance
+		end := i*distance + sampleSize
 		if i == samples {
-			offset, end = size-half, size
+			offset = size - half
+			end = size
 		}
 		if i > 0 {
 			gapStart, gapEnd := (i-1)*distance+sampleSize, i*distance // the unread bytes before this part

@@ -52,7 +52,8 @@ func (s *series) add(v value, axis string, step float64) {
 // isResumedAt reports whether step repeats earlier ones because the job resumed from a checkpoint, in which case the new
 // values replace the old. A step near the first one more likely comes from a counter that restarts with each epoch.
 func (s *series) isResumedAt(step float64) bool {
-	first, last := s.points[0].step, s.points[len(s.points)-1].step
+	first := s.points[0].step
+	last := s.points[len(s.points)-1].step
 	return step < last && step > first+(last-first)/4
 }
 
@@ -66,9 +67,11 @@ func (s *series) curve(limit int) *jobmetrics.Curve {
 	if !s.hasCurve() {
 		return nil
 	}
-	c, xy := &jobmetrics.Curve{Axis: s.axis}, point.byStep
+	c := &jobmetrics.Curve{Axis: s.axis}
+	xy := point.byStep
 	if length := s.points[len(s.points)-1].step - s.points[0].step; s.axis == "" || length == 0 || !isFinite(length) {
-		c.Axis, xy = "", point.byCount
+		c.Axis = ""
+		xy = point.byCount
 	}
 	for _, p := range jobmetrics.Downsample(s.points, limit, xy) {
 		x, y := xy(p)

@@ -51,7 +51,8 @@ func (r *record) add(s *series, key []byte, v value) {
 	rank := slices.IndexFunc(axisKeys, func(k string) bool { return k == string(key) })
 	isBetterAxis := rank >= 0 && (r.axis == "" || rank < slices.Index(axisKeys, r.axis))
 	if isBetterAxis && v.isNumber && isFinite(v.number) {
-		r.axis, r.step = axisKeys[rank], v.number
+		r.axis = axisKeys[rank]
+		r.step = v.number
 	}
 	if s != nil && len(r.entries) < 2*jobmetrics.MaxMetrics { // an object can repeat a key
 		s.isAxis = rank >= 0

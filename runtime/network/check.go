@@ -49,7 +49,8 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 // rule of berth can override such a chain. The FORWARD chain of iptables is not reported, because it jumps to berth's
 // chain.
 func findDroppingChains(chains, bridge string) (warnings []string) {
-	table, chain := "", ""
+	table := ""
+	chain := ""
 	for line := range strings.Lines(chains) {
 		line = strings.TrimSpace(line)
 		if rest, ok := strings.CutPrefix(line, "table "); ok {

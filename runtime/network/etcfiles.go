@@ -21,7 +21,8 @@ func (n *Networks) writeEtcFiles(r record) error {
 // hostsFile returns the text of /etc/hosts: the container itself, and all ranks of its gang (a group of
 // cooperating containers).
 func hostsFile(r record) string {
-	text, gang := "127.0.0.1\tlocalhost\n", r.Spec.Gang
+	text := "127.0.0.1\tlocalhost\n"
+	gang := r.Spec.Gang
 	if gang != nil {
 		for rank, peer := range gang.Ranks {
 			text += runtime.RankAddress(rank).String() + "\t" + peer.Name + "\n"

@@ -60,7 +60,8 @@ func (f *firewall) countsConnections(ctx context.Context) bool {
 func (f *firewall) apply(ctx context.Context, text string) error {
 	before := rulesetGeneration()
 	if text != f.applied {
-		f.applied, f.listed = "", ""
+		f.applied = ""
+		f.listed = ""
 	} else if before != 0 && before == f.generation {
 		return nil
 	}
@@ -70,7 +71,8 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 			return fmt.Errorf("apply rules to nftables table %s: %w", f.tableName(), err)
 		}
 	}
-	f.applied, f.generation = text, 0
+	f.applied = text
+	f.generation = 0
 	if before != 0 && rulesetGeneration() == before+1 { // otherwise, another program has changed something too
 		f.generation = before + 1
 	}
@@ -98,7 +100,8 @@ func rulesetGeneration() uint32 {
 // repair sets the rules if they aren't in the kernel, and returns descriptions of what another
 // program has removed or changed.
 func (f *firewall) repair(ctx context.Context, text string) (missing []string, err error) {
-	before, isCurrent := f.list(ctx), text == f.applied
+	before := f.list(ctx)
+	isCurrent := text == f.applied
 	if isCurrent && before != "" && before == f.listed {
 		return nil, nil
 	}
@@ -134,7 +137,8 @@ func (f *firewall) list(ctx context.Context) string {
 
 // removeRules removes all rules of berth.
 func (f *firewall) removeRules(ctx context.Context) error {
-	f.applied, f.listed = "", ""
+	f.applied = ""
+	f.listed = ""
 	_, errTable := run(ctx, f.tableDeletion(), "nft", "-f", "-")
 	forward := f.forwardChain()
 	forward.rules = nil

@@ -119,7 +119,8 @@ func gangMTU(gang *runtime.GangSpec) int {
 // no UDP port and VNI of the host, which another berthd on the host may use.
 func ensureIdlePair(exists bool, r record, mtu int) error {
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.MTU = idleInterface, mtu
+	attrs.Name = idleInterface
+	attrs.MTU = mtu
 	veth := netlink.NewVeth(attrs)
 	veth.PeerName = containerInterface // the peer gets the lower index
 	veth.PeerHardwareAddr = macOf(r.visibleAddress())

@@ -34,7 +34,8 @@ func rankLinkName(to record) string { return "rank" + strconv.Itoa(to.Spec.Gang.
 // connectRanks connects two ranks on this host by a veth pair without addresses. VXLAN can't be used: within
 // a host, the kernel hands a packet over with the route of the sender, and the receiver drops the packet.
 func (n *Networks) connectRanks(a, b record, mtu int) error {
-	pathA, pathB := n.nsPath(a.Spec.ID), n.nsPath(b.Spec.ID)
+	pathA := n.nsPath(a.Spec.ID)
+	pathB := n.nsPath(b.Spec.ID)
 	if !hasLinks(pathA, a.visibleAddress(), rankLinkName(b)) || !hasLinks(pathB, b.visibleAddress(), rankLinkName(a)) {
 		nsB, err := os.Open(pathB) // #nosec G304 -- below RunDir
 		if err != nil {

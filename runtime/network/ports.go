@@ -97,7 +97,8 @@ func (n *Networks) MovePorts(ctx context.Context, replace func(hostIP string) st
 		if err := n.saveRecord(r); err != nil {
 			return err
 		}
-		records[id], hasMoved = r, true
+		records[id] = r
+		hasMoved = true
 	}
 	if !hasMoved {
 		return nil

@@ -175,7 +175,8 @@ func (n *Networks) forgetNeighbour(address netip.Addr) error {
 // The interface of a rank of a gang gets no address: its programs must see only their address in the gang, which NAT
 // rules translate (rank.nft.tmpl).
 func (n *Networks) configureInside(bridge netlink.Link, r record) error {
-	name, source := r.bridgeInterface(), r.visibleAddress().AsSlice()
+	name := r.bridgeInterface()
+	source := r.visibleAddress().AsSlice()
 	link, err := netlink.LinkByName(name)
 	if err != nil {
 		return fmt.Errorf("interface %s: %w", name, err)

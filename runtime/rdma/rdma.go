@@ -53,7 +53,8 @@ func (h Host) Find() (runtime.RDMA, error) {
 		if err != nil {
 			return runtime.RDMA{}, err
 		}
-		found.Names, found.Nodes = append(found.Names, d.name), append(found.Nodes, node)
+		found.Names = append(found.Names, d.name)
+		found.Nodes = append(found.Nodes, node)
 		if found.IsRoCE {
 			found.Interfaces = append(found.Interfaces, d.interfaces...)
 		}
@@ -74,7 +75,8 @@ func (h Host) activeDevices() (devices []device) {
 		if d.name == "" || len(h.Include) > 0 && !slices.Contains(h.Include, d.name) {
 			continue
 		}
-		ports, hasInfiniBand := filepath.Join("sys/class/infiniband", d.name, "ports"), false
+		ports := filepath.Join("sys/class/infiniband", d.name, "ports")
+		hasInfiniBand := false
 		for _, port := range h.list(ports) {
 			if h.read(ports, port, "state") != "4: ACTIVE" {
 				continue

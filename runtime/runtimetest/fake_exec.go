@@ -101,8 +101,10 @@ func newCall(id string, spec process.ExecSpec, streams process.ExecStreams, fail
 		call.Stdin = strings.NewReader("")
 	}
 	call.Stdin = &input{Reader: call.Stdin, fail: fail}
-	stdout, stderr := &output{w: streams.Stdout, fail: fail}, &output{w: streams.Stderr, fail: fail}
-	call.Stdout, call.Stderr = stdout, stderr
+	stdout := &output{w: streams.Stdout, fail: fail}
+	stderr := &output{w: streams.Stderr, fail: fail}
+	call.Stdout = stdout
+	call.Stderr = stderr
 	if spec.Terminal {
 		call.Stderr = stdout
 	}

@@ -98,7 +98,9 @@ func (c *container) behaviour() (name, argument string) {
 
 func (c *container) finish(exit runtime.Exit) {
 	exit.At = time.Now().UTC()
-	c.State, c.Pid, c.Exit = runtime.StateExited, 0, exit
+	c.State = runtime.StateExited
+	c.Pid = 0
+	c.Exit = exit
 	close(c.ended)
 }
 

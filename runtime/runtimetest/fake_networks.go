@@ -242,7 +242,8 @@ func (f *FakeNetworks) Dial(ctx context.Context, id string, port int) (net.Conn,
 	}
 	f.mu.Lock()
 	_, ok := f.attached[id]
-	dial, handle := f.dial, f.served[fakePort{id, port}]
+	dial := f.dial
+	handle := f.served[fakePort{id, port}]
 	f.mu.Unlock()
 	switch {
 	case !ok:

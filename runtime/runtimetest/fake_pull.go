@@ -141,15 +141,18 @@ func (f *Fake) find(ctx context.Context, source runtime.ImageSource) (remote, er
 
 // fetchFromPeers reads all blobs of an image, and checks their digests.
 func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, error) {
-	fetched, image := blobs{}, digest.Digest(source.Digest)
+	fetched := blobs{}
+	image := digest.Digest(source.Digest)
 	for i := 0; i < len(fetched.partsOf(image)); i++ {
-		name, content := fetched.partsOf(image)[i], []byte(nil)
+		name := fetched.partsOf(image)[i]
+		content := []byte(nil)
 		for size := int64(1); int64(len(content)) < size; {
 			part, err := source.Peers(ctx, name.String(), int64(len(content)), 0)
 			if err != nil || len(part.Data) == 0 {
 				return nil, cmp.Or(err, io.ErrUnexpectedEOF)
 			}
-			content, size = append(content, part.Data...), part.Size
+			content = append(content, part.Data...)
+			size = part.Size
 		}
 		if err := fetched.store(name, 0, bytes.NewReader(content)); err != nil {
 			return nil, err

@@ -102,7 +102,8 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 		f.volumes[spec.ID] = v
 	}
 	v.uses++
-	v.sizeMiB, v.reserved = max(v.sizeMiB, spec.SizeMiB), v.mounted && v.reserved || !spec.IsUnreserved
+	v.sizeMiB = max(v.sizeMiB, spec.SizeMiB)
+	v.reserved = v.mounted && v.reserved || !spec.IsUnreserved
 	if v.mounted {
 		return f.path(spec.ID), nil
 	}

@@ -145,7 +145,9 @@ func dockerArchive(t *testing.T, archive []byte) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first, second, config := strings.Repeat("1", 64), strings.Repeat("2", 64), manifest.Config.Digest.Encoded()+".json"
+	first := strings.Repeat("1", 64)
+	second := strings.Repeat("2", 64)
+	config := manifest.Config.Digest.Encoded() + ".json"
 	images := fmt.Sprintf(`[{"Config":%q,"RepoTags":["good:1"],"Layers":["%s/layer.tar"]},{"Config":%[1]q,"RepoTags":["second:1"],"Layers":["%[3]s/layer.tar"]}]`,
 		config, first, second)
 	var saved bytes.Buffer
@@ -163,7 +165,8 @@ func dockerArchive(t *testing.T, archive []byte) []byte {
 	} {
 		header := &tar.Header{Name: file.name, Mode: 0o644, Size: int64(len(file.content))}
 		if file.link != "" {
-			header.Typeflag, header.Linkname = tar.TypeSymlink, file.link
+			header.Typeflag = tar.TypeSymlink
+			header.Linkname = file.link
 		}
 		if err := out.WriteHeader(header); err != nil {
 			t.Fatal(err)

@@ -63,7 +63,8 @@ func (s *suite) exec(t *testing.T) {
 		t.Errorf("code %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
 	place := script(scriptPlace)
-	place.Env, place.Dir = []process.EnvVar{{Name: "MINE", Value: "a=b c"}}, "/etc"
+	place.Env = []process.EnvVar{{Name: "MINE", Value: "a=b c"}}
+	place.Dir = "/etc"
 	if code, stdout, _ := s.mustExec(t, id, place, nil); code != 0 || stdout != "/etc a=b c\n" {
 		t.Errorf("code %d, stdout %q; want the directory and the variable of the spec", code, stdout)
 	}
@@ -133,7 +134,8 @@ func (s *screen) has(text string) bool {
 func (s *suite) execTerminal(t *testing.T) {
 	id := s.runForExec(t)
 	spec := script(scriptTerminal)
-	spec.Terminal, spec.Size = true, process.TerminalSize{Columns: 100, Rows: 40}
+	spec.Terminal = true
+	spec.Size = process.TerminalSize{Columns: 100, Rows: 40}
 	var shown screen
 	typed, typing := io.Pipe()
 	defer func() { _ = typing.Close() }()

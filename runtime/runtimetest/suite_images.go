@@ -125,7 +125,8 @@ func (s *suite) saveAndPublish(t *testing.T) {
 		_, err = s.Runtime.Save(t.Context(), save)
 		wantError(t, "Save of an ended container", err, runtime.ErrNotRunning)
 		s.remove(t, spec.ID)
-		spec.Image, spec.Digest = name, saved[i].Digest
+		spec.Image = name
+		spec.Digest = saved[i].Digest
 	}
 	if image, err := s.Runtime.PublishImage(t.Context(), name, given); err != nil || image.Reference != given || image.Digest != saved[1].Digest {
 		t.Errorf("PublishImage: %+v, %v", image, err)

@@ -192,7 +192,8 @@ func (s *volumesSuite) remove(t *testing.T) {
 }
 
 func (s *volumesSuite) list(t *testing.T) {
-	b, a := s.mustMount(t, spec("vol-b")), s.mustMount(t, spec("vol-a"))
+	b := s.mustMount(t, spec("vol-b"))
+	a := s.mustMount(t, spec("vol-a"))
 	write(t, filepath.Join(b, "file"), strings.Repeat("x", 3<<20))
 	s.mustUnmount(t, "vol-a")
 	s.want(t,

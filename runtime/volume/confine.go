@@ -54,8 +54,12 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 	// The shell waits for a line of input, so the tool can't fork or exit before runWatched has found its namespace.
 	shell := []string{"-c", `read -r line || exit 125; exec "$0" "$@"`, path} // e2fsck uses 1 and 2 for success
 	command := exec.CommandContext(ctx, "/bin/sh", slices.Concat(shell, t.options, []string{toolImage})...)
-	command.Stdout, command.Stderr, command.WaitDelay = &output, &output, time.Second
-	command.Dir, command.Env, command.ExtraFiles = "/", []string{"LC_ALL=C"}, []*os.File{image, t.input}
+	command.Stdout = &output
+	command.Stderr = &output
+	command.WaitDelay = time.Second
+	command.Dir = "/"
+	command.Env = []string{"LC_ALL=C"}
+	command.ExtraFiles = []*os.File{image, t.input}
 	command.SysProcAttr = &syscall.SysProcAttr{
 		Credential: &syscall.Credential{Uid: id, Gid: id},
 		Cloneflags: syscall.CLONE_NEWNET, Setsid: true,

@@ -29,7 +29,8 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 	if err != nil {
 		return err
 	}
-	size, want := info.Size(), info.Size()
+	size := info.Size()
+	want := info.Size()
 	if spec.SizeMiB > size/mebibyte {
 		if want, err = v.enlargeImage(spec.ID, image, spec.SizeMiB); err != nil {
 			return fmt.Errorf("grow to %s: %w", words.Size(spec.SizeMiB), err)

@@ -52,7 +52,8 @@ func (u *user) takeNext() (run *model.Run) {
 	if len(u.interactive) > 0 {
 		from = &u.interactive
 	}
-	run, *from = (*from)[0], (*from)[1:]
+	run = (*from)[0]
+	*from = (*from)[1:]
 	u.ages = u.ages[1:]
 	return run
 }
@@ -110,12 +111,14 @@ func (f *fairShare) userOf(workspace, name string) *user {
 	u := &user{scope: scope, group: getOrCreate(f.groups, owner), person: getOrCreate(f.accounts, state.RunScope{User: name})}
 	switch m := f.view.Member(workspace, name); {
 	case m != nil && m.IsConfirmed && owner.User == "":
-		u.account, u.use = u.person, &u.person.use
+		u.account = u.person
+		u.use = &u.person.use
 	default:
 		if !state.IsIndividual(f.view, name) {
 			u.person = &account{}
 		}
-		u.account, u.use = getOrCreate(f.accounts, owner), &u.person.own
+		u.account = getOrCreate(f.accounts, owner)
+		u.use = &u.person.own
 		u.account.group = u.group
 	}
 	u.person.members = append(u.person.members, u)

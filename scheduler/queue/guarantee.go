@@ -46,7 +46,9 @@ func goesFirst(r *model.Run) bool { return r.IsReclaiming() && !r.Ground.Rule().
 // rankByGuarantee ranks the runs that reclaim GPUs, and the first runs of each workspace that fit into the rest of its
 // guarantee. The first rank of a gang stands for the whole gang.
 func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
-	ranks, left, hasSeenGang := map[*model.Run]guaranteeRank{}, map[string]int64{}, map[string]bool{}
+	ranks := map[*model.Run]guaranteeRank{}
+	left := map[string]int64{}
+	hasSeenGang := map[string]bool{}
 	for _, r := range sorted {
 		if goesFirst(r) {
 			ranks[r] = reclaimsGPUs

@@ -51,7 +51,8 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 		}
 		var reason, message string
 		if denial != nil {
-			reason, message = string(denial.Code), denial.Message
+			reason = string(denial.Code)
+			message = denial.Message
 		} else {
 			reason, message = state.VolumeBlocker(view, r)
 		}
@@ -112,7 +113,8 @@ const (
 
 // IsLong reports whether so many runs wait that the position of one run in the queue takes too long to compute.
 func IsLong(view state.View) bool {
-	undenied, all := 0, 0
+	undenied := 0
+	all := 0
 	for r := range view.PendingRuns() {
 		all++
 		if !model.Code(r.Reason).IsAdmission() {

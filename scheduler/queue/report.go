@@ -95,7 +95,8 @@ func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 
 // explainOrder says why the first run of user a is before the first run of user b, once for each of the two users.
 func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
-	x, y := a.first, b.first
+	x := a.first
+	y := b.first
 	// A group is a workspace, or all workspaces that one user has created. Between groups, the score of the user's
 	// account decides. Several users can share an account, so that nobody gets more turns by inventing users.
 	if a.group != b.group {
@@ -117,7 +118,8 @@ func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 	case x.score > y.score:
 		return "this group's turn", "behind a user in the same group"
 	}
-	before, behind = "lowest score", "higher score"
+	before = "lowest score"
+	behind = "higher score"
 	if x.score != a.first.score {
 		before = "lowest group score"
 	}

@@ -22,12 +22,14 @@ func (k *turnKey) key() *turnKey { return k }
 // put adds an item, or changes the key of an item.
 func (h *turnHeap[T]) put(item T, score float64, age int) {
 	k := item.key()
-	k.score, k.age = score, age
+	k.score = score
+	k.age = age
 	if k.inHeap {
 		heap.Fix(h, k.index)
 		return
 	}
-	k.index, k.inHeap = len(*h), true
+	k.index = len(*h)
+	k.inHeap = true
 	heap.Push(h, item)
 }
 
@@ -41,7 +43,8 @@ func (h *turnHeap[T]) remove(item T) {
 func (h *turnHeap[T]) Len() int { return len(*h) }
 
 func (h *turnHeap[T]) Less(i, j int) bool {
-	a, b := (*h)[i].key(), (*h)[j].key()
+	a := (*h)[i].key()
+	b := (*h)[j].key()
 	return cmp.Or(cmp.Compare(a.score, b.score), cmp.Compare(a.age, b.age)) < 0
 }
 

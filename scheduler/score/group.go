@@ -88,7 +88,8 @@ func (g *hostGroups) add(host int, class *hostClass) {
 	group := g.byClass[*class]
 	if group == nil {
 		group = &hostGroup{hostClass: *class, index: len(g.all)}
-		g.byClass[*class], g.all = group, append(g.all, group)
+		g.byClass[*class] = group
+		g.all = append(g.all, group)
 	}
 	i, _ := slices.BinarySearch(group.hosts, host)
 	group.hosts, g.byHost[host] = slices.Insert(group.hosts, i, host), group
@@ -106,7 +107,8 @@ func (g *hostGroups) remove(host int) {
 		return
 	}
 	last := g.all[len(g.all)-1]
-	g.all[group.index], last.index = last, group.index
+	g.all[group.index] = last
+	last.index = group.index
 	g.all = g.all[:len(g.all)-1]
 	delete(g.byClass, group.hostClass)
 }

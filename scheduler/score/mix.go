@@ -54,7 +54,8 @@ func (m *Mix) Add(r model.Resources) {
 func (m *Mix) Total() int { return m.total }
 
 func (m *Mix) halve() {
-	m.total, m.entriesTotal = 0, 0
+	m.total = 0
+	m.entriesTotal = 0
 	for r, n := range m.counts {
 		n /= 2
 		if n == 0 {

@@ -33,7 +33,8 @@ func (s *Scorer) setPrices() {
 // accept no other kind.
 func (s *Scorer) setExclusiveDemand() {
 	var devices [maxKinds]float64
-	allDevices, allDemand := 0.0, 0.0
+	allDevices := 0.0
+	allDemand := 0.0
 	for _, g := range s.groups.all {
 		n := float64(len(g.hosts) * int(g.devices))
 		devices[g.kind] += n

@@ -117,7 +117,8 @@ func (s *Scorer) refresh(isNewMix bool) {
 func (s *Scorer) Cheapest(hosts Hosts, r *model.Resources) int {
 	wanted := s.shapeOf(r)
 	id := s.shapeID(wanted)
-	best, lowest := -1, math.Inf(1)
+	best := -1
+	lowest := math.Inf(1)
 	for _, g := range s.groups.all {
 		// A unique host, such as one with mixed GPUs, is alone in its group. Its summary doesn't show whether a run fits.
 		if !g.mayFit(&wanted) || g.uniqueHost > 0 && g.firstFitting(hosts) < 0 {
@@ -125,14 +126,16 @@ func (s *Scorer) Cheapest(hosts Hosts, r *model.Resources) int {
 		}
 		cached := g.cachedCost(id)
 		if cached.round != s.priceRound {
-			cached.cost, cached.round = s.cost(g, &wanted), s.priceRound
+			cached.cost = s.cost(g, &wanted)
+			cached.round = s.priceRound
 		}
 		cost := cached.cost
 		if cost > lowest || cost == lowest && !hosts.Less(g.hosts[0], best) {
 			continue // by hosts.Less, no host of the group is better than the first
 		}
 		if h := g.firstFitting(hosts); h >= 0 && (cost < lowest || hosts.Less(h, best)) {
-			best, lowest = h, cost
+			best = h
+			lowest = cost
 		}
 	}
 	return best
@@ -157,7 +160,8 @@ func (s *Scorer) shapeID(wanted shape) uint32 {
 // several GPUs, and the demand of runs that accept only this kind of device.
 func (s *Scorer) cost(g *hostGroup, wanted *shape) float64 {
 	if g.valueRound != s.priceRound {
-		g.value, g.valueRound = s.value(g.summary), s.priceRound
+		g.value = s.value(g.summary)
+		g.valueRound = s.priceRound
 	}
 	after := g.summary
 	after.allocate(wanted)
@@ -206,7 +210,8 @@ func (s *Scorer) unusedAfter(h summary, moves *[sequenceLength]uint16) int {
 
 // loadMix computes shapes and arrivals from the mix.
 func (s *Scorer) loadMix() {
-	s.entries, s.shapeKinds = s.Mix.entries, len(s.kinds)
+	s.entries = s.Mix.entries
+	s.shapeKinds = len(s.kinds)
 	s.shapes = make([]shape, len(s.entries))
 	s.smallest = shape{cpu: math.MaxInt64, memory: math.MaxInt64, milli: gpu.MilliPerDevice}
 	for i := range s.entries {

@@ -42,7 +42,8 @@ func newSmallHost(h *Host) (s smallHost) {
 		at := slices.Index(ids, run)
 		if at < 0 {
 			at = len(ids)
-			ids, s.runs = append(ids, run), append(s.runs, 0)
+			ids = append(ids, run)
+			s.runs = append(s.runs, 0)
 		}
 		s.runs[at] |= 1 << i
 	}
@@ -56,7 +57,8 @@ func (s *smallHost) fillTables(pairScore []int, n int) {
 	for set := uint(1); set < 1<<n; set++ {
 		first := bits.TrailingZeros(set)
 		rest := set & (set - 1) // without the first device
-		s.linkScore[set], bestPair[set] = s.linkScore[rest], bestPair[rest]
+		s.linkScore[set] = s.linkScore[rest]
+		bestPair[set] = bestPair[rest]
 		for others := rest; others > 0; others &= others - 1 { // for each device of rest, which is the lowest bit of others
 			link := pairScore[first*n+bits.TrailingZeros(others)]
 			s.linkScore[set] += link
@@ -74,7 +76,9 @@ func (s *smallHost) fillTables(pairScore []int, n int) {
 // choose returns the n free devices with the highest weighted sum of link score and future score, in ascending order.
 // Of equal sets, choose prefers the set whose remaining free devices have the best links.
 func (s *smallHost) choose(n int) []int {
-	chosen, highest, restScore := uint(0), 0, 0
+	chosen := uint(0)
+	highest := 0
+	restScore := 0
 	weight := currentRunWeight
 	for range s.runs { // expectedFuture grows by the same factor
 		weight *= stillRunningOdds + 1
@@ -86,7 +90,9 @@ func (s *smallHost) choose(n int) []int {
 		rest := s.free &^ set
 		value := weight*s.linkScore[set] + s.expectedFuture(rest, s.runs)
 		if chosen == 0 || value > highest || value == highest && s.linkScore[rest] >= restScore {
-			chosen, highest, restScore = set, value, s.linkScore[rest]
+			chosen = set
+			highest = value
+			restScore = s.linkScore[rest]
 		}
 	}
 	devices := make([]int, 0, n)

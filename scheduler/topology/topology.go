@@ -46,7 +46,8 @@ func (h *Host) ChooseWhole(n int) []int {
 // links.
 func (h *Host) ChooseForGPUFraction(n int) []int {
 	l := newLinks(h, h.Free)
-	positions, held := make([]int, len(h.Free)), make([]int, len(h.Free))
+	positions := make([]int, len(h.Free))
+	held := make([]int, len(h.Free))
 	for p, device := range h.Free {
 		positions[p] = p
 		_, held[p] = h.Held(device)
@@ -160,7 +161,8 @@ type search struct {
 func (s *search) extend(from int, r rating) {
 	if len(s.set) == s.size {
 		if s.best == nil || r.isBetterThan(s.bestRating) {
-			s.best, s.bestRating = append(s.best[:0], s.set...), r
+			s.best = append(s.best[:0], s.set...)
+			s.bestRating = r
 		}
 		return
 	}
@@ -178,14 +180,16 @@ func (l *links) chooseGreedily(size int) []int {
 	var best []int
 	var bestRating rating
 	for seed := range l.devices {
-		set, r := []int{seed}, rating{0, l.deviceScore[seed]}
+		set := []int{seed}
+		r := rating{0, l.deviceScore[seed]}
 		for len(set) < size {
 			next := l.bestAddition(set)
 			r = l.extendedRating(r, set, next)
 			set = append(set, next)
 		}
 		if best == nil || r.isBetterThan(bestRating) {
-			best, bestRating = set, r
+			best = set
+			bestRating = r
 		}
 	}
 	return l.devicesAt(best)
@@ -193,13 +197,15 @@ func (l *links) chooseGreedily(size int) []int {
 
 // bestAddition returns the position outside a set that adds the highest score.
 func (l *links) bestAddition(set []int) int {
-	next, highest := -1, 0
+	next := -1
+	highest := 0
 	for p := range l.devices {
 		if slices.Contains(set, p) {
 			continue
 		}
 		if added := l.addedScore(set, p); next < 0 || added > highest {
-			next, highest = p, added
+			next = p
+			highest = added
 		}
 	}
 	return next

@@ -62,7 +62,8 @@ func Annotate(s State, events []model.Event) {
 			}
 		}
 		if first := given[key]; first == nil {
-			given[key], e.Notification = n, n
+			given[key] = n
+			e.Notification = n
 		} else if slices.Contains(n.Kinds, model.NotifyFailed) && !slices.Contains(first.Kinds, model.NotifyFailed) {
 			*first = *n // e.g. only a later rank was unfinished
 		}
@@ -227,7 +228,8 @@ func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Noti
 	if e.Principal == inst.Owner || inst.IsPart() || e.Reason == model.ReasonExpired { // one warning has announced the expiry of many jobs
 		return nil
 	}
-	run, a := in.Run(inst.Run), inst.JobArray
+	run := in.Run(inst.Run)
+	a := inst.JobArray
 	cutShort := run != nil && (!run.Phase.IsTerminal() || in.hasEvent("run.stopped", run.ID)) && !isStoppedByOwner(inst, run.StopReason, run.StoppedBy) ||
 		a != nil && !a.HasEnded() && !isStoppedByOwner(inst, a.StopReason, a.StoppedBy)
 	return withMessage("was deleted", endKinds("", cutShort)...)(in, e, inst)

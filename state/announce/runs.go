@@ -101,7 +101,8 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 // an end at this time or earlier.
 func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
-	w, killAt := run.Warnings.Of(e.Reason), e.At.Add(time.Duration(run.Spec.StopGrace)*time.Second)
+	w := run.Warnings.Of(e.Reason)
+	killAt := e.At.Add(time.Duration(run.Spec.StopGrace) * time.Second)
 	followsOtherEnd := e.Reason == model.ReasonGangRankEnded || e.Reason == model.ReasonLauncherEnded || e.Reason == "deleted"
 	if followsOtherEnd || isEndWanted(inst, run) || w != nil && !w.EndsAt.After(killAt) {
 		return nil
@@ -140,11 +141,14 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	n := &model.Notification{Kinds: endKinds(cmp.Or(run.StopReason, run.Reason), run.Phase != model.PhaseSucceeded && !requeued)}
 	switch run.Phase {
 	case model.PhaseSucceeded:
-		n.Title, n.Text = "succeeded", "exit code 0"
+		n.Title = "succeeded"
+		n.Text = "exit code 0"
 	case model.PhaseStopped:
-		n.Title, n.Text = "was stopped", cmp.Or(run.StopMessage, run.Message)
+		n.Title = "was stopped"
+		n.Text = cmp.Or(run.StopMessage, run.Message)
 	case model.PhaseLost:
-		n.Title, n.Text = "was lost", run.Message
+		n.Title = "was lost"
+		n.Text = run.Message
 	default:
 		n.Title, n.Text = "failed", describeFailure(run)
 	}

@@ -58,13 +58,15 @@ func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l b
 	l.budgetKind = k
 	limits := &state.Cluster().Limits
 	if k.level != ClusterLevel {
-		l.workspace, limits = w.ID, &w.Limits.LimitTable
+		l.workspace = w.ID
+		limits = &w.Limits.LimitTable
 	}
 	if k.level == UserLevel {
 		l.user = user
 	}
 	if limit := k.limitIn(limits); limit != nil {
-		l.limit, isSet = *limit, true
+		l.limit = *limit
+		isSet = true
 	}
 	return l, isSet
 }
@@ -192,13 +194,15 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
 		if first, _ := l.period.around(day); first > firstDay {
-			periodFrom, firstDay = from, first
+			periodFrom = from
+			firstDay = first
 		}
 		left := l.left(b, day)
 		// Money is already committed for this time. All commitments fitted into the budget together, so none of them is
 		// subtracted here.
 		if from < s.committedMS {
-			left, end = l.leftBeside(b, day, 0), min(end, s.committedMS)
+			left = l.leftBeside(b, day, 0)
+			end = min(end, s.committedMS)
 		}
 		left -= model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom)
 		// A new commitment must leave money for active runs without a known end, such as notebooks.

@@ -16,7 +16,8 @@ import (
 // budget is exhausted, a budget doesn't pay for minGrantMS (the shortest lease) or for the whole job, or a GPU has no
 // price although a budget applies.
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
-	scope, budgets := b.budgetScope(workspace, user), b.budgetsOf(workspace, user, q.Job)
+	scope := b.budgetScope(workspace, user)
+	budgets := b.budgetsOf(workspace, user, q.Job)
 	rate := q.Rate + q.OtherRanksRate
 	for i := range budgets {
 		l := &budgets[i]
@@ -24,7 +25,8 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 		left := l.left(b, model.DayOf(b.at))
 		// Here committed money counts as available. That is right for a free run too, which takes nothing from the jobs.
 		if q.IgnoresCommitments || q.Rate == 0 {
-			left, first.committedMS = l.leftBeside(b, model.DayOf(b.at), 0), first.to
+			left = l.leftBeside(b, model.DayOf(b.at), 0)
+			first.committedMS = first.to
 		}
 		// Nor does a free run need the reserved money. External runs (no q.Run) have no rate, but their steps aren't free.
 		if q.Rate == 0 && q.Run != nil {
@@ -45,7 +47,8 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 // CheckPeriod returns why the budgets of a user wouldn't pay a price during a period that isn't over, even if nothing
 // else spent money from now on. An empty user stands for all users of the workspace together.
 func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Time) *model.Error {
-	scope, length := b.budgetScope(workspace, user), until.Sub(from).Milliseconds()
+	scope := b.budgetScope(workspace, user)
+	length := until.Sub(from).Milliseconds()
 	budgets := slices.DeleteFunc(slices.Clone(scope.budgets), func(l budget) bool { return user == "" && l.level == UserLevel })
 	if len(budgets) > 0 && q.UnpricedType != "" {
 		return missingPrice(q, budgets, scope.workspace)
@@ -114,7 +117,8 @@ func (l *budget) denialOf(b *Books, w *model.Workspace, needs string, waitsForJo
 
 // describeBalance returns a clause such as "workspace demo has $7.99 left today".
 func (l *budget) describeBalance(b *Books, w *model.Workspace, day model.Day) string {
-	left, when := words.Money(max(0, l.left(b, day))), "today"
+	left := words.Money(max(0, l.left(b, day)))
+	when := "today"
 	if l.period == monthly {
 		when = "this month"
 	}

@@ -66,7 +66,8 @@ func (l *budget) activeRates(b *Books) *CommittedSum { return l.committedSum(b, 
 
 func (b *Books) flushCommittedSums() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.committed), SumKey.compare) {
-		s, empty := b.committed[k], &CommittedSum{Of: k}
+		s := b.committed[k]
+		empty := &CommittedSum{Of: k}
 		switch old := cmp.Or(CommittedSums.Get(b.state, "id", CommittedSums.Indexes[0].Key(s)), empty); *s {
 		case *old:
 		case *empty:
@@ -94,7 +95,8 @@ func (b *Books) countCommitment(m *Meter, sign int64) {
 }
 
 func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
-	c, active := m.Commitment, l.activeRates(b)
+	c := m.Commitment
+	active := l.activeRates(b)
 	if c.EndMS == 0 {
 		active.OpenRate += sign * m.Rate
 	}
@@ -120,7 +122,9 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 		return
 	}
 	b.countCommitment(m, -1)
-	c.FromMS, c.EndMS, c.StartedAtMS = m.GrantedMS, min(c.EndMS, cmp.Or(m.MaxDurationMS, c.EndMS)), startedAtMS
+	c.FromMS = m.GrantedMS
+	c.EndMS = min(c.EndMS, cmp.Or(m.MaxDurationMS, c.EndMS))
+	c.StartedAtMS = startedAtMS
 	if m.ChargedMS > c.EndMS {
 		c.EndMS = 0
 	}
@@ -147,11 +151,13 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 // day from now. Open-ended jobs count for at least assumedLengthMS.
 func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 	now := b.at.UnixMilli()
-	from, to := now+msPerHour, now+msPerDay
+	from := now + msPerHour
+	to := now + msPerDay
 	if first, next := l.period.around(day); l.period != forever {
 		from, to = max(from, first.StartMS()), min(to, next.StartMS())
 	}
-	active, end := l.activeRates(b), job.startedAtMS+job.to
+	active := l.activeRates(b)
+	end := job.startedAtMS + job.to
 	return model.Cost(active.OpenRate-active.OpenJobRate, min(to, end)-from) +
 		model.Cost(active.OpenJobRate, min(to, max(end, now+assumedLengthMS))-from)
 }

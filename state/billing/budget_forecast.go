@@ -108,7 +108,8 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 	}
 	state, today := f.now.state, model.DayOf(f.now.at)
 	for a := range Accounts.Scan(state, "id") {
-		w, first := state.Workspace(a.Workspace), memdb.First(Totals.Scan(state, "id", string(WorkspaceLevel), a.Workspace))
+		w := state.Workspace(a.Workspace)
+		first := memdb.First(Totals.Scan(state, "id", string(WorkspaceLevel), a.Workspace))
 		if first == nil || w == nil || w.IsArchived() || !w.DeletedAt.IsZero() || w.KillSwitch || state.Cluster().KillSwitch {
 			continue
 		}
@@ -168,7 +169,8 @@ func (f *Forecast) spend(from, until time.Time) {
 // is used up.
 func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Time) {
 	spent, _ := l.used(f.then, model.DayOf(from))
-	left, wanted := max(0, l.limit-spent), int64(0)
+	left := max(0, l.limit-spent)
+	wanted := int64(0)
 	for _, s := range spenders {
 		wanted = min(wanted+s.cost, model.MaxMoney)
 	}
@@ -248,7 +250,8 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 			continue
 		}
 		if limit, usedUpAt := f.jointLimit(k, spending); limit != nil && model.IsAbove(sum.Limit, limit) {
-			sum.Limit, sum.UsedUpAt = limit, usedUpAt
+			sum.Limit = limit
+			sum.UsedUpAt = usedUpAt
 		}
 	}
 	return sum
@@ -258,7 +261,8 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 // is nil if one of the workspaces has no such budget, or if other workspaces spend from the budget too.
 func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (limit *int64, usedUpAt time.Time) {
 	var sum, spent int64
-	enough, today := false, model.DayOf(f.now.at)
+	enough := false
+	today := model.DayOf(f.now.at)
 	for _, w := range workspaces {
 		l, isSet := k.budgetOf(f.now.state, w, "")
 		if !isSet {

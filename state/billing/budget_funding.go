@@ -134,8 +134,10 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	}
 	// The grace time is added, because SIGTERM comes that long before the end of the paid time. The shortest lease is
 	// added, because a lease is renewed only if there is money for that much.
-	a, grace := array.JobArray, f.run.Spec.StopGrace*1000
-	least, expected = a.ShortestMS+grace, a.LongestMS+grace+model.MinLeaseDuration.Milliseconds()
+	a := array.JobArray
+	grace := f.run.Spec.StopGrace * 1000
+	least = a.ShortestMS + grace
+	expected = a.LongestMS + grace + model.MinLeaseDuration.Milliseconds()
 	// The shortest tasks end first, so the first measurements may be too low. Therefore the estimate begins at
 	// assumedLengthMS. Each success halves it, and each task that is still active takes one halving back.
 	ofArray := budget{budgetKind: jobKind, workspace: array.Workspace, job: array}

@@ -85,7 +85,8 @@ func (b *Books) ShortfallsWith(workspace, user string, added Demand) []Shortfall
 
 // shortfalls returns the budgets of a user that are used up within a time.
 func (b *Books) shortfalls(workspace, user, job string, withinMS int64, forecast func(*budget, *model.Workspace) *Shortfall) (all []Shortfall) {
-	w, budgets := b.budgetScope(workspace, user).workspace, b.budgetsOf(workspace, user, job)
+	w := b.budgetScope(workspace, user).workspace
+	budgets := b.budgetsOf(workspace, user, job)
 	for i := range budgets {
 		if s := forecast(&budgets[i], w); s != nil && s.EndsAt.Sub(b.at) < millis(withinMS) {
 			all = append(all, *s)
@@ -102,7 +103,8 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	_, next := l.period.around(day)
 	_, afterNext := l.period.around(next)
 	// All times are in ms from now. The present period of the budget ends at reset, and the next period at nextReset.
-	reset, nextReset := next.Start().Sub(b.at).Milliseconds(), afterNext.Start().Sub(b.at).Milliseconds()
+	reset := next.Start().Sub(b.at).Milliseconds()
+	nextReset := afterNext.Start().Sub(b.at).Milliseconds()
 	spent, reserved := l.used(b, day)
 	open, forOpen := slices.Clone(demands), l.left(b, day) // the runs without a commitment, and their money
 	used := spent + reserved                               // the loop subtracts the money that is reserved for the future

@@ -15,7 +15,8 @@ type Gauge struct {
 
 // Gauges returns the own budgets of a workspace, without those of its users. An empty workspace stands for the cluster.
 func (b *Books) Gauges(workspace string) (all []Gauge) {
-	w, level := b.state.Workspace(workspace), WorkspaceLevel
+	w := b.state.Workspace(workspace)
+	level := WorkspaceLevel
 	if workspace == "" {
 		level = ClusterLevel
 	}
@@ -62,7 +63,8 @@ func (b *Books) usersOf(k *budgetKind, workspace string) (users []string) {
 }
 
 func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
-	u, day := model.BudgetUsage{Budget: l.kind, User: l.user}, model.DayOf(b.at)
+	u := model.BudgetUsage{Budget: l.kind, User: l.user}
+	day := model.DayOf(b.at)
 	u.Spent, u.Reserved = l.used(b, day)
 	switch first, next := l.period.around(day); {
 	case l.period != forever:
@@ -72,12 +74,14 @@ func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
 		u.Generation = b.state.Workspace(l.workspace).Generation
 	default:
 		a := b.openAccount(l.workspace)
-		u.Spent, u.Reserved = a.Spent, a.Reserved
+		u.Spent = a.Spent
+		u.Reserved = a.Reserved
 	}
 	if isSet {
 		// Committed money is kept for running jobs, so that they can finish.
 		u.Reserved += l.committedSum(b, day).Amount
-		u.Limit, u.Left = new(l.limit), new(max(0, l.limit-u.Spent-u.Reserved))
+		u.Limit = new(l.limit)
+		u.Left = new(max(0, l.limit-u.Spent-u.Reserved))
 	}
 	return u
 }

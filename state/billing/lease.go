@@ -27,7 +27,8 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 	if heartbeat != nil && heartbeat.BootID == bootID {
 		m.Lease.End = model.BootTimestamp{BootID: bootID, BoottimeMS: heartbeat.BoottimeMS + granted}
 	}
-	m.AssignedAt, m.LeaseIndex = b.at, b.index
+	m.AssignedAt = b.at
+	m.LeaseIndex = b.index
 	m.DeadlineConfirmed = r.isDeadline // a node starts no run before the guard has the deadline
 	Meters.Put(b.out, m)
 }
@@ -70,7 +71,8 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 		whole.rate += b.otherRanksRate(m, end)
 	}
 	affordable, deniedBy := b.affordableUntil(budgets, whole, minEnd)
-	r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy
+	r.span.to = max(affordable, m.GrantedMS)
+	r.deniedBy = deniedBy
 	if r.isDeadline && r.span.to == end {
 		r.extendedMS = b.planExtension(m, lifetime, r.span)
 	}
@@ -199,22 +201,26 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	if plan.deniedBy != nil {
 		if m.DenialCode != plan.deniedBy.code {
 			denial := plan.deniedBy.denial(b, b.state.Workspace(m.Workspace), m.Rate, m.MinGrantMS())
-			m.DenialCode, m.DenialMessage = denial.Code, denial.Message
+			m.DenialCode = denial.Code
+			m.DenialMessage = denial.Message
 		}
 		if l.End.BootID == heartbeat.BootID && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime) {
 			if l.IsDeadline != plan.isDeadline {
-				l.IsDeadline, m.LeaseIndex = plan.isDeadline, b.index
+				l.IsDeadline = plan.isDeadline
+				m.LeaseIndex = b.index
 			}
 			return
 		}
 	} else {
-		m.DenialCode, m.DenialMessage = "", ""
+		m.DenialCode = ""
+		m.DenialMessage = ""
 	}
 	b.reserve(m, plan.span)
 	end := model.BootTimestamp{BootID: heartbeat.BootID, BoottimeMS: m.leaseEndMS(heartbeat, lifetime)}
 	if shortened {
 		end.BoottimeMS = max(end.BoottimeMS, heartbeat.BoottimeMS)
-		m.DeadlineConfirmed, m.MayHaveLaterDeadline = false, true
+		m.DeadlineConfirmed = false
+		m.MayHaveLaterDeadline = true
 	} else if l.End.BootID == heartbeat.BootID {
 		end.BoottimeMS = max(end.BoottimeMS, l.End.BoottimeMS)
 	}

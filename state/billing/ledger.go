@@ -105,7 +105,9 @@ func (b *Books) switchEntry(m *Meter, day model.Day, generation uint64) {
 	if old == nil {
 		return
 	}
-	m.OpenEntry.Amount, m.OpenEntry.MS, m.OpenEntry.Unused = old.Amount, old.MS, old.Unused
+	m.OpenEntry.Amount = old.Amount
+	m.OpenEntry.MS = old.MS
+	m.OpenEntry.Unused = old.Unused
 	b.addUsage(m.openEntryUsage(), -1)
 	Ledger.Delete(b.out, old)
 }

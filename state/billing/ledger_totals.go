@@ -102,7 +102,9 @@ func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
 		b.months[k] = days
 	}
 	for _, s := range days {
-		sum.Spent, sum.Reserved, sum.External = sum.Spent+s.Spent, sum.Reserved+s.Reserved, sum.External+s.External
+		sum.Spent = sum.Spent + s.Spent
+		sum.Reserved = sum.Reserved + s.Reserved
+		sum.External = sum.External + s.External
 	}
 	return sum
 }
@@ -117,7 +119,10 @@ func (b *Books) openAccount(workspace string) *Account {
 // StartGeneration sets the money that counts for a workspace's spending limit to 0.
 func (b *Books) StartGeneration(workspace string, generation uint64) {
 	a := b.openAccount(workspace)
-	a.Generation, a.GenerationSpent, a.GenerationReserved, a.GenerationExternal = generation, 0, 0, 0
+	a.Generation = generation
+	a.GenerationSpent = 0
+	a.GenerationReserved = 0
+	a.GenerationExternal = 0
 }
 
 // totalsOfRun returns the totals of a day that the money of a run is part of: those of the

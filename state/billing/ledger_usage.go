@@ -117,14 +117,16 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 			if end < e.ChargedThrough {
 				cost = min(left, model.Cost(e.Rate, end)-model.Cost(e.Rate, charged))
 			}
-			idleBefore, idle := idleUntil(e, charged), idleUntil(e, end)
+			idleBefore := idleUntil(e, charged)
+			idle := idleUntil(e, end)
 			u := &Usage{Workspace: e.Workspace, Day: e.Day, User: e.User, Project: e.Project, GPUType: e.GPUType,
 				Spent: cost, MS: end - charged, GPUMS: GPUTime(end-charged, gpuMilli), Runs: 1, hour: time.UnixMilli(hour * msPerHour).UTC(),
 				IdleGPUMS: GPUTime(idle, gpuMilli) - GPUTime(idleBefore, gpuMilli), IdleSpent: model.Cost(e.Rate, idle) - model.Cost(e.Rate, idleBefore)}
 			if !yield(u) {
 				return
 			}
-			charged, left = end, left-cost
+			charged = end
+			left = left - cost
 		}
 	}
 }

@@ -149,7 +149,8 @@ func (m *Meter) EstimateLifetime(from, until time.Time) int64 {
 // asks the budgets for the added time, or is denied again.
 func (b *Books) SetMaxDuration(run string, seconds int64) {
 	m := *Meters.Get(b.state, run)
-	m.DenialCode, m.DenialMessage = "", ""
+	m.DenialCode = ""
+	m.DenialMessage = ""
 	m.MaxDurationMS = seconds * 1000
 	if seconds > 0 {
 		m.MaxDurationMS += m.Unused.StartupMS

@@ -51,9 +51,11 @@ func (b *Books) reserve(m *Meter, s span) {
 		} else {
 			all = append(all, ReservedPeriod{Day: day, Generation: generation, EndMS: end})
 		}
-		from, m.StartedAtMS = end, s.startedAtMS
+		from = end
+		m.StartedAtMS = s.startedAtMS
 	}
-	m.Reservations, m.GrantedMS = all, max(m.GrantedMS, s.to)
+	m.Reservations = all
+	m.GrantedMS = max(m.GrantedMS, s.to)
 	b.updateCommitment(m, s.startedAtMS)
 }
 
@@ -80,7 +82,8 @@ func (b *Books) releaseAfter(m *Meter, lifetime int64) {
 		}
 		from = p.EndMS
 	}
-	m.Reservations, m.GrantedMS = kept, lifetime
+	m.Reservations = kept
+	m.GrantedMS = lifetime
 }
 
 // chargeReserved charges up to lifetime, but not past the grant. Each charge goes to the day it was reserved for.

@@ -42,7 +42,8 @@ func (b *Books) stopMeter(m *Meter, run *model.Run) {
 // CloseUnsettled is like Close for an active run whose lifetime is unknown. It moves the meter to Unsettled.
 func (b *Books) CloseUnsettled(run *model.Run) {
 	m := *Meters.Get(b.state, run.ID)
-	last, wasOpen := m.LedgerEntry(), m.hasOpenEntry()
+	last := m.LedgerEntry()
+	wasOpen := m.hasOpenEntry()
 	b.stopMeter(&m, run)
 	if wasOpen {
 		Ledger.Put(b.out, last) // not final yet

@@ -5,7 +5,8 @@ import "berth/model"
 // Redate moves a meter to today after the cluster's clock was set back. Today's budgets may cover less time than was
 // reserved, in which case the next renewal asks for the rest.
 func (b *Books) Redate(old *Meter) {
-	m, today := *old, model.DayOf(b.at)
+	m := *old
+	today := model.DayOf(b.at)
 	// Lease.GrantedMS is the length of the latest grant.
 	if latest := b.at.Add(millis(m.Lease.GrantedMS)); m.Lease.PaidUntil.After(latest) {
 		m.Lease.PaidUntil = latest

@@ -46,7 +46,8 @@ func (m *Meter) AbandonedStep(now time.Time) *Step {
 // StartStep reserves the estimated cost of a step of an active run, or returns the denial of the
 // first budget that doesn't pay for the step.
 func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Error {
-	m, day := *Meters.Get(b.state, run), model.DayOf(b.at)
+	m := *Meters.Get(b.state, run)
+	day := model.DayOf(b.at)
 	scope := b.budgetScope(m.Workspace, m.User)
 	for i := range scope.budgets {
 		l := &scope.budgets[i]
@@ -98,7 +99,9 @@ func (b *Books) ExpireSteps(run string) (next time.Time) {
 		case s.ExpiresAt.IsZero():
 		case !s.ExpiresAt.After(b.at), s.ExpiresAt.After(b.at.Add(model.StepReservation)): // expired, or the clock was set back
 			b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
-			s.Released, s.Reserved, s.ExpiresAt = s.Reserved, 0, time.Time{}
+			s.Released = s.Reserved
+			s.Reserved = 0
+			s.ExpiresAt = time.Time{}
 		case next.IsZero() || s.ExpiresAt.Before(next):
 			next = s.ExpiresAt
 		}

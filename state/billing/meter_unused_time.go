@@ -73,7 +73,8 @@ func (b *Books) addIdle(m *Meter, ms int64) {
 	if idle == 0 {
 		return
 	}
-	a, sum := b.openAccount(m.Workspace), m.ChargedIdleMS+idle
+	a := b.openAccount(m.Workspace)
+	sum := m.ChargedIdleMS + idle
 	a.IdleGPUMS += GPUTime(sum, m.GPUMilli) - GPUTime(m.ChargedIdleMS, m.GPUMilli)
 	a.IdleSpent += m.Cost(m.ChargedIdleMS, sum)
 	m.ChargedIdleMS = sum

@@ -55,7 +55,8 @@ func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) 
 				length = len(gpu.TypeKey(p.GPUType))
 			}
 			if length > longest {
-				longest, amount = length, p.Amount
+				longest = length
+				amount = p.Amount
 			}
 		}
 		if longest >= 0 {

@@ -177,7 +177,8 @@ func neededAmount(active []Booking, runs []Occupant, amountOf func(Capacity) int
 		for i, b := range active {
 			if b.IsHeldBy(&runs[r]) {
 				taken := min(rest, unused[i])
-				rest, unused[i] = rest-taken, unused[i]-taken
+				rest = rest - taken
+				unused[i] = unused[i] - taken
 			}
 		}
 		sum += rest

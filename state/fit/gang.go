@@ -47,7 +47,8 @@ type GangConflict struct {
 func FindGangConflict(hosts []GangHost, now time.Time) *GangConflict {
 	for i := range hosts {
 		for j := range i {
-			a, b := &hosts[j], &hosts[i]
+			a := &hosts[j]
+			b := &hosts[i]
 			if a.ID == b.ID {
 				continue
 			}

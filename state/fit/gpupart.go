@@ -49,7 +49,8 @@ func (p GPUPart) partOf(total, ofOneRun int64) int64 {
 // Volumes outlive their runs, so stopping a run gives a GPU its cores and memory back, but not its storage. The GPUs
 // therefore keep their part of whatever stored data and runs with GPUs have left.
 func (p GPUPart) Kept(active []*model.Resources, freeMiB int64) Capacity {
-	kept, leftMiB := p.Total, freeMiB
+	kept := p.Total
+	leftMiB := freeMiB
 	for _, r := range active {
 		kept = kept.Minus(p.UsedBy(r))
 		if r.GPUCount == 0 {
@@ -96,7 +97,8 @@ func (p GPUPart) Of(r *model.Resources) Capacity {
 		return Capacity{}
 	}
 	sevenths, _ := gpu.Sevenths(r.GPUType)
-	requested, all := r.GPUMilli()*sevenths, p.GPUs*gpu.MilliPerDevice*gpu.SeventhsPerCard
+	requested := r.GPUMilli() * sevenths
+	all := p.GPUs * gpu.MilliPerDevice * gpu.SeventhsPerCard
 	requested = min(requested, all)
 	return Capacity{p.Total.CPUMilli * requested / all, p.Total.MemoryMiB * requested / all, p.Total.StorageMiB * requested / all}
 }
@@ -114,7 +116,8 @@ func (p GPUPart) Grant(r model.Resources) model.Resources {
 		// With unified memory, the limit must also cover the GPU memory that the run has asked for.
 		withGPU := r.GPUMemoryMiB*r.GPUMilli()/gpu.MilliPerDevice + model.DefaultMemoryMiB
 		defaults.MemoryMiB = max(defaults.MemoryMiB, min(withGPU, p.UnifiedMiB))
-		r.CPUMilli, r.MemoryMiB = cmp.Or(r.CPUMilli, defaults.CPUMilli), cmp.Or(r.MemoryMiB, defaults.MemoryMiB)
+		r.CPUMilli = cmp.Or(r.CPUMilli, defaults.CPUMilli)
+		r.MemoryMiB = cmp.Or(r.MemoryMiB, defaults.MemoryMiB)
 	}
 	return r
 }

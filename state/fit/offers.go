@@ -92,7 +92,8 @@ func offersOfShare(s *model.Share) (offers []model.Offer) {
 }
 
 func withoutAmounts(o model.Offer) model.Offer {
-	o.Amount, o.Count = 0, 0
+	o.Amount = 0
+	o.Count = 0
 	return o
 }
 
@@ -113,7 +114,8 @@ func joinOffers(offers []model.Offer) (joined []model.Offer) {
 // Accept returns the union of accepted and more. present has all offers that the worker reports now; of the other
 // offers, at most maxPastOffers stay.
 func Accept(accepted, more, present []model.Offer) []model.Offer {
-	isPresent, past := NewAccepted(present), 0
+	isPresent := NewAccepted(present)
+	past := 0
 	return slices.DeleteFunc(joinOffers(slices.Concat(more, accepted)), func(o model.Offer) bool {
 		if _, ok := isPresent.largest[withoutAmounts(o)]; ok {
 			return false
@@ -199,7 +201,8 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 // UncoveredDevices returns the devices with offers that a cluster admin has yet to accept, by UUID. If a GPU has more
 // slices of a type than accepted, the slices that were accepted before stay accepted.
 func (a Accepted) UncoveredDevices(devices []*gpu.Device) map[string]bool {
-	uncovered, existing := map[string]bool{}, sliceCounter{}
+	uncovered := map[string]bool{}
+	existing := sliceCounter{}
 	for _, wasUnaccepted := range []bool{false, true} {
 		for _, d := range devices {
 			if d.Unaccepted == wasUnaccepted && len(a.Uncovered(existing.offersOf(d))) > 0 {

@@ -17,14 +17,16 @@ import (
 func ChooseGPUs(r *model.Reservation, hosts []FreeHost, count int, now time.Time) (uuids []string) {
 	var stopped stops
 	for hosts = slices.Clone(hosts); len(uuids) < count && len(hosts) > 0; {
-		best, bestChoice := 0, choice{}
+		best := 0
+		bestChoice := choice{}
 		for i := range hosts {
 			n := min(count-len(uuids), len(hosts[i].GPUs))
 			if n < len(bestChoice.uuids) {
 				continue
 			}
 			if c := hosts[i].choose(r, n, stopped, now); n > len(bestChoice.uuids) || c.cost.compare(bestChoice.cost) < 0 {
-				best, bestChoice = i, c
+				best = i
+				bestChoice = c
 			}
 		}
 		uuids, stopped, hosts = append(uuids, bestChoice.uuids...), stopped.with(bestChoice.stops), slices.Delete(hosts, best, best+1)
@@ -155,7 +157,9 @@ func SortBookings(all []Booking) {
 }
 
 func (h *FreeHost) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpuOption {
-	o, start, busyUntil := gpuOption{FreeGPU: g}, latest(r.From, now), now
+	o := gpuOption{FreeGPU: g}
+	start := latest(r.From, now)
+	busyUntil := now
 	for _, run := range h.Runs {
 		switch {
 		case !slices.Contains(run.GPUs, g.UUID):
@@ -164,9 +168,11 @@ func (h *FreeHost) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 		case !run.livesAt(start, now):
 			busyUntil = latest(busyUntil, run.End)
 		case r.IsHeldBy(run.Workspace, run.User):
-			o.cost.taken, busyUntil = 1, start
+			o.cost.taken = 1
+			busyUntil = start
 		default:
-			o.inTheWay, busyUntil = o.inTheWay.with(stops{h.Stops[run.Run]}), start
+			o.inTheWay = o.inTheWay.with(stops{h.Stops[run.Run]})
+			busyUntil = start
 		}
 	}
 	for _, b := range h.Bookings { // before another reservation, the GPU takes only runs with an end anyway
@@ -208,7 +214,8 @@ func chooseStops(options []gpuOption, earlier stops, n int) stops {
 // findNextStops returns the further stops for one GPU that lose the least work for each of the n needed GPUs that they
 // free. Of equal stops, those that free the most GPUs win, so that few people are disturbed.
 func findNextStops(options []gpuOption, stopped stops, n int) (best stops) {
-	free, bestFreed := len(freedBy(options, stopped)), int64(0)
+	free := len(freedBy(options, stopped))
+	bestFreed := int64(0)
 	for i := range options {
 		next := options[i].inTheWay.without(stopped)
 		if len(next) == 0 {
@@ -217,7 +224,8 @@ func findNextStops(options []gpuOption, stopped stops, n int) (best stops) {
 		freed := int64(min(len(freedBy(options, stopped.with(next))), n) - free)
 		byWorkPerGPU := cmp.Compare(next.lostWork()*bestFreed, best.lostWork()*freed) // two fractions, cross-multiplied
 		if best == nil || cmp.Or(byWorkPerGPU, cmp.Compare(bestFreed, freed)) < 0 {
-			best, bestFreed = next, freed
+			best = next
+			bestFreed = freed
 		}
 	}
 	return best

@@ -27,7 +27,9 @@ func SharesOf(w *model.Workspace, mounts []model.ShareMount) Shares {
 	slices.Sort(names)
 	s := Shares{names: strings.Join(names, " ")}
 	if w != nil {
-		s.workspace, s.slug, s.slugUnconfirmed = w.ID, w.Slug, w.SlugUnconfirmed
+		s.workspace = w.ID
+		s.slug = w.Slug
+		s.slugUnconfirmed = w.SlugUnconfirmed
 	}
 	return s
 }
@@ -61,7 +63,8 @@ func (s Shares) Check(onNode []model.Share) (Problems, model.Share) {
 	if s.names == "" {
 		return 0, model.Share{}
 	}
-	allowed, unavailable := s.Allowed(onNode), model.Share{}
+	allowed := s.Allowed(onNode)
+	unavailable := model.Share{}
 	for _, name := range s.Names() {
 		i := slices.IndexFunc(allowed, func(o model.Share) bool { return o.Name == name })
 		if i < 0 {

@@ -35,7 +35,8 @@ func (db *DB) Read() *Txn { return db.current.Load() }
 // Begin starts a transaction. Readers don't see its writes before Commit.
 func (db *DB) Begin() *Txn {
 	t := db.current.Load().Fork()
-	t.undo, db.spareUndo = db.spareUndo, nil
+	t.undo = db.spareUndo
+	db.spareUndo = nil
 	return t
 }
 

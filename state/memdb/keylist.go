@@ -13,14 +13,18 @@ func newKeyList(keys []string) keyList {
 	if len(keys) == 0 {
 		return keyList{}
 	}
-	first, last, common, size := keys[0], keys[len(keys)-1], 0, 0
+	first := keys[0]
+	last := keys[len(keys)-1]
+	common := 0
+	size := 0
 	for common < len(first) && first[common] == last[common] {
 		common++
 	}
 	for _, key := range keys {
 		size += len(key) - common
 	}
-	text, ends := append(make([]byte, 0, common+size), first[:common]...), make([]uint32, 1, len(keys)+1)
+	text := append(make([]byte, 0, common+size), first[:common]...)
+	ends := make([]uint32, 1, len(keys)+1)
 	ends[0] = lengthOf(text)
 	for _, key := range keys {
 		text = append(text, key[common:]...)
@@ -49,7 +53,8 @@ func (l keyList) all() []string {
 	keys, whole := make([]string, l.len(), l.len()+1), string(text) // one allocation for all keys
 	for i := range keys {
 		size := len(l.common()) + len(l.rest(i))
-		keys[i], whole = whole[:size], whole[size:]
+		keys[i] = whole[:size]
+		whole = whole[size:]
 	}
 	return keys
 }

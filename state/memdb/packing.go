@@ -186,7 +186,8 @@ type writtenRow struct {
 // packOldRows packs all cold rows but the newest. Rows that readers don't see yet can be packed too.
 func (t *Txn) packOldRows() {
 	p := t.packer
-	p.waiting, t.coldRows = append(p.waiting, t.coldRows...), nil
+	p.waiting = append(p.waiting, t.coldRows...)
+	t.coldRows = nil
 	for ; len(p.waiting) > UnpackedRows; p.waiting = p.waiting[1:] {
 		old := p.waiting[0]
 		if p.compressors[old.table] == nil {

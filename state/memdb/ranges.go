@@ -67,13 +67,15 @@ func (t *Table[T]) Count(from Reader, index string, prefix ...any) (rows int) {
 // returned row of a group with more rows.
 func ScanHeads[T any](t *Table[T], from Reader, index string, n int, group func(*T) []byte, prefix ...any) iter.Seq2[*T, bool] {
 	return func(yield func(*T, bool) bool) {
-		txn, at := from.Tables(), t.tree(index)
+		txn := from.Tables()
+		at := t.tree(index)
 		for rest := withPrefix(Key(prefix...)); rest.from != nil; {
 			first := First(t.loadAll(txn.scan(at, rest, nil)))
 			if first == nil {
 				return
 			}
-			members, heads := withPrefix(group(first)), []any(nil)
+			members := withPrefix(group(first))
+			heads := []any(nil)
 			for stored := range txn.scan(at, members, nil) {
 				if heads = append(heads, stored); len(heads) > n {
 					break
@@ -122,7 +124,8 @@ func (t *tree) hasNode(shared *treeNode) bool {
 	for !leaf.leaf {
 		leaf = leaf.child(0)
 	}
-	n, key := t.root, leaf.keys.appendKey(nil, 0)
+	n := t.root
+	key := leaf.keys.appendKey(nil, 0)
 	for n != nil && n != shared && !n.leaf {
 		n = n.child(n.childIndex(key))
 	}

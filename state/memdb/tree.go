@@ -133,7 +133,8 @@ func (n *treeNode) removeChild(at int) {
 // empty for ever.
 func (n *treeNode) split(at int, key []byte) {
 	left := n.child(at)
-	keys, cut := left.keys.all(), len(left.items)/2
+	keys := left.keys.all()
+	cut := len(left.items) / 2
 	if keys[len(keys)-1] <= string(key) {
 		cut = len(left.items) - 1
 	}
@@ -142,13 +143,15 @@ func (n *treeNode) split(at int, key []byte) {
 		between--
 	}
 	right := &treeNode{owner: n.owner, leaf: left.leaf, keys: newKeyList(keys[cut:]), items: slices.Clone(left.items[cut:])}
-	left.keys, left.items = newKeyList(keys[:between]), slices.Clone(left.items[:cut])
+	left.keys = newKeyList(keys[:between])
+	left.items = slices.Clone(left.items[:cut])
 	n.keys, n.items = n.keys.with(at, []byte(keys[between])), slices.Insert(n.items, at+1, any(right))
 }
 
 // merge replaces two neighbouring children by one, unless that would be nearly full.
 func (n *treeNode) merge(at int) {
-	left, right := n.child(at), n.child(at+1)
+	left := n.child(at)
+	right := n.child(at + 1)
 	if len(left.items)+len(right.items) > maxNodeItems-minNodeItems {
 		return
 	}
@@ -172,7 +175,8 @@ func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end
 	if n == nil {
 		return true
 	}
-	first, end := 0, len(n.items)
+	first := 0
+	end := len(n.items)
 	if r.until != nil {
 		if end, _ = n.keys.find(r.until); !n.leaf {
 			end++
@@ -186,7 +190,8 @@ func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end
 		first = n.childIndex(r.from)
 	}
 	for i := first; i < end; i++ {
-		at, within := r.position(i, first, end), keyRange{isBackward: r.isBackward}
+		at := r.position(i, first, end)
+		within := keyRange{isBackward: r.isBackward}
 		if at == first {
 			within.from = r.from
 		}

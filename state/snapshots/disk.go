@@ -27,7 +27,8 @@ type disks struct {
 }
 
 func (d disks) placeProblem(what, dir, dataDir string) string {
-	own, data := d.mountOf(dir), d.mountOf(dataDir)
+	own := d.mountOf(dir)
+	data := d.mountOf(dataDir)
 	switch {
 	case own == nil || data == nil:
 		return ""

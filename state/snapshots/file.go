@@ -30,7 +30,8 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 		return nil, errors.New("the cluster has no state yet")
 	}
 	f := &File{state: view.Snapshot()}
-	sum, size := sha256.New(), &byteCounter{}
+	sum := sha256.New()
+	size := &byteCounter{}
 	if err := f.state.Write(io.MultiWriter(sum, size)); err != nil {
 		return nil, err
 	}

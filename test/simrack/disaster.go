@@ -26,7 +26,8 @@ const SnapshotDelay = 31 * time.Second
 func newBucket(t *testing.T) *membucket.Server {
 	t.Setenv("AWS_ACCESS_KEY_ID", "access")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-	server, old := &membucket.Server{}, backupstore.BucketTransport
+	server := &membucket.Server{}
+	old := backupstore.BucketTransport
 	backupstore.BucketTransport = server
 	t.Cleanup(func() { backupstore.BucketTransport = old })
 	return server

@@ -46,7 +46,8 @@ func createMountSources(spec runtime.Spec) (err error) {
 // runHelper stands in for berth-helper in a container. It can only list, pack and unpack files.
 func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int {
 	c.mu.Lock()
-	spec, args := c.specs[call.ID], call.Spec.Command[1:]
+	spec := c.specs[call.ID]
+	args := call.Spec.Command[1:]
 	c.mu.Unlock()
 	err := fmt.Errorf("test/simrack doesn't simulate berth-helper %v", args)
 	switch args[0] {

@@ -80,7 +80,8 @@ func (s *arrivalProcess) isMeasured(i int) bool { return i >= s.arrivals/10 }
 
 // meanInterval returns the mean time between two arrivals, in mean lifetimes.
 func meanInterval(nodes []Node, trace []Request, load float64) (float64, error) {
-	has, asked := 0, 0
+	has := 0
+	asked := 0
 	for i := range nodes {
 		has += nodes[i].GPUs * gpu.MilliPerDevice
 	}

@@ -65,7 +65,8 @@ func NewCluster(nodes []Node) (*Cluster, error) {
 		if names[n.Name] {
 			return nil, fmt.Errorf("nodes[%d]: a second node %q", i, n.Name)
 		}
-		all[i], names[n.Name] = n.forScheduler(), true
+		all[i] = n.forScheduler()
+		names[n.Name] = true
 	}
 	return &Cluster{fleet: scheduler.NewFleet(all), runs: map[string]run{}}, nil
 }

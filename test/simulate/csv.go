@@ -119,7 +119,8 @@ func (t *csvReader) fail(column string, err error) {
 	if t.err != nil {
 		return
 	}
-	line, at := 1, 1
+	line := 1
+	at := 1
 	if i, ok := t.columns[column]; ok {
 		line, at = t.csv.FieldPos(i)
 	}

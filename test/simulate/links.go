@@ -64,21 +64,24 @@ func ReadLinks(name string, r io.Reader) ([]Node, error) {
 	t := newCSVReader(name, r)
 	var nodes []Node
 	for t.next() {
-		node, l := t.text("node"), Link{A: int(t.number("a")), B: int(t.number("b"))}
+		node := t.text("node")
+		l := Link{A: int(t.number("a")), B: int(t.number("b"))}
 		t.failOn(l.check(maxGPUs))
 		if l.A > l.B {
 			l.A, l.B = l.B, l.A
 		}
 		i := slices.IndexFunc(nodes, func(n Node) bool { return n.Name == node })
 		if i < 0 {
-			i, nodes = len(nodes), append(nodes, Node{Name: node})
+			i = len(nodes)
+			nodes = append(nodes, Node{Name: node})
 		}
 		n := &nodes[i]
 		n.GPUs = max(n.GPUs, l.B+1)
 		t.failOn(n.check())
 		at := slices.IndexFunc(n.Links, func(o Link) bool { return o.A == l.A && o.B == l.B })
 		if at < 0 {
-			at, n.Links = len(n.Links), append(n.Links, l)
+			at = len(n.Links)
+			n.Links = append(n.Links, l)
 		}
 		t.failOn(n.Links[at].add(t.number("score")))
 	}

@@ -72,7 +72,8 @@ func (s *Server) reset(nodes []Node) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cluster, s.refused = c, map[int64]bool{}
+	s.cluster = c
+	s.refused = map[int64]bool{}
 	return nil
 }
 
@@ -111,7 +112,8 @@ func runID(seq int64) string { return "seq " + strconv.FormatInt(seq, 10) }
 func handleJSON[T any](do func(body T) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var body T
-		out, err := any(nil), readBody(w, r, &body)
+		out := any(nil)
+		err := readBody(w, r, &body)
 		if err == nil {
 			out, err = do(body)
 		}

@@ -55,7 +55,8 @@ func measure(ctx context.Context, w *linkScores, to placer, seed uint64, request
 			return LinkQuality{}, fmt.Errorf("interrupted: %w", err)
 		}
 		running = slices.DeleteFunc(running, func(id string) bool { return random.IntN(meanLifetime) == 0 && to.Release(id) })
-		id, n := strconv.Itoa(i), requestSizes[random.IntN(len(requestSizes))]
+		id := strconv.Itoa(i)
+		n := requestSizes[random.IntN(len(requestSizes))]
 		p, err := to.Place(id, Request{NumGPU: n, GPUMilli: gpu.MilliPerDevice})
 		if err != nil {
 			return LinkQuality{}, fmt.Errorf("request %d: %w", i, err)
@@ -177,7 +178,8 @@ func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
 		if sum+own <= most {
 			continue
 		}
-		most, chosen = sum+own, other
+		most = sum + own
+		chosen = other
 		if bits.OnesCount(set) == n && (other == 0 || own >= b.scoreOf(indexesOf(other))) {
 			chosen = set
 		}

@@ -78,7 +78,8 @@ func Replay(ctx context.Context, nodes []Node, trace []Request, load float64, se
 	if err != nil {
 		return 0, err
 	}
-	capacity, held := 0, 0
+	capacity := 0
+	held := 0
 	for i := range nodes {
 		capacity += nodes[i].GPUs * gpu.MilliPerDevice
 	}

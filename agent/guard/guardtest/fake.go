@@ -71,7 +71,8 @@ func (g *Fake) store(d guard.Deadline, stop bool) error {
 	if d.BootID != g.bootID {
 		return guard.ErrOtherBoot
 	}
-	next, now := guard.Entry{Deadline: d}, g.boottime().Milliseconds()
+	next := guard.Entry{Deadline: d}
+	now := g.boottime().Milliseconds()
 	if held := g.entries[d.Run]; held != nil {
 		var err error
 		if next, err = guard.ReplaceDeadline(held, &d, stop, now); err != nil {

@@ -37,7 +37,8 @@ type Membership struct {
 // getCaller returns a Caller of type api_key for the key of one workspace or of a cluster admin. All other callers have
 // the type user, also users with a key for all their workspaces.
 func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Caller], error) {
-	cluster, caller := v.Cluster(), v.Caller
+	cluster := v.Cluster()
+	caller := v.Caller
 	if k := v.Key(caller.Key); k != nil && isBoltzKey(k) {
 		out := Caller{Type: "api_key", Selected: cluster.ID, Key: k.ID, KeyType: string(k.Kind),
 			Mode: "live", Organization: cluster.ID, OrganizationName: cluster.Name,

@@ -27,8 +27,10 @@ func newPage[R, T any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string, sh
 		p.Body.Data = append(p.Body.Data, show(row))
 	}
 	if n := len(found); n > 0 {
-		first, last := idOf(found[0]), idOf(found[n-1])
-		p.Body.FirstID, p.Body.LastID = &first, &last
+		first := idOf(found[0])
+		last := idOf(found[n-1])
+		p.Body.FirstID = &first
+		p.Body.LastID = &last
 	}
 	return p
 }

@@ -97,10 +97,12 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 			continue
 		}
 		if len(out.Body.Data) == in.Limit {
-			out.Body.HasMore, out.Body.NextPage = true, &last
+			out.Body.HasMore = true
+			out.Body.NextPage = &last
 			break
 		}
-		out.Body.Data, last = append(out.Body.Data, sums[key]), key
+		out.Body.Data = append(out.Body.Data, sums[key])
+		last = key
 	}
 	return out, nil
 }
@@ -113,7 +115,8 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 	if err != nil {
 		return nil, err
 	}
-	by, sums := windows[in.Window], map[string]*Usage{}
+	by := windows[in.Window]
+	sums := map[string]*Usage{}
 	for _, id := range ids {
 		q := model.UsageQuery{Workspace: id, Since: model.DayOf(during.start), Until: model.DayOf(during.end.Add(-1)), By: []string{by.dimension, "workspace"}}
 		for _, row := range v.LiveCosts().Usage(q) {

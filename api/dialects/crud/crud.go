@@ -95,7 +95,8 @@ func (p *Paging) Resolve(ctx huma.Context) []error {
 
 // page converts the rows that p selects. The result is never nil, because JSON would show nil as null.
 func page[T, U any](rows iter.Seq[*T], p Paging, convert func(*T) U) []U {
-	page, n := []U{}, 0
+	page := []U{}
+	n := 0
 	for row := range rows {
 		if len(page) == p.Limit {
 			break

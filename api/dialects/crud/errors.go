@@ -120,12 +120,15 @@ func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
 	}
 	var missing string
 	if _, err := fmt.Sscanf(d.Message, validation.MsgExpectedRequiredProperty, &missing); err == nil {
-		i.Type, i.Loc, i.Msg = "missing", append(i.Loc, missing), "Field required"
+		i.Type = "missing"
+		i.Loc = append(i.Loc, missing)
+		i.Msg = "Field required"
 		return i
 	}
 	for _, r := range rules {
 		if rest, ok := strings.CutPrefix(d.Message, r.humaPrefix); ok {
-			i.Type, i.Msg = r.kind, r.msg
+			i.Type = r.kind
+			i.Msg = r.msg
 			if strings.HasSuffix(r.msg, " ") {
 				i.Msg += rest
 			}
@@ -133,7 +136,8 @@ func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
 		}
 	}
 	if malformed {
-		i.Type, i.Msg = "json_invalid", "JSON decode error: "+d.Message
+		i.Type = "json_invalid"
+		i.Msg = "JSON decode error: " + d.Message
 	}
 	return i
 }

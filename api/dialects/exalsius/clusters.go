@@ -129,7 +129,8 @@ func getClusterNodes(_ context.Context, v *api.View, c *model.Cluster, _ *cluste
 	out := &clusterNodes{}
 	b := &out.Body
 	b.ClusterID, b.nodeIDs, b.Nodes = c.ID, nodeIDsOf(v), nodesOf(v)
-	b.Total, b.TotalNodes = len(b.Nodes), len(b.Nodes)
+	b.Total = len(b.Nodes)
+	b.TotalNodes = len(b.Nodes)
 	return out, nil
 }
 

@@ -82,7 +82,9 @@ var problemKinds = map[int]string{
 // errorResponse returns a Problem with a status that the API specification of exalsius lists for the operation: for
 // invalid values 422 in lists of nodes and requests for SSH keys, and 400 in all other operations.
 func errorResponse(p *api.Problem) *api.ErrorResponse {
-	status, kind, text := p.Status, "bad-request", p.Detail
+	status := p.Status
+	kind := "bad-request"
+	text := p.Detail
 	if p.Code == model.CodeInvalid && !strings.HasSuffix(p.Instance, nodesPath) && !strings.HasSuffix(p.Instance, sshKeysPath) {
 		status = http.StatusBadRequest
 	}
@@ -91,7 +93,8 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	}
 	switch {
 	case p.Code.IsAdmission(): // a limit, a budget or a similar rule prevents the start
-		kind, text = string(p.Code), string(p.Code)+": "+text
+		kind = string(p.Code)
+		text = string(p.Code) + ": " + text
 	case problemKinds[status] != "":
 		kind = problemKinds[status]
 	case status >= http.StatusInternalServerError:

@@ -86,7 +86,8 @@ func (l *lineWriter) send() error {
 	l.line.Message = strings.TrimSuffix(l.partial.String(), "\r")
 	written, rest, _ := strings.Cut(l.line.Message, " ")
 	if at, err := time.Parse(time.RFC3339, written); err == nil { // a further part of a long line has no time
-		l.line.Timestamp, l.line.Message = at, rest
+		l.line.Timestamp = at
+		l.line.Message = rest
 	}
 	l.partial.Reset()
 	return l.to.Encode(&l.line)

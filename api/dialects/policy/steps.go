@@ -71,8 +71,11 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 		return nil, err
 	}
 	out := &stepAnswer{}
-	out.Body.Run, out.Body.Type, out.Body.Sequence = run.ID, b.Type, b.Sequence
-	out.Body.Status, out.Body.Decision = "RUNNING", Decision{Outcome: "ALLOW"}
+	out.Body.Run = run.ID
+	out.Body.Type = b.Type
+	out.Body.Sequence = b.Sequence
+	out.Body.Status = "RUNNING"
+	out.Body.Decision = Decision{Outcome: "ALLOW"}
 	called := cmp.Or(model.TextOf(b.Model), model.TextOf(b.Tool), b.Type)
 	res, err := v.Propose(ctx, &state.StartStep{Run: run.ID, Model: called, Estimate: orZero(estimate)})
 	if err == nil {
@@ -85,7 +88,8 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 	}
 	// A denied step isn't stored, but clients expect an id.
 	out.Body.ID = uuid.NewSHA1(uuid.Nil, fmt.Appendf(nil, "%s step %d", run.ID, b.Sequence)).String()
-	out.Body.Status, out.Body.Decision = "BLOCKED", Decision{"DENY", &code}
+	out.Body.Status = "BLOCKED"
+	out.Body.Decision = Decision{"DENY", &code}
 	return out, nil
 }
 
@@ -115,7 +119,8 @@ func endStep(ctx context.Context, v *api.View, run *model.Run, in *endStepInput)
 	}
 	out := &endStepAnswer{}
 	out.Body.ID, out.Body.Run, out.Body.Status = cmd.ID, run.ID, *cmp.Or(b.Status, new("COMPLETED"))
-	out.Body.PromptTokens, out.Body.CompletionTokens = b.PromptTokens, b.CompletionTokens
+	out.Body.PromptTokens = b.PromptTokens
+	out.Body.CompletionTokens = b.CompletionTokens
 	if cost := usd(res.Cost); cost > 0 || cmd.Cost != nil {
 		out.Body.Cost.Value = &cost
 	}

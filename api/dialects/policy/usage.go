@@ -42,10 +42,14 @@ type userSum struct {
 }
 
 func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceChoice) (*usageAnswer, error) {
-	usage, out := v.LiveCosts().WorkspaceUsage(w.ID), &usageAnswer{}
+	usage := v.LiveCosts().WorkspaceUsage(w.ID)
+	out := &usageAnswer{}
 	b := &out.Body
-	b.Runs, b.RunsLimit, b.ByUser = usage.MonthlyRuns.Runs, usage.MonthlyRuns.Limit, []userSum{}
-	users, today := map[string]*sum{}, model.DayOf(usage.At)
+	b.Runs = usage.MonthlyRuns.Runs
+	b.RunsLimit = usage.MonthlyRuns.Limit
+	b.ByUser = []userSum{}
+	users := map[string]*sum{}
+	today := model.DayOf(usage.At)
 	since := today - 29
 	count := func(user string, day model.Day, s sum) {
 		users[user] = cmp.Or(users[user], &sum{})

@@ -36,7 +36,8 @@ func (u usdPerToken) MarshalJSON() ([]byte, error) {
 // formatScaled returns n / 10^decimals.
 func formatScaled(n int64, decimals int) []byte {
 	digits := fmt.Sprintf("%0*d", decimals+1, n)
-	whole, fraction := digits[:len(digits)-decimals], strings.TrimRight(digits[len(digits)-decimals:], "0")
+	whole := digits[:len(digits)-decimals]
+	fraction := strings.TrimRight(digits[len(digits)-decimals:], "0")
 	return []byte(whole + "." + cmp.Or(fraction, "0"))
 }
 

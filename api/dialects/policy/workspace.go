@@ -28,7 +28,8 @@ type answer struct {
 func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *api.WorkspaceChoice) (*answer, error) {
 	out := &answer{}
 	b := &out.Body
-	b.ID, b.Slug = w.ID, w.Slug
+	b.ID = w.ID
+	b.Slug = w.Slug
 	b.Name = *cmp.Or(w.Name, &w.Slug)
 	b.KillSwitch = w.KillSwitch
 	b.MaxConcurrentRuns = *cmp.Or(w.Limits.MaxConcurrentRuns, new(int64(math.MaxInt32)))

@@ -98,7 +98,8 @@ func (s *Sender) parse(text string) (*Target, error) {
 		}
 		return t, s.checkHost(u.Hostname())
 	case "http", "https":
-		t.Service, t.Address = Webhook, u.Host
+		t.Service = Webhook
+		t.Address = u.Host
 		return t, s.checkHost(u.Hostname())
 	}
 	first, err := findChatEndpoint(u)

@@ -136,7 +136,8 @@ func awaitEmptyGPU(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.De
 		}
 		now, count, err := countRunsOn(ctx, cl, d)
 		if err == nil {
-			d, runs = now, count
+			d = now
+			runs = count
 		} else if ctx.Err() == nil {
 			return nil, 0, err
 		}
@@ -217,7 +218,8 @@ func drainSummary(d *gpu.Device) string {
 
 func drainRows(d *gpu.Device) [][]string {
 	return output.Map(d.Drains, func(drain gpu.Drain) []string {
-		end, runs := "indefinitely", ""
+		end := "indefinitely"
+		runs := ""
 		if !drain.Until.IsZero() {
 			end = "until " + words.Time(drain.Until)
 		}

@@ -143,7 +143,8 @@ func warnOfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref st
 func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device) (*gpu.Device, error) {
 	tick := time.NewTicker(time.Second / 2)
 	defer tick.Stop()
-	shown, status := "", d.RepairOrder.Message
+	shown := ""
+	status := d.RepairOrder.Message
 	for d.RepairOrder.IsActive() {
 		if status != shown {
 			a.PrintNote("%s: %s", d.Name, status)
@@ -162,7 +163,8 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 		case err != nil:
 			status = "cluster isn't responding (repair continues)"
 		case now.RepairOrder != nil && !now.RepairOrder.Since.Before(d.RepairOrder.Since): // another server may lag behind
-			d, status = now, now.RepairOrder.Message
+			d = now
+			status = now.RepairOrder.Message
 		}
 	}
 	return d, nil

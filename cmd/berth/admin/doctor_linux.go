@@ -116,7 +116,9 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 		return d, err
 	}
 	d.Node = node.Name
-	d.Ready, d.Reason, d.Message = node.Ready, node.Reason, node.Message
+	d.Ready = node.Ready
+	d.Reason = node.Reason
+	d.Message = node.Message
 	d.DNSProblem = node.Facts.DNSProblem
 	if s.Nodes.Total > 1 { // the gangs of a single host use no interface
 		d.GangNetworkProblem = node.Facts.GangNetworkProblem()

@@ -41,7 +41,9 @@ to 7 days.`,
 // pullImage shows a progress bar on a terminal, and elsewhere a line for each ten percent. It then prints which nodes have
 // the image.
 func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullImageRequest) error {
-	p, progress, tenth := a.NewProgress(), pullProgress{}, int64(-1)
+	p := a.NewProgress()
+	progress := pullProgress{}
+	tenth := int64(-1)
 	var done []importedImage
 	_, err := cl.PullImage(ctx, r, func(e model.NodePullEvent) {
 		if progress[e.Node] = e; e.Image != nil {
@@ -78,9 +80,11 @@ func (p pullProgress) describe() (percent int64, detail string) {
 	for _, e := range p {
 		switch now := e.Progress; {
 		case now == nil:
-			percent, finished = percent+100, finished+1
+			percent = percent + 100
+			finished = finished + 1
 		case now.Unpacking:
-			percent, detail = percent+100, "unpacking"
+			percent = percent + 100
+			detail = "unpacking"
 		default:
 			percent += 100 * min(now.DoneBytes, now.TotalBytes) / max(now.TotalBytes, 1)
 			detail = fmt.Sprintf("%s of %s, %d of %d layers", words.Bytes(now.DoneBytes), words.Bytes(now.TotalBytes), now.LayersDone, now.Layers)

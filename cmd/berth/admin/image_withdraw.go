@@ -64,7 +64,8 @@ func imageWithdrawnCommand(a *cli.App) *cobra.Command {
 		Short:   "List withdrawn images (cluster admins)",
 		Example: `  berth image withdrawn`,
 	}, cli.WithdrawnImages.All(), withdrawnView)
-	c.Use, c.Aliases = "withdrawn", nil
+	c.Use = "withdrawn"
+	c.Aliases = nil
 	return c
 }
 

@@ -58,7 +58,8 @@ var reachableNodes = cli.Nodes.All().Only(func(n *model.Node) bool { return n.Re
 func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, load time.Duration) error {
 	progress := a.NewProgress()
 	progress.Show("checking GPUs on " + strings.Join(nodes, ", "))
-	results, errs := make([]*model.NodeHealthCheck, len(nodes)), make([]error, len(nodes))
+	results := make([]*model.NodeHealthCheck, len(nodes))
+	errs := make([]error, len(nodes))
 	var tests sync.WaitGroup
 	for i, node := range nodes {
 		tests.Go(func() {

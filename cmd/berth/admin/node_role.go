@@ -41,7 +41,9 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 			s, statusErr := cl.Status(ctx)
 			hasOwnServerBecomeWorker := statusErr == nil && s.Server == n.ID && s.Role == model.NodeWorker
 			if hasOwnServerBecomeWorker {
-				n.Role, n.NextRole, n.Address = model.NodeWorker, "", ""
+				n.Role = model.NodeWorker
+				n.NextRole = ""
+				n.Address = ""
 				return n, nil
 			}
 			if statusErr == nil && model.CodeOf(err) == model.CodeNotFound {

@@ -90,7 +90,8 @@ occurrence. For --until, that's the next one after the start.`,
 			})
 		}),
 	}
-	f, r := c.Flags(), &flags.request
+	f := c.Flags()
+	r := &flags.request
 	flags.addTo(c, "now")
 	f.StringVar(&r.User, "for-user", "", "`user` to reserve for (default: you, or everyone in --for-workspace)")
 	f.StringVar(&r.Workspace, "for-workspace", "", "`workspace` to reserve for")
@@ -121,7 +122,8 @@ func (f *reserveFlags) setPeriod(now time.Time) error {
 	if !from.Equal(now) {
 		f.request.From = from.Truncate(time.Second)
 	}
-	f.request.Until, f.request.DurationSeconds = until, seconds
+	f.request.Until = until
+	f.request.DurationSeconds = seconds
 	return err
 }
 

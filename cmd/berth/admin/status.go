@@ -240,7 +240,8 @@ func idleDevicesText(ctx context.Context, cl *client.Client) string {
 	if err != nil {
 		return ""
 	}
-	count, rate := 0, int64(0)
+	count := 0
+	rate := int64(0)
 	for i := range samples {
 		if samples[i].IsIdle(time.Now()) {
 			count++

@@ -102,7 +102,8 @@ command lines.`,
   berth admin cluster token create --uses 20 --label pool=teaching
   berth admin cluster token create | ssh root@gpu-2 berthd join gpu-1:7181`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			token.TTLSeconds, token.NoRuns = int64(lasts.Seconds()), runs == "off"
+			token.TTLSeconds = int64(lasts.Seconds())
+			token.NoRuns = runs == "off"
 			made, err := cl.CreateJoinToken(c.Context(), token)
 			if err != nil {
 				return err

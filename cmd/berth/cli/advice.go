@@ -84,7 +84,8 @@ func rewriteCommands(root *cobra.Command, text string, program func(scope Scope,
 		if !strings.HasSuffix(text[:match[1]], "berth ") {
 			continue
 		}
-		start, rest := match[1]-len("berth "), text[match[1]:]
+		start := match[1] - len("berth ")
+		rest := text[match[1]:]
 		after, hasWorkspace := strings.CutPrefix(rest, "-w ")
 		if hasWorkspace {
 			_, rest, _ = strings.Cut(after, " ")

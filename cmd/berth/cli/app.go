@@ -46,8 +46,10 @@ type App struct {
 
 // WithOutputAsNotes returns an App that writes its results to standard error, for a step before the result of a command.
 func (a *App) WithOutputAsNotes() *App {
-	notes, printer := *a, *a.Printer
-	printer.Stdout, printer.Format = a.Stderr, "table"
+	notes := *a
+	printer := *a.Printer
+	printer.Stdout = a.Stderr
+	printer.Format = "table"
 	notes.Printer = &printer
 	return &notes
 }

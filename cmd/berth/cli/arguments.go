@@ -16,7 +16,8 @@ import (
 // or more, "[NAME]" for an optional one.
 func Args(names ...string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
-		minArgs, maxArgs := 0, len(names)
+		minArgs := 0
+		maxArgs := len(names)
 		for _, name := range names {
 			if !strings.HasPrefix(name, "[") {
 				minArgs++

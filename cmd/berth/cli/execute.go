@@ -30,15 +30,20 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	out := &checkedFile{File: stdout}
 	a := &App{Printer: &output.Printer{Stdout: out, Env: env}, Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
-	a.Env, a.args, a.StdoutFile = env, args, stdout
+	a.Env = env
+	a.args = args
+	a.StdoutFile = stdout
 	if env.IsNotebookCell() && a.IsInteractive() {
 		a.Stdin = strings.NewReader("") // a prompt would wait forever
 	}
 	root := newRoot(a)
-	a.root, a.warned = root, map[string]bool{}
+	a.root = root
+	a.warned = map[string]bool{}
 	a.CompleteCommands = a.completeCommands
-	root.Args, root.RunE = cobra.ArbitraryArgs, showHelp
-	root.SilenceErrors, root.SilenceUsage = true, true
+	root.Args = cobra.ArbitraryArgs
+	root.RunE = showHelp
+	root.SilenceErrors = true
+	root.SilenceUsage = true
 	root.CompletionOptions = cobra.CompletionOptions{DisableDefaultCmd: true}
 	root.PersistentPreRunE = a.checkCommandLine
 	root.SetFlagErrorFunc(flagError)

@@ -14,19 +14,22 @@ import (
 
 // flagError returns the error for an invalid flag, with a hint if the flag or its value comes from another tool.
 func flagError(c *cobra.Command, err error) error {
-	text, hint := message.Plain(err.Error()), ""
+	text := message.Plain(err.Error())
+	hint := ""
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError
 	switch {
 	case errors.As(err, &unknown):
-		name, hyphens := unknown.GetSpecifiedName(), "--"
+		name := unknown.GetSpecifiedName()
+		hyphens := "--"
 		if unknown.GetSpecifiedShortnames() != "" {
 			hyphens = "-"
 		}
 		hint = cmp.Or(CommandHints[strings.TrimPrefix(c.CommandPath(), "berth ")+" --"+name], unknownFlagHint(c, hyphens, name),
 			commonFlagHint(c, name))
 	case errors.As(err, &invalid):
-		cause, name := errors.Unwrap(invalid), invalid.GetFlag().Name
+		cause := errors.Unwrap(invalid)
+		name := invalid.GetFlag().Name
 		text = message.Of(cause).Prefix("--%s: ", name)
 		if wanted := flagValues[invalid.GetFlag().Value.Type()]; wanted != "" && isParseError(cause) {
 			text = message.New("--%s: invalid value %q (expected %s)", name, invalid.GetValue(), wanted)

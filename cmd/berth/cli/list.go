@@ -20,7 +20,8 @@ type ViewFunc[T any] func(*NameResolver) output.View[T]
 // change.
 func ListCommand[T any](a *App, c cobra.Command, fetch Fetcher[T], view ViewFunc[T]) *cobra.Command {
 	if c.Use == "" {
-		c.Use, c.Aliases = "ls", []string{"list"}
+		c.Use = "ls"
+		c.Aliases = []string{"list"}
 	}
 	w := AddWatchFlags(&c)
 	c.RunE = a.WithClient(func(cmd *cobra.Command, cl *client.Client, _ []string) error {

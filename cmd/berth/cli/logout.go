@@ -49,7 +49,8 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 		return "", Usagef("two contexts specified: %s and %s", name, a.context)
 	}
 	name = cmp.Or(name, a.context)
-	addr, socket := a.Addr, a.Socket
+	addr := a.Addr
+	socket := a.Socket
 	if name+addr+socket == "" {
 		addr, socket = a.Env.Get("BERTH_ADDR"), a.Env.Get("BERTH_SOCKET")
 	}

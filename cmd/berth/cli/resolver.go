@@ -132,7 +132,8 @@ const (
 // addInstances requests the instances, with a number of the newest waiting and ended jobs; 0: all.
 func (n *NameResolver) addInstances(jobs int) {
 	all, _ := ListAll(n.ctx, n.cl.Instances, client.ListOptions{Workspace: "*", Array: "*", MaxWaiting: jobs, MaxEnded: jobs})
-	n.instances, n.mayLackJobs = map[string]string{}, jobs > 0 && len(all) >= jobs
+	n.instances = map[string]string{}
+	n.mayLackJobs = jobs > 0 && len(all) >= jobs
 	for i := range all {
 		n.addInstance(&all[i])
 	}
@@ -140,7 +141,8 @@ func (n *NameResolver) addInstances(jobs int) {
 
 func (n *NameResolver) addInstance(i *model.Instance) {
 	n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
-	n.pressure[i.Run], n.owners[i.Run] = i.ResourcePressure(), i.Owner
+	n.pressure[i.Run] = i.ResourcePressure()
+	n.owners[i.Run] = i.Owner
 	if i.NeedsID {
 		n.foreign[i.ID], n.foreign[cmp.Or(i.Run, i.ID)] = i, i
 	}

@@ -47,7 +47,8 @@ func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.D
 	defer stop()
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
-	shown, t := map[string][]byte{}, a.NewTable()
+	shown := map[string][]byte{}
+	t := a.NewTable()
 	for {
 		items, err := fetch(ctx, cl)
 		if ctx.Err() != nil {
@@ -94,7 +95,8 @@ func changedItems[T any](shown map[string][]byte, view output.View[T], items []T
 // for the same reason.
 func notifyOnEvents(ctx context.Context, cl *client.Client) (wake <-chan struct{}, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	events, ended := make(chan struct{}, 1), make(chan struct{})
+	events := make(chan struct{}, 1)
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		for _, err := range cl.FollowEvents(ctx, client.EventFilter{After: "now"}) {

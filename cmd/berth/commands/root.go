@@ -126,7 +126,8 @@ workspaces, templates and nodes.`,
   source <(berth completion zsh)
   berth completion fish >~/.config/fish/completions/berth.fish`,
 		RunE: func(c *cobra.Command, args []string) error {
-			root, out := c.Root(), c.OutOrStdout()
+			root := c.Root()
+			out := c.OutOrStdout()
 			switch args[0] {
 			case "bash":
 				return root.GenBashCompletionV2(out, true)

@@ -30,7 +30,8 @@ func isCheckoutOf(root, gitDir string) bool {
 
 // isOwnClone is wasClonedHere with a memory, because git gc eventually deletes the evidence. state may be empty.
 func isOwnClone(gitDir, state, id string) bool {
-	file, birth := filepath.Join(state, "clones", id), (&Folder{Path: gitDir}).birth()
+	file := filepath.Join(state, "clones", id)
+	birth := (&Folder{Path: gitDir}).birth()
 	canRemember := state != "" && birth != ""
 	if canRemember && readSmallFile(file) == birth {
 		return true
@@ -49,7 +50,8 @@ var firstCheckout = regexp.MustCompile(`^0+ [^\t\n]*> (\d+) [-+]\d+\t?(\w*)`)
 // modification times gives itself away on the config file. With any other tool, the archive's author would have to
 // put the moment of unpacking in the reflog. A first commit doesn't count, since people commit what they've unpacked.
 func wasClonedHere(gitDir string) bool {
-	config, logs := filepath.Join(gitDir, "config"), filepath.Join(gitDir, "logs")
+	config := filepath.Join(gitDir, "config")
+	logs := filepath.Join(gitDir, "logs")
 	info, err := os.Lstat(config)
 	created, changed := kernelTimes(config)
 	if created.IsZero() {

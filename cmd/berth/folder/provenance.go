@@ -47,7 +47,9 @@ func (s *Selection) CompareWithGit() (Checkout, error) {
 	if err != nil {
 		return Checkout{}, err
 	}
-	c.Commit, c.Branch, c.IsDirty = commit, branch, commit != "" && (c.IsDirty || c.untracked > 0)
+	c.Commit = commit
+	c.Branch = branch
+	c.IsDirty = commit != "" && (c.IsDirty || c.untracked > 0)
 	return c.Checkout, nil
 }
 
@@ -123,7 +125,8 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 				c.LFSPointers = append(c.LFSPointers, e.Name)
 			}
 			if f[0] != "H" && e.Info.Mode().IsRegular() {
-				unwatched, hashes = append(unwatched, name), append(hashes, f[2])
+				unwatched = append(unwatched, name)
+				hashes = append(hashes, f[2])
 			}
 		}
 	}
@@ -139,7 +142,8 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 func (c *comparison) addMissing(file string, sparse bool) {
 	slash := ""
 	for len(filepath.Dir(file)) > len(c.dir) && c.uploaded[filepath.Dir(file)] == nil {
-		file, slash = filepath.Dir(file), "/"
+		file = filepath.Dir(file)
+		slash = "/"
 	}
 	list := &c.Ignored
 	switch rule := c.rules.berthIgnore.MatchDetail(c.rules.key(file) + slash); {

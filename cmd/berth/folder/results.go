@@ -16,7 +16,9 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 		return
 	}
 	type result struct{ file, version string }
-	listed, hasSkipped, hasKept := map[result]bool{}, map[string]bool{}, map[string]bool{}
+	listed := map[result]bool{}
+	hasSkipped := map[string]bool{}
+	hasKept := map[string]bool{}
 	for _, list := range lists {
 		dir := filepath.Dir(list)
 		hasSkipped[dir] = true
@@ -34,7 +36,8 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 			hasKept[filepath.Dir(e.File)] = true
 			continue
 		}
-		hasSkipped[filepath.Dir(e.File)], skipped = true, append(skipped, e)
+		hasSkipped[filepath.Dir(e.File)] = true
+		skipped = append(skipped, e)
 		delete(s.archivePaths, e.File)
 	}
 	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return s.archivePaths[e.File] == "" })

@@ -76,7 +76,9 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 		s.Credentials = append(s.Credentials, filepath.ToSlash(name))
 	}
 	s.skipResults(resultLists, rules)
-	s.Warnings, s.Err, s.rules = rules.warnings, rules.err, rules
+	s.Warnings = rules.warnings
+	s.Err = rules.err
+	s.rules = rules
 	for i := 0; i < len(s.Entries); i++ { // a followed link adds entries
 		if link := s.Entries[i]; link.Info.Mode().Type() == fs.ModeSymlink {
 			s.addLink(link, followed)
@@ -122,7 +124,8 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 		return s.archivePaths[file] != "" || isIgnored(file, isDir) // a followed directory may contain an earlier source
 	}
 	source.Scan(func(below string, entry fs.DirEntry, err error) { // Pack reports the files that can't be read
-		file, name := filepath.Join(source.Path, below), path.Join(source.Name, below)
+		file := filepath.Join(source.Path, below)
+		name := path.Join(source.Name, below)
 		s.archivePaths[file] = name
 		if _, inside, isBelow := strings.Cut(name, "/"); err == nil && isBelow {
 			if info, err := entry.Info(); err == nil {

@@ -90,9 +90,11 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 	if n.Kind != yaml.MappingNode {
 		return nil, d.errorf(n, field, "expected a mapping (key: value), got %s", kindText(n))
 	}
-	result, seen := map[string]any{}, map[string]int{}
+	result := map[string]any{}
+	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		key, t := n.Content[i], value
+		key := n.Content[i]
+		t := value
 		if key.Tag == "!!merge" {
 			if err := d.merge(result, n.Content[i+1], field, fields, value); err != nil {
 				return nil, err

@@ -111,13 +111,15 @@ func (d *Document) Place(field string) string {
 	if d == nil {
 		return ""
 	}
-	line, n := 0, d.root
+	line := 0
+	n := d.root
 	for name := range strings.SplitSeq(field, ".") {
 		found := child(n, name)
 		if found == nil {
 			break
 		}
-		n, line = found, found.Line
+		n = found
+		line = found.Line
 	}
 	if line == 0 {
 		return ""

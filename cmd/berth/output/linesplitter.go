@@ -54,7 +54,8 @@ func (s *LineSplitter) Close() error { return s.flush(false) }
 
 // flush emits the pending text. Empty text is emitted only if the whole line is empty.
 func (s *LineSplitter) flush(endsLine bool) error {
-	s.line.Text, s.pending = string(s.pending), s.pending[:0]
+	s.line.Text = string(s.pending)
+	s.pending = s.pending[:0]
 	if s.state == atLineStart {
 		s.line.Time, s.line.Text, _ = strings.Cut(s.line.Text, " ")
 		s.state = afterTimestamp

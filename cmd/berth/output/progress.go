@@ -77,7 +77,8 @@ func (p *Progress) ShowWithAdvice(text, advice string) {
 		return
 	}
 	p.Clear()
-	p.last, p.advice = words.Sanitize(text), advice
+	p.last = words.Sanitize(text)
+	p.advice = advice
 	fmt.Fprintf(p.w, "%s\n  %s\n", p.last, words.Sanitize(advice))
 }
 

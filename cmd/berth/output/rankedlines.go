@@ -51,7 +51,8 @@ func (r *RankedLines) Merge(ctx context.Context, sources []LineSource) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer cancel()
-	queues, errs := make([]chan Line, len(sources)), make([]error, len(sources))
+	queues := make([]chan Line, len(sources))
+	errs := make([]error, len(sources))
 	for i, source := range sources {
 		queues[i] = make(chan Line, queuedLines)
 		readers.Go(func() {
@@ -91,7 +92,8 @@ func (s LineSource) send(ctx context.Context, queue chan<- Line) error {
 
 // printInOrder prints the earliest of the next lines of all queues, until all queues are closed.
 func (r *RankedLines) printInOrder(queues []chan Line) error {
-	next, isOpen := make([]Line, len(queues)), make([]bool, len(queues))
+	next := make([]Line, len(queues))
+	isOpen := make([]bool, len(queues))
 	for i := range queues {
 		next[i], isOpen[i] = <-queues[i]
 	}

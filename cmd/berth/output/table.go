@@ -85,7 +85,8 @@ func writeAligned(w io.Writer, widths []int, lines [][]string, paint func(string
 	var b strings.Builder
 	for _, cells := range lines {
 		for i, cell := range cells {
-			last, width := i == len(cells)-1, utf8.RuneCountInString(cell)
+			last := i == len(cells)-1
+			width := utf8.RuneCountInString(cell)
 			if paint != nil {
 				cell = paint(cell)
 			}

@@ -17,7 +17,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	}
 	days, rest, hasDays := strings.Cut(text, "d")
 	if !hasDays {
-		days, rest = "0", text
+		days = "0"
+		rest = text
 	} else if rest == "" {
 		rest = "0s"
 	}

@@ -110,7 +110,8 @@ func inZone(wall time.Time, zone *time.Location) time.Time {
 
 // unambiguousInZone is inZone with an error for a time that the clocks skip or repeat when daylight saving time begins or ends.
 func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
-	at, matches := inZone(wall, zone), 0
+	at := inZone(wall, zone)
+	matches := 0
 	for shift := -2 * time.Hour; shift <= 2*time.Hour; shift += 30 * time.Minute {
 		if at.Add(shift).Format(time.DateTime) == wall.Format(time.DateTime) {
 			matches++
@@ -126,7 +127,8 @@ func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 // FormatMoment repeats a time that a person has typed in a zone, and adds the time in UTC, for colleagues in other zones:
 // "Thu 2026-12-31 09:00 CET (08:00 UTC)".
 func FormatMoment(at time.Time, zone *time.Location) string {
-	local, clock := at.In(zone), "15:04"
+	local := at.In(zone)
+	clock := "15:04"
 	if at.Second() != 0 {
 		clock = time.TimeOnly
 	}

@@ -77,17 +77,20 @@ func Detect(dir fs.FS) (*File, error) {
 	lock := p.find("uv.lock", "poetry.lock")
 	switch {
 	case lock == "" && len(environment.Dependencies) > 0:
-		f.Tool, f.Image = "conda", "condaforge/miniforge3"
+		f.Tool = "conda"
+		f.Image = "condaforge/miniforge3"
 		f.Setup = slices.Concat([]string{"pip install jupyterlab", "conda env create -q -n project -f " + conda, "conda activate project",
 			"python -m pip install ipykernel"}, p.installEditable(conda, "python -m pip"))
 	case lock == "poetry.lock" || lock == "" && (p.Tool.Poetry != nil || strings.HasPrefix(p.BuildSystem.Backend, "poetry")):
-		f.Tool, f.Setup = "Poetry", []string{"pip install poetry jupyterlab", "poetry install"}
+		f.Tool = "Poetry"
+		f.Setup = []string{"pip install poetry jupyterlab", "poetry install"}
 		if !p.hasPackage() {
 			f.Setup[1] += " --no-root"
 		}
 	// pip can't install a project that's only scripts and a list of dependencies, which is what uv init creates.
 	case lock != "" || p.Project != nil && (p.Tool.UV != nil || p.BuildSystem.Backend == "uv_build" || !p.isInstallable() && requirements == ""):
-		f.Tool, f.Setup = "uv", []string{"pip install uv jupyterlab", "uv sync"}
+		f.Tool = "uv"
+		f.Setup = []string{"pip install uv jupyterlab", "uv sync"}
 	default:
 		f.Setup = []string{"pip install jupyterlab"}
 		if requirements != "" {

@@ -12,7 +12,9 @@ import (
 )
 
 func backupSections(s *model.BackupSettings) []output.Section {
-	interval, store, trust := "off", "none (nodes back up each other's volumes)", ""
+	interval := "off"
+	store := "none (nodes back up each other's volumes)"
+	trust := ""
 	if s.Interval() > 0 {
 		interval = words.Duration(s.Interval())
 	}

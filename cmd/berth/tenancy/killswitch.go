@@ -46,7 +46,8 @@ You'll see the affected runs before you confirm. In scripts, add --yes.`,
 		if args[0] != "on" && args[0] != "off" {
 			return cli.Usagef(`invalid argument %q: must be "on" or "off"`, args[0])
 		}
-		get, set := cl.ClusterKillSwitch, cl.SetClusterKillSwitch
+		get := cl.ClusterKillSwitch
+		set := cl.SetClusterKillSwitch
 		if scope == "workspace" {
 			ref, err := cli.WorkspaceRef(c.Context(), cl, args[1:])
 			if err != nil {

@@ -84,7 +84,8 @@ const progressRows = 1000
 func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.UsageQuery, to io.Writer) error {
 	defer e.progress.Clear()
 	out := bufio.NewWriter(to)
-	table, lines := output.NewCSVWriter(out), output.NewJSONEncoder(out)
+	table := output.NewCSVWriter(out)
+	lines := output.NewJSONEncoder(out)
 	if e.csv && e.headers {
 		table.Write(ledgerHeader)
 	}

@@ -89,14 +89,16 @@ func printUnusedWarning(ctx context.Context, a *cli.App, cl *client.Client, gpuT
 // parsePriceArgs reads the resource of a price and, for a GPU, its type. more is the number of arguments that the
 // command expects after these, such as 1 for the amount. rest has these arguments.
 func parsePriceArgs(c *cobra.Command, args []string, more int) (p model.Price, rest []string, err error) {
-	p.Resource, rest = args[0], args[1:]
+	p.Resource = args[0]
+	rest = args[1:]
 	switch {
 	case p.Resource != "gpu" && p.Resource != "cpu" && p.Resource != "memory":
 		return p, nil, cli.Usagef("invalid resource %q: must be gpu, cpu or memory", p.Resource)
 	case p.Resource == "gpu" && len(rest) == more:
 		return p, nil, cli.Usagef("missing GPU type, e.g. a100 or '*'")
 	case p.Resource == "gpu":
-		p.GPUType, rest = rest[0], rest[1:]
+		p.GPUType = rest[0]
+		rest = rest[1:]
 	}
 	if len(rest) > more {
 		return p, nil, cli.Usagef("unexpected argument %q", rest[more]).Advise("Run `%s --help` for usage", c.CommandPath())

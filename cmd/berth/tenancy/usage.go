@@ -99,7 +99,8 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 		rows = []model.UsageRow{report.Total}
 	case !a.NoHeaders:
 		rows = append(rows, report.Total)
-		total, firstCell := &rows[len(rows)-1], columns[0].Cell
+		total := &rows[len(rows)-1]
+		firstCell := columns[0].Cell
 		columns[0].Cell = func(r *model.UsageRow) string {
 			if r == total {
 				return "TOTAL"

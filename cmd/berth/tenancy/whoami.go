@@ -26,7 +26,8 @@ func WhoamiCommand(a *cli.App) *cobra.Command {
 }
 
 func identityDetail(me *model.Identity) []output.Section {
-	rights, more := "based on workspace role", ""
+	rights := "based on workspace role"
+	more := ""
 	if me.ClusterAdmin {
 		rights = "cluster admin"
 	}

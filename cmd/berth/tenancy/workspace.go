@@ -123,7 +123,8 @@ func addWorkspaceFlags(c *cobra.Command, limits *model.WorkspaceLimitsChange, re
 
 func parseRetention(text string) (*model.Retention, error) {
 	units := map[string]string{"h": "hours", "d": "days"}
-	number, unit := strings.TrimRight(text, "hd"), strings.TrimLeft(text, "0123456789")
+	number := strings.TrimRight(text, "hd")
+	unit := strings.TrimLeft(text, "0123456789")
 	value, err := strconv.Atoi(number)
 	if err != nil || units[unit] == "" {
 		return nil, fmt.Errorf("invalid retention %q: must be days or hours, e.g. 7d or 36h", text)

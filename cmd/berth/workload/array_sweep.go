@@ -30,7 +30,8 @@ func splitValues(list string) (values []string) {
 		case strings.HasPrefix(list[at:], `\,`):
 			at++
 		case c == ',' && depth == 0:
-			values, value = append(values, strings.TrimSpace(string(value))), nil
+			values = append(values, strings.TrimSpace(string(value)))
+			value = nil
 			continue
 		case strings.IndexByte("([{", c) >= 0 && strings.ContainsAny(list[at:], ")]}"):
 			depth++

@@ -106,7 +106,8 @@ func (f *berthFile) readTasks(all input.Setting) error {
 
 // readTask reads a command, or an object with a command and settings.
 func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
-	t, command := &task{name: s.Name, place: s.Place, level: at}, s
+	t = &task{name: s.Name, place: s.Place, level: at}
+	command := s
 	if s.IsObject() {
 		if t.settings, err = s.Settings(); err != nil {
 			return nil, err

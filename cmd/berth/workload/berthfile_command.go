@@ -61,7 +61,8 @@ func appendArguments(of *task, typed []string) ([]string, error) {
 	if len(typed) == 0 || len(of.command) > 1 && !dropsArguments.MatchString(maskShell(shellLine(of.command))) {
 		return slices.Concat(of.command, typed), nil
 	}
-	script, arguments := shellLine(of.command), strings.Join(output.Map(typed, cli.ShellQuote), " ")
+	script := shellLine(of.command)
+	arguments := strings.Join(output.Map(typed, cli.ShellQuote), " ")
 	if usesArguments(script) {
 		return []string{"set -- " + arguments + "\n" + script}, nil
 	}

@@ -120,7 +120,8 @@ func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *
 // grantsOfFile returns what berth.yaml gives to the image, and to other people. Settings from the command line
 // need no grant.
 func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
-	file, typed := &n.fromFile.request, &n.typed
+	file := &n.fromFile.request
+	typed := &n.typed
 	add := func(kind string, names ...string) {
 		if i := slices.IndexFunc(grants, func(g grant) bool { return g.kind == kind }); i >= 0 {
 			names = slices.Concat(grants[i].names, names)
@@ -147,7 +148,8 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	add(ofHost, env.ofHost...)
 	// A template variable without "=value" takes its value from the environment of this machine.
 	add(ofHost, slices.DeleteFunc(slices.Clone(n.fromFile.variables), func(text string) bool { return strings.Contains(text, "=") })...)
-	secretName, shareName := func(r model.SecretRef) string { return r.Name }, func(m model.ShareMount) string { return m.Name }
+	secretName := func(r model.SecretRef) string { return r.Name }
+	shareName := func(m model.ShareMount) string { return m.Name }
 	add("secrets", without(output.Map(file.Secrets, secretName), output.Map(typed.Secrets, secretName))...)
 	add("shares", without(output.Map(file.Shares, shareName), output.Map(typed.Shares, shareName))...)
 	if isSharedCache(file.Cache) && typed.Cache == "" {
@@ -171,7 +173,8 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 
 // addAccessAndTimes adds a grant for each of the file's settings that affects other users or deletes the instance.
 func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string, names ...string)) {
-	file, typed := &n.fromFile.request, &n.typed
+	file := &n.fromFile.request
+	typed := &n.typed
 	access := n.fromFile.access.below(n.access)
 	add("access for other users", access.grants()...)
 	if typed.Models == nil {
@@ -196,7 +199,8 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 // choicesOfProgram returns the settings of the file that can decide which program runs. A variable such as LD_PRELOAD can.
 // isOnlyTemplate reports that the file chooses at most the template.
 func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool) {
-	file, typed := &n.fromFile.request, &n.typed
+	file := &n.fromFile.request
+	typed := &n.typed
 	add := func(setting, value string, overridden bool) {
 		if value != "" && !overridden {
 			choices = append(choices, setting+" "+value)
@@ -266,7 +270,8 @@ func (n *createFlags) openPorts(t *model.Template) (ports []string) {
 // costsOfJob returns the settings of berth.yaml that make a job expensive, as one grant: a job starts without a question
 // about its price, so a person must agree once to these numbers together.
 func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
-	file, typed := &n.fromFile, &n.typed
+	file := &n.fromFile
+	typed := &n.typed
 	var parts []string
 	if gpus := planned.Resources.GPUCount; gpus > 0 && typed.Resources.GPUCount == nil {
 		parts = append(parts, strings.TrimSpace(words.Count(gpus, "GPU")+" "+planned.Resources.GPUType))

@@ -167,7 +167,8 @@ type fileSettings struct {
 
 // useFile sets n.fromFile to the settings of the file and of a task, which may be nil.
 func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err error) {
-	from, dir := &n.fromFile.requestFlags, n.file.folder
+	from := &n.fromFile.requestFlags
+	dir := n.file.folder
 	n.fromFile.settings = n.file.shared.settings
 	if err := n.file.apply(&n.file.shared, from); err != nil {
 		return err
@@ -176,7 +177,9 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 		from.lifetime = nil
 	}
 	if r := &from.request; kind == model.KindJob && r.Serve != nil {
-		r.Serve, r.Models, r.IdleTimeout = nil, nil, nil
+		r.Serve = nil
+		r.Models = nil
+		r.IdleTimeout = nil
 	}
 	if of != nil {
 		var own requestFlags
@@ -209,7 +212,8 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 // override puts the settings of a task on top of the shared settings of the file.
 func (r *requestFlags) override(own *requestFlags) {
 	if gpus := own.request.Resources.GPUCount; gpus != nil && *gpus == 0 { // these settings need GPUs
-		r.request.IdleTimeout, r.request.Resources.GPUFraction = nil, nil
+		r.request.IdleTimeout = nil
+		r.request.Resources.GPUFraction = nil
 	}
 	model.Overlay(&r.request, &own.request)
 	r.variables = append(withoutNames(r.variables, own.variables), own.variables...)
@@ -217,8 +221,10 @@ func (r *requestFlags) override(own *requestFlags) {
 	r.env.required = append(r.env.required, own.env.required...)
 	r.access = append(r.access, own.access...)
 	r.env.files = append(r.env.files, own.env.files...)
-	r.lifetime, r.array = cmp.Or(own.lifetime, r.lifetime), own.array
-	r.upload.dir, r.upload.followed = cmp.Or(own.upload.dir, r.upload.dir), append(r.upload.followed, own.upload.followed...)
+	r.lifetime = cmp.Or(own.lifetime, r.lifetime)
+	r.array = own.array
+	r.upload.dir = cmp.Or(own.upload.dir, r.upload.dir)
+	r.upload.followed = append(r.upload.followed, own.upload.followed...)
 }
 
 // withoutNames removes variables, NAME=VALUE or NAME, whose names are also in others.

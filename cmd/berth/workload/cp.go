@@ -129,7 +129,8 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 			return nil, to, cli.Usagef("can't combine - (a tar archive) with multiple sources")
 		}
 	}
-	sources, to = paths[:len(paths)-1], paths[len(paths)-1]
+	sources = paths[:len(paths)-1]
+	to = paths[len(paths)-1]
 	if namesBackup(to.instance) {
 		return nil, to, cli.Usagef("can't copy to %s: backups are read-only", to.instance)
 	}
@@ -298,7 +299,8 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 	}
 	where := dir
 	if len(packed) == 1 {
-		packed[0].Name, where = name, path.Join(dir, name)
+		packed[0].Name = name
+		where = path.Join(dir, name)
 	}
 	t := newTransfer(a)
 	err = pipe(func(w io.Writer) error { return t.pack(io.MultiWriter(w, t), packed...) },

@@ -141,7 +141,8 @@ func (n *createFlags) hasSetup() bool {
 // planInstance returns the instance that a request would create, or the refusal that the request would get. Without
 // findsImage, no registry is asked: the user may not have agreed to the image of berth.yaml yet.
 func planInstance(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, findsImage bool) (*model.Instance, error) {
-	r.DryRun, r.SkipsRegistry = true, !findsImage
+	r.DryRun = true
+	r.SkipsRegistry = !findsImage
 	return cl.Instances.Create(ctx, r)
 }
 

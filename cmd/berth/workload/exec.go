@@ -70,7 +70,8 @@ func splitInstanceAndCommand(c *cobra.Command, args []string) (instance string, 
 	if len(args) == 0 {
 		return "", nil, cli.Usagef("missing INSTANCE").Advise("Run `%s --help` for usage", c.CommandPath())
 	}
-	instance, command = args[0], args[1:]
+	instance = args[0]
+	command = args[1:]
 	switch {
 	case len(command) > 0 && command[0] == "--":
 		command = command[1:]
@@ -156,12 +157,14 @@ func terminalSize(a *cli.App) process.TerminalSize {
 // watchTerminalSize returns a channel with each size of the terminal that differs from the last one, and a function that
 // stops the watch.
 func watchTerminalSize(a *cli.App, last process.TerminalSize) (sizes <-chan process.TerminalSize, stop func()) {
-	out, done := make(chan process.TerminalSize), make(chan struct{})
+	out := make(chan process.TerminalSize)
+	done := make(chan struct{})
 	changed, stopWatch := prompt.WatchSize()
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		for {
-			size, ifNew := terminalSize(a), out
+			size := terminalSize(a)
+			ifNew := out
 			if size == last {
 				ifNew = nil
 			}

@@ -55,7 +55,8 @@ func (f *accessFlag) applyToRequest(r *model.CreateInstanceRequest) (err error) 
 	for _, a := range *f {
 		switch a.What {
 		case cli.AccessWeb:
-			r.WebAccess, r.WebUsers = model.WebAccess(a.Who), a.Users
+			r.WebAccess = model.WebAccess(a.Who)
+			r.WebUsers = a.Users
 		case cli.AccessResults:
 			r.ResultsAccess = model.ResultsAccess(a.Who)
 		default:
@@ -94,7 +95,8 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	if err != nil {
 		return nil, err
 	}
-	ports, port.Publish = slices.Clone(ports), a.Who == cli.WhoPublic
+	ports = slices.Clone(ports)
+	port.Publish = a.Who == cli.WhoPublic
 	at := slices.IndexFunc(ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == a.Port })
 	switch isDefinition := strings.ContainsAny(a.Port, ":/"); {
 	case at < 0 && port.Number == "" && !port.Publish:

@@ -38,7 +38,8 @@ them can use the instance's published ports.`,
 		if err := cli.RejectBoth(c, "watch", "show-secrets"); err != nil {
 			return err
 		}
-		ctx, ref := c.Context(), args[0]
+		ctx := c.Context()
+		ref := args[0]
 		inst, err := cl.Instances.Get(ctx, ref)
 		switch {
 		case model.CodeOf(err) == model.CodeNotFound && isRunID(ctx, cl, ref):
@@ -101,7 +102,10 @@ func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst 
 	if inst.Status == model.StatusPending || inst.Status == model.StatusRunning {
 		why, err := cl.ExplainInstance(ctx, inst.ID)
 		if note("scheduling details", err); err == nil {
-			r.Queue, r.Placement, r.Idle, r.Network = why.Queue, why.Placement, why.Idle, why.Network
+			r.Queue = why.Queue
+			r.Placement = why.Placement
+			r.Idle = why.Idle
+			r.Network = why.Network
 		}
 	}
 	if inst.JobArray == nil && (inst.Attempts > 1 || a.Format != "table") { // an array can have thousands
@@ -170,7 +174,8 @@ const recentRuns = 5
 
 // historySections list the latest runs, or with isWide all runs with their IDs.
 func (r *instanceReport) historySections(n *cli.NameResolver, isWide bool) []output.Section {
-	shown, label := r.Runs, "Runs"
+	shown := r.Runs
+	label := "Runs"
 	if len(shown) == 0 {
 		return nil
 	}

@@ -125,7 +125,8 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		if isOwn && !losesWork {
 			continue
 		}
-		name, question := inst.Name, act.confirmVerb+" it?"
+		name := inst.Name
+		question := act.confirmVerb + " it?"
 		if inst.IsGang() {
 			name += " (" + words.Count(len(inst.GangRanks), "rank") + ")"
 		}

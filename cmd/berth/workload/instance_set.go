@@ -75,7 +75,8 @@ type changeFlags struct {
 }
 
 func (s *changeFlags) addFlags(c *cobra.Command) {
-	f, change := c.Flags(), &s.change
+	f := c.Flags()
+	change := &s.change
 	f.Var(quantity.TextFlag(&change.Name), "name", "new name (also changes web app URLs)")
 	f.Var(quantity.TextFlag(&s.description), "description", "free-form description")
 	f.Var(quantity.TextFlag(&s.project), "project", `project title or ID ("" to clear)`)
@@ -125,7 +126,8 @@ func addChangeableFlags(c *cobra.Command, change *model.UpdateInstanceRequest) {
 
 // printChange says which of the typed flags apply now, and what waits for the next start.
 func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.Instance) error {
-	text, run := inst.Name+" updated", inst.LatestRun
+	text := inst.Name + " updated"
+	run := inst.LatestRun
 	if inst.IsGang() {
 		text += fmt.Sprintf(" (all %d ranks)", len(inst.GangRanks))
 	}

@@ -263,7 +263,8 @@ func orAuto(amount int64, format func(int64) string) string {
 }
 
 func sizeText(r *model.Resources) string {
-	cores, memory := words.Cores(r.CPUMilli), words.Size(r.MemoryMiB)+" memory"
+	cores := words.Cores(r.CPUMilli)
+	memory := words.Size(r.MemoryMiB) + " memory"
 	switch {
 	case r.CPUMilli == 0 && r.MemoryMiB == 0:
 		return "default CPUs and memory per GPU"

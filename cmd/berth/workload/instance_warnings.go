@@ -70,10 +70,12 @@ func endText(i *model.Instance) string {
 
 // runEndText returns when a run ends by itself, and why.
 func runEndText(r *model.Run) string {
-	end, reason := r.LatestEnd(), model.ReasonMaxDuration
+	end := r.LatestEnd()
+	reason := model.ReasonMaxDuration
 	for _, w := range r.Warnings {
 		if end.IsZero() || w.EndsAt.Before(end) {
-			end, reason = w.EndsAt, w.Reason
+			end = w.EndsAt
+			reason = w.Reason
 		}
 	}
 	switch {

@@ -74,9 +74,11 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 	if order == "" || len(names) == 0 {
 		return nil
 	}
-	name, sign := order, 1.0
+	name := order
+	sign := 1.0
 	if rest, descending := strings.CutPrefix(order, "-"); descending {
-		name, sign = rest, -1
+		name = rest
+		sign = -1
 	}
 	if !slices.Contains(names, name) {
 		return cli.Usagef("--sort: unknown metric %q", name).Advise("Available metrics: %s", words.Sanitize(strings.Join(names, ", ")))

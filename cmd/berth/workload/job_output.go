@@ -150,7 +150,8 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 	ctx, o.stopFollowing[r.ID] = context.WithCancel(ctx)
 	options := client.LogOptions{Run: r.ID, Timestamps: o.firstRange.Timestamps}
 	if r.Attempt == o.firstAttemptOf(r) {
-		options.Tail, options.Since = o.firstRange.Tail, o.firstRange.Since
+		options.Tail = o.firstRange.Tail
+		options.Since = o.firstRange.Since
 	}
 	if !o.async {
 		o.warn(ctx, "logs", o.copyLogs(ctx, o.job.ID, options))

@@ -160,7 +160,8 @@ func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run 
 	}
 	dir, name := filepath.Split(filepath.Clean(to))
 	if info, err := os.Lstat(a.Env.Path(filepath.Clean(to))); err == nil && info.IsDir() { // also .., a drive, and a name in other capitals
-		dir, name = to, "."
+		dir = to
+		name = "."
 	}
 
 	options := downloadOptions{allFiles: allFiles, isResult: true, source: resultsSource(run)}

@@ -29,7 +29,8 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 	if err := prepareResultsOfJobs(a, to, array, jobs, reports); err != nil {
 		return err
 	}
-	copied, failed := 0, 0
+	copied := 0
+	failed := 0
 	for i := 0; i < len(jobs) && ctx.Err() == nil; i++ {
 		hasResults, err := fetchJobResults(ctx, a, cl, &jobs[i], to, allFiles)
 		switch {
@@ -67,7 +68,8 @@ func listContainers(ctx context.Context, cl *client.Client, job *model.Instance)
 		if err != nil {
 			return nil, nil, err
 		}
-		all, reports = append(all, ranks...), append(reports, ofRanks...)
+		all = append(all, ranks...)
+		reports = append(reports, ofRanks...)
 	}
 	return all, reports, nil
 }

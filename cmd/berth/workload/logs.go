@@ -102,7 +102,9 @@ func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *m
 	}
 	out := newJobOutput(a, cl, inst)
 	defer out.close()
-	out.firstAttempt, out.firstRange, out.async = inst.Attempts, o, true
+	out.firstAttempt = inst.Attempts
+	out.firstRange = o
+	out.async = true
 	if inst.Run == "" { // an array, or a task that's waiting for its next run
 		out.firstAttempt++
 	}

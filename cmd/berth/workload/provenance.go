@@ -56,7 +56,8 @@ func provenanceSections(p *model.Provenance, kind model.RunKind) []output.Sectio
 	if p == nil {
 		return nil
 	}
-	commit, upload := p.Commit, p.Upload
+	commit := p.Commit
+	upload := p.Upload
 	if p.Branch != "" {
 		commit += " on " + p.Branch
 	}

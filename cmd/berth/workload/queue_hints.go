@@ -31,7 +31,8 @@ func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 
 // blockerCells describes a run that must end before the waiting run can start.
 func blockerCells(b model.Blocker) []string {
-	who, end := "a run in another workspace", "no end time"
+	who := "a run in another workspace"
+	end := "no end time"
 	if b.Name != "" {
 		who = b.Name + " (" + b.Owner + ")"
 	}

@@ -44,7 +44,10 @@ func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command
 	if err != nil || shown < tableRows {
 		return items, err
 	}
-	o.MaxWaiting, o.Limit, o.Kind, o.Status = 0, 1, string(model.KindJob), string(model.StatusPending)
+	o.MaxWaiting = 0
+	o.Limit = 1
+	o.Kind = string(model.KindJob)
+	o.Status = string(model.StatusPending)
 	waiting, err := cl.Instances.List(ctx, o)
 	if err != nil {
 		return nil, err

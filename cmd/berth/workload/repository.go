@@ -31,7 +31,8 @@ func (n *createFlags) addRepository(env local.Env) error {
 		f.Repository = code.Repository
 	}
 	if home != nil {
-		f.Scope, f.Path = home.Scope, home.Name
+		f.Scope = home.Scope
+		f.Path = home.Name
 	}
 	return nil
 }

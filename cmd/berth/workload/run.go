@@ -137,14 +137,17 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 		return err
 	}
 	if r.file != nil {
-		r.request.LocalFolder.ID, r.request.LocalFolder.Path = r.file.folder.ID, r.file.folder.Name
+		r.request.LocalFolder.ID = r.file.folder.ID
+		r.request.LocalFolder.Path = r.file.folder.Name
 	}
 	if r.file != nil && of == nil {
 		a.PrintNote("Using settings from %s (pass -f %s to ignore them)", r.file.path, noFile)
 	}
 	startDir := filepath.Join(r.upload.dir, r.upload.subdirectory(a.Env))
 	if of != nil {
-		name, r.fromFile.command, startDir = model.Slugify(of.name), of.command, r.upload.dir
+		name = model.Slugify(of.name)
+		r.fromFile.command = of.command
+		startDir = r.upload.dir
 		if err := r.upload.checkArguments(a.Env, command); err != nil {
 			return err
 		}

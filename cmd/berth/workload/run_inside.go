@@ -23,7 +23,8 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 	if err != nil || me.Instance == nil {
 		return err
 	}
-	parent, request := me.Instance, &r.request
+	parent := me.Instance
+	request := &r.request
 	if r.typed.API == "" && request.API == model.APIJobs { // the file also describes the parent
 		request.API, r.fromFile.request.API = model.APIServices, model.APIServices
 	}
@@ -44,7 +45,8 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 		request.Shares, r.typed.Shares = parent.Shares, parent.Shares
 	}
 	if dir, err := a.Env.Abs("."); r.upload.dir == "" && err == nil && dir != filepath.Dir(dir) {
-		r.upload.dir, r.upload.confinedTo = ".", nil
+		r.upload.dir = "."
+		r.upload.confinedTo = nil
 	}
 	return r.addRepository(a.Env)
 }

@@ -31,7 +31,8 @@ func maskShellText(script string) string {
 
 // maskShell is like maskShellText, but also masks what's inside parentheses and braces.
 func maskShell(script string) string {
-	code, depth := []byte(maskShellText(script)), 0
+	code := []byte(maskShellText(script))
+	depth := 0
 	for i, c := range code {
 		if c == ')' || c == '}' {
 			depth = max(0, depth-1)

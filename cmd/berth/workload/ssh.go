@@ -60,7 +60,9 @@ To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
 		}
 		run.Args = append(append(run.Args, sshArgs()...), args[0]+sshDomain)
 		run.Args = append(run.Args, args[1:]...)
-		run.Stdin, run.Stdout, run.Stderr = a.Stdin, a.StdoutFile, a.Stderr
+		run.Stdin = a.Stdin
+		run.Stdout = a.StdoutFile
+		run.Stderr = a.Stderr
 		err = run.Run()
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 0 {
 			return &cli.ProcessExitError{Code: exit.ExitCode()}

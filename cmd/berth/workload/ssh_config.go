@@ -25,7 +25,8 @@ const (
 )
 
 func sshConfigCommand(a *cli.App) *cobra.Command {
-	start, show := false, false
+	start := false
+	show := false
 	c := &cobra.Command{
 		Use:   "ssh-config",
 		Short: "Set up ssh, scp, rsync and editors to reach instances by name",

@@ -35,7 +35,8 @@ func (p *streamPool) next() (stream func()) {
 		p.active--
 		return nil
 	}
-	stream, p.backlog = p.backlog[0], p.backlog[1:]
+	stream = p.backlog[0]
+	p.backlog = p.backlog[1:]
 	return stream
 }
 

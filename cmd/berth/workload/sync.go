@@ -121,7 +121,8 @@ func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, i
 		from.dir = u.dir
 	}
 	if origin := folder.LoadOrigin(a.Env, id); origin != nil {
-		from.dir, from.followedByFile = cmp.Or(from.dir, origin.Dir), origin.Followed
+		from.dir = cmp.Or(from.dir, origin.Dir)
+		from.followedByFile = origin.Followed
 		if dir, _ := resolvePath(a.Env, from.dir); dir == origin.Dir {
 			from.allowsAnyName = true
 		}

@@ -58,7 +58,8 @@ func initText(hasBerthInit *bool) string {
 }
 
 func templateDetail(t *model.Template) []output.Section {
-	full, spec := (&model.ResourceRequest{}).WithDefaults(t.Resources), t.WithDefaults()
+	full := (&model.ResourceRequest{}).WithDefaults(t.Resources)
+	spec := t.WithDefaults()
 	return []output.Section{
 		{Label: "Name", Text: t.Name},
 		{Label: "Description", IsVerbatim: true, Text: t.Description},
@@ -130,7 +131,8 @@ environment, because anyone on the node can see a process's arguments.`,
 			if err := a.ReadRequest(file, &t); err != nil {
 				return err
 			}
-			word, write := "saved", cl.PutTemplate
+			word := "saved"
+			write := cl.PutTemplate
 			if !replace {
 				word, write = "created", func(ctx context.Context, t model.Template) (*model.Template, error) {
 					return cl.Templates.Create(ctx, t)

@@ -95,7 +95,8 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 	if err != nil || taken == nil && !isOfTask {
 		return nil, err
 	}
-	holder, advice := "a job", ""
+	holder := "a job"
+	advice := ""
 	if taken != nil && taken.Kind == model.KindInteractive {
 		holder = "an instance created without a " + berthFileName
 		if dir := taken.LocalFolder.Path; taken.LocalFolder.ID != "" {

@@ -64,7 +64,8 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 	if u.dir == "" {
 		return nil
 	}
-	reusesChunks, sent := true, int64(0)
+	reusesChunks := true
+	sent := int64(0)
 	for attempt := 1; ; attempt++ {
 		t := newTransfer(a)
 		err := u.sendOnce(ctx, t, cl, r, reusesChunks)
@@ -128,7 +129,8 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 	if u.setup != nil && u.setup.Inputs.Digest(files.Tree()) != u.setup.Digest {
 		return model.Errorf(model.CodeConflict, "a file that the setup uses changed during the upload").Advise("Run the same command again")
 	}
-	r.WorkDir, u.origin = source.Name, &folder.Origin{Dir: source.Path, Followed: followed}
+	r.WorkDir = source.Name
+	u.origin = &folder.Origin{Dir: source.Path, Followed: followed}
 	return nil
 }
 

@@ -42,7 +42,8 @@ func awaitsVolume(view state.View, run *model.Run) bool {
 
 // reportIdleVolumes reports the data on the volumes of runs that have ended.
 func (h *Host) reportIdleVolumes(ctx context.Context, changes []model.RunReport) error {
-	view, r := h.Cluster.View(), &model.Report{}
+	view := h.Cluster.View()
+	r := &model.Report{}
 	for _, change := range changes {
 		if run := view.Run(change.Run); run != nil && change.Phase.IsTerminal() && run.Array == "" {
 			if v := view.AssignedVolume(run); v != nil {

@@ -140,7 +140,8 @@ func (h *Host) Step(ctx context.Context) error {
 	if view.Node(h.ID) == nil {
 		return nil // the user of the demo has removed the host
 	}
-	r, beat := h.followOrders(view), model.Heartbeat{Node: h.ID, Stamp: h.stamp()}
+	r := h.followOrders(view)
+	beat := model.Heartbeat{Node: h.ID, Stamp: h.stamp()}
 	var idle []model.RunIdle
 	for run := range view.NodeRuns(h.ID) {
 		if awaitsVolume(view, run) {
@@ -174,7 +175,8 @@ func (h *Host) Step(ctx context.Context) error {
 
 // followOrders returns a report with the answers to the orders about volumes, logs and faults.
 func (h *Host) followOrders(view state.View) *model.Report {
-	r, orders := &model.Report{}, view.NodeOrders(h.ID)
+	r := &model.Report{}
+	orders := view.NodeOrders(h.ID)
 	for _, id := range orders.PurgeVolumes {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: id, Deleted: true})
 	}

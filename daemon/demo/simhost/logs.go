@@ -31,7 +31,8 @@ func (c *container) logAt(now time.Time) []logLine {
 	if c.Pattern != Interactive {
 		lines = append(lines, logLine{0, "$ " + strings.Join(c.run.Spec.Command, " ")})
 	}
-	age, interval := c.ageAt(now), c.logInterval()
+	age := c.ageAt(now)
+	interval := c.logInterval()
 	for at := interval; at <= age && c.Pattern != Command; at += interval {
 		if _, idle := c.idleSpanAt(at); !idle {
 			lines = append(lines, logLine{at, c.logText(at, int(at/interval))})

@@ -77,7 +77,8 @@ func (p Program) WithParameters(values map[string]string) Program {
 	}
 	p.extraLoss = 0.01 + 0.52*math.Pow(math.Log10(rate/3.6e-4), 2) + 9*(decay-0.09)*(decay-0.09)
 	if rate >= 2e-3 && decay == 0 {
-		p.Length, p.Diverges = p.Length/4, true
+		p.Length = p.Length / 4
+		p.Diverges = true
 	}
 	return p
 }
@@ -118,7 +119,8 @@ func noise(seed uint64, i int) float64 {
 
 // wave is like noise, but changes smoothly within a period.
 func wave(seed uint64, age, period time.Duration) float64 {
-	i, part := int(age/period), float64(age%period)/float64(period)
+	i := int(age / period)
+	part := float64(age%period) / float64(period)
 	return noise(seed, i) + (noise(seed, i+1)-noise(seed, i))*part*part*(3-2*part)
 }
 

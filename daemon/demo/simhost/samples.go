@@ -24,7 +24,9 @@ func holderAt(containers []container, uuid string, at time.Time) *container {
 
 // measureGPU returns the reading of the GPU with an index at a time.
 func (h *Host) measureGPU(containers []container, index int, at time.Time) gpu.Sample {
-	r, load, memory := gpu.Sample{UUID: h.inventory.Devices[index].UUID, At: at}, 0.0, 0.0
+	r := gpu.Sample{UUID: h.inventory.Devices[index].UUID, At: at}
+	load := 0.0
+	memory := 0.0
 	if c := holderAt(containers, r.UUID, at); c != nil {
 		age := at.Sub(c.started)
 		load, memory = c.loadAt(age, index), c.memoryAt(age)
@@ -47,7 +49,8 @@ func (h *Host) indexesOf(c *container) (indexes []int) {
 
 // measureContainer returns the cores and the memory that a container uses at a time.
 func measureContainer(c *container, at time.Time) map[gpu.Quantity]float64 {
-	age, limit := at.Sub(c.started), float64(c.run.Resources.MemoryMiB<<20)
+	age := at.Sub(c.started)
+	limit := float64(c.run.Resources.MemoryMiB << 20)
 	return map[gpu.Quantity]float64{
 		model.RunCPU:         float64(c.run.Resources.CPUMilli) / 1000 * (0.005 + 0.7*c.loadAt(age, 0)),
 		model.RunMemoryUsed:  0.7 * c.memoryAt(age) * limit,
@@ -108,9 +111,11 @@ func (h *Host) RunSamples(context.Context) (samples []model.RunSample, err error
 // MetricsHistory implements [model.NodeService].
 func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistory, error) {
 	const interval = 10 * time.Second
-	history, now := model.MetricsHistory{Times: []int64{}, Values: model.MetricSeries{}}, h.Now()
+	history := model.MetricsHistory{Times: []int64{}, Values: model.MetricSeries{}}
+	now := h.Now()
 	from := now.Add(-time.Hour).Truncate(interval)
-	containers, index := h.containersSince(from), slices.Index(h.UUIDs(), id)
+	containers := h.containersSince(from)
+	index := slices.Index(h.UUIDs(), id)
 	c, isRun := h.container(id)
 	if !isRun && index < 0 {
 		return history, nil

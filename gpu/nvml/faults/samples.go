@@ -111,7 +111,8 @@ var fabricProblems = []struct {
 // fabricFault returns the fault of a GPU whose registration with the fabric manager has failed, or whose fabric is
 // unhealthy.
 func fabricFault(v values, index int) gpu.Fault {
-	problem, mask := "", uint32(v[gpu.FabricHealth])
+	problem := ""
+	mask := uint32(v[gpu.FabricHealth])
 	if v[gpu.FabricError] != 0 {
 		problem = "reported a registration failure"
 	} else if mask>>8&0xf > 1 { // bits 8 to 11 rate the configuration; 0: not supported, 1: correct
@@ -135,11 +136,14 @@ func slowdownFault(v values, index int) gpu.Fault {
 	var cause, do string
 	switch mask := uint64(v[gpu.ThrottleReasons]); {
 	case mask&gpu.ThrottledByPowerSupply != 0:
-		cause, do = "power brake", "Check the power supplies, power cables and BMC log"
+		cause = "power brake"
+		do = "Check the power supplies, power cables and BMC log"
 	case mask&gpu.ThrottledByHardwareHeat != 0:
-		cause, do = "hardware thermal slowdown", checkCooling
+		cause = "hardware thermal slowdown"
+		do = checkCooling
 	case mask&gpu.ThrottledByHardware != 0:
-		cause, do = "hardware slowdown", "Check the power supplies and cooling. For details: nvidia-smi -q -d PERFORMANCE -i INDEX"
+		cause = "hardware slowdown"
+		do = "Check the power supplies and cooling. For details: nvidia-smi -q -d PERFORMANCE -i INDEX"
 	default:
 		return gpu.Fault{}
 	}
@@ -153,7 +157,8 @@ func noticesOf(v values, index int) (notices []gpu.Notice) {
 			notices = append(notices, gpu.Notice{Reason: reason, Text: newText(finding, do, index)})
 		}
 	}
-	width, normal := v[gpu.PCIeWidth], v[gpu.PCIeMaxWidth]
+	width := v[gpu.PCIeWidth]
+	normal := v[gpu.PCIeMaxWidth]
 	add(width > 0 && width < normal, gpu.ReasonPCIeNarrow,
 		fmt.Sprintf("PCIe link is running at x%.0f instead of x%.0f, which slows GPU transfers", width, normal),
 		"Power off the node and reseat the card and its riser")

@@ -126,7 +126,8 @@ func JudgeEvent(e *gpu.Event, index int) {
 	}
 	fault, isFault := xidFaults[e.Code]
 	if isFault {
-		e.Fault, e.MayBeOfGraphics = fault.of(e.Code, index), e.Code == contextSwitchXid
+		e.Fault = fault.of(e.Code, index)
+		e.MayBeOfGraphics = e.Code == contextSwitchXid
 	}
 	if notice, ok := xidNotices[e.Code]; ok {
 		e.Notice = notice.of(e.Code, index)

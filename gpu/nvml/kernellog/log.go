@@ -43,11 +43,13 @@ func Open(path string, position Position) (*Log, error) {
 // Read returns the reports of new records, without reports from before the latest load of the driver. Read doesn't
 // wait. After the reports are handled, the caller calls Commit.
 func (l *Log) Read() (Batch, error) {
-	batch, limit := Batch{IsOld: !l.isRead}, maxRecords
+	batch := Batch{IsOld: !l.isRead}
+	limit := maxRecords
 	if batch.IsOld {
 		limit = maxFirstRecords
 	}
-	first, end := l.next, l.next
+	first := l.next
+	end := l.next
 	if first == endOfLog {
 		end = 0
 	}
@@ -71,7 +73,9 @@ func (l *Log) Read() (Batch, error) {
 		}
 	}
 	batch.HasGap = l.reader.hasGap
-	l.next, l.isRead, l.reader.hasGap = end, true, false
+	l.next = end
+	l.isRead = true
+	l.reader.hasGap = false
 	return batch, nil
 }
 

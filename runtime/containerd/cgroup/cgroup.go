@@ -174,9 +174,11 @@ func (c FS) Freeze(path string, frozen bool) error {
 	if err := checkNotRoot(path); err != nil || len(c.Dirs(path)) == 0 {
 		return err
 	}
-	name, states := "freezer.state", map[bool]string{true: "FROZEN", false: "THAWED"}
+	name := "freezer.state"
+	states := map[bool]string{true: "FROZEN", false: "THAWED"}
 	if c.Unified {
-		name, states = "cgroup.freeze", map[bool]string{true: "1", false: "0"}
+		name = "cgroup.freeze"
+		states = map[bool]string{true: "1", false: "0"}
 	}
 	return writeExisting(c.file("freezer", path, name), states[frozen])
 }

@@ -97,14 +97,16 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 // coreLoads returns the load of each core in thousandths. For example, a claim of 2.5 cores on three cores loads two
 // cores fully. The remaining half counts for the core that is in the most claims.
 func coreLoads(claims []claim) map[int]int64 {
-	users, loads := map[int]int{}, map[int]int64{}
+	users := map[int]int{}
+	loads := map[int]int64{}
 	for _, c := range claims {
 		for _, core := range c.cores.List() {
 			users[core]++
 		}
 	}
 	for _, c := range claims {
-		cores, left := c.cores.List(), c.milli
+		cores := c.cores.List()
+		left := c.milli
 		slices.SortStableFunc(cores, func(a, b int) int { return users[a] - users[b] })
 		for _, core := range cores {
 			part := min(left, wholeCore)

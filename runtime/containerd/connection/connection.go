@@ -35,7 +35,8 @@ type Client struct {
 // an error at once.
 func Open(address string, options ...client.Opt) (*Client, error) {
 	retry := backoff.DefaultConfig
-	retry.BaseDelay, retry.MaxDelay = 20*time.Millisecond, connectTimeout
+	retry.BaseDelay = 20 * time.Millisecond
+	retry.MaxDelay = connectTimeout
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", address)
 	}

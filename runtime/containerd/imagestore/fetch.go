@@ -97,7 +97,8 @@ func newPlatformError(has string) error {
 // checkManifest fetches the configuration of an image, and checks the platform and the layers
 // before the layers are fetched. It adds the layers to found and to the progress meter.
 func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []ocispec.Descriptor) error {
-	config, layers := parts[0], parts[1:]
+	config := parts[0]
+	layers := parts[1:]
 	if err := checkLayerCount(layers); err != nil {
 		return err
 	}

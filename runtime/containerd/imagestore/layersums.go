@@ -89,7 +89,9 @@ func syncAndSum(ctx context.Context, dir string) (map[string]string, error) {
 // sumLayer returns a layer's checksum labels. labelContentsSum is only valid with readsContents. The files are
 // untrusted but never change, so it's enough to follow no links and to open only regular files.
 func sumLayer(ctx context.Context, dir string, readsContents bool) (map[string]string, error) {
-	listing, contents, buffer := crc32.NewIEEE(), crc32.NewIEEE(), make([]byte, maxWrite)
+	listing := crc32.NewIEEE()
+	contents := crc32.NewIEEE()
+	buffer := make([]byte, maxWrite)
 	both := io.MultiWriter(listing, contents)
 	err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
 		if err = errors.Join(err, ctx.Err()); err != nil {

@@ -29,7 +29,8 @@ type blobProgress struct {
 // another pull of the same image, report gets the meter of that pull. stop calls report a last time, with the caller's
 // meter (the parameter own).
 func (s *Store) reportProgress(fullName string, own *progressMeter, report func(*progressMeter)) (stop func()) {
-	stopping, ticks := make(chan struct{}), time.Tick(progressInterval)
+	stopping := make(chan struct{})
+	ticks := time.Tick(progressInterval)
 	var reporting sync.WaitGroup
 	reporting.Go(func() {
 		for {

@@ -68,7 +68,8 @@ func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerW
 	if space.disk.max < limit.Bytes {
 		limit = Limit{space.disk.max, space.disk.newLimitError("new layer")}
 	}
-	stored, plain := &blobWriter{store: s, to: blob, space: space, hash: digest.SHA256.Digester()}, digest.SHA256.Digester()
+	stored := &blobWriter{store: s, to: blob, space: space, hash: digest.SHA256.Digester()}
+	plain := digest.SHA256.Digester()
 	buffered := bufio.NewWriterSize(stored, maxWrite)
 	compressed, err := zstd.NewWriter(buffered, zstd.WithEncoderConcurrency(2))
 	if err != nil {

@@ -107,6 +107,8 @@ func (s *Store) flatten(ctx context.Context, base *baseImage) error {
 		return err
 	}
 	diffID, err := digest.Parse(info.Labels[labels.LabelUncompressed])
-	base.layers, base.config.RootFS.DiffIDs, base.config.History = []ocispec.Descriptor{registry.PlainDescriptor(layer)}, []digest.Digest{diffID}, nil
+	base.layers = []ocispec.Descriptor{registry.PlainDescriptor(layer)}
+	base.config.RootFS.DiffIDs = []digest.Digest{diffID}
+	base.config.History = nil
 	return err
 }

@@ -138,7 +138,8 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		}
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
 		if image.Labels[labelPublisher] != "" { // the image of the publisher has the space already
-			found[i].Labels[labelPublisher], need = scope, 0
+			found[i].Labels[labelPublisher] = scope
+			need = 0
 		}
 		if total += need; total > limit.Bytes {
 			return nil, limit.Err

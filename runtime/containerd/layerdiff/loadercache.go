@@ -27,8 +27,10 @@ func removeFromLoaderCache(data []byte, isRemoved func(library string) bool) {
 		return
 	}
 	cache := data[begin:]
-	countField, table := cache[len(cacheMagic):], cache[cacheHeaderSize:]
-	count, remaining := int(binary.NativeEndian.Uint32(countField)), 0
+	countField := cache[len(cacheMagic):]
+	table := cache[cacheHeaderSize:]
+	count := int(binary.NativeEndian.Uint32(countField))
+	remaining := 0
 	if count > len(table)/cacheEntrySize {
 		return
 	}

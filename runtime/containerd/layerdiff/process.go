@@ -70,7 +70,10 @@ func Write(ctx context.Context, helper string, request Request, maxSilence time.
 
 func runHelper(ctx context.Context, helper string, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
 	cmd := exec.CommandContext(ctx, helper, args...) // #nosec G204 -- berth's own program
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env = stdin, stdout, stderr, []string{"GOTRACEBACK=none", "GOMAXPROCS=2"}
+	cmd.Stdin = stdin
+	cmd.Stdout = stdout
+	cmd.Stderr = stderr
+	cmd.Env = []string{"GOTRACEBACK=none", "GOMAXPROCS=2"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	goruntime.LockOSThread() // the process gets Pdeathsig when this thread ends
 	defer goruntime.UnlockOSThread()

@@ -119,29 +119,40 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 func (e *endpoint) explainConnection(err error) *runtime.PullError {
 	var invalid x509.CertificateInvalidError
 	var timeout net.Error
-	reason, advice := "", ""
+	reason := ""
+	advice := ""
 	switch {
 	case hasType[*net.DNSError](err) && e.known:
-		reason, advice = "DNS lookup failed", "Check the node's network and DNS, or "+adviceImport
+		reason = "DNS lookup failed"
+		advice = "Check the node's network and DNS, or " + adviceImport
 	case hasType[*net.DNSError](err), errors.Is(err, errForbidden):
-		reason, advice = "no public address found", "Check the name and the node's DNS. For a registry on a private network, log in "+
+		reason = "no public address found"
+		advice = "Check the name and the node's DNS. For a registry on a private network, log in " +
 			"(berth admin registry login HOST -u USER) or add a [[registry]] section with its host and port to berthd.toml"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		reason, advice = "connection refused", "Check the port and that the registry is running"
+		reason = "connection refused"
+		advice = "Check the port and that the registry is running"
 	case hasType[x509.UnknownAuthorityError](err):
-		reason, advice = "certificate signed by unknown authority", "Set ca_file"+adviceSettings
+		reason = "certificate signed by unknown authority"
+		advice = "Set ca_file" + adviceSettings
 	case hasType[x509.HostnameError](err):
-		reason, advice = "certificate doesn't match the host name", "Check the registry name"
+		reason = "certificate doesn't match the host name"
+		advice = "Check the registry name"
 	case errors.As(err, &invalid):
-		reason, advice = "invalid certificate: "+invalid.Error(), "Check the registry's certificate and this node's clock"
+		reason = "invalid certificate: " + invalid.Error()
+		advice = "Check the registry's certificate and this node's clock"
 	case hasType[tls.RecordHeaderError](err), strings.Contains(err.Error(), "HTTP response to HTTPS client"):
-		reason, advice = "server doesn't support TLS", "If that's expected, set plain_http"+adviceSettings
+		reason = "server doesn't support TLS"
+		advice = "If that's expected, set plain_http" + adviceSettings
 	case errors.Is(err, errRedirect):
-		reason, advice = errRedirect.Error(), "Check the registry's configuration"
+		reason = errRedirect.Error()
+		advice = "Check the registry's configuration"
 	case errors.As(err, &timeout) && timeout.Timeout():
-		reason, advice = "connection timed out", "Check the network and whether this node needs a proxy"
+		reason = "connection timed out"
+		advice = "Check the network and whether this node needs a proxy"
 	default:
-		reason, advice = withoutURL(err).Error(), "Check the network and that the address is a container registry"
+		reason = withoutURL(err).Error()
+		advice = "Check the network and that the address is a container registry"
 	}
 	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "is unreachable: " + reason, Advice: advice}
 }

@@ -109,7 +109,8 @@ func (f *progressFetcher) Read(p []byte) (int, error) {
 // Seek is called before the rest of a partial blob is read.
 func (f *progressFetcher) Seek(offset int64, whence int) (int64, error) {
 	at, err := seek(f.ReadCloser, offset, whence)
-	f.offset, f.resumed = at, at > 0
+	f.offset = at
+	f.resumed = at > 0
 	return at, err
 }
 

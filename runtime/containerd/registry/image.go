@@ -68,7 +68,8 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 		e := &endpoint{registry: registry, address: address, isMirror: i < len(addresses)-1, known: named || registry == oci.DefaultRegistry}
 		login := source
 		if address.hostPort() != own.hostPort() { // a mirror doesn't get the login of the registry
-			login.Username, login.Password = "", ""
+			login.Username = ""
+			login.Password = ""
 		}
 		if err := e.createClients(ctx, m.connections, m.FullName, login); err != nil {
 			return nil, fmt.Errorf("%w: image %s: %w", runtime.ErrInvalid, source.Reference, err)

@@ -77,7 +77,8 @@ func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err erro
 // does. If the registry must check the access to the image, RoundTrip answers the request for the descriptor (HEAD)
 // with 404, so that Resolve asks the registry.
 func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
-	name, offset := path.Base(request.URL.Path), int64(0)
+	name := path.Base(request.URL.Path)
+	offset := int64(0)
 	if wanted := request.Header.Get("Range"); wanted != "" {
 		if _, err := fmt.Sscanf(wanted, "bytes=%d-", &offset); err != nil {
 			return nil, fmt.Errorf("range %.40q: %w", wanted, err)

@@ -60,7 +60,8 @@ func load() (*Filter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("can't read kernel BTF: %w", err)
 	}
-	b, f := &builder{types: types}, &Filter{}
+	b := &builder{types: types}
+	f := &Filter{}
 	for hook, instructions := range b.programs() {
 		program, err := b.load(hook, instructions)
 		if err != nil {

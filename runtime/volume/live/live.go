@@ -116,7 +116,8 @@ func (c *Copier) takeOver(id string, cancel context.CancelCauseFunc) *history {
 	if earlier != nil {
 		earlier.cancel(errInterrupted)
 		<-earlier.done
-		h.tracker, h.sum = earlier.tracker, earlier.sum
+		h.tracker = earlier.tracker
+		h.sum = earlier.sum
 	}
 	return h
 }
@@ -139,5 +140,6 @@ func (h *history) dropTracker() {
 	if h.tracker != nil {
 		h.tracker.close()
 	}
-	h.tracker, h.sum = nil, chunks.Sum{}
+	h.tracker = nil
+	h.sum = chunks.Sum{}
 }

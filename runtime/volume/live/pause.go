@@ -106,7 +106,8 @@ func (t *transfer) holdDue(held *heldChunks) error {
 	reads.SetLimit(4)
 	for index := range t.due.all {
 		if held.data[index] == nil {
-			held.data[index], held.free = held.free[:chunks.Size], held.free[chunks.Size:]
+			held.data[index] = held.free[:chunks.Size]
+			held.free = held.free[chunks.Size:]
 		}
 		buffer := held.data[index]
 		reads.Go(func() error { return t.image.Read(index, buffer) })

@@ -107,11 +107,14 @@ func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
 		case t.unseen != nil && unseen == *t.unseen:
 			return false, nil
 		case readings == 0 || unseen != candidate:
-			candidate, readings, since = unseen, 1, time.Now()
+			candidate = unseen
+			readings = 1
+			since = time.Now()
 		case readings < confirmReadings || time.Since(since) < confirmTime:
 			readings++
 		default:
-			missed, t.unseen = t.unseen != nil, &unseen
+			missed = t.unseen != nil
+			t.unseen = &unseen
 			return missed, nil
 		}
 	}

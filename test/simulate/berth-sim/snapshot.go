@@ -52,7 +52,8 @@ are replaced.`,
 			if err != nil {
 				return err
 			}
-			hosts, requests := simulate.DescribeNodes(nodes, devices), simulate.DescribeRuns(runs, devices)
+			hosts := simulate.DescribeNodes(nodes, devices)
+			requests := simulate.DescribeRuns(runs, devices)
 			if err := durablefile.WriteFrom(nodeFile, func(w io.Writer) error { return simulate.WriteNodes(w, hosts) }); err != nil {
 				return err
 			}

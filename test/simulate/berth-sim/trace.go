@@ -149,7 +149,9 @@ GPU clusters.
 			p, _ := simulate.PublishedFor(trace)
 			r := traceResult{Trace: trace, Load: cmp.Or(flags.load, p.Load, 1.3), Seeds: len(seeds)}
 			if r.Load == p.Load {
-				r.BestFit, r.FGD, r.FirstFit = p.BestFit, p.FGD, p.FirstFit
+				r.BestFit = p.BestFit
+				r.FGD = p.FGD
+				r.FirstFit = p.FirstFit
 			}
 			for _, seed := range seeds {
 				held, err := simulate.Replay(c.Context(), nodes, requests, r.Load, seed)

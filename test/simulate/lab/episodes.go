@@ -39,7 +39,8 @@ func (l *lab) urgentJobAmongNotebooks() {
 	h := pick(l, l.hosts...)
 	for at := time.Duration(0); at < 2*day; at += 2 * time.Hour {
 		j := newNotebook(l.memberOf(openWorkspace), 3*time.Hour)
-		j.kind, j.host = "notebook on one node", h.name
+		j.kind = "notebook on one node"
+		j.host = h.name
 		l.after(at, func() { l.openNotebook(j, true, false) })
 	}
 	j := &job{kind: "job with a priority", owner: l.memberOf(openWorkspace), gpus: gpusPerHost, duration: 2 * time.Hour, priority: 100, host: h.name}
@@ -77,7 +78,8 @@ const reservedWork = "job in its reservation"
 
 // reserve makes a reservation, whose holder fills it with jobs when it begins.
 func (l *lab) reserve(gpus int, ahead, length time.Duration) {
-	p, from := l.memberOf(openWorkspace), l.now.Add(ahead)
+	p := l.memberOf(openWorkspace)
+	from := l.now.Add(ahead)
 	cmd := &state.CreateReservation{ID: l.newID(), Workspace: p.workspace.id, User: p.name, GPUCount: gpus, From: from, Until: from.Add(length)}
 	if l.request("reservation", admin, cmd) == "" {
 		l.result.Seen["reservations"]++
@@ -90,7 +92,8 @@ func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 }
 
 func (l *lab) drainHost() {
-	h, length := pick(l, l.hosts...), l.between(3*time.Hour, 8*time.Hour)
+	h := pick(l, l.hosts...)
+	length := l.between(3*time.Hour, 8*time.Hour)
 	h.draining = true
 	l.must(admin, &state.DrainNode{Node: h.name, Seconds: 2 * 60 * 60})
 	l.after(length, func() {
@@ -120,7 +123,8 @@ func (l *lab) setHealth(h *host, health model.DeviceHealth) {
 }
 
 func (l *lab) loseHost() {
-	h, length := pick(l, l.hosts...), l.between(20*time.Minute, 8*time.Hour)
+	h := pick(l, l.hosts...)
+	length := l.between(20*time.Minute, 8*time.Hour)
 	l.crash(h)
 	l.after(length, func() { l.boot(h) })
 }
@@ -163,7 +167,8 @@ func (l *lab) flood() {
 
 // seriesOfLargeJobs keeps a job for a whole host waiting for three days: each start submits the next job.
 func (l *lab) seriesOfLargeJobs() {
-	template, end := l.greedyJob(gpusPerHost, 6*time.Hour), l.now.Add(3*day)
+	template := l.greedyJob(gpusPerHost, 6*time.Hour)
+	end := l.now.Add(3 * day)
 	template.onStart = func() {
 		if l.now.Before(end) {
 			l.submit(new(*template))
@@ -175,9 +180,11 @@ func (l *lab) seriesOfLargeJobs() {
 // hugeJobBehindOwnRun tries to keep a host empty with one cheap run and a job that waits for that host.
 func (l *lab) hugeJobBehindOwnRun() {
 	cheap := l.greedyJob(1, 20*time.Hour)
-	cheap.host, cheap.maxDuration = pick(l, l.hosts...).name, 21*time.Hour
+	cheap.host = pick(l, l.hosts...).name
+	cheap.maxDuration = 21 * time.Hour
 	huge := *cheap
-	huge.gpus, huge.duration = gpusPerHost, 10*time.Minute
+	huge.gpus = gpusPerHost
+	huge.duration = 10 * time.Minute
 	cheap.onStart = func() { l.submit(&huge) }
 	l.submit(cheap)
 }

@@ -79,7 +79,8 @@ func (l *lab) checkGrowth() {
 	}
 	last := len(weeks) - quarter
 	for _, name := range slices.Sorted(maps.Keys(weeks[len(weeks)-1].Sizes)) {
-		before, after := mean(weeks[last-quarter:last], name), mean(weeks[last:], name)
+		before := mean(weeks[last-quarter:last], name)
+		after := mean(weeks[last:], name)
 		allowed := max(noise, before*allowedPercent/100)
 		if slices.Contains(dailySums, name) {
 			allowed = int64(7 * quarter * (len(l.people) + len(workspaces) + 1))

@@ -75,7 +75,9 @@ func (l *lab) containers() iter.Seq[*container] {
 }
 
 func (l *lab) boot(h *host) {
-	h.boots, h.bootedAt, h.down = h.boots+1, l.now, false
+	h.boots = h.boots + 1
+	h.bootedAt = l.now
+	h.down = false
 	devices := &gpu.Inventory{Source: "simulated"}
 	for i, uuid := range h.gpus {
 		devices.Devices = append(devices.Devices, gpu.Info{UUID: uuid, Index: i, Minor: int64(i), Type: "H100", Model: "H100", MemoryMiB: 80_000})
@@ -150,7 +152,8 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 		return false
 	}
 	if at < 0 {
-		lease, untilMidnight := time.Duration(l.View().Meter(run.ID).GrantedMS)*time.Millisecond, (model.DayOf(run.Times.Assigned) + 1).Start().Sub(run.Times.Assigned)
+		lease := time.Duration(l.View().Meter(run.ID).GrantedMS) * time.Millisecond
+		untilMidnight := (model.DayOf(run.Times.Assigned) + 1).Start().Sub(run.Times.Assigned)
 		at, h.containers = len(h.containers), append(h.containers, &container{task: l.taskOf(run), prepaid: min(lease, untilMidnight)})
 		h.logs[run.ID] = h.containers[at].task.job
 		h.containers[at].task.reservedFrom = l.ownReservationStart(run)
@@ -217,7 +220,9 @@ func (c *container) plannedEnd() (end time.Time, phase model.Phase, reason strin
 	}
 	consider := func(t time.Time, p model.Phase, why string) {
 		if end.IsZero() || t.Before(end) {
-			end, phase, reason = t, p, why
+			end = t
+			phase = p
+			reason = why
 		}
 	}
 	if left, p := c.task.timeToExit(); left > 0 {
@@ -264,11 +269,14 @@ func (l *lab) endMoves() {
 		if moveTime(v).After(l.now) {
 			continue
 		}
-		from, to, cmd := l.host(v.Node), l.host(v.Incoming.Node), &state.EndMove{Volume: v.ID, File: v.Incoming.File}
+		from := l.host(v.Node)
+		to := l.host(v.Incoming.Node)
+		cmd := &state.EndMove{Volume: v.ID, File: v.Incoming.File}
 		if d := from.disks[v.FileID()]; from.down || to.down {
 			cmd.Error = "the connection is lost"
 		} else if d != nil {
-			to.disks[v.Incoming.File], d.hasMoved = new(*d), true
+			to.disks[v.Incoming.File] = new(*d)
+			d.hasMoved = true
 			l.result.Seen["moved disks"]++
 		}
 		l.must(state.Caller{Role: model.RoleSystem}, cmd)

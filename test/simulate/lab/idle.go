@@ -45,7 +45,8 @@ func (l *lab) watchIdleGPUs() {
 	if len(l.queue.runs) == 0 {
 		return
 	}
-	idle, u := l.findIdleRoom(), l.findUsage()
+	idle := l.findIdleRoom()
+	u := l.findUsage()
 	for _, w := range l.queue.runs {
 		firstCause := ""
 		for n := l.countRunsBehind(w); n > 0 && w.Rank == 0 && !l.isHeld(w, u); n-- {
@@ -175,7 +176,8 @@ func (l *lab) isReservationNear() bool {
 
 // countGPUHours adds a time in which nothing changes to the sums of used and idle GPUs.
 func (l *lab) countGPUHours(hours float64) {
-	r, w := &l.result, l.thisWeek()
+	r := &l.result
+	w := l.thisWeek()
 	for cause, gpus := range l.idle.gpus {
 		r.IdleGPUHours[cause] += float64(gpus) * hours
 	}

@@ -122,7 +122,8 @@ func (l *lab) submit(j *job) model.Code {
 	if !j.owner.removedAt.IsZero() || j.after != nil && j.after.id == "" {
 		return model.CodeDenied
 	}
-	c, by := l.describe(j), j.owner.caller()
+	c := l.describe(j)
+	by := j.owner.caller()
 	if j.priority > 0 {
 		by.Role = model.RoleClusterAdmin
 	}
@@ -131,7 +132,8 @@ func (l *lab) submit(j *job) model.Code {
 	}
 	code := l.request(j.kind, by, c)
 	if code == "" {
-		j.id, j.tasks = c.ID, map[string]*task{}
+		j.id = c.ID
+		j.tasks = map[string]*task{}
 		l.result.Jobs += max(1, j.gangSize, j.arraySize)
 		l.noteSubmitted(j)
 	}
@@ -139,7 +141,9 @@ func (l *lab) submit(j *job) model.Code {
 }
 
 func (l *lab) noteSubmitted(j *job) {
-	j.submittedAt, j.endedAt, j.hasStarted = l.now, time.Time{}, false
+	j.submittedAt = l.now
+	j.endedAt = time.Time{}
+	j.hasStarted = false
 	l.jobs[j.id] = j
 	if !slices.Contains(l.open, j) {
 		l.open = append(l.open, j)
@@ -152,10 +156,12 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 		Resources: model.Resources{GPUCount: j.gpus, CPUMilli: 8000 * int64(j.gpus), MemoryMiB: 65_536 * int64(j.gpus), NodeSelector: j.host},
 		Policies:  model.Policies{Priority: j.priority, Preemptible: j.preemptible}}
 	if j.dataMiB > 0 {
-		c.Spec.VolumePath, c.Resources.StorageMiB = "/data", max(10<<10, 2*j.dataMiB)
+		c.Spec.VolumePath = "/data"
+		c.Resources.StorageMiB = max(10<<10, 2*j.dataMiB)
 	}
 	if j.isService {
-		c.Spec.Serve, c.Spec.Ports = 8000, []model.Port{{Name: "api", Number: "8000", Protocol: "HTTP"}}
+		c.Spec.Serve = 8000
+		c.Spec.Ports = []model.Port{{Name: "api", Number: "8000", Protocol: "HTTP"}}
 		c.Spec.IdleTimeout = int64(ServiceModes[l.Services].idleTimeout.Seconds())
 	}
 	if j.retries > 0 {
@@ -165,7 +171,8 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 	case j.isNotebook:
 		c.Kind = model.KindInteractive
 	case j.gangSize > 0: // the defaults of the API
-		c.FailoverAfter, c.RestartPolicy = model.GangFailoverAfter, model.RestartPolicy{Mode: model.RestartOnLoss, MaxRestarts: model.MaxUncountedLosses}
+		c.FailoverAfter = model.GangFailoverAfter
+		c.RestartPolicy = model.RestartPolicy{Mode: model.RestartOnLoss, MaxRestarts: model.MaxUncountedLosses}
 	case j.arraySize > 0:
 		c.JobArray = &model.ArraySpec{Indexes: strings.TrimSuffix(fmt.Sprintf("1-%d%%%d", j.arraySize, j.arrayLimit), "%0")}
 	case j.after != nil:
@@ -176,14 +183,17 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 
 // openNotebook starts the notebook that a person has stopped last, or a new one, which replaces the oldest.
 func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
-	p, duration := j.owner, j.duration
+	p := j.owner
+	duration := j.duration
 	var old *job
 	if last := len(p.notebooks) - 1; last >= 0 && p.removedAt.IsZero() {
-		old, p.notebooks = p.notebooks[last], p.notebooks[:last]
+		old = p.notebooks[last]
+		p.notebooks = p.notebooks[:last]
 	}
 	var code model.Code
 	if old != nil && !wantsNew {
-		j, old.kind = old, "notebook, started again"
+		j = old
+		old.kind = "notebook, started again"
 		if code = l.request(j.kind, p.caller(), &state.StartInstance{ID: j.id, Run: l.newID()}); code == "" {
 			l.noteSubmitted(j)
 		} else {
@@ -277,7 +287,8 @@ func (l *lab) exit(c *container, phase model.Phase) int {
 
 // noteEnd keeps the progress of a task with checkpoints, and counts a stop with the work that it has lost.
 func (l *lab) noteEnd(c *container, reason string) {
-	t, lost := c.task, 0.0
+	t := c.task
+	lost := 0.0
 	if t.job.hasCheckpoints {
 		t.done += c.age(l.now)
 	} else if !t.job.isNotebook {

@@ -94,7 +94,8 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 func (l *lab) checkQuickStop(c *container) {
 	t := c.task
 	if l.now.Sub(c.run.Times.Assigned) > tick {
-		t.quickStops, t.loopStops = 0, 0
+		t.quickStops = 0
+		t.loopStops = 0
 		return
 	}
 	if t.quickStops++; t.quickStops == 3 {
@@ -115,7 +116,8 @@ func (l *lab) countMoney(elapsed time.Duration) {
 	for c := range l.containers() {
 		isBroken := func(d model.DeviceAllocation) bool { return l.host(c.run.Node).brokenGPUs[d.UUID] } // such time is free
 		if j := c.task.job; j.owner.workspace == paidWorkspace && !c.startedAt.IsZero() && !slices.ContainsFunc(c.run.Devices, isBroken) {
-			rate, prepaid := gpuPrice*float64(j.gpus), min(max(c.prepaid-c.age(l.now), 0), elapsed)
+			rate := gpuPrice * float64(j.gpus)
+			prepaid := min(max(c.prepaid-c.age(l.now), 0), elapsed)
 			l.spend(c.run.Times.Assigned, rate*prepaid.Hours())
 			l.spend(l.now, rate*(elapsed-prepaid).Hours())
 		}
@@ -124,7 +126,8 @@ func (l *lab) countMoney(elapsed time.Duration) {
 
 // spend adds usd to the day of at, and checks that day's budget.
 func (l *lab) spend(at time.Time, usd float64) {
-	date, limit := model.DayOf(at), float64(paidWorkspace.dailyBudget)+0.01
+	date := model.DayOf(at)
+	limit := float64(paidWorkspace.dailyBudget) + 0.01
 	before := l.promises.spent[date]
 	if l.promises.spent[date] += usd; before <= limit && before+usd > limit {
 		l.violate("a budget is overrun", nil, "processes have cost $%.2f of the $%d for %s", before+usd, paidWorkspace.dailyBudget, date)

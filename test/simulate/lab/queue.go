@@ -66,12 +66,14 @@ func (l *lab) watchQueue() {
 		w := q.byID[run.ID]
 		if w == nil {
 			w = &waitingRun{job: l.jobOf(run), since: l.now}
-			q.byID[run.ID], q.runs = w, append(q.runs, w)
+			q.byID[run.ID] = w
+			q.runs = append(q.runs, w)
 			if submitted == nil && w.job.submittedAt.Equal(l.now) && !w.job.hasStarted {
 				submitted = w
 			}
 		}
-		w.Run, w.seenAt = run, l.now
+		w.Run = run
+		w.seenAt = l.now
 		if model.Code(w.Reason).IsOfBudget() {
 			w.heldAt = l.now
 		}
@@ -101,7 +103,8 @@ func (l *lab) watchQueue() {
 
 // noteStart records the wait of a run whose process starts now.
 func (l *lab) noteStart(c *container) {
-	j, since := c.task.job, c.run.Times.Assigned
+	j := c.task.job
+	since := c.run.Times.Assigned
 	if w := l.queue.byID[c.run.ID]; w != nil {
 		since = w.since
 	}
@@ -111,7 +114,8 @@ func (l *lab) noteStart(c *container) {
 	case j.hasStarted && c.run.Attempt > 1:
 		kind = "run after a stop or a failure"
 	case j.arraySize > 0 && j.hasStarted:
-		kind, since = "sweep, other tasks", j.submittedAt
+		kind = "sweep, other tasks"
+		since = j.submittedAt
 	case j.arraySize > 0:
 		kind = "sweep, first task"
 	}
@@ -163,7 +167,8 @@ func (l *lab) checkOverdueRuns() {
 			c.task.job.owner.lateRunAt = l.now.Add(3 * tick) // until the next check
 		}
 	}
-	u, hasFirst := l.findUsage(), map[string]bool{}
+	u := l.findUsage()
+	hasFirst := map[string]bool{}
 	for _, w := range l.queue.runs {
 		if l.View().Run(w.ID).Phase != model.PhasePending {
 			continue
@@ -176,7 +181,8 @@ func (l *lab) checkOverdueRuns() {
 			}
 		}
 		if !hasFirst[w.User] {
-			hasFirst[w.User], w.firstSince = true, cmp.Or(w.firstSince, l.now)
+			hasFirst[w.User] = true
+			w.firstSince = cmp.Or(w.firstSince, l.now)
 		}
 		overdueAt := slices.MaxFunc([]time.Time{cmp.Or(w.firstSince, l.now), w.job.owner.lateRunAt}, time.Time.Compare).Add(overdueAfter)
 		isLater := func(run *model.Run) bool {
@@ -249,7 +255,8 @@ func (l *lab) startedByReservation(run *model.Run, w *waitingRun) bool {
 // judgeOvertaking reports a run that stays overtaken for too long. Behind a run with an older right, that's a near miss.
 func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
 	if !overtaken {
-		w.overtakenSince, w.wrongedSince = time.Time{}, time.Time{}
+		w.overtakenSince = time.Time{}
+		w.wrongedSince = time.Time{}
 		return
 	}
 	if w.overtakenSince = cmp.Or(w.overtakenSince, l.now); l.now.Sub(w.overtakenSince) > overdueSlack {

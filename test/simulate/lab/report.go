@@ -18,7 +18,8 @@ func (r *Result) Tables(examples int) string {
 	out := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	line := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format+"\n", args...) }
 	used, idle := r.Percentages()
-	f, sizes := &r.Forecasts, r.Weeks[len(r.Weeks)-1].Sizes
+	f := &r.Forecasts
+	sizes := r.Weeks[len(r.Weeks)-1].Sizes
 	line("days: %d; hosts: %d; jobs: %d; GPU hours used: %.1f%%, idle although a waiting run would have fitted: %.2f%%", r.Days, r.Hosts, r.Jobs, used, idle)
 	line("expected starts: %d kept, %d broken (%.0f%% kept), %d unknown", f.Kept, len(f.Examples), f.KeptPercent(), f.Unknown)
 	line("%d greedy people had %.1f%% of the used GPUs while others waited", greedyPeople, r.greedyPercent())
@@ -75,7 +76,8 @@ func Plot(before, after *Result) string {
 		{"GPU hours that were idle although a waiting run would have fitted", func(w Week) float64 { return w.IdleGPUHours }},
 		{"Longest wait in hours", func(w Week) float64 { return w.LongestWaitHours }},
 	} {
-		top, highest := i*panelHeight+30, 1.0
+		top := i*panelHeight + 30
+		highest := 1.0
 		for _, w := range slices.Concat(before.Weeks, after.Weeks) {
 			highest = max(highest, panel.value(w))
 		}
@@ -84,7 +86,9 @@ func Plot(before, after *Result) string {
 		add(`<g text-anchor="end"><text x="%d" y="%d">%.0f</text><text x="%[1]d" y="%[4]d">0</text>`, left-5, top+8, highest, top+height)
 		add(`<text x="%d" y="%d">week %d</text></g><text x="%d" y="%[2]d">week 1</text>`, left+width, top+height+15, weeks, left)
 		for n, r := range []*Result{before, after} {
-			name, color, points := []string{"before", "after"}[n], []string{"#d55e00", "#0072b2"}[n], ""
+			name := []string{"before", "after"}[n]
+			color := []string{"#d55e00", "#0072b2"}[n]
+			points := ""
 			for x, w := range r.Weeks {
 				points += fmt.Sprintf("%d,%.0f ", left+x*width/(weeks-1), float64(top)+height*(1-panel.value(w)/highest))
 			}

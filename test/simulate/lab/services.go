@@ -68,7 +68,9 @@ func (l *lab) addServices() {
 	plans := &lab{random: rand.New(rand.NewPCG(l.Seed, 1))} // #nosec G404 -- a second stream leaves the other work unchanged
 	for _, use := range serviceUses {
 		s := &service{job: newNotebook(l.join(openWorkspace, false), 0)}
-		s.kind, s.isService, s.priority = "service", true, ServiceModes[l.Services].priority
+		s.kind = "service"
+		s.isService = true
+		s.priority = ServiceModes[l.Services].priority
 		for d := range l.Days {
 			for n := plans.random.ExpFloat64(); n < activityOn(d)*use.sessionsPerDay; n += plans.random.ExpFloat64() {
 				at := firstDay.AddDate(0, 0, d).Add(plans.between(use.from, use.until))
@@ -113,7 +115,8 @@ func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Ti
 // service as soon as it's needed.
 func (l *lab) tendServices() {
 	for _, s := range l.services {
-		inst, needed := l.View().Instance(s.id), s.hasRequestBy(l.now)
+		inst := l.View().Instance(s.id)
+		needed := s.hasRequestBy(l.now)
 		switch c, _ := l.serverOf(s); {
 		case c != nil:
 			if idle := !needed && !l.idleAt(s).After(l.now); idle != c.run.IsIdle() {

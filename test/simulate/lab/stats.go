@@ -80,7 +80,8 @@ func nearMisses(kind string) metric {
 
 // summarize returns the mean and the sample standard deviation over the results.
 func (m metric) summarize(results []*Result) (mean, deviation float64) {
-	n, squares := float64(len(results)), 0.0
+	n := float64(len(results))
+	squares := 0.0
 	for _, r := range results {
 		mean += m.value(r) / n
 	}

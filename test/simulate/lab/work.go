@@ -68,7 +68,9 @@ func newNotebook(p *person, duration time.Duration) *job {
 
 // planNotebook plans a notebook without a time limit. One in ten is forgotten for days.
 func (l *lab) planNotebook(p *person) func() {
-	j, wantsNew, restartsOnce := newNotebook(p, l.between(time.Hour, 8*time.Hour)), l.oneIn(5), l.oneIn(10)
+	j := newNotebook(p, l.between(time.Hour, 8*time.Hour))
+	wantsNew := l.oneIn(5)
+	restartsOnce := l.oneIn(10)
 	if l.oneIn(10) {
 		j.duration = l.between(day, 4*day)
 	}
@@ -95,11 +97,19 @@ func (l *lab) planJob(p *person) func() {
 	j.kind = map[int]string{1: "job with 1 GPU", 2: "job with 2 or 4 GPUs", 4: "job with 2 or 4 GPUs", 8: "job with 8 GPUs"}[j.gpus]
 	switch l.random.IntN(30) {
 	case 0, 1, 2:
-		j.kind, j.gpus, j.duration, j.maxDuration, j.hasCheckpoints = "job of days", min(j.gpus, 2), 8*j.duration, 8*j.maxDuration, true
+		j.kind = "job of days"
+		j.gpus = min(j.gpus, 2)
+		j.duration = 8 * j.duration
+		j.maxDuration = 8 * j.maxDuration
+		j.hasCheckpoints = true
 	case 3:
-		j.kind, j.priority = "job with a priority", 10
+		j.kind = "job with a priority"
+		j.priority = 10
 	case 4, 5, 6:
-		j.kind, j.priority, j.preemptible, j.hasCheckpoints = "preemptible job", -10, true, true
+		j.kind = "preemptible job"
+		j.priority = -10
+		j.preemptible = true
+		j.hasCheckpoints = true
 	}
 	return func() { l.submit(j) }
 }
@@ -108,7 +118,8 @@ func (l *lab) planJob(p *person) func() {
 func (l *lab) planSweep(p *person) func() {
 	j := l.drawJob("sweep", p, 1, l.between(10*time.Minute, time.Hour))
 	j.arraySize, j.arrayLimit, j.dataMiB = pick(l, 20, 50, 100, 100, 200), pick(l, 0, 0, 0, 4, 10), pick[int64](l, 0, 0, 0, 0, 100)
-	j.hasCheckpoints, j.failures = false, min(j.failures, 1)
+	j.hasCheckpoints = false
+	j.failures = min(j.failures, 1)
 	return func() { l.submit(j) }
 }
 
@@ -131,6 +142,8 @@ func (l *lab) planGang(p *person) func() {
 		p = l.memberOf(openWorkspace)
 	}
 	j := l.drawJob("gang", p, pick(l, 4, 4, 8), l.between(2*time.Hour, 10*time.Hour))
-	j.gangSize, j.failures, j.hasCheckpoints = 2, 0, true
+	j.gangSize = 2
+	j.failures = 0
+	j.hasCheckpoints = true
 	return func() { l.submit(j) }
 }

@@ -77,7 +77,8 @@ func New(o Options) (*Browser, error) {
 		return nil, err
 	}
 	if o.Width == 0 {
-		o.Width, o.Height = 1280, 860
+		o.Width = 1280
+		o.Height = 860
 	}
 	flags := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(program), chromedp.DisableGPU, chromedp.WindowSize(o.Width, o.Height),

@@ -33,7 +33,9 @@ func (d *Daemon) RunWithInput(stdin string, args ...string) Result {
 	defer cancel()
 	cmd := d.BerthCommand(ctx, args...)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
+	cmd.Stdin = strings.NewReader(stdin)
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
 		d.T.Fatal(err)
 	}

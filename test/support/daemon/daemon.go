@@ -120,7 +120,8 @@ func (d *Daemon) Start(env ...string) {
 	defer log.Close()
 	d.Cmd = exec.Command(Binary("berthd"), d.CommandLine()...)
 	d.Cmd.Env = append(os.Environ(), env...)
-	d.Cmd.Stdout, d.Cmd.Stderr = log, log
+	d.Cmd.Stdout = log
+	d.Cmd.Stderr = log
 	if d.Wrap != nil {
 		d.Wrap(d.Cmd)
 	}
@@ -321,7 +322,9 @@ func (d *Daemon) Create(name, template string) *model.Instance {
 }
 
 func NewInstance(name, template string, gpus int) model.CreateInstanceRequest {
-	cpu, memory, storage := int64(500), int64(128), int64(64)
+	cpu := int64(500)
+	memory := int64(128)
+	storage := int64(64)
 	return model.CreateInstanceRequest{
 		Name: name, Template: model.TemplateChoice{Name: template},
 		Resources: model.ResourceRequest{GPUCount: &gpus, CPUMilli: &cpu, MemoryMiB: &memory, StorageMiB: &storage},

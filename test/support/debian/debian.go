@@ -25,7 +25,9 @@ func DownloadWithDependencies(ctx context.Context, dir string, packages []string
 }
 
 func runApt(ctx context.Context, dir, component string, command []string) ([]string, error) {
-	sources, lists, debs := filepath.Join(dir, "sources.list"), filepath.Join(dir, "lists"), filepath.Join(dir, "debs")
+	sources := filepath.Join(dir, "sources.list")
+	lists := filepath.Join(dir, "lists")
+	debs := filepath.Join(dir, "debs")
 	if err := errors.Join(os.WriteFile(sources, []byte(mirror+component+"\n"), 0o644),
 		os.MkdirAll(filepath.Join(lists, "partial"), 0o755), os.MkdirAll(filepath.Join(debs, "partial"), 0o755)); err != nil {
 		return nil, err

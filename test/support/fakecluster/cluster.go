@@ -48,7 +48,8 @@ type cluster struct {
 
 func newCluster() *cluster {
 	c := &cluster{store: statetest.New(), containers: newContainers()}
-	c.disks.cluster, c.disks.quarters = c, map[string]int64{}
+	c.disks.cluster = c
+	c.disks.quarters = map[string]int64{}
 	log := slog.New(slog.DiscardHandler)
 	c.loop = &scheduler.Loop{Cluster: c, Planner: scheduler.NewPlanner(), Log: log}
 	c.complete = leader.New(leader.Config{Log: log, Boottime: func() time.Duration { return 0 }}).Prepare
@@ -238,7 +239,8 @@ func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string,
 func (c *cluster) SaveImage(_ context.Context, order model.SaveOrder) (model.SavedImage, error) {
 	saved := model.SavedImage{Image: model.NodeImage{Reference: order.Name, Digest: digest(fmt.Sprint(order.Name, c.View().Index())), Size: 4 << 20}}
 	if strings.Contains(order.Name, "notes") {
-		saved.Logins, saved.Packages = []string{"/root/.netrc"}, []string{"venv"}
+		saved.Logins = []string{"/root/.netrc"}
+		saved.Packages = []string{"venv"}
 	}
 	images := append(c.images(order.Name), saved.Image)
 	return saved, c.report(model.Report{Images: &images})

@@ -180,7 +180,8 @@ func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, str
 // runOnPipes runs a process without a terminal. Unlike Cmd.Stdin, it doesn't wait for input
 // that the process never reads.
 func runOnPipes(p *exec.Cmd, streams process.ExecStreams) error {
-	p.Stdout, p.Stderr = streams.Stdout, streams.Stderr
+	p.Stdout = streams.Stdout
+	p.Stderr = streams.Stderr
 	stdin, err := p.StdinPipe()
 	if err == nil {
 		err = p.Start()
@@ -324,7 +325,8 @@ func (c *cluster) ListFiles(_ context.Context, _, name string) (*listing.Listing
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "in the container: %s doesn't exist", name)
 	}
-	l.Path, l.Name = name, path.Base(name)
+	l.Path = name
+	l.Name = path.Base(name)
 	return l, nil
 }
 

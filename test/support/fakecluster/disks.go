@@ -36,7 +36,8 @@ func (c *cluster) FailNextTransfer(why string) {
 }
 
 func (d *disks) takeFailure() (why string) {
-	why, d.failure = d.failure, ""
+	why = d.failure
+	d.failure = ""
 	return why
 }
 

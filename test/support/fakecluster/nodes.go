@@ -25,7 +25,8 @@ func (c *cluster) ReportOrphans(containers ...string) error {
 
 // AddNode adds a node that never reports.
 func (c *cluster) AddNode(name string) error {
-	token, node := c.store.NewID('e'), c.store.NewID('a')
+	token := c.store.NewID('e')
+	node := c.store.NewID('a')
 	return errors.Join(
 		c.propose(byLeader, &state.CreateToken{ID: token, Role: model.NodeServer, Hash: "hash"}),
 		c.propose(byLeader, &state.AdmitNode{Token: token, Secret: "hash", Node: node,

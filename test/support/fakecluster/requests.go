@@ -59,7 +59,8 @@ func (c *requestTracker) count(what string) int {
 func (c *requestTracker) waitUntil(ctx context.Context, ok func(open map[string]int) bool) error {
 	for {
 		c.mu.Lock()
-		done, changed := ok(c.open), c.changed
+		done := ok(c.open)
+		changed := c.changed
 		c.mu.Unlock()
 		if done {
 			return nil

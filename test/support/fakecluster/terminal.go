@@ -26,7 +26,9 @@ func runOnTerminal(p *exec.Cmd, spec process.ExecSpec, streams process.ExecStrea
 		master.Close()
 	}()
 	resize(master, spec.Size)
-	p.Stdin, p.Stdout, p.Stderr = terminal, terminal, terminal
+	p.Stdin = terminal
+	p.Stdout = terminal
+	p.Stderr = terminal
 	err = p.Start()
 	terminal.Close()
 	if err != nil {

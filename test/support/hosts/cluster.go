@@ -13,7 +13,8 @@ import (
 // FormCluster starts all hosts as one cluster: the first hosts become servers that vote, the
 // rest workers.
 func (r *Rack) FormCluster(ctx context.Context, servers int) error {
-	first, quiet := r.Hosts[0], func(*Host, string) {}
+	first := r.Hosts[0]
+	quiet := func(*Host, string) {}
 	if err := first.Start(); err != nil {
 		return err
 	}

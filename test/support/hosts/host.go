@@ -143,7 +143,8 @@ func (h *Host) NetworkCommand(ctx context.Context, args ...string) *exec.Cmd {
 
 func (h *Host) run(cmd *exec.Cmd) (string, error) {
 	var out, said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &said
+	cmd.Stdout = &out
+	cmd.Stderr = &said
 	if err := cmd.Run(); err != nil {
 		return out.String(), fmt.Errorf("%s: %s: %w: %s", h.Name, filepath.Base(cmd.Args[slices.Index(cmd.Args, "--")+1]), err, strings.TrimSpace(said.String()))
 	}
@@ -228,7 +229,8 @@ func (h *Host) Start() error {
 	}
 	defer log.Close()
 	cmd := h.command(context.Background(), "berthd", append([]string{"run"}, h.settings()...)...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C in the terminal must not end berthd
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", h.Name, err)
@@ -241,7 +243,8 @@ func (h *Host) Start() error {
 		_ = cmd.Wait()
 		close(ended)
 	}()
-	h.cmd, h.ended = cmd, ended
+	h.cmd = cmd
+	h.ended = ended
 	return nil
 }
 

@@ -34,7 +34,8 @@ func (h *Host) NetNS() string { return "/run/netns/" + h.namespace() }
 
 // connect creates the network namespace of the host and connects it to the switch.
 func (h *Host) connect(ctx context.Context) error {
-	name, port := h.namespace(), h.port()
+	name := h.namespace()
+	port := h.port()
 	if _, err := runCommand(ctx, "", "ip", "netns", "add", name); err != nil {
 		return err
 	}

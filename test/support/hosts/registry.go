@@ -123,7 +123,8 @@ func (g *Registry) Push(archive io.Reader) error {
 }
 
 func (g *Registry) send(method, url, kind string, body []byte) error {
-	request, answer := httptest.NewRequest(method, url, bytes.NewReader(body)), httptest.NewRecorder()
+	request := httptest.NewRequest(method, url, bytes.NewReader(body))
+	answer := httptest.NewRecorder()
 	request.Header.Set("Content-Type", kind)
 	if g.store.ServeHTTP(answer, request); answer.Code >= 300 {
 		return fmt.Errorf("%s %s: %s", method, url, answer.Body)

@@ -52,7 +52,8 @@ func (u Uplink) Drop(ctx context.Context) error {
 // Reset is Drop, but also aborts both ends of the host's TCP connections.
 func (u Uplink) Reset(ctx context.Context) error {
 	h := u.host
-	err, namespaces := u.Drop(ctx), []string{h.rack.name("switch")}
+	err := u.Drop(ctx)
+	namespaces := []string{h.rack.name("switch")}
 	for _, other := range h.rack.Hosts {
 		namespaces = append(namespaces, other.namespace())
 	}

@@ -43,7 +43,9 @@ var recipes = map[string]ociarchive.Options{
 	OwnInit: {
 		Files: map[string][]byte{"init": []byte(ownInit)},
 		Config: func(c *v1.Config) {
-			c.Entrypoint, c.Cmd, c.StopSignal = []string{"/init"}, []string{"sleep", "1000"}, "SIGUSR1"
+			c.Entrypoint = []string{"/init"}
+			c.Cmd = []string{"sleep", "1000"}
+			c.StopSignal = "SIGUSR1"
 		},
 	},
 	Environment: {
@@ -55,7 +57,8 @@ var recipes = map[string]ociarchive.Options{
 		Entries: []tar.Header{{Typeflag: tar.TypeReg, Name: "bin/sh", Mode: 0o644}},
 	},
 	StopSignal: {Config: func(c *v1.Config) {
-		c.Entrypoint, c.StopSignal = nil, "SIGRTMIN+3"
+		c.Entrypoint = nil
+		c.StopSignal = "SIGRTMIN+3"
 		c.Cmd = []string{"/bin/sh", "-c", "trap 'echo signal 37; exit' 37; echo working; while :; do sleep 0.05; done 2>/dev/null"}
 	}},
 	NoHome: {Env: []string{"HOME=/no/such/home"}, Config: plain},
@@ -80,7 +83,8 @@ func Archive(name string) ([]byte, error) {
 	for path, content := range recipe.Files {
 		files[path] = content
 	}
-	recipe.Name, recipe.Files = name, files
+	recipe.Name = name
+	recipe.Files = files
 	var archive bytes.Buffer
 	err := ociarchive.Write(&archive, recipe)
 	return archive.Bytes(), err

@@ -174,7 +174,8 @@ func (n *Network) Dial(ctx context.Context, node, address string) (net.Conn, err
 func (n *Network) connect(node string, to netip.AddrPort) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	from, l := cmp.Or(n.hosts[node], netip.AddrFrom4([4]byte{127, 0, 0, 1})), n.listeners[to]
+	from := cmp.Or(n.hosts[node], netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+	l := n.listeners[to]
 	if n.states[from] == Up && (n.isCut(Path{from, to.Addr()}) || n.isCut(Path{to.Addr(), from})) {
 		n.lost++
 		return nil, nil

@@ -19,7 +19,8 @@ type Edit struct{ File, Old, New string }
 // Build builds the tests of the present folder with edits, and returns the path of the program.
 func Build(t *testing.T, edits []Edit) (program string) {
 	t.Helper()
-	temp, overlay := t.TempDir(), struct{ Replace map[string]string }{map[string]string{}}
+	temp := t.TempDir()
+	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)

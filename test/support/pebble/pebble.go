@@ -48,9 +48,11 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 			t.Fatal(err)
 		}
 	}
-	a, names := &Authority{Records: t.TempDir()}, Listen(t)
+	a := &Authority{Records: t.TempDir()}
+	names := Listen(t)
 	go func() { _ = dns.ActivateAndServe(names, nil, dns.HandlerFunc(a.answerDNS)) }()
-	quiet, store := log.New(io.Discard, "", 0), db.NewMemoryStore()
+	quiet := log.New(io.Discard, "", 0)
+	store := db.NewMemoryStore()
 	if err := store.AddExternalAccountKeyByID(KeyID, MACKey); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +88,8 @@ func Listen(t *testing.T) net.Listener {
 }
 
 func (a *Authority) answerDNS(w dns.ResponseWriter, request *dns.Msg) {
-	answer, q := new(dns.Msg).SetReply(request), request.Question[0]
+	answer := new(dns.Msg).SetReply(request)
+	q := request.Question[0]
 	header := dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: dns.ClassINET}
 	if q.Qtype == dns.TypeA {
 		answer.Answer = []dns.RR{&dns.A{Hdr: header, A: net.IPv4(127, 0, 0, 1)}}

@@ -43,7 +43,10 @@ func Start(t *testing.T, buildDir string) (url string, stop func()) {
 	address := ports.Reserve(t)
 	var log strings.Builder
 	cmd := exec.Command(filepath.Join(prefix, "bin/weed"), serverArguments(t, address)...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = t.TempDir(), &log, &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Dir = t.TempDir()
+	cmd.Stdout = &log
+	cmd.Stderr = &log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := os.WriteFile(filepath.Join(cmd.Dir, "s3.json"), fmt.Appendf(nil, identities, AccessKey, SecretKey), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,8 @@ func unpackPackages(ctx context.Context, work, root string) error {
 		return err
 	}
 	debs = slices.DeleteFunc(debs, isUnused)
-	errs, slots := make([]error, len(debs)), make(chan struct{}, goruntime.NumCPU())
+	errs := make([]error, len(debs))
+	slots := make(chan struct{}, goruntime.NumCPU())
 	var all sync.WaitGroup
 	for i, deb := range debs {
 		slots <- struct{}{}

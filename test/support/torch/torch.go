@@ -93,7 +93,9 @@ func build(ctx context.Context, archive string) error {
 		return err
 	}
 	defer os.RemoveAll(work)
-	unpacked, image, layer := filepath.Join(work, "unpacked"), filepath.Join(work, "image"), filepath.Join(work, "layer.tar")
+	unpacked := filepath.Join(work, "unpacked")
+	image := filepath.Join(work, "image")
+	layer := filepath.Join(work, "layer.tar")
 	if err := unpackPackages(ctx, work, unpacked); err != nil {
 		return err
 	}

@@ -81,7 +81,8 @@ func (u *user) read() {
 
 func (u *user) useSlot() {
 	u.settle()
-	called, before := u.history.now(), u.unanswered
+	called := u.history.now()
+	before := u.unanswered
 	name := fmt.Sprintf("user-%d-at-%d", u.number, called)
 	run, denial := u.start("slots", name)
 	if denial == model.CodeConcurrency {
@@ -241,7 +242,10 @@ func (u *user) unexpected(what string, err error) {
 // useGPUs creates and deletes more instances than there are GPUs.
 func (tr *Traffic) useGPUs(ctx context.Context) {
 	u := tr.user(clients)
-	cpu, memory, storage, gpus := int64(100), int64(64), int64(16), 1
+	cpu := int64(100)
+	memory := int64(64)
+	storage := int64(16)
+	gpus := 1
 	var live []string
 	for n := 0; ctx.Err() == nil; n++ {
 		made, err := retry(u, func(ctx context.Context, h Server) (*model.Instance, error) {

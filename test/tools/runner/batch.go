@@ -106,7 +106,8 @@ func (r *runner) dropCached(b batch, names map[string][]string) {
 
 // runPackage runs some tests of a package, and prints a line for the package and the output of what has failed.
 func (r *runner) runPackage(b batch, built binaries, pkg string, names []string) result {
-	dir, accessLog := filepath.Join(r.dir, pkg), built.paths[pkg]+".log"
+	dir := filepath.Join(r.dir, pkg)
+	accessLog := built.paths[pkg] + ".log"
 
 	// t.TempDir prefers GOTMPDIR, which may be too long for sockets, or closed to a test that has given up root.
 	args := append([]string{"env", "-u", "GOGC", "-u", "GOTMPDIR", "PWD=" + dir}, b.env...)

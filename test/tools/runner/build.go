@@ -39,7 +39,8 @@ func (r *runner) build(b batch, packages []string) binaries {
 func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[string]string) {
 	args := slices.Concat([]string{"env"}, strings.Fields(os.Getenv("GO_ENV")), // from the Makefile
 		[]string{"go", "test", "-c", "-vet=off", "-ldflags=-s -w", fmt.Sprint("-race=", b.isRace), "-o", dir + "/"}, asPatterns(packages))
-	e, status := r.runLogged("build", r.command(args...)), "built"
+	e := r.runLogged("build", r.command(args...))
+	status := "built"
 	var broken []string
 	for _, pkg := range packages {
 		binary := filepath.Join(dir, path.Base(pkg)+".test")

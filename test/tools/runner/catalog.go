@@ -48,7 +48,8 @@ func findTests(module fs.FS) (all []test, err error) {
 		all = append(all, found...)
 		return err
 	})
-	isMain, packageTiers := func(t test) bool { return t.name == "TestMain" }, map[string]string{}
+	isMain := func(t test) bool { return t.name == "TestMain" }
+	packageTiers := map[string]string{}
 	for _, t := range all {
 		if isMain(t) {
 			packageTiers[t.pkg] = t.tier

@@ -177,7 +177,9 @@ func (r *runner) runAreas(all []area, names []string) error {
 }
 
 func (r *runner) runArea(a area) {
-	began, passed, failed := time.Now(), r.Passed, len(r.Failed)
+	began := time.Now()
+	passed := r.Passed
+	failed := len(r.Failed)
 	commit, _ := r.command("sh", "-c", "git describe --always --dirty || echo unknown").Output() // an archive has no commit
 	for _, step := range slices.Concat(a.before, []step{tests(batch{name: a.name, selects: inTiers(a.name)})}, a.after) {
 		step(r)

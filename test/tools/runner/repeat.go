@@ -33,7 +33,8 @@ func (r *runner) repeatFailed() {
 		return
 	}
 	for len(r.Failed) > 0 && r.passesAgain(r.Failed[0]) {
-		r.ByChance, r.Failed = append(r.ByChance, r.Failed[0]), r.Failed[1:]
+		r.ByChance = append(r.ByChance, r.Failed[0])
+		r.Failed = r.Failed[1:]
 	}
 }
 

@@ -50,7 +50,8 @@ func newRunner(ctx context.Context, dir string, out io.Writer) (*runner, error) 
 
 func (r *runner) command(args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(r.ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.Env = r.dir, slices.Clone(r.env)
+	cmd.Dir = r.dir
+	cmd.Env = slices.Clone(r.env)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets the command clean up
 	cmd.WaitDelay = 20 * time.Second
 	return cmd
@@ -58,7 +59,8 @@ func (r *runner) command(args ...string) *exec.Cmd {
 
 // output runs a command and returns its standard output, trimmed.
 func (r *runner) output(args ...string) (string, error) {
-	cmd, stderr := r.command(args...), &strings.Builder{}
+	cmd := r.command(args...)
+	stderr := &strings.Builder{}
 	cmd.Stderr = stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -83,7 +85,8 @@ func (r *runner) runLogged(name string, cmd *exec.Cmd) execution {
 		return execution{err: err}
 	}
 	defer log.Close()
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	began := time.Now()
 	e := execution{err: cmd.Run(), wall: time.Since(began)}
 	if cmd.ProcessState != nil {
@@ -104,7 +107,8 @@ func (r *runner) runScript(line string) time.Duration {
 		return 0
 	}
 	fmt.Fprintln(r.out, "==", line)
-	e, status := r.runLogged(line, r.command("bash", "-c", line)), "ok"
+	e := r.runLogged(line, r.command("bash", "-c", line))
+	status := "ok"
 	if e.err != nil {
 		status = "FAIL"
 		fmt.Fprint(r.out, e.output)
