@@ -196,27 +196,53 @@ func (a *Agent) addParts() {
 	a.transfers = a.newTransfers()
 	cfg.Volumes = a.transfers.GuardedVolumes()
 	a.images = images.New(images.Config{
-		Node: cfg.Facts.Name, Runtime: cfg.Runtime, Peers: cfg.Cluster, Reports: a.reports, Unavailable: a.runtimeUnavailable,
-		Pulled: func() { a.collector.DiscardLayers() },
+		Node:        cfg.Facts.Name,
+		Runtime:     cfg.Runtime,
+		Peers:       cfg.Cluster,
+		Reports:     a.reports,
+		Unavailable: a.runtimeUnavailable,
+		Pulled:      func() { a.collector.DiscardLayers() },
 	})
 	a.results = results.New(a.LogPath)
 	a.Service = images.NewService(a.images)
 	a.collector, a.files = a.newCollector(), a.newFileContainers()
 	a.devices = devices.New(cfg.Devices, devices.Host{
-		Name: cfg.Facts.Name, BootID: cfg.BootID, OnFault: cfg.Facts.OnFault, Boottime: cfg.Boottime, Log: cfg.Log,
-		Runtime: cfg.Runtime, Runs: hostRuns{a}, Checkpoint: a.checkpoint, Reports: a.reports, Samples: a.samples, CheckNow: a.checkHardwareNow,
+		Name:       cfg.Facts.Name,
+		BootID:     cfg.BootID,
+		OnFault:    cfg.Facts.OnFault,
+		Boottime:   cfg.Boottime,
+		Log:        cfg.Log,
+		Runtime:    cfg.Runtime,
+		Runs:       hostRuns{a},
+		Checkpoint: a.checkpoint,
+		Reports:    a.reports,
+		Samples:    a.samples,
+		CheckNow:   a.checkHardwareNow,
 	})
 	a.shares = hostcheck.NewShares(cfg.Shares, cfg.Runtime, a.reports, cfg.Log)
 	a.disk = hostcheck.NewDisk(hostcheck.DiskConfig{
-		Space: cfg.DiskSpace, Freeze: cfg.Runtime.Freeze, Running: a.runningContainers, Log: cfg.Log,
-		Changed: func() { retry.Notify(a.hostCheckNow) }, Full: func() { a.files.CloseAll(errHostDiskFull) },
+		Space:   cfg.DiskSpace,
+		Freeze:  cfg.Runtime.Freeze,
+		Running: a.runningContainers,
+		Log:     cfg.Log,
+		Changed: func() { retry.Notify(a.hostCheckNow) },
+		Full:    func() { a.files.CloseAll(errHostDiskFull) },
 	})
 	a.meter = samples.NewMeter(a.samples, samples.Config{
-		GPU: cfg.Devices.GPU, Usage: cfg.Runtime.Usage, Holders: a.checkpoint.DeviceHolders, Running: a.running, Log: cfg.Log,
-		IsUsedByDesktopOnly: a.devices.IsUsedByDesktopOnly, LogPath: a.LogPath,
+		GPU:                 cfg.Devices.GPU,
+		Usage:               cfg.Runtime.Usage,
+		Holders:             a.checkpoint.DeviceHolders,
+		Running:             a.running,
+		Log:                 cfg.Log,
+		IsUsedByDesktopOnly: a.devices.IsUsedByDesktopOnly,
+		LogPath:             a.LogPath,
 	})
 	a.Server = runio.New(runio.Config{
-		Node: cfg.Facts.Name, Runs: hostRuns{a}, Runtime: cfg.Runtime, Networks: cfg.Networks, LogPath: a.LogPath,
+		Node:        cfg.Facts.Name,
+		Runs:        hostRuns{a},
+		Runtime:     cfg.Runtime,
+		Networks:    cfg.Networks,
+		LogPath:     a.LogPath,
 		Unavailable: a.runtimeUnavailable,
 	})
 }

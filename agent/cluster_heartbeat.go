@@ -67,8 +67,13 @@ func (a *Agent) newHeartbeat() model.Heartbeat {
 		}
 		w := a.workers[run]
 		lived := a.lifetimeAt(w, b.Stamp.BoottimeMS)
-		b.Runs = append(b.Runs, model.RunLifetime{Run: run, LivedMS: lived, EndMS: w.process.leaseEndMS, Unused: w.process.unused,
-			PulledMiB: w.startup.pulledMiB})
+		b.Runs = append(b.Runs, model.RunLifetime{
+			Run:       run,
+			LivedMS:   lived,
+			EndMS:     w.process.leaseEndMS,
+			Unused:    w.process.unused,
+			PulledMiB: w.startup.pulledMiB,
+		})
 	}
 	return b
 }

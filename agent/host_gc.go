@@ -11,12 +11,23 @@ import (
 // newCollector returns the garbage collector of this host.
 func (a *Agent) newCollector() *gc.Collector {
 	return gc.New(gc.Config{
-		LogDir: filepath.Join(a.cfg.Dir, "logs"), NoticeDir: a.noticesDir(),
-		Runtime: a.cfg.Runtime, Volumes: a.cfg.Volumes, Networks: a.cfg.Networks, Locks: a.locks,
-		Runs: hostRuns{a}, Boottime: a.cfg.Boottime, Log: a.cfg.Log,
-		Images: a.cfg.Images, MaxLogBytes: a.cfg.MaxLogBytes,
-		Orders: a.deletionOrders, Unlocked: a.retryWaitingRuns, Unmounted: a.reportIdleVolume, Crash: a.cfg.Crash,
-		RemoveUploads: a.removeUploads, IsOnlyHost: a.cfg.IsOnlyHost,
+		LogDir:        filepath.Join(a.cfg.Dir, "logs"),
+		NoticeDir:     a.noticesDir(),
+		Runtime:       a.cfg.Runtime,
+		Volumes:       a.cfg.Volumes,
+		Networks:      a.cfg.Networks,
+		Locks:         a.locks,
+		Runs:          hostRuns{a},
+		Boottime:      a.cfg.Boottime,
+		Log:           a.cfg.Log,
+		Images:        a.cfg.Images,
+		MaxLogBytes:   a.cfg.MaxLogBytes,
+		Orders:        a.deletionOrders,
+		Unlocked:      a.retryWaitingRuns,
+		Unmounted:     a.reportIdleVolume,
+		Crash:         a.cfg.Crash,
+		RemoveUploads: a.removeUploads,
+		IsOnlyHost:    a.cfg.IsOnlyHost,
 		ImagesChanged: func(ctx context.Context) {
 			if _, err := a.images.Refresh(ctx); err != nil {
 				a.warn("failed to list images", err)
@@ -35,7 +46,12 @@ func (a *Agent) newCollector() *gc.Collector {
 func (a *Agent) deletionOrders() (gc.Orders, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return gc.Orders{Volumes: a.view.volumesToDelete, Trims: a.view.volumesToTrim,
-		Logs: a.view.logsToDelete, Images: a.view.imagesToDelete,
-		WithdrawnImages: a.view.withdrawnImages, PinnedImages: a.view.pinnedImages}, a.view.received && a.containersListed
+	return gc.Orders{
+		Volumes:         a.view.volumesToDelete,
+		Trims:           a.view.volumesToTrim,
+		Logs:            a.view.logsToDelete,
+		Images:          a.view.imagesToDelete,
+		WithdrawnImages: a.view.withdrawnImages,
+		PinnedImages:    a.view.pinnedImages,
+	}, a.view.received && a.containersListed
 }

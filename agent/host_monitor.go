@@ -42,7 +42,11 @@ func (a *Agent) monitorHost(ctx context.Context) {
 			reported.readiness = &readiness
 			report := model.Report{Ready: &readiness}
 			if reported.facts == nil {
-				report.BasicFacts = &model.BasicFacts{Name: a.cfg.Facts.Name, Version: a.cfg.Facts.Version, ClusterVersion: a.cfg.Facts.ClusterVersion}
+				report.BasicFacts = &model.BasicFacts{
+					Name:           a.cfg.Facts.Name,
+					Version:        a.cfg.Facts.Version,
+					ClusterVersion: a.cfg.Facts.ClusterVersion,
+				}
 			}
 			a.reports.Add(report)
 			a.cfg.Log.Info("node readiness changed", "ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
@@ -118,8 +122,11 @@ func notReadyForGPU(err error) model.Readiness {
 
 func notReadyForRuntime(err error) model.Readiness {
 	if errors.Is(err, runtime.ErrInsecure) {
-		return model.Readiness{Reason: reasonRuntimeInsecure, Text: message.New("%s", err.Error()).
-			Advise("Running containers aren't affected")}
+		return model.Readiness{
+			Reason: reasonRuntimeInsecure,
+			Text: message.New("%s", err.Error()).
+				Advise("Running containers aren't affected"),
+		}
 	}
 	return model.Readiness{
 		Reason: reasonRuntimeDown,

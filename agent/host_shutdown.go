@@ -102,7 +102,11 @@ func (w *worker) stopForShutdown(ctx context.Context, limit time.Duration) error
 
 // writeShutdownNotice tells the container that its node is shutting down, and when it will be killed.
 func (w *worker) writeShutdownNotice(in input, killAt time.Duration) {
-	n := notice{Stopping: &stopNotice{Reason: model.ReasonNodeRebooted, Message: "node is shutting down", KillAt: w.toWallClock(killAt)}}
+	n := notice{Stopping: &stopNotice{
+		Reason:  model.ReasonNodeRebooted,
+		Message: "node is shutting down",
+		KillAt:  w.toWallClock(killAt),
+	}}
 	if in.assignment != nil {
 		n.Warnings = in.assignment.Warnings
 	}

@@ -100,8 +100,14 @@ func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 // newGuardDeadline returns the guard's form of a deadline, with the cgroups of the
 // container.
 func (w *worker) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, error) {
-	d := guard.Deadline{Run: w.run, BootID: w.agent.cfg.BootID, Term: max(0, end.Term),
-		Kill: max(1, end.Kill), Pid: w.container.Pid, Signal: w.container.StopSignal}
+	d := guard.Deadline{
+		Run:    w.run,
+		BootID: w.agent.cfg.BootID,
+		Term:   max(0, end.Term),
+		Kill:   max(1, end.Kill),
+		Pid:    w.container.Pid,
+		Signal: w.container.StopSignal,
+	}
 	var err error
 	if d.Started, err = w.agent.cfg.ProcessStart(d.Pid); err == nil {
 		d.Cgroups, err = w.agent.cfg.CgroupsOf(d.Pid)
@@ -122,8 +128,10 @@ func (w *worker) handleGuardError(in input, err error) {
 	if in.container.State == runtime.StateCreated {
 		p.guard.killedBeforeStart = errors.Is(err, guard.ErrEnded)
 		w.failOrRetry(in, "register deadline", &failure{
-			reason: reasonNoGuard, err: err, permanent: errors.Is(err, guard.ErrInvalid),
-			message: "can't enforce the run's time limit on node " + a.cfg.Facts.Name,
+			reason:    reasonNoGuard,
+			err:       err,
+			permanent: errors.Is(err, guard.ErrInvalid),
+			message:   "can't enforce the run's time limit on node " + a.cfg.Facts.Name,
 		})
 		return
 	}

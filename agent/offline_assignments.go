@@ -52,7 +52,13 @@ func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.As
 	if assignment.Phase.CanBecome(model.PhaseStarting) { // it can't start without the leader
 		return nil
 	}
-	c := cachedAssignment{BootID: a.cfg.BootID, Cluster: view.Cluster, At: view.At, Assignment: *assignment, Secrets: map[string][]byte{}}
+	c := cachedAssignment{
+		BootID:     a.cfg.BootID,
+		Cluster:    view.Cluster,
+		At:         view.At,
+		Assignment: *assignment,
+		Secrets:    map[string][]byte{},
+	}
 	for name, secret := range assignment.Secrets {
 		c.Secrets[name] = []byte(secret.Reveal())
 	}

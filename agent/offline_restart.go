@@ -78,7 +78,12 @@ func (w *worker) restart(end *model.RunReport, in input) error {
 	p := &w.progress
 	l := w.progress.lifecycle
 	count, _ := in.nextRestart()
-	l.Restarts = model.LocalRestarts{Total: l.Restarts.Total + 1, Count: count, EarlierMS: in.livedMS(), LastExit: end.Message}
+	l.Restarts = model.LocalRestarts{
+		Total:     l.Restarts.Total + 1,
+		Count:     count,
+		EarlierMS: in.livedMS(),
+		LastExit:  end.Message,
+	}
 	l.FirstStartedMS, l.StartedMS, l.LivedMS = cmp.Or(l.FirstStartedMS, l.StartedMS), 0, in.livedMS()
 	if err := w.saveLifecycle(l); err != nil {
 		return err

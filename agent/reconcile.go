@@ -45,8 +45,13 @@ func (a *Agent) reconcile(ctx context.Context) {
 func (a *Agent) newWorker(run string) *worker {
 	state := a.containers[run]
 	w := &worker{
-		agent: a, run: run, wake: make(chan struct{}, 1), exitResults: make(chan exitResult, 1), doneTasks: make(chan *task, 2),
-		containerState: state, containerStale: state != "",
+		agent:          a,
+		run:            run,
+		wake:           make(chan struct{}, 1),
+		exitResults:    make(chan exitResult, 1),
+		doneTasks:      make(chan *task, 2),
+		containerState: state,
+		containerStale: state != "",
 	}
 	// An earlier agent may have left a network and a mounted volume.
 	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))

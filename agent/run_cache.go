@@ -12,8 +12,12 @@ import (
 
 func (a *Agent) newCaches() *caches.Store {
 	return caches.New(caches.Config{
-		Disk: a.cfg.Caches, Dir: filepath.Join(a.cfg.Dir, "cache-uses"), Locks: a.locks, Log: a.cfg.Log,
-		PromisedMiB: a.promisedMiB, Changed: a.checkHardwareNow,
+		Disk:        a.cfg.Caches,
+		Dir:         filepath.Join(a.cfg.Dir, "cache-uses"),
+		Locks:       a.locks,
+		Log:         a.cfg.Log,
+		PromisedMiB: a.promisedMiB,
+		Changed:     a.checkHardwareNow,
 		IsReady: func() bool {
 			_, ready := a.deletionOrders()
 			return ready

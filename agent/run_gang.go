@@ -74,8 +74,11 @@ func (w *worker) finishPing(in input, unreachable []runtime.UnreachableRank, err
 	switch {
 	case in.assignment.GangWait == "": // the gang has started: this node had reported the answers before a restart of berthd
 	case err != nil:
-		w.failOrRetry(in, "ping gang", &failure{err: err, reason: hostcheck.ReasonNetworkFailed,
-			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other ranks"})
+		w.failOrRetry(in, "ping gang", &failure{
+			err:     err,
+			reason:  hostcheck.ReasonNetworkFailed,
+			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other ranks",
+		})
 	case len(unreachable) > 0:
 		ranks, droppedMTU := firstCause(unreachable)
 		end := newEndReport(in.assignment, model.PhaseStopped, model.ReasonGangUnreachable,

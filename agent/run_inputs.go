@@ -105,7 +105,12 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 	reader, writer := io.Pipe()
 	received.Store(0)
 	// Zeros need no space on the disk, so a hostile node could send them without an end.
-	limited := &limitedWriter{to: writer, written: received, limit: 2 * p.diskSpec().SizeMiB << 20, isDiskFull: p.agent.disk.IsFull}
+	limited := &limitedWriter{
+		to:         writer,
+		written:    received,
+		limit:      2 * p.diskSpec().SizeMiB << 20,
+		isDiskFull: p.agent.disk.IsFull,
+	}
 	answer := make(chan error, 1)
 	go func() {
 		answer <- p.agent.cfg.Cluster.ReadInputs(ctx, p.run, limited)

@@ -41,8 +41,12 @@ func (w *worker) logEnd(end *model.RunReport) {
 // logEndByCluster logs the end of a run whose end this node doesn't report, because the cluster has ended the run
 // already, as after the node was cut off.
 func (w *worker) logEndByCluster(in input) {
-	end := model.RunReport{Phase: model.PhaseLost, Reason: "ended_by_cluster", LivedMS: in.livedMS(),
-		Message: "run was already terminated by the cluster; removing its container"}
+	end := model.RunReport{
+		Phase:   model.PhaseLost,
+		Reason:  "ended_by_cluster",
+		LivedMS: in.livedMS(),
+		Message: "run was already terminated by the cluster; removing its container",
+	}
 	if in.assignment != nil {
 		end.Phase = in.assignment.Phase
 	}

@@ -22,7 +22,12 @@ import (
 func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, resources *containerspec.Resources) (f *failure, moved map[string]int) {
 	var err error
 	if p.rdma, err = p.agent.cfg.RDMA.DevicesFor(p.assignment.Gang); err != nil {
-		return &failure{err: err, reason: model.ReasonHostNotReady, message: "RDMA is unavailable on node " + p.agent.cfg.Facts.Name, permanent: true}, nil
+		return &failure{
+			err:       err,
+			reason:    model.ReasonHostNotReady,
+			message:   "RDMA is unavailable on node " + p.agent.cfg.Facts.Name,
+			permanent: true,
+		}, nil
 	}
 	attachment, err := p.tryAttach(ctx, hostPorts)
 	if errors.Is(err, runtime.ErrPortTaken) {
@@ -45,7 +50,11 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 		return runtime.Attachment{}, err
 	}
 	return p.agent.cfg.Networks.Attach(ctx, runtime.NetworkSpec{
-		ID: p.run, Hostname: model.Hostname(p.assignment.Name), Ports: ports, Gang: gangSpec(p.assignment.Gang), RoCEInterfaces: p.rdma.Interfaces,
+		ID:             p.run,
+		Hostname:       model.Hostname(p.assignment.Name),
+		Ports:          ports,
+		Gang:           gangSpec(p.assignment.Gang),
+		RoCEInterfaces: p.rdma.Interfaces,
 	})
 }
 
@@ -111,7 +120,11 @@ func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, 
 	}
 	publish := p.agent.cfg.Publish
 	return p.agent.checkpoint.AllocatePorts(p.assignment,
-		checkpoint.PortRange{Address: p.address, First: publish.First, Last: publish.Last}, conflict, func(owner string) bool {
+		checkpoint.PortRange{
+			Address: p.address,
+			First:   publish.First,
+			Last:    publish.Last,
+		}, conflict, func(owner string) bool {
 			return p.agent.locks.IsLocked(locks.Instance(owner), locks.Network(owner))
 		})
 }

@@ -46,7 +46,10 @@ func warningNotice(a *model.Assignment) string { return notice{Warnings: a.Warni
 // enforces deadlines, writes this notice when it sends SIGTERM.
 func (w *worker) expiryNotice(in *input, end checkpoint.Deadline) string {
 	e := in.expiryReport()
-	n := notice{Warnings: in.assignment.Warnings, Stopping: &stopNotice{Reason: e.Reason, Message: e.Message, KillAt: w.toWallClock(milliseconds(end.Kill))}}
+	n := notice{
+		Warnings: in.assignment.Warnings,
+		Stopping: &stopNotice{Reason: e.Reason, Message: e.Message, KillAt: w.toWallClock(milliseconds(end.Kill))},
+	}
 	if text := n.encode(); len(text) <= guard.MaxNotice {
 		return text
 	}

@@ -79,8 +79,13 @@ func (w *worker) reportOrphan(reason string) error {
 	w.agent.cfg.Log.Warn("found orphaned container; it will keep running until an admin stops it",
 		"container", w.run, "reason", reason, "cluster", placement.Cluster)
 	o := model.Orphan{
-		Container: w.run, Cluster: placement.Cluster, Epoch: placement.Epoch, Devices: containerspec.UUIDs(placement.Devices), Reason: reason,
-		Instance: placement.Instance, Volume: placement.Volume,
+		Container: w.run,
+		Cluster:   placement.Cluster,
+		Epoch:     placement.Epoch,
+		Devices:   containerspec.UUIDs(placement.Devices),
+		Reason:    reason,
+		Instance:  placement.Instance,
+		Volume:    placement.Volume,
 	}
 	if len(placement.Devices) > 0 {
 		o.Milli = placement.Devices[0].Milli

@@ -51,10 +51,20 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	a.mu.Lock()
 	w.waitsForLock = false
 	a.mu.Unlock()
-	p := &preparer{agent: a, run: w.run, assignment: assignment, isRestart: in.isRestarting(), address: a.cfg.Publish.Address()}
+	p := &preparer{
+		agent:      a,
+		run:        w.run,
+		assignment: assignment,
+		isRestart:  in.isRestarting(),
+		address:    a.cfg.Publish.Address(),
+	}
 	ports, err := p.hostPorts(checkpoint.PortConflict{})
 	if errors.Is(err, checkpoint.ErrNoPorts) {
-		w.failOrRetry(in, "prepare", &failure{reason: reasonNoPort, message: "node " + a.cfg.Facts.Name + " is out of ports", err: err})
+		w.failOrRetry(in, "prepare", &failure{
+			reason:  reasonNoPort,
+			message: "node " + a.cfg.Facts.Name + " is out of ports",
+			err:     err,
+		})
 		return nil
 	} else if err != nil {
 		return err
@@ -142,10 +152,18 @@ func (p *preparer) findShares(r *containerspec.Resources) *failure {
 	for _, m := range p.assignment.Spec.Shares {
 		share := p.agent.shares.Find(m.Name)
 		if share.Problem != "" {
-			return &failure{reason: reasonNoShare,
-				message: fmt.Sprintf("share %s is unavailable on node %s", m.Name, p.agent.cfg.Facts.Name), err: errors.New(share.Problem)}
+			return &failure{
+				reason:  reasonNoShare,
+				message: fmt.Sprintf("share %s is unavailable on node %s", m.Name, p.agent.cfg.Facts.Name),
+				err:     errors.New(share.Problem),
+			}
 		}
-		r.Shares = append(r.Shares, runtime.Mount{Source: share.Path, Target: m.Target, ReadOnly: share.ReadOnly, Share: true})
+		r.Shares = append(r.Shares, runtime.Mount{
+			Source:   share.Path,
+			Target:   m.Target,
+			ReadOnly: share.ReadOnly,
+			Share:    true,
+		})
 		if slices.Contains(*p.agent.hubCaches.Load(), m.Name) {
 			r.HubCaches = append(r.HubCaches, m.Target)
 		}

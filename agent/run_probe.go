@@ -119,8 +119,10 @@ func (p *prober) once(ctx context.Context) error {
 	}
 	client := http.Client{
 		Transport: &http.Transport{
-			DialContext: dial, DisableKeepAlives: true, MaxResponseHeaderBytes: maxProbeHeader,
-			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // #nosec G402 -- loopback of the container; only the status is read
+			DialContext:            dial,
+			DisableKeepAlives:      true,
+			MaxResponseHeaderBytes: maxProbeHeader,
+			TLSClientConfig:        &tls.Config{InsecureSkipVerify: true}, // #nosec G402 -- loopback of the container; only the status is read
 		},
 		// A redirect counts as an answer and isn't followed.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

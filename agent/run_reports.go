@@ -42,7 +42,14 @@ func (w *worker) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 	}
 	w.progress.phase = phase
 	w.progress.reason = reason
-	run := model.RunReport{Run: a.Run, Epoch: a.Epoch, Phase: phase, Reason: reason, Message: message, LocalRestarts: w.progress.lifecycle.Restarts}
+	run := model.RunReport{
+		Run:           a.Run,
+		Epoch:         a.Epoch,
+		Phase:         phase,
+		Reason:        reason,
+		Message:       message,
+		LocalRestarts: w.progress.lifecycle.Restarts,
+	}
 	w.agent.mu.Lock()
 	run.LivedMS = w.agent.lifetimeAt(w, w.agent.cfg.Boottime().Milliseconds())
 	run.Unused = w.process.unused

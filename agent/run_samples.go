@@ -19,7 +19,12 @@ func (a *Agent) measure(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() {
-		pressure.Watch(ctx, pressure.Config{Runs: a.runsWithoutStop, Measure: a.cfg.Runtime.ResourcePressure, Report: a.reports.Add, Boottime: a.cfg.Boottime})
+		pressure.Watch(ctx, pressure.Config{
+			Runs:     a.runsWithoutStop,
+			Measure:  a.cfg.Runtime.ResourcePressure,
+			Report:   a.reports.Add,
+			Boottime: a.cfg.Boottime,
+		})
 	})
 	watching.Go(func() {
 		for ; ctx.Err() == nil; retry.Sleep(ctx, samples.Interval, nil) {

@@ -69,7 +69,10 @@ func (a *Agent) measureIdleService(assignment *model.Assignment, list []gpu.Samp
 	if assignment.Phase != model.PhaseRunning || a.OpenRequests(assignment.Run) > 0 {
 		return nil
 	}
-	idle := *cmp.Or(a.idleSampleOf(assignment.Run), &model.IdleSample{GPUsIdleSince: time.Now(), UnusedSince: time.Now()})
+	idle := *cmp.Or(a.idleSampleOf(assignment.Run), &model.IdleSample{
+		GPUsIdleSince: time.Now(),
+		UnusedSince:   time.Now(),
+	})
 	if used := a.LastUse(assignment.Run); used.After(idle.UnusedSince) {
 		idle.UnusedSince = used
 	}

@@ -109,8 +109,14 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	w.failures = 0
 	w.progress.guard.deadlineUnknown = true // if the guard has an entry, the entry is for an earlier container
 	w.setContainer(&runtime.Container{
-		ID: w.run, Image: spec.Image, Labels: spec.Labels, State: runtime.StateCreated,
-		Pid: created.Pid, CgroupPath: created.CgroupPath, StopSignal: created.StopSignal, CreatedAt: time.Now(),
+		ID:         w.run,
+		Image:      spec.Image,
+		Labels:     spec.Labels,
+		State:      runtime.StateCreated,
+		Pid:        created.Pid,
+		CgroupPath: created.CgroupPath,
+		StopSignal: created.StopSignal,
+		CreatedAt:  time.Now(),
 	})
 	a.cfg.Crash(crashAfterCreate)
 	if w.progress.resources.AvoidsDirectCopies {

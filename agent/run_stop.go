@@ -179,7 +179,11 @@ func (w *worker) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 			return err
 		}
 	} else { // the cluster may have ended the run without knowing how long it ran
-		w.agent.saveLifetimes([]model.RunLifetime{{Run: w.run, LivedMS: in.livedMS(), Unused: in.progress.lifecycle.Unused}})
+		w.agent.saveLifetimes([]model.RunLifetime{{
+			Run:     w.run,
+			LivedMS: in.livedMS(),
+			Unused:  in.progress.lifecycle.Unused,
+		}})
 	}
 	w.progress.end = end
 	if end != nil || !in.isRestarting() {

@@ -51,17 +51,33 @@ func (p *preparer) provideUpload(ctx context.Context, image string, resources *c
 	case err == nil:
 		return nil
 	case errors.Is(err, errHostDiskFull), errors.Is(err, code.ErrNoRoom):
-		return &failure{err: runtime.ErrNoSpace, reason: model.ReasonDiskFull,
-			message: fmt.Sprintf("node %s is too low on disk space for the uploaded files", p.agent.cfg.Facts.Name)}
+		return &failure{
+			err:     runtime.ErrNoSpace,
+			reason:  model.ReasonDiskFull,
+			message: fmt.Sprintf("node %s is too low on disk space for the uploaded files", p.agent.cfg.Facts.Name),
+		}
 	case archive.err != nil:
-		return &failure{err: archive.err, reason: reasonUploadFailed, permanent: model.CodeOf(archive.err) == model.CodeNotFound,
-			message: "can't fetch the uploaded files from any server"}
+		return &failure{
+			err:       archive.err,
+			reason:    reasonUploadFailed,
+			permanent: model.CodeOf(archive.err) == model.CodeNotFound,
+			message:   "can't fetch the uploaded files from any server",
+		}
 	case errors.Is(err, runtime.ErrNoSpace):
-		return &failure{err: err, reason: reasonUploadFailed, permanent: true, advice: "Use a larger --storage",
-			message: fmt.Sprintf("uploaded files don't fit on the %s volume", words.Size(p.diskSpec().SizeMiB))}
+		return &failure{
+			err:       err,
+			reason:    reasonUploadFailed,
+			permanent: true,
+			advice:    "Use a larger --storage",
+			message:   fmt.Sprintf("uploaded files don't fit on the %s volume", words.Size(p.diskSpec().SizeMiB)),
+		}
 	default:
-		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid) || errors.Is(err, code.ErrUnshareable),
-			message: "can't unpack the uploaded files"}
+		return &failure{
+			err:       err,
+			reason:    reasonUploadFailed,
+			permanent: errors.Is(err, runtime.ErrInvalid) || errors.Is(err, code.ErrUnshareable),
+			message:   "can't unpack the uploaded files",
+		}
 	}
 }
 
@@ -119,7 +135,14 @@ func (p *preparer) shareCode(ctx context.Context, image string, resources *conta
 	}
 	job, _, _ := model.SplitTaskRef(a.Instance)
 	resources.Code, err = p.agent.code.Add(ctx, code.Disk{ID: disk.ID, Dir: resources.Disk},
-		code.Upload{ID: a.Spec.Upload.ID, Size: a.Spec.Upload.Size, Archive: archive, Job: job, Owner: user, MaxBytes: disk.SizeMiB << 20})
+		code.Upload{
+			ID:       a.Spec.Upload.ID,
+			Size:     a.Spec.Upload.Size,
+			Archive:  archive,
+			Job:      job,
+			Owner:    user,
+			MaxBytes: disk.SizeMiB << 20,
+		})
 	return err
 }
 

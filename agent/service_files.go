@@ -25,8 +25,15 @@ var (
 
 func (a *Agent) newFileContainers() *filecontainer.Server {
 	return filecontainer.New(filecontainer.Config{
-		Node: a.cfg.Facts.Name, Runtime: a.cfg.Runtime, Volumes: a.cfg.Volumes, Locks: a.locks, Log: a.cfg.Log,
-		Image: a.images.FindForDisk, Code: a.code, Packs: a.packs, CheckVolume: a.checkVolumeCanOpen,
+		Node:        a.cfg.Facts.Name,
+		Runtime:     a.cfg.Runtime,
+		Volumes:     a.cfg.Volumes,
+		Locks:       a.locks,
+		Log:         a.cfg.Log,
+		Image:       a.images.FindForDisk,
+		Code:        a.code,
+		Packs:       a.packs,
+		CheckVolume: a.checkVolumeCanOpen,
 		ClusterID: func() string {
 			a.mu.Lock()
 			defer a.mu.Unlock()

@@ -18,7 +18,14 @@ import (
 // before Agent.Run.
 
 func identityOf(a *model.Assignment) model.RunIdentity {
-	return model.RunIdentity{Instance: a.Instance, Name: a.Name, Workspace: a.WorkspaceName, Owner: a.Owner, Image: a.Spec.Image, GPUs: len(a.Devices)}
+	return model.RunIdentity{
+		Instance:  a.Instance,
+		Name:      a.Name,
+		Workspace: a.WorkspaceName,
+		Owner:     a.Owner,
+		Image:     a.Spec.Image,
+		GPUs:      len(a.Devices),
+	}
 }
 
 // LocalRuns returns the runs that have had a container here and whose end the cluster hasn't recorded, oldest first.

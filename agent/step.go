@@ -214,8 +214,13 @@ func earliest(a, b time.Duration) time.Duration {
 // gracefulReasons are the reasons for which a run that this agent has decided to end still gets SIGTERM and its grace
 // period.
 var gracefulReasons = map[string]bool{
-	reasonNotReady: true, model.ReasonLeaseExpired: true, model.ReasonMaxDuration: true,
-	model.ReasonGangRankEnded: true, model.ReasonLauncherEnded: true, model.ReasonOverGPUFraction: true, model.ReasonOverMemoryLimit: true,
+	reasonNotReady:              true,
+	model.ReasonLeaseExpired:    true,
+	model.ReasonMaxDuration:     true,
+	model.ReasonGangRankEnded:   true,
+	model.ReasonLauncherEnded:   true,
+	model.ReasonOverGPUFraction: true,
+	model.ReasonOverMemoryLimit: true,
 }
 
 // stepStop handles a container that must be removed. A run that the cluster considers live gets SIGTERM and its grace

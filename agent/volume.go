@@ -40,7 +40,11 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 		return nil
 	}
 	node := p.agent.cfg.Facts.Name
-	f := &failure{err: err, reason: hostcheck.ReasonVolumeFailed, message: fmt.Sprintf("can't mount %s on node %s", name, node)}
+	f := &failure{
+		err:     err,
+		reason:  hostcheck.ReasonVolumeFailed,
+		message: fmt.Sprintf("can't mount %s on node %s", name, node),
+	}
 	switch {
 	case errors.Is(err, errNoImageUser):
 		f.permanent = errors.Is(err, runtime.ErrInvalid)
@@ -67,7 +71,10 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 
 // diskSpec describes the volume of the run, or its temporary disk.
 func (p *preparer) diskSpec() runtime.VolumeSpec {
-	return runtime.VolumeSpec{ID: containerspec.DiskID(p.run, containerspec.VolumeID(p.assignment)), SizeMiB: containerspec.DiskMiB(p.assignment)}
+	return runtime.VolumeSpec{
+		ID:      containerspec.DiskID(p.run, containerspec.VolumeID(p.assignment)),
+		SizeMiB: containerspec.DiskMiB(p.assignment),
+	}
 }
 
 func (p *preparer) tryMount(ctx context.Context, image string, resources *containerspec.Resources) error {

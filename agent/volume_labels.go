@@ -20,8 +20,14 @@ func volumeLabelPath(dir, volume string) string { return filepath.Join(dir, "vol
 
 // saveVolumeLabel stores whose volume a run has mounted.
 func saveVolumeLabel(dir string, a *model.Assignment) error {
-	return writeVolumeLabel(dir, a.Volume.ID, model.VolumeLabel{Workspace: a.Workspace, Instance: a.Instance, Name: a.Name, Owner: a.Owner,
-		SizeMiB: a.Volume.SizeMiB, Incarnation: a.Epoch.Incarnation})
+	return writeVolumeLabel(dir, a.Volume.ID, model.VolumeLabel{
+		Workspace:   a.Workspace,
+		Instance:    a.Instance,
+		Name:        a.Name,
+		Owner:       a.Owner,
+		SizeMiB:     a.Volume.SizeMiB,
+		Incarnation: a.Epoch.Incarnation,
+	})
 }
 
 func writeVolumeLabel(dir, volume string, label model.VolumeLabel) error {

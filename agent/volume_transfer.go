@@ -24,9 +24,14 @@ func (a *Agent) BackupStore() model.ObjectStore { return a.backups }
 
 func (a *Agent) newTransfers() *disktransfer.Service {
 	return disktransfer.New(disktransfer.Config{
-		Node: a.cfg.Facts.Name, Volumes: a.cfg.Volumes, Locks: a.locks, Log: a.cfg.Log, Crash: a.cfg.Crash,
-		WaitUntilSynced: hostRuns{a}.WaitUntilSynced, PauseFor: a.pauseFor,
-		SaveLabel: func(o model.ReceiveOrder) error { return writeVolumeLabel(a.cfg.Dir, o.File, o.Label) },
+		Node:            a.cfg.Facts.Name,
+		Volumes:         a.cfg.Volumes,
+		Locks:           a.locks,
+		Log:             a.cfg.Log,
+		Crash:           a.cfg.Crash,
+		WaitUntilSynced: hostRuns{a}.WaitUntilSynced,
+		PauseFor:        a.pauseFor,
+		SaveLabel:       func(o model.ReceiveOrder) error { return writeVolumeLabel(a.cfg.Dir, o.File, o.Label) },
 	})
 }
 

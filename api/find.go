@@ -85,7 +85,12 @@ func (v *View) findByName(workspaceID, ref string) *model.Instance {
 
 // Lookup returns the context in which the caller's names are resolved.
 func (v *View) Lookup(workspaceID string) state.Lookup {
-	return state.Lookup{Workspace: workspaceID, User: v.Caller.User, Scope: v.NameScope, HidesPaths: v.Caller.CheckContents() != nil}
+	return state.Lookup{
+		Workspace:  workspaceID,
+		User:       v.Caller.User,
+		Scope:      v.NameScope,
+		HidesPaths: v.Caller.CheckContents() != nil,
+	}
 }
 
 // NeedsID reports whether the caller can't select an instance by its name, because of the repository that either is in.

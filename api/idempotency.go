@@ -64,7 +64,11 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 	}
 	join := func(parts ...string) []byte { return []byte(strings.Join(parts, "\x00") + "\x00") } // no part contains a zero byte
 	scope := sha256.Sum256(join(caller.User, caller.Workspace+caller.NameScope, r.Method, r.URL.Path, clientKey))
-	i := &idempotency{clientKey: clientKey, scope: hex.EncodeToString(scope[:]), body: hmac.New(sha256.New, []byte(clientKey))}
+	i := &idempotency{
+		clientKey: clientKey,
+		scope:     hex.EncodeToString(scope[:]),
+		body:      hmac.New(sha256.New, []byte(clientKey)),
+	}
 	_, _ = i.body.Write(join(r.URL.RawQuery, r.Header.Get(ifMatch), r.Header.Get(ifNoneMatch), r.Header.Get("X-Berth-Workspace")+r.Header.Get(model.ScopeHeader)))
 	req.idempotency = i
 	if req.Body == nil {

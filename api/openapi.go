@@ -121,7 +121,11 @@ func describeLimits(schemas huma.Registry) {
 				delete(s.Properties, l.Name)
 				continue
 			}
-			s.Properties[l.Name].Extensions = map[string]any{"x-title": l.Title, "x-flag": l.Flag, "x-for-admins": l.IsForAdmins}
+			s.Properties[l.Name].Extensions = map[string]any{
+				"x-title":      l.Title,
+				"x-flag":       l.Flag,
+				"x-for-admins": l.IsForAdmins,
+			}
 			if l.IsGrant {
 				s.Properties[l.Name].Extensions["x-grants"] = true
 			}

@@ -92,7 +92,14 @@ func ProblemOf(err error) *Problem {
 
 // NewProblem returns a problem with an explicit HTTP status, which may differ from statusOf(code).
 func NewProblem(status int, code model.Code, detail string, fields map[string]string) *Problem {
-	return &Problem{Type: "about:blank", Title: http.StatusText(status), Status: status, Detail: detail, Code: code, Fields: fields}
+	return &Problem{
+		Type:   "about:blank",
+		Title:  http.StatusText(status),
+		Status: status,
+		Detail: detail,
+		Code:   code,
+		Fields: fields,
+	}
 }
 
 // Error implements error, so that handlers can return a Problem.

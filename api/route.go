@@ -130,7 +130,11 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.Operation)) huma.Operation {
 	method, path, _ := strings.Cut(pattern, " ")
 	op := huma.Operation{
-		OperationID: id, Method: method, Path: r.basePath + path, Summary: summary, Tags: []string{"workspaces"},
+		OperationID:     id,
+		Method:          method,
+		Path:            r.basePath + path,
+		Summary:         summary,
+		Tags:            []string{"workspaces"},
 		BodyReadTimeout: -1, // the middleware has read the body
 		MaxBodyBytes:    MaxBody + 1,
 		Responses:       map[string]*huma.Response{},

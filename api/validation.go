@@ -106,7 +106,13 @@ func ruleText(e *huma.ErrorDetail) string {
 // the JSON type, the value of some numbers, and the field.
 var typeError = regexp.MustCompile(`json: cannot unmarshal (\w+)(?: (\S+))? into Go (?:struct field \w*\.(?:[A-Z]\w*\.)*(\S+)|\w+) of type \S+$`)
 
-var jsonKinds = map[string]string{"bool": "a boolean", "string": "a string", "number": "a number", "array": "an array", "object": "an object"}
+var jsonKinds = map[string]string{
+	"bool":   "a boolean",
+	"string": "a string",
+	"number": "a number",
+	"array":  "an array",
+	"object": "an object",
+}
 
 // splitTypeError returns the field and the rule of a message about a value of a wrong type. Other
 // messages are returned unchanged, without a field.

@@ -32,8 +32,12 @@ var BucketTransport http.RoundTripper = &http.Transport{
 	DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 		return resume.DialExternal(ctx, net.Dialer{}, network, address)
 	},
-	Proxy: http.ProxyFromEnvironment, DisableCompression: true, MaxIdleConnsPerHost: 4 * parallelRequests,
-	TLSHandshakeTimeout: 10 * time.Second, ResponseHeaderTimeout: bucketTimeout / 2, IdleConnTimeout: 30 * time.Second,
+	Proxy:                 http.ProxyFromEnvironment,
+	DisableCompression:    true,
+	MaxIdleConnsPerHost:   4 * parallelRequests,
+	TLSHandshakeTimeout:   10 * time.Second,
+	ResponseHeaderTimeout: bucketTimeout / 2,
+	IdleConnTimeout:       30 * time.Second,
 }
 
 // Bucket is a model.ObjectStore in an S3 bucket. It is safe for concurrent use.
@@ -52,7 +56,10 @@ func OpenBucket(address, accessKey, secretKey string) (*Bucket, error) {
 		return nil, err
 	}
 	client, err := minio.New(server.Host, &minio.Options{
-		Creds: credentials.NewStaticV4(accessKey, secretKey, ""), Secure: server.Scheme == "https", Transport: BucketTransport, MaxRetries: bucketAttempts,
+		Creds:      credentials.NewStaticV4(accessKey, secretKey, ""),
+		Secure:     server.Scheme == "https",
+		Transport:  BucketTransport,
+		MaxRetries: bucketAttempts,
 	})
 	if err = cmp.Or(err, s3utils.CheckValidBucketName(name)); err != nil {
 		return nil, model.InvalidField("bucket", "%v", err)

@@ -86,7 +86,13 @@ type outputSaver struct {
 // Save writes a durable backup. Without a stream and metrics, it stores nothing. After an error, it frees the space if it can.
 func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput, error) {
 	name := strings.ToLower(rand.Text()[:16])
-	head := &Output{Format: formatVersion, OutputDescription: request.OutputDescription, ID: request.ID, store: o, folder: request.ID + "/" + name}
+	head := &Output{
+		Format:            formatVersion,
+		OutputDescription: request.OutputDescription,
+		ID:                request.ID,
+		store:             o,
+		folder:            request.ID + "/" + name,
+	}
 	s := &outputSaver{OutputRequest: request, head: head}
 	parts, err := writeParts(head.folder, request.Send, func(name string, part []byte) error {
 		s.putErr = s.putPart(ctx, name, part)

@@ -252,7 +252,12 @@ func (s *saver) writeList(ctx context.Context) (Saved, error) {
 		return Saved{}, err
 	}
 
-	return Saved{Sum: sum, DataMiB: h.DataMiB, StoredMiB: toMiB(s.storedBytes.Load()), Age: time.Since(s.capturedAt)}, nil
+	return Saved{
+		Sum:       sum,
+		DataMiB:   h.DataMiB,
+		StoredMiB: toMiB(s.storedBytes.Load()),
+		Age:       time.Since(s.capturedAt),
+	}, nil
 }
 
 func (s *saver) writeParts(ctx context.Context, h *head) error {

@@ -46,8 +46,10 @@ type sealedFolder struct {
 
 func newSealedFolder(store model.ObjectStore, keys Keys, folder string) *sealedFolder {
 	return &sealedFolder{
-		store: store, prefix: folder + "/",
-		names: keys.DeriveKeys(namesPurpose + folder), objects: keys.DeriveKeys(objectsPurpose + folder),
+		store:   store,
+		prefix:  folder + "/",
+		names:   keys.DeriveKeys(namesPurpose + folder),
+		objects: keys.DeriveKeys(objectsPurpose + folder),
 		encoder: must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(parallelCoders),
 			zstd.WithWindowSize(chunks.Size), zstd.WithEncoderCRC(false))),
 		decoder: must(zstd.NewReader(nil, zstd.WithDecoderConcurrency(parallelCoders), zstd.WithDecoderMaxMemory(chunks.Size))),

@@ -56,8 +56,14 @@ func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target str
 	if err != nil {
 		return "", err
 	}
-	data, err := json.Marshal(Snapshot{Format: formatVersion, ID: id, Header: header, Parts: parts, Target: target,
-		Claim: cmp.Or(cluster.Bucket, &model.Bucket{}).Claim.ID})
+	data, err := json.Marshal(Snapshot{
+		Format: formatVersion,
+		ID:     id,
+		Header: header,
+		Parts:  parts,
+		Target: target,
+		Claim:  cmp.Or(cluster.Bucket, &model.Bucket{}).Claim.ID,
+	})
 	if err != nil {
 		return "", err
 	}

@@ -121,10 +121,18 @@ func Open(cfg Config) (*Cluster, error) {
 
 // startMesh keeps the sessions to the other servers, and follows changes of their addresses and of this host's role.
 func (c *Cluster) startMesh() {
-	search := &serverSearch{mesh: c.network.mesh, joinState: c.joinState,
-		listed: c.listServers, lacksLeader: func() bool { return c.leader.route().leader == "" }}
-	role := &roleWatcher{mesh: c.network.mesh, joinState: c.joinState, isPromoted: func() bool { return false },
-		serverAddress: func() (string, error) { return c.Address(), nil }}
+	search := &serverSearch{
+		mesh:        c.network.mesh,
+		joinState:   c.joinState,
+		listed:      c.listServers,
+		lacksLeader: func() bool { return c.leader.route().leader == "" },
+	}
+	role := &roleWatcher{
+		mesh:          c.network.mesh,
+		joinState:     c.joinState,
+		isPromoted:    func() bool { return false },
+		serverAddress: func() (string, error) { return c.Address(), nil },
+	}
 	c.tasks.Go(func() { c.network.mesh.maintain(c.ctx, search.serversToDial) })
 	c.tasks.Go(func() { search.run(c.ctx) })
 	c.tasks.Go(func() { role.run(c.ctx, c.fatal) })
@@ -188,8 +196,15 @@ func (c *Cluster) startRaft() error {
 		return c.joinState.withAdvice(raftstore.Untrusted(fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)))
 	}
 	c.leader = &leaderClient{nodeID: c.cfg.NodeID, raft: c.raft, mesh: c.network.mesh}
-	c.proposer = &proposer{onPanic: c.Panics.Record, lifecycle: c.lifecycle, leader: c.leader,
-		raft: c.raft, fsm: c.fsm, prepare: c.cfg.Prepare, queue: make(chan *proposal)}
+	c.proposer = &proposer{
+		onPanic:   c.Panics.Record,
+		lifecycle: c.lifecycle,
+		leader:    c.leader,
+		raft:      c.raft,
+		fsm:       c.fsm,
+		prepare:   c.cfg.Prepare,
+		queue:     make(chan *proposal),
+	}
 	c.reader = newReader(c)
 	return nil
 }

@@ -97,7 +97,13 @@ func (j *JoinConfig) request(token trust.Token) (joinRequest, *trust.Identity, e
 		return none, nil, err
 	}
 	r := joinRequest{
-		Token: token.ID, Secret: token.Secret, Node: node, Name: j.Name, Role: token.Role, Version: state.Version, Now: time.Now(),
+		Token:   token.ID,
+		Secret:  token.Secret,
+		Node:    node,
+		Name:    j.Name,
+		Role:    token.Role,
+		Version: state.Version,
+		Now:     time.Now(),
 	}
 	r.Address, err = j.address(token.Role)
 	return r, identity, err

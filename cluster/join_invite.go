@@ -19,8 +19,15 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 			Advise("Set tls_listen to :7181 and restart berthd")
 	}
 	token := trust.NewToken(in.Role, c.AuthorityHash())
-	res, secret, err := propose(&state.CreateToken{ID: token.ID, Role: in.Role, Hash: token.SecretHash(),
-		Uses: in.Uses, TTLSeconds: in.TTLSeconds, Labels: in.Labels, NoRuns: in.NoRuns}, token.Secret)
+	res, secret, err := propose(&state.CreateToken{
+		ID:         token.ID,
+		Role:       in.Role,
+		Hash:       token.SecretHash(),
+		Uses:       in.Uses,
+		TTLSeconds: in.TTLSeconds,
+		Labels:     in.Labels,
+		NoRuns:     in.NoRuns,
+	}, token.Secret)
 	if err != nil {
 		return none, err
 	}

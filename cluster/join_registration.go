@@ -21,7 +21,11 @@ func (c *Cluster) registerServer(ctx context.Context) error {
 		return nil
 	}
 	_, err := c.Propose(ctx, &state.IdentifyNode{
-		Node: c.cfg.NodeID, Name: c.cfg.Name, Role: trust.Server, Address: c.Address(), Key: key,
+		Node:    c.cfg.NodeID,
+		Name:    c.cfg.Name,
+		Role:    trust.Server,
+		Address: c.Address(),
+		Key:     key,
 	}, state.Caller{Role: model.RoleSystem})
 	return err
 }

@@ -68,8 +68,14 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 		return joinAnswer{}, model.Errorf(model.CodeUnavailable, "server is still starting").Advise("Try again in a moment")
 	}
 	admit := &state.AdmitNode{
-		Token: in.Token, Secret: trust.Token{Secret: in.Secret}.SecretHash(), Node: in.Node, Name: in.Name, Role: in.Role,
-		Address: in.Address, Key: trust.KeyHash(certificate.PublicKey), From: from,
+		Token:   in.Token,
+		Secret:  trust.Token{Secret: in.Secret}.SecretHash(),
+		Node:    in.Node,
+		Name:    in.Name,
+		Role:    in.Role,
+		Address: in.Address,
+		Key:     trust.KeyHash(certificate.PublicKey),
+		From:    from,
 	}
 	if state.CheckJoin(view, admit, view.At()) != nil { // another server may have created the token a moment ago
 		current, err := c.leadersView(ctx, &c.indexQueries) // a refusal is final, so an older view isn't enough
@@ -101,7 +107,12 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 
 // newJoinAnswer returns the answer for an admitted host. Only servers get the keys that decrypt secrets.
 func (c *Cluster) newJoinAnswer(view state.View, role string, chain []byte) joinAnswer {
-	out := joinAnswer{Cluster: view.Cluster().Name, Servers: c.knownServers(), ServerAddresses: view.Cluster().ServerAddresses, Chain: chain}
+	out := joinAnswer{
+		Cluster:         view.Cluster().Name,
+		Servers:         c.knownServers(),
+		ServerAddresses: view.Cluster().ServerAddresses,
+		Chain:           chain,
+	}
 	if role == trust.Server {
 		out.Keys = c.FileContent()
 	}

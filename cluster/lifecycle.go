@@ -28,8 +28,11 @@ type lifecycle struct {
 
 func newLifecycle() *lifecycle {
 	l := &lifecycle{
-		started: make(chan struct{}), ready: make(chan struct{}), stopping: make(chan struct{}), closed: make(chan struct{}),
-		fatal: newFatalError(),
+		started:  make(chan struct{}),
+		ready:    make(chan struct{}),
+		stopping: make(chan struct{}),
+		closed:   make(chan struct{}),
+		fatal:    newFatalError(),
 	}
 	l.setReady = sync.OnceFunc(func() { close(l.ready) })
 	l.stop = sync.OnceFunc(func() { close(l.stopping) })

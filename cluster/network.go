@@ -32,15 +32,32 @@ type network struct {
 }
 
 func (c *Cluster) newNetwork() *network {
-	n := &network{lifecycle: c.lifecycle, cfg: c.cfg, authority: c.Authority().WithRaftGroup(c.raftGroup), joinState: c.joinState,
-		joinHandler: c.whenStarted(c.joinHandler())}
-	config := link.Config{
-		Identity: n.identity.Load, Admit: c.checkPeer, CheckRaftGroup: c.checkRaftGroup, RaftID: string(c.raftID),
-		Raft:           link.NewConnQueue(&net.UnixAddr{Name: string(placeholderAddress(string(c.raftID)))}),
-		WebCertificate: c.cfg.WebCertificate, MaxConnections: c.cfg.MaxConnections, Log: c.log,
+	n := &network{
+		lifecycle:   c.lifecycle,
+		cfg:         c.cfg,
+		authority:   c.Authority().WithRaftGroup(c.raftGroup),
+		joinState:   c.joinState,
+		joinHandler: c.whenStarted(c.joinHandler()),
 	}
-	n.mesh = &mesh{link: config, log: c.log, notifier: &notifier{}, process: rand.Text(), onDuplicate: c.fatal.Set, onRefused: c.replaceEndedLeader,
-		handlerFor: func(s *link.Session) http.Handler { return c.whenStarted(c.peerHandler(s)) }}
+	config := link.Config{
+		Identity:       n.identity.Load,
+		Admit:          c.checkPeer,
+		CheckRaftGroup: c.checkRaftGroup,
+		RaftID:         string(c.raftID),
+		Raft:           link.NewConnQueue(&net.UnixAddr{Name: string(placeholderAddress(string(c.raftID)))}),
+		WebCertificate: c.cfg.WebCertificate,
+		MaxConnections: c.cfg.MaxConnections,
+		Log:            c.log,
+	}
+	n.mesh = &mesh{
+		link:        config,
+		log:         c.log,
+		notifier:    &notifier{},
+		process:     rand.Text(),
+		onDuplicate: c.fatal.Set,
+		onRefused:   c.replaceEndedLeader,
+		handlerFor:  func(s *link.Session) http.Handler { return c.whenStarted(c.peerHandler(s)) },
+	}
 	return n
 }
 

@@ -91,7 +91,11 @@ func (c *Cluster) peerHandler(s peerSession) http.Handler {
 	if s.Expired() {
 		return mux
 	}
-	nodeapi.Handler{ClusterInfo: c.clusterInfoOf, WhileCurrent: c.untilLeaderLost, Reports: &c.reports}.Register(mux, c.AgentServer(peer.Node))
+	nodeapi.Handler{
+		ClusterInfo:  c.clusterInfoOf,
+		WhileCurrent: c.untilLeaderLost,
+		Reports:      &c.reports,
+	}.Register(mux, c.AgentServer(peer.Node))
 	mux.Handle(pathAddresses, http.MaxBytesHandler(link.Handle(c.handleAddresses), nodeapi.MaxQuestionBytes))
 	link.ServeAPI(mux, http.HandlerFunc(c.serveAPI))
 	if peer.Role == trust.Server {

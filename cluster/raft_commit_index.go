@@ -68,8 +68,15 @@ func (c *Cluster) sendCommitIndex(ctx context.Context, node string) {
 	for c.raft.State() == raft.Leader && c.raft.CurrentTerm() == term {
 		var answer raft.AppendEntriesResponse
 		err := c.transport.AppendEntries(to.ID, to.Address, &raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.raftID), Addr: self},
-			Term:      term, PrevLogEntry: index, PrevLogTerm: entry.Term, LeaderCommitIndex: index,
+			RPCHeader: raft.RPCHeader{
+				ProtocolVersion: raft.ProtocolVersionMax,
+				ID:              []byte(c.raftID),
+				Addr:            self,
+			},
+			Term:              term,
+			PrevLogEntry:      index,
+			PrevLogTerm:       entry.Term,
+			LeaderCommitIndex: index,
 		}, &answer)
 		if err != nil || answer.Success || !retry.Sleep(ctx, commitIndexPause, nil) { // without success, the follower lacks the entry
 			return

@@ -140,9 +140,12 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 					words.Duration(rebootTime))
 		})
 	}
-	next := successor{Group: group, Reason: fmt.Sprintf(
-		"server disabled: its data is from before the cluster was recovered. On %s, run: berthd rejoin %s",
-		cmp.Or(c.cfg.Name, "this node"), cmp.Or(c.addressOf(peer.Node), "SERVER"))}
+	next := successor{
+		Group: group,
+		Reason: fmt.Sprintf(
+			"server disabled: its data is from before the cluster was recovered. On %s, run: berthd rejoin %s",
+			cmp.Or(c.cfg.Name, "this node"), cmp.Or(c.addressOf(peer.Node), "SERVER")),
+	}
 	err := errors.New(next.Reason)
 	c.stopForGood(err, func(m *JoinState) { m.Successor = next })
 	return err

@@ -22,7 +22,11 @@ const (
 )
 
 func (c *Cluster) newRaftTransport() raft.Transport {
-	t := limitedTransport{checkDisk: c.checkDisk, pipeline: c.cfg.Timers.TransportTimeout, transfer: c.cfg.Timers.Election}
+	t := limitedTransport{
+		checkDisk: c.checkDisk,
+		pipeline:  c.cfg.Timers.TransportTimeout,
+		transfer:  c.cfg.Timers.Election,
+	}
 	switch {
 	case c.cfg.simulated != nil:
 		t.fullTransport = c.cfg.simulated.transport
@@ -30,7 +34,10 @@ func (c *Cluster) newRaftTransport() raft.Transport {
 		return newInmemTransport(string(c.raftID))
 	default:
 		t.fullTransport = idTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: streamLayer{c.network.mesh.link.Raft, c.network.mesh}, MaxPool: raftPool, Timeout: c.cfg.Timers.TransportTimeout, Logger: raftLogger(c.log),
+			Stream:  streamLayer{c.network.mesh.link.Raft, c.network.mesh},
+			MaxPool: raftPool,
+			Timeout: c.cfg.Timers.TransportTimeout,
+			Logger:  raftLogger(c.log),
 		})}
 	}
 	return t

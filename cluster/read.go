@@ -34,8 +34,15 @@ type reader struct {
 }
 
 func newReader(c *Cluster) *reader {
-	r := &reader{lifecycle: c.lifecycle, leader: c.leader, raft: c.raft, fsm: c.fsm, now: c.cfg.Now, openedAt: c.openedAt,
-		queue: make(chan chan<- error)}
+	r := &reader{
+		lifecycle: c.lifecycle,
+		leader:    c.leader,
+		raft:      c.raft,
+		fsm:       c.fsm,
+		now:       c.cfg.Now,
+		openedAt:  c.openedAt,
+		queue:     make(chan chan<- error),
+	}
 	r.indexQueries.reader = r
 	r.verifiedIndexQueries.reader = r
 	r.verifiedIndexQueries.verified = true

@@ -42,7 +42,12 @@ type autopilotLoop struct {
 }
 
 func (c *Cluster) runAutopilot(ctx context.Context) {
-	a := &autopilotLoop{c: c, startedAt: time.Now(), health: map[string]*serverHealth{}, knownSince: map[string]time.Time{}}
+	a := &autopilotLoop{
+		c:          c,
+		startedAt:  time.Now(),
+		health:     map[string]*serverHealth{},
+		knownSince: map[string]time.Time{},
+	}
 	c.autopilot.Store(a)
 	defer c.autopilot.Store(nil)
 	tick := time.Tick(c.cfg.Timers.AutopilotInterval)

@@ -67,8 +67,16 @@ func (h *serverHealth) describe(s *autopilot.Server, lastIndex uint64, now time.
 }
 
 func (c *Cluster) report() serverReport {
-	r := serverReport{Version: c.cfg.Version, RaftID: c.raftID, Supports: state.Version, Term: c.raft.CurrentTerm(), LastIndex: c.raft.LastIndex(),
-		Applied: c.View().Index(), Now: c.cfg.Now(), Digests: c.fsm.digests.Latest()}
+	r := serverReport{
+		Version:   c.cfg.Version,
+		RaftID:    c.raftID,
+		Supports:  state.Version,
+		Term:      c.raft.CurrentTerm(),
+		LastIndex: c.raft.LastIndex(),
+		Applied:   c.View().Index(),
+		Now:       c.cfg.Now(),
+		Digests:   c.fsm.digests.Latest(),
+	}
 	if i := c.network.identity.Load(); i != nil {
 		r.Certificate = i.NotAfter()
 	}

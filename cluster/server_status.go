@@ -33,8 +33,15 @@ func (c *Cluster) Servers(ctx context.Context) ([]model.Server, error) {
 
 func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Server) model.Server {
 	node := nodeOfServer(s)
-	out := model.Server{Node: node, Address: s.Address, Voter: s.IsVoter, Leader: s.IsLeader, Healthy: s.SilentFor == 0,
-		MissingEntries: s.MissingEntries, Message: autopilot.WhyNoVote(s, all, a.c.cfg.Timers.StabilizationTime)}
+	out := model.Server{
+		Node:           node,
+		Address:        s.Address,
+		Voter:          s.IsVoter,
+		Leader:         s.IsLeader,
+		Healthy:        s.SilentFor == 0,
+		MissingEntries: s.MissingEntries,
+		Message:        autopilot.WhyNoVote(s, all, a.c.cfg.Timers.StabilizationTime),
+	}
 	if n := a.c.View().Node(node); n != nil {
 		out.Name = n.Name
 	}

@@ -23,8 +23,12 @@ type Status struct {
 func (c *Cluster) Status() Status {
 	_, leader := c.raft.LeaderWithID()
 	s := Status{
-		Role: strings.ToLower(c.raft.State().String()), Leader: NodeOf(leader), Term: c.raft.CurrentTerm(), TermsLed: c.termsLed.Load(),
-		CommitIndex: c.raft.CommitIndex(), AppliedIndex: c.View().LogIndex(),
+		Role:         strings.ToLower(c.raft.State().String()),
+		Leader:       NodeOf(leader),
+		Term:         c.raft.CurrentTerm(),
+		TermsLed:     c.termsLed.Load(),
+		CommitIndex:  c.raft.CommitIndex(),
+		AppliedIndex: c.View().LogIndex(),
 	}
 	s.LastSnapshotIndex, _ = strconv.ParseUint(c.raft.Stats()["last_snapshot_index"], 10, 64) // always a number
 	if s.Role != "leader" {

@@ -81,7 +81,12 @@ func newDryRun(p *scheduler.Planner) func(state.View, *model.Run, int) []model.P
 
 func toPlacement(view state.View, d scheduler.Decision) model.Placement {
 	if d.Reason != nil {
-		return model.Placement{Reason: string(d.Reason.Code), Message: d.Reason.Message, Impossible: d.Reason.Final(), Expected: d.Expected}
+		return model.Placement{
+			Reason:     string(d.Reason.Code),
+			Message:    d.Reason.Message,
+			Impossible: d.Reason.Final(),
+			Expected:   d.Expected,
+		}
 	}
 	out := model.Placement{Fits: true, Node: d.Node, Devices: d.Devices, Message: "can start now"}
 	if n := view.Node(d.Node); n != nil {

@@ -36,8 +36,16 @@ func (d *Daemon) raftMetrics() metrics.Raft {
 		return metrics.Raft{IsWorker: true, ConnectedServers: len(d.worker.ConnectedServers())}
 	}
 	s := d.Server.Status()
-	return metrics.Raft{Leader: s.Leader == d.config.NodeID, HasLeader: s.Leader != "", Term: s.Term, TermsLed: s.TermsLed,
-		CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, SnapshotIndex: s.LastSnapshotIndex, SinceLeader: s.SinceLeader}
+	return metrics.Raft{
+		Leader:        s.Leader == d.config.NodeID,
+		HasLeader:     s.Leader != "",
+		Term:          s.Term,
+		TermsLed:      s.TermsLed,
+		CommitIndex:   s.CommitIndex,
+		AppliedIndex:  s.AppliedIndex,
+		SnapshotIndex: s.LastSnapshotIndex,
+		SinceLeader:   s.SinceLeader,
+	}
 }
 
 // historyMetrics is called on the leader only, so d.leader is never nil.

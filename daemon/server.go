@@ -51,9 +51,12 @@ func (d *Daemon) openServer() error {
 		Log:      d.logOf("backups"),
 	}
 	d.leader = NewLeader(newClusterName, leader.Config{
-		Log: d.config.Log, History: settings.History, Now: d.config.Now, Boottime: d.config.Boottime,
-		Notify:  func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
-		OnPanic: func(what string, value any) { d.Server.Panics.Record(what, value) },
+		Log:      d.config.Log,
+		History:  settings.History,
+		Now:      d.config.Now,
+		Boottime: d.config.Boottime,
+		Notify:   func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
+		OnPanic:  func(what string, value any) { d.Server.Panics.Record(what, value) },
 	})
 	d.gpuHistory = gpuhistory.Open(d.config.Dir, d.logOf("gpu-history"))
 	if d.Server, err = cluster.Open(d.clusterConfig()); err != nil {
@@ -98,9 +101,21 @@ func (d *Daemon) isLeader() bool { return d.Server.Status().Leader == d.config.N
 // serverServices returns the services that only a server runs.
 func (d *Daemon) serverServices() []Service {
 	node := d.config.NodeID
-	recorder := &gpuhistory.Recorder{Store: d.gpuHistory, Cluster: d.Server, NodeID: node, Now: d.config.Now, Log: d.logOf("gpu-history")}
-	transfers := &transfer.Driver{Cluster: d.Server, NodeID: node, Now: d.config.Now, Log: d.logOf("transfers"), OnPanic: d.Server.Panics.Record,
-		IsLeader: d.isLeader}
+	recorder := &gpuhistory.Recorder{
+		Store:   d.gpuHistory,
+		Cluster: d.Server,
+		NodeID:  node,
+		Now:     d.config.Now,
+		Log:     d.logOf("gpu-history"),
+	}
+	transfers := &transfer.Driver{
+		Cluster:  d.Server,
+		NodeID:   node,
+		Now:      d.config.Now,
+		Log:      d.logOf("transfers"),
+		OnPanic:  d.Server.Panics.Record,
+		IsLeader: d.isLeader,
+	}
 	watchBackupDir := func(ctx context.Context) error { return d.backupDir.Run(ctx, d.Server) }
 	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(transfers.Run), d.WhenReady(watchBackupDir)}
 	if remote := d.Server.WebListener(); remote != nil {

@@ -32,23 +32,43 @@ func (d *Daemon) workerOverview() model.Overview {
 	stats := d.Agent.Stats()
 	connected := d.worker.ConnectedServers()
 	err := d.worker.ConnectionError()
-	o := model.Overview{Server: d.config.NodeID, Version: d.config.Version,
-		Role: trust.Worker, Runs: map[string]int{"here": stats.Runs}, Warnings: []model.StatusWarning{}}
+	o := model.Overview{
+		Server:   d.config.NodeID,
+		Version:  d.config.Version,
+		Role:     trust.Worker,
+		Runs:     map[string]int{"here": stats.Runs},
+		Warnings: []model.StatusWarning{},
+	}
 	if len(connected) == 0 {
 		cause := "can't reach any server; existing runs continue, but new ones can't start"
 		if err != nil {
 			cause += fmt.Sprintf(" (%v)", err)
 		}
-		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityError, Code: model.WarningNoServer, Kind: "cluster", Text: message.Plain(cause)})
+		o.Warnings = append(o.Warnings, model.StatusWarning{
+			Severity: model.SeverityError,
+			Code:     model.WarningNoServer,
+			Kind:     "cluster",
+			Text:     message.Plain(cause),
+		})
 	}
 	if command := d.Agent.AcceptCommand(); command != "" {
-		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningHardwareWaiting, Kind: "node", ID: d.config.NodeID,
+		o.Warnings = append(o.Warnings, model.StatusWarning{
+			Severity: model.SeverityWarning,
+			Code:     model.WarningHardwareWaiting,
+			Kind:     "node",
+			ID:       d.config.NodeID,
 			Text: message.New("this node's new or changed hardware is unschedulable until a cluster admin accepts it").
-				Advise("Run '`%s`' on a server", command)})
+				Advise("Run '`%s`' on a server", command),
+		})
 	}
 	if problem := d.Agent.Facts().GangNetworkProblem(); problem.Message != "" {
-		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityInfo,
-			Code: model.WarningGangNetwork, Kind: "node", ID: d.config.NodeID, Text: problem})
+		o.Warnings = append(o.Warnings, model.StatusWarning{
+			Severity: model.SeverityInfo,
+			Code:     model.WarningGangNetwork,
+			Kind:     "node",
+			ID:       d.config.NodeID,
+			Text:     problem,
+		})
 	}
 	for _, w := range d.warnings() {
 		w.Kind = "node"

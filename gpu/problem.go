@@ -10,25 +10,42 @@ import (
 func (d *Device) Problem() Fault {
 	switch {
 	case d.Missing && d.Simulated:
-		return Fault{Reason: ReasonMissing, Severity: Broken,
+		return Fault{
+			Reason:   ReasonMissing,
+			Severity: Broken,
 			Text: message.New("node no longer simulates this GPU").
-				Advise("To remove it from the inventory: `berth admin device forget %s`", d.UUID)}
+				Advise("To remove it from the inventory: `berth admin device forget %s`", d.UUID),
+		}
 	case d.Missing && d.LeftHost:
-		return Fault{Reason: ReasonMissing, Severity: Broken,
+		return Fault{
+			Reason:   ReasonMissing,
+			Severity: Broken,
 			Text: message.New("GPU hasn't been detected since the node booted").
-				Advise("Check that it's seated and has power. If you removed it: `berth admin device forget %s`", d.UUID)}
+				Advise("Check that it's seated and has power. If you removed it: `berth admin device forget %s`", d.UUID),
+		}
 	case d.Missing && d.Parent != "":
-		return Fault{Reason: ReasonMissing, Severity: Broken, Text: message.New("MIG device was destroyed").
-			Advise("Stop the run that was using it")}
+		return Fault{
+			Reason:   ReasonMissing,
+			Severity: Broken,
+			Text: message.New("MIG device was destroyed").
+				Advise("Stop the run that was using it"),
+		}
 	case d.Missing:
-		return Fault{Reason: ReasonMissing, Severity: Broken, Repair: RepairReboot,
+		return Fault{
+			Reason:   ReasonMissing,
+			Severity: Broken,
+			Repair:   RepairReboot,
 			Text: message.New("driver no longer lists the GPU").
-				Advise("Check the kernel log for \"NVRM\", then reboot the node: `berth admin device repair %s --reboot`", d.UUID)}
+				Advise("Check the kernel log for \"NVRM\", then reboot the node: `berth admin device repair %s --reboot`", d.UUID),
+		}
 	case d.FailsAllRuns():
 		return d.reportedFault()
 	case !d.RunsFailSince.IsZero():
-		return Fault{Reason: ReasonRunsFail, CanClear: true,
-			Text: RunsFailText("fix the GPU or its driver", "berth admin device clear "+d.UUID)}
+		return Fault{
+			Reason:   ReasonRunsFail,
+			CanClear: true,
+			Text:     RunsFailText("fix the GPU or its driver", "berth admin device clear "+d.UUID),
+		}
 	}
 	// A holder is a run that has the device. It is stuck if the node can't release the device after the run's end.
 	for _, h := range d.Holders {
@@ -40,18 +57,27 @@ func (d *Device) Problem() Fault {
 	case d.RepairDrain() != "":
 		return d.repairProblem()
 	case d.IsDrained():
-		return Fault{Reason: ReasonDrained, Text: message.New("GPU has been %s", d.DescribeDrains()).
-			Advise("A cluster admin can re-enable it: `berth admin device enable %s --all`", cmp.Or(d.Parent, d.UUID))}
+		return Fault{
+			Reason: ReasonDrained,
+			Text: message.New("GPU has been %s", d.DescribeDrains()).
+				Advise("A cluster admin can re-enable it: `berth admin device enable %s --all`", cmp.Or(d.Parent, d.UUID)),
+		}
 	case d.Unaccepted:
-		return Fault{Reason: ReasonUnaccepted, Text: message.New("new or changed GPU hasn't been accepted yet").
-			Advise("A cluster admin can accept it: `berth admin node accept %s`", d.Node)}
+		return Fault{
+			Reason: ReasonUnaccepted,
+			Text: message.New("new or changed GPU hasn't been accepted yet").
+				Advise("A cluster admin can accept it: `berth admin node accept %s`", d.Node),
+		}
 	case d.Unusable != "" && d.UnusableAdvice != "":
 		return Fault{Reason: ReasonUnusable, Text: message.Plain(d.Unusable).Advise("%s", d.UnusableAdvice)}
 	case d.Unusable != "":
 		return Fault{Reason: ReasonUnusable, Text: message.Plain(d.Unusable)}
 	case d.Blocked != "":
-		return Fault{Reason: ReasonBlocked, Text: message.New("GPU is in use by quarantined container %s", d.Blocked).
-			Advise("For details: `berth admin node orphans`")}
+		return Fault{
+			Reason: ReasonBlocked,
+			Text: message.New("GPU is in use by quarantined container %s", d.Blocked).
+				Advise("For details: `berth admin node orphans`"),
+		}
 	case d.IsBeingTested():
 		return Fault{Reason: d.Reason, Text: d.Text}
 	}

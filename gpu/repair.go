@@ -221,8 +221,14 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 		if affected := o.IsActive() && slices.Contains(o.GPUs, d.UUID) || o.HasFailed() && other.UUID == d.UUID; !affected {
 			continue
 		}
-		drain := Drain{By: o.By, Source: "repair", Reason: "repairing GPU " + strconv.Itoa(other.Index),
-			Since: now, Deadline: o.Deadline, RepairOf: other.UUID}
+		drain := Drain{
+			By:       o.By,
+			Source:   "repair",
+			Reason:   "repairing GPU " + strconv.Itoa(other.Index),
+			Since:    now,
+			Deadline: o.Deadline,
+			RepairOf: other.UUID,
+		}
 		if o.HasFailed() {
 			drain.Reason = "repair failed"
 			drain.Deadline = time.Time{}
@@ -252,10 +258,16 @@ func (d *Device) repairProblem() Fault {
 	case o.HasFailed():
 		return Fault{Reason: ReasonRepairFailed, Text: message.New("repair failed").Advise("%s", capitalize(o.Message))}
 	case o.IsActive():
-		return Fault{Reason: ReasonDrained, Text: message.New("GPU is being repaired").Advise("%s", capitalize(o.Message))}
+		return Fault{
+			Reason: ReasonDrained,
+			Text:   message.New("GPU is being repaired").Advise("%s", capitalize(o.Message)),
+		}
 	}
-	return Fault{Reason: ReasonDrained, Text: message.New("GPU is drained for a repair").
-		Advise("For details: `berth admin device get %s`", d.RepairDrain())}
+	return Fault{
+		Reason: ReasonDrained,
+		Text: message.New("GPU is drained for a repair").
+			Advise("For details: `berth admin device get %s`", d.RepairDrain()),
+	}
 }
 
 // capitalize turns a status phrase into a sentence.

@@ -26,16 +26,25 @@ var requestBuckets = []float64{.001, .005, .02, .1, .5, 2, 10, 60}
 func newAPICounters(registry prometheus.Registerer) *apiCounters {
 	register := promauto.With(registry)
 	return &apiCounters{
-		requests: newCounterVec(registry, prometheus.CounterOpts{Name: "berth_api_requests_total",
-			Help: "Total number of API requests by route, method and status class."},
+		requests: newCounterVec(registry, prometheus.CounterOpts{
+			Name: "berth_api_requests_total",
+			Help: "Total number of API requests by route, method and status class.",
+		},
 			openEnded("route"), openEnded("method"), openEnded("code")),
-		duration: newHistogramVec(registry, prometheus.HistogramOpts{Name: "berth_api_request_duration_seconds",
-			Help: "API request latency, excluding streams and long polls.", Buckets: requestBuckets},
+		duration: newHistogramVec(registry, prometheus.HistogramOpts{
+			Name:    "berth_api_request_duration_seconds",
+			Help:    "API request latency, excluding streams and long polls.",
+			Buckets: requestBuckets,
+		},
 			oneOf("method", methods...)),
-		inFlight: register.NewGauge(prometheus.GaugeOpts{Name: "berth_api_requests_in_flight",
-			Help: "Number of API requests in flight, excluding streams and long polls."}),
-		streams: register.NewGauge(prometheus.GaugeOpts{Name: "berth_api_open_streams",
-			Help: "Number of open streams and long polls."}),
+		inFlight: register.NewGauge(prometheus.GaugeOpts{
+			Name: "berth_api_requests_in_flight",
+			Help: "Number of API requests in flight, excluding streams and long polls.",
+		}),
+		streams: register.NewGauge(prometheus.GaugeOpts{
+			Name: "berth_api_open_streams",
+			Help: "Number of open streams and long polls.",
+		}),
 	}
 }
 

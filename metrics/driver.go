@@ -39,10 +39,13 @@ type driverEvents struct {
 }
 
 func newDriverEvents(registry prometheus.Registerer) *driverEvents {
-	return &driverEvents{last: map[string]float64{}, events: newCounterVec(registry, prometheus.CounterOpts{
-		Name: "berth_device_events_total",
-		Help: "Total number of device events reported by the driver, by kind.",
-	}, openEnded("device"), eventKinds)}
+	return &driverEvents{
+		last: map[string]float64{},
+		events: newCounterVec(registry, prometheus.CounterOpts{
+			Name: "berth_device_events_total",
+			Help: "Total number of device events reported by the driver, by kind.",
+		}, openEnded("device"), eventKinds),
+	}
 }
 
 var eventKinds = oneOf("kind", gpu.EventKinds...)

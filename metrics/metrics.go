@@ -75,8 +75,13 @@ type Metrics struct {
 func New(c Config) *Metrics {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	m := &Metrics{Config: c, runs: newRunCounters(), api: newAPICounters(registry), services: newServiceCounters(registry),
-		driverEvents: newDriverEvents(registry)}
+	m := &Metrics{
+		Config:       c,
+		runs:         newRunCounters(),
+		api:          newAPICounters(registry),
+		services:     newServiceCounters(registry),
+		driverEvents: newDriverEvents(registry),
+	}
 	for _, collect := range []collector{
 		func(ch chan<- prometheus.Metric) { buildInfo.send(ch, 1, m.Version, m.Host) },
 		m.collectRaft, m.collectAgent, m.collectGuard, m.collectDriver, m.driverEvents.collectErrors, m.collectDevices, m.collectDCGM,
@@ -99,7 +104,10 @@ func ClusterHandler(c Config) http.Handler {
 }
 
 func serve(registry *prometheus.Registry) http.Handler {
-	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxConcurrentScrapes, Timeout: scrapeTimeout})
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{
+		MaxRequestsInFlight: maxConcurrentScrapes,
+		Timeout:             scrapeTimeout,
+	})
 }
 
 var buildInfo = gauge("build_info", "berthd version and node name, with a constant value of 1.", "version", "node_name")

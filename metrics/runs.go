@@ -44,7 +44,11 @@ func newRunCounters() *runCounters {
 		return prometheus.CounterOpts{Name: "berth_" + name, Help: help + ". Counted by the leader."}
 	}
 	histogram := func(name, help string, buckets []float64) prometheus.Histogram {
-		return register.NewHistogram(prometheus.HistogramOpts{Name: "berth_" + name, Help: help + ". Counted by the leader.", Buckets: buckets})
+		return register.NewHistogram(prometheus.HistogramOpts{
+			Name:    "berth_" + name,
+			Help:    help + ". Counted by the leader.",
+			Buckets: buckets,
+		})
 	}
 	c := &runCounters{
 		starts: newCounterVec(registry, counterOpts("run_starts_total", "Total number of runs started"), oneOf("kind", kinds...)),

@@ -70,8 +70,13 @@ func (s *Server) Close() error { return s.listener.Close() }
 // then.
 func (s *Server) Serve(ctx context.Context, scrape http.Handler) error {
 	server := &http.Server{
-		Handler: s.authorize(scrape), ReadHeaderTimeout: headerTimeout, ReadTimeout: requestTimeout, WriteTimeout: answerTimeout,
-		IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes, ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
+		Handler:           s.authorize(scrape),
+		ReadHeaderTimeout: headerTimeout,
+		ReadTimeout:       requestTimeout,
+		WriteTimeout:      answerTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    maxHeaderBytes,
+		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
 	connlimit.Watch(server)
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })

@@ -82,11 +82,16 @@ type serviceCounters struct {
 func newServiceCounters(registry prometheus.Registerer) *serviceCounters {
 	register := promauto.With(registry)
 	return &serviceCounters{
-		requests: newCounterVec(registry, prometheus.CounterOpts{Name: "berth_service_requests_total",
-			Help: "Total number of requests to services by result: delivered, refused or canceled."},
+		requests: newCounterVec(registry, prometheus.CounterOpts{
+			Name: "berth_service_requests_total",
+			Help: "Total number of requests to services by result: delivered, refused or canceled.",
+		},
 			oneOf("result", "delivered", "refused", "canceled")),
-		holdTime: register.NewHistogram(prometheus.HistogramOpts{Name: "berth_service_request_hold_seconds",
-			Help: "Time that requests were held, for those that had to wait for their service.", Buckets: []float64{10, 30, 60, 120, 240}}),
+		holdTime: register.NewHistogram(prometheus.HistogramOpts{
+			Name:    "berth_service_request_hold_seconds",
+			Help:    "Time that requests were held, for those that had to wait for their service.",
+			Buckets: []float64{10, 30, 60, 120, 240},
+		}),
 	}
 }
 

@@ -78,8 +78,15 @@ type counterSample struct {
 
 func (m *Metrics) readCounters() counterSample {
 	agent := m.Agent()
-	s := counterSample{at: time.Now(), term: m.Raft().Term, driverRestarts: m.GPU.Status().Restarts, reports: agent.Reports,
-		reportFailures: agent.ReportFailures, internalErrors: m.api.internalErrors.Load(), pcieReplays: map[string]float64{}}
+	s := counterSample{
+		at:             time.Now(),
+		term:           m.Raft().Term,
+		driverRestarts: m.GPU.Status().Restarts,
+		reports:        agent.Reports,
+		reportFailures: agent.ReportFailures,
+		internalErrors: m.api.internalErrors.Load(),
+		pcieReplays:    map[string]float64{},
+	}
 	for _, r := range m.gpuSamples.get(maxSampleAge) {
 		if n, ok := r.Values[gpu.PCIeReplays]; ok {
 			s.pcieReplays[r.UUID] = n

@@ -138,8 +138,14 @@ func (a *Array) WithMaxParallel(tasks int) *Array {
 // Count sets Counts from States. running is the number of tasks on nodes.
 func (a *Array) Count(running int) {
 	count := func(s TaskState) int { return bytes.Count(a.States, []byte{s}) }
-	a.Counts = TaskCounts{Total: len(a.States), Waiting: count(TaskWaiting) + count(TaskStored) - running, Running: running,
-		Succeeded: count(TaskSucceeded), Failed: count(TaskFailed), Cancelled: count(TaskCancelled)}
+	a.Counts = TaskCounts{
+		Total:     len(a.States),
+		Waiting:   count(TaskWaiting) + count(TaskStored) - running,
+		Running:   running,
+		Succeeded: count(TaskSucceeded),
+		Failed:    count(TaskFailed),
+		Cancelled: count(TaskCancelled),
+	}
 }
 
 // HasEnded reports whether all tasks have ended.

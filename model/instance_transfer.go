@@ -46,7 +46,11 @@ func (t *Template) RenderForNewOwner(
 		}
 	}
 	for _, e := range t.Env {
-		env = append(env, process.EnvVar{Name: e.Name, Value: expandForNode(e.Value, variables, secrets), Expand: e.Expand})
+		env = append(env, process.EnvVar{
+			Name:   e.Name,
+			Value:  expandForNode(e.Value, variables, secrets),
+			Expand: e.Expand,
+		})
 	}
 	return variables, env, secrets
 }

@@ -71,10 +71,15 @@ var InstanceFields = func() (fields []InstanceField) {
 // ChangedFields returns the fields of InstanceFields in which two versions of an instance differ.
 func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 	differs := map[string]bool{
-		"name": i.Name != next.Name, "description": i.Description != next.Description, "project": i.Project != next.Project,
-		"to_be_deleted_at": !i.ToBeDeletedAt.Equal(next.ToBeDeletedAt), "resources": i.Resources != next.Resources, "keep": i.Keep != next.Keep,
-		"budget_micro_usd": !reflect.DeepEqual(i.Budget, next.Budget), "web_users": !slices.Equal(i.WebUsers, next.WebUsers),
-		"max_parallel": i.JobArray.MaxParallel() != next.JobArray.MaxParallel(),
+		"name":             i.Name != next.Name,
+		"description":      i.Description != next.Description,
+		"project":          i.Project != next.Project,
+		"to_be_deleted_at": !i.ToBeDeletedAt.Equal(next.ToBeDeletedAt),
+		"resources":        i.Resources != next.Resources,
+		"keep":             i.Keep != next.Keep,
+		"budget_micro_usd": !reflect.DeepEqual(i.Budget, next.Budget),
+		"web_users":        !slices.Equal(i.WebUsers, next.WebUsers),
+		"max_parallel":     i.JobArray.MaxParallel() != next.JobArray.MaxParallel(),
 	}
 	for _, pair := range [][2]any{{i.Spec, next.Spec}, {i.Policies, next.Policies}} {
 		have := reflect.ValueOf(pair[0])

@@ -87,9 +87,24 @@ func (r *Run) BudgetID() string {
 // newPart returns a task or rank with everything that it inherits.
 func (i *Instance) newPart(id, name string) *Instance {
 	m := &Instance{
-		ID: id, Name: name, Array: i.Array, Gang: i.Gang, Workspace: i.Workspace, Owner: i.Owner, Parent: i.Parent, ClusterID: i.ClusterID,
-		Template: TemplateRef{Name: i.Template.Name}, Kind: i.Kind, Spec: i.Spec, Secrets: i.Secrets, SSHKeyRestrictions: i.SSHKeyRestrictions,
-		Desired: DesiredRunning, CreatedAt: i.CreatedAt, UpdatedAt: i.UpdatedAt, Since: i.Since, ModifyIndex: i.ModifyIndex,
+		ID:                 id,
+		Name:               name,
+		Array:              i.Array,
+		Gang:               i.Gang,
+		Workspace:          i.Workspace,
+		Owner:              i.Owner,
+		Parent:             i.Parent,
+		ClusterID:          i.ClusterID,
+		Template:           TemplateRef{Name: i.Template.Name},
+		Kind:               i.Kind,
+		Spec:               i.Spec,
+		Secrets:            i.Secrets,
+		SSHKeyRestrictions: i.SSHKeyRestrictions,
+		Desired:            DesiredRunning,
+		CreatedAt:          i.CreatedAt,
+		UpdatedAt:          i.UpdatedAt,
+		Since:              i.Since,
+		ModifyIndex:        i.ModifyIndex,
 	}
 	m.LocalFolder = LocalFolder{Repository: i.LocalFolder.Repository, Scope: i.LocalFolder.Scope}
 	m.copySettings(i)

@@ -36,11 +36,28 @@ const (
 // bytes, a list has at most MaxReportChanges entries, and a number isn't checked. A number with a limit can't be
 // negative.
 var reportLimits = map[string]int{
-	"message": MaxReportText, "name": MaxName, "slug": MaxSlug, "text": MaxText, "image": MaxImageReference,
-	"devices": MaxNodeDevices, "links": MaxNodeLinks, "gpus": MaxGPUCount,
-	"images": MaxNodeImages, "orphans": MaxNodeOrphans, "changes": MaxReportChanges, "ports": MaxPorts, "shares": MaxShares, "workspaces": MaxShareWorkspaces,
-	"capacity": maxNodeCapacity, "ranks": MaxGangSize, "notices": gpu.MaxNotices, "serial": maxSerialText,
-	"part": MaxReportText / 2, "percent": 100, "tolerated": gpu.MaxTolerated, "lifetimes": maxLifetimes,
+	"message":    MaxReportText,
+	"name":       MaxName,
+	"slug":       MaxSlug,
+	"text":       MaxText,
+	"image":      MaxImageReference,
+	"devices":    MaxNodeDevices,
+	"links":      MaxNodeLinks,
+	"gpus":       MaxGPUCount,
+	"images":     MaxNodeImages,
+	"orphans":    MaxNodeOrphans,
+	"changes":    MaxReportChanges,
+	"ports":      MaxPorts,
+	"shares":     MaxShares,
+	"workspaces": MaxShareWorkspaces,
+	"capacity":   maxNodeCapacity,
+	"ranks":      MaxGangSize,
+	"notices":    gpu.MaxNotices,
+	"serial":     maxSerialText,
+	"part":       MaxReportText / 2,
+	"percent":    100,
+	"tolerated":  gpu.MaxTolerated,
+	"lifetimes":  maxLifetimes,
 }
 
 // reportPart describes a field of a Report, at any depth, or the entries of a list.

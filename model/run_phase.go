@@ -21,8 +21,16 @@ const (
 )
 
 var phaseOrder = map[Phase]int{
-	PhasePending: 1, PhaseAssigned: 2, PhasePulling: 3, PhaseStarting: 4, PhaseRunning: 5,
-	PhaseStopping: 6, PhaseSucceeded: 7, PhaseFailed: 7, PhaseStopped: 7, PhaseLost: 7,
+	PhasePending:   1,
+	PhaseAssigned:  2,
+	PhasePulling:   3,
+	PhaseStarting:  4,
+	PhaseRunning:   5,
+	PhaseStopping:  6,
+	PhaseSucceeded: 7,
+	PhaseFailed:    7,
+	PhaseStopped:   7,
+	PhaseLost:      7,
 }
 
 // IsTerminal reports whether the run has ended.

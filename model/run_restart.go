@@ -141,7 +141,10 @@ func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 	}
 	if t.Kind == KindJob && p.FailoverAfter > 0 && p.RestartPolicy.Mode == "" {
 		// By default, the uncounted losses are followed by as many counted ones.
-		p.RestartPolicy = RestartPolicy{Mode: RestartOnLoss, MaxRestarts: cmp.Or(p.RestartPolicy.MaxRestarts, MaxUncountedLosses)}
+		p.RestartPolicy = RestartPolicy{
+			Mode:        RestartOnLoss,
+			MaxRestarts: cmp.Or(p.RestartPolicy.MaxRestarts, MaxUncountedLosses),
+		}
 	}
 	return p
 }

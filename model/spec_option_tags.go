@@ -41,8 +41,16 @@ func readTags(layers ...any) map[reflect.Type][]Option {
 		for i := range t.NumField() {
 			tag := t.Field(i).Tag
 			name, _, _ := strings.Cut(tag.Get("json"), ",")
-			o := Option{Name: name, Flag: tag.Get("flag"), Unit: tag.Get("unit"), Help: tag.Get("doc"),
-				Zero: tag.Get("zero"), see: tag.Get("see"), in: tag.Get("in"), change: tag.Get("change")}
+			o := Option{
+				Name:   name,
+				Flag:   tag.Get("flag"),
+				Unit:   tag.Get("unit"),
+				Help:   tag.Get("doc"),
+				Zero:   tag.Get("zero"),
+				see:    tag.Get("see"),
+				in:     tag.Get("in"),
+				change: tag.Get("change"),
+			}
 			if words := tag.Get("enum"); words != "" {
 				o.Words = strings.Split(words, ",")
 			}

@@ -105,7 +105,11 @@ func (e *Error) withText(text message.Text) *Error {
 // InvalidField returns an Error with CodeInvalid about one field.
 func InvalidField(field, format string, args ...any) *Error {
 	problem := limitText(fmt.Sprintf(format, args...))
-	return &Error{Code: CodeInvalid, Text: message.Plain(field + ": " + problem), Fields: map[string]string{field: problem}}
+	return &Error{
+		Code:   CodeInvalid,
+		Text:   message.Plain(field + ": " + problem),
+		Fields: map[string]string{field: problem},
+	}
 }
 
 // limitText returns at most MaxText bytes, since messages quote requests and the state stores them.

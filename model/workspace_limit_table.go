@@ -68,9 +68,19 @@ func describeLimits() []*Limit {
 	for i := range limits {
 		f := table.Field(i)
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		l := &Limit{Name: name, Flag: f.Tag.Get("flag"), Title: f.Tag.Get("title"), Help: f.Tag.Get("doc"), Plan: Plan(f.Tag.Get("plan")),
-			IsForAdmins: f.Tag.Get("who") == "admin", IsForCluster: f.Tag.Get("only") != "workspace", Holds: f.Tag.Get("holds"),
-			Unit: f.Tag.Get("unit"), IsGrant: f.Tag.Get("grants") == "true", index: i}
+		l := &Limit{
+			Name:         name,
+			Flag:         f.Tag.Get("flag"),
+			Title:        f.Tag.Get("title"),
+			Help:         f.Tag.Get("doc"),
+			Plan:         Plan(f.Tag.Get("plan")),
+			IsForAdmins:  f.Tag.Get("who") == "admin",
+			IsForCluster: f.Tag.Get("only") != "workspace",
+			Holds:        f.Tag.Get("holds"),
+			Unit:         f.Tag.Get("unit"),
+			IsGrant:      f.Tag.Get("grants") == "true",
+			index:        i,
+		}
 		l.least, _ = strconv.ParseInt(f.Tag.Get("minimum"), 10, 64)
 		l.most, _ = strconv.ParseInt(f.Tag.Get("maximum"), 10, 64)
 		limits[i] = l

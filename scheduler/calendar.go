@@ -53,8 +53,15 @@ type hostCalendar struct {
 func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
 	a := &d.request.calendarInput
 	r := d.grant(c.gpuPart)
-	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(c.startOf(d)), StopGrace: a.term.StopGrace,
-		NeedsUntil: c.neededUntil(d), Uses: fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}}
+	return &fit.Occupant{
+		Run:        d.request.Run,
+		Workspace:  a.workspace,
+		User:       a.user,
+		End:        a.term.End(c.startOf(d)),
+		StopGrace:  a.term.StopGrace,
+		NeedsUntil: c.neededUntil(d),
+		Uses:       fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB},
+	}
 }
 
 func (c *hostCalendar) startOf(d *demand) time.Time {

@@ -48,8 +48,11 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 	if first == nil {
 		return nil
 	}
-	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf(
-		"waiting for free GPUs, or for reservation %s to start at %s", first.Name, words.Time(first.From))}
+	return &Reason{
+		Code: CodeWaitingForReservation,
+		Message: fmt.Sprintf(
+			"waiting for free GPUs, or for reservation %s to start at %s", first.Name, words.Time(first.From)),
+	}
 }
 
 // withConfinement adds to the reason of a waiting run that it may use only the GPUs of its reservation.
@@ -99,7 +102,11 @@ func describeObstacle(h *host, res *model.Reservation, now time.Time, free bool)
 	if free {
 		advice = ". It would start now with --max-duration " + longest
 	}
-	return &Reason{Code: CodeWaitingForReservation, Message: blocked + " " + res.Period() + advice, Summary: blocked + advice}
+	return &Reason{
+		Code:    CodeWaitingForReservation,
+		Message: blocked + " " + res.Period() + advice,
+		Summary: blocked + advice,
+	}
 }
 
 // advisedDurations are the max durations that messages suggest. The list is short, because each change of a message is a

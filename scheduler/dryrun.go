@@ -19,7 +19,13 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 	r := newRound(view, view.At(), p.cache.hosts, &p.scores)
 	defer p.resetHosts(r)
 	r.holdKeptPlaces() // resources that are kept for restarts aren't free
-	run := &model.Run{ID: request.Run, Workspace: request.Workspace, User: request.User, Priority: request.Priority, Resources: request.Resources}
+	run := &model.Run{
+		ID:        request.Run,
+		Workspace: request.Workspace,
+		User:      request.User,
+		Priority:  request.Priority,
+		Resources: request.Resources,
+	}
 	r.placeRunsAhead(queue.Whole(view).Eligible(view, view.At(), nil), run)
 	for range count {
 		d := r.withMoveObstacle(&request, r.place(&request))

@@ -61,8 +61,11 @@ func explainImpossible(hosts []host, d *demand, name string) *Reason {
 		case f == shareFilter:
 			return explainMissingDirs(hosts, d)
 		case f == gpuSharingFilter:
-			return &Reason{Code: CodeSharingOff, Message: fmt.Sprintf(
-				"GPU sharing is disabled on all nodes with %s. Request whole GPUs, or enable [gpu] sharing on a node", kindText(d, 0))}
+			return &Reason{
+				Code: CodeSharingOff,
+				Message: fmt.Sprintf(
+					"GPU sharing is disabled on all nodes with %s. Request whole GPUs, or enable [gpu] sharing on a node", kindText(d, 0)),
+			}
 		default:
 			return explainCapacity(hosts, d, name, f, candidates)
 		}
@@ -82,8 +85,11 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 		}
 		return &Reason{Code: CodeKindAbsent, Message: text}
 	case f == kindFilter:
-		return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("no node has %d %s (max %d per node); %s",
-			d.count, kindText(d, d.count), largest, inventory(hosts, name))}
+		return &Reason{
+			Code: CodeCountImpossible,
+			Message: fmt.Sprintf("no node has %d %s (max %d per node); %s",
+				d.count, kindText(d, d.count), largest, inventory(hosts, name)),
+		}
 	}
 	among := ""
 	if d.count > 0 {
@@ -162,11 +168,17 @@ func gangTooLarge(hosts []host, d *demand, size int) *Reason {
 		case possible == size:
 			return nil
 		case d.count > 0:
-			return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("a gang of %d with %d %s each can never fit (room for %s); %s",
-				size, d.count, kindText(d, d.count), words.Count(possible, "rank"), inventory(hosts, name))}
+			return &Reason{
+				Code: CodeCountImpossible,
+				Message: fmt.Sprintf("a gang of %d with %d %s each can never fit (room for %s); %s",
+					size, d.count, kindText(d, d.count), words.Count(possible, "rank"), inventory(hosts, name)),
+			}
 		}
-		return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("a gang of %d with %s each can never fit: %s has room for %s",
-			size, describeNeeds(&d.request.Resources), name, words.Count(possible, "rank"))}
+		return &Reason{
+			Code: CodeResourcesImpossible,
+			Message: fmt.Sprintf("a gang of %d with %s each can never fit: %s has room for %s",
+				size, describeNeeds(&d.request.Resources), name, words.Count(possible, "rank")),
+		}
 	})
 }
 

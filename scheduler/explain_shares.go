@@ -47,7 +47,10 @@ func explainMissingDirs(hosts []host, d *demand) *Reason {
 			return &Reason{Code: CodeShareAbsent, Message: message}
 		}
 	}
-	return &Reason{Code: CodeShareAbsent, Message: "no single node has all the requested shares; " + sharesText(names, hostsByDir)}
+	return &Reason{
+		Code:    CodeShareAbsent,
+		Message: "no single node has all the requested shares; " + sharesText(names, hostsByDir),
+	}
 }
 
 // maxListedNames limits the number of shared directories, and of nodes with a directory, in a message.

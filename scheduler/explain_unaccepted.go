@@ -89,5 +89,9 @@ func withUnaccepted(reason *Reason, hosts []host, d *demand) *Reason {
 	case !slices.ContainsFunc(hosts, func(h host) bool { return d.maxRunsOn(&h) > 0 }):
 		return &Reason{Code: CodeWaitingForAcceptance, Message: text}
 	}
-	return &Reason{Code: reason.Code, Message: reason.Message + "; " + text, Summary: cmp.Or(reason.Summary, reason.Message)}
+	return &Reason{
+		Code:    reason.Code,
+		Message: reason.Message + "; " + text,
+		Summary: cmp.Or(reason.Summary, reason.Message),
+	}
 }

@@ -225,9 +225,11 @@ func (r *round) explainGang(d *demand, fitting, size int) *Reason {
 		return reason
 	case possible == size || d.request.Node != "" || d.request.volume.needsWorker:
 		reason = cmp.Or(r.explainReservation(d), reason)
-		return &Reason{Code: reason.Code,
+		return &Reason{
+			Code:    reason.Code,
 			Message: fmt.Sprintf("only %d of %d ranks fit now, and all must start together. Next rank: %s", fitting, size, reason.Message),
-			Summary: fmt.Sprintf("gang of %d doesn't fit yet: %s", size, cmp.Or(reason.Summary, reason.Message))}
+			Summary: fmt.Sprintf("gang of %d doesn't fit yet: %s", size, cmp.Or(reason.Summary, reason.Message)),
+		}
 	}
 	return cmp.Or(explainUnacceptedGang(r.hosts, d, size), gangTooLarge(r.hosts, d, size))
 }

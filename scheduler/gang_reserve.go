@@ -97,8 +97,15 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 		}
 		e := *s.earliest // a copy, because the host has the original in a cache
 		s.earliest = &e
-		reservedPlaces = append(reservedPlaces, &reservedPlace{request: s.demand.request, hostIndex: s.host,
-			unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining, isGang: true})
+		reservedPlaces = append(reservedPlaces, &reservedPlace{
+			request:    s.demand.request,
+			hostIndex:  s.host,
+			unreserved: r.hosts[s.host].clone(),
+			earliest:   &e,
+			milli:      s.demand.milli,
+			spare:      e.remaining,
+			isGang:     true,
+		})
 	}
 	if !known {
 		start = time.Time{}

@@ -164,7 +164,11 @@ func (h *host) startAtUnknownTime(d *demand, expected []int) *earliestStart {
 // newEarliestStart chooses the devices of a run on later, a copy of h in a future state, and allocates the run on this
 // copy. The caller sets the start time.
 func (h *host) newEarliestStart(later *host, d *demand) *earliestStart {
-	e := &earliestStart{needs: d.needsOn(h), needsOfRest: d.needsOn(h).Minus(d.ofGPUPart(h)), free: d.freeResourcesOn(h)}
+	e := &earliestStart{
+		needs:       d.needsOn(h),
+		needsOfRest: d.needsOn(h).Minus(d.ofGPUPart(h)),
+		free:        d.freeResourcesOn(h),
+	}
 	e.attained = e.free
 	for _, a := range h.forecast.allocations {
 		if a.run.IsBackfill {

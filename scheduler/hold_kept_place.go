@@ -93,14 +93,20 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	chosen := []int(nil)
 	for _, held := range k.devices {
 		if h.devices[held.index].status == fit.DeviceReleasing {
-			return Decision{Reason: &Reason{Code: model.ReasonWaitingForKeptPlace, Message: "restarting: waiting for its GPUs to be released"}}
+			return Decision{Reason: &Reason{
+				Code:    model.ReasonWaitingForKeptPlace,
+				Message: "restarting: waiting for its GPUs to be released",
+			}}
 		}
 		if len(chosen) < d.count && slices.Contains(free, held.index) {
 			chosen = append(chosen, held.index)
 		}
 	}
 	if len(chosen) < d.count || !d.fitsOn(&trial) {
-		return Decision{Reason: &Reason{Code: CodeWaitingForTurn, Message: "waiting to be rescheduled: no longer fits on its previous node"}}
+		return Decision{Reason: &Reason{
+			Code:    CodeWaitingForTurn,
+			Message: "waiting to be rescheduled: no longer fits on its previous node",
+		}}
 	}
 	added := d.addsTo(h).Minus(k.usage).AtLeastZero()
 	r.changeHost(k.hostIndex, func(h *host) { h.take(added, fit.Capacity{}) })

@@ -127,10 +127,12 @@ func (r *limitRooms) checkKept(request *Request) *Reason {
 		underLimit := request.Resources.GPUCount != 0 && !request.calendarInput.confined && (k.workspace == "" || k.workspace == request.Workspace)
 		isOwnGang := k.gang != "" && k.gang == request.Gang
 		if underLimit && !isOwnGang && !request.endsBefore(k.start, r.now) {
-			return &Reason{Code: CodeWaitingForTurn,
+			return &Reason{
+				Code: CodeWaitingForTurn,
 				Message: "the rest of the workspace or cluster GPU limit is reserved for a larger run ahead in the queue. " +
 					"This run may start sooner with a short --max-duration",
-				Summary: "waiting in line: the rest of the GPU limit is reserved for a larger run ahead in the queue"}
+				Summary: "waiting in line: the rest of the GPU limit is reserved for a larger run ahead in the queue",
+			}
 		}
 	}
 	return nil

@@ -54,7 +54,12 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 		return Decision{Run: decision.Run, Reason: reason, Expected: expected}, true
 	}
 	goesFirst := r.markOwnPlace(d.request.User, res)
-	waiting := Decision{Run: decision.Run, HasReservedPlace: goesFirst, Reason: res.reason(d, r.now), Expected: expected}
+	waiting := Decision{
+		Run:              decision.Run,
+		HasReservedPlace: goesFirst,
+		Reason:           res.reason(d, r.now),
+		Expected:         expected,
+	}
 	if d.request.volume.hasFreeHost {
 		waiting.Reason = reason
 	}
@@ -104,7 +109,14 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	if best == nil {
 		return nil
 	}
-	return &reservedPlace{request: d.request, hostIndex: bestHost, unreserved: r.hosts[bestHost].clone(), earliest: best, milli: d.milli, spare: best.remaining}
+	return &reservedPlace{
+		request:    d.request,
+		hostIndex:  bestHost,
+		unreserved: r.hosts[bestHost].clone(),
+		earliest:   best,
+		milli:      d.milli,
+		spare:      best.remaining,
+	}
 }
 
 // reservedPlaceOn returns the reserved place on a host, or nil.
@@ -182,7 +194,11 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	if len(notes) == 0 {
 		return &Reason{Code: code, Message: text + free, Summary: text}
 	}
-	return &Reason{Code: code, Message: text + " (" + strings.Join(notes, ", ") + ")" + free, Summary: text + " (" + notes[0] + ")"}
+	return &Reason{
+		Code:    code,
+		Message: text + " (" + strings.Join(notes, ", ") + ")" + free,
+		Summary: text + " (" + notes[0] + ")",
+	}
 }
 
 // missing returns the first resource of which a host has too little free: the code, the needed amount,

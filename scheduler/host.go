@@ -65,7 +65,12 @@ func newHost(n *NodeInfo) host {
 	for i := range h.devices {
 		d := &h.devices[i]
 		info := &n.Devices[i]
-		*d = device{status: fit.DeviceStatus(info), heldMilli: info.HeldMilli(), parent: -1, exclusive: info.IsExclusive()}
+		*d = device{
+			status:    fit.DeviceStatus(info),
+			heldMilli: info.HeldMilli(),
+			parent:    -1,
+			exclusive: info.IsExclusive(),
+		}
 		// With the fault policy "observe", the host lets runs start on faulty devices.
 		if n.OnFault == model.FaultObserve && d.status&fit.DeviceFaulty != 0 {
 			d.status &^= fit.DeviceFaulty
@@ -108,8 +113,12 @@ func (h *host) loadParents() {
 // hasRoom reports whether a run can have that many thousandths of device i now.
 func (h *host) hasRoom(i, milli int) bool {
 	d := &h.devices[i]
-	state := fit.Device{Status: d.status, HeldMilli: d.heldMilli, IsExclusive: d.exclusive,
-		RelatedHeld: d.heldSlices > 0 || d.parent >= 0 && h.devices[d.parent].heldMilli > 0}
+	state := fit.Device{
+		Status:      d.status,
+		HeldMilli:   d.heldMilli,
+		IsExclusive: d.exclusive,
+		RelatedHeld: d.heldSlices > 0 || d.parent >= 0 && h.devices[d.parent].heldMilli > 0,
+	}
 	return state.Check(milli) == 0
 }
 

@@ -125,7 +125,11 @@ func newAllocation(view state.View, h *host, pending *model.Run, devices []model
 	run.Node = h.node.ID
 	run.Times.Assigned = at
 	run.Times.Running = at.Add(delay)
-	a := allocation{run: &run, usage: fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB}, endsBy: latestEnd(view, &run)}
+	a := allocation{
+		run:    &run,
+		usage:  fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB},
+		endsBy: latestEnd(view, &run),
+	}
 	a.ofGPUPart, a.endsBy = h.node.GPUPart.UsedBy(&needs), earlierTime(a.endsBy, h.calendar.findStop(&run, at))
 	if run.Spec.VolumePath == "" { // a volume stays after the run
 		a.usage.StorageMiB = needs.StorageMiB

@@ -51,10 +51,20 @@ func (s scoredHosts) Describe(i int) (score.Host, bool) {
 	if h.node.Status != 0 { // a problem keeps all new runs off the node
 		return score.Host{}, false
 	}
-	out := score.Host{CPUMilli: h.free.CPUMilli, MemoryMiB: h.free.MemoryMiB, AllowsSharing: h.node.AllowsSharing, Devices: make([]score.Device, len(h.devices))}
+	out := score.Host{
+		CPUMilli:      h.free.CPUMilli,
+		MemoryMiB:     h.free.MemoryMiB,
+		AllowsSharing: h.node.AllowsSharing,
+		Devices:       make([]score.Device, len(h.devices)),
+	}
 	for i := range h.devices {
 		d := &h.devices[i]
-		out.Devices[i] = score.Device{Info: &h.node.Devices[i], IsUsable: d.isUsable(), HasRoom: h.hasRoom(i, 0), HeldMilli: d.heldMilli}
+		out.Devices[i] = score.Device{
+			Info:      &h.node.Devices[i],
+			IsUsable:  d.isUsable(),
+			HasRoom:   h.hasRoom(i, 0),
+			HeldMilli: d.heldMilli,
+		}
 	}
 	return out, true
 }
@@ -126,7 +136,12 @@ func chooseDevices(c candidate) []int {
 	if n == 0 || n == len(c.freeDevices) {
 		return slices.Clone(c.freeDevices)
 	}
-	h := topology.Host{Devices: c.host.node.Devices, Links: c.host.node.Links, Free: c.freeDevices, Held: c.host.holderOf}
+	h := topology.Host{
+		Devices: c.host.node.Devices,
+		Links:   c.host.node.Links,
+		Free:    c.freeDevices,
+		Held:    c.host.holderOf,
+	}
 	if c.demand.wantsWholeDevices() {
 		return h.ChooseWhole(n)
 	}

@@ -99,9 +99,12 @@ func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 	if !until.After(r.now) || !r.fitsElsewhere(d) {
 		return nil
 	}
-	return &Reason{Code: CodeWaitingForOtherPlace, Message: fmt.Sprintf(
-		"avoiding %s until %s because run %d failed there", where, words.Time(until), failed.Latest.Attempt),
-		AdviceFormat: ". To retry now: berth start %s"}
+	return &Reason{
+		Code: CodeWaitingForOtherPlace,
+		Message: fmt.Sprintf(
+			"avoiding %s until %s because run %d failed there", where, words.Time(until), failed.Latest.Attempt),
+		AdviceFormat: ". To retry now: berth start %s",
+	}
 }
 
 // fitsElsewhere reports whether a run would fit on a host or on GPUs where its instance hasn't failed, if no other runs

@@ -19,7 +19,11 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 	if d.lastGrant == nil || part != d.lastPart { // most hosts are equal
 		ranks := 1 + d.request.addedRanks
 		sum := *r
-		each := part.Grant(model.Resources{GPUCount: r.GPUCount / ranks, GPUFraction: r.GPUFraction, GPUType: r.GPUType})
+		each := part.Grant(model.Resources{
+			GPUCount:    r.GPUCount / ranks,
+			GPUFraction: r.GPUFraction,
+			GPUType:     r.GPUType,
+		})
 		sum.CPUMilli = cmp.Or(r.CPUMilli, int64(ranks)*each.CPUMilli)
 		sum.MemoryMiB = cmp.Or(r.MemoryMiB, int64(ranks)*each.MemoryMiB)
 		d.lastPart = part

@@ -37,8 +37,11 @@ func explainOnAllowedHosts(hosts []host, d *demand, check func(hosts []host, d *
 	}
 	allowed := slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return !d.mayUse(&h) })
 	if len(allowed) == 0 {
-		return &Reason{Code: CodeNoMatchingNode, Message: d.request.Nodes.ExplainNoNode(settingsOf(hosts)),
-			Summary: "waiting for a node: all nodes are excluded by --on, pools or node settings"}
+		return &Reason{
+			Code:    CodeNoMatchingNode,
+			Message: d.request.Nodes.ExplainNoNode(settingsOf(hosts)),
+			Summary: "waiting for a node: all nodes are excluded by --on, pools or node settings",
+		}
 	}
 	reason := check(allowed, d, "this set of nodes")
 	if reason == nil {

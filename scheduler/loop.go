@@ -112,7 +112,11 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	builder := entryBuilder{entries: entries}
 	hasPlaced := false
 	for _, run := range pending.Overdue(view, now) {
-		builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: state.Suggestion{Kind: state.SuggestOverdue}}, "")
+		builder.add(state.Placement{
+			Run:        run.ID,
+			Revision:   run.Revision,
+			Suggestion: state.Suggestion{Kind: state.SuggestOverdue},
+		}, "")
 	}
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
 		switch {

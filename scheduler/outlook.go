@@ -39,7 +39,13 @@ const maxSimulatedRuns = 400
 
 func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *outlook {
 	beginning, isWhole := queue.Beginning(view, now, maxSimulatedRuns)
-	o := &outlook{present: p.newSimulation(view, now), queue: beginning, nameOf: nameOf, causes: map[Request]string{}, mu: new(sync.Mutex)}
+	o := &outlook{
+		present: p.newSimulation(view, now),
+		queue:   beginning,
+		nameOf:  nameOf,
+		causes:  map[Request]string{},
+		mu:      new(sync.Mutex),
+	}
 	o.rest = sync.OnceValue(func() []*model.Run {
 		if isWhole {
 			return nil
@@ -190,8 +196,16 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 	view := o.present.view
 	place := o.future.places[run.ID]
 	needs := &run.Resources
-	e := &model.QueueEntry{IsHidden: true, Position: position, Since: run.Since, StartsAt: o.future.starts[run.ID].UTC(), EndsAt: place.endsBy.UTC(),
-		Resources: model.Resources{GPUCount: needs.GPUCount, GPUFraction: needs.GPUFraction}, Node: place.Node, Devices: place.Devices}
+	e := &model.QueueEntry{
+		IsHidden:  true,
+		Position:  position,
+		Since:     run.Since,
+		StartsAt:  o.future.starts[run.ID].UTC(),
+		EndsAt:    place.endsBy.UTC(),
+		Resources: model.Resources{GPUCount: needs.GPUCount, GPUFraction: needs.GPUFraction},
+		Node:      place.Node,
+		Devices:   place.Devices,
+	}
 	if n := view.Node(place.Node); n != nil {
 		e.NodeName = n.Name
 	}
@@ -269,7 +283,14 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	view, r := o.present.view, o.present.newRound()
 	add := func(run *model.Run, node, holds string, end time.Time) {
 		name, owner := o.nameOf(run)
-		list = append(list, model.Blocker{Run: run.ID, Name: name, Owner: owner, Node: node, Holds: holds, EndsBy: end.UTC()})
+		list = append(list, model.Blocker{
+			Run:    run.ID,
+			Name:   name,
+			Owner:  owner,
+			Node:   node,
+			Holds:  holds,
+			EndsBy: end.UTC(),
+		})
 	}
 	request := requestAt(view, o.queue[at], r.now)
 	for _, a := range r.findBlockers(&request) {

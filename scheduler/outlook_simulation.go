@@ -78,9 +78,16 @@ func cloneHosts(hosts []host) []host {
 
 // withQueue returns a copy of a new simulation, with waiting runs.
 func (s *simulation) withQueue(queue []*model.Run) *simulation {
-	c := &simulation{view: s.view, now: s.now, hosts: cloneHosts(s.hosts), runs: slices.Clone(s.runs),
-		totals: map[state.RunScope]state.RunTotals{}, starts: map[string]time.Time{}, places: map[string]expectedPlace{},
-		decisions: make([]Decision, len(queue))}
+	c := &simulation{
+		view:      s.view,
+		now:       s.now,
+		hosts:     cloneHosts(s.hosts),
+		runs:      slices.Clone(s.runs),
+		totals:    map[state.RunScope]state.RunTotals{},
+		starts:    map[string]time.Time{},
+		places:    map[string]expectedPlace{},
+		decisions: make([]Decision, len(queue)),
+	}
 	type groupKey struct {
 		queueGroup string
 		fit        Request
@@ -265,7 +272,13 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
 	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = at
-	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: d.Delay, borrowed: d.Ground != 0, after: s.findPredecessor(place.Node, a.devices)}
+	s.places[w.run.ID] = expectedPlace{
+		Place:    place,
+		endsBy:   a.endsBy,
+		delay:    d.Delay,
+		borrowed: d.Ground != 0,
+		after:    s.findPredecessor(place.Node, a.devices),
+	}
 }
 
 // end ends the active runs for which isOver returns true, and reports whether a run has ended.

@@ -57,7 +57,12 @@ type reclaims struct {
 }
 
 func newReclaims() reclaims {
-	return reclaims{left: map[string]int64{}, victims: map[string]bool{}, failed: map[claimShape]bool{}, spared: map[claimShape][]*model.Run{}}
+	return reclaims{
+		left:    map[string]int64{},
+		victims: map[string]bool{},
+		failed:  map[claimShape]bool{},
+		spared:  map[claimShape][]*model.Run{},
+	}
 }
 
 // reclaim finds victims for a run, or for all ranks of a gang, and keeps their places free; nil: the runs have no claim,
@@ -118,8 +123,10 @@ func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions
 		return nil
 	}
 	r.reclaims.sparedUntil = earlierTime(r.reclaims.sparedUntil, until)
-	reason := &Reason{Code: model.ReasonCrashLoop,
-		Message: "waiting for resources: the last run exited early, so newly started runs won't be preempted until " + words.Time(until)}
+	reason := &Reason{
+		Code:    model.ReasonCrashLoop,
+		Message: "waiting for resources: the last run exited early, so newly started runs won't be preempted until " + words.Time(until),
+	}
 	for i := range ranks {
 		decisions = append(decisions, Decision{Run: ranks[i].Run, Reason: reason, Ground: c.ground})
 	}
@@ -269,14 +276,28 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, c claim) [
 		run := r.view.Run(places[i].Run)
 		changesState = changesState || run == nil || run.Message != reason.Message ||
 			run.ClaimedGround() != c.ground || run.Guaranteed != (c.ground == model.GroundGuarantee)
-		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true, Delay: places[i].Delay, Ground: c.ground,
-			Expected: &model.ExpectedPlace{Place: model.Place{Node: places[i].Node, Devices: places[i].Devices}, StartsBy: startsBy}}
+		decisions[i] = Decision{
+			Run:              places[i].Run,
+			Reason:           reason,
+			HasReservedPlace: true,
+			Delay:            places[i].Delay,
+			Ground:           c.ground,
+			Expected: &model.ExpectedPlace{
+				Place:    model.Place{Node: places[i].Node, Devices: places[i].Devices},
+				StartsBy: startsBy,
+			},
+		}
 	}
 	if !changesState {
 		return decisions
 	}
 	for i := range plans {
-		s := state.Suggestion{Kind: state.SuggestMakeRoom, Ground: c.ground, Node: places[i].Node, Devices: places[i].Devices}
+		s := state.Suggestion{
+			Kind:    state.SuggestMakeRoom,
+			Ground:  c.ground,
+			Node:    places[i].Node,
+			Devices: places[i].Devices,
+		}
 		for _, a := range plans[i].victims {
 			s.Victims = append(s.Victims, a.run.ID)
 		}

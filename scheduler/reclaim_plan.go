@@ -129,6 +129,12 @@ func (r *round) planOnHost(h *host, d *demand, c claim, leaving map[string]bool)
 	}
 	cost := c.costOf(r.now, victims...)
 	cost.moves = boolToInt(d.request.Node != h.node.ID)
-	return &reclaimPlan{demand: d, host: h.index, devices: chooseDevices(d.candidateOn(without(victims))), victims: victims,
-		stopped: state.WithGangs(r.view, runsOf(victims)), cost: cost}
+	return &reclaimPlan{
+		demand:  d,
+		host:    h.index,
+		devices: chooseDevices(d.candidateOn(without(victims))),
+		victims: victims,
+		stopped: state.WithGangs(r.view, runsOf(victims)),
+		cost:    cost,
+	}
 }

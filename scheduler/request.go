@@ -51,10 +51,19 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 		owner, hasRetry = inst.Owner, inst.RestartPolicy.AllowsRestart(inst.Kind, run.Restarts)
 	}
 	r := Request{
-		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
-		HasReservedPlace: run.PlaceReserved, IsGuaranteed: run.Guaranteed, WaitsSince: run.Since,
-		Failed: view.FailedPlaces(run), HasRetry: hasRetry,
-		Gang: run.Group, IsGangRank: run.Group != "", calendarInput: calendarInputOf(view, run, now),
+		Run:              run.ID,
+		Workspace:        run.Workspace,
+		User:             run.User,
+		Priority:         run.Priority,
+		Resources:        run.Resources,
+		HasReservedPlace: run.PlaceReserved,
+		IsGuaranteed:     run.Guaranteed,
+		WaitsSince:       run.Since,
+		Failed:           view.FailedPlaces(run),
+		HasRetry:         hasRetry,
+		Gang:             run.Group,
+		IsGangRank:       run.Group != "",
+		calendarInput:    calendarInputOf(view, run, now),
 	}.withSpec(view, &run.Spec, owner)
 	if inst == nil || inst.Volume == "" && inst.FromBackup == "" || run.Spec.VolumePath == "" || run.Resources.StorageMiB == 0 {
 		return r
@@ -114,6 +123,10 @@ func (r *Request) waited(now time.Time) time.Duration {
 // names a volume or a copy that doesn't exist, the state refuses the command later.
 func RequestForNewInstance(view state.View, c *state.CreateInstance) Request {
 	return Request{
-		Run: c.Run, Workspace: c.Workspace, Priority: c.Priority, Resources: c.Resources, HasRetry: c.RestartPolicy.AllowsRestart(c.Kind, 0),
+		Run:       c.Run,
+		Workspace: c.Workspace,
+		Priority:  c.Priority,
+		Resources: c.Resources,
+		HasRetry:  c.RestartPolicy.AllowsRestart(c.Kind, 0),
 	}.withSpec(view, &c.Spec, "").withVolume(view, &model.Instance{Volume: c.Volume, FromBackup: c.Volume}, view.At())
 }

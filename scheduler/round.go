@@ -74,12 +74,25 @@ type limitKey struct {
 }
 
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
-	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(), restartDecisions: map[string]Decision{},
-		keptOffPriority: model.MinPriority,
-		allocationsOn:   func(h *host) []allocation { return allocationsOn(view, h, now) },
-		started:         map[string][]Decision{}, ownPlaces: map[string][]*reservedPlace{}, blockedRequests: map[Request]bool{},
-		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
-		deniedRequests: map[denialKey]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
+	r := &round{
+		view:             view,
+		now:              now,
+		hosts:            hosts,
+		scores:           scores,
+		reclaims:         newReclaims(),
+		restartDecisions: map[string]Decision{},
+		keptOffPriority:  model.MinPriority,
+		allocationsOn:    func(h *host) []allocation { return allocationsOn(view, h, now) },
+		started:          map[string][]Decision{},
+		ownPlaces:        map[string][]*reservedPlace{},
+		blockedRequests:  map[Request]bool{},
+		unplaceable:      map[Request]refusal{},
+		placed:           map[state.RunScope]state.RunTotals{},
+		limitReasons:     map[limitKey]*Reason{},
+		deniedRequests:   map[denialKey]*Reason{},
+		gangDecisions:    map[string]Decision{},
+		gangFailures:     map[gangShape]gangFailure{},
+	}
 	r.limitRooms = limitRooms{round: r, shortfalls: map[shortfallKey]*state.GPUShortfall{}}
 	r.initCalendar()
 	return r
@@ -265,7 +278,10 @@ func (r *round) checkLimits(request *Request) *Reason {
 	reason, known := r.limitReasons[key]
 	if !known {
 		if r.view.WouldExceedLimits(request.Workspace, request.User, &request.Resources, r.placed) {
-			reason = &Reason{Code: CodeWaitingForTurn, Message: "waiting behind earlier runs, which will use up the limit on GPUs or concurrent runs"}
+			reason = &Reason{
+				Code:    CodeWaitingForTurn,
+				Message: "waiting behind earlier runs, which will use up the limit on GPUs or concurrent runs",
+			}
 		}
 		r.limitReasons[key] = reason
 	}

@@ -39,18 +39,28 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 	if v == nil {
 		if c := view.Backup(inst.FromBackup); c != nil {
 			r.Resources.StorageMiB = max(r.Resources.StorageMiB, c.SizeMiB)
-			r.volume = volumeInput{transferTime: TransferTime(c.DataMiB), needsWorker: !state.MayGoToServers(view, inst),
-				whyNoServer: state.WhyServersRefuse(view, inst)}
+			r.volume = volumeInput{
+				transferTime: TransferTime(c.DataMiB),
+				needsWorker:  !state.MayGoToServers(view, inst),
+				whyNoServer:  state.WhyServersRefuse(view, inst),
+			}
 		}
 		return r
 	}
 	r.Node, r.ExistingVolumeMiB, r.Resources.StorageMiB = v.Node, v.PromisedMiB(), max(r.Resources.StorageMiB, v.SizeMiB)
 	switch f := v.MoveFailure; {
 	case state.MayMove(view, v, now):
-		r.volume = volumeInput{mayMove: true, transferTime: TransferTime(v.PromisedMiB()), needsWorker: !state.MayGoToServers(view, inst)}
+		r.volume = volumeInput{
+			mayMove:      true,
+			transferTime: TransferTime(v.PromisedMiB()),
+			needsWorker:  !state.MayGoToServers(view, inst),
+		}
 	case f != nil && state.MayMove(view, v, f.RetryAt()):
-		r.volume = volumeInput{retryAt: f.RetryAt(), whyBound: fmt.Sprintf(
-			"The volume move failed (%s) and will be retried at %s. To retry now: berth volume move %s", f.Message, words.Time(f.RetryAt()), v.Name)}
+		r.volume = volumeInput{
+			retryAt: f.RetryAt(),
+			whyBound: fmt.Sprintf(
+				"The volume move failed (%s) and will be retried at %s. To retry now: berth volume move %s", f.Message, words.Time(f.RetryAt()), v.Name),
+		}
 	default:
 		r.volume.whyBound = "Wait for that node, or " + state.AdviseRestore(view, v)
 	}
@@ -78,7 +88,10 @@ func (r Request) withoutNode() Request {
 
 // withFailover returns the request for a job that takes its volume along where it can, and gets a new volume elsewhere.
 func (r Request) withFailover() Request {
-	r.volume = volumeInput{transferTime: r.volume.transferTime, prefersWorker: r.volume.needsWorker || r.volume.prefersWorker}
+	r.volume = volumeInput{
+		transferTime:  r.volume.transferTime,
+		prefersWorker: r.volume.needsWorker || r.volume.prefersWorker,
+	}
 	return r.withoutNode()
 }
 

@@ -26,8 +26,11 @@ func explainVolume(hosts []host, d *demand) *Reason {
 		return nil
 	}
 	summary := fmt.Sprintf("waiting for node %s, which stores its volume but %s", name, problem)
-	return &Reason{Code: CodeWaitingForVolume, Summary: summary,
-		Message: summary + ". " + cmp.Or(request.volume.whyBound, "No other node can take the volume right now")}
+	return &Reason{
+		Code:    CodeWaitingForVolume,
+		Summary: summary,
+		Message: summary + ". " + cmp.Or(request.volume.whyBound, "No other node can take the volume right now"),
+	}
 }
 
 // describeHome says why a run doesn't start on the host with its volume; empty: the host is only busy.

@@ -53,7 +53,11 @@ func (u *arrayUpdate) resume() error {
 	u.StopMessage = ""
 	u.Count(u.Counts.Running)
 	u.instances.put(u.inst)
-	return cmp.Or(u.instances.checkStartable(u.inst), checkSpaceOf(u, spaceUse{workspace: u.inst.Workspace, user: u.User, kind: spaceRuns}))
+	return cmp.Or(u.instances.checkStartable(u.inst), checkSpaceOf(u, spaceUse{
+		workspace: u.inst.Workspace,
+		user:      u.User,
+		kind:      spaceRuns,
+	}))
 }
 
 // findUnstored returns the array and the position of a task without a row; nil: no such task has the id.

@@ -76,7 +76,10 @@ func describeUnstored(in memdb.Reader, array, m *model.Instance, state model.Tas
 
 // deletedRun stands for the run of a task if that run is gone: it was deleted because of its age, or the array was
 // given to another user.
-var deletedRun = model.Run{Reason: "run_deleted", Message: "run details are no longer available (they expired or the array changed owners)"}
+var deletedRun = model.Run{
+	Reason:  "run_deleted",
+	Message: "run details are no longer available (they expired or the array changed owners)",
+}
 
 // PartsOf returns all tasks of an array or all ranks of a gang, in order, including those without rows.
 func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
@@ -135,5 +138,9 @@ func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 		return min(model.MaxMoney, model.Cost(rate, int64(array.JobArray.Counts.Total)*each.Milliseconds()))
 	}
 	seconds := model.CapTime(array.Spec.MaxDuration, workspaces.Get(in, "id", array.Workspace).Limits.MaxDuration)
-	return &model.ArrayPrice{TaskRate: rate, HourOfAll: costOfAll(time.Hour), MaxCost: costOfAll(time.Duration(seconds) * time.Second)}
+	return &model.ArrayPrice{
+		TaskRate:  rate,
+		HourOfAll: costOfAll(time.Hour),
+		MaxCost:   costOfAll(time.Duration(seconds) * time.Second),
+	}
 }

@@ -36,8 +36,13 @@ func (c *EnterInstance) apply(t *entryTx) error {
 		return model.InvalidField("entrance", "is too long (max %d bytes)", model.MaxName)
 	}
 	t.result.Object = id
-	t.addEvent(model.Event{Type: "instance.entered", Object: id, Workspace: o.Workspace, Reason: string(c.Entrance),
-		Message: t.env.Principal + " accessed " + o.Object + " (owned by " + o.Owner + ")"})
+	t.addEvent(model.Event{
+		Type:      "instance.entered",
+		Object:    id,
+		Workspace: o.Workspace,
+		Reason:    string(c.Entrance),
+		Message:   t.env.Principal + " accessed " + o.Object + " (owned by " + o.Owner + ")",
+	})
 	return nil
 }
 

@@ -13,10 +13,13 @@ import (
 	"berth/state/memdb"
 )
 
-var keys = &memdb.Table[model.Key]{Name: "keys", Indexes: []memdb.Index[model.Key]{
-	{Name: "id", Key: func(k *model.Key) []byte { return memdb.Key(k.ID) }},
-	{Name: "sponsor", Key: func(k *model.Key) []byte { return memdb.KeyIf(k.Sponsor != "", k.Sponsor, k.ID) }},
-}}
+var keys = &memdb.Table[model.Key]{
+	Name: "keys",
+	Indexes: []memdb.Index[model.Key]{
+		{Name: "id", Key: func(k *model.Key) []byte { return memdb.Key(k.ID) }},
+		{Name: "sponsor", Key: func(k *model.Key) []byte { return memdb.KeyIf(k.Sponsor != "", k.Sponsor, k.ID) }},
+	},
+}
 
 // keyRetention is how long expired and revoked keys are stored. Callers with such a key are
 // told why it was refused, and fair share still finds the sponsor of its recent use.
@@ -43,9 +46,21 @@ func (c *CreateKey) apply(t *entryTx) error {
 	if err := c.validate(); err != nil {
 		return err
 	}
-	n := &model.Key{ID: c.ID, Kind: c.Kind, Name: c.Name, User: cmp.Or(c.User, t.env.Principal), Workspace: c.Workspace, Hash: c.Hash,
-		CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index, ReadOnly: c.ReadOnly || c.ReadContents, ReadContents: c.ReadContents, Service: c.Service,
-		ServicesOnly: c.ServicesOnly}
+	n := &model.Key{
+		ID:           c.ID,
+		Kind:         c.Kind,
+		Name:         c.Name,
+		User:         cmp.Or(c.User, t.env.Principal),
+		Workspace:    c.Workspace,
+		Hash:         c.Hash,
+		CreatedBy:    t.env.Principal,
+		CreatedAt:    t.at,
+		ModifyIndex:  t.index,
+		ReadOnly:     c.ReadOnly || c.ReadContents,
+		ReadContents: c.ReadContents,
+		Service:      c.Service,
+		ServicesOnly: c.ServicesOnly,
+	}
 	// A KeyDrain is for a program that drains GPUs. Each drain belongs to the user who has ordered it.
 	if c.Service || c.Kind == model.KeyDrain && c.User == "" { // a program must not own the drains of the person who has set it up
 		n.User = serviceUser(c.ID)

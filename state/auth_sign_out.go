@@ -35,7 +35,11 @@ func (c *SignOut) apply(t *entryTx) error {
 	if old := signOuts.Get(t, "id", c.User, c.Workspace); old != nil {
 		kept = old.Sessions[max(0, len(old.Sessions)+1-maxSignOuts):]
 	}
-	signOuts.Put(t, &signOutList{User: c.User, Workspace: c.Workspace, Sessions: slices.Concat(kept, []string{c.Session})})
+	signOuts.Put(t, &signOutList{
+		User:      c.User,
+		Workspace: c.Workspace,
+		Sessions:  slices.Concat(kept, []string{c.Session}),
+	})
 	return nil
 }
 

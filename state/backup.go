@@ -14,21 +14,24 @@ import (
 
 // backups has the backups of all subjects. A server writes and deletes their data (cluster/transfer). A row is deleted after
 // its data, or when its target is gone.
-var backups = &memdb.Table[model.Backup]{Name: TopicBackups, Indexes: []memdb.Index[model.Backup]{
-	{Name: "id", Key: func(b *model.Backup) []byte { return memdb.Key(b.ID) }},
-	// subject: the backups of each subject, oldest first
-	{Name: "subject", Key: func(b *model.Backup) []byte { return memdb.Key(b.Subject.ID, string(b.Subject.Kind), b.Number) }},
-	// unfinished: by phase, the backups on which a server has to work
-	{Name: "unfinished", Key: func(b *model.Backup) []byte {
-		return memdb.KeyIf(b.Phase != model.BackupComplete, string(b.Phase), b.Subject.ID, string(b.Subject.Kind), b.Target, b.ID)
-	}},
-	{Name: "disks", Key: func(b *model.Backup) []byte { return memdb.KeyIf(b.Subject.IsDisk(), b.Target, b.Owner, b.ID) }},
-	// image: by the image that a restored volume needs
-	{Name: "image", Key: func(b *model.Backup) []byte { return memdb.KeyIf(imageOfBackup(b) != "", b.Origin.ImageDigest, b.ID) }},
-	// withdrawn: by owner, the backups that stayed behind when their volume was transferred
-	{Name: "withdrawn", Key: func(b *model.Backup) []byte { return memdb.KeyIf(b.IsWithdrawn && b.Subject.IsDisk(), b.Owner, b.ID) }},
-	{Name: "checked", Key: checkKey},
-}}
+var backups = &memdb.Table[model.Backup]{
+	Name: TopicBackups,
+	Indexes: []memdb.Index[model.Backup]{
+		{Name: "id", Key: func(b *model.Backup) []byte { return memdb.Key(b.ID) }},
+		// subject: the backups of each subject, oldest first
+		{Name: "subject", Key: func(b *model.Backup) []byte { return memdb.Key(b.Subject.ID, string(b.Subject.Kind), b.Number) }},
+		// unfinished: by phase, the backups on which a server has to work
+		{Name: "unfinished", Key: func(b *model.Backup) []byte {
+			return memdb.KeyIf(b.Phase != model.BackupComplete, string(b.Phase), b.Subject.ID, string(b.Subject.Kind), b.Target, b.ID)
+		}},
+		{Name: "disks", Key: func(b *model.Backup) []byte { return memdb.KeyIf(b.Subject.IsDisk(), b.Target, b.Owner, b.ID) }},
+		// image: by the image that a restored volume needs
+		{Name: "image", Key: func(b *model.Backup) []byte { return memdb.KeyIf(imageOfBackup(b) != "", b.Origin.ImageDigest, b.ID) }},
+		// withdrawn: by owner, the backups that stayed behind when their volume was transferred
+		{Name: "withdrawn", Key: func(b *model.Backup) []byte { return memdb.KeyIf(b.IsWithdrawn && b.Subject.IsDisk(), b.Owner, b.ID) }},
+		{Name: "checked", Key: checkKey},
+	},
+}
 
 // backupFailure is the latest failure of a subject's backup. A success deletes it.
 type backupFailure struct {
@@ -41,12 +44,15 @@ type backupFailure struct {
 // maxEvictingFailures is how often in a row a volume can fail to fit before it counts as too large; see isOutOfRoom.
 const maxEvictingFailures = 3
 
-var backupFailures = &memdb.Table[backupFailure]{Name: "backup_failures", Indexes: []memdb.Index[backupFailure]{
-	{Name: "id", Key: func(f *backupFailure) []byte { return memdb.Key(f.Subject.ID, string(f.Subject.Kind)) }},
-	{Name: "no room", Key: func(f *backupFailure) []byte {
-		return memdb.KeyIf(f.FullNode != "" && f.Latest.Count <= maxEvictingFailures, f.FullNode, f.Subject.ID)
-	}},
-}}
+var backupFailures = &memdb.Table[backupFailure]{
+	Name: "backup_failures",
+	Indexes: []memdb.Index[backupFailure]{
+		{Name: "id", Key: func(f *backupFailure) []byte { return memdb.Key(f.Subject.ID, string(f.Subject.Kind)) }},
+		{Name: "no room", Key: func(f *backupFailure) []byte {
+			return memdb.KeyIf(f.FullNode != "" && f.Latest.Count <= maxEvictingFailures, f.FullNode, f.Subject.ID)
+		}},
+	},
+}
 
 // BackupFailure returns nil unless the latest backup of a subject has failed.
 func BackupFailure(in memdb.Reader, s model.Subject) *model.TransferFailure {

@@ -226,8 +226,18 @@ func isSamePerson(a, b string) bool {
 
 // adopt adds a volume that is newer than the snapshot. If the snapshot has its instance, the instance continues on it.
 func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
-	found := model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node, File: v.File,
-		SizeMiB: v.SizeMiB, OnDisk: true, CreatedAt: v.CreatedAt}
+	found := model.Volume{
+		ID:        v.ID,
+		Workspace: v.Workspace,
+		Instance:  v.Instance,
+		Name:      v.Name,
+		Owner:     v.Owner,
+		Node:      v.Node,
+		File:      v.File,
+		SizeMiB:   v.SizeMiB,
+		OnDisk:    true,
+		CreatedAt: v.CreatedAt,
+	}
 	if saved.Kind == model.SubjectResults && instances.Get(t, "id", v.Job) == nil {
 		// The results can then be downloaded by the job's name, as after the job's deletion.
 		found.Job = v.Job

@@ -91,7 +91,14 @@ func (blobKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 	name := imageNames.Get(in, "id", link.Reference)
 	mib := link.Bytes >> 20
 	_, shown := oci.CutScope(name.Reference)
-	s := &Source{Workspace: name.Workspace, Owner: ownerOfImage(name), Name: shown, SizeMiB: mib + 1, slots: 1 + mib/mibPerSlot, changedAt: name.UpdatedAt}
+	s := &Source{
+		Workspace: name.Workspace,
+		Owner:     ownerOfImage(name),
+		Name:      shown,
+		SizeMiB:   mib + 1,
+		slots:     1 + mib/mibPerSlot,
+		changedAt: name.UpdatedAt,
+	}
 	if holders := BlobHolders(in, BlobOf(name, link.Digest)); len(holders) > 0 && holders[0].isOriginal {
 		s.Node = holders[0].Node.ID
 	}

@@ -33,7 +33,14 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 	if job == nil { // no request can name the log of a deleted job
 		return nil
 	}
-	s := &Source{Workspace: run.Workspace, Owner: job.Owner, Name: job.Name, Node: run.Node, SizeMiB: maxLogMiB, changedAt: run.Times.Ended}
+	s := &Source{
+		Workspace: run.Workspace,
+		Owner:     job.Owner,
+		Name:      job.Name,
+		Node:      run.Node,
+		SizeMiB:   maxLogMiB,
+		changedAt: run.Times.Ended,
+	}
 	if run.Array != "" {
 		s.Name = job.Name + strings.TrimPrefix(run.Instance, run.Array)
 	}

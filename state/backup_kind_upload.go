@@ -74,8 +74,16 @@ func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 		mib := upload.Size >> 20
 		atHand := node != nil && node.Reachable && node.Role == model.NodeServer
 		if s == nil || atHand {
-			s = &Source{Workspace: inst.Workspace, Owner: inst.Owner, Name: inst.Name, Node: upload.Node, SizeMiB: model.MaxUploadBytes >> 20,
-				lost: node != nil && node.Role != model.NodeServer, changedAt: inst.CreatedAt, slots: 1 + mib/mibPerSlot}
+			s = &Source{
+				Workspace: inst.Workspace,
+				Owner:     inst.Owner,
+				Name:      inst.Name,
+				Node:      upload.Node,
+				SizeMiB:   model.MaxUploadBytes >> 20,
+				lost:      node != nil && node.Role != model.NodeServer,
+				changedAt: inst.CreatedAt,
+				slots:     1 + mib/mibPerSlot,
+			}
 		}
 		if atHand {
 			break

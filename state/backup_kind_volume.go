@@ -30,8 +30,17 @@ func (volumeKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 }
 
 func sourceOfVolume(in memdb.Reader, v *model.Volume) *Source {
-	return &Source{Workspace: v.Workspace, Owner: v.Owner, Name: v.Name, Node: v.Node, SizeMiB: v.PromisedMiB(),
-		whyUnreadable: whySourceIsUnusable(in, v), lost: v.IsLost(), changedAt: v.UpdatedAt, slots: maxOpenSlots}
+	return &Source{
+		Workspace:     v.Workspace,
+		Owner:         v.Owner,
+		Name:          v.Name,
+		Node:          v.Node,
+		SizeMiB:       v.PromisedMiB(),
+		whyUnreadable: whySourceIsUnusable(in, v),
+		lost:          v.IsLost(),
+		changedAt:     v.UpdatedAt,
+		slots:         maxOpenSlots,
+	}
 }
 
 // dueAt backs up the volume of a job only while the job runs.

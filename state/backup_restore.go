@@ -130,9 +130,21 @@ func (c *ShowBackup) apply(t *entryTx) error {
 			return nil
 		}
 	}
-	n := &model.Volume{ID: t.derivedID(), Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, ShowsBackup: from.ID,
-		SizeMiB: from.SizeMiB, IdleMiB: max(1, from.DataMiB), CreatedAt: t.at,
-		Detached: true, Policy: "retain:1", PurgeAt: t.at.Add(shownBackupLifetime), PurgeAnnounced: true}
+	n := &model.Volume{
+		ID:             t.derivedID(),
+		Workspace:      v.Workspace,
+		Instance:       v.Instance,
+		Name:           v.Name,
+		Owner:          v.Owner,
+		ShowsBackup:    from.ID,
+		SizeMiB:        from.SizeMiB,
+		IdleMiB:        max(1, from.DataMiB),
+		CreatedAt:      t.at,
+		Detached:       true,
+		Policy:         "retain:1",
+		PurgeAt:        t.at.Add(shownBackupLifetime),
+		PurgeAnnounced: true,
+	}
 	node, why := chooseTarget(t, n, from.IsFromWorker, v.Node) // this node has the image of the instance
 	if node == nil {
 		node, why = chooseTarget(t, n, from.IsFromWorker, "")

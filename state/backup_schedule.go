@@ -75,7 +75,13 @@ func queueOf(s *Source) backupQueue {
 }
 
 func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
-	p := &backupPlanner{in: in, now: now, targets: targetsByRoom(in), slots: map[backupQueue]int64{}, gangs: map[string]gangPlan{}}
+	p := &backupPlanner{
+		in:      in,
+		now:     now,
+		targets: targetsByRoom(in),
+		slots:   map[backupQueue]int64{},
+		gangs:   map[string]gangPlan{},
+	}
 	for b := range backups.Scan(in, "unfinished", string(model.BackupOpen)) {
 		// An extra backup that a user has asked for delays nobody.
 		if s := FindSource(in, b.Subject, now); s != nil && (b.From != "" || p.isDue(s)) {

@@ -95,8 +95,16 @@ func (v View) Meter(run string) *model.RunMetering {
 	if m == nil {
 		return nil
 	}
-	return &model.RunMetering{Lease: new(m.Lease), Cost: m.Spent(), ChargedMS: m.ChargedMS, GrantedMS: m.GrantedMS,
-		Reserved: m.Reserved(), DeadlineConfirmed: m.DeadlineConfirmed, Unused: m.UnusedTime(), BrokenReason: m.ExplainBrokenTime()}
+	return &model.RunMetering{
+		Lease:             new(m.Lease),
+		Cost:              m.Spent(),
+		ChargedMS:         m.ChargedMS,
+		GrantedMS:         m.GrantedMS,
+		Reserved:          m.Reserved(),
+		DeadlineConfirmed: m.DeadlineConfirmed,
+		Unused:            m.UnusedTime(),
+		BrokenReason:      m.ExplainBrokenTime(),
+	}
 }
 
 // WithMeter returns a run for the API. An active run gets its cost until now, and the end of its lease if the node

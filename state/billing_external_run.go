@@ -38,14 +38,29 @@ func (c *StartExternal) apply(t *entryTx) error {
 			return err
 		}
 	}
-	run := &model.Run{ID: c.Run, Workspace: w.ID, User: cmp.Or(c.User, t.env.Principal), Kind: model.KindExternal, Attempt: 1,
-		Phase: model.PhasePending, Desired: model.RunDesiredRunning, Since: t.at, ExpiresAt: t.at.Add(model.ExternalLease)}
+	run := &model.Run{
+		ID:        c.Run,
+		Workspace: w.ID,
+		User:      cmp.Or(c.User, t.env.Principal),
+		Kind:      model.KindExternal,
+		Attempt:   1,
+		Phase:     model.PhasePending,
+		Desired:   model.RunDesiredRunning,
+		Since:     t.at,
+		ExpiresAt: t.at.Add(model.ExternalLease),
+	}
 	run.IsUserUnverified = run.User != t.env.Principal && !t.env.isClusterAdmin()
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	t.result.Object = run.ID
 	t.result.Run = run.ID
 	t.claimBooks(run)
-	denial := t.admit(admissionRequest{workspace: w, user: run.User, at: t.at, needs: runTotalsOf(&run.Resources), countsWaiting: true})
+	denial := t.admit(admissionRequest{
+		workspace:     w,
+		user:          run.User,
+		at:            t.at,
+		needs:         runTotalsOf(&run.Resources),
+		countsWaiting: true,
+	})
 	if denial = cmp.Or(denial, t.checkExternalRuns(run, w)); denial != nil {
 		t.countDenial(w.ID, denial.Code)
 		// The result isn't stored for retries of the request, so a retry is decided again.
@@ -140,7 +155,12 @@ func alreadyFinishedError(run *model.Run) error {
 // and cluster admins for all limits.
 func (t *entryTx) claimOf(run *model.Run) billing.Claim {
 	role := roleOf(t, t.env.Caller, run.Workspace)
-	return billing.Claim{Workspace: run.Workspace, User: run.User, HalfOfWorkspace: !role.IsManager(), HalfOfCluster: role != model.RoleClusterAdmin}
+	return billing.Claim{
+		Workspace:       run.Workspace,
+		User:            run.User,
+		HalfOfWorkspace: !role.IsManager(),
+		HalfOfCluster:   role != model.RoleClusterAdmin,
+	}
 }
 
 // checkExternalRuns refuses one more external run if the caller would take more than half.
@@ -176,6 +196,11 @@ func halfError(code model.Code, who string, own, left int64, remedy string) *mod
 // countExternalRun counts an external run of a member for the month.
 func (t *entryTx) countExternalRun(run *model.Run) {
 	if t.claimOf(run).HalfOfWorkspace {
-		months.Put(t, &month{Workspace: run.Workspace, User: run.User, Month: run.Month, Runs: monthlyRuns(t, run.Workspace, run.User, run.Month) + 1})
+		months.Put(t, &month{
+			Workspace: run.Workspace,
+			User:      run.User,
+			Month:     run.Month,
+			Runs:      monthlyRuns(t, run.Workspace, run.User, run.Month) + 1,
+		})
 	}
 }

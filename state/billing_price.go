@@ -20,8 +20,12 @@ func (c *SetPrice) apply(t *entryTx) error {
 		return model.InvalidField("node", "%.40q not found", c.Node)
 	}
 	billing.Prices.Put(t, p)
-	t.addEvent(model.Event{Type: "price.set", Object: p.Label(), Node: p.Node,
-		Message: "price for " + t.priceLabel(*p) + " set to " + words.ExactMoney(p.Amount) + " per hour"})
+	t.addEvent(model.Event{
+		Type:    "price.set",
+		Object:  p.Label(),
+		Node:    p.Node,
+		Message: "price for " + t.priceLabel(*p) + " set to " + words.ExactMoney(p.Amount) + " per hour",
+	})
 	return nil
 }
 
@@ -46,7 +50,12 @@ func (c *RemovePrice) apply(t *entryTx) error {
 			Advise("To list prices: `berth admin price ls`")
 	}
 	billing.Prices.Delete(t, old)
-	t.addEvent(model.Event{Type: "price.removed", Object: old.Label(), Node: old.Node, Message: "price for " + t.priceLabel(*old) + " removed"})
+	t.addEvent(model.Event{
+		Type:    "price.removed",
+		Object:  old.Label(),
+		Node:    old.Node,
+		Message: "price for " + t.priceLabel(*old) + " removed",
+	})
 	return nil
 }
 
@@ -70,8 +79,12 @@ func (c *SetModelPrice) apply(t *entryTx) error {
 		return err
 	}
 	billing.ModelPrices.Put(t, p)
-	t.addEvent(model.Event{Type: "price.set", Object: p.Model, Message: "price for model " + p.Model + " set to " +
-		words.ExactMoney(p.Input) + " (prompt) and " + words.ExactMoney(p.Output) + " (completion) per million tokens"})
+	t.addEvent(model.Event{
+		Type:   "price.set",
+		Object: p.Model,
+		Message: "price for model " + p.Model + " set to " +
+			words.ExactMoney(p.Input) + " (prompt) and " + words.ExactMoney(p.Output) + " (completion) per million tokens",
+	})
 	return nil
 }
 
@@ -86,6 +99,10 @@ func (c *RemoveModelPrice) apply(t *entryTx) error {
 		return model.Errorf(model.CodeNotFound, "no price set for model %.40q", c.Model)
 	}
 	billing.ModelPrices.Delete(t, old)
-	t.addEvent(model.Event{Type: "price.removed", Object: old.Model, Message: "price for model " + old.Model + " removed"})
+	t.addEvent(model.Event{
+		Type:    "price.removed",
+		Object:  old.Model,
+		Message: "price for model " + old.Model + " removed",
+	})
 	return nil
 }

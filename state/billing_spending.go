@@ -14,7 +14,12 @@ func (m Costs) WithSpending(w *model.Workspace) *model.Workspace {
 	n.GuaranteeUsage = GuaranteeUsageOf(m, w)
 	if limit := w.Limits.SpendingLimit; limit != nil {
 		a := m.Account(w.ID)
-		n.Limits.Spending = &model.SpendingLimit{Amount: *limit, Generation: w.Generation, Accrued: a.GenerationSpent, Reserved: a.GenerationReserved}
+		n.Limits.Spending = &model.SpendingLimit{
+			Amount:     *limit,
+			Generation: w.Generation,
+			Accrued:    a.GenerationSpent,
+			Reserved:   a.GenerationReserved,
+		}
 	}
 	return &n
 }

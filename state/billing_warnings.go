@@ -27,8 +27,12 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	case len(short) == 0:
 		return nil
 	}
-	w := &model.Warning{Reason: string(short[0].Code), EndsAt: short[0].EndsAt, Text: message.Plain(short[0].Title + " is projected to run out"),
-		Fix: m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by)}
+	w := &model.Warning{
+		Reason: string(short[0].Code),
+		EndsAt: short[0].EndsAt,
+		Text:   message.Plain(short[0].Title + " is projected to run out"),
+		Fix:    m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by),
+	}
 	if denial != nil {
 		w.EndsAt = denial.EndsAt
 		w.Message = short[0].Title + " is running out"
@@ -99,7 +103,11 @@ func (t runRules) warnOfBudgets(money Costs, before, after *billing.Meter) {
 		t.withdrawWarning(runs.Get(t, "id", after.Run), model.ReasonAnyBudget, "stop canceled: budget is available again")
 	default: // a new denial
 		n := *runs.Get(t, "id", after.Run)
-		n.Warnings = n.Warnings.With(model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Text: message.Plain(after.DenialMessage)})
+		n.Warnings = n.Warnings.With(model.Warning{
+			Reason: string(after.DenialCode),
+			EndsAt: after.Lease.PaidUntil,
+			Text:   message.Plain(after.DenialMessage),
+		})
 		n.IsBudgetEndAnnounced = true
 		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
 	}

@@ -43,7 +43,13 @@ func (c *InitCluster) apply(t *entryTx) error {
 		return err
 	}
 	clusters.Put(t, &model.Cluster{
-		ID: c.ID, Name: c.Name, AutoAccept: c.AutoAccept, Incarnation: 1, Version: max(c.Version, 1), CreatedAt: t.at, ModifyIndex: t.index,
+		ID:          c.ID,
+		Name:        c.Name,
+		AutoAccept:  c.AutoAccept,
+		Incarnation: 1,
+		Version:     max(c.Version, 1),
+		CreatedAt:   t.at,
+		ModifyIndex: t.index,
 	})
 	def := &CreateWorkspace{ID: c.Workspace, Name: new("default"), Plan: model.PlanScale}
 	if err := def.apply(t); err != nil {

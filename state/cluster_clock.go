@@ -78,7 +78,11 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	n.Warnings = n.Warnings.Without(model.ReasonReclaimed) // the scheduler asks for the borrowed GPUs again
 	n.GPUMemoryTakenAt, n.Overuse.ReportedAt = earliest(n.GPUMemoryTakenAt, t.at), earliest(n.Overuse.ReportedAt, t.at)
 	if w := n.Warnings.OfOveruse(); w != nil {
-		n.Warnings = n.Warnings.With(model.Warning{Reason: w.Reason, Text: w.Text, EndsAt: earliest(w.EndsAt, t.at.Add(model.MaxOveruseTime))})
+		n.Warnings = n.Warnings.With(model.Warning{
+			Reason: w.Reason,
+			Text:   w.Text,
+			EndsAt: earliest(w.EndsAt, t.at.Add(model.MaxOveruseTime)),
+		})
 	}
 	if e := old.ProgramError; e != nil && e.At.After(t.at) {
 		dated := *e

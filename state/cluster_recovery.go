@@ -52,8 +52,16 @@ func (t nodeRules) makeOnlyServer(id string) {
 	}
 	switch self := nodes.Get(t, "id", id); {
 	case self == nil: // its first report brings its name
-		t.put(&model.Node{ID: id, Name: id, Role: model.NodeServer, Reachable: true, Reason: "starting", CreatedAt: t.at, Since: t.at,
-			Text: message.New(agentStarting)})
+		t.put(&model.Node{
+			ID:        id,
+			Name:      id,
+			Role:      model.NodeServer,
+			Reachable: true,
+			Reason:    "starting",
+			CreatedAt: t.at,
+			Since:     t.at,
+			Text:      message.New(agentStarting),
+		})
 	case !isServer(self):
 		t.promote(self, "")
 	}

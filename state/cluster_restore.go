@@ -306,8 +306,15 @@ func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) 
 		if known(r.ID, r.Epoch) {
 			continue
 		}
-		o := model.Orphan{Container: r.ID, Cluster: present.Cluster().ID, Epoch: r.Epoch, Reason: "earlier_incarnation",
-			Instance: r.Instance, Volume: cmp.Or(present.AssignedVolume(r), &model.AssignedVolume{}).ID, Milli: r.Resources.MilliPerGPU()}
+		o := model.Orphan{
+			Container: r.ID,
+			Cluster:   present.Cluster().ID,
+			Epoch:     r.Epoch,
+			Reason:    "earlier_incarnation",
+			Instance:  r.Instance,
+			Volume:    cmp.Or(present.AssignedVolume(r), &model.AssignedVolume{}).ID,
+			Milli:     r.Resources.MilliPerGPU(),
+		}
 		for _, d := range r.Devices {
 			o.Devices = append(o.Devices, d.UUID)
 		}

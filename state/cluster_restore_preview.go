@@ -5,10 +5,15 @@ import "berth/model"
 // PreviewRestore returns what a restore of the saved state would change.
 func PreviewRestore(present, saved View) *model.RestoreResult {
 	r := &model.RestoreResult{
-		Incarnation: nextIncarnation(present.Cluster(), saved.Cluster()),
-		Index:       present.Index(), ReplacedAt: present.At(), Replaced: present.Contents(),
-		LostWorkspaces: []string{}, LostVolumes: []string{}, Quarantined: []model.StoppedRun{},
-		LostInstances: missingInstances(present, saved), RestoredInstances: missingInstances(saved, present),
+		Incarnation:       nextIncarnation(present.Cluster(), saved.Cluster()),
+		Index:             present.Index(),
+		ReplacedAt:        present.At(),
+		Replaced:          present.Contents(),
+		LostWorkspaces:    []string{},
+		LostVolumes:       []string{},
+		Quarantined:       []model.StoppedRun{},
+		LostInstances:     missingInstances(present, saved),
+		RestoredInstances: missingInstances(saved, present),
 	}
 	for w := range present.Workspaces("") {
 		if saved.Workspace(w.ID) == nil && w.DeletedAt.IsZero() && !w.IsDefault {

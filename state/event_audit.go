@@ -16,16 +16,33 @@ import (
 // audits has a record of each command from a person, also of refused commands. An external run is a program outside of
 // berth that asks for permission before each paid call, a "step". Commands about steps have a record only if they were
 // refused (isStep). Changes that the cluster makes by itself are in the events.
-var audits = &memdb.Table[model.AuditRecord]{Name: "audits", IsCold: func(*model.AuditRecord) bool { return true },
-	Indexes: []memdb.Index[model.AuditRecord]{{Name: "id", Key: func(r *model.AuditRecord) []byte { return memdb.Key(r.Number) }}}}
+var audits = &memdb.Table[model.AuditRecord]{
+	Name:   "audits",
+	IsCold: func(*model.AuditRecord) bool { return true },
+	Indexes: []memdb.Index[model.AuditRecord]{{
+		Name: "id",
+		Key:  func(r *model.AuditRecord) []byte { return memdb.Key(r.Number) },
+	}},
+}
 
 // addAuditRecord writes who asked for the command of this entry, and the result.
 func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	if res.Replay || t.env.Role == model.RoleSystem || t.env.Role == model.RoleNode || res.Err == nil && isStep(cmd) {
 		return
 	}
-	n := &model.AuditRecord{Number: 1, Index: t.index, At: t.at, Actor: t.env.Principal, Key: t.env.Key, Instance: t.env.Instance, Role: t.env.Role,
-		Action: auditActions[typeOf(cmd)], Target: cmp.Or(res.Object, commandTarget(cmd)), Result: "ok", RequestID: t.env.RequestID}
+	n := &model.AuditRecord{
+		Number:    1,
+		Index:     t.index,
+		At:        t.at,
+		Actor:     t.env.Principal,
+		Key:       t.env.Key,
+		Instance:  t.env.Instance,
+		Role:      t.env.Role,
+		Action:    auditActions[typeOf(cmd)],
+		Target:    cmp.Or(res.Object, commandTarget(cmd)),
+		Result:    "ok",
+		RequestID: t.env.RequestID,
+	}
 	if res.Err != nil {
 		n.Result = string(res.Err.Code)
 	}

@@ -16,11 +16,14 @@ import (
 // TopicTargets changes with each notification target, and with its queue.
 const TopicTargets Topic = "notification_targets"
 
-var targets = &memdb.Table[model.NotificationTarget]{Name: TopicTargets, Indexes: []memdb.Index[model.NotificationTarget]{
-	{Name: "id", Key: func(n *model.NotificationTarget) []byte { return memdb.Key(n.ID) }},
-	{Name: "user", Key: func(n *model.NotificationTarget) []byte { return memdb.Key(n.User, n.ID) }},
-	{Name: "admin", Key: func(n *model.NotificationTarget) []byte { return memdb.KeyIf(n.IsAdmin, n.ID) }},
-}}
+var targets = &memdb.Table[model.NotificationTarget]{
+	Name: TopicTargets,
+	Indexes: []memdb.Index[model.NotificationTarget]{
+		{Name: "id", Key: func(n *model.NotificationTarget) []byte { return memdb.Key(n.ID) }},
+		{Name: "user", Key: func(n *model.NotificationTarget) []byte { return memdb.Key(n.User, n.ID) }},
+		{Name: "admin", Key: func(n *model.NotificationTarget) []byte { return memdb.KeyIf(n.IsAdmin, n.ID) }},
+	},
+}
 
 // targetSpace is the number of bytes with which a target counts against the quota for the size of the state: 1 KiB for
 // each item of a full queue.

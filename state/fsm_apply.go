@@ -104,7 +104,14 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	b.txn.DiscardUndo()
 	tx, res := b.applyOrRefuse(cmd, func() *entryTx {
 		b.txn.RollbackTo(0)
-		return withRules(&entryTx{Txn: b.txn, env: env, index: now.Index, term: e.Term, at: time.UnixMicro(now.At).UTC(), position: new(now)})
+		return withRules(&entryTx{
+			Txn:      b.txn,
+			env:      env,
+			index:    now.Index,
+			term:     e.Term,
+			at:       time.UnixMicro(now.At).UTC(),
+			position: new(now),
+		})
 	})
 	if tx.fatal != nil {
 		b.txn.RollbackTo(0)

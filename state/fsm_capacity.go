@@ -20,8 +20,13 @@ func capacityOf(in memdb.Reader) Capacity {
 		return *c
 	}
 	return Capacity{
-		Events: 10_000, HeldLogs: 100,
-		ObjectBytes: 64 << 20, ProjectBytes: 16 << 20, RunBytes: 256 << 20, HistoryBytes: 1 << 30, RequestBytes: 128 << 20,
+		Events:       10_000,
+		HeldLogs:     100,
+		ObjectBytes:  64 << 20,
+		ProjectBytes: 16 << 20,
+		RunBytes:     256 << 20,
+		HistoryBytes: 1 << 30,
+		RequestBytes: 128 << 20,
 	}
 }
 

@@ -66,8 +66,12 @@ func idempotentResult(in memdb.Reader, idem IdempotencyKey, index uint64, at tim
 	case o == nil || o.Until < at.UnixMicro():
 		return Result{}, false
 	case o.Body != idem.Body:
-		return Result{Index: index, Replay: true, Err: model.Errorf(model.CodeIdempotencyKeyReused,
-			"this Idempotency-Key was already used for a different request in the last 24h").Advise("Use a new key")}, true
+		return Result{
+			Index:  index,
+			Replay: true,
+			Err: model.Errorf(model.CodeIdempotencyKeyReused,
+				"this Idempotency-Key was already used for a different request in the last 24h").Advise("Use a new key"),
+		}, true
 	}
 	return o.replay(), true
 }
@@ -90,7 +94,12 @@ func (t *entryTx) storeOutcome(r Result) {
 	// With an idempotency key only final results are stored: a success, or an invalid request. After any other error,
 	// such as a reached limit, a retry is decided again.
 	if idem := t.env.IdempotencyKey; idem != nil && !t.skipOutcome && (r.Err == nil || r.Err.Code == model.CodeInvalid) {
-		o := &outcome{ID: "key:" + idem.Scope, Body: idem.Body, Until: t.at.Add(idempotencyRetention).UnixMicro(), Result: r}
+		o := &outcome{
+			ID:     "key:" + idem.Scope,
+			Body:   idem.Body,
+			Until:  t.at.Add(idempotencyRetention).UnixMicro(),
+			Result: r,
+		}
 		if r.Err == nil {
 			o.Result.Answer = idem.Answer
 		}

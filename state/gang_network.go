@@ -20,8 +20,15 @@ func (t placer) connectGang(placements []Placement) {
 	for i := range placements {
 		run := runs.Get(t, "id", placements[i].Run)
 		node := nodes.Get(t, "id", run.Node)
-		ranks[run.Rank] = model.PlacedRank{Run: run.ID, Name: model.Hostname(instanceName(t, run)), Node: node.ID, NodeName: node.Name,
-			Address: node.Facts.GangAddress, VNI: vnis[run.Rank], MTU: node.Facts.GangInterface.MTU}
+		ranks[run.Rank] = model.PlacedRank{
+			Run:      run.ID,
+			Name:     model.Hostname(instanceName(t, run)),
+			Node:     node.ID,
+			NodeName: node.Name,
+			Address:  node.Facts.GangAddress,
+			VNI:      vnis[run.Rank],
+			MTU:      node.Facts.GangInterface.MTU,
+		}
 	}
 	rdma := t.commonRDMA(ranks)
 	for i := range ranks {
@@ -113,7 +120,10 @@ func (t nodeRules) addFailedPath(node string, peer model.PlacedRank, droppedMTU 
 	n := *nodes.Get(t, "id", node)
 	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool { return p.Node == peer.Node || !p.Until.After(t.at) })
 	n.FailedPaths = append(n.FailedPaths, model.FailedPath{
-		Node: peer.Node, Address: peer.Address, Until: t.at.Add(model.FailedPathDuration), DroppedMTU: droppedMTU,
+		Node:       peer.Node,
+		Address:    peer.Address,
+		Until:      t.at.Add(model.FailedPathDuration),
+		DroppedMTU: droppedMTU,
 	})
 	t.put(&n)
 }

@@ -17,22 +17,25 @@ import (
 // ("milli"). The placement adds the holder (reserve). After the end of the run the holder stays (markReleasing), until the
 // node confirms that no process is left (release).
 
-var devices = &memdb.Table[gpu.Device]{Name: "devices", Indexes: []memdb.Index[gpu.Device]{
-	{Name: "id", Key: func(d *gpu.Device) []byte { return memdb.Key(d.UUID) }},
-	{Name: "node", Key: func(d *gpu.Device) []byte { return memdb.Key(d.Node, d.UUID) }},
-	// faulty: the devices that are missing or unhealthy
-	{Name: "faulty", Key: func(d *gpu.Device) []byte { return memdb.KeyIf(!d.FaultySince.IsZero(), d.UUID) }},
-	// suspicious: the devices that get new runs although several runs in a row have failed there
-	{Name: "suspicious", Key: func(d *gpu.Device) []byte {
-		return memdb.KeyIf(d.RunFailures.AreSuspicious() && d.RunsFailSince.IsZero(), d.UUID)
-	}},
-	{Name: "drain_due", Key: func(d *gpu.Device) []byte { return dueKey(drainDueAt(d), d.UUID) }},
-	// repair: the devices with an active repair, or with the drain of a repair
-	{Name: "repair", Key: func(d *gpu.Device) []byte {
-		return memdb.KeyIf(d.RepairOrder.IsActive() || d.RepairDrain() != "", d.Node, d.UUID)
-	}},
-	{Name: "parent", Key: func(d *gpu.Device) []byte { return memdb.KeyIf(d.Parent != "", d.Parent, d.UUID) }},
-}}
+var devices = &memdb.Table[gpu.Device]{
+	Name: "devices",
+	Indexes: []memdb.Index[gpu.Device]{
+		{Name: "id", Key: func(d *gpu.Device) []byte { return memdb.Key(d.UUID) }},
+		{Name: "node", Key: func(d *gpu.Device) []byte { return memdb.Key(d.Node, d.UUID) }},
+		// faulty: the devices that are missing or unhealthy
+		{Name: "faulty", Key: func(d *gpu.Device) []byte { return memdb.KeyIf(!d.FaultySince.IsZero(), d.UUID) }},
+		// suspicious: the devices that get new runs although several runs in a row have failed there
+		{Name: "suspicious", Key: func(d *gpu.Device) []byte {
+			return memdb.KeyIf(d.RunFailures.AreSuspicious() && d.RunsFailSince.IsZero(), d.UUID)
+		}},
+		{Name: "drain_due", Key: func(d *gpu.Device) []byte { return dueKey(drainDueAt(d), d.UUID) }},
+		// repair: the devices with an active repair, or with the drain of a repair
+		{Name: "repair", Key: func(d *gpu.Device) []byte {
+			return memdb.KeyIf(d.RepairOrder.IsActive() || d.RepairDrain() != "", d.Node, d.UUID)
+		}},
+		{Name: "parent", Key: func(d *gpu.Device) []byte { return memdb.KeyIf(d.Parent != "", d.Parent, d.UUID) }},
+	},
+}
 
 // reserve gives a run all its devices, or none and the reason. This function alone adds
 // holders, so it ensures that at most 1000 milli of a device are held.
@@ -160,7 +163,13 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 		n.Holders = slices.Delete(n.Holders, i, i+1)
 	}
 	t.put(&n)
-	e := model.Event{Type: "device.released", Object: d.UUID, Run: rel.Run, Node: node, Message: t.devices.name(d) + " released"}
+	e := model.Event{
+		Type:    "device.released",
+		Object:  d.UUID,
+		Run:     rel.Run,
+		Node:    node,
+		Message: t.devices.name(d) + " released",
+	}
 	if rel.Stuck {
 		e.Type, e.Reason, e.Message = "device.stuck", "release_unconfirmed", t.name(&n)+": "+n.Holders[i].Message
 		e.Serials = t.serials(&n)

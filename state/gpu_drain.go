@@ -32,13 +32,25 @@ func (c *DrainDevice) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	request := model.DrainDeviceRequest{Source: c.Source, Reason: c.Reason,
-		DeadlineSeconds: &c.DeadlineSeconds, DurationSeconds: c.DurationSeconds, Until: c.Until}
+	request := model.DrainDeviceRequest{
+		Source:          c.Source,
+		Reason:          c.Reason,
+		DeadlineSeconds: &c.DeadlineSeconds,
+		DurationSeconds: c.DurationSeconds,
+		Until:           c.Until,
+	}
 	if err := request.Validate(t.at); err != nil {
 		return err
 	}
-	drain := gpu.Drain{By: t.env.Principal, Source: c.Source, Reason: c.Reason, Until: c.Until.UTC(), DeadlineSeconds: c.DeadlineSeconds,
-		Deadline: t.at.Add(time.Duration(c.DeadlineSeconds) * time.Second), IsRateLimited: !t.env.isClusterAdmin()}
+	drain := gpu.Drain{
+		By:              t.env.Principal,
+		Source:          c.Source,
+		Reason:          c.Reason,
+		Until:           c.Until.UTC(),
+		DeadlineSeconds: c.DeadlineSeconds,
+		Deadline:        t.at.Add(time.Duration(c.DeadlineSeconds) * time.Second),
+		IsRateLimited:   !t.env.isClusterAdmin(),
+	}
 	if c.DurationSeconds > 0 {
 		drain.Until = t.at.Add(time.Duration(c.DurationSeconds) * time.Second)
 	}

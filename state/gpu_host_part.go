@@ -66,8 +66,11 @@ func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previ
 	}
 	ifGrown := func(kept, growth int64) int64 { return kept * min(1, growth) }
 	growth := fit.CapacityOf(granted).Minus(fit.CapacityOf(&previous.Resources)).AtLeastZero()
-	return fit.Capacity{CPUMilli: ifGrown(kept.CPUMilli, growth.CPUMilli), MemoryMiB: ifGrown(kept.MemoryMiB, growth.MemoryMiB),
-		StorageMiB: ifGrown(kept.StorageMiB, growth.StorageMiB)}
+	return fit.Capacity{
+		CPUMilli:   ifGrown(kept.CPUMilli, growth.CPUMilli),
+		MemoryMiB:  ifGrown(kept.MemoryMiB, growth.MemoryMiB),
+		StorageMiB: ifGrown(kept.StorageMiB, growth.StorageMiB),
+	}
 }
 
 // FactsFor returns the facts of a node with the most memory and storage that a run could get there.

@@ -21,7 +21,13 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 		listed[info.UUID] = true
 		// A new device of a worker gets no runs until it is accepted, normally by a cluster admin. revokeGPU takes this
 		// acceptance back when a GPU leaves its node.
-		n := gpu.Device{Info: info, Node: node.ID, Health: gpu.Healthy, Since: t.at, Unaccepted: node.Role == model.NodeWorker}
+		n := gpu.Device{
+			Info:       info,
+			Node:       node.ID,
+			Health:     gpu.Healthy,
+			Since:      t.at,
+			Unaccepted: node.Role == model.NodeWorker,
+		}
 		switch old := devices.Get(t, "id", info.UUID); {
 		case old == nil:
 			added[info.PCIBusID] = info.UUID
@@ -47,8 +53,12 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 		t.put(&n)
 	}
 	if len(moved) > 0 {
-		t.addEvent(model.Event{Type: "device.moved", Object: moved[0], Node: node.ID,
-			Message: fmt.Sprintf("%s moved from node %s", t.listNames(moved), nodeName(t, from))})
+		t.addEvent(model.Event{
+			Type:    "device.moved",
+			Object:  moved[0],
+			Node:    node.ID,
+			Message: fmt.Sprintf("%s moved from node %s", t.listNames(moved), nodeName(t, from)),
+		})
 	}
 	if len(foreign) > 0 {
 		t.addConflictEvent(node, foreign)
@@ -60,10 +70,15 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 // addConflictEvent tells the operator that a node lists devices of other nodes.
 func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
 	owner := nodeName(t, devices.Get(t, "id", uuids[0]).Node)
-	t.addEvent(model.Event{Type: "device.conflict", Object: uuids[0], Node: node.ID, Reason: "on_another_node",
+	t.addEvent(model.Event{
+		Type:   "device.conflict",
+		Object: uuids[0],
+		Node:   node.ID,
+		Reason: "on_another_node",
 		Message: fmt.Sprintf("ignoring GPUs reported by node %s: already registered as %s. "+
 			"If you moved the hardware, boot %s with at least one other GPU installed (or run berth admin node remove %s), then restart berthd on %s",
-			node.Name, t.listNames(uuids), owner, owner, node.Name)})
+			node.Name, t.listNames(uuids), owner, owner, node.Name),
+	})
 }
 
 // listNames returns a short list of the names of stored devices.
@@ -98,8 +113,13 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 		switch {
 		case n.ReplacedBy != "":
 			t.nodes.revokeGPU(&n)
-			t.addEvent(model.Event{Type: "device.replaced", Object: n.ReplacedBy, Node: node.ID, Serials: t.serials(&n),
-				Message: fmt.Sprintf("%s was replaced by %s (previously %s)", t.name(&n), n.ReplacedBy, n.UUID)})
+			t.addEvent(model.Event{
+				Type:    "device.replaced",
+				Object:  n.ReplacedBy,
+				Node:    node.ID,
+				Serials: t.serials(&n),
+				Message: fmt.Sprintf("%s was replaced by %s (previously %s)", t.name(&n), n.ReplacedBy, n.UUID),
+			})
 		case !d.Missing && devices.Get(t, "id", d.UUID) != nil:
 			missing, names = append(missing, &n), append(names, t.name(&n))
 		}

@@ -33,8 +33,14 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	}
 	node := nodes.Get(t, "id", d.Node)
 	name := t.devices.name(d)
-	o := gpu.RepairOrder{Epoch: t.epoch(), By: t.env.Principal, Step: gpu.RepairWaiting,
-		Since: t.at, GPUs: gpu.ResetGroup(&d.Info, node.Links), BootID: node.Stamp.BootID}
+	o := gpu.RepairOrder{
+		Epoch:  t.epoch(),
+		By:     t.env.Principal,
+		Step:   gpu.RepairWaiting,
+		Since:  t.at,
+		GPUs:   gpu.ResetGroup(&d.Info, node.Links),
+		BootID: node.Stamp.BootID,
+	}
 	if d.RepairOrder.IsActive() {
 		o = *d.RepairOrder
 	}

@@ -15,12 +15,15 @@ const maxImageNames = 10_000
 
 // imageNames maps the names of imported images to digests. The key is the complete reference with its scope. The scope
 // says for whom the name is valid: the cluster, a workspace, or one member of a workspace.
-var imageNames = &memdb.Table[model.ImageName]{Name: TopicImageNames, Indexes: []memdb.Index[model.ImageName]{
-	{Name: "id", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Reference) }},
-	{Name: "workspace", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Workspace, n.Reference) }},
-	{Name: "digest", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Digest, n.Reference) }},
-	{Name: "due", Key: func(n *model.ImageName) []byte { return dueKey(n.ExpiresAt, n.Reference) }},
-}}
+var imageNames = &memdb.Table[model.ImageName]{
+	Name: TopicImageNames,
+	Indexes: []memdb.Index[model.ImageName]{
+		{Name: "id", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Reference) }},
+		{Name: "workspace", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Workspace, n.Reference) }},
+		{Name: "digest", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Digest, n.Reference) }},
+		{Name: "due", Key: func(n *model.ImageName) []byte { return dueKey(n.ExpiresAt, n.Reference) }},
+	},
+}
 
 // NamedImage is the name and the digest of an image, as a server has read them from an imported archive.
 type NamedImage struct {
@@ -96,8 +99,12 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 			if err := t.removeImageName(old); err != nil {
 				return err
 			}
-			t.addEvent(model.Event{Type: "image.unnamed", Object: shown, Workspace: scope.Workspace,
-				Message: fmt.Sprintf("image name %s removed by %s", shown, t.env.Principal)})
+			t.addEvent(model.Event{
+				Type:      "image.unnamed",
+				Object:    shown,
+				Workspace: scope.Workspace,
+				Message:   fmt.Sprintf("image name %s removed by %s", shown, t.env.Principal),
+			})
 		}
 		return nil
 	}
@@ -118,8 +125,16 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		t.keepReplacedImage(old)
 	}
 	row := &model.ImageName{
-		Reference: scope.StoredName(name), Digest: image.Digest, User: t.env.Principal, UpdatedAt: t.at, ModifyIndex: t.index,
-		Workspace: scope.Workspace, Owner: scope.Owner, Setup: image.Setup, Blobs: image.Blobs, SavedBy: t.env.Instance,
+		Reference:    scope.StoredName(name),
+		Digest:       image.Digest,
+		User:         t.env.Principal,
+		UpdatedAt:    t.at,
+		ModifyIndex:  t.index,
+		Workspace:    scope.Workspace,
+		Owner:        scope.Owner,
+		Setup:        image.Setup,
+		Blobs:        image.Blobs,
+		SavedBy:      t.env.Instance,
 		SavedInScope: t.view().NameScope(t.env.Run, ""),
 	}
 	imageNames.Put(t, row)

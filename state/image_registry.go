@@ -24,8 +24,14 @@ func (c *SetRegistry) apply(t *entryTx) error {
 	if err != nil {
 		return model.InvalidField("host", "%v", err)
 	}
-	n := &model.Registry{Host: host, Username: c.Username, Password: c.Password,
-		CreatedAt: t.at, UpdatedAt: t.at, ModifyIndex: t.index}
+	n := &model.Registry{
+		Host:        host,
+		Username:    c.Username,
+		Password:    c.Password,
+		CreatedAt:   t.at,
+		UpdatedAt:   t.at,
+		ModifyIndex: t.index,
+	}
 	if err := n.Validate(); err != nil {
 		return err
 	}
@@ -37,7 +43,11 @@ func (c *SetRegistry) apply(t *entryTx) error {
 	}
 	registries.Put(t, n)
 	t.result.Object = n.Host
-	t.addEvent(model.Event{Type: "registry.set", Object: n.Host, Message: "credentials for registry " + n.Host + " set (user " + n.Username + ")"})
+	t.addEvent(model.Event{
+		Type:    "registry.set",
+		Object:  n.Host,
+		Message: "credentials for registry " + n.Host + " set (user " + n.Username + ")",
+	})
 	return nil
 }
 
@@ -53,7 +63,11 @@ func (c *RemoveRegistry) apply(t *entryTx) error {
 	}
 	registries.Delete(t, old)
 	t.result.Object = old.Host
-	t.addEvent(model.Event{Type: "registry.removed", Object: old.Host, Message: "credentials for registry " + old.Host + " removed"})
+	t.addEvent(model.Event{
+		Type:    "registry.removed",
+		Object:  old.Host,
+		Message: "credentials for registry " + old.Host + " removed",
+	})
 	return nil
 }
 

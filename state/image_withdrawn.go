@@ -29,7 +29,11 @@ func (c *WithdrawImage) apply(t *entryTx) error {
 		return model.InvalidField("message", "must be 1 to %d bytes", model.MaxName)
 	}
 	t.result.Object = c.Digest
-	t.addEvent(model.Event{Type: "image.withdrawn", Object: c.Digest, Message: fmt.Sprintf("image %s withdrawn by %s: %s", c.Digest, t.env.Principal, c.Message)})
+	t.addEvent(model.Event{
+		Type:    "image.withdrawn",
+		Object:  c.Digest,
+		Message: fmt.Sprintf("image %s withdrawn by %s: %s", c.Digest, t.env.Principal, c.Message),
+	})
 	w := &model.WithdrawnImage{Digest: c.Digest, Message: c.Message, User: t.env.Principal, CreatedAt: t.at}
 	if old := t.view().WithdrawnImage(c.Digest); old != nil {
 		w.User = old.User
@@ -95,7 +99,11 @@ func (c *ReinstateImage) apply(t *entryTx) error {
 	}
 	withdrawnImages.Delete(t, old)
 	t.result.Object = old.Digest
-	t.addEvent(model.Event{Type: "image.reinstated", Object: old.Digest, Message: "image " + old.Digest + " reinstated by " + t.env.Principal})
+	t.addEvent(model.Event{
+		Type:    "image.reinstated",
+		Object:  old.Digest,
+		Message: "image " + old.Digest + " reinstated by " + t.env.Principal,
+	})
 	return nil
 }
 

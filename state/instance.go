@@ -11,68 +11,72 @@ import (
 // An instance is what a user creates: a job or an interactive container, with its settings and its volume. Each start of
 // an instance is a run (run.go). Commands set Instance.Desired, and the status follows from the latest run.
 
-var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.Instance).IsEndedJob, Indexes: []memdb.Index[model.Instance]{
-	{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
-	{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
-	// unended: see InstancesBesideQueue and PendingJobs
-	{Name: "unended", Key: func(i *model.Instance) []byte {
-		if i.IsPendingJob() {
-			return memdb.Key(i.Workspace, string(model.StatusPending), i.ID)
-		}
-		return memdb.KeyIf(!i.IsEndedJob() || i.Array != "", i.Workspace, "", i.ID)
-	}},
-	// The name of a deleted instance is free at once. The row stays until the container is
-	// gone.
-	{Name: "name", Key: func(i *model.Instance) []byte {
-		return memdb.KeyIf(i.Desired != model.DesiredDeleted && i.Array == "", i.Workspace, i.Name, i.Owner, i.ID)
-	}},
-	{Name: "service", Key: func(i *model.Instance) []byte {
-		return memdb.KeyIf(i.Spec.IsService() && i.Desired != model.DesiredDeleted, i.Workspace, i.Name, i.ID)
-	}},
-	{Name: "array", Key: taskKey},
-	// gang: the ranks of each gang by rank
-	{Name: "gang", Key: func(i *model.Instance) []byte {
-		return memdb.KeyIf(i.Group != "", i.Group, uint64(max(0, i.Rank)), i.ID) // #nosec G115 -- not negative
-	}},
-	// parent: see ActiveChildren
-	{Name: "parent", Key: func(i *model.Instance) []byte {
-		return memdb.KeyIf(i.Parent != "" && !i.IsPart() && i.Desired == model.DesiredRunning && !i.IsEndedJob(), i.Parent, i.ID)
-	}},
-	// upload: instances that need their uploaded files, by the id of the archive
-	{Name: "upload", Key: func(i *model.Instance) []byte {
-		if upload := neededUpload(i); upload != nil {
-			return memdb.Key(upload.ID, i.ID)
-		}
-		return nil
-	}},
-	// issuer: instances with public keys of their own, by the API key that has created the instance
-	{Name: "issuer", Key: func(i *model.Instance) []byte {
-		if len(i.SSHKeyRestrictions.IssuedWith) == 0 {
+var instances = &memdb.Table[model.Instance]{
+	Name:   "instances",
+	IsCold: (*model.Instance).IsEndedJob,
+	Indexes: []memdb.Index[model.Instance]{
+		{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
+		{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
+		// unended: see InstancesBesideQueue and PendingJobs
+		{Name: "unended", Key: func(i *model.Instance) []byte {
+			if i.IsPendingJob() {
+				return memdb.Key(i.Workspace, string(model.StatusPending), i.ID)
+			}
+			return memdb.KeyIf(!i.IsEndedJob() || i.Array != "", i.Workspace, "", i.ID)
+		}},
+		// The name of a deleted instance is free at once. The row stays until the container is
+		// gone.
+		{Name: "name", Key: func(i *model.Instance) []byte {
+			return memdb.KeyIf(i.Desired != model.DesiredDeleted && i.Array == "", i.Workspace, i.Name, i.Owner, i.ID)
+		}},
+		{Name: "service", Key: func(i *model.Instance) []byte {
+			return memdb.KeyIf(i.Spec.IsService() && i.Desired != model.DesiredDeleted, i.Workspace, i.Name, i.ID)
+		}},
+		{Name: "array", Key: taskKey},
+		// gang: the ranks of each gang by rank
+		{Name: "gang", Key: func(i *model.Instance) []byte {
+			return memdb.KeyIf(i.Group != "", i.Group, uint64(max(0, i.Rank)), i.ID) // #nosec G115 -- not negative
+		}},
+		// parent: see ActiveChildren
+		{Name: "parent", Key: func(i *model.Instance) []byte {
+			return memdb.KeyIf(i.Parent != "" && !i.IsPart() && i.Desired == model.DesiredRunning && !i.IsEndedJob(), i.Parent, i.ID)
+		}},
+		// upload: instances that need their uploaded files, by the id of the archive
+		{Name: "upload", Key: func(i *model.Instance) []byte {
+			if upload := neededUpload(i); upload != nil {
+				return memdb.Key(upload.ID, i.ID)
+			}
 			return nil
-		}
-		return memdb.Key(i.SSHKeyRestrictions.IssuedWith[0], i.ID)
-	}},
-	// backup: instances whose next volume comes from a backup
-	{Name: "backup", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.FromBackup != "", i.FromBackup, i.ID) }},
-	// keptplace: instances whose node and GPUs are kept free for a restart
-	{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
-	// awaiting: instances that wait for dependencies, by owner
-	{Name: "awaiting", Key: func(i *model.Instance) []byte {
-		return memdb.KeyIf(i.AwaitsDependencies() && !i.IsGang(), i.Workspace, i.Owner, i.ID)
-	}},
-	// due: by the time at which a Tick has something to do
-	{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
-	{Name: "image", Key: func(i *model.Instance) []byte { return memdb.KeyIf(neededDigest(i) != "", i.Spec.ImageDigest, i.ID) }},
-	// expiring: ended jobs by the time of their warning or their deletion
-	{Name: "expiring", Key: func(i *model.Instance) []byte { return dueKey(jobDueAt(i), i.ID) }},
-	// warned: see ExpiringJobs
-	{Name: "warned", Key: func(i *model.Instance) []byte {
-		if !i.ExpiresSoon() {
-			return nil
-		}
-		return memdb.Key(i.Workspace, i.Owner, dueKey(i.ExpiresAt, i.ID))
-	}},
-}}
+		}},
+		// issuer: instances with public keys of their own, by the API key that has created the instance
+		{Name: "issuer", Key: func(i *model.Instance) []byte {
+			if len(i.SSHKeyRestrictions.IssuedWith) == 0 {
+				return nil
+			}
+			return memdb.Key(i.SSHKeyRestrictions.IssuedWith[0], i.ID)
+		}},
+		// backup: instances whose next volume comes from a backup
+		{Name: "backup", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.FromBackup != "", i.FromBackup, i.ID) }},
+		// keptplace: instances whose node and GPUs are kept free for a restart
+		{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
+		// awaiting: instances that wait for dependencies, by owner
+		{Name: "awaiting", Key: func(i *model.Instance) []byte {
+			return memdb.KeyIf(i.AwaitsDependencies() && !i.IsGang(), i.Workspace, i.Owner, i.ID)
+		}},
+		// due: by the time at which a Tick has something to do
+		{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
+		{Name: "image", Key: func(i *model.Instance) []byte { return memdb.KeyIf(neededDigest(i) != "", i.Spec.ImageDigest, i.ID) }},
+		// expiring: ended jobs by the time of their warning or their deletion
+		{Name: "expiring", Key: func(i *model.Instance) []byte { return dueKey(jobDueAt(i), i.ID) }},
+		// warned: see ExpiringJobs
+		{Name: "warned", Key: func(i *model.Instance) []byte {
+			if !i.ExpiresSoon() {
+				return nil
+			}
+			return memdb.Key(i.Workspace, i.Owner, dueKey(i.ExpiresAt, i.ID))
+		}},
+	},
+}
 
 // StartInstance starts a stopped or failed instance. For a running instance nothing changes. A
 // stopping instance starts again after its end.

@@ -69,12 +69,30 @@ func (c *CreateInstance) create(t *entryTx) error {
 		return err
 	}
 	inst := &model.Instance{
-		ID: c.ID, Workspace: c.Workspace, Project: c.Project, Name: c.Name, Description: c.Description,
-		Owner: t.env.Principal, ClusterID: t.cluster().ID, Template: c.Template, Secrets: c.Secrets,
-		Resources: c.Resources, Kind: c.Kind, Spec: c.Spec, Desired: model.DesiredStopped,
-		Policies: c.Policies, HasDefaultFailover: c.HasDefaultFailover,
-		ToBeDeletedAt: c.ToBeDeletedAt, Gang: c.Gang(), LocalFolder: c.LocalFolder, Overrides: c.Overrides,
-		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers), CreatedAt: t.at, UpdatedAt: t.at,
+		ID:                 c.ID,
+		Workspace:          c.Workspace,
+		Project:            c.Project,
+		Name:               c.Name,
+		Description:        c.Description,
+		Owner:              t.env.Principal,
+		ClusterID:          t.cluster().ID,
+		Template:           c.Template,
+		Secrets:            c.Secrets,
+		Resources:          c.Resources,
+		Kind:               c.Kind,
+		Spec:               c.Spec,
+		Desired:            model.DesiredStopped,
+		Policies:           c.Policies,
+		HasDefaultFailover: c.HasDefaultFailover,
+		ToBeDeletedAt:      c.ToBeDeletedAt,
+		Gang:               c.Gang(),
+		LocalFolder:        c.LocalFolder,
+		Overrides:          c.Overrides,
+		JobArray:           model.NewArray(c.JobArray),
+		Budget:             c.Budget,
+		WebUsers:           model.SortedUsers(c.WebUsers),
+		CreatedAt:          t.at,
+		UpdatedAt:          t.at,
 	}
 	inst.Parent = t.env.Instance
 	inst.LocalFolder.Scope = t.view().NameScope(t.env.Run, c.LocalFolder.Scope)

@@ -107,9 +107,12 @@ func (t instanceRules) tick(i *model.Instance) {
 		n.ToBeDeletedAt = t.at.Add(endWarning)
 		why = " (postponed from " + words.Time(i.ToBeDeletedAt) + " to give advance notice)"
 	}
-	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt,
+	n.Warning = &model.Warning{
+		Reason: model.ReasonLifetime,
+		EndsAt: n.ToBeDeletedAt,
 		Text: message.New("it will be deleted when it expires%s", why).
-			Advise("To keep it longer: `berth keep %s --for 1d`", i.Name)}
+			Advise("To keep it longer: `berth keep %s --for 1d`", i.Name),
+	}
 	t.putWithParts(i, &n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason,
 		fmt.Sprintf("instance %s will be deleted at %s%s. %s", n.Name, words.Time(n.ToBeDeletedAt), why, n.Warning.Advice))

@@ -24,7 +24,12 @@ func statusCountOf(row any) statusCount {
 		return statusCount{runs.Name, model.StatusCount{Workspace: r.Workspace, Kind: r.Kind, Status: string(r.Phase)}}
 	case *model.Instance:
 		if !r.IsPart() {
-			return statusCount{instances.Name, model.StatusCount{Workspace: r.Workspace, Owner: r.Owner, Kind: r.Kind, Status: r.JobStatus()}}
+			return statusCount{instances.Name, model.StatusCount{
+				Workspace: r.Workspace,
+				Owner:     r.Owner,
+				Kind:      r.Kind,
+				Status:    r.JobStatus(),
+			}}
 		}
 	}
 	return statusCount{}

@@ -150,10 +150,25 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 // newInstance returns the instance of the new owner. Fields that aren't named here aren't transferred.
 func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.Instance {
 	n := &model.Instance{
-		ID: c.NewID, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
-		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
-		Policies: old.Policies, Gang: old.Gang, HasDefaultFailover: old.HasDefaultFailover, After: old.After, CreatedAt: t.at,
-		Keep: old.Keep, KeptUntil: old.KeptUntil,
+		ID:                 c.NewID,
+		Workspace:          old.Workspace,
+		Project:            old.Project,
+		Name:               old.Name,
+		Description:        old.Description,
+		Owner:              c.To,
+		ClusterID:          old.ClusterID,
+		Template:           old.Template,
+		Secrets:            c.Secrets,
+		Resources:          old.Resources,
+		Kind:               old.Kind,
+		Spec:               old.Spec,
+		Policies:           old.Policies,
+		Gang:               old.Gang,
+		HasDefaultFailover: old.HasDefaultFailover,
+		After:              old.After,
+		CreatedAt:          t.at,
+		Keep:               old.Keep,
+		KeptUntil:          old.KeptUntil,
 	}
 	if a := old.JobArray; a != nil {
 		n.JobArray = a.Clone()

@@ -143,7 +143,15 @@ func (c *UpdateInstance) NextRequest(v View) *model.Run {
 	if n.Resources == old.Resources || n.Resources.Validate() != nil {
 		return nil
 	}
-	return &model.Run{Instance: n.ID, Workspace: n.Workspace, User: n.Owner, Kind: n.Kind, Phase: model.PhasePending, Resources: n.Resources, Spec: n.Spec}
+	return &model.Run{
+		Instance:  n.ID,
+		Workspace: n.Workspace,
+		User:      n.Owner,
+		Kind:      n.Kind,
+		Phase:     model.PhasePending,
+		Resources: n.Resources,
+		Spec:      n.Spec,
+	}
 }
 
 // merge returns a copy of an instance with the changes. An instance that gets its first GPU gets the idle timeout of

@@ -94,7 +94,12 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 	inst := instances.Get(in, "id", ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
 		var refusal *model.Error
-		lookup := Lookup{Workspace: workspace, User: dependent.Owner, Scope: dependent.LocalFolder.Scope, HidesPaths: dependent.Parent != ""}
+		lookup := Lookup{
+			Workspace:  workspace,
+			User:       dependent.Owner,
+			Scope:      dependent.LocalFolder.Scope,
+			HidesPaths: dependent.Parent != "",
+		}
 		if inst, refusal = lookup.Find(in, ref); refusal != nil {
 			return model.Dependency{}, model.InvalidField("after", "%s", refusal.Message)
 		}
@@ -278,8 +283,18 @@ type dependencyFacts struct {
 }
 
 func dependencyFactsOf(i *model.Instance) dependencyFacts {
-	f := dependencyFacts{name: i.Name, owner: i.Owner, run: i.Run, reason: i.Reason, status: i.Status, desired: i.Desired, policy: i.RestartPolicy,
-		readers: i.ResultsAccess, hasUnsuccessfulJobs: hasUnsuccessfulJobs(i), stale: i.HasStaleInputs()}
+	f := dependencyFacts{
+		name:                i.Name,
+		owner:               i.Owner,
+		run:                 i.Run,
+		reason:              i.Reason,
+		status:              i.Status,
+		desired:             i.Desired,
+		policy:              i.RestartPolicy,
+		readers:             i.ResultsAccess,
+		hasUnsuccessfulJobs: hasUnsuccessfulJobs(i),
+		stale:               i.HasStaleInputs(),
+	}
 	if i.Reason == model.ReasonDependencyFailed {
 		f.message = i.Message
 	}

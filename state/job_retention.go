@@ -56,7 +56,11 @@ func isExemptFromExpiry(job *model.Instance) bool {
 func (t retentionRules) expiryAfter(job *model.Instance, end, notBefore time.Time) model.Expiry {
 	r := t.workspace(job.Workspace).Retention
 	due := latestOf(end.Add(r.Duration()), job.KeptUntil)
-	return model.Expiry{EndedAt: end, WarnAt: due.Add(-r.WarningTime()), ExpiresAt: latestOf(due, notBefore, t.at.Add(r.WarningTime()))}
+	return model.Expiry{
+		EndedAt:   end,
+		WarnAt:    due.Add(-r.WarningTime()),
+		ExpiresAt: latestOf(due, notBefore, t.at.Add(r.WarningTime())),
+	}
 }
 
 func (t retentionRules) put(job *model.Instance, e model.Expiry) {

@@ -13,15 +13,18 @@ import (
 	"berth/state/memdb"
 )
 
-var nodes = &memdb.Table[model.Node]{Name: "nodes", Indexes: []memdb.Index[model.Node]{
-	{Name: "id", Key: func(n *model.Node) []byte { return memdb.Key(n.ID) }},
-	// due: by the time at which a Tick has something to do
-	{Name: "due", Key: func(n *model.Node) []byte { return dueKey(nodeDueAt(n), n.ID) }},
-	{Name: "unreachable", Key: func(n *model.Node) []byte { return memdb.KeyIf(!n.Reachable, n.ID) }},
-	{Name: "lost", Key: func(n *model.Node) []byte { return dueKey(lostNodeDueAt(n), n.ID) }},
-	// suspicious: the nodes that get new runs although several runs in a row have failed there
-	{Name: "suspicious", Key: func(n *model.Node) []byte { return memdb.KeyIf(n.RunFailures.AreSuspicious() && !n.Cordoned, n.ID) }},
-}}
+var nodes = &memdb.Table[model.Node]{
+	Name: "nodes",
+	Indexes: []memdb.Index[model.Node]{
+		{Name: "id", Key: func(n *model.Node) []byte { return memdb.Key(n.ID) }},
+		// due: by the time at which a Tick has something to do
+		{Name: "due", Key: func(n *model.Node) []byte { return dueKey(nodeDueAt(n), n.ID) }},
+		{Name: "unreachable", Key: func(n *model.Node) []byte { return memdb.KeyIf(!n.Reachable, n.ID) }},
+		{Name: "lost", Key: func(n *model.Node) []byte { return dueKey(lostNodeDueAt(n), n.ID) }},
+		// suspicious: the nodes that get new runs although several runs in a row have failed there
+		{Name: "suspicious", Key: func(n *model.Node) []byte { return memdb.KeyIf(n.RunFailures.AreSuspicious() && !n.Cordoned, n.ID) }},
+	},
+}
 
 // UpdateNode changes the settings of a node that decide which runs may start there. Active runs go on.
 type UpdateNode struct {
@@ -118,7 +121,12 @@ func (c *SetReachable) apply(t *entryTx) error {
 	n.Since = t.at
 	n.ModifyIndex = t.index
 	nodes.Put(t, &n)
-	e := model.Event{Type: "node.reachable", Object: n.ID, Node: n.ID, Message: "node " + n.Name + " is reachable again"}
+	e := model.Event{
+		Type:    "node.reachable",
+		Object:  n.ID,
+		Node:    n.ID,
+		Message: "node " + n.Name + " is reachable again",
+	}
 	if !c.Reachable {
 		e.Type = "node.unreachable"
 		e.Reason = model.ReasonNodeUnreachable

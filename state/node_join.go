@@ -45,13 +45,25 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	used.Nodes = append(slices.Clone(used.Nodes), c.Node)
 	from := ""
 	if c.From != "" {
-		used.Hosts = append(slices.Clone(used.Hosts), model.JoinedHost{Node: c.Node, Name: c.Name, From: c.From, At: t.at})
+		used.Hosts = append(slices.Clone(used.Hosts), model.JoinedHost{
+			Node: c.Node,
+			Name: c.Name,
+			From: c.From,
+			At:   t.at,
+		})
 		from = " from " + c.From
 	}
 	tokens.Put(t, &used)
-	n := model.Node{ID: c.Node, Reachable: true, Reason: "joining", CreatedAt: t.at, Since: t.at,
-		Labels: token.Labels, NoRuns: token.NoRuns,
-		Text: message.New("waiting for the node's first report").Advise("Check that berthd is running on the node")}
+	n := model.Node{
+		ID:        c.Node,
+		Reachable: true,
+		Reason:    "joining",
+		CreatedAt: t.at,
+		Since:     t.at,
+		Labels:    token.Labels,
+		NoRuns:    token.NoRuns,
+		Text:      message.New("waiting for the node's first report").Advise("Check that berthd is running on the node"),
+	}
 	switch {
 	// A host that joins again as the same node keeps its labels, and the hardware that cluster admins have accepted for
 	// it. The new token adds neither.
@@ -236,8 +248,14 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 	}
 	t.result.Object = c.Node
 	if old == nil {
-		old = &model.Node{ID: c.Node, Reachable: true, Reason: "starting", CreatedAt: t.at, Since: t.at,
-			Text: message.New(agentStarting)}
+		old = &model.Node{
+			ID:        c.Node,
+			Reachable: true,
+			Reason:    "starting",
+			CreatedAt: t.at,
+			Since:     t.at,
+			Text:      message.New(agentStarting),
+		}
 	}
 	n := *old
 	n.Role = c.Role

@@ -53,8 +53,21 @@ func (c *CreateToken) apply(t *entryTx) error {
 			tokens.Delete(t, old)
 		}
 	}
-	n := &model.JoinToken{ID: c.ID, Role: c.Role, Hash: c.Hash, UsesLeft: uses, ExpiresAt: b.ExpiresAt, AllowedIPs: b.AllowedIPs, IssuedWith: b.IssuedWith,
-		IssuedBy: b.IssuedBy, Labels: c.Labels, NoRuns: c.NoRuns, CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index}
+	n := &model.JoinToken{
+		ID:          c.ID,
+		Role:        c.Role,
+		Hash:        c.Hash,
+		UsesLeft:    uses,
+		ExpiresAt:   b.ExpiresAt,
+		AllowedIPs:  b.AllowedIPs,
+		IssuedWith:  b.IssuedWith,
+		IssuedBy:    b.IssuedBy,
+		Labels:      c.Labels,
+		NoRuns:      c.NoRuns,
+		CreatedBy:   t.env.Principal,
+		CreatedAt:   t.at,
+		ModifyIndex: t.index,
+	}
 	tokens.Put(t, n)
 	t.result.Object = n.ID
 	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s (can add %s, expires at %s)",

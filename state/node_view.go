@@ -45,7 +45,15 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 
 func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 	hasDisk := r.Volume != ""
-	x := model.NodeRun{Run: r.ID, Instance: r.Instance, Workspace: r.Workspace, Phase: r.Phase, User: r.User, Kind: r.Kind, HasDisk: &hasDisk}
+	x := model.NodeRun{
+		Run:       r.ID,
+		Instance:  r.Instance,
+		Workspace: r.Workspace,
+		Phase:     r.Phase,
+		User:      r.User,
+		Kind:      r.Kind,
+		HasDisk:   &hasDisk,
+	}
 	inst := v.Instance(r.Instance)
 	if inst != nil {
 		x.Name = inst.Name

@@ -38,9 +38,17 @@ func newAdmissionRequest(in memdb.Reader, run *model.Run, s *Suggestion, at time
 	q.Run = run
 	inst := instances.Get(in, "id", run.Instance)
 	place := cmp.Or(s, &Suggestion{})
-	return admissionRequest{workspace: workspaces.Get(in, "id", run.Workspace), user: run.User, at: at, quote: q,
-		minGrantMS: billing.NewMeter(run, inst, q).MinGrantMS(), needs: runTotalsOf(&run.Resources), gangSize: run.Size, counted: run.CountedForMonth,
-		exempt: isExemptFromLimits(in, run, place.Devices, at)}
+	return admissionRequest{
+		workspace:  workspaces.Get(in, "id", run.Workspace),
+		user:       run.User,
+		at:         at,
+		quote:      q,
+		minGrantMS: billing.NewMeter(run, inst, q).MinGrantMS(),
+		needs:      runTotalsOf(&run.Resources),
+		gangSize:   run.Size,
+		counted:    run.CountedForMonth,
+		exempt:     isExemptFromLimits(in, run, place.Devices, at),
+	}
 }
 
 // checkAdmission checks the rules of docs/internals/rules/admission.md in the order given there, and

@@ -45,8 +45,15 @@ func (t placer) setBlockers(id string, blockers []string) {
 		t.runs.put(&n)
 		if old := blocker.Notice; old == nil || old.User != notice.User || !old.At.Equal(notice.At) {
 			message := InTheWayMessage(t, &n, func(workspace string) bool { return workspace == n.Workspace })
-			t.addEvent(model.Event{Type: "instance.in_the_way", Object: n.Instance, Workspace: n.Workspace, Instance: n.Instance, Run: n.ID, Node: n.Node,
-				Message: message})
+			t.addEvent(model.Event{
+				Type:      "instance.in_the_way",
+				Object:    n.Instance,
+				Workspace: n.Workspace,
+				Instance:  n.Instance,
+				Run:       n.ID,
+				Node:      n.Node,
+				Message:   message,
+			})
 		}
 	}
 }

@@ -219,7 +219,12 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 		used = used.Plus(kept)
 		users = "runs (including capacity set aside for GPUs)"
 	}
-	n := fit.Node{Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "", Runs: CountNodeRuns(t, node.ID), Free: fit.NodeCapacity(f).Minus(used)}
+	n := fit.Node{
+		Status:     fit.NodeStatus(node),
+		SharesGPUs: f.Sharing != "",
+		Runs:       CountNodeRuns(t, node.ID),
+		Free:       fit.NodeCapacity(f).Minus(used),
+	}
 	if r.GPUCount == 0 && !adopted {
 		n.Runs += gpuPartOf(t, node).KeptRuns(r)
 	}

@@ -14,7 +14,12 @@ func (t runRules) isStuck(run *model.Run) bool {
 		model.ReasonVolumeLost, model.ReasonWaitingForAcceptance:
 		return true
 	case model.CodeConcurrency:
-		q := admissionRequest{workspace: t.workspace(run.Workspace), user: run.User, needs: runTotalsOf(&run.Resources), gangSize: run.Size}
+		q := admissionRequest{
+			workspace: t.workspace(run.Workspace),
+			user:      run.User,
+			needs:     runTotalsOf(&run.Resources),
+			gangSize:  run.Size,
+		}
 		denial := checkSizeLimits(t, q)
 		return denial != nil && withLaterReservation(t, denial, run, t.at) == denial && !fitsInReservations(t, run, t.at)
 	default:

@@ -15,10 +15,13 @@ import (
 	"berth/state/memdb"
 )
 
-var reservations = &memdb.Table[model.Reservation]{Name: "reservations", Indexes: []memdb.Index[model.Reservation]{
-	{Name: "id", Key: func(r *model.Reservation) []byte { return memdb.Key(r.ID) }},
-	{Name: "name", Key: func(r *model.Reservation) []byte { return memdb.Key(r.Name) }},
-}}
+var reservations = &memdb.Table[model.Reservation]{
+	Name: "reservations",
+	Indexes: []memdb.Index[model.Reservation]{
+		{Name: "id", Key: func(r *model.Reservation) []byte { return memdb.Key(r.ID) }},
+		{Name: "name", Key: func(r *model.Reservation) []byte { return memdb.Key(r.Name) }},
+	},
+}
 
 // Reservations returns the reservations that haven't ended, in the order of their ids.
 func Reservations(in memdb.Reader) iter.Seq[*model.Reservation] { return reservations.Scan(in, "id") }
@@ -75,8 +78,15 @@ func (t calendarRules) put(r *model.Reservation, event, verb string) {
 
 func (c *CreateReservation) newReservation(t *entryTx) *model.Reservation {
 	r := &model.Reservation{
-		ID: c.ID, Name: cmp.Or(c.Name, "res-"+strconv.FormatUint(t.index, 10)), Workspace: c.Workspace, User: c.User, GPUCount: c.GPUCount, GPUType: c.GPUType,
-		Node: c.Node, CreatedBy: t.env.Principal, CreatedAt: t.at,
+		ID:        c.ID,
+		Name:      cmp.Or(c.Name, "res-"+strconv.FormatUint(t.index, 10)),
+		Workspace: c.Workspace,
+		User:      c.User,
+		GPUCount:  c.GPUCount,
+		GPUType:   c.GPUType,
+		Node:      c.Node,
+		CreatedBy: t.env.Principal,
+		CreatedAt: t.at,
 	}
 	t.calendar.setPeriod(r, c.From, c.Until, c.Seconds)
 	return r
@@ -274,8 +284,12 @@ func (t calendarRules) deleteOf(workspace, user, why string) (count int) {
 // announce adds an event about a reservation. message follows the name and the holder.
 func (t calendarRules) announce(event string, r *model.Reservation, message string) {
 	holder := cmp.Or(r.User, "workspace "+t.workspace(r.Workspace).Slug)
-	t.addEvent(model.Event{Type: "reservation." + event, Object: r.ID, Workspace: r.Workspace,
-		Message: fmt.Sprintf("reservation %s for %s %s", r.Name, holder, message)})
+	t.addEvent(model.Event{
+		Type:      "reservation." + event,
+		Object:    r.ID,
+		Workspace: r.Workspace,
+		Message:   fmt.Sprintf("reservation %s for %s %s", r.Name, holder, message),
+	})
 }
 
 // describeGPUs returns a text such as "8 H100 on gpu-1".

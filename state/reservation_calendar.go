@@ -38,7 +38,10 @@ func bookingsOn(in memdb.Reader, node string) (all []fit.Booking) {
 }
 
 func newCalendar(in memdb.Reader, node *model.Node, bookings []fit.Booking) fit.Calendar {
-	c := fit.Calendar{Total: fit.Capacity{CPUMilli: node.Facts.CPUMilli, MemoryMiB: node.Facts.MemoryMiB}, Bookings: bookings}
+	c := fit.Calendar{
+		Total:    fit.Capacity{CPUMilli: node.Facts.CPUMilli, MemoryMiB: node.Facts.MemoryMiB},
+		Bookings: bookings,
+	}
 	for run := range runs.Scan(in, "node", node.ID) {
 		if isActiveAndNotStopping(run) {
 			c.Runs = append(c.Runs, occupantOf(in, run, run.Times.Assigned))
@@ -50,7 +53,11 @@ func newCalendar(in memdb.Reader, node *model.Node, bookings []fit.Booking) fit.
 // TermOf returns the time limits of a run.
 func TermOf(in memdb.Reader, run *model.Run) fit.Term {
 	inst := instances.Get(in, "id", run.Instance)
-	term := fit.Term{MaxDuration: maxDuration(run), StopGrace: stopGrace(run), IsUnbroken: run.Kind == model.KindJob && run.AskedDuration(inst) > 0}
+	term := fit.Term{
+		MaxDuration: maxDuration(run),
+		StopGrace:   stopGrace(run),
+		IsUnbroken:  run.Kind == model.KindJob && run.AskedDuration(inst) > 0,
+	}
 	if inst != nil && !inst.ToBeDeletedAt.IsZero() {
 		term.Deadline = inst.ToBeDeletedAt.Add(stopGrace(run))
 	}
@@ -59,8 +66,17 @@ func TermOf(in memdb.Reader, run *model.Run) fit.Term {
 
 func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant {
 	term := TermOf(in, run)
-	o := fit.Occupant{Run: run.ID, Workspace: run.Workspace, User: run.User, End: term.End(placed), StopGrace: term.StopGrace, IsEndPostponed: run.IsEndPostponed,
-		Placed: placed, NeedsUntil: term.NeedsUntil(placed), Uses: fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB}}
+	o := fit.Occupant{
+		Run:            run.ID,
+		Workspace:      run.Workspace,
+		User:           run.User,
+		End:            term.End(placed),
+		StopGrace:      term.StopGrace,
+		IsEndPostponed: run.IsEndPostponed,
+		Placed:         placed,
+		NeedsUntil:     term.NeedsUntil(placed),
+		Uses:           fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB},
+	}
 	if end := run.LatestEnd(); !end.IsZero() {
 		o.End = earliestKnown(end, term.Deadline)
 	}

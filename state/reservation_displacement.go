@@ -51,8 +51,11 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 	if d.At.Before(soonest) {
 		d.At = soonest
 	}
-	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At,
-		Text: message.New("reservation %s needs this run's resources on %s", d.For.Name, nodeName(t, run.Node))}
+	w := model.Warning{
+		Reason: model.ReasonReserved,
+		EndsAt: d.At,
+		Text:   message.New("reservation %s needs this run's resources on %s", d.For.Name, nodeName(t, run.Node)),
+	}
 	w.Message += ", so the run will be requeued" + describeGrace(run, stopGrace(run))
 	if !t.at.Before(d.At.Add(-endWarning)) {
 		w.Text = w.Advise("Save your work now")

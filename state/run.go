@@ -16,77 +16,81 @@ import (
 // stopping → succeeded, failed, stopped or lost. Phase is what has happened, and Desired is what the node must do. A
 // restart is a new run.
 
-var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []memdb.Index[model.Run]{
-	{Name: "id", Key: func(r *model.Run) []byte { return memdb.Key(r.ID) }},
-	{Name: "workspace", Key: func(r *model.Run) []byte { return memdb.Key(r.Workspace, r.ID) }},
-	// pending: the queue, by age
-	{Name: "pending", Key: func(r *model.Run) []byte {
-		return memdb.KeyIf(r.Phase == model.PhasePending && !r.AwaitsDependencies, r.QueueKey+r.ID)
-	}},
-	// restarting: the pending runs of gangs, and of jobs that have run before
-	{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRerun(r), r.ID) }},
-	// live: by workspace, the active runs, which count for concurrency, and the pending runs by their groups
-	{Name: "live", Key: func(r *model.Run) []byte {
-		if r.Phase == model.PhasePending && !r.AwaitsDependencies {
-			return memdb.Key(queueGroupKey(r), r.QueueKey+r.ID)
-		}
-		return memdb.KeyIf(r.Phase.IsActive(), r.Workspace, RunsActive, r.ID)
-	}},
-	// task: the runs of each task of an array by attempt, also after the row of the task is deleted
-	{Name: "task", Key: func(r *model.Run) []byte {
-		return memdb.KeyIf(r.Array != "", r.Instance, uint64(max(0, r.Attempt))) // #nosec G115 -- not negative
-	}},
-	// due: by the time at which a Tick (the leader's command for timed work) has something to do
-	{Name: "due", Key: func(r *model.Run) []byte { return dueKey(runDueAt(r), r.ID) }},
-	// ending: by the time at which a Tick warns of the max duration
-	{Name: "ending", Key: func(r *model.Run) []byte { return dueKey(runWarningDueAt(r), r.ID) }},
-	// displaced: by the time at which a Tick stops the run for a reservation
-	{Name: "displaced", Key: func(r *model.Run) []byte { return dueKey(displacedAt(r), r.ID) }},
-	// guaranteed: by workspace, the runs that use the GPUs that are guaranteed to the workspace
-	{Name: "guaranteed", Key: func(r *model.Run) []byte {
-		return memdb.KeyIf(r.Guaranteed && !r.Phase.IsTerminal(), r.Workspace, r.ID)
-	}},
-	// reclaimed: by the time at which a Tick removes the warning that a waiting run needs the run's borrowed GPUs
-	{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(reclaimExpiresAt(r), r.ID) }},
-	// overdue: by user, the runs that are or were overdue
-	{Name: "overdue", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID) }},
-	// bound: the waiting runs that others pass only on borrowed GPUs
-	{Name: "bound", Key: boundKey},
-	// passing: the active runs that have passed such a run
-	{Name: "overtaking", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OvertookAt.IsZero() && r.Phase.IsActive(), r.ID) }},
-	// preemptible: the active runs that a higher priority can stop, lowest priority first
-	{Name: "preemptible", Key: preemptibleKey},
-	// held: by job, the ended runs whose logs are deleted with the job
-	{Name: "held", Key: heldKey},
-	// expiring: ended runs whose node has to delete the log
-	{Name: "expiring", Key: func(r *model.Run) []byte {
-		return memdb.KeyIf(r.Log == model.LogDeleting, r.Node, r.ID)
-	}},
-	// ended: by the time of their end, the runs that FoldHistory may delete
-	{Name: "ended", Key: func(r *model.Run) []byte {
-		return memdb.KeyIf(isFoldable(r), uint64(max(0, r.Times.Ended.UnixMicro())), r.ID) // #nosec G115 -- not negative
-	}},
-	// stuck: by job and reason, the pending runs whose owners were told that they can't start
-	{Name: "stuck", Key: stuckKey},
-	// troubled: see TroubledRuns
-	{Name: "troubled", Key: func(r *model.Run) []byte {
-		if r.Phase.IsTerminal() && r.UnpaidMS > 0 || r.Phase == model.PhaseFailed && model.IsStartFailure(r.Reason) {
-			return dueKey(r.Times.Ended, r.ID)
-		}
-		return nil
-	}},
-	{Name: "external", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Kind == model.KindExternal, r.Workspace, r.ID) }},
-	{Name: "project", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Project != "", r.Project, r.ID) }},
-	// volume: the runs on each volume except the first, whose id is that of the volume
-	{Name: "volume", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Volume != "" && r.Volume != r.ID, r.Volume, r.ID) }},
-	// connected: by node, the ranks of gangs that have a network
-	{Name: "connected", Key: func(r *model.Run) []byte { return memdb.KeyIf(len(r.Ranks) > 0, r.Node, r.ID) }},
-	// node: the runs that the agent of a node must know, which are the active runs and those
-	// with unreleased devices
-	{Name: "node", Key: func(r *model.Run) []byte {
-		return memdb.KeyIf(r.Node != "" && (r.Phase.IsActive() || r.Unreleased), r.Node, r.ID)
-	}},
-}}
+var runs = &memdb.Table[model.Run]{
+	Name:   "runs",
+	IsCold: isRunOver,
+	Indexes: []memdb.Index[model.Run]{
+		{Name: "id", Key: func(r *model.Run) []byte { return memdb.Key(r.ID) }},
+		{Name: "workspace", Key: func(r *model.Run) []byte { return memdb.Key(r.Workspace, r.ID) }},
+		// pending: the queue, by age
+		{Name: "pending", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(r.Phase == model.PhasePending && !r.AwaitsDependencies, r.QueueKey+r.ID)
+		}},
+		// restarting: the pending runs of gangs, and of jobs that have run before
+		{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRerun(r), r.ID) }},
+		// live: by workspace, the active runs, which count for concurrency, and the pending runs by their groups
+		{Name: "live", Key: func(r *model.Run) []byte {
+			if r.Phase == model.PhasePending && !r.AwaitsDependencies {
+				return memdb.Key(queueGroupKey(r), r.QueueKey+r.ID)
+			}
+			return memdb.KeyIf(r.Phase.IsActive(), r.Workspace, RunsActive, r.ID)
+		}},
+		// task: the runs of each task of an array by attempt, also after the row of the task is deleted
+		{Name: "task", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(r.Array != "", r.Instance, uint64(max(0, r.Attempt))) // #nosec G115 -- not negative
+		}},
+		// due: by the time at which a Tick (the leader's command for timed work) has something to do
+		{Name: "due", Key: func(r *model.Run) []byte { return dueKey(runDueAt(r), r.ID) }},
+		// ending: by the time at which a Tick warns of the max duration
+		{Name: "ending", Key: func(r *model.Run) []byte { return dueKey(runWarningDueAt(r), r.ID) }},
+		// displaced: by the time at which a Tick stops the run for a reservation
+		{Name: "displaced", Key: func(r *model.Run) []byte { return dueKey(displacedAt(r), r.ID) }},
+		// guaranteed: by workspace, the runs that use the GPUs that are guaranteed to the workspace
+		{Name: "guaranteed", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(r.Guaranteed && !r.Phase.IsTerminal(), r.Workspace, r.ID)
+		}},
+		// reclaimed: by the time at which a Tick removes the warning that a waiting run needs the run's borrowed GPUs
+		{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(reclaimExpiresAt(r), r.ID) }},
+		// overdue: by user, the runs that are or were overdue
+		{Name: "overdue", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID) }},
+		// bound: the waiting runs that others pass only on borrowed GPUs
+		{Name: "bound", Key: boundKey},
+		// passing: the active runs that have passed such a run
+		{Name: "overtaking", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OvertookAt.IsZero() && r.Phase.IsActive(), r.ID) }},
+		// preemptible: the active runs that a higher priority can stop, lowest priority first
+		{Name: "preemptible", Key: preemptibleKey},
+		// held: by job, the ended runs whose logs are deleted with the job
+		{Name: "held", Key: heldKey},
+		// expiring: ended runs whose node has to delete the log
+		{Name: "expiring", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(r.Log == model.LogDeleting, r.Node, r.ID)
+		}},
+		// ended: by the time of their end, the runs that FoldHistory may delete
+		{Name: "ended", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(isFoldable(r), uint64(max(0, r.Times.Ended.UnixMicro())), r.ID) // #nosec G115 -- not negative
+		}},
+		// stuck: by job and reason, the pending runs whose owners were told that they can't start
+		{Name: "stuck", Key: stuckKey},
+		// troubled: see TroubledRuns
+		{Name: "troubled", Key: func(r *model.Run) []byte {
+			if r.Phase.IsTerminal() && r.UnpaidMS > 0 || r.Phase == model.PhaseFailed && model.IsStartFailure(r.Reason) {
+				return dueKey(r.Times.Ended, r.ID)
+			}
+			return nil
+		}},
+		{Name: "external", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Kind == model.KindExternal, r.Workspace, r.ID) }},
+		{Name: "project", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Project != "", r.Project, r.ID) }},
+		// volume: the runs on each volume except the first, whose id is that of the volume
+		{Name: "volume", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Volume != "" && r.Volume != r.ID, r.Volume, r.ID) }},
+		// connected: by node, the ranks of gangs that have a network
+		{Name: "connected", Key: func(r *model.Run) []byte { return memdb.KeyIf(len(r.Ranks) > 0, r.Node, r.ID) }},
+		// node: the runs that the agent of a node must know, which are the active runs and those
+		// with unreleased devices
+		{Name: "node", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(r.Node != "" && (r.Phase.IsActive() || r.Unreleased), r.Node, r.ID)
+		}},
+	},
+}
 
 func isRunOver(r *model.Run) bool { return r.Phase.IsTerminal() && !r.Unreleased }
 
@@ -163,11 +167,26 @@ func (t runRules) checkNewID(id string) error {
 // next returns a new run for an instance. The run isn't written yet.
 func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	run := &model.Run{
-		ID: id, Instance: inst.ID, Workspace: inst.Workspace, Project: inst.Project, User: t.env.Principal, Kind: inst.Kind,
-		Attempt: inst.Attempts + 1, Phase: model.PhasePending, Desired: model.RunDesiredRunning,
-		Reason: model.ReasonWaitingForPlacement, Message: "waiting to be scheduled",
-		Resources: inst.Resources, Spec: inst.Spec, Priority: inst.Priority, Preemptible: inst.Preemptible, Gang: inst.Gang,
-		Array: inst.Array, HasBudget: inst.Budget != nil, Since: t.at, ModifyIndex: t.index,
+		ID:          id,
+		Instance:    inst.ID,
+		Workspace:   inst.Workspace,
+		Project:     inst.Project,
+		User:        t.env.Principal,
+		Kind:        inst.Kind,
+		Attempt:     inst.Attempts + 1,
+		Phase:       model.PhasePending,
+		Desired:     model.RunDesiredRunning,
+		Reason:      model.ReasonWaitingForPlacement,
+		Message:     "waiting to be scheduled",
+		Resources:   inst.Resources,
+		Spec:        inst.Spec,
+		Priority:    inst.Priority,
+		Preemptible: inst.Preemptible,
+		Gang:        inst.Gang,
+		Array:       inst.Array,
+		HasBudget:   inst.Budget != nil,
+		Since:       t.at,
+		ModifyIndex: t.index,
 	}
 	if w := t.workspace(inst.Workspace); w != nil {
 		run.FollowWorkspace(w)

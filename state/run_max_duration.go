@@ -120,8 +120,11 @@ func maxDuration(r *model.Run) time.Duration {
 }
 
 func (t runRules) tickWarning(r *model.Run) {
-	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(),
-		Fix: model.Fix{Command: t.view().ExtensionCommand(r, callerOf(r), t.at)},
+	t.warn(r, model.Warning{
+		Reason: model.ReasonMaxDuration,
+		EndsAt: r.LatestEnd(),
+		Fix:    model.Fix{Command: t.view().ExtensionCommand(r, callerOf(r), t.at)},
 		Text: message.New("max duration is %s%s",
-			words.Seconds(r.Spec.MaxDuration), describeGrace(r, r.Spec.MaxDurationGrace()))})
+			words.Seconds(r.Spec.MaxDuration), describeGrace(r, r.Spec.MaxDurationGrace())),
+	})
 }

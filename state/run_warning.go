@@ -81,7 +81,10 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 	if d == nil {
 		return model.Warning{}
 	}
-	return model.Warning{EndsAt: d.DrainDeadline(), Text: message.Plain(deviceName(in, d) + " has been " + d.DescribeDrains())}
+	return model.Warning{
+		EndsAt: d.DrainDeadline(),
+		Text:   message.Plain(deviceName(in, d) + " has been " + d.DescribeDrains()),
+	}
 }
 
 // findLeaseEnd warns if the node is unreachable and will stop the run at the end of its lease (the time paid in advance).
@@ -91,9 +94,11 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	if node.Reachable || !m.Lease.IsDeadline || m.MaxDurationMS > 0 && max(m.GrantedMS, m.ExtendedMS) >= m.MaxDurationMS {
 		return model.Warning{}
 	}
-	return model.Warning{EndsAt: m.Lease.PaidUntil,
+	return model.Warning{
+		EndsAt: m.Lease.PaidUntil,
 		Text: message.New("node %s is unreachable, so the run's prepaid time can't be extended%s", node.Name, describeGrace(run, stopGrace(run))).
-			Advise("The run will continue if the node comes back in time")}
+			Advise("The run will continue if the node comes back in time"),
+	}
 }
 
 // noteWarningChange notes the nodes whose runs may need other placeWarnings after a write. was and row may be nil.

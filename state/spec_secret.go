@@ -31,7 +31,15 @@ func (c *SetSecret) apply(t *entryTx) error {
 	if w.IsArchived() {
 		return model.Errorf(model.CodeConflict, "can't set secret: workspace %s is archived", w.Slug)
 	}
-	s := &model.NamedSecret{Workspace: w.ID, Owner: owner, Name: c.Name, Value: c.Value, CreatedAt: t.at, UpdatedAt: t.at, ModifyIndex: t.index}
+	s := &model.NamedSecret{
+		Workspace:   w.ID,
+		Owner:       owner,
+		Name:        c.Name,
+		Value:       c.Value,
+		CreatedAt:   t.at,
+		UpdatedAt:   t.at,
+		ModifyIndex: t.index,
+	}
 	if err := s.Validate(); err != nil {
 		return err
 	}
@@ -84,8 +92,12 @@ func (t *entryTx) requireSecretOwner(workspaceID string, shared bool) (w *model.
 func (t *entryTx) addSecretEvent(s *model.NamedSecret, what string) {
 	t.result.Object = s.Name
 	if s.Owner == "" {
-		t.addEvent(model.Event{Type: "secret." + what, Object: s.Name, Workspace: s.Workspace,
-			Message: "workspace secret " + s.Name + " " + what + " by " + t.env.Principal})
+		t.addEvent(model.Event{
+			Type:      "secret." + what,
+			Object:    s.Name,
+			Workspace: s.Workspace,
+			Message:   "workspace secret " + s.Name + " " + what + " by " + t.env.Principal,
+		})
 	}
 }
 

@@ -26,8 +26,11 @@ func (c *PutTemplate) apply(t *entryTx) error {
 	}
 	t.putTemplate(&c.Template, false)
 	t.result.Object = c.Template.Name
-	t.addEvent(model.Event{Type: "template.updated", Object: c.Template.Name,
-		Message: "template " + c.Template.Name + " saved"})
+	t.addEvent(model.Event{
+		Type:    "template.updated",
+		Object:  c.Template.Name,
+		Message: "template " + c.Template.Name + " saved",
+	})
 	return nil
 }
 
@@ -77,12 +80,20 @@ func (c *InstallTemplates) apply(t *entryTx) error {
 		old := templates.Get(t, "id", n.Name)
 		switch {
 		case old != nil && !old.BuiltIn:
-			t.addEvent(model.Event{Type: "template.kept", Object: n.Name, Reason: "name_taken",
-				Message: "custom template " + n.Name + " overrides the built-in one. Delete it to install the built-in template"})
+			t.addEvent(model.Event{
+				Type:    "template.kept",
+				Object:  n.Name,
+				Reason:  "name_taken",
+				Message: "custom template " + n.Name + " overrides the built-in one. Delete it to install the built-in template",
+			})
 		case old != nil && SameTemplate(old, n):
 		default:
 			t.putTemplate(n, true)
-			t.addEvent(model.Event{Type: "template.installed", Object: n.Name, Message: "built-in template " + n.Name + " installed"})
+			t.addEvent(model.Event{
+				Type:    "template.installed",
+				Object:  n.Name,
+				Message: "built-in template " + n.Name + " installed",
+			})
 		}
 	}
 	return nil

@@ -10,10 +10,13 @@ import (
 	"berth/state/memdb"
 )
 
-var members = &memdb.Table[model.Member]{Name: "members", Indexes: []memdb.Index[model.Member]{
-	{Name: "id", Key: func(m *model.Member) []byte { return memdb.Key(m.Workspace, m.User) }},
-	{Name: "user", Key: func(m *model.Member) []byte { return memdb.Key(m.User, m.Workspace) }},
-}}
+var members = &memdb.Table[model.Member]{
+	Name: "members",
+	Indexes: []memdb.Index[model.Member]{
+		{Name: "id", Key: func(m *model.Member) []byte { return memdb.Key(m.Workspace, m.User) }},
+		{Name: "user", Key: func(m *model.Member) []byte { return memdb.Key(m.User, m.Workspace) }},
+	},
+}
 
 // SetMember adds a user to a workspace, or changes the role of a member. A call by a cluster admin also marks the
 // membership as approved (model.Member.IsConfirmed), even if the role stays.
@@ -63,8 +66,12 @@ func (c *SetMember) apply(t *entryTx) error {
 	if was == c.Role {
 		return nil
 	}
-	e := model.Event{Type: "member.changed", Object: c.User, Workspace: w.ID,
-		Message: c.User + "'s role in workspace " + w.Slug + " changed from " + string(was) + " to " + string(c.Role)}
+	e := model.Event{
+		Type:      "member.changed",
+		Object:    c.User,
+		Workspace: w.ID,
+		Message:   c.User + "'s role in workspace " + w.Slug + " changed from " + string(was) + " to " + string(c.Role),
+	}
 	if c.New {
 		m.CreatedAt = t.at
 		m.IsUnsolicited = !m.IsConfirmed
@@ -208,7 +215,12 @@ func (c *BlockUser) apply(t *entryTx) error {
 	m.Blocked = c.Blocked
 	t.workspaces.putMember(&m)
 	t.result.Object = c.User
-	e := model.Event{Type: "member.unblocked", Object: c.User, Workspace: w.ID, Message: "user " + c.User + " unblocked"}
+	e := model.Event{
+		Type:      "member.unblocked",
+		Object:    c.User,
+		Workspace: w.ID,
+		Message:   "user " + c.User + " unblocked",
+	}
 	if c.Blocked {
 		e.Type = "member.blocked"
 		e.Message = "user " + c.User + " blocked from starting runs; active runs aren't affected"

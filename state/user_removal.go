@@ -91,7 +91,11 @@ func (c *RemoveUser) apply(t *entryTx) error {
 		return model.ErrorOf(t.deniedError("you can't remove yourself")).Advise("Ask another cluster admin")
 	}
 	// The event comes first, so that the audit record belongs to no workspace.
-	t.addEvent(model.Event{Type: "user.removed", Object: c.User, Message: c.User + " was removed from the cluster by " + t.env.Principal})
+	t.addEvent(model.Event{
+		Type:    "user.removed",
+		Object:  c.User,
+		Message: c.User + " was removed from the cluster by " + t.env.Principal,
+	})
 	r := newRemoval(t)
 	removed := r.record(c.User, scopeCluster)
 	r.add("membership", t.workspacesOf(c.User)...)
@@ -238,7 +242,12 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 		m.IsConfirmed = false
 		m.IsUnsolicited = false
 		r.workspaces.putMember(&m)
-		r.addEvent(model.Event{Type: "member.removed", Object: user, Workspace: w.ID, Message: user + " was removed from workspace " + w.Slug})
+		r.addEvent(model.Event{
+			Type:      "member.removed",
+			Object:    user,
+			Workspace: w.ID,
+			Message:   user + " was removed from workspace " + w.Slug,
+		})
 	}
 	r.count("secret", countRows(secrets.Scan(r, "id", w.ID, user)))
 	secrets.DeleteAll(r, "id", w.ID, user)

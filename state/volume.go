@@ -12,34 +12,38 @@ import (
 
 // volumes has the directories of instances on the disks of nodes. A row is deleted only after
 // the node has confirmed the deletion of the directory.
-var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResults, Indexes: []memdb.Index[model.Volume]{
-	{Name: "id", Key: func(v *model.Volume) []byte { return memdb.Key(v.ID) }},
-	{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
-	{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
-	// orders: by node, the volumes that the node has to send, delete or trim
-	{Name: "orders", Key: func(v *model.Volume) []byte {
-		return memdb.KeyIf(v.IsMoving() || v.Purging && (!v.KeepsBackups() || !v.IsLost()) || v.TrimIndex != 0, v.Node, v.ID)
-	}},
-	// backed-up: by node, the volumes that get regular backups
-	{Name: "backed-up", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsBackups(v), v.Node, v.ID) }},
-	{Name: "job", Key: func(v *model.Volume) []byte {
-		return memdb.KeyIf(v.Job != "", v.Job, taskOrEmpty(v.Job, v.Instance), v.ID)
-	}},
-	// lasting: the volumes that don't expire with a job
-	{Name: "lasting", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job == "", v.Workspace, v.ID) }},
-	{Name: "detached", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached, v.Workspace, v.ID) }},
-	{Name: "retained", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached && v.Policy == "retain", v.Node, v.ID) }},
-	{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
-	// move: by the node that receives the volume
-	{Name: "incoming", Key: func(v *model.Volume) []byte {
-		if v.Incoming == nil {
-			return nil
-		}
-		return memdb.Key(v.Incoming.Node, v.ID)
-	}},
-	// due: by the time at which the command Tick announces or orders the deletion
-	{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
-}}
+var volumes = &memdb.Table[model.Volume]{
+	Name:   "volumes",
+	IsCold: holdsFinalResults,
+	Indexes: []memdb.Index[model.Volume]{
+		{Name: "id", Key: func(v *model.Volume) []byte { return memdb.Key(v.ID) }},
+		{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
+		{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
+		// orders: by node, the volumes that the node has to send, delete or trim
+		{Name: "orders", Key: func(v *model.Volume) []byte {
+			return memdb.KeyIf(v.IsMoving() || v.Purging && (!v.KeepsBackups() || !v.IsLost()) || v.TrimIndex != 0, v.Node, v.ID)
+		}},
+		// backed-up: by node, the volumes that get regular backups
+		{Name: "backed-up", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsBackups(v), v.Node, v.ID) }},
+		{Name: "job", Key: func(v *model.Volume) []byte {
+			return memdb.KeyIf(v.Job != "", v.Job, taskOrEmpty(v.Job, v.Instance), v.ID)
+		}},
+		// lasting: the volumes that don't expire with a job
+		{Name: "lasting", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job == "", v.Workspace, v.ID) }},
+		{Name: "detached", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached, v.Workspace, v.ID) }},
+		{Name: "retained", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached && v.Policy == "retain", v.Node, v.ID) }},
+		{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
+		// move: by the node that receives the volume
+		{Name: "incoming", Key: func(v *model.Volume) []byte {
+			if v.Incoming == nil {
+				return nil
+			}
+			return memdb.Key(v.Incoming.Node, v.ID)
+		}},
+		// due: by the time at which the command Tick announces or orders the deletion
+		{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
+	},
+}
 
 // reasonVolume is the reason of a run that waits for its volume.
 const reasonVolume = "waiting_for_volume"
@@ -192,8 +196,19 @@ func isHeldByStuckRun(in memdb.Reader, v *model.Volume) bool {
 
 // planNew returns a new volume for a run, which is empty or comes from the backup that the instance starts from.
 func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.Run, mayBeIncoming bool) (v *model.Volume, reason, message string) {
-	v = &model.Volume{ID: cmp.Or(run.Volume, run.ID), Workspace: run.Workspace, Instance: inst.ID, Name: inst.Name, Node: node.ID,
-		SizeMiB: run.Resources.StorageMiB, Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != "", Array: inst.Array}
+	v = &model.Volume{
+		ID:        cmp.Or(run.Volume, run.ID),
+		Workspace: run.Workspace,
+		Instance:  inst.ID,
+		Name:      inst.Name,
+		Node:      node.ID,
+		SizeMiB:   run.Resources.StorageMiB,
+		Owner:     inst.Owner,
+		Policy:    storagePolicy(inst),
+		CreatedAt: t.at,
+		OnDisk:    run.Volume != "",
+		Array:     inst.Array,
+	}
 	if inst.Kind == model.KindJob {
 		v.Job, v.Scope = cmp.Or(inst.Array, inst.ID), inst.JobScope()
 	}

@@ -16,9 +16,22 @@ import (
 
 func (t restorer) restoreNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
-		found := model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node, File: v.File,
-			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, IdleSince: v.IdleSince, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt,
-			BackupsKeptUntil: v.BackupsKeptUntil}
+		found := model.Volume{
+			ID:               v.ID,
+			Workspace:        v.Workspace,
+			Instance:         v.Instance,
+			Name:             v.Name,
+			Owner:            v.Owner,
+			Node:             v.Node,
+			File:             v.File,
+			SizeMiB:          v.SizeMiB,
+			IdleMiB:          v.IdleMiB,
+			IdleSince:        v.IdleSince,
+			OnDisk:           v.MayHaveData(),
+			Purging:          v.Purging,
+			CreatedAt:        v.CreatedAt,
+			BackupsKeptUntil: v.BackupsKeptUntil,
+		}
 		if instances.Get(t, "id", v.Job) == nil {
 			// A user's space in the state is limited. A volume with Job set uses the separate space for history, so the
 			// many volumes of a large array don't prevent new work.
@@ -67,8 +80,18 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	if r.ID == "" || known || isNewNode || volumes.Count(t, "retained", node) >= maxFoundVolumes {
 		return
 	}
-	t.addFound(model.Volume{ID: r.ID, Workspace: l.Workspace, Instance: l.Instance, Name: l.Name, Owner: l.Owner, Node: node,
-		SizeMiB: l.SizeMiB, IdleMiB: r.IdleMiB, OnDisk: true, CreatedAt: t.at})
+	t.addFound(model.Volume{
+		ID:        r.ID,
+		Workspace: l.Workspace,
+		Instance:  l.Instance,
+		Name:      l.Name,
+		Owner:     l.Owner,
+		Node:      node,
+		SizeMiB:   l.SizeMiB,
+		IdleMiB:   r.IdleMiB,
+		OnDisk:    true,
+		CreatedAt: t.at,
+	})
 }
 
 // addFound adds a volume unless the state has the volume, or has a run that is going to create the volume. A volume has
@@ -133,8 +156,16 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 	if w := t.workspace(id); w != nil {
 		return w
 	}
-	w := &model.Workspace{ID: id, Name: new("restored"), SlugUnconfirmed: true, DefaultIdleTimeout: model.DefaultIdleTimeout,
-		Retention: model.Retention{Unit: "days", Value: model.DefaultRetentionDays}, CreatedAt: t.at, UpdatedAt: t.at, ModifyIndex: t.index}
+	w := &model.Workspace{
+		ID:                 id,
+		Name:               new("restored"),
+		SlugUnconfirmed:    true,
+		DefaultIdleTimeout: model.DefaultIdleTimeout,
+		Retention:          model.Retention{Unit: "days", Value: model.DefaultRetentionDays},
+		CreatedAt:          t.at,
+		UpdatedAt:          t.at,
+		ModifyIndex:        t.index,
+	}
 	if cmp.Or(t.assignSlug(w, true), t.setDefaultLimits(w)) != nil {
 		return nil
 	}

@@ -73,9 +73,16 @@ func (v View) RunsOn(volume *model.Volume) iter.Seq[*model.Run] {
 // StoredDisk returns what a node needs to show the files that the last run has left on a volume.
 func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk {
 	return model.StoredDisk{
-		Volume: volume.FileID(), SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, LimitOwner: v.LimitOwner(volume.Workspace),
-		Owner:    strings.TrimPrefix(volume.Owner, model.FormerUserPrefix), // nodes know a removed user's images by the old name
-		Instance: volume.Instance, Name: volume.Name, VolumePath: last.Spec.VolumePath, Run: last.ID, ImageDigest: last.Spec.ImageDigest,
+		Volume:      volume.FileID(),
+		SizeMiB:     volume.SizeMiB,
+		Workspace:   volume.Workspace,
+		LimitOwner:  v.LimitOwner(volume.Workspace),
+		Owner:       strings.TrimPrefix(volume.Owner, model.FormerUserPrefix), // nodes know a removed user's images by the old name
+		Instance:    volume.Instance,
+		Name:        volume.Name,
+		VolumePath:  last.Spec.VolumePath,
+		Run:         last.ID,
+		ImageDigest: last.Spec.ImageDigest,
 	}
 }
 
@@ -85,19 +92,36 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 		// A purge deletes a volume. A trim frees space on the volume of an array's ended member, and keeps the results.
 		switch {
 		case x.IsMoving():
-			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{ID: x.Incoming.File, File: x.FileID(), IsMove: true})
+			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{
+				ID:     x.Incoming.File,
+				File:   x.FileID(),
+				IsMove: true,
+			})
 		case x.Purging && runUsingVolume(v, x) == nil:
 			orders.PurgeVolumes = append(orders.PurgeVolumes, x.FileID())
 		case x.TrimIndex != 0 && runUsingVolume(v, x) == nil:
-			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{Volume: x.FileID(), Index: x.TrimIndex, DeletesData: x.Policy == "delete"})
+			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{
+				Volume:      x.FileID(),
+				Index:       x.TrimIndex,
+				DeletesData: x.Policy == "delete",
+			})
 		}
 	}
 	for f := range obsoleteFiles.Scan(v, "id", node) {
 		orders.PurgeVolumes = append(orders.PurgeVolumes, f.File)
 	}
 	for x := range volumes.Scan(v, "incoming", node) {
-		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveOrder{File: x.Incoming.File, Label: model.VolumeLabel{
-			Workspace: x.Workspace, Instance: x.Instance, Name: x.Name, Owner: x.Owner, SizeMiB: x.SizeMiB, Incarnation: v.Cluster().Incarnation}})
+		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveOrder{
+			File: x.Incoming.File,
+			Label: model.VolumeLabel{
+				Workspace:   x.Workspace,
+				Instance:    x.Instance,
+				Name:        x.Name,
+				Owner:       x.Owner,
+				SizeMiB:     x.SizeMiB,
+				Incarnation: v.Cluster().Incarnation,
+			},
+		})
 	}
 	for c := range v.OpenBackups() {
 		if x := v.Volume(c.Subject.ID); x != nil && c.ReadsDisk() && x.Node == node && !x.Purging {

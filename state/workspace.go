@@ -14,15 +14,18 @@ import (
 	"berth/state/memdb"
 )
 
-var workspaces = &memdb.Table[model.Workspace]{Name: "workspaces", Indexes: []memdb.Index[model.Workspace]{
-	{Name: "id", Key: func(w *model.Workspace) []byte { return memdb.Key(w.ID) }},
-	{Name: "slug", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.DeletedAt.IsZero(), w.Slug) }},
-	{Name: "default", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.IsDefault, "default") }},
-	{Name: "guaranteed", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.GuaranteedMilli() > 0, w.ID) }},
-	{Name: "pools", Key: func(w *model.Workspace) []byte {
-		return memdb.KeyIf(len(w.Pools) > 0 && !w.IsArchived(), strings.Join(w.Pools, ","), w.ID)
-	}},
-}}
+var workspaces = &memdb.Table[model.Workspace]{
+	Name: "workspaces",
+	Indexes: []memdb.Index[model.Workspace]{
+		{Name: "id", Key: func(w *model.Workspace) []byte { return memdb.Key(w.ID) }},
+		{Name: "slug", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.DeletedAt.IsZero(), w.Slug) }},
+		{Name: "default", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.IsDefault, "default") }},
+		{Name: "guaranteed", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.GuaranteedMilli() > 0, w.ID) }},
+		{Name: "pools", Key: func(w *model.Workspace) []byte {
+			return memdb.KeyIf(len(w.Pools) > 0 && !w.IsArchived(), strings.Join(w.Pools, ","), w.ID)
+		}},
+	},
+}
 
 func (t *entryTx) workspace(id string) *model.Workspace { return workspaces.Get(t, "id", id) }
 
@@ -47,9 +50,17 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 		return err
 	}
 	w := &model.Workspace{
-		ID: c.ID, Name: c.Name, Slug: c.Slug, Description: c.Description, Settings: c.Settings, Plan: c.Plan,
-		Retention: *cmp.Or(c.Retention, &model.Retention{Unit: "days", Value: model.DefaultRetentionDays}),
-		CreatedAt: t.at, UpdatedAt: t.at, ModifyIndex: t.index, DefaultIdleTimeout: model.DefaultIdleTimeout,
+		ID:                 c.ID,
+		Name:               c.Name,
+		Slug:               c.Slug,
+		Description:        c.Description,
+		Settings:           c.Settings,
+		Plan:               c.Plan,
+		Retention:          *cmp.Or(c.Retention, &model.Retention{Unit: "days", Value: model.DefaultRetentionDays}),
+		CreatedAt:          t.at,
+		UpdatedAt:          t.at,
+		ModifyIndex:        t.index,
+		DefaultIdleTimeout: model.DefaultIdleTimeout,
 	}
 	if err := t.workspaces.setDefaultLimits(w); err != nil {
 		return err
@@ -67,7 +78,11 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 	workspaces.Put(t, w)
 	if u := t.env.Principal; u != "" {
 		t.workspaces.putMember(&model.Member{
-			Workspace: w.ID, User: u, Role: model.RoleOwner, CreatedAt: t.at, UpdatedAt: t.at,
+			Workspace: w.ID,
+			User:      u,
+			Role:      model.RoleOwner,
+			CreatedAt: t.at,
+			UpdatedAt: t.at,
 		})
 	}
 	t.result.Object = w.ID

@@ -11,10 +11,13 @@ import (
 	"berth/state/memdb"
 )
 
-var projects = &memdb.Table[model.Project]{Name: "projects", Indexes: []memdb.Index[model.Project]{
-	{Name: "id", Key: func(p *model.Project) []byte { return memdb.Key(p.ID) }},
-	{Name: "workspace", Key: func(p *model.Project) []byte { return memdb.Key(p.Workspace, p.ID) }},
-}}
+var projects = &memdb.Table[model.Project]{
+	Name: "projects",
+	Indexes: []memdb.Index[model.Project]{
+		{Name: "id", Key: func(p *model.Project) []byte { return memdb.Key(p.ID) }},
+		{Name: "workspace", Key: func(p *model.Project) []byte { return memdb.Key(p.Workspace, p.ID) }},
+	},
+}
 
 // CreateProject creates a project. Each member of the workspace may do so, since a project only
 // groups instances.
@@ -42,8 +45,16 @@ func (c *CreateProject) apply(t *entryTx) error {
 		return err
 	}
 	return t.workspaces.putProject(&model.Project{
-		ID: c.ID, Workspace: w.ID, Title: c.Title, Description: c.Description, Icon: c.Icon,
-		Status: cmp.Or(c.Status, model.ProjectActive), Settings: c.Settings, CreatedAt: t.at, LeadType: c.LeadType, LeadID: c.LeadID,
+		ID:          c.ID,
+		Workspace:   w.ID,
+		Title:       c.Title,
+		Description: c.Description,
+		Icon:        c.Icon,
+		Status:      cmp.Or(c.Status, model.ProjectActive),
+		Settings:    c.Settings,
+		CreatedAt:   t.at,
+		LeadType:    c.LeadType,
+		LeadID:      c.LeadID,
 	}, "created")
 }
 

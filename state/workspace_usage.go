@@ -15,10 +15,22 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 	}
 	a := m.Account(id)
 	month := model.Month(m.at)
-	u := &model.WorkspaceUsage{Workspace: id, Slug: w.Slug, At: m.at, Spent: a.Spent, Reserved: a.Reserved,
-		Concurrency: m.concurrencyUsage(w), DeniedToday: m.Denials(id, model.DayOf(m.at)), Budgets: m.BudgetUsages(w),
-		MonthlyRuns: model.MonthlyUsage{Month: month, Limit: monthlyLimit(w), ResetsAt: monthEnd(m.at),
-			Runs: m.MonthlyRuns(id)}}
+	u := &model.WorkspaceUsage{
+		Workspace:   id,
+		Slug:        w.Slug,
+		At:          m.at,
+		Spent:       a.Spent,
+		Reserved:    a.Reserved,
+		Concurrency: m.concurrencyUsage(w),
+		DeniedToday: m.Denials(id, model.DayOf(m.at)),
+		Budgets:     m.BudgetUsages(w),
+		MonthlyRuns: model.MonthlyUsage{
+			Month:    month,
+			Limit:    monthlyLimit(w),
+			ResetsAt: monthEnd(m.at),
+			Runs:     m.MonthlyRuns(id),
+		},
+	}
 	if m.HasBudget(id, "") && !billing.HasPrices(m) {
 		u.Warnings = []string{fmt.Sprintf(
 			"workspace %s has a budget but no prices are set, so only external runs count against it. "+
@@ -35,11 +47,22 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 }
 
 func (m Costs) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
-	u := model.ConcurrencyUsage{Limit: w.Limits.MaxConcurrentRuns, Waiting: int(runCountOf(m, w.ID, RunsWaiting)),
-		Holders: []model.ConcurrencyHolder{}}
+	u := model.ConcurrencyUsage{
+		Limit:   w.Limits.MaxConcurrentRuns,
+		Waiting: int(runCountOf(m, w.ID, RunsWaiting)),
+		Holders: []model.ConcurrencyHolder{},
+	}
 	for r := range m.ActiveRuns(w.ID) {
-		h := model.ConcurrencyHolder{Run: r.ID, Instance: r.Instance, User: r.User, Kind: r.Kind, Phase: r.Phase,
-			Node: r.Node, Since: r.Times.Assigned, Rate: r.Rate}
+		h := model.ConcurrencyHolder{
+			Run:      r.ID,
+			Instance: r.Instance,
+			User:     r.User,
+			Kind:     r.Kind,
+			Phase:    r.Phase,
+			Node:     r.Node,
+			Since:    r.Times.Assigned,
+			Rate:     r.Rate,
+		}
 		if inst := m.Instance(r.Instance); inst != nil {
 			h.Name = inst.Name
 		}

@@ -73,8 +73,12 @@ func Open(path string) (*File, error) {
 
 func newData() data {
 	return data{
-		Devices: map[string]placement{}, Ends: map[string]model.RunReport{}, GraceStarts: map[string]model.BootTimestamp{},
-		Lifecycles: map[string]Lifecycle{}, Ports: map[string]hostPorts{}, Identities: map[string]model.RunIdentity{},
+		Devices:     map[string]placement{},
+		Ends:        map[string]model.RunReport{},
+		GraceStarts: map[string]model.BootTimestamp{},
+		Lifecycles:  map[string]Lifecycle{},
+		Ports:       map[string]hostPorts{},
+		Identities:  map[string]model.RunIdentity{},
 	}
 }
 

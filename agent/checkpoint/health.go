@@ -122,8 +122,16 @@ func (h DeviceHealth) WorstFault() (worst gpu.Fault) {
 // Report returns the health of a device in the form of a report, with the worst fault and all notices.
 func (h DeviceHealth) Report(device string) model.DeviceHealth {
 	worst := h.WorstFault()
-	report := model.DeviceHealth{Device: device, Health: gpu.Healthy, Reason: worst.Reason, Text: worst.Text,
-		Severity: worst.Severity, Repair: worst.Repair, CanClear: worst.CanClear, Tolerated: h.Tolerated}
+	report := model.DeviceHealth{
+		Device:    device,
+		Health:    gpu.Healthy,
+		Reason:    worst.Reason,
+		Text:      worst.Text,
+		Severity:  worst.Severity,
+		Repair:    worst.Repair,
+		CanClear:  worst.CanClear,
+		Tolerated: h.Tolerated,
+	}
 	if worst != (gpu.Fault{}) {
 		report.Health = gpu.Unhealthy
 	}

@@ -146,7 +146,12 @@ func (f *File) AccessInfo(a *model.Assignment) []model.AccessInfo {
 	for _, port := range a.Spec.Ports {
 		if host := own.ByName[port.Name]; host != 0 {
 			list = append(list, model.AccessInfo{
-				Type: "NODE_PORT", Protocol: port.Protocol, Host: own.Address, Port: host, Name: port.Name, Path: port.Path,
+				Type:     "NODE_PORT",
+				Protocol: port.Protocol,
+				Host:     own.Address,
+				Port:     host,
+				Name:     port.Name,
+				Path:     port.Path,
 			})
 		}
 	}

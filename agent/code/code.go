@@ -66,7 +66,13 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 		copied <- errors.Join(err, stored.Sync())
 	}()
 	uploader, _, _ := strings.Cut(u.ID, "-")
-	t, err := s.checkOut(ctx, source, request{disk: disk.ID, uploader: uploader, job: u.Job, stamp: stamp{owner: u.Owner}, maxBytes: min(u.MaxBytes, maxTreeBytes)})
+	t, err := s.checkOut(ctx, source, request{
+		disk:     disk.ID,
+		uploader: uploader,
+		job:      u.Job,
+		stamp:    stamp{owner: u.Owner},
+		maxBytes: min(u.MaxBytes, maxTreeBytes),
+	})
 	if err = errors.Join(err, <-copied); err != nil {
 		return "", err
 	}

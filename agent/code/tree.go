@@ -98,7 +98,13 @@ func unpack(ctx context.Context, dir string, old *tree, from *archive, s stamp, 
 		return nil, err
 	}
 	defer unix.Close(top)
-	t := &tree{dir: dir, archive: from.id, stamp: s, segments: map[uint64]*segment{}, entries: make(map[string]entry, len(old.entries))}
+	t := &tree{
+		dir:      dir,
+		archive:  from.id,
+		stamp:    s,
+		segments: map[uint64]*segment{},
+		entries:  make(map[string]entry, len(old.entries)),
+	}
 	u := &unpacker{tree: t, old: old, from: from, top: top, reserve: reserve, buffer: make([]byte, 64<<10)}
 	for isLast := false; !isLast; {
 		if isLast, err = u.addSegment(ctx); err != nil {

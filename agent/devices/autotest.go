@@ -126,15 +126,19 @@ func (t *tester) giveUp(devices []string, err error) {
 // setUntested adds the notice that the test has no result, unless the device has a finding of an earlier test.
 func setUntested(h *checkpoint.DeviceHealth, cause string) {
 	if h.HealthCheck == (gpu.Fault{}) && !h.HasTestNotice(gpu.ReasonSlow) {
-		h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonUntested,
-			Text: message.New("GPU is schedulable, but its health check couldn't run: %s", cause)})
+		h.SetNotices(checkpoint.TestNotices, gpu.Notice{
+			Reason: gpu.ReasonUntested,
+			Text:   message.New("GPU is schedulable, but its health check couldn't run: %s", cause),
+		})
 	}
 }
 
 // whileChecking is the fault of a device that runs can't use before the end of its test.
-var whileChecking = gpu.Fault{Reason: gpu.ReasonChecking,
+var whileChecking = gpu.Fault{
+	Reason: gpu.ReasonChecking,
 	Text: message.New("GPU health check in progress").
-		Advise("Runs can start once the check finishes, usually within seconds (load tests take longer)")}
+		Advise("Runs can start once the check finishes, usually within seconds (load tests take longer)"),
+}
 
 // backoff is a delay that doubles with each use.
 type backoff struct {

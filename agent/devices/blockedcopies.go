@@ -155,10 +155,12 @@ func (m *Manager) setBlockedNotice(device string) {
 	for _, uuid := range m.wholeGPUs() {
 		var notices []gpu.Notice
 		if uuid == device {
-			notices = append(notices, gpu.Notice{Reason: gpu.ReasonDirectCopiesBlocked,
+			notices = append(notices, gpu.Notice{
+				Reason: gpu.ReasonDirectCopiesBlocked,
 				Text: message.New("GPU peer-to-peer copies fail on this node").
 					Advise("As a workaround, runs get %s=1 by default, but code that doesn't use NCCL may still hang or corrupt data", gpu.NoDirectCopiesVariable).
-					Advise("Disable PCIe ACS or the IOMMU in the BIOS. To dismiss this permanently: `berth admin device clear %s`", uuid)})
+					Advise("Disable PCIe ACS or the IOMMU in the BIOS. To dismiss this permanently: `berth admin device clear %s`", uuid),
+			})
 		}
 		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) { h.SetNotices(checkpoint.PeerNotices, notices...) })
 	}

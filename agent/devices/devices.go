@@ -109,8 +109,12 @@ func New(cfg Config, host Host) *Manager {
 	m := &Manager{cfg: cfg, host: host, idleMemory: map[string]int64{}}
 	m.SetTolerated(cfg.Tolerate)
 	m.tester = tester{
-		m: m, busy: make(chan struct{}, 1), wake: make(chan struct{}, 1),
-		endedRuns: map[string]string{}, retests: map[string]backoff{}, cooldownUntil: map[failureKind]time.Duration{},
+		m:             m,
+		busy:          make(chan struct{}, 1),
+		wake:          make(chan struct{}, 1),
+		endedRuns:     map[string]string{},
+		retests:       map[string]backoff{},
+		cooldownUntil: map[failureKind]time.Duration{},
 	}
 	m.events.init(host.Checkpoint)
 	m.judge = judge{slot: make(chan struct{}, 1), gpus: map[string]judgedGPU{}}

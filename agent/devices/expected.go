@@ -48,20 +48,26 @@ type setting struct {
 }
 
 var settings = []setting{{
-	property: property{name: "power_limit", tolerance: 0.02, confirmations: 2},
-	quantity: gpu.PowerLimit, reason: "power_limit_lowered", subject: "power limit",
+	property:   property{name: "power_limit", tolerance: 0.02, confirmations: 2},
+	quantity:   gpu.PowerLimit,
+	reason:     "power_limit_lowered",
+	subject:    "power limit",
 	format:     func(watts float64) string { return fmt.Sprintf("%.0f W", watts) },
 	advice:     "This slows the GPU down. Check the power limit and the power supplies",
 	isIntended: isPowerLimitIntended,
 }, {
 	property: property{name: "ecc_mode", confirmations: 2},
-	quantity: gpu.ECCMode, reason: "ecc_turned_off", subject: "ECC",
-	format: func(mode float64) string { return map[bool]string{true: "on", false: "off"}[mode != 0] },
-	advice: "Memory errors will go undetected. Enable ECC and reboot the node",
+	quantity: gpu.ECCMode,
+	reason:   "ecc_turned_off",
+	subject:  "ECC",
+	format:   func(mode float64) string { return map[bool]string{true: "on", false: "off"}[mode != 0] },
+	advice:   "Memory errors will go undetected. Enable ECC and reboot the node",
 }, {
 	// A link that is narrower than its slot has the notice gpu.ReasonPCIeNarrow instead.
-	property: property{name: "pcie_width", confirmations: 2},
-	quantity: gpu.PCIeMaxWidth, reason: "pcie_width_lowered", subject: "PCIe link width",
+	property:     property{name: "pcie_width", confirmations: 2},
+	quantity:     gpu.PCIeMaxWidth,
+	reason:       "pcie_width_lowered",
+	subject:      "PCIe link width",
 	format:       func(lanes float64) string { return fmt.Sprintf("x%.0f", lanes) },
 	advice:       "This slows GPU transfers. Check the slot, riser and BIOS settings",
 	isIndividual: true,

@@ -48,9 +48,11 @@ func bootMoment(now time.Duration) time.Time { return time.Unix(0, 0).Add(now) }
 // fabricStartTime is the time after a boot in which it is normal that the fabric (the NVSwitches) isn't set up yet.
 const fabricStartTime = 5 * time.Minute
 
-var fabricStarting = gpu.Fault{Reason: gpu.ReasonFabricStarting,
+var fabricStarting = gpu.Fault{
+	Reason: gpu.ReasonFabricStarting,
 	Text: message.New("NVSwitches are still initializing").
-		Advise("Runs will start once Fabric Manager is ready")}
+		Advise("Runs will start once Fabric Manager is ready"),
+}
 
 // newFindings returns the stored fault and notices as findings that need no new confirmation.
 func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {

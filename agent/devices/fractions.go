@@ -107,8 +107,10 @@ func (m *Manager) findTakenFraction(ctx context.Context, inventory *gpu.Inventor
 	}
 	for _, a := range m.reportOveruse(ctx, inventory, processes) {
 		if a.Run != assignment.Run && assignment.HasDevice(a.Devices[0].UUID) {
-			return gpu.Fault{Reason: model.ReasonGPUMemoryTaken,
-				Text: message.New("another run on the same GPU is using more memory than its fraction allows")}
+			return gpu.Fault{
+				Reason: model.ReasonGPUMemoryTaken,
+				Text:   message.New("another run on the same GPU is using more memory than its fraction allows"),
+			}
 		}
 	}
 	return gpu.Fault{}

@@ -32,7 +32,11 @@ func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequ
 	var free []string
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
-		list[i] = model.DeviceHealthCheck{UUID: d.UUID, Name: d.NameOn(m.host.Name), Skipped: m.tester.whyNotTestable(d)}
+		list[i] = model.DeviceHealthCheck{
+			UUID:    d.UUID,
+			Name:    d.NameOn(m.host.Name),
+			Skipped: m.tester.whyNotTestable(d),
+		}
 		if list[i].Skipped == "" {
 			free = append(free, d.UUID)
 		}

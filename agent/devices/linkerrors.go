@@ -55,7 +55,9 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 	if !e.history.Observe(linkErrorHold, bootMoment(now), hasErrors) || !judged {
 		return nil
 	}
-	return []gpu.Notice{{Reason: "nvlink_errors",
+	return []gpu.Notice{{
+		Reason: "nvlink_errors",
 		Text: message.New("NVLink errors in the last hour may slow down multi-GPU runs").
-			AdviseFromTable(links.Advice)}}
+			AdviseFromTable(links.Advice),
+	}}
 }

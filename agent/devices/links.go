@@ -47,8 +47,11 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 			case !judged:
 				h.Links = gpu.Fault{}
 			case starting && float64(links.Up) < e.Normal:
-				h.Links = gpu.Fault{Reason: gpu.ReasonLinksStarting, Severity: gpu.SingleGPUOnly,
-					Text: message.New("NVLinks are still coming up, which can take a few minutes after the driver loads")}
+				h.Links = gpu.Fault{
+					Reason:   gpu.ReasonLinksStarting,
+					Severity: gpu.SingleGPUOnly,
+					Text:     message.New("NVLinks are still coming up, which can take a few minutes after the driver loads"),
+				}
 			default:
 				t := m.expected.trendOf(d.UUID, &linksProperty)
 				t.add(float64(links.Up), now)
@@ -88,8 +91,13 @@ func linkFault(device string, e checkpoint.Expectation, advice string) gpu.Fault
 	if e.Low == 0 {
 		cause = "all NVLinks are down"
 	}
-	return gpu.Fault{Reason: gpu.ReasonLinksDown, Severity: gpu.SingleGPUOnly, Repair: gpu.RepairReset, CanClear: true,
-		Text: message.Plain(cause).AdviseFromTable(advice).Advise(acceptAdvice, device)}
+	return gpu.Fault{
+		Reason:   gpu.ReasonLinksDown,
+		Severity: gpu.SingleGPUOnly,
+		Repair:   gpu.RepairReset,
+		CanClear: true,
+		Text:     message.Plain(cause).AdviseFromTable(advice).Advise(acceptAdvice, device),
+	}
 }
 
 // areLinksStarting reports whether the links that are down may still wait for their training.

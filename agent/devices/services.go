@@ -55,8 +55,10 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 			strings.Join(services, ", "), units[i])}
 	}
 	if slices.ContainsFunc(units, func(unit string) bool { return !order.MayStop(unit) }) {
-		return gpu.RepairResult{Failure: "resetting the GPU requires stopping " + strings.Join(units, ", "),
-			NeededServices: units[:min(len(units), model.MaxReportChanges)]}
+		return gpu.RepairResult{
+			Failure:        "resetting the GPU requires stopping " + strings.Join(units, ", "),
+			NeededServices: units[:min(len(units), model.MaxReportChanges)],
+		}
 	}
 	// The names are on the disk before the stop, so that the services start again after a crash.
 	file := r.m.host.Checkpoint
@@ -84,14 +86,20 @@ func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu
 		switch service := systemd.ServiceOf(process.Cgroup); {
 		case !exists || slices.Contains(services, service):
 		case r.isOfHolder(process, gpus) || service != "" && service == r.ownService():
-			return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d (started by berth) still has the GPU open", pid), MayNeedReboot: true}
+			return nil, gpu.RepairResult{
+				Failure:       fmt.Sprintf("process %d (started by berth) still has the GPU open", pid),
+				MayNeedReboot: true,
+			}
 		// A process of another run is ignored. It can't open this GPU, so it has only opened a file with the same name
 		// as the GPU's device node.
 		case r.m.ownsCgroup(process.Cgroup):
 		case !r.isStoppable(service) && slices.ContainsFunc(gpus, func(g gpu.Info) bool { return r.m.hasDesktop(g.UUID) }):
-			return nil, gpu.RepairResult{MayNeedReboot: true, Failure: fmt.Sprintf(
-				"can't reset a GPU that's running a desktop: process %d (%s) has it open. "+
-					"Log out and run systemctl stop display-manager", pid, process.Command)}
+			return nil, gpu.RepairResult{
+				MayNeedReboot: true,
+				Failure: fmt.Sprintf(
+					"can't reset a GPU that's running a desktop: process %d (%s) has it open. "+
+						"Log out and run systemctl stop display-manager", pid, process.Command),
+			}
 		case !r.isStoppable(service):
 			return nil, gpu.RepairResult{Failure: fmt.Sprintf(
 				"process %d (%s) has the GPU open and isn't a service that berth can stop. Stop it manually", pid, process.Command)}

@@ -13,10 +13,12 @@ import (
 func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 	var notices []gpu.Notice
 	if m.cfg.GPU.Status().IsSlow {
-		notices = []gpu.Notice{{Reason: "driver_slow",
+		notices = []gpu.Notice{{
+			Reason: "driver_slow",
 			Text: message.New("GPU driver is responding slowly, so faults and metrics may be delayed " +
 				"and runs may start without a GPU check").
-				Advise("Check the kernel log for driver errors and reboot the node if this continues")}}
+				Advise("Check the kernel log for driver errors and reboot the node if this continues"),
+		}}
 	}
 	for _, d := range inventory.Devices {
 		if d.Parent == "" {

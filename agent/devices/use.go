@@ -171,9 +171,11 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 	m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 		switch {
 		case use.foreign != "":
-			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther,
+			fault = gpu.Fault{
+				Reason: gpu.ReasonHeldByOther,
 				Text: message.New("%s is using %s outside of berth", use.foreign, nameWithUUID(index, d.UUID)).
-					Advise("Stop the process, or add its name to gpu.tolerate in the node's berthd.toml")}
+					Advise("Stop the process, or add its name to gpu.tolerate in the node's berthd.toml"),
+			}
 		case !use.recordLeftMemory(h, load): // the device is free
 		case h.Foreign.Reason == reasonMemoryInUse: // the first message stays, because the node reports each new text
 			fault = h.Foreign
@@ -204,11 +206,15 @@ const reasonMemoryInUse = "memory_in_use"
 // newMemoryFault returns the fault of a device without programs, of which usedMiB of memory are in use instead of
 // idleMiB.
 func newMemoryFault(index int, uuid string, usedMiB, idleMiB int64) gpu.Fault {
-	return gpu.Fault{Reason: reasonMemoryInUse, Repair: gpu.RepairReset, CanClear: true,
+	return gpu.Fault{
+		Reason:   reasonMemoryInUse,
+		Repair:   gpu.RepairReset,
+		CanClear: true,
 		Text: message.New("%s of memory is in use on %s, but no process is using the GPU",
 			words.Size(usedMiB), nameWithUUID(index, uuid)).
 			Advise("Normal idle usage is %s. To reset the GPU: `berth admin device repair %s/%d`. "+
-				"If this is expected: `berth admin device clear %s`", words.Size(idleMiB), gpu.NodePlaceholder, index, uuid)}
+				"If this is expected: `berth admin device clear %s`", words.Size(idleMiB), gpu.NodePlaceholder, index, uuid),
+	}
 }
 
 // nameWithUUID returns the name of a device of this host for messages. index is the index of the device's GPU.

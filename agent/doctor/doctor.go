@@ -101,7 +101,12 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 		if c.Status == model.CheckOK || c.Fix == runAsRoot {
 			continue
 		}
-		w := model.StatusWarning{Severity: severityOf(c), Code: model.WarningHostCheck, Reason: c.Name, Text: message.Plain(c.Message)}
+		w := model.StatusWarning{
+			Severity: severityOf(c),
+			Code:     model.WarningHostCheck,
+			Reason:   c.Name,
+			Text:     message.Plain(c.Message),
+		}
 		if c.Fix != "" {
 			w.Text = w.Advise("Suggested fix on that node: %s", c.Fix)
 		}
@@ -144,7 +149,12 @@ func (e *checker) fail(name, fix, format string, args ...any) {
 }
 
 func (e *checker) add(name string, status model.CheckStatus, fix, format string, args ...any) {
-	e.checks = append(e.checks, model.Check{Name: name, Status: status, Message: fmt.Sprintf(format, args...), Fix: fix})
+	e.checks = append(e.checks, model.Check{
+		Name:    name,
+		Status:  status,
+		Message: fmt.Sprintf(format, args...),
+		Fix:     fix,
+	})
 }
 
 // skipUnlessRoot reports whether a check must be skipped because it needs root, and adds a warning in

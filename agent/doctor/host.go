@@ -53,8 +53,13 @@ type Filesystem struct {
 // ThisHost gives access to the machine on which this process runs.
 func ThisHost() Host {
 	return Host{
-		UID: os.Getuid(), IgnoresDriver: simulated.IgnoresDriver(),
-		Run: runProgram, Statfs: statfs, Sync: syncTimes, PingGRPC: pingGRPC, Clock: clock,
+		UID:           os.Getuid(),
+		IgnoresDriver: simulated.IgnoresDriver(),
+		Run:           runProgram,
+		Statfs:        statfs,
+		Sync:          syncTimes,
+		PingGRPC:      pingGRPC,
+		Clock:         clock,
 	}
 }
 
@@ -157,11 +162,23 @@ func runProgram(ctx context.Context, path string, args ...string) (string, error
 // fsNames maps magic numbers to names of file systems (linux/magic.h and the sources of the file
 // systems). A file system that isn't listed is shown by number.
 var fsNames = map[int64]string{
-	unix.EXT4_SUPER_MAGIC: "ext4", unix.XFS_SUPER_MAGIC: "xfs", unix.BTRFS_SUPER_MAGIC: "btrfs", 0x2fc12fc1: "zfs",
-	unix.BCACHEFS_SUPER_MAGIC: "bcachefs",
-	unix.TMPFS_MAGIC:          "tmpfs", unix.RAMFS_MAGIC: "ramfs", unix.OVERLAYFS_SUPER_MAGIC: "overlay",
-	unix.NFS_SUPER_MAGIC: "nfs", unix.CIFS_SUPER_MAGIC: "cifs", unix.SMB2_SUPER_MAGIC: "smb2", unix.CEPH_SUPER_MAGIC: "ceph",
-	unix.V9FS_MAGIC: "9p", unix.AFS_SUPER_MAGIC: "afs", unix.FUSE_SUPER_MAGIC: "fuse", 0x0bd00bd0: "lustre", 0x47504653: "gpfs",
+	unix.EXT4_SUPER_MAGIC:      "ext4",
+	unix.XFS_SUPER_MAGIC:       "xfs",
+	unix.BTRFS_SUPER_MAGIC:     "btrfs",
+	0x2fc12fc1:                 "zfs",
+	unix.BCACHEFS_SUPER_MAGIC:  "bcachefs",
+	unix.TMPFS_MAGIC:           "tmpfs",
+	unix.RAMFS_MAGIC:           "ramfs",
+	unix.OVERLAYFS_SUPER_MAGIC: "overlay",
+	unix.NFS_SUPER_MAGIC:       "nfs",
+	unix.CIFS_SUPER_MAGIC:      "cifs",
+	unix.SMB2_SUPER_MAGIC:      "smb2",
+	unix.CEPH_SUPER_MAGIC:      "ceph",
+	unix.V9FS_MAGIC:            "9p",
+	unix.AFS_SUPER_MAGIC:       "afs",
+	unix.FUSE_SUPER_MAGIC:      "fuse",
+	0x0bd00bd0:                 "lustre",
+	0x47504653:                 "gpfs",
 }
 
 func statfs(path string) (Filesystem, error) {
@@ -173,7 +190,14 @@ func statfs(path string) (Filesystem, error) {
 	magic := int64(s.Type) & 0xffffffff
 	name := cmp.Or(fsNames[magic], fmt.Sprintf("type %#x", magic))
 	block := uint64(s.Frsize) // #nosec G115 -- a size
-	return Filesystem{Device: file.Dev, Type: name, Size: s.Blocks * block, Free: s.Bavail * block, Inodes: s.Files, FreeInodes: s.Ffree}, nil
+	return Filesystem{
+		Device:     file.Dev,
+		Type:       name,
+		Size:       s.Blocks * block,
+		Free:       s.Bavail * block,
+		Inodes:     s.Files,
+		FreeInodes: s.Ffree,
+	}, nil
 }
 
 // syncSamples is the number of measurements, of which the median is reported.

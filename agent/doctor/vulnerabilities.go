@@ -84,5 +84,10 @@ func (e *checker) findPackage(ctx context.Context, file string) debianPackage {
 	if err != nil || !ok {
 		return debianPackage{}
 	}
-	return debianPackage{name: name, version: version, maintainer: maintainer, changelog: e.readGzip("/usr/share/doc/" + name + "/changelog.Debian.gz")}
+	return debianPackage{
+		name:       name,
+		version:    version,
+		maintainer: maintainer,
+		changelog:  e.readGzip("/usr/share/doc/" + name + "/changelog.Debian.gz"),
+	}
 }

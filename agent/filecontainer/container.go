@@ -26,7 +26,11 @@ func (s *Server) mount(c *container) (err error) {
 		return s.explain(c, err)
 	}
 	// The scheduler may have given the unused space of the volume to other runs.
-	c.dir, err = s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB, IsUnreserved: true})
+	c.dir, err = s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{
+		ID:           c.disk.Volume,
+		SizeMiB:      c.disk.SizeMiB,
+		IsUnreserved: true,
+	})
 	return s.explain(c, err)
 }
 
@@ -87,10 +91,18 @@ func (s *Server) lock(c *container) error {
 // container only waits.
 func (c *container) assignment(imageDigest string) *model.Assignment {
 	return &model.Assignment{
-		Run: c.id, Instance: c.disk.Instance, Workspace: c.disk.Workspace, Name: c.disk.Name, Kind: model.KindInteractive,
+		Run:       c.id,
+		Instance:  c.disk.Instance,
+		Workspace: c.disk.Workspace,
+		Name:      c.disk.Name,
+		Kind:      model.KindInteractive,
 		Resources: model.Resources{CPUMilli: cpuMilli, MemoryMiB: memoryMiB},
-		Spec:      model.RunSpec{ImageDigest: imageDigest, VolumePath: c.disk.VolumePath, Entrypoint: []string{runtime.HelperPath, "pause"}},
-		Volume:    &model.AssignedVolume{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB, OnDisk: true},
+		Spec: model.RunSpec{
+			ImageDigest: imageDigest,
+			VolumePath:  c.disk.VolumePath,
+			Entrypoint:  []string{runtime.HelperPath, "pause"},
+		},
+		Volume: &model.AssignedVolume{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB, OnDisk: true},
 	}
 }
 

@@ -126,7 +126,12 @@ func (c *container) unusedFor() time.Duration {
 
 // New returns a Server. Its containers live only during Run.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg, reads: map[string]int{}, containers: map[string]*container{}, unpacking: map[string]context.CancelCauseFunc{}}
+	return &Server{
+		cfg:        cfg,
+		reads:      map[string]int{},
+		containers: map[string]*container{},
+		unpacking:  map[string]context.CancelCauseFunc{},
+	}
 }
 
 // Run returns when ctx has ended and all file containers are gone.

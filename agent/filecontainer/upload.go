@@ -40,7 +40,11 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, 
 	unpacker.Devices = nil
 	unpacker.Secrets = nil
 	unpacker.Gang = nil
-	unpacker.Spec = model.RunSpec{ImageDigest: a.Spec.ImageDigest, VolumePath: a.Spec.DataDir(), Entrypoint: []string{runtime.HelperPath, "pause"}}
+	unpacker.Spec = model.RunSpec{
+		ImageDigest: a.Spec.ImageDigest,
+		VolumePath:  a.Spec.DataDir(),
+		Entrypoint:  []string{runtime.HelperPath, "pause"},
+	}
 	spec := containerspec.New(s.cfg.ClusterID(), image, "", &unpacker, disk)
 	err := s.runUnpacker(ctx, spec, unpacker.Spec.VolumePath, archive)
 	if err != nil && ctx.Err() != nil {

@@ -60,7 +60,11 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 		controller, _, _ := strings.Cut(parts[1], ",") // empty: version 2
 		for _, m := range mounts {
 			if below := pathBelow(m, parts[2]); below != "" && hasController(m, controller) {
-				found = append(found, foundCgroup{controller: controller, name: below, dir: filepath.Join(m.Mountpoint, below)})
+				found = append(found, foundCgroup{
+					controller: controller,
+					name:       below,
+					dir:        filepath.Join(m.Mountpoint, below),
+				})
 				break
 			}
 		}

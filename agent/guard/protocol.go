@@ -35,8 +35,11 @@ type reply struct {
 
 // errorCodes has the protocol codes of errors. All other errors use codeFailed.
 var errorCodes = map[string]error{
-	"earlier": ErrEarlier, "other_boot": ErrOtherBoot, "ended": ErrEnded, "invalid": ErrInvalid,
-	"busy": ErrBusy,
+	"earlier":    ErrEarlier,
+	"other_boot": ErrOtherBoot,
+	"ended":      ErrEnded,
+	"invalid":    ErrInvalid,
+	"busy":       ErrBusy,
 }
 
 const codeFailed = "failed"

@@ -128,7 +128,9 @@ func (v *Checker) awaitResults(ctx context.Context, devices []string) error {
 func assignment(devices []string, load time.Duration, program []string) *model.Assignment {
 	count := int64(len(devices))
 	a := &model.Assignment{
-		Run: ContainerID, Name: ContainerID, Kind: model.KindJob,
+		Run:       ContainerID,
+		Name:      ContainerID,
+		Kind:      model.KindJob,
 		Resources: model.Resources{GPUCount: len(devices), CPUMilli: count * cpuMilli, MemoryMiB: count * memoryMiB},
 		Spec:      model.RunSpec{Entrypoint: slices.Concat(program, []string{"--load", load.String()}, devices)},
 	}

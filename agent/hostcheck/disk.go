@@ -163,13 +163,17 @@ func (d *Disk) Readiness() model.Readiness {
 	mib := d.mark >> 20
 	switch d.level {
 	case diskLow:
-		return model.Readiness{Reason: model.ReasonDiskFull,
+		return model.Readiness{
+			Reason: model.ReasonDiskFull,
 			Text: message.New("volume disk has less than %s free", words.Size(3*mib)).
-				Advise("Free up disk space. Containers will be frozen if free space drops below %s", words.Size(mib))}
+				Advise("Free up disk space. Containers will be frozen if free space drops below %s", words.Size(mib)),
+		}
 	case diskFull, diskExhausted:
-		return model.Readiness{Reason: model.ReasonDiskFull,
+		return model.Readiness{
+			Reason: model.ReasonDiskFull,
 			Text: message.New("volume disk is full; containers are frozen").
-				Advise("Free up disk space. Containers will resume once %s is available", words.Size(2*mib))}
+				Advise("Free up disk space. Containers will resume once %s is available", words.Size(2*mib)),
+		}
 	}
 	return model.Readiness{Ready: true}
 }

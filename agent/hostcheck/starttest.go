@@ -62,12 +62,16 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	defer cancel()
 	readiness := model.Readiness{Ready: true}
 	if err := t.testDisk(ctx); err != nil {
-		readiness = model.Readiness{Reason: ReasonVolumeFailed,
-			Text: message.New("can't create container volumes: %v", err).Advise("New containers will start once this is fixed")}
+		readiness = model.Readiness{
+			Reason: ReasonVolumeFailed,
+			Text:   message.New("can't create container volumes: %v", err).Advise("New containers will start once this is fixed"),
+		}
 	}
 	if err := t.testNetwork(ctx); err != nil {
-		readiness = model.Readiness{Reason: ReasonNetworkFailed,
-			Text: message.New("can't set up container networking: %v", err).Advise("New containers will start once this is fixed")}
+		readiness = model.Readiness{
+			Reason: ReasonNetworkFailed,
+			Text:   message.New("can't set up container networking: %v", err).Advise("New containers will start once this is fixed"),
+		}
 	}
 	if !readiness.Ready {
 		t.needed.Store(true)

@@ -150,7 +150,12 @@ func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
 func nodeImages(images []runtime.Image) []model.NodeImage {
 	list := make([]model.NodeImage, len(images))
 	for i, image := range images {
-		list[i] = model.NodeImage{Reference: image.Reference, Digest: image.Digest, Size: image.Size, Pulled: !image.Pulled.IsZero()}
+		list[i] = model.NodeImage{
+			Reference: image.Reference,
+			Digest:    image.Digest,
+			Size:      image.Size,
+			Pulled:    !image.Pulled.IsZero(),
+		}
 	}
 	return list
 }

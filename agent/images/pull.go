@@ -26,7 +26,12 @@ const (
 // PullForRun pulls the image of a run from its registry or from another node, and returns the local reference.
 // doneBytes is how far the pull got, also after an error.
 func (s *Store) PullForRun(ctx context.Context, a *model.Assignment) (reference string, doneBytes int64, err error) {
-	source := imageSource(model.ImageSource{Reference: a.Spec.Image, Digest: a.Spec.ImageDigest, Login: a.Login, Scope: a.ImageScope})
+	source := imageSource(model.ImageSource{
+		Reference: a.Spec.Image,
+		Digest:    a.Spec.ImageDigest,
+		Login:     a.Login,
+		Scope:     a.ImageScope,
+	})
 	source.Peers = s.readBlobsWith(model.BlobRequest{Run: a.Run})
 	defer s.setProgress(a.Run, nil)
 	image, err := s.pullForMember(ctx, OwnerOf(a), source, func(p oci.PullProgress) { s.setProgress(a.Run, &p) })
@@ -156,7 +161,12 @@ func (s *Store) pull(ctx context.Context, source runtime.ImageSource, progress f
 // imageSource returns the runtime's description of an image. Only the registry of the
 // image gets the login.
 func imageSource(s model.ImageSource) runtime.ImageSource {
-	source := runtime.ImageSource{Reference: s.Reference, Digest: s.Digest, Scope: s.Scope, StaysUntilUsed: s.StaysUntilUsed}
+	source := runtime.ImageSource{
+		Reference:      s.Reference,
+		Digest:         s.Digest,
+		Scope:          s.Scope,
+		StaysUntilUsed: s.StaysUntilUsed,
+	}
 	if reference, err := oci.ParseReference(s.Reference); err == nil && s.Login != nil && s.Login.Host == reference.Registry() {
 		source.Username, source.Password = s.Login.Username, s.Login.Password.Reveal()
 	}

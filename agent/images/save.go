@@ -34,8 +34,13 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 		return model.SavedImage{}, err
 	}
 	saved, err := s.store.cfg.Runtime.Save(ctx, runtime.SaveSpec{
-		Container: order.Container, Base: base, Source: s.store.sourceWithPeers(order.Base), Name: order.Name, Needed: order.Needed,
-		Search: order.Search, Env: order.Env,
+		Container: order.Container,
+		Base:      base,
+		Source:    s.store.sourceWithPeers(order.Base),
+		Name:      order.Name,
+		Needed:    order.Needed,
+		Search:    order.Search,
+		Env:       order.Env,
 	})
 	if err != nil {
 		return model.SavedImage{}, s.saveError(order.Name, err)
@@ -44,7 +49,12 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 	reporting, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveReportTimeout)
 	defer cancel()
 	image := nodeImages([]runtime.Image{saved.Image})[0]
-	return model.SavedImage{Image: image, Logins: saved.Logins, Packages: saved.Packages, Secrets: saved.Secrets}, s.report(reporting)
+	return model.SavedImage{
+		Image:    image,
+		Logins:   saved.Logins,
+		Packages: saved.Packages,
+		Secrets:  saved.Secrets,
+	}, s.report(reporting)
 }
 
 // saveReportTimeout limits the wait until the cluster has recorded a saved image.

@@ -97,7 +97,11 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 	s.pause = min(max(2*s.pause, Interval), MaxPause)
 	s.nextReport = now + s.pause
 	return &model.RunReport{
-		Run: a.Run, Epoch: a.Epoch, Phase: model.PhaseRunning, Reason: cmp.Or(reason, "running"), Message: cmp.Or(message, model.MessageRunning),
+		Run:     a.Run,
+		Epoch:   a.Epoch,
+		Phase:   model.PhaseRunning,
+		Reason:  cmp.Or(reason, "running"),
+		Message: cmp.Or(message, model.MessageRunning),
 	}
 }
 

@@ -62,11 +62,27 @@ func replaceRefused(report model.Report) []model.Report {
 	const refused = "details unavailable because the cluster rejected the node's report. See the node's berthd log"
 	var plain model.Report
 	for _, r := range report.Runs {
-		plain.Runs = append(plain.Runs, model.RunReport{Run: r.Run, Epoch: r.Epoch, Phase: r.Phase, Reason: r.Reason, Message: refused,
-			ExitCode: r.ExitCode, OOM: r.OOM, LivedMS: r.LivedMS, Unused: r.Unused, HasNoVolume: r.HasNoVolume})
+		plain.Runs = append(plain.Runs, model.RunReport{
+			Run:         r.Run,
+			Epoch:       r.Epoch,
+			Phase:       r.Phase,
+			Reason:      r.Reason,
+			Message:     refused,
+			ExitCode:    r.ExitCode,
+			OOM:         r.OOM,
+			LivedMS:     r.LivedMS,
+			Unused:      r.Unused,
+			HasNoVolume: r.HasNoVolume,
+		})
 	}
 	for _, h := range report.Health {
-		short := model.DeviceHealth{Device: h.Device, Health: h.Health, Reason: h.Reason, Severity: h.Severity, Repair: h.Repair}
+		short := model.DeviceHealth{
+			Device:   h.Device,
+			Health:   h.Health,
+			Reason:   h.Reason,
+			Severity: h.Severity,
+			Repair:   h.Repair,
+		}
 		if h.Message != "" {
 			short.Text = message.New(refused)
 		}

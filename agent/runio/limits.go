@@ -110,7 +110,10 @@ func (l *limiter) find(run string) *runRequests {
 		l.runs = map[string]*runRequests{}
 	}
 	if l.runs[run] == nil {
-		l.runs[run] = &runRequests{open: map[requestKind]int{}, starts: rate.NewLimiter(rate.Every(execInterval), execBurst)}
+		l.runs[run] = &runRequests{
+			open:   map[requestKind]int{},
+			starts: rate.NewLimiter(rate.Every(execInterval), execBurst),
+		}
 	}
 	return l.runs[run]
 }

@@ -35,7 +35,10 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 		return err
 	}
 	defer end()
-	log := &logReader{path: s.cfg.LogPath(run), out: lineWriter{w: w, showNumbers: spec.LineNumbers, showTimes: spec.Timestamps, since: spec.Since}}
+	log := &logReader{
+		path: s.cfg.LogPath(run),
+		out:  lineWriter{w: w, showNumbers: spec.LineNumbers, showTimes: spec.Timestamps, since: spec.Since},
+	}
 	defer log.close()
 	if err := log.copyTail(spec.Tail); err != nil {
 		return s.logError(ctx, err)

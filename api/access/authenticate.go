@@ -81,8 +81,15 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 	if err != nil {
 		return Principal{}, session{}, err
 	}
-	p := Principal{User: k.User, Role: model.RoleMember, Key: k.ID, Workspace: k.Workspace, ReadOnly: k.ReadOnly, ReadContents: k.ReadContents,
-		ServicesOnly: k.ServicesOnly}
+	p := Principal{
+		User:         k.User,
+		Role:         model.RoleMember,
+		Key:          k.ID,
+		Workspace:    k.Workspace,
+		ReadOnly:     k.ReadOnly,
+		ReadContents: k.ReadContents,
+		ServicesOnly: k.ServicesOnly,
+	}
 	switch k.Kind {
 	case model.KeyAdmin:
 		p.Role = model.RoleClusterAdmin

@@ -37,7 +37,12 @@ func setCookie(w http.ResponseWriter, r *http.Request, kind, value string, lifet
 		sameSite = http.SameSiteStrictMode
 	}
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName(r, kind), Value: value, Path: "/", MaxAge: int(lifetime / time.Second),
-		HttpOnly: true, Secure: r.TLS != nil, SameSite: sameSite,
+		Name:     cookieName(r, kind),
+		Value:    value,
+		Path:     "/",
+		MaxAge:   int(lifetime / time.Second),
+		HttpOnly: true,
+		Secure:   r.TLS != nil,
+		SameSite: sameSite,
 	})
 }

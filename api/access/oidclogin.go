@@ -53,8 +53,14 @@ func (g *Gate) startProviderLogin(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	flow := flowCookie{
-		LoginFlow: LoginFlow{State: rand.Text(), Nonce: rand.Text(), Verifier: rand.Text() + rand.Text(), Redirect: originOf(r) + callbackPath},
-		To:        returnPath(r.URL.Query().Get("to")), ExpiresAt: g.api.Now().Add(flowTime),
+		LoginFlow: LoginFlow{
+			State:    rand.Text(),
+			Nonce:    rand.Text(),
+			Verifier: rand.Text() + rand.Text(),
+			Redirect: originOf(r) + callbackPath,
+		},
+		To:        returnPath(r.URL.Query().Get("to")),
+		ExpiresAt: g.api.Now().Add(flowTime),
 	}
 	address, err := g.config.LoginProvider.LoginURL(r.Context(), flow.LoginFlow)
 	if err != nil {

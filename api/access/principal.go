@@ -41,7 +41,15 @@ func (p Principal) CheckContents() error {
 
 // StateCaller returns how the state knows the caller.
 func (p Principal) StateCaller() state.Caller {
-	return state.Caller{Principal: p.User, Key: p.Key, Role: p.Role, Workspace: p.Workspace, GrantsUntil: p.GrantsUntil, Run: p.Run, Instance: p.Instance}
+	return state.Caller{
+		Principal:   p.User,
+		Key:         p.Key,
+		Role:        p.Role,
+		Workspace:   p.Workspace,
+		GrantsUntil: p.GrantsUntil,
+		Run:         p.Run,
+		Instance:    p.Instance,
+	}
 }
 
 type principalKey struct{}

@@ -83,7 +83,14 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 			return Principal{}, session{}, errRunToken
 		}
 	}
-	caller := Principal{User: by.Principal, Role: by.Role, Workspace: by.Workspace, Run: run, Instance: by.Instance, level: level}
+	caller := Principal{
+		User:      by.Principal,
+		Role:      by.Role,
+		Workspace: by.Workspace,
+		Run:       run,
+		Instance:  by.Instance,
+		level:     level,
+	}
 	caller.NameScope = view.NameScope(run, "")
 	return caller, session{Key: token}, checkRunRoute(level, r.Method, r.URL.EscapedPath())
 }

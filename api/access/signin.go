@@ -96,7 +96,13 @@ func (g *Gate) getSession(w http.ResponseWriter, r *http.Request) {
 }
 
 func (g *Gate) describeSession(caller Principal, s session) SessionInfo {
-	info := SessionInfo{User: caller.User, Role: caller.Role, Workspace: caller.Workspace, ReadOnly: caller.ReadOnly, IsDemo: g.config.IsDemo}
+	info := SessionInfo{
+		User:      caller.User,
+		Role:      caller.Role,
+		Workspace: caller.Workspace,
+		ReadOnly:  caller.ReadOnly,
+		IsDemo:    g.config.IsDemo,
+	}
 	if g.config.LoginProvider != nil {
 		info.Provider = g.config.LoginProvider.Host()
 	}

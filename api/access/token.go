@@ -71,8 +71,17 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 	if claims.Role == "" || hasRole {
 		return p, nil
 	}
-	_, err := g.api.Cluster.Propose(ctx, &state.SetMember{Workspace: w.ID, User: claims.User, Role: claims.Role, New: m == nil || m.Role == ""},
-		state.Caller{RequestID: uuid.Must(uuid.NewV7()).String(), Principal: "identity provider", Role: model.RoleClusterAdmin})
+	_, err := g.api.Cluster.Propose(ctx, &state.SetMember{
+		Workspace: w.ID,
+		User:      claims.User,
+		Role:      claims.Role,
+		New:       m == nil || m.Role == "",
+	},
+		state.Caller{
+			RequestID: uuid.Must(uuid.NewV7()).String(),
+			Principal: "identity provider",
+			Role:      model.RoleClusterAdmin,
+		})
 	if model.CodeOf(err) == model.CodeExists { // another request has added the member first
 		err = nil
 	}

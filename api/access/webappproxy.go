@@ -223,9 +223,14 @@ func (t finalResponses) RoundTrip(r *http.Request) (*http.Response, error) {
 // connection goes through the container's agent, not through a network.
 func newContainerTransport(dial func(ctx context.Context, network, address string) (net.Conn, error)) *http.Transport {
 	return &http.Transport{
-		DialContext: dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // see above
-		TLSHandshakeTimeout: webAppDialTimeout, MaxResponseHeaderBytes: maxWebAppHeader, MaxIdleConnsPerHost: 8, MaxIdleConns: 512, IdleConnTimeout: 30 * time.Second,
-		DisableCompression: true,
+		DialContext:            dial,
+		TLSClientConfig:        &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // see above
+		TLSHandshakeTimeout:    webAppDialTimeout,
+		MaxResponseHeaderBytes: maxWebAppHeader,
+		MaxIdleConnsPerHost:    8,
+		MaxIdleConns:           512,
+		IdleConnTimeout:        30 * time.Second,
+		DisableCompression:     true,
 	}
 }
 

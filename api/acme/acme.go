@@ -67,7 +67,12 @@ type Manager struct {
 
 // New reads the stored certificates. New doesn't contact the authority.
 func New(ctx context.Context, c Config) (m *Manager, err error) {
-	m = &Manager{cfg: c, wake: make(chan struct{}, 1), certificates: map[string]*tls.Certificate{}, failures: map[string]error{}}
+	m = &Manager{
+		cfg:          c,
+		wake:         make(chan struct{}, 1),
+		certificates: map[string]*tls.Certificate{},
+		failures:     map[string]error{},
+	}
 	if m.accountKey, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), c.AccountSeed); err != nil {
 		return nil, fmt.Errorf("create ACME account key: %w", err)
 	}
@@ -201,12 +206,19 @@ func (m *Manager) newClient() (client *certmagic.Config, stop func()) {
 		Logger:           zap.NewNop(),
 	})
 	client = certmagic.New(cache, certmagic.Config{
-		Storage: &certmagic.FileStorage{Path: m.storageDir()}, OCSP: certmagic.OCSPConfig{DisableStapling: true}, Logger: zap.NewNop(),
+		Storage: &certmagic.FileStorage{Path: m.storageDir()},
+		OCSP:    certmagic.OCSPConfig{DisableStapling: true},
+		Logger:  zap.NewNop(),
 	})
 	template := certmagic.ACMEIssuer{
-		CA: m.cfg.Directory, TrustedRoots: m.cfg.Roots, Email: m.cfg.Email, Agreed: true, Logger: zap.NewNop(),
-		AltHTTPPort: m.httpAddr.Port, DisableDistributedSolvers: true,
-		DisableTLSALPNChallenge: true, // only the server that has ordered could answer
+		CA:                        m.cfg.Directory,
+		TrustedRoots:              m.cfg.Roots,
+		Email:                     m.cfg.Email,
+		Agreed:                    true,
+		Logger:                    zap.NewNop(),
+		AltHTTPPort:               m.httpAddr.Port,
+		DisableDistributedSolvers: true,
+		DisableTLSALPNChallenge:   true, // only the server that has ordered could answer
 		NewAccountFunc: func(_ context.Context, _ *certmagic.ACMEIssuer, account acmez.Account) (acmez.Account, error) {
 			account.PrivateKey = m.accountKey
 			return account, nil

@@ -31,8 +31,11 @@ var challengePath = regexp.MustCompile(`^/\.well-known/acme-challenge/([A-Za-z0-
 // token. That is safe, because an answer is of use only for the holder of the key of the ACME account.
 func (m *Manager) Serve(ctx context.Context, l net.Listener) error {
 	server := &http.Server{
-		Handler: http.HandlerFunc(m.answerChallenge), ReadTimeout: requestTimeout, WriteTimeout: requestTimeout,
-		MaxHeaderBytes: maxHeaderBytes, ErrorLog: slog.NewLogLogger(m.cfg.Log.Handler(), slog.LevelDebug),
+		Handler:        http.HandlerFunc(m.answerChallenge),
+		ReadTimeout:    requestTimeout,
+		WriteTimeout:   requestTimeout,
+		MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog:       slog.NewLogLogger(m.cfg.Log.Handler(), slog.LevelDebug),
 	}
 	connlimit.Watch(server)
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })

@@ -15,7 +15,11 @@ func (c *Client) Status(ctx context.Context) (*model.Overview, error) {
 
 // UngroupedStatus is Status with one warning for each object, also if many objects have the same problem.
 func (c *Client) UngroupedStatus(ctx context.Context) (*model.Overview, error) {
-	return requestObject[model.Overview](ctx, c, request{method: http.MethodGet, path: "/status", query: params{"all": true}})
+	return requestObject[model.Overview](ctx, c, request{
+		method: http.MethodGet,
+		path:   "/status",
+		query:  params{"all": true},
+	})
 }
 
 // Version returns the daemon's version.
@@ -34,7 +38,11 @@ func (c *Client) Servers(ctx context.Context) ([]model.Server, error) {
 
 // CreateJoinToken makes a token for hosts that join the cluster.
 func (c *Client) CreateJoinToken(ctx context.Context, token model.CreateJoinTokenRequest) (*model.IssuedJoinToken, error) {
-	return requestObject[model.IssuedJoinToken](ctx, c, request{method: http.MethodPost, path: "/cluster/tokens", body: token})
+	return requestObject[model.IssuedJoinToken](ctx, c, request{
+		method: http.MethodPost,
+		path:   "/cluster/tokens",
+		body:   token,
+	})
 }
 
 // SaveSnapshot writes a snapshot of the cluster's state to w, in the format that RestoreSnapshot
@@ -46,8 +54,12 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 // RestoreSnapshot replaces the cluster's state by the state of a snapshot. With dryRun it only
 // returns what would change. The request is never repeated.
 func (c *Client) RestoreSnapshot(ctx context.Context, file io.Reader, dryRun bool) (*model.RestoreResult, error) {
-	return requestObject[model.RestoreResult](ctx, c, request{method: http.MethodPost, path: "/cluster/snapshot",
-		query: params{"dry_run": dryRun}, stream: file})
+	return requestObject[model.RestoreResult](ctx, c, request{
+		method: http.MethodPost,
+		path:   "/cluster/snapshot",
+		query:  params{"dry_run": dryRun},
+		stream: file,
+	})
 }
 
 // ResetClock sets the cluster's time back to the leader's clock if the cluster's time is ahead.
@@ -62,5 +74,10 @@ func (c *Client) Cluster(ctx context.Context) (*model.Cluster, error) {
 
 // UpdateCluster changes the cluster. Unless ifIndex is 0, the change fails if the cluster has another modify index.
 func (c *Client) UpdateCluster(ctx context.Context, change model.UpdateClusterRequest, ifIndex uint64) (*model.Cluster, error) {
-	return requestObject[model.Cluster](ctx, c, request{method: http.MethodPatch, path: "/cluster", header: ifMatch(ifIndex), body: change})
+	return requestObject[model.Cluster](ctx, c, request{
+		method: http.MethodPatch,
+		path:   "/cluster",
+		header: ifMatch(ifIndex),
+		body:   change,
+	})
 }

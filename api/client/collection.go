@@ -21,11 +21,20 @@ func collection[T any](c *Client, parts ...string) Collection[T] { return Collec
 
 // List returns a page of the objects.
 func (c Collection[T]) List(ctx context.Context, o ListOptions) (*Page[T], error) {
-	return requestObject[Page[T]](ctx, c.client, request{method: http.MethodGet, path: path(c.parts...), query: o.query()})
+	return requestObject[Page[T]](ctx, c.client, request{
+		method: http.MethodGet,
+		path:   path(c.parts...),
+		query:  o.query(),
+	})
 }
 
 func (c Collection[T]) send(ctx context.Context, method string, body any, header http.Header, parts ...string) (*T, error) {
-	return requestObject[T](ctx, c.client, request{method: method, path: path(c.parts...) + path(parts...), header: header, body: body})
+	return requestObject[T](ctx, c.client, request{
+		method: method,
+		path:   path(c.parts...) + path(parts...),
+		header: header,
+		body:   body,
+	})
 }
 
 // Get returns an object by its id or name.
@@ -130,11 +139,30 @@ type ListOptions struct {
 
 func (o ListOptions) query() params {
 	return params{
-		"limit": o.Limit, "cursor": o.Cursor, "workspace": o.Workspace, "status": o.Status, "name": o.Name,
-		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest,
-		"current": o.Current, "max_waiting": o.MaxWaiting, "max_ended": o.MaxEnded, "volume": o.Volume, "detached": o.Detached,
-		"node": o.Node, "state": o.State, "object": o.Object, "actor": o.Actor, "action": o.Action,
-		"array": o.Array, "after": o.After, "consistency": o.Consistency, "others": o.Others,
+		"limit":       o.Limit,
+		"cursor":      o.Cursor,
+		"workspace":   o.Workspace,
+		"status":      o.Status,
+		"name":        o.Name,
+		"instance":    o.Instance,
+		"phase":       o.Phase,
+		"kind":        o.Kind,
+		"mine":        o.Mine,
+		"latest":      o.Latest,
+		"current":     o.Current,
+		"max_waiting": o.MaxWaiting,
+		"max_ended":   o.MaxEnded,
+		"volume":      o.Volume,
+		"detached":    o.Detached,
+		"node":        o.Node,
+		"state":       o.State,
+		"object":      o.Object,
+		"actor":       o.Actor,
+		"action":      o.Action,
+		"array":       o.Array,
+		"after":       o.After,
+		"consistency": o.Consistency,
+		"others":      o.Others,
 	}
 }
 

@@ -19,7 +19,11 @@ func (c *Client) RotateKey(ctx context.Context, id string) (*model.IssuedKey, er
 
 // CreateLoginCode makes a one-time code, which signs a browser in with the caller's rights.
 func (c *Client) CreateLoginCode(ctx context.Context) (*model.LoginCode, error) {
-	return requestObject[model.LoginCode](ctx, c, request{method: http.MethodPost, path: "/login-codes", harmless: true})
+	return requestObject[model.LoginCode](ctx, c, request{
+		method:   http.MethodPost,
+		path:     "/login-codes",
+		harmless: true,
+	})
 }
 
 // Identity returns as whom the client is logged in, and the role in each workspace.

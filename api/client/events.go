@@ -66,7 +66,9 @@ var errReaderStopped = errors.New("caller stopped reading events")
 // request.
 func (c *Client) streamEvents(ctx context.Context, f EventFilter, handle func(model.Event) bool) (opened bool, err error) {
 	res, err := c.send(ctx, request{
-		method: http.MethodGet, path: "/events", query: params{"after": f.After, "object": f.Object},
+		method: http.MethodGet,
+		path:   "/events",
+		query:  params{"after": f.After, "object": f.Object},
 		header: http.Header{"Accept": {"text/event-stream"}},
 	})
 	if err != nil {

@@ -12,18 +12,31 @@ import (
 // CopyFrom writes a file or directory of a container to w as a tar archive. The names in the
 // archive begin with the last element of from.
 func (c *Client) CopyFrom(ctx context.Context, ref, from string, w io.Writer) error {
-	return c.download(ctx, request{method: http.MethodGet, path: path("instances", ref, "files"), query: params{"path": from}, isDownload: true}, w)
+	return c.download(ctx, request{
+		method:     http.MethodGet,
+		path:       path("instances", ref, "files"),
+		query:      params{"path": from},
+		isDownload: true,
+	}, w)
 }
 
 // Files describes a file or directory of a container, and the files in the directory.
 func (c *Client) Files(ctx context.Context, ref, name string) (*listing.Listing, error) {
-	return requestObject[listing.Listing](ctx, c, request{method: http.MethodGet,
-		path: path("instances", ref, "files", "list"), query: params{"path": name}})
+	return requestObject[listing.Listing](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("instances", ref, "files", "list"),
+		query:  params{"path": name},
+	})
 }
 
 // CopyTo unpacks a tar archive into a directory of a container. The request is never repeated.
 func (c *Client) CopyTo(ctx context.Context, ref, dir string, archive io.Reader) error {
-	return c.do(ctx, request{method: http.MethodPut, path: path("instances", ref, "files"), query: params{"path": dir}, stream: archive})
+	return c.do(ctx, request{
+		method: http.MethodPut,
+		path:   path("instances", ref, "files"),
+		query:  params{"path": dir},
+		stream: archive,
+	})
 }
 
 // Results writes the files that a run has left in $BERTH_RESULTS to w as a tar archive of one directory.
@@ -39,5 +52,9 @@ func (c *Client) Upload(ctx context.Context, archive io.Reader) (*model.Upload, 
 
 // UploadChunks lists the chunks that the next upload of the directory with this name can refer to instead of sending.
 func (c *Client) UploadChunks(ctx context.Context, name string) (*model.UploadChunks, error) {
-	return requestObject[model.UploadChunks](ctx, c, request{method: http.MethodGet, path: "/uploads/chunks", query: params{"name": name}})
+	return requestObject[model.UploadChunks](ctx, c, request{
+		method: http.MethodGet,
+		path:   "/uploads/chunks",
+		query:  params{"name": name},
+	})
 }

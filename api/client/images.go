@@ -26,7 +26,10 @@ func (c *Client) ImportImage(ctx context.Context, archive io.Reader, o ImportOpt
 		archive = &progressReader{Reader: archive, progress: progress}
 	}
 	page, err := requestObject[Page[model.NodeImage]](ctx, c, request{
-		method: http.MethodPost, path: "/images", query: params{"node": o.Node, "name": o.Name}, stream: archive,
+		method: http.MethodPost,
+		path:   "/images",
+		query:  params{"node": o.Node, "name": o.Name},
+		stream: archive,
 	})
 	if err != nil {
 		return nil, err
@@ -50,7 +53,11 @@ func (r *progressReader) Read(p []byte) (int, error) {
 // SaveImage saves what is installed in an instance as an image of the caller. instance is an id or a name. OnNotice gets
 // what the image lacks.
 func (c *Client) SaveImage(ctx context.Context, instance string, r model.SaveImageRequest) (*model.ImageOnNode, error) {
-	return requestObject[model.ImageOnNode](ctx, c, request{method: http.MethodPost, path: "/instances/" + url.PathEscape(instance) + "/image", body: r})
+	return requestObject[model.ImageOnNode](ctx, c, request{
+		method: http.MethodPost,
+		path:   "/instances/" + url.PathEscape(instance) + "/image",
+		body:   r,
+	})
 }
 
 // PublishImage lets all members of the workspace use an image of the caller. The result has the name that they use.
@@ -61,15 +68,22 @@ func (c *Client) PublishImage(ctx context.Context, r model.PublishImageRequest) 
 // RemoveImage removes an image's reference from a node. An empty node means all nodes, and the daemon's host for an image of
 // the cluster. owner is the user to whom the image belongs; empty: the caller, or else the workspace or the cluster.
 func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string) error {
-	return c.do(ctx, request{method: http.MethodDelete, path: "/images",
-		query: params{"reference": reference, "owner": owner, "node": node}})
+	return c.do(ctx, request{
+		method: http.MethodDelete,
+		path:   "/images",
+		query:  params{"reference": reference, "owner": owner, "node": node},
+	})
 }
 
 // PullImage pulls an image to nodes. each, if not nil, gets the progress and the result of each node. The error joins the
 // errors of all nodes; the image is returned if any node has it.
 func (c *Client) PullImage(ctx context.Context, p model.PullImageRequest, each func(model.NodePullEvent)) (image *model.NodeImage, err error) {
 	var errs []error
-	err = requestLines(ctx, c, request{method: http.MethodPost, path: "/images/pull", body: p}, func(e model.NodePullEvent) bool {
+	err = requestLines(ctx, c, request{
+		method: http.MethodPost,
+		path:   "/images/pull",
+		body:   p,
+	}, func(e model.NodePullEvent) bool {
 		if image = cmp.Or(image, e.Image); e.Error != nil {
 			errs = append(errs, fmt.Errorf("node %s: %w", e.Node, e.Error))
 		}

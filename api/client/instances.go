@@ -22,8 +22,11 @@ type StartOptions struct {
 
 // StartInstanceWith is StartInstance with options.
 func (c *Client) StartInstanceWith(ctx context.Context, ref string, o StartOptions) (*model.Instance, error) {
-	return requestObject[model.Instance](ctx, c, request{method: http.MethodPost, path: path("instances", ref, "start"),
-		query: params{"fresh_volume": o.FreshVolume, "fresh_root": o.FreshRoot, "pull": o.Pull}})
+	return requestObject[model.Instance](ctx, c, request{
+		method: http.MethodPost,
+		path:   path("instances", ref, "start"),
+		query:  params{"fresh_volume": o.FreshVolume, "fresh_root": o.FreshRoot, "pull": o.Pull},
+	})
 }
 
 // StopInstance stops an instance. A stopped instance is unchanged.
@@ -38,7 +41,11 @@ func (c *Client) RestartInstance(ctx context.Context, ref string) (*model.Instan
 
 // UpdateImage is RestartInstance with the image that the instance's image name means now.
 func (c *Client) UpdateImage(ctx context.Context, ref string) (*model.Instance, error) {
-	return requestObject[model.Instance](ctx, c, request{method: http.MethodPost, path: path("instances", ref, "restart"), query: params{"pull": true}})
+	return requestObject[model.Instance](ctx, c, request{
+		method: http.MethodPost,
+		path:   path("instances", ref, "restart"),
+		query:  params{"pull": true},
+	})
 }
 
 // DeleteInstance deletes an instance. The name can be reused at once; the id stays valid until the
@@ -49,12 +56,18 @@ func (c *Client) DeleteInstance(ctx context.Context, ref string) (*model.Instanc
 
 // ExplainInstance returns why an instance is in its current state.
 func (c *Client) ExplainInstance(ctx context.Context, ref string) (*model.Explanation, error) {
-	return requestObject[model.Explanation](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "explain")})
+	return requestObject[model.Explanation](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("instances", ref, "explain"),
+	})
 }
 
 // InstanceOverrides returns the settings that were chosen for an instance, or CodeNotFound if they aren't known.
 func (c *Client) InstanceOverrides(ctx context.Context, ref string) (*model.Overrides, error) {
-	return requestObject[model.Overrides](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "overrides")})
+	return requestObject[model.Overrides](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("instances", ref, "overrides"),
+	})
 }
 
 // InstanceRuns returns the runs of one instance, oldest first.
@@ -64,17 +77,28 @@ func (c *Client) InstanceRuns(ref string) Collection[model.Run] {
 
 // PutTemplate makes or replaces a template.
 func (c *Client) PutTemplate(ctx context.Context, t model.Template) (*model.Template, error) {
-	return requestObject[model.Template](ctx, c, request{method: http.MethodPut, path: path("templates", t.Name), body: t})
+	return requestObject[model.Template](ctx, c, request{
+		method: http.MethodPut,
+		path:   path("templates", t.Name),
+		body:   t,
+	})
 }
 
 // MetricsHistory returns what the current run of an instance has used in the last hour.
 func (c *Client) MetricsHistory(ctx context.Context, id string) (*model.MetricsHistory, error) {
-	return requestObject[model.MetricsHistory](ctx, c, request{method: http.MethodGet, path: path("instances", id, "utilization")})
+	return requestObject[model.MetricsHistory](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("instances", id, "utilization"),
+	})
 }
 
 // RunMetrics returns what the running instances of a workspace use now; "*": of all workspaces.
 func (c *Client) RunMetrics(ctx context.Context, workspace string) (*model.RunMetrics, error) {
-	return requestObject[model.RunMetrics](ctx, c, request{method: http.MethodGet, path: "/runs/metrics", query: ListOptions{Workspace: workspace}.query()})
+	return requestObject[model.RunMetrics](ctx, c, request{
+		method: http.MethodGet,
+		path:   "/runs/metrics",
+		query:  ListOptions{Workspace: workspace}.query(),
+	})
 }
 
 // PruneJobs deletes up to model.MaxPrunedJobs ended jobs of a workspace, by id, with all their files.
@@ -89,7 +113,10 @@ func (c *Client) Metrics(job string) Collection[jobmetrics.Report] {
 
 // InstanceAccess returns the endpoints of an instance with their secrets.
 func (c *Client) InstanceAccess(ctx context.Context, ref string) (*model.InstanceEndpoints, error) {
-	return requestObject[model.InstanceEndpoints](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "access")})
+	return requestObject[model.InstanceEndpoints](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("instances", ref, "access"),
+	})
 }
 
 // InstanceAddresses is InstanceAccess with only the names of the secrets. Unlike reading secrets, this isn't audited.

@@ -10,13 +10,19 @@ import (
 // KillSwitch returns the kill switch of a workspace, with the runs that the switch would stop now. A switch that is on
 // stops all runs of the workspace and prevents starts.
 func (c *Client) KillSwitch(ctx context.Context, ref string) (*model.KillSwitch, error) {
-	return requestObject[model.KillSwitch](ctx, c, request{method: http.MethodGet, path: path("workspaces", ref, "kill-switch")})
+	return requestObject[model.KillSwitch](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("workspaces", ref, "kill-switch"),
+	})
 }
 
 // SetKillSwitch sets the kill switch of a workspace and returns the stopped runs.
 func (c *Client) SetKillSwitch(ctx context.Context, ref string, active bool) (*model.KillSwitch, error) {
-	return requestObject[model.KillSwitch](ctx, c, request{method: http.MethodPost, path: path("workspaces", ref, "kill-switch"),
-		body: model.SetKillSwitchRequest{Active: active}})
+	return requestObject[model.KillSwitch](ctx, c, request{
+		method: http.MethodPost,
+		path:   path("workspaces", ref, "kill-switch"),
+		body:   model.SetKillSwitchRequest{Active: active},
+	})
 }
 
 // ClusterKillSwitch is KillSwitch for all workspaces.
@@ -26,6 +32,9 @@ func (c *Client) ClusterKillSwitch(ctx context.Context) (*model.KillSwitch, erro
 
 // SetClusterKillSwitch is SetKillSwitch for all workspaces.
 func (c *Client) SetClusterKillSwitch(ctx context.Context, active bool) (*model.KillSwitch, error) {
-	return requestObject[model.KillSwitch](ctx, c, request{method: http.MethodPost, path: "/cluster/kill-switch",
-		body: model.SetKillSwitchRequest{Active: active}})
+	return requestObject[model.KillSwitch](ctx, c, request{
+		method: http.MethodPost,
+		path:   "/cluster/kill-switch",
+		body:   model.SetKillSwitchRequest{Active: active},
+	})
 }

@@ -15,7 +15,11 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 	if c.options.Addr != "" || c.options.Token != "" {
 		return model.LocalView{}, nil
 	}
-	view, err := requestObject[model.LocalView](ctx, c, request{method: http.MethodGet, path: "/local/runs", isRootPath: true})
+	view, err := requestObject[model.LocalView](ctx, c, request{
+		method:     http.MethodGet,
+		path:       "/local/runs",
+		isRootPath: true,
+	})
 	if model.CodeOf(err) == model.CodeNotFound { // the demo, or an older berthd
 		return model.LocalView{}, nil
 	}
@@ -30,5 +34,10 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 
 // LocalLogs writes the output of the run o.Run to w, straight from the node behind the control socket.
 func (c *Client) LocalLogs(ctx context.Context, o LogOptions, w io.Writer) error {
-	return c.download(ctx, request{method: http.MethodGet, path: path("local", "runs", o.Run, "logs"), isRootPath: true, query: o.query()}, w)
+	return c.download(ctx, request{
+		method:     http.MethodGet,
+		path:       path("local", "runs", o.Run, "logs"),
+		isRootPath: true,
+		query:      o.query(),
+	}, w)
 }

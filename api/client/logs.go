@@ -19,7 +19,14 @@ type LogOptions struct {
 }
 
 func (o LogOptions) query() params {
-	return params{"run": o.Run, "previous": o.Previous, "follow": o.Follow, "tail": o.Tail, "since": o.Since, "timestamps": o.Timestamps}
+	return params{
+		"run":        o.Run,
+		"previous":   o.Previous,
+		"follow":     o.Follow,
+		"tail":       o.Tail,
+		"since":      o.Since,
+		"timestamps": o.Timestamps,
+	}
 }
 
 // Logs writes the output of an instance to w.
@@ -30,7 +37,12 @@ func (c *Client) Logs(ctx context.Context, ref string, o LogOptions, w io.Writer
 
 // streamLogs is Logs. opened reports whether the daemon accepted the request.
 func (c *Client) streamLogs(ctx context.Context, ref string, o LogOptions, w io.Writer) (opened bool, err error) {
-	res, err := c.send(ctx, request{method: http.MethodGet, path: path("instances", ref, "logs"), query: o.query(), isDownload: !o.Follow})
+	res, err := c.send(ctx, request{
+		method:     http.MethodGet,
+		path:       path("instances", ref, "logs"),
+		query:      o.query(),
+		isDownload: !o.Follow,
+	})
 	if err != nil {
 		return false, err
 	}

@@ -13,13 +13,20 @@ import (
 // timeout. With movesVolumes, all volumes move to other nodes.
 func (c *Client) DrainNode(ctx context.Context, ref string, timeout time.Duration, movesVolumes bool) (*model.Node, error) {
 	seconds := int64(timeout.Seconds())
-	return requestObject[model.Node](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "drain"),
-		body: model.DrainNodeRequest{DeadlineSeconds: &seconds, Volumes: movesVolumes}})
+	return requestObject[model.Node](ctx, c, request{
+		method: http.MethodPost,
+		path:   path("nodes", ref, "drain"),
+		body:   model.DrainNodeRequest{DeadlineSeconds: &seconds, Volumes: movesVolumes},
+	})
 }
 
 // SetNodeRole orders that a node becomes a server or a worker. The node has NextRole until the change is complete.
 func (c *Client) SetNodeRole(ctx context.Context, ref, role string) (*model.Node, error) {
-	return requestObject[model.Node](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "role"), body: model.SetNodeRoleRequest{Role: role}})
+	return requestObject[model.Node](ctx, c, request{
+		method: http.MethodPost,
+		path:   path("nodes", ref, "role"),
+		body:   model.SetNodeRoleRequest{Role: role},
+	})
 }
 
 // RestoreNode declares an unreachable or removed node lost, so that its instances continue from their backups.
@@ -30,7 +37,11 @@ func (c *Client) RestoreNode(ctx context.Context, ref string, in model.RestoreNo
 // RemoveNode removes a drained or fenced node from the cluster permanently. Fenced means that an operator has confirmed
 // that no run is left on the host. If instances have volumes there, the request fails unless loseVolumes is set.
 func (c *Client) RemoveNode(ctx context.Context, ref string, loseVolumes bool) error {
-	return c.do(ctx, request{method: http.MethodDelete, path: path("nodes", ref), query: params{"lose_volumes": loseVolumes}})
+	return c.do(ctx, request{
+		method: http.MethodDelete,
+		path:   path("nodes", ref),
+		query:  params{"lose_volumes": loseVolumes},
+	})
 }
 
 // WaitDrained waits until a drained node has no runs. progress, if not nil, is called with each
@@ -40,7 +51,11 @@ func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Durat
 	deadline := time.Now().Add(timeout)
 	for poll := time.Duration(0); ; poll = maxPoll { // the first request returns the current state
 		query := params{"timeout": max(min(time.Until(deadline), poll), 0).String()}
-		n, err := requestObject[model.Node](ctx, c, request{method: http.MethodGet, path: path("nodes", ref, "wait"), query: query})
+		n, err := requestObject[model.Node](ctx, c, request{
+			method: http.MethodGet,
+			path:   path("nodes", ref, "wait"),
+			query:  query,
+		})
 		if err != nil || len(n.Runs) == 0 {
 			return n, err
 		}
@@ -57,7 +72,11 @@ func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Durat
 // duration. The test ends with ctx.
 func (c *Client) CheckNodeHealth(ctx context.Context, ref string, load time.Duration) (*model.NodeHealthCheck, error) {
 	body := model.HealthCheckRequest{LoadSeconds: int(load.Seconds())}
-	return requestObject[model.NodeHealthCheck](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "check"), body: body})
+	return requestObject[model.NodeHealthCheck](ctx, c, request{
+		method: http.MethodPost,
+		path:   path("nodes", ref, "check"),
+		body:   body,
+	})
 }
 
 // Orphans returns the quarantined containers of a node: containers that belong to no run and wait for an operator's

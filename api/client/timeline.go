@@ -16,5 +16,9 @@ func (c *Client) Timeline(ctx context.Context, q timeline.Query) (*timeline.Time
 			query[name] = at.UTC().Format(time.RFC3339Nano)
 		}
 	}
-	return requestObject[timeline.Timeline](ctx, c, request{method: http.MethodGet, path: path("timeline"), query: query})
+	return requestObject[timeline.Timeline](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("timeline"),
+		query:  query,
+	})
 }

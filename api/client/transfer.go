@@ -21,8 +21,13 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 	if r.URL.Scheme != "https" { // berthd serves plain HTTP only locally
 		return c.http.Do(r)
 	}
-	dialer := &resume.Dialer{Config: resume.Config{Timeout: resume.APITimeout}, Transport: c.http.Transport, URL: c.base + apiPath + resume.APIPath,
-		Header: http.Header{"Authorization": r.Header["Authorization"]}, OnOutage: c.reportOutage}
+	dialer := &resume.Dialer{
+		Config:    resume.Config{Timeout: resume.APITimeout},
+		Transport: c.http.Transport,
+		URL:       c.base + apiPath + resume.APIPath,
+		Header:    http.Header{"Authorization": r.Header["Authorization"]},
+		OnOutage:  c.reportOutage,
+	}
 	lifetime, abort := context.WithCancel(context.WithoutCancel(r.Context()))
 	conn, err := dialer.Dial(r.Context(), lifetime)
 	if err != nil {
@@ -36,8 +41,10 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 		_ = conn.Close() // never fails
 		<-conn.Done()
 	}
-	transport := &http.Transport{ExpectContinueTimeout: continueTimeout,
-		DialTLSContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }} // its carriers have TLS
+	transport := &http.Transport{
+		ExpectContinueTimeout: continueTimeout,
+		DialTLSContext:        func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+	} // its carriers have TLS
 	res, err := transport.RoundTrip(r)
 	if err != nil {
 		finish()

@@ -11,7 +11,10 @@ import (
 
 // WorkspaceUsage returns how much a workspace has used of each limit.
 func (c *Client) WorkspaceUsage(ctx context.Context, ref string) (*model.WorkspaceUsage, error) {
-	return requestObject[model.WorkspaceUsage](ctx, c, request{method: http.MethodGet, path: path("workspaces", ref, "usage")})
+	return requestObject[model.WorkspaceUsage](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("workspaces", ref, "usage"),
+	})
 }
 
 // UsageQuery selects and groups ledger entries (records of cost). The zero value gives a single sum.
@@ -66,6 +69,9 @@ func (c *Client) SetPrice(ctx context.Context, p model.Price) (*model.Price, err
 
 // RemovePrice removes a price from the price book. The amount is ignored.
 func (c *Client) RemovePrice(ctx context.Context, p model.Price) error {
-	return c.do(ctx, request{method: http.MethodDelete, path: "/prices",
-		query: params{"resource": p.Resource, "gpu_type": p.GPUType, "node": p.Node}})
+	return c.do(ctx, request{
+		method: http.MethodDelete,
+		path:   "/prices",
+		query:  params{"resource": p.Resource, "gpu_type": p.GPUType, "node": p.Node},
+	})
 }

@@ -41,7 +41,11 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 			query["timeout"] = max(min(time.Until(deadline), pollTime(last)), 0).String()
 			query["after"] = last.ModifyIndex
 		}
-		inst, err := requestObject[model.Instance](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "wait"), query: query})
+		inst, err := requestObject[model.Instance](ctx, c, request{
+			method: http.MethodGet,
+			path:   path("instances", ref, "wait"),
+			query:  query,
+		})
 		if phase == "deleted" && model.CodeOf(err) == model.CodeNotFound {
 			return last, nil
 		}

@@ -30,7 +30,10 @@ func (c *Client) SSHKeys(workspace string) Collection[model.SSHKey] {
 
 // ProjectStats counts the runs of a project.
 func (c *Client) ProjectStats(ctx context.Context, ref, project string) (*model.ProjectStats, error) {
-	return requestObject[model.ProjectStats](ctx, c, request{method: http.MethodGet, path: path("workspaces", ref, "projects", project, "stats")})
+	return requestObject[model.ProjectStats](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("workspaces", ref, "projects", project, "stats"),
+	})
 }
 
 // ClearCaches gives the caller's later jobs in a workspace empty caches.
@@ -40,5 +43,9 @@ func (c *Client) ClearCaches(ctx context.Context, ref string) error {
 
 // RemoveSecret deletes a secret of the caller, or of the whole workspace if shared is true.
 func (c *Client) RemoveSecret(ctx context.Context, ref, name string, shared bool) error {
-	return c.do(ctx, request{method: http.MethodDelete, path: path("workspaces", ref, "secrets", name), query: params{"shared": shared}})
+	return c.do(ctx, request{
+		method: http.MethodDelete,
+		path:   path("workspaces", ref, "secrets", name),
+		query:  params{"shared": shared},
+	})
 }

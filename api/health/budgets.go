@@ -42,8 +42,14 @@ func (f *findings) checkBudgets(v *api.View) {
 		if w.IsArchived() {
 			continue
 		}
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "budget_nearly_used",
-			Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth workspace usage " + w.Slug}
+		about := model.StatusWarning{
+			Severity: model.SeverityWarning,
+			Code:     "budget_nearly_used",
+			Kind:     "workspace",
+			ID:       w.ID,
+			Name:     w.Slug,
+			More:     "berth workspace usage " + w.Slug,
+		}
 		checkBudgets(w.ID, "workspace "+w.Slug, about)
 		denials := costs.Denials(w.ID, model.DayOf(v.Now()))
 		for _, code := range slices.Sorted(maps.Keys(denials)) {

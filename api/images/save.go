@@ -48,8 +48,13 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		return nil, err
 	}
 	order := model.SaveOrder{
-		Owner: oci.Scope{Workspace: scope.Workspace, Owner: strings.TrimPrefix(c.Instance.Owner, model.FormerUserPrefix)},
-		Name:  scope.StoredName(reference.String()), Needed: state.NeededImages(v, c.Node, scope), Env: env,
+		Owner: oci.Scope{
+			Workspace: scope.Workspace,
+			Owner:     strings.TrimPrefix(c.Instance.Owner, model.FormerUserPrefix),
+		},
+		Name:   scope.StoredName(reference.String()),
+		Needed: state.NeededImages(v, c.Node, scope),
+		Env:    env,
 	}
 	if order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner); err != nil {
 		return nil, err
@@ -185,7 +190,13 @@ func describeNamedImage(v *api.View, stored string) (*model.ImageOnNode, error) 
 		return nil, model.Errorf(model.CodeNotFound, "image %s was just removed", image.Reference)
 	}
 	name := v.ImageName(stored)
-	return &model.ImageOnNode{Node: node.ID, NodeName: node.Name, Workspace: name.Workspace, Owner: name.Owner, NodeImage: image}, nil
+	return &model.ImageOnNode{
+		Node:      node.ID,
+		NodeName:  node.Name,
+		Workspace: name.Workspace,
+		Owner:     name.Owner,
+		NodeImage: image,
+	}, nil
 }
 
 // describeOmissions says what a user may expect in a saved image, and won't find there, or the reverse; empty: nothing.

@@ -149,7 +149,12 @@ func listedNodes(v *api.View, ref string) ([]*model.Node, error) {
 func Visible(v *api.View, n *model.Node) []*model.ImageOnNode {
 	rows := make([]*model.ImageOnNode, 0, len(n.Images))
 	for _, image := range n.Images {
-		row := &model.ImageOnNode{Node: n.ID, NodeName: n.Name, NodeImage: image, Workspace: oci.WorkspaceOf(image.Reference)}
+		row := &model.ImageOnNode{
+			Node:      n.ID,
+			NodeName:  n.Name,
+			NodeImage: image,
+			Workspace: oci.WorkspaceOf(image.Reference),
+		}
 		if !v.CanSee(row.Workspace) {
 			continue
 		}

@@ -81,7 +81,13 @@ func SourceWithPass(v *api.View, node string, spec *model.RunSpec, owner oci.Sco
 
 // NewPass lets a node copy an image from other nodes without a run. The nodes "before" are getting the image already.
 func NewPass(v *api.View, node string, source model.ImageSource, owner oci.Scope, before ...*model.Node) (*model.SealedSecret, error) {
-	pass := model.ImagePass{Node: node, Image: source.Reference, Digest: source.Digest, Owner: owner, ExpiresAt: time.Now().Add(passLifetime)}
+	pass := model.ImagePass{
+		Node:      node,
+		Image:     source.Reference,
+		Digest:    source.Digest,
+		Owner:     owner,
+		ExpiresAt: time.Now().Add(passLifetime),
+	}
 	for _, i := range rand.Perm(len(before))[:min(len(before), maxNodesBefore)] {
 		pass.Before = append(pass.Before, before[i].ID)
 	}

@@ -114,7 +114,13 @@ func (t *Transfer) restore(ctx context.Context, v *api.View, scope oci.Scope) er
 	}
 
 	from := t.plan.From
-	source := model.ImageSource{Reference: t.name(), Digest: from.Digest, Scope: scope, Workspace: from.Workspace, User: v.Caller.User}
+	source := model.ImageSource{
+		Reference: t.name(),
+		Digest:    from.Digest,
+		Scope:     scope,
+		Workspace: from.Workspace,
+		User:      v.Caller.User,
+	}
 	owner := oci.Scope{Workspace: from.Workspace, Owner: from.Owner}
 	_, err = pullOnNode(ctx, v, nodes[0], nil, source, owner, func(model.PullEvent) {})
 	return v.ShutdownError(err)

@@ -17,22 +17,38 @@ func registerIdentity(r *api.Router) {
 }
 
 func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Identity, error) {
-	me := &model.Identity{User: v.Caller.User, ClusterAdmin: v.IsClusterAdmin(), ReadOnly: v.Caller.ReadOnly, ReadContents: v.Caller.CheckContents() == nil,
-		Workspaces: []model.WorkspaceRole{}}
+	me := &model.Identity{
+		User:         v.Caller.User,
+		ClusterAdmin: v.IsClusterAdmin(),
+		ReadOnly:     v.Caller.ReadOnly,
+		ReadContents: v.Caller.CheckContents() == nil,
+		Workspaces:   []model.WorkspaceRole{},
+	}
 	for w := range v.VisibleWorkspaces() {
 		if len(me.Workspaces) == maxIdentityWorkspaces {
 			me.HasMore = true
 			break
 		}
-		me.Workspaces = append(me.Workspaces, model.WorkspaceRole{ID: w.ID, Slug: w.Slug, Name: w.Name, IsDefault: w.IsDefault,
-			Archived: w.IsArchived(), Role: v.RoleOf(v.Caller.StateCaller(), w.ID)})
+		me.Workspaces = append(me.Workspaces, model.WorkspaceRole{
+			ID:        w.ID,
+			Slug:      w.Slug,
+			Name:      w.Name,
+			IsDefault: w.IsDefault,
+			Archived:  w.IsArchived(),
+			Role:      v.RoleOf(v.Caller.StateCaller(), w.ID),
+		})
 	}
 	if w := v.VisibleWorkspace(""); w != nil {
 		me.ImplicitWorkspace = w.Slug
 	}
 	if run := v.Run(v.Caller.Run); run != nil {
 		name, _ := nameOfRun(v, run)
-		me.Instance = &model.CallingInstance{Name: name, Image: run.Spec.Image, Secrets: run.Spec.Secrets, Shares: run.Spec.Shares}
+		me.Instance = &model.CallingInstance{
+			Name:    name,
+			Image:   run.Spec.Image,
+			Secrets: run.Spec.Secrets,
+			Shares:  run.Spec.Shares,
+		}
 		return me, nil
 	}
 	me.Colours = memberColours(v, me.Workspaces)

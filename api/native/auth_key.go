@@ -46,8 +46,19 @@ func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.Iss
 // resolves b.Workspace, which may be empty.
 func CreateKey(ctx context.Context, v *api.View, b *model.CreateKeyRequest) (*model.IssuedKey, error) {
 	secret := newKeySecret()
-	cmd := &state.CreateKey{ID: strings.ToLower(rand.Text()[:12]), Kind: b.Kind, Hash: model.HashKey(secret), Name: b.Name, User: b.User, TTLSeconds: b.TTLSeconds,
-		AllowedIPs: b.AllowedIPs, ReadOnly: b.ReadOnly, ReadContents: b.ReadContents, Service: b.Service, ServicesOnly: b.ServicesOnly}
+	cmd := &state.CreateKey{
+		ID:           strings.ToLower(rand.Text()[:12]),
+		Kind:         b.Kind,
+		Hash:         model.HashKey(secret),
+		Name:         b.Name,
+		User:         b.User,
+		TTLSeconds:   b.TTLSeconds,
+		AllowedIPs:   b.AllowedIPs,
+		ReadOnly:     b.ReadOnly,
+		ReadContents: b.ReadContents,
+		Service:      b.Service,
+		ServicesOnly: b.ServicesOnly,
+	}
 	if b.Kind == model.KeyWorkspace {
 		w, err := v.FindWorkspace(b.Workspace)
 		if err != nil {

@@ -86,7 +86,12 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 		return slices.DeleteFunc(volumesOf(v, inst), func(x *model.Volume) bool { return scopeOfVolume(v, x) != inst.JobScope() }), inst, nil
 	case w != nil:
 		owner, name := model.SplitOwnedRef(ref)
-		deleted := &model.Instance{ID: model.CanonicalID(ref), Name: name, Workspace: w.ID, Owner: cmp.Or(owner, v.Caller.User)}
+		deleted := &model.Instance{
+			ID:        model.CanonicalID(ref),
+			Name:      name,
+			Workspace: w.ID,
+			Owner:     cmp.Or(owner, v.Caller.User),
+		}
 		if own, err := volumesOfOneScope(v, ref, volumesOf(v, deleted)); err != nil {
 			return nil, nil, err
 		} else if len(own) > 0 {

@@ -34,7 +34,11 @@ func registerPrices(r *api.Router) {
 
 func listPrices(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.PriceBook, error) {
 	prices := append([]model.Price{}, v.Prices()...)
-	return &model.PriceBook{Items: prices, Unpriced: unpricedGPUTypes(v, prices), Unused: unusedGPUTypes(v, prices)}, nil
+	return &model.PriceBook{
+		Items:    prices,
+		Unpriced: unpricedGPUTypes(v, prices),
+		Unused:   unusedGPUTypes(v, prices),
+	}, nil
 }
 
 func getPrice(_ context.Context, v *api.View, in *priceInput) (*model.Price, error) {
@@ -102,6 +106,10 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*model.Price
 }
 
 func removePrice(ctx context.Context, v *api.View, in *removePriceInput) (*struct{}, error) {
-	_, err := v.Propose(ctx, &state.RemovePrice{Resource: in.Resource, GPUType: in.GPUType, Node: nodeOfPrice(v, in.Node)})
+	_, err := v.Propose(ctx, &state.RemovePrice{
+		Resource: in.Resource,
+		GPUType:  in.GPUType,
+		Node:     nodeOfPrice(v, in.Node),
+	})
 	return nil, err
 }

@@ -44,7 +44,12 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 	if err != nil {
 		return nil, err
 	}
-	report := &model.UsageReport{By: []string{}, Items: []model.UsageRow{}, Since: api.NilIfZero(q.Since), Until: api.NilIfZero(q.Until)}
+	report := &model.UsageReport{
+		By:    []string{},
+		Items: []model.UsageRow{},
+		Since: api.NilIfZero(q.Since),
+		Until: api.NilIfZero(q.Until),
+	}
 	for _, by := range in.By {
 		if slices.Contains(report.By, by) {
 			return nil, model.InvalidField("by", "%s is listed twice", by)

@@ -30,8 +30,14 @@ func getCluster(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Clus
 
 func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*model.Cluster, error) {
 	b := &in.Body
-	change := &state.UpdateCluster{Name: b.Name, KillSwitch: b.KillSwitch,
-		Limits: b.LimitTable, Defaults: b.Defaults, Creation: b.Creation, AutoAccept: b.AutoAccept}
+	change := &state.UpdateCluster{
+		Name:       b.Name,
+		KillSwitch: b.KillSwitch,
+		Limits:     b.LimitTable,
+		Defaults:   b.Defaults,
+		Creation:   b.Creation,
+		AutoAccept: b.AutoAccept,
+	}
 	change.HoldsVersion = b.HoldsVersion // keeps the present data format after an upgrade, so that a rollback is possible
 	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses

@@ -32,13 +32,27 @@ type statusInput struct {
 func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overview, error) {
 	server := v.Service.Cluster.Status()
 	s := &model.Overview{
-		Cluster: v.Cluster(), User: v.Caller.User, Server: v.NodeID, Version: v.Version, Leader: server.Leader,
-		Term: server.Term, Index: v.Index(),
-		Address: server.Address, Authority: server.Authority, Devices: map[string]int{},
-		Runs: map[string]int{}, Instances: map[string]int{}, Warnings: []model.StatusWarning{},
+		Cluster:   v.Cluster(),
+		User:      v.Caller.User,
+		Server:    v.NodeID,
+		Version:   v.Version,
+		Leader:    server.Leader,
+		Term:      server.Term,
+		Index:     v.Index(),
+		Address:   server.Address,
+		Authority: server.Authority,
+		Devices:   map[string]int{},
+		Runs:      map[string]int{},
+		Instances: map[string]int{},
+		Warnings:  []model.StatusWarning{},
 	}
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {
-		about := model.StatusWarning{Severity: model.SeverityError, Code: "clock_ahead", Kind: "cluster", More: "berth admin cluster clock reset"}
+		about := model.StatusWarning{
+			Severity: model.SeverityError,
+			Code:     "clock_ahead",
+			Kind:     "cluster",
+			More:     "berth admin cluster clock reset",
+		}
 		warn(s, about, message.New("cluster time (%s) is %s ahead of this server's clock and is frozen until the clock catches up",
 			words.ExactTime(v.At()), words.Duration(ahead)).
 			Advise("If the server's clock is correct, run `%s`", about.More))
@@ -118,8 +132,16 @@ func longestWaiting(v *api.View) *model.WaitingRun {
 			continue
 		}
 		shown := PresentInstance(v, inst)
-		return &model.WaitingRun{Run: run.ID, Instance: inst.ID, Name: inst.Name, Workspace: run.Workspace, User: run.User,
-			Since: run.Times.Created, Reason: shown.Reason, Message: shown.Message}
+		return &model.WaitingRun{
+			Run:       run.ID,
+			Instance:  inst.ID,
+			Name:      inst.Name,
+			Workspace: run.Workspace,
+			User:      run.User,
+			Since:     run.Times.Created,
+			Reason:    shown.Reason,
+			Message:   shown.Message,
+		}
 	}
 	return nil
 }
@@ -142,7 +164,14 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 	for _, id := range slices.Sorted(maps.Keys(candidates)) {
 		if inst := candidates[id]; inst != nil && v.CanSee(inst.Workspace) {
 			for _, warning := range instanceWarnings(v, inst) {
-				all = append(all, model.ExpiringObject{Workspace: inst.Workspace, Instance: id, Name: inst.Name, Owner: inst.Owner, Run: inst.Run, Warning: warning})
+				all = append(all, model.ExpiringObject{
+					Workspace: inst.Workspace,
+					Instance:  id,
+					Name:      inst.Name,
+					Owner:     inst.Owner,
+					Run:       inst.Run,
+					Warning:   warning,
+				})
 			}
 		}
 	}

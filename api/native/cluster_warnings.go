@@ -17,8 +17,15 @@ func warn(s *model.Overview, about model.StatusWarning, text message.Text) {
 }
 
 func aboutNode(n *model.Node, severity model.Severity, code, reason string) model.StatusWarning {
-	return model.StatusWarning{Severity: severity, Code: code, Reason: reason, Kind: "node", ID: n.ID, Name: n.Name,
-		More: "berth admin node get " + n.Name}
+	return model.StatusWarning{
+		Severity: severity,
+		Code:     code,
+		Reason:   reason,
+		Kind:     "node",
+		ID:       n.ID,
+		Name:     n.Name,
+		More:     "berth admin node get " + n.Name,
+	}
 }
 
 func warnAboutNode(s *model.Overview, n *model.Node) {
@@ -97,8 +104,15 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 	if n.Role != model.NodeServer || n.JoinedFrom == "" || v.Now().Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
 		return
 	}
-	about := model.StatusWarning{Severity: model.SeverityInfo, Code: "server_joined",
-		Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth admin cluster token ls"}
+	about := model.StatusWarning{
+		Severity: model.SeverityInfo,
+		Code:     "server_joined",
+		Reason:   n.JoinedFrom,
+		Kind:     "node",
+		ID:       n.ID,
+		Name:     n.Name,
+		More:     "berth admin cluster token ls",
+	}
 	warn(s, about, message.New("server %s joined from %s on %s and can decrypt all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
 		Advise("If you don't recognize it, a join token may have been stolen. To list tokens: `%s`", about.More))
@@ -106,7 +120,13 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 
 // warnAboutWorkspace adds warnings about the kill switch, and about limits without an effect.
 func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
-	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "limit_without_effect", Kind: "workspace", ID: w.ID, Name: w.Slug}
+	about := model.StatusWarning{
+		Severity: model.SeverityWarning,
+		Code:     "limit_without_effect",
+		Kind:     "workspace",
+		ID:       w.ID,
+		Name:     w.Slug,
+	}
 	if w.KillSwitch && !w.IsArchived() {
 		killSwitch := about
 		killSwitch.Code = "kill_switch"
@@ -136,8 +156,15 @@ func warnAboutPrices(v *api.View, s *model.Overview) {
 		return
 	}
 	for _, name := range unpricedGPUTypes(v, prices) {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "no_price", Reason: name, Kind: "price", ID: name, Name: name,
-			More: fmt.Sprintf("berth admin price set gpu %s AMOUNT", model.ShellWord(name))}
+		about := model.StatusWarning{
+			Severity: model.SeverityWarning,
+			Code:     "no_price",
+			Reason:   name,
+			Kind:     "price",
+			ID:       name,
+			Name:     name,
+			More:     fmt.Sprintf("berth admin price set gpu %s AMOUNT", model.ShellWord(name)),
+		}
 		warn(s, about,
 			message.New("GPU type %s has no price, so workspaces with a budget or a spending limit can't use it", name).
 				Advise("To set a price: `%s`", about.More))

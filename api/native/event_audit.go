@@ -34,7 +34,8 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 	matches := func(rec *model.AuditRecord) bool {
 		return matchesFilter(in.Actor, rec.Actor) && matchesFilter(object, rec.Target) && matchesFilter(in.Action, rec.Action)
 	}
-	list := api.LongList[model.AuditRecord]{Name: "audit",
+	list := api.LongList[model.AuditRecord]{
+		Name: "audit",
 		From: func(key string) iter.Seq[*model.AuditRecord] {
 			number, err := strconv.ParseUint(key, 10, 64)
 			if err != nil { // the first page

@@ -104,7 +104,11 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 	if name := in.Body.Name; name != "" && model.ValidateLabel("name", name, model.MaxSlug) != nil {
 		return nil, model.InvalidField("name", "must be up to %d lowercase letters, digits and hyphens, and can't start or end with a hyphen", model.MaxSlug)
 	}
-	res, secret, err := v.SecretProposer(ctx)(&state.AddTarget{Name: in.Body.Name, On: in.Body.On, Destination: to}, secret)
+	res, secret, err := v.SecretProposer(ctx)(&state.AddTarget{
+		Name:        in.Body.Name,
+		On:          in.Body.On,
+		Destination: to,
+	}, secret)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +153,12 @@ func removeTarget(ctx context.Context, v *api.View, in *targetInput) (*struct{},
 // warnAboutTargets tells the caller which of the caller's targets get no notifications.
 func warnAboutTargets(v *api.View, s *model.Overview) {
 	for t := range visibleTargets(v) {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "notifications_fail", Kind: "cluster", More: "berth notify ls"}
+		about := model.StatusWarning{
+			Severity: model.SeverityWarning,
+			Code:     "notifications_fail",
+			Kind:     "cluster",
+			More:     "berth notify ls",
+		}
 		switch {
 		case t.User != v.Caller.User:
 		case t.HasExpired(v.Now()):

@@ -44,7 +44,15 @@ func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.
 // addRank adds a rank to a gang's totals.
 func addRank(gang, m *model.Instance) {
 	gang.GangRanks = append(gang.GangRanks,
-		model.RankSummary{ID: m.ID, Name: m.Name, Rank: m.Rank, Status: m.Status, Reason: m.Reason, Cost: m.Cost, LatestRun: m.LatestRun})
+		model.RankSummary{
+			ID:        m.ID,
+			Name:      m.Name,
+			Rank:      m.Rank,
+			Status:    m.Status,
+			Reason:    m.Reason,
+			Cost:      m.Cost,
+			LatestRun: m.LatestRun,
+		})
 	gang.Cost = gang.Cost + m.Cost
 	gang.CostRate = gang.CostRate + m.CostRate
 	gang.Borrowed = gang.Borrowed || m.Borrowed

@@ -138,8 +138,14 @@ func drainDevice(ctx context.Context, v *api.View, d *gpu.Device, in *drainDevic
 	if err != nil {
 		return nil, err
 	}
-	return changeDevice(ctx, v, d, &state.DrainDevice{UUID: d.UUID, Source: b.Source, Reason: b.Reason, DurationSeconds: b.DurationSeconds, Until: until,
-		DeadlineSeconds: *cmp.Or(b.DeadlineSeconds, new(int64(model.DefaultDrainTimeout.Seconds())))})
+	return changeDevice(ctx, v, d, &state.DrainDevice{
+		UUID:            d.UUID,
+		Source:          b.Source,
+		Reason:          b.Reason,
+		DurationSeconds: b.DurationSeconds,
+		Until:           until,
+		DeadlineSeconds: *cmp.Or(b.DeadlineSeconds, new(int64(model.DefaultDrainTimeout.Seconds()))),
+	})
 }
 
 func enableDevice(ctx context.Context, v *api.View, d *gpu.Device, in *enableDeviceInput) (*gpu.Device, error) {
@@ -153,7 +159,12 @@ type repairDeviceInput struct {
 
 func repairDevice(ctx context.Context, v *api.View, d *gpu.Device, in *repairDeviceInput) (*gpu.Device, error) {
 	b := &in.Body
-	return changeDevice(ctx, v, d, &state.RepairDevice{UUID: d.UUID, Reboot: b.Reboot, StopServices: b.StopServices, DeadlineSeconds: b.DeadlineSeconds})
+	return changeDevice(ctx, v, d, &state.RepairDevice{
+		UUID:            d.UUID,
+		Reboot:          b.Reboot,
+		StopServices:    b.StopServices,
+		DeadlineSeconds: b.DeadlineSeconds,
+	})
 }
 
 func cancelRepair(ctx context.Context, v *api.View, d *gpu.Device, _ *DeviceTarget) (*gpu.Device, error) {

@@ -48,10 +48,13 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 		return nil, err
 	}
 	defer release()
-	return v.GPUHistory.Timeline(v.View, v.Now(), q, gpuhistory.Reader{CanSee: v.CanSee, LatestEnd: func(run *model.Run) time.Time {
-		if v.Forecaster == nil {
-			return run.LatestEnd()
-		}
-		return v.Forecaster.LatestEnd(v.View, run)
-	}})
+	return v.GPUHistory.Timeline(v.View, v.Now(), q, gpuhistory.Reader{
+		CanSee: v.CanSee,
+		LatestEnd: func(run *model.Run) time.Time {
+			if v.Forecaster == nil {
+				return run.LatestEnd()
+			}
+			return v.Forecaster.LatestEnd(v.View, run)
+		},
+	})
 }

@@ -73,7 +73,10 @@ func warnAboutDrains(v *api.View, s *model.Overview, n *model.Node) {
 		}
 	}
 	for _, text := range slices.Sorted(maps.Keys(affected)) {
-		warnAboutGPUs(v, s, model.StatusWarning{Severity: model.SeverityWarning, Code: "device_drained"}, n, affected[text],
+		warnAboutGPUs(v, s, model.StatusWarning{
+			Severity: model.SeverityWarning,
+			Code:     "device_drained",
+		}, n, affected[text],
 			message.Plain(": "+text))
 	}
 }
@@ -98,7 +101,12 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 	if plan.Waiting == 0 {
 		return
 	}
-	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", More: "berth admin device ls"}
+	about := model.StatusWarning{
+		Severity: model.SeverityWarning,
+		Code:     "evictions_wait",
+		Kind:     "cluster",
+		More:     "berth admin device ls",
+	}
 	warn(to, about, message.New("%s waiting to be evicted from faulty GPUs (next eviction at %s): %s",
 		words.Count(plan.Waiting, "run"), words.Time(plan.Next), state.EvictionLimitMessage).
 		Advise("If the GPUs are healthy, check the driver. To list GPUs: `%s`", about.More))
@@ -115,7 +123,12 @@ func warnAboutGuarantees(v *api.View, to *model.Overview) {
 		}
 	}
 	if guaranteed > working {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "guarantees_exceed_gpus", Kind: "cluster", More: "berth admin device ls"}
+		about := model.StatusWarning{
+			Severity: model.SeverityWarning,
+			Code:     "guarantees_exceed_gpus",
+			Kind:     "cluster",
+			More:     "berth admin device ls",
+		}
 		warn(to, about, message.New("workspace guarantees (%s) exceed the number of healthy GPUs (%d)", words.Count(guaranteed, "GPU"), working).
 			Advise("Even guaranteed runs may have to wait. To list GPUs: `%s`", about.More))
 	}

@@ -28,11 +28,20 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 	if err != nil {
 		return nil, err
 	}
-	files, err := findFiles(ctx, v, &filesInput{ContainerTarget: ContainerTarget{InstanceTarget: in.InstanceTarget}, Path: "/"})
+	files, err := findFiles(ctx, v, &filesInput{
+		ContainerTarget: ContainerTarget{InstanceTarget: in.InstanceTarget},
+		Path:            "/",
+	})
 	if err != nil {
 		return nil, err
 	}
-	container := images.Container{Instance: inst, Node: v.Node(files.run.Node), Agent: files.agent, Spec: &files.run.Spec, Open: files.open}
+	container := images.Container{
+		Instance: inst,
+		Node:     v.Node(files.run.Node),
+		Agent:    files.agent,
+		Spec:     &files.run.Spec,
+		Open:     files.open,
+	}
 	if files.disk != nil {
 		if inst.Array != "" {
 			return nil, model.Errorf(model.CodeConflict, "can't save %s as an image: only standalone jobs keep their root filesystem after exiting", inst.Name)
@@ -57,5 +66,11 @@ func saveCaller(ctx context.Context, v *api.View, inst *model.Instance, r model.
 	ctx, cancel := v.WithShutdown(ctx)
 	defer cancel()
 	files := &instanceFiles{run: run}
-	return images.Save(ctx, v, images.Container{Instance: inst, Node: v.Node(run.Node), Agent: agent, Spec: &run.Spec, Open: files.open}, r)
+	return images.Save(ctx, v, images.Container{
+		Instance: inst,
+		Node:     v.Node(run.Node),
+		Agent:    agent,
+		Spec:     &run.Spec,
+		Open:     files.open,
+	}, r)
 }

@@ -133,7 +133,12 @@ func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Ins
 			}
 		}
 		digest, err := in.chooseDigest(ctx, v, inst)
-		return &state.StartInstance{ID: inst.ID, ImageDigest: digest, FreshVolume: in.FreshVolume, FreshRoot: in.FreshRoot}, err
+		return &state.StartInstance{
+			ID:          inst.ID,
+			ImageDigest: digest,
+			FreshVolume: in.FreshVolume,
+			FreshRoot:   in.FreshRoot,
+		}, err
 	})
 }
 

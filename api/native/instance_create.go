@@ -57,7 +57,13 @@ func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance
 	}
 	// The result of a replayed request may name an instance that has been deleted since.
 	return instanceOrDeleted(v, res.Object, &model.Instance{
-		ID: res.Object, Workspace: cmd.Workspace, Name: cmd.Name, Template: cmd.Template, Resources: cmd.Resources, Kind: cmd.Kind, Run: res.Run,
+		ID:        res.Object,
+		Workspace: cmd.Workspace,
+		Name:      cmd.Name,
+		Template:  cmd.Template,
+		Resources: cmd.Resources,
+		Kind:      cmd.Kind,
+		Run:       res.Run,
 	}), nil
 }
 
@@ -106,13 +112,28 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		return nil, err
 	}
 	return &state.CreateInstance{
-		Workspace: w.ID, Project: project, Name: b.Name, Description: b.Description,
-		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
-		Secrets:  sealed, Resources: chooseResources(v, t, b), Kind: t.Kind, Spec: spec,
+		Workspace:          w.ID,
+		Project:            project,
+		Name:               b.Name,
+		Description:        b.Description,
+		Template:           model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
+		Secrets:            sealed,
+		Resources:          chooseResources(v, t, b),
+		Kind:               t.Kind,
+		Spec:               spec,
 		Policies:           choosePolicies(w, t, b),
-		HasDefaultFailover: t.UsesGangFailover(b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
-		JobArray: array, Ranks: make([]string, b.Ranks), HasLauncher: b.HasLauncher, Budget: b.Budget, WebUsers: b.WebUsers,
-		Start: b.Start == nil || *b.Start, After: b.After, Overrides: chooseOverrides(t, b),
+		HasDefaultFailover: t.UsesGangFailover(b),
+		Volume:             volume,
+		ToBeDeletedAt:      end,
+		LocalFolder:        b.LocalFolder,
+		JobArray:           array,
+		Ranks:              make([]string, b.Ranks),
+		HasLauncher:        b.HasLauncher,
+		Budget:             b.Budget,
+		WebUsers:           b.WebUsers,
+		Start:              b.Start == nil || *b.Start,
+		After:              b.After,
+		Overrides:          chooseOverrides(t, b),
 	}, nil
 }
 

@@ -55,9 +55,15 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 		}
 		expand = withSecrets(secrets)
 	}
-	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name,
-		Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, WebAccess: inst.Spec.WebAccess,
-		Service: v.Gate.ServiceInfo(ctx, v.View, inst)}
+	out := &model.InstanceEndpoints{
+		Instance:  inst.ID,
+		Name:      inst.Name,
+		Status:    inst.Status,
+		Endpoints: []model.Endpoint{},
+		Secrets:   secrets,
+		WebAccess: inst.Spec.WebAccess,
+		Service:   v.Gate.ServiceInfo(ctx, v.View, inst),
+	}
 	if hasEndpoints(inst) {
 		for _, e := range allEndpoints(inst, expand) {
 			e.WebAppURL = v.Gate.WebAppURL(ctx, v.View, inst, e.Name)
@@ -74,12 +80,22 @@ func hasEndpoints(inst *model.Instance) bool {
 // sharedWebApps returns the endpoints of an instance with shared pages for the other members of the workspace: only the
 // addresses of the pages, without paths and secrets.
 func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *model.InstanceEndpoints {
-	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status,
-		Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, WebAccess: inst.Spec.WebAccess,
-		Service: v.Gate.ServiceInfo(ctx, v.View, inst)}
+	out := &model.InstanceEndpoints{
+		Instance:  inst.ID,
+		Name:      inst.Name,
+		Status:    inst.Status,
+		Endpoints: []model.Endpoint{},
+		Secrets:   map[string]string{},
+		WebAccess: inst.Spec.WebAccess,
+		Service:   v.Gate.ServiceInfo(ctx, v.View, inst),
+	}
 	for _, port := range inst.Spec.Ports {
 		if webApp := v.Gate.WebAppURL(ctx, v.View, inst, port.Name); webApp != "" && hasEndpoints(inst) {
-			out.Endpoints = append(out.Endpoints, model.Endpoint{Name: port.Name, Protocol: port.Protocol, WebAppURL: webApp})
+			out.Endpoints = append(out.Endpoints, model.Endpoint{
+				Name:      port.Name,
+				Protocol:  port.Protocol,
+				WebAppURL: webApp,
+			})
 		}
 	}
 	return out
@@ -95,8 +111,11 @@ func allEndpoints(inst *model.Instance, expand func(path string) string) (all []
 		if slices.ContainsFunc(inst.Access, func(i model.AccessInfo) bool { return i.Name == port.Name }) {
 			continue
 		}
-		endpoint := model.Endpoint{Name: port.Name, Protocol: port.Protocol,
-			Command: "berth port-forward " + inst.Name + " " + model.ShellWord(cmp.Or(port.Name, port.Number))}
+		endpoint := model.Endpoint{
+			Name:     port.Name,
+			Protocol: port.Protocol,
+			Command:  "berth port-forward " + inst.Name + " " + model.ShellWord(cmp.Or(port.Name, port.Number)),
+		}
 		if port.HasWebApp() {
 			endpoint.Path = expand(port.Path)
 		}

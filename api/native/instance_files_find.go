@@ -29,7 +29,13 @@ type instanceFiles struct {
 
 // runningFiles returns the files in a run's container.
 func runningFiles(v *api.View, objectID string, agent model.NodeService, run *model.Run) *instanceFiles {
-	return &instanceFiles{objectID: objectID, agent: agent, run: run, state: v.Service.Cluster.View, reader: v.Caller.User}
+	return &instanceFiles{
+		objectID: objectID,
+		agent:    agent,
+		run:      run,
+		state:    v.Service.Cluster.View,
+		reader:   v.Caller.User,
+	}
 }
 
 // afterExit waits for the run to finish, and returns the same files on its volume. It returns nil if the run doesn't

@@ -58,10 +58,15 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 			live := in.selectLive(v, workspaces, matches)
 			isListed = func(i *model.Instance) bool { return matches(i) && (!i.IsPendingJob() || slices.Contains(live, i)) }
 		}
-		list := api.LongList[model.Instance]{Name: listName, Key: instanceKey, Show: present, Total: in.count(v, workspaces),
+		list := api.LongList[model.Instance]{
+			Name:  listName,
+			Key:   instanceKey,
+			Show:  present,
+			Total: in.count(v, workspaces),
 			From: func(key string) iter.Seq[*model.Instance] {
 				return api.Filter(rowsFrom(workspaces, key, v.Instances), isListed)
-			}}
+			},
+		}
 		return list.Page(v, &in.Paging)
 	}
 	var ended []*model.Instance

@@ -72,7 +72,12 @@ func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.Tra
 		}
 	}
 
-	cmd := &state.TransferInstance{ID: inst.ID, To: to, Secrets: map[string]model.SealedSecret{}, ImageDigest: inst.Spec.ImageDigest}
+	cmd := &state.TransferInstance{
+		ID:          inst.ID,
+		To:          to,
+		Secrets:     map[string]model.SealedSecret{},
+		ImageDigest: inst.Spec.ImageDigest,
+	}
 	template := cmp.Or(v.Template(inst.Template.Name), &model.Template{}) // the template may be deleted
 	cmd.Variables, cmd.Env, secrets = template.RenderForNewOwner(inst, secrets, rand.Text)
 	for name, secret := range secrets {
@@ -97,7 +102,11 @@ func transferVolumeOwnership(ctx context.Context, v *api.View, volume *model.Vol
 		return describeVolume(v, volume.ID, "")
 	}
 
-	cmd := &state.TransferVolumeOwnership{ID: volume.ID, To: in.Body.To, ImageDigest: runOfDetached(v, volume).Spec.ImageDigest}
+	cmd := &state.TransferVolumeOwnership{
+		ID:          volume.ID,
+		To:          in.Body.To,
+		ImageDigest: runOfDetached(v, volume).Spec.ImageDigest,
+	}
 	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), cmd); err != nil {
 		return nil, err
 	}

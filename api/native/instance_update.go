@@ -47,8 +47,15 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 		return nil, err
 	}
 	spec.Ports = append(spec.Ports, ports...)
-	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt,
-		Resources: b.Resources, Spec: spec, Policies: b.PolicyRequest, After: b.After}
+	cmd := &state.UpdateInstance{
+		ID:            inst.ID,
+		Name:          b.Name,
+		ToBeDeletedAt: b.ToBeDeletedAt,
+		Resources:     b.Resources,
+		Spec:          spec,
+		Policies:      b.PolicyRequest,
+		After:         b.After,
+	}
 	cmd.Budget = b.Budget
 	cmd.WebUsers = b.WebUsers
 	cmd.Keep = b.Keep

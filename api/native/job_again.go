@@ -82,8 +82,14 @@ func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceI
 	if v.CheckOwner(job) != nil {
 		return &model.JobSource{Image: spec.Image}, nil
 	}
-	return &model.JobSource{Image: spec.Image, Entrypoint: spec.Entrypoint, Command: spec.Command, Code: spec.Upload,
-		ImageDigest: spec.ImageDigest, Provenance: spec.Provenance}, nil
+	return &model.JobSource{
+		Image:       spec.Image,
+		Entrypoint:  spec.Entrypoint,
+		Command:     spec.Command,
+		Code:        spec.Upload,
+		ImageDigest: spec.ImageDigest,
+		Provenance:  spec.Provenance,
+	}, nil
 }
 
 // checkRepeatable refuses a job whose code is gone, and a colleague's job with secrets or SSH keys. The new job would get
@@ -115,9 +121,22 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 // waits for no other job, and has no time of deletion.
 func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInstance {
 	cmd := &state.CreateInstance{
-		Workspace: job.Workspace, Project: job.Project, Description: job.Description, Template: job.Template, Secrets: job.Secrets,
-		Resources: job.Resources, Kind: job.Kind, Spec: job.Spec, Policies: job.Policies, JobArray: b.JobArray, Budget: job.Budget, Start: true,
-		Ranks: make([]string, job.Size), HasLauncher: job.HasLauncher, HasDefaultFailover: job.HasDefaultFailover, LocalFolder: job.LocalFolder,
+		Workspace:          job.Workspace,
+		Project:            job.Project,
+		Description:        job.Description,
+		Template:           job.Template,
+		Secrets:            job.Secrets,
+		Resources:          job.Resources,
+		Kind:               job.Kind,
+		Spec:               job.Spec,
+		Policies:           job.Policies,
+		JobArray:           b.JobArray,
+		Budget:             job.Budget,
+		Start:              true,
+		Ranks:              make([]string, job.Size),
+		HasLauncher:        job.HasLauncher,
+		HasDefaultFailover: job.HasDefaultFailover,
+		LocalFolder:        job.LocalFolder,
 	}
 	cmd.Spec.FreshRoot = false
 	if count := b.Resources.GPUCount; count != nil && *count != 1 {

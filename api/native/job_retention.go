@@ -30,7 +30,14 @@ func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneIn
 func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
 	for first, text := range v.ExpiringJobs(w.ID) {
 		if v.CheckOwner(first) == nil {
-			about := model.StatusWarning{Severity: model.SeverityInfo, Code: "jobs_expire", Reason: first.Owner, Kind: "workspace", ID: w.ID, Name: w.Slug}
+			about := model.StatusWarning{
+				Severity: model.SeverityInfo,
+				Code:     "jobs_expire",
+				Reason:   first.Owner,
+				Kind:     "workspace",
+				ID:       w.ID,
+				Name:     w.Slug,
+			}
 			warn(s, about, message.New("%s in workspace %s: %s", first.Owner, w.Slug, text))
 		}
 	}
@@ -40,7 +47,14 @@ func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
 func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
 	for user, problem := range v.NearlyFullSpaces(w.ID) { // user is empty for the limit of the whole workspace
 		if user == "" || user == v.Caller.User || v.CanManage(w.ID) {
-			about := model.StatusWarning{Severity: model.SeverityWarning, Code: "state_nearly_full", Reason: user, Kind: "workspace", ID: w.ID, Name: w.Slug}
+			about := model.StatusWarning{
+				Severity: model.SeverityWarning,
+				Code:     "state_nearly_full",
+				Reason:   user,
+				Kind:     "workspace",
+				ID:       w.ID,
+				Name:     w.Slug,
+			}
 			warn(s, about, message.New("workspace %s: %s", w.Slug, problem))
 		}
 	}
@@ -50,8 +64,14 @@ func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
 func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
 	idleMiB := state.StorageOn(v, n.ID).IdleMiB
 	if idleMiB >= n.Facts.StorageMiB/10 && model.IsNearlyFull(n.Facts.StorageMiB-n.Free.StorageMiB, n.Facts.StorageMiB) && !n.NoRuns {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "storage_nearly_full", Kind: "node", ID: n.ID, Name: n.Name,
-			More: "berth job prune --older-than 30d --dry-run"}
+		about := model.StatusWarning{
+			Severity: model.SeverityWarning,
+			Code:     "storage_nearly_full",
+			Kind:     "node",
+			ID:       n.ID,
+			Name:     n.Name,
+			More:     "berth job prune --older-than 30d --dry-run",
+		}
 		warn(s, about,
 			message.New("node %s has only %s of storage left for new runs; finished jobs and stopped instances are using %s",
 				n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB)).

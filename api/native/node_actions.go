@@ -95,7 +95,12 @@ func onNode(command func(node string) state.Command) func(context.Context, *api.
 
 func updateNode(ctx context.Context, v *api.View, in *updateNodeInput) (*model.Node, error) {
 	return changeNode(ctx, v, in.ID, func(node string) state.Command {
-		return &state.UpdateNode{Node: node, SetLabels: in.Body.SetLabels, RemoveLabels: in.Body.RemoveLabels, NoRuns: in.Body.NoRuns}
+		return &state.UpdateNode{
+			Node:         node,
+			SetLabels:    in.Body.SetLabels,
+			RemoveLabels: in.Body.RemoveLabels,
+			NoRuns:       in.Body.NoRuns,
+		}
 	})
 }
 

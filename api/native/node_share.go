@@ -69,8 +69,16 @@ func sharesOn(v *api.View, nodes []*model.Node) (shares []*model.ShareOnNode) {
 func warnAboutShares(v *api.View, s *model.Overview) {
 	for _, share := range sharesOn(v, slices.Collect(v.Nodes())) {
 		if share.Problem != "" {
-			about := model.StatusWarning{Severity: model.SeverityError, Code: "share_unavailable", Reason: share.Name, Nodes: []string{share.NodeName},
-				Kind: "share", ID: share.Name, Name: share.Name, More: "berth share ls"}
+			about := model.StatusWarning{
+				Severity: model.SeverityError,
+				Code:     "share_unavailable",
+				Reason:   share.Name,
+				Nodes:    []string{share.NodeName},
+				Kind:     "share",
+				ID:       share.Name,
+				Name:     share.Name,
+				More:     "berth share ls",
+			}
 			warn(s, about, message.New("share %s is unavailable on node %s: %s", share.Name, share.NodeName, share.Problem))
 		}
 	}

@@ -47,9 +47,13 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 	}
 	defer release()
 	rows := api.Filter(v.ForecastQueue(runNamer(v)), func(r *model.QueueRow) bool { return !r.IsHidden || in.Others })
-	list := api.LongList[model.QueueRow]{Name: "queue", Key: queueKey, From: func(key string) iter.Seq[*model.QueueRow] {
-		return api.Filter(rows, func(r *model.QueueRow) bool { return queueKey(r) >= key })
-	}}
+	list := api.LongList[model.QueueRow]{
+		Name: "queue",
+		Key:  queueKey,
+		From: func(key string) iter.Seq[*model.QueueRow] {
+			return api.Filter(rows, func(r *model.QueueRow) bool { return queueKey(r) >= key })
+		},
+	}
 	if !in.Others {
 		list.Total = new(0)
 		for w := range v.VisibleWorkspaces() {
@@ -63,8 +67,11 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 		return nil, err
 	}
 	entries := model.QueueEntries(slices.Values(page.Body.Items))
-	return &api.PageResponse[model.QueueEntry]{Meta: page.Meta, Total: page.Total,
-		Body: api.Page[model.QueueEntry]{Items: entries, NextCursor: page.Body.NextCursor}}, nil
+	return &api.PageResponse[model.QueueEntry]{
+		Meta:  page.Meta,
+		Total: page.Total,
+		Body:  api.Page[model.QueueEntry]{Items: entries, NextCursor: page.Body.NextCursor},
+	}, nil
 }
 
 // queueKey sorts rows by position, and rows without a position last, by their age in the queue.

@@ -44,19 +44,44 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 	}
 	w := v.Workspace(c.Workspace)
 	inst := &model.Instance{
-		Workspace: w.ID, Project: c.Project, Name: c.Name, Description: c.Description, Owner: v.Caller.User,
-		ClusterID: v.Cluster().ID, Template: c.Template, Resources: c.Resources, Kind: c.Kind, Spec: c.Spec,
-		Policies: c.Policies, ToBeDeletedAt: c.ToBeDeletedAt, LocalFolder: c.LocalFolder, CreatedAt: v.Now(),
-		JobArray: model.NewArray(c.JobArray), Gang: c.Gang(), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers),
-		Desired: model.DesiredStopped, Status: model.StatusStopped, Reason: "dry_run", Message: "nothing was created",
+		Workspace:     w.ID,
+		Project:       c.Project,
+		Name:          c.Name,
+		Description:   c.Description,
+		Owner:         v.Caller.User,
+		ClusterID:     v.Cluster().ID,
+		Template:      c.Template,
+		Resources:     c.Resources,
+		Kind:          c.Kind,
+		Spec:          c.Spec,
+		Policies:      c.Policies,
+		ToBeDeletedAt: c.ToBeDeletedAt,
+		LocalFolder:   c.LocalFolder,
+		CreatedAt:     v.Now(),
+		JobArray:      model.NewArray(c.JobArray),
+		Gang:          c.Gang(),
+		Budget:        c.Budget,
+		WebUsers:      model.SortedUsers(c.WebUsers),
+		Desired:       model.DesiredStopped,
+		Status:        model.StatusStopped,
+		Reason:        "dry_run",
+		Message:       "nothing was created",
 	}
 	inst.Parent = v.Caller.Instance
 	inst.LocalFolder.Scope = cmp.Or(v.Caller.NameScope, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	inst = inst.WithTimeLimits(w)
 	addArrayPrice(v, inst)
-	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind,
-		Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
+	run := &model.Run{
+		Phase:       model.PhasePending,
+		Workspace:   w.ID,
+		User:        v.Caller.User,
+		Kind:        inst.Kind,
+		Priority:    inst.Priority,
+		Preemptible: inst.Preemptible,
+		Resources:   inst.Resources,
+		Spec:        inst.Spec,
+	}
 	run.Size = inst.Size
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, inst.Size))}
 	sealed := *inst

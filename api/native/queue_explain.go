@@ -21,8 +21,20 @@ func registerExplain(r *api.Router) {
 func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
-		Instance: inst.ID, Workspace: inst.Workspace, Name: inst.Name, Owner: inst.Owner, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
-		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After, Warnings: inst.Warnings, Borrowed: inst.Borrowed,
+		Instance:  inst.ID,
+		Workspace: inst.Workspace,
+		Name:      inst.Name,
+		Owner:     inst.Owner,
+		Status:    inst.Status,
+		Reason:    inst.Reason,
+		Message:   inst.Message,
+		Since:     inst.Since,
+		Run:       inst.Run,
+		Price:     inst.Price,
+		InTheWay:  inst.InTheWay,
+		After:     inst.After,
+		Warnings:  inst.Warnings,
+		Borrowed:  inst.Borrowed,
 	}
 	if run := v.Run(runToExplain(v, inst)); run != nil {
 		why.Phase, why.Network = run.Phase, describeGangNetwork(v, run)

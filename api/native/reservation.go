@@ -84,8 +84,14 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 		for run := range v.NodeRuns(h.Node) {
 			if name, owner := nameOfRun(v, run); run.InTheWayOf == r.ID && run.Phase.IsActive() && name != "" {
 				out.InTheWay = append(out.InTheWay, model.RunInTheWay{
-					Run: run.ID, Instance: run.Instance, Name: name, Workspace: run.Workspace, User: owner, Kind: run.Kind,
-					EndsAt: run.Warnings.Of(model.ReasonReserved).EndsAt})
+					Run:       run.ID,
+					Instance:  run.Instance,
+					Name:      name,
+					Workspace: run.Workspace,
+					User:      owner,
+					Kind:      run.Kind,
+					EndsAt:    run.Warnings.Of(model.ReasonReserved).EndsAt,
+				})
 			}
 		}
 	}
@@ -96,8 +102,15 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 // other active reservation.
 func warnAboutReservations(v *api.View, s *model.Overview) {
 	for r := range state.Reservations(v.View) {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "reservation", Reason: r.Name,
-			Kind: "reservation", ID: r.ID, Name: r.Name, More: "berth admin reservation get " + r.Name}
+		about := model.StatusWarning{
+			Severity: model.SeverityWarning,
+			Code:     "reservation",
+			Reason:   r.Name,
+			Kind:     "reservation",
+			ID:       r.ID,
+			Name:     r.Name,
+			More:     "berth admin reservation get " + r.Name,
+		}
 		switch problem := cmp.Or(r.Problem, presentReservation(v, r).Note); {
 		case problem != "":
 			warn(s, about, message.New("reservation %s (%s): %s", r.Name, r.Period(), problem))
@@ -147,8 +160,17 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 	if err := cmp.Or(fromErr, untilErr, err); err != nil {
 		return nil, err
 	}
-	cmd := &state.CreateReservation{Name: b.Name, Workspace: w.ID, User: b.User, GPUCount: b.GPUCount,
-		GPUType: b.GPUType, From: from, Until: until, Seconds: b.DurationSeconds, Preferred: b.PreferredGPUs}
+	cmd := &state.CreateReservation{
+		Name:      b.Name,
+		Workspace: w.ID,
+		User:      b.User,
+		GPUCount:  b.GPUCount,
+		GPUType:   b.GPUType,
+		From:      from,
+		Until:     until,
+		Seconds:   b.DurationSeconds,
+		Preferred: b.PreferredGPUs,
+	}
 	if b.Workspace == "" {
 		cmd.User = cmp.Or(b.User, v.Caller.User)
 	}
@@ -230,7 +252,15 @@ func updateReservation(ctx context.Context, v *api.View, r *model.Reservation, i
 func newUpdateReservation(v *api.View, id string, b *model.UpdateReservationRequest) (*state.UpdateReservation, error) {
 	from, fromErr := model.StoredTime("from", b.From)
 	until, untilErr := model.StoredTime("until", b.Until)
-	cmd := &state.UpdateReservation{ID: id, User: b.User, GPUCount: b.GPUCount, From: from, StartsNow: b.StartsNow, Until: until, Seconds: b.DurationSeconds}
+	cmd := &state.UpdateReservation{
+		ID:        id,
+		User:      b.User,
+		GPUCount:  b.GPUCount,
+		From:      from,
+		StartsNow: b.StartsNow,
+		Until:     until,
+		Seconds:   b.DurationSeconds,
+	}
 	switch {
 	case !b.From.IsZero() && b.StartsNow:
 		return nil, model.InvalidField("from", "set either from or starts_now")

@@ -68,8 +68,12 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		slices.SortFunc(few, func(a, b *model.Run) int { return cmp.Compare(a.ID, b.ID) })
 		return paginateRuns(v, "runs of "+in.Volume+instance, &in.Paging, slices.Values(few))
 	}
-	list := api.LongList[model.Run]{Name: "runs", Key: runKey, Show: func(run *model.Run) *model.Run { return presentRun(v, run) },
-		From: func(key string) iter.Seq[*model.Run] { return api.Filter(rowsFrom(workspaces, key, v.Runs), matches) }}
+	list := api.LongList[model.Run]{
+		Name: "runs",
+		Key:  runKey,
+		Show: func(run *model.Run) *model.Run { return presentRun(v, run) },
+		From: func(key string) iter.Seq[*model.Run] { return api.Filter(rowsFrom(workspaces, key, v.Runs), matches) },
+	}
 	if instance == "" && node == "" && !in.Latest && v.Caller.Run == "" {
 		list.Total = sumCounts(workspaces, v.RunCounts, matchesCount)
 	}

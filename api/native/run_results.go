@@ -102,7 +102,10 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 	if err == nil && files.disk != nil && volume.Owner != v.Caller.User {
 		files.disk.Reader = v.Caller.User
 	}
-	found := &results{volume: volume.ID, write: func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) }}
+	found := &results{
+		volume: volume.ID,
+		write:  func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) },
+	}
 	saved := v.SavedResults(volume)
 	node := v.Node(volume.Node)
 	away := node == nil || !node.Reachable || volume.IsLost()

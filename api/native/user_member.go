@@ -56,8 +56,13 @@ func getMember(_ context.Context, v *api.View, w *model.Workspace, in *memberInp
 }
 
 func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*model.Member, error) {
-	cmd := &state.SetMember{Workspace: w.ID, User: in.Body.User, Role: cmp.Or(in.Body.Role, model.RoleMember), New: true,
-		NewLogin: in.Body.NewLogin}
+	cmd := &state.SetMember{
+		Workspace: w.ID,
+		User:      in.Body.User,
+		Role:      cmp.Or(in.Body.Role, model.RoleMember),
+		New:       true,
+		NewLogin:  in.Body.NewLogin,
+	}
 	return ChangeMember(ctx, v, w, cmd.User, cmd)
 }
 

@@ -85,7 +85,8 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		}
 		return (in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance && volume.ShowsBackup == "") && (!in.Detached || volume.Detached)
 	}
-	return api.LongList[model.Volume]{Name: "volumes",
+	return api.LongList[model.Volume]{
+		Name: "volumes",
 		From: func(key string) iter.Seq[*model.Volume] {
 			return api.Filter(rowsFrom(workspaces, key, candidates), matches)
 		},

@@ -117,7 +117,14 @@ func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLat
 	if len(names) == 0 {
 		return
 	}
-	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "backup_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
+	about := model.StatusWarning{
+		Severity: model.SeverityWarning,
+		Code:     "backup_late",
+		Kind:     "workspace",
+		ID:       w.ID,
+		Name:     w.Slug,
+		More:     "berth volume ls -A",
+	}
 	count := words.Count(len(names), "overdue backup")
 	place := "workspace " + w.Slug
 	if len(allLate) == state.MaxLateBackups {

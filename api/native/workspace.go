@@ -43,12 +43,22 @@ func registerWorkspaces(r *api.Router) {
 func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput) (*model.Workspace, error) {
 	b := &in.Body
 	create := &state.CreateWorkspace{
-		Name: b.Name, Slug: b.Slug, Description: b.Description, Settings: b.Settings, Plan: b.Plan, Retention: b.Retention,
+		Name:        b.Name,
+		Slug:        b.Slug,
+		Description: b.Description,
+		Settings:    b.Settings,
+		Plan:        b.Plan,
+		Retention:   b.Retention,
 	}
 	// These settings are applied as an update within the same command. Ceilings are the highest values to which the
 	// owners of the workspace may set its limits.
 	if b.WorkspaceLimitsChange != (model.WorkspaceLimitsChange{}) || b.KillSwitch != nil || b.IsDefault != nil {
-		create.With = &state.UpdateWorkspace{Limits: b.LimitTable, Ceilings: b.Ceilings.LimitTable, KillSwitch: b.KillSwitch, IsDefault: b.IsDefault}
+		create.With = &state.UpdateWorkspace{
+			Limits:     b.LimitTable,
+			Ceilings:   b.Ceilings.LimitTable,
+			KillSwitch: b.KillSwitch,
+			IsDefault:  b.IsDefault,
+		}
 	}
 	return ChangeWorkspace(ctx, v, create)
 }
@@ -75,9 +85,23 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 		readers = new(model.ResultsOwner)
 	}
 	return ChangeWorkspace(ctx, v, &state.UpdateWorkspace{
-		ID: w.ID, Name: b.Name.Value, ClearName: b.Name.Set && b.Name.Value == nil, Slug: b.Slug, SlugUnconfirmed: b.SlugUnconfirmed, Description: b.Description,
-		Settings: b.Settings, Retention: b.Retention, DefaultIdleTimeout: b.DefaultIdleTimeout, OnFault: onFault, Pools: b.Pools,
-		Plan: b.Plan, Limits: b.LimitTable, Ceilings: b.Ceilings.LimitTable, KillSwitch: b.KillSwitch, IsDefault: b.IsDefault, DefaultResultsAccess: readers,
+		ID:                   w.ID,
+		Name:                 b.Name.Value,
+		ClearName:            b.Name.Set && b.Name.Value == nil,
+		Slug:                 b.Slug,
+		SlugUnconfirmed:      b.SlugUnconfirmed,
+		Description:          b.Description,
+		Settings:             b.Settings,
+		Retention:            b.Retention,
+		DefaultIdleTimeout:   b.DefaultIdleTimeout,
+		OnFault:              onFault,
+		Pools:                b.Pools,
+		Plan:                 b.Plan,
+		Limits:               b.LimitTable,
+		Ceilings:             b.Ceilings.LimitTable,
+		KillSwitch:           b.KillSwitch,
+		IsDefault:            b.IsDefault,
+		DefaultResultsAccess: readers,
 	})
 }
 

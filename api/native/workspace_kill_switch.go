@@ -102,8 +102,12 @@ func addOfflineRuns(v *api.View, k *model.KillSwitch) {
 }
 
 func newKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
-	k := &model.KillSwitch{Active: v.Cluster().KillSwitch, Name: v.Cluster().Name, Runs: []model.StoppedRun{},
-		Unreachable: []model.StoppedRun{}}
+	k := &model.KillSwitch{
+		Active:      v.Cluster().KillSwitch,
+		Name:        v.Cluster().Name,
+		Runs:        []model.StoppedRun{},
+		Unreachable: []model.StoppedRun{},
+	}
 	if w != nil {
 		k.Active = w.KillSwitch
 		k.Workspace = w.ID
@@ -130,8 +134,15 @@ func activeRuns(v *api.View, w *model.Workspace) (runs []*model.Run) {
 
 // addStoppedRun adds a run to the response. Runs on unreachable nodes are in a list of their own.
 func addStoppedRun(v *api.View, k *model.KillSwitch, run *model.Run) {
-	s := model.StoppedRun{Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, User: run.User, Kind: run.Kind,
-		Phase: run.Phase, Node: run.Node}
+	s := model.StoppedRun{
+		Run:       run.ID,
+		Instance:  run.Instance,
+		Workspace: run.Workspace,
+		User:      run.User,
+		Kind:      run.Kind,
+		Phase:     run.Phase,
+		Node:      run.Node,
+	}
 	if inst := v.Instance(run.Instance); inst != nil {
 		s.Name = inst.Name
 	}

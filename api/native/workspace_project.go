@@ -95,8 +95,14 @@ func listProjects(_ context.Context, v *api.View, w *model.Workspace, in *worksp
 func createProject(ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput) (*model.Project, error) {
 	b := &in.Body
 	return ChangeProject(ctx, v, w.ID, &state.CreateProject{
-		Workspace: w.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: b.Status, Settings: b.Settings,
-		LeadType: b.LeadType, LeadID: b.LeadID,
+		Workspace:   w.ID,
+		Title:       b.Title,
+		Description: b.Description,
+		Icon:        b.Icon,
+		Status:      b.Status,
+		Settings:    b.Settings,
+		LeadType:    b.LeadType,
+		LeadID:      b.LeadID,
 	})
 }
 
@@ -119,8 +125,14 @@ func updateProject(ctx context.Context, v *api.View, p *model.Project, in *updat
 	}
 	b := &in.Body
 	return ChangeProject(ctx, v, p.Workspace, &state.UpdateProject{
-		ID: p.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: b.Status, Settings: b.Settings,
-		LeadType: b.LeadType, LeadID: b.LeadID,
+		ID:          p.ID,
+		Title:       b.Title,
+		Description: b.Description,
+		Icon:        b.Icon,
+		Status:      b.Status,
+		Settings:    b.Settings,
+		LeadType:    b.LeadType,
+		LeadID:      b.LeadID,
 	})
 }
 

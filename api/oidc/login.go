@@ -64,7 +64,13 @@ func (l *Login) client(ctx context.Context, redirect string) (*oauth2.Config, er
 		return nil, err
 	}
 	secret, err := l.secret()
-	return &oauth2.Config{ClientID: l.config.ClientID, ClientSecret: secret, Endpoint: provider.Endpoint(), RedirectURL: redirect, Scopes: l.config.Scopes}, err
+	return &oauth2.Config{
+		ClientID:     l.config.ClientID,
+		ClientSecret: secret,
+		Endpoint:     provider.Endpoint(),
+		RedirectURL:  redirect,
+		Scopes:       l.config.Scopes,
+	}, err
 }
 
 // LoginURL implements access.LoginProvider.

@@ -76,7 +76,12 @@ func New(c Config) (*Verifier, error) {
 // verifier returns a go-oidc verifier that checks only signatures and times. The method verify compares issuer and
 // audience itself, to give better error messages.
 func (v *Verifier) verifier(ctx context.Context) (*oidc.IDTokenVerifier, error) {
-	config := &oidc.Config{SkipClientIDCheck: true, SkipIssuerCheck: true, SupportedSigningAlgs: algorithms, Now: v.c.Now}
+	config := &oidc.Config{
+		SkipClientIDCheck:    true,
+		SkipIssuerCheck:      true,
+		SupportedSigningAlgs: algorithms,
+		Now:                  v.c.Now,
+	}
 	if v.keys != nil {
 		return oidc.NewVerifier(v.c.Issuer, v.keys, config), nil
 	}

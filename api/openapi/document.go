@@ -35,7 +35,9 @@ func Publish(registered *huma.OpenAPI) *huma.OpenAPI {
 		Info:    &huma.Info{Title: registered.Info.Title, Version: registered.Info.Version, Description: description},
 		Servers: []*huma.Server{{URL: "/", Description: "this server"}},
 		Components: &huma.Components{
-			Schemas: schemas.published, SecuritySchemes: securitySchemes, Responses: registered.Components.Responses,
+			Schemas:         schemas.published,
+			SecuritySchemes: securitySchemes,
+			Responses:       registered.Components.Responses,
 		},
 	}
 	for _, name := range slices.Sorted(maps.Keys(securitySchemes)) {
@@ -68,8 +70,10 @@ func publishOperation(op huma.Operation, schemas *schemaSet) *huma.Operation {
 		op.Parameters[i] = publishParameter(*p)
 	}
 	if body := requestSchema(&op); body != nil {
-		op.RequestBody = &huma.RequestBody{Required: op.RequestBody.Required,
-			Content: map[string]*huma.MediaType{jsonType: {Schema: schemas.convert(body, nil, inRequest)}}}
+		op.RequestBody = &huma.RequestBody{
+			Required: op.RequestBody.Required,
+			Content:  map[string]*huma.MediaType{jsonType: {Schema: schemas.convert(body, nil, inRequest)}},
+		}
 	}
 	op.Responses = maps.Clone(op.Responses)
 	for status, r := range op.Responses {

@@ -204,8 +204,13 @@ func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 
 // commonDescriptions describe properties that many objects have. The tag doc of a field takes precedence.
 var commonDescriptions = map[string]string{
-	"workspace": "workspace ID", "project": "project ID", "instance": "instance ID", "run": "run ID",
-	"node": "node ID", "volume": "volume ID", "user": "username",
+	"workspace":    "workspace ID",
+	"project":      "project ID",
+	"instance":     "instance ID",
+	"run":          "run ID",
+	"node":         "node ID",
+	"volume":       "volume ID",
+	"user":         "username",
 	"modify_index": "object version, which increases with every change; also used as the ETag",
 	"reason":       "machine-readable reason; later versions may add values",
 	"message":      "human-readable message",

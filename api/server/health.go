@@ -23,7 +23,11 @@ func (a *API) registerHealth(mux *http.ServeMux, checkReady func(context.Context
 		writeJSON(w, map[string]string{"status": "ready"})
 	})
 	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, model.VersionInfo{Version: a.Version, GoVersion: goruntime.Version(), ClusterVersion: state.Version})
+		writeJSON(w, model.VersionInfo{
+			Version:        a.Version,
+			GoVersion:      goruntime.Version(),
+			ClusterVersion: state.Version,
+		})
 	})
 	if a.Metrics != nil {
 		mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {

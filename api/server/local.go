@@ -49,7 +49,12 @@ func (a *API) writeLocalLogs(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || tail < -1 {
 		return model.InvalidField("tail", "must be a number of lines (got %q)", query.Get("tail"))
 	}
-	lines := native.LogRange{Tail: tail, Since: query.Get("since"), Follow: query.Get("follow") == "true", Timestamps: query.Get("timestamps") == "true"}
+	lines := native.LogRange{
+		Tail:       tail,
+		Since:      query.Get("since"),
+		Follow:     query.Get("follow") == "true",
+		Timestamps: query.Get("timestamps") == "true",
+	}
 	spec, err := lines.LogSpec(a.Now())
 	if err != nil {
 		return err

@@ -20,8 +20,16 @@ import (
 func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 	compressed := withCompression(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		req := &api.Request{ID: requestID(r), Method: r.Method, Path: r.URL.EscapedPath(), Dialect: a.DialectOf(r.URL.Path),
-			IsFromBrowser: r.Header.Get("Sec-Fetch-Site") != "", Header: r.Header, ResponseHeader: w.Header(), Version: a.Version}
+		req := &api.Request{
+			ID:             requestID(r),
+			Method:         r.Method,
+			Path:           r.URL.EscapedPath(),
+			Dialect:        a.DialectOf(r.URL.Path),
+			IsFromBrowser:  r.Header.Get("Sec-Fetch-Site") != "",
+			Header:         r.Header,
+			ResponseHeader: w.Header(),
+			Version:        a.Version,
+		}
 		r = r.WithContext(api.WithRequest(a.Gate.Authenticate(r), req))
 		w.Header().Set("X-Request-Id", req.ID)
 		_, callerErr := access.PrincipalOf(r.Context())

@@ -40,11 +40,18 @@ func New(c api.Config) (*API, error) {
 		return nil, err
 	}
 	s.Gate = access.New(c.Config, access.API{
-		Cluster: s.Cluster, Log: s.Log, Now: s.Now, Shutdown: s.Shutdown,
+		Cluster:    s.Cluster,
+		Log:        s.Log,
+		Now:        s.Now,
+		Shutdown:   s.Shutdown,
 		WriteError: api.WriteError,
 		StatusOf:   func(err error) int { return api.ProblemOf(err).Status },
 		FindWorkspace: func(r *http.Request, caller access.Principal) (*model.Workspace, error) {
-			return (&api.View{View: s.Cluster.View(), Service: s, Caller: caller}).FindWorkspace(r.Header.Get("X-Berth-Workspace"))
+			return (&api.View{
+				View:    s.Cluster.View(),
+				Service: s,
+				Caller:  caller,
+			}).FindWorkspace(r.Header.Get("X-Berth-Workspace"))
 		},
 		ObserveServiceRequest: s.ObserveServiceRequest,
 		ExpectedStart: func(v state.View, run string) (time.Time, bool) {
@@ -93,8 +100,11 @@ const (
 // long polls and streams of the API.
 func (a *API) Server(h http.Handler) *http.Server {
 	s := &http.Server{
-		Handler: connlimit.CountRequests(connlimit.LimitUnreadBody(h)), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
-		ErrorLog: slog.NewLogLogger(a.Log.Handler(), slog.LevelDebug),
+		Handler:           connlimit.CountRequests(connlimit.LimitUnreadBody(h)),
+		ReadHeaderTimeout: headerTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    maxHeader,
+		ErrorLog:          slog.NewLogLogger(a.Log.Handler(), slog.LevelDebug),
 	}
 	connlimit.Watch(s)
 	s.RegisterOnShutdown(a.StartShutdown)

@@ -13,10 +13,14 @@ import (
 // proxyErrors is the format of berth's own errors where a container normally answers. It adds the field that OpenAI's
 // and Anthropic's clients display.
 var proxyErrors = &api.Dialect{ErrorResponse: func(p *api.Problem) *api.ErrorResponse {
-	return &api.ErrorResponse{Status: p.Status, MediaType: p.ContentType(""), Body: struct {
-		*api.Problem
-		Summary map[string]any `json:"error"`
-	}{p, map[string]any{"message": p.Detail, "type": "berth_error", "code": p.Code}}}
+	return &api.ErrorResponse{
+		Status:    p.Status,
+		MediaType: p.ContentType(""),
+		Body: struct {
+			*api.Problem
+			Summary map[string]any `json:"error"`
+		}{p, map[string]any{"message": p.Detail, "type": "berth_error", "code": p.Code}},
+	}
 }}
 
 // isForContainer reports whether a request is for a web app or a service.

@@ -17,7 +17,11 @@ const maxTransfers, maxTransfersPerUser = 64, 8
 // registerTransfers accepts resumable connections from the CLI, and passes the uploads and downloads in them to routes. They
 // inherit nothing but the client's address, so each one is authenticated and limited like any other request.
 func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
-	transfers := &resume.Server{Config: resume.Config{Timeout: resume.APITimeout}, MaxConns: maxTransfers, MaxConnsPerOwner: maxTransfersPerUser}
+	transfers := &resume.Server{
+		Config:           resume.Config{Timeout: resume.APITimeout},
+		MaxConns:         maxTransfers,
+		MaxConnsPerOwner: maxTransfersPerUser,
+	}
 	mux.HandleFunc(transferRoute, func(w http.ResponseWriter, outer *http.Request) {
 		caller, err := access.PrincipalOf(outer.Context())
 		if err != nil {

@@ -58,8 +58,20 @@ func (s *Store) endForgottenRuns(view state.View, now time.Time) {
 
 // describeRun converts a run of the state for the history, which names GPUs by their rows (lanes) in the timeline.
 func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
-	r := &Run{Node: run.Node, LaneRun: timeline.LaneRun{From: run.Times.Assigned.UTC(), Run: run.ID, Instance: run.Instance, Owner: run.User,
-		Workspace: run.Workspace, Kind: run.Kind, ArrayID: run.Array, Phase: run.Phase, Rate: run.Rate}}
+	r := &Run{
+		Node: run.Node,
+		LaneRun: timeline.LaneRun{
+			From:      run.Times.Assigned.UTC(),
+			Run:       run.ID,
+			Instance:  run.Instance,
+			Owner:     run.User,
+			Workspace: run.Workspace,
+			Kind:      run.Kind,
+			ArrayID:   run.Array,
+			Phase:     run.Phase,
+			Rate:      run.Rate,
+		},
+	}
 	if run.Phase.IsTerminal() {
 		r.Until, r.Cost, r.IdleCost = run.Times.Ended.UTC(), run.Cost, model.Cost(run.Rate, run.Unused.IdleMS)
 	}

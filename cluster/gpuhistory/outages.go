@@ -72,19 +72,36 @@ func outagesOf(view state.View, n *model.Node, lanes lanes) (all []Outage) {
 func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 	switch {
 	case !n.Reachable:
-		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: "node unreachable",
-			Advice: "Check that " + n.Name + " is powered on, connected to the network, and running berthd"}
+		return timeline.Outage{
+			Kind:   timeline.Down,
+			From:   n.Since,
+			Cause:  "node unreachable",
+			Advice: "Check that " + n.Name + " is powered on, connected to the network, and running berthd",
+		}
 	case !n.Ready:
-		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: shortCause(n.Text, "node not ready"), Advice: n.Message}
+		return timeline.Outage{
+			Kind:   timeline.Down,
+			From:   n.Since,
+			Cause:  shortCause(n.Text, "node not ready"),
+			Advice: n.Message,
+		}
 	// berth itself has closed the node because runs fail there, so this isn't maintenance.
 	case n.CordonReason != "":
 		return timeline.Outage{Kind: timeline.Down, From: view.At(), Cause: gpu.RunsFailCause, Advice: n.CordonReason}
 	case n.NoRuns:
-		return timeline.Outage{Kind: timeline.Maintenance, From: view.At(), Cause: "runs are disabled on this node",
-			Advice: "A cluster admin can enable them: berth admin node set " + n.Name + " --runs on"}
+		return timeline.Outage{
+			Kind:   timeline.Maintenance,
+			From:   view.At(),
+			Cause:  "runs are disabled on this node",
+			Advice: "A cluster admin can enable them: berth admin node set " + n.Name + " --runs on",
+		}
 	case n.Cordoned || n.Draining:
-		return timeline.Outage{Kind: timeline.Maintenance, From: view.At(), Cause: "node cordoned",
-			Advice: "A cluster admin can end the maintenance: berth admin node uncordon " + n.Name}
+		return timeline.Outage{
+			Kind:   timeline.Maintenance,
+			From:   view.At(),
+			Cause:  "node cordoned",
+			Advice: "A cluster admin can end the maintenance: berth admin node uncordon " + n.Name,
+		}
 	}
 	return timeline.Outage{}
 }
@@ -96,8 +113,13 @@ func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	if problem.Reason == "" || problem.Reason == gpu.ReasonChecking || problem.Reason == gpu.ReasonUnusable && isSliced(view, d) {
 		return timeline.Outage{}
 	}
-	o := timeline.Outage{Kind: timeline.Broken, From: cmp.Or(d.FaultySince, d.RunsFailSince, d.Since), Cause: shortCause(problem.Text, "GPU fault"),
-		Advice: problem.Message, Command: problem.Command}
+	o := timeline.Outage{
+		Kind:    timeline.Broken,
+		From:    cmp.Or(d.FaultySince, d.RunsFailSince, d.Since),
+		Cause:   shortCause(problem.Text, "GPU fault"),
+		Advice:  problem.Message,
+		Command: problem.Command,
+	}
 	if problem.Reason == gpu.ReasonDrained {
 		o.From, o.Cause = d.Drains[0].Since, "drained by "+d.Drains[0].Owner()
 	}

@@ -81,7 +81,14 @@ type query struct {
 // Timeline answers a query from memory. q.Node and q.Instance are ids. The error for a bad period has CodeInvalid.
 func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reader Reader) (*timeline.Timeline, error) {
 	s.Observe(view, now)
-	b := &query{Query: q, Reader: reader, store: s, view: view, lanes: laneCache{view, map[string]lanes{}}, hosts: map[string]*timeline.NodeLanes{}}
+	b := &query{
+		Query:  q,
+		Reader: reader,
+		store:  s,
+		view:   view,
+		lanes:  laneCache{view, map[string]lanes{}},
+		hosts:  map[string]*timeline.NodeLanes{},
+	}
 	count := 0
 	for n := range view.Nodes() {
 		// A query for one instance gets only the lanes of its runs, which addRuns adds.
@@ -96,7 +103,13 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	answer := &timeline.Timeline{From: b.from, To: b.to, Now: b.now, StepSeconds: b.stepSeconds, OmittedRuns: b.addRuns()}
+	answer := &timeline.Timeline{
+		From:        b.from,
+		To:          b.to,
+		Now:         b.now,
+		StepSeconds: b.stepSeconds,
+		OmittedRuns: b.addRuns(),
+	}
 	b.addOutages()
 	b.addReservations()
 	for _, h := range b.hosts {
@@ -186,7 +199,13 @@ func (b *query) addReservations() {
 				}
 			}
 			slices.Sort(indexes)
-			shown := timeline.LaneReservation{ID: r.ID, Name: r.Name, GPUs: onLanes(b.hosts[part.Node], slices.Compact(indexes)), From: r.From, Until: r.Until}
+			shown := timeline.LaneReservation{
+				ID:    r.ID,
+				Name:  r.Name,
+				GPUs:  onLanes(b.hosts[part.Node], slices.Compact(indexes)),
+				From:  r.From,
+				Until: r.Until,
+			}
 			if b.CanSee(r.Workspace) {
 				shown.User = r.User
 				shown.Workspace = r.Workspace

@@ -120,8 +120,17 @@ func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
 			r.Idle[i].Rate = 0
 			r.Idle[i].Cost = 0
 		}
-		return timeline.LaneRun{GPUs: r.GPUs, From: r.From, Until: r.Until, EndsBy: r.EndsBy,
-			FractionMilli: r.FractionMilli, Slice: r.Slice, Count: r.Count, IsHidden: true, Idle: r.Idle}
+		return timeline.LaneRun{
+			GPUs:          r.GPUs,
+			From:          r.From,
+			Until:         r.Until,
+			EndsBy:        r.EndsBy,
+			FractionMilli: r.FractionMilli,
+			Slice:         r.Slice,
+			Count:         r.Count,
+			IsHidden:      true,
+			Idle:          r.Idle,
+		}
 	}
 	if b.view.Instance(cmp.Or(r.ArrayID, r.Instance)) == nil { // tasks of an array exist as long as the array
 		r.Instance = ""

@@ -122,7 +122,11 @@ func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Sample, now time.Time) (
 				from = later(from, other.Since) // the end of a fault
 			}
 		}
-		spans = append(spans, Idle{Run: run.ID, From: from.Truncate(time.Second).UTC(), Until: at.Add(sampleInterval).Truncate(time.Second).UTC()})
+		spans = append(spans, Idle{
+			Run:   run.ID,
+			From:  from.Truncate(time.Second).UTC(),
+			Until: at.Add(sampleInterval).Truncate(time.Second).UTC(),
+		})
 	}
 	return spans
 }

@@ -85,8 +85,15 @@ type Store struct {
 
 // New returns an empty Store without a file.
 func New() *Store {
-	return &Store{limits: defaultLimits, runs: map[string]*Run{}, idle: map[string][]Idle{}, outages: map[outageKey][]Outage{},
-		current: map[outageKey]Outage{}, loads: map[laneKey]map[model.Day][]cell{}, samples: map[string]*sample{}}
+	return &Store{
+		limits:  defaultLimits,
+		runs:    map[string]*Run{},
+		idle:    map[string][]Idle{},
+		outages: map[outageKey][]Outage{},
+		current: map[outageKey]Outage{},
+		loads:   map[laneKey]map[model.Day][]cell{},
+		samples: map[string]*sample{},
+	}
 }
 
 // AddRun adds or replaces a run. Observe adds the runs of the state by itself.

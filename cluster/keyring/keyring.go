@@ -90,7 +90,10 @@ func create(path string) error {
 	}
 	key := make([]byte, keyset.SecretLen)
 	rand.Read(key) // never fails, as documented
-	text, err := json.MarshalIndent(keyFile{Keys: []sealingKey{{ID: rand.Text()[:8], Secret: key}}, Authority: string(authority.PEM())}, "", "  ")
+	text, err := json.MarshalIndent(keyFile{
+		Keys:      []sealingKey{{ID: rand.Text()[:8], Secret: key}},
+		Authority: string(authority.PEM()),
+	}, "", "  ")
 	if err != nil {
 		return fmt.Errorf("create encryption key: %w", err)
 	}

@@ -58,11 +58,16 @@ type Leader struct {
 // New makes a Leader that has no heartbeats yet.
 func New(c Config) *Leader {
 	return &Leader{
-		Config: c,
-		log:    c.Log.With("component", "leader"), leaseLog: c.Log.With("component", "lease"),
+		Config:     c,
+		log:        c.Log.With("component", "leader"),
+		leaseLog:   c.Log.With("component", "lease"),
 		heartbeats: newHeartbeatTable(c.Boottime),
 		planner:    scheduler.NewPlanner(),
-		history:    &history{HistoryConfig: c.History, changed: make(chan HistoryConfig, 1), log: c.Log.With("component", "history")},
+		history: &history{
+			HistoryConfig: c.History,
+			changed:       make(chan HistoryConfig, 1),
+			log:           c.Log.With("component", "history"),
+		},
 	}
 }
 

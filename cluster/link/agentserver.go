@@ -145,7 +145,12 @@ func serveStream(w http.ResponseWriter, r *http.Request, agent model.NodeService
 	if err != nil {
 		err = model.Errorf(model.CodeMalformed, "invalid port %q", q.Get("port"))
 	} else {
-		err = stream.Serve(w, r, agent, stream.Target{Run: q.Get("run"), Port: port, Use: model.PortUse(q.Get("use")), Terminal: q.Get("terminal")})
+		err = stream.Serve(w, r, agent, stream.Target{
+			Run:      q.Get("run"),
+			Port:     port,
+			Use:      model.PortUse(q.Get("use")),
+			Terminal: q.Get("terminal"),
+		})
 	}
 	if err != nil {
 		writeError(w, err)

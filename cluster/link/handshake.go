@@ -63,7 +63,9 @@ func (c Config) checkRaftGroup(peer trust.Peer, certificate *x509.Certificate) e
 
 func certificateOf(i *trust.Identity) tls.Certificate {
 	return tls.Certificate{
-		Certificate: [][]byte{i.Certificate().Raw, i.Authority().Raw}, PrivateKey: i.Key(), Leaf: i.Certificate(),
+		Certificate: [][]byte{i.Certificate().Raw, i.Authority().Raw},
+		PrivateKey:  i.Key(),
+		Leaf:        i.Certificate(),
 	}
 }
 
@@ -85,8 +87,11 @@ func (c Config) serverTLS() *tls.Config {
 			// With its certificate, a client proves in each handshake that it has the private key.
 			// So nobody else can repeat a recorded request.
 			return &tls.Config{
-				MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{certificateOf(own)},
-				NextProtos: hello.SupportedProtos, SessionTicketsDisabled: true, ClientAuth: tls.RequireAnyClientCert,
+				MinVersion:             tls.VersionTLS13,
+				Certificates:           []tls.Certificate{certificateOf(own)},
+				NextProtos:             hello.SupportedProtos,
+				SessionTicketsDisabled: true,
+				ClientAuth:             tls.RequireAnyClientCert,
 			}, nil
 		},
 	}
@@ -104,7 +109,11 @@ func (c Config) webConfig(hello *tls.ClientHelloInfo, own *trust.Identity) (*tls
 		return nil, fmt.Errorf("load API certificate: %w", err)
 	}
 	certificate = cmp.Or(certificate, new(certificateOf(own)))
-	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}, NextProtos: webProtocols}, nil
+	return &tls.Config{
+		MinVersion:   tls.VersionTLS13,
+		Certificates: []tls.Certificate{*certificate},
+		NextProtos:   webProtocols,
+	}, nil
 }
 
 // A greeting is the first message of the port to a node: a length (uint16, big endian), and

@@ -49,7 +49,9 @@ func Identify(ctx context.Context, address string, own *trust.Identity) (node st
 
 func joinTLS(authorityHash string, own *trust.Identity) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{protocolJoin}, Certificates: []tls.Certificate{certificateOf(own)},
+		MinVersion:         tls.VersionTLS13,
+		NextProtos:         []string{protocolJoin},
+		Certificates:       []tls.Certificate{certificateOf(own)},
 		InsecureSkipVerify: true, // VerifyConnection checks the certificate instead
 		VerifyConnection: func(state tls.ConnectionState) error {
 			return checkJoinServer(state.PeerCertificates, authorityHash, time.Now())
@@ -77,9 +79,10 @@ type joinConn struct{ *tls.Conn }
 // until the complete request has arrived.
 func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 	server := &http.Server{
-		BaseContext: func(net.Listener) context.Context { return ctx },
-		ReadTimeout: handshakeTimeout, MaxHeaderBytes: 8 << 10,
-		ErrorLog: slog.NewLogLogger(p.c.Log.Handler(), slog.LevelDebug),
+		BaseContext:    func(net.Listener) context.Context { return ctx },
+		ReadTimeout:    handshakeTimeout,
+		MaxHeaderBytes: 8 << 10,
+		ErrorLog:       slog.NewLogLogger(p.c.Log.Handler(), slog.LevelDebug),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxJoinBytes))
 			if err != nil {

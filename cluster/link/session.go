@@ -72,8 +72,10 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 
 func newTransport(dial func(context.Context) (net.Conn, error)) *http.Transport {
 	return &http.Transport{
-		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
-		IdleConnTimeout: streamIdleTimeout, MaxIdleConnsPerHost: maxIdleStreams, DisableCompression: true,
+		DialContext:           func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+		IdleConnTimeout:       streamIdleTimeout,
+		MaxIdleConnsPerHost:   maxIdleStreams,
+		DisableCompression:    true,
 		ExpectContinueTimeout: continueTimeout,
 	}
 }
@@ -201,7 +203,11 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 
 // newServer sets no timeouts: the peer is a node of the cluster, and closing an idle stream could break a request on its way.
 func (s *Session) newServer(h http.Handler) *http.Server {
-	return &http.Server{Handler: h, MaxHeaderBytes: maxHeaderBytes, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelWarn)}
+	return &http.Server{
+		Handler:        h,
+		MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
+	}
 }
 
 // handlerGroup waits for running handlers. http.Server doesn't wait for handlers whose

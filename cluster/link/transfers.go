@@ -48,8 +48,15 @@ func NewTransfers(peer trust.Peer, limit *bandwidth.Limit, handler http.Handler,
 	if peer.Role == trust.Server {
 		most = maxServerTransfers
 	}
-	t := &Transfers{canFailOver: canFailOver, handlers: handlerGroup{next: handler},
-		server: resume.Server{Config: resume.Config{Limit: limit, PeerLimit: &bandwidth.Limit{}}, MaxConns: most, MaxConnsPerOwner: most}}
+	t := &Transfers{
+		canFailOver: canFailOver,
+		handlers:    handlerGroup{next: handler},
+		server: resume.Server{
+			Config:           resume.Config{Limit: limit, PeerLimit: &bandwidth.Limit{}},
+			MaxConns:         most,
+			MaxConnsPerOwner: most,
+		},
+	}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	t.transport = newTransport(t.dial)
 	return t

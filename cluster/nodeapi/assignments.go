@@ -53,8 +53,12 @@ func (s *Server) hasChanges(v *model.AssignmentView) bool {
 
 // buildView returns the assignments of the node, or only their changes since the last view, and all runs of the node.
 func (s *Server) buildView(ctx context.Context, view state.View, complete bool) (model.AssignmentView, sentRuns, error) {
-	out := model.AssignmentView{Cluster: view.Cluster().ID, At: view.Epoch(), Snapshot: complete,
-		NodeOrders: view.NodeOrders(s.node)}
+	out := model.AssignmentView{
+		Cluster:    view.Cluster().ID,
+		At:         view.Epoch(),
+		Snapshot:   complete,
+		NodeOrders: view.NodeOrders(s.node),
+	}
 	out.ClusterVersion = view.Cluster().Version
 	if complete || s.lastView.Changed(state.TopicCacheClears) {
 		s.generations = view.CacheGenerations()

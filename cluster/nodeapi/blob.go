@@ -60,7 +60,10 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 	if len(sources) > 0 && !needsRegistry && name == nil {
 		sources[len(sources)-1].isLastResort = true
 	}
-	part, err := s.readFrom(ctx, sources, oci.Blob{Image: image.spec.ImageDigest, Digest: request.Digest}, request.Offset)
+	part, err := s.readFrom(ctx, sources, oci.Blob{
+		Image:  image.spec.ImageDigest,
+		Digest: request.Digest,
+	}, request.Offset)
 	if name != nil && len(part.Data) == 0 && ctx.Err() == nil {
 		part, err = transfer.ReadBlobBackup(ctx, s.cluster, name, request.Digest, request.Offset)
 	}

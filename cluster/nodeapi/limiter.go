@@ -46,8 +46,12 @@ func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 	}
 	if l.nodes[node] == nil {
 		l.nodes[node] = &nodeQuota{
-			reports: make(chan struct{}, 1), beats: make(chan struct{}, maxHeartbeats), assignments: make(chan struct{}, maxAssignments),
-			uploads: make(chan struct{}, maxUploadReads), inputs: make(chan struct{}, maxInputReads), blobs: make(chan struct{}, maxBlobReads),
+			reports:     make(chan struct{}, 1),
+			beats:       make(chan struct{}, maxHeartbeats),
+			assignments: make(chan struct{}, maxAssignments),
+			uploads:     make(chan struct{}, maxUploadReads),
+			inputs:      make(chan struct{}, maxInputReads),
+			blobs:       make(chan struct{}, maxBlobReads),
 			reportBytes: rate.NewLimiter(reportBytesPerSecond, maxReportBytes),
 		}
 	}

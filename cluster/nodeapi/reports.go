@@ -36,9 +36,15 @@ func (s *Server) showRefusal(ctx context.Context, why error) error {
 	if n == nil || n.Reason == reasonReportRefused {
 		return nil
 	}
-	return s.propose(ctx, model.Report{Node: s.node, Stamp: n.Stamp, Ready: &model.Readiness{Reason: reasonReportRefused,
-		Text: message.New("cluster rejected a status report from this node: %s", why.Error()).
-			Advise("Check that the node runs the same berthd build as the cluster, then restart berthd")}})
+	return s.propose(ctx, model.Report{
+		Node:  s.node,
+		Stamp: n.Stamp,
+		Ready: &model.Readiness{
+			Reason: reasonReportRefused,
+			Text: message.New("cluster rejected a status report from this node: %s", why.Error()).
+				Advise("Check that the node runs the same berthd build as the cluster, then restart berthd"),
+		},
+	})
 }
 
 // Heartbeat passes a heartbeat to the leader. Heartbeats don't enter the log, and a lost one

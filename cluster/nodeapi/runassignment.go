@@ -14,9 +14,23 @@ import (
 // still start or restart gets its decrypted secrets. An error means that a secret is missing or can't be decrypted.
 func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, error) {
 	a := model.Assignment{
-		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, Kind: run.Kind, Desired: run.Desired, StopReason: run.StopReason, StopMessage: run.StopMessage,
-		Phase: run.Phase, Epoch: run.Epoch, Devices: run.Devices, Resources: run.Resources, Spec: run.Spec,
-		Lease: hardLease(view, run), Unreleased: run.Unreleased, ImageScope: view.ImageScope(run), Gang: assignedGang(view, run), GangWait: run.GangWait,
+		Run:         run.ID,
+		Instance:    run.Instance,
+		Workspace:   run.Workspace,
+		Kind:        run.Kind,
+		Desired:     run.Desired,
+		StopReason:  run.StopReason,
+		StopMessage: run.StopMessage,
+		Phase:       run.Phase,
+		Epoch:       run.Epoch,
+		Devices:     run.Devices,
+		Resources:   run.Resources,
+		Spec:        run.Spec,
+		Lease:       hardLease(view, run),
+		Unreleased:  run.Unreleased,
+		ImageScope:  view.ImageScope(run),
+		Gang:        assignedGang(view, run),
+		GangWait:    run.GangWait,
 	}
 	if keys := ownersKeys(view, run); keys != nil && !run.Phase.IsTerminal() {
 		for i := range keys.Keys {
@@ -105,7 +119,11 @@ func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
 	}
 	for _, m := range run.Ranks {
 		gang.Ranks = append(gang.Ranks, model.AssignedRank{
-			Name: m.Name, Node: m.NodeName, Address: m.Address, VNI: m.VNI, MTU: m.MTU,
+			Name:    m.Name,
+			Node:    m.NodeName,
+			Address: m.Address,
+			VNI:     m.VNI,
+			MTU:     m.MTU,
 		})
 	}
 	return gang

@@ -37,8 +37,17 @@ type details struct {
 }
 
 func detailsOf(view state.View, e *model.Event) details {
-	d := details{Notification: *e.Notification, Cluster: view.Cluster().Name, Event: e.ID,
-		Workspace: e.Workspace, Instance: e.Instance, InstanceName: e.InstanceName, Run: e.Run, Node: e.Node, Reason: e.Reason}
+	d := details{
+		Notification: *e.Notification,
+		Cluster:      view.Cluster().Name,
+		Event:        e.ID,
+		Workspace:    e.Workspace,
+		Instance:     e.Instance,
+		InstanceName: e.InstanceName,
+		Run:          e.Run,
+		Node:         e.Node,
+		Reason:       e.Reason,
+	}
 	if w := view.Workspace(e.Workspace); w != nil {
 		d.WorkspaceName = w.Slug
 	}
@@ -104,8 +113,11 @@ func droppedMessage(view state.View, t *model.NotificationTarget, oldest *state.
 
 // ownMessage returns a message about the target itself. The index makes the id unique.
 func ownMessage(view state.View, t *model.NotificationTarget, now time.Time, what string, index uint64, title, text string) send.Message {
-	m := messageOf(view, &model.Event{Type: "notification." + what, At: now.UTC(),
-		Notification: &model.Notification{Kinds: []model.NotificationKind{}, User: t.User, Title: title, Text: text}})
+	m := messageOf(view, &model.Event{
+		Type:         "notification." + what,
+		At:           now.UTC(),
+		Notification: &model.Notification{Kinds: []model.NotificationKind{}, User: t.User, Title: title, Text: text},
+	})
 	m.ID = fmt.Sprintf("%s_%s_%d", what, t.ID, index)
 	return m
 }

@@ -112,7 +112,13 @@ func (l *boltLog) StoreLogs(entries []*raft.Log) error {
 	}
 	checksummed := make([]*raft.Log, len(entries))
 	for i, e := range entries { // without AppendedAt, which Raft needs only for metrics
-		checksummed[i] = &raft.Log{Index: e.Index, Term: e.Term, Type: e.Type, Data: e.Data, Extensions: entryChecksum(e)}
+		checksummed[i] = &raft.Log{
+			Index:      e.Index,
+			Term:       e.Term,
+			Type:       e.Type,
+			Data:       e.Data,
+			Extensions: entryChecksum(e),
+		}
 	}
 	return l.BoltStore.StoreLogs(checksummed)
 }

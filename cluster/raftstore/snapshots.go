@@ -36,7 +36,13 @@ func snapshotHeader(meta raft.SnapshotMeta) ([]byte, error) {
 
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, servers raft.Configuration, serversIndex uint64,
 	transport raft.Transport) (raft.SnapshotSink, error) {
-	header, err := snapshotHeader(raft.SnapshotMeta{Version: version, Index: index, Term: term, Configuration: servers, ConfigurationIndex: serversIndex})
+	header, err := snapshotHeader(raft.SnapshotMeta{
+		Version:            version,
+		Index:              index,
+		Term:               term,
+		Configuration:      servers,
+		ConfigurationIndex: serversIndex,
+	})
 	if err != nil {
 		return nil, err
 	}

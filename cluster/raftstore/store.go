@@ -71,7 +71,11 @@ func New(dir string, log LogStore, logger hclog.Logger, fatal FatalError) (*Stor
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open snapshots in %s: %w", dir, err), log.Close())
 	}
-	s.snapshots = &snapshotStore{FileSnapshotStore: files, dir: filepath.Join(dir, "snapshots"), writing: map[string]bool{}}
+	s.snapshots = &snapshotStore{
+		FileSnapshotStore: files,
+		dir:               filepath.Join(dir, "snapshots"),
+		writing:           map[string]bool{},
+	}
 	if err := s.checkHistory(); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}

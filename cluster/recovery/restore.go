@@ -62,20 +62,31 @@ func Restore(ctx context.Context, o Options) (movedTo string, err error) {
 }
 
 func (o *Options) loadSnapshot(ctx context.Context, draft *cluster.Draft, snapshot backupstore.Snapshot) error {
-	empty := &state.InitCluster{ID: rand.Text(), Name: "draft", Workspace: rand.Text(), Version: min(snapshot.Header.Version, state.Version)}
+	empty := &state.InitCluster{
+		ID:        rand.Text(),
+		Name:      "draft",
+		Workspace: rand.Text(),
+		Version:   min(snapshot.Header.Version, state.Version),
+	}
 	if err := propose(ctx, draft, empty); err != nil {
 		return err
 	}
 	file, loaded := io.Pipe()
 	defer file.Close()
 	go func() { loaded.CloseWithError(backupstore.OpenSnapshots(o.Source, draft).Load(ctx, snapshot, loaded)) }()
-	_, err := snapshots.Restore(ctx, draft, state.Caller{Role: model.RoleClusterAdmin, Principal: "root", RequestID: rand.Text()}, file)
+	_, err := snapshots.Restore(ctx, draft, state.Caller{
+		Role:      model.RoleClusterAdmin,
+		Principal: "root",
+		RequestID: rand.Text(),
+	}, file)
 	return err
 }
 
 func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snapshot backupstore.Snapshot) (err error) {
-	begin := &state.BeginRecovery{Node: draft.NodeID,
-		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups}}
+	begin := &state.BeginRecovery{
+		Node:     draft.NodeID,
+		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups},
+	}
 	target := snapshot.Target
 	switch {
 	case !o.Source.IsBucket() && isSameFile(o.Source.Place, o.BackupsDir):

@@ -28,9 +28,19 @@ func (f diskFormat) save(ctx context.Context, objects model.ObjectStore, s *stat
 		return nil, f.blame(f.from, err)
 	}
 	saved, err := backupstore.OpenVolume(objects, f.cluster, s.ID).Save(ctx, backupstore.SaveRequest{
-		ID: f.id, Received: f.received, Base: refOf(f.view.Backup(f.backup.Base)), MaxStoredMiB: state.RoomFor(f.view, f.backup, f.to),
-		Description: backupstore.Description{Workspace: f.slugOf(s), Owner: s.Owner, Instance: s.Name, CreatedAt: f.backup.CreatedAt,
-			SizeMiB: sizeMiB, Origin: f.backup.Origin, Record: f.view.EncodeBackupRecord(f.backup)},
+		ID:           f.id,
+		Received:     f.received,
+		Base:         refOf(f.view.Backup(f.backup.Base)),
+		MaxStoredMiB: state.RoomFor(f.view, f.backup, f.to),
+		Description: backupstore.Description{
+			Workspace: f.slugOf(s),
+			Owner:     s.Owner,
+			Instance:  s.Name,
+			CreatedAt: f.backup.CreatedAt,
+			SizeMiB:   sizeMiB,
+			Origin:    f.backup.Origin,
+			Record:    f.view.EncodeBackupRecord(f.backup),
+		},
 		Send: func(ctx context.Context, base io.Reader, stream io.Writer) error {
 			return f.watchStream(stream, func(w io.Writer) error { return send(ctx, base, w) })
 		},

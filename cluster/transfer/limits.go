@@ -4,7 +4,14 @@ import "berth/model"
 
 // maxDiskTasks and maxStreamTasks limit the running tasks of one server for each kind of subject, and with them its memory.
 var (
-	maxDiskTasks   = map[kind]int{kindAwaitedMove: 16, kindMove: 8, kindRestore: 8, kindBackup: 4, kindDeletion: 4, kindCheck: 4}
+	maxDiskTasks = map[kind]int{
+		kindAwaitedMove: 16,
+		kindMove:        8,
+		kindRestore:     8,
+		kindBackup:      4,
+		kindDeletion:    4,
+		kindCheck:       4,
+	}
 	maxStreamTasks = map[kind]int{kindBackup: 8, kindDeletion: 16, kindCheck: 8}
 )
 

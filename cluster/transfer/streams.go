@@ -27,10 +27,19 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 		return nil, f.blame(f.from, err)
 	}
 	stored, err := backupstore.OpenOutputs(objects, f.cluster).Save(ctx, backupstore.OutputRequest{
-		ID: f.id, MaxStoredMiB: state.RoomFor(f.view, f.backup, f.to),
-		MaxMiB: 2 * s.SizeMiB, // sparse files and hard links make an archive larger than its volume
-		OutputDescription: backupstore.OutputDescription{Kind: s.Kind, Of: s.ID, Workspace: f.slugOf(s), Owner: s.Owner, Name: s.Name,
-			CreatedAt: f.backup.CreatedAt, Metrics: from.metrics, Record: f.view.EncodeBackupRecord(f.backup)},
+		ID:           f.id,
+		MaxStoredMiB: state.RoomFor(f.view, f.backup, f.to),
+		MaxMiB:       2 * s.SizeMiB, // sparse files and hard links make an archive larger than its volume
+		OutputDescription: backupstore.OutputDescription{
+			Kind:      s.Kind,
+			Of:        s.ID,
+			Workspace: f.slugOf(s),
+			Owner:     s.Owner,
+			Name:      s.Name,
+			CreatedAt: f.backup.CreatedAt,
+			Metrics:   from.metrics,
+			Record:    f.view.EncodeBackupRecord(f.backup),
+		},
 		Send: func(w io.Writer) error { return f.watchStream(w, from.send) },
 	})
 	return &state.EndBackup{ID: f.id, Head: stored.Folder, StoredMiB: stored.MiB, HasMetrics: from.metrics != nil}, err

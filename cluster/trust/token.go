@@ -25,7 +25,10 @@ type Token struct {
 func NewToken(role, authority string) Token {
 	// rand.Text has 130 random bits in 26 letters and digits.
 	return Token{
-		Role: role, ID: strings.ToLower(rand.Text()[:10]), Secret: strings.ToLower(rand.Text()), Authority: authority,
+		Role:      role,
+		ID:        strings.ToLower(rand.Text()[:10]),
+		Secret:    strings.ToLower(rand.Text()),
+		Authority: authority,
 	}
 }
 

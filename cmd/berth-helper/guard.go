@@ -77,8 +77,11 @@ func runGuardServer(a guardArgs) error {
 	}
 	protection.RecordCgroup(cgroupErr)
 	server := guard.Server{
-		Dir: a.dir, Socket: a.socket, Protection: protection, Ready: notifyReady,
-		Log: slog.New(slog.NewTextHandler(out, nil)),
+		Dir:        a.dir,
+		Socket:     a.socket,
+		Protection: protection,
+		Ready:      notifyReady,
+		Log:        slog.New(slog.NewTextHandler(out, nil)),
 	}
 	return server.Run(ctx)
 }

@@ -71,8 +71,12 @@ func startDetached(a guardArgs) (pid int, err error) {
 		return 0, fmt.Errorf("close inherited files: %w", err)
 	}
 	child := &exec.Cmd{
-		Path: "/proc/self/exe", Args: []string{os.Args[0], "guard", "--detached", "--dir", a.dir, "--socket", a.socket},
-		Dir: "/", Env: []string{"PATH=" + os.Getenv("PATH")}, Stdout: out, Stderr: out,
+		Path:        "/proc/self/exe",
+		Args:        []string{os.Args[0], "guard", "--detached", "--dir", a.dir, "--socket", a.socket},
+		Dir:         "/",
+		Env:         []string{"PATH=" + os.Getenv("PATH")},
+		Stdout:      out,
+		Stderr:      out,
 		SysProcAttr: &unix.SysProcAttr{Setsid: true},
 	}
 	if err := child.Start(); err != nil {

@@ -32,16 +32,25 @@ You only need the cluster's secret.key and a STORE. These commands never modify 
 ` + storeHelp
 	cmd.PersistentFlags().String("key-file", filepath.Join(config.Default().DataDir, "secret.key"), "path to the cluster's secret.key")
 	snapshot := &cobra.Command{
-		Use: "snapshot STORE FILE", Short: "Save the latest cluster snapshot to a new file", Args: cobra.ExactArgs(2),
-		Example: "  berthd backups snapshot https://s3.example.com/lab lab.snapshot", RunE: withStore(storeReader.extractSnapshot),
+		Use:     "snapshot STORE FILE",
+		Short:   "Save the latest cluster snapshot to a new file",
+		Args:    cobra.ExactArgs(2),
+		Example: "  berthd backups snapshot https://s3.example.com/lab lab.snapshot",
+		RunE:    withStore(storeReader.extractSnapshot),
 	}
 	snapshot.Flags().String("snapshot", "", "snapshot `ID` (default: the latest)")
 	cmd.AddCommand(snapshot, &cobra.Command{
-		Use: "ls STORE", Short: "List backups and snapshots", Args: cobra.ExactArgs(1),
-		Example: "  berthd backups ls https://s3.example.com/lab --key-file secret.key", RunE: withStore(storeReader.listContent),
+		Use:     "ls STORE",
+		Short:   "List backups and snapshots",
+		Args:    cobra.ExactArgs(1),
+		Example: "  berthd backups ls https://s3.example.com/lab --key-file secret.key",
+		RunE:    withStore(storeReader.listContent),
 	}, &cobra.Command{
-		Use: "extract STORE BACKUP FILE", Short: "Extract a backup to a new file (ext4 image, log or results tarball)", Args: cobra.ExactArgs(3),
-		Example: "  berthd backups extract https://s3.example.com/lab 019b6f1e-52c0-8d41-a3f7-0c9e4b7d2a65 nb.img", RunE: withStore(storeReader.extractBackup),
+		Use:     "extract STORE BACKUP FILE",
+		Short:   "Extract a backup to a new file (ext4 image, log or results tarball)",
+		Args:    cobra.ExactArgs(3),
+		Example: "  berthd backups extract https://s3.example.com/lab 019b6f1e-52c0-8d41-a3f7-0c9e4b7d2a65 nb.img",
+		RunE:    withStore(storeReader.extractBackup),
 	})
 	return cmd
 }

@@ -28,7 +28,9 @@ import (
 // clearCommand returns berthd clear, for hosts from which berth is removed, and for demos.
 func clearCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "clear", Short: "Stop all berth containers and remove their mounts and networks", Args: cobra.NoArgs,
+		Use:   "clear",
+		Short: "Stop all berth containers and remove their mounts and networks",
+		Args:  cobra.NoArgs,
 		Long: `Stop all containers that belong to this data directory, unmount their volumes, and
 remove their networks and firewall rules. This also stops berth-guard and the bundled
 containerd. Stop berthd first.

@@ -56,9 +56,15 @@ func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, 
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	server := &http.Server{ReadHeaderTimeout: clockInterval, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		api.WriteError(w, r, &model.Error{Code: model.CodeUnavailable, Text: problem().Prefix("berthd is waiting to start: ")})
-	})}
+	server := &http.Server{
+		ReadHeaderTimeout: clockInterval,
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			api.WriteError(w, r, &model.Error{
+				Code: model.CodeUnavailable,
+				Text: problem().Prefix("berthd is waiting to start: "),
+			})
+		}),
+	}
 	defer func() { _ = server.Close() }() // berthd restarts or exits next
 	for _, listener := range append(l.public, l.control) {
 		tasks.Go(func() { _ = server.Serve(listener) }) // closes the listener

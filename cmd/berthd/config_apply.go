@@ -49,7 +49,11 @@ func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err erro
 	if out.network, err = network.ParsePolicy(c.ContainerNetwork(nil)); err != nil || !isServer {
 		return out, err
 	}
-	out.server = daemon.ServerSettings{History: c.History.LeaderConfig(), Snapshots: c.SnapshotSchedule(), BackupDir: c.Backups.CleanDir()}
+	out.server = daemon.ServerSettings{
+		History:   c.History.LeaderConfig(),
+		Snapshots: c.SnapshotSchedule(),
+		BackupDir: c.Backups.CleanDir(),
+	}
 	if out.server.Sender, err = c.Notify.Sender(); err != nil {
 		return out, err
 	}
@@ -60,9 +64,12 @@ func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err erro
 
 func agentSettings(c config.Config) agent.Settings {
 	return agent.Settings{
-		Shares: c.OfferedShares(), HubCaches: c.HubCaches(),
-		Tolerate: c.GPU.Tolerate, MaxLogBytes: c.Logs.MaxMiB << 20, RefusesMemberImages: c.Images.WorkspaceGiB == 0,
-		Images: gc.ImagePolicy{High: imagesHighWater, Low: imagesLowWater, Keep: c.Images.Keep},
+		Shares:              c.OfferedShares(),
+		HubCaches:           c.HubCaches(),
+		Tolerate:            c.GPU.Tolerate,
+		MaxLogBytes:         c.Logs.MaxMiB << 20,
+		RefusesMemberImages: c.Images.WorkspaceGiB == 0,
+		Images:              gc.ImagePolicy{High: imagesHighWater, Low: imagesLowWater, Keep: c.Images.Keep},
 	}
 }
 

@@ -25,8 +25,10 @@ func configCommand() *cobra.Command {
 		return nil
 	})
 	keys := &cobra.Command{
-		Use: "keys", Short: "List config keys with their flags, environment variables and defaults", Args: cobra.NoArgs,
-		Run: func(cmd *cobra.Command, _ []string) { listKeys(cmd.OutOrStdout()) },
+		Use:   "keys",
+		Short: "List config keys with their flags, environment variables and defaults",
+		Args:  cobra.NoArgs,
+		Run:   func(cmd *cobra.Command, _ []string) { listKeys(cmd.OutOrStdout()) },
 	}
 	cmd.AddCommand(check, keys)
 	return cmd

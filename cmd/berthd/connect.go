@@ -12,7 +12,9 @@ import (
 // connectCommand returns berthd connect, which tells a host where the servers of its cluster are.
 func connectCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "connect ADDRESS...", Short: "Point this node at a server's new address", Args: cobra.MinimumNArgs(1),
+		Use:   "connect ADDRESS...",
+		Short: "Point this node at a server's new address",
+		Args:  cobra.MinimumNArgs(1),
 		Long: `Reconnect this node to the cluster after every server's address has changed.
 ADDRESS is a DNS name or IP address (default port: 7181). The node learns the other
 addresses from that server. berthd and containers keep running, and no data is lost.

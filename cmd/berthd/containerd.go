@@ -43,8 +43,12 @@ func openRuntime(ctx context.Context, c config.Config, log *slog.Logger) (*conta
 func imageConfig(c config.Config) containerd.Config {
 	policy, _ := network.ParsePolicy(c.ContainerNetwork(nil)) // prepareConfig reports the error
 	return containerd.Config{
-		MaxImport: c.Images.MaxGiB << 30, MaxWorkspaceBytes: c.Images.WorkspaceGiB << 30, MaxMemberBytes: c.Images.MemberGiB << 30,
-		Registries: c.RegistryAccess(), Allowed: c.Images.AllowedRegistries, Denied: policy.DenyList(),
+		MaxImport:         c.Images.MaxGiB << 30,
+		MaxWorkspaceBytes: c.Images.WorkspaceGiB << 30,
+		MaxMemberBytes:    c.Images.MemberGiB << 30,
+		Registries:        c.RegistryAccess(),
+		Allowed:           c.Images.AllowedRegistries,
+		Denied:            policy.DenyList(),
 	}
 }
 
@@ -68,7 +72,11 @@ func findProgram(name string) (string, error) {
 // containerdCommand manages the containerd that berthd has started, a process that outlives berthd.
 func containerdCommand() *cobra.Command {
 	cmd := groupCommand("containerd", "Manage the bundled containerd")
-	stop := &cobra.Command{Use: "stop", Short: "Stop the bundled containerd (containers keep running)", Args: cobra.NoArgs}
+	stop := &cobra.Command{
+		Use:   "stop",
+		Short: "Stop the bundled containerd (containers keep running)",
+		Args:  cobra.NoArgs,
+	}
 	withConfig(stop, whileStopped(func(cmd *cobra.Command, cfg config.Config) error {
 		choice, err := containerd.ReadChoice(cfg.DataDir)
 		if err != nil {

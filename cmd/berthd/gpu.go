@@ -23,10 +23,14 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 	c := p.config
 	if c.SimulateGPUs == "" {
 		return nvml.NewDriver(nvml.Config{
-			Command:   []string{"/proc/self/exe", nvmlChild},
-			Root:      driverRoot(),
-			KnownFile: filepath.Join(c.DataDir, "gpus.json"), Include: c.GPU.Include, Exclude: c.GPU.Exclude,
-			LogPositionFile: filepath.Join(c.DataDir, "kernel-log-position"), Graphics: c.GPU.Graphics, Log: daemon.ComponentLog(p.log, "gpu"),
+			Command:         []string{"/proc/self/exe", nvmlChild},
+			Root:            driverRoot(),
+			KnownFile:       filepath.Join(c.DataDir, "gpus.json"),
+			Include:         c.GPU.Include,
+			Exclude:         c.GPU.Exclude,
+			LogPositionFile: filepath.Join(c.DataDir, "kernel-log-position"),
+			Graphics:        c.GPU.Graphics,
+			Log:             daemon.ComponentLog(p.log, "gpu"),
 		}), nil
 	}
 	if kernel := nvml.Detect(driverRoot()); kernel.Loaded {
@@ -64,7 +68,10 @@ const nvmlChild = "nvml-child"
 // child talks to berthd on standard input and output.
 func nvmlChildCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: nvmlChild, Short: "Query the GPU driver for berthd", Hidden: true, Args: cobra.NoArgs,
+		Use:    nvmlChild,
+		Short:  "Query the GPU driver for berthd",
+		Hidden: true,
+		Args:   cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			signal.Ignore(syscall.SIGHUP) // pkill -HUP berthd also reaches this process
 			return nvml.ChildMain(os.Stdin, os.Stdout)

@@ -23,9 +23,15 @@ import (
 // checkGPUsCommand prints the checks of the GPUs for `berth admin doctor` as JSON. The command isn't for users.
 func checkGPUsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "check-gpus", Short: "Report GPU health for berth admin doctor", Hidden: true, Args: cobra.NoArgs,
+		Use:    "check-gpus",
+		Short:  "Report GPU health for berth admin doctor",
+		Hidden: true,
+		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			driver := nvml.NewDriver(nvml.Config{Command: []string{"/proc/self/exe", nvmlChild}, Log: slog.New(slog.DiscardHandler)})
+			driver := nvml.NewDriver(nvml.Config{
+				Command: []string{"/proc/self/exe", nvmlChild},
+				Log:     slog.New(slog.DiscardHandler),
+			})
 			checks, err := checkGPUs(cmd.Context(), driver)
 			if err = errors.Join(err, driver.Close()); err != nil {
 				return err
@@ -79,7 +85,11 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 		checks[i].Message = fmt.Sprintf("GPU %s: %s", strings.Join(indexes[checks[i].Name], ", "), checks[i].Message)
 	}
 	if len(checks) == 0 {
-		checks = []model.Check{{Name: "nvidia-health", Status: model.CheckOK, Message: "no fabric, configuration, memory, PCIe or clock problems reported"}}
+		checks = []model.Check{{
+			Name:    "nvidia-health",
+			Status:  model.CheckOK,
+			Message: "no fabric, configuration, memory, PCIe or clock problems reported",
+		}}
 	}
 	return checks, nil
 }

@@ -26,7 +26,9 @@ func (p *components) newHealthChecker() (*healthcheck.Checker, error) {
 		return nil, fmt.Errorf("find berthd executable: %w", err)
 	}
 	return healthcheck.New(healthcheck.Config{
-		Runtime: p.runtime, Program: []string{self, runHealthCheck}, LogPath: filepath.Join(p.config.DataDir, runHealthCheck+".log"),
+		Runtime: p.runtime,
+		Program: []string{self, runHealthCheck},
+		LogPath: filepath.Join(p.config.DataDir, runHealthCheck+".log"),
 	}), nil
 }
 
@@ -34,10 +36,14 @@ func (p *components) newHealthChecker() (*healthcheck.Checker, error) {
 func healthCheckCommand() *cobra.Command {
 	var load time.Duration
 	cmd := &cobra.Command{
-		Use: runHealthCheck + " UUID...", Short: "Run GPU health checks in a container for berthd", Hidden: true,
+		Use:    runHealthCheck + " UUID...",
+		Short:  "Run GPU health checks in a container for berthd",
+		Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return json.NewEncoder(cmd.OutOrStdout()).Encode(cuda.Run(cmd.Context(), cuda.Config{
-				GPUs: args, Load: load, Command: []string{"/proc/self/exe", healthCheckChild},
+				GPUs:    args,
+				Load:    load,
+				Command: []string{"/proc/self/exe", healthCheckChild},
 			}))
 		},
 	}
@@ -47,7 +53,9 @@ func healthCheckCommand() *cobra.Command {
 
 func healthCheckChildCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: healthCheckChild, Short: "Run a health check on one GPU for berthd", Hidden: true,
-		RunE: func(cmd *cobra.Command, args []string) error { return cuda.ChildMain(args, cmd.OutOrStdout()) },
+		Use:    healthCheckChild,
+		Short:  "Run a health check on one GPU for berthd",
+		Hidden: true,
+		RunE:   func(cmd *cobra.Command, args []string) error { return cuda.ChildMain(args, cmd.OutOrStdout()) },
 	}
 }

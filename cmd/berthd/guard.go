@@ -27,7 +27,11 @@ func openGuard(ctx context.Context, c config.Config, log *slog.Logger) (*guard.S
 	if err != nil {
 		return nil, err
 	}
-	s := &guard.Supervisor{Client: guard.NewClient(guardSocket(c)), Log: log, Start: guard.StartProcess(helper, guardDir(c), guardSocket(c))}
+	s := &guard.Supervisor{
+		Client: guard.NewClient(guardSocket(c)),
+		Log:    log,
+		Start:  guard.StartProcess(helper, guardDir(c), guardSocket(c)),
+	}
 	if hasGuardUnit(c) {
 		s.Start = guard.StartUnit(guardUnit)
 	}

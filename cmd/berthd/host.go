@@ -32,10 +32,21 @@ func hostFacts(c config.Config) (model.NodeFacts, error) {
 		return model.NodeFacts{}, err
 	}
 	return model.NodeFacts{
-		Name: nodeName(c), BootID: boot, Version: version, Kernel: kernelRelease(), Arch: goruntime.GOARCH,
-		CPUMilli: sizes.CPUMilli, MemoryMiB: sizes.MemoryMiB, StorageMiB: sizes.StorageMiB, MaxStorageMiB: sizes.StorageMiB, CapacityNote: note,
-		Sharing: c.GPU.Sharing, OnFault: model.FaultPolicy(c.GPU.OnFault), RefusesMemberImages: agentSettings(c).RefusesMemberImages,
-		GPUHostPercent: c.GPU.HostPercent, ClusterVersion: gate.Version,
+		Name:                nodeName(c),
+		BootID:              boot,
+		Version:             version,
+		Kernel:              kernelRelease(),
+		Arch:                goruntime.GOARCH,
+		CPUMilli:            sizes.CPUMilli,
+		MemoryMiB:           sizes.MemoryMiB,
+		StorageMiB:          sizes.StorageMiB,
+		MaxStorageMiB:       sizes.StorageMiB,
+		CapacityNote:        note,
+		Sharing:             c.GPU.Sharing,
+		OnFault:             model.FaultPolicy(c.GPU.OnFault),
+		RefusesMemberImages: agentSettings(c).RefusesMemberImages,
+		GPUHostPercent:      c.GPU.HostPercent,
+		ClusterVersion:      gate.Version,
 	}, nil
 }
 

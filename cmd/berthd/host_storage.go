@@ -103,7 +103,10 @@ func watchDisk(dir string) func() string {
 		if unix.Statfs(dir, &stat) != nil {
 			return ""
 		}
-		return watch.Problem(dir, hostcheck.DiskSpace{Free: int64(stat.Bavail) * stat.Bsize, Total: int64(stat.Blocks) * stat.Bsize}) // #nosec G115 -- a host's disk
+		return watch.Problem(dir, hostcheck.DiskSpace{
+			Free:  int64(stat.Bavail) * stat.Bsize,
+			Total: int64(stat.Blocks) * stat.Bsize,
+		}) // #nosec G115 -- a host's disk
 	}
 }
 
@@ -122,7 +125,9 @@ func openCaches(c config.Config, log *slog.Logger) (*volume.Volumes, error) {
 
 func (p *components) cacheDisk() caches.Disk {
 	return caches.Disk{
-		Volumes: p.caches, MaxMiB: p.config.Caches.MaxMiB, OfferedMiB: p.storage.partOfOffer,
+		Volumes:    p.caches,
+		MaxMiB:     p.config.Caches.MaxMiB,
+		OfferedMiB: p.storage.partOfOffer,
 		FreeMiB: func() (int64, error) {
 			free, _, err := p.caches.FreeSpace()
 			// Staged data leaves with its backup, which is no reason to evict a cache.

@@ -28,7 +28,8 @@ const joinTimeout = 30 * time.Second
 func joinCommand() *cobra.Command {
 	var tokenFile string
 	cmd := &cobra.Command{
-		Use: "join ADDRESS", Short: "Join this machine to a cluster",
+		Use:   "join ADDRESS",
+		Short: "Join this machine to a cluster",
 		Long: `Join this machine to a cluster as a worker or server. ADDRESS is any server in that
 cluster. The machine's own single-node cluster is discarded, so it must have no
 instances or volumes.
@@ -101,7 +102,11 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster bool, err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
-	joined, err := cluster.FindJoinedNode(ctx, cluster.JoinConfig{Dir: c.DataDir, Server: cmd.Flags().Arg(0), Token: token})
+	joined, err := cluster.FindJoinedNode(ctx, cluster.JoinConfig{
+		Dir:    c.DataDir,
+		Server: cmd.Flags().Arg(0),
+		Token:  token,
+	})
 	if err != nil {
 		return false, err
 	}
@@ -158,7 +163,12 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
 	joined, err = join(ctx, cluster.JoinConfig{
-		Dir: c.DataDir, Server: cmd.Flags().Arg(0), Token: token, Name: nodeName(c), Listen: c.TLSListen, Advertise: c.TLSAdvertise,
+		Dir:       c.DataDir,
+		Server:    cmd.Flags().Arg(0),
+		Token:     token,
+		Name:      nodeName(c),
+		Listen:    c.TLSListen,
+		Advertise: c.TLSAdvertise,
 	})
 	if err != nil || sameCluster {
 		return joined, err
@@ -195,7 +205,12 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 	if err != nil {
 		return err
 	}
-	own, err := cluster.Open(cluster.Config{Dir: c.DataDir, NodeID: node, Store: state.New(), Log: daemon.ComponentLog(log, "cluster")})
+	own, err := cluster.Open(cluster.Config{
+		Dir:    c.DataDir,
+		NodeID: node,
+		Store:  state.New(),
+		Log:    daemon.ComponentLog(log, "cluster"),
+	})
 	if err != nil {
 		return err
 	}

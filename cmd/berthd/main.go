@@ -40,8 +40,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 func command(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
-		Use: "berthd", Short: "Run the berth service on a GPU node",
-		SilenceErrors: true, SilenceUsage: true,
+		Use:               "berthd",
+		Short:             "Run the berth service on a GPU node",
+		SilenceErrors:     true,
+		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 	}
 	root.SetOut(stdout)
@@ -54,7 +56,10 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 
 func runCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "run", Short: "Run berthd in the foreground", Args: cobra.NoArgs, Long: describeReload(),
+		Use:   "run",
+		Short: "Run berthd in the foreground",
+		Args:  cobra.NoArgs,
+		Long:  describeReload(),
 		Example: "  berthd run --config /etc/berth/berthd.toml\n" +
 			"  berthd run --demo\n" +
 			"  berthd run --data-dir ./data --socket ./berth.sock --simulate-gpus A100-SXM4-80GB:8",
@@ -94,5 +99,10 @@ func describeReload() string {
 
 // groupCommand returns a command that only has subcommands. Without RunE, cobra would accept a misspelled subcommand.
 func groupCommand(name, summary string) *cobra.Command {
-	return &cobra.Command{Use: name, Short: summary, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	return &cobra.Command{
+		Use:   name,
+		Short: summary,
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
 }

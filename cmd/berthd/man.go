@@ -8,11 +8,19 @@ import (
 // manCommand returns the hidden command that writes the manual pages for the installation packages.
 func manCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "Write man pages to a directory", Hidden: true, Args: cobra.ExactArgs(1),
+		Use:    "man DIR",
+		Short:  "Write man pages to a directory",
+		Hidden: true,
+		Args:   cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			root := c.Root()
 			root.DisableAutoGenTag = true // the output must not depend on the date
-			return doc.GenManTree(root, &doc.GenManHeader{Title: "BERTHD", Section: "8", Source: "berth", Manual: "berth"}, args[0])
+			return doc.GenManTree(root, &doc.GenManHeader{
+				Title:   "BERTHD",
+				Section: "8",
+				Source:  "berth",
+				Manual:  "berth",
+			}, args[0])
 		},
 	}
 }

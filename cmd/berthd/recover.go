@@ -20,7 +20,9 @@ import (
 // its servers.
 func recoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "recover", Short: "Recover from permanent quorum loss using only this server", Args: cobra.NoArgs,
+		Use:   "recover",
+		Short: "Recover from permanent quorum loss using only this server",
+		Args:  cobra.NoArgs,
 		Long: `Make this server the cluster's only server, using the state in its data directory.
 Use this only if a majority of servers is permanently lost. If you can still start a
 majority, do that instead: it loses no data.

@@ -11,7 +11,9 @@ import (
 // rejoinCommand returns berthd rejoin, which repairs the membership of a host after damage of berthd's own files.
 func rejoinCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rejoin [ADDRESS]", Short: "Rejoin the cluster after this node's Raft log is corrupted or lost", Args: cobra.MaximumNArgs(1),
+		Use:   "rejoin [ADDRESS]",
+		Short: "Rejoin the cluster after this node's Raft log is corrupted or lost",
+		Args:  cobra.MaximumNArgs(1),
 		Long: `Rejoin the cluster after this node's Raft log, secret.key or cluster.json is corrupted
 or lost, or after the cluster was recovered from another server. The node keeps its ID
 and volumes, and containers keep running. Old files are moved aside, not deleted.

@@ -24,7 +24,9 @@ import (
 // restoreCommand returns berthd restore, which brings back a cluster that has lost all its servers.
 func restoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore [STORE]", Short: "Restore a cluster from backups after losing all servers", Args: cobra.MaximumNArgs(1),
+		Use:   "restore [STORE]",
+		Short: "Restore a cluster from backups after losing all servers",
+		Args:  cobra.MaximumNArgs(1),
 		Long: `Restore the cluster in STORE, with this machine as its only server. Use a new machine
 or one of the cluster's workers, which keeps its volumes and containers.
 
@@ -68,7 +70,11 @@ afterward.`,
 		o.Dir, o.BackupsDir, o.Name, o.Log = c.DataDir, agent.BackupsDir(c.DataDir), nodeName(c), slog.New(slog.DiscardHandler)
 		o.Confirm = func(h *model.SnapshotHeader) error {
 			describeRestore(cmd.OutOrStdout(), &o, h)
-			console := prompt.Console{Stdin: cmd.InOrStdin(), Stderr: cmd.OutOrStdout(), Interrupted: cmd.Context().Done()}
+			console := prompt.Console{
+				Stdin:       cmd.InOrStdin(),
+				Stderr:      cmd.OutOrStdout(),
+				Interrupted: cmd.Context().Done(),
+			}
 			if !*yes && console.Confirm("Restore the cluster on this machine?") != nil {
 				return message.Errorf("aborted; nothing was changed").Advise("Use --yes to skip the prompt")
 			}

@@ -15,7 +15,9 @@ import (
 // saveKeyCommand returns berthd save-key. It reads the key from the disk, because no API key may be enough to get it.
 func saveKeyCommand() *cobra.Command {
 	return withConfig(&cobra.Command{
-		Use: "save-key FILE", Short: "Save the key needed to restore backups", Args: cobra.ExactArgs(1),
+		Use:   "save-key FILE",
+		Short: "Save the key needed to restore backups",
+		Args:  cobra.ExactArgs(1),
 		Long: `Copy the cluster's secret.key to a new file (- for stdout) and clear the warning in
 berth status. Run this as root on a server while berthd is running.
 

@@ -67,9 +67,12 @@ func reportFailure(failure error) {
 	why := message.Of(failure)
 	answer := model.Errorf(model.CodeUnavailable, "berthd failed and is restarting: %s", why.Brief()).
 		Advise("%s", cmp.Or(why.Advice, "To see its log: journalctl -u berthd"))
-	server := &http.Server{ReadHeaderTimeout: reportTime, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		api.WriteError(w, r, answer)
-	})}
+	server := &http.Server{
+		ReadHeaderTimeout: reportTime,
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			api.WriteError(w, r, answer)
+		}),
+	}
 	time.AfterFunc(reportTime, func() { _ = server.Close() })
 	_ = server.Serve(l)
 }

@@ -15,7 +15,9 @@ import (
 
 func versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print berthd, containerd and runc versions", Args: cobra.NoArgs,
+		Use:   "version",
+		Short: "Print berthd, containerd and runc versions",
+		Args:  cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) {
 			fmt.Fprintln(cmd.OutOrStdout(), "berthd", version)
 			for _, program := range []string{"containerd", "runc"} {

@@ -50,8 +50,13 @@ func (p *components) newHostChecks() []*hostCheck {
 	if clockOffset() != 0 {
 		host.Clock = func() (doctor.Clock, error) { return readClock(), nil }
 	}
-	options := doctor.Options{DataDir: c.DataDir, Socket: c.Socket, Bridge: c.Network.Bridge,
-		Programs: runtime.ProgramDir(), Guard: doctor.AskGuard(c.RunDir)}
+	options := doctor.Options{
+		DataDir:  c.DataDir,
+		Socket:   c.Socket,
+		Bridge:   c.Network.Bridge,
+		Programs: runtime.ProgramDir(),
+		Guard:    doctor.AskGuard(c.RunDir),
+	}
 	return []*hostCheck{
 		{interval: 5 * time.Second, run: func(ctx context.Context) []model.StatusWarning {
 			return slices.Concat(doctor.Warnings(ctx, host, options, doctor.Cheap), p.daemon.CheckSnapshotPlace(), p.checkSubnets())
@@ -92,9 +97,12 @@ func (c *hostCheck) warnings(now time.Time) (all []model.StatusWarning) {
 		all = slices.Clone(*latest)
 	}
 	if since := c.runningSince.Load(); since != nil && now.Sub(*since) > maxCheckTime {
-		all = append(all, model.StatusWarning{Severity: model.SeverityError, Code: "checks_hang",
+		all = append(all, model.StatusWarning{
+			Severity: model.SeverityError,
+			Code:     "checks_hang",
 			Text: message.New("node checks have been stuck for %s", words.Duration(now.Sub(*since))).
-				Advise("Check dmesg for an unresponsive disk or mount")})
+				Advise("Check dmesg for an unresponsive disk or mount"),
+		})
 	}
 	return all
 }

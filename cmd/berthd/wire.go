@@ -75,8 +75,14 @@ func (p *components) open(ctx context.Context) (err error) {
 	if p.guard, err = openGuard(ctx, p.config, daemon.ComponentLog(p.log, "guard")); err != nil {
 		return err
 	}
-	host := daemon.Host{Warnings: p.hostWarnings,
-		Metrics: metrics.Config{DCGM: metrics.DCGMNames(p.config.Metrics.DCGM), Disks: p.diskMetrics, Guard: p.guardMetrics}}
+	host := daemon.Host{
+		Warnings: p.hostWarnings,
+		Metrics: metrics.Config{
+			DCGM:  metrics.DCGMNames(p.config.Metrics.DCGM),
+			Disks: p.diskMetrics,
+			Guard: p.guardMetrics,
+		},
+	}
 	if host.Agent, err = p.agentConfig(ctx, facts); err != nil {
 		return err
 	}
@@ -93,10 +99,20 @@ const raftLogSpace = 64 << 20
 func (p *components) daemonConfig() daemon.Config {
 	c := p.config
 	return daemon.Config{
-		Dir: c.DataDir, NodeID: p.node, Name: nodeName(c), Version: version, Log: p.log, Now: wallClock, Boottime: boottime,
+		Dir:      c.DataDir,
+		NodeID:   p.node,
+		Name:     nodeName(c),
+		Version:  version,
+		Log:      p.log,
+		Now:      wallClock,
+		Boottime: boottime,
 		Cluster: cluster.Config{
-			Listen: c.TLSListen, Advertise: c.TLSAdvertise, WebCertificate: p.certificates.forAPI(c.TLS), MaxConnections: int(c.Limits.Connections),
-			LogSpace: raftLogSpace, RaftMultiplier: int(c.Cluster.RaftMultiplier),
+			Listen:         c.TLSListen,
+			Advertise:      c.TLSAdvertise,
+			WebCertificate: p.certificates.forAPI(c.TLS),
+			MaxConnections: int(c.Limits.Connections),
+			LogSpace:       raftLogSpace,
+			RaftMultiplier: int(c.Cluster.RaftMultiplier),
 		},
 		LoadServerSettings: func() (daemon.ServerSettings, error) {
 			prepared, err := prepareConfig(c, true)
@@ -129,20 +145,35 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 	}
 	return agent.Config{
 		CacheDir: assignmentsDir(c),
-		Runtime:  p.runtime, Volumes: p.volumes, Networks: p.network, Guard: p.guard.Client,
+		Runtime:  p.runtime,
+		Volumes:  p.volumes,
+		Networks: p.network,
+		Guard:    p.guard.Client,
 		Devices: devices.Config{
-			GPU: p.gpus, Tolerate: settings.Tolerate, CgroupParent: c.Containerd.CgroupParent,
-			HealthChecker: healthChecker, TestsAutomatically: c.GPU.HealthCheck,
+			GPU:                p.gpus,
+			Tolerate:           settings.Tolerate,
+			CgroupParent:       c.Containerd.CgroupParent,
+			HealthChecker:      healthChecker,
+			TestsAutomatically: c.GPU.HealthCheck,
 		},
-		Facts: facts, Storage: p.storage.offer, Backups: p.storage.backups, Caches: p.cacheDisk(), DiskSpace: diskSpace,
-		Shares:      settings.Shares,
-		HubCaches:   settings.HubCaches,
-		RDMA:        c.RDMA.ForAgent(),
-		GangAddress: (&sourceAddress{config: c}).forGangs, GangPort: int(c.Network.GangPort),
-		Publish:     agent.PublishRange{Address: publish.get, Replace: replace, First: ports[0], Last: ports[1]},
-		Images:      settings.Images,
-		MaxLogBytes: settings.MaxLogBytes, DNSProblem: p.network.DNSProblem, DiskProblem: watchDisk(c.DataDir),
-		Interfaces: findInterfaces, Crash: crashPoint(), OnClusterVersion: p.onClusterVersion,
+		Facts:            facts,
+		Storage:          p.storage.offer,
+		Backups:          p.storage.backups,
+		Caches:           p.cacheDisk(),
+		DiskSpace:        diskSpace,
+		Shares:           settings.Shares,
+		HubCaches:        settings.HubCaches,
+		RDMA:             c.RDMA.ForAgent(),
+		GangAddress:      (&sourceAddress{config: c}).forGangs,
+		GangPort:         int(c.Network.GangPort),
+		Publish:          agent.PublishRange{Address: publish.get, Replace: replace, First: ports[0], Last: ports[1]},
+		Images:           settings.Images,
+		MaxLogBytes:      settings.MaxLogBytes,
+		DNSProblem:       p.network.DNSProblem,
+		DiskProblem:      watchDisk(c.DataDir),
+		Interfaces:       findInterfaces,
+		Crash:            crashPoint(),
+		OnClusterVersion: p.onClusterVersion,
 	}, nil
 }
 

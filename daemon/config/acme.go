@@ -63,7 +63,13 @@ func (c *Config) validateACME() error {
 
 // Load reads the files that the settings name.
 func (a *ACME) Load() (c acme.Config, err error) {
-	c = acme.Config{Names: a.Names, Directory: a.Directory, Email: a.Email, HTTPAddress: a.HTTPListen, DNSCommand: a.DNSCommand}
+	c = acme.Config{
+		Names:       a.Names,
+		Directory:   a.Directory,
+		Email:       a.Email,
+		HTTPAddress: a.HTTPListen,
+		DNSCommand:  a.DNSCommand,
+	}
 	if _, err := exec.LookPath(a.DNSCommand); a.DNSCommand != "" && err != nil {
 		return c, fmt.Errorf("acme.dns_command must be an executable file: %w", err)
 	}

@@ -60,8 +60,13 @@ func (a *Auth) Configure(config *api.Config) error {
 		return nil
 	}
 	verifier, err := oidc.New(oidc.Config{
-		Issuer: a.Issuer, JWKSFile: a.JWKSFile, Audience: a.Audience,
-		UserClaim: a.UserClaim, WorkspaceClaim: a.WorkspaceClaim, RoleClaim: a.RoleClaim, AdminRole: a.AdminRole,
+		Issuer:         a.Issuer,
+		JWKSFile:       a.JWKSFile,
+		Audience:       a.Audience,
+		UserClaim:      a.UserClaim,
+		WorkspaceClaim: a.WorkspaceClaim,
+		RoleClaim:      a.RoleClaim,
+		AdminRole:      a.AdminRole,
 	})
 	if err != nil {
 		return err
@@ -72,7 +77,11 @@ func (a *Auth) Configure(config *api.Config) error {
 	if a.ClientID == "" {
 		return nil
 	}
-	login, err := oidc.NewLogin(verifier, oidc.LoginConfig{ClientID: a.ClientID, SecretFile: a.ClientSecretFile, Scopes: a.Scopes})
+	login, err := oidc.NewLogin(verifier, oidc.LoginConfig{
+		ClientID:   a.ClientID,
+		SecretFile: a.ClientSecretFile,
+		Scopes:     a.Scopes,
+	})
 	if err != nil {
 		return err
 	}

@@ -80,22 +80,38 @@ type Containerd struct {
 
 func Default() Config {
 	return Config{
-		DataDir: "/var/lib/berth", RunDir: "/run/berth", Socket: "/run/berth/berth.sock", HTTPListen: "127.0.0.1:7180", TLSListen: ":7181",
-		LogLevel: "info", LogFormat: "text", MaxShutdownGrace: "10m",
-		ACME:       ACME{Directory: letsEncrypt, HTTPListen: ":80"},
-		Proxy:      Proxy{WebApps: true},
-		Auth:       Auth{UserClaim: "sub", Scopes: []string{"openid", "profile", "email"}},
-		Limits:     Limits{RequestsPerSecond: 200, Connections: 4096},
-		Cluster:    Cluster{RaftMultiplier: 1},
-		Reserve:    Sizes{MemoryMiB: 1024, StorageMiB: 10240},
-		Containerd: Containerd{CgroupParent: containerd.DefaultCgroupParent, Namespace: containerd.DefaultNamespace},
-		Isolation:  Isolation{UserNamespace: string(containerd.UserNamespacesAuto), IDRange: containerd.DefaultIDRange.String()},
-		GPU:        GPU{HealthCheck: true, HostPercent: 75},
-		Network: Network{
-			Bridge: "berth0", PortRange: "30000-32767", GangPort: network.DefaultGangPort,
+		DataDir:          "/var/lib/berth",
+		RunDir:           "/run/berth",
+		Socket:           "/run/berth/berth.sock",
+		HTTPListen:       "127.0.0.1:7180",
+		TLSListen:        ":7181",
+		LogLevel:         "info",
+		LogFormat:        "text",
+		MaxShutdownGrace: "10m",
+		ACME:             ACME{Directory: letsEncrypt, HTTPListen: ":80"},
+		Proxy:            Proxy{WebApps: true},
+		Auth:             Auth{UserClaim: "sub", Scopes: []string{"openid", "profile", "email"}},
+		Limits:           Limits{RequestsPerSecond: 200, Connections: 4096},
+		Cluster:          Cluster{RaftMultiplier: 1},
+		Reserve:          Sizes{MemoryMiB: 1024, StorageMiB: 10240},
+		Containerd: Containerd{
+			CgroupParent: containerd.DefaultCgroupParent,
+			Namespace:    containerd.DefaultNamespace,
 		},
-		Images: Images{MaxGiB: 64, WorkspaceGiB: 1024, MemberGiB: 200},
-		Logs:   Logs{MaxMiB: 4096}, History: History{KeepDays: 90}, Caches: Caches{MaxMiB: 1 << 20},
+		Isolation: Isolation{
+			UserNamespace: string(containerd.UserNamespacesAuto),
+			IDRange:       containerd.DefaultIDRange.String(),
+		},
+		GPU: GPU{HealthCheck: true, HostPercent: 75},
+		Network: Network{
+			Bridge:    "berth0",
+			PortRange: "30000-32767",
+			GangPort:  network.DefaultGangPort,
+		},
+		Images:    Images{MaxGiB: 64, WorkspaceGiB: 1024, MemberGiB: 200},
+		Logs:      Logs{MaxMiB: 4096},
+		History:   History{KeepDays: 90},
+		Caches:    Caches{MaxMiB: 1 << 20},
 		Snapshots: Snapshots{Every: "24h", Keep: 7},
 	}
 }

@@ -28,5 +28,9 @@ func (h *History) validate() error {
 }
 
 func (h *History) LeaderConfig() leader.HistoryConfig {
-	return leader.HistoryConfig{Retention: time.Duration(h.KeepDays) * 24 * time.Hour, LedgerExport: h.Export, AuditExport: h.AuditExport}
+	return leader.HistoryConfig{
+		Retention:    time.Duration(h.KeepDays) * 24 * time.Hour,
+		LedgerExport: h.Export,
+		AuditExport:  h.AuditExport,
+	}
 }

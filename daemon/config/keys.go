@@ -80,8 +80,10 @@ func describeType(path string) string {
 	for _, k := range Keys(new(Config)) {
 		if k.Path == path {
 			return map[reflect.Kind]string{
-				reflect.String: "a quoted string", reflect.Slice: `a list, e.g. ["one", "two"]`,
-				reflect.Bool: "true or false (unquoted)", reflect.Int64: "an integer (unquoted)",
+				reflect.String: "a quoted string",
+				reflect.Slice:  `a list, e.g. ["one", "two"]`,
+				reflect.Bool:   "true or false (unquoted)",
+				reflect.Int64:  "an integer (unquoted)",
 			}[k.Value.Kind()]
 		}
 	}
@@ -102,8 +104,11 @@ func (k Key) Description() string {
 func structKeys(v reflect.Value, table Key) (keys []Key) {
 	for f, value := range v.Fields() {
 		k := Key{
-			Path: strings.TrimPrefix(table.Path+"."+f.Tag.Get("toml"), "."), help: f.Tag.Get("help"), Value: value,
-			IsHidden: table.IsHidden || f.Tag.Get("hidden") == "true", IsReloaded: f.Tag.Get("reload") == "true",
+			Path:       strings.TrimPrefix(table.Path+"."+f.Tag.Get("toml"), "."),
+			help:       f.Tag.Get("help"),
+			Value:      value,
+			IsHidden:   table.IsHidden || f.Tag.Get("hidden") == "true",
+			IsReloaded: f.Tag.Get("reload") == "true",
 		}
 		if f.Type.Kind() == reflect.Struct {
 			keys = append(keys, structKeys(value, k)...)

@@ -66,8 +66,14 @@ func (c *Config) NetworkRunDir() string { return filepath.Join(c.RunDir, "net") 
 // ContainerNetwork returns the settings of package network.
 func (c *Config) ContainerNetwork(log *slog.Logger) network.Config {
 	return network.Config{
-		Dir: c.NetworkDir(), RunDir: c.NetworkRunDir(),
-		Bridge: c.Network.Bridge, Subnet: c.Network.Subnet, DNS: c.Network.DNS, Deny: c.Network.Deny, Allow: c.Network.Allow,
-		GangPort: int(c.Network.GangPort), Log: log,
+		Dir:      c.NetworkDir(),
+		RunDir:   c.NetworkRunDir(),
+		Bridge:   c.Network.Bridge,
+		Subnet:   c.Network.Subnet,
+		DNS:      c.Network.DNS,
+		Deny:     c.Network.Deny,
+		Allow:    c.Network.Allow,
+		GangPort: int(c.Network.GangPort),
+		Log:      log,
 	}
 }

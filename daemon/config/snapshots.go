@@ -31,5 +31,9 @@ func (s *Snapshots) validate() error {
 
 func (c *Config) SnapshotSchedule() snapshots.ScheduleConfig {
 	every, _ := time.ParseDuration(c.Snapshots.Every) // validate has checked the duration
-	return snapshots.ScheduleConfig{Dir: cmp.Or(c.Snapshots.Dir, filepath.Join(c.DataDir, "snapshots")), Interval: every, MaxFiles: int(c.Snapshots.Keep)}
+	return snapshots.ScheduleConfig{
+		Dir:      cmp.Or(c.Snapshots.Dir, filepath.Join(c.DataDir, "snapshots")),
+		Interval: every,
+		MaxFiles: int(c.Snapshots.Keep),
+	}
 }

@@ -129,7 +129,14 @@ func (c *memoryCluster) metricsHandler() http.Handler {
 		View: c.View,
 		Raft: func() metrics.Raft {
 			index := c.View().LogIndex()
-			return metrics.Raft{Leader: true, HasLeader: true, Term: term, TermsLed: 1, CommitIndex: index, AppliedIndex: index}
+			return metrics.Raft{
+				Leader:       true,
+				HasLeader:    true,
+				Term:         term,
+				TermsLed:     1,
+				CommitIndex:  index,
+				AppliedIndex: index,
+			}
 		},
 		History: func() metrics.History { return metrics.History{Retention: historyRetention} },
 	})
@@ -138,8 +145,16 @@ func (c *memoryCluster) metricsHandler() http.Handler {
 func (c *memoryCluster) Servers(context.Context) (servers []model.Server, err error) {
 	view := c.View()
 	for n := range view.Nodes() {
-		servers = append(servers, model.Server{Node: n.ID, Name: n.Name, Leader: n.ID == c.hosts[0].ID, Voter: true, Healthy: true,
-			Term: term, Index: view.Index(), Version: c.version})
+		servers = append(servers, model.Server{
+			Node:    n.ID,
+			Name:    n.Name,
+			Leader:  n.ID == c.hosts[0].ID,
+			Voter:   true,
+			Healthy: true,
+			Term:    term,
+			Index:   view.Index(),
+			Version: c.version,
+		})
 	}
 	return servers, nil
 }

@@ -88,9 +88,12 @@ func Run(ctx context.Context, listeners []net.Listener, version string, log *slo
 func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.Handler) error {
 	services, ctx := errgroup.WithContext(ctx)
 	web := l.api.Server(handler)
-	notifier := &notify.Notifier{Log: l.api.Log, Send: func(context.Context, model.Secret, model.Secret, send.Message) error {
-		return errors.New("notifications are disabled in the demo")
-	}}
+	notifier := &notify.Notifier{
+		Log: l.api.Log,
+		Send: func(context.Context, model.Secret, model.Secret, send.Message) error {
+			return errors.New("notifications are disabled in the demo")
+		},
+	}
 	for _, listener := range listeners {
 		services.Go(func() error { return web.Serve(listener) })
 	}

@@ -73,15 +73,22 @@ type plannedAction struct {
 func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *lab, err error) {
 	c := &memoryCluster{clock: clock{wall: wall}, store: state.New(), version: config.Version}
 	rand.Read(c.secret[:]) // never fails, as documented
-	l = &lab{cluster: c, opening: wall().UTC().Truncate(time.Second), works: map[string]*work{}, numbers: map[string]int{},
-		random: mathrand.New(mathrand.NewPCG(1, 2))} // #nosec G404 -- made-up work
+	l = &lab{
+		cluster: c,
+		opening: wall().UTC().Truncate(time.Second),
+		works:   map[string]*work{},
+		numbers: map[string]int{},
+		random:  mathrand.New(mathrand.NewPCG(1, 2)),
+	} // #nosec G404 -- made-up work
 	founding := l.opening.Add(-past)
 	l.setTime(founding)
 	l.history = gpuhistory.New()
 	l.recordedAt = founding.Truncate(time.Minute)
 	lead := daemon.NewLeader("demo", leader.Config{
-		Log: slog.New(slog.DiscardHandler), History: leader.HistoryConfig{Retention: historyRetention},
-		Now: c.clock.now, Boottime: func() time.Duration { return c.clock.now().Sub(founding) },
+		Log:      slog.New(slog.DiscardHandler),
+		History:  leader.HistoryConfig{Retention: historyRetention},
+		Now:      c.clock.now,
+		Boottime: func() time.Duration { return c.clock.now().Sub(founding) },
 	})
 	c.prepare = lead.Prepare
 	if l.leader, err = lead.NewStepper(ctx, c, term); err != nil {
@@ -89,9 +96,17 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	}
 	for i, h := range hosts {
 		host, err := simhost.Boot(ctx, simhost.Config{
-			ID: fmt.Sprintf("01900000-0000-7000-8000-%012d", i+1), Name: h.name, GPUs: h.gpus, Version: config.Version, Images: []string{jobImage, notebookImage},
-			Address: fmt.Sprintf("192.0.2.%d", i+1), Cluster: c, Now: c.clock.now, Heartbeat: lead.RecordHeartbeat, ProgramOf: l.programOf,
-			Hosts: func() []*simhost.Host { return c.hosts },
+			ID:        fmt.Sprintf("01900000-0000-7000-8000-%012d", i+1),
+			Name:      h.name,
+			GPUs:      h.gpus,
+			Version:   config.Version,
+			Images:    []string{jobImage, notebookImage},
+			Address:   fmt.Sprintf("192.0.2.%d", i+1),
+			Cluster:   c,
+			Now:       c.clock.now,
+			Heartbeat: lead.RecordHeartbeat,
+			ProgramOf: l.programOf,
+			Hosts:     func() []*simhost.Host { return c.hosts },
 		})
 		if err != nil {
 			return nil, err

@@ -70,15 +70,27 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 	commands := []state.Command{
 		&state.SetPrice{Resource: "gpu", GPUType: h100, Amount: 2.80 * dollar},
 		&state.SetPrice{Resource: "gpu", GPUType: a100, Amount: 1.60 * dollar},
-		&state.UpdateWorkspace{ID: w, Name: new("Demo lab"), Description: new("Everyone in this lab is fictional."), Limits: model.LimitChanges{
-			DailyBudget: model.Some[int64](1500 * dollar), MonthlyBudget: model.Some(l.monthlyBudget()),
-			UserDailyBudget: model.Some[int64](1400 * dollar), MaxConcurrentRuns: model.Some[int64](100),
-		}},
+		&state.UpdateWorkspace{
+			ID:          w,
+			Name:        new("Demo lab"),
+			Description: new("Everyone in this lab is fictional."),
+			Limits: model.LimitChanges{
+				DailyBudget:       model.Some[int64](1500 * dollar),
+				MonthlyBudget:     model.Some(l.monthlyBudget()),
+				UserDailyBudget:   model.Some[int64](1400 * dollar),
+				MaxConcurrentRuns: model.Some[int64](100),
+			},
+		},
 	}
 	var projects []string
 	for _, p := range people {
 		role := map[string]model.Role{visitor: model.RoleOwner, "curlew": model.RoleAdmin}[p.name]
-		commands = append(commands, &state.SetMember{Workspace: w, User: p.name, Role: cmp.Or(role, model.RoleMember), New: true})
+		commands = append(commands, &state.SetMember{
+			Workspace: w,
+			User:      p.name,
+			Role:      cmp.Or(role, model.RoleMember),
+			New:       true,
+		})
 		if !slices.Contains(projects, p.project) {
 			projects = append(projects, p.project)
 			commands = append(commands, &state.CreateProject{Workspace: w, Title: p.project})

@@ -62,7 +62,10 @@ func (l *lab) inventWork() *work {
 		w.name = who.topic + "-notes"
 		w.limit = notebookLimit
 		if chance < 0.55 { // the owner forgets the notebook, so it becomes idle
-			w.program.Idle = []simhost.Span{{From: l.randomHours(0.2*length.Hours(), 0.6*length.Hours()), To: simhost.Forever}}
+			w.program.Idle = []simhost.Span{{
+				From: l.randomHours(0.2*length.Hours(), 0.6*length.Hours()),
+				To:   simhost.Forever,
+			}}
 		}
 	case chance < 0.06:
 		w.program.Length = length / 3

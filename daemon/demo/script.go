@@ -94,13 +94,22 @@ func (s *scene) work() *work {
 // newJob returns a training that ends shortly before its max duration.
 func newJob(owner, name string, gpus int, gpuType string, length time.Duration) *work {
 	const quarter = 15 * time.Minute
-	return &work{owner: owner, name: name, gpus: gpus, gpuType: gpuType, limit: (length + quarter + time.Minute).Truncate(quarter),
-		program: simhost.Program{Pattern: train, Length: length}}
+	return &work{
+		owner:   owner,
+		name:    name,
+		gpus:    gpus,
+		gpuType: gpuType,
+		limit:   (length + quarter + time.Minute).Truncate(quarter),
+		program: simhost.Program{Pattern: train, Length: length},
+	}
 }
 
 func newSweep(owner, name, gpuType string, length time.Duration, atOnce string, rates, decays []string) *work {
 	w := newJob(owner, name, 1, gpuType, length)
-	w.sweep = &model.ArraySpec{Indexes: atOnce, Sweep: []model.SweepParameter{{Name: "weight_decay", Values: decays}, {Name: "lr", Values: rates}}}
+	w.sweep = &model.ArraySpec{
+		Indexes: atOnce,
+		Sweep:   []model.SweepParameter{{Name: "weight_decay", Values: decays}, {Name: "lr", Values: rates}},
+	}
 	return w
 }
 
@@ -122,8 +131,17 @@ func (l *lab) planScript() {
 	submit(-0.5, newJob("skua", "asr-large", 2, h100, hours(8.2)))
 	submit(0.05, newJob("eider", "unet-eval", 1, a100, hours(0.6))) // so that the visitor sees a start
 
-	submit(-10, &work{owner: visitor, name: "chat", gpus: 1, gpuType: a100, place: &place{2, 7, 7},
-		program: simhost.Program{Pattern: simhost.Serving, Idle: []simhost.Span{{From: hours(1.4), To: simhost.Forever}}}})
+	submit(-10, &work{
+		owner:   visitor,
+		name:    "chat",
+		gpus:    1,
+		gpuType: a100,
+		place:   &place{2, 7, 7},
+		program: simhost.Program{
+			Pattern: simhost.Serving,
+			Idle:    []simhost.Span{{From: hours(1.4), To: simhost.Forever}},
+		},
+	})
 	for h, caller := range map[float64]string{-6.5: "auk", -3: "heron"} {
 		at(h, func(ctx context.Context) error {
 			return l.propose(ctx, caller, &state.WakeService{ID: l.cluster.View().InstanceByName(l.workspace(), "chat").ID})
@@ -200,6 +218,13 @@ func (l *lab) reserveCourse(ctx context.Context, after time.Time) error {
 		from = from.Add(15 * time.Minute)
 	}
 	l.plan(from.Add(length+time.Hour), func(ctx context.Context) error { return l.reserveCourse(ctx, l.now) })
-	return l.propose(ctx, visitor, &state.CreateReservation{Name: "gpu-course", Workspace: l.workspace(), User: "dunlin",
-		GPUCount: 4, Node: l.cluster.hosts[2].ID, From: from, Until: from.Add(length)})
+	return l.propose(ctx, visitor, &state.CreateReservation{
+		Name:      "gpu-course",
+		Workspace: l.workspace(),
+		User:      "dunlin",
+		GPUCount:  4,
+		Node:      l.cluster.hosts[2].ID,
+		From:      from,
+		Until:     from.Add(length),
+	})
 }

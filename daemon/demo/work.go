@@ -31,10 +31,17 @@ func (w *work) isNotebook() bool { return w.program.Pattern == simhost.Interacti
 func (w *work) request() *model.CreateInstanceRequest {
 	gpus := int64(w.gpus)
 	r := &model.CreateInstanceRequest{
-		Name: w.name, Project: people[slices.IndexFunc(people, func(p person) bool { return p.name == w.owner })].project,
-		Template: model.TemplateChoice{Name: "jupyter-notebook"}, JobArray: w.sweep,
-		Resources: model.ResourceRequest{GPUCount: &w.gpus, GPUType: &w.gpuType,
-			CPUMilli: new(8000 * gpus), MemoryMiB: new(64 << 10 * gpus), StorageMiB: new(int64(50 << 10))},
+		Name:     w.name,
+		Project:  people[slices.IndexFunc(people, func(p person) bool { return p.name == w.owner })].project,
+		Template: model.TemplateChoice{Name: "jupyter-notebook"},
+		JobArray: w.sweep,
+		Resources: model.ResourceRequest{
+			GPUCount:   &w.gpus,
+			GPUType:    &w.gpuType,
+			CPUMilli:   new(8000 * gpus),
+			MemoryMiB:  new(64 << 10 * gpus),
+			StorageMiB: new(int64(50 << 10)),
+		},
 	}
 	r.StoragePolicy = "delete"
 	r.MaxDuration = new(int64(w.limit.Seconds()))
@@ -56,7 +63,10 @@ func (w *work) request() *model.CreateInstanceRequest {
 	} else if w.gpus > 1 {
 		command = fmt.Sprintf("torchrun --nproc-per-node %d train.py --config %s.yaml", w.gpus, w.name)
 	}
-	r.Template, r.Command = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}, strings.Fields(command)
+	r.Template, r.Command = model.TemplateChoice{
+		Name:      "job",
+		Variables: map[string]string{"image": jobImage},
+	}, strings.Fields(command)
 	return r
 }
 
@@ -69,8 +79,16 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 	request := w.request()
 	if !w.isNotebook() {
 		uploader := model.UploaderID(l.cluster.View().LimitOwner(l.workspace()), l.workspace(), w.owner)
-		request.Provenance = &model.Provenance{Commit: fmt.Sprintf("%.20x", sha256.Sum256([]byte(w.owner))), Branch: "main", IsDirty: len(w.name)%2 == 0}
-		request.Upload = &model.Upload{ID: fmt.Sprintf("%s%x", uploader, sha256.Sum256([]byte(w.name))), Size: 30<<10 + l.random.Int64N(200<<10), Node: l.api.NodeID}
+		request.Provenance = &model.Provenance{
+			Commit:  fmt.Sprintf("%.20x", sha256.Sum256([]byte(w.owner))),
+			Branch:  "main",
+			IsDirty: len(w.name)%2 == 0,
+		}
+		request.Upload = &model.Upload{
+			ID:   fmt.Sprintf("%s%x", uploader, sha256.Sum256([]byte(w.name))),
+			Size: 30<<10 + l.random.Int64N(200<<10),
+			Node: l.api.NodeID,
+		}
 	}
 	inst, err := native.CreateInstance(ctx, l.as(w.owner), "", request)
 	if err != nil {

@@ -31,7 +31,11 @@ func All() (all []Runbook) {
 	for _, file := range files {
 		text, _ := pages.ReadFile(file)
 		heading, _, _ := strings.Cut(string(text), "\n")
-		r := Runbook{Name: strings.TrimSuffix(file, ".md"), Title: strings.TrimPrefix(heading, "# "), Text: string(text)}
+		r := Runbook{
+			Name:  strings.TrimSuffix(file, ".md"),
+			Title: strings.TrimPrefix(heading, "# "),
+			Text:  string(text),
+		}
 		if before, after, ok := strings.Cut(r.Text, codesMark); ok {
 			line := before[strings.LastIndex(before, "\n")+1:]
 			for _, quoted := range code.FindAllString(line, -1) {

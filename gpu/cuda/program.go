@@ -51,8 +51,13 @@ func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 	for _, uuid := range c.GPUs {
 		tests.Go(func() {
 			answer, err := c.runChild(ctx, uuid, "one", c.Load)
-			check := gpu.HealthCheck{ToDevice: answer.One.ToDevice, FromDevice: answer.One.FromDevice, Compute: answer.One.Compute,
-				LoadSeconds: int(c.Load.Seconds()), Note: note}
+			check := gpu.HealthCheck{
+				ToDevice:    answer.One.ToDevice,
+				FromDevice:  answer.One.FromDevice,
+				Compute:     answer.One.Compute,
+				LoadSeconds: int(c.Load.Seconds()),
+				Note:        note,
+			}
 			if err = cmp.Or(checkSharedMemory(), err); err != nil {
 				check.Failure, check.IsInconclusive = strings.ReplaceAll(err.Error(), "\n", " "), isInconclusive(err)
 			}

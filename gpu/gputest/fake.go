@@ -33,7 +33,12 @@ type Fake struct {
 // New returns a Fake with count devices of a model and no links. With count 0 the
 // host has no driver.
 func New(model string, count int) *Fake {
-	f := &Fake{inventory: gpu.Inventory{Source: "nvml", DriverVersion: "550.54.15", CUDAVersion: "12.4", Devices: []gpu.Info{}}}
+	f := &Fake{inventory: gpu.Inventory{
+		Source:        "nvml",
+		DriverVersion: "550.54.15",
+		CUDAVersion:   "12.4",
+		Devices:       []gpu.Info{},
+	}}
 	if count == 0 {
 		f.inventory = gpu.Inventory{Source: "none", Message: "NVIDIA driver isn't loaded", Devices: []gpu.Info{}}
 	}

@@ -65,8 +65,12 @@ func startChild(command []string, onStepEnd func(step, time.Duration), onExit fu
 		return nil, errors.New("NVML helper command isn't configured")
 	}
 	c := &child{
-		ready: make(chan struct{}), failed: make(chan struct{}), exited: make(chan struct{}),
-		pending: map[uint64]*pendingRequest{}, started: time.Now(), onStepEnd: onStepEnd,
+		ready:     make(chan struct{}),
+		failed:    make(chan struct{}),
+		exited:    make(chan struct{}),
+		pending:   map[uint64]*pendingRequest{},
+		started:   time.Now(),
+		onStepEnd: onStepEnd,
 	}
 	c.cmd = exec.Command(command[0], command[1:]...) // #nosec G204 -- the command is berthd itself
 	c.cmd.Stderr = &c.stderr

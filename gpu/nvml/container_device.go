@@ -71,7 +71,11 @@ func (c *containerDevice) addNode(name string) bool {
 	if err := unix.Stat(filepath.Join(c.root, name), &stat); err != nil || stat.Mode&unix.S_IFMT != unix.S_IFCHR {
 		return false
 	}
-	c.Nodes = append(c.Nodes, gpu.DeviceNode{Path: name, Major: int64(unix.Major(stat.Rdev)), Minor: int64(unix.Minor(stat.Rdev))})
+	c.Nodes = append(c.Nodes, gpu.DeviceNode{
+		Path:  name,
+		Major: int64(unix.Major(stat.Rdev)),
+		Minor: int64(unix.Minor(stat.Rdev)),
+	})
 	return true
 }
 
@@ -87,7 +91,11 @@ func (s migInstance) capabilities(minor int64) []string {
 func capabilityNode(root, file string) (node gpu.DeviceNode, ok bool) {
 	numbers, _ := readNumbers(filepath.Join(root, file))
 	minor, ok := numbers["DeviceFileMinor"]
-	return gpu.DeviceNode{Path: fmt.Sprintf("/dev/nvidia-caps/nvidia-cap%d", minor), Major: majorOf(root, "nvidia-caps"), Minor: minor}, ok
+	return gpu.DeviceNode{
+		Path:  fmt.Sprintf("/dev/nvidia-caps/nvidia-cap%d", minor),
+		Major: majorOf(root, "nvidia-caps"),
+		Minor: minor,
+	}, ok
 }
 
 // readNumbers returns the numbers in the lines of a file of the driver, such as "DeviceFileMinor: 12", by name. After an

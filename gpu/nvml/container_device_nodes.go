@@ -36,7 +36,11 @@ func makeControlNodes(root string) error {
 	for i := range gpus {
 		nodes = append(nodes, deviceNode(int64(i)))
 	}
-	return makeNodes(root, append(nodes, gpu.DeviceNode{Path: "/dev/nvidiactl", Major: nvidiaMajor, Minor: controlMinor})...)
+	return makeNodes(root, append(nodes, gpu.DeviceNode{
+		Path:  "/dev/nvidiactl",
+		Major: nvidiaMajor,
+		Minor: controlMinor,
+	})...)
 }
 
 // makeUVMNodes loads the kernel module of the device nodes that CUDA needs, and creates the

@@ -31,7 +31,10 @@ func (c *containerDevice) addGraphics(info gpu.Info) {
 				if _, err := os.Stat(file); err != nil {
 					continue // a dangling symlink of a removed package; a container with this mount couldn't start
 				}
-				c.Files = append(c.Files, gpu.DriverFile{Source: file, Target: path.Join(dir, path.Dir(pattern), path.Base(file))})
+				c.Files = append(c.Files, gpu.DriverFile{
+					Source: file,
+					Target: path.Join(dir, path.Dir(pattern), path.Base(file)),
+				})
 			}
 		}
 	}

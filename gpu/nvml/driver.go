@@ -97,8 +97,9 @@ func NewDriver(cfg Config) *Driver {
 	cfg = cfg.withDefaults()
 	_ = logPosition(&cfg).Create() // logSource reports a file that can't be written
 	return &Driver{
-		cfg:      cfg,
-		callSlot: make(chan struct{}, 1), watchSlot: make(chan struct{}, 1),
+		cfg:       cfg,
+		callSlot:  make(chan struct{}, 1),
+		watchSlot: make(chan struct{}, 1),
 		closed:    make(chan struct{}),
 		processes: map[*child]bool{},
 		slow:      slowness{answers: map[string]*lateAnswer{}},

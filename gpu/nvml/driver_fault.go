@@ -126,8 +126,12 @@ func (s *deviceState) setDriverFault(text message.Text, broken bool) {
 		s.driverFault = gpu.Fault{Reason: "driver_failed", Text: text}
 		s.hangBegan = time.Time{}
 	case !s.driverFault.Severity.IsBroken():
-		s.driverFault = gpu.Fault{Reason: gpu.ReasonDriverUnresponsive, Severity: gpu.Broken, Repair: gpu.RepairReboot,
-			Text: text.Prefix("GPU driver failed: ")}
+		s.driverFault = gpu.Fault{
+			Reason:   gpu.ReasonDriverUnresponsive,
+			Severity: gpu.Broken,
+			Repair:   gpu.RepairReboot,
+			Text:     text.Prefix("GPU driver failed: "),
+		}
 		for _, info := range s.Known {
 			s.events = append(s.events, gpu.Event{UUID: info.UUID, Kind: gpu.EventLost, At: time.Now()})
 		}

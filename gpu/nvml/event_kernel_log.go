@@ -127,7 +127,12 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 		return nil
 	}
 	info := &h.Devices[i]
-	event := gpu.Event{UUID: info.UUID, Kind: gpu.EventError, Code: report.Code, IsDuplicate: report.Kind == kernellog.OffTheBus}
+	event := gpu.Event{
+		UUID:        info.UUID,
+		Kind:        gpu.EventError,
+		Code:        report.Code,
+		IsDuplicate: report.Kind == kernellog.OffTheBus,
+	}
 	faults.JudgeEvent(&event, info.Index)
 	faults.JudgeDetails(&event, report.Details, info.Index, info.Capability)
 	// A report may name a MIG GPU instance but no compute instance. It then concerns all MIG devices of that GPU
@@ -156,8 +161,13 @@ func (h *hostDevices) eventsOfSwitch(report kernellog.Report) (events []gpu.Even
 		if d.Parent != "" || isOneGPU && d.UUID != atPort || arePortsKnown && !h.switchPorts.hasGPU(d.UUID) {
 			continue
 		}
-		events = append(events, gpu.Event{UUID: d.UUID, Kind: gpu.EventSwitchError, Code: report.Code, IsFinal: true,
-			Fault: faults.OfSwitch(report.Code, report.Address, d.Index, isOneGPU)})
+		events = append(events, gpu.Event{
+			UUID:    d.UUID,
+			Kind:    gpu.EventSwitchError,
+			Code:    report.Code,
+			IsFinal: true,
+			Fault:   faults.OfSwitch(report.Code, report.Address, d.Index, isOneGPU),
+		})
 	}
 	return events
 }

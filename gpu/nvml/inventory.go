@@ -17,7 +17,12 @@ func (s *server) inventory(p *progress) (inventoryReply, error) {
 	driverVersion := s.driverVersion()
 	p.beginHostCall()
 	reply := inventoryReply{
-		Inventory:    gpu.Inventory{Source: "nvml", DriverVersion: driverVersion, CUDAVersion: s.cudaVersion(), Devices: []gpu.Info{}},
+		Inventory: gpu.Inventory{
+			Source:        "nvml",
+			DriverVersion: driverVersion,
+			CUDAVersion:   s.cudaVersion(),
+			Devices:       []gpu.Info{},
+		},
 		Count:        list.count,
 		Failed:       list.failed,
 		MIGInstances: map[string]migInstance{},

@@ -38,8 +38,10 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 		for j := i + 1; j < len(gpus); j++ {
 			b := gpus[j]
 			links = append(links, gpu.Link{
-				A: min(a.info.UUID, b.info.UUID), B: max(a.info.UUID, b.info.UUID),
-				NVLink: counts[i].linksTo(counts[j], b.info.PCIBusID), PCIe: s.pcieLink(a, b),
+				A:      min(a.info.UUID, b.info.UUID),
+				B:      max(a.info.UUID, b.info.UUID),
+				NVLink: counts[i].linksTo(counts[j], b.info.PCIBusID),
+				PCIe:   s.pcieLink(a, b),
 			})
 		}
 	}

@@ -68,8 +68,13 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 	isOneCutOff := len(gpus) < total
 	for i, d := range gpus {
 		c := &counts[i]
-		state := gpu.NVLinks{Up: c.up, IsPartOfMesh: isPartOfMesh, IsUnknown: c.hasError, Advice: faults.LinkAdvice(d.gpu),
-			Required: requiredLinks(d.info.Model, c, hasSwitches || len(gpus) >= smallestBoard)}
+		state := gpu.NVLinks{
+			Up:           c.up,
+			IsPartOfMesh: isPartOfMesh,
+			IsUnknown:    c.hasError,
+			Advice:       faults.LinkAdvice(d.gpu),
+			Required:     requiredLinks(d.info.Model, c, hasSwitches || len(gpus) >= smallestBoard),
+		}
 		if !d.migEnabled {
 			states[d.info.UUID] = state
 			isOneCutOff = isOneCutOff || state.Up == 0 && state.Required > 0
@@ -92,7 +97,10 @@ func (s *server) isAsleep(d *device, link int) bool {
 		return false
 	}
 	// #nosec G115 -- below NVLINK_MAX_LINKS
-	state, known := sumOfFields(d.Device, []nvml.FieldValue{{FieldId: nvml.FI_DEV_NVLINK_GET_STATE, ScopeId: uint32(link)}})
+	state, known := sumOfFields(d.Device, []nvml.FieldValue{{
+		FieldId: nvml.FI_DEV_NVLINK_GET_STATE,
+		ScopeId: uint32(link),
+	}})
 	return known && state == nvml.NVLINK_STATE_SLEEP
 }
 
@@ -114,7 +122,10 @@ func readLinkErrors(d nvml.Device, v values) nvml.Return {
 	}
 	var perLink []nvml.FieldValue
 	for link := range uint32(nvml.NVLINK_MAX_LINKS) {
-		perLink = append(perLink, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_COUNT_LINK_RECOVERY_EVENTS, ScopeId: link})
+		perLink = append(perLink, nvml.FieldValue{
+			FieldId: nvml.FI_DEV_NVLINK_COUNT_LINK_RECOVERY_EVENTS,
+			ScopeId: link,
+		})
 	}
 	read(gpu.NVLinkRecoveries, perLink...)
 	return nvml.SUCCESS

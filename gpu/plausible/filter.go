@@ -106,9 +106,11 @@ func (f *Filter) filterSample(r *gpu.Sample) {
 	}
 	r.Values = values
 	if hasNotice {
-		r.Notices = append(r.Notices, gpu.Notice{Reason: "impossible_samples",
+		r.Notices = append(r.Notices, gpu.Notice{
+			Reason: "impossible_samples",
 			Text: message.New("ignoring implausible metrics from the GPU driver").
-				Advise("Check the kernel log for errors and update the driver")})
+				Advise("Check the kernel log for errors and update the driver"),
+		})
 	}
 }
 

@@ -18,9 +18,13 @@ var (
 	faultPeriod = period{10 * time.Minute, 20 * time.Minute, 2 * time.Hour}   // since the start of the driver
 )
 
-var simulatedFault = gpu.Fault{Reason: gpu.ReasonSimulatedFault, Severity: gpu.Broken, Repair: gpu.RepairReset,
+var simulatedFault = gpu.Fault{
+	Reason:   gpu.ReasonSimulatedFault,
+	Severity: gpu.Broken,
+	Repair:   gpu.RepairReset,
 	Text: message.New("simulated memory error").
-		Advise("It clears after 10 minutes or a repair. To turn off simulated faults, set simulate_steady = true in the node's config")}
+		Advise("It clears after 10 minutes or a repair. To turn off simulated faults, set simulate_steady = true in the node's config"),
+}
 
 // mishaps makes devices idle and fail from time to time, so that people without GPUs see how berth treats both.
 type mishaps struct {

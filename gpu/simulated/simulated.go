@@ -69,7 +69,8 @@ func New(node string, sim Simulation) *Driver {
 			a := inventory.Devices[i].UUID
 			b := inventory.Devices[j].UUID
 			inventory.Links = append(inventory.Links, gpu.Link{
-				A: min(a, b), B: max(a, b),
+				A:      min(a, b),
+				B:      max(a, b),
 				NVLink: simulatedNVLinks(sim.Model, i, j),
 				PCIe:   simulatedPCIeLink(sim.Model, i, j),
 			})
@@ -167,7 +168,14 @@ func (s *Driver) Events(ctx context.Context, _ func(gpu.Event)) error {
 // ContainerDevice returns the device node of a single GPU. The node has NVIDIA's name, because programs look for
 // /dev/nvidia*, but it leads to no device.
 func (s *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
-	return gpu.ContainerDevice{Name: info.UUID, Nodes: []gpu.DeviceNode{{Path: fmt.Sprintf("/dev/nvidia%d", info.Minor), Major: DeviceMajor, Minor: info.Minor}}}
+	return gpu.ContainerDevice{
+		Name: info.UUID,
+		Nodes: []gpu.DeviceNode{{
+			Path:  fmt.Sprintf("/dev/nvidia%d", info.Minor),
+			Major: DeviceMajor,
+			Minor: info.Minor,
+		}},
+	}
 }
 
 // DeviceMajor is the major number of simulated GPUs. Linux's list of devices reserves it for sample code, so no driver

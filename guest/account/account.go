@@ -45,7 +45,11 @@ func Current() Account {
 	if !isUsableShell(entry.Shell) || entry.Shell == defaultShell { // useradd writes /bin/sh if nobody chooses a shell
 		entry.Shell = FindShell()
 	}
-	return Account{Name: cmp.Or(entry.Name, os.Getenv("USER"), uid), Home: cmp.Or(os.Getenv("HOME"), entry.Home, "/"), Shell: entry.Shell}
+	return Account{
+		Name:  cmp.Or(entry.Name, os.Getenv("USER"), uid),
+		Home:  cmp.Or(os.Getenv("HOME"), entry.Home, "/"),
+		Shell: entry.Shell,
+	}
 }
 
 // isUsableShell reports whether a shell can be started. Images often give service

@@ -45,7 +45,12 @@ type signalOrder struct {
 }
 
 func newStopPlan() *stopPlan {
-	return &stopPlan{signaled: map[int]process{}, suspended: startTimes{}, foregroundJobs: startTimes{}, terminated: startTimes{}}
+	return &stopPlan{
+		signaled:       map[int]process{},
+		suspended:      startTimes{},
+		foregroundJobs: startTimes{},
+		terminated:     startTimes{},
+	}
 }
 
 // isSignaled reports whether a program has got the signal of step 1. A child that a shell has just

@@ -66,7 +66,10 @@ type WindowSize struct {
 func (w WindowSize) Apply(master *os.File) error {
 	return WithFD(master, func(fd int) error {
 		return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{
-			Row: uint16(w.Rows), Col: uint16(w.Columns), Xpixel: uint16(w.Width), Ypixel: uint16(w.Height),
+			Row:    uint16(w.Rows),
+			Col:    uint16(w.Columns),
+			Xpixel: uint16(w.Width),
+			Ypixel: uint16(w.Height),
 		})
 	})
 }

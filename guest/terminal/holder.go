@@ -67,7 +67,12 @@ func RunHolder(columns, rows string, command []string) error {
 
 // newHolder starts the shell. If the start fails, the terminal shows the error.
 func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration) *holder {
-	h := &holder{shell: exec.Command(command[0], command[1:]...), stallTimeout: stallTimeout, done: make(chan struct{}), shellEnded: make(chan struct{})}
+	h := &holder{
+		shell:        exec.Command(command[0], command[1:]...),
+		stallTimeout: stallTimeout,
+		done:         make(chan struct{}),
+		shellEnded:   make(chan struct{}),
+	}
 	h.finish = sync.OnceFunc(func() { close(h.done) })
 	h.shell.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	var err error
@@ -181,7 +186,10 @@ func (h *holder) detach(conn net.Conn) {
 func (h *holder) resize(size []byte, extraRows uint32) {
 	if len(size) == 4 && h.master != nil {
 		// The call fails only after the end of the shell.
-		_ = pty.WindowSize{Columns: uint32(binary.BigEndian.Uint16(size)), Rows: uint32(binary.BigEndian.Uint16(size[2:])) + extraRows}.Apply(h.master)
+		_ = pty.WindowSize{
+			Columns: uint32(binary.BigEndian.Uint16(size)),
+			Rows:    uint32(binary.BigEndian.Uint16(size[2:])) + extraRows,
+		}.Apply(h.master)
 	}
 }
 

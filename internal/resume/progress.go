@@ -32,7 +32,12 @@ const deadTime = 10 * time.Second
 func DialExternal(ctx context.Context, dialer net.Dialer, network, address string) (net.Conn, error) {
 	const probes = 4
 	dialer.Timeout = deadTime
-	dialer.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: deadTime / (probes + 1), Interval: deadTime / (probes + 1), Count: probes}
+	dialer.KeepAliveConfig = net.KeepAliveConfig{
+		Enable:   true,
+		Idle:     deadTime / (probes + 1),
+		Interval: deadTime / (probes + 1),
+		Count:    probes,
+	}
 	conn, err := dialer.DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err

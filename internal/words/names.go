@@ -62,9 +62,25 @@ func Reason(code string) string {
 
 // spellings has the parts of names and codes that people write in another way.
 var spellings = map[string]string{
-	"gpu": "GPU", "gpus": "GPUs", "cpu": "CPU", "ssh": "SSH", "ips": "addresses", "url": "URL", "http": "HTTP", "ecc": "ECC",
-	"mig": "MIG", "oom": "out of memory", "pids": "process", "shm": "shared memory", "ttl": "lifetime", "dir": "directory",
-	"nvlink": "NVLink", "pcie": "PCIe", "sm": "SM", "sram": "SRAM", "inforom": "InfoROM",
+	"gpu":     "GPU",
+	"gpus":    "GPUs",
+	"cpu":     "CPU",
+	"ssh":     "SSH",
+	"ips":     "addresses",
+	"url":     "URL",
+	"http":    "HTTP",
+	"ecc":     "ECC",
+	"mig":     "MIG",
+	"oom":     "out of memory",
+	"pids":    "process",
+	"shm":     "shared memory",
+	"ttl":     "lifetime",
+	"dir":     "directory",
+	"nvlink":  "NVLink",
+	"pcie":    "PCIe",
+	"sm":      "SM",
+	"sram":    "SRAM",
+	"inforom": "InfoROM",
 }
 
 func spell(name string) string {

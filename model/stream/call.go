@@ -22,7 +22,10 @@ func Dial(
 	ctx context.Context, transport http.RoundTripper, address string, header http.Header, readRefusal func(*http.Response) error,
 ) (ws *websocket.Conn, refusal, err error) {
 	answer := &handshake{next: transport, readRefusal: readRefusal}
-	ws, res, err := websocket.Dial(ctx, address, &websocket.DialOptions{HTTPClient: &http.Client{Transport: answer}, HTTPHeader: header})
+	ws, res, err := websocket.Dial(ctx, address, &websocket.DialOptions{
+		HTTPClient: &http.Client{Transport: answer},
+		HTTPHeader: header,
+	})
 	if err != nil && res != nil && res.Body != nil {
 		res.Body.Close()
 	}

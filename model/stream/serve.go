@@ -69,7 +69,8 @@ func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
 	}
 	resize := make(chan process.TerminalSize, 1)
 	s := New(ws, Config{
-		Receive: []Channel{Stdin}, Send: []Channel{Stdout, Stderr},
+		Receive: []Channel{Stdin},
+		Send:    []Channel{Stdout, Stderr},
 		OnFrame: func(c Channel, content []byte) { onResize(resize, c, content) },
 	})
 	defer s.Close()
@@ -77,7 +78,10 @@ func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
 	if err == nil {
 		running, cancel := s.withSession(ctx)
 		end.Code, err = node.Exec(running, to.Run, spec, process.ExecStreams{
-			Stdin: s.Reader(Stdin), Stdout: s.Writer(Stdout), Stderr: s.Writer(Stderr), Resize: resize,
+			Stdin:  s.Reader(Stdin),
+			Stdout: s.Writer(Stdout),
+			Stderr: s.Writer(Stderr),
+			Resize: resize,
 		})
 		cancel()
 	}

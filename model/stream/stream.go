@@ -86,8 +86,12 @@ type Session struct {
 // New starts a session on a websocket. The caller ends the session with Close.
 func New(ws *websocket.Conn, c Config) *Session {
 	s := &Session{
-		ws: ws, onFrame: c.OnFrame, receiving: map[Channel]*receiveWindow{}, sending: map[Channel]*sendWindow{},
-		frame: make([]byte, 0, maxFrame+1), ended: make(chan struct{}),
+		ws:        ws,
+		onFrame:   c.OnFrame,
+		receiving: map[Channel]*receiveWindow{},
+		sending:   map[Channel]*sendWindow{},
+		frame:     make([]byte, 0, maxFrame+1),
+		ended:     make(chan struct{}),
 	}
 	for _, channel := range c.Receive {
 		s.receiving[channel] = newReceiveWindow()

@@ -39,7 +39,12 @@ func (b *Bundle) AddFile(name string, content []byte) error {
 
 // AddDir adds a directory, which may stay empty.
 func (b *Bundle) AddDir(name string) error {
-	return b.out.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: path.Join(b.dir, name), Mode: 0o755, ModTime: time.Now()})
+	return b.out.WriteHeader(&tar.Header{
+		Typeflag: tar.TypeDir,
+		Name:     path.Join(b.dir, name),
+		Mode:     0o755,
+		ModTime:  time.Now(),
+	})
 }
 
 // AddArchive adds a directory under a new name. write produces the tar archive of the directory. No entry gets a
@@ -88,7 +93,14 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 		if b.skips(dir, rename(h.Name), h) {
 			continue
 		}
-		entry := &tar.Header{Typeflag: h.Typeflag, Name: rename(h.Name), Linkname: h.Linkname, Size: h.Size, Mode: h.Mode & 0o777, ModTime: h.ModTime}
+		entry := &tar.Header{
+			Typeflag: h.Typeflag,
+			Name:     rename(h.Name),
+			Linkname: h.Linkname,
+			Size:     h.Size,
+			Mode:     h.Mode & 0o777,
+			ModTime:  h.ModTime,
+		}
 		switch h.Typeflag {
 		case tar.TypeLink:
 			entry.Linkname = rename(h.Linkname)

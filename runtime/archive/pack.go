@@ -353,13 +353,22 @@ func (p *packer) shorten(size, n int64) error {
 }
 
 func sizeHeader(size int64) *tar.Header {
-	return &tar.Header{Typeflag: tar.TypeXGlobalHeader, PAXRecords: map[string]string{sizeRecord: strconv.FormatInt(size, 10)}}
+	return &tar.Header{
+		Typeflag:   tar.TypeXGlobalHeader,
+		PAXRecords: map[string]string{sizeRecord: strconv.FormatInt(size, 10)},
+	}
 }
 
 // writeHeader writes a header without the owner of the file. tar.FileInfoHeader would look up the name of the owner.
 // content is nil unless the file is regular.
 func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, name, target string) error {
-	header := &tar.Header{Typeflag: kind, Name: name, Linkname: target, ModTime: info.ModTime(), Mode: ModeOf(info, content)}
+	header := &tar.Header{
+		Typeflag: kind,
+		Name:     name,
+		Linkname: target,
+		ModTime:  info.ModTime(),
+		Mode:     ModeOf(info, content),
+	}
 	if kind == tar.TypeReg {
 		header.Size = info.Size()
 	}

@@ -47,8 +47,14 @@ func (u *unpacker) relayCopy(out *tar.Writer) error {
 
 // writeEntry writes an entry with its content under another name.
 func (u *unpacker) writeEntry(out *tar.Writer, name string, entry *tar.Header) error {
-	header := &tar.Header{Typeflag: entry.Typeflag, Name: name, Linkname: entry.Linkname, Size: entry.Size, ModTime: entry.ModTime,
-		Mode: int64(entry.FileInfo().Mode().Perm())}
+	header := &tar.Header{
+		Typeflag: entry.Typeflag,
+		Name:     name,
+		Linkname: entry.Linkname,
+		Size:     entry.Size,
+		ModTime:  entry.ModTime,
+		Mode:     int64(entry.FileInfo().Mode().Perm()),
+	}
 	if err := out.WriteHeader(header); err != nil || entry.Typeflag != tar.TypeReg {
 		return err
 	}

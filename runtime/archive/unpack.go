@@ -66,7 +66,12 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 		return Stats{}, err
 	}
 	defer func() { _ = root.Close() }() // only a handle: no data is lost
-	u := &unpacker{Options: o, root: root, entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)), buffer: make([]byte, bufferSize)}
+	u := &unpacker{
+		Options: o,
+		root:    root,
+		entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)),
+		buffer:  make([]byte, bufferSize),
+	}
 	u.names = newNameChecker(root)
 	u.started = time.Now()
 	defer u.closeDir()

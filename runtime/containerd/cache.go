@@ -29,7 +29,9 @@ func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci 
 		return func() {}, nil
 	}
 	m := specs.Mount{
-		Source: filepath.Join(r.cfg.tempMountsDir(), "cache-"+c.spec.ID), Type: "bind", Options: bindOptions(runtime.Mount{}),
+		Source:      filepath.Join(r.cfg.tempMountsDir(), "cache-"+c.spec.ID),
+		Type:        "bind",
+		Options:     bindOptions(runtime.Mount{}),
 		Destination: path.Join("/", envValue(oci.Process.Env, "HOME"), ".cache"),
 	}
 	unmount = func() { _ = removeMount(m.Source) } // removeStaleMounts tries again

@@ -85,8 +85,11 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 		r.cfg.Log.Warn("failed to set overall PID limit; containers can exhaust this node's PIDs", "error", err)
 	}
 	return runtime.Created{
-		CgroupPath: r.recordedCgroupPath(c.record), Pid: int(pid), StopSignal: recordedStopSignal(c.record),
-		HasPreviousFiles: spec.Disk != "" && len(firstNames(previous, 1)) > 0, CacheProblem: c.cacheProblem,
+		CgroupPath:       r.recordedCgroupPath(c.record),
+		Pid:              int(pid),
+		StopSignal:       recordedStopSignal(c.record),
+		HasPreviousFiles: spec.Disk != "" && len(firstNames(previous, 1)) > 0,
+		CacheProblem:     c.cacheProblem,
 	}, nil
 }
 
@@ -231,8 +234,11 @@ func (r *Runtime) requestTask(ctx context.Context, c *creation, root, output str
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), taskTimeout)
 	defer cancel()
 	return r.client.TaskService().Create(bounded, &tasks.CreateTaskRequest{
-		ContainerID: c.spec.ID, Stdout: output, Stderr: output, Options: shimOptions,
-		Rootfs: []*types.Mount{{Type: "bind", Source: root, Options: []string{"rbind", "rw"}}},
+		ContainerID: c.spec.ID,
+		Stdout:      output,
+		Stderr:      output,
+		Options:     shimOptions,
+		Rootfs:      []*types.Mount{{Type: "bind", Source: root, Options: []string{"rbind", "rw"}}},
 	})
 }
 

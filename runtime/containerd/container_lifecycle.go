@@ -26,7 +26,10 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 		return runtime.Process{}, r.client.WrapError(err, "start container %s", id)
 	}
 	process := runtime.Process{Pid: int(pid), StartedAt: time.Now().UTC()}
-	marked := containers.Container{ID: id, Labels: map[string]string{startedLabel: process.StartedAt.Format(time.RFC3339Nano)}}
+	marked := containers.Container{
+		ID:     id,
+		Labels: map[string]string{startedLabel: process.StartedAt.Format(time.RFC3339Nano)},
+	}
 	if _, err := r.client.ContainerService().Update(ctx, marked, "labels."+startedLabel); err != nil {
 		r.cfg.Log.Warn("failed to record container start time", "container", id, "error", err)
 	}
@@ -48,7 +51,10 @@ func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err err
 	if err != nil {
 		return 0, err
 	}
-	_, err = r.client.SandboxStore().Create(ctx, sandbox.Sandbox{ID: id, Runtime: sandbox.RuntimeOpts{Name: runcRuntime}})
+	_, err = r.client.SandboxStore().Create(ctx, sandbox.Sandbox{
+		ID:      id,
+		Runtime: sandbox.RuntimeOpts{Name: runcRuntime},
+	})
 	if err != nil && connection.IsUnavailable(err) {
 		return 0, err
 	}

@@ -27,8 +27,10 @@ func (r *Runtime) ResourcePressure(ctx context.Context, id string) (runtime.Reso
 		return runtime.ResourcePressure{}, fmt.Errorf("read resource pressure for container %s: %w", id, err)
 	}
 	return runtime.ResourcePressure{
-		OOMKills: r.cgroups.OOMKills(path), RefusedProcesses: r.cgroups.RefusedProcesses(path),
-		Disk: r.diskPressure(id), IsShmFull: isShmFull(r.cgroups.FirstProcess(path)),
+		OOMKills:         r.cgroups.OOMKills(path),
+		RefusedProcesses: r.cgroups.RefusedProcesses(path),
+		Disk:             r.diskPressure(id),
+		IsShmFull:        isShmFull(r.cgroups.FirstProcess(path)),
 	}, nil
 }
 
@@ -58,7 +60,10 @@ func isShmFull(pid int) bool {
 		return false
 	}
 	defer unix.Close(root)
-	shm, err := unix.Openat2(root, "dev/shm", &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
+	shm, err := unix.Openat2(root, "dev/shm", &unix.OpenHow{
+		Flags:   unix.O_PATH | unix.O_CLOEXEC,
+		Resolve: unix.RESOLVE_NO_SYMLINKS,
+	})
 	if err != nil {
 		return false
 	}

@@ -56,7 +56,12 @@ func (c Config) withDefaults() Config {
 // ImagePolicy checks the registries, reads their certificate authorities, and returns the argument of SetImagePolicy.
 func (c Config) ImagePolicy() (imagestore.Policy, error) {
 	registries, err := registry.New(c.Registries, c.Allowed, c.Denied)
-	return imagestore.Policy{Registries: registries, MaxImport: c.MaxImport, MaxWorkspaceBytes: c.MaxWorkspaceBytes, MaxMemberBytes: c.MaxMemberBytes}, err
+	return imagestore.Policy{
+		Registries:        registries,
+		MaxImport:         c.MaxImport,
+		MaxWorkspaceBytes: c.MaxWorkspaceBytes,
+		MaxMemberBytes:    c.MaxMemberBytes,
+	}, err
 }
 
 // Runtime implements runtime.Runtime. The state of the containers is in containerd and in the
@@ -151,7 +156,13 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 
 		socketFilter: socketfilter.Load,
 	}
-	r.Store = imagestore.New(imagestore.Config{Client: c, Namespace: cfg.Namespace, Policy: policy, Repaired: r.forgetDetails, Log: cfg.Log})
+	r.Store = imagestore.New(imagestore.Config{
+		Client:    c,
+		Namespace: cfg.Namespace,
+		Policy:    policy,
+		Repaired:  r.forgetDetails,
+		Log:       cfg.Log,
+	})
 	r.closing, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	r.background.Go(func() { r.endAbandonedExecs(r.closing, abandoned) })
 	return r, nil

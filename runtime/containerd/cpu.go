@@ -101,7 +101,12 @@ func (r *Runtime) coresPath(id string) string { return filepath.Join(r.cfg.cores
 // system is the container's own cgroup, because the container has a cgroup namespace.
 func (r *Runtime) cgroupInfoMounts(spec runtime.Spec) []specs.Mount {
 	kernelMount := func(kind string) specs.Mount {
-		return specs.Mount{Source: kind, Destination: "/sys/fs/cgroup", Type: kind, Options: []string{"ro", "nosuid", "noexec", "nodev"}}
+		return specs.Mount{
+			Source:      kind,
+			Destination: "/sys/fs/cgroup",
+			Type:        kind,
+			Options:     []string{"ro", "nosuid", "noexec", "nodev"},
+		}
 	}
 	var mounts []specs.Mount
 	if !r.cgroups.Unified {
@@ -111,7 +116,10 @@ func (r *Runtime) cgroupInfoMounts(spec runtime.Spec) []specs.Mount {
 	mounts = append(mounts, kernelMount("cgroup"))
 	if spec.OwnCores {
 		mounts = append(mounts, specs.Mount{
-			Source: r.coresPath(spec.ID), Destination: onlineCores, Type: "bind", Options: bindOptions(runtime.Mount{ReadOnly: true}),
+			Source:      r.coresPath(spec.ID),
+			Destination: onlineCores,
+			Type:        "bind",
+			Options:     bindOptions(runtime.Mount{ReadOnly: true}),
 		})
 	}
 	return mounts

@@ -69,14 +69,21 @@ func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 	var e cdispecs.ContainerEdits
 	for _, node := range device.Nodes {
 		e.DeviceNodes = append(e.DeviceNodes, &cdispecs.DeviceNode{
-			Path: node.Path, HostPath: node.Path,
-			Type: "c", Major: node.Major, Minor: node.Minor,
-			FileMode: new(os.FileMode(0o666)), Permissions: "rw",
+			Path:        node.Path,
+			HostPath:    node.Path,
+			Type:        "c",
+			Major:       node.Major,
+			Minor:       node.Minor,
+			FileMode:    new(os.FileMode(0o666)),
+			Permissions: "rw",
 		})
 	}
 	for _, file := range device.Files {
 		e.Mounts = append(e.Mounts, &cdispecs.Mount{
-			HostPath: file.Source, ContainerPath: file.Target, Type: "bind", Options: bindOptions(runtime.Mount{ReadOnly: true}),
+			HostPath:      file.Source,
+			ContainerPath: file.Target,
+			Type:          "bind",
+			Options:       bindOptions(runtime.Mount{ReadOnly: true}),
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(device.Env)) {
@@ -113,9 +120,18 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 // addDeviceNodes creates device nodes in a container, and lets the cgroup of the container open the devices.
 func addDeviceNodes(linux *specs.Linux, nodes []gpu.DeviceNode) {
 	for _, node := range nodes {
-		linux.Devices = append(linux.Devices, specs.LinuxDevice{Path: node.Path, Type: "c", Major: node.Major, Minor: node.Minor})
+		linux.Devices = append(linux.Devices, specs.LinuxDevice{
+			Path:  node.Path,
+			Type:  "c",
+			Major: node.Major,
+			Minor: node.Minor,
+		})
 		linux.Resources.Devices = append(linux.Resources.Devices, specs.LinuxDeviceCgroup{
-			Allow: true, Type: "c", Major: &node.Major, Minor: &node.Minor, Access: "rw",
+			Allow:  true,
+			Type:   "c",
+			Major:  &node.Major,
+			Minor:  &node.Minor,
+			Access: "rw",
 		})
 	}
 }

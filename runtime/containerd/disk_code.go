@@ -65,7 +65,11 @@ func (r *Runtime) withDataDir(disk, code string, read func(dir string) error) er
 }
 
 func mountOverlay(target string, options ...string) error {
-	m := mount.Mount{Type: "overlay", Source: "overlay", Options: append(options, "index=off", "metacopy=off", "nosuid", "nodev")}
+	m := mount.Mount{
+		Type:    "overlay",
+		Source:  "overlay",
+		Options: append(options, "index=off", "metacopy=off", "nosuid", "nodev"),
+	}
 	if err := m.Mount(target); err != nil {
 		return fmt.Errorf("mount uploaded files: %w", err)
 	}

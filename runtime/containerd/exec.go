@@ -282,7 +282,10 @@ func (e *execution) resize(ctx context.Context, sizes <-chan process.TerminalSiz
 			}
 			// An error is ignored, because the process may have just ended.
 			_, _ = e.r.client.TaskService().ResizePty(ctx, &tasks.ResizePtyRequest{
-				ContainerID: e.dir.container, ExecID: e.dir.exec, Width: uint32(size.Columns), Height: uint32(size.Rows),
+				ContainerID: e.dir.container,
+				ExecID:      e.dir.exec,
+				Width:       uint32(size.Columns),
+				Height:      uint32(size.Rows),
 			})
 		}
 	}

@@ -59,7 +59,11 @@ func (e *execution) endTerminalInput(newline bool) {
 // late and opens its reading end after that, its open blocks until a writer appears. Therefore closeStdin opens the pipe
 // for writing and closes it again, several times.
 func (e *execution) closeStdin(ctx context.Context) {
-	_, _ = e.r.client.TaskService().CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
+	_, _ = e.r.client.TaskService().CloseIO(ctx, &tasks.CloseIORequest{
+		ContainerID: e.dir.container,
+		ExecID:      e.dir.exec,
+		Stdin:       true,
+	})
 	e.pipes.stdin.Close()
 	for pause := 10 * time.Millisecond; pause < 20*time.Second && retry.Sleep(ctx, pause, nil); pause *= 10 {
 		withDescriptor(e.pipes.stdinRead, func(fd uintptr) {

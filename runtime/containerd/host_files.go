@@ -48,7 +48,12 @@ func (h *hostFiles) replaceDeviceNodes(s *specs.Spec) {
 			number := unix.Mkdev(uint32(node.Major), uint32(node.Minor))                               // #nosec G115 -- device numbers
 			return os.NewSyscallError("mknod "+node.Path, unix.Mknod(path, unix.S_IFCHR, int(number))) // #nosec G115 -- as above
 		})
-		s.Mounts = append(s.Mounts, specs.Mount{Source: source, Destination: node.Path, Type: "bind", Options: []string{"bind", "private", "nosuid", "ro"}})
+		s.Mounts = append(s.Mounts, specs.Mount{
+			Source:      source,
+			Destination: node.Path,
+			Type:        "bind",
+			Options:     []string{"bind", "private", "nosuid", "ro"},
+		})
 	}
 	s.Linux.Devices = nil
 }

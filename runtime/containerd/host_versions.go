@@ -40,7 +40,12 @@ func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 	if err != nil {
 		return runtime.Info{}, r.client.WrapError(err, "get containerd version")
 	}
-	info := runtime.Info{Name: "containerd", Version: strings.TrimSuffix(version.Version, "+unknown"), Address: r.cfg.Address, Weakness: r.weakness}
+	info := runtime.Info{
+		Name:     "containerd",
+		Version:  strings.TrimSuffix(version.Version, "+unknown"),
+		Address:  r.cfg.Address,
+		Weakness: r.weakness,
+	}
 	if parsed := advisory.ParseVersion(info.Version); parsed == "" || semver.Compare(parsed, minVersion) < 0 {
 		return info, fmt.Errorf("%w: containerd at %s is version %q, but berth requires %s or later",
 			runtime.ErrInsecure, r.cfg.Address, info.Version, minVersion[1:])

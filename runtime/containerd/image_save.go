@@ -43,7 +43,9 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 		return runtime.Saved{}, fmt.Errorf("%w: nothing to save: the volume has no root filesystem changes based on this image", runtime.ErrInvalid)
 	}
 	request := layerdiff.Request{
-		Upper: filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper), Data: filepath.Join(disk, runtime.DiskData), Home: envValue(oci.Process.Env, "HOME"),
+		Upper: filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper),
+		Data:  filepath.Join(disk, runtime.DiskData),
+		Home:  envValue(oci.Process.Env, "HOME"),
 	}
 	var report layerdiff.Report
 	saved, err := r.AddLayer(ctx, base, spec, func(ctx context.Context, layer io.Writer, limit imagestore.Limit) (err error) {

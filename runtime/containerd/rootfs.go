@@ -60,9 +60,13 @@ var foreignLayerOptions = []string{"index=off", "metacopy=off", "redirect_dir=no
 // overlay returns the mount of a root file system. The root file system consists of the layers of a
 // read-only snapshot and a writable layer above them.
 func overlay(layers []mount.Mount, root string, ids idMapping) mount.Mount {
-	m := mount.Mount{Type: "overlay", Source: "overlay", Options: []string{
-		"upperdir=" + filepath.Join(root, runtime.LayerUpper), "workdir=" + filepath.Join(root, runtime.LayerWork),
-	}}
+	m := mount.Mount{
+		Type:   "overlay",
+		Source: "overlay",
+		Options: []string{
+			"upperdir=" + filepath.Join(root, runtime.LayerUpper), "workdir=" + filepath.Join(root, runtime.LayerWork),
+		},
+	}
 	m.Options = append(m.Options, foreignLayerOptions...)
 	if ids.isUsed() {
 		m.Options = append(m.Options, "uidmap="+ids.text(), "gidmap="+ids.text())

@@ -56,7 +56,12 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) error {
 	oldDir := filepath.Join(c.spec.Disk, runtime.DiskOldRoot)
 	newDir := filepath.Join(c.spec.Disk, runtime.DiskRoot)
-	m := homeMover{from: filepath.Join(oldDir, runtime.LayerUpper), to: filepath.Join(newDir, runtime.LayerUpper), image: image, mounts: c.spec.Mounts}
+	m := homeMover{
+		from:   filepath.Join(oldDir, runtime.LayerUpper),
+		to:     filepath.Join(newDir, runtime.LayerUpper),
+		image:  image,
+		mounts: c.spec.Mounts,
+	}
 	before := readLayerBase(oldDir)
 	now := readLayerBase(newDir)
 	home := m.findPlace(now.home)

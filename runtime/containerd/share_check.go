@@ -43,7 +43,11 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 		return info, fmt.Errorf("can't access filesystem: %w", err)
 	}
 	// #nosec G115 -- sizes of a file system
-	info = runtime.ShareInfo{Type: mounted.FSType, Total: int64(disk.Blocks) * disk.Bsize, Free: int64(disk.Bavail) * disk.Bsize}
+	info = runtime.ShareInfo{
+		Type:  mounted.FSType,
+		Total: int64(disk.Blocks) * disk.Bsize,
+		Free:  int64(disk.Bavail) * disk.Bsize,
+	}
 	if !readOnly {
 		if err := r.checkWritableShare(mounted, &stat); err != nil {
 			return info, err

@@ -45,7 +45,11 @@ func (l rlimits) spec(openFiles int64) []specs.POSIXRlimit {
 	}
 	limits := []specs.POSIXRlimit{{Type: "RLIMIT_NOFILE", Soft: l.nofileSoft, Hard: l.nofileHard}}
 	if l.memlock {
-		limits = append(limits, specs.POSIXRlimit{Type: "RLIMIT_MEMLOCK", Soft: unix.RLIM_INFINITY, Hard: unix.RLIM_INFINITY})
+		limits = append(limits, specs.POSIXRlimit{
+			Type: "RLIMIT_MEMLOCK",
+			Soft: unix.RLIM_INFINITY,
+			Hard: unix.RLIM_INFINITY,
+		})
 	}
 	pattern, err := os.ReadFile("/proc/sys/kernel/core_pattern")
 	if err != nil || dumpsToHost(string(pattern)) {

@@ -19,7 +19,12 @@ import (
 const headSize = 4096
 
 // architectures has the names that images use for the processors of GPU hosts.
-var architectures = map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64", elf.EM_PPC64: "ppc64le", elf.EM_386: "386"}
+var architectures = map[elf.Machine]string{
+	elf.EM_X86_64:  "amd64",
+	elf.EM_AARCH64: "arm64",
+	elf.EM_PPC64:   "ppc64le",
+	elf.EM_386:     "386",
+}
 
 // check returns a sentence for the user that says why s can't run. A suspect is a script or program that a failed
 // command names. The result is empty if check finds no cause, or if the file doesn't exist.

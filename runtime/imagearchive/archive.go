@@ -191,7 +191,11 @@ func NewTarError(err error) error {
 // empty, storeFile computes the digest.
 func (a *Archive) storeFile(name string, known digest.Digest, size int64) error {
 	buffered := bufio.NewReader(a.files)
-	blob := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayer + string(detectCompression(buffered)), Digest: known, Size: size}
+	blob := ocispec.Descriptor{
+		MediaType: ocispec.MediaTypeImageLayer + string(detectCompression(buffered)),
+		Digest:    known,
+		Size:      size,
+	}
 	var content io.Reader = buffered
 	sum := digest.SHA256.Digester()
 	if known == "" {

@@ -97,8 +97,12 @@ func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, err
 		return config, err
 	}
 	config.MediaType = ocispec.MediaTypeImageConfig
-	manifest := ocispec.Manifest{Versioned: specs.Versioned{SchemaVersion: 2},
-		MediaType: ocispec.MediaTypeImageManifest, Config: config, Layers: []ocispec.Descriptor{}}
+	manifest := ocispec.Manifest{
+		Versioned: specs.Versioned{SchemaVersion: 2},
+		MediaType: ocispec.MediaTypeImageManifest,
+		Config:    config,
+		Layers:    []ocispec.Descriptor{},
+	}
 	for _, name := range image.Layers {
 		layer, err := a.findBlob(name)
 		if err != nil {
@@ -110,6 +114,10 @@ func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, err
 	if err != nil {
 		return ocispec.Descriptor{}, fmt.Errorf("write image manifest: %w", err)
 	}
-	found := ocispec.Descriptor{MediaType: manifest.MediaType, Digest: digest.FromBytes(document), Size: int64(len(document))}
+	found := ocispec.Descriptor{
+		MediaType: manifest.MediaType,
+		Digest:    digest.FromBytes(document),
+		Size:      int64(len(document)),
+	}
 	return found, a.storeBlob(found.Digest, found.Size, bytes.NewReader(document))
 }

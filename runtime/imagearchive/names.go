@@ -28,7 +28,10 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 	var found []Image
 	taken := map[oci.Reference]bool{}
 	for _, manifest := range index.Manifests {
-		image := Image{Name: cmp.Or(name, manifest.Annotations[annotationName], manifest.Annotations[ocispec.AnnotationRefName]), Target: manifest}
+		image := Image{
+			Name:   cmp.Or(name, manifest.Annotations[annotationName], manifest.Annotations[ocispec.AnnotationRefName]),
+			Target: manifest,
+		}
 		image.Target.Annotations = nil
 		parsed, err := oci.ParseReference(image.Name)
 		switch {

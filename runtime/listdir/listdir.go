@@ -85,7 +85,12 @@ func describe(info fs.FileInfo) listing.File {
 
 // Describe returns a file's entry in a listing, without a link's target.
 func Describe(name string, mode fs.FileMode, size int64, modified time.Time) listing.File {
-	f := listing.File{Name: name, Type: TypeOf(mode), Mode: fmt.Sprintf("%04o", mode.Perm()), ModifiedAt: modified.UTC()}
+	f := listing.File{
+		Name:       name,
+		Type:       TypeOf(mode),
+		Mode:       fmt.Sprintf("%04o", mode.Perm()),
+		ModifiedAt: modified.UTC(),
+	}
 	if f.Type == listing.TypeFile {
 		f.Size = &size
 	}

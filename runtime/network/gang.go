@@ -44,8 +44,12 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	gang, mtu := r.Spec.Gang, gangMTU(r.Spec.Gang)
 	var rules strings.Builder
 	err := rankRulesTemplate.Execute(&rules, map[string]any{
-		"Gang": containerInterface, "WAN": wanInterface, "Rank": r.visibleAddress(), "Address": r.Address,
-		"CheckedMark": checkedMark, "ConnectionRate": connectionRate(),
+		"Gang":           containerInterface,
+		"WAN":            wanInterface,
+		"Rank":           r.visibleAddress(),
+		"Address":        r.Address,
+		"CheckedMark":    checkedMark,
+		"ConnectionRate": connectionRate(),
 	})
 	if err != nil {
 		return err
@@ -183,8 +187,13 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 		address := runtime.RankAddress(rank)
 		err := errors.Join(
 			netlink.NeighSet(&netlink.Neigh{
-				LinkIndex: link.Attrs().Index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_SELF, State: netlink.NUD_PERMANENT,
-				HardwareAddr: macOf(address), IP: peer.Host.AsSlice(), VNI: int(peer.VNI),
+				LinkIndex:    link.Attrs().Index,
+				Family:       unix.AF_BRIDGE,
+				Flags:        netlink.NTF_SELF,
+				State:        netlink.NUD_PERMANENT,
+				HardwareAddr: macOf(address),
+				IP:           peer.Host.AsSlice(),
+				VNI:          int(peer.VNI),
 			}),
 			netlink.NeighSet(neighbour(link, address)),
 		)

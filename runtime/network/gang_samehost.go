@@ -68,7 +68,10 @@ func routeToRank(from, to record) error {
 		netlink.LinkSetUp(link),
 		netlink.NeighSet(neighbour(link, to.visibleAddress())),
 		netlink.RouteReplace(&netlink.Route{
-			LinkIndex: link.Attrs().Index, Dst: singleAddressNetwork(to.visibleAddress()), Src: from.visibleAddress().AsSlice(), Scope: netlink.SCOPE_LINK,
+			LinkIndex: link.Attrs().Index,
+			Dst:       singleAddressNetwork(to.visibleAddress()),
+			Src:       from.visibleAddress().AsSlice(),
+			Scope:     netlink.SCOPE_LINK,
 		}),
 	)
 }

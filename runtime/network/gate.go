@@ -53,7 +53,9 @@ func hasGate(link netlink.Link) bool {
 func setGate(link netlink.Link) error {
 	index := link.Attrs().Index
 	err := netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
-		LinkIndex: index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
+		LinkIndex: index,
+		Handle:    netlink.MakeHandle(0xffff, 0),
+		Parent:    netlink.HANDLE_CLSACT,
 	}})
 	if err == nil || errors.Is(err, unix.EEXIST) {
 		err = addGate(index)
@@ -74,7 +76,9 @@ func addGate(index int) error {
 	request := nl.NewNetlinkRequest(unix.RTM_NEWTFILTER, unix.NLM_F_CREATE|unix.NLM_F_ACK)
 	request.AddData(&nl.TcMsg{
 		Ifindex: int32(index), // #nosec G115 -- the index of an interface
-		Handle:  gateID, Parent: netlink.HANDLE_MIN_EGRESS, Info: netlink.MakeHandle(gateID, nl.Swap16(unix.ETH_P_ALL)),
+		Handle:  gateID,
+		Parent:  netlink.HANDLE_MIN_EGRESS,
+		Info:    netlink.MakeHandle(gateID, nl.Swap16(unix.ETH_P_ALL)),
 	})
 	request.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("bpf")))
 	options := nl.NewRtAttr(nl.TCA_OPTIONS, nil)

@@ -70,7 +70,12 @@ func (h hostLinks) describe(index int, address netip.Addr) Interface {
 		return Interface{}
 	}
 	link := h.all[at]
-	return Interface{Name: link.Attrs().Name, Address: address.String(), SpeedMbit: h.speedOf(link, 0), MTU: link.Attrs().MTU}
+	return Interface{
+		Name:      link.Attrs().Name,
+		Address:   address.String(),
+		SpeedMbit: h.speedOf(link, 0),
+		MTU:       link.Attrs().MTU,
+	}
 }
 
 // maxNesting is the kernel's limit for interfaces on top of each other.

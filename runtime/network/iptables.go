@@ -19,10 +19,14 @@ type acceptChain struct {
 // new connections to unpublished ports, in case another program deletes the nftables table.
 func (f *firewall) forwardChain() acceptChain {
 	name := "BERTH-FWD-" + f.bridge
-	return acceptChain{builtin: "FORWARD", name: name, rules: []string{
-		fmt.Sprintf("-A %s -i %s ! -o %s -j ACCEPT", name, f.bridge, f.bridge),
-		fmt.Sprintf("-A %s -o %s -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT", name, f.bridge),
-	}}
+	return acceptChain{
+		builtin: "FORWARD",
+		name:    name,
+		rules: []string{
+			fmt.Sprintf("-A %s -i %s ! -o %s -j ACCEPT", name, f.bridge, f.bridge),
+			fmt.Sprintf("-A %s -o %s -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT", name, f.bridge),
+		},
+	}
 }
 
 // inputChain returns the chain for the VXLAN packets from the other hosts of gangs (groups of cooperating containers).

@@ -77,8 +77,11 @@ func uplinkMTU() int {
 // neighbour returns the static ARP entry for an address behind an interface.
 func neighbour(link netlink.Link, address netip.Addr) *netlink.Neigh {
 	return &netlink.Neigh{
-		LinkIndex: link.Attrs().Index, Family: netlink.FAMILY_V4,
-		State: netlink.NUD_PERMANENT, IP: address.AsSlice(), HardwareAddr: macOf(address),
+		LinkIndex:    link.Attrs().Index,
+		Family:       netlink.FAMILY_V4,
+		State:        netlink.NUD_PERMANENT,
+		IP:           address.AsSlice(),
+		HardwareAddr: macOf(address),
 	}
 }
 

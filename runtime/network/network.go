@@ -68,8 +68,12 @@ func New(cfg Config) (*Networks, error) {
 		return nil, errors.New("network: Dir and RunDir must be set")
 	}
 	n := &Networks{
-		bridge: cfg.Bridge, firewall: &firewall{bridge: cfg.Bridge}, log: cmp.Or(cfg.Log, slog.Default()),
-		gangPort: cmp.Or(cfg.GangPort, DefaultGangPort), choosesSubnet: cfg.Subnet == "", servers: cfg.Servers,
+		bridge:        cfg.Bridge,
+		firewall:      &firewall{bridge: cfg.Bridge},
+		log:           cmp.Or(cfg.Log, slog.Default()),
+		gangPort:      cmp.Or(cfg.GangPort, DefaultGangPort),
+		choosesSubnet: cfg.Subnet == "",
+		servers:       cfg.Servers,
 		resolvPaths: []string{
 			"/etc/resolv.conf",
 			// The servers that a resolver on this host asks: systemd-resolved, NetworkManager, resolvconf.

@@ -57,8 +57,11 @@ func (n *Networks) sysPath(id string) string { return filepath.Join(n.runDir, "s
 func (n *Networks) attachment(r record) runtime.Attachment {
 	dir := n.recordDir(r.Spec.ID)
 	a := runtime.Attachment{
-		NetNS: n.nsPath(r.Spec.ID), SysFS: n.sysPath(r.Spec.ID), Address: r.Address.String(),
-		ResolvConf: filepath.Join(dir, "resolv.conf"), Hosts: filepath.Join(dir, "hosts"),
+		NetNS:      n.nsPath(r.Spec.ID),
+		SysFS:      n.sysPath(r.Spec.ID),
+		Address:    r.Address.String(),
+		ResolvConf: filepath.Join(dir, "resolv.conf"),
+		Hosts:      filepath.Join(dir, "hosts"),
 	}
 	if prefix := roceRange(r.Spec); prefix.IsValid() {
 		a.RoCERange = prefix.String()

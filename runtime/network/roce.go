@@ -115,6 +115,9 @@ func addRoCEInterface(ns *os.File, card, name string, address netip.Addr) error 
 		if err := netlink.LinkSetUp(link); err != nil {
 			return err
 		}
-		return netlink.AddrAdd(link, &netlink.Addr{IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(10, 128)}, Flags: unix.IFA_F_NODAD})
+		return netlink.AddrAdd(link, &netlink.Addr{
+			IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(10, 128)},
+			Flags: unix.IFA_F_NODAD,
+		})
 	})
 }

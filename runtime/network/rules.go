@@ -53,11 +53,20 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 	_, servers := n.resolvConf()
 	policy := n.policy.Load()
 	data := rules{
-		Table: n.firewall.tableName(), Bridge: n.bridge, Subnet: n.subnet,
-		Reserved: onlyIPv4(runtime.ReservedNetworks()), Allow: onlyIPv4(policy.allow), Deny: onlyIPv4(policy.deny),
-		DNS: servers, Uplinks: names, LANKinds: lanKinds, CheckedMark: checkedMark,
-		CountsConnections: n.firewall.countsConnections(ctx), ConnectionRate: connectionRate(),
-		GangPort: n.gangPort, GangSenders: gangSenders(records),
+		Table:             n.firewall.tableName(),
+		Bridge:            n.bridge,
+		Subnet:            n.subnet,
+		Reserved:          onlyIPv4(runtime.ReservedNetworks()),
+		Allow:             onlyIPv4(policy.allow),
+		Deny:              onlyIPv4(policy.deny),
+		DNS:               servers,
+		Uplinks:           names,
+		LANKinds:          lanKinds,
+		CheckedMark:       checkedMark,
+		CountsConnections: n.firewall.countsConnections(ctx),
+		ConnectionRate:    connectionRate(),
+		GangPort:          n.gangPort,
+		GangSenders:       gangSenders(records),
 	}
 	for _, id := range slices.Sorted(maps.Keys(records)) { // the same records must give the same text
 		r := records[id]

@@ -134,8 +134,11 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 		netlink.LinkSetLearning(outer, false),
 		netlink.LinkSetUp(outer),
 		netlink.NeighSet(&netlink.Neigh{ // removed together with the interface
-			LinkIndex: outer.Attrs().Index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_MASTER,
-			State: netlink.NUD_NOARP, HardwareAddr: macOf(address),
+			LinkIndex:    outer.Attrs().Index,
+			Family:       unix.AF_BRIDGE,
+			Flags:        netlink.NTF_MASTER,
+			State:        netlink.NUD_NOARP,
+			HardwareAddr: macOf(address),
 		}),
 		netlink.NeighSet(neighbour(bridge, address)),
 	)
@@ -152,8 +155,15 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 func bypassBridge(bridge, outer netlink.Link) error {
 	redirect := netlink.NewMirredAction(bridge.Attrs().Index)
 	redirect.MirredAction = netlink.TCA_INGRESS_REDIR
-	filter := &netlink.U32{Actions: []netlink.Action{redirect},
-		FilterAttrs: netlink.FilterAttrs{LinkIndex: outer.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Priority: 1, Protocol: unix.ETH_P_IP}}
+	filter := &netlink.U32{
+		Actions: []netlink.Action{redirect},
+		FilterAttrs: netlink.FilterAttrs{
+			LinkIndex: outer.Attrs().Index,
+			Parent:    netlink.HANDLE_MIN_INGRESS,
+			Priority:  1,
+			Protocol:  unix.ETH_P_IP,
+		},
+	}
 	_ = netlink.FilterDel(filter) // it may lead to a deleted bridge
 	return netlink.FilterAdd(filter)
 }

@@ -46,10 +46,19 @@ func (f *Fake) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, 
 	}
 	c := &container{
 		Container: runtime.Container{
-			ID: spec.ID, Image: spec.Image, Labels: labels, State: runtime.StateCreated,
-			Pid: f.nextPid, CgroupPath: "/berth/" + spec.ID, StopSignal: int(unix.SIGTERM), CreatedAt: time.Now().UTC(),
+			ID:         spec.ID,
+			Image:      spec.Image,
+			Labels:     labels,
+			State:      runtime.StateCreated,
+			Pid:        f.nextPid,
+			CgroupPath: "/berth/" + spec.ID,
+			StopSignal: int(unix.SIGTERM),
+			CreatedAt:  time.Now().UTC(),
 		},
-		args: spec.Args, log: spec.LogPath, ended: make(chan struct{}), imageDigest: image.Digest,
+		args:        spec.Args,
+		log:         spec.LogPath,
+		ended:       make(chan struct{}),
+		imageDigest: image.Digest,
 	}
 	f.containers[spec.ID] = c
 	return runtime.Created{CgroupPath: c.CgroupPath, Pid: c.Pid, StopSignal: c.StopSignal}, nil

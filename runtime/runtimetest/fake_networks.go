@@ -50,8 +50,11 @@ type fakePort struct {
 // NewFakeNetworks returns a FakeNetworks with the subnet 10.89.0.0/16 and files below dir.
 func NewFakeNetworks(dir string) *FakeNetworks {
 	return &FakeNetworks{
-		dir: dir, subnet: netip.MustParsePrefix("10.89.0.0/16"),
-		attached: map[string]fakeAttachment{}, taken: map[int]bool{}, served: map[fakePort]func(net.Conn){},
+		dir:      dir,
+		subnet:   netip.MustParsePrefix("10.89.0.0/16"),
+		attached: map[string]fakeAttachment{},
+		taken:    map[int]bool{},
+		served:   map[fakePort]func(net.Conn){},
 	}
 }
 
@@ -192,8 +195,10 @@ func (f *FakeNetworks) freeAddress() (string, error) {
 func (f *FakeNetworks) write(spec runtime.NetworkSpec, address string) (runtime.Attachment, error) {
 	dir := filepath.Join(f.dir, spec.ID)
 	a := runtime.Attachment{
-		NetNS: filepath.Join(dir, "netns"), Address: address,
-		ResolvConf: filepath.Join(dir, "resolv.conf"), Hosts: filepath.Join(dir, "hosts"),
+		NetNS:      filepath.Join(dir, "netns"),
+		Address:    address,
+		ResolvConf: filepath.Join(dir, "resolv.conf"),
+		Hosts:      filepath.Join(dir, "hosts"),
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil { // #nosec G301 -- mounted into containers
 		return runtime.Attachment{}, err

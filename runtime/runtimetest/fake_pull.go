@@ -101,7 +101,13 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 	if err != nil {
 		return runtime.Image{}, err
 	}
-	reached := oci.PullProgress{Reference: source.Reference, DoneBytes: remoteSize / 2, TotalBytes: remoteSize, Layers: 2, LayersDone: 1}
+	reached := oci.PullProgress{
+		Reference:  source.Reference,
+		DoneBytes:  remoteSize / 2,
+		TotalBytes: remoteSize,
+		Layers:     2,
+		LayersDone: 1,
+	}
 	progress(reached)
 	if err = f.enter(ctx, "Unpack"); err == nil && found.Damaged {
 		err = fmt.Errorf("%w: image %s: layer doesn't match its digest", runtime.ErrInvalid, source.Reference)
@@ -110,11 +116,21 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 		progress(reached)
 		return runtime.Image{}, err
 	}
-	progress(oci.PullProgress{Reference: source.Reference, DoneBytes: remoteSize, TotalBytes: remoteSize, Layers: 2, LayersDone: 2, Unpacking: true})
+	progress(oci.PullProgress{
+		Reference:  source.Reference,
+		DoneBytes:  remoteSize,
+		TotalBytes: remoteSize,
+		Layers:     2,
+		LayersDone: 2,
+		Unpacking:  true,
+	})
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	image := runtime.Image{
-		Reference: source.Reference, Digest: found.digest, Size: remoteSize, Pulled: time.Now().UTC().Truncate(time.Second),
+		Reference:      source.Reference,
+		Digest:         found.digest,
+		Size:           remoteSize,
+		Pulled:         time.Now().UTC().Truncate(time.Second),
 		StaysUntilUsed: source.StaysUntilUsed,
 	}
 	if reference, err := oci.ParseReference(source.Reference); err == nil && source.Scope != (oci.Scope{}) {
@@ -213,7 +229,11 @@ func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.B
 		content, exists := f.blobs[digest.Digest(blob.Digest)]
 		size := int64(len(content))
 		if exists && image.Digest == blob.Image && slices.Contains(f.blobs.partsOf(digest.Digest(blob.Image)), digest.Digest(blob.Digest)) && offset <= size {
-			return oci.BlobPart{MediaType: ocispec.MediaTypeImageManifest, Size: size, Data: content[offset:min(size, offset+oci.MaxBlobPart)]}, nil
+			return oci.BlobPart{
+				MediaType: ocispec.MediaTypeImageManifest,
+				Size:      size,
+				Data:      content[offset:min(size, offset+oci.MaxBlobPart)],
+			}, nil
 		}
 	}
 	return oci.BlobPart{}, fmt.Errorf("%w: blob %s of image %s", runtime.ErrNotFound, blob.Digest, blob.Image)

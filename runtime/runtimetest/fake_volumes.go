@@ -220,7 +220,13 @@ func (f *FakeVolumes) list(ctx context.Context, method string, isWanted func(id 
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, runtime.Volume{ID: id, SizeMiB: v.sizeMiB, Mounted: v.mounted, Path: f.path(id), DiskMiB: size})
+		list = append(list, runtime.Volume{
+			ID:      id,
+			SizeMiB: v.sizeMiB,
+			Mounted: v.mounted,
+			Path:    f.path(id),
+			DiskMiB: size,
+		})
 	}
 	slices.SortFunc(list, func(a, b runtime.Volume) int { return strings.Compare(a.ID, b.ID) })
 	return list, nil

@@ -214,7 +214,10 @@ func (s *suite) createOtherDigest(t *testing.T) {
 }
 
 func (s *suite) createUnknownDevice(t *testing.T) {
-	device := gpu.ContainerDevice{Name: "GPU-1", Nodes: []gpu.DeviceNode{{Path: "/dev/nvidia0", Major: simulated.DeviceMajor}}}
+	device := gpu.ContainerDevice{
+		Name:  "GPU-1",
+		Nodes: []gpu.DeviceNode{{Path: "/dev/nvidia0", Major: simulated.DeviceMajor}},
+	}
 	if err := s.Runtime.SetDevices(t.Context(), []gpu.ContainerDevice{device}); err != nil {
 		t.Fatalf("SetDevices: %v", err)
 	}

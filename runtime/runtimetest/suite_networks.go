@@ -190,7 +190,10 @@ func (s *networkSuite) badPorts(t *testing.T) {
 
 func (s *networkSuite) portTaken(t *testing.T) {
 	port, free := s.TakePort(t)
-	s.refused(t, runtime.NetworkSpec{ID: "one", Ports: []runtime.PublishedPort{local(31001, 80), local(port, 81)}}, runtime.ErrPortTaken)
+	s.refused(t, runtime.NetworkSpec{
+		ID:    "one",
+		Ports: []runtime.PublishedPort{local(31001, 80), local(port, 81)},
+	}, runtime.ErrPortTaken)
 	free()
 	s.attach(t, "one", local(31001, 80), local(port, 81))
 }
@@ -286,7 +289,10 @@ func (s *networkSuite) reopen(t *testing.T) {
 	if second := again.attach(t, "two"); second.Address == first.Address {
 		t.Errorf("attachment two has the address %s of attachment one", second.Address)
 	}
-	again.refused(t, runtime.NetworkSpec{ID: "three", Ports: []runtime.PublishedPort{local(31001, 80)}}, runtime.ErrPortTaken)
+	again.refused(t, runtime.NetworkSpec{
+		ID:    "three",
+		Ports: []runtime.PublishedPort{local(31001, 80)},
+	}, runtime.ErrPortTaken)
 }
 
 func (s *networkSuite) ended(t *testing.T) {
@@ -306,7 +312,10 @@ func (s *networkSuite) several(t *testing.T) {
 	for i := range each {
 		go func() {
 			id := fmt.Sprintf("n%d", i)
-			_, err := s.Networks.Attach(t.Context(), runtime.NetworkSpec{ID: id, Ports: []runtime.PublishedPort{local(31001+i, 80)}})
+			_, err := s.Networks.Attach(t.Context(), runtime.NetworkSpec{
+				ID:    id,
+				Ports: []runtime.PublishedPort{local(31001+i, 80)},
+			})
 			if err == nil {
 				_, err = s.Networks.Repair(t.Context())
 			}

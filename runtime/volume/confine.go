@@ -62,8 +62,9 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 	command.ExtraFiles = []*os.File{image, t.input}
 	command.SysProcAttr = &syscall.SysProcAttr{
 		Credential: &syscall.Credential{Uid: id, Gid: id},
-		Cloneflags: syscall.CLONE_NEWNET, Setsid: true,
-		Pdeathsig: syscall.SIGKILL, // the next daemon must be the only writer of the image
+		Cloneflags: syscall.CLONE_NEWNET,
+		Setsid:     true,
+		Pdeathsig:  syscall.SIGKILL, // the next daemon must be the only writer of the image
 	}
 	err = runWatched(command)
 	return t.explain(err, output)

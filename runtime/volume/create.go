@@ -72,8 +72,12 @@ func (v *Volumes) mkfs(ctx context.Context, content string, image *os.File) erro
 		return err
 	}
 	defer dir.Close()
-	return tool{name: "mkfs.ext4", input: dir, options: []string{
-		"-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro", "-I", "256", "-O", mkfsFeatures,
-		"-E", "root_owner=0:0,discard,lazy_itable_init=1,lazy_journal_init=1", "-d", toolInput,
-	}}.run(ctx, image)
+	return tool{
+		name:  "mkfs.ext4",
+		input: dir,
+		options: []string{
+			"-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro", "-I", "256", "-O", mkfsFeatures,
+			"-E", "root_owner=0:0,discard,lazy_itable_init=1,lazy_journal_init=1", "-d", toolInput,
+		},
+	}.run(ctx, image)
 }

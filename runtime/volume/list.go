@@ -77,8 +77,11 @@ func (v *Volumes) describe(ctx context.Context, ids []string, isMounted func(id 
 			return nil, fmt.Errorf("volume %s: %w", id, err)
 		}
 		list = append(list, runtime.Volume{
-			ID: id, Path: v.mountPath(id), Mounted: isMounted(id),
-			SizeMiB: stat.Size / mebibyte, DiskMiB: (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte,
+			ID:      id,
+			Path:    v.mountPath(id),
+			Mounted: isMounted(id),
+			SizeMiB: stat.Size / mebibyte,
+			DiskMiB: (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte,
 		})
 	}
 	return list, nil

@@ -80,8 +80,15 @@ type group struct {
 }
 
 func newFairShare(view state.View) *fairShare {
-	return &fairShare{view: view, attainable: map[string]int64{}, hasBrokenGPU: map[string]bool{}, fractions: map[string]float64{},
-		users: map[state.RunScope]*user{}, accounts: map[state.RunScope]*account{}, groups: map[state.RunScope]*group{}}
+	return &fairShare{
+		view:         view,
+		attainable:   map[string]int64{},
+		hasBrokenGPU: map[string]bool{},
+		fractions:    map[string]float64{},
+		users:        map[state.RunScope]*user{},
+		accounts:     map[state.RunScope]*account{},
+		groups:       map[state.RunScope]*group{},
+	}
 }
 
 // read reads the hardware and the use on which the scores depend.
@@ -108,7 +115,11 @@ func (f *fairShare) userOf(workspace, name string) *user {
 		f.users[scope] = f.userOf(workspace, person)
 		return f.users[scope]
 	}
-	u := &user{scope: scope, group: getOrCreate(f.groups, owner), person: getOrCreate(f.accounts, state.RunScope{User: name})}
+	u := &user{
+		scope:  scope,
+		group:  getOrCreate(f.groups, owner),
+		person: getOrCreate(f.accounts, state.RunScope{User: name}),
+	}
 	switch m := f.view.Member(workspace, name); {
 	case m != nil && m.IsConfirmed && owner.User == "":
 		u.account = u.person

@@ -56,8 +56,14 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 
 // newRow returns the row of a user who has no turn.
 func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
-	row := &model.FairShareUser{Workspace: u.scope.Workspace, User: u.scope.User, Waiting: waiting,
-		RecentGPUMS: int64(u.use.recentGPUMS), HeldGPUMilli: u.use.held.GPUMilli, ScoreMS: int64(u.use.score(&f.capacity))}
+	row := &model.FairShareUser{
+		Workspace:    u.scope.Workspace,
+		User:         u.scope.User,
+		Waiting:      waiting,
+		RecentGPUMS:  int64(u.use.recentGPUMS),
+		HeldGPUMilli: u.use.held.GPUMilli,
+		ScoreMS:      int64(u.use.score(&f.capacity)),
+	}
 	// A user who holds a larger part of the cluster's cores or memory than of its GPUs counts as holding more GPUs.
 	if milli := int64(u.use.dominantMilli(&f.capacity)); milli > row.HeldGPUMilli {
 		row.CountsAsMilli = milli

@@ -219,7 +219,11 @@ func (s *Scorer) loadMix() {
 		p.frequency = s.entries[i].frequency
 		s.shapes[i] = p
 		if p.count > 0 {
-			s.smallest = shape{cpu: min(s.smallest.cpu, p.cpu), memory: min(s.smallest.memory, p.memory), milli: min(s.smallest.milli, p.milli)}
+			s.smallest = shape{
+				cpu:    min(s.smallest.cpu, p.cpu),
+				memory: min(s.smallest.memory, p.memory),
+				milli:  min(s.smallest.milli, p.milli),
+			}
 		}
 	}
 	// Multiples of the golden ratio are spread evenly between 0 and 1. So each shape comes
@@ -246,7 +250,12 @@ func (s *Scorer) shapeAt(at float64) uint16 {
 
 // shapeOf returns the shape of a request, without a frequency.
 func (s *Scorer) shapeOf(r *model.Resources) shape {
-	p := shape{cpu: r.CPUMilli, memory: r.MemoryMiB, count: int16(min(r.GPUCount, math.MaxInt16)), milli: int16(r.MilliPerGPU())}
+	p := shape{
+		cpu:    r.CPUMilli,
+		memory: r.MemoryMiB,
+		count:  int16(min(r.GPUCount, math.MaxInt16)),
+		milli:  int16(r.MilliPerGPU()),
+	}
 	if r.IsShared() {
 		p.count = max(1, p.count)
 	}

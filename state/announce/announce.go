@@ -244,13 +244,21 @@ func memberRemoved(in entry, e *model.Event) *model.Notification {
 	if e.Principal == e.Object || !slices.ContainsFunc(in.events, isStop) {
 		return nil
 	}
-	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyFailed, model.NotifyEnded}, User: e.Object,
-		Title: "your jobs and instances were stopped", Text: e.Message + ". The workspace's admins can still get the files."}
+	return &model.Notification{
+		Kinds: []model.NotificationKind{model.NotifyFailed, model.NotifyEnded},
+		User:  e.Object,
+		Title: "your jobs and instances were stopped",
+		Text:  e.Message + ". The workspace's admins can still get the files.",
+	}
 }
 
 func backupsLate(_ entry, e *model.Event) *model.Notification {
-	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyProblem}, User: e.Owner, Title: "your backups are overdue",
-		Text: e.Message + ". Copy anything you can't afford to lose. Details: berth status"}
+	return &model.Notification{
+		Kinds: []model.NotificationKind{model.NotifyProblem},
+		User:  e.Owner,
+		Title: "your backups are overdue",
+		Text:  e.Message + ". Copy anything you can't afford to lose. Details: berth status",
+	}
 }
 
 func ofVolume(title string, kinds ...model.NotificationKind) rule {
@@ -259,7 +267,12 @@ func ofVolume(title string, kinds ...model.NotificationKind) rule {
 		if v == nil || v.Owner == "" || v.Array != "" {
 			return nil
 		}
-		return &model.Notification{Kinds: kinds, User: v.Owner, Title: "volume " + v.Name + " " + title, Text: e.Message}
+		return &model.Notification{
+			Kinds: kinds,
+			User:  v.Owner,
+			Title: "volume " + v.Name + " " + title,
+			Text:  e.Message,
+		}
 	}
 }
 
@@ -273,8 +286,13 @@ func ofReservation(title string) rule {
 		if r == nil {
 			return nil
 		}
-		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyReservation},
-			User: r.User, IsForMembers: r.User == "", Title: "reservation " + r.Name + " " + title, Text: e.Message}
+		return &model.Notification{
+			Kinds:        []model.NotificationKind{model.NotifyReservation},
+			User:         r.User,
+			IsForMembers: r.User == "",
+			Title:        "reservation " + r.Name + " " + title,
+			Text:         e.Message,
+		}
 	}
 }
 

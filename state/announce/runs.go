@@ -21,8 +21,11 @@ func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification
 	if waited < minWait || run.Rank > 0 || run.Restarts > 0 || run.Spec.IsService() && run.Attempt > 1 {
 		return nil
 	}
-	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyStarted}, Title: "started",
-		Text: fmt.Sprintf("Waited %s in the queue.", words.Duration(waited))}
+	return &model.Notification{
+		Kinds: []model.NotificationKind{model.NotifyStarted},
+		Title: "started",
+		Text:  fmt.Sprintf("Waited %s in the queue.", words.Duration(waited)),
+	}
 }
 
 // causeKinds returns the kinds of notification that belong to the reason of a warning or of an end.
@@ -56,22 +59,35 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeJobBudget || inst == nil || inst.Owner == "" {
 		return nil
 	}
-	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget}, User: inst.Owner, Title: "your runs are waiting for budget",
-		Text: subjectOf(inst) + ": " + e.Message}
+	return &model.Notification{
+		Kinds: []model.NotificationKind{model.NotifyBudget},
+		User:  inst.Owner,
+		Title: "your runs are waiting for budget",
+		Text:  subjectOf(inst) + ": " + e.Message,
+	}
 }
 
 // describeTask announces only the events of an array's task on which the owner must act before the array ends.
 func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notification {
 	switch {
 	case e.Type == "run.idle":
-		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyIdle}, Title: "has tasks with idle GPUs",
-			Text: "task " + job.Name + ": " + e.Message}
+		return &model.Notification{
+			Kinds: []model.NotificationKind{model.NotifyIdle},
+			Title: "has tasks with idle GPUs",
+			Text:  "task " + job.Name + ": " + e.Message,
+		}
 	case e.Type == "run.ends_soon" && isOfBudget(e.Reason):
-		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon}, Title: "is running out of budget",
-			Text: "task " + job.Name + ": " + e.Message}
+		return &model.Notification{
+			Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon},
+			Title: "is running out of budget",
+			Text:  "task " + job.Name + ": " + e.Message,
+		}
 	case e.Type == "run.ends_soon", e.Type == "run.stop_requested" && runIsStopped(in, e, job) != nil:
-		return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
-			Title: "has tasks that will stop soon (" + words.Reason(e.Reason) + ")", Text: "task " + job.Name + ": " + e.Message}
+		return &model.Notification{
+			Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
+			Title: "has tasks that will stop soon (" + words.Reason(e.Reason) + ")",
+			Text:  "task " + job.Name + ": " + e.Message,
+		}
 	}
 	return nil
 }
@@ -80,7 +96,11 @@ func runIsIdle(in entry, e *model.Event, _ *model.Instance) *model.Notification 
 	if in.Run(e.Run).Rank > 0 { // a gang is announced once
 		return nil
 	}
-	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyIdle}, Title: "has idle GPUs", Text: e.Message}
+	return &model.Notification{
+		Kinds: []model.NotificationKind{model.NotifyIdle},
+		Title: "has idle GPUs",
+		Text:  e.Message,
+	}
 }
 
 func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notification {
@@ -94,7 +114,11 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 			return nil // an earlier entry has announced the end of the gang
 		}
 	}
-	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "will stop soon", Text: e.Message}
+	return &model.Notification{
+		Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
+		Title: "will stop soon",
+		Text:  e.Message,
+	}
 }
 
 // runIsStopped tells the owner that a run is being stopped. There is no notification if a warning has already announced
@@ -107,8 +131,11 @@ func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notific
 	if followsOtherEnd || isEndWanted(inst, run) || w != nil && !w.EndsAt.After(killAt) {
 		return nil
 	}
-	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "is stopping",
-		Text: "will stop by " + words.ExactTime(killAt) + ": " + e.Message}
+	return &model.Notification{
+		Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
+		Title: "is stopping",
+		Text:  "will stop by " + words.ExactTime(killAt) + ": " + e.Message,
+	}
 }
 
 // gangRuns returns the runs that were started together with a run, including the run.

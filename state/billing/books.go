@@ -74,9 +74,19 @@ func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
 
 // Open opens the books for the log entry with an index and a time.
 func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books {
-	return &Books{state: state, out: out, at: at, index: index, scopes: map[[2]string]*budgetScope{}, months: map[totalsKey][]*DailyTotals{},
-		totals: map[totalsKey]*DailyTotals{}, accounts: map[string]*Account{}, usage: map[string]*Usage{}, jobs: map[string]*JobAccount{},
-		committed: map[SumKey]*CommittedSum{}}
+	return &Books{
+		state:     state,
+		out:       out,
+		at:        at,
+		index:     index,
+		scopes:    map[[2]string]*budgetScope{},
+		months:    map[totalsKey][]*DailyTotals{},
+		totals:    map[totalsKey]*DailyTotals{},
+		accounts:  map[string]*Account{},
+		usage:     map[string]*Usage{},
+		jobs:      map[string]*JobAccount{},
+		committed: map[SumKey]*CommittedSum{},
+	}
 }
 
 // LimitsChanged must be called when the entry has written a workspace or the cluster.

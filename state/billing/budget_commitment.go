@@ -138,7 +138,13 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 		return
 	}
 	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
-	added := span{rate: m.Rate, from: min(end, max(c.EndMS, m.GrantedMS)), to: end, startedAtMS: c.StartedAtMS, sparesOpenEndedRuns: true}
+	added := span{
+		rate:                m.Rate,
+		from:                min(end, max(c.EndMS, m.GrantedMS)),
+		to:                  end,
+		startedAtMS:         c.StartedAtMS,
+		sparesOpenEndedRuns: true,
+	}
 	if _, short := b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), added, end); short == nil {
 		b.countCommitment(m, -1)
 		c.EndMS = end

@@ -194,7 +194,12 @@ func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Ti
 
 // Spending returns the sums and the budgets of some workspaces, as a user sees them.
 func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.Spending {
-	out := &model.Spending{At: f.now.at, Day: f.sumPeriod(workspaces, daily), Month: f.sumPeriod(workspaces, monthly), Budgets: []model.BudgetForecast{}}
+	out := &model.Spending{
+		At:      f.now.at,
+		Day:     f.sumPeriod(workspaces, daily),
+		Month:   f.sumPeriod(workspaces, monthly),
+		Budgets: []model.BudgetForecast{},
+	}
 	for _, w := range workspaces {
 		out.Rate += f.rates[totalsKey{level: WorkspaceLevel, workspace: w.ID}]
 	}
@@ -205,8 +210,13 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 			return
 		}
 		forecast, _ := l.used(f.then, model.DayOf(f.now.at))
-		out.Budgets = append(out.Budgets, model.BudgetForecast{BudgetUsage: l.usage(f.now, true), Workspace: l.workspace,
-			Rate: f.rates[totalsKey{level: l.level, workspace: l.workspace, user: l.user}], Forecast: forecast, UsedUpAt: f.usedUpAt[l]})
+		out.Budgets = append(out.Budgets, model.BudgetForecast{
+			BudgetUsage: l.usage(f.now, true),
+			Workspace:   l.workspace,
+			Rate:        f.rates[totalsKey{level: l.level, workspace: l.workspace, user: l.user}],
+			Forecast:    forecast,
+			UsedUpAt:    f.usedUpAt[l],
+		})
 	}
 	for _, k := range budgetKinds {
 		if k.level == ClusterLevel && len(workspaces) > 0 {

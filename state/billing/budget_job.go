@@ -62,7 +62,12 @@ func (b *Books) budgetsOf(workspace, user, job string) []budget {
 	if inst == nil || inst.Budget == nil {
 		return budgets
 	}
-	return append(slices.Clip(budgets), budget{budgetKind: jobKind, limit: *inst.Budget, workspace: workspace, job: inst})
+	return append(slices.Clip(budgets), budget{
+		budgetKind: jobKind,
+		limit:      *inst.Budget,
+		workspace:  workspace,
+		job:        inst,
+	})
 }
 
 // minPortionMS is the shortest time to which limitToPortion cuts a grant. A task ends if no leader renews its grant, so the

@@ -126,8 +126,16 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	if l.committedSum(b, day).Amount > 0 { // money is kept for jobs, so the other runs may end earlier
 		end = min(end, usedUpAfter(open, 0, forOpen))
 	}
-	s := &Shortfall{Kind: l.kind, Flag: l.flag, Level: l.level, Code: l.code,
-		Title: l.title(w), Job: l.job, Limit: l.limit, Needed: used + costBetween(demands, 0, end+msPerDay)}
+	s := &Shortfall{
+		Kind:   l.kind,
+		Flag:   l.flag,
+		Level:  l.level,
+		Code:   l.code,
+		Title:  l.title(w),
+		Job:    l.job,
+		Limit:  l.limit,
+		Needed: used + costBetween(demands, 0, end+msPerDay),
+	}
 	if l.period != forever {
 		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
 		if end >= reset { // the budget starts again

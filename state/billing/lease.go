@@ -23,7 +23,12 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 	b.reserve(m, r.span)
 	m.ExtendedMS = r.extendedMS
 	granted := m.leasedMS() + m.leaseSlackMS()
-	m.Lease = model.Lease{GrantNumber: 1, GrantedMS: granted, PaidUntil: b.at.Add(millis(granted)), IsDeadline: r.isDeadline}
+	m.Lease = model.Lease{
+		GrantNumber: 1,
+		GrantedMS:   granted,
+		PaidUntil:   b.at.Add(millis(granted)),
+		IsDeadline:  r.isDeadline,
+	}
 	if heartbeat != nil && heartbeat.BootID == bootID {
 		m.Lease.End = model.BootTimestamp{BootID: bootID, BoottimeMS: heartbeat.BoottimeMS + granted}
 	}
@@ -228,8 +233,14 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 		m.LeaseIndex = b.index
 	}
 	granted := end.BoottimeMS - heartbeat.BoottimeMS
-	*l = model.Lease{GrantNumber: l.GrantNumber + 1, GrantedMS: granted, PaidUntil: b.at.Add(millis(granted)), IsDeadline: plan.isDeadline, End: end,
-		IsShortened: shortened || l.IsShortened && !m.DeadlineConfirmed}
+	*l = model.Lease{
+		GrantNumber: l.GrantNumber + 1,
+		GrantedMS:   granted,
+		PaidUntil:   b.at.Add(millis(granted)),
+		IsDeadline:  plan.isDeadline,
+		End:         end,
+		IsShortened: shortened || l.IsShortened && !m.DeadlineConfirmed,
+	}
 }
 
 // LeaseState is the lease of an active run at a heartbeat of the run's node.
@@ -263,7 +274,10 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 		plan := b.planRenewal(m, lifetime)
 		confirms := !m.DeadlineConfirmed && m.confirmsDeadline(heartbeat.Stamp, &r)
 		all = append(all, LeaseState{
-			RunLifetime: r, Node: m.Node, Lease: m.Lease, GrantedMS: m.GrantedMS,
+			RunLifetime:  r,
+			Node:         m.Node,
+			Lease:        m.Lease,
+			GrantedMS:    m.GrantedMS,
 			IsDue:        m.isRenewalDue(heartbeat.Stamp, lifetime, &plan) || confirms,
 			IsRenewable:  plan.deniedBy == nil || m.Lease.End.BootID != heartbeat.Stamp.BootID || lifetime == 0,
 			ChangesState: confirms || plan.deniedBy != nil && (m.DenialCode != plan.deniedBy.code || plan.isDeadline != m.Lease.IsDeadline),

@@ -16,12 +16,15 @@ import (
 //
 // A step entry has the cost of the calls (steps) that a program outside of berth has made to one language model. Step
 // entries are final once the run's meter is closed.
-var Ledger = &memdb.Table[model.LedgerEntry]{Name: "ledger", Indexes: []memdb.Index[model.LedgerEntry]{
-	{Name: "id", Key: ledgerKey},
-	{Name: "day", Key: func(e *model.LedgerEntry) []byte {
-		return memdb.Key(e.Workspace, DayKey(e.Day), e.Run, e.Generation, e.Model)
-	}},
-}}
+var Ledger = &memdb.Table[model.LedgerEntry]{
+	Name: "ledger",
+	Indexes: []memdb.Index[model.LedgerEntry]{
+		{Name: "id", Key: ledgerKey},
+		{Name: "day", Key: func(e *model.LedgerEntry) []byte {
+			return memdb.Key(e.Workspace, DayKey(e.Day), e.Run, e.Generation, e.Model)
+		}},
+	},
+}
 
 func ledgerKey(e *model.LedgerEntry) []byte {
 	return memdb.Key(e.Run, DayKey(e.Day), e.Generation, e.Model)
@@ -73,9 +76,20 @@ var UsageSums = memdb.NewTable("usage", (*Usage).key)
 // LedgerEntry returns the open entry in the form of the ledger.
 func (m *Meter) LedgerEntry() *model.LedgerEntry {
 	e := &model.LedgerEntry{
-		Run: m.Run, Instance: m.Instance, Workspace: m.Workspace, User: m.User, Project: m.Project, Kind: m.Kind, GPUType: m.GPUType,
-		Day: m.OpenEntry.Day, Generation: m.OpenEntry.Generation, Rate: m.Rate, Amount: m.OpenEntry.Amount, MS: m.OpenEntry.MS, ChargedThrough: m.ChargedMS,
-		Unused: m.OpenEntry.Unused,
+		Run:            m.Run,
+		Instance:       m.Instance,
+		Workspace:      m.Workspace,
+		User:           m.User,
+		Project:        m.Project,
+		Kind:           m.Kind,
+		GPUType:        m.GPUType,
+		Day:            m.OpenEntry.Day,
+		Generation:     m.OpenEntry.Generation,
+		Rate:           m.Rate,
+		Amount:         m.OpenEntry.Amount,
+		MS:             m.OpenEntry.MS,
+		ChargedThrough: m.ChargedMS,
+		Unused:         m.OpenEntry.Unused,
 	}
 	if e.Unused.BrokenMS > 0 {
 		e.BrokenReason = m.ExplainBrokenTime()
@@ -87,9 +101,20 @@ func (m *Meter) hasOpenEntry() bool { return m.OpenEntry != OpenEntry{} }
 
 func (m *Meter) openEntryUsage() *Usage {
 	o := &m.OpenEntry
-	return &Usage{Workspace: m.Workspace, Day: o.Day, User: m.User, Project: m.Project, GPUType: m.GPUType,
-		Spent: o.Amount, MS: o.MS, GPUMS: GPUTime(o.MS, m.GPUMilli), Runs: 1,
-		IdleGPUMS: GPUTime(o.Unused.IdleMS, m.GPUMilli), IdleSpent: model.Cost(m.Rate, o.Unused.IdleMS), BrokenGPUMS: GPUTime(o.Unused.BrokenMS, m.GPUMilli)}
+	return &Usage{
+		Workspace:   m.Workspace,
+		Day:         o.Day,
+		User:        m.User,
+		Project:     m.Project,
+		GPUType:     m.GPUType,
+		Spent:       o.Amount,
+		MS:          o.MS,
+		GPUMS:       GPUTime(o.MS, m.GPUMilli),
+		Runs:        1,
+		IdleGPUMS:   GPUTime(o.Unused.IdleMS, m.GPUMilli),
+		IdleSpent:   model.Cost(m.Rate, o.Unused.IdleMS),
+		BrokenGPUMS: GPUTime(o.Unused.BrokenMS, m.GPUMilli),
+	}
 }
 
 // GPUTime returns the GPU time of a run in ms: half a GPU (gpuMilli 500) for 1000 ms gives 500.
@@ -125,7 +150,14 @@ func (b *Books) postEntry(m *Meter) {
 
 // addUsage adds to the usage of a day, or subtracts with the sign -1.
 func (b *Books) addUsage(u *Usage, sign int64) {
-	empty := Usage{Workspace: u.Workspace, Day: u.Day, User: u.User, Project: u.Project, GPUType: u.GPUType, Model: u.Model}
+	empty := Usage{
+		Workspace: u.Workspace,
+		Day:       u.Day,
+		User:      u.User,
+		Project:   u.Project,
+		GPUType:   u.GPUType,
+		Model:     u.Model,
+	}
 	openRow(b, b.usage, string(u.key()), UsageSums, empty).add(u, sign)
 }
 

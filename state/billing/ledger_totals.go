@@ -84,7 +84,12 @@ func (b *Books) openTotals(level Level, workspace, user string, day model.Day) *
 			return s
 		}
 	}
-	return openRow(b, b.totals, totalsKey{level, workspace, user, day}, Totals, DailyTotals{Level: level, Workspace: workspace, User: user, Day: day})
+	return openRow(b, b.totals, totalsKey{level, workspace, user, day}, Totals, DailyTotals{
+		Level:     level,
+		Workspace: workspace,
+		User:      user,
+		Day:       day,
+	})
 }
 
 // sumTotals returns the money of all days in the period that contains the day of a key.

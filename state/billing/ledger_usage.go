@@ -95,8 +95,17 @@ func newUsageRow(u *Usage, by []string) (row model.UsageRow, k string) {
 func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 	if e.Model != "" {
 		return func(yield func(*Usage) bool) {
-			yield(&Usage{Workspace: e.Workspace, Day: e.Day, User: e.User, Project: e.Project, Spent: e.Amount,
-				Model: e.Model, PromptTokens: e.PromptTokens, CompletionTokens: e.CompletionTokens, hour: time.UnixMilli(e.Day.StartMS()).UTC()})
+			yield(&Usage{
+				Workspace:        e.Workspace,
+				Day:              e.Day,
+				User:             e.User,
+				Project:          e.Project,
+				Spent:            e.Amount,
+				Model:            e.Model,
+				PromptTokens:     e.PromptTokens,
+				CompletionTokens: e.CompletionTokens,
+				hour:             time.UnixMilli(e.Day.StartMS()).UTC(),
+			})
 		}
 	}
 	var gpuMilli int64
@@ -119,9 +128,20 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 			}
 			idleBefore := idleUntil(e, charged)
 			idle := idleUntil(e, end)
-			u := &Usage{Workspace: e.Workspace, Day: e.Day, User: e.User, Project: e.Project, GPUType: e.GPUType,
-				Spent: cost, MS: end - charged, GPUMS: GPUTime(end-charged, gpuMilli), Runs: 1, hour: time.UnixMilli(hour * msPerHour).UTC(),
-				IdleGPUMS: GPUTime(idle, gpuMilli) - GPUTime(idleBefore, gpuMilli), IdleSpent: model.Cost(e.Rate, idle) - model.Cost(e.Rate, idleBefore)}
+			u := &Usage{
+				Workspace: e.Workspace,
+				Day:       e.Day,
+				User:      e.User,
+				Project:   e.Project,
+				GPUType:   e.GPUType,
+				Spent:     cost,
+				MS:        end - charged,
+				GPUMS:     GPUTime(end-charged, gpuMilli),
+				Runs:      1,
+				hour:      time.UnixMilli(hour * msPerHour).UTC(),
+				IdleGPUMS: GPUTime(idle, gpuMilli) - GPUTime(idleBefore, gpuMilli),
+				IdleSpent: model.Cost(e.Rate, idle) - model.Cost(e.Rate, idleBefore),
+			}
 			if !yield(u) {
 				return
 			}

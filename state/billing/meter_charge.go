@@ -21,7 +21,13 @@ type span struct {
 // spanUntil returns the span from GrantedMS to the lifetime to, for a run that has reached lifetime at the time at. It
 // never starts on an earlier day than the last charge or reservation, so setting the clock back can't reopen a day.
 func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
-	s := span{rate: m.Rate, from: m.GrantedMS, to: to, startedAtMS: at.UnixMilli() - lifetime, committedMS: m.Commitment.EndMS}
+	s := span{
+		rate:        m.Rate,
+		from:        m.GrantedMS,
+		to:          to,
+		startedAtMS: at.UnixMilli() - lifetime,
+		committedMS: m.Commitment.EndMS,
+	}
 	latestDay := m.OpenEntry.Day
 	if n := len(m.Reservations); n > 0 {
 		latestDay = m.Reservations[n-1].Day

@@ -76,7 +76,15 @@ func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 	if used == (model.StepUsage{}) {
 		return
 	}
-	e := &model.LedgerEntry{Run: m.Run, Workspace: m.Workspace, User: m.User, Kind: m.Kind, Day: s.Day, Generation: s.Generation, Model: s.Model}
+	e := &model.LedgerEntry{
+		Run:        m.Run,
+		Workspace:  m.Workspace,
+		User:       m.User,
+		Kind:       m.Kind,
+		Day:        s.Day,
+		Generation: s.Generation,
+		Model:      s.Model,
+	}
 	if old := Ledger.Get(b.state, "id", ledgerKey(e)); old != nil {
 		*e = *old
 	}
@@ -84,8 +92,15 @@ func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 	e.PromptTokens += used.PromptTokens
 	e.CompletionTokens += used.CompletionTokens
 	Ledger.Put(b.out, e)
-	b.addUsage(&Usage{Workspace: m.Workspace, Day: s.Day, User: m.User, Model: s.Model,
-		Spent: used.Cost, PromptTokens: used.PromptTokens, CompletionTokens: used.CompletionTokens}, 1)
+	b.addUsage(&Usage{
+		Workspace:        m.Workspace,
+		Day:              s.Day,
+		User:             m.User,
+		Model:            s.Model,
+		Spent:            used.Cost,
+		PromptTokens:     used.PromptTokens,
+		CompletionTokens: used.CompletionTokens,
+	}, 1)
 }
 
 // ExpireSteps releases the reserved money of steps whose reservation has ended, and returns when the next

@@ -43,7 +43,11 @@ func (m *Meter) setStartup(ms int64) {
 
 // UnusedTime returns the unused time that the ledger has of a run.
 func (m *Meter) UnusedTime() model.UnusedTime {
-	return model.UnusedTime{BrokenMS: m.Unused.BrokenMS, IdleMS: m.ChargedIdleMS, StartupMS: min(m.Unused.StartupMS, m.ChargedMS)}
+	return model.UnusedTime{
+		BrokenMS:  m.Unused.BrokenMS,
+		IdleMS:    m.ChargedIdleMS,
+		StartupMS: min(m.Unused.StartupMS, m.ChargedMS),
+	}
 }
 
 // ExplainBrokenTime returns which GPU of the run was broken; empty: all GPUs have worked.

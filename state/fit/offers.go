@@ -46,7 +46,13 @@ func (c sliceCounter) offersOf(d *gpu.Device) (offers []model.Offer) {
 		return nil
 	case d.Unusable != "":
 	case d.Parent == "":
-		offers = append(offers, model.Offer{Kind: model.OfferGPU, GPU: d.UUID, Vendor: d.Vendor, Name: d.Type, Amount: d.MemoryMiB})
+		offers = append(offers, model.Offer{
+			Kind:   model.OfferGPU,
+			GPU:    d.UUID,
+			Vendor: d.Vendor,
+			Name:   d.Type,
+			Amount: d.MemoryMiB,
+		})
 	default:
 		o := offerOfSlices(&d.Info)
 		c[withoutAmounts(o)]++
@@ -58,7 +64,13 @@ func (c sliceCounter) offersOf(d *gpu.Device) (offers []model.Offer) {
 
 // offerOfSlices leaves out the UUID of the slice, because a slice that is made again may get another UUID.
 func offerOfSlices(slice *gpu.Info) model.Offer {
-	return model.Offer{Kind: model.OfferSlices, GPU: slice.Parent, Vendor: slice.Vendor, Name: slice.Type, Amount: slice.MemoryMiB}
+	return model.Offer{
+		Kind:   model.OfferSlices,
+		GPU:    slice.Parent,
+		Vendor: slice.Vendor,
+		Name:   slice.Type,
+		Amount: slice.MemoryMiB,
+	}
 }
 
 func offersOfFacts(f *model.NodeFacts) []model.Offer {

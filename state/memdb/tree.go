@@ -142,7 +142,12 @@ func (n *treeNode) split(at int, key []byte) {
 	if !left.leaf {
 		between--
 	}
-	right := &treeNode{owner: n.owner, leaf: left.leaf, keys: newKeyList(keys[cut:]), items: slices.Clone(left.items[cut:])}
+	right := &treeNode{
+		owner: n.owner,
+		leaf:  left.leaf,
+		keys:  newKeyList(keys[cut:]),
+		items: slices.Clone(left.items[cut:]),
+	}
 	left.keys = newKeyList(keys[:between])
 	left.items = slices.Clone(left.items[:cut])
 	n.keys, n.items = n.keys.with(at, []byte(keys[between])), slices.Insert(n.items, at+1, any(right))
@@ -159,7 +164,12 @@ func (n *treeNode) merge(at int) {
 	if !left.leaf {
 		keys = append(keys, string(n.keys.appendKey(nil, at)))
 	}
-	n.items[at] = &treeNode{owner: n.owner, leaf: left.leaf, keys: newKeyList(append(keys, right.keys.all()...)), items: slices.Concat(left.items, right.items)}
+	n.items[at] = &treeNode{
+		owner: n.owner,
+		leaf:  left.leaf,
+		keys:  newKeyList(append(keys, right.keys.all()...)),
+		items: slices.Concat(left.items, right.items),
+	}
 	n.removeChild(at + 1)
 }
 

@@ -36,9 +36,18 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 		return nil, err
 	}
 	f.Header = model.SnapshotHeader{
-		Cluster: c.ID, Name: c.Name, Incarnation: c.Incarnation, Version: c.Version, Release: releaseOf(view), Index: view.Index(), Term: term,
-		TakenAt: now.UTC().Truncate(time.Second), Keys: append([]string{}, view.SealingKeys()...), Contents: view.Contents(),
-		Bytes: size.n, SHA256: hex.EncodeToString(sum.Sum(nil)),
+		Cluster:     c.ID,
+		Name:        c.Name,
+		Incarnation: c.Incarnation,
+		Version:     c.Version,
+		Release:     releaseOf(view),
+		Index:       view.Index(),
+		Term:        term,
+		TakenAt:     now.UTC().Truncate(time.Second),
+		Keys:        append([]string{}, view.SealingKeys()...),
+		Contents:    view.Contents(),
+		Bytes:       size.n,
+		SHA256:      hex.EncodeToString(sum.Sum(nil)),
 	}
 	var err error
 	if f.headerLines, err = snapshotfile.EncodeHeader(f.Header); err != nil {

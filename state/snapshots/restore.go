@@ -43,7 +43,11 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 		err = parts.flush()
 	}
 	if err == nil {
-		_, err = c.Propose(ctx, &state.RestoreSnapshot{Restore: parts.id, Parts: parts.sent, SHA256: parts.sum.Sum(nil)}, by)
+		_, err = c.Propose(ctx, &state.RestoreSnapshot{
+			Restore: parts.id,
+			Parts:   parts.sent,
+			SHA256:  parts.sum.Sum(nil),
+		}, by)
 	}
 	if err != nil {
 		return nil, errors.Join(err, parts.discard())

@@ -33,7 +33,12 @@ type Containers struct {
 }
 
 func newContainers(t *testing.T, config Config) *Containers {
-	c := &Containers{Fake: runtimetest.New(Image), t: t, programs: map[string]Program{"sleep": sleep}, specs: map[string]runtime.Spec{}}
+	c := &Containers{
+		Fake:     runtimetest.New(Image),
+		t:        t,
+		programs: map[string]Program{"sleep": sleep},
+		specs:    map[string]runtime.Spec{},
+	}
 	c.sharing = config.Sharing
 	maps.Copy(c.programs, config.Programs)
 	c.OnExec(runtime.HelperPath, c.runHelper)

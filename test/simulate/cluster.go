@@ -91,17 +91,29 @@ func (n *Node) check() error {
 }
 
 func (n *Node) forScheduler() *scheduler.NodeInfo {
-	out := &scheduler.NodeInfo{ID: n.Name, Name: n.Name, HasReportedDevices: true, AllowsSharing: true,
-		Total: fit.Capacity{CPUMilli: n.CPUMilli, MemoryMiB: n.MemoryMiB}}
+	out := &scheduler.NodeInfo{
+		ID:                 n.Name,
+		Name:               n.Name,
+		HasReportedDevices: true,
+		AllowsSharing:      true,
+		Total:              fit.Capacity{CPUMilli: n.CPUMilli, MemoryMiB: n.MemoryMiB},
+	}
 	for i := range n.GPUs {
 		out.Devices = append(out.Devices, gpu.Device{
-			Info: gpu.Info{UUID: fmt.Sprintf("%s/%d", n.Name, i), Index: i, Model: n.Model, Type: exactType(n.Model)},
-			Node: n.Name, State: gpu.Free, Health: gpu.Healthy,
+			Info:   gpu.Info{UUID: fmt.Sprintf("%s/%d", n.Name, i), Index: i, Model: n.Model, Type: exactType(n.Model)},
+			Node:   n.Name,
+			State:  gpu.Free,
+			Health: gpu.Healthy,
 		})
 	}
 	for i := range n.Links {
 		l := &n.Links[i]
-		out.Links = append(out.Links, gpu.Link{A: out.Devices[l.A].UUID, B: out.Devices[l.B].UUID, NVLink: l.NVLink, PCIe: l.PCIe})
+		out.Links = append(out.Links, gpu.Link{
+			A:      out.Devices[l.A].UUID,
+			B:      out.Devices[l.B].UUID,
+			NVLink: l.NVLink,
+			PCIe:   l.PCIe,
+		})
 	}
 	return out
 }

@@ -132,7 +132,13 @@ type bestEffort struct {
 }
 
 func newBestEffort(w *linkScores, seed uint64) *bestEffort {
-	return &bestEffort{linkScores: w, free: 1<<w.gpus - 1, runs: map[string]uint{}, random: rand.New(rand.NewPCG(seed, 1)), chosenSets: map[[2]uint]uint{}}
+	return &bestEffort{
+		linkScores: w,
+		free:       1<<w.gpus - 1,
+		runs:       map[string]uint{},
+		random:     rand.New(rand.NewPCG(seed, 1)),
+		chosenSets: map[[2]uint]uint{},
+	}
 }
 
 func (b *bestEffort) Place(id string, r Request) (Place, error) {

@@ -20,7 +20,13 @@ func ReadNodes(name string, r io.Reader) ([]Node, error) {
 	t.alias("gpu", "gpus")
 	var nodes []Node
 	for t.next() {
-		n := Node{Name: t.text("node"), CPUMilli: t.number("cpu_milli"), MemoryMiB: t.number("memory_mib"), GPUs: int(t.number("gpus")), Model: t.text("model")}
+		n := Node{
+			Name:      t.text("node"),
+			CPUMilli:  t.number("cpu_milli"),
+			MemoryMiB: t.number("memory_mib"),
+			GPUs:      int(t.number("gpus")),
+			Model:     t.text("model"),
+		}
 		t.failOn(n.check())
 		nodes = append(nodes, n)
 	}
@@ -33,8 +39,13 @@ func ReadRequests(name string, r io.Reader) ([]Request, error) {
 	t := newCSVReader(name, r)
 	var requests []Request
 	for t.next() {
-		q := Request{CPUMilli: t.number("cpu_milli"), MemoryMiB: t.number("memory_mib"),
-			NumGPU: int(t.number("num_gpu")), GPUMilli: int(t.number("gpu_milli")), GPUSpec: t.text("gpu_spec")}
+		q := Request{
+			CPUMilli:  t.number("cpu_milli"),
+			MemoryMiB: t.number("memory_mib"),
+			NumGPU:    int(t.number("num_gpu")),
+			GPUMilli:  int(t.number("gpu_milli")),
+			GPUSpec:   t.text("gpu_spec"),
+		}
 		t.failOn(q.Check())
 		requests = append(requests, q)
 	}

@@ -43,7 +43,13 @@ type Fake struct {
 
 // New returns a guard without deadlines for one boot of a host.
 func New(containers *runtimetest.Fake, bootID string, boottime func() time.Duration) *Fake {
-	return &Fake{containers: containers, bootID: bootID, boottime: boottime, entries: map[string]*guard.Entry{}, timers: map[string]*time.Timer{}}
+	return &Fake{
+		containers: containers,
+		bootID:     bootID,
+		boottime:   boottime,
+		entries:    map[string]*guard.Entry{},
+		timers:     map[string]*time.Timer{},
+	}
 }
 
 func (g *Fake) checkUp() error {

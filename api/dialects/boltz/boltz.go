@@ -21,11 +21,14 @@ const (
 // Dialect returns the routes and the error format.
 func Dialect() *api.Dialect {
 	return &api.Dialect{
-		Name: "boltz", Title: "berth: Boltz-compatible API for workspaces, API keys and usage", Paths: []string{basePath},
+		Name:  "boltz",
+		Title: "berth: Boltz-compatible API for workspaces, API keys and usage",
+		Paths: []string{basePath},
 		UnknownPath: "berth only supports the Boltz workspace, API key and usage endpoints, not predictions, designs, screens or share links. " +
 			"For supported paths, see GET /openapi/boltz.json",
-		Register: register, ErrorResponse: errorResponse,
-		FieldNames: strings.NewReplacer("limits.spending_limit_micro_usd", "limit.amount"),
+		Register:      register,
+		ErrorResponse: errorResponse,
+		FieldNames:    strings.NewReplacer("limits.spending_limit_micro_usd", "limit.amount"),
 	}
 }
 
@@ -58,8 +61,11 @@ type Error struct {
 // errorCodes are the codes of Boltz's API by HTTP status. All other client errors are
 // bad_request, all other server errors are internal_error.
 var errorCodes = map[int]string{
-	http.StatusUnauthorized: "unauthorized", http.StatusForbidden: "forbidden", http.StatusNotFound: "not_found",
-	http.StatusConflict: "conflict", http.StatusPreconditionFailed: "conflict",
+	http.StatusUnauthorized:       "unauthorized",
+	http.StatusForbidden:          "forbidden",
+	http.StatusNotFound:           "not_found",
+	http.StatusConflict:           "conflict",
+	http.StatusPreconditionFailed: "conflict",
 }
 
 func errorResponse(p *api.Problem) *api.ErrorResponse {
@@ -67,7 +73,10 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	if p.Status >= http.StatusInternalServerError {
 		other = "internal_error"
 	}
-	r := &api.ErrorResponse{Status: p.Status, Body: &Error{Code: cmp.Or(errorCodes[p.Status], other), Message: p.Detail, Details: p.Fields}}
+	r := &api.ErrorResponse{
+		Status: p.Status,
+		Body:   &Error{Code: cmp.Or(errorCodes[p.Status], other), Message: p.Detail, Details: p.Fields},
+	}
 	if p.Status == http.StatusConflict {
 		// Boltz's clients retry after a conflict, as if another request held a lock. No
 		// conflict of berth ends by itself.

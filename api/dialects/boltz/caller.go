@@ -40,9 +40,16 @@ func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Calle
 	cluster := v.Cluster()
 	caller := v.Caller
 	if k := v.Key(caller.Key); k != nil && isBoltzKey(k) {
-		out := Caller{Type: "api_key", Selected: cluster.ID, Key: k.ID, KeyType: string(k.Kind),
-			Mode: "live", Organization: cluster.ID, OrganizationName: cluster.Name,
-			Workspace: model.Optional[string]{Set: true, Value: api.NilIfZero(k.Workspace)}}
+		out := Caller{
+			Type:             "api_key",
+			Selected:         cluster.ID,
+			Key:              k.ID,
+			KeyType:          string(k.Kind),
+			Mode:             "live",
+			Organization:     cluster.ID,
+			OrganizationName: cluster.Name,
+			Workspace:        model.Optional[string]{Set: true, Value: api.NilIfZero(k.Workspace)},
+		}
 		if k.ReadOnly {
 			out.Mode = "test"
 		}
@@ -52,7 +59,13 @@ func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Calle
 	if v.IsClusterAdmin() {
 		m.Role = "admin"
 	}
-	user := Caller{Type: "user", Selected: cluster.ID, User: caller.User, Active: cluster.ID, Memberships: []Membership{m}}
+	user := Caller{
+		Type:        "user",
+		Selected:    cluster.ID,
+		User:        caller.User,
+		Active:      cluster.ID,
+		Memberships: []Membership{m},
+	}
 	return &api.Response[Caller]{Body: user}, nil
 }
 
@@ -75,8 +88,12 @@ type Version struct {
 // Boltz has published.
 func getVersion(_ context.Context, _ *api.View, in *versionInput) (*api.Response[Version], error) {
 	const first = "0.1.0"
-	return &api.Response[Version]{Body: Version{Latest: cmp.Or(in.Current, first), Minimum: first, Install: map[string]string{
-		"macos_linux": "curl -fsSL https://install.boltz.bio/boltz-api/install.sh | sh",
-		"windows":     "irm https://install.boltz.bio/boltz-api/install.ps1 | iex",
-	}}}, nil
+	return &api.Response[Version]{Body: Version{
+		Latest:  cmp.Or(in.Current, first),
+		Minimum: first,
+		Install: map[string]string{
+			"macos_linux": "curl -fsSL https://install.boltz.bio/boltz-api/install.sh | sh",
+			"windows":     "irm https://install.boltz.bio/boltz-api/install.ps1 | iex",
+		},
+	}}, nil
 }

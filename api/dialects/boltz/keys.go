@@ -54,17 +54,31 @@ func isBoltzKey(k *model.Key) bool { return k.Kind == model.KeyWorkspace || k.Ki
 func keyOf(v *api.View, k *model.Key) *Key {
 	const prefixLength = 12
 	return &Key{
-		ID: k.ID, Name: k.Name, Type: string(k.Kind), Workspace: api.NilIfZero(k.Workspace), Prefix: model.FormatKey(k.ID, "")[:prefixLength],
-		AllowedIPs: append([]string{}, k.AllowedIPs...), LiveMode: !k.ReadOnly, IsActive: k.Status(v.Now()) == "valid",
-		CreatedAt: k.CreatedAt, ExpiresAt: api.NilIfZero(k.ExpiresAt), LastUsedAt: api.NilIfZero(k.LastUsedAt),
+		ID:         k.ID,
+		Name:       k.Name,
+		Type:       string(k.Kind),
+		Workspace:  api.NilIfZero(k.Workspace),
+		Prefix:     model.FormatKey(k.ID, "")[:prefixLength],
+		AllowedIPs: append([]string{}, k.AllowedIPs...),
+		LiveMode:   !k.ReadOnly,
+		IsActive:   k.Status(v.Now()) == "valid",
+		CreatedAt:  k.CreatedAt,
+		ExpiresAt:  api.NilIfZero(k.ExpiresAt),
+		LastUsedAt: api.NilIfZero(k.LastUsedAt),
 	}
 }
 
 // createKey creates a service key, since keys of Boltz belong to a workspace and not to a person.
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*api.Response[*IssuedKey], error) {
 	b := &in.Body
-	request := &model.CreateKeyRequest{Kind: model.KeyWorkspace, Service: true, Name: b.Name,
-		Workspace: b.Workspace, AllowedIPs: b.AllowedIPs, ReadOnly: b.Mode == "test"}
+	request := &model.CreateKeyRequest{
+		Kind:       model.KeyWorkspace,
+		Service:    true,
+		Name:       b.Name,
+		Workspace:  b.Workspace,
+		AllowedIPs: b.AllowedIPs,
+		ReadOnly:   b.Mode == "test",
+	}
 	if b.Days != nil {
 		request.TTLSeconds = *b.Days * int64(24*time.Hour/time.Second)
 	}

@@ -118,7 +118,12 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 	by := windows[in.Window]
 	sums := map[string]*Usage{}
 	for _, id := range ids {
-		q := model.UsageQuery{Workspace: id, Since: model.DayOf(during.start), Until: model.DayOf(during.end.Add(-1)), By: []string{by.dimension, "workspace"}}
+		q := model.UsageQuery{
+			Workspace: id,
+			Since:     model.DayOf(during.start),
+			Until:     model.DayOf(during.end.Add(-1)),
+			By:        []string{by.dimension, "workspace"},
+		}
 		for _, row := range v.LiveCosts().Usage(q) {
 			u := Usage{Start: row.Hour}
 			if row.Day != nil {

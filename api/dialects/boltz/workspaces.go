@@ -57,8 +57,15 @@ func checkRetention(r *model.Retention) error {
 }
 
 func workspaceOf(w *model.Workspace) *Workspace {
-	return &Workspace{ID: w.ID, Name: w.Name, IsDefault: w.IsDefault, Retention: w.Retention,
-		CreatedAt: w.CreatedAt, UpdatedAt: w.UpdatedAt, ArchivedAt: api.NilIfZero(w.ArchivedAt)}
+	return &Workspace{
+		ID:         w.ID,
+		Name:       w.Name,
+		IsDefault:  w.IsDefault,
+		Retention:  w.Retention,
+		CreatedAt:  w.CreatedAt,
+		UpdatedAt:  w.UpdatedAt,
+		ArchivedAt: api.NilIfZero(w.ArchivedAt),
+	}
 }
 
 func createWorkspace(ctx context.Context, v *api.View, in *createBoltzInput) (*workspaceResponse, error) {
@@ -85,7 +92,10 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	}
 	name := in.Body.Name
 	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
-		ID: w.ID, Name: name.Value, ClearName: name.Set && name.Value == nil, Retention: in.Body.Retention,
+		ID:        w.ID,
+		Name:      name.Value,
+		ClearName: name.Set && name.Value == nil,
+		Retention: in.Body.Retention,
 	})
 }
 

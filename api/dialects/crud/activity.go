@@ -39,8 +39,14 @@ func listActivity(_ context.Context, v *api.View, w *model.Workspace, in *listAc
 	convert := func(e *model.Event) Activity {
 		entity, action, _ := strings.Cut(e.Type, ".")
 		a := Activity{
-			ID: e.ID, Workspace: w.ID, EntityType: entity, EntityID: e.Object, ActorID: e.Principal, Action: action,
-			Details: ActivityDetails{e.Message}, CreatedAt: e.At,
+			ID:         e.ID,
+			Workspace:  w.ID,
+			EntityType: entity,
+			EntityID:   e.Object,
+			ActorID:    e.Principal,
+			Action:     action,
+			Details:    ActivityDetails{e.Message},
+			CreatedAt:  e.At,
 		}
 		if v.Member(w.ID, e.Principal) != nil {
 			a.ActorType = new("member")

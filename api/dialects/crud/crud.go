@@ -18,8 +18,12 @@ const basePath = "/api/v1/workspaces"
 // Dialect returns the routes and the error format.
 func Dialect() *api.Dialect {
 	return &api.Dialect{
-		Name: "crud", Title: "berth: workspaces, members and projects API", Paths: []string{"/api/v1"},
-		Register: register, ErrorResponse: errorResponse, PlainSchemas: []string{"MemberChange", "ProjectStats"},
+		Name:          "crud",
+		Title:         "berth: workspaces, members and projects API",
+		Paths:         []string{"/api/v1"},
+		Register:      register,
+		ErrorResponse: errorResponse,
+		PlainSchemas:  []string{"MemberChange", "ProjectStats"},
 	}
 }
 

@@ -74,7 +74,11 @@ func withInput(ctx context.Context, err error) error {
 		if field == "user" {
 			name = "user_id"
 		}
-		p.Details = append(p.Details, &huma.ErrorDetail{Location: "body." + name, Message: e.Fields[field], Value: body[name]})
+		p.Details = append(p.Details, &huma.ErrorDetail{
+			Location: "body." + name,
+			Message:  e.Fields[field],
+			Value:    body[name],
+		})
 	}
 	return p
 }
@@ -111,7 +115,12 @@ var rules = []struct{ humaPrefix, kind, msg string }{
 }
 
 func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
-	i := Issue{Type: "value_error", Loc: strings.Split(d.Location, "."), Msg: "Value error, " + d.Message, Input: d.Value}
+	i := Issue{
+		Type:  "value_error",
+		Loc:   strings.Split(d.Location, "."),
+		Msg:   "Value error, " + d.Message,
+		Input: d.Value,
+	}
 	switch {
 	case i.Loc[0] == "query": // every value of a query is a text
 		i.Input = fmt.Sprint(d.Value)

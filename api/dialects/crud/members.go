@@ -52,7 +52,12 @@ type changeMemberInput struct {
 }
 
 func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*api.Response[Member], error) {
-	return setMember(ctx, v, w, &state.SetMember{Workspace: w.ID, User: in.Body.User, Role: cmp.Or(in.Body.Role, model.RoleMember), New: true})
+	return setMember(ctx, v, w, &state.SetMember{
+		Workspace: w.ID,
+		User:      in.Body.User,
+		Role:      cmp.Or(in.Body.Role, model.RoleMember),
+		New:       true,
+	})
 }
 
 func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput) (*api.Response[Member], error) {

@@ -27,8 +27,16 @@ type Project struct {
 
 func projectOf(p *model.Project) Project {
 	return Project{
-		ID: p.ID, Workspace: p.Workspace, Title: p.Title, Description: p.Description, Icon: p.Icon, Status: p.Status,
-		LeadType: p.LeadType, LeadID: p.LeadID, Settings: settings(p.Settings), CreatedAt: p.CreatedAt,
+		ID:          p.ID,
+		Workspace:   p.Workspace,
+		Title:       p.Title,
+		Description: p.Description,
+		Icon:        p.Icon,
+		Status:      p.Status,
+		LeadType:    p.LeadType,
+		LeadID:      p.LeadID,
+		Settings:    settings(p.Settings),
+		CreatedAt:   p.CreatedAt,
 	}
 }
 
@@ -72,8 +80,14 @@ type listProjectsInput struct {
 func createProject(ctx context.Context, v *api.View, w *model.Workspace, in *createProjectInput) (*api.Response[Project], error) {
 	b := &in.Body
 	return projectResponse(native.ChangeProject(ctx, v, w.ID, &state.CreateProject{
-		Workspace: w.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: model.TextOf(b.Status), Settings: json.RawMessage(b.Settings),
-		LeadType: b.LeadType, LeadID: b.LeadID,
+		Workspace:   w.ID,
+		Title:       b.Title,
+		Description: b.Description,
+		Icon:        b.Icon,
+		Status:      model.TextOf(b.Status),
+		Settings:    json.RawMessage(b.Settings),
+		LeadType:    b.LeadType,
+		LeadID:      b.LeadID,
 	}))
 }
 
@@ -99,8 +113,14 @@ func updateProject(ctx context.Context, v *api.View, w *model.Workspace, in *upd
 	}
 	b := &in.Body
 	return projectResponse(native.ChangeProject(ctx, v, w.ID, &state.UpdateProject{
-		ID: p.ID, Title: b.Title, Description: b.Description, Icon: b.Icon, Status: b.Status, Settings: json.RawMessage(b.Settings),
-		LeadType: b.LeadType, LeadID: b.LeadID,
+		ID:          p.ID,
+		Title:       b.Title,
+		Description: b.Description,
+		Icon:        b.Icon,
+		Status:      b.Status,
+		Settings:    json.RawMessage(b.Settings),
+		LeadType:    b.LeadType,
+		LeadID:      b.LeadID,
 	}))
 }
 

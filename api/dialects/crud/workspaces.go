@@ -27,8 +27,12 @@ type Workspace struct {
 
 func workspaceOf(w *model.Workspace) Workspace {
 	return Workspace{
-		ID: w.ID, Name: cmp.Or(model.TextOf(w.Name), w.Slug), Slug: w.Slug, Description: w.Description,
-		Settings: settings(w.Settings), CreatedAt: w.CreatedAt,
+		ID:          w.ID,
+		Name:        cmp.Or(model.TextOf(w.Name), w.Slug),
+		Slug:        w.Slug,
+		Description: w.Description,
+		Settings:    settings(w.Settings),
+		CreatedAt:   w.CreatedAt,
 	}
 }
 
@@ -54,7 +58,11 @@ type updateInput struct {
 func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*api.Response[Workspace], error) {
 	b := &in.Body
 	return changeWorkspace(ctx, v, &state.CreateWorkspace{
-		Name: &b.Name, Slug: model.TextOf(b.Slug), AdjustSlug: true, Description: b.Description, Settings: json.RawMessage(b.Settings),
+		Name:        &b.Name,
+		Slug:        model.TextOf(b.Slug),
+		AdjustSlug:  true,
+		Description: b.Description,
+		Settings:    json.RawMessage(b.Settings),
 	})
 }
 
@@ -77,7 +85,11 @@ func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *Workspa
 func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateInput) (*api.Response[Workspace], error) {
 	b := &in.Body
 	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
-		ID: w.ID, Name: b.Name, Slug: b.Slug, Description: b.Description, Settings: json.RawMessage(b.Settings),
+		ID:          w.ID,
+		Name:        b.Name,
+		Slug:        b.Slug,
+		Description: b.Description,
+		Settings:    json.RawMessage(b.Settings),
 	})
 }
 

@@ -93,7 +93,15 @@ func clusterOf(v *api.View) Cluster {
 			updatedAt = n.CreatedAt
 		}
 	}
-	return Cluster{ID: c.ID, Name: c.Name, Type: "REMOTE", Status: "READY", CreatedAt: c.CreatedAt, UpdatedAt: updatedAt, nodeIDs: nodeIDsOf(v)}
+	return Cluster{
+		ID:        c.ID,
+		Name:      c.Name,
+		Type:      "REMOTE",
+		Status:    "READY",
+		CreatedAt: c.CreatedAt,
+		UpdatedAt: updatedAt,
+		nodeIDs:   nodeIDsOf(v),
+	}
 }
 
 func nodeIDsOf(v *api.View) nodeIDs {
@@ -146,7 +154,12 @@ func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *cl
 			zero := int32p(0)
 			available = Hardware{GPUCount: zero, CPUCores: zero, MemoryGB: zero, StorageGB: zero}
 		}
-		out.Body.Resources = append(out.Body.Resources, NodeResources{NodeID: n.ID, NodeName: n.Name, Available: available, Occupied: occupied})
+		out.Body.Resources = append(out.Body.Resources, NodeResources{
+			NodeID:    n.ID,
+			NodeName:  n.Name,
+			Available: available,
+			Occupied:  occupied,
+		})
 	}
 	out.Body.Total = len(out.Body.Resources)
 	return out, nil

@@ -70,8 +70,11 @@ func webAppsWithLogin(t *model.Template) (ports []model.Port) {
 // request converts the body to a request of the native API.
 func (b *New) request() (*model.CreateInstanceRequest, error) {
 	n := &model.CreateInstanceRequest{
-		Name: b.Name, Description: b.Description, PolicyRequest: model.PolicyRequest{StoragePolicy: b.StoragePolicy}, Resources: b.Resources.request(),
-		Template: model.TemplateChoice{Name: b.Template.Name, Variables: map[string]string{}},
+		Name:          b.Name,
+		Description:   b.Description,
+		PolicyRequest: model.PolicyRequest{StoragePolicy: b.StoragePolicy},
+		Resources:     b.Resources.request(),
+		Template:      model.TemplateChoice{Name: b.Template.Name, Variables: map[string]string{}},
 	}
 	// The native API takes 0 for the part of the host that the GPUs bring, which this client wouldn't expect to pay for.
 	if cores := b.Resources.CPUCores; cores != nil && *cores == 0 {

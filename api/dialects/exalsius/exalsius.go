@@ -18,11 +18,13 @@ import (
 // Dialect returns the routes and the error format.
 func Dialect() *api.Dialect {
 	return &api.Dialect{
-		Name: "exalsius", Title: "berth: exalsius-compatible API",
-		Paths:    []string{"/v1"},
-		Streams:  []string{logsPath},
-		Register: register, ErrorResponse: errorResponse,
-		FieldNames: strings.NewReplacer("gpu_memory_mib", "gpu_memory", "memory_mib", "memory_gb", "storage_mib", "storage_gb", "cpu_milli", "cpu_cores"),
+		Name:          "exalsius",
+		Title:         "berth: exalsius-compatible API",
+		Paths:         []string{"/v1"},
+		Streams:       []string{logsPath},
+		Register:      register,
+		ErrorResponse: errorResponse,
+		FieldNames:    strings.NewReplacer("gpu_memory_mib", "gpu_memory", "memory_mib", "memory_gb", "storage_mib", "storage_gb", "cpu_milli", "cpu_cores"),
 	}
 }
 
@@ -38,8 +40,10 @@ const (
 func register(r *api.Router) {
 	r.OpenAPI().Components.Schemas.RegisterTypeAlias(reflect.TypeFor[json.Number](), reflect.TypeFor[float64]())
 	errors := func(op *huma.Operation) {
-		op.Responses["default"] = &huma.Response{Description: "Error",
-			Content: map[string]*huma.MediaType{problemType: {Schema: api.SchemaOf[Problem](r)}}}
+		op.Responses["default"] = &huma.Response{
+			Description: "Error",
+			Content:     map[string]*huma.MediaType{problemType: {Schema: api.SchemaOf[Problem](r)}},
+		}
 	}
 	api.AddRoute(r, "POST /v1/workspaces", "createWorkspace", "Create and start a workspace", createWorkspace, api.ReturnCreated, errors)
 	api.AddRoute(r, "GET /v1/workspaces", "listWorkspaces", "List all workspaces, oldest first", listWorkspaces, errors)
@@ -75,8 +79,11 @@ type Problem struct {
 
 // problemKinds has the last part of a problem's type by HTTP status.
 var problemKinds = map[int]string{
-	http.StatusNotFound: "not-found", http.StatusConflict: "conflict", http.StatusUnauthorized: "unauthorized",
-	http.StatusForbidden: "forbidden", http.StatusServiceUnavailable: "unavailable",
+	http.StatusNotFound:           "not-found",
+	http.StatusConflict:           "conflict",
+	http.StatusUnauthorized:       "unauthorized",
+	http.StatusForbidden:          "forbidden",
+	http.StatusServiceUnavailable: "unavailable",
 }
 
 // errorResponse returns a Problem with a status that the API specification of exalsius lists for the operation: for

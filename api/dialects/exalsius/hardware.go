@@ -23,9 +23,12 @@ type Hardware struct {
 
 func (h *Hardware) request() model.ResourceRequest {
 	q := model.ResourceRequest{
-		GPUVendor: h.GPUVendor, GPUType: h.GPUType,
-		GPUMemoryMiB: multiply(h.GPUMemory, 1024), CPUMilli: multiply(h.CPUCores, 1000),
-		MemoryMiB: multiply(h.MemoryGB, 1024), StorageMiB: multiply(h.StorageGB, 1024),
+		GPUVendor:    h.GPUVendor,
+		GPUType:      h.GPUType,
+		GPUMemoryMiB: multiply(h.GPUMemory, 1024),
+		CPUMilli:     multiply(h.CPUCores, 1000),
+		MemoryMiB:    multiply(h.MemoryGB, 1024),
+		StorageMiB:   multiply(h.StorageGB, 1024),
 	}
 	if h.GPUCount != nil {
 		q.GPUCount = new(int(*h.GPUCount))
@@ -44,9 +47,12 @@ func multiply(n *int32, factor int64) *int64 {
 // requestedHardware rounds up to whole cores and GB.
 func requestedHardware(r model.Resources) Hardware {
 	h := Hardware{
-		GPUCount: int32p(int64(r.GPUCount)), CPUCores: int32p(divideUp(r.CPUMilli, 1000)),
-		MemoryGB: int32p(divideUp(r.MemoryMiB, 1024)), StorageGB: int32p(divideUp(r.StorageMiB, 1024)),
-		GPUVendor: api.NilIfZero(r.GPUVendor), GPUType: api.NilIfZero(r.GPUType),
+		GPUCount:  int32p(int64(r.GPUCount)),
+		CPUCores:  int32p(divideUp(r.CPUMilli, 1000)),
+		MemoryGB:  int32p(divideUp(r.MemoryMiB, 1024)),
+		StorageGB: int32p(divideUp(r.StorageMiB, 1024)),
+		GPUVendor: api.NilIfZero(r.GPUVendor),
+		GPUType:   api.NilIfZero(r.GPUType),
 	}
 	if r.GPUMemoryMiB > 0 {
 		h.GPUMemory = int32p(divideUp(r.GPUMemoryMiB, 1024))

@@ -44,8 +44,14 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 		return nil, err
 	}
 	toLines := func(w io.Writer) io.WriteCloser {
-		return &lineWriter{to: json.NewEncoder(w), line: Line{Pod: inst.Name, Namespace: v.Workspace(inst.Workspace).Slug,
-			Timestamp: v.Now().UTC().Truncate(time.Microsecond)}}
+		return &lineWriter{
+			to: json.NewEncoder(w),
+			line: Line{
+				Pod:       inst.Name,
+				Namespace: v.Workspace(inst.Workspace).Slug,
+				Timestamp: v.Now().UTC().Truncate(time.Microsecond),
+			},
+		}
 	}
 	return native.StreamLogs(ctx, v, &in.RawConnection, run,
 		model.LogSpec{Follow: in.Follow, Tail: in.Tail, Timestamps: true}, ndjsonType, toLines)

@@ -110,9 +110,18 @@ func nodeOf(v *api.View, n *model.Node) Node {
 	h := gpuHardware(devices)
 	h.CPUCores, h.MemoryGB, h.StorageGB = int32p(n.Facts.CPUMilli/1000), int32p(n.Facts.MemoryMiB/1024), int32p(n.Facts.StorageMiB/1024)
 	out := Node{
-		ID: n.ID, Type: "SELF_MANAGED", Hostname: n.Name, Status: "DEPLOYED", ImportTime: n.CreatedAt, Endpoint: n.Address, SSHKey: uuid.Nil.String(),
-		Price: json.Number(words.DecimalMoney(v.Costs(v.At()).NodePrice(n, devices))), Hardware: h, Nested: h,
-		Software: Software{NVIDIA: n.Facts.DriverVersion}, System: System{Kernel: n.Facts.Kernel},
+		ID:         n.ID,
+		Type:       "SELF_MANAGED",
+		Hostname:   n.Name,
+		Status:     "DEPLOYED",
+		ImportTime: n.CreatedAt,
+		Endpoint:   n.Address,
+		SSHKey:     uuid.Nil.String(),
+		Price:      json.Number(words.DecimalMoney(v.Costs(v.At()).NodePrice(n, devices))),
+		Hardware:   h,
+		Nested:     h,
+		Software:   Software{NVIDIA: n.Facts.DriverVersion},
+		System:     System{Kernel: n.Facts.Kernel},
 	}
 	if !n.Ready || !n.Reachable {
 		out.Status = "FAILED"

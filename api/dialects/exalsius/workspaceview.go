@@ -64,11 +64,28 @@ func (c *Caller) knowsSSH() bool {
 
 func workspaceOf(w *model.Workspace, inst *model.Instance, access []Access) Workspace {
 	out := Workspace{
-		ID: inst.ID, Name: inst.Name, ClusterID: inst.ClusterID, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
-		Template: Template{Name: inst.Template.Name, Description: inst.Template.Description, Variables: map[string]any{}},
-		Owner:    inst.Owner, OwnerName: inst.Owner, OwnerOrg: w.ID, OwnerOrgName: w.Slug, OwnerTeams: []string{}, Description: inst.Description, Access: access,
-		Resources: requestedHardware(*inst.ResourcesInUse().AtLeast()), StoragePolicy: cmp.Or(inst.StoragePolicy, model.DefaultStoragePolicy),
-		CreatedAt: inst.CreatedAt, ToBeDeletedAt: inst.ToBeDeletedAt,
+		ID:        inst.ID,
+		Name:      inst.Name,
+		ClusterID: inst.ClusterID,
+		Status:    inst.Status,
+		Reason:    inst.Reason,
+		Message:   inst.Message,
+		Template: Template{
+			Name:        inst.Template.Name,
+			Description: inst.Template.Description,
+			Variables:   map[string]any{},
+		},
+		Owner:         inst.Owner,
+		OwnerName:     inst.Owner,
+		OwnerOrg:      w.ID,
+		OwnerOrgName:  w.Slug,
+		OwnerTeams:    []string{},
+		Description:   inst.Description,
+		Access:        access,
+		Resources:     requestedHardware(*inst.ResourcesInUse().AtLeast()),
+		StoragePolicy: cmp.Or(inst.StoragePolicy, model.DefaultStoragePolicy),
+		CreatedAt:     inst.CreatedAt,
+		ToBeDeletedAt: inst.ToBeDeletedAt,
 	}
 	for name, value := range inst.Template.Variables {
 		out.Template.Variables[name] = value
@@ -84,7 +101,14 @@ func accessOf(inst *model.Instance, knowsSSH bool, endpoints []model.Endpoint) [
 		if !knowsSSH && port.Protocol != "HTTP" && port.Protocol != "HTTPS" {
 			continue
 		}
-		a := Access{Type: "NODE_PORT", Protocol: port.Protocol, PortName: port.Name, PortNumber: port.Port, ExternalIP: port.Host, ExternalIPs: []string{port.Host}}
+		a := Access{
+			Type:        "NODE_PORT",
+			Protocol:    port.Protocol,
+			PortName:    port.Name,
+			PortNumber:  port.Port,
+			ExternalIP:  port.Host,
+			ExternalIPs: []string{port.Host},
+		}
 		if endpoints != nil {
 			a.Description = cmp.Or(endpoints[i].URL, endpoints[i].Command)
 		}

@@ -20,7 +20,14 @@ type apiKey struct {
 
 func newAPIKey(k *model.Key, secret *string) *api.Response[apiKey] {
 	return &api.Response[apiKey]{
-		Body: apiKey{ID: k.ID, Prefix: k.ID, Secret: secret, Label: api.NilIfZero(k.Name), Active: true, CreatedAt: k.CreatedAt},
+		Body: apiKey{
+			ID:        k.ID,
+			Prefix:    k.ID,
+			Secret:    secret,
+			Label:     api.NilIfZero(k.Name),
+			Active:    true,
+			CreatedAt: k.CreatedAt,
+		},
 	}
 }
 

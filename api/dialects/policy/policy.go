@@ -15,9 +15,12 @@ var payloadFields = []string{"metadata", "input_data", "output_data", "error"}
 // Dialect returns the routes and the error format.
 func Dialect() *api.Dialect {
 	return &api.Dialect{
-		Name: "policy", Title: "berth: workspace policy API",
-		Paths:    []string{"/v1/workspace/{$}", "/v1/workspace{$}", "/v1/workspace/kill-switch", "/v1/usage", "/v1/runs", "/v1/model-pricing", "/v1/api-keys"},
-		Register: register, ErrorResponse: errorResponse, PlainSchemas: []string{"KillSwitchChange"},
+		Name:          "policy",
+		Title:         "berth: workspace policy API",
+		Paths:         []string{"/v1/workspace/{$}", "/v1/workspace{$}", "/v1/workspace/kill-switch", "/v1/usage", "/v1/runs", "/v1/model-pricing", "/v1/api-keys"},
+		Register:      register,
+		ErrorResponse: errorResponse,
+		PlainSchemas:  []string{"KillSwitchChange"},
 		FieldNames: strings.NewReplacer("_budget_micro_usd", "_budget_usd", "user_daily_budget:",
 			"user_daily_budget_usd:", "_cost_micro_usd", "_cost_usd", "cost_micro_usd", "cost_usd",
 			"input_micro_usd_per_million_tokens", "input_cost_per_token", "output_micro_usd_per_million_tokens", "output_cost_per_token"),

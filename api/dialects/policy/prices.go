@@ -34,7 +34,13 @@ type setPriceInput struct {
 
 func newModelPrice(p *model.ModelPrice, active bool) modelPrice {
 	id := uuid.NewSHA1(uuid.Nil, []byte("model "+p.Model)) // the state identifies prices by the model
-	return modelPrice{ID: id.String(), Model: p.Model, Input: usdPerToken(p.Input), Output: usdPerToken(p.Output), Active: active}
+	return modelPrice{
+		ID:     id.String(),
+		Model:  p.Model,
+		Input:  usdPerToken(p.Input),
+		Output: usdPerToken(p.Output),
+		Active: active,
+	}
 }
 
 func listPrices(_ context.Context, v *api.View, _ *struct{}) (*api.Response[[]modelPrice], error) {

@@ -111,8 +111,13 @@ func endStep(ctx context.Context, v *api.View, run *model.Run, in *endStepInput)
 	if err != nil {
 		return nil, err
 	}
-	cmd := &state.EndStep{Run: run.ID, ID: model.CanonicalID(in.Step), Cost: reported,
-		PromptTokens: orZero(b.PromptTokens), CompletionTokens: orZero(b.CompletionTokens)}
+	cmd := &state.EndStep{
+		Run:              run.ID,
+		ID:               model.CanonicalID(in.Step),
+		Cost:             reported,
+		PromptTokens:     orZero(b.PromptTokens),
+		CompletionTokens: orZero(b.CompletionTokens),
+	}
 	res, err := proposeDetached(ctx, v, cmd)
 	if err != nil {
 		return nil, err

@@ -57,11 +57,15 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	if err != nil {
 		return nil, err
 	}
-	return changeWorkspace(ctx, v, &state.UpdateWorkspace{ID: w.ID, Name: b.Name, Limits: model.LimitChanges{
-		DailyBudget:       model.Optional[int64]{Set: b.DailyBudget.Set, Value: daily},
-		UserDailyBudget:   model.Optional[int64]{Set: b.UserDailyBudget.Set, Value: user},
-		MaxConcurrentRuns: model.Optional[int64]{Set: b.MaxConcurrentRuns != nil, Value: b.MaxConcurrentRuns},
-	}})
+	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
+		ID:   w.ID,
+		Name: b.Name,
+		Limits: model.LimitChanges{
+			DailyBudget:       model.Optional[int64]{Set: b.DailyBudget.Set, Value: daily},
+			UserDailyBudget:   model.Optional[int64]{Set: b.UserDailyBudget.Set, Value: user},
+			MaxConcurrentRuns: model.Optional[int64]{Set: b.MaxConcurrentRuns != nil, Value: b.MaxConcurrentRuns},
+		},
+	})
 }
 
 // KillSwitchChange turns the kill switch on or off.

@@ -88,7 +88,12 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 		return nil, failure("can't reach berthd's proxy. Contact a cluster admin")
 	}
 	_ = conn.SetDeadline(time.Now().Add(timeout)) // fails only for a closed connection
-	request := &http.Request{Method: http.MethodConnect, URL: &url.URL{Opaque: address}, Host: address, Header: http.Header{}}
+	request := &http.Request{
+		Method: http.MethodConnect,
+		URL:    &url.URL{Opaque: address},
+		Host:   address,
+		Header: http.Header{},
+	}
 	if proxy.User != nil {
 		password, _ := proxy.User.Password()
 		request.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(proxy.User.Username()+":"+password)))

@@ -43,7 +43,13 @@ func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer,
 	if err != nil {
 		return nil, errors.New("sender (from) must be an email address, e.g. berth@example.org")
 	}
-	s := &MailServer{host: u.Hostname(), port: cmp.Or(u.Port(), "25"), from: sender, user: u.User.Username(), password: password}
+	s := &MailServer{
+		host:     u.Hostname(),
+		port:     cmp.Or(u.Port(), "25"),
+		from:     sender,
+		user:     u.User.Username(),
+		password: password,
+	}
 	s.isTLS = u.Scheme == "smtps" || s.port == "465"
 	if s.isTLS {
 		s.port = cmp.Or(u.Port(), "465")

@@ -161,7 +161,9 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 	client := http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10, TLSHandshakeTimeout: timeout,
+			DisableKeepAlives:      true,
+			MaxResponseHeaderBytes: 64 << 10,
+			TLSHandshakeTimeout:    timeout,
 			DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
 				return s.dial(r.Context(), address, proxy)
 			},

@@ -11,7 +11,8 @@ import (
 // DoctorCommand only says where the checks can run, because messages of berthd suggest the command.
 func DoctorCommand(*cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "doctor", Hidden: true,
+		Use:    "doctor",
+		Hidden: true,
 		RunE: func(*cobra.Command, []string) error {
 			return cli.Usagef("doctor only runs on Linux").Advise("Run it on a cluster node")
 		},

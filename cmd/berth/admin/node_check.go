@@ -101,12 +101,15 @@ func healthCheckErrors(gpus []model.DeviceHealthCheck) (errs []error) {
 
 func healthCheckView() output.View[model.DeviceHealthCheck] {
 	speed := func(title string, bytesPerSecond func(*gpu.HealthCheck) int64) output.Column[model.DeviceHealthCheck] {
-		return output.Column[model.DeviceHealthCheck]{Title: title, Cell: func(d *model.DeviceHealthCheck) string {
-			if d.Result == nil || bytesPerSecond(d.Result) == 0 { // not measured
-				return ""
-			}
-			return fmt.Sprintf("%.1f GB/s", float64(bytesPerSecond(d.Result))/1e9)
-		}}
+		return output.Column[model.DeviceHealthCheck]{
+			Title: title,
+			Cell: func(d *model.DeviceHealthCheck) string {
+				if d.Result == nil || bytesPerSecond(d.Result) == 0 { // not measured
+					return ""
+				}
+				return fmt.Sprintf("%.1f GB/s", float64(bytesPerSecond(d.Result))/1e9)
+			},
+		}
 	}
 	return output.View[model.DeviceHealthCheck]{
 		Name: func(d *model.DeviceHealthCheck) string { return d.UUID },

@@ -106,7 +106,10 @@ budgets. The instance keeps its settings from the snapshot.`,
 // says in the message what happened to the container.
 func orphanActionCommand(a *cli.App, c cobra.Command, action, done string) *cobra.Command {
 	return &cobra.Command{
-		Use: c.Use, Short: c.Short, Long: c.Long, Example: c.Example,
+		Use:     c.Use,
+		Short:   c.Short,
+		Long:    c.Long,
+		Example: c.Example,
 		ValidArgsFunction: func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) == 0 {
 				return a.Complete(cli.NodeNames)(c, args, start)

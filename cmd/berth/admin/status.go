@@ -88,7 +88,11 @@ func printWarning(a *cli.App, w *model.StatusWarning) {
 const maxListedNodes = 10
 
 func nodeCountsText(n model.NodeCounts) string {
-	counts := map[string]int{"ready": n.Ready, "not ready": n.Total - n.Ready - n.Unreachable, "unreachable": n.Unreachable}
+	counts := map[string]int{
+		"ready":       n.Ready,
+		"not ready":   n.Total - n.Ready - n.Unreachable,
+		"unreachable": n.Unreachable,
+	}
 	text := fmt.Sprintf("%d (%s)", n.Total, countsText(counts, []string{"ready"}))
 	if n.Cordoned > 0 {
 		text += fmt.Sprintf(", %d unschedulable", n.Cordoned)

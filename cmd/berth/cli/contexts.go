@@ -44,7 +44,9 @@ func contextView() output.View[contextRow] {
 
 func contextListCommand(a *App) *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List saved logins",
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List saved logins",
 		Example: `  berth context ls`,
 		RunE: func(*cobra.Command, []string) error {
 			c, err := loadLogins(a.Env)
@@ -58,7 +60,8 @@ func contextListCommand(a *App) *cobra.Command {
 
 func contextUseCommand(a *App) *cobra.Command {
 	return &cobra.Command{
-		Use: "use NAME", Short: "Switch to another saved login",
+		Use:   "use NAME",
+		Short: "Switch to another saved login",
 		Long: `Set the context that later commands use. Flags and environment variables override it.
 The built-in context "local" connects to berthd on this node.`,
 		Example: `  berth context use lab

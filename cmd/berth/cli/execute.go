@@ -29,7 +29,10 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 // ExecuteContext is like Execute, but runs the command in env and ignores signals. Canceling ctx interrupts the command.
 func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	out := &checkedFile{File: stdout}
-	a := &App{Printer: &output.Printer{Stdout: out, Env: env}, Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
+	a := &App{
+		Printer: &output.Printer{Stdout: out, Env: env},
+		Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()},
+	}
 	a.Env = env
 	a.args = args
 	a.StdoutFile = stdout

@@ -64,5 +64,8 @@ func isParseError(err error) bool {
 
 // flagValues describes the values of flags by the type that pflag gives them.
 var flagValues = map[string]string{
-	"int": "an integer", "duration": "a duration like 90s, 30m or 2h", "bool": "true or false", "float64": "a number",
+	"int":      "an integer",
+	"duration": "a duration like 90s, 30m or 2h",
+	"bool":     "true or false",
+	"float64":  "a number",
 }

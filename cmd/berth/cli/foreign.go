@@ -9,7 +9,14 @@ import (
 )
 
 // flagSynonyms maps short or singular names of flags to the names in the help.
-var flagSynonyms = map[string]string{"gpu": "gpus", "cpu": "cpus", "mem": "memory", "disk": "storage", "port": "ports", "publish": "ports"}
+var flagSynonyms = map[string]string{
+	"gpu":     "gpus",
+	"cpu":     "cpus",
+	"mem":     "memory",
+	"disk":    "storage",
+	"port":    "ports",
+	"publish": "ports",
+}
 
 // FlagName returns the name in the help for a flag or one of its synonyms.
 func FlagName(name string) string { return cmp.Or(flagSynonyms[name], name) }

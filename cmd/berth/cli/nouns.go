@@ -13,11 +13,32 @@ import (
 // nouns maps the words that kubectl users type before a name, as in berth rm volume NAME, to the command that manages
 // such objects. The commands for instances and jobs are at the root.
 var nouns = map[string]string{
-	"instance": "", "job": "", "array": "", "pod": "", "container": "", "deployment": "",
-	"volume": "volume", "pvc": "volume", "backup": "volume backups", "secret": "secret", "image": "image", "template": "template",
-	"share": "share", "project": "project", "workspace": "workspace", "namespace": "workspace", "member": "member",
-	"key": "key", "ssh-key": "ssh-key", "context": "context", "node": "admin node", "device": "admin device", "gpu": "admin device",
-	"user": "admin user", "reservation": "admin reservation", "token": "admin cluster token",
+	"instance":    "",
+	"job":         "",
+	"array":       "",
+	"pod":         "",
+	"container":   "",
+	"deployment":  "",
+	"volume":      "volume",
+	"pvc":         "volume",
+	"backup":      "volume backups",
+	"secret":      "secret",
+	"image":       "image",
+	"template":    "template",
+	"share":       "share",
+	"project":     "project",
+	"workspace":   "workspace",
+	"namespace":   "workspace",
+	"member":      "member",
+	"key":         "key",
+	"ssh-key":     "ssh-key",
+	"context":     "context",
+	"node":        "admin node",
+	"device":      "admin device",
+	"gpu":         "admin device",
+	"user":        "admin user",
+	"reservation": "admin reservation",
+	"token":       "admin cluster token",
 }
 
 // groupOfNoun returns the command that manages the objects that a singular or plural noun stands for, or nil.

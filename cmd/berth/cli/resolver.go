@@ -39,7 +39,13 @@ type NameResolver struct {
 
 // NewNameResolver returns a resolver for one output. ctx applies to all requests.
 func NewNameResolver(ctx context.Context, cl *client.Client) *NameResolver {
-	return &NameResolver{ctx: ctx, cl: cl, pressure: map[string]string{}, owners: map[string]string{}, foreign: map[string]*model.Instance{}}
+	return &NameResolver{
+		ctx:      ctx,
+		cl:       cl,
+		pressure: map[string]string{},
+		owners:   map[string]string{},
+		foreign:  map[string]*model.Instance{},
+	}
 }
 
 // Node returns the name of a node.
@@ -131,7 +137,12 @@ const (
 
 // addInstances requests the instances, with a number of the newest waiting and ended jobs; 0: all.
 func (n *NameResolver) addInstances(jobs int) {
-	all, _ := ListAll(n.ctx, n.cl.Instances, client.ListOptions{Workspace: "*", Array: "*", MaxWaiting: jobs, MaxEnded: jobs})
+	all, _ := ListAll(n.ctx, n.cl.Instances, client.ListOptions{
+		Workspace:  "*",
+		Array:      "*",
+		MaxWaiting: jobs,
+		MaxEnded:   jobs,
+	})
 	n.instances = map[string]string{}
 	n.mayLackJobs = jobs > 0 && len(all) >= jobs
 	for i := range all {

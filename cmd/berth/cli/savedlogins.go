@@ -108,7 +108,14 @@ func (c *savedLogins) clientOptions(named string) (client.Options, error) {
 }
 
 func (k *savedLogin) options() client.Options {
-	return client.Options{Addr: k.Address, Socket: k.Socket, Token: k.Token, CAHash: k.CAHash, CAFile: k.CAFile, Workspace: k.Workspace}
+	return client.Options{
+		Addr:      k.Address,
+		Socket:    k.Socket,
+		Token:     k.Token,
+		CAHash:    k.CAHash,
+		CAFile:    k.CAFile,
+		Workspace: k.Workspace,
+	}
 }
 
 // endpoint returns the address or the socket of a login, for messages.

@@ -12,10 +12,20 @@ import (
 
 // SlurmCommands maps Slurm's commands to the commands of berth with the same purpose.
 var SlurmCommands = map[string]string{
-	"sacct": "berth ps -a", "salloc": "berth up NAME --image IMAGE", "sattach": "berth logs -f NAME", "sbatch": "berth run -d NAME --upload . -- bash SCRIPT",
-	"sbcast": "berth cp FILE NAME:", "scancel": "berth stop NAME", "scontrol": "berth get NAME", "sinfo": "berth admin node ls",
-	"sprio": "berth get NAME", "squeue": "berth ps", "sreport": "berth usage", "srun": "berth run --image IMAGE -- COMMAND",
-	"sshare": "berth usage --fair", "sstat": "berth top --instances",
+	"sacct":    "berth ps -a",
+	"salloc":   "berth up NAME --image IMAGE",
+	"sattach":  "berth logs -f NAME",
+	"sbatch":   "berth run -d NAME --upload . -- bash SCRIPT",
+	"sbcast":   "berth cp FILE NAME:",
+	"scancel":  "berth stop NAME",
+	"scontrol": "berth get NAME",
+	"sinfo":    "berth admin node ls",
+	"sprio":    "berth get NAME",
+	"squeue":   "berth ps",
+	"sreport":  "berth usage",
+	"srun":     "berth run --image IMAGE -- COMMAND",
+	"sshare":   "berth usage --fair",
+	"sstat":    "berth top --instances",
 }
 
 // SlurmOption says what to use in place of options of sbatch, salloc and srun.

@@ -146,11 +146,18 @@ workspaces, templates and nodes.`,
 // manCommand writes the manual pages that the Debian package contains.
 func manCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "Write man pages to a directory", Hidden: true,
+		Use:    "man DIR",
+		Short:  "Write man pages to a directory",
+		Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error {
 			root := c.Root()
 			root.DisableAutoGenTag = true // no date: the same source gives the same pages
-			return doc.GenManTree(root, &doc.GenManHeader{Title: "BERTH", Section: "1", Source: "berth", Manual: "berth"}, a.Env.Path(args[0]))
+			return doc.GenManTree(root, &doc.GenManHeader{
+				Title:   "BERTH",
+				Section: "1",
+				Source:  "berth",
+				Manual:  "berth",
+			}, a.Env.Path(args[0]))
 		},
 	}
 }

@@ -70,8 +70,13 @@ func newIgnoreRules(env local.Env, dir string) *ignoreRules {
 }
 
 func readRules(env local.Env, dirs ...string) *ignoreRules {
-	r := &ignoreRules{env: env, berthIgnore: gitignore.New(""), localIgnore: gitignore.New(""),
-		repositories: map[string]*repository{}, ignoresCase: ignoresCase(dirs[0])}
+	r := &ignoreRules{
+		env:          env,
+		berthIgnore:  gitignore.New(""),
+		localIgnore:  gitignore.New(""),
+		repositories: map[string]*repository{},
+		ignoresCase:  ignoresCase(dirs[0]),
+	}
 	for _, dir := range dirs {
 		r.enter(dir)
 	}

@@ -33,22 +33,29 @@ func (f flagValue) Words() []string { return f.words }
 // pointerFlag returns a flag value that sets *target. Without the flag, *target stays nil, which means "not set": a
 // file, a template or a default can then supply the value.
 func pointerFlag[T any](target **T, kind string, parse func(string) (T, error), words ...string) pflag.Value {
-	return flagValue{kind: kind, words: words, set: func(text string) error {
-		value, err := parse(text)
-		if err == nil {
-			*target = &value
-		}
-		return err
-	}}
+	return flagValue{
+		kind:  kind,
+		words: words,
+		set: func(text string) error {
+			value, err := parse(text)
+			if err == nil {
+				*target = &value
+			}
+			return err
+		},
+	}
 }
 
 // ListFlag returns a flag value that adds items to a list with each use.
 func ListFlag[T any](items *[]T, parse func(string) ([]T, error)) pflag.Value {
-	return flagValue{kind: "strings", set: func(text string) error {
-		more, err := parse(text)
-		*items = append(*items, more...)
-		return err
-	}}
+	return flagValue{
+		kind: "strings",
+		set: func(text string) error {
+			more, err := parse(text)
+			*items = append(*items, more...)
+			return err
+		},
+	}
 }
 
 // DurationFlag returns a flag value for a duration such as 90s, 8h or 7d. An absent flag leaves nil, as for the other
@@ -85,10 +92,15 @@ func parseWord[T ~string](text string, words []string) (T, error) {
 
 // WordFlag is TextFlag for a text that isn't a pointer.
 func WordFlag[T ~string](word *T, words ...string) pflag.Value {
-	return flagValue{kind: "string", initial: string(*word), words: words, set: func(text string) (err error) {
-		*word, err = parseWord[T](text, words)
-		return err
-	}}
+	return flagValue{
+		kind:    "string",
+		initial: string(*word),
+		words:   words,
+		set: func(text string) (err error) {
+			*word, err = parseWord[T](text, words)
+			return err
+		},
+	}
 }
 
 // BoolFlag returns a flag value for true or false.
@@ -163,13 +175,16 @@ func MoneyLimitFlag(target *model.Optional[int64]) pflag.Value {
 }
 
 func limitFlag(kind string, parse func(string) (int64, error), target *model.Optional[int64]) pflag.Value {
-	return flagValue{kind: kind, set: func(text string) error {
-		*target = model.Optional[int64]{Set: true}
-		if text == model.NoLimit {
-			return nil
-		}
-		n, err := parse(text)
-		target.Value = &n
-		return err
-	}}
+	return flagValue{
+		kind: kind,
+		set: func(text string) error {
+			*target = model.Optional[int64]{Set: true}
+			if text == model.NoLimit {
+				return nil
+			}
+			n, err := parse(text)
+			target.Value = &n
+			return err
+		},
+	}
 }

@@ -15,9 +15,19 @@ import (
 
 // mibPer maps a unit to its size in MiB. GB and GiB are equal: in berth a gigabyte has 1024 MiB.
 var mibPer = map[string]int64{
-	"": 1, "M": 1, "MB": 1, "MI": 1, "MIB": 1,
-	"G": 1 << 10, "GB": 1 << 10, "GI": 1 << 10, "GIB": 1 << 10,
-	"T": 1 << 20, "TB": 1 << 20, "TI": 1 << 20, "TIB": 1 << 20,
+	"":    1,
+	"M":   1,
+	"MB":  1,
+	"MI":  1,
+	"MIB": 1,
+	"G":   1 << 10,
+	"GB":  1 << 10,
+	"GI":  1 << 10,
+	"GIB": 1 << 10,
+	"T":   1 << 20,
+	"TB":  1 << 20,
+	"TI":  1 << 20,
+	"TIB": 1 << 20,
 }
 
 // parseSize reads a size such as "512MiB", "16GB" or "1.5GiB". Only 0 needs no unit.

@@ -71,7 +71,12 @@ func keyListCommand(a *cli.App) *cobra.Command {
 func keyCreateCommand(a *cli.App) *cobra.Command {
 	var key model.CreateKeyRequest
 	lasts := new(time.Duration)
-	kinds := map[model.KeyKind]*bool{model.KeyAdmin: new(bool), model.KeyUser: new(bool), model.KeyMetrics: new(bool), model.KeyDrain: new(bool)}
+	kinds := map[model.KeyKind]*bool{
+		model.KeyAdmin:   new(bool),
+		model.KeyUser:    new(bool),
+		model.KeyMetrics: new(bool),
+		model.KeyDrain:   new(bool),
+	}
 	c := &cobra.Command{
 		Use:   "create [NAME]",
 		Short: "Create an API key and print its secret",

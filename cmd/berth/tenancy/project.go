@@ -85,9 +85,17 @@ are older than the retention period (history.keep_days) aren't counted.`,
 		return &projectWithStats{p, stats}, err
 	}, func(n *cli.NameResolver) output.View[projectWithStats] {
 		columns := output.Map(projectView(n).Columns, func(c output.Column[model.Project]) output.Column[projectWithStats] {
-			return output.Column[projectWithStats]{Title: c.Title, Wide: c.Wide, Cell: func(p *projectWithStats) string { return c.Cell(p.Project) }}
+			return output.Column[projectWithStats]{
+				Title: c.Title,
+				Wide:  c.Wide,
+				Cell:  func(p *projectWithStats) string { return c.Cell(p.Project) },
+			}
 		})
-		return output.View[projectWithStats]{Columns: columns, Detail: projectDetail, ID: func(p *projectWithStats) string { return p.ID }}
+		return output.View[projectWithStats]{
+			Columns: columns,
+			Detail:  projectDetail,
+			ID:      func(p *projectWithStats) string { return p.ID },
+		}
 	})
 }
 

@@ -161,27 +161,47 @@ func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageR
 			cell = func(_ *cli.NameResolver, r *model.UsageRow) string { return words.Time(r.Hour) }
 		}
 		if cell != nil {
-			columns = append(columns, output.Column[model.UsageRow]{Title: strings.ToUpper(strings.ReplaceAll(d, "_", " ")),
-				Cell: func(r *model.UsageRow) string { return cell(n, r) }})
+			columns = append(columns, output.Column[model.UsageRow]{
+				Title: strings.ToUpper(strings.ReplaceAll(d, "_", " ")),
+				Cell:  func(r *model.UsageRow) string { return cell(n, r) },
+			})
 		}
 	}
 	return append(columns,
-		output.Column[model.UsageRow]{Title: "SPENT", Cell: func(r *model.UsageRow) string { return words.Money(r.Spent) }},
+		output.Column[model.UsageRow]{
+			Title: "SPENT",
+			Cell:  func(r *model.UsageRow) string { return words.Money(r.Spent) },
+		},
 		output.Column[model.UsageRow]{Title: "TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.MS) }},
-		output.Column[model.UsageRow]{Title: "GPU TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.GPUMS) }},
-		output.Column[model.UsageRow]{Title: "RUNS", Cell: func(r *model.UsageRow) string { return strconv.FormatInt(r.Runs, 10) }})
+		output.Column[model.UsageRow]{
+			Title: "GPU TIME",
+			Cell:  func(r *model.UsageRow) string { return words.Hours(r.GPUMS) },
+		},
+		output.Column[model.UsageRow]{
+			Title: "RUNS",
+			Cell:  func(r *model.UsageRow) string { return strconv.FormatInt(r.Runs, 10) },
+		})
 }
 
 // unusedColumns returns the columns for the time in which GPUs of runs were idle or broken, if there was such time.
 func unusedColumns(total *model.UsageRow) (columns []output.Column[model.UsageRow]) {
 	if total.IdleGPUMS > 0 {
 		columns = append(columns,
-			output.Column[model.UsageRow]{Title: "IDLE GPU TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.IdleGPUMS) }},
-			output.Column[model.UsageRow]{Title: "IDLE COST", Cell: func(r *model.UsageRow) string { return words.Money(r.IdleSpent) }})
+			output.Column[model.UsageRow]{
+				Title: "IDLE GPU TIME",
+				Cell:  func(r *model.UsageRow) string { return words.Hours(r.IdleGPUMS) },
+			},
+			output.Column[model.UsageRow]{
+				Title: "IDLE COST",
+				Cell:  func(r *model.UsageRow) string { return words.Money(r.IdleSpent) },
+			})
 	}
 	if total.BrokenGPUMS > 0 {
 		columns = append(columns,
-			output.Column[model.UsageRow]{Title: "UNBILLED GPU TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.BrokenGPUMS) }})
+			output.Column[model.UsageRow]{
+				Title: "UNBILLED GPU TIME",
+				Cell:  func(r *model.UsageRow) string { return words.Hours(r.BrokenGPUMS) },
+			})
 	}
 	return columns
 }

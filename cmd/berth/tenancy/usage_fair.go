@@ -43,7 +43,11 @@ func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
 // fairShareColumns returns the columns of the table. Workspace and group score are shown only where they differ.
 func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns []output.Column[model.FairShareUser]) {
 	add := func(title string, cell func(*model.FairShareUser) string) {
-		columns = append(columns, output.Column[model.FairShareUser]{Title: title, Cell: cell, HasAdvice: title == "WHY"})
+		columns = append(columns, output.Column[model.FairShareUser]{
+			Title:     title,
+			Cell:      cell,
+			HasAdvice: title == "WHY",
+		})
 	}
 	add("POSITION", func(r *model.FairShareUser) string {
 		if r.Position == 0 {

@@ -96,9 +96,12 @@ func resetText(now, at time.Time) string {
 }
 
 var budgetNames = map[string]string{
-	"workspace_daily": "daily budget", "user_daily": "per-user daily budget",
-	"workspace_monthly": "monthly budget", "spending_limit": "spending limit",
-	"cluster_daily": "cluster daily budget", "cluster_monthly": "cluster monthly budget",
+	"workspace_daily":   "daily budget",
+	"user_daily":        "per-user daily budget",
+	"workspace_monthly": "monthly budget",
+	"spending_limit":    "spending limit",
+	"cluster_daily":     "cluster daily budget",
+	"cluster_monthly":   "cluster monthly budget",
 }
 
 func budgetRows(u *model.WorkspaceUsage) [][]string {

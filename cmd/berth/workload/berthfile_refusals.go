@@ -111,10 +111,18 @@ func isAboutRequest(err error) bool {
 // withoutSetting returns a request as it would be if the file didn't have a key.
 func (n *createFlags) withoutSetting(r model.CreateInstanceRequest, key string) model.CreateInstanceRequest {
 	fields := map[string][]any{
-		"var": {&r.Template.Variables}, "project": {&r.Project}, "description": {&r.Description}, "lifetime": {&r.ToBeDeletedAt},
-		"after": {&r.After}, "gang": {&r.Ranks, &r.HasLauncher}, "array": {&r.JobArray}, "sweep": {&r.JobArray}, "budget": {&r.Budget},
-		"restart": {&r.RestartPolicy, &r.FailoverAfter, &r.OnFault, &r.TimeoutRestarts}, "env-file": {&r.Env},
-		accessKey: {&r.WebAccess, &r.WebUsers, &r.ResultsAccess},
+		"var":         {&r.Template.Variables},
+		"project":     {&r.Project},
+		"description": {&r.Description},
+		"lifetime":    {&r.ToBeDeletedAt},
+		"after":       {&r.After},
+		"gang":        {&r.Ranks, &r.HasLauncher},
+		"array":       {&r.JobArray},
+		"sweep":       {&r.JobArray},
+		"budget":      {&r.Budget},
+		"restart":     {&r.RestartPolicy, &r.FailoverAfter, &r.OnFault, &r.TimeoutRestarts},
+		"env-file":    {&r.Env},
+		accessKey:     {&r.WebAccess, &r.WebUsers, &r.ResultsAccess},
 	}[key]
 	for _, o := range model.OptionsOf(&r) {
 		if o.Flag == key {

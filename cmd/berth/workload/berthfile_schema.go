@@ -9,10 +9,14 @@ type schema = map[string]any
 // berthFileSchema returns the JSON schema of berth.yaml, with which editors complete and check the file.
 func berthFileSchema() schema {
 	root := sharedLevel.schema(schema{
-		setupKey:   setupLevel.commandSchema("commands that install dependencies; the result is cached as an image"),
-		commandKey: schema{"description": "with serve, the command that starts the server", "type": []string{"string", "array"}},
+		setupKey: setupLevel.commandSchema("commands that install dependencies; the result is cached as an image"),
+		commandKey: schema{
+			"description": "with serve, the command that starts the server",
+			"type":        []string{"string", "array"},
+		},
 		tasksKey: schema{
-			"description": "named jobs to start with berth run NAME", "type": "object",
+			"description":          "named jobs to start with berth run NAME",
+			"type":                 "object",
 			"additionalProperties": taskLevel.commandSchema("a shell command, or a list of commands that stops at the first failure"),
 		},
 	})

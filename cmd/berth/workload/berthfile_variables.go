@@ -75,8 +75,15 @@ var (
 	launcherVariable = regexp.MustCompile(`\$\{?((?:SKYPILOT|DSTACK)_(\w+))`)
 	// ownVariables has berth's equivalents of SkyPilot's and dstack's variables, by name without the prefix.
 	ownVariables = map[string]string{
-		"NODE_RANK": "$BERTH_RANK", "NUM_NODES": "$BERTH_SIZE", "NODES_NUM": "$BERTH_SIZE", "NODE_IPS": "$BERTH_HOSTS", "NODES_IPS": "$BERTH_HOSTS",
-		"MASTER_NODE_IP": "$MASTER_ADDR", "MPI_HOSTFILE": "$BERTH_HOSTFILE", "NUM_GPUS_PER_NODE": "$PET_NPROC_PER_NODE", "GPUS_PER_NODE": "$PET_NPROC_PER_NODE",
+		"NODE_RANK":         "$BERTH_RANK",
+		"NUM_NODES":         "$BERTH_SIZE",
+		"NODES_NUM":         "$BERTH_SIZE",
+		"NODE_IPS":          "$BERTH_HOSTS",
+		"NODES_IPS":         "$BERTH_HOSTS",
+		"MASTER_NODE_IP":    "$MASTER_ADDR",
+		"MPI_HOSTFILE":      "$BERTH_HOSTFILE",
+		"NUM_GPUS_PER_NODE": "$PET_NPROC_PER_NODE",
+		"GPUS_PER_NODE":     "$PET_NPROC_PER_NODE",
 	}
 )
 

@@ -19,9 +19,17 @@ import (
 func FlagCompletions(a *cli.App) map[string]cobra.CompletionFunc {
 	nodes := a.Complete(cli.NodeNames)
 	return map[string]cobra.CompletionFunc{
-		"template": a.Complete(templateNames), "share": a.Complete(shareNames), "volume": a.Complete(detachedVolumeNames), "project": a.Complete(cli.ProjectTitles),
-		"var": completeVariables(a), "secret": a.Complete(cli.SecretNames), "env": cobra.NoFileCompletions,
-		"instance": a.Complete(cli.InstanceNames), "run": a.Complete(runIDs), "node": nodes, "nodes": nodes,
+		"template": a.Complete(templateNames),
+		"share":    a.Complete(shareNames),
+		"volume":   a.Complete(detachedVolumeNames),
+		"project":  a.Complete(cli.ProjectTitles),
+		"var":      completeVariables(a),
+		"secret":   a.Complete(cli.SecretNames),
+		"env":      cobra.NoFileCompletions,
+		"instance": a.Complete(cli.InstanceNames),
+		"run":      a.Complete(runIDs),
+		"node":     nodes,
+		"nodes":    nodes,
 	}
 }
 

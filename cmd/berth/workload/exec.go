@@ -94,7 +94,13 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 			e.allocateTTY = e.sendStdin
 		}
 	}
-	spec := process.ExecSpec{Command: programArguments(command), Env: env, Dir: e.dir, User: e.user, Terminal: e.allocateTTY}
+	spec := process.ExecSpec{
+		Command:  programArguments(command),
+		Env:      env,
+		Dir:      e.dir,
+		User:     e.user,
+		Terminal: e.allocateTTY,
+	}
 	streams := process.ExecStreams{Stdout: a.Stdout, Stderr: a.Stderr}
 	if e.sendStdin {
 		streams.Stdin = a.Stdin

@@ -67,7 +67,11 @@ func setRestartPart(part string, spec *model.Spec, policies *model.PolicyRequest
 			return "expected a limit or never, e.g. on-timeout:5"
 		}
 	case word == model.RestartOnGPUFault:
-		policy, known := map[string]model.FaultPolicy{"": model.FaultEvict, "never": model.FaultExclude, "observe": model.FaultObserve}[value]
+		policy, known := map[string]model.FaultPolicy{
+			"":        model.FaultEvict,
+			"never":   model.FaultExclude,
+			"observe": model.FaultObserve,
+		}[value]
 		if spec.OnFault = policy; !known {
 			return "expected on-gpu-fault or on-gpu-fault:never"
 		}

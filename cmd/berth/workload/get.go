@@ -166,7 +166,10 @@ func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section 
 	if len(r.hiddenSecrets) > 0 {
 		secrets.Text = strings.Join(r.hiddenSecrets, ", ") + " (add --show-secrets to see the values)"
 	}
-	return []output.Section{{Label: "Endpoints", Rows: rows}, {Label: "Note", Text: n.About(r.Instance, r.forwardAdvice)}, secrets}
+	return []output.Section{{Label: "Endpoints", Rows: rows}, {
+		Label: "Note",
+		Text:  n.About(r.Instance, r.forwardAdvice),
+	}, secrets}
 }
 
 // recentRuns is the number of runs that berth get shows without -o wide.

@@ -15,7 +15,10 @@ import (
 func warningSections(warnings []model.Warning, complete func(text string) string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
-		sections = append(sections, output.Section{Label: "Warning", Text: complete(output.Ending(w.EndsAt, w.Brief()))},
+		sections = append(sections, output.Section{
+			Label: "Warning",
+			Text:  complete(output.Ending(w.EndsAt, w.Brief())),
+		},
 			output.Section{Label: "Hint", Text: complete(w.Advice)})
 		if fix := w.Fix.String(); fix != w.Command {
 			sections = append(sections, output.Section{Label: "Fix", Text: complete(fix)})

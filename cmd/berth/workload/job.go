@@ -24,4 +24,8 @@ func findJob(ctx context.Context, cl *client.Client, ref string) (*model.Instanc
 	return inst, err
 }
 
-var jobNames = cli.NamesWithRanks(cli.Instances.Where(&client.ListOptions{Kind: string(model.KindJob), MaxWaiting: cli.PageSize, MaxEnded: cli.PageSize}))
+var jobNames = cli.NamesWithRanks(cli.Instances.Where(&client.ListOptions{
+	Kind:       string(model.KindJob),
+	MaxWaiting: cli.PageSize,
+	MaxEnded:   cli.PageSize,
+}))

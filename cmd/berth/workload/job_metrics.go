@@ -40,14 +40,21 @@ a single JSON object, or one object per line.`,
 				return err
 			}
 			view := output.View[jobmetrics.Report]{
-				Columns: []output.Column[jobmetrics.Report]{{Title: "NAME", Cell: func(r *jobmetrics.Report) string { return r.Name }}}}
+				Columns: []output.Column[jobmetrics.Report]{{
+					Title: "NAME",
+					Cell:  func(r *jobmetrics.Report) string { return r.Name },
+				}}}
 			if values := readSweepValues(c.Context(), cl, args[0]); len(values) > 0 {
-				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{Title: "VALUES",
-					Cell: func(r *jobmetrics.Report) string { return values[r.Instance] }})
+				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{
+					Title: "VALUES",
+					Cell:  func(r *jobmetrics.Report) string { return values[r.Instance] },
+				})
 			}
 			for _, name := range names {
-				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{Title: metricTitle(name),
-					Cell: func(r *jobmetrics.Report) string { return r.Format(name, shownDigits) }})
+				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{
+					Title: metricTitle(name),
+					Cell:  func(r *jobmetrics.Report) string { return r.Format(name, shownDigits) },
+				})
 			}
 			err = output.PrintList(a.Printer, view, reports)
 			hasProblem := false
@@ -151,10 +158,14 @@ func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[m
 // columns returns a column for each metric.
 func (m *taskMetrics) columns() (columns []output.Column[model.Instance]) {
 	for at, name := range m.names {
-		columns = append(columns, output.Column[model.Instance]{Title: metricTitle(name), Wide: at >= narrowMetrics, Cell: func(i *model.Instance) string {
-			summary := m.summaries[i.ID]
-			return summary.Format(name, shownDigits)
-		}})
+		columns = append(columns, output.Column[model.Instance]{
+			Title: metricTitle(name),
+			Wide:  at >= narrowMetrics,
+			Cell: func(i *model.Instance) string {
+				summary := m.summaries[i.ID]
+				return summary.Format(name, shownDigits)
+			},
+		})
 	}
 	return columns
 }

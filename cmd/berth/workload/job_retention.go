@@ -98,7 +98,10 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 	for part := range slices.Chunk(jobs, model.MaxPrunedJobs) {
 		latest := slices.MaxFunc(part, func(a, b model.Instance) int { return a.EndedAt.Compare(b.EndedAt) })
 		// With EndedBy, the server refuses the request if a job has run again since it was listed.
-		request := model.PruneRequest{Jobs: output.Map(part, func(j model.Instance) string { return j.ID }), EndedBy: latest.EndedAt}
+		request := model.PruneRequest{
+			Jobs:    output.Map(part, func(j model.Instance) string { return j.ID }),
+			EndedBy: latest.EndedAt,
+		}
 		if err := cl.PruneJobs(ctx, latest.Workspace, request); err != nil {
 			return fmt.Errorf("deleted only %d of %s: %w", deleted, count, err)
 		}

@@ -55,8 +55,10 @@ func printMergedLogs(ctx context.Context, a *cli.App, cl *client.Client, job *mo
 		var sources []output.LineSource
 		for _, r := range batch {
 			options := client.LogOptions{Run: r.ID, Tail: o.Tail, Since: o.Since, Timestamps: true}
-			sources = append(sources, output.LineSource{Part: partNumber(job, &r),
-				Read: func(ctx context.Context, w io.Writer) error { return cl.Logs(ctx, r.Instance, options, w) }})
+			sources = append(sources, output.LineSource{
+				Part: partNumber(job, &r),
+				Read: func(ctx context.Context, w io.Writer) error { return cl.Logs(ctx, r.Instance, options, w) },
+			})
 		}
 		if failure := lines.Merge(ctx, sources); err == nil {
 			err = failure

@@ -42,7 +42,11 @@ func addProvenance(a *cli.App, files *folder.Selection, compare func() (folder.C
 	if c.Commit == "" {
 		return
 	}
-	r.Provenance = &model.Provenance{Commit: c.Commit, Branch: strings.ToValidUTF8(c.Branch[:min(len(c.Branch), model.MaxName)], ""), IsDirty: c.IsDirty}
+	r.Provenance = &model.Provenance{
+		Commit:  c.Commit,
+		Branch:  strings.ToValidUTF8(c.Branch[:min(len(c.Branch), model.MaxName)], ""),
+		IsDirty: c.IsDirty,
+	}
 	for _, p := range files.VersionPlugins() {
 		if !slices.ContainsFunc(r.Env, func(v process.EnvVar) bool { return strings.HasPrefix(v.Name, p.Variable) }) {
 			a.WarnOnce(p.File+" reads the package's version from .git, which isn't uploaded",

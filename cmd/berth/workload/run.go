@@ -294,7 +294,10 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 		if price := arrayPriceText(job); price != "" {
 			a.PrintNote("%s", price)
 		}
-		return waitForJob(ctx, a, cl, job, jobWaitFlags{logs: a.IsForPeople() && job.JobArray == nil, timeout: r.timeout})
+		return waitForJob(ctx, a, cl, job, jobWaitFlags{
+			logs:    a.IsForPeople() && job.JobArray == nil,
+			timeout: r.timeout,
+		})
 	}
 	if a.IsForPeople() && job.JobArray == nil { // only a placed run has a price
 		job = awaitScheduler(ctx, cl, job)

@@ -79,7 +79,10 @@ func moneySections(r *model.Run) []output.Section {
 	}
 	sections = append(sections, unusedSections(r)...)
 	if !r.PaidUntil.IsZero() && !r.Phase.IsTerminal() {
-		sections = append(sections, output.Section{Label: "Paid until", Text: output.Time(r.PaidUntil) + ", renewed as long as the budget allows"})
+		sections = append(sections, output.Section{
+			Label: "Paid until",
+			Text:  output.Time(r.PaidUntil) + ", renewed as long as the budget allows",
+		})
 	}
 	end := "Queue deadline"
 	// An external run runs outside of berth, and ends at ExpiresAt unless its client renews it.
@@ -95,7 +98,10 @@ func moneySections(r *model.Run) []output.Section {
 // unusedSections describe the time in which the GPUs of a run were broken or idle.
 func unusedSections(r *model.Run) (sections []output.Section) {
 	if r.Unused.BrokenMS > 0 {
-		sections = append(sections, output.Section{Label: "Not charged", Text: words.Millis(r.Unused.BrokenMS) + ": " + r.BrokenReason})
+		sections = append(sections, output.Section{
+			Label: "Not charged",
+			Text:  words.Millis(r.Unused.BrokenMS) + ": " + r.BrokenReason,
+		})
 	}
 	if r.Unused.StartupMS > 0 {
 		text := words.Millis(r.Unused.StartupMS) + " charged before the process started"

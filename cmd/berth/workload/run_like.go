@@ -36,7 +36,11 @@ func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl
 	}
 	implyOneGPU(&r.request.Resources)
 	request := model.AgainRequest{
-		Name: cmp.Or(name, r.request.Name), Command: programArguments(command), Resources: r.request.Resources, Budget: r.array.budget, DryRun: r.dryRun,
+		Name:      cmp.Or(name, r.request.Name),
+		Command:   programArguments(command),
+		Resources: r.request.Resources,
+		Budget:    r.array.budget,
+		DryRun:    r.dryRun,
 	}
 	spec := &cmp.Or(old.JobArray, &model.Array{}).ArraySpec
 	request.JobArray = r.array.applyTo(spec)

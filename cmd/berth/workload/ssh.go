@@ -169,7 +169,9 @@ func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string,
 	}
 	// The server reads the seed of its host key from the first line. The SSH protocol follows.
 	code, err := cl.Exec(ctx, inst.ID, process.ExecSpec{SSH: true}, process.ExecStreams{
-		Stdin: io.MultiReader(strings.NewReader(seed+"\n"), a.Stdin), Stdout: a.Stdout, Stderr: a.Stderr,
+		Stdin:  io.MultiReader(strings.NewReader(seed+"\n"), a.Stdin),
+		Stdout: a.Stdout,
+		Stderr: a.Stderr,
 	})
 	if ctx.Err() != nil { // ssh ends this command with SIGHUP after each connection
 		return nil

@@ -134,8 +134,14 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	if err != nil || !v.MayHaveData() {
 		return sections
 	}
-	return append(sections, output.Section{Label: "Volume state", Text: volumeState(v) + " (on " + n.Node(v.Node) + ")"},
-		output.Section{Label: "Last backup", Text: lastBackupText(v)}, output.Section{Label: "Failed move", Text: failureText(v.MoveFailure)})
+	return append(sections, output.Section{
+		Label: "Volume state",
+		Text:  volumeState(v) + " (on " + n.Node(v.Node) + ")",
+	},
+		output.Section{Label: "Last backup", Text: lastBackupText(v)}, output.Section{
+			Label: "Failed move",
+			Text:  failureText(v.MoveFailure),
+		})
 }
 
 // volumeEnd returns when a volume is deleted by its storage policy.

@@ -121,7 +121,10 @@ files from it with berth cp.
 			case err != nil:
 				return err
 			case w.enabled:
-				return applyAction(c.Context(), a, cl, []string{inst.ID}, instanceAction{apply: (*client.Client).StartInstance, targetPhase: "running"}, w)
+				return applyAction(c.Context(), a, cl, []string{inst.ID}, instanceAction{
+					apply:       (*client.Client).StartInstance,
+					targetPhase: "running",
+				}, w)
 			case inst.Status == model.StatusPending:
 				return printState(c.Context(), a, cl, inst)
 			}

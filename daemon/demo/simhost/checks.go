@@ -20,7 +20,12 @@ func (h *Host) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) (r
 		case d.Health != gpu.Healthy:
 			result.Result = &gpu.HealthCheck{Failure: d.Message}
 		default:
-			result.Result = &gpu.HealthCheck{ToDevice: 25e9, FromDevice: 26e9, ToPeer: 240e9, LoadSeconds: in.LoadSeconds}
+			result.Result = &gpu.HealthCheck{
+				ToDevice:    25e9,
+				FromDevice:  26e9,
+				ToPeer:      240e9,
+				LoadSeconds: in.LoadSeconds,
+			}
 		}
 		results = append(results, result)
 	}

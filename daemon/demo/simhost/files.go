@@ -85,7 +85,13 @@ func (h *Host) ListFiles(_ context.Context, run, name string) (*listing.Listing,
 	}
 	describe := func(name string) listing.File {
 		if text, isFile := all[name]; isFile {
-			return listing.File{Name: path.Base(name), Type: listing.TypeFile, Size: new(int64(len(text))), Mode: "0644", ModifiedAt: c.started}
+			return listing.File{
+				Name:       path.Base(name),
+				Type:       listing.TypeFile,
+				Size:       new(int64(len(text))),
+				Mode:       "0644",
+				ModifiedAt: c.started,
+			}
 		}
 		return listing.File{Name: path.Base(name), Type: listing.TypeDirectory, Mode: "0755", ModifiedAt: c.started}
 	}
@@ -105,10 +111,20 @@ func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error 
 	}
 	archive := tar.NewWriter(w)
 	if _, isFile := all[name]; !isFile && name != "/" {
-		err = archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: path.Base(name) + "/", Mode: 0o755, ModTime: c.started})
+		err = archive.WriteHeader(&tar.Header{
+			Typeflag: tar.TypeDir,
+			Name:     path.Base(name) + "/",
+			Mode:     0o755,
+			ModTime:  c.started,
+		})
 	}
 	for _, p := range all.below(name) {
-		header := &tar.Header{Name: strings.TrimPrefix(p[len(path.Dir(name)):], "/"), Mode: 0o644, Size: int64(len(all[p])), ModTime: c.started}
+		header := &tar.Header{
+			Name:    strings.TrimPrefix(p[len(path.Dir(name)):], "/"),
+			Mode:    0o644,
+			Size:    int64(len(all[p])),
+			ModTime: c.started,
+		}
 		if err = cmp.Or(err, archive.WriteHeader(header)); err == nil {
 			_, err = io.WriteString(archive, all[p])
 		}

@@ -75,7 +75,13 @@ func Boot(ctx context.Context, c Config) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{Config: c, model: sim.Model, bootedAt: c.Now().Add(-time.Minute), cleared: map[string]gpu.Epoch{}, containers: map[string]container{}}
+	h := &Host{
+		Config:     c,
+		model:      sim.Model,
+		bootedAt:   c.Now().Add(-time.Minute),
+		cleared:    map[string]gpu.Epoch{},
+		containers: map[string]container{},
+	}
 	if h.inventory, err = simulated.New(c.ID, sim).Inventory(ctx); err != nil {
 		return nil, err
 	}
@@ -85,13 +91,35 @@ func Boot(ctx context.Context, c Config) (*Host, error) {
 	}
 	const storageMiB = 28 << 20
 	return h, h.report(ctx, &model.Report{
-		Facts: &model.NodeFacts{Name: c.Name, BootID: bootID, Version: c.Version,
-			ClusterVersion: state.Version, Kernel: "simulated", Arch: goruntime.GOARCH, Runtime: "simulated",
+		Facts: &model.NodeFacts{
+			Name:           c.Name,
+			BootID:         bootID,
+			Version:        c.Version,
+			ClusterVersion: state.Version,
+			Kernel:         "simulated",
+			Arch:           goruntime.GOARCH,
+			Runtime:        "simulated",
 			GPUHostPercent: 75,
-			CPUMilli:       128_000, MemoryMiB: 1 << 20, StorageMiB: storageMiB, MaxStorageMiB: storageMiB, GangAddress: c.Address, GangInterface: h.gangInterface(),
-			GPUSource: h.inventory.Source, DriverVersion: h.inventory.DriverVersion, CUDAVersion: h.inventory.CUDAVersion},
-		Devices: &h.inventory, Images: &images, Ready: &model.Readiness{Ready: true},
-		Shares: &[]model.Share{{Name: "datasets", Path: "/srv/datasets", ReadOnly: true, SizeMiB: 100 << 20, FreeMiB: 37 << 20}},
+			CPUMilli:       128_000,
+			MemoryMiB:      1 << 20,
+			StorageMiB:     storageMiB,
+			MaxStorageMiB:  storageMiB,
+			GangAddress:    c.Address,
+			GangInterface:  h.gangInterface(),
+			GPUSource:      h.inventory.Source,
+			DriverVersion:  h.inventory.DriverVersion,
+			CUDAVersion:    h.inventory.CUDAVersion,
+		},
+		Devices: &h.inventory,
+		Images:  &images,
+		Ready:   &model.Readiness{Ready: true},
+		Shares: &[]model.Share{{
+			Name:     "datasets",
+			Path:     "/srv/datasets",
+			ReadOnly: true,
+			SizeMiB:  100 << 20,
+			FreeMiB:  37 << 20,
+		}},
 	})
 }
 
@@ -123,15 +151,24 @@ func (h *Host) report(ctx context.Context, changes *model.Report) error {
 // BreakGPU gives the GPU with an index a memory error. Its run fails at the next step.
 func (h *Host) BreakGPU(ctx context.Context, index int) error {
 	uuid := h.inventory.Devices[index].UUID
-	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{Device: uuid, Health: gpu.Unhealthy, Reason: gpu.ReasonDoubleBitECC, Severity: gpu.Broken,
-		CanClear: true, Text: message.New("memory errors").
-				Advise("To reset the GPU: `berth admin device repair %s/%d`. If you fixed it another way: `berth admin device clear %s`",
-				gpu.NodePlaceholder, index, uuid)}}})
+	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{
+		Device:   uuid,
+		Health:   gpu.Unhealthy,
+		Reason:   gpu.ReasonDoubleBitECC,
+		Severity: gpu.Broken,
+		CanClear: true,
+		Text: message.New("memory errors").
+			Advise("To reset the GPU: `berth admin device repair %s/%d`. If you fixed it another way: `berth admin device clear %s`",
+				gpu.NodePlaceholder, index, uuid),
+	}}})
 }
 
 // RepairGPU ends the fault of the GPU with an index.
 func (h *Host) RepairGPU(ctx context.Context, index int) error {
-	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{Device: h.inventory.Devices[index].UUID, Health: gpu.Healthy}}})
+	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{
+		Device: h.inventory.Devices[index].UUID,
+		Health: gpu.Healthy,
+	}}})
 }
 
 // Step carries out the cluster's orders, reports what has changed, and sends a heartbeat.
@@ -192,8 +229,11 @@ func (h *Host) followOrders(view state.View) *model.Report {
 	}
 	for _, uuid := range slices.Sorted(maps.Keys(orders.RepairOrders)) {
 		order := orders.RepairOrders[uuid]
-		r.Health = append(r.Health, model.DeviceHealth{Device: uuid, Health: gpu.Healthy,
-			RepairResult: &gpu.RepairResult{Epoch: order.Epoch, Step: order.Step, Untested: "GPU is simulated"}})
+		r.Health = append(r.Health, model.DeviceHealth{
+			Device:       uuid,
+			Health:       gpu.Healthy,
+			RepairResult: &gpu.RepairResult{Epoch: order.Epoch, Step: order.Step, Untested: "GPU is simulated"},
+		})
 	}
 	return r
 }
@@ -224,8 +264,20 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 		c.name = inst.Name
 	}
 	c.seed = seedOf(c.name)
-	r.Runs = append(r.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseStarting, Reason: "starting", Message: "starting container"},
-		model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "running", Message: model.MessageRunning})
+	r.Runs = append(r.Runs, model.RunReport{
+		Run:     run.ID,
+		Epoch:   run.Epoch,
+		Phase:   model.PhaseStarting,
+		Reason:  "starting",
+		Message: "starting container",
+	},
+		model.RunReport{
+			Run:     run.ID,
+			Epoch:   run.Epoch,
+			Phase:   model.PhaseRunning,
+			Reason:  "running",
+			Message: model.MessageRunning,
+		})
 	if v := view.AssignedVolume(run); v != nil {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.ID, OnDisk: true})
 	}
@@ -247,7 +299,11 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 		return &model.RunReport{Phase: phase, Reason: model.ReasonExited, ExitCode: &code, Message: text}
 	}
 	if run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
-		return &model.RunReport{Phase: model.PhaseStopped, Reason: cmp.Or(run.StopReason, "stopped"), Message: cmp.Or(run.StopMessage, "stopped")}
+		return &model.RunReport{
+			Phase:   model.PhaseStopped,
+			Reason:  cmp.Or(run.StopReason, "stopped"),
+			Message: cmp.Or(run.StopMessage, "stopped"),
+		}
 	}
 	switch lease := view.Meter(run.ID).Lease; {
 	case slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return view.Device(d.UUID).Problem().Severity.IsBroken() }):
@@ -259,10 +315,17 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 	case c.Length > 0 && age >= c.Length && !run.ServesLauncher():
 		return exit(model.PhaseSucceeded, 0)
 	case run.Spec.MaxDuration > 0 && age >= maxDuration(run):
-		return &model.RunReport{Phase: model.PhaseFailed, Reason: model.ReasonMaxDuration,
-			Message: "reached max duration (" + words.Seconds(run.Spec.MaxDuration) + ")"}
+		return &model.RunReport{
+			Phase:   model.PhaseFailed,
+			Reason:  model.ReasonMaxDuration,
+			Message: "reached max duration (" + words.Seconds(run.Spec.MaxDuration) + ")",
+		}
 	case lease.IsDeadline && lease.End.BootID == bootID && lease.End.BoottimeMS <= h.stamp().BoottimeMS:
-		return &model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonLeaseExpired, Message: "time ran out and wasn't renewed"}
+		return &model.RunReport{
+			Phase:   model.PhaseStopped,
+			Reason:  model.ReasonLeaseExpired,
+			Message: "time ran out and wasn't renewed",
+		}
 	}
 	return nil
 }

@@ -13,8 +13,12 @@ import (
 
 // imageOf makes up an image. No host of the demo asks a registry.
 func imageOf(reference string) model.NodeImage {
-	return model.NodeImage{Reference: reference, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(reference))),
-		Size: int64(1e9 + 6e9*noise(seedOf(reference), 0)), Pulled: true}
+	return model.NodeImage{
+		Reference: reference,
+		Digest:    fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(reference))),
+		Size:      int64(1e9 + 6e9*noise(seedOf(reference), 0)),
+		Pulled:    true,
+	}
 }
 
 // ResolveImage implements [model.NodeService]. Every image exists.

@@ -85,7 +85,12 @@ func (h *Host) Record(history *gpuhistory.Store, from, until time.Time) {
 	for _, c := range containers {
 		for _, index := range h.indexesOf(&c) {
 			for _, s := range c.Idle {
-				history.AddIdle(gpuhistory.Idle{Run: c.run.ID, GPU: index, From: c.started.Add(s.From), Until: c.started.Add(min(s.To, c.ageAt(until)))})
+				history.AddIdle(gpuhistory.Idle{
+					Run:   c.run.ID,
+					GPU:   index,
+					From:  c.started.Add(s.From),
+					Until: c.started.Add(min(s.To, c.ageAt(until))),
+				})
 			}
 		}
 	}
@@ -125,7 +130,10 @@ func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistor
 		indexes = h.indexesOf(&c)
 	}
 	for _, i := range indexes {
-		history.GPUs = append(history.GPUs, model.DeviceHistory{UUID: h.inventory.Devices[i].UUID, Values: model.MetricSeries{}})
+		history.GPUs = append(history.GPUs, model.DeviceHistory{
+			UUID:   h.inventory.Devices[i].UUID,
+			Values: model.MetricSeries{},
+		})
 	}
 	for at := from; !at.After(now); at = at.Add(interval) {
 		switch {

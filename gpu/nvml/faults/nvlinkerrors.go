@@ -24,7 +24,11 @@ const hopperCapability = "9.0"
 var (
 	fabricResetBits = [7]uint32{3: bits(18)}
 	linkFaultBits   = [7]uint32{ // parity and ECC errors, bad contacts, bad signals, and consequences of other errors
-		0: bits(1, 4, 5, 8, 9, 12, 16, 17, 20, 21, 22, 24, 28), 2: bits(0, 1, 2, 6, 13), 3: bits(16, 17), 4: bits(18, 19, 21, 22, 24, 25, 27, 28)}
+		0: bits(1, 4, 5, 8, 9, 12, 16, 17, 20, 21, 22, 24, 28),
+		2: bits(0, 1, 2, 6, 13),
+		3: bits(16, 17),
+		4: bits(18, 19, 21, 22, 24, 25, 27, 28),
+	}
 	harmlessLinkBits = [7]uint32{0: bits(0, 23, 30), 4: bits(20, 23, 26, 29)}
 )
 

@@ -140,12 +140,17 @@ func JudgeEvent(e *gpu.Event, index int) {
 func repetitionNotice(code uint64, index int) gpu.Notice {
 	switch code {
 	case 13, 31:
-		return gpu.Notice{Reason: "xid_13_31_repeated", Text: newText(
-			"consecutive runs by different users hit Xid 13 or 31, which may point to faulty hardware", doDiagnostics, index)}
+		return gpu.Notice{
+			Reason: "xid_13_31_repeated",
+			Text: newText(
+				"consecutive runs by different users hit Xid 13 or 31, which may point to faulty hardware", doDiagnostics, index),
+		}
 	case CleanupXid:
-		return gpu.Notice{Reason: "xid_45_repeated",
+		return gpu.Notice{
+			Reason: "xid_45_repeated",
 			Text: message.New("driver killed several users' processes in a row without reporting another error (Xid 45)").
-				Advise("If the node has NVSwitches, check Fabric Manager: journalctl -u nvidia-fabricmanager")}
+				Advise("If the node has NVSwitches, check Fabric Manager: journalctl -u nvidia-fabricmanager"),
+		}
 	}
 	return gpu.Notice{}
 }

@@ -65,7 +65,13 @@ func (p *parser) parse(text []byte) Report {
 		return Report{}
 	}
 	if m := xidPattern.FindSubmatch(text); m != nil {
-		r := Report{Kind: Xid, Address: address(m), GPUInstance: number(m[4]), ComputeInstance: number(m[5]), Code: code(m[6])}
+		r := Report{
+			Kind:            Xid,
+			Address:         address(m),
+			GPUInstance:     number(m[4]),
+			ComputeInstance: number(m[5]),
+			Code:            code(m[6]),
+		}
 		if faults.NeedsDetails(r.Code) {
 			r.Details = parseDetails(string(text))
 		}
@@ -91,7 +97,13 @@ func (p *parser) parseOffTheBus(text []byte) Report {
 	p.unfinished = nil
 	for first := len(records) - 1; first >= 0; first-- {
 		if m := offTheBusPattern.FindSubmatch(bytes.Join(records[first:], []byte(" "))); m != nil {
-			return Report{Kind: OffTheBus, Address: address(m), Code: offTheBusXid, GPUInstance: None, ComputeInstance: None}
+			return Report{
+				Kind:            OffTheBus,
+				Address:         address(m),
+				Code:            offTheBusXid,
+				GPUInstance:     None,
+				ComputeInstance: None,
+			}
 		}
 	}
 	return Report{}

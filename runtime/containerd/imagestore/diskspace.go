@@ -56,9 +56,14 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &diskSpace{max: s.policy.Load().MaxImport, archiveLeft: s.policy.Load().MaxImport, statfs: s.Statfs, unpacked: func() snapshots.Usage {
-		return s.unpackedBy(ctx)
-	}}
+	m := &diskSpace{
+		max:         s.policy.Load().MaxImport,
+		archiveLeft: s.policy.Load().MaxImport,
+		statfs:      s.Statfs,
+		unpacked: func() snapshots.Usage {
+			return s.unpackedBy(ctx)
+		},
+	}
 	for _, path := range roots {
 		var stat unix.Statfs_t
 		if err := m.statfs(path, &stat); err != nil {
@@ -66,8 +71,13 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 		}
 		size := int64(stat.Blocks) * stat.Bsize
 		m.disks = append(m.disks, disk{
-			path: path, size: size, freeAtStart: freeBytes(&stat), keepFree: keepFree(size),
-			allInodes: stat.Files, inodesAtStart: stat.Ffree, keepInodes: stat.Files / freeInodesDivisor,
+			path:          path,
+			size:          size,
+			freeAtStart:   freeBytes(&stat),
+			keepFree:      keepFree(size),
+			allInodes:     stat.Files,
+			inodesAtStart: stat.Ffree,
+			keepInodes:    stat.Files / freeInodesDivisor,
 		})
 	}
 	return m, m.check(0)

@@ -89,9 +89,11 @@ func chooseManifest(children []ocispec.Descriptor) (ocispec.Descriptor, error) {
 
 func newPlatformError(has string) error {
 	own := platforms.Format(platforms.DefaultSpec())
-	return &runtime.PullError{Kind: runtime.ErrPlatform,
+	return &runtime.PullError{
+		Kind:   runtime.ErrPlatform,
 		Reason: fmt.Sprintf("image is built for %s, but this node is %s", cmp.Or(has, "unknown"), own),
-		Advice: "Use an image built for " + own + " (docker buildx build --platform " + own + ")"}
+		Advice: "Use an image built for " + own + " (docker buildx build --platform " + own + ")",
+	}
 }
 
 // checkManifest fetches the configuration of an image, and checks the platform and the layers

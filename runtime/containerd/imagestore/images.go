@@ -49,8 +49,13 @@ func (s *Store) describeImage(ctx context.Context, image images.Image) (runtime.
 	size, err := image.Size(ctx, s.client.ContentStore(), hostPlatform)
 	// Error ignored: an imported image has no labelPulled and gets the zero time.
 	pulled, _ := time.Parse(time.RFC3339, image.Labels[labelPulled])
-	return runtime.Image{Reference: image.Name, Digest: image.Target.Digest.String(),
-		Size: size, Pulled: pulled.UTC(), StaysUntilUsed: image.Labels[labelStays] != ""}, err
+	return runtime.Image{
+		Reference:      image.Name,
+		Digest:         image.Target.Digest.String(),
+		Size:           size,
+		Pulled:         pulled.UTC(),
+		StaysUntilUsed: image.Labels[labelStays] != "",
+	}, err
 }
 
 // RemoveImage implements runtime.Runtime. When RemoveImage returns, the content that no other image

@@ -112,7 +112,10 @@ func sumLayer(ctx context.Context, dir string, readsContents bool) (map[string]s
 		}
 		return nil
 	})
-	return map[string]string{labelListingSum: fmt.Sprint(listing.Sum32()), labelContentsSum: fmt.Sprint(contents.Sum32())}, err
+	return map[string]string{
+		labelListingSum:  fmt.Sprint(listing.Sum32()),
+		labelContentsSum: fmt.Sprint(contents.Sum32()),
+	}, err
 }
 
 func copyFile(to io.Writer, path string, buffer []byte) error {

@@ -97,7 +97,8 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 		return runtime.Image{}, err
 	}
 	image := images.Image{
-		Name: p.remote.StoredName, Target: target,
+		Name:   p.remote.StoredName,
+		Target: target,
 		Labels: map[string]string{labelPulled: time.Now().UTC().Format(time.RFC3339)},
 	}
 	if p.source.StaysUntilUsed {

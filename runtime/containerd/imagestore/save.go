@@ -79,7 +79,11 @@ func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerW
 	if err := cmp.Or(err, compressed.Close(), buffered.Flush()); err != nil {
 		return ocispec.Descriptor{}, "", err
 	}
-	layer := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayerZstd, Digest: stored.hash.Digest(), Size: stored.size}
+	layer := ocispec.Descriptor{
+		MediaType: ocispec.MediaTypeImageLayerZstd,
+		Digest:    stored.hash.Digest(),
+		Size:      stored.size,
+	}
 	if err := blob.Commit(ctx, layer.Size, layer.Digest); err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
 		return layer, "", s.client.WrapError(err, "store layer")
 	}
@@ -111,14 +115,20 @@ func (s *Store) storeDocuments(ctx context.Context, base *baseImage, layer ocisp
 	config.Created = new(time.Now().UTC())
 	config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, diffID)
 	if len(config.History) > 0 {
-		config.History = append(config.History, ocispec.History{Created: config.Created, Comment: "saved from an instance"})
+		config.History = append(config.History, ocispec.History{
+			Created: config.Created,
+			Comment: "saved from an instance",
+		})
 	}
 	stored, err := s.storeDocument(ctx, ocispec.MediaTypeImageConfig, config)
 	if err != nil {
 		return stored, err
 	}
 	return s.storeDocument(ctx, ocispec.MediaTypeImageManifest, ocispec.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageManifest, Config: stored, Layers: append(base.layers, layer),
+		Versioned: specs.Versioned{SchemaVersion: 2},
+		MediaType: ocispec.MediaTypeImageManifest,
+		Config:    stored,
+		Layers:    append(base.layers, layer),
 	})
 }
 

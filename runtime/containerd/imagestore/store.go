@@ -71,9 +71,13 @@ type Store struct {
 // New returns a Store.
 func New(cfg Config) *Store {
 	s := &Store{
-		Statfs: unix.Statfs, UnpackTimeout: unpackTimeout, MaxAllWorkspaceImages: maxAllWorkspaceImages,
-		cfg: cfg, client: cfg.Client,
-		importSlot: make(chan struct{}, 1), workspaceSlots: make(chan struct{}, maxWorkspaceImports),
+		Statfs:                unix.Statfs,
+		UnpackTimeout:         unpackTimeout,
+		MaxAllWorkspaceImages: maxAllWorkspaceImages,
+		cfg:                   cfg,
+		client:                cfg.Client,
+		importSlot:            make(chan struct{}, 1),
+		workspaceSlots:        make(chan struct{}, maxWorkspaceImports),
 	}
 	s.SetImagePolicy(cfg.Policy)
 	return s

@@ -34,7 +34,10 @@ func (s *Store) addUnfinished(ctx context.Context, image images.Image, found *im
 		return nil, err
 	}
 	pull := &unfinishedImage{
-		digest: image.Target.Digest, parts: map[digest.Digest]ocispec.Descriptor{}, unpacked: map[digest.Digest]bool{}, namespace: s.cfg.Namespace,
+		digest:    image.Target.Digest,
+		parts:     map[digest.Digest]ocispec.Descriptor{},
+		unpacked:  map[digest.Digest]bool{},
+		namespace: s.cfg.Namespace,
 	}
 	for _, root := range roots {
 		pull.ingests = append(pull.ingests, filepath.Join(root, "ingest"))

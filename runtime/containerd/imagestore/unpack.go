@@ -46,11 +46,19 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 	}
 	// Without the capability "rebase", which old versions of containerd lack, one layer is unpacked after another.
 	unpacks := min(MaxParallelUnpacks-1, max(2, goruntime.NumCPU())) // plus the largest layer
-	order := &layerOrder{Applier: applier, fetchLayer: fetch, layers: manifest.Layers, unpacks: semaphore.NewWeighted(int64(unpacks))}
+	order := &layerOrder{
+		Applier:    applier,
+		fetchLayer: fetch,
+		layers:     manifest.Layers,
+		unpacks:    semaphore.NewWeighted(int64(unpacks)),
+	}
 	unpacker, err := unpack.NewUnpacker(ctx, store,
 		unpack.WithUnpackPlatform(unpack.Platform{
-			Platform: hostPlatform, SnapshotterKey: Snapshotter, Snapshotter: s.snapshotter(),
-			SnapshotterCapabilities: capabilities, Applier: order,
+			Platform:                hostPlatform,
+			SnapshotterKey:          Snapshotter,
+			Snapshotter:             s.snapshotter(),
+			SnapshotterCapabilities: capabilities,
+			Applier:                 order,
 		}),
 		unpack.WithLimiter(semaphore.NewWeighted(registry.ParallelFetches)), unpack.WithUnpackLimiter(semaphore.NewWeighted(math.MaxInt64)))
 	if err != nil {
@@ -65,7 +73,11 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		}
 		return nil, nil
 	})
-	start := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageManifest, Digest: image.Target.Digest, Size: image.Target.Size}
+	start := ocispec.Descriptor{
+		MediaType: ocispec.MediaTypeImageManifest,
+		Digest:    image.Target.Digest,
+		Size:      image.Target.Size,
+	}
 	err = images.Dispatch(ctx, unpacker.Unpack(handler), nil, start)
 	_, unpackErr := unpacker.Wait()
 	order.wait()

@@ -62,7 +62,11 @@ func (e *endpoint) createClients(ctx context.Context, c *connections, full strin
 // newResolver returns a client of containerd's library that sends all requests to the endpoint. authorizer may be nil.
 func (e *endpoint) newResolver(client *http.Client, authorizer docker.Authorizer) remotes.Resolver {
 	host := docker.RegistryHost{
-		Client: client, Authorizer: authorizer, Host: e.address.host, Scheme: e.address.scheme, Path: e.address.path,
+		Client:       client,
+		Authorizer:   authorizer,
+		Host:         e.address.host,
+		Scheme:       e.address.scheme,
+		Path:         e.address.path,
 		Capabilities: docker.HostCapabilityPull | docker.HostCapabilityResolve,
 	}
 	return docker.NewResolver(docker.ResolverOptions{

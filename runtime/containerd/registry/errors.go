@@ -55,11 +55,17 @@ func (e *endpoint) classifyError(err error) *runtime.PullError {
 	var status remoteerrors.ErrUnexpectedStatus
 	switch {
 	case errors.Is(err, errNoTLS):
-		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "redirected to " + withoutURL(err).Error(),
-			Advice: "If that's expected, set plain_http" + adviceSettings}
+		return &runtime.PullError{
+			Kind:   runtime.ErrRegistry,
+			Reason: "redirected to " + withoutURL(err).Error(),
+			Advice: "If that's expected, set plain_http" + adviceSettings,
+		}
 	case hasType[*http.MaxBytesError](err) || errdefs.IsFailedPrecondition(err):
-		return &runtime.PullError{Kind: runtime.ErrInvalid, Reason: "sent an oversized response",
-			Advice: "Check that the address is a container registry"}
+		return &runtime.PullError{
+			Kind:   runtime.ErrInvalid,
+			Reason: "sent an oversized response",
+			Advice: "Check that the address is a container registry",
+		}
 	case errors.As(err, &status):
 		return e.explainStatus(status, err)
 	case errors.Is(err, docker.ErrInvalidAuthorization):
@@ -72,14 +78,21 @@ func (e *endpoint) classifyError(err error) *runtime.PullError {
 
 // newContentError returns the error for an image whose content can't be used. err must wrap ErrInvalid.
 func newContentError(err error) *runtime.PullError {
-	return &runtime.PullError{Kind: runtime.ErrInvalid, Reason: strings.TrimPrefix(err.Error(), runtime.ErrInvalid.Error()+": "),
-		Advice: "Rebuild the image and push it again"}
+	return &runtime.PullError{
+		Kind:   runtime.ErrInvalid,
+		Reason: strings.TrimPrefix(err.Error(), runtime.ErrInvalid.Error()+": "),
+		Advice: "Rebuild the image and push it again",
+	}
 }
 
 // newMissingError returns the error for an image that a registry doesn't have. message quotes the registry
 // and is appended to the reason; it may be empty.
 func newMissingError(message string) *runtime.PullError {
-	return &runtime.PullError{Kind: runtime.ErrNotFound, Reason: "has no such image or tag" + message, Advice: "Check the name, or " + adviceImport}
+	return &runtime.PullError{
+		Kind:   runtime.ErrNotFound,
+		Reason: "has no such image or tag" + message,
+		Advice: "Check the name, or " + adviceImport,
+	}
 }
 
 // explainDenial describes a refused access. Registries give the same answer for an image that doesn't
@@ -87,11 +100,17 @@ func newMissingError(message string) *runtime.PullError {
 func (e *endpoint) explainDenial(message string) *runtime.PullError {
 	login := "berth admin registry login " + e.registry + " -u USER"
 	if e.password != "" {
-		return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or denied access with the saved credentials" + message,
-			Advice: "Check the name, or update the credentials: " + login}
+		return &runtime.PullError{
+			Kind:   runtime.ErrDenied,
+			Reason: "has no such image, or denied access with the saved credentials" + message,
+			Advice: "Check the name, or update the credentials: " + login,
+		}
 	}
-	return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or the image is private" + message,
-		Advice: "Check the name, log in (" + login + "), or " + adviceImport}
+	return &runtime.PullError{
+		Kind:   runtime.ErrDenied,
+		Reason: "has no such image, or the image is private" + message,
+		Advice: "Check the name, log in (" + login + "), or " + adviceImport,
+	}
 }
 
 // explainStatus describes an answer with an unexpected HTTP status.
@@ -107,10 +126,17 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 	case status.StatusCode == http.StatusNotFound && aboutContent:
 		return newMissingError(message)
 	case status.StatusCode == http.StatusTooManyRequests:
-		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "is rate limiting pulls",
-			Advice: "Try again later, or log in for a higher limit: berth admin registry login " + e.registry + " -u USER"}
+		return &runtime.PullError{
+			Kind:   runtime.ErrRegistry,
+			Reason: "is rate limiting pulls",
+			Advice: "Try again later, or log in for a higher limit: berth admin registry login " + e.registry + " -u USER",
+		}
 	}
-	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: fmt.Sprintf("returned %.50s%s", status.Status, message), Advice: "Try again later"}
+	return &runtime.PullError{
+		Kind:   runtime.ErrRegistry,
+		Reason: fmt.Sprintf("returned %.50s%s", status.Status, message),
+		Advice: "Try again later",
+	}
 }
 
 // explainConnection describes a failed connection. Users must not explore the private network of the host, so a missing

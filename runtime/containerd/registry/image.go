@@ -48,8 +48,11 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	hasPeers := source.Peers != nil && source.Digest != ""
 	// Hosts copy the image of a workspace whatever its name is. The name of a given image has no real registry.
 	if !c.allows(registry) && (!hasPeers || source.Scope == oci.Scope{}) {
-		return nil, &runtime.PullError{Kind: runtime.ErrDenied, Reason: "registry " + registry + " isn't allowed on this node",
-			Advice: "Use another registry, or add this one to images.allowed_registries in berthd.toml"}
+		return nil, &runtime.PullError{
+			Kind:   runtime.ErrDenied,
+			Reason: "registry " + registry + " isn't allowed on this node",
+			Advice: "Use another registry, or add this one to images.allowed_registries in berthd.toml",
+		}
 	}
 	addresses := c.addresses(registry)
 	own := addresses[len(addresses)-1]
@@ -65,7 +68,12 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 		return m, nil
 	}
 	for i, address := range addresses {
-		e := &endpoint{registry: registry, address: address, isMirror: i < len(addresses)-1, known: named || registry == oci.DefaultRegistry}
+		e := &endpoint{
+			registry: registry,
+			address:  address,
+			isMirror: i < len(addresses)-1,
+			known:    named || registry == oci.DefaultRegistry,
+		}
 		login := source
 		if address.hostPort() != own.hostPort() { // a mirror doesn't get the login of the registry
 			login.Username = ""

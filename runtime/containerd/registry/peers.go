@@ -95,7 +95,13 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 		err = runtime.ErrNotFound
 	}
 	response := &http.Response{
-		StatusCode: http.StatusOK, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, Body: http.NoBody, Request: request,
+		StatusCode: http.StatusOK,
+		Proto:      "HTTP/1.1",
+		ProtoMajor: 1,
+		ProtoMinor: 1,
+		Header:     http.Header{},
+		Body:       http.NoBody,
+		Request:    request,
 	}
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
@@ -104,8 +110,16 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 	case err != nil:
 		return nil, err
 	case request.Method != http.MethodHead:
-		response.Body = io.NopCloser(&peerBody{ctx: request.Context(), peers: t, name: name, offset: offset + int64(len(part.Data)), size: part.Size,
-			data: bytes.NewReader(part.Data), began: time.Now(), needsRegistry: part.NeedsRegistry})
+		response.Body = io.NopCloser(&peerBody{
+			ctx:           request.Context(),
+			peers:         t,
+			name:          name,
+			offset:        offset + int64(len(part.Data)),
+			size:          part.Size,
+			data:          bytes.NewReader(part.Data),
+			began:         time.Now(),
+			needsRegistry: part.NeedsRegistry,
+		})
 	}
 	if offset > 0 {
 		response.StatusCode = http.StatusPartialContent

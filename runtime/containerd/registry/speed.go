@@ -74,7 +74,11 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 func measureSpeed(ctx context.Context, fetcher remotes.Fetcher, b *peerBody) (data []byte, rate float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
-	body, err := fetcher.Fetch(ctx, ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayer, Digest: digest.Digest(b.name), Size: b.size})
+	body, err := fetcher.Fetch(ctx, ocispec.Descriptor{
+		MediaType: ocispec.MediaTypeImageLayer,
+		Digest:    digest.Digest(b.name),
+		Size:      b.size,
+	})
 	if err != nil {
 		return nil, 0, err
 	}

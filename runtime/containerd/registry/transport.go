@@ -168,12 +168,15 @@ func (c *connections) blobClient() *http.Client {
 // tokenClient returns a client for requests that log in. The requests contain the password;
 // therefore redirects to other hosts are errors.
 func (c *connections) tokenClient() *http.Client {
-	return &http.Client{Transport: limitedTransport{c}, CheckRedirect: func(request *http.Request, via []*http.Request) error {
-		if len(via) >= maxRedirects || !isSameServer(request.URL, via[0].URL) {
-			return errRedirect
-		}
-		return nil
-	}}
+	return &http.Client{
+		Transport: limitedTransport{c},
+		CheckRedirect: func(request *http.Request, via []*http.Request) error {
+			if len(via) >= maxRedirects || !isSameServer(request.URL, via[0].URL) {
+				return errRedirect
+			}
+			return nil
+		},
+	}
 }
 
 // dropLogin follows redirects. Requests to another host, such as the storage of a registry, don't

@@ -147,8 +147,12 @@ func (b *builder) load(hook string, instructions asm.Instructions) (*os.File, er
 		_                  [36]byte
 		target             btf.TypeID
 	}{
-		programType: unix.BPF_PROG_TYPE_LSM, attachType: unix.BPF_LSM_CGROUP, target: id, license: &license[0],
-		code: &code.Bytes()[0], count: uint32(code.Len() / asm.InstructionSize), // #nosec G115 -- a few instructions
+		programType: unix.BPF_PROG_TYPE_LSM,
+		attachType:  unix.BPF_LSM_CGROUP,
+		target:      id,
+		license:     &license[0],
+		code:        &code.Bytes()[0],
+		count:       uint32(code.Len() / asm.InstructionSize), // #nosec G115 -- a few instructions
 	}
 	copy(request.name[:], "berth_sockets")
 	for {

@@ -63,7 +63,12 @@ type history struct {
 
 // New returns a Copier, which uses no resources before the first Send.
 func New(log *slog.Logger) *Copier {
-	return &Copier{log: log, sends: semaphore.NewWeighted(maxSends), memory: semaphore.NewWeighted(1), disks: map[string]*history{}}
+	return &Copier{
+		log:    log,
+		sends:  semaphore.NewWeighted(maxSends),
+		memory: semaphore.NewWeighted(1),
+		disks:  map[string]*history{},
+	}
 }
 
 // Send writes a whole stream, which changes base into the list of the disk at one moment. Send ends an earlier Send of the

@@ -46,13 +46,22 @@ func (t *tracker) attach() error {
 		return err
 	}
 	words := 1 + int(t.chunks+wordSize-1)/wordSize
-	array, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.Array, KeySize: 4, ValueSize: wordSize, MaxEntries: uint32(words), Flags: unix.BPF_F_MMAPABLE})
+	array, err := ebpf.NewMap(&ebpf.MapSpec{
+		Type:       ebpf.Array,
+		KeySize:    4,
+		ValueSize:  wordSize,
+		MaxEntries: uint32(words),
+		Flags:      unix.BPF_F_MMAPABLE,
+	})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = array.Close() }() // the link keeps the program, and the program keeps the array
 	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{
-		Name: "berth_writes", Type: ebpf.RawTracepoint, License: "Dual MIT/GPL", Instructions: l.program(t.device, array.FD()),
+		Name:         "berth_writes",
+		Type:         ebpf.RawTracepoint,
+		License:      "Dual MIT/GPL",
+		Instructions: l.program(t.device, array.FD()),
 	})
 	if err != nil {
 		return err

@@ -94,7 +94,12 @@ are added. docs/examples/links.csv describes a DGX-1V.`,
 
 func measureLinks(ctx context.Context, n simulate.Node, seeds []uint64, requests int) (topologyResult, error) {
 	published := simulate.PublishedLinkQuality(n.Name)
-	r := topologyResult{Node: n.Name, Seeds: len(seeds), PublishedTwo: 100 * published.Two, PublishedFour: 100 * published.Four}
+	r := topologyResult{
+		Node:          n.Name,
+		Seeds:         len(seeds),
+		PublishedTwo:  100 * published.Two,
+		PublishedFour: 100 * published.Four,
+	}
 	for _, seed := range seeds {
 		ours, rule, err := simulate.Topology(ctx, n, seed, requests)
 		if err != nil {

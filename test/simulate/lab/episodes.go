@@ -43,7 +43,14 @@ func (l *lab) urgentJobAmongNotebooks() {
 		j.host = h.name
 		l.after(at, func() { l.openNotebook(j, true, false) })
 	}
-	j := &job{kind: "job with a priority", owner: l.memberOf(openWorkspace), gpus: gpusPerHost, duration: 2 * time.Hour, priority: 100, host: h.name}
+	j := &job{
+		kind:     "job with a priority",
+		owner:    l.memberOf(openWorkspace),
+		gpus:     gpusPerHost,
+		duration: 2 * time.Hour,
+		priority: 100,
+		host:     h.name,
+	}
 	l.after(time.Hour, func() { l.submit(j) })
 }
 
@@ -55,8 +62,19 @@ func (l *lab) notebookBesideOwnSweep() {
 
 // ownersReturn lets the workspace with the guarantee ask for GPUs after large and small jobs have filled the cluster.
 func (l *lab) ownersReturn() {
-	l.submit(&job{kind: "job with 8 GPUs", owner: l.memberOf(openWorkspace), gpus: gpusPerHost, duration: 5 * time.Hour})
-	l.submit(&job{kind: "sweep", owner: l.memberOf(openWorkspace), gpus: 1, duration: 90 * time.Minute, arraySize: gpusPerHost * l.Hosts})
+	l.submit(&job{
+		kind:     "job with 8 GPUs",
+		owner:    l.memberOf(openWorkspace),
+		gpus:     gpusPerHost,
+		duration: 5 * time.Hour,
+	})
+	l.submit(&job{
+		kind:      "sweep",
+		owner:     l.memberOf(openWorkspace),
+		gpus:      1,
+		duration:  90 * time.Minute,
+		arraySize: gpusPerHost * l.Hosts,
+	})
 	j := &job{kind: "job with 2 or 4 GPUs", owner: l.memberOf(ownerWorkspace), gpus: 4, duration: 3 * time.Hour}
 	l.after(20*time.Minute, func() { l.submit(j) })
 }
@@ -80,12 +98,25 @@ const reservedWork = "job in its reservation"
 func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 	p := l.memberOf(openWorkspace)
 	from := l.now.Add(ahead)
-	cmd := &state.CreateReservation{ID: l.newID(), Workspace: p.workspace.id, User: p.name, GPUCount: gpus, From: from, Until: from.Add(length)}
+	cmd := &state.CreateReservation{
+		ID:        l.newID(),
+		Workspace: p.workspace.id,
+		User:      p.name,
+		GPUCount:  gpus,
+		From:      from,
+		Until:     from.Add(length),
+	}
 	if l.request("reservation", admin, cmd) == "" {
 		l.result.Seen["reservations"]++
 		l.at(from, func() {
 			for range gpus / 2 {
-				l.submit(&job{kind: reservedWork, owner: p, gpus: 2, duration: length - 15*time.Minute, hasCheckpoints: true})
+				l.submit(&job{
+					kind:           reservedWork,
+					owner:          p,
+					gpus:           2,
+					duration:       length - 15*time.Minute,
+					hasCheckpoints: true,
+				})
 			}
 		})
 	}
@@ -109,7 +140,13 @@ func (l *lab) breakGPU() {
 	if at := slices.IndexFunc(h.containers, func(c *container) bool { return !c.task.job.isNotebook }); at >= 0 {
 		uuid = h.containers[at].run.Devices[0].UUID
 	}
-	l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Unhealthy, Severity: gpu.Broken, Reason: "lost", Text: message.Plain("it is off the bus")})
+	l.setHealth(h, model.DeviceHealth{
+		Device:   uuid,
+		Health:   gpu.Unhealthy,
+		Severity: gpu.Broken,
+		Reason:   "lost",
+		Text:     message.Plain("it is off the bus"),
+	})
 	l.after(l.between(2*time.Hour, 2*day), func() { l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Healthy}) })
 }
 
@@ -150,7 +187,12 @@ func (l *lab) replacePerson() {
 }
 
 func (l *lab) greedyJob(gpus int, duration time.Duration) *job {
-	return &job{kind: "work of greedy people", owner: pick(l, l.people[:greedyPeople]...), gpus: gpus, duration: duration}
+	return &job{
+		kind:     "work of greedy people",
+		owner:    pick(l, l.people[:greedyPeople]...),
+		gpus:     gpus,
+		duration: duration,
+	}
 }
 
 // flood submits many arrays and single jobs at once.
@@ -197,7 +239,10 @@ func (l *lab) falseMaxDuration() {
 		j.onStart = func() {
 			for _, limit := range []time.Duration{time.Hour, 2 * time.Hour, 4 * time.Hour} {
 				l.after(limit-10*time.Minute, func() {
-					l.ask(j, "extension", &state.UpdateInstance{ID: j.id, Spec: model.Spec{MaxDuration: new(int64(2 * limit.Seconds()))}})
+					l.ask(j, "extension", &state.UpdateInstance{
+						ID:   j.id,
+						Spec: model.Spec{MaxDuration: new(int64(2 * limit.Seconds()))},
+					})
 				})
 			}
 		}

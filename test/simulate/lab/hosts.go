@@ -49,7 +49,12 @@ type container struct {
 
 func (l *lab) addHosts() {
 	for i := range l.Hosts {
-		h := &host{name: fmt.Sprint("host", i+1), brokenGPUs: map[string]bool{}, disks: map[string]*disk{}, logs: map[string]*job{}}
+		h := &host{
+			name:       fmt.Sprint("host", i+1),
+			brokenGPUs: map[string]bool{},
+			disks:      map[string]*disk{},
+			logs:       map[string]*job{},
+		}
 		for g := range gpusPerHost {
 			h.gpus = append(h.gpus, fmt.Sprintf("%s-%d", h.name, g))
 		}
@@ -80,10 +85,24 @@ func (l *lab) boot(h *host) {
 	h.down = false
 	devices := &gpu.Inventory{Source: "simulated"}
 	for i, uuid := range h.gpus {
-		devices.Devices = append(devices.Devices, gpu.Info{UUID: uuid, Index: i, Minor: int64(i), Type: "H100", Model: "H100", MemoryMiB: 80_000})
+		devices.Devices = append(devices.Devices, gpu.Info{
+			UUID:      uuid,
+			Index:     i,
+			Minor:     int64(i),
+			Type:      "H100",
+			Model:     "H100",
+			MemoryMiB: 80_000,
+		})
 	}
-	facts := &model.NodeFacts{Name: h.name, BootID: l.stamp(h).BootID, CPUMilli: 128_000, MemoryMiB: 1 << 20, StorageMiB: 1 << 24, GPUSource: "simulated",
-		GangAddress: fmt.Sprint("10.0.0.", slices.Index(l.hosts, h)+1)}
+	facts := &model.NodeFacts{
+		Name:        h.name,
+		BootID:      l.stamp(h).BootID,
+		CPUMilli:    128_000,
+		MemoryMiB:   1 << 20,
+		StorageMiB:  1 << 24,
+		GPUSource:   "simulated",
+		GangAddress: fmt.Sprint("10.0.0.", slices.Index(l.hosts, h)+1),
+	}
 	l.report(h, &model.Report{Facts: facts, Devices: devices, Ready: &model.Readiness{Ready: true}})
 }
 
@@ -100,7 +119,10 @@ func (l *lab) crash(h *host) {
 }
 
 func (l *lab) stamp(h *host) model.BootTimestamp {
-	return model.BootTimestamp{BootID: fmt.Sprint("boot", h.boots), BoottimeMS: 1 + l.now.Sub(h.bootedAt).Milliseconds()}
+	return model.BootTimestamp{
+		BootID:     fmt.Sprint("boot", h.boots),
+		BoottimeMS: 1 + l.now.Sub(h.bootedAt).Milliseconds(),
+	}
 }
 
 func (l *lab) report(h *host, r *model.Report) {
@@ -130,7 +152,11 @@ func (l *lab) syncHost(h *host) (hasReleased bool) {
 			r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
 		}
 		if v := l.View().Volume(run.Volume); v != nil && h.disks[v.FileID()] != nil {
-			r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.FileID(), OnDisk: true, IdleMiB: h.disks[v.FileID()].mib})
+			r.Volumes = append(r.Volumes, model.VolumeReport{
+				ID:      v.FileID(),
+				OnDisk:  true,
+				IdleMiB: h.disks[v.FileID()].mib,
+			})
 		}
 	}
 	if len(r.Runs)+len(r.Released) > 0 {
@@ -154,7 +180,10 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 	if at < 0 {
 		lease := time.Duration(l.View().Meter(run.ID).GrantedMS) * time.Millisecond
 		untilMidnight := (model.DayOf(run.Times.Assigned) + 1).Start().Sub(run.Times.Assigned)
-		at, h.containers = len(h.containers), append(h.containers, &container{task: l.taskOf(run), prepaid: min(lease, untilMidnight)})
+		at, h.containers = len(h.containers), append(h.containers, &container{
+			task:    l.taskOf(run),
+			prepaid: min(lease, untilMidnight),
+		})
 		h.logs[run.ID] = h.containers[at].task.job
 		h.containers[at].task.reservedFrom = l.ownReservationStart(run)
 	}
@@ -164,7 +193,14 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 		l.readLease(h, c)
 	}
 	if end, phase, reason := c.plannedEnd(); !end.IsZero() && !end.After(l.now) {
-		report := model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: phase, Reason: reason, Message: run.StopMessage, LivedMS: c.age(l.now).Milliseconds()}
+		report := model.RunReport{
+			Run:     run.ID,
+			Epoch:   run.Epoch,
+			Phase:   phase,
+			Reason:  reason,
+			Message: run.StopMessage,
+			LivedMS: c.age(l.now).Milliseconds(),
+		}
 		if reason == model.ReasonExited {
 			report.ExitCode = new(l.exit(c, phase))
 		} else {

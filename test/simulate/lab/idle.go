@@ -69,7 +69,11 @@ func (l *lab) watchIdleGPUs() {
 }
 
 func (l *lab) findIdleRoom() *idleRoom {
-	idle := &idleRoom{free: l.findRoom("", l.now, nil), taken: make(room, len(l.hosts)), reserved: l.findRoom("", time.Time{}, nil)}
+	idle := &idleRoom{
+		free:     l.findRoom("", l.now, nil),
+		taken:    make(room, len(l.hosts)),
+		reserved: l.findRoom("", time.Time{}, nil),
+	}
 	for i := range idle.reserved {
 		idle.reserved[i] -= idle.free[i]
 	}

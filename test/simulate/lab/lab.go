@@ -117,13 +117,25 @@ func (l *lab) step(ctx context.Context) error {
 }
 
 func newLab(ctx context.Context, c Config) (l *lab, err error) {
-	l = &lab{Config: c, now: firstDay, end: firstDay.AddDate(0, 0, c.Days), store: state.New(), jobs: map[string]*job{},
-		random: rand.New(rand.NewPCG(c.Seed, 0)), // #nosec G404 -- repeatable on purpose
-		queue:  newQueueWatch(), promises: newPromiseWatch(), result: newResult(c)}
+	l = &lab{
+		Config:   c,
+		now:      firstDay,
+		end:      firstDay.AddDate(0, 0, c.Days),
+		store:    state.New(),
+		jobs:     map[string]*job{},
+		random:   rand.New(rand.NewPCG(c.Seed, 0)), // #nosec G404 -- repeatable on purpose
+		queue:    newQueueWatch(),
+		promises: newPromiseWatch(),
+		result:   newResult(c),
+	}
 	l.store.OnEvents(l.readEvents)
-	l.leader = leader.New(leader.Config{Log: slog.New(slog.DiscardHandler), History: leader.HistoryConfig{Retention: 90 * day},
+	l.leader = leader.New(leader.Config{
+		Log:        slog.New(slog.DiscardHandler),
+		History:    leader.HistoryConfig{Retention: 90 * day},
 		NewCluster: state.InitCluster{ID: "cluster", Name: "lab", Workspace: openWorkspace.id},
-		Now:        func() time.Time { return l.now }, Boottime: func() time.Duration { return l.now.Sub(firstDay) }})
+		Now:        func() time.Time { return l.now },
+		Boottime:   func() time.Duration { return l.now.Sub(firstDay) },
+	})
 	if l.stepper, err = l.leader.NewStepper(ctx, l, 1); err != nil {
 		return l, err
 	}

@@ -101,8 +101,17 @@ func (l *lab) addPeople() {
 		if w != openWorkspace {
 			l.must(admin, &state.CreateWorkspace{ID: w.id, Slug: w.id})
 		}
-		l.must(admin, &state.UpdateWorkspace{ID: w.id, Limits: model.LimitChanges{MaxConcurrentRuns: limit(0), MonthlyRuns: limit(0),
-			GuaranteedGPUs: limit(w.guarantee), GPUs: limit(w.gpus), UserGPUs: limit(w.userGPUs), DailyBudget: limit(w.dailyBudget * microUSD)}})
+		l.must(admin, &state.UpdateWorkspace{
+			ID: w.id,
+			Limits: model.LimitChanges{
+				MaxConcurrentRuns: limit(0),
+				MonthlyRuns:       limit(0),
+				GuaranteedGPUs:    limit(w.guarantee),
+				GPUs:              limit(w.gpus),
+				UserGPUs:          limit(w.userGPUs),
+				DailyBudget:       limit(w.dailyBudget * microUSD),
+			},
+		})
 		for range w.people {
 			l.people = append(l.people, l.join(w, len(l.people) < greedyPeople))
 		}
@@ -151,10 +160,27 @@ func (l *lab) noteSubmitted(j *job) {
 }
 
 func (l *lab) describe(j *job) *state.CreateInstance {
-	c := &state.CreateInstance{ID: l.newID(), Run: l.newID(), Workspace: j.owner.workspace.id, Name: fmt.Sprint("work", l.ids), Kind: model.KindJob, Start: true,
-		Spec:      model.RunSpec{Image: "demo", Stoppable: true, StopGrace: model.DefaultStopGrace, MaxDuration: int64(j.maxDuration.Seconds())},
-		Resources: model.Resources{GPUCount: j.gpus, CPUMilli: 8000 * int64(j.gpus), MemoryMiB: 65_536 * int64(j.gpus), NodeSelector: j.host},
-		Policies:  model.Policies{Priority: j.priority, Preemptible: j.preemptible}}
+	c := &state.CreateInstance{
+		ID:        l.newID(),
+		Run:       l.newID(),
+		Workspace: j.owner.workspace.id,
+		Name:      fmt.Sprint("work", l.ids),
+		Kind:      model.KindJob,
+		Start:     true,
+		Spec: model.RunSpec{
+			Image:       "demo",
+			Stoppable:   true,
+			StopGrace:   model.DefaultStopGrace,
+			MaxDuration: int64(j.maxDuration.Seconds()),
+		},
+		Resources: model.Resources{
+			GPUCount:     j.gpus,
+			CPUMilli:     8000 * int64(j.gpus),
+			MemoryMiB:    65_536 * int64(j.gpus),
+			NodeSelector: j.host,
+		},
+		Policies: model.Policies{Priority: j.priority, Preemptible: j.preemptible},
+	}
 	if j.dataMiB > 0 {
 		c.Spec.VolumePath = "/data"
 		c.Resources.StorageMiB = max(10<<10, 2*j.dataMiB)

@@ -72,8 +72,17 @@ func (v Violation) String() string {
 }
 
 func newResult(c Config) Result {
-	return Result{Config: c, IdleGPUHours: map[string]float64{}, Waits: map[string]Waits{}, Stops: map[string]Stops{}, Refusals: map[string]int{},
-		Seen: map[string]int{}, NearMisses: map[string]int{}, Forecasts: Forecasts{Broken: map[string]int{}}, Weeks: make([]Week, (c.Days+6)/7)}
+	return Result{
+		Config:       c,
+		IdleGPUHours: map[string]float64{},
+		Waits:        map[string]Waits{},
+		Stops:        map[string]Stops{},
+		Refusals:     map[string]int{},
+		Seen:         map[string]int{},
+		NearMisses:   map[string]int{},
+		Forecasts:    Forecasts{Broken: map[string]int{}},
+		Weeks:        make([]Week, (c.Days+6)/7),
+	}
 }
 
 func (l *lab) thisWeek() *Week { return &l.result.Weeks[l.now.Sub(firstDay)/week] }

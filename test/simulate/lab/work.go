@@ -79,7 +79,15 @@ func (l *lab) planNotebook(p *person) func() {
 
 // drawJob returns a job with a disk. Two in three have a max duration, half have checkpoints, and one in ten fails.
 func (l *lab) drawJob(kind string, p *person, gpus int, duration time.Duration) *job {
-	j := &job{kind: kind, owner: p, gpus: gpus, duration: duration, dataMiB: 2 << 10, hasCheckpoints: l.oneIn(2), retries: pick(l, 0, 0, 1, 2)}
+	j := &job{
+		kind:           kind,
+		owner:          p,
+		gpus:           gpus,
+		duration:       duration,
+		dataMiB:        2 << 10,
+		hasCheckpoints: l.oneIn(2),
+		retries:        pick(l, 0, 0, 1, 2),
+	}
 	if limit := int(p.workspace.userGPUs); limit > 0 {
 		j.gpus = min(gpus, limit)
 	}
@@ -94,7 +102,12 @@ func (l *lab) drawJob(kind string, p *person, gpus int, duration time.Duration) 
 
 func (l *lab) planJob(p *person) func() {
 	j := l.drawJob("", p, pick(l, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 4, 4, 4, 4, 8), l.between(30*time.Minute, 10*time.Hour))
-	j.kind = map[int]string{1: "job with 1 GPU", 2: "job with 2 or 4 GPUs", 4: "job with 2 or 4 GPUs", 8: "job with 8 GPUs"}[j.gpus]
+	j.kind = map[int]string{
+		1: "job with 1 GPU",
+		2: "job with 2 or 4 GPUs",
+		4: "job with 2 or 4 GPUs",
+		8: "job with 8 GPUs",
+	}[j.gpus]
 	switch l.random.IntN(30) {
 	case 0, 1, 2:
 		j.kind = "job of days"

@@ -61,8 +61,17 @@ func New(t *testing.T, args ...string) *Daemon {
 	}
 	s := claimSlot(t)
 	d := &Daemon{
-		T: t, Dir: dir, Path: filepath.Join(dir, "berth.sock"), HTTP: ports.Reserve(t), Args: args, Name: s.name(),
-		Bridge: s.bridge(), Subnet: s.subnet(), Ports: s.ports(), gangPort: s.gangPort(), failed: &failedCommands{},
+		T:        t,
+		Dir:      dir,
+		Path:     filepath.Join(dir, "berth.sock"),
+		HTTP:     ports.Reserve(t),
+		Args:     args,
+		Name:     s.name(),
+		Bridge:   s.bridge(),
+		Subnet:   s.subnet(),
+		Ports:    s.ports(),
+		gangPort: s.gangPort(),
+		failed:   &failedCommands{},
 	}
 	d.Before = d.Leftovers()
 	t.Cleanup(func() {
@@ -305,7 +314,11 @@ func (d *Daemon) Template(name string, args ...string) {
 		args = append([]string{"/bin/workload"}, args...)
 	}
 	if _, err := d.Client.PutTemplate(d.T.Context(), model.Template{
-		Name: name, Spec: model.Spec{Image: ImageName, StopGrace: new(int64(1)), Command: args}, Kind: model.KindInteractive,
+		Name: name, Spec: model.Spec{
+			Image:     ImageName,
+			StopGrace: new(int64(1)),
+			Command:   args,
+		}, Kind: model.KindInteractive,
 	}); err != nil {
 		d.T.Fatal(err)
 	}
@@ -326,7 +339,8 @@ func NewInstance(name, template string, gpus int) model.CreateInstanceRequest {
 	memory := int64(128)
 	storage := int64(64)
 	return model.CreateInstanceRequest{
-		Name: name, Template: model.TemplateChoice{Name: template},
+		Name:      name,
+		Template:  model.TemplateChoice{Name: template},
 		Resources: model.ResourceRequest{GPUCount: &gpus, CPUMilli: &cpu, MemoryMiB: &memory, StorageMiB: &storage},
 	}
 }

@@ -124,7 +124,10 @@ func clearNetworks(ctx context.Context, dir string) error {
 			continue
 		}
 		n, err := network.New(network.Config{
-			Dir: records, RunDir: filepath.Join(records, "../../run/net"), Bridge: filepath.Base(filepath.Dir(file)), Subnet: slot(0).subnet(),
+			Dir:    records,
+			RunDir: filepath.Join(records, "../../run/net"),
+			Bridge: filepath.Base(filepath.Dir(file)),
+			Subnet: slot(0).subnet(),
 		})
 		if err == nil {
 			err = n.Clear(ctx)
@@ -145,7 +148,8 @@ func setUp() error {
 	}
 	var err error
 	host.containerd, err = containerd.Spawn(context.Background(), containerd.SpawnConfig{
-		Dir: filepath.Join(host.dir, "c"), Log: slog.New(slog.DiscardHandler),
+		Dir: filepath.Join(host.dir, "c"),
+		Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		return err

@@ -51,7 +51,13 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 	case phase == model.PhaseRunning:
 		for i, port := range run.Spec.Ports {
 			if port.IsPublished() {
-				r.Access = append(r.Access, model.AccessInfo{Type: "NODE_PORT", Protocol: port.Protocol, Host: "127.0.0.1", Port: 30001 + i, Name: port.Name})
+				r.Access = append(r.Access, model.AccessInfo{
+					Type:     "NODE_PORT",
+					Protocol: port.Protocol,
+					Host:     "127.0.0.1",
+					Port:     30001 + i,
+					Name:     port.Name,
+				})
 			}
 		}
 	case phase.IsTerminal():
@@ -103,8 +109,13 @@ func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unu
 		{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "lived", Message: "said the node", LivedMS: ms, Unused: unused},
 	}}
 	if unused.BrokenMS > 0 {
-		report.Health = []model.DeviceHealth{{Device: run.Devices[0].UUID, Health: gpu.Unhealthy,
-			Reason: gpu.ReasonLost, Text: message.New("it is gone"), Severity: gpu.Broken}}
+		report.Health = []model.DeviceHealth{{
+			Device:   run.Devices[0].UUID,
+			Health:   gpu.Unhealthy,
+			Reason:   gpu.ReasonLost,
+			Text:     message.New("it is gone"),
+			Severity: gpu.Broken,
+		}}
 	}
 	return c.report(report)
 }

@@ -59,27 +59,44 @@ func newCluster() *cluster {
 // bootstrap creates the cluster and sends the first report of the node.
 func (c *cluster) bootstrap(conf Config) error {
 	err := c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.InitCluster{
-		ID: "01980000-0000-7000-8000-000000000001", Name: "test",
-		Workspace: "01980000-0000-7000-8000-000000000002", Templates: conf.Templates,
+		ID:        "01980000-0000-7000-8000-000000000001",
+		Name:      "test",
+		Workspace: "01980000-0000-7000-8000-000000000002",
+		Templates: conf.Templates,
 	})
 	if err != nil {
 		return err
 	}
 	var images []model.NodeImage
 	if !conf.WithoutImage {
-		images = append(images, model.NodeImage{Reference: "docker.io/library/demo:latest", Digest: digest("demo"), Size: 3 << 20})
+		images = append(images, model.NodeImage{
+			Reference: "docker.io/library/demo:latest",
+			Digest:    digest("demo"),
+			Size:      3 << 20,
+		})
 	}
 	return c.report(model.Report{
 		Facts: &model.NodeFacts{
-			Name: "host1", BootID: "boot-1", Version: "1.2.3-test", Kernel: "6.1.0", Arch: "amd64", Runtime: "containerd 1.6.20",
-			CPUMilli: 8000, MemoryMiB: 16384, StorageMiB: 102400, GPUSource: "simulated",
+			Name:         "host1",
+			BootID:       "boot-1",
+			Version:      "1.2.3-test",
+			Kernel:       "6.1.0",
+			Arch:         "amd64",
+			Runtime:      "containerd 1.6.20",
+			CPUMilli:     8000,
+			MemoryMiB:    16384,
+			StorageMiB:   102400,
+			GPUSource:    "simulated",
 			CapacityNote: "it offers 8 cores, the node has 2",
 		},
-		Devices: simulatedDevices(), Images: &images, Shares: &[]model.Share{
+		Devices: simulatedDevices(),
+		Images:  &images,
+		Shares: &[]model.Share{
 			{Name: "imagenet", Path: "/srv/nfs/imagenet", ReadOnly: true, SizeMiB: 1 << 20, FreeMiB: 1 << 18, Note: "containers can read public files only"},
 			{Name: "scratch", Path: "/srv/scratch", Problem: "its directory doesn't exist"},
 			{Name: "faces", Path: "/srv/faces", ReadOnly: true, Workspaces: []string{"vision"}},
-		}, Ready: &model.Readiness{Ready: true, Reason: "ready", Text: message.New("it takes runs")},
+		},
+		Ready: &model.Readiness{Ready: true, Reason: "ready", Text: message.New("it takes runs")},
 	})
 }
 
@@ -152,7 +169,12 @@ func (c *cluster) dryRun(v state.View, run *model.Run, count int) (out []model.P
 
 func placement(d scheduler.Decision) model.Placement {
 	if d.Reason != nil {
-		return model.Placement{Reason: string(d.Reason.Code), Message: d.Reason.Message, Impossible: d.Reason.Final(), Expected: d.Expected}
+		return model.Placement{
+			Reason:     string(d.Reason.Code),
+			Message:    d.Reason.Message,
+			Impossible: d.Reason.Final(),
+			Expected:   d.Expected,
+		}
 	}
 	return model.Placement{Fits: true, Node: d.Node, Devices: d.Devices, Message: "it fits"}
 }
@@ -201,8 +223,17 @@ func (c *cluster) Current(context.Context) state.View { return c.View() }
 
 // Servers returns the only server.
 func (c *cluster) Servers(context.Context) ([]model.Server, error) {
-	return []model.Server{{Node: NodeID, Name: c.View().Node(NodeID).Name, Address: serverAddress, Leader: true, Voter: true, Healthy: true,
-		Term: 1, Index: c.View().Index(), Version: "test"}}, nil
+	return []model.Server{{
+		Node:    NodeID,
+		Name:    c.View().Node(NodeID).Name,
+		Address: serverAddress,
+		Leader:  true,
+		Voter:   true,
+		Healthy: true,
+		Term:    1,
+		Index:   c.View().Index(),
+		Version: "test",
+	}}, nil
 }
 
 // serverAddress is the address for joining hosts.
@@ -237,7 +268,11 @@ func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string,
 
 // SaveImage makes an image with a new digest. For a name with the word "notes", it reports a login and packages.
 func (c *cluster) SaveImage(_ context.Context, order model.SaveOrder) (model.SavedImage, error) {
-	saved := model.SavedImage{Image: model.NodeImage{Reference: order.Name, Digest: digest(fmt.Sprint(order.Name, c.View().Index())), Size: 4 << 20}}
+	saved := model.SavedImage{Image: model.NodeImage{
+		Reference: order.Name,
+		Digest:    digest(fmt.Sprint(order.Name, c.View().Index())),
+		Size:      4 << 20,
+	}}
 	if strings.Contains(order.Name, "notes") {
 		saved.Logins = []string{"/root/.netrc"}
 		saved.Packages = []string{"venv"}

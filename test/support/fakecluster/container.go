@@ -90,7 +90,13 @@ func (c *cluster) PullImage(ctx context.Context, source model.ImageSource, progr
 		return model.NodeImage{}, err
 	}
 	const size = 4 << 20
-	progress(oci.PullProgress{Reference: source.Reference, DoneBytes: size / 2, TotalBytes: size, Layers: 2, LayersDone: 1})
+	progress(oci.PullProgress{
+		Reference:  source.Reference,
+		DoneBytes:  size / 2,
+		TotalBytes: size,
+		Layers:     2,
+		LayersDone: 1,
+	})
 	image := model.NodeImage{Reference: source.Reference, Digest: id, Size: size}
 	images := append(c.images(source.Reference), image)
 	return image, c.report(model.Report{Images: &images})
@@ -117,12 +123,22 @@ func (c *cluster) RunSamples(context.Context) ([]model.RunSample, error) {
 	var samples []model.RunSample
 	for run := range c.View().NodeRuns(NodeID) {
 		if run.Phase == model.PhaseRunning {
-			samples = append(samples, model.RunSample{Run: run.ID, At: time.Now(), Values: map[gpu.Quantity]float64{
-				model.RunCPU: 1.5, model.RunMemoryUsed: 256 << 20,
-				model.RunGPUUtilization: 0.93, model.RunGPUMemoryUsed: 54 << 30, model.RunGPUMemoryTotal: 80 << 30,
-			}})
+			samples = append(samples, model.RunSample{
+				Run: run.ID,
+				At:  time.Now(),
+				Values: map[gpu.Quantity]float64{
+					model.RunCPU:            1.5,
+					model.RunMemoryUsed:     256 << 20,
+					model.RunGPUUtilization: 0.93,
+					model.RunGPUMemoryUsed:  54 << 30,
+					model.RunGPUMemoryTotal: 80 << 30,
+				},
+			})
 			if strings.HasPrefix(c.View().Instance(run.Instance).Name, "cpu-only") {
-				samples[len(samples)-1].Idle = &model.IdleSample{GPUsIdleSince: time.Now().Add(-3 * time.Hour), Use: model.UseOfCores}
+				samples[len(samples)-1].Idle = &model.IdleSample{
+					GPUsIdleSince: time.Now().Add(-3 * time.Hour),
+					Use:           model.UseOfCores,
+				}
 			}
 		}
 	}
@@ -312,7 +328,10 @@ func (c *cluster) CopyFrom(_ context.Context, _, name string, w io.Writer) error
 	if name == "" {
 		name = "/results"
 	}
-	_, err := archive.Pack(w, func(error) {}, archive.Source{Path: filepath.Join(c.containers.dir, name), Name: path.Base(name)})
+	_, err := archive.Pack(w, func(error) {}, archive.Source{
+		Path: filepath.Join(c.containers.dir, name),
+		Name: path.Base(name),
+	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return model.Errorf(model.CodeNotFound, "there is no %s in the container", name)
 	}

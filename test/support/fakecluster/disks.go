@@ -65,7 +65,13 @@ func (d *disks) followCommand() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for c := range d.cluster.View().OpenBackups() {
-		err = errors.Join(err, d.cluster.propose(byLeader, &state.EndBackup{ID: c.ID, Error: d.takeFailure(), Head: "sum", DataMiB: volumeDataMiB, StoredMiB: 40}))
+		err = errors.Join(err, d.cluster.propose(byLeader, &state.EndBackup{
+			ID:        c.ID,
+			Error:     d.takeFailure(),
+			Head:      "sum",
+			DataMiB:   volumeDataMiB,
+			StoredMiB: 40,
+		}))
 	}
 	return errors.Join(err, d.beginDueMoves())
 }

@@ -18,7 +18,12 @@ func (c *cluster) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest)
 		case d.Health != gpu.Healthy:
 			result.Result = &gpu.HealthCheck{Failure: d.Message}
 		default:
-			result.Result = &gpu.HealthCheck{ToDevice: 25e9, FromDevice: 26e9, ToPeer: 200e9, LoadSeconds: in.LoadSeconds}
+			result.Result = &gpu.HealthCheck{
+				ToDevice:    25e9,
+				FromDevice:  26e9,
+				ToPeer:      200e9,
+				LoadSeconds: in.LoadSeconds,
+			}
 		}
 		results = append(results, result)
 	}

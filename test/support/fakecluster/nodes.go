@@ -29,8 +29,16 @@ func (c *cluster) AddNode(name string) error {
 	node := c.store.NewID('a')
 	return errors.Join(
 		c.propose(byLeader, &state.CreateToken{ID: token, Role: model.NodeServer, Hash: "hash"}),
-		c.propose(byLeader, &state.AdmitNode{Token: token, Secret: "hash", Node: node,
-			Name: name, Role: model.NodeServer, Address: name + ":7181", Key: "key", From: "10.0.0.2"}),
+		c.propose(byLeader, &state.AdmitNode{
+			Token:   token,
+			Secret:  "hash",
+			Node:    node,
+			Name:    name,
+			Role:    model.NodeServer,
+			Address: name + ":7181",
+			Key:     "key",
+			From:    "10.0.0.2",
+		}),
 	)
 }
 
@@ -40,7 +48,12 @@ func (c *cluster) BootNode(name string) (err error) {
 	first.Facts.Name = name
 	for n := range c.View().Nodes() {
 		if n.Name == name {
-			err = c.report(model.Report{Node: n.ID, Facts: &first.Facts, Images: &first.Images, Ready: &model.Readiness{Ready: true}})
+			err = c.report(model.Report{
+				Node:   n.ID,
+				Facts:  &first.Facts,
+				Images: &first.Images,
+				Ready:  &model.Readiness{Ready: true},
+			})
 		}
 	}
 	return err

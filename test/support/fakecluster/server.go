@@ -57,10 +57,18 @@ func Start(socket, refused string, c Config) (*Server, error) {
 		return nil, err
 	}
 	var err error
-	config := api.Config{Cluster: s.cluster, Version: "1.2.3-test", NodeID: NodeID,
-		Log: slog.New(slog.DiscardHandler), Explain: s.explain, DescribeWait: scheduler.NewPlanner().DescribeWait,
-		Forecaster: scheduler.NewPlanner(), DryRun: s.dryRun, Dialects: dialects.All(),
-		Config: access.Config{LocalURL: &url.URL{Scheme: "http", Host: "127.0.0.1:7180"}}}
+	config := api.Config{
+		Cluster:      s.cluster,
+		Version:      "1.2.3-test",
+		NodeID:       NodeID,
+		Log:          slog.New(slog.DiscardHandler),
+		Explain:      s.explain,
+		DescribeWait: scheduler.NewPlanner().DescribeWait,
+		Forecaster:   scheduler.NewPlanner(),
+		DryRun:       s.dryRun,
+		Dialects:     dialects.All(),
+		Config:       access.Config{LocalURL: &url.URL{Scheme: "http", Host: "127.0.0.1:7180"}},
+	}
 	if c.API != nil {
 		c.API(&config)
 	}
@@ -146,10 +154,17 @@ func simulatedDevices() *gpu.Inventory {
 	inventory := &gpu.Inventory{Source: "simulated"}
 	for i := range 2 {
 		inventory.Devices = append(inventory.Devices, gpu.Info{
-			UUID: fmt.Sprintf("GPU-00000000-0000-0000-0000-%012d", i), Index: 1 - i, Minor: int64(1 - i),
-			Model: "NVIDIA A100-SXM4-80GB", Type: "A100-SXM4-80GB", Vendor: "NVIDIA", MemoryMiB: 81920,
-			PCIBusID: fmt.Sprintf("00000000:%02x:00.0", 8-i), NUMANode: -1, Simulated: true,
-			Serial: fmt.Sprintf("1324%09d", i),
+			UUID:      fmt.Sprintf("GPU-00000000-0000-0000-0000-%012d", i),
+			Index:     1 - i,
+			Minor:     int64(1 - i),
+			Model:     "NVIDIA A100-SXM4-80GB",
+			Type:      "A100-SXM4-80GB",
+			Vendor:    "NVIDIA",
+			MemoryMiB: 81920,
+			PCIBusID:  fmt.Sprintf("00000000:%02x:00.0", 8-i),
+			NUMANode:  -1,
+			Simulated: true,
+			Serial:    fmt.Sprintf("1324%09d", i),
 		})
 	}
 	return inventory

@@ -17,13 +17,27 @@ func NewNode(t testing.TB) func(*gpu.Inventory) error {
 	const node = "01980000-0000-7000-8000-000000000003"
 	store := statetest.New()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	store.MustPropose(t, &state.InitCluster{ID: "01980000-0000-7000-8000-000000000001", Name: "test", Workspace: "01980000-0000-7000-8000-000000000002"},
+	store.MustPropose(t, &state.InitCluster{
+		ID:        "01980000-0000-7000-8000-000000000001",
+		Name:      "test",
+		Workspace: "01980000-0000-7000-8000-000000000002",
+	},
 		state.Caller{Role: model.RoleSystem, Principal: "leader"}, at)
 	return func(inventory *gpu.Inventory) error {
-		report := model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Devices: inventory}
+		report := model.Report{
+			Node:    node,
+			Stamp:   model.BootTimestamp{BootID: "boot", BoottimeMS: 1},
+			Devices: inventory,
+		}
 		for uuid, f := range inventory.Faults {
-			report.Health = append(report.Health, model.DeviceHealth{Device: uuid,
-				Health: gpu.Unhealthy, Reason: f.Reason, Text: f.Text, Severity: f.Severity, Repair: f.Repair})
+			report.Health = append(report.Health, model.DeviceHealth{
+				Device:   uuid,
+				Health:   gpu.Unhealthy,
+				Reason:   f.Reason,
+				Text:     f.Text,
+				Severity: f.Severity,
+				Repair:   f.Repair,
+			})
 		}
 		report, _, _ = model.DivideReport(report)
 		_, err := store.Propose(&state.Report{Report: report}, statetest.Node(node), at)

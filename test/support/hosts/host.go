@@ -83,8 +83,10 @@ func (h *Host) create(ctx context.Context) error {
 		}
 	}
 	choice, err := json.Marshal(map[string]any{
-		"own": !h.serverOnly, "address": filepath.Join(h.Data(), "containerd", "containerd.sock"), "cgroup_parent": h.CgroupParent(),
-		"namespace": h.namespace(), // all containerds of this machine share the state of runc
+		"own":           !h.serverOnly,
+		"address":       filepath.Join(h.Data(), "containerd", "containerd.sock"),
+		"cgroup_parent": h.CgroupParent(),
+		"namespace":     h.namespace(), // all containerds of this machine share the state of runc
 	})
 	if err != nil {
 		return err

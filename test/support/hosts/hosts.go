@@ -81,8 +81,13 @@ func New(ctx context.Context, c Config, n int) (*Rack, error) {
 }
 
 func (r *Rack) host(number int) *Host {
-	h := &Host{Name: "host-" + strconv.Itoa(number), rack: r, number: number, serverOnly: number <= r.config.ServersOnly,
-		dir: filepath.Join(r.dir, strconv.Itoa(number))}
+	h := &Host{
+		Name:       "host-" + strconv.Itoa(number),
+		rack:       r,
+		number:     number,
+		serverOnly: number <= r.config.ServersOnly,
+		dir:        filepath.Join(r.dir, strconv.Itoa(number)),
+	}
 	h.driver = Driver{dir: filepath.Join(h.dir, "driver"), host: number - 1, version: driverVersion}
 	return h
 }

@@ -54,7 +54,11 @@ func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64)
 	if err != nil {
 		return nil, fmt.Errorf("listen on the switch: %w", err)
 	}
-	g := &Registry{address: listener.Addr().String(), rate: rate, store: registry.New(registry.Logger(log.New(io.Discard, "", 0)))}
+	g := &Registry{
+		address: listener.Addr().String(),
+		rate:    rate,
+		store:   registry.New(registry.Logger(log.New(io.Discard, "", 0))),
+	}
 	if err := g.Push(archive); err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}

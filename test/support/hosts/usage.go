@@ -38,7 +38,11 @@ func (h *Host) Usage() Usage {
 		value, _ := strconv.Atoi(fields[number-3]) // always a number
 		return value
 	}
-	return Usage{PID: h.cmd.Process.Pid, CPU: time.Duration(field(14)+field(15)) * clockTick, MemoryMiB: field(24) * os.Getpagesize() >> 20}
+	return Usage{
+		PID:       h.cmd.Process.Pid,
+		CPU:       time.Duration(field(14)+field(15)) * clockTick,
+		MemoryMiB: field(24) * os.Getpagesize() >> 20,
+	}
 }
 
 // KillContainerd ends the host's containerd with SIGKILL, and reports whether containerd was running. The containers

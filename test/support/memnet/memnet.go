@@ -41,8 +41,15 @@ type Network struct {
 
 // New returns an empty network.
 func New(seed uint64) *Network {
-	return &Network{Seed: seed, random: rand.New(rand.NewPCG(seed, 0)), hosts: map[string]netip.Addr{}, listeners: map[netip.AddrPort]*listener{},
-		conns: map[*conn]bool{}, loss: map[Path]int{}, states: map[netip.Addr]State{}}
+	return &Network{
+		Seed:      seed,
+		random:    rand.New(rand.NewPCG(seed, 0)),
+		hosts:     map[string]netip.Addr{},
+		listeners: map[netip.AddrPort]*listener{},
+		conns:     map[*conn]bool{},
+		loss:      map[Path]int{},
+		states:    map[netip.Addr]State{},
+	}
 }
 
 // Place puts a node on a host. Other nodes are on 127.0.0.1.

@@ -19,7 +19,12 @@ import (
 const ClusterVersion = gate.Version + 1
 
 // addedFiles maps folders of the source to the file from testdata that each one gets.
-var addedFiles = map[string]string{"api/client": "client.go", "api/server": "server.go", "cmd/berth/commands": "command.go", "state": "state.go"}
+var addedFiles = map[string]string{
+	"api/client":         "client.go",
+	"api/server":         "server.go",
+	"cmd/berth/commands": "command.go",
+	"state":              "state.go",
+}
 
 // insertion adds text to a file, after an anchor that the file must have exactly once.
 type insertion struct{ file, anchor, text string }

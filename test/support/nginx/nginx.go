@@ -88,7 +88,11 @@ func (p *Proxy) writeCertificate() {
 	p.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	p.check(err)
-	template := &x509.Certificate{DNSNames: []string{"localhost", "*.localhost"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
+	template := &x509.Certificate{
+		DNSNames:  []string{"localhost", "*.localhost"},
+		NotBefore: time.Now().Add(-time.Hour),
+		NotAfter:  time.Now().Add(24 * time.Hour),
+	}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	p.check(err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)

@@ -107,7 +107,12 @@ func (c *Client) EndRun(ctx context.Context, run string, header ...string) (*Res
 // StartStep asks for permission for a call of a language model, with an estimated cost in USD.
 func (c *Client) StartStep(ctx context.Context, run string, estimate float64, header ...string) (*Response, error) {
 	return c.Send(ctx, http.MethodPost, "/v1/runs/"+run+"/steps",
-		map[string]any{"type": "MODEL_CALL", "sequence": 1, "model": "gpt-4o", "estimated_cost_usd": estimate}, header...)
+		map[string]any{
+			"type":               "MODEL_CALL",
+			"sequence":           1,
+			"model":              "gpt-4o",
+			"estimated_cost_usd": estimate,
+		}, header...)
 }
 
 // EndStep reports what a call has cost, in USD.

@@ -78,7 +78,10 @@ func serverArguments(t *testing.T, address string) []string {
 
 // createBucket succeeds once the server can store data.
 func createBucket(t *testing.T, address string) error {
-	client, err := minio.New(address, &minio.Options{Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), MaxRetries: 1})
+	client, err := minio.New(address, &minio.Options{
+		Creds:      credentials.NewStaticV4(AccessKey, SecretKey, ""),
+		MaxRetries: 1,
+	})
 	if err != nil {
 		return err
 	}

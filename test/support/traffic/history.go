@@ -33,7 +33,13 @@ func (h *history) add(object string, client int, called int64, in, out any) {
 	if h.operations == nil {
 		h.operations = map[string][]porcupine.Operation{}
 	}
-	h.operations[object] = append(h.operations[object], porcupine.Operation{ClientId: client, Call: called, Return: returned, Input: in, Output: out})
+	h.operations[object] = append(h.operations[object], porcupine.Operation{
+		ClientId: client,
+		Call:     called,
+		Return:   returned,
+		Input:    in,
+		Output:   out,
+	})
 }
 
 func (h *history) admitted(run string) {

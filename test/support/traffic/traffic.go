@@ -64,12 +64,19 @@ func createObjects(ctx context.Context, c *client.Client) error {
 		"money": {MaxConcurrentRuns: model.Some(int64(1000)), DailyBudget: model.Some(int64(budget))},
 	}
 	for _, slug := range append([]string{"probe", "slots", "money"}, registers...) {
-		request := model.CreateWorkspaceRequest{Slug: slug, WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: limits[slug]}}
+		request := model.CreateWorkspaceRequest{
+			Slug:                  slug,
+			WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: limits[slug]},
+		}
 		if _, err := c.Workspaces.Create(ctx, request); err != nil {
 			return err
 		}
 	}
-	_, err := c.PutTemplate(ctx, model.Template{Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive})
+	_, err := c.PutTemplate(ctx, model.Template{
+		Name: "demo",
+		Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))},
+		Kind: model.KindInteractive,
+	})
 	return err
 }
 
@@ -151,9 +158,17 @@ func (tr *Traffic) ReadEverywhere(ctx context.Context) error {
 func (tr *Traffic) CreateSleeper(name string, kind model.RunKind, d time.Duration) (string, error) {
 	created, err := retry(tr.user(int(crc32.ChecksumIEEE([]byte(name)))), func(ctx context.Context, h Server) (*model.Instance, error) {
 		return h.Client().Instances.Create(ctx, model.CreateInstanceRequest{
-			Workspace: "default", Name: name, Template: model.TemplateChoice{Name: "demo"}, Kind: kind,
+			Workspace: "default",
+			Name:      name,
+			Template:  model.TemplateChoice{Name: "demo"},
+			Kind:      kind,
 			Spec:      model.Spec{Command: []string{"sleep", strconv.Itoa(int(d.Seconds()))}},
-			Resources: model.ResourceRequest{GPUCount: new(1), CPUMilli: new(int64(100)), MemoryMiB: new(int64(64)), StorageMiB: new(int64(16))},
+			Resources: model.ResourceRequest{
+				GPUCount:   new(1),
+				CPUMilli:   new(int64(100)),
+				MemoryMiB:  new(int64(64)),
+				StorageMiB: new(int64(16)),
+			},
 		})
 	})
 	if err != nil {

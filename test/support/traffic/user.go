@@ -27,7 +27,12 @@ type user struct {
 }
 
 func (tr *Traffic) user(number int) *user {
-	return &user{Traffic: tr, number: number, random: mathrand.New(mathrand.NewPCG(tr.seed, uint64(number)+1)), doubtful: map[string]int64{}}
+	return &user{
+		Traffic:  tr,
+		number:   number,
+		random:   mathrand.New(mathrand.NewPCG(tr.seed, uint64(number)+1)),
+		doubtful: map[string]int64{},
+	}
 }
 
 func (u *user) work(ctx context.Context) {
@@ -114,7 +119,11 @@ func (u *user) settle() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), attempt)
 	defer cancel()
-	page, err := u.anyServer().Client().Runs.List(ctx, client.ListOptions{Workspace: "slots", Phase: string(model.PhaseRunning), Consistency: "consistent"})
+	page, err := u.anyServer().Client().Runs.List(ctx, client.ListOptions{
+		Workspace:   "slots",
+		Phase:       string(model.PhaseRunning),
+		Consistency: "consistent",
+	})
 	if err != nil {
 		u.unexpected("list runs", err)
 		return
@@ -250,8 +259,14 @@ func (tr *Traffic) useGPUs(ctx context.Context) {
 	for n := 0; ctx.Err() == nil; n++ {
 		made, err := retry(u, func(ctx context.Context, h Server) (*model.Instance, error) {
 			return h.Client().Instances.Create(ctx, model.CreateInstanceRequest{
-				Name: fmt.Sprintf("gpu-%d", n), Template: model.TemplateChoice{Name: "demo"},
-				Resources: model.ResourceRequest{GPUCount: &gpus, CPUMilli: &cpu, MemoryMiB: &memory, StorageMiB: &storage},
+				Name:     fmt.Sprintf("gpu-%d", n),
+				Template: model.TemplateChoice{Name: "demo"},
+				Resources: model.ResourceRequest{
+					GPUCount:   &gpus,
+					CPUMilli:   &cpu,
+					MemoryMiB:  &memory,
+					StorageMiB: &storage,
+				},
 			})
 		})
 		if err != nil {

@@ -82,7 +82,10 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 		found.Failed = append([]problem{{Where: pkg, Why: explainExit(failedOutput+output, e.err)}}, found.Failed...)
 		failedOutput += output
 	case len(missing) > 0:
-		found.Failed = append(found.Failed, problem{Where: pkg, Why: []string{"these tests didn't run: " + strings.Join(missing, ", ")}})
+		found.Failed = append(found.Failed, problem{
+			Where: pkg,
+			Why:   []string{"these tests didn't run: " + strings.Join(missing, ", ")},
+		})
 	}
 	return found, failedOutput
 }

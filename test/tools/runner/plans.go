@@ -18,8 +18,14 @@ func gateBatch(tier string) batch {
 	if tier == gate {
 		timeout = "-test.timeout=15m"
 	}
-	return batch{name: tier, selects: inTiers(tier), flags: []string{"-test.short", timeout}, env: []string{"RAPID_SEED=1"},
-		rootless: tier == unit, hasMinimalEnv: tier != gate}
+	return batch{
+		name:          tier,
+		selects:       inTiers(tier),
+		flags:         []string{"-test.short", timeout},
+		env:           []string{"RAPID_SEED=1"},
+		rootless:      tier == unit,
+		hasMinimalEnv: tier != gate,
+	}
 }
 
 // maxPackagesAtOnce limits the memory that tests use on a machine with many cores. Each package already uses all of them.
@@ -92,8 +98,16 @@ var jupyterImage = script("make jupyter-image")
 
 var areas = []area{
 	{name: "hosts", after: []step{
-		tests(batch{name: "tcp", selects: func(t test) bool { return t.pkg == "cluster" && inTiers(unit, gate)(t) }, flags: []string{"-test.short", "-tcp"}}),
-		tests(batch{name: "churn", selects: func(t test) bool { return t.name == "TestChurnOfVolumes" }, flags: []string{"-churn=24h"}}),
+		tests(batch{
+			name:    "tcp",
+			selects: func(t test) bool { return t.pkg == "cluster" && inTiers(unit, gate)(t) },
+			flags:   []string{"-test.short", "-tcp"},
+		}),
+		tests(batch{
+			name:    "churn",
+			selects: func(t test) bool { return t.name == "TestChurnOfVolumes" },
+			flags:   []string{"-churn=24h"},
+		}),
 	}},
 	{name: "link"},
 	{name: "gpus"},
@@ -103,20 +117,42 @@ var areas = []area{
 	{name: "services", before: []step{jupyterImage}},
 	{name: "clients", before: []step{jupyterImage}, after: []step{
 		// With BERTH_SPECS, which this area requires, these tests also validate their responses against the specs.
-		tests(batch{name: "specs", selects: func(t test) bool { return t.pkg == "api/dialects" && inTiers(unit, gate)(t) }, flags: []string{"-test.short"}}),
+		tests(batch{
+			name:    "specs",
+			selects: func(t test) bool { return t.pkg == "api/dialects" && inTiers(unit, gate)(t) },
+			flags:   []string{"-test.short"},
+		}),
 	}},
 	{name: "random", after: []step{
-		tests(batch{name: "new-seeds", selects: func(t test) bool { return t.isRandom && inTiers(unit, mainPath, gate)(t) }}),
-		tests(batch{name: "simrack", selects: func(t test) bool { return t.pkg == simrack && inTiers(unit, gate)(t) }, flags: []string{"-test.count=20", "-test.failfast"}}),
+		tests(batch{
+			name:    "new-seeds",
+			selects: func(t test) bool { return t.isRandom && inTiers(unit, mainPath, gate)(t) },
+		}),
+		tests(batch{
+			name:    "simrack",
+			selects: func(t test) bool { return t.pkg == simrack && inTiers(unit, gate)(t) },
+			flags:   []string{"-test.count=20", "-test.failfast"},
+		}),
 		(*runner).fuzz,
 	}},
 	{name: "year"},
 	{name: "bench", after: []step{script("BERTH_BENCH_TINY=1 make bench")}},
 	{name: "busy", after: []step{
-		tests(batch{name: "overload", selects: inTiers(unit, mainPath, gate), flags: []string{"-test.short"}, packagesAtOnce: 7}),
+		tests(batch{
+			name:           "overload",
+			selects:        inTiers(unit, mainPath, gate),
+			flags:          []string{"-test.short"},
+			packagesAtOnce: 7,
+		}),
 	}},
 	{name: "race", before: []step{script("make lint"), jupyterImage}, after: []step{
-		tests(batch{name: "race", selects: isForRaceDetector, flags: []string{"-test.short"}, isRace: true, packagesAtOnce: 2}),
+		tests(batch{
+			name:           "race",
+			selects:        isForRaceDetector,
+			flags:          []string{"-test.short"},
+			isRace:         true,
+			packagesAtOnce: 2,
+		}),
 	}},
 	{name: "package", after: []step{script("make vm-test")}},
 	{name: "release", after: []step{
