@@ -149,17 +149,21 @@ func New(cfg Config) (*Agent, error) {
 	if err := os.MkdirAll(filepath.Join(cfg.Dir, "logs"), 0o700); err != nil {
 		return nil, fmt.Errorf("agent: create log directory: %w", err)
 	}
+
 	file, err := checkpoint.Open(filepath.Join(cfg.Dir, "agent.json"))
 	if err != nil {
 		return nil, err
 	}
+
 	if cfg.Publish.Replace != nil {
 		file.MovePorts(cfg.Publish.Replace)
 	}
+
 	store, err := uploads.Open(filepath.Join(cfg.Dir, "uploads"))
 	if err != nil {
 		return nil, err
 	}
+
 	a := &Agent{
 		uploads:      store,
 		backups:      cmp.Or(cfg.Backups, backupstore.NewDir(BackupsDir(cfg.Dir))),
@@ -178,9 +182,11 @@ func New(cfg Config) (*Agent, error) {
 		workers:      map[string]*worker{},
 		orphans:      map[string]model.Orphan{},
 	}
+
 	if a.code, err = code.New(code.Config{Dir: filepath.Join(cfg.Dir, "code"), IsLocked: a.mayUseDisk, Log: cfg.Log}); err != nil {
 		return nil, err
 	}
+
 	a.refusesMemberImages.Store(cfg.Facts.RefusesMemberImages)
 	a.hubCaches.Store(&cfg.HubCaches)
 	a.addParts()
@@ -203,6 +209,7 @@ func (a *Agent) addParts() {
 		Unavailable: a.runtimeUnavailable,
 		Pulled:      func() { a.collector.DiscardLayers() },
 	})
+
 	a.results = results.New(a.LogPath)
 	a.Service = images.NewService(a.images)
 	a.collector, a.files = a.newCollector(), a.newFileContainers()
@@ -219,6 +226,7 @@ func (a *Agent) addParts() {
 		Samples:    a.samples,
 		CheckNow:   a.checkHardwareNow,
 	})
+
 	a.shares = hostcheck.NewShares(cfg.Shares, cfg.Runtime, a.reports, cfg.Log)
 	a.disk = hostcheck.NewDisk(hostcheck.DiskConfig{
 		Space:   cfg.DiskSpace,
@@ -228,6 +236,7 @@ func (a *Agent) addParts() {
 		Changed: func() { retry.Notify(a.hostCheckNow) },
 		Full:    func() { a.files.CloseAll(errHostDiskFull) },
 	})
+
 	a.meter = samples.NewMeter(a.samples, samples.Config{
 		GPU:                 cfg.Devices.GPU,
 		Usage:               cfg.Runtime.Usage,
@@ -237,6 +246,7 @@ func (a *Agent) addParts() {
 		IsUsedByDesktopOnly: a.devices.IsUsedByDesktopOnly,
 		LogPath:             a.LogPath,
 	})
+
 	a.Server = runio.New(runio.Config{
 		Node:        cfg.Facts.Name,
 		Runs:        hostRuns{a},

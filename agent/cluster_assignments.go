@@ -48,6 +48,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 			retry.Sleep(ctx, retry.Backoff(failures), nil)
 			continue
 		}
+
 		failures = 0
 		if a.isRestored(&view) {
 			return errRestored
@@ -55,14 +56,17 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 		if err := a.followClusterVersion(view.ClusterVersion); err != nil {
 			return err
 		}
+
 		// An incarnation above 1 means that the cluster was restored or recovered, so it may not know all volumes here.
 		if !a.view.received && view.At.Incarnation > 1 {
 			a.reportOldVolumes(ctx, &view)
 		}
+
 		if !a.acceptView(view) {
 			retry.Sleep(ctx, retry.MinBackoff, nil)
 			continue
 		}
+
 		a.cacheView(&view)
 		a.caches.SetOrders(view.Caches)
 		a.devices.ClearFaults(view.ClearedDevices)
@@ -78,6 +82,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 func (a *Agent) acceptView(view model.AssignmentView) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.view.clusterID == view.Cluster && view.At.Less(a.view.at) || !a.view.received && !view.Snapshot {
 		return false
 	}
@@ -85,16 +90,20 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		a.cfg.Log.Warn("ignoring stale assignments", "at", view.At)
 		return false
 	}
+
 	next := map[string]*model.Assignment{}
 	if !view.Snapshot {
 		maps.Copy(next, a.view.assignments)
 	}
+
 	for _, run := range view.Removed {
 		delete(next, run)
 	}
+
 	for i := range view.Upsert {
 		next[view.Upsert[i].Run] = &view.Upsert[i]
 	}
+
 	for run, w := range a.workers {
 		if slices.Contains(view.KillOrphans, run) && !slices.Contains(a.view.orphansToKill, run) {
 			retry.Notify(w.wake)
@@ -104,6 +113,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 			retry.Notify(w.wake)
 		}
 	}
+
 	a.view.assignments = next
 	a.view.clusterID = view.Cluster
 	a.view.at = view.At
@@ -119,23 +129,28 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		}
 		a.collector.Wake()
 	}
+
 	if !slices.Equal(a.view.volumesToTrim, view.TrimVolumes) {
 		a.view.volumesToTrim = view.TrimVolumes
 		a.collector.Wake()
 	}
+
 	if !slices.Equal(a.view.logsToDelete, view.DeleteLogs) || !slices.Equal(a.view.imagesToDelete, view.DeleteImages) {
 		a.view.logsToDelete = view.DeleteLogs
 		a.view.imagesToDelete = view.DeleteImages
 		a.collector.Wake()
 	}
+
 	a.view.pinnedImages = view.PinnedImages
 	if !slices.Equal(a.view.withdrawnImages, view.WithdrawnImages) {
 		a.view.withdrawnImages = view.WithdrawnImages
 		a.collector.Wake()
 	}
+
 	if a.needsHeartbeat(&view) {
 		retry.Notify(a.heartbeatNow)
 	}
+
 	a.view.unsettledRuns = view.UnsettledRuns
 	a.checkpoint.RetainRuns(func(run string) bool { return next[run] != nil || slices.Contains(view.UnsettledRuns, run) })
 	return true

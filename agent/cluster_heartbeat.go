@@ -27,6 +27,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 			lastSaved = now
 			a.saveLifetimes(b.Runs)
 		}
+
 		if err := a.sendHeartbeat(ctx, b); err == nil {
 			a.addStartupTime(min(now-lastAnswered, model.HeartbeatInterval))
 			lastWarning = 0
@@ -35,6 +36,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 			lastWarning = now
 			a.warn("heartbeat failed, so leases aren't being renewed; will retry", err)
 		}
+
 		if a.offline.Store(now-lastAnswered >= offlineAfter); a.offline.Load() {
 			a.stopEndedGangs()
 		}
@@ -60,11 +62,13 @@ func (a *Agent) sendHeartbeat(ctx context.Context, b model.Heartbeat) error {
 func (a *Agent) newHeartbeat() model.Heartbeat {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	b := model.Heartbeat{Node: a.cfg.Node, Stamp: a.stamp()}
 	for _, run := range slices.Sorted(maps.Keys(a.workers)) {
 		if assignment := a.view.assignments[run]; assignment == nil || assignment.Phase.IsTerminal() {
 			continue
 		}
+
 		w := a.workers[run]
 		lived := a.lifetimeAt(w, b.Stamp.BoottimeMS)
 		b.Runs = append(b.Runs, model.RunLifetime{

@@ -21,6 +21,7 @@ func (a *Agent) sendReports(ctx context.Context) {
 			a.warn("cluster rejected a report; resending only the valid parts", err)
 			return err
 		}
+
 		if err != nil {
 			failures++
 			a.count(&a.stats.ReportFailures)
@@ -28,6 +29,7 @@ func (a *Agent) sendReports(ctx context.Context) {
 			retry.Sleep(ctx, retry.Backoff(failures), nil)
 			return err
 		}
+
 		failures = 0
 		a.count(&a.stats.Reports)
 		a.callCrashPoints(batch)

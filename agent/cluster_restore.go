@@ -35,8 +35,10 @@ func (a *Agent) reset() {
 	a.reports.Reset()
 	a.devices.Reset()
 	a.images.Reset()
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.view = clusterView{assignments: map[string]*model.Assignment{}}
 	a.containersListed = false
 	select {
@@ -44,6 +46,7 @@ func (a *Agent) reset() {
 		a.synced = make(chan struct{})
 	default: // callers keep waiting on the same channel
 	}
+
 	a.containers = map[string]runtime.State{}
 	a.workers = map[string]*worker{}
 	a.orphans = map[string]model.Orphan{}

@@ -14,10 +14,12 @@ func (a *Agent) followClusterVersion(version uint64) error {
 	if version > gate.Version { // this agent would ignore parts of its assignments
 		return &gate.NewerDataError{Data: "the cluster state", Version: version}
 	}
+
 	before := a.clusterVersion.Load()
 	if version <= before {
 		return nil
 	}
+
 	a.clusterVersion.Store(version)
 	if a.cfg.OnClusterVersion != nil {
 		a.cfg.OnClusterVersion(version)

@@ -47,9 +47,11 @@ func (w *worker) finishDeviceCheck(in input, fault gpu.Fault, err error) {
 		w.retryLater("check GPUs", err)
 		return
 	}
+
 	if err != nil {
 		w.logFailure("check GPUs (starting anyway)", err)
 	}
+
 	w.failures = 0
 	w.progress.devicesCheckedAt = w.agent.cfg.Boottime()
 	if fault != (gpu.Fault{}) {

@@ -48,6 +48,7 @@ func (a *Agent) gpuUseOf(run string) (use gpuUse) {
 	if assignment == nil {
 		return use
 	}
+
 	use.total = len(assignment.Devices)
 	acceptsFaults := a.cfg.Facts.OnFault.AcceptsFaults(assignment.Spec.OnFault)
 	for _, d := range assignment.Devices {

@@ -18,11 +18,13 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	if info.Runc != "" {
 		facts.Runtime += ", runc " + info.Runc
 	}
+
 	if a.cfg.Storage != nil {
 		if facts.StorageMiB, err = a.cfg.Storage(); err != nil {
 			return err
 		}
 	}
+
 	if a.cfg.GangAddress != nil {
 		facts.GangAddress = a.cfg.GangAddress()
 	}
@@ -32,6 +34,7 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	if a.cfg.DiskProblem != nil {
 		facts.DiskProblem = a.cfg.DiskProblem()
 	}
+
 	facts.CacheMiB = a.caches.HeldMiB()
 	facts.LogProblem = a.collector.LogProblem()
 	facts.RefusesMemberImages = a.refusesMemberImages.Load()

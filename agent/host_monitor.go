@@ -31,6 +31,7 @@ func (a *Agent) monitorHost(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		a.reconcile(ctx)
 		if readiness.Ready {
 			readiness = a.startTest.Run(ctx)
@@ -38,6 +39,7 @@ func (a *Agent) monitorHost(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		if reported.readiness == nil || *reported.readiness != readiness {
 			reported.readiness = &readiness
 			report := model.Report{Ready: &readiness}
@@ -48,9 +50,11 @@ func (a *Agent) monitorHost(ctx context.Context) {
 					ClusterVersion: a.cfg.Facts.ClusterVersion,
 				}
 			}
+
 			a.reports.Add(report)
 			a.cfg.Log.Info("node readiness changed", "ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
 		}
+
 		a.startTest.SetFault(&readiness) // after the report, so that a requeued run isn't placed here again
 		wait := reconcileInterval
 		if readiness.Ready {
@@ -74,10 +78,12 @@ func (a *Agent) checkHardwareNow() {
 func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
+
 	info, err := a.cfg.Runtime.Info(ctx)
 	if err != nil {
 		return notReadyForRuntime(err)
 	}
+
 	ready := model.Readiness{Ready: true}
 	now := a.cfg.Boottime()
 	hasChanged := a.hardwareChanged.Swap(false)
@@ -93,6 +99,7 @@ func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness
 			last.hardwareCheckedAt = now
 		}
 	}
+
 	list, err := a.cfg.Runtime.List(ctx)
 	if err != nil {
 		return notReadyForRuntime(err)
@@ -103,6 +110,7 @@ func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness
 	if list, err = a.devices.RemoveLeftoverTest(ctx, list); err != nil {
 		return notReadyForRuntime(err)
 	}
+
 	a.updateContainers(list)
 	if readsDevices { // after updateContainers, so that processes of runs aren't taken for processes outside of berth
 		if err := a.devices.FindForeignUse(ctx); err != nil {
@@ -128,6 +136,7 @@ func notReadyForRuntime(err error) model.Readiness {
 				Advise("Running containers aren't affected"),
 		}
 	}
+
 	return model.Readiness{
 		Reason: reasonRuntimeDown,
 		Text: message.New("container runtime isn't responding: %v", err).
@@ -147,8 +156,10 @@ func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *host
 	if err := a.reportFacts(info, inventory, last); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, samplesTimeout)
 	defer cancel()
+
 	if err := a.devices.CheckSamples(ctx, inventory); err != nil && !errors.Is(err, gpu.ErrSlow) {
 		a.warn("failed to check GPU health", err)
 	}

@@ -52,6 +52,7 @@ func (r hostRuns) WaitUntilSynced(ctx context.Context) error {
 	a.mu.Lock()
 	synced := a.synced
 	a.mu.Unlock()
+
 	select {
 	case <-synced:
 		return nil
@@ -59,12 +60,14 @@ func (r hostRuns) WaitUntilSynced(ctx context.Context) error {
 		return context.Cause(ctx)
 	case <-time.After(readyTimeout):
 	}
+
 	a.mu.Lock()
 	missing := "the cluster"
 	if !a.containersListed {
 		missing = "its container runtime"
 	}
 	a.mu.Unlock()
+
 	return model.Errorf(model.CodeUnavailable, "node %s just started and is waiting for %s", a.cfg.Facts.Name, missing).
 		Advise("Try again shortly")
 }
@@ -74,19 +77,23 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 	if err := r.WaitUntilSynced(ctx); err != nil {
 		return err
 	}
+
 	a := r.agent
 	// A helper container that serves the files of an ended run counts as running.
 	if a.files.IsOpen(run) {
 		return nil
 	}
+
 	a.mu.Lock()
 	assignment, known := a.view.assignments[run], a.containerState(run)
 	a.mu.Unlock()
+
 	if known == runtime.StateCreated { // the program already runs and prints while the worker waits for the answer to its start
 		if c, err := a.cfg.Runtime.Inspect(ctx, run); err == nil {
 			known = c.State
 		}
 	}
+
 	switch {
 	case assignment == nil && known == "":
 		return model.Errorf(model.CodeNotFound, "run %s not found on node %s", run, a.cfg.Facts.Name)
@@ -99,6 +106,7 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 		return model.Errorf(model.CodeConflict, "run has already finished").
 			Advise("Start the instance again")
 	}
+
 	return model.Errorf(model.CodeConflict, "run is %s", assignment.Phase).
 		Advise("Try again once it's running")
 }
@@ -145,11 +153,13 @@ func (r hostRuns) OwnsCgroup(cgroup string) bool {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for id := range a.containers {
 		if strings.Contains(cgroup, id) {
 			return true
 		}
 	}
+
 	for id := range a.workers {
 		if strings.Contains(cgroup, id) {
 			return true

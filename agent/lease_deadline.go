@@ -33,6 +33,7 @@ func (in *input) wantedDeadlines() (lease, maxDuration checkpoint.Deadline) {
 			lease = checkpoint.Deadline{Term: l.GraceStartMS(a.Spec.StopGrace), Kill: l.End.BoottimeMS}
 		}
 	}
+
 	if limit := a.Spec.MaxDuration * 1000; limit > 0 {
 		started := cmp.Or(stored.FirstStartedMS, stored.StartedMS)
 		maxDuration.Kill = started + limit

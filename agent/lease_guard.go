@@ -47,12 +47,14 @@ const graceSlack = time.Second
 func (w *worker) setDeadline(ctx context.Context, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	a := w.agent
 	p := &w.progress
 	next := p.lifecycle
 	if next.StartedMS == 0 {
 		next.BootID = a.cfg.BootID
 	}
+
 	next.Lease, next.Max = in.wantedDeadlines()
 	err := w.sendDeadline(ctx, in, &next)
 	if errors.Is(err, guard.ErrEarlier) { // the lease was extended before a restore or a crash of this agent
@@ -61,10 +63,12 @@ func (w *worker) setDeadline(ctx context.Context, in input) error {
 			next.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
 		}
 	}
+
 	if err != nil {
 		w.handleGuardError(in, err)
 		return nil
 	}
+
 	// Crash has an effect only in tests.
 	a.cfg.Crash(crashAfterDeadlineSet)
 	p.guard.deadlineUnknown = false
@@ -73,6 +77,7 @@ func (w *worker) setDeadline(ctx context.Context, in input) error {
 	if err := w.saveLifecycle(next); err != nil {
 		return err
 	}
+
 	a.cfg.Crash(crashAfterDeadlineSaved)
 	return nil
 }
@@ -84,10 +89,12 @@ func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 	if end.Kill == 0 {
 		return a.cfg.Guard.Clear(ctx, w.run)
 	}
+
 	d, err := w.newGuardDeadline(end)
 	if err != nil {
 		return err
 	}
+
 	shortened := in.assignment.Lease != nil && in.assignment.Lease.IsShortened
 	in.progress.lifecycle = *next
 	d.Notice, d.NoticeText = a.noticePath(w.run), w.expiryNotice(&in, end)
@@ -108,10 +115,12 @@ func (w *worker) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, erro
 		Pid:    w.container.Pid,
 		Signal: w.container.StopSignal,
 	}
+
 	var err error
 	if d.Started, err = w.agent.cfg.ProcessStart(d.Pid); err == nil {
 		d.Cgroups, err = w.agent.cfg.CgroupsOf(d.Pid)
 	}
+
 	if err != nil { // the process has ended
 		w.containerStale = true
 		return d, fmt.Errorf("read container cgroups: %w", err)
@@ -135,6 +144,7 @@ func (w *worker) handleGuardError(in input, err error) {
 		})
 		return
 	}
+
 	if errors.Is(err, guard.ErrEnded) {
 		p.guard.queried = false
 	}
@@ -155,6 +165,7 @@ func (w *worker) retryGuard(err error) {
 func (w *worker) queryGuard(ctx context.Context, in input) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	p := &w.progress
 	entry, err := w.agent.guardEntry(ctx, w.run)
 	if err != nil {
@@ -164,6 +175,7 @@ func (w *worker) queryGuard(ctx context.Context, in input) {
 		}
 		return
 	}
+
 	p.guard.queried = true
 	p.guard.failures = 0
 	p.guard.retryAt = 0
@@ -201,11 +213,13 @@ func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 	a := w.agent
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	stored, _ := in.progress.lifecycle.Deadline()
 	kill := (in.killAt() + graceSlack).Milliseconds()
 	if stored.Kill != 0 {
 		kill = min(kill, stored.Kill)
 	}
+
 	d, err := w.newGuardDeadline(checkpoint.Deadline{Kill: kill})
 	if err == nil {
 		err = a.cfg.Guard.Stop(ctx, d)
@@ -213,6 +227,7 @@ func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 	if err == nil && stored.Kill == 0 {
 		return false
 	}
+
 	var entry *guard.Entry
 	if err == nil {
 		entry, err = a.guardEntry(ctx, w.run)

@@ -43,11 +43,13 @@ func (w *worker) publishProcess() {
 	l := &w.progress.lifecycle
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	l.LivedMS = max(l.LivedMS, w.process.livedMS)
 	next := processInfo{livedMS: l.LivedMS, unused: w.process.unused}
 	if l.BootID == a.cfg.BootID && !w.progress.guard.deadlineUnknown {
 		next.leaseEndMS = l.Lease.Kill
 	}
+
 	if l.BootID == a.cfg.BootID && l.StartedMS != 0 {
 		next.startedMS = l.StartedMS
 		next.pid = w.process.pid
@@ -69,6 +71,7 @@ func (w *worker) publishProcess() {
 			}
 		}
 	}
+
 	w.process = next
 	l.Unused = next.unused
 }
@@ -96,11 +99,13 @@ func (w *worker) recordStart(at time.Time) error {
 	if l.StartedMS != 0 {
 		return nil
 	}
+
 	l.BootID = a.cfg.BootID
 	start := a.cfg.Boottime()
 	if !at.IsZero() {
 		start = w.toBootClock(at)
 	}
+
 	l.StartedMS = (start + time.Millisecond - 1).Milliseconds() // rounded up, so that a part of a millisecond isn't charged
 	l.StartedMS -= l.Restarts.EarlierMS
 	w.progress.exitedMS = 0

@@ -37,12 +37,14 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 	pulls, pulledMiB := a.images.RunPulls(), map[oci.Scope]int64{} // by owner, because the pulls of one owner wait for each other
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for run, pull := range pulls {
 		if assignment := a.view.assignments[run]; assignment != nil {
 			owner := images.OwnerOf(assignment)
 			pulledMiB[owner] = max(pulledMiB[owner], pull.DoneBytes>>20)
 		}
 	}
+
 	for run, w := range a.workers {
 		if s, assignment := &w.startup, a.view.assignments[run]; s.counting && assignment != nil {
 			s.elapsed += elapsed

@@ -28,17 +28,21 @@ func (a *Agent) cacheView(view *model.AssignmentView) {
 	if dir == "" {
 		return
 	}
+
 	var err error
 	if view.Snapshot {
 		err = os.RemoveAll(dir)
 	}
+
 	err = errors.Join(err, os.MkdirAll(dir, 0o700))
 	for _, run := range view.Removed {
 		err = errors.Join(err, os.RemoveAll(a.cachePath(run)))
 	}
+
 	for i := range view.Upsert {
 		err = errors.Join(err, a.cacheAssignment(view, &view.Upsert[i]))
 	}
+
 	if err != nil {
 		a.warn("failed to cache assignments; if berthd restarts offline, it won't restart runs", errors.Join(err, os.RemoveAll(dir)))
 	}
@@ -52,6 +56,7 @@ func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.As
 	if assignment.Phase.CanBecome(model.PhaseStarting) { // it can't start without the leader
 		return nil
 	}
+
 	c := cachedAssignment{
 		BootID:     a.cfg.BootID,
 		Cluster:    view.Cluster,
@@ -59,9 +64,11 @@ func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.As
 		Assignment: *assignment,
 		Secrets:    map[string][]byte{},
 	}
+
 	for name, secret := range assignment.Secrets {
 		c.Secrets[name] = []byte(secret.Reveal())
 	}
+
 	text, err := json.Marshal(c)
 	if err != nil {
 		return err
@@ -73,9 +80,11 @@ func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.As
 func (a *Agent) useCachedAssignments() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.view.hasAssignments() {
 		return
 	}
+
 	files, _ := os.ReadDir(a.cfg.CacheDir) // there may be no cache
 	for _, file := range files {
 		var c cachedAssignment
@@ -83,10 +92,12 @@ func (a *Agent) useCachedAssignments() {
 		if err != nil || json.Unmarshal(text, &c) != nil || c.BootID != a.cfg.BootID {
 			continue
 		}
+
 		c.Assignment.Secrets = map[string]model.Secret{}
 		for name, secret := range c.Secrets {
 			c.Assignment.Secrets[name] = model.NewSecret(string(secret))
 		}
+
 		a.view.assignments[c.Assignment.Run] = &c.Assignment
 		a.view.clusterID = c.Cluster
 		a.view.cachedIncarnation = c.At.Incarnation

@@ -16,12 +16,14 @@ const offlineAfter = 10 * time.Second
 func (a *Agent) stopEndedGangs() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for run, w := range a.workers {
 		ended := a.view.assignments[run]
 		reason, message := gangStopReason(ended, w.reportedEnd)
 		if reason == "" {
 			continue
 		}
+
 		for _, other := range a.workers {
 			if rank := a.view.assignments[other.run]; other.gangStop == nil && isSameGang(ended, rank) {
 				other.gangStop = newEndReport(rank, model.PhaseStopped, reason, message)

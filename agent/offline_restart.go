@@ -22,6 +22,7 @@ func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 	if !in.mayRestart(end) {
 		return action{}, false
 	}
+
 	count, due := in.nextRestart()
 	deadline, _ := p.lifecycle.Deadline()
 	switch nextPoll := p.leaderMissedAt + leaderPollInterval; {
@@ -84,10 +85,12 @@ func (w *worker) restart(end *model.RunReport, in input) error {
 		EarlierMS: in.livedMS(),
 		LastExit:  end.Message,
 	}
+
 	l.FirstStartedMS, l.StartedMS, l.LivedMS = cmp.Or(l.FirstStartedMS, l.StartedMS), 0, in.livedMS()
 	if err := w.saveLifecycle(l); err != nil {
 		return err
 	}
+
 	w.runLog().Info("restarting locally because the cluster is unreachable", "restart", count, "exit", end.Message)
 	p.leaderMissedAt = 0
 	p.guard.entry = nil

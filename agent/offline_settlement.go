@@ -13,6 +13,7 @@ func (a *Agent) reportEarlierBoots() {
 	if len(runs) == 0 {
 		return
 	}
+
 	report := model.Report{Lifetimes: a.finalLifetimes(runs)}
 	for _, run := range runs {
 		if end := a.checkpoint.End(run); end != nil && end.ExitCode != nil {

@@ -16,9 +16,11 @@ import (
 func (a *Agent) reconcile(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if !a.view.hasAssignments() || !a.containersListed {
 		return
 	}
+
 	runs := slices.Concat(slices.Collect(maps.Keys(a.view.assignments)), slices.Collect(maps.Keys(a.containers)))
 	slices.Sort(runs)
 	for _, run := range slices.Compact(runs) {
@@ -29,9 +31,11 @@ func (a *Agent) reconcile(ctx context.Context) {
 		a.workers[run] = w
 		a.group.Go(func() error { return w.runLoop(ctx) })
 	}
+
 	if !a.view.received {
 		return
 	}
+
 	a.reportFirstOrphans()
 	a.reportUnsettled()
 	select {
@@ -53,6 +57,7 @@ func (a *Agent) newWorker(run string) *worker {
 		containerState: state,
 		containerStale: state != "",
 	}
+
 	// An earlier agent may have left a network and a mounted volume.
 	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))
 	w.progress.end, w.progress.stop.graceStart = a.checkpoint.End(run), a.checkpoint.GraceStart(run, a.cfg.BootID)
@@ -90,13 +95,16 @@ func (a *Agent) updateContainers(list []runtime.Container) {
 		}
 		defer a.collector.Wake()
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.containersListed = true
 	a.containers = map[string]runtime.State{}
 	for _, c := range list {
 		a.containers[c.ID] = c.State
 	}
+
 	for run, w := range a.workers {
 		if w.containerState != a.containers[run] {
 			w.stateContradicted = true

@@ -35,6 +35,7 @@ func (w *worker) startAPI(ctx context.Context, owner string) (stop func()) {
 			if !retry.Sleep(ctx, retry.Backoff(failures), nil) {
 				return nil
 			}
+
 			if failures == 1 { // a program may have taken the port while berthd was down
 				log.Warn("failed to serve the API in the container; will retry", "error", err)
 			}

@@ -35,6 +35,7 @@ func (a *Agent) promisedMiB(ctx context.Context) (mib int64, err error) {
 		}
 	}
 	a.mu.Unlock()
+
 	for id, sizeMiB := range sizes {
 		v, err := a.cfg.Volumes.Inspect(ctx, id)
 		if err != nil && !errors.Is(err, runtime.ErrNotFound) {

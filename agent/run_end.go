@@ -23,16 +23,19 @@ func endReport(in input) *model.RunReport {
 	if decided == nil {
 		return nil
 	}
+
 	end := *decided
 	end.LocalRestarts = in.progress.lifecycle.Restarts
 	if in.isRestarting() && (end.Reason == model.ReasonGPUNotReady || end.Reason == model.ReasonHostNotReady) {
 		// the cluster requeues a refused start only if no process ever ran
 		end.Phase = model.PhaseFailed
 	}
+
 	if end.LivedMS == 0 {
 		end.LivedMS = in.livedMS()
 		end.Unused = in.progress.lifecycle.Unused
 	}
+
 	if c := in.container; end.ExitCode == nil && c != nil && c.State == runtime.StateExited && c.Exit.Known {
 		end.ExitCode = &c.Exit.Code
 		end.OOM = c.Exit.OOM
@@ -103,6 +106,7 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 	default:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonExited, exitMessage(a, exit.Code, lifetime))
 	}
+
 	end.OOM = exit.OOM
 	return end
 }
@@ -132,6 +136,7 @@ func exitMessage(a *model.Assignment, code int, lifetime time.Duration) string {
 	if signal := unix.SignalName(unix.Signal(code - 128)); meaning == "" && signal != "" {
 		meaning = "killed by " + signal
 	}
+
 	text := fmt.Sprintf("exit code %d after %s", code, words.Duration(lifetime))
 	if meaning != "" {
 		text += ": " + meaning

@@ -115,11 +115,13 @@ func explainUnreachable(gang *model.AssignedGang, ranks []int, droppedMTU, port 
 	if peer.Node == own.Node {
 		return fmt.Sprintf("%s can't reach %s on the same node (%s). Ask a cluster admin to check the berthd log there", own.Name, who, own.Node)
 	}
+
 	if droppedMTU > 0 {
 		return fmt.Sprintf("%s can't reach %s: full-size packets (MTU %d) are dropped between node %s (%s) and node %s (%s), "+
 			"although small ones arrive. Ask a cluster admin to raise the MTU of the network between them or lower it on both nodes",
 			own.Name, who, droppedMTU, own.Node, own.Address, peer.Node, peer.Address)
 	}
+
 	return fmt.Sprintf("%s can't reach %s: no response from node %s (%s) on UDP port %d when pinged from node %s (%s). "+
 		"Ask a cluster admin to open the port in both directions or fix [network] gang_address",
 		own.Name, who, peer.Node, peer.Address, port, own.Node, own.Address)

@@ -37,10 +37,12 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 	if p.assignment.InputsMiB == 0 {
 		return nil
 	}
+
 	dir, user, err := p.makeInputsDir(ctx, image, resources.Disk)
 	if err == nil {
 		err = p.unpackInputs(ctx, dir, user, received)
 	}
+
 	f := &failure{err: err, reason: model.ReasonInputsFailed, message: "can't fetch inputs"}
 	refusal, fromCluster := errors.AsType[*model.Error](err)
 	switch size := p.diskSpec().SizeMiB; {
@@ -72,6 +74,7 @@ func (w *worker) noteSkippedInputs(dir string) {
 		return
 	}
 	defer file.Close()
+
 	const maxRead = 4 << 10
 	list, _ := io.ReadAll(io.LimitReader(file, maxRead)) // error ignored: a part will do
 	first, others, _ := strings.Cut(string(list), "\n")
@@ -86,6 +89,7 @@ func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (dir s
 	if p.agent.disk.IsFull() {
 		return "", user, errHostDiskFull
 	}
+
 	user, err = p.agent.cfg.Runtime.ImageUser(ctx, image, p.assignment.Spec.ImageDigest)
 	if err == nil {
 		err = removeInputs(ctx, disk)
@@ -93,6 +97,7 @@ func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (dir s
 	if err != nil {
 		return "", user, err
 	}
+
 	dir, err = makeUserDir(filepath.Join(disk, runtime.DiskInputs), user)
 	return dir, user, err
 }
@@ -102,8 +107,10 @@ func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (dir s
 func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.User, received *atomic.Int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	reader, writer := io.Pipe()
 	received.Store(0)
+
 	// Zeros need no space on the disk, so a hostile node could send them without an end.
 	limited := &limitedWriter{
 		to:         writer,
@@ -111,11 +118,13 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 		limit:      2 * p.diskSpec().SizeMiB << 20,
 		isDiskFull: p.agent.disk.IsFull,
 	}
+
 	answer := make(chan error, 1)
 	go func() {
 		answer <- p.agent.cfg.Cluster.ReadInputs(ctx, p.run, limited)
 		_ = writer.Close() // never fails
 	}()
+
 	err := unpackAs(owner, dir, reader)
 	if err == nil {
 		_, _ = io.Copy(io.Discard, reader) // ends with the answer
@@ -125,6 +134,7 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 		<-answer           //nolint:errcheck // it only reports the cancellation
 		return err
 	}
+
 	if cause := <-answer; received.Load() > limited.limit {
 		return runtime.ErrNoSpace
 	} else if cause != nil && p.agent.disk.IsFull() {
@@ -143,6 +153,7 @@ func unpackAs(owner runtime.User, dir string, from io.Reader) error {
 		Owner:           &archive.Owner{UID: int(owner.UID), GID: int(owner.GID)},
 		Skip:            func(entry *tar.Header, reason string) { skipped = fmt.Errorf("%q: %s", entry.Name, reason) },
 	})
+
 	switch err = cmp.Or(err, skipped); {
 	case err == nil:
 		return nil

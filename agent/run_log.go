@@ -47,6 +47,7 @@ func (w *worker) logEndByCluster(in input) {
 		LivedMS: in.livedMS(),
 		Message: "run was already terminated by the cluster; removing its container",
 	}
+
 	if in.assignment != nil {
 		end.Phase = in.assignment.Phase
 	}

@@ -29,6 +29,7 @@ func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, 
 			permanent: true,
 		}, nil
 	}
+
 	attachment, err := p.tryAttach(ctx, hostPorts)
 	if errors.Is(err, runtime.ErrPortTaken) {
 		attachment, moved, err = p.attachWithOtherPorts(ctx, hostPorts, err)
@@ -36,6 +37,7 @@ func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, 
 	if err != nil {
 		return explainNetworkError(p.agent.cfg.Facts.Name, err), nil
 	}
+
 	resources.Network = attachment
 	resources.RDMA = p.rdma
 	p.agent.cfg.Crash(crashAfterAttach)
@@ -45,10 +47,12 @@ func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, 
 func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.Attachment, error) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
+
 	ports, err := publishedPorts(p.assignment, p.address, host)
 	if err != nil {
 		return runtime.Attachment{}, err
 	}
+
 	return p.agent.cfg.Networks.Attach(ctx, runtime.NetworkSpec{
 		ID:             p.run,
 		Hostname:       model.Hostname(p.assignment.Name),
@@ -92,14 +96,17 @@ func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int
 			tries = append(tries, []string{port.Name})
 		}
 	}
+
 	if len(tries) > 1 {
 		tries = append(tries, slices.Concat(tries...))
 	}
+
 	for _, names := range tries {
 		other, err := p.hostPorts(checkpoint.PortConflict{Assigned: host, Taken: names})
 		if err != nil {
 			return runtime.Attachment{}, nil, err
 		}
+
 		attachment, err := p.tryAttach(ctx, other)
 		if err == nil {
 			moved := maps.Clone(other)
@@ -118,6 +125,7 @@ func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, 
 	if len(p.assignment.Spec.Ports) == 0 {
 		return nil, nil
 	}
+
 	publish := p.agent.cfg.Publish
 	return p.agent.checkpoint.AllocatePorts(p.assignment,
 		checkpoint.PortRange{

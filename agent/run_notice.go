@@ -109,10 +109,12 @@ func replaceNoticeFile(path, text string) error {
 	if err := os.Chmod(dir, 0o755); err != nil { // #nosec G302 -- independent of the umask
 		return err
 	}
+
 	file, err := os.CreateTemp(dir, ".new-*")
 	if err != nil {
 		return err
 	}
+
 	_, err = file.WriteString(text)
 	err = errors.Join(err, file.Chmod(0o644), file.Close())
 	if err == nil {

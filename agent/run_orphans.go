@@ -78,6 +78,7 @@ func (w *worker) reportOrphan(reason string) error {
 	placement, _ := containerspec.ParseLabels(w.container)
 	w.agent.cfg.Log.Warn("found orphaned container; it will keep running until an admin stops it",
 		"container", w.run, "reason", reason, "cluster", placement.Cluster)
+
 	o := model.Orphan{
 		Container: w.run,
 		Cluster:   placement.Cluster,
@@ -87,15 +88,18 @@ func (w *worker) reportOrphan(reason string) error {
 		Instance:  placement.Instance,
 		Volume:    placement.Volume,
 	}
+
 	if len(placement.Devices) > 0 {
 		o.Milli = placement.Devices[0].Milli
 	}
+
 	if w.container.State == runtime.StateRunning { // the lifetime counts from here if the container is adopted later
 		if err := w.recordStart(w.container.StartedAt); err != nil {
 			return err
 		}
 		o.Started = model.BootTimestamp{BootID: w.agent.cfg.BootID, BoottimeMS: w.progress.lifecycle.StartedMS}
 	}
+
 	w.agent.setOrphan(w.run, &o)
 	return nil
 }

@@ -18,15 +18,18 @@ type overuse struct {
 func (r hostRuns) CountOveruse(run string, warning *model.Warning) (totalMS int64) {
 	r.agent.mu.Lock()
 	defer r.agent.mu.Unlock()
+
 	w := r.agent.workers[run]
 	if w == nil || warning == nil && w.overuse.warning == nil {
 		return 0
 	}
+
 	now := time.Now()
 	w.overuse = overuse{w.overuse.Advance(w.overuse.warning != nil, now), warning}
 	if warning != nil {
 		warning.EndsAt = now.Add(w.overuse.Left()).UTC().Truncate(time.Second)
 	}
+
 	retry.Notify(w.wake)
 	return w.overuse.TotalMS
 }
@@ -38,10 +41,12 @@ func (w *worker) enforceOveruse(in *input) {
 	if warning == nil || in.assignment == nil || !in.isRunning() {
 		return
 	}
+
 	if warnings := model.Warnings(in.assignment.Warnings); warnings.OfOveruse() == nil {
 		in.assignment = new(*in.assignment)
 		in.assignment.Warnings = warnings.With(*warning)
 	}
+
 	if w.overuse.Left() == 0 && !in.mustStop() {
 		w.progress.end = newEndReport(in.assignment, model.PhaseStopped, warning.Reason, warning.Message)
 		in.progress.end = w.progress.end

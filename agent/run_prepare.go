@@ -37,20 +37,24 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	a.mu.Lock()
 	w.waitsForLock = true // set before TryLock, so that no unlock is missed
 	a.mu.Unlock()
+
 	// If a file container (which serves file copies of a stopped instance) holds the volume, end it.
 	other := a.locks.TryLock(w.run, locksOf(assignment)...)
 	if a.files.Close(other, errCopyDisplaced) {
 		w.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
 		return nil
 	}
+
 	if other != "" {
 		w.reportDelay(in, reasonInUse, fmt.Sprintf("waiting for %s to release the volume or ports", other))
 		w.retryLater("prepare", fmt.Errorf("in use by %s", other))
 		return nil
 	}
+
 	a.mu.Lock()
 	w.waitsForLock = false
 	a.mu.Unlock()
+
 	p := &preparer{
 		agent:      a,
 		run:        w.run,
@@ -58,6 +62,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 		isRestart:  in.isRestarting(),
 		address:    a.cfg.Publish.Address(),
 	}
+
 	ports, err := p.hostPorts(checkpoint.PortConflict{})
 	if errors.Is(err, checkpoint.ErrNoPorts) {
 		w.failOrRetry(in, "prepare", &failure{
@@ -69,6 +74,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	} else if err != nil {
 		return err
 	}
+
 	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(w.run, containerspec.VolumeID(assignment))
 	image := w.progress.image
 	if upload := assignment.Spec.Upload; upload != nil {
@@ -77,6 +83,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	if assignment.InputsMiB > 0 && w.progress.reason != model.ReasonInputsFailed {
 		w.reportDelay(in, reasonInputs, "copying results from upstream jobs to the volume")
 	}
+
 	mib := assignment.InputsMiB + cmp.Or(assignment.Spec.Upload, &model.Upload{}).Size>>20
 	timeout := prepareTimeout + time.Duration(mib)*resume.MaxTimePerMiB
 	w.startTask(ctx, &w.prepareTask, timeout, func(ctx context.Context) func(input) {
@@ -91,6 +98,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 				volumeFailure = p.fetchInputs(ctx, image, &resources, &w.startup.inputBytes)
 			}
 		})
+
 		networkFailure, moved := p.attachNetwork(ctx, ports, &resources)
 		shareFailure := p.findShares(&resources)
 		p.mountCache(ctx, &resources)
@@ -109,15 +117,18 @@ func (w *worker) finishPreparing(in input, resources *containerspec.Resources, m
 		w.reportDelay(in, reasonPortMoved, message)
 		w.progress.runningNotes += "; " + message // repeated when the run is running, where its user sees it
 	}
+
 	failures = slices.DeleteFunc(failures, func(f *failure) bool { return f == nil })
 	if len(failures) > 0 {
 		permanent := slices.IndexFunc(failures, func(f *failure) bool { return f.permanent })
 		w.handlePrepareError(in, failures[max(0, permanent)])
 		return
 	}
+
 	if resources.Inputs != "" && !in.isRestarting() {
 		w.noteSkippedInputs(resources.Inputs)
 	}
+
 	w.resetFailures()
 	w.progress.resources = resources
 }
@@ -158,12 +169,14 @@ func (p *preparer) findShares(r *containerspec.Resources) *failure {
 				err:     errors.New(share.Problem),
 			}
 		}
+
 		r.Shares = append(r.Shares, runtime.Mount{
 			Source:   share.Path,
 			Target:   m.Target,
 			ReadOnly: share.ReadOnly,
 			Share:    true,
 		})
+
 		if slices.Contains(*p.agent.hubCaches.Load(), m.Name) {
 			r.HubCaches = append(r.HubCaches, m.Target)
 		}

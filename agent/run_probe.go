@@ -50,6 +50,7 @@ func (w *worker) startProbe(ctx context.Context, in input) {
 	timeout := time.Duration(cmp.Or(p.Timeout, model.DefaultProbeTimeout)) * time.Second
 	w.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
 		"container started; waiting for %s (timeout %s)", describeProbe(p), words.Duration(timeout)))
+
 	l := &in.progress.lifecycle
 	elapsed := max(0, a.cfg.Boottime()-milliseconds(l.StartedMS+l.Restarts.EarlierMS)) // the timeout counts from the start of the process
 	left := max(timeout-elapsed, 0)
@@ -62,6 +63,7 @@ func (w *worker) startProbe(ctx context.Context, in input) {
 				w.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+w.progress.runningNotes)
 			}
 		}
+
 		return func(in input) {
 			w.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, redact.Text(fmt.Sprintf(
 				"timed out after %s waiting for %s (last error: %v)", words.Duration(timeout), describeProbe(p), last), w.secrets))
@@ -102,14 +104,17 @@ func (p *prober) untilReady(ctx context.Context, deadline time.Duration) error {
 func (p *prober) once(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	probe := p.assignment.Spec.Probe
 	port, err := strconv.Atoi(probe.Port)
 	if err != nil {
 		return fmt.Errorf("invalid port %q", probe.Port)
 	}
+
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return p.networks.Dial(ctx, p.assignment.Run, port)
 	}
+
 	if probe.HTTPPath == "" {
 		conn, err := dial(ctx, "", "")
 		if err == nil {
@@ -117,6 +122,7 @@ func (p *prober) once(ctx context.Context) error {
 		}
 		return err
 	}
+
 	client := http.Client{
 		Transport: &http.Transport{
 			DialContext:            dial,
@@ -127,14 +133,17 @@ func (p *prober) once(ctx context.Context) error {
 		// A redirect counts as an answer and isn't followed.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, probeURL(p.assignment, p.secrets), nil)
 	if err != nil {
 		return errors.New("invalid readiness probe path")
 	}
+
 	response, err := client.Do(request)
 	if err != nil {
 		return errors.Unwrap(err) // the error is always a url.Error, whose URL may contain a secret
 	}
+
 	_, _ = io.CopyN(io.Discard, response.Body, maxProbeHeader) // so that the server can finish a short page
 	response.Body.Close()
 	if response.StatusCode >= http.StatusInternalServerError {
@@ -151,6 +160,7 @@ func probeURL(a *model.Assignment, secrets map[string]model.Secret) string {
 			scheme = "https"
 		}
 	}
+
 	escaped := map[string]model.Secret{}
 	for name, secret := range secrets {
 		// This encoding is valid in a path and in a query.

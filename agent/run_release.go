@@ -27,6 +27,7 @@ func (w *worker) detachNetwork(ctx context.Context, in input) {
 		w.retryRelease(in, "detach network", fmt.Errorf("can't detach the network: %w", err), killTimeout)
 		return
 	}
+
 	a.cfg.Crash(crashAfterDetach)
 	w.failures = 0
 	w.progress.release.failedAt = 0
@@ -45,6 +46,7 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 	if a.locks.TryLock(w.run, locks.Volume(id)) == "" {
 		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 		defer cancel()
+
 		a.cfg.Crash(crashBeforeUnmount)
 		release := a.cfg.Volumes.Unmount
 		if containerspec.IsTemporary(id) {
@@ -53,13 +55,16 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 			a.freeInputs(ctx, id)
 			w.packResults(ctx, id)
 		}
+
 		if err := release(ctx, id); err != nil {
 			w.retryRelease(in, "unmount volume", fmt.Errorf("can't unmount volume %s: %w", id, err), killTimeout)
 			return
 		}
+
 		a.cfg.Crash(crashAfterUnmount)
 		a.reportIdleVolume(ctx, id)
 	}
+
 	w.failures = 0
 	w.progress.release.failedAt = 0
 	w.progress.mountedDisk = ""
@@ -97,6 +102,7 @@ func (w *worker) releaseDevices(ctx context.Context, in input) {
 	a := w.agent
 	a.cfg.Crash(crashBeforeRelease)
 	releases := w.heldDevices(in)
+
 	// If a process has run, the GPUs' memory must be free too. A container that belongs to no known run may have had one.
 	hasRun := in.assignment == nil || w.progress.lifecycle.StartedMS != 0 || in.isRestarting()
 	if err := a.devices.CheckUnused(ctx, w.run, releases, hasRun); errors.Is(err, gpu.ErrResetting) {
@@ -106,6 +112,7 @@ func (w *worker) releaseDevices(ctx context.Context, in input) {
 		w.retryRelease(in, "release devices", err, killTimeout)
 		return
 	}
+
 	w.failures = 0
 	a.checkpoint.ReleaseDevices(w.run)
 	w.progress.release.done = true
@@ -133,11 +140,13 @@ func (w *worker) retryRelease(in input, action string, err error, timeout time.D
 	if fault, ok := errors.AsType[devices.FaultError](err); ok {
 		text = fault.Text
 	}
+
 	text = text.Advise("The node will keep trying to release the GPUs")
 	releases := w.heldDevices(in)
 	if now-p.release.failedAt < timeout || len(releases) == 0 || p.release.reported == text.Message {
 		return
 	}
+
 	p.release.reported = text.Message
 	w.reportStuckDevices(releases, text)
 }

@@ -40,6 +40,7 @@ func (w *worker) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 	if w.progress.phase != phase || w.progress.reason != reason {
 		w.runLog().Info("run status changed", "phase", phase, "reason", reason, "message", message)
 	}
+
 	w.progress.phase = phase
 	w.progress.reason = reason
 	run := model.RunReport{
@@ -50,10 +51,12 @@ func (w *worker) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 		Message:       message,
 		LocalRestarts: w.progress.lifecycle.Restarts,
 	}
+
 	w.agent.mu.Lock()
 	run.LivedMS = w.agent.lifetimeAt(w, w.agent.cfg.Boottime().Milliseconds())
 	run.Unused = w.process.unused
 	w.agent.mu.Unlock()
+
 	if phase == model.PhaseRunning {
 		run.Access = w.agent.checkpoint.AccessInfo(a)
 	}

@@ -18,6 +18,7 @@ import (
 func (a *Agent) measure(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
+
 	watching.Go(func() {
 		pressure.Watch(ctx, pressure.Config{
 			Runs:     a.runsWithoutStop,
@@ -26,6 +27,7 @@ func (a *Agent) measure(ctx context.Context) {
 			Boottime: a.cfg.Boottime,
 		})
 	})
+
 	watching.Go(func() {
 		for ; ctx.Err() == nil; retry.Sleep(ctx, samples.Interval, nil) {
 			a.devices.CheckOveruse(ctx)
@@ -65,6 +67,7 @@ func (a *Agent) MetricsHistory(_ context.Context, id string) (model.MetricsHisto
 func (a *Agent) running() []samples.Running {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	var list []samples.Running
 	for run, w := range a.workers {
 		assignment := a.view.assignments[run]

@@ -41,9 +41,11 @@ func (r hostRuns) AdmitRequest(run string) error {
 	w := a.workers[run]
 	stopping := assignment == nil || w == nil || w.stopping || assignment.Desired == model.RunDesiredStopped
 	a.mu.Unlock()
+
 	if stopping {
 		return model.Errorf(model.CodeUnavailable, "service is stopping")
 	}
+
 	if assignment.IsIdle && a.OpenRequests(run) == 1 { // the next sample could be too late to prevent a needless sleep
 		a.reports.Add(model.Report{Idle: &[]model.RunIdle{{Run: run, Epoch: assignment.Epoch}}})
 	}
@@ -66,13 +68,16 @@ func (a *Agent) measureIdleService(assignment *model.Assignment, list []gpu.Samp
 			return nil
 		}
 	}
+
 	if assignment.Phase != model.PhaseRunning || a.OpenRequests(assignment.Run) > 0 {
 		return nil
 	}
+
 	idle := *cmp.Or(a.idleSampleOf(assignment.Run), &model.IdleSample{
 		GPUsIdleSince: time.Now(),
 		UnusedSince:   time.Now(),
 	})
+
 	if used := a.LastUse(assignment.Run); used.After(idle.UnusedSince) {
 		idle.UnusedSince = used
 	}

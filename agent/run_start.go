@@ -33,11 +33,13 @@ func (w *worker) reserveDevices(in input) error {
 		w.retryLater("reserve devices", errDevicesUnknown)
 		return nil
 	}
+
 	if message := w.agent.devices.AwaitsTest(in.assignment.Devices); message != "" {
 		w.reportDelay(in, reasonAwaitingTest, message)
 		w.progress.retryAt = w.agent.cfg.Boottime() + retry.MinBackoff
 		return nil
 	}
+
 	err := w.agent.checkpoint.ReserveDevices(in.assignment)
 	var busy *checkpoint.DeviceBusyError
 	var stale *checkpoint.StalePlacementError
@@ -63,8 +65,10 @@ func (w *worker) askGoAhead(ctx context.Context, in input) {
 	if in.assignment != nil {
 		a.cfg.Crash(crashBeforeGoAhead)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, model.GoAheadWindow)
 	defer cancel()
+
 	w.progress.goAheadAskedAt = a.cfg.Boottime()
 	answer, err := a.cfg.Cluster.GoAhead(ctx, w.run, a.stamp())
 	if err != nil {
@@ -72,6 +76,7 @@ func (w *worker) askGoAhead(ctx context.Context, in input) {
 		w.retryLater("request permission to start", err)
 		return
 	}
+
 	a.count(&a.stats.GoAheads)
 	w.progress.goAhead = &answer
 	if in.assignment == nil && answer.Ended || answer.Start {
@@ -79,6 +84,7 @@ func (w *worker) askGoAhead(ctx context.Context, in input) {
 	} else {
 		w.retryLater("request permission to start", fmt.Errorf("deferred: %s", words.Reason(answer.Reason)))
 	}
+
 	if in.assignment != nil {
 		a.cfg.Crash(crashAfterGoAhead)
 	}
@@ -92,6 +98,7 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 		w.handleCreateError(in, err)
 		return
 	}
+
 	w.progress.resources.NoticeDir = filepath.Dir(a.noticePath(w.run))
 	w.progress.resources.AvoidsDirectCopies = a.devices.MustAvoidDirectCopies(containerspec.UUIDs(in.assignment.Devices))
 	spec := containerspec.New(in.clusterID, w.progress.image, a.LogPath(w.run), in.assignment, w.progress.resources)
@@ -100,12 +107,14 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	if in.isRestarting() && spec.Root == runtime.RootSetAside { // the first container has done that
 		spec.Root = runtime.RootKeep
 	}
+
 	created, err := a.cfg.Runtime.Create(ctx, spec)
 	if err != nil {
 		w.progress.resources = nil // prepared again: volume or network may be gone
 		w.handleCreateError(in, err)
 		return
 	}
+
 	w.failures = 0
 	w.progress.guard.deadlineUnknown = true // if the guard has an entry, the entry is for an earlier container
 	w.setContainer(&runtime.Container{
@@ -118,11 +127,13 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 		StopSignal: created.StopSignal,
 		CreatedAt:  time.Now(),
 	})
+
 	a.cfg.Crash(crashAfterCreate)
 	if w.progress.resources.AvoidsDirectCopies {
 		w.progress.runningNotes += "; GPU peer-to-peer copies fail on this node, so " + gpu.NoDirectCopiesVariable +
 			"=1 is the default and non-NCCL copies must go through the CPU"
 	}
+
 	w.noteCacheProblem(created)
 	if created.HasPreviousFiles {
 		w.progress.runningNotes += "; files from before the image change or reset are in " + runtime.PreviousPath
@@ -172,7 +183,9 @@ func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error 
 			"can't start the container's command: "+w.redact(err).Error())
 		return nil
 	}
+
 	a.count(&a.stats.Starts)
+
 	// This keeps adoptContainer from counting the container as taken over from an earlier agent.
 	w.wasAdopted = true
 	w.failures = 0
@@ -185,6 +198,7 @@ func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error 
 	if err := w.recordStart(process.StartedAt); err != nil {
 		return err
 	}
+
 	retry.Notify(a.heartbeatNow)
 	a.cfg.Crash(crashAfterStartSaved)
 	w.reportRunning(in)
@@ -215,6 +229,7 @@ func (w *worker) adoptContainer(ctx context.Context, in input) error {
 	if err := w.recordStart(w.container.StartedAt); err != nil {
 		return err
 	}
+
 	if !in.mustStop() {
 		if !w.wasAdopted {
 			w.wasAdopted = true

@@ -34,14 +34,17 @@ type turn struct {
 func (s *startTurns) take(w *worker, user string, now time.Duration) (ok bool, askAgain time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	at := slices.IndexFunc(s.queue, func(t turn) bool { return t.worker == w })
 	if at < 0 {
 		at = len(s.queue)
 		s.queue = append(s.queue, turn{worker: w, user: user})
 	}
+
 	if s.queue[at].began != 0 {
 		return true, 0
 	}
+
 	free, busy := s.maxStarts, map[string]int{} // busy has the number of turns of each user
 	for _, t := range s.queue {
 		if end := t.began + longestTurn; t.began != 0 && now < end {
@@ -50,11 +53,13 @@ func (s *startTurns) take(w *worker, user string, now time.Duration) (ok bool, a
 			askAgain = earliest(askAgain, end)
 		}
 	}
+
 	if !s.isAmongNext(at, free, busy) {
 		// A run ahead in the queue may take a turn later. If that turn expires, nothing wakes this worker, so it asks
 		// again after longestTurn at the latest.
 		return false, earliest(askAgain, now+longestTurn)
 	}
+
 	s.queue[at].began = now
 	return true, 0
 }
@@ -70,9 +75,11 @@ func (s *startTurns) isAmongNext(at, free int, busy map[string]int) bool {
 				next = i
 			}
 		}
+
 		if next < 0 || next == at {
 			return next == at
 		}
+
 		isNext[next] = true
 		busy[s.queue[next].user]++
 	}
@@ -83,10 +90,12 @@ func (s *startTurns) isAmongNext(at, free int, busy map[string]int) bool {
 func (s *startTurns) leave(w *worker) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	i := slices.IndexFunc(s.queue, func(t turn) bool { return t.worker == w })
 	if i < 0 {
 		return
 	}
+
 	s.queue = slices.Delete(s.queue, i, i+1)
 	for _, t := range s.queue {
 		if t.began == 0 {
@@ -105,6 +114,7 @@ func (w *worker) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration)
 	case doCheckDevices, doAskGoAhead, doAnnounceStart, doSetDeadline, doStart: // these actions neither need a turn nor end it
 		return true, 0
 	}
+
 	// All other actions end the turn, unless the run's volume and network are still being prepared in the background.
 	if !in.preparing {
 		turns.leave(w)

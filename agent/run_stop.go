@@ -37,6 +37,7 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 		}
 		p.stop.graceStart = a.cfg.Boottime()
 	}
+
 	a.cfg.Crash(crashBeforeTerm) // only tests crash at such points
 	w.writeStopNotice(in)
 	// The guard, a separate process, kills the run after the grace period even if the agent dies. If the guard has
@@ -45,8 +46,10 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 		w.recordTermSent(in)
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	err := a.cfg.Runtime.Signal(ctx, w.run, w.container.StopSignal)
 	w.containerStale = w.containerStale || err != nil
 	if err != nil && !errors.Is(err, runtime.ErrNotRunning) {
@@ -56,6 +59,7 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 		p.retryAt = min(p.retryAt, w.killAt())
 		return nil
 	}
+
 	// ErrNotRunning means that the main process has ended. Other processes may still live; SIGKILL ends them after the
 	// grace period.
 	w.recordTermSent(in)
@@ -75,6 +79,7 @@ func (w *worker) recordTermSent(in input) {
 func (w *worker) explainStop(in input) (reason, message string) {
 	p := &w.progress
 	left := min(in.stopGrace(), w.killAt()-p.stop.graceStart).Round(time.Second)
+
 	// A container without an assignment belongs to no run, as after the restore of a snapshot: it is "in quarantine".
 	reason = "restored"
 	cause := "quarantined container stopped by an admin"
@@ -82,10 +87,12 @@ func (w *worker) explainStop(in input) (reason, message string) {
 		reason = stopReason(in.assignment)
 		cause = in.assignment.StopMessage
 	}
+
 	if p.end != nil {
 		reason = p.end.Reason
 		cause = p.end.Message
 	}
+
 	message = fmt.Sprintf("sent %s, will send SIGKILL in %s", cmp.Or(in.assignment, &model.Assignment{}).Spec.StopSignalName(), words.Duration(left))
 	if cause != "" {
 		message = cause + "; " + message
@@ -109,6 +116,7 @@ func (w *worker) writeStopNotice(in input) {
 func (w *worker) killContainer(ctx context.Context, in input) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
+
 	a, p, now := w.agent, &w.progress, w.agent.cfg.Boottime()
 	p.stop.killedAt = cmp.Or(p.stop.killedAt, now)
 	p.stop.nextKillAt = now + killTimeout
@@ -120,6 +128,7 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 		w.retryLater("kill", err)
 		return
 	}
+
 	w.failures = 0
 	a.cfg.Crash(crashAfterKill)
 	c := *w.container
@@ -140,20 +149,25 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 	if err := w.saveEnd(ctx, next.end, in); err != nil {
 		return err
 	}
+
 	// A container that seems unstarted may be starting after a timeout. Only an attempt to delete it tells.
 	if next.end != nil && in.owesEndReport() && (w.container.State == runtime.StateExited || w.progress.stop.deleteFailed) {
 		w.reportEndAndFaults(ctx, next.end, in)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
+
 	a.cfg.Crash(crashBeforeDelete)
 	if err := a.cfg.Runtime.Delete(ctx, w.run); err != nil {
 		w.handleDeleteError(in, err)
 		return nil
 	}
+
 	if next.end == nil && (in.assignment == nil || in.assignment.Phase.IsTerminal()) {
 		w.logEndByCluster(in)
 	}
+
 	w.failures = 0
 	w.progress.release.failedAt = 0
 	w.clearDeadline(ctx)
@@ -163,6 +177,7 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 		w.progress.release.orphanDevices = releasesOf(w.run, placement.Epoch, placement.Devices)
 		a.count(&a.stats.Reaped)
 	}
+
 	w.setContainer(nil)
 	a.cfg.Crash(crashAfterDelete)
 	return nil
@@ -173,6 +188,7 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 func (w *worker) saveEnd(ctx context.Context, end *model.RunReport, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
+
 	if end != nil {
 		w.syncOutput(ctx)
 		if err := w.agent.checkpoint.SaveEnd(*end); err != nil {
@@ -185,6 +201,7 @@ func (w *worker) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 			Unused:  in.progress.lifecycle.Unused,
 		}})
 	}
+
 	w.progress.end = end
 	if end != nil || !in.isRestarting() {
 		w.saveMetrics(ctx, in.assignment)
@@ -208,6 +225,7 @@ func (w *worker) syncOutput(ctx context.Context) {
 		w.logComplete = true
 		a.mu.Unlock()
 	}
+
 	err := logwriter.Sync(a.LogPath(w.run))
 	if id := w.progress.mountedDisk; id != "" && !containerspec.IsTemporary(id) {
 		err = errors.Join(err, a.cfg.Volumes.Sync(ctx, id))
@@ -248,6 +266,7 @@ func (w *worker) reportStuck(in input) {
 		stuck.Unused = in.progress.lifecycle.Unused
 		w.reportEnd(&stuck)
 	}
+
 	placement, _ := containerspec.ParseLabels(w.container)
 	w.reportStuckDevices(releasesOf(w.run, placement.Epoch, placement.Devices), text)
 }

@@ -87,6 +87,7 @@ func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *c
 	if p.assignment.Spec.Upload == nil {
 		return p.openCode(ctx, image, resources)
 	}
+
 	markPath := filepath.Join(resources.Disk, runtime.DiskUploadMark)
 	mark := p.assignment.Instance + " " + p.assignment.Spec.Upload.ID
 	if _, _, isTask := model.SplitTaskRef(p.assignment.Instance); isTask {
@@ -94,12 +95,14 @@ func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *c
 		// the disk never moves to another instance.
 		mark = p.assignment.Spec.Upload.ID
 	}
+
 	if text, _ := os.ReadFile(markPath); string(text) == mark { // #nosec G304 -- users can't write there
 		return p.openCode(ctx, image, resources)
 	}
 	if err := p.addUpload(ctx, image, resources, archive); err != nil {
 		return err
 	}
+
 	if err := durablefile.Write(markPath, []byte(mark)); err != nil {
 		p.agent.warn("failed to mark upload as unpacked", err, "run", p.run)
 	}
@@ -111,6 +114,7 @@ func (p *preparer) addUpload(ctx context.Context, image string, resources *conta
 	if p.agent.disk.IsFull() { // the files may be much larger than the archive
 		return errHostDiskFull
 	}
+
 	if _, err := os.Lstat(filepath.Join(resources.Disk, runtime.DiskData)); errors.Is(err, fs.ErrNotExist) && p.assignment.Kind == model.KindJob {
 		err := p.shareCode(ctx, image, resources, archive)
 		if err == nil || archive.err != nil || ctx.Err() != nil {
@@ -121,6 +125,7 @@ func (p *preparer) addUpload(ctx context.Context, image string, resources *conta
 		archive.offset = 0
 		archive.data = nil
 	}
+
 	if err := p.openCode(ctx, image, resources); err != nil {
 		return err
 	}
@@ -133,6 +138,7 @@ func (p *preparer) shareCode(ctx context.Context, image string, resources *conta
 	if err != nil {
 		return err
 	}
+
 	job, _, _ := model.SplitTaskRef(a.Instance)
 	resources.Code, err = p.agent.code.Add(ctx, code.Disk{ID: disk.ID, Dir: resources.Disk},
 		code.Upload{
@@ -175,6 +181,7 @@ func (r *uploadReader) Read(p []byte) (int, error) {
 		for model.CodeOf(err) == model.CodeUnavailable && r.progress.AwaitRetry(r.ctx) { // the server has lost its source
 			data, err = r.cluster.ReadUpload(r.ctx, r.run, r.offset)
 		}
+
 		if err != nil {
 			r.err = err
 			return 0, err
@@ -182,9 +189,11 @@ func (r *uploadReader) Read(p []byte) (int, error) {
 		if len(data) == 0 {
 			return 0, io.EOF
 		}
+
 		r.progress.Note()
 		r.data, r.offset = data, r.offset+int64(len(data))
 	}
+
 	n := copy(p, r.data)
 	r.data = r.data[n:]
 	return n, nil

@@ -88,9 +88,11 @@ func (a *Agent) ListFiles(ctx context.Context, run, path string) (l *listing.Lis
 		l, err = results.List(path)
 		return err
 	})
+
 	if !errors.Is(err, resultfiles.ErrNeedsContainer) {
 		return l, err
 	}
+
 	err = a.files.Use(ctx, run, func(ctx context.Context) error {
 		l, err = a.Server.ListFiles(ctx, run, path)
 		return err

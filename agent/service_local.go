@@ -32,6 +32,7 @@ func identityOf(a *model.Assignment) model.RunIdentity {
 func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	identities := a.checkpoint.Identities()
 	for _, run := range slices.Sorted(maps.Keys(identities)) {
 		r := model.LocalRun{RunIdentity: identities[run], Run: run}

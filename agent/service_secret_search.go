@@ -14,6 +14,7 @@ var errSearchTooLong = errors.New("search timed out after 1h")
 func (a *Agent) FindSecrets(ctx context.Context, order model.SecretSearch) (found []secretscan.Finding, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, secretscan.MaxTime, errSearchTooLong)
 	defer cancel()
+
 	if order.Disk == "" {
 		found, err = a.cfg.Runtime.FindSecretsInImage(ctx, order.Image, order.Digest, order.Search)
 	} else {
@@ -22,6 +23,7 @@ func (a *Agent) FindSecrets(ctx context.Context, order model.SecretSearch) (foun
 			return err
 		})
 	}
+
 	if err != nil {
 		return nil, model.Errorf(model.CodeConflict, "node %s: %v", a.cfg.Facts.Name, err)
 	}

@@ -34,17 +34,20 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 	if id == "" {
 		name = "a temporary volume"
 	}
+
 	err := p.tryMount(ctx, image, resources)
 	if err == nil {
 		p.agent.cfg.Crash(crashAfterMount)
 		return nil
 	}
+
 	node := p.agent.cfg.Facts.Name
 	f := &failure{
 		err:     err,
 		reason:  hostcheck.ReasonVolumeFailed,
 		message: fmt.Sprintf("can't mount %s on node %s", name, node),
 	}
+
 	switch {
 	case errors.Is(err, errNoImageUser):
 		f.permanent = errors.Is(err, runtime.ErrInvalid)
@@ -85,6 +88,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 		resources.Disk = dir
 		return err
 	}
+
 	if a.Volume.OnDisk {
 		if _, err := volumes.Inspect(ctx, a.Volume.ID); errors.Is(err, runtime.ErrNotFound) {
 			return errVolumeLost
@@ -92,23 +96,28 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 			return err
 		}
 	}
+
 	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, a.Spec.ImageDigest)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errNoImageUser, err)
 	}
+
 	dir, err := volumes.Mount(ctx, p.diskSpec())
 	if err != nil {
 		return err
 	}
+
 	p.agent.reportNewVolume(a)
 	if err := saveVolumeLabel(p.agent.cfg.Dir, a); err != nil {
 		p.agent.warn("failed to save volume owner", err, "volume", a.Volume.ID)
 	}
+
 	resources.Disk = dir
 	results, err := makeUserDir(resultsDir(dir), user)
 	if err != nil { // the run starts all the same, so that its user can free space or remove a file in the way
 		p.agent.warn("failed to create results directory", err, "run", p.run, "volume", a.Volume.ID)
 	}
+
 	resources.Results = results
 	return nil
 }

@@ -50,6 +50,7 @@ func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView
 	if err != nil {
 		a.warn("failed to list volumes; the restored cluster won't see them until berthd restarts", err)
 	}
+
 	for _, v := range list {
 		var label model.VolumeLabel
 		text, err := os.ReadFile(volumeLabelPath(a.cfg.Dir, v.ID))
@@ -57,6 +58,7 @@ func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView
 			slices.Contains(view.PurgeVolumes, v.ID) {
 			continue
 		}
+
 		report := model.VolumeReport{ID: v.ID, Found: &label}
 		// IdleMiB is the disk space of an unused volume. It is at least 1, because 0 means that a run may use the volume.
 		if !v.Mounted {

@@ -49,6 +49,7 @@ func (a *Agent) setTransferOrders(orders *model.NodeOrders) {
 func (a *Agent) pauseFor(volume string) runtime.Pause {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for run, w := range a.workers {
 		if w.containerState == runtime.StateRunning && !w.stopping && containerspec.VolumeID(a.view.assignments[run]) == volume {
 			return func(ctx context.Context) (func(), error) {

@@ -68,6 +68,7 @@ func (w *worker) runLoop(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the goroutine of watchExit
 	defer cancel()
 	defer w.agent.turns.leave(w)
+
 	for ctx.Err() == nil {
 		in := w.observe(ctx)
 		next := step(in)
@@ -76,6 +77,7 @@ func (w *worker) runLoop(ctx context.Context) error {
 			w.wait(ctx, askAgain)
 			continue
 		}
+
 		switch next.do {
 		case doNothing:
 			w.wait(ctx, next.until)
@@ -101,6 +103,7 @@ func (w *worker) observe(ctx context.Context) input {
 		w.progress.retryAt = 0
 		w.failures = 0
 	}
+
 	w.containerStale = w.containerStale || w.stateContradicted
 	w.ordersChanged = false
 	w.stateContradicted = false
@@ -111,14 +114,17 @@ func (w *worker) observe(ctx context.Context) input {
 		w.progress.end = cmp.Or(w.progress.end, w.gangStop)
 	}
 	a.mu.Unlock()
+
 	if w.containerStale && a.cfg.Boottime() >= w.inspectAt {
 		w.inspect(ctx)
 	}
+
 	// An orphan is a container without a run in the cluster. With an assignment, the container is no orphan any more.
 	if assignment != nil && w.progress.orphanReason != "" {
 		w.progress.orphanReason = ""
 		a.setOrphan(w.run, nil)
 	}
+
 	w.publishProcess()
 	in := w.input()
 	w.lastAssignment = cmp.Or(in.assignment, w.lastAssignment)
@@ -126,11 +132,13 @@ func (w *worker) observe(ctx context.Context) input {
 	w.abortTasks(&in)
 	w.updateAPI(ctx, &in)
 	w.reportMovedAddress(&in)
+
 	a.mu.Lock()
 	w.enforceOveruse(&in)
 	w.stopping = in.assignment != nil && in.mustStop()
 	w.startup.counting = in.isStartingUp()
 	a.mu.Unlock()
+
 	if in.isRunning() && (in.assignment == nil || in.mustStop()) {
 		a.transfers.EndBackup(w.progress.mountedDisk) // a paused container couldn't handle its SIGTERM
 	}
@@ -142,6 +150,7 @@ func (w *worker) input() input {
 	a := w.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	return input{
 		assignment:     a.view.assignments[w.run],
 		container:      w.container,
@@ -180,6 +189,7 @@ func (w *worker) redact(err error) error { return redact.Error(err, w.secrets) }
 func (w *worker) inspect(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
+
 	c, err := w.agent.cfg.Runtime.Inspect(ctx, w.run)
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
@@ -192,6 +202,7 @@ func (w *worker) inspect(ctx context.Context) {
 	default:
 		w.setContainer(&c)
 	}
+
 	w.containerStale = false
 	w.inspectFailures = 0
 	w.inspectAt = 0
@@ -205,6 +216,7 @@ func (w *worker) setContainer(c *runtime.Container) {
 		// The guard, a separate process that ends runs at their deadlines, may have ended this run: ask it again.
 		p.guard.queried = false
 	}
+
 	w.container = c
 	state := runtime.State("")
 	if c == nil {
@@ -220,6 +232,7 @@ func (w *worker) setContainer(c *runtime.Container) {
 		}
 		p.networkAttached, p.mountedDisk = true, w.agent.adoptResources(c)
 	}
+
 	w.agent.mu.Lock()
 	w.containerState = state
 	w.logComplete = w.logComplete && state == runtime.StateExited
@@ -235,6 +248,7 @@ func (w *worker) wait(ctx context.Context, until time.Duration) {
 	if until = earliest(until, w.inspectAt); until != 0 {
 		due = time.After(until - w.agent.cfg.Boottime())
 	}
+
 	select {
 	case <-ctx.Done():
 	case <-w.wake:
@@ -252,6 +266,7 @@ func (w *worker) handleExit(end exitResult) {
 		w.containerStale = true
 		return
 	}
+
 	if w.container != nil {
 		c := *w.container
 		c.State = runtime.StateExited

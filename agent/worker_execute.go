@@ -11,6 +11,7 @@ import (
 func (w *worker) execute(ctx context.Context, next action, in input) error {
 	actionCtx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
+
 	switch next.do {
 	case doPull:
 		w.ensureImage(ctx, actionCtx, in)

@@ -33,6 +33,7 @@ func (w *worker) failOrRetry(in input, action string, f *failure) {
 	if w.failingSince == 0 || w.agent.offline.Load() { // an outage doesn't use up the retries
 		w.failingSince = now
 	}
+
 	text := redact.Text(fmt.Sprintf("%s: %v", f.message, f.err), w.secrets)
 	switch {
 	case f.permanent:

@@ -83,6 +83,7 @@ func (d *Dialect) buildRoutes() *Routes {
 		c.AllowAdditionalPropertiesByDefault = true // clients of other products send more fields
 		c.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", d.schemaName)
 	})
+
 	r.UseMiddleware(func(ctx huma.Context, next func(huma.Context)) { next(&errorContext{humaContext: ctx}) })
 	r.OpenAPI().OnAddOperation = append(r.OpenAPI().OnAddOperation, d.describeError)
 	d.Register(r)
@@ -93,6 +94,7 @@ func (d *Dialect) buildRoutes() *Routes {
 			paths[path] = item
 		}
 	}
+
 	r.routes.documentPath, r.routes.document = d.DocumentPath(), r.OpenAPI
 	return r.routes
 }

@@ -17,10 +17,12 @@ func Find[T comparable](v *View, lookUp func() T) (T, error) {
 	if found != none || v.verify == nil {
 		return found, nil
 	}
+
 	verified, err := v.verify()
 	if err != nil {
 		return none, err
 	}
+
 	v.View = verified
 	v.verify = nil
 	return lookUp(), nil
@@ -37,6 +39,7 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 		}
 		return nil
 	})
+
 	if err == nil && v.Hides(inst) {
 		return nil, model.Errorf(model.CodeNotFound, "this instance has no job named %q", ref).
 			Advise("For your other instances and jobs, run the command outside")
@@ -44,6 +47,7 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	if inst != nil || err != nil {
 		return inst, err
 	}
+
 	w, err := v.FindWorkspaceOfName("instance", ref, workspaceRef)
 	if err != nil {
 		return nil, err
@@ -54,6 +58,7 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	if named := v.InstancesNamed(w.ID, ref); len(named) > 0 {
 		return nil, state.ColleagueNameError(ref, named)
 	}
+
 	// The rest only chooses the most helpful error.
 	arrayName := ref[:max(0, strings.LastIndexAny(ref, "-_[:."))] // ref may be a misspelled member, such as sweep[3]
 	if array := v.findByName(w.ID, arrayName); array != nil && array.JobArray != nil {
@@ -61,12 +66,14 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 			Advise("Task names look like %s. To list them: `berth ps -a --array %s`",
 				model.TaskRef(array.Name, array.JobArray.Layout().Number(0)), array.Name)
 	}
+
 	for other := range v.VisibleWorkspaces() {
 		if v.findByName(other.ID, ref) != nil {
 			return nil, model.Errorf(model.CodeNotFound, "instance or job %q not found in workspace %s", ref, w.Slug).
 				Advise("It's in workspace %s, so add -w %[1]s", other.Slug)
 		}
 	}
+
 	return nil, model.Errorf(model.CodeNotFound, "instance or job %q not found in workspace %s", ref, w.Slug).
 		Advise("To list instances and jobs: `berth ps -a`")
 }
@@ -156,6 +163,7 @@ func (v *View) FindNode(ref string) (*model.Node, error) {
 		}
 		return nil
 	})
+
 	if n != nil || err != nil {
 		return n, err
 	}
@@ -193,6 +201,7 @@ func (v *View) ServerAgent() (model.NodeService, error) {
 	if err == nil {
 		return agent, nil
 	}
+
 	for n := range v.Nodes() {
 		if n.Role != model.NodeServer {
 			continue

@@ -58,10 +58,12 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 	if len(clientKey) > maxIdempotencyKey {
 		return model.InvalidField(idempotencyHeader, "too long (%d bytes, max %d)", len(clientKey), maxIdempotencyKey)
 	}
+
 	caller, err := access.PrincipalOf(r.Context())
 	if err != nil {
 		return err
 	}
+
 	join := func(parts ...string) []byte { return []byte(strings.Join(parts, "\x00") + "\x00") } // no part contains a zero byte
 	scope := sha256.Sum256(join(caller.User, caller.Workspace+caller.NameScope, r.Method, r.URL.Path, clientKey))
 	i := &idempotency{
@@ -69,6 +71,7 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 		scope:     hex.EncodeToString(scope[:]),
 		body:      hmac.New(sha256.New, []byte(clientKey)),
 	}
+
 	_, _ = i.body.Write(join(r.URL.RawQuery, r.Header.Get(ifMatch), r.Header.Get(ifNoneMatch), r.Header.Get("X-Berth-Workspace")+r.Header.Get(model.ScopeHeader)))
 	req.idempotency = i
 	if req.Body == nil {
@@ -76,6 +79,7 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 		i.rest = (&RawConnection{w, r}).Upload()
 		return nil
 	}
+
 	_, _ = i.body.Write(canonicalJSON(req.Body))
 	req.IdempotencyKey, err = i.finish()
 	return err
@@ -147,16 +151,19 @@ func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.
 	if err != nil {
 		return state.Result{}, nil, err
 	}
+
 	keys, err := v.answerKeys(i)
 	if err != nil {
 		return state.Result{}, nil, err
 	}
+
 	key.Answer = base64.RawStdEncoding.EncodeToString(keys.Seal(nil, answer, ""))
 	res, err := v.propose(ctx, cmd, key)
 	// If the command of the first request reaches the leader twice, the result is a replay without a stored answer.
 	if err != nil || res.Answer == "" {
 		return res, answer, err
 	}
+
 	sealed, _ := base64.RawStdEncoding.DecodeString(res.Answer) // Open refuses a damaged text
 	answer, err = keys.Open(sealed, "")
 	if unknown, ok := errors.AsType[keyset.UnknownKeyError](err); ok {
@@ -193,6 +200,7 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 		if i == nil {
 			return handle(ctx, v, in)
 		}
+
 		v.MarkSecret() // a stored response may contain a secret
 		var out *O
 		if _, repeated := v.Outcome(state.IdempotencyKey{Scope: i.scope}); !repeated {
@@ -201,10 +209,12 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 				return nil, err
 			}
 		}
+
 		answer, err := json.Marshal(out)
 		if err == nil {
 			_, answer, err = v.proposeWithAnswer(ctx, i, &state.StoreAnswer{}, answer)
 		}
+
 		if err != nil && out != nil { // an error would make the client repeat an effect that has happened
 			v.Log.Warn("failed to store response for Idempotency-Key", "request_id", RequestOf(ctx).ID, "error", err)
 			return out, nil
@@ -212,6 +222,7 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 		if err != nil {
 			return nil, err
 		}
+
 		var first *O
 		if err := json.Unmarshal(answer, &first); err != nil || first == nil { // nil: the stored response has just expired
 			return nil, model.Errorf(model.CodeIdempotencyKeyReused, "this Idempotency-Key has expired").Advise("Use a new Idempotency-Key")

@@ -45,6 +45,7 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 	if err != nil {
 		return nil, err
 	}
+
 	answer := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}
 	last := ""
 	for row := range rows {
@@ -52,6 +53,7 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 		if answer.Body.NextCursor != "" {
 			continue
 		}
+
 		k := key(row)
 		switch n := len(answer.Body.Items); {
 		case in.Cursor != "" && k <= after: // on an earlier page
@@ -83,6 +85,7 @@ func (l LongList[T]) Page(v *View, in *Paging) (*PageResponse[T], error) {
 	if err != nil {
 		return nil, err
 	}
+
 	counted, after, _ := strings.Cut(position, " ")
 	answer := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}
 	hasMore := false
@@ -99,9 +102,11 @@ func (l LongList[T]) Page(v *View, in *Paging) (*PageResponse[T], error) {
 			break
 		}
 	}
+
 	for i := 0; l.Show != nil && i < len(answer.Body.Items); i++ {
 		answer.Body.Items[i] = l.Show(answer.Body.Items[i])
 	}
+
 	if l.Total != nil {
 		answer.Total = *l.Total
 	}

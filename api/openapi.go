@@ -24,6 +24,7 @@ func NewNativeRoutes(register func(*Router)) *Routes {
 		c.Components.Schemas = openapi.NewRegistry()
 		c.Transformers = append(c.Transformers, func(_ huma.Context, _ string, body any) (any, error) { return openapi.ForClients(body), nil })
 	})
+
 	r.basePath = BasePath
 	r.OpenAPI().Components.Responses = map[string]*huma.Response{problemResponse: describeProblem(r)}
 	register(r)
@@ -47,10 +48,12 @@ func describeProblem(r *Router) *huma.Response {
 		status := statusOf(model.Code(code))
 		codes[status] = append(codes[status], code)
 	}
+
 	text := "The request failed. Error codes by HTTP status:\n"
 	for _, status := range slices.Sorted(maps.Keys(codes)) {
 		text += fmt.Sprintf("\n- %d: %s", status, strings.Join(codes[status], ", "))
 	}
+
 	text += "\n\nErrors with code `malformed` can also have a more specific status, such as 413 when the body is too large."
 	return &huma.Response{
 		Description: text,
@@ -121,11 +124,13 @@ func describeLimits(schemas huma.Registry) {
 				delete(s.Properties, l.Name)
 				continue
 			}
+
 			s.Properties[l.Name].Extensions = map[string]any{
 				"x-title":      l.Title,
 				"x-flag":       l.Flag,
 				"x-for-admins": l.IsForAdmins,
 			}
+
 			if l.IsGrant {
 				s.Properties[l.Name].Extensions["x-grants"] = true
 			}

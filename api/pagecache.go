@@ -46,13 +46,16 @@ func (p *pageCache) put(index uint64, id pageKey, answer any, size int) {
 	if size > pageCacheBytes {
 		return
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.index != index || p.size+size > pageCacheBytes {
 		p.index = index
 		p.pages = map[pageKey]any{}
 		p.size = 0
 	}
+
 	p.pages[id] = answer
 	p.size += size
 }
@@ -63,20 +66,24 @@ func PaginateCached[T any](v *View, list string, in *Paging, rows iter.Seq[*T], 
 	if in.Cursor != "" {
 		return Paginate(v, list, in, rows, key, show...)
 	}
+
 	id := pageKey{list, in.Limit, v.Caller, v.Chosen, v.Now().Unix()}
 	if old, ok := v.pageCache.get(v.Index(), id).(*PageResponse[T]); ok {
 		answer := *old
 		answer.Meta = v.Meta()
 		return &answer, nil
 	}
+
 	answer, err := Paginate(v, list, in, rows, key, show...)
 	if err != nil {
 		return nil, err
 	}
+
 	var text bytes.Buffer
 	if err := huma.DefaultJSONFormat.Marshal(&text, openapi.ForClients(answer.Body)); err != nil {
 		return nil, err
 	}
+
 	answer.Body = Page[T]{encoded: text.Bytes()}
 	v.pageCache.put(v.Index(), id, answer, text.Len())
 	return answer, nil

@@ -44,6 +44,7 @@ func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context,
 	if op.Method == http.MethodGet {
 		return handle
 	}
+
 	isConditional := slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == ifMatch })
 	return func(ctx context.Context, v *View, in *I) (*O, error) {
 		req := RequestOf(ctx)
@@ -51,6 +52,7 @@ func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context,
 		if err != nil {
 			return nil, err
 		}
+
 		noneMatch, err := parseETags(req.Header, ifNoneMatch)
 		switch {
 		case err != nil:
@@ -97,10 +99,12 @@ func parseETags(h http.Header, name string) (*state.IndexSet, error) {
 	if lines == nil {
 		return nil, nil
 	}
+
 	text := strings.Trim(strings.Join(lines, ","), " \t,")
 	if text == "*" {
 		return &state.IndexSet{Any: true}, nil
 	}
+
 	set := &state.IndexSet{}
 	for rest, count := text, 0; rest != "" || count == 0; count++ {
 		tag := firstETag.FindStringSubmatch(rest)

@@ -67,6 +67,7 @@ func statusOf(code model.Code) int {
 	case model.CodeExists, model.CodeConflict:
 		return http.StatusConflict
 	}
+
 	if code.IsAdmission() || code.IsImpossible() { // the request itself is valid: it could succeed later, or in another cluster
 		return http.StatusConflict
 	}
@@ -78,11 +79,13 @@ func ProblemOf(err error) *Problem {
 	if p, ok := errors.AsType[*Problem](err); ok {
 		return p
 	}
+
 	e := model.ErrorOf(err)
 	status := statusOf(e.Code)
 	if final, ok := errors.AsType[*access.FinalError](err); ok {
 		status = final.Status
 	}
+
 	p := NewProblem(status, e.Code, e.Message, e.Fields)
 	p.Cause = e.Cause
 	p.Advice = e.Advice
@@ -135,6 +138,7 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 	if ref := addressedWorkspace(ctx); ref != "" {
 		p.Instance = WorkspacePrefix + url.PathEscape(ref) + req.Path
 	}
+
 	if req.Dialect == nil {
 		if p.Unknown != nil {
 			p.Unknown.Version = req.Version
@@ -142,6 +146,7 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 		p.nameFieldsForPeople()
 		return p
 	}
+
 	r := req.Dialect.ErrorResponse(req.Dialect.withFieldNames(*p))
 	if r.Header == nil {
 		r.Header = p.GetHeaders()
@@ -158,6 +163,7 @@ func (p *Problem) nameFieldsForPeople() {
 		if !ok {
 			continue
 		}
+
 		if len(p.Details) == 0 { // no violation of the schema
 			p.Detail = words.Field(field) + ": " + rule
 			p.Cause = strings.Replace(p.Cause, field, words.Field(field), 1)

@@ -39,6 +39,7 @@ func (v *View) ReplayedResult(ctx context.Context) (*state.Result, error) {
 	if idem == nil {
 		return nil, nil
 	}
+
 	res, ok := v.Outcome(*idem)
 	switch {
 	case !ok:

@@ -33,11 +33,13 @@ func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType
 	if x := findOutputOwner(v.View, objectID); x == nil || v.CheckOwner(x) == nil {
 		return v.Stream(ctx, raw, contentType, objectID, isLog, write)
 	}
+
 	end, err := v.readerStreams.open(readerStream{objectID, isLog})
 	if err != nil {
 		return nil, err
 	}
 	defer end()
+
 	ctx, cancel := v.Gate.WithRights(ctx, func(now state.View, caller access.Principal) bool {
 		x := findOutputOwner(now, objectID)
 		if inst, isInstance := x.(*model.Instance); isInstance && isLog {
@@ -82,12 +84,15 @@ type readerStreams struct {
 func (r *readerStreams) open(s readerStream) (end func(), err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if n := r.counts[s]; s.isLog && n >= maxReaderLogs || !s.isLog && n >= maxReaderResults {
 		return nil, model.Errorf(model.CodeTooManyRequests, "too many concurrent requests for these logs or results (max %d)", n).Advise("Try again later")
 	}
+
 	if r.counts == nil {
 		r.counts = map[readerStream]int{}
 	}
+
 	r.counts[s]++
 	return func() {
 		r.mu.Lock()

@@ -16,6 +16,7 @@ func RefuseChanges(ctx context.Context, current any, advice string, names ...str
 	if err != nil {
 		return err
 	}
+
 	var has, sent map[string]any
 	if err := json.Unmarshal(text, &has); err != nil {
 		return err
@@ -23,6 +24,7 @@ func RefuseChanges(ctx context.Context, current any, advice string, names ...str
 	if err := json.Unmarshal(RequestOf(ctx).Body, &sent); err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		value, isSent := sent[name]
 		stillEmpty := has[name] == nil && (value == nil || reflect.ValueOf(value).IsZero())

@@ -26,6 +26,7 @@ type Router struct {
 
 func newRouter(title string, configure func(*huma.Config)) *Router {
 	c := huma.DefaultConfig(title, "") // Serve sets the version
+
 	// Responses have no $schema field, there is no documentation page that loads scripts from
 	// other hosts, and serveOpenAPI serves the document.
 	c.CreateHooks = nil
@@ -84,6 +85,7 @@ func AddObject[I, T any](r *Router, pattern, id, summary string, handle func(con
 		if err != nil {
 			return nil, err
 		}
+
 		response := &objectResponse[T]{Meta: v.Meta(), Body: object}
 		if hasIndex {
 			index := reflect.ValueOf(object).Elem().FieldByIndex(field.Index).Uint()
@@ -106,6 +108,7 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 	if returnsContents[I](&op) {
 		handle = requireContents(handle)
 	}
+
 	// Only TakeStream sets RequestBody this early. huma describes all other bodies in huma.Register.
 	if op.RequestBody != nil {
 		r.routes.streamedBodies[op.Method+" "+op.Path] = true
@@ -113,10 +116,12 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 	if reflect.TypeFor[O]() == reflect.TypeFor[huma.StreamResponse]() {
 		r.routes.streamedResponses[op.Method+" "+op.Path] = true
 	}
+
 	handle = withPrecondition(&op, handle)
 	if r.basePath != "" && op.Method != http.MethodGet {
 		describeIdempotencyKey(&op)
 	}
+
 	if path, ok := strings.CutSuffix(op.Path, "/"); ok {
 		withoutSlash := r.newOperation(pattern, id, summary, options)
 		withoutSlash.Path = path
@@ -139,10 +144,12 @@ func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.
 		MaxBodyBytes:    MaxBody + 1,
 		Responses:       map[string]*huma.Response{},
 	}
+
 	if r.basePath != "" { // OpenAPI groups operations by tag
 		op.Tags = strings.FieldsFunc(path, func(c rune) bool { return c == '/' || c == ':' })[:1]
 		op.Responses["default"] = &huma.Response{Ref: "#/components/responses/" + problemResponse}
 	}
+
 	for _, option := range options {
 		option(&op)
 	}
@@ -158,15 +165,18 @@ func withView[I, O any](handle func(context.Context, *View, *I) (*O, error)) fun
 			panic(fmt.Sprintf("api: %s embeds %s, which must be exported to be populated", reflect.TypeFor[I](), f.Name))
 		}
 	}
+
 	return func(ctx context.Context, in *I) (*O, error) {
 		var options ReadOptions
 		if reading, ok := any(in).(interface{ readOptions() ReadOptions }); ok {
 			options = reading.readOptions()
 		}
+
 		v, err := ctx.Value(serviceKey{}).(*Service).view(ctx, options)
 		if err != nil {
 			return nil, errorBodyOf(ctx, err)
 		}
+
 		out, err := handle(ctx, v, in)
 		if err != nil {
 			return nil, errorBodyOf(ctx, err)

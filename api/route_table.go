@@ -40,6 +40,7 @@ func (s *Service) Serve(mux *http.ServeMux, routes *Routes) {
 			handle(w, r.WithContext(context.WithValue(r.Context(), serviceKey{}, s)))
 		})
 	}
+
 	maps.Copy(s.streamedBodies, routes.streamedBodies)
 	maps.Copy(s.streamedResponses, routes.streamedResponses)
 	serveOpenAPI(mux, routes.documentPath, func() *huma.OpenAPI {

@@ -20,9 +20,11 @@ func (v *View) PrivateValues(workspace, user string, variables map[string]model.
 			sealed[s.Name] = append([]model.SealedSecret{s.Value}, s.Earlier...)
 		}
 	}
+
 	for name, value := range variables {
 		sealed[name] = append(sealed[name], value)
 	}
+
 	values := redact.EnvSecrets(env)
 	for name, all := range sealed {
 		for _, value := range all {

@@ -40,6 +40,7 @@ func NewService(c Config) (*Service, error) {
 	if (c.Cluster == nil && !isWorker) || c.Log == nil || c.Explain == nil || c.DryRun == nil || c.NodeID == "" || c.Version == "" {
 		return nil, errors.New("api: Config needs Cluster, Version, NodeID, Log, Explain and DryRun")
 	}
+
 	s := &Service{Config: c, streamedBodies: map[string]bool{}, streamedResponses: map[string]bool{}}
 	if s.CanMove == nil {
 		s.CanMove = func(state.View, *model.Run) bool { return true }
@@ -50,12 +51,14 @@ func NewService(c Config) (*Service, error) {
 	if s.Sender == nil {
 		s.Sender = func() *send.Sender { return &send.Sender{} }
 	}
+
 	if s.Now == nil {
 		s.Now = time.Now
 	}
 	if s.Observe == nil {
 		s.Observe = func(string, string, bool) func(int) { return func(int) {} }
 	}
+
 	s.Shutdown, s.StartShutdown = context.WithCancel(context.Background())
 	return s, nil
 }

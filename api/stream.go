@@ -61,6 +61,7 @@ func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, obje
 	if contentType == BinaryType {
 		entrance = state.EnterToRead
 	}
+
 	ctx, cancel, err := v.Enter(ctx, objectID, entrance)
 	if err != nil {
 		return nil, err
@@ -77,14 +78,17 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 		// A client that doesn't read would delay the shutdown.
 		_ = http.NewResponseController(response.Writer).SetWriteDeadline(time.Now().Add(shutdownWriteTimeout))
 	})()
+
 	if mayBeSilent {
 		defer time.AfterFunc(headerDelay, response.Begin).Stop()
 	}
+
 	err := v.ShutdownError(write(ctx, response))
 	// End returns false if nothing was sent yet. The client then gets a normal error response.
 	if !response.End(model.ErrorOf(err)) {
 		return nil, err
 	}
+
 	if err != nil && !readsTrailers(ctx) {
 		// The error is in an HTTP trailer, and a client that doesn't see it would take a partial response for a complete
 		// one. The panic breaks the connection, which every client reports as a failure.

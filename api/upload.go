@@ -78,6 +78,7 @@ func (u *Upload) Read(p []byte) (int, error) {
 	if err := u.checkRate(); err != nil {
 		return 0, err
 	}
+
 	start := time.Now()
 	n, err := u.from.Read(p)
 	u.waited += time.Since(start)

@@ -38,6 +38,7 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 	case m.Status >= http.StatusInternalServerError:
 		code = model.CodeInternal
 	}
+
 	p := NewProblem(m.Status, code, m.Detail, map[string]string{})
 	p.Details = m.Errors
 	var sentences []string
@@ -49,6 +50,7 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 		if named, _ := splitTypeError(e.Message); named != "" {
 			field = named
 		}
+
 		p.Fields[field] = rule
 		sentences = append(sentences, field+": "+rule)
 		switch {
@@ -59,6 +61,7 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 			unknown.Fields = append(unknown.Fields, field)
 		}
 	}
+
 	if len(unknown.Fields) > 0 {
 		p.Unknown = &unknown
 	}
@@ -98,6 +101,7 @@ func ruleText(e *huma.ErrorDetail) string {
 			return text + "= " + FormatNumber(limit) + ", got " + FormatNumber(value)
 		}
 	}
+
 	_, rule := splitTypeError(e.Message)
 	return rule
 }

@@ -102,6 +102,7 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 		return nil, model.Errorf(model.CodeNotFound, "workspace %q not found", cmp.Or(ref, v.Caller.Workspace)).
 			Advise("To list workspaces: `berth workspace ls`")
 	}
+
 	var slugs []string
 	choices := v.implicitWorkspaces()
 	problem := "you belong to multiple workspaces"
@@ -109,15 +110,19 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 		choices = slices.DeleteFunc(slices.Collect(v.VisibleWorkspaces()), (*model.Workspace).IsArchived)
 		problem = "you haven't chosen any of the workspaces you were added to"
 	}
+
 	for _, w := range choices {
 		slugs = append(slugs, w.Slug)
 	}
+
 	if len(slugs) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "you aren't a member of any workspace").Advise("Ask an admin to add you to one")
 	}
+
 	if len(slugs) > maxNamedWorkspaces {
 		slugs = append(slugs[:maxNamedWorkspaces], "…")
 	}
+
 	return nil, model.Errorf(model.CodeInvalid, "%s (%s)", problem, strings.Join(slugs, ", ")).
 		Advise("Choose one with -w %s, or in other clients, append %s%[1]s to the base URL", slugs[0], WorkspacePrefix)
 }

@@ -55,12 +55,14 @@ func OpenBucket(address, accessKey, secretKey string) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	client, err := minio.New(server.Host, &minio.Options{
 		Creds:      credentials.NewStaticV4(accessKey, secretKey, ""),
 		Secure:     server.Scheme == "https",
 		Transport:  BucketTransport,
 		MaxRetries: bucketAttempts,
 	})
+
 	if err = cmp.Or(err, s3utils.CheckValidBucketName(name)); err != nil {
 		return nil, model.InvalidField("bucket", "%v", err)
 	}
@@ -85,6 +87,7 @@ func (b *Bucket) Get(ctx context.Context, name string) ([]byte, error) {
 	if err := checkNames(name); err != nil {
 		return nil, err
 	}
+
 	var data []byte
 	err := b.link.do(ctx, func(ctx context.Context) (int, error) {
 		body, info, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
@@ -95,6 +98,7 @@ func (b *Bucket) Get(ctx context.Context, name string) ([]byte, error) {
 		data, err = readObject(body, info.Size)
 		return len(data), err
 	})
+
 	if isMissingObject(err) {
 		return nil, notFoundError(name)
 	}
@@ -112,10 +116,13 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 	if err := checkNames(folder); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	timeout := time.AfterFunc(bucketTimeout, func() { cancel(context.DeadlineExceeded) })
 	defer timeout.Stop()
+
 	for object := range b.listObjects(ctx, b.prefix+folder+"/") {
 		if object.Err != nil {
 			return b.explainError("list", cmp.Or(context.Cause(ctx), object.Err))
@@ -153,6 +160,7 @@ func (b *Bucket) Delete(ctx context.Context, names ...string) error {
 	if err := checkNames(names...); err != nil {
 		return err
 	}
+
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(2 * parallelRequests)
 	for _, name := range names {
@@ -176,12 +184,15 @@ func (b *Bucket) explainError(action string, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err
 	}
+
 	fail := func(code model.Code, format string, args ...any) *model.Error {
 		return model.Errorf(code, "can't %s bucket %s: "+format, append([]any{action, b.url}, args...)...)
 	}
+
 	answer := minio.ToErrorResponse(err)
 	switch status, code := answer.StatusCode, words.Sanitize(answer.Code); {
 	case errors.Is(err, context.DeadlineExceeded):

@@ -46,6 +46,7 @@ func (l *bucketLink) do(ctx context.Context, request func(context.Context) (int,
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	for began := time.Now(); ; {
 		attempt, cancel := context.WithTimeout(ctx, bucketTimeout)
 		size, err := request(attempt)
@@ -69,6 +70,7 @@ func (l *bucketLink) shouldRetry(ctx context.Context, err error) bool {
 func (l *bucketLink) release(took time.Duration, size int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	switch transfer := took - l.latency; {
 	case size < smallObject:
 		l.latency = min(cmp.Or(l.latency, took), took, maxLatency)

@@ -38,6 +38,7 @@ func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 		}
 		return c, err
 	})
+
 	slices.SortFunc(found.Items, func(a, b StoredBackup) int {
 		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.Instance, b.Instance), a.CreatedAt.Compare(b.CreatedAt))
 	})
@@ -68,12 +69,14 @@ func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Cat
 		}
 		return s, err
 	})
+
 	// Within a series the index decides, because a clock may have been wrong. The series that was written last comes last.
 	slices.SortFunc(found.Items, func(a, b Snapshot) int { return cmp.Compare(a.folder, b.folder) })
 	endOf := map[string]int64{}
 	for _, s := range found.Items {
 		endOf[path.Dir(s.folder)] = s.Header.TakenAt.Unix()
 	}
+
 	slices.SortStableFunc(found.Items, func(a, b Snapshot) int { return cmp.Compare(endOf[path.Dir(a.folder)], endOf[path.Dir(b.folder)]) })
 	return found, err
 }
@@ -90,9 +93,11 @@ func readCatalog[T any](ctx context.Context, store model.ObjectStore, folder, pa
 		}
 		return nil
 	})
+
 	if err != nil {
 		return c, err
 	}
+
 	for _, name := range names {
 		switch item, err := read(name); {
 		case errors.Is(err, ErrDamaged):

@@ -68,6 +68,7 @@ func (s *ownedStore) checkClaim(ctx context.Context) error {
 	if s.claim.ID == "" {
 		return ErrNotOwner
 	}
+
 	began := time.Now()
 	switch stored, err := ReadClaim(ctx, s.ObjectStore); {
 	case err != nil:
@@ -79,6 +80,7 @@ func (s *ownedStore) checkClaim(ctx context.Context) error {
 	case stored.ID != s.claim.ID:
 		return ErrNotOwner
 	}
+
 	s.checkedAt.Store(&began)
 	return nil
 }

@@ -58,6 +58,7 @@ func (d *deletion) pruneChunks(ctx context.Context, from, to int) error {
 	if err != nil {
 		return err
 	}
+
 	if err := d.spareUsedChunks(ctx); err != nil {
 		return err
 	}
@@ -86,6 +87,7 @@ func (d *deletion) spareUsedChunks(ctx context.Context) error {
 		others[backupID] = append(others[backupID], name)
 		return nil
 	})
+
 	delete(others, d.id)
 	d.spareFolders(func(storedBy string) bool { return others[storedBy] != nil })
 	for other, names := range others {
@@ -106,6 +108,7 @@ func (d *deletion) spareNamedChunks(ctx context.Context, backupID string, names 
 	if !slices.Equal(names, []string{markerName}) {
 		err = ErrDamaged
 	}
+
 	spare := func(e entry) { delete(d.garbage, storedChunk{d.backups.numberOf(e.storedBy), e.id}) }
 	for _, name := range names {
 		if sum, isHead := strings.CutPrefix(name, headPrefix); isHead {
@@ -147,9 +150,11 @@ func (d *deletion) deleteLists(ctx context.Context) error {
 		default:
 			rest = append(rest, path)
 		}
+
 		d.freedBytes += spaceOf(bytes)
 		return nil
 	})
+
 	if err != nil {
 		return err
 	}

@@ -59,6 +59,7 @@ func (d *Dir) addFolders(folder string) {
 		return
 	}
 	defer dir.Close()
+
 	for entries, _ := dir.ReadDir(1024); len(entries) > 0; entries, _ = dir.ReadDir(1024) {
 		for _, entry := range entries {
 			if entry.IsDir() {
@@ -164,6 +165,7 @@ func (d *Dir) Get(ctx context.Context, name string) ([]byte, error) {
 	if err := errors.Join(ctx.Err(), checkNames(name)); err != nil {
 		return nil, err
 	}
+
 	file, err := os.Open(d.pathOf(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, notFoundError(name)
@@ -172,6 +174,7 @@ func (d *Dir) Get(ctx context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	defer file.Close()
+
 	info, err := file.Stat()
 	if err != nil {
 		return nil, err
@@ -191,16 +194,19 @@ func (d *Dir) List(ctx context.Context, folder string, visit func(name string, b
 	if err := checkNames(folder); err != nil {
 		return err
 	}
+
 	dir, err := os.Open(d.pathOf(folder))
 	if err != nil {
 		return ignoreMissing(err)
 	}
 	defer dir.Close()
+
 	for ctx.Err() == nil {
 		entries, err := dir.Readdir(1024)
 		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
+
 		for _, entry := range entries {
 			switch name := folder + "/" + entry.Name(); {
 			case err != nil || !isValidElement(entry.Name()):
@@ -210,6 +216,7 @@ func (d *Dir) List(ctx context.Context, folder string, visit func(name string, b
 				err = visit(name, entry.Size())
 			}
 		}
+
 		if err != nil {
 			return err
 		}
@@ -222,6 +229,7 @@ func (d *Dir) Delete(ctx context.Context, names ...string) error {
 	if err := errors.Join(ctx.Err(), checkNames(names...)); err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		if err := ignoreMissing(os.Remove(d.pathOf(name))); err != nil {
 			return err
@@ -229,6 +237,7 @@ func (d *Dir) Delete(ctx context.Context, names ...string) error {
 		d.size.Changed(d.pathOf(path.Dir(name)))
 		d.removeEmptyFolders(path.Dir(name))
 	}
+
 	drafts, err := fs.Glob(os.DirFS(d.root), draftPattern)
 	for _, draft := range drafts {
 		if info, err := os.Stat(d.pathOf(draft)); err == nil && time.Since(info.ModTime()) > maxDraftAge {

@@ -33,14 +33,17 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 				heads = append(heads, Head{ID: id, Name: e[2]})
 			}
 		}
+
 		if bytes[id] += spaceOf(min(max(size, 0), model.MaxObjectBytes)); max(len(heads), len(bytes)) > maxHeads {
 			return errLongListing
 		}
 		return nil
 	}
+
 	if err := cmp.Or(store.List(ctx, volumesFolder, visit), store.List(ctx, outputsFolder, visit)); err != nil {
 		return nil, err
 	}
+
 	for i := range heads {
 		heads[i].Bytes = bytes[heads[i].ID]
 	}

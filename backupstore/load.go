@@ -16,18 +16,22 @@ func (v *Volume) Load(ctx context.Context, ref Ref, base *chunks.List, stream io
 	if err != nil {
 		return err
 	}
+
 	out, err := chunks.NewWriter(stream, base, h.SizeMiB)
 	if err != nil {
 		return err
 	}
+
 	hasData := make([]bool, h.SizeMiB)
 	isNeeded := func(e entry) bool {
 		hasData[e.index] = true
 		return base.Get(e.index) != e.sum
 	}
+
 	if err := v.readChunks(ctx, ref.ID, h, isNeeded, out.Put); err != nil {
 		return err
 	}
+
 	for index := range base.All() {
 		if index >= h.SizeMiB || !hasData[index] {
 			if err := out.Put(index, chunks.Sum{}, nil); err != nil {
@@ -71,6 +75,7 @@ func (v *Volume) readChunks(ctx context.Context, backupID string, h *head, isNee
 			d.done.Wait()
 		}
 	}()
+
 	shortenQueue := func(length int) (err error) {
 		for ; err == nil && len(queue) > length; queue = queue[1:] {
 			d := queue[0]
@@ -81,6 +86,7 @@ func (v *Volume) readChunks(ctx context.Context, backupID string, h *head, isNee
 		}
 		return err
 	}
+
 	err := v.readEntries(ctx, backupID, h, func(e entry) error {
 		if isNeeded(e) {
 			d := &download{entry: e}
@@ -89,6 +95,7 @@ func (v *Volume) readChunks(ctx context.Context, backupID string, h *head, isNee
 		}
 		return shortenQueue(parallelRequests - 1)
 	})
+
 	if err != nil {
 		return err
 	}
@@ -108,6 +115,7 @@ func (v *Volume) Check(ctx context.Context, ref Ref) error {
 	if err := v.listChunks(ctx, maxChunksOfVolume(h.SizeMiB), index.noteListed); err != nil {
 		return err
 	}
+
 	wanted := checkedChunks
 	left := len(index.places)
 	for id := range index.places {

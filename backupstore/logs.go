@@ -51,6 +51,7 @@ func (f *logFilter) Write(p []byte) (int, error) {
 			f.time = f.time[:0]
 		}
 	}
+
 	_, err := f.to.Write(out)
 	return len(p), err
 }

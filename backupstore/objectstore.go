@@ -55,6 +55,7 @@ func OpenStore(cluster Cluster, bucket *model.Bucket, target string) (model.Obje
 	if bucket != nil && target == "" && bucket.IsDirectory() {
 		return &ownedStore{ObjectStore: mountedDir{NewDir(bucket.URL)}, claim: bucket.Claim}, nil
 	}
+
 	if bucket != nil && target == "" {
 		secret, err := cluster.Open(bucket.SecretKey)
 		if err != nil {
@@ -63,6 +64,7 @@ func OpenStore(cluster Cluster, bucket *model.Bucket, target string) (model.Obje
 		store, err := OpenBucket(bucket.URL, bucket.AccessKey, secret.Reveal())
 		return &ownedStore{ObjectStore: store, claim: bucket.Claim}, err
 	}
+
 	node, err := cluster.Node(target)
 	if err != nil {
 		return nil, err
@@ -89,11 +91,13 @@ func readProbe(ctx context.Context, store model.ObjectStore, name string) error 
 	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
+
 	isListed := false
 	err = store.List(ctx, "probes", func(listed string, _ int64) error {
 		isListed = isListed || listed == name
 		return nil
 	})
+
 	if err == nil && (!isListed || string(data) != name) {
 		return model.Errorf(model.CodeConflict, "backup store is unreliable: a test object was written but couldn't be listed or read back")
 	}

@@ -93,17 +93,21 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 		store:             o,
 		folder:            request.ID + "/" + name,
 	}
+
 	s := &outputSaver{OutputRequest: request, head: head}
 	parts, err := writeParts(head.folder, request.Send, func(name string, part []byte) error {
 		s.putErr = s.putPart(ctx, name, part)
 		return s.putErr
 	})
+
 	if head.Parts = parts; parts == 0 && (err != nil || request.Metrics == nil) {
 		return StoredOutput{}, err
 	}
+
 	if err = cmp.Or(s.putErr, err); err == nil {
 		err = s.putHead(ctx)
 	}
+
 	if err != nil {
 		_ = o.deleteFolders(ctx, request.ID, name) // Delete removes the rest
 		return StoredOutput{}, err
@@ -134,6 +138,7 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 	if s.isMidLine {
 		s.head.Lines++
 	}
+
 	data, err := json.Marshal(s.head)
 	if err != nil || len(data) > chunks.Size {
 		return errors.New("invalid metrics summary")
@@ -144,6 +149,7 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 	if err := s.head.store.store.Sync(ctx); err != nil {
 		return err
 	}
+
 	if err = s.head.Check(ctx); errors.Is(err, ErrDamaged) { // as after a power failure
 		return errors.New("backup store lost part of the backup during upload")
 	}
@@ -199,6 +205,7 @@ func (o *Output) Check(ctx context.Context) error {
 		}
 		return nil
 	})
+
 	sample := mathrand.IntN(max(1, o.Parts))
 	for number := 0; number < o.Parts && err == nil; number++ {
 		if number == sample || !isListed[number] {
@@ -222,11 +229,13 @@ func (o *Outputs) deleteFolders(ctx context.Context, id, prefix string) error {
 		default:
 			parts = append(parts, object)
 		}
+
 		if len(heads)+len(parts) == maxDeletedParts {
 			return errLongListing
 		}
 		return nil
 	})
+
 	if err != nil && !errors.Is(err, errLongListing) {
 		return err
 	}

@@ -69,10 +69,12 @@ func (v *Volume) Save(ctx context.Context, request SaveRequest) (Saved, error) {
 	if err := s.readBase(ctx); err != nil {
 		return Saved{}, err
 	}
+
 	s.Received = cmp.Or(s.Received, &chunks.List{})
 	for index, sum := range s.Received.All() {
 		s.sums.Set(index, sum)
 	}
+
 	if err := s.findStoredChunks(ctx); err != nil {
 		return Saved{}, err
 	}
@@ -89,12 +91,14 @@ func (s *saver) readBase(ctx context.Context) error {
 	if s.Base.ID == "" {
 		return nil
 	}
+
 	_, err := s.volume.readList(ctx, s.Base, func(e entry) {
 		if e.storedBy < s.ID { // Delete relies on this order if a list is damaged
 			s.sums.Set(e.index, e.sum)
 			s.index.set(e.id, e.storedBy, false)
 		}
 	})
+
 	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 		s.sums, s.index = &chunks.List{}, newChunkIndex()
 		return ctx.Err()
@@ -112,6 +116,7 @@ func (s *saver) findStoredChunks(ctx context.Context) error {
 		s.storedBytes.Add(spaceOf(bytes))
 		return s.addOwnChunk(id)
 	})
+
 	for index, sum := range s.sums.All() {
 		if !s.index.exists(s.volume.idOf(sum)) {
 			s.sums.Set(index, chunks.Sum{})
@@ -139,12 +144,14 @@ func (s *saver) receiveDisk(ctx context.Context) error {
 		defer close(encoded)
 		baseWriter.CloseWithError(s.sums.Encode(baseWriter))
 	}()
+
 	group.Go(func() error {
 		if err := s.Send(ctx, base, streamWriter); err != nil {
 			return err
 		}
 		return streamWriter.Close()
 	})
+
 	group.Go(func() error {
 		limited := &io.LimitedReader{R: stream, N: maxKeepAliveBytes}
 		reader, err := chunks.NewReader(limited, s.sums, s.SizeMiB)
@@ -167,10 +174,12 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 	if err := s.put(ctx, listName(s.ID, markerName), []byte(markerName)); err != nil {
 		return err
 	}
+
 	buffers := make(chan []byte, parallelRequests)
 	for range parallelRequests {
 		buffers <- make([]byte, chunks.Size)
 	}
+
 	for range maxRecordsPerChunk * maxChunksOfBackup(s.SizeMiB) {
 		buffer := <-buffers
 		limited.N = maxKeepAliveBytes + chunks.Size
@@ -182,6 +191,7 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 		if err != nil {
 			return fmt.Errorf("read volume: %w", err)
 		}
+
 		s.Received.Set(index, sum)
 		id := s.volume.idOf(sum)
 		if sum == (chunks.Sum{}) || s.index.exists(id) {
@@ -191,6 +201,7 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 		if err := s.addOwnChunk(id); err != nil {
 			return err
 		}
+
 		uploads.Go(func() error {
 			defer func() { buffers <- buffer }()
 			return s.put(ctx, chunkName(s.ID, id), buffer)
@@ -212,15 +223,18 @@ func (s *saver) confirmChunks(ctx context.Context) error {
 	if err := s.volume.store.Sync(ctx); err != nil {
 		return err
 	}
+
 	s.index.forgetListing()
 	if err := s.volume.listChunks(ctx, maxChunksOfVolume(s.SizeMiB), s.index.noteListed); err != nil {
 		return err
 	}
+
 	_, err := s.volume.get(ctx, listName(s.ID, markerName))
 	lost := errors.Is(err, ErrDamaged)
 	for _, sum := range s.sums.All() {
 		lost = lost || !s.index.exists(s.volume.idOf(sum))
 	}
+
 	if lost {
 		return errors.New("backup store lost part of the backup during upload")
 	}
@@ -267,10 +281,12 @@ func (s *saver) writeParts(ctx context.Context, h *head) error {
 		h.Parts = append(h.Parts, name)
 		return s.put(ctx, listName(s.ID, name), part)
 	}
+
 	for index, sum := range s.sums.All() {
 		if index >= s.SizeMiB {
 			return fmt.Errorf("volume is smaller than its last backup: %w", chunks.ErrInvalid)
 		}
+
 		part = entry{index: index, sum: sum, storedBy: s.index.storedBy(s.volume.idOf(sum))}.appendTo(part)
 		if h.DataMiB++; h.DataMiB%entriesPerPart == 0 {
 			if err := putPart(); err != nil {
@@ -279,6 +295,7 @@ func (s *saver) writeParts(ctx context.Context, h *head) error {
 			part = part[:0]
 		}
 	}
+
 	if len(part) == 0 {
 		return nil
 	}

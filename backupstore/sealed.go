@@ -101,11 +101,13 @@ func (f *sealedFolder) get(ctx context.Context, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if data, err = f.objects.Open(data, f.prefix+name); errors.Is(err, keyset.ErrInvalid) {
 		return nil, f.damageError(name, "was modified")
 	} else if err != nil { // an unknown key or format counts as damage too: the store can forge both
 		return nil, f.damageError(name, "can't be decrypted: "+err.Error())
 	}
+
 	if data, err = f.decoder.DecodeAll(data, nil); err != nil {
 		return nil, f.damageError(name, "can't be decompressed")
 	}
@@ -122,6 +124,7 @@ var errLongListing = errors.New("backup store listed more objects than expected"
 func (f *sealedFolder) list(ctx context.Context, folder string, limit int64, visit func(group, name string, bytes int64) error) error {
 	ctx, cancel := context.WithTimeout(ctx, maxListingTime)
 	defer cancel()
+
 	prefix := f.prefix + folder + "/"
 	return f.store.List(ctx, f.prefix+folder, func(path string, bytes int64) error {
 		if limit--; limit < 0 {

@@ -56,6 +56,7 @@ func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target str
 	if err != nil {
 		return "", err
 	}
+
 	data, err := json.Marshal(Snapshot{
 		Format: formatVersion,
 		ID:     id,
@@ -64,6 +65,7 @@ func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target str
 		Target: target,
 		Claim:  cmp.Or(cluster.Bucket, &model.Bucket{}).Claim.ID,
 	})
+
 	if err != nil {
 		return "", err
 	}
@@ -99,9 +101,11 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 		}
 		return nil
 	})
+
 	if err != nil {
 		return err
 	}
+
 	complete := slices.Sorted(maps.Keys(heads))
 	hasHour := map[string]bool{}
 	hasDay := map[string]bool{}
@@ -116,6 +120,7 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 			delete(parts, snapshot)
 		}
 	}
+
 	delete(parts, newest) // even if the listing lacks its head
 	return s.deleteInOrder(ctx, slices.AppendSeq(slices.Collect(maps.Values(heads)), maps.Values(parts))...)
 }

@@ -110,11 +110,13 @@ func (v *Volume) readEntries(ctx context.Context, backupID string, h *head, visi
 	if err != nil {
 		return fmt.Errorf("%w: can't locate the chunks of backup %s: %w", ErrDamaged, backupID, err)
 	}
+
 	for _, part := range h.Parts {
 		data, err := v.get(ctx, listName(backupID, part))
 		if err != nil {
 			return err
 		}
+
 		for line := range strings.Lines(string(data)) {
 			e, ok := parseEntry(line)
 			if !ok {

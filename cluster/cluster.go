@@ -70,6 +70,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if cfg.Dir == "" || cfg.NodeID == "" || cfg.Store == nil {
 		return nil, errors.New("cluster: Config needs Dir, NodeID and Store")
 	}
+
 	cfg = cfg.withDefaults()
 	c := &Cluster{lifecycle: newLifecycle(), cfg: cfg, log: cfg.Log, openedAt: cfg.Now(), leaderCh: make(chan bool, 8)}
 	c.shutdown = sync.OnceValue(c.closeAll)
@@ -80,6 +81,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if c.joinState, err = openJoinState(cfg.Dir); err != nil {
 		return nil, err
 	}
+
 	c.raftID = c.joinState.value.raftID(cfg.Dir, cfg.NodeID)
 	if err := c.openKeys(); err != nil {
 		return nil, err
@@ -90,10 +92,12 @@ func Open(cfg Config) (*Cluster, error) {
 	if err := c.openRaftGroup(); err != nil {
 		return nil, errors.Join(c.joinState.withAdvice(err), c.stores.Close())
 	}
+
 	// Digests are checksums of the state, which servers compare. A server that was always alone needs none.
 	if c.joinState.get().InQuorum {
 		c.fsm.digests.Enable()
 	}
+
 	c.network = c.newNetwork()
 	err = c.network.open()
 	if err == nil {
@@ -105,6 +109,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, errors.Join(err, c.network.close(), c.stores.Close())
 	}
+
 	c.stopWithoutJoinState()
 	close(c.started)
 	c.tasks.Go(c.watchLeader)
@@ -127,12 +132,14 @@ func (c *Cluster) startMesh() {
 		listed:      c.listServers,
 		lacksLeader: func() bool { return c.leader.route().leader == "" },
 	}
+
 	role := &roleWatcher{
 		mesh:          c.network.mesh,
 		joinState:     c.joinState,
 		isPromoted:    func() bool { return false },
 		serverAddress: func() (string, error) { return c.Address(), nil },
 	}
+
 	c.tasks.Go(func() { c.network.mesh.maintain(c.ctx, search.serversToDial) })
 	c.tasks.Go(func() { search.run(c.ctx) })
 	c.tasks.Go(func() { role.run(c.ctx, c.fatal) })
@@ -150,6 +157,7 @@ func (c *Cluster) openStores() (err error) {
 	if c.stores, err = raftstore.Open(filepath.Join(c.cfg.Dir, raftFolder), string(c.raftID), logger, c.fatal); err != nil {
 		return err
 	}
+
 	if c.cfg.LogSpace > 0 {
 		if err := c.stores.ReserveLogSpace(c.cfg.LogSpace); err != nil {
 			c.log.Warn("failed to reserve disk space for the Raft log; this server may stop if the disk fills up", "error", err)
@@ -171,21 +179,25 @@ func (c *Cluster) startRaft() error {
 			return err
 		}
 	}
+
 	err := raftstore.RecoverFaults(func() error {
 		if !joined { // otherwise the configuration comes from the cluster
 			if err := c.stores.Bootstrap(conf, c.transport); err != nil {
 				return err
 			}
 		}
+
 		if err := c.observeNewEvents(); err != nil {
 			return err
 		}
+
 		latest, err := raft.NewLogCache(maxBatch, c.stores) // caches the newest entries, which replication reads next
 		if err == nil {
 			c.raft, err = raft.NewRaft(conf, c.fsm, latest, c.stores, c.stores.Snapshots(), c.transport)
 		}
 		return err
 	})
+
 	if err != nil {
 		if fatal := c.fatal.Get(); fatal != nil {
 			err = fatal
@@ -195,6 +207,7 @@ func (c *Cluster) startRaft() error {
 		}
 		return c.joinState.withAdvice(raftstore.Untrusted(fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)))
 	}
+
 	c.leader = &leaderClient{nodeID: c.cfg.NodeID, raft: c.raft, mesh: c.network.mesh}
 	c.proposer = &proposer{
 		onPanic:   c.Panics.Record,
@@ -205,6 +218,7 @@ func (c *Cluster) startRaft() error {
 		prepare:   c.cfg.Prepare,
 		queue:     make(chan *proposal),
 	}
+
 	c.reader = newReader(c)
 	return nil
 }
@@ -249,6 +263,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 			terms.setLeading(isLeader)
 		}
 	}
+
 	c.stop()
 	c.waitUnlessFatal(terms.end())
 	c.transferLeadership()
@@ -286,6 +301,7 @@ func (c *Cluster) closeAll() error {
 	if t, ok := c.transport.(raft.WithClose); ok {
 		err = errors.Join(err, t.Close())
 	}
+
 	err = errors.Join(err, c.network.close(), c.stores.Close())
 	c.fsm.digests.Stop()
 	close(c.closed)

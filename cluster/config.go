@@ -100,12 +100,14 @@ func (cfg Config) withDefaults() Config {
 	if cfg.Prepare == nil {
 		cfg.Prepare = func(state.View, state.Command) {}
 	}
+
 	if cfg.RunLeader == nil {
 		cfg.RunLeader = func(context.Context, uint64) error { return nil }
 	}
 	if cfg.OnHeartbeat == nil {
 		cfg.OnHeartbeat = func(model.Heartbeat) {}
 	}
+
 	t := &cfg.Timers
 	multiplier := time.Duration(max(cfg.RaftMultiplier, 1))
 	t.Heartbeat = cmp.Or(t.Heartbeat, 200*time.Millisecond*multiplier)

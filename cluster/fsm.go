@@ -32,6 +32,7 @@ func (f *fsm) waitIndex(ctx context.Context, index uint64, stopping <-chan struc
 		if f.view().Index() >= index {
 			return nil
 		}
+
 		select {
 		case <-applied:
 		case <-ctx.Done():
@@ -55,11 +56,13 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 			positions = append(positions, i)
 		}
 	}
+
 	for len(commands) > 0 {
 		results, err := f.apply(commands)
 		for i, res := range results {
 			out[positions[i]] = res
 		}
+
 		commands = commands[len(results):]
 		positions = positions[len(results):]
 		if err != nil {
@@ -69,6 +72,7 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 			break
 		}
 	}
+
 	f.applied.Notify()
 	return out
 }
@@ -83,15 +87,18 @@ func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 	if err := f.fatal.Get(); err != nil {
 		return nil, err
 	}
+
 	due := false
 	results, err := f.store.ApplyBatch(entries, func(entryTime time.Time) bool {
 		due = f.digests.IsDue(entryTime)
 		return due
 	})
+
 	if err != nil {
 		f.fatal.Set(fmt.Errorf("shutting down: can't apply Raft log: %w", err))
 		return results, err
 	}
+
 	if due {
 		f.digests.Start(f.store)
 	}

@@ -25,10 +25,12 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 		}
 	}
 	a.mu.Unlock()
+
 	d := digest.FindDifference(digests, len(a.c.otherServers())+1)
 	if d.Index == 0 {
 		return
 	}
+
 	if d.Majority == "" {
 		if a.loggedIndex != d.Index {
 			a.loggedIndex = d.Index
@@ -36,6 +38,7 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 		}
 		return
 	}
+
 	majority := digest.Digest{Index: d.Index, Sum: d.Majority}
 	for _, id := range d.Servers {
 		if id == self {
@@ -46,6 +49,7 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 				a.c.log.Error("server with diverged state didn't confirm shutdown; will retry when it next reports in",
 					"server", id, "index", d.Index, "error", err)
 			}
+
 			// CodeConflict means that the server refuses to stop. Any other error counts as a stop, because the server
 			// may exit before its answer is sent.
 			if model.CodeOf(err) != model.CodeConflict {

@@ -46,20 +46,24 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, err
 	}
+
 	request, identity, err := j.request(token)
 	if err != nil {
 		return JoinResult{}, err
 	}
+
 	var answer joinAnswer
 	if err := link.Call(ctx, link.JoinClient(j.Server, token.Authority, identity), pathJoin, request, &answer); err != nil {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
+
 	// A server that was a member before has lost its old log, so it gets a new id in Raft.
 	wasJoined := trust.AuthorityHash(identity.Authority()) == token.Authority
 	files, err := j.newNodeFiles(identity, &answer, wasJoined)
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
+
 	files.joinState.JoinedAt = j.Server
 	out := JoinResult{Cluster: answer.Cluster, Role: token.Role}
 	if out.MovedTo, err = moveOldCluster(j.Dir); err != nil {
@@ -88,14 +92,17 @@ func (j *JoinConfig) request(token trust.Token) (joinRequest, *trust.Identity, e
 	if err != nil {
 		return none, nil, err
 	}
+
 	node, err := LoadNodeID(dir)
 	if err != nil {
 		return none, nil, err
 	}
+
 	identity, err := loadJoiningIdentity(dir, node)
 	if err != nil {
 		return none, nil, err
 	}
+
 	r := joinRequest{
 		Token:   token.ID,
 		Secret:  token.Secret,
@@ -105,6 +112,7 @@ func (j *JoinConfig) request(token trust.Token) (joinRequest, *trust.Identity, e
 		Version: state.Version,
 		Now:     time.Now(),
 	}
+
 	r.Address, err = j.address(token.Role)
 	return r, identity, err
 }
@@ -138,10 +146,12 @@ func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return old, err
 	}
+
 	authority, err := trust.NewAuthority(time.Now())
 	if err != nil {
 		return nil, err
 	}
+
 	i, err := issueIdentity(authority, nil, trust.Peer{Node: node, Role: trust.Server}, time.Now())
 	if err != nil {
 		return nil, err

@@ -18,6 +18,7 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 			"this server doesn't accept connections from other nodes: tls_listen is empty").
 			Advise("Set tls_listen to :7181 and restart berthd")
 	}
+
 	token := trust.NewToken(in.Role, c.AuthorityHash())
 	res, secret, err := propose(&state.CreateToken{
 		ID:         token.ID,
@@ -28,14 +29,17 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 		Labels:     in.Labels,
 		NoRuns:     in.NoRuns,
 	}, token.Secret)
+
 	if err != nil {
 		return none, err
 	}
+
 	token.ID, token.Secret = res.Object, secret // of the first request, if this request is a repetition
 	if err := c.openForHosts(ctx); err != nil {
 		_, revokeErr := c.Propose(ctx, &state.RevokeToken{ID: token.ID}, state.Caller{Role: model.RoleSystem})
 		return none, errors.Join(err, revokeErr)
 	}
+
 	created := c.View().Token(token.ID)
 	if created == nil || !created.RevokedAt.IsZero() {
 		return none, model.Errorf(model.CodeConflict, "join token %s was revoked", token.ID).Advise("Create a new token")

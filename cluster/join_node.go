@@ -31,10 +31,12 @@ func FindJoinedNode(ctx context.Context, j JoinConfig) (*JoinedNode, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	identity := j.joinedIdentity(token.Authority)
 	if identity == nil {
 		return nil, nil //nolint:nilnil // not a member
 	}
+
 	var joined JoinedNode
 	err = link.Call(ctx, link.JoinClient(j.Server, token.Authority, identity), pathJoined, struct{}{}, &joined)
 	switch {
@@ -50,6 +52,7 @@ func FindJoinedNode(ctx context.Context, j JoinConfig) (*JoinedNode, error) {
 // certificate authority has this hash; otherwise nil.
 func (j *JoinConfig) joinedIdentity(authority string) *trust.Identity {
 	m, err := LoadJoinState(j.Dir)
+
 	// A host that is alone and has never opened its port may come from the same disk image as the first server. Then it
 	// has the same authority, but is no member.
 	mayBeCopy := m.IsAlone() && m.Address == ""
@@ -57,6 +60,7 @@ func (j *JoinConfig) joinedIdentity(authority string) *trust.Identity {
 	if err != nil || mayBeCopy || hasStoppedForGood {
 		return nil
 	}
+
 	identity, err := trust.LoadIdentity(filepath.Join(j.Dir, identityFile))
 	if err != nil || trust.AuthorityHash(identity.Authority()) != authority {
 		return nil
@@ -71,10 +75,12 @@ func (c *Cluster) handleJoined(ctx context.Context, _ struct{}) (JoinedNode, err
 	if err != nil {
 		return JoinedNode{}, err
 	}
+
 	view := c.Current(ctx) // the host may have joined through another server a moment ago
 	if err := c.checkPeer(peer, trust.KeyHash(certificate.PublicKey)); err != nil {
 		return JoinedNode{}, err
 	}
+
 	node := view.Node(peer.Node)
 	if node == nil {
 		return JoinedNode{}, model.Errorf(model.CodeUnavailable, "node not registered on this server yet")

@@ -20,6 +20,7 @@ func (c *Cluster) registerServer(ctx context.Context) error {
 	if n := c.View().Node(c.cfg.NodeID); n != nil && n.Address == c.Address() && n.Key == key {
 		return nil
 	}
+
 	_, err := c.Propose(ctx, &state.IdentifyNode{
 		Node:    c.cfg.NodeID,
 		Name:    c.cfg.Name,
@@ -40,6 +41,7 @@ func (c *Cluster) registerWhenReady() {
 			return // the server is stopping
 		}
 	}
+
 	c.setReady()
 	for c.Address() != "" {
 		err := c.registerServer(c.ctx)

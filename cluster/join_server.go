@@ -67,6 +67,7 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	if view.Cluster() == nil {
 		return joinAnswer{}, model.Errorf(model.CodeUnavailable, "server is still starting").Advise("Try again in a moment")
 	}
+
 	admit := &state.AdmitNode{
 		Token:   in.Token,
 		Secret:  trust.Token{Secret: in.Secret}.SecretHash(),
@@ -77,6 +78,7 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 		Key:     trust.KeyHash(certificate.PublicKey),
 		From:    from,
 	}
+
 	if state.CheckJoin(view, admit, view.At()) != nil { // another server may have created the token a moment ago
 		current, err := c.leadersView(ctx, &c.indexQueries) // a refusal is final, so an older view isn't enough
 		if err == nil {
@@ -86,9 +88,11 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 			return joinAnswer{}, err
 		}
 	}
+
 	if err := in.check(view.Cluster().Version, now); err != nil {
 		return joinAnswer{}, err
 	}
+
 	// Issue also checks the id and the kind of the key, before the token is used.
 	chain, err := c.network.authority.Issue(certificate.PublicKey, trust.Peer{Node: in.Node, Role: in.Role}, now)
 	if err != nil {
@@ -97,10 +101,12 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	if _, err := c.Propose(ctx, admit, state.Caller{Role: model.RoleSystem}); err != nil {
 		return joinAnswer{}, err
 	}
+
 	level := slog.LevelInfo
 	if in.Role == trust.Server {
 		level = slog.LevelWarn // a server can read all secrets, so operators must see an unexpected join
 	}
+
 	c.log.Log(ctx, level, "node joined the cluster", "name", in.Name, "role", in.Role, "from", admit.From, "token", in.Token)
 	return c.newJoinAnswer(view, in.Role, chain), nil
 }

@@ -43,6 +43,7 @@ func (l *leaderClient) isLeader(r *route) bool {
 func (l *leaderClient) call(ctx context.Context, r route, path string, in, out any) error {
 	calling, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	go func() {
 		for now := l.route(); now.leader == "" || now.leader == r.leader; now = l.route() {
 			if !waitFor(calling, now.changed, nil) {
@@ -51,6 +52,7 @@ func (l *leaderClient) call(ctx context.Context, r route, path string, in, out a
 		}
 		cancel()
 	}()
+
 	err := link.Call(calling, r.client, path, in, out)
 	if err != nil && calling.Err() != nil && ctx.Err() == nil {
 		return fmt.Errorf("%w: leader changed", link.ErrBroken)
@@ -65,8 +67,10 @@ func (c *Cluster) watchLeader() {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	})
+
 	c.raft.RegisterObserver(observer)
 	defer c.raft.DeregisterObserver(observer)
+
 	for {
 		select {
 		case <-changes:

@@ -15,6 +15,7 @@ import (
 func (c *Cluster) replaceEndedLeader(node string) {
 	followers := c.configuredServers()
 	delete(followers, node)
+
 	// The servers check one after the other, so that they don't become candidates at the same time and
 	// split the votes.
 	order := slices.Index(slices.Sorted(maps.Keys(followers)), c.cfg.NodeID)
@@ -23,12 +24,14 @@ func (c *Cluster) replaceEndedLeader(node string) {
 		_, leader := c.raft.LeaderWithID()
 		return NodeOf(leader) == node
 	}
+
 	if !isExpectedToLead() || !retry.Sleep(c.ctx, time.Until(c.raft.LastContact().Add(silence)), nil) {
 		return
 	}
 	if !isExpectedToLead() || time.Since(c.raft.LastContact()) < silence {
 		return
 	}
+
 	// Raft has no call that starts this check. But a follower checks its contact to the leader at once when its
 	// heartbeat timeout is reduced, so the timeout is reduced by 1 ns and then restored.
 	conf := c.raft.ReloadableConfig()

@@ -20,6 +20,7 @@ func (c *Cluster) runTerm(ctx context.Context) {
 		c.log.Warn("lost leadership before the term started", "term", term, "error", err)
 		return
 	}
+
 	c.log.Info("leading", "node", c.cfg.NodeID, "term", term)
 	c.termsLed.Add(1)
 	c.settledTerm.Store(term)
@@ -42,6 +43,7 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 			c.log.Warn("clock jumped forward or node was suspended; advancing cluster time", "by", jump.Round(time.Second))
 		}
 	})
+
 	work.Go(func() { c.proposer.serve(ctx, clock) })
 	work.Go(func() { c.reader.serve(ctx, term) })
 	work.Go(func() { c.runLeaderWork(ctx, term) })
@@ -76,10 +78,12 @@ func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
+
 		c.log.Error("leader loop failed", "error", err)
 		if c.raft.LeadershipTransfer().Error() == nil {
 			return
 		}
+
 		c.log.Warn("no other server can take over; will retry as leader", "after", pause)
 		if !retry.Sleep(ctx, pause, nil) {
 			return
@@ -109,6 +113,7 @@ func (t *termRunner) setLeading(isLeader bool) {
 	if !isLeader {
 		return
 	}
+
 	ctx, cancel := context.WithCancel(t.ctx)
 	before := t.last
 	done := make(chan struct{})

@@ -39,6 +39,7 @@ func (c *Cluster) newNetwork() *network {
 		joinState:   c.joinState,
 		joinHandler: c.whenStarted(c.joinHandler()),
 	}
+
 	config := link.Config{
 		Identity:       n.identity.Load,
 		Admit:          c.checkPeer,
@@ -49,6 +50,7 @@ func (c *Cluster) newNetwork() *network {
 		MaxConnections: c.cfg.MaxConnections,
 		Log:            c.log,
 	}
+
 	n.mesh = &mesh{
 		link:        config,
 		log:         c.log,
@@ -81,13 +83,16 @@ func (n *network) open() error {
 func (n *network) openPort() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.port != nil {
 		return nil
 	}
+
 	port, err := link.Listen(n.cfg.Listen, n.mesh.link)
 	if err != nil {
 		return fmt.Errorf("tls_listen %s: %w", n.cfg.Listen, err)
 	}
+
 	address, err := AdvertiseAddress(n.cfg.Advertise, port.Addr())
 	if err == nil {
 		err = n.joinState.update(func(m *JoinState) { m.Address = address })
@@ -95,6 +100,7 @@ func (n *network) openPort() error {
 	if err != nil {
 		return errors.Join(err, port.Close())
 	}
+
 	n.port = port
 	n.address = address
 	n.tasks.Go(func() {
@@ -102,6 +108,7 @@ func (n *network) openPort() error {
 			n.fatal.Set(fmt.Errorf("cluster port %s failed: %w", address, err))
 		}
 	})
+
 	n.cfg.Log.Info("listening on cluster port", "address", address)
 	return nil
 }
@@ -143,6 +150,7 @@ func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("parse listen address: %w", err)
 	}
+
 	if configured != "" {
 		if _, _, err := net.SplitHostPort(configured); err == nil {
 			return configured, nil
@@ -152,6 +160,7 @@ func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 	if host != "" && !net.ParseIP(host).IsUnspecified() {
 		return listener.String(), nil
 	}
+
 	// Connecting a UDP socket chooses a route and sends nothing.
 	conn, err := net.Dial("udp", "192.0.2.1:9")
 	if err != nil {

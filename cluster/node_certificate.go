@@ -32,6 +32,7 @@ func (m *mesh) renewIdentity(ctx context.Context, identity *atomic.Pointer[trust
 		} else if ctx.Err() == nil {
 			m.log.Warn("failed to renew node certificate; will retry", "expires", identity.Load().NotAfter(), "error", err)
 		}
+
 		if !waitFor(ctx, changed, time.After(renewalInterval)) {
 			return
 		}
@@ -53,10 +54,12 @@ func (n *network) renewIdentity(context.Context) error {
 		n.identity.Store(old)
 		return nil
 	}
+
 	next, err := issueIdentity(n.authority, old, self, now)
 	if err != nil {
 		return err
 	}
+
 	n.identity.Store(next)
 	return next.Save(path)
 }
@@ -71,6 +74,7 @@ func issueIdentity(authority *trust.Authority, old *trust.Identity, peer trust.P
 	if err != nil {
 		return nil, err
 	}
+
 	chain, err := authority.Issue(key.Public(), peer, now)
 	if err != nil {
 		return nil, fmt.Errorf("issue node certificate: %w", err)

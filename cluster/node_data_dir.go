@@ -38,14 +38,17 @@ func moveAway(dir, name, oldDir string) error {
 	case !errors.Is(err, syscall.EBUSY):
 		return err
 	}
+
 	files, err := os.ReadDir(path)
 	if err != nil {
 		return err
 	}
+
 	to := filepath.Join(path, filepath.Base(oldDir))
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
+
 	for _, f := range files {
 		if err := os.Rename(filepath.Join(path, f.Name()), filepath.Join(to, f.Name())); err != nil {
 			return err
@@ -65,6 +68,7 @@ func deleteServerFiles(dir string, log *slog.Logger) error {
 			if _, err := os.Lstat(path); err != nil {
 				continue
 			}
+
 			log.Info("node is now a worker; deleting leftover server file", "path", path)
 			errs = append(errs, removeContents(path))
 			if info, err := os.Lstat(path); err == nil && info.Mode().IsRegular() {

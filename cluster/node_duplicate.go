@@ -39,6 +39,7 @@ func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next
 			return struct{}{}, nil
 		}))
 	}
+
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if !waitFor(r.Context(), checked, nil) {
 			panic(http.ErrAbortHandler)
@@ -57,12 +58,15 @@ func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peer
 	if err != nil || older == nil {
 		return false
 	}
+
 	m.mu.Lock()
 	same := older.process == process
 	m.mu.Unlock()
+
 	if same {
 		return false
 	}
+
 	other, err := m.processOf(ctx, older)
 	return err == nil && other != process
 }

@@ -15,6 +15,7 @@ import (
 func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
 	waiting, cancel := context.WithTimeout(ctx, model.HeartbeatInterval)
 	defer cancel()
+
 	for {
 		r := c.leader.route()
 		if r.client != nil {

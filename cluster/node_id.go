@@ -30,6 +30,7 @@ func LoadNodeID(dir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read node ID: %w", err)
 	}
+
 	id, err := uuid.Parse(strings.TrimSpace(string(text)))
 	if err != nil {
 		return "", message.Errorf("invalid node ID in %s: %w", path, err).

@@ -22,6 +22,7 @@ func (c *Cluster) openKeys() (err error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return message.Errorf("%s is missing", path).Advise(advice)
 	}
+
 	if c.Keyring, err = keyring.Open(path); err != nil {
 		return message.Errorf("%w", err).Advise(advice)
 	}

@@ -49,9 +49,11 @@ func (b *addressBook) forget(node, address string) {
 func (b *addressBook) use(node, address string) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.inUse == nil {
 		b.inUse = map[string]string{}
 	}
+
 	b.inUse[node] = address
 	return func() {
 		b.mu.Lock()

@@ -42,10 +42,12 @@ func (c *Cluster) Node(id string) (model.NodeService, error) {
 	if conn := c.network.mesh.newest(id); conn != nil {
 		return conn.agent, nil
 	}
+
 	node := c.View().Node(id)
 	if node == nil {
 		return nil, model.Errorf(model.CodeNotFound, "node %q not found", id).Advise("To list nodes: `berth admin node ls`")
 	}
+
 	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't connected", node.Name).
 		Advise("Check that berthd is running on it")
 }
@@ -88,14 +90,17 @@ func (c *Cluster) peerHandler(s peerSession) http.Handler {
 	mux.Handle(pathCertificate, http.MaxBytesHandler(link.Handle(func(context.Context, struct{}) (certificateAnswer, error) {
 		return c.issueCertificate(peer.Node, s.PublicKey())
 	}), nodeapi.MaxQuestionBytes))
+
 	if s.Expired() {
 		return mux
 	}
+
 	nodeapi.Handler{
 		ClusterInfo:  c.clusterInfoOf,
 		WhileCurrent: c.untilLeaderLost,
 		Reports:      &c.reports,
 	}.Register(mux, c.AgentServer(peer.Node))
+
 	mux.Handle(pathAddresses, http.MaxBytesHandler(link.Handle(c.handleAddresses), nodeapi.MaxQuestionBytes))
 	link.ServeAPI(mux, http.HandlerFunc(c.serveAPI))
 	if peer.Role == trust.Server {
@@ -122,6 +127,7 @@ func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 		}
 		return out, err
 	}))
+
 	mux.Handle(pathIndex, link.Handle(func(ctx context.Context, in indexRequest) (indexAnswer, error) {
 		out, err := c.handleIndex(ctx, in)
 		if out.Index > in.At {
@@ -129,9 +135,11 @@ func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 		}
 		return out, err
 	}))
+
 	mux.Handle(pathLeaderHeartbeat, link.Handle(func(_ context.Context, in model.Heartbeat) (struct{}, error) {
 		return struct{}{}, c.recordHeartbeat(in)
 	}))
+
 	mux.Handle(pathStatus, link.Handle(func(context.Context, struct{}) (serverReport, error) { return c.report(), nil }))
 	mux.Handle(pathServers, link.Handle(func(ctx context.Context, _ struct{}) ([]model.Server, error) { return c.Servers(ctx) }))
 	mux.Handle(pathDiverged, link.Handle(c.handleDiverged))

@@ -52,9 +52,11 @@ type peerConn struct {
 func (m *mesh) add(node string, conn *peerConn) (remove func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.conns == nil {
 		m.conns = map[string][]*peerConn{}
 	}
+
 	m.conns[node] = append(m.conns[node], conn)
 	m.notifier.Notify()
 	return func() {
@@ -128,14 +130,17 @@ func (m *mesh) serve(ctx context.Context, s *link.Session) {
 				m.refuseDuplicate(ctx, s)
 				return
 			}
+
 			transfers := m.transfersFor(s.Peer(), conn, handler)
 			defer transfers.Use(s)()
+
 			conn.agent, handler = link.Agent(s, transfers), transfers.Handler(s, handler)
 			defer m.add(s.Peer().Node, conn)()
 			close(checked)
 			<-s.Done()
 		})
 	}
+
 	serve := func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(w, r) }
 	if err := s.Serve(ctx, m.withDuplicateCheck(s.Peer(), checked, http.HandlerFunc(serve))); err != nil && ctx.Err() == nil {
 		m.log.Info("session closed", "peer", s.Peer(), "error", err)
@@ -156,6 +161,7 @@ func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 		address string
 		cancel  context.CancelFunc
 	}
+
 	dialers := map[string]dialer{}
 	for ctx.Err() == nil {
 		changed := m.notifier.Changed()
@@ -167,6 +173,7 @@ func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 				delete(dialers, node)
 			}
 		}
+
 		for node, address := range addresses {
 			if _, ok := dialers[node]; !ok {
 				dialerCtx, cancel := context.WithCancel(ctx)
@@ -199,9 +206,11 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 			logged = text
 			m.log.Warn("failed to connect to server; will retry", "server", node, "address", address, "error", err)
 		}
+
 		if errors.Is(err, syscall.ECONNREFUSED) && m.onRefused != nil {
 			m.onRefused(node)
 		}
+
 		retry.Sleep(ctx, pause, nil)
 		pause = min(2*pause, maxDialPause)
 	}
@@ -211,10 +220,12 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 func (m *mesh) dial(ctx context.Context, node, address string) (*link.Session, error) {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	s, err := link.Dial(dialing, address, node, m.link)
 	if ctx.Err() != nil {
 		return s, err
 	}
+
 	m.dialErrors.Store(node, err)
 	if err == nil || errors.Is(err, link.ErrRefused) {
 		m.addresses.set(node, address)

@@ -28,6 +28,7 @@ func (p Probe) String() string {
 	if p.Name != "" {
 		where = p.Name + " = " + p.Address
 	}
+
 	if dns, ok := errors.AsType[*net.DNSError](p.Err); ok {
 		result = "DNS: " + dns.Err
 	} else if errors.Is(p.Err, context.DeadlineExceeded) {
@@ -55,6 +56,7 @@ func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string
 		defer mu.Unlock()
 		all = append(all, p)
 	}
+
 	for _, address := range slices.Compact(slices.Sorted(slices.Values(addresses))) {
 		probes.Go(func() {
 			for _, p := range resolve(ctx, address) {
@@ -71,6 +73,7 @@ func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string
 			}
 		})
 	}
+
 	probes.Wait()
 	slices.SortFunc(all, func(a, b Probe) int { return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(b.Name, a.Name)) })
 	return slices.CompactFunc(all, func(a, b Probe) bool { return a.Address == b.Address })
@@ -85,12 +88,15 @@ func resolve(ctx context.Context, address string) (all []Probe) {
 	if net.ParseIP(host) != nil {
 		return []Probe{{Address: address}}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
+
 	ips, err := lookupHost(ctx, host)
 	if err != nil {
 		return []Probe{{Address: address, Err: err}}
 	}
+
 	for _, ip := range ips {
 		all = append(all, Probe{Address: net.JoinHostPort(ip, port), Name: host})
 	}

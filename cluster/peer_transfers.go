@@ -20,6 +20,7 @@ type peerTransfers struct {
 func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handler) *link.Transfers {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if old := m.transfers[peer.Node]; old != nil {
 		// The process is unknown if the session broke at its first request.
 		if old.peer == peer && (old.process == conn.process || conn.process == "") {
@@ -27,6 +28,7 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 		}
 		m.tasks.Go(old.Close)
 	}
+
 	t := link.NewTransfers(peer, bandwidth.Node, handler, m.canFailOver)
 	if m.closed {
 		t.Close()
@@ -34,6 +36,7 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 	if m.transfers == nil {
 		m.transfers = map[string]*peerTransfers{}
 	}
+
 	m.transfers[peer.Node] = &peerTransfers{t, peer, conn.process}
 	return t
 }

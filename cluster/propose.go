@@ -67,6 +67,7 @@ func (p *proposer) Propose(ctx context.Context, cmd state.Command, caller state.
 	if caller.RequestID == "" && caller.Role != model.RoleNode && caller.Role != model.RoleSystem {
 		caller.RequestID = uuid.Must(uuid.NewV7()).String() // crypto/rand never fails
 	}
+
 	timeout := time.After(leaderTimeout)
 	var lost error // from an earlier attempt with an unknown outcome
 	for {
@@ -80,6 +81,7 @@ func (p *proposer) Propose(ctx context.Context, cmd state.Command, caller state.
 			}
 			err = p.pauseBeforeRetry(ctx, timeout)
 		}
+
 		if err != nil {
 			if lost != nil {
 				err = errUnknownOutcome(caller, lost)
@@ -96,6 +98,7 @@ func (p *proposer) attempt(ctx context.Context, cmd state.Command, caller state.
 	if r.client != nil {
 		return p.forward(ctx, r, cmd, caller)
 	}
+
 	proposal := newProposal(cmd, caller)
 	if err := submit(ctx, p.lifecycle, p.queue, proposal, r.changed, timeout); err != nil {
 		if errors.Is(err, errLeaderChanged) {
@@ -114,10 +117,12 @@ func (p *proposer) ProposeAsync(ctx context.Context, cmd state.Command, caller s
 		_, err := p.Propose(ctx, cmd, caller)
 		return err
 	}
+
 	r := p.leader.route()
 	if r.client != nil {
 		return retry, nil
 	}
+
 	proposal := newProposal(cmd, caller)
 	err = submit(ctx, p.lifecycle, p.queue, proposal, r.changed, nil)
 	if errors.Is(err, errLeaderChanged) {
@@ -126,6 +131,7 @@ func (p *proposer) ProposeAsync(ctx context.Context, cmd state.Command, caller s
 	if err != nil {
 		return nil, err
 	}
+
 	return func() error {
 		out, err := p.waitOutcome(ctx, proposal)
 		if err != nil {
@@ -147,11 +153,13 @@ func submit[T any](ctx context.Context, l *lifecycle, queue chan<- T, request T,
 	if ctx.Err() != nil {
 		return errCanceled(ctx)
 	}
+
 	select {
 	case <-l.stopping:
 		return errStopping()
 	default:
 	}
+
 	select {
 	case queue <- request:
 		return nil
@@ -254,6 +262,7 @@ func (p *proposer) serve(ctx context.Context, clock termClock) {
 			inflight <- proposal
 		}
 	}
+
 	close(inflight)
 	delivery.Wait()
 }

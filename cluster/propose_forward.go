@@ -34,6 +34,7 @@ func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command,
 	if err != nil {
 		return outcome{err: err}, nil
 	}
+
 	var out proposedOutcome
 	err = p.leader.call(ctx, leader, pathPropose, proposedEntry{entry}, &out)
 	switch {
@@ -48,10 +49,12 @@ func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command,
 	case out.Lost != "":
 		return outcome{err: fmt.Errorf("%w: %s", raft.ErrLeadershipLost, out.Lost)}, nil
 	}
+
 	// The client should see its own write on this server. If the disk of this server hangs, the client gets the
 	// result before this server has applied the entry.
 	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
+
 	err = p.fsm.waitIndex(waiting, out.Result.Index, p.stopping)
 	onlySlow := ctx.Err() == nil && waiting.Err() != nil
 	if err != nil && !onlySlow {
@@ -66,14 +69,17 @@ func (p *proposer) handleForwarded(ctx context.Context, in proposedEntry) (propo
 	if err != nil {
 		return proposedOutcome{}, err
 	}
+
 	r := p.leader.route()
 	if !p.leader.isLeader(&r) {
 		return proposedOutcome{NotLeader: true}, nil
 	}
+
 	proposal := newProposal(cmd, caller)
 	if err := submit(ctx, p.lifecycle, p.queue, proposal, r.changed, nil); err != nil {
 		return proposedOutcome{NotLeader: true}, nil //nolint:nilerr // nothing was done: the other server looks for the leader again
 	}
+
 	out, err := p.waitOutcome(ctx, proposal)
 	var refused *model.Error
 	switch {

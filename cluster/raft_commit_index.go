@@ -41,10 +41,12 @@ func (c *Cluster) announceCommitsTo(node string) {
 			waitFor(c.ctx, applied, nil)
 			continue
 		}
+
 		time.Sleep(quietTime)
 		if c.pending.Load() > 0 {
 			continue
 		}
+
 		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timers.Heartbeat/4) // by then Raft sends the index itself
 		c.sendCommitIndex(ctx, node)
 		cancel()
@@ -63,6 +65,7 @@ func (c *Cluster) sendCommitIndex(ctx context.Context, node string) {
 	if c.raft.State() != raft.Leader || c.stores.GetLog(index, &entry) != nil {
 		return
 	}
+
 	to := latestServers(configurationOf(c.raft))[node]
 	self := c.transport.EncodePeer(c.raftID, c.transport.LocalAddr())
 	for c.raft.State() == raft.Leader && c.raft.CurrentTerm() == term {
@@ -78,6 +81,7 @@ func (c *Cluster) sendCommitIndex(ctx context.Context, node string) {
 			PrevLogTerm:       entry.Term,
 			LeaderCommitIndex: index,
 		}, &answer)
+
 		if err != nil || answer.Success || !retry.Sleep(ctx, commitIndexPause, nil) { // without success, the follower lacks the entry
 			return
 		}

@@ -46,9 +46,11 @@ func (c *Cluster) openRaftGroup() error {
 		recovered, err = state.ReadRaftGroup(snapshot)
 		return err
 	}, func(*raft.Log) error { return nil })
+
 	if err != nil {
 		return err
 	}
+
 	c.savedServers = addressesOf(h.configuration, c.cfg.NodeID)
 	return c.joinState.update(func(m *JoinState) {
 		c.raftGroup = m.latestRaftGroup(recovered)
@@ -68,10 +70,12 @@ func (c *Cluster) openRaftGroup() error {
 func (c *Cluster) contactServers() error {
 	ctx, cancel := context.WithTimeout(c.ctx, 5*c.cfg.Timers.Heartbeat)
 	defer cancel()
+
 	var contacts sync.WaitGroup
 	for id := range c.savedServers {
 		contacts.Go(func() { c.contactServer(ctx, id) })
 	}
+
 	contacts.Wait()
 	if err := c.fatal.Get(); err != nil {
 		return err
@@ -118,6 +122,7 @@ func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 				Advise("On %s, run: `berthd rejoin %s`", name, cmp.Or(c.Address(), "SERVER"))
 		})
 	}
+
 	return c.refusals.add(peer.Node, func() *model.Error {
 		return model.Errorf(model.CodeConflict, "%s and %s have conflicting data because they were recovered or restored separately",
 			nameOf(c.View(), peer.Node), nameOf(c.View(), c.cfg.NodeID)).
@@ -140,12 +145,14 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 					words.Duration(rebootTime))
 		})
 	}
+
 	next := successor{
 		Group: group,
 		Reason: fmt.Sprintf(
 			"server disabled: its data is from before the cluster was recovered. On %s, run: berthd rejoin %s",
 			cmp.Or(c.cfg.Name, "this node"), cmp.Or(c.addressOf(peer.Node), "SERVER")),
 	}
+
 	err := errors.New(next.Reason)
 	c.stopForGood(err, func(m *JoinState) { m.Successor = next })
 	return err

@@ -21,6 +21,7 @@ func readRaftHistory(stores *raftstore.Store, restore func(io.Reader) error, app
 	if err != nil {
 		return h, err
 	}
+
 	if len(snapshots) > 0 {
 		meta, file, err := stores.Snapshots().Open(snapshots[0].ID)
 		if err != nil {
@@ -32,18 +33,21 @@ func readRaftHistory(stores *raftstore.Store, restore func(io.Reader) error, app
 		}
 		h = raftHistory{meta.Index, meta.Term, meta.Configuration}
 	}
+
 	last, err := stores.LastIndex()
 	for err == nil && h.index < last {
 		var entry raft.Log
 		if err := stores.GetLog(h.index+1, &entry); err != nil {
 			return h, fmt.Errorf("entry %d: %w", h.index+1, err)
 		}
+
 		switch entry.Type {
 		case raft.LogCommand:
 			err = apply(&entry)
 		case raft.LogConfiguration:
 			h.configuration = raft.DecodeConfiguration(entry.Data)
 		}
+
 		h.index = entry.Index
 		h.term = entry.Term
 	}

@@ -32,9 +32,11 @@ func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any
 	case level == hclog.Error:
 		slogLevel = slog.LevelError
 	}
+
 	if !s.log.Enabled(context.Background(), slogLevel) {
 		return
 	}
+
 	attrs := []slog.Attr{slog.String("from", name)}
 	for i := 0; i+1 < len(args); i += 2 {
 		attrs = append(attrs, slog.String(fmt.Sprint(args[i]), formatValue(args[i+1])))

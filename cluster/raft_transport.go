@@ -27,6 +27,7 @@ func (c *Cluster) newRaftTransport() raft.Transport {
 		pipeline:  c.cfg.Timers.TransportTimeout,
 		transfer:  c.cfg.Timers.Election,
 	}
+
 	switch {
 	case c.cfg.simulated != nil:
 		t.fullTransport = c.cfg.simulated.transport

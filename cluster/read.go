@@ -43,6 +43,7 @@ func newReader(c *Cluster) *reader {
 		openedAt:  c.openedAt,
 		queue:     make(chan chan<- error),
 	}
+
 	r.indexQueries.reader = r
 	r.verifiedIndexQueries.reader = r
 	r.verifiedIndexQueries.verified = true
@@ -94,12 +95,14 @@ func (r *reader) waitForReplay(ctx context.Context) {
 	if r.isReady() {
 		return
 	}
+
 	timeout := time.After(leaderTimeout)
 	for {
 		route := r.leader.route()
 		if route.leader == "" && r.now().Sub(r.openedAt) > leaderTimeout {
 			return
 		}
+
 		select {
 		case <-r.ready:
 			return
@@ -135,6 +138,7 @@ func (r *reader) leadersView(ctx context.Context, queries *indexQueries) (state.
 		case !r.isSettledLeader(&route):
 			err = errLeaderChanged
 		}
+
 		if err == nil {
 			return r.fsm.view(), nil
 		}
@@ -153,6 +157,7 @@ func (r *reader) waitVerified(ctx context.Context, changed <-chan struct{}, time
 	if err := submit(ctx, r.lifecycle, r.queue, verified, changed, timeout); err != nil {
 		return err
 	}
+
 	select {
 	case err := <-verified:
 		if err == nil || wasRejected(err) || errors.Is(err, raft.ErrLeadershipLost) {
@@ -179,6 +184,7 @@ func (r *reader) serve(ctx context.Context, term uint64) {
 		case verified := <-r.queue:
 			waiting = append(waiting, verified)
 		}
+
 		for more := true; more; {
 			select {
 			case verified := <-r.queue:
@@ -187,10 +193,12 @@ func (r *reader) serve(ctx context.Context, term uint64) {
 				more = false
 			}
 		}
+
 		err := r.verifyLeadership()
 		if err == nil && r.raft.CurrentTerm() != term {
 			err = raft.ErrLeadershipLost
 		}
+
 		for _, verified := range waiting {
 			verified <- err
 		}

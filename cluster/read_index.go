@@ -68,6 +68,7 @@ func (q *indexQueries) query(ctx context.Context, leader route) (indexAnswer, er
 	if q.next == nil {
 		q.next = &indexQuery{done: make(chan struct{})}
 	}
+
 	query := q.next
 	query.leader = leader
 	if !q.busy {
@@ -75,6 +76,7 @@ func (q *indexQueries) query(ctx context.Context, leader route) (indexAnswer, er
 		q.reader.tasks.Go(q.send)
 	}
 	q.mu.Unlock()
+
 	select {
 	case <-query.done:
 		return query.answer, query.err
@@ -91,9 +93,11 @@ func (q *indexQueries) send() {
 		q.next = nil
 		q.busy = query != nil
 		q.mu.Unlock()
+
 		if query == nil {
 			return
 		}
+
 		ctx, cancel := context.WithTimeout(q.reader.ctx, leaderTimeout)
 		in := indexRequest{At: q.reader.fsm.view().Index(), Verified: q.verified}
 		query.err = q.reader.leader.call(ctx, query.leader, pathIndex, in, &query.answer)

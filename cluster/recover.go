@@ -53,26 +53,31 @@ func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error)
 	if !raftstore.Exists(raftDir) {
 		return nil, message.Errorf("no cluster found in %s", dir).Advise("Specify a server's data directory")
 	}
+
 	if nodeID == "" {
 		if nodeID, err = LoadNodeID(dir); err != nil {
 			return nil, err
 		}
 	}
+
 	m, err := LoadJoinState(dir)
 	if err != nil {
 		return nil, err
 	}
+
 	r := &Recovery{NodeID: nodeID, RaftID: m.raftID(dir, nodeID), dir: dir, store: state.New(), log: log}
 	r.store.OnPanic(newPanicLog(log).Record)
 	if r.stores, err = raftstore.Open(raftDir, string(r.RaftID), raftLogger(log), newFatalError()); err != nil {
 		return nil, message.Errorf("%w", err).Advise("Nothing was changed. Try recovering on another server").Advise(restoreAdvice)
 	}
+
 	if err := raftstore.RecoverFaults(r.load); isNewerData(err) {
 		return nil, errors.Join(err, r.Close())
 	} else if err != nil {
 		return nil, errors.Join(message.Errorf("can't read the cluster state in %s: %w", dir, err).
 			Advise("Nothing was changed. Recover on another server, or restore a snapshot into a new cluster"), r.Close())
 	}
+
 	r.View = r.store.View()
 	r.raftGroup = m.latestRaftGroup(r.View.Cluster().RaftGroup)
 	if m.Successor.Group.HasReplaced(r.raftGroup) {
@@ -109,16 +114,19 @@ func (r *Recovery) Recover(now time.Time) error {
 	if r.IsOnlyVoter() {
 		return errors.New("nothing to recover: this server is already the only voter")
 	}
+
 	entry, err := state.Encode(&state.RaiseIncarnation{RaftGroup: r.raftGroup.Successor(rand.Text())},
 		state.Caller{Role: model.RoleSystem, Principal: r.NodeID}, now)
 	if err != nil {
 		return err
 	}
+
 	if res, err := r.store.Recover(entry); err != nil {
 		return err
 	} else if res.Err != nil {
 		return res.Err
 	}
+
 	transport := newInmemTransport(string(r.RaftID))
 	self := raft.Server{ID: r.RaftID, Address: transport.LocalAddr()}
 	for _, s := range r.configuration.Servers {
@@ -126,12 +134,14 @@ func (r *Recovery) Recover(now time.Time) error {
 			self.Address = s.Address
 		}
 	}
+
 	conf := Config{NodeID: r.NodeID, Log: r.log}.withDefaults().raftConfig(nil)
 	conf.LocalID = r.RaftID
 	err = raftstore.RecoverFaults(func() error {
 		return raft.RecoverCluster(conf, recoveredFSM{r.store}, r.stores, r.stores, r.stores.Snapshots(), transport,
 			raft.Configuration{Servers: []raft.Server{self}})
 	})
+
 	if err != nil {
 		return fmt.Errorf("make this server the only voter: %w", err)
 	}
@@ -160,16 +170,20 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	if len(others) == 0 {
 		return nil
 	}
+
 	keys, err := keyring.Open(filepath.Join(r.dir, keysFile))
 	if err != nil {
 		return err
 	}
+
 	self, err := issueIdentity(keys.Authority().WithRaftGroup(r.raftGroup), nil, trust.Peer{Node: r.NodeID, Role: trust.Server}, time.Now())
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, recoveryContactTimeout)
 	defer cancel()
+
 	config := link.Config{Identity: func() *trust.Identity { return self }, Admit: admitServers}
 	var mu sync.Mutex
 	var contacts sync.WaitGroup
@@ -183,6 +197,7 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 			}
 		})
 	}
+
 	m, _ := LoadJoinState(r.dir)                                          // OpenRecovery has read the file
 	for _, p := range probeAll(ctx, self, m.knownAddresses(r.dir), nil) { // servers may have new addresses
 		if address, isOther := others[p.Node]; p.Err == nil && isOther && address != p.Address {
@@ -191,10 +206,12 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 			mu.Unlock()
 		}
 	}
+
 	contacts.Wait()
 	if len(running) == 0 {
 		return nil
 	}
+
 	return message.Errorf("can't recover: berthd is still running on %s and may have newer data",
 		strings.Join(slices.Sorted(maps.Keys(running)), " and ")).
 		Advise("If you can start a majority of the servers, do that instead").

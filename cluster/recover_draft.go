@@ -38,12 +38,14 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 			err = errors.Join(err, d.Discard())
 		}
 	}()
+
 	if d.NodeID, err = LoadNodeID(dataDir); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700), durablefile.Write(filepath.Join(dir, keysFile), keys)); err != nil {
 		return nil, err
 	}
+
 	ring, err := keyring.Open(filepath.Join(dir, keysFile))
 	if err != nil {
 		return nil, errors.New("key file is corrupt or isn't a berth secret.key")
@@ -54,6 +56,7 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 	if d.Cluster, err = Open(Config{Dir: dir, NodeID: d.NodeID, Store: state.New(), Log: log}); err != nil {
 		return nil, err
 	}
+
 	running, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- d.Run(running) }()
@@ -76,6 +79,7 @@ func checkServersLost(ctx context.Context, dir string, authority *trust.Authorit
 		return message.Errorf("this server still has cluster state that's newer than any snapshot").
 			Advise("To use it: `berthd recover`")
 	}
+
 	own, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
 	if err != nil {
 		return err
@@ -83,6 +87,7 @@ func checkServersLost(ctx context.Context, dir string, authority *trust.Authorit
 	if trust.AuthorityHash(own.Authority()) != authority.Hash() {
 		return errors.New("can't restore: this node belongs to a cluster with a different key")
 	}
+
 	for _, p := range probeAll(ctx, own, m.knownAddresses(dir), nil) {
 		if p.Err == nil {
 			return message.Errorf("can't restore: the server at %s is still running", p.Address).
@@ -101,11 +106,13 @@ func (d *Draft) Install() (movedTo string, err error) {
 	if movedTo, err = NewOldFilesDir(d.dataDir, "restore"); err != nil {
 		return "", err
 	}
+
 	for _, name := range []string{raftFolder, joinStateFile, keysFile, connectFile, gpuhistory.FileName} {
 		if err := moveAway(d.dataDir, name, movedTo); err != nil {
 			return "", err
 		}
 	}
+
 	for _, name := range []string{keysFile, joinStateFile, raftFolder} {
 		if err := os.Rename(filepath.Join(d.dataDir, draftFolder, name), filepath.Join(d.dataDir, name)); err != nil {
 			return "", err

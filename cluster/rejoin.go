@@ -31,14 +31,17 @@ func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, err
 	}
+
 	answer, err := j.askToRejoin(ctx, identity)
 	if err != nil {
 		return JoinResult{}, err
 	}
+
 	files, err := j.newNodeFiles(identity, &answer, true /* wasJoined */)
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("rejoin cluster: %w", err)
 	}
+
 	old, _ := LoadJoinState(j.Dir) // the file may be damaged
 	files.joinState.JoinedAt = cmp.Or(j.Server, old.JoinedAt)
 	if err := runSteps(files.rejoinSteps()); err != nil {
@@ -54,15 +57,18 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	if err == nil {
 		return identity, nil
 	}
+
 	keys := filepath.Join(j.Dir, keysFile)
 	if _, missing := os.Stat(keys); missing != nil {
 		return nil, message.Errorf("%w", err).
 			Advise("Without that file the node needs a new key. Run `berth admin node reset-key NODE` on a server, then `berthd join` here")
 	}
+
 	ring, err := keyring.Open(keys)
 	if err != nil {
 		return nil, err
 	}
+
 	node := NodeOf(raftstore.Owner(filepath.Join(j.Dir, raftFolder)))
 	if node == "" {
 		if node, err = LoadNodeID(j.Dir); err != nil {
@@ -80,10 +86,12 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 		m, _ := LoadJoinState(j.Dir) // the file may be damaged
 		servers = m.knownAddresses(j.Dir)
 	}
+
 	if len(servers) == 0 {
 		return answer, message.Errorf("no other servers known to this node").
 			Advise("Run `berthd rejoin ADDRESS` with another server's address").Advise(restoreAdvice)
 	}
+
 	request := joinRequest{Version: state.Version, Now: time.Now()}
 	for _, address := range servers {
 		client := link.JoinClient(address, trust.AuthorityHash(identity.Authority()), identity)
@@ -95,6 +103,7 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 			err = fmt.Errorf("can't rejoin cluster at %s (nothing was changed): %w", address, failed)
 		}
 	}
+
 	if j.Server == "" && errors.Is(err, link.ErrNotSent) {
 		err = message.Errorf("%w", err).Advise("If the server addresses changed, specify one: `berthd rejoin ADDRESS`")
 	}

@@ -19,6 +19,7 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 	if err != nil {
 		return joinAnswer{}, err
 	}
+
 	key := trust.KeyHash(certificate.PublicKey)
 	if n := c.View().Node(peer.Node); n != nil && n.Key == key {
 		peer.Role = n.Role // may have changed while the host was off
@@ -30,22 +31,27 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 		return joinAnswer{}, model.Errorf(model.CodeConflict, "node %s is still connected to the cluster", nameOf(c.View(), peer.Node)).
 			Advise("Stop berthd first. If it's already stopped, another machine is running from a clone of this disk")
 	}
+
 	view, err := c.Consistent(ctx)
 	if err != nil {
 		return joinAnswer{}, c.errNoMajority(peer.Node)
 	}
+
 	if n := view.Node(peer.Node); n == nil { // before this server has caught up, checkPeer accepts servers that it doesn't know
 		return joinAnswer{}, errUnknownPeer(peer)
 	} else if n.Role != peer.Role {
 		return joinAnswer{}, errOtherRole(peer, n)
 	}
+
 	if err := in.check(view.Cluster().Version, c.cfg.Now()); err != nil {
 		return joinAnswer{}, err
 	}
+
 	chain, err := c.network.authority.Issue(certificate.PublicKey, peer, c.cfg.Now())
 	if err != nil {
 		return joinAnswer{}, err
 	}
+
 	c.log.Info("node is rejoining the cluster", "peer", peer)
 	return c.newJoinAnswer(view, peer.Role, chain), nil
 }

@@ -48,6 +48,7 @@ func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
 			pause = minRolePause
 			logged = ""
 		}
+
 		for _, address := range servers {
 			files, err := w.ask(ctx, address)
 			if files != nil {
@@ -82,16 +83,20 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 	if request.Address, err = w.serverAddress(); err != nil {
 		request.Problem = err.Error()
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, roleTimeout)
 	defer cancel()
+
 	var answer joinAnswer
 	if err := link.Call(ctx, link.JoinClient(server, trust.AuthorityHash(own.Authority()), own), pathRole, request, &answer); err != nil {
 		return nil, err
 	}
+
 	files, err := newNodeFiles(w.joinState.dir, own, &answer, true /* wasJoined */)
 	if err != nil || files.joinState.Role == old.Role && own.Peer().Role == old.Role {
 		return nil, err
 	}
+
 	if old.Role == trust.Server {
 		// A cluster from an old snapshot, or from a server that was behind, may have missed the promotion of this host.
 		// A worker deletes its log, which may be the only copy of the newer state.
@@ -100,6 +105,7 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 				Advise("To rejoin as a worker and delete this node's cluster state: `berthd rejoin %s`", server)
 		}
 	}
+
 	if files.joinState.Role == trust.Server {
 		// The state says "server", but this host can't be one. berthd goes on as a worker, because the containers need
 		// it.
@@ -108,6 +114,7 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 		}
 		files.joinState.Address = request.Address
 	}
+
 	files.joinState.JoinedAt = old.JoinedAt
 	return files, nil
 }

@@ -31,10 +31,12 @@ func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, e
 	if err != nil {
 		return joinAnswer{}, err
 	}
+
 	key := trust.KeyHash(certificate.PublicKey)
 	if err := checkRoleRequest(c.View(), peer, key); err != nil { // first without the leader, so that a worker can't fill the log
 		return joinAnswer{}, err
 	}
+
 	view, err := c.Consistent(ctx)
 	if err != nil {
 		return joinAnswer{}, err
@@ -42,11 +44,13 @@ func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, e
 	if err := checkRoleRequest(view, peer, key); err != nil {
 		return joinAnswer{}, err
 	}
+
 	if view.Node(peer.Node).NextRole == trust.Server {
 		if view, err = c.promoteWorker(ctx, peer.Node, key, &in); err != nil {
 			return joinAnswer{}, err
 		}
 	}
+
 	peer.Role = view.Node(peer.Node).Role
 	chain, err := c.network.authority.Issue(certificate.PublicKey, peer, c.cfg.Now())
 	if err != nil {
@@ -69,6 +73,7 @@ func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleR
 	if view, err = c.Consistent(ctx); err != nil {
 		return view, err
 	}
+
 	switch n := view.Node(node); {
 	case n == nil:
 		return view, errUnknownPeer(trust.Peer{Node: node, Role: trust.Worker})
@@ -104,6 +109,7 @@ func (a *autopilotLoop) finishDemotions(ctx context.Context) error {
 		if _, err := a.c.Propose(ctx, &state.DemoteNode{Node: n.ID}, state.Caller{Role: model.RoleSystem}); err != nil {
 			return err
 		}
+
 		a.mu.Lock()
 		delete(a.health, n.ID)
 		delete(a.knownSince, n.ID)

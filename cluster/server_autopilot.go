@@ -48,8 +48,10 @@ func (c *Cluster) runAutopilot(ctx context.Context) {
 		health:     map[string]*serverHealth{},
 		knownSince: map[string]time.Time{},
 	}
+
 	c.autopilot.Store(a)
 	defer c.autopilot.Store(nil)
+
 	tick := time.Tick(c.cfg.Timers.AutopilotInterval)
 	for {
 		a.pollServers(ctx)
@@ -84,14 +86,17 @@ func (a *autopilotLoop) pollServer(ctx context.Context, id string, client *http.
 	if link.Call(ctx, client, pathStatus, struct{}{}, &r) != nil {
 		return
 	}
+
 	now := time.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	h := a.health[id]
 	if h == nil {
 		h = &serverHealth{}
 		a.health[id] = h
 	}
+
 	h.update(r, a.c.raft.LastIndex(), a.c.raft.CurrentTerm(), now)
 	h.clockOffset = r.Now.Sub(a.c.cfg.Now()) + now.Sub(sent)/2 // the answer took half of the round trip
 }
@@ -116,6 +121,7 @@ func (a *autopilotLoop) servers() []autopilot.Server {
 	now := time.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	var out []autopilot.Server
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		s := all[id]
@@ -148,6 +154,7 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 			all[id] = &autopilot.Server{ID: string(id), Address: n.Address, IsLeaving: n.NextRole == trust.Worker}
 		}
 	}
+
 	for _, peer := range configuration.Servers {
 		s := all[peer.ID]
 		if s == nil {
@@ -159,6 +166,7 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 			}
 			all[peer.ID] = s
 		}
+
 		s.RaftAddress = string(peer.Address)
 		s.IsVoter = peer.Suffrage == raft.Voter
 		s.IsLeader = peer.ID == a.c.raftID
@@ -177,10 +185,12 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 		}
 		return nil // the next leader goes on
 	}
+
 	next := autopilot.NextChange(all, a.c.cfg.Timers.StabilizationTime)
 	if next.Kind == autopilot.NoChange {
 		return errors.Join(a.finishDemotions(ctx), a.raiseVersion(ctx, all))
 	}
+
 	a.c.log.Info("updating Raft configuration", "server", next.ID, "address", next.Address, "change", string(next.Kind))
 	// After markInQuorum, this server refuses to start without its log. A single server doesn't get the mark: after the
 	// loss of its log it must start, so that an operator can restore a snapshot there.
@@ -189,6 +199,7 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := a.change(next).Error(); err != nil {
 		return fmt.Errorf("server %s: %s: %w", next.ID, next.Kind, err)
 	}
@@ -227,6 +238,7 @@ func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server
 func (a *autopilotLoop) supportedVersion(all []autopilot.Server) uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	supported := uint64(state.Version)
 	for _, s := range all {
 		if s.IsLeader || s.IsReplaced || s.RaftAddress == "" {

@@ -77,6 +77,7 @@ func (c *Cluster) report() serverReport {
 		Now:       c.cfg.Now(),
 		Digests:   c.fsm.digests.Latest(),
 	}
+
 	if i := c.network.identity.Load(); i != nil {
 		r.Certificate = i.NotAfter()
 	}

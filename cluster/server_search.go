@@ -102,10 +102,12 @@ func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
 			}
 		}
 	}
+
 	hasOtherFailures := book.setFailed(failed)
 	if hasOtherFailures && len(failed) > 0 && !hasFound && s.lacksLeader() && ctx.Err() == nil {
 		s.mesh.log.Warn("no contact with the leader. " + book.advice())
 	}
+
 	s.mesh.notifier.Notify()
 	return hasFound
 }
@@ -160,10 +162,12 @@ func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, erro
 	if err != nil {
 		return nil, err
 	}
+
 	m, err := LoadJoinState(dir)
 	if err != nil {
 		return nil, err
 	}
+
 	own, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && m.IsAlone() {
 		return nil, message.Errorf("this node (data directory %s) isn't part of a multi-node cluster", dir).
@@ -171,6 +175,7 @@ func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, erro
 	} else if err != nil {
 		return nil, err
 	}
+
 	probes := probeAll(ctx, own, addresses, nil)
 	if !slices.ContainsFunc(probes, func(p Probe) bool { return p.Err == nil && p.Node != own.Peer().Node }) {
 		return probes, message.Errorf("no other server in this cluster responded (nothing was changed)").

@@ -17,10 +17,12 @@ func (c *Cluster) Servers(ctx context.Context) ([]model.Server, error) {
 		err := c.leader.call(ctx, r, pathServers, struct{}{}, &out)
 		return out, err
 	}
+
 	a := c.autopilot.Load()
 	if a == nil {
 		return nil, model.Errorf(model.CodeUnavailable, "%s", c.ExplainNoLeader())
 	}
+
 	all := a.servers()
 	out := make([]model.Server, 0, len(all))
 	for i := range all {
@@ -42,13 +44,16 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		MissingEntries: s.MissingEntries,
 		Message:        autopilot.WhyNoVote(s, all, a.c.cfg.Timers.StabilizationTime),
 	}
+
 	if n := a.c.View().Node(node); n != nil {
 		out.Name = n.Name
 	}
+
 	if reason := a.c.refusals.get(node); reason != "" {
 		out.Message = reason
 		return out
 	}
+
 	r := a.c.report()
 	if !s.IsLeader {
 		a.mu.Lock()
@@ -60,6 +65,7 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		r = h.report
 		out.ClockOffsetMS = h.clockOffset.Milliseconds()
 	}
+
 	out.Version = r.Version
 	out.Term = r.Term
 	out.Index = r.LastIndex

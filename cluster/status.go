@@ -30,6 +30,7 @@ func (c *Cluster) Status() Status {
 		CommitIndex:  c.raft.CommitIndex(),
 		AppliedIndex: c.View().LogIndex(),
 	}
+
 	s.LastSnapshotIndex, _ = strconv.ParseUint(c.raft.Stats()["last_snapshot_index"], 10, 64) // always a number
 	if s.Role != "leader" {
 		s.SinceLeader = c.cfg.Now().Sub(cmp.Or(c.raft.LastContact(), c.openedAt))

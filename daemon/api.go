@@ -40,6 +40,7 @@ func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (e
 		c.GPUHistory = d.gpuHistory
 		c.Sender = d.sender
 	}
+
 	d.API, err = NewAPI(c)
 	if err == nil && d.Server != nil {
 		d.Server.SetAPI(d.API.ForwardedHandler())
@@ -88,6 +89,7 @@ func toPlacement(view state.View, d scheduler.Decision) model.Placement {
 			Expected:   d.Expected,
 		}
 	}
+
 	out := model.Placement{Fits: true, Node: d.Node, Devices: d.Devices, Message: "can start now"}
 	if n := view.Node(d.Node); n != nil {
 		out.Message = "can start now on " + n.Name

@@ -99,10 +99,12 @@ func Open(c Config) (*Daemon, error) {
 	if err := cluster.CheckJoinStateKept(c.Dir); err != nil {
 		return nil, err
 	}
+
 	m, err := cluster.LoadJoinState(c.Dir)
 	if err != nil {
 		return nil, err
 	}
+
 	d := &Daemon{config: c, agentStopped: make(chan struct{})}
 	open := d.openWorker
 	if m.Role == trust.Server {
@@ -134,6 +136,7 @@ func (d *Daemon) openAgent(c agent.Config) (err error) {
 	c.ServeAPI = func(ctx context.Context, run, owner string, l net.Listener) error {
 		return d.API.ServeInside(ctx, run, owner, l)
 	}
+
 	c.Devices.GPU = d.Metrics.ObserveDriver(c.Devices.GPU)
 	if d.Agent, err = agent.New(c); err == nil {
 		d.node.SetAgent(d.Agent)

@@ -24,6 +24,7 @@ func (d *Daemon) localView(ctx context.Context) model.LocalView {
 		default: // without a leader, a restarted server can't replay its log
 		}
 	}
+
 	view.Runs = d.Agent.LocalRuns(ctx)
 	return view
 }

@@ -27,6 +27,7 @@ func (d *Daemon) newMetrics(c metrics.Config, gpus gpu.Driver) *metrics.Metrics 
 		samples, _ := d.Agent.RunSamples(context.Background()) // from the agent's memory, which can't fail
 		return samples
 	}
+
 	c.GPUSamples = func() []gpu.Sample { return d.Agent.LatestSamples() }
 	return metrics.New(c)
 }
@@ -35,6 +36,7 @@ func (d *Daemon) raftMetrics() metrics.Raft {
 	if d.worker != nil {
 		return metrics.Raft{IsWorker: true, ConnectedServers: len(d.worker.ConnectedServers())}
 	}
+
 	s := d.Server.Status()
 	return metrics.Raft{
 		Leader:        s.Leader == d.config.NodeID,

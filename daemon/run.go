@@ -27,15 +27,18 @@ func (d *Daemon) Run(ctx context.Context, further ...Service) error {
 	group, ctx := errgroup.WithContext(ctx)
 	clusterCtx, stopCluster := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopCluster()
+
 	var clusterErr error
 	group.Go(func() error {
 		clusterErr = d.node.Run(clusterCtx)
 		return clusterErr
 	})
+
 	group.Go(func() error {
 		defer stopCluster()
 		return d.runServices(ctx, further)
 	})
+
 	err := group.Wait()
 	if errors.Is(clusterErr, cluster.ErrRestart) {
 		return clusterErr // the cluster has closed its port before, so the API there may have failed first
@@ -90,6 +93,7 @@ func (d *Daemon) NewHTTPService(l net.Listener, server *http.Server) Service {
 		stop := context.AfterFunc(ctx, func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 			defer cancel()
+
 			err := server.Shutdown(ctx)
 			if err == nil {
 				err = d.API.Wait(ctx)
@@ -99,6 +103,7 @@ func (d *Daemon) NewHTTPService(l net.Listener, server *http.Server) Service {
 			}
 			stopped <- err
 		})
+
 		err := server.Serve(l)
 		if !stop() { // ctx has ended
 			return <-stopped

@@ -41,6 +41,7 @@ func (d *Daemon) openServer() error {
 	if err != nil {
 		return err
 	}
+
 	d.settings.Store(&settings)
 	d.notifier.Log, d.notifier.Send = d.logOf("notify"), d.sendNotification
 	d.storeWriter = recovery.Writer{Now: d.config.Now, Log: d.logOf("snapshots")}
@@ -50,6 +51,7 @@ func (d *Daemon) openServer() error {
 		IsLeader: d.isLeader,
 		Log:      d.logOf("backups"),
 	}
+
 	d.leader = NewLeader(newClusterName, leader.Config{
 		Log:      d.config.Log,
 		History:  settings.History,
@@ -58,10 +60,12 @@ func (d *Daemon) openServer() error {
 		Notify:   func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
 		OnPanic:  func(what string, value any) { d.Server.Panics.Record(what, value) },
 	})
+
 	d.gpuHistory = gpuhistory.Open(d.config.Dir, d.logOf("gpu-history"))
 	if d.Server, err = cluster.Open(d.clusterConfig()); err != nil {
 		return err
 	}
+
 	d.node, d.view, d.Ready = d.Server, d.Server.View, d.Server.Ready()
 	d.agentClient = d.Server.AgentServer(d.config.NodeID)
 	d.snapshots = snapshots.NewSchedule(settings.Snapshots, d.logOf("snapshots"), d.view, func() uint64 { return d.Server.Status().Term })
@@ -108,6 +112,7 @@ func (d *Daemon) serverServices() []Service {
 		Now:     d.config.Now,
 		Log:     d.logOf("gpu-history"),
 	}
+
 	transfers := &transfer.Driver{
 		Cluster:  d.Server,
 		NodeID:   node,
@@ -116,6 +121,7 @@ func (d *Daemon) serverServices() []Service {
 		OnPanic:  d.Server.Panics.Record,
 		IsLeader: d.isLeader,
 	}
+
 	watchBackupDir := func(ctx context.Context) error { return d.backupDir.Run(ctx, d.Server) }
 	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(transfers.Run), d.WhenReady(watchBackupDir)}
 	if remote := d.Server.WebListener(); remote != nil {

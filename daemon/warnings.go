@@ -78,12 +78,14 @@ func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
 	if d.Server == nil || len(d.view().SnapshotTargets()) > 0 {
 		return nil
 	}
+
 	w := model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningSnapshotsUnsafe}
 	for n := range d.view().Nodes() {
 		if n.Role == model.NodeServer && n.ID != d.config.NodeID {
 			w.Severity = model.SeverityInfo
 		}
 	}
+
 	schedule := d.settings.Load().Snapshots
 	if schedule.Interval == 0 {
 		w.Code, w.Text = model.WarningSnapshotsOff, message.New("snapshots are disabled, so cluster state isn't backed up on this server").

@@ -16,6 +16,7 @@ func (d *Daemon) openWorker() (err error) {
 	if d.worker, err = cluster.OpenWorker(d.config.Dir, d.logOf("cluster")); err != nil {
 		return err
 	}
+
 	d.worker.AllowPromotion(d.config.Cluster.Listen, d.config.Cluster.Advertise, d.config.CheckPromotion)
 	ready := make(chan struct{})
 	close(ready)
@@ -39,11 +40,13 @@ func (d *Daemon) workerOverview() model.Overview {
 		Runs:     map[string]int{"here": stats.Runs},
 		Warnings: []model.StatusWarning{},
 	}
+
 	if len(connected) == 0 {
 		cause := "can't reach any server; existing runs continue, but new ones can't start"
 		if err != nil {
 			cause += fmt.Sprintf(" (%v)", err)
 		}
+
 		o.Warnings = append(o.Warnings, model.StatusWarning{
 			Severity: model.SeverityError,
 			Code:     model.WarningNoServer,
@@ -51,6 +54,7 @@ func (d *Daemon) workerOverview() model.Overview {
 			Text:     message.Plain(cause),
 		})
 	}
+
 	if command := d.Agent.AcceptCommand(); command != "" {
 		o.Warnings = append(o.Warnings, model.StatusWarning{
 			Severity: model.SeverityWarning,
@@ -61,6 +65,7 @@ func (d *Daemon) workerOverview() model.Overview {
 				Advise("Run '`%s`' on a server", command),
 		})
 	}
+
 	if problem := d.Agent.Facts().GangNetworkProblem(); problem.Message != "" {
 		o.Warnings = append(o.Warnings, model.StatusWarning{
 			Severity: model.SeverityInfo,
@@ -70,11 +75,13 @@ func (d *Daemon) workerOverview() model.Overview {
 			Text:     problem,
 		})
 	}
+
 	for _, w := range d.warnings() {
 		w.Kind = "node"
 		w.ID = d.config.NodeID
 		o.Warnings = append(o.Warnings, w)
 	}
+
 	o.Warnings = health.Arrange(o.Warnings)
 	return o
 }

@@ -136,6 +136,7 @@ func (d *Device) DeriveState() State {
 	if len(d.Holders) == 0 && d.Problem() != (Fault{}) {
 		return Unavailable
 	}
+
 	state := Free
 	for _, h := range d.Holders {
 		switch {

@@ -20,6 +20,7 @@ func Sevenths(request string) (smallest, largest int64) {
 		} else if NamesMIG(name) {
 			low = 1
 		}
+
 		smallest = min(smallest, low)
 		largest = max(largest, high)
 	}

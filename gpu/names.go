@@ -53,6 +53,7 @@ func FindOnHost(place string, onHost []*Device) *Device {
 			listed = append(listed, d)
 		}
 	}
+
 	switch {
 	case len(listed) == 1:
 		return listed[0]

@@ -47,12 +47,14 @@ func (d *Device) Problem() Fault {
 			Text:     RunsFailText("fix the GPU or its driver", "berth admin device clear "+d.UUID),
 		}
 	}
+
 	// A holder is a run that has the device. It is stuck if the node can't release the device after the run's end.
 	for _, h := range d.Holders {
 		if h.Stuck {
 			return Fault{Reason: "release_unconfirmed", Text: h.Text}
 		}
 	}
+
 	switch {
 	case d.RepairDrain() != "":
 		return d.repairProblem()

@@ -96,10 +96,12 @@ func (o *RepairOrder) Describe(obstacle string) string {
 	if len(o.GPUs) > 1 {
 		reset = strconv.Itoa(len(o.GPUs)) + " NVLink-connected GPUs"
 	}
+
 	after := ""
 	if o.ResetFailure != "" {
 		after = " (" + o.ResetFailure + ")"
 	}
+
 	switch o.Step {
 	case RepairWaiting:
 		return "waiting for " + obstacle + " before resetting " + reset
@@ -151,6 +153,7 @@ func ResetGroup(d *Info, links []Link) []string {
 	if major, err := strconv.Atoi(text); err != nil || major >= firstSeparateReset {
 		return group
 	}
+
 	for i := 0; i < len(group); i++ {
 		for _, l := range links {
 			for _, pair := range [][2]string{{l.A, l.B}, {l.B, l.A}} {
@@ -174,6 +177,7 @@ func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 		result.Failure = "GPU is still faulty: " + cmp.Or(d.Brief(), "not listed by the driver")
 		result.MayNeedReboot = true
 	}
+
 	switch {
 	case result.Failure == "" && o.Step == RepairResetting:
 		o.Step = RepairTesting
@@ -221,6 +225,7 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 		if affected := o.IsActive() && slices.Contains(o.GPUs, d.UUID) || o.HasFailed() && other.UUID == d.UUID; !affected {
 			continue
 		}
+
 		drain := Drain{
 			By:       o.By,
 			Source:   "repair",
@@ -229,10 +234,12 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 			Deadline: o.Deadline,
 			RepairOf: other.UUID,
 		}
+
 		if o.HasFailed() {
 			drain.Reason = "repair failed"
 			drain.Deadline = time.Time{}
 		}
+
 		if i := slices.IndexFunc(d.Drains, func(old Drain) bool { return old.RepairOf == other.UUID }); i >= 0 {
 			drain.Since = d.Drains[i].Since
 			drain.DeadlinePassed = d.Drains[i].DeadlinePassed && d.Drains[i].Deadline.Equal(drain.Deadline)
@@ -263,6 +270,7 @@ func (d *Device) repairProblem() Fault {
 			Text:   message.New("GPU is being repaired").Advise("%s", capitalize(o.Message)),
 		}
 	}
+
 	return Fault{
 		Reason: ReasonDrained,
 		Text: message.New("GPU is drained for a repair").

@@ -18,6 +18,7 @@ func (i *Inventory) Select(include, exclude []string) {
 		named := func(uuids []string) bool {
 			return slices.Contains(uuids, info.UUID) || info.Parent != "" && slices.Contains(uuids, info.Parent)
 		}
+
 		reason := ""
 		switch {
 		case named(exclude):
@@ -29,12 +30,14 @@ func (i *Inventory) Select(include, exclude []string) {
 		}
 		info.Unusable = cmp.Or(info.Unusable, reason)
 	}
+
 	var unknown []string
 	for _, uuid := range slices.Concat(include, exclude) {
 		if !listed[uuid] && !slices.Contains(unknown, uuid) {
 			unknown = append(unknown, uuid)
 		}
 	}
+
 	if len(unknown) > 0 {
 		i.AddMessage(fmt.Sprintf("ignoring unknown GPUs in [gpu] include or exclude: %s", strings.Join(unknown, ", ")))
 	}

@@ -57,6 +57,7 @@ func matchName(name, deviceType string) bool {
 	if rest, ok := strings.CutPrefix(deviceType, name); ok && (rest == "" || rest[0] == '-') {
 		return true // the most frequent case
 	}
+
 	model := modelIndex(deviceType)
 	hasModel := NamesMIG(name)
 	hasDetail := false
@@ -110,6 +111,7 @@ func spelledLength(text, word string) int {
 			matched++
 		}
 	}
+
 	if matched < len(word) {
 		return 0
 	}

@@ -70,10 +70,12 @@ func (m *Metrics) Observe(route, method string, isStream bool) (done func(status
 	if !slices.Contains(methods, method) {
 		method = otherMethod
 	}
+
 	open := m.api.inFlight
 	if isStream {
 		open = m.api.streams
 	}
+
 	open.Inc()
 	return func(status int) {
 		open.Dec()
@@ -83,6 +85,7 @@ func (m *Metrics) Observe(route, method string, isStream bool) (done func(status
 		if status == http.StatusInternalServerError && !slices.Contains(proxyRoutes, route) {
 			m.api.internalErrors.Add(1)
 		}
+
 		m.api.requests.WithLabelValues(route, method, strconv.Itoa(status/100)+"xx").Inc()
 		if !isStream {
 			m.api.duration.WithLabelValues(method).Observe(time.Since(began).Seconds())

@@ -107,12 +107,15 @@ func sendWorkspaceCosts(ch chan<- prometheus.Metric, w *model.Workspace, costs s
 		workspaceCostRate.send(ch, usd(rate), w.ID)
 		workspaceReserved.send(ch, usd(a.Reserved), w.ID)
 	}
+
 	if n := costs.MonthlyRuns(w.ID); n != 0 {
 		workspaceMonthlyRuns.send(ch, float64(n), w.ID)
 	}
+
 	for _, b := range costs.Gauges(w.ID) {
 		sendBudget(ch, w.ID, &b)
 	}
+
 	if limit := w.Limits.UserDailyBudget; limit != nil {
 		budgetExhaustedUsers.send(ch, float64(costs.ExhaustedUsers(w.ID, *limit)), w.ID)
 	}

@@ -54,6 +54,7 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	if !m.isLeader() {
 		return
 	}
+
 	view := m.View()
 	sendDevices(ch, view, sendNodes(ch, view))
 	sendDeviceStatuses(ch, view)
@@ -83,10 +84,12 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 		default:
 			status["ready"]++
 		}
+
 		nodeReady.send(ch, boolValue(n.Ready), n.ID)
 		if !n.Ready {
 			nodeNotReadyInfo.send(ch, 1, n.ID, reasonCode(n.Reason))
 		}
+
 		nodeReachable.send(ch, boolValue(n.Reachable), n.ID, n.Name)
 		if !n.FencedAt.IsZero() {
 			nodeFenced.send(ch, 1, n.ID)
@@ -94,9 +97,11 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 		if n.HasWaitingHardware() {
 			nodeHardwarePending.send(ch, 1, n.ID)
 		}
+
 		// NodeStatus has a bit for each reason why a node takes no runs.
 		accepting[n.ID] = fit.NodeStatus(n) == 0
 	}
+
 	for name, number := range status {
 		nodeCount.send(ch, float64(number), name)
 	}
@@ -117,11 +122,13 @@ func sendDevices(ch chan<- prometheus.Metric, view state.View, accepting map[str
 			f = &deviceTotals{byState: map[gpu.State]int{}}
 			totals[d.Type] = f
 		}
+
 		if n := view.Node(d.Node); d.State == gpu.Free && n != nil && n.NoRuns {
 			f.byState[gpu.Unavailable]++
 		} else {
 			f.byState[d.State]++
 		}
+
 		f.heldMilli += d.HeldMilli()
 		if !isHealthy(d) {
 			f.unhealthy++
@@ -130,6 +137,7 @@ func sendDevices(ch chan<- prometheus.Metric, view state.View, accepting map[str
 			f.unavailable++
 		}
 	}
+
 	for name, f := range totals {
 		for _, s := range deviceStates {
 			deviceCount.send(ch, float64(f.byState[s]), name, string(s))
@@ -147,11 +155,13 @@ func sendRuns(ch chan<- prometheus.Metric, view state.View) {
 			counts[[2]string{string(c.Kind), c.Status}] += c.Count
 		}
 	}
+
 	for _, k := range kinds {
 		for _, p := range phases {
 			runsByPhase.send(ch, float64(counts[[2]string{string(k), string(p)}]), string(k), string(p))
 		}
 	}
+
 	byReason := map[string]int{}
 	byWorkspace := map[string]int{}
 	var oldest time.Time
@@ -162,9 +172,11 @@ func sendRuns(ch chan<- prometheus.Metric, view state.View) {
 			oldest = r.Times.Created
 		}
 	}
+
 	for reason, n := range byReason {
 		runsPendingByReason.send(ch, float64(n), reason)
 	}
+
 	runsOldestPending.send(ch, unixSeconds(oldest))
 	for w := range view.Workspaces("") {
 		workspaceInfo.send(ch, 1, w.ID, w.Slug)
@@ -172,6 +184,7 @@ func sendRuns(ch chan<- prometheus.Metric, view state.View) {
 		if n == 0 && !w.DeletedAt.IsZero() {
 			continue
 		}
+
 		workspaceActiveRuns.send(ch, float64(n), w.ID)
 		workspacePendingRuns.send(ch, float64(byWorkspace[w.ID]), w.ID)
 		if limit := w.Limits.MaxConcurrentRuns; limit != nil {

@@ -99,12 +99,14 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 	if m.DCGM == "" {
 		return
 	}
+
 	view := m.View()
 	for _, r := range m.gpuSamples.get(maxSampleAge) {
 		d := view.Device(r.UUID)
 		if d == nil || d.Parent != "" {
 			continue // dcgm-exporter has other labels for MIG slices
 		}
+
 		index := strconv.Itoa(d.Index)
 		labels := []string{index, d.UUID, d.PCIBusID, "nvidia" + index, d.Model, m.Host}
 		if m.DCGM != DCGM49 {

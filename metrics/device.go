@@ -37,14 +37,17 @@ func sendNodeDevices(ch chan<- prometheus.Metric, view state.View, n *model.Node
 		for _, s := range deviceStates {
 			deviceState.send(ch, boolValue(d.State == s), d.UUID, string(s))
 		}
+
 		healthy := isHealthy(d)
 		deviceHealthy.send(ch, boolValue(healthy), d.UUID)
 		if !healthy {
 			deviceUnhealthyInfo.send(ch, 1, d.UUID, reasonCode(d.ShownProblem().Reason))
 		}
+
 		for _, reason := range noticeReasons(d) {
 			deviceNoticeInfo.send(ch, 1, d.UUID, reason)
 		}
+
 		deviceHeldRatio.send(ch, float64(d.HeldMilli())/gpu.MilliPerDevice, d.UUID)
 		if d.IsDrained() {
 			deviceDrained.send(ch, 1, d.UUID)

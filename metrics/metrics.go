@@ -82,6 +82,7 @@ func New(c Config) *Metrics {
 		services:     newServiceCounters(registry),
 		driverEvents: newDriverEvents(registry),
 	}
+
 	for _, collect := range []collector{
 		func(ch chan<- prometheus.Metric) { buildInfo.send(ch, 1, m.Version, m.Host) },
 		m.collectRaft, m.collectAgent, m.collectGuard, m.collectDriver, m.driverEvents.collectErrors, m.collectDevices, m.collectDCGM,
@@ -90,6 +91,7 @@ func New(c Config) *Metrics {
 	} {
 		registry.MustRegister(collect)
 	}
+
 	m.handler = serve(registry)
 	return m
 }
@@ -130,6 +132,7 @@ func (m *Metrics) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	})
+
 	loops.Wait()
 	return nil
 }

@@ -42,6 +42,7 @@ func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
 		diskSize.send(ch, float64(d.Size), m.Node, d.Name)
 		diskFree.send(ch, float64(d.Free), m.Node, d.Name)
 	}
+
 	view := m.View()
 	isLeader := m.isLeader()
 	for n := range view.Nodes() {
@@ -71,10 +72,12 @@ func sendNode(ch chan<- prometheus.Metric, view state.View, n *model.Node) {
 	for _, image := range n.Images {
 		size[image.Digest] = image.Size
 	}
+
 	var sum int64
 	for _, s := range size {
 		sum += s
 	}
+
 	imageCount.send(ch, float64(len(size)), n.ID)
 	imageBytes.send(ch, float64(sum), n.ID)
 }

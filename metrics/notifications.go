@@ -22,14 +22,17 @@ func (m *Metrics) collectNotifications(ch chan<- prometheus.Metric) {
 			notificationAttempts.send(ch, float64(count.Failed), service, "failed")
 		}
 	}
+
 	if !m.isLeader() {
 		return
 	}
+
 	var queued, failing float64
 	for t := range m.View().Targets() {
 		queued += float64(t.Queued)
 		failing += boolValue(t.LastError != "")
 	}
+
 	notificationsQueued.send(ch, queued)
 	targetsFailing.send(ch, failing)
 }

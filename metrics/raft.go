@@ -41,6 +41,7 @@ func (m *Metrics) collectRaft(ch chan<- prometheus.Metric) {
 		connectedServers.send(ch, float64(r.ConnectedServers))
 		return
 	}
+
 	raftLeader.send(ch, boolValue(r.Leader))
 	raftHasLeader.send(ch, boolValue(r.HasLeader))
 	raftTerm.send(ch, float64(r.Term))

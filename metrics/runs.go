@@ -95,8 +95,10 @@ func (c *runCounters) countNewEvents(m *Metrics) {
 	if !m.isReady() {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	view := m.View()
 	isLeader := m.isLeader()
 	if c.lastEvent == "" || eventIndex(c.lastEvent) > view.Index() { // after a restore, the state may be older than the event
@@ -104,10 +106,12 @@ func (c *runCounters) countNewEvents(m *Metrics) {
 		c.lastEvent = fmt.Sprintf("%d.%d", view.Index(), math.MaxUint32)
 		return
 	}
+
 	events, err := view.Events(c.lastEvent)
 	if err != nil {
 		return // impossible: the state itself has made the id
 	}
+
 	for e := range events {
 		c.lastEvent = e.ID
 		if isLeader {
@@ -126,14 +130,17 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 	if e.Type == "instance.woken" {
 		c.wakes.Inc()
 	}
+
 	name, ok := strings.CutPrefix(e.Type, "run.")
 	if !ok {
 		return
 	}
+
 	run := view.Run(e.Run)
 	if run == nil {
 		return
 	}
+
 	switch phase := model.Phase(name); {
 	case name == "ends_soon" && model.Code(e.Reason).IsAdmission(): // a budget has caused the warning
 		c.deniedRenewals.WithLabelValues(e.Reason).Inc()

@@ -102,10 +102,12 @@ func collectSample(ch chan<- prometheus.Metric, r gpu.Sample) {
 		}
 		q.family.send(ch, value, labels...)
 	}
+
 	mask, ok := r.Values[gpu.ThrottleReasons]
 	if !ok {
 		return
 	}
+
 	for _, t := range throttleReasons {
 		deviceThrottled.send(ch, boolValue(uint64(mask)&t.bit != 0), r.UUID, t.reason)
 	}

@@ -50,6 +50,7 @@ func Listen(c ServerConfig) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("metrics.listen: %w", err)
 	}
+
 	l = connlimit.New(0).Listen(l)
 	if c.Certificate != nil {
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: c.Certificate})
@@ -78,9 +79,11 @@ func (s *Server) Serve(ctx context.Context, scrape http.Handler) error {
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
+
 	connlimit.Watch(server)
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 	defer stop()
+
 	if err := server.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve metrics on %s: %w", s.Addr(), err)
 	}
@@ -94,11 +97,13 @@ func (s *Server) authorize(scrape http.Handler) http.Handler {
 			http.NotFound(w, r)
 			return
 		}
+
 		if s.BearerFile != "" {
 			token, err := ReadToken(s.BearerFile)
 			if err != nil {
 				s.Log.Error("can't read metrics token; rejecting all scrapes", "file", s.BearerFile, "error", err)
 			}
+
 			if err != nil || !hasBearerToken(r, token) {
 				w.Header().Set("WWW-Authenticate", `Bearer realm="berth metrics"`)
 				http.Error(w, "bearer token required", http.StatusUnauthorized)
@@ -117,6 +122,7 @@ func ReadToken(path string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
+
 	raw, err := io.ReadAll(io.LimitReader(f, maxTokenBytes+1))
 	token := strings.TrimSpace(string(raw))
 	switch {

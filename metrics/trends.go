@@ -18,6 +18,7 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 	warn := func(code string, text message.Text) {
 		warnings = append(warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: code, Text: text})
 	}
+
 	now := m.readCounters()
 	hour := m.samples.oldest(now, time.Hour)
 	short := m.samples.oldest(now, shortWindow)
@@ -27,26 +28,31 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 			message.New("%d leader elections in the last hour", now.term-hour.term).
 				Advise("Check the servers for slow disks, packet loss or CPU starvation"))
 	}
+
 	if now.reportFailures >= recent.reportFailures+minFailures && now.reports == recent.reports {
 		warn("reports_fail", message.New("can't report to the cluster, so finished runs may still show as running").
 			Advise("Check the node's berthd log (component agent)"))
 	}
+
 	if now.internalErrors >= short.internalErrors+minFailures {
 		warn("api_errors", message.New("%d requests failed with an internal error in the last 10m",
 			now.internalErrors-short.internalErrors).
 			Advise("Check the node's berthd log (component api)"))
 	}
+
 	if now.driverRestarts > hour.driverRestarts+maxDriverRestarts {
 		warn("driver_restarts",
 			message.New("GPU driver helper process crashed or hung %d times in the last hour",
 				now.driverRestarts-hour.driverRestarts).
 				Advise("Check dmesg and run sudo berth admin doctor on the node"))
 	}
+
 	if s := m.GPU.Status(); !s.LastSuccess.IsZero() && now.at.Sub(s.LastSuccess) > maxDriverSilence {
 		warn("driver_silent",
 			message.New("GPU driver hasn't responded for %s", words.Duration(now.at.Sub(s.LastSuccess))).
 				Advise("Check dmesg on the node and reboot it if the driver doesn't recover"))
 	}
+
 	for _, uuid := range slices.Sorted(maps.Keys(short.pcieReplays)) {
 		if replays := now.pcieReplays[uuid] - short.pcieReplays[uuid]; replays > maxReplaysPerMinute*shortWindow.Minutes() {
 			warn("pcie_errors", message.New("%s had %.0f PCIe replays in the last 10m", uuid, replays).
@@ -87,6 +93,7 @@ func (m *Metrics) readCounters() counterSample {
 		internalErrors: m.api.internalErrors.Load(),
 		pcieReplays:    map[string]float64{},
 	}
+
 	for _, r := range m.gpuSamples.get(maxSampleAge) {
 		if n, ok := r.Values[gpu.PCIeReplays]; ok {
 			s.pcieReplays[r.UUID] = n

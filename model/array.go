@@ -186,6 +186,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 	if a.StopMessage != "" {
 		message += "; " + a.StopMessage
 	}
+
 	switch {
 	case a.Counts.Running > 0 && i.Desired != DesiredRunning:
 		return StatusRunning, "stopping", message
@@ -204,6 +205,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 	case a.StopReason != "":
 		return StatusFailed, a.StopReason, message
 	}
+
 	return StatusFailed, ReasonTasksFailed, fmt.Sprintf(
 		"%s. To list the failed tasks: berth ps -a --array %s --status FAILED (to retry them: berth start %[2]s)", message, i.Name)
 }

@@ -34,6 +34,7 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 	if err := cmp.Or(validateName(field, s.Indexes, MaxText), validateSweep(s.Sweep)); err != nil {
 		return nil, err
 	}
+
 	l := &ArrayLayout{Size: 1, MaxActive: MaxArraySize, sweep: s.Sweep}
 	list, limit, hasLimit := strings.Cut(s.Indexes, "%")
 	if hasLimit {
@@ -43,6 +44,7 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 		}
 		l.MaxActive = n
 	}
+
 	if list != "" || len(s.Sweep) == 0 {
 		var err error
 		if l.indexes, err = parseIndexes(field, list); err != nil {
@@ -50,6 +52,7 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 		}
 		l.Size = len(l.indexes)
 	}
+
 	for _, p := range s.Sweep {
 		l.Size *= len(p.Values)
 		if l.Size > MaxArraySize {
@@ -66,6 +69,7 @@ func parseIndexes(field, list string) (indexes []int, err error) {
 		if m == nil {
 			return nil, InvalidField(field, "invalid index %.40q: expected numbers or ranges, e.g. 0-99, 1,3,7 or 0-20:5", item)
 		}
+
 		first, _ := strconv.Atoi(m[1]) // the pattern allows only short numbers
 		last, _ := strconv.Atoi(cmp.Or(m[2], m[1]))
 		step, _ := strconv.Atoi(cmp.Or(m[3], "1"))
@@ -77,10 +81,12 @@ func parseIndexes(field, list string) (indexes []int, err error) {
 		case len(indexes)+(last-first)/step >= MaxArraySize:
 			return nil, tooLargeError()
 		}
+
 		for index := first; index <= last; index += step {
 			indexes = append(indexes, index)
 		}
 	}
+
 	slices.Sort(indexes)
 	return slices.Compact(indexes), nil
 }
@@ -101,10 +107,12 @@ func validateSweep(sweep []SweepParameter) error {
 		case len(p.Values) == 0:
 			return InvalidField(field, "parameter %s has no values", p.Name)
 		}
+
 		for _, value := range p.Values {
 			err = cmp.Or(err, validateName(field+"."+p.Name, value, MaxSweepValue))
 		}
 	}
+
 	if size := sweepSize(sweep); err == nil && size > maxSweepSize {
 		return InvalidField(field, "values are too large (%d bytes, max %d)", size, maxSweepSize)
 	}

@@ -16,6 +16,7 @@ func (s *ArraySpec) WithoutRanges() (*ArraySpec, error) {
 	if err := validateCount("job_array.sweep", len(s.Sweep), MaxSweepNames); err != nil {
 		return nil, err
 	}
+
 	expanded := &ArraySpec{Indexes: s.Indexes}
 	for _, p := range s.Sweep {
 		values, err := expandRanges(p.Values)
@@ -38,6 +39,7 @@ func expandRanges(values []string) (all []string, err error) {
 			all = append(all, value)
 			continue
 		}
+
 		numbers, ok := numbersOfRange(m[1], m[2], m[3])
 		if !ok {
 			return nil, InvalidField("job_array.sweep", "invalid range %.40q: must expand to between 1 and %d values", value, MaxArraySize).
@@ -62,21 +64,25 @@ func numbersOfRange(firstText, lastText, stepText string) (numbers []string, ok 
 	if n == nil || last == nil || step == nil {
 		return nil, false
 	}
+
 	width := 0
 	if len(firstText) > 1 && firstText[0] == '0' && !strings.ContainsAny(firstText, ".eE") { // as in 00..15
 		width = len(firstText)
 	}
+
 	for n.Cmp(last) <= 0 {
 		digits, _ := n.FloatPrec()
 		if numbers = append(numbers, fmt.Sprintf("%0*s", width, n.FloatString(digits))); len(numbers) > MaxArraySize || digits > maxDecimals {
 			return nil, false
 		}
+
 		before := new(big.Rat).Set(n)
 		if isFactor {
 			n.Mul(n, step)
 		} else {
 			n.Add(n, step)
 		}
+
 		if n.Cmp(before) <= 0 {
 			return nil, false
 		}

@@ -52,17 +52,21 @@ func (i *Instance) TaskSpec(values map[string]string) RunSpec {
 	for at := range s.Env {
 		s.Env[at].Value = replacePlaceholders(s.Env[at].Value, values)
 	}
+
 	index := values[indexParameter]
 	size := strconv.Itoa(len(i.JobArray.States))
 	s.Env = append(s.Env, process.EnvVar{Name: "BERTH_ARRAY_NAME", Value: i.Name},
 		process.EnvVar{Name: "BERTH_ARRAY_INDEX", Value: index}, process.EnvVar{Name: "BERTH_ARRAY_SIZE", Value: size})
+
 	for _, p := range i.JobArray.Sweep {
 		s.Env = append(s.Env, process.EnvVar{Name: SweepVariable(p.Name), Value: values[p.Name]})
 	}
+
 	// Without these variables, all tasks of a script from Slurm would do the same work. Libraries look for Slurm by others.
 	if l := i.JobArray; len(l.Sweep) > 0 && !strings.HasPrefix(l.Indexes, "%") && l.Indexes != "" { // each combination has all indexes
 		size = strconv.Itoa(len(l.Layout().indexes))
 	}
+
 	for _, v := range []process.EnvVar{{Name: SlurmIndexVariable, Value: index}, {Name: SlurmSizeVariable, Value: size}} {
 		if !slices.ContainsFunc(s.Env, func(own process.EnvVar) bool { return own.Name == v.Name }) {
 			s.Env = append(s.Env, v)
@@ -111,6 +115,7 @@ func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) 
 		if i == 0 {
 			rows = append(rows, slices.Concat([]string{"folder", "status", "exit_code"}, names, metrics))
 		}
+
 		row := []string{m.PartNumber(), m.JobStatus(), ""}
 		summary := summaries[m.ID]
 		if ofTask, ok := summaries[m.Group]; ok && m.Rank == 0 { // rank 0 reports for a task
@@ -119,9 +124,11 @@ func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) 
 		if m.LatestRun != nil && m.LatestRun.ExitCode != nil {
 			row[2] = strconv.Itoa(*m.LatestRun.ExitCode)
 		}
+
 		for _, name := range names {
 			row = append(row, m.Values[name])
 		}
+
 		for _, name := range metrics {
 			row = append(row, summary.Format(name, -1))
 		}

@@ -66,6 +66,7 @@ func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 			issued[id] = append(issued[id], other)
 		}
 	}
+
 	family := []*Key{k}
 	isSeen := map[string]bool{k.ID: true}
 	for i := 0; i < len(family); i++ {

@@ -77,11 +77,13 @@ func NormalizeNetworks(field string, texts []string) (all []string, err error) {
 	if len(texts) > MaxAllowedIPs {
 		return nil, InvalidField(field, "too many addresses and networks (%d, max %d)", len(texts), MaxAllowedIPs)
 	}
+
 	for _, text := range texts {
 		network, err := parseNetwork(text)
 		if err != nil {
 			return nil, InvalidField(field, "must be an IP address or CIDR range, e.g. 10.0.0.0/8 (got %.40q)", text)
 		}
+
 		standard := network.String()
 		if network.IsSingleIP() {
 			standard = network.Addr().String()
@@ -99,6 +101,7 @@ func (b *Restrictions) Covers(networks []string) bool {
 	if len(b.AllowedIPs) == 0 {
 		return true
 	}
+
 	for _, text := range networks {
 		network, err := parseNetwork(text)
 		if err != nil || !slices.ContainsFunc(b.AllowedIPs, func(allowed string) bool {

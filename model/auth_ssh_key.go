@@ -73,6 +73,7 @@ func (s *RunSpec) SplitSSHKeys() (publicKeys []string, others []process.EnvVar) 
 			others = append(others, e)
 			continue
 		}
+
 		for line := range strings.Lines(e.Value) {
 			line = strings.TrimSpace(line)
 			if line != "" {

@@ -64,14 +64,17 @@ func ParseUSD(field, text string) (micro int64, err error) {
 	if currency == "" {
 		number = strings.TrimSuffix(number, "USD")
 	}
+
 	currency = strings.TrimSpace(currency)
 	if currency != "" && currency != "USD" {
 		return 0, InvalidField(field, "unsupported currency %.20q in %.40q: amounts must be in USD", currency, text)
 	}
+
 	whole, frac, hasPoint := strings.Cut(number, ".")
 	if !isDigits(whole) || hasPoint && !isDigits(frac) || len(frac) > 6 {
 		return 0, InvalidField(field, "must be a USD amount with up to 6 decimal places, e.g. 12.50 (got %.40q)", text)
 	}
+
 	micro, err = strconv.ParseInt(whole+frac+strings.Repeat("0", 6-len(frac)), 10, 64)
 	if err != nil || micro > MaxMoney {
 		return 0, InvalidField(field, "must be at most %s (got %.40q)", words.Money(MaxMoney), text)

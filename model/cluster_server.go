@@ -60,18 +60,21 @@ func NormalizeServerAddresses(field string, addresses []string) (all []string, _
 		return nil, InvalidField(field, "too many addresses (%d, max %d)", len(addresses), maxServerAddresses).
 			Advise("Use a single DNS name that resolves to all servers")
 	}
+
 	for _, address := range addresses {
 		host, port, err := net.SplitHostPort(address)
 		if err != nil {
 			host = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
 			port = defaultServerPort
 		}
+
 		host = strings.ToLower(host)
 		ip, ipErr := netip.ParseAddr(host)
 		isHost := ipErr == nil && !ip.IsUnspecified() && ip.Zone() == "" || dnsName.MatchString(host)
 		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || !isHost || len(host) > 253 {
 			return nil, InvalidField(field, "must be a DNS name or IP address, e.g. berth.example.org or 10.0.0.1:7181 (got %.80q)", address)
 		}
+
 		address = net.JoinHostPort(host, port)
 		if !slices.Contains(all, address) {
 			all = append(all, address)

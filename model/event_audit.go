@@ -33,16 +33,19 @@ func (r *AuditRecord) ChainHash(previousHash string) string {
 	text := make([]byte, 0, 512)
 	parts := []string{previousHash, strconv.FormatUint(r.Number, 10), strconv.FormatUint(r.Index, 10), strconv.FormatInt(r.At.UnixMicro(), 10),
 		r.Actor, r.Key, string(r.Role), r.Action, r.Target, r.Workspace, r.Result, r.RequestID}
+
 	if r.Count != 0 {
 		parts = append(parts, strconv.FormatUint(r.Count, 10))
 	}
 	if r.Instance != "" {
 		parts = append(parts, "instance "+r.Instance)
 	}
+
 	for _, part := range parts {
 		text = append(strconv.AppendInt(text, int64(len(part)), 10), ':')
 		text = append(text, part...)
 	}
+
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:])
 }
@@ -76,6 +79,7 @@ func (c *AuditVerifier) Verify(r *AuditRecord) error {
 	case r.Hash != r.ChainHash(c.latest.Hash):
 		return fmt.Errorf("audit record %d or the one before it was modified after it was written", r.Number)
 	}
+
 	c.latest = r
 	c.digests = append(c.digests, digest)
 	return nil

@@ -77,6 +77,7 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 			chosen = append(chosen, info.Kind)
 		}
 	}
+
 	for _, kind := range wanted {
 		if !slices.Contains(chosen, kind) {
 			return nil, InvalidField("on", "must be one of %s (got %.20q)", strings.Join(names, ", "), kind)

@@ -13,6 +13,7 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 	if len(runs) == 0 || slices.ContainsFunc(runs, func(r *Run) bool { return !r.Phase.IsTerminal() }) {
 		return nil
 	}
+
 	order := func(r *Run) int {
 		switch {
 		case r.Phase == PhaseSucceeded:
@@ -22,6 +23,7 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 		}
 		return 0
 	}
+
 	first := slices.MinFunc(runs, func(a, b *Run) int { return cmp.Or(order(a)-order(b), a.Times.Ended.Compare(b.Times.Ended)) })
 	lost := slices.IndexFunc(runs, func(r *Run) bool { return r.Phase == PhaseLost })
 	if lost >= 0 && first.Phase == PhaseFailed && IsProcessFailure(first.Reason) {

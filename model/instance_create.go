@@ -61,10 +61,12 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 	if err := r.validateRequest(); err != nil {
 		return spec, nil, nil, err
 	}
+
 	// In a request, ${name} is literal.
 	requested := r.mapTexts(func(_, text string, _ bool) string { return escape(text) })
 	values := map[string]string{}
 	maps.Copy(values, r.Template.Variables)
+
 	// If the template's image is a variable such as ${image}, the requested image becomes its value. So the variable's
 	// list of allowed values also applies to the request.
 	if r.Image != "" && isVariable(t.Image) {
@@ -75,6 +77,7 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 		}
 		requested.Image, values[name] = "", r.Image
 	}
+
 	merged := *t
 	merged.Probe = t.probeWithPortName()
 	Overlay(&merged.Spec, &requested)
@@ -100,6 +103,7 @@ func (s *Spec) validateRequest() error {
 		validateRequestPorts(s.Ports), validateCount("secrets", len(s.Secrets), MaxSecretsPerSpec)); err != nil {
 		return err
 	}
+
 	for _, v := range s.Env {
 		if hasSecretFor(s.Secrets, v.Name) {
 			return InvalidField("secrets", "%s is set by both an environment variable and a secret", v.Name)

@@ -71,11 +71,13 @@ func (s *RunSpec) addServiceDefaults(layer *Spec) {
 	if !s.IsService() {
 		return
 	}
+
 	number := strconv.FormatInt(s.Serve, 10)
 	port := Port{Name: number, Number: number, Protocol: "HTTP"}
 	if at := slices.IndexFunc(s.Ports, s.Serves); at >= 0 {
 		port, s.Ports = s.Ports[at], slices.Concat(s.Ports[:at], s.Ports[at+1:])
 	}
+
 	s.Ports = slices.Concat([]Port{port}, s.Ports)
 	if s.Probe == nil || s.Probe.Port != number {
 		s.Probe = &Probe{HTTPPath: "/health", Port: number, Timeout: serviceProbeTimeout}
@@ -102,6 +104,7 @@ func (i *Instance) validateService() error {
 	case slices.Contains(s.Models, ""):
 		return InvalidField("models", "names can't be empty")
 	}
+
 	err := validateCount("models", len(s.Models), maxModels)
 	for _, name := range s.Models {
 		err = cmp.Or(err, validateName("models", name, maxModelName))

@@ -62,6 +62,7 @@ func (i *Instance) DescribeStatus(run *RunSummary) string {
 	case i.Status == StatusRunning && i.Desired == DesiredStopped:
 		text = "is stopping"
 	}
+
 	if i.Message == "" || i.Message == MessageRunning || i.Message == MessageReady {
 		return text
 	}

@@ -37,6 +37,7 @@ func (t *Template) RenderForNewOwner(
 			variables[v.Name] = v.Default
 		}
 	}
+
 	for name, secret := range oldSecrets {
 		if secret.Reveal() != "" {
 			secret = NewSecret(random())
@@ -45,6 +46,7 @@ func (t *Template) RenderForNewOwner(
 			secrets[name] = secret
 		}
 	}
+
 	for _, e := range t.Env {
 		env = append(env, process.EnvVar{
 			Name:   e.Name,

@@ -81,6 +81,7 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 		"web_users":        !slices.Equal(i.WebUsers, next.WebUsers),
 		"max_parallel":     i.JobArray.MaxParallel() != next.JobArray.MaxParallel(),
 	}
+
 	for _, pair := range [][2]any{{i.Spec, next.Spec}, {i.Policies, next.Policies}} {
 		have := reflect.ValueOf(pair[0])
 		want := reflect.ValueOf(pair[1])
@@ -90,9 +91,11 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 			differs[o.Name] = (!isUnset(a) || !isUnset(b)) && !reflect.DeepEqual(a.Interface(), b.Interface())
 		}
 	}
+
 	if differs["ports"] && equalExceptAccess(i.Spec.Ports, next.Spec.Ports) {
 		differs["ports"], differs["port_access"] = false, true
 	}
+
 	for _, field := range InstanceFields {
 		if differs[field.Name] {
 			changed = append(changed, field)
@@ -107,10 +110,12 @@ func (i *Instance) RenderChange(requested Spec) (Spec, error) {
 	if err := (&Spec{Env: requested.Env, Secrets: requested.Secrets}).validateRequest(); err != nil {
 		return requested, err
 	}
+
 	secrets := map[string]Secret{}
 	for name := range i.Secrets {
 		secrets[name] = Secret{}
 	}
+
 	requested.Env = slices.Clone(requested.Env)
 	for at, e := range requested.Env {
 		requested.Env[at].Value = escapeForNode(e.Value, secrets) // in a request, ${name} is literal
@@ -142,6 +147,7 @@ func (r *Run) WithSettingsOf(i *Instance) *Run {
 		n.Spec.WebAccess = i.Spec.WebAccess
 		return &n
 	}
+
 	n.Spec.CopyChangeable(&i.Spec, pending)
 	n.Priority = i.Priority
 	n.Preemptible = i.Preemptible
@@ -162,6 +168,7 @@ func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	if run.InheritsOnFault {
 		started.Spec.OnFault = ""
 	}
+
 	started.Resources = *run.RequestedResources()
 	started.Project = run.Project
 	started.Priority = run.Priority

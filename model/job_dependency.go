@@ -91,11 +91,13 @@ func ParseDependencies(text string) (all []Dependency, err error) {
 	if strings.Contains(text, "?") {
 		return nil, fmt.Errorf("invalid dependency %q: \"?\" (any of) isn't supported; use commas to wait for all of the jobs", text)
 	}
+
 	for item := range strings.SplitSeq(text, ",") {
 		jobs, condition, err := parseDependency(item)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, job := range jobs {
 			if job == "" {
 				return nil, fmt.Errorf("missing job name in %q: expected JOB, JOB:ok or JOB:any", text)

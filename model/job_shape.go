@@ -106,6 +106,7 @@ func (i *Instance) newPart(id, name string) *Instance {
 		Since:              i.Since,
 		ModifyIndex:        i.ModifyIndex,
 	}
+
 	m.LocalFolder = LocalFolder{Repository: i.LocalFolder.Repository, Scope: i.LocalFolder.Scope}
 	m.copySettings(i)
 	return m
@@ -133,6 +134,7 @@ func (i *Instance) UpdatedPart(old *Instance) *Instance {
 		fresh = i.Task(layout, position)
 		fresh.Spec = i.TaskSpec(layout.Values(position))
 	}
+
 	n := *old
 	n.copySettings(fresh)
 	n.Spec.CopyChangeable(&fresh.Spec, true)
@@ -148,6 +150,7 @@ func (i *Instance) validateShape() error {
 	onlyJobs := func(field string) error {
 		return InvalidField(field, "only applies to jobs, but template %s is interactive", i.Template.Name)
 	}
+
 	switch isJob := i.Kind == KindJob; {
 	case !isJob && i.JobArray != nil:
 		return onlyJobs("job_array")

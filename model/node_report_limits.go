@@ -137,10 +137,12 @@ func (r *Report) Validate() (err error) {
 	for i := range r.Runs {
 		access += len(r.Runs[i].Access)
 	}
+
 	err = validateCount("runs.access_information", access, MaxPorts)
 	if r.Facts != nil {
 		err = cmp.Or(err, validateGangAddress(r.Facts.GangAddress))
 	}
+
 	for i := range r.Health {
 		if h := r.Health[i].Health; h != gpu.Healthy && h != gpu.Unhealthy {
 			err = cmp.Or(err, error(InvalidField("health", "must be %s or %s (got %.40q)", gpu.Healthy, gpu.Unhealthy, h)))
@@ -152,6 +154,7 @@ func (r *Report) Validate() (err error) {
 			err = cmp.Or(err, error(InvalidField("repair", "unknown value %.40q", repair)))
 		}
 	}
+
 	r.eachPart(func(field string, v reflect.Value, most int) {
 		switch {
 		case err != nil:
@@ -186,10 +189,12 @@ func (r Report) WithinLimits() Report {
 	if r.Validate() == nil {
 		return r
 	}
+
 	var short Report // a deep copy: the agent still uses the lists
 	if text, err := json.Marshal(r); err != nil || json.Unmarshal(text, &short) != nil {
 		return r // never happens: every field can be written as JSON
 	}
+
 	short.eachPart(func(_ string, v reflect.Value, most int) {
 		switch {
 		case v.Kind() == reflect.Slice && most > 0 && v.Len() > most:
@@ -200,6 +205,7 @@ func (r Report) WithinLimits() Report {
 			v.SetInt(min(max(v.Int(), 0), int64(most)))
 		}
 	})
+
 	if short.Devices != nil {
 		short.Devices.Devices = slices.DeleteFunc(short.Devices.Devices, func(d gpu.Info) bool { return !plainID.MatchString(d.UUID) })
 	}
@@ -236,6 +242,7 @@ func DivideReport(all Report) (next, rest Report, complete bool) {
 		next.Expired = nil
 		return next, rest, false
 	}
+
 	next.Released, rest.Released = cutChanges(all.Released)
 	next.Volumes, rest.Volumes = cutChanges(all.Volumes)
 	next.Expired, rest.Expired = cutChanges(all.Expired)

@@ -77,15 +77,18 @@ func (s *RunSpec) validateShares() error {
 	if err := validateCount("shares", len(s.Shares), MaxShares); err != nil {
 		return err
 	}
+
 	type mountPoint struct{ path, owner string }
 	var used []mountPoint
 	if dir := s.DataDir(); dir != "" {
 		used = append(used, mountPoint{path.Clean(dir), "the data directory"})
 	}
+
 	for _, m := range s.Shares {
 		if err := m.Validate(); err != nil {
 			return err
 		}
+
 		for _, other := range used {
 			if containsPath(other.path, m.Target) || containsPath(m.Target, other.path) {
 				return InvalidField("shares", "can't mount share %s at %s: overlaps %s at %s", m.Name, m.Target, other.owner, other.path).

@@ -109,6 +109,7 @@ func (r *Reservation) Validate(now time.Time, old *Reservation) error {
 	case r.Until.After(r.From.Add(MaxReservationPeriod)):
 		return InvalidField("until", "%s is more than %d days after the start", words.Time(r.Until), days)
 	}
+
 	return cmp.Or(
 		ValidateLabel("name", r.Name, MaxSlug),
 		ValidateRange("gpu_count", r.GPUCount, 1, MaxReservedGPUs),

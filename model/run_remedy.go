@@ -20,6 +20,7 @@ type Remedy struct {
 func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 	var r *Remedy
 	var flag string
+
 	// double sets r and flag. had is the value of the run, and has is the value that the instance has by now.
 	double := func(field, name, noun string, had, has, most int64, format func(int64) string) {
 		if value := max(has, min(2*had, most)); value > had {
@@ -27,6 +28,7 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 			flag = "--" + name + " " + format(value)
 		}
 	}
+
 	had := &run.Resources
 	has := &i.Resources
 	switch reason := run.Reason; {
@@ -43,6 +45,7 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 		longest := CapTime(LongestMaxDuration, w.Limits.MaxDuration)
 		double("max_duration_seconds", "max-duration", "of run time", run.Spec.MaxDuration, min(i.Spec.MaxDuration, longest), longest, words.Seconds)
 	}
+
 	switch {
 	case r == nil:
 	case i.Kind == KindJob && run.Phase.IsTerminal():

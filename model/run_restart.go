@@ -53,6 +53,7 @@ func (i *Instance) DescribeRestart() string {
 	if i.FailoverAfter > 0 {
 		text += "," + RestartOnUnreachable + ":" + words.Seconds(int64(i.FailoverAfter))
 	}
+
 	onFault := i.Spec.OnFault
 	if i.ChangeableOptions != nil { // an answer of the API has no Spec
 		onFault = i.OnFault
@@ -139,6 +140,7 @@ func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 	if t.UsesGangFailover(r) {
 		p.FailoverAfter = GangFailoverAfter
 	}
+
 	if t.Kind == KindJob && p.FailoverAfter > 0 && p.RestartPolicy.Mode == "" {
 		// By default, the uncounted losses are followed by as many counted ones.
 		p.RestartPolicy = RestartPolicy{

@@ -57,6 +57,7 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 			}
 		}
 	}
+
 	have := i.Resources
 	want := next.Resources
 	have.GPUFraction, want.GPUFraction = have.MilliPerGPU(), want.MilliPerGPU() // both 0 and 1000 mean a whole GPU
@@ -96,6 +97,7 @@ func changedKeys(a, b reflect.Value) (keys []string) {
 			for _, other := range lists[1].Seq2() {
 				equal = equal || reflect.DeepEqual(item.Interface(), other.Interface())
 			}
+
 			key, keyed := keyOf(item.Interface())
 			if !keyed {
 				key = item.String()

@@ -20,6 +20,7 @@ func overlay(below, layer reflect.Value) {
 	if spec, isSpec := layer.Addr().Interface().(*Spec); isSpec {
 		removeReplaced(below.Addr().Interface(), spec)
 	}
+
 	for i, o := range layerTypes[layer.Type()] {
 		to := below.Field(i)
 		from := layer.Field(i)
@@ -103,6 +104,7 @@ func removeReplaced(below any, layer *Spec) {
 		env = &b.Env
 		secrets = &b.Secrets
 	}
+
 	if len(layer.Entrypoint) > 0 {
 		*command = nil
 	}
@@ -131,6 +133,7 @@ func mergeLists(below, layer reflect.Value) reflect.Value {
 		key, _ := keyOf(below.Index(i).Interface())
 		indexByKey[key] = i
 	}
+
 	for _, publishes := range []bool{false, true} { // ports without a number come last, when the named port is there
 		for _, item := range layer.Seq2() {
 			port, isPort := item.Interface().(Port)
@@ -138,6 +141,7 @@ func mergeLists(below, layer reflect.Value) reflect.Value {
 			if onlyPublishes != publishes {
 				continue
 			}
+
 			key, _ := keyOf(item.Interface())
 			switch at, exists := indexByKey[key]; {
 			case !exists:

@@ -51,9 +51,11 @@ func readTags(layers ...any) map[reflect.Type][]Option {
 				in:     tag.Get("in"),
 				change: tag.Get("change"),
 			}
+
 			if words := tag.Get("enum"); words != "" {
 				o.Words = strings.Split(words, ",")
 			}
+
 			o.least, _ = strconv.ParseInt(tag.Get("least"), 10, 64)
 			o.most, _ = strconv.ParseInt(tag.Get("most"), 10, 64)
 			all[t] = append(all[t], o)

@@ -44,6 +44,7 @@ func (t *Template) validatePorts() error {
 			return err
 		}
 	}
+
 	p := t.Probe
 	switch {
 	case p == nil:
@@ -102,6 +103,7 @@ func validateRequestPorts(ports []Port) error {
 	if err := validateCount("ports", len(ports), MaxOwnPorts); err != nil {
 		return err
 	}
+
 	for i, p := range ports {
 		isSame := func(other Port) bool { return other.Name == p.Name && other.Number != "" }
 		switch {
@@ -112,6 +114,7 @@ func validateRequestPorts(ports []Port) error {
 		case !slices.Contains(portProtocols, p.Protocol):
 			return InvalidField("ports."+p.Name, "protocol must be one of %s (got %.40q)", strings.Join(portProtocols, ", "), p.Protocol)
 		}
+
 		if err := cmp.Or(validatePort("ports.number", p.Number), ValidateLabel("ports.name", p.Name, MaxInstanceName), p.validatePath()); err != nil {
 			return err
 		}
@@ -129,6 +132,7 @@ func (s *RunSpec) validatePorts() error {
 			return err
 		}
 	}
+
 	if s.Probe != nil {
 		return validatePort("probe.port", s.Probe.Port)
 	}

@@ -25,6 +25,7 @@ func (i *Instance) PortsWithAccess(access map[string]string) (changed []Port, er
 			return nil, Errorf(CodeInvalid, "%s has no port %.40q", i.Name, ref).Advise("To see its ports: `berth get %s`", i.Name)
 		}
 	}
+
 	for _, p := range i.Spec.Ports {
 		closes := access[p.Name] == PortOwner || access[p.Number] == PortOwner
 		if closes && p.Protocol == "SSH" {

@@ -21,6 +21,7 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 			return spec, nil, nil, InvalidField("template.variables."+name, "not defined by template %s (available: %s)", t.Name, t.variableNames())
 		}
 	}
+
 	public = map[string]string{}
 	secrets = map[string]Secret{}
 	for i := range t.Variables {
@@ -35,17 +36,20 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 		if value == "" && v.Required {
 			return spec, nil, nil, v.missingError(t.Name)
 		}
+
 		if value != "" {
 			if err := v.validateValue(value); err != nil {
 				return spec, nil, nil, err
 			}
 		}
+
 		if v.Type == VarSecret {
 			secrets[v.Name] = NewSecret(value)
 		} else {
 			public[v.Name] = value
 		}
 	}
+
 	// forNode marks the texts in which the node will replace the secrets.
 	layer := t.mapTexts(func(_, text string, forNode bool) string {
 		if forNode {
@@ -53,10 +57,12 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 		}
 		return expandAll(withoutExec(text, public[CommandVariable]), public)
 	})
+
 	spec = layer.WithDefaults()
 	if line, declared := public[CommandVariable]; declared && line == "" && slices.Contains(t.Command, "${"+CommandVariable+"}") {
 		spec.Command = nil
 	}
+
 	spec.resolveProbe()
 	spec.addServiceDefaults(&layer)
 	if len(spec.Command) == 0 && slices.Equal(spec.Entrypoint, []string{""}) {

@@ -72,10 +72,12 @@ func (r *Resources) Known() *Resources {
 // IsWithin reports whether a run with the resources r fits wherever a run with the other resources fits.
 func (r *Resources) IsWithin(other *Resources) bool {
 	isNoStricter := func(filter, otherFilter string) bool { return filter == "" || filter == otherFilter }
+
 	// An amount of 0 ("auto") depends on the node, so it's only known to fit within another 0.
 	isNoLarger := func(amount, otherAmount, otherMinimum int64) bool {
 		return amount == otherAmount || amount != 0 && amount <= otherMinimum
 	}
+
 	r, least := r.Known(), other.AtLeast()
 	return r.GPUCount <= other.GPUCount &&
 		r.MilliPerGPU() <= other.MilliPerGPU() &&
@@ -96,6 +98,7 @@ func (r *Resources) Validate() error {
 	case r.IsShared() && r.GPUCount != 1:
 		return InvalidField("resources.gpu_fraction", "requires exactly 1 GPU (got %d)", r.GPUCount)
 	}
+
 	return cmp.Or(
 		ValidateRange("resources.cpu_milli", r.AtLeast().CPUMilli, 10, MaxCPUMilli),
 		ValidateRange("resources.gpu_count", r.GPUCount, 0, MaxGPUCount),

@@ -116,6 +116,7 @@ func validateSecretRefs(refs []SecretRef) error {
 	if err := validateCount("secrets", len(refs), MaxSecretsPerSpec); err != nil {
 		return err
 	}
+
 	for i, r := range refs {
 		if err := cmp.Or(ValidateEnvName("secrets", r.Name), ValidateEnvName("secrets", r.EnvName())); err != nil {
 			return err

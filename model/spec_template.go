@@ -34,6 +34,7 @@ func (t *Template) Validate() error {
 	if err := cmp.Or(t.Kind.validate(), validateCount("variables", len(t.Variables), MaxVariables)); err != nil {
 		return err
 	}
+
 	for i := range t.Variables {
 		if err := t.Variables[i].validate(); err != nil {
 			return err
@@ -42,14 +43,17 @@ func (t *Template) Validate() error {
 			return InvalidField("variables."+t.Variables[i].Name, "is defined twice")
 		}
 	}
+
 	for _, e := range t.Env {
 		if err := validateEnvName("env", e.Name); err != nil {
 			return err
 		}
 	}
+
 	if t.VolumePath != "" && !path.IsAbs(t.VolumePath) {
 		return InvalidField("volume_path", "must be an absolute path (got %q)", t.VolumePath)
 	}
+
 	unrendered := t.WithDefaults()
 	policies := t.PoliciesFor(&PolicyRequest{})
 	resources := (&ResourceRequest{}).WithDefaults(t.Resources)

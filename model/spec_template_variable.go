@@ -52,16 +52,20 @@ func (v *Variable) validate() error {
 	if v.Type == VarSecret && (v.Default != "" || len(v.Options) > 0) {
 		return InvalidField(field, "a secret can't have a default or options, because other users can read templates")
 	}
+
 	if v.Generate && v.Type != VarSecret {
 		return InvalidField(field, "only secrets can be generated (got type %s)", v.Type)
 	}
+
 	err := cmp.Or(
 		validateText(field, v.Description, MaxText),
 		validateCount(field+".options", len(v.Options), MaxOptions),
 	)
+
 	for _, option := range v.Options {
 		err = cmp.Or(err, validateText(field+".options", option, MaxText))
 	}
+
 	if err == nil && v.Default != "" {
 		return v.validateValue(v.Default)
 	}
@@ -74,6 +78,7 @@ func (v *Variable) validateValue(value string) error {
 	if err := validateText(field, value, MaxText); err != nil {
 		return err
 	}
+
 	switch v.Type {
 	case VarInt:
 		if _, err := strconv.ParseInt(value, 10, 64); err != nil {
@@ -88,6 +93,7 @@ func (v *Variable) validateValue(value string) error {
 			return InvalidField(field, "must be an OpenSSH public key, e.g. ssh-ed25519 AAAA…")
 		}
 	}
+
 	if len(v.Options) > 0 && !slices.Contains(v.Options, value) {
 		return InvalidField(field, "must be one of %s (got %q)", strings.Join(v.Options, ", "), value)
 	}
@@ -137,17 +143,21 @@ func (s *Spec) mapTexts(replace func(field, text string, forNode bool) string) S
 	for i := range t.Entrypoint {
 		t.Entrypoint[i] = replace("entrypoint", t.Entrypoint[i], false)
 	}
+
 	for i := range t.Command {
 		t.Command[i] = replace("command", t.Command[i], false)
 	}
+
 	for i := range t.Env {
 		e := &t.Env[i]
 		e.Value = replace("env."+e.Name, e.Value, true)
 	}
+
 	for i := range t.Ports {
 		p := &t.Ports[i]
 		p.Path, p.Number = replace("ports."+p.Name, p.Path, true), replace("ports."+p.Name, p.Number, false)
 	}
+
 	if t.Probe != nil {
 		p := *t.Probe
 		p.HTTPPath, p.Port = replace("probe.http_path", p.HTTPPath, true), replace("probe.port", p.Port, false)
@@ -168,6 +178,7 @@ func (t *Template) validatePlaceholders() error {
 				"secret ${%s} can only be used in env and port paths, because other users can see commands and images", use.name)
 		}
 	}
+
 	if len(uses) > MaxVariableUses {
 		return InvalidField("variables", "too many references (%d, max %d)", len(uses), MaxVariableUses)
 	}

@@ -60,6 +60,7 @@ func validateSettings(s json.RawMessage) error {
 	if len(s) > MaxSettings {
 		return InvalidField("settings", "too large (%d bytes, max %d)", len(s), MaxSettings)
 	}
+
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(s, &object); err != nil || object == nil {
 		return InvalidField("settings", "must be a JSON object")

@@ -81,6 +81,7 @@ func describeLimits() []*Limit {
 			IsGrant:      f.Tag.Get("grants") == "true",
 			index:        i,
 		}
+
 		l.least, _ = strconv.ParseInt(f.Tag.Get("minimum"), 10, 64)
 		l.most, _ = strconv.ParseInt(f.Tag.Get("maximum"), 10, 64)
 		limits[i] = l
@@ -141,11 +142,13 @@ func ChangeLimits(limits *LimitValues, change *LimitChanges, path string, check 
 		if !n.Set {
 			continue
 		}
+
 		if check != nil {
 			if err := check(l, n.Value); err != nil {
 				return err
 			}
 		}
+
 		if n.Value != nil && (*n.Value < l.least || *n.Value > l.most) {
 			return InvalidField(path+l.Name, "%s", words.OutOfRange(l.Name, *n.Value, l.least, l.most))
 		}

@@ -67,6 +67,7 @@ func (w *Workspace) CheckTimeLimits(requested *Spec, gpuCount int) error {
 		return InvalidField(field, "workspace %s allows at most %s (requested %s)", w.Slug, words.Seconds(*limit), wanted).
 			Advise("Use --%s %s or less, or ask a workspace admin to raise the limit", flag, words.Seconds(*limit))
 	}
+
 	if err := check("max_duration_seconds", "max-duration", requested.MaxDuration, w.Limits.MaxDuration); err != nil || gpuCount == 0 {
 		return err
 	}

@@ -31,6 +31,7 @@ func (p *Project) Validate() error {
 	if p.Status == "" {
 		return InvalidField("status", "can't be empty (new projects start as %s)", ProjectActive)
 	}
+
 	return cmp.Or(
 		validateRequiredName("title", p.Title),
 		validateNotID("title", p.Title),

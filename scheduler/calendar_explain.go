@@ -45,9 +45,11 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 			}
 		}
 	}
+
 	if first == nil {
 		return nil
 	}
+
 	return &Reason{
 		Code: CodeWaitingForReservation,
 		Message: fmt.Sprintf(
@@ -75,13 +77,16 @@ func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obst
 		if r.hosts[i].calendar.isClearFor(d) {
 			continue
 		}
+
 		h := copyOf(&r.hosts[i])
 		all := *h.calendar.Calendar
+
 		// n is the smallest number of reservations with which the run doesn't fit.
 		n := sort.Search(len(all.Bookings)+1, func(n int) bool {
 			h.calendar.Calendar = &fit.Calendar{Total: all.Total, Bookings: all.Bookings[:n], Runs: all.Runs}
 			return !d.fitsOn(&h)
 		})
+
 		if n > 0 && n <= len(all.Bookings) && (obstacle == nil || all.Bookings[n-1].From.After(obstacle.From)) {
 			on = &r.hosts[i]
 			obstacle = all.Bookings[n-1].Reservation
@@ -98,10 +103,12 @@ func describeObstacle(h *host, res *model.Reservation, now time.Time, free bool)
 	if longest == "" {
 		return &Reason{Code: CodeWaitingForReservation, Message: blocked + " until " + words.Time(res.Until)}
 	}
+
 	advice := ". It might start sooner with --max-duration " + longest
 	if free {
 		advice = ". It would start now with --max-duration " + longest
 	}
+
 	return &Reason{
 		Code:    CodeWaitingForReservation,
 		Message: blocked + " " + res.Period() + advice,

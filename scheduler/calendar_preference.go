@@ -19,6 +19,7 @@ func findUnbroken(hosts []host, scores *score.Scorer, d *demand) (best *host, ch
 	if best == nil || !d.request.calendarInput.hasReservations {
 		return best, chosen
 	}
+
 	var starts []time.Time
 	for i := range hosts {
 		if c := hosts[i].calendar.Calendar; c != nil {
@@ -27,6 +28,7 @@ func findUnbroken(hosts []host, scores *score.Scorer, d *demand) (best *host, ch
 			}
 		}
 	}
+
 	slices.SortFunc(starts, time.Time.Compare)
 	longer := *d
 	request := *d.request
@@ -75,6 +77,7 @@ func findPreferred(hosts []host, d *demand) (best *host, chosen []int, sum prefe
 	if !d.request.calendarInput.hasReservations || d.count <= 0 {
 		return nil, nil, preferNone
 	}
+
 	for i := range hosts {
 		h := &hosts[i]
 		if h.calendar.Calendar == nil || !d.fitsOn(h) {
@@ -98,6 +101,7 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 		p := c.host.calendar.preferenceFor(o, c.host.node.Devices[i].UUID)
 		byPreference[p] = append(byPreference[p], i)
 	}
+
 	for p, free := range slices.Backward(byPreference[:]) {
 		rest.count = min(len(free), c.demand.count-len(chosen))
 		if rest.count > 0 {
@@ -105,6 +109,7 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 			sum += preference(p * rest.count)
 		}
 	}
+
 	slices.Sort(chosen)
 	return chosen, sum
 }
@@ -117,6 +122,7 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 		if !res.Covers(r.now) {
 			continue
 		}
+
 		for _, run := range waiting {
 			if _, decided := r.calendar.holders[run.ID]; decided || !res.IsHeldBy(run.Workspace, run.User) || !couldUse(run, res) {
 				continue
@@ -137,6 +143,7 @@ func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 	for _, i := range r.calendar.hosts {
 		hosts = append(hosts, r.hosts[i].clone())
 	}
+
 	for _, request := range r.rankRequests(ranks) {
 		d := newDemand(&request)
 		h, chosen, sum := findPreferred(hosts, d)

@@ -28,6 +28,7 @@ func newSuggestion(d Decision) state.Suggestion {
 	if d.Reason == nil {
 		return state.Suggestion{Node: d.Node, Devices: d.Devices, IsBackfill: d.IsBackfill}
 	}
+
 	s := d.Preparation
 	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)
 	switch {
@@ -37,6 +38,7 @@ func newSuggestion(d Decision) state.Suggestion {
 	default:
 		s.Kind = state.SuggestWait
 	}
+
 	s.PlaceReserved = d.HasReservedPlace
 	return s
 }

@@ -43,11 +43,13 @@ func (d *demand) matches(info *gpu.Info) bool {
 	if d.hasLast && k == d.lastKind { // most devices of a host are equal
 		return d.lastMatches
 	}
+
 	match, known := d.matchCache[k]
 	if !known {
 		match = fit.CheckHardware(info, &d.request.Resources) == 0
 		d.matchCache[k] = match
 	}
+
 	d.hasLast = true
 	d.lastKind = k
 	d.lastMatches = match
@@ -74,6 +76,7 @@ func (d *demand) candidateOn(h *host) candidate {
 	if d.count == 0 {
 		return c
 	}
+
 	d.freeDevices = d.freeDevices[:0]
 	for i := range h.devices {
 		info := &h.node.Devices[i]
@@ -81,6 +84,7 @@ func (d *demand) candidateOn(h *host) candidate {
 		if info.Unaccepted || !d.matches(&info.Info) {
 			continue
 		}
+
 		if info.Missing {
 			if info.Parent == "" && (!h.hasSlices || !c.hasMatchingSlice(i, false)) {
 				c.missing++
@@ -91,14 +95,17 @@ func (d *demand) candidateOn(h *host) candidate {
 			c.unusableReason = info.Unusable
 			continue
 		}
+
 		if !h.hasSlices || !c.hasMatchingSlice(i, false) {
 			c.matching++
 			c.multiGPUFaults += boolToInt(d.hasMultiGPUFault(h, i))
 		}
+
 		if d.hasRoomOn(h, i) && (!h.hasSlices || !c.hasMatchingSlice(i, true)) {
 			d.freeDevices = append(d.freeDevices, i)
 		}
 	}
+
 	c.freeDevices = d.freeDevices
 	return c
 }

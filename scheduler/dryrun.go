@@ -14,10 +14,12 @@ import (
 func (p *Planner) DryRun(view state.View, request Request, count int) (decisions []Decision) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.cache.update(view, &p.scores)
 	p.updateMix(view) // the statistics of earlier requests, on which the scores of hosts depend
 	r := newRound(view, view.At(), p.cache.hosts, &p.scores)
 	defer p.resetHosts(r)
+
 	r.holdKeptPlaces() // resources that are kept for restarts aren't free
 	run := &model.Run{
 		ID:        request.Run,
@@ -26,6 +28,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 		Priority:  request.Priority,
 		Resources: request.Resources,
 	}
+
 	r.placeRunsAhead(queue.Whole(view).Eligible(view, view.At(), nil), run)
 	for range count {
 		d := r.withMoveObstacle(&request, r.place(&request))
@@ -56,15 +59,18 @@ func Explain(view state.View, run *model.Run) Decision {
 	if run.NotBefore.After(view.At()) {
 		return Decision{Run: run.ID, Reason: &Reason{Code: model.ReasonRestartBackoff, Message: run.Message}}
 	}
+
 	var reason *Reason
 	eligible := queue.Whole(view).Eligible(view, view.At(), func(r *model.Run, s state.Suggestion) {
 		if r.ID == run.ID {
 			reason = &Reason{Code: Code(s.Reason), Message: s.Message}
 		}
 	})
+
 	if reason != nil {
 		return Decision{Run: run.ID, Reason: reason}
 	}
+
 	cache := hostCache{}
 	scores := &score.Scorer{Mix: countRequests(view)}
 	cache.update(view, scores)
@@ -76,6 +82,7 @@ func Explain(view state.View, run *model.Run) Decision {
 	if d.Reason != nil || view.Workspace(run.Workspace) == nil {
 		return d
 	}
+
 	if denial := view.CheckAdmission(run, &state.Suggestion{Node: d.Node, Devices: d.Devices}, view.At()); denial != nil {
 		return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}
 	}

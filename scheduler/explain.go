@@ -15,6 +15,7 @@ func explain(hosts []host, d *demand) *Reason {
 	if len(hosts) == 0 {
 		return &Reason{Code: CodeWaitingForNode, Message: "waiting for a node: none has joined the cluster yet"}
 	}
+
 	reason := explainOnAllowedHosts(hosts, d, explainImpossible)
 	if reason == nil {
 		reason = explainVolume(hosts, d)
@@ -22,6 +23,7 @@ func explain(hosts []host, d *demand) *Reason {
 	if reason == nil {
 		reason = explainBusy(hosts, d)
 	}
+
 	// Also say if the run could use new hardware that no cluster admin has accepted yet.
 	return withUnaccepted(reason, hosts, d)
 }
@@ -38,6 +40,7 @@ func explainBusy(hosts []host, d *demand) *Reason {
 	roomiest := make([]candidate, len(filters)) // the host with the largest amount
 	for i := range hosts {
 		c := d.candidateOn(&hosts[i])
+
 		// If a host passes all filters, its free resources must be reserved for other waiting runs.
 		f := cmp.Or(firstFailedFilter(c), reservedFilter)
 		at := slices.Index(filters, f)
@@ -45,18 +48,21 @@ func explainBusy(hosts []host, d *demand) *Reason {
 		if failing[at] == nil {
 			failing[at] = map[string][]string{}
 		}
+
 		if f.describe != nil {
 			label = f.describe(c)
 		} else if free := max(0, f.available(c)); free >= largest[at] {
 			largest[at] = free
 			roomiest[at] = c
 		}
+
 		failing[at][label] = append(failing[at][label], c.host.node.Name)
 		if at > reached && canEverFit(c) {
 			closest = f
 			reached = at
 		}
 	}
+
 	var parts []string
 	for at, f := range filters {
 		for _, label := range slices.Sorted(maps.Keys(failing[at])) {
@@ -67,6 +73,7 @@ func explainBusy(hosts []host, d *demand) *Reason {
 			parts = append(parts, sentenceAbout(names, label))
 		}
 	}
+
 	message := strings.Join(parts, "; ")
 	if closest == storageFilter {
 		message += detachedText(hosts)
@@ -138,6 +145,7 @@ func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 	if areSeveral {
 		only = "at most"
 	}
+
 	if f != gpuFilter {
 		has, needs := formatPair(f, free, f.requested(c))
 		if free <= 0 {
@@ -146,10 +154,12 @@ func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 		}
 		return fmt.Sprintf("has %s %s free%s (needs %s)", only, has, c.restText(), needs)
 	}
+
 	kind := "free " + kindText(d, max(1, int(free)))
 	if !d.wantsWholeDevices() {
 		kind = kindText(d, max(1, int(free))) + " with " + words.Percent(int64(d.milli)) + " free"
 	}
+
 	switch {
 	case free > 0:
 		return fmt.Sprintf("has %s %d %s (needs %d)", only, free, kind, d.count)

@@ -23,6 +23,7 @@ type change struct {
 func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 	now := o.present.now
 	work := 0 // of all simulations together, which maxWork limits
+
 	// startWith simulates the queue with a change, up to the time before. The result is zero if the change doesn't help.
 	startWith := func(c change, before time.Time) time.Time {
 		run, queue := o.queue[at], slices.Clone(o.simulatedQueue())
@@ -32,29 +33,35 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 				c.apply(queue[i])
 			}
 		}
+
 		s := o.present.withQueue(queue)
 		s.work = work
 		s.run(func(next time.Time) bool {
 			return !s.starts[run.ID].IsZero() || !before.IsZero() && !next.Before(before)
 		})
+
 		work = s.work
 		if start := s.starts[run.ID]; expected.IsZero() || start.Before(expected) {
 			return start
 		}
 		return time.Time{} // for example, GPUs that another workspace must give back come no sooner for a smaller run
 	}
+
 	for _, kind := range possibleChanges(o.queue[at], o.present.hosts) {
 		smaller := kind[:len(kind)-1]
 		largest := kind[len(kind)-1]
+
 		// Try the largest change first. If it doesn't help, the smaller ones aren't tried.
 		best := startWith(largest, expected)
 		if best.IsZero() {
 			continue
 		}
+
 		before := expected
 		if best.Equal(now) {
 			before = now
 		}
+
 		advice := model.Advice{Flags: largest.flags, StartsAt: best.UTC()}
 		for _, c := range smaller {
 			if start := startWith(c, before); !start.IsZero() {
@@ -62,6 +69,7 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 				break
 			}
 		}
+
 		// In the result, the zero time means that the run would start now.
 		if advice.StartsAt.Equal(now) {
 			advice.StartsAt = time.Time{}
@@ -82,6 +90,7 @@ const (
 // possibleChanges returns a list for each kind of change, the smallest change first. No list is empty.
 func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 	var durations, counts, fewerCores, lessMemory []change
+
 	// The message of a run that waits for a reservation already suggests a max duration (describeObstacle).
 	needsDuration := Code(run.Reason) != CodeWaitingForReservation
 	for _, text := range strings.Fields("24h 12h 8h 6h 4h 3h 2h 1h 30m 15m") {
@@ -90,10 +99,12 @@ func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 			durations = append(durations, change{"--max-duration " + text, func(r *model.Run) { r.Spec.MaxDuration = seconds }})
 		}
 	}
+
 	needs := largestGrant(run.Resources, hosts)
 	for n := min(needs.GPUCount-1, maxAdvisedGPUs); n > 0; n-- {
 		counts = append(counts, change{fmt.Sprint("--gpus ", n), func(r *model.Run) { r.Resources.GPUCount = n }})
 	}
+
 	for eighths := int64(7); eighths > 0; eighths-- {
 		if n := needs.CPUMilli * eighths / 8 / 1000; n > 0 && Code(run.Reason) == CodeWaitingForCPU {
 			fewerCores = append(fewerCores, change{fmt.Sprint("--cpus ", n), func(r *model.Run) { r.Resources.CPUMilli = 1000 * n }})
@@ -102,10 +113,12 @@ func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 			lessMemory = append(lessMemory, change{"--memory " + words.FlagSize(1024*n), func(r *model.Run) { r.Resources.MemoryMiB = 1024 * n }})
 		}
 	}
+
 	kinds = [][]change{durations, counts, fewerCores, lessMemory}
 	if needs.NodeSelector != "" {
 		kinds = append(kinds, []change{{"--on any", func(r *model.Run) { r.Resources.NodeSelector = "" }}})
 	}
+
 	for _, name := range otherTypes(needs, hosts) {
 		kinds = append(kinds, []change{{"--gpu-type " + model.ShellWord(name), func(r *model.Run) { r.Resources.GPUType = name }}})
 	}
@@ -117,6 +130,7 @@ func otherTypes(needs *model.Resources, hosts []host) (types []string) {
 	if needs.GPUType == "" || needs.GPUCount == 0 {
 		return nil
 	}
+
 	d := newDemand(&Request{Resources: model.Resources{GPUCount: 1, GPUType: needs.GPUType}})
 	for i := range hosts {
 		for j := range hosts[i].devices {
@@ -126,6 +140,7 @@ func otherTypes(needs *model.Resources, hosts []host) (types []string) {
 			}
 		}
 	}
+
 	slices.Sort(types)
 	return types[:min(len(types), maxAdvisedTypes)]
 }

@@ -17,9 +17,11 @@ import (
 func (r *round) findBlockers(request *Request) []*allocation {
 	lifted := r.lift(func(*reservedPlace) bool { return true })
 	defer r.impose(lifted...)
+
 	if request.Gang != "" {
 		return r.findGangBlockers(r.view.Gang(request.Gang))
 	}
+
 	d := newDemand(r.decideMove(request))
 	var best *earliestStart
 	for i := range r.hosts {
@@ -29,6 +31,7 @@ func (r *round) findBlockers(request *Request) []*allocation {
 			}
 		}
 	}
+
 	if best != nil {
 		return best.blockers
 	}
@@ -74,11 +77,13 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	if !waitsForEnds || len(r.blockedRequests) >= maxBlockedRequests {
 		return nil
 	}
+
 	key := request.fitKey()
 	key.Gang = request.Gang
 	if r.blockedRequests[key] {
 		return nil
 	}
+
 	r.blockedRequests[key] = true
 	for _, a := range r.findBlockers(request) {
 		if a.run.Priority > run.Priority && (a.run.Kind == model.KindJob || run.Preemptible) {
@@ -88,6 +93,7 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 			ids = append(ids, a.run.ID)
 		}
 	}
+
 	slices.Sort(ids)
 	return ids[:min(len(ids), state.MaxBlockers)]
 }

@@ -30,6 +30,7 @@ func (c candidate) describeGPUs() string {
 			broken++
 		}
 	}
+
 	free := len(c.freeDevices)
 	text := fmt.Sprintf("waiting for GPUs: needs %s, but %s has %d of %d free", describeGPURequest(d), h.node.Name, free, c.matching)
 	var remarks []string
@@ -38,6 +39,7 @@ func (c candidate) describeGPUs() string {
 			remarks = append(remarks, fmt.Sprint(n, " ", what))
 		}
 	}
+
 	remark(c.countReservedGPUs(), "reserved")
 	remark(len(c.drainedGPUs()), "drained")
 	remark(broken, "unavailable")

@@ -44,6 +44,7 @@ func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 		}
 		return all
 	}
+
 	for r := range view.NodeRuns(c.host.node.ID) {
 		switch {
 		case !r.Phase.IsActive():
@@ -65,11 +66,13 @@ func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) s
 	case memoryFilter:
 		format = words.Size
 	}
+
 	for i := range all {
 		if r := view.Run(all[i].run); r != nil {
 			all[i].name, all[i].owner = nameOf(r)
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b holder) int { return cmp.Or(cmp.Compare(b.amount, a.amount), cmp.Compare(a.name, b.name)) })
 	var parts []string
 	more := 0
@@ -86,9 +89,11 @@ func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) s
 			parts = append(parts, fmt.Sprintf("%s (%s, %s)", h.name, h.owner, format(h.amount)))
 		}
 	}
+
 	if more > 0 {
 		parts = append(parts, fmt.Sprintf("%d more", more))
 	}
+
 	if hidden == 1 {
 		parts = append(parts, fmt.Sprintf("1 run in another workspace (%s)", format(hiddenAmount)))
 	} else if hidden > 1 {

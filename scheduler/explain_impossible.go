@@ -38,6 +38,7 @@ func explainImpossibleRuns(hosts []host, d *demand, runs int) *Reason {
 			return nil
 		}
 	}
+
 	if len(hosts) == 0 {
 		return nil
 	}
@@ -54,6 +55,7 @@ func explainImpossible(hosts []host, d *demand, name string) *Reason {
 	for i := range hosts {
 		candidates[i] = d.candidateOn(&hosts[i])
 	}
+
 	for _, f := range []*filter{shareFilter, kindFilter, gpuSharingFilter, cpuFilter, memoryFilter, storageFilter} {
 		switch {
 		case slices.ContainsFunc(candidates, f.canEverPass):
@@ -91,10 +93,12 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 				d.count, kindText(d, d.count), largest, inventory(hosts, name)),
 		}
 	}
+
 	among := ""
 	if d.count > 0 {
 		among = fmt.Sprintf(" with %d %s", d.count, kindText(d, d.count))
 	}
+
 	needs, most := formatPair(f, f.requested(c), largest)
 	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, c.restText(), most)
 	if c.host.withholdsFrom(d) {
@@ -140,17 +144,21 @@ func inventory(hosts []host, subject string) string {
 				here[info.Type] = true
 			}
 		}
+
 		for name := range here {
 			nodes[name]++
 		}
 	}
+
 	if len(devices)+len(unusable) == 0 {
 		return subject + " has no GPUs"
 	}
+
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(devices)) {
 		parts = append(parts, fmt.Sprintf("%d × %s on %s", devices[name], name, words.Count(nodes[name], "node")))
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(unusable)) {
 		parts = append(parts, fmt.Sprintf("%d × %s", unusable[name], name))
 	}
@@ -164,6 +172,7 @@ func gangTooLarge(hosts []host, d *demand, size int) *Reason {
 		for i := range hosts {
 			possible = min(size, possible+d.maxRunsOn(&hosts[i]))
 		}
+
 		switch {
 		case possible == size:
 			return nil
@@ -174,6 +183,7 @@ func gangTooLarge(hosts []host, d *demand, size int) *Reason {
 					size, d.count, kindText(d, d.count), words.Count(possible, "rank"), inventory(hosts, name)),
 			}
 		}
+
 		return &Reason{
 			Code: CodeResourcesImpossible,
 			Message: fmt.Sprintf("a gang of %d with %s each can never fit: %s has room for %s",
@@ -189,6 +199,7 @@ func (d *demand) maxRunsOn(h *host) int {
 	if !canEverFit(c) {
 		return 0
 	}
+
 	runs := int64(math.MaxInt32)
 	for _, f := range []*filter{kindFilter, cpuFilter, memoryFilter, storageFilter} {
 		capacity := min(f.capacityOf(c), math.MaxInt32)

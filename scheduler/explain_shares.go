@@ -32,11 +32,13 @@ func explainMissingDirs(hosts []host, d *demand) *Reason {
 			hostsByDir[s.Name] = append(hostsByDir[s.Name], hosts[i].node.Name)
 		}
 	}
+
 	names := d.request.Shares.Names()
 	for _, name := range names {
 		if len(hostsByDir[name]) == 0 {
 			message := fmt.Sprintf("share %s isn't available to this workspace on any node; %s",
 				name, sharesText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))
+
 			// A directory can allow a workspace by its slug (short name), but only after a cluster admin has confirmed
 			// the slug. The hint appears even if no directory allows this slug, so that it reveals nothing about others.
 			if slug := d.request.Shares.UnconfirmedSlug(); slug != "" {
@@ -47,6 +49,7 @@ func explainMissingDirs(hosts []host, d *demand) *Reason {
 			return &Reason{Code: CodeShareAbsent, Message: message}
 		}
 	}
+
 	return &Reason{
 		Code:    CodeShareAbsent,
 		Message: "no single node has all the requested shares; " + sharesText(names, hostsByDir),
@@ -61,6 +64,7 @@ func sharesText(names []string, hostsByDir map[string][]string) string {
 	if len(names) == 0 {
 		return "the workspace has no shares"
 	}
+
 	var parts []string
 	for _, name := range names[:min(len(names), maxListedNames)] {
 		on := hostsByDir[name]
@@ -71,6 +75,7 @@ func sharesText(names []string, hostsByDir map[string][]string) string {
 		}
 		parts = append(parts, name+" is on "+text)
 	}
+
 	if more := len(names) - maxListedNames; more > 0 {
 		parts = append(parts, fmt.Sprintf("%d more (see berth share ls)", more))
 	}

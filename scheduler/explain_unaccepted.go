@@ -18,12 +18,14 @@ func infoIfAccepted(n *model.Node, devices []gpu.Device, used fit.Capacity) *Nod
 	if !n.HasWaitingHardware() {
 		return nil
 	}
+
 	node := *n
 	node.Shares = n.Offers.Shares
 	node.Offers = nil
 	if n.Offers.Facts != nil {
 		node.Facts = *n.Offers.Facts
 	}
+
 	devices = slices.Clone(devices)
 	for i := range devices {
 		devices[i].Unaccepted = false
@@ -45,9 +47,11 @@ func describeUnaccepted(hosts []host, d *demand) string {
 		if hosts[i].node.IfAccepted == nil {
 			continue
 		}
+
 		now := &hosts[i]
 		accepted := hosts[i].ifAccepted()
 		becomesPossible := d.maxRunsOn(now) == 0 && d.maxRunsOn(accepted) > 0
+
 		// newHost leaves out the placements of the current pass over the queue, which the host accepted lacks too.
 		beginsToFit := d.fitsOn(accepted) && !d.fitsOn(new(newHost(now.node)))
 		if becomesPossible || beginsToFit {
@@ -73,6 +77,7 @@ func explainUnacceptedGang(hosts []host, d *demand, size int) *Reason {
 			text = unacceptedText(hosts[i].node)
 		}
 	}
+
 	if possible < size {
 		return nil
 	}
@@ -89,6 +94,7 @@ func withUnaccepted(reason *Reason, hosts []host, d *demand) *Reason {
 	case !slices.ContainsFunc(hosts, func(h host) bool { return d.maxRunsOn(&h) > 0 }):
 		return &Reason{Code: CodeWaitingForAcceptance, Message: text}
 	}
+
 	return &Reason{
 		Code:    reason.Code,
 		Message: reason.Message + "; " + text,

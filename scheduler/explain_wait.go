@@ -20,35 +20,43 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	if run.Phase != model.PhasePending || !slices.Contains(resourceWaits, Code(run.Reason)) {
 		return ""
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.cache.update(view, &p.scores)
 	if p.waits.closest == nil || p.waits.index != view.Index() {
 		p.waits = waitCache{index: view.Index(), closest: map[Request]int{}}
 	}
+
 	request := RequestForRun(view, run)
 	d := newDemand(&request)
 	h := p.waits.closestHost(p.cache.hosts, d)
 	if h == nil || request.calendarInput.confined {
 		return ""
 	}
+
 	c := d.candidateOn(h)
 	short := c.shortfalls()
 	if len(short) == 0 {
 		return ""
 	}
+
 	text := run.Message
 	if !run.PlaceReserved && run.Group == "" && Code(run.Reason) != CodeWaitingForTurn {
 		text = c.describeShortfall(short[0])
 	}
+
 	addIfRoom := func(label, detail string) {
 		if longer := text + label + detail; detail != "" && len(longer) <= maxReasonLength {
 			text = longer
 		}
 	}
+
 	if describeUnaccepted(p.cache.hosts, d) != "" {
 		addIfRoom("; ", "new hardware needs admin approval")
 	}
+
 	addIfRoom("; blocked by ", describeHolders(view, c.findHolders(view, short[0]), short[0], nameOf))
 	return text
 }
@@ -78,6 +86,7 @@ func (c *waitCache) closestHost(hosts []host, d *demand) *host {
 		at = findClosest(hosts, d)
 		c.closest[key] = at
 	}
+
 	if at < 0 {
 		return nil
 	}
@@ -95,6 +104,7 @@ func findClosest(hosts []host, d *demand) int {
 		if !h.isBlockedByRunsOnly(d) {
 			continue
 		}
+
 		n := len(d.candidateOn(h).shortfalls())
 		f := d.freeResourcesOn(h)
 		if cmp.Or(cmp.Compare(n, missing), free.compare(f)) < 0 {

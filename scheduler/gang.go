@@ -43,6 +43,7 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	if failure.reason == nil {
 		failure = r.placeGang(ranks, decisions)
 	}
+
 	// To reclaim is to stop runs whose GPUs are only borrowed.
 	reclaiming := r.reclaimForGang(ranks, failure)
 	switch {
@@ -54,14 +55,17 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 		for i, m := range ranks {
 			decisions[i] = Decision{Run: m.ID, Reason: failure.reason}
 		}
+
 		if failure.fitting == len(ranks) || failure.reason.Final() { // reserved places wouldn't help
 			return decisions
 		}
+
 		reserved := r.reserveGang(ranks, decisions, failure.fitting)
 		if !reserved {
 			return decisions
 		}
 	}
+
 	r.countPlaced(ranks[0].Workspace, ranks[0].User, &ranks[0].Resources, len(ranks))
 	return decisions
 }
@@ -97,12 +101,14 @@ func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure 
 	if reason := r.checkVolumes(ranks); reason != nil {
 		return gangFailure{reason, len(ranks)}
 	}
+
 	withOwner, shape := r.gangShapes(ranks)
 	for _, s := range []gangShape{withOwner, shape} {
 		if failure, ok := r.gangFailures[s]; ok {
 			return failure
 		}
 	}
+
 	failure := r.placeConnected(ranks, decisions)
 	if failure.fitting < len(ranks) && shape.rank.TimeLimit > 0 {
 		// A gang with a time limit may use places that are reserved for other runs. Try again with these places.
@@ -114,6 +120,7 @@ func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure 
 			}
 		}
 	}
+
 	switch {
 	case failure.reason == nil:
 	case failure.fitting == len(ranks):
@@ -146,6 +153,7 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 		order = order[1:]
 		d := newDemand(&requests[i])
 		h, chosen := findBest(r.hosts, r.scores, d)
+
 		// The node with the rank's volume has no room. In a restart, a rank may leave its volume if another rank
 		// does.
 		if h == nil && requests[i].Node != "" && !requests[i].volume.hasFreeHost && state.MayFollowGang(r.view, ranks[i]) {
@@ -157,17 +165,20 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 			failure.reason = r.refuse(&requests[i], r.explainGang(d, failure.fitting, len(ranks))).Reason
 			break
 		}
+
 		decisions[i] = newDecision(d, h, chosen)
 		saved = append(saved, r.saveHost(h))
 		r.allocate(h, d, chosen)
 		failure.fitting++
 	}
+
 	if failure.reason == nil {
 		failure.reason = r.checkGangAdmission(decisions, r.simulated)
 	}
 	if failure.reason == nil {
 		return failure
 	}
+
 	for _, s := range slices.Backward(saved) {
 		if s.reservedPlace != nil {
 			*s.reservedPlace = s.original
@@ -219,6 +230,7 @@ func (r *round) explainGang(d *demand, fitting, size int) *Reason {
 	for i := range r.hosts {
 		possible = min(size, possible+d.maxRunsOn(&r.hosts[i]))
 	}
+
 	reason := r.explain(d)
 	switch {
 	case reason.Final():

@@ -23,9 +23,11 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 		if conflict == nil {
 			return found
 		}
+
 		if unsolved == nil || !unsolved.A.HasAddress() && conflict.A.HasAddress() {
 			unsolved = conflict
 		}
+
 		for _, avoided := range []*fit.GangHost{&conflict.A, &conflict.B} {
 			if attempts < maxPathAttempts && r.withoutHost(avoided, try) {
 				return true
@@ -33,6 +35,7 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 		}
 		return false
 	}
+
 	if try() {
 		return nil
 	}
@@ -65,6 +68,7 @@ func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
 			excluded = append(excluded, i)
 		}
 	}
+
 	defer func() {
 		for _, i := range excluded {
 			r.hosts[i].excluded = false
@@ -84,6 +88,7 @@ func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failur
 		}
 		return nodes, failure.fitting == len(ranks)
 	})
+
 	if conflict != nil { // other hosts may become free, so places can be reserved
 		return gangFailure{&Reason{Code: CodeGangUnreachable, Message: conflict.Message}, len(ranks) - 1}
 	}

@@ -22,11 +22,13 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservedPlaces, func(res *reservedPlace) bool { return res.isGang }) {
 		return false
 	}
+
 	slots := r.connectedSlots(ranks, r.onlySoon(r.earliestStartOn))
 	if slots == nil {
 		r.gangsChecked++
 		return false
 	}
+
 	reservedPlaces := r.placesForSlots(slots)
 	expected := make([]Decision, len(slots))
 	for i := range slots {
@@ -34,6 +36,7 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 		expected[i] = s.expectedDecision(placeAt(reservedPlaces, s.host))
 		expected[i].Run = ranks[s.rank].ID
 	}
+
 	if reason := r.checkGangAdmission(expected, true); reason != nil {
 		// Remember the refusal for equal gangs of the same user later in the queue.
 		withOwner, _ := r.gangShapes(ranks)
@@ -43,18 +46,22 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 		}
 		return false
 	}
+
 	r.gangsChecked++
 	reason := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(ranks), fitting)
+
 	// If the user's own runs are in the way, the places are reserved only against the other runs of this user. goesFirst
 	// says whether the gang comes before the runs without a reserved place.
 	goesFirst := r.markOwnPlace(ranks[0].User, reservedPlaces...)
 	if cause := decisions[0].Reason; cause.Code == CodeGangUnreachable {
 		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, cmp.Or(cause.Summary, cause.Message)
 	}
+
 	for i := range decisions {
 		decisions[i].Reason = reason
 		decisions[i].HasReservedPlace = goesFirst
 	}
+
 	r.impose(reservedPlaces...)
 	return true
 }
@@ -69,10 +76,12 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	for _, res := range reservedPlaces {
 		names = append(names, res.unreserved.node.Name)
 	}
+
 	const maxNames = 4
 	if more := len(names) - maxNames; more > 0 {
 		names = append(names[:maxNames], fmt.Sprintf("%d more", more))
 	}
+
 	text := fmt.Sprintf("waiting for resources for %d ranks: capacity reserved on %s", size, strings.Join(names, ", "))
 	end := ""
 	if e := reservedPlaces[0].earliest; e.start.After(r.now) {
@@ -95,6 +104,7 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 		if placeAt(reservedPlaces, s.host) != nil {
 			continue // the last slot of a host has the sum of all ranks there
 		}
+
 		e := *s.earliest // a copy, because the host has the original in a cache
 		s.earliest = &e
 		reservedPlaces = append(reservedPlaces, &reservedPlace{
@@ -107,12 +117,15 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 			isGang:     true,
 		})
 	}
+
 	if !known {
 		start = time.Time{}
 	}
+
 	for _, res := range reservedPlaces {
 		res.earliest.start = start
 	}
+
 	slices.SortFunc(reservedPlaces, func(a, b *reservedPlace) int { return cmp.Compare(a.hostIndex, b.hostIndex) })
 	return reservedPlaces
 }

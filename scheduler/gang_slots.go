@@ -50,6 +50,7 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*host, *demand
 		for sameNode < len(order) && compareChoices(&requests[order[sameNode]], &requests[order[0]]) == 0 {
 			sameNode++
 		}
+
 		var sums []*demand // of the first rank, the first two ranks, …
 		for i, rank := range order[:sameNode] {
 			request := requests[rank]
@@ -58,17 +59,21 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*host, *demand
 			}
 			sums = append(sums, newDemand(&request))
 		}
+
 		// Skip the hosts on which earlier iterations have put ranks, because sums doesn't include those ranks.
 		hosts := slices.DeleteFunc(r.slotsByHost(sums, startOn), func(onHost []gangSlot) bool {
 			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.host == onHost[0].host })
 		})
+
 		found := earliestSlots(hosts, sameNode)
 		if found == nil {
 			return nil
 		}
+
 		for i := range found {
 			found[i].rank = order[i]
 		}
+
 		all = append(all, found...)
 		order = order[sameNode:]
 	}
@@ -99,6 +104,7 @@ func (r *round) slotsByHost(sums []*demand, startOn func(*host, *demand) *earlie
 		if r.reservedPlaceOn(h) != nil {
 			continue
 		}
+
 		var onHost []gangSlot
 		for n, d := range sums {
 			if !h.isBlockedByRunsOnly(d) {
@@ -110,6 +116,7 @@ func (r *round) slotsByHost(sums []*demand, startOn func(*host, *demand) *earlie
 			}
 			onHost = append(onHost, gangSlot{host: i, ranksOnHost: n + 1, demand: d, earliest: e})
 		}
+
 		if onHost != nil {
 			all = append(all, onHost)
 		}
@@ -127,17 +134,21 @@ func earliestSlots(hosts [][]gangSlot, n int) (slots []gangSlot) {
 			}
 		}
 	}
+
 	if len(slots) >= n {
 		slices.SortStableFunc(slots, func(a, b gangSlot) int { return a.earliest.start.Compare(b.earliest.start) })
 		return slots[:n]
 	}
+
 	slices.SortStableFunc(hosts, func(a, b []gangSlot) int {
 		return cmp.Or(cmp.Compare(len(b), len(a)), a[len(a)-1].missing().compare(b[len(b)-1].missing()))
 	})
+
 	slots = slots[:0]
 	for _, onHost := range hosts {
 		slots = append(slots, onHost[:min(len(onHost), n-len(slots))]...)
 	}
+
 	if len(slots) < n {
 		return nil
 	}

@@ -19,6 +19,7 @@ func (r *round) rankRequests(ranks []*model.Run) []Request {
 		decided[i] = r.decideMove(&requests[i], decided[:i]...)
 		delay = max(delay, decided[i].delay)
 	}
+
 	for i := range requests {
 		requests[i] = *decided[i]
 		requests[i].delay = delay
@@ -64,6 +65,7 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*host, *demand) *
 			moving[i] = request.withoutNode()
 		}
 	}
+
 	slots := r.slotsForRequests(moving, startOn)
 	if !slowest.volume.mayMove {
 		return slots

@@ -61,13 +61,16 @@ func (r *round) forecastOf(h *host) *releaseForecast {
 	if f := h.forecast; f != nil && len(f.starts) <= maxCachedStarts && r.now.Sub(f.at).Abs() < maxForecastAge {
 		return f
 	}
+
 	allocations := r.allocationsOn(h)
+
 	// Resources that are kept for the restart of an ended run count as used.
 	for _, k := range r.keptPlaces {
 		if k.hostIndex == h.index {
 			allocations = append(allocations, k.allocation)
 		}
 	}
+
 	// Add the runs that this round has just placed. Otherwise their resources would never get free in the forecast: a
 	// large run would get no reserved place, and later runs would overtake it.
 	for _, d := range r.started[h.node.ID] {
@@ -75,9 +78,11 @@ func (r *round) forecastOf(h *host) *releaseForecast {
 			allocations = append(allocations, newAllocation(r.view, h, run, d.Devices, r.now, d.Delay))
 		}
 	}
+
 	slices.SortStableFunc(allocations, func(a, b allocation) int {
 		return cmp.Or(cmp.Compare(a.neededWait(r.now), b.neededWait(r.now)), cmp.Compare(boolToInt(b.hasEnd()), boolToInt(a.hasEnd())), a.endsBy.Compare(b.endsBy))
 	})
+
 	h.forecast = &releaseForecast{r.now, allocations, map[Request]*earliestStart{}}
 	return h.forecast
 }
@@ -111,6 +116,7 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 		e.start = time.Unix(0, 0) // a known start, before all others
 		return e
 	}
+
 	var ended []*allocation
 	for i := range h.forecast.allocations {
 		a := &h.forecast.allocations[i]
@@ -120,12 +126,14 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 		if !d.fitsOn(&later) {
 			continue
 		}
+
 		start := lastEnd(ended)
 		blockers := neededEnds(later.clone(), d, ended)
 		e := h.newEarliestStart(&later, d)
 		if start.IsZero() {
 			e = h.startAtUnknownTime(d, e.expected)
 		}
+
 		e.start = start
 		e.blockers = blockers
 		return e
@@ -169,17 +177,20 @@ func (h *host) newEarliestStart(later *host, d *demand) *earliestStart {
 		needsOfRest: d.needsOn(h).Minus(d.ofGPUPart(h)),
 		free:        d.freeResourcesOn(h),
 	}
+
 	e.attained = e.free
 	for _, a := range h.forecast.allocations {
 		if a.run.IsBackfill {
 			e.attained.devices = min(int64(d.count), e.attained.devices+int64(len(a.devices)))
 		}
 	}
+
 	c := d.candidateOn(later)
 	e.reserved = slices.Clone(c.freeDevices)
 	if len(c.freeDevices) > d.count {
 		e.reserved = chooseDevices(c)
 	}
+
 	e.expected = e.reserved
 	later.allocate(d, e.reserved)
 	e.remaining, e.usesRestOnly = later.freeFor(d), h.withholdsFrom(d)

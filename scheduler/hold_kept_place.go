@@ -23,16 +23,19 @@ func (r *round) holdKeptPlaces() {
 		if !known {
 			continue
 		}
+
 		a := newAllocation(r.view, &r.hosts[i], ended, ended.Devices, r.now, 0)
 		if slices.ContainsFunc(a.devices, func(d heldDevice) bool { return d.index < 0 }) {
 			continue
 		}
+
 		a.run.Desired = model.RunDesiredRunning
 		a.run.Times.Starting = r.now
 		a.endsBy = latestEnd(r.view, a.run)
 		if v := r.view.Volume(ended.Volume); v != nil {
 			a.usage.StorageMiB = v.SizeMiB - v.PromisedMiB()
 		}
+
 		r.changeHost(i, func(h *host) { h.occupy(&a) })
 		r.countPlaced(ended.Workspace, ended.User, &ended.Resources, 1)
 		r.keptPlaces = append(r.keptPlaces, &keptPlace{a, i})
@@ -53,14 +56,17 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if len(r.keptPlaces) == 0 || r.runOf(request) == nil {
 		return decision, false
 	}
+
 	decision, ok = r.restartDecisions[request.Run]
 	if ok {
 		return decision, true
 	}
+
 	ranks := r.view.StartsWith(r.runOf(request))
 	if slices.ContainsFunc(ranks, func(m *model.Run) bool { return r.keptPlaceOf(m) == nil }) {
 		return decision, false
 	}
+
 	for _, m := range ranks {
 		d := r.fillKeptPlace(r.keptPlaceOf(m), newDemand(new(requestAt(r.view, m, r.now).boundToNode())))
 		r.restartDecisions[m.ID] = d
@@ -87,6 +93,7 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 			trial.freeRest = h.freeRest
 		}
 	}
+
 	trial.free, trial.freeRest = trial.free.AtLeastZero(), trial.freeRest.AtLeastZero()
 	trial.release(&k.allocation)
 	free := d.candidateOn(&trial).freeDevices
@@ -102,12 +109,14 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 			chosen = append(chosen, held.index)
 		}
 	}
+
 	if len(chosen) < d.count || !d.fitsOn(&trial) {
 		return Decision{Reason: &Reason{
 			Code:    CodeWaitingForTurn,
 			Message: "waiting to be rescheduled: no longer fits on its previous node",
 		}}
 	}
+
 	added := d.addsTo(h).Minus(k.usage).AtLeastZero()
 	r.changeHost(k.hostIndex, func(h *host) { h.take(added, fit.Capacity{}) })
 	return newDecision(d, h, chosen)

@@ -46,10 +46,12 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	if request.Resources.GPUCount == 0 || request.calendarInput.confined {
 		return nil
 	}
+
 	key := shortfallKey{limitKey: limitKey{request.Workspace, request.User, request.Resources.GPUMilli()}}
 	if request.Gang != "" {
 		key.gangSize = r.runOf(request).Size
 	}
+
 	shortfall, known := r.shortfalls[key]
 	if !known {
 		run := r.runOf(request)
@@ -59,6 +61,7 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 		}
 		r.shortfalls[key] = shortfall
 	}
+
 	if shortfall == nil {
 		return nil
 	}
@@ -92,9 +95,11 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUSho
 			}
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b *allocation) int {
 		return cmp.Or(cmp.Compare(boolToInt(b.hasEnd()), boolToInt(a.hasEnd())), a.endsBy.Compare(b.endsBy))
 	})
+
 	missing := shortfall.MissingMilli
 	for i, a := range all {
 		missing -= a.run.Resources.GPUMilli()

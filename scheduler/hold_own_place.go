@@ -22,9 +22,11 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 	if len(r.ownPlaces) >= maxOwnPlaces || !slices.ContainsFunc(reservedPlaces, waitsForOwnRun) {
 		return true
 	}
+
 	for _, res := range reservedPlaces {
 		res.isOwn = true
 	}
+
 	if _, known := r.ownPlaces[user]; !known {
 		r.ownPlaces[user] = nil // imposeOwnPlaces stores the places when it lifts them
 	}

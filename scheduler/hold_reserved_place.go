@@ -37,15 +37,18 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	if res == nil {
 		return decision, false
 	}
+
 	decision = r.admit(newDecision(d, &res.unreserved, res.earliest.expected))
 	if decision.Reason != nil {
 		return decision, true
 	}
+
 	expected := &model.ExpectedPlace{Place: model.Place{Node: decision.Node, Devices: decision.Devices}}
 	if !allEndSoon(res.earliest.blockers, d.request, r.now) {
 		r.failedSearches++
 		return Decision{Expected: expected}, false
 	}
+
 	r.impose(res)
 	if start := res.earliest.start; start.After(r.now) {
 		expected.StartsBy = start
@@ -53,6 +56,7 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	if res.holdsNoGPU(d) {
 		return Decision{Run: decision.Run, Reason: reason, Expected: expected}, true
 	}
+
 	goesFirst := r.markOwnPlace(d.request.User, res)
 	waiting := Decision{
 		Run:              decision.Run,
@@ -60,6 +64,7 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 		Reason:           res.reason(d, r.now),
 		Expected:         expected,
 	}
+
 	if d.request.volume.hasFreeHost {
 		waiting.Reason = reason
 	}
@@ -81,6 +86,7 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	if len(r.reservedPlaces) >= maxReservedPlaces(len(r.hosts)) || r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace {
 		return nil
 	}
+
 	var bestHost, homeHost int
 	var best, home *earliestStart
 	for i := range r.hosts {
@@ -88,27 +94,33 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 		if r.reservedPlaceOn(h) != nil || !h.isBlockedByRunsOnly(d) {
 			continue
 		}
+
 		e := r.earliestStartOn(h, d)
 		if e == nil {
 			continue
 		}
+
 		e = r.ignorePreemptibleOnOwnPlace(h, d, e)
 		if best == nil || r.isLikelySooner(e, best, d.request) {
 			bestHost = i
 			best = e
 		}
+
 		if h.node.ID == d.request.Node {
 			homeHost = i
 			home = e
 		}
 	}
+
 	if home != nil && r.isWorthStaying(home, best, d.request) {
 		bestHost = homeHost
 		best = home
 	}
+
 	if best == nil {
 		return nil
 	}
+
 	return &reservedPlace{
 		request:    d.request,
 		hostIndex:  bestHost,
@@ -183,6 +195,7 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	if d.request.Run == "" { // a dry run
 		is = "would be"
 	}
+
 	var notes []string
 	if slices.ContainsFunc(res.earliest.expected, func(i int) bool { return res.unreserved.node.Devices[i].IsBeingTested() }) {
 		notes = append(notes, "GPU health check in progress")
@@ -190,10 +203,12 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	if start := res.earliest.start; start.After(now) {
 		notes = append(notes, "starts by "+words.Time(start))
 	}
+
 	text := fmt.Sprintf("waiting for %s on %s, which %s reserved for this run", needed, res.unreserved.node.Name, is)
 	if len(notes) == 0 {
 		return &Reason{Code: code, Message: text + free, Summary: text}
 	}
+
 	return &Reason{
 		Code:    code,
 		Message: text + " (" + strings.Join(notes, ", ") + ")" + free,

@@ -71,19 +71,23 @@ func newHost(n *NodeInfo) host {
 			parent:    -1,
 			exclusive: info.IsExclusive(),
 		}
+
 		// With the fault policy "observe", the host lets runs start on faulty devices.
 		if n.OnFault == model.FaultObserve && d.status&fit.DeviceFaulty != 0 {
 			d.status &^= fit.DeviceFaulty
 			d.faulty = true
 		}
+
 		if len(info.Holders) > 0 {
 			d.firstRun = info.Holders[0].Run
 		}
 		h.hasSlices = h.hasSlices || info.Parent != ""
 	}
+
 	if h.hasSlices {
 		h.loadParents()
 	}
+
 	h.updateTotals()
 	return h
 }
@@ -129,6 +133,7 @@ func (h *host) check(d *demand) fit.Problems {
 	if h.excluded {
 		n.Status |= fit.NodeCordoned
 	}
+
 	shares, _ := d.request.Shares.Check(h.node.Shares)
 	problems := n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | shares | d.request.Image.check(h.node) | h.calendar.check(d)
 	// The rule (Request.Nodes) says which nodes the run may use. It is ignored only to explain why a run waits.
@@ -204,6 +209,7 @@ func (h *host) updateTotals() {
 	for i := range h.devices {
 		h.devices[i].heldSlices = 0
 	}
+
 	for i := range h.devices {
 		d := &h.devices[i]
 		if d.parent >= 0 && d.heldMilli > 0 {
@@ -232,6 +238,7 @@ func (h *host) withoutRuns(demand *demand) host {
 			node.Devices = append(node.Devices, d)
 		}
 	}
+
 	node.Devices = slices.DeleteFunc(node.Devices, func(d gpu.Device) bool { return fit.DeviceStatus(&d) != 0 })
 	idle := newHost(&node)
 	idle.calendar = h.calendar

@@ -30,14 +30,17 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	if isEnding(r) {
 		return r.Since
 	}
+
 	var displaced time.Time // when the run is stopped for a reservation; the owner can't postpone this
 	if w := r.Warnings.Of(model.ReasonReserved); w != nil {
 		displaced = w.EndsAt
 	}
+
 	// An owner who has extended the run once may do so again, so the run's own limits don't count.
 	if r.IsEndPostponed {
 		return displaced
 	}
+
 	end := r.LatestEnd()
 	if limit := timeLimit(&r.Spec); end.IsZero() && limit > 0 {
 		end = r.Times.Assigned.Add(timeToMove(view, r) + limit)
@@ -97,6 +100,7 @@ func allocationsOn(view state.View, h *host, now time.Time) []allocation {
 		if !r.Phase.CanBecome(model.PhaseStopping) && now.Sub(r.Since) > maxStopTime {
 			x.endsBy = time.Time{}
 		}
+
 		if r.Phase.IsActive() {
 			x.usage = fit.Capacity{CPUMilli: r.Resources.CPUMilli, MemoryMiB: r.Resources.MemoryMiB}
 			x.ofGPUPart = h.node.GPUPart.UsedBy(&r.Resources)
@@ -104,6 +108,7 @@ func allocationsOn(view state.View, h *host, now time.Time) []allocation {
 				x.usage.StorageMiB = r.Resources.StorageMiB
 			}
 		}
+
 		for i := range h.node.Devices {
 			for _, holder := range h.node.Devices[i].Holders {
 				if holder.Run == r.ID {
@@ -130,10 +135,12 @@ func newAllocation(view state.View, h *host, pending *model.Run, devices []model
 		usage:  fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB},
 		endsBy: latestEnd(view, &run),
 	}
+
 	a.ofGPUPart, a.endsBy = h.node.GPUPart.UsedBy(&needs), earlierTime(a.endsBy, h.calendar.findStop(&run, at))
 	if run.Spec.VolumePath == "" { // a volume stays after the run
 		a.usage.StorageMiB = needs.StorageMiB
 	}
+
 	for _, held := range devices {
 		a.devices = append(a.devices, heldDevice{slices.IndexFunc(h.node.Devices, func(d gpu.Device) bool { return d.UUID == held.UUID }), held.Milli})
 	}

@@ -28,12 +28,15 @@ func (c *hostCache) update(view state.View, scores *score.Scorer) {
 			c.stale[n.ID] = true
 		}
 	}
+
 	for _, node := range changed {
 		c.stale[node] = true
 	}
+
 	if len(c.stale) == 0 {
 		return
 	}
+
 	var joined []host
 	hasRemoved := false
 	for node := range c.stale {
@@ -42,6 +45,7 @@ func (c *hostCache) update(view state.View, scores *score.Scorer) {
 			hasRemoved = true
 			continue
 		}
+
 		info := nodeInfoFromState(view, n)
 		if i, known := findHost(c.hosts, node); known {
 			c.hosts[i].reset(&info)
@@ -50,6 +54,7 @@ func (c *hostCache) update(view state.View, scores *score.Scorer) {
 			joined = append(joined, newHost(&info))
 		}
 	}
+
 	clear(c.stale)
 	if hasRemoved || len(joined) > 0 {
 		c.hosts = slices.DeleteFunc(c.hosts, func(h host) bool { return view.Node(h.node.ID) == nil })

@@ -20,12 +20,14 @@ func findCheapest(hosts []host, scores *score.Scorer, d *demand) (best *host, ch
 	if best != nil {
 		return best, chosen
 	}
+
 	scored := scoredHosts{hosts, d}
 	if !scores.Prepare(scored) || d.request.isBound() {
 		best = bestFit(hosts, d)
 	} else if i := scores.Cheapest(scored, &d.request.Resources); i >= 0 {
 		best = &hosts[scored.preferImage(i, scores)]
 	}
+
 	if best == nil {
 		return nil, nil
 	}
@@ -51,12 +53,14 @@ func (s scoredHosts) Describe(i int) (score.Host, bool) {
 	if h.node.Status != 0 { // a problem keeps all new runs off the node
 		return score.Host{}, false
 	}
+
 	out := score.Host{
 		CPUMilli:      h.free.CPUMilli,
 		MemoryMiB:     h.free.MemoryMiB,
 		AllowsSharing: h.node.AllowsSharing,
 		Devices:       make([]score.Device, len(h.devices)),
 	}
+
 	for i := range h.devices {
 		d := &h.devices[i]
 		out.Devices[i] = score.Device{
@@ -79,10 +83,12 @@ func bestFit(hosts []host, d *demand) (best *host) {
 		if d.wantsWholeDevices() && h.idleDevices < d.count || best != nil && !bestPossibleRank(h).before(bestRank) {
 			continue
 		}
+
 		c := d.candidateOn(h)
 		if firstFailedFilter(c) != nil {
 			continue
 		}
+
 		if r := rankOf(c); best == nil || r.before(bestRank) {
 			best = c.host
 			bestRank = r
@@ -136,12 +142,14 @@ func chooseDevices(c candidate) []int {
 	if n == 0 || n == len(c.freeDevices) {
 		return slices.Clone(c.freeDevices)
 	}
+
 	h := topology.Host{
 		Devices: c.host.node.Devices,
 		Links:   c.host.node.Links,
 		Free:    c.freeDevices,
 		Held:    c.host.holderOf,
 	}
+
 	if c.demand.wantsWholeDevices() {
 		return h.ChooseWhole(n)
 	}

@@ -34,11 +34,13 @@ func findBest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen
 			return best, chosen
 		}
 	}
+
 	best, chosen = findUnbroken(hosts, scores, d)
 	if best == nil || !d.haveRunsFailed(best, chosen) {
 		return best, chosen
 	}
 	defer func() { d.avoids = avoidNothing }()
+
 	for _, avoids := range []avoidance{avoidHosts, avoidGPUs} {
 		d.avoids = avoids
 		if h, devices := findUnbroken(hosts, scores, d); h != nil {
@@ -85,20 +87,24 @@ func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 	if failed == nil || r.claimantOf(d.request).IsReclaiming() { // other runs must not have been stopped in vain
 		return nil
 	}
+
 	where := "node " + h.node.Name
 	until := time.Time{}
 	if len(chosen) == 0 {
 		until = failed.WaitUntil[h.node.ID]
 	}
+
 	for _, i := range chosen {
 		if at := failed.WaitUntil[h.node.Devices[i].UUID]; at.After(until) {
 			where = h.deviceName(i)
 			until = at
 		}
 	}
+
 	if !until.After(r.now) || !r.fitsElsewhere(d) {
 		return nil
 	}
+
 	return &Reason{
 		Code: CodeWaitingForOtherPlace,
 		Message: fmt.Sprintf(
@@ -115,6 +121,7 @@ func (r *round) fitsElsewhere(d *demand) bool {
 		d.avoids = avoidHosts
 	}
 	defer func() { d.avoids = avoidNothing }()
+
 	return slices.ContainsFunc(r.hosts, func(h host) bool {
 		if h.node.Status != 0 || !canEverFit(d.candidateOn(&h)) {
 			return false

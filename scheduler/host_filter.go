@@ -213,6 +213,7 @@ func kindText(d *demand, n int) string {
 			text += "s"
 		}
 	}
+
 	if r.GPUMemoryMiB > 0 {
 		text += fmt.Sprintf(" with at least %s", words.Size(r.GPUMemoryMiB))
 	}

@@ -16,6 +16,7 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 	if d.sizeFixed {
 		return r
 	}
+
 	if d.lastGrant == nil || part != d.lastPart { // most hosts are equal
 		ranks := 1 + d.request.addedRanks
 		sum := *r
@@ -24,6 +25,7 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 			GPUFraction: r.GPUFraction,
 			GPUType:     r.GPUType,
 		})
+
 		sum.CPUMilli = cmp.Or(r.CPUMilli, int64(ranks)*each.CPUMilli)
 		sum.MemoryMiB = cmp.Or(r.MemoryMiB, int64(ranks)*each.MemoryMiB)
 		d.lastPart = part

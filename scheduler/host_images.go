@@ -40,6 +40,7 @@ func (i *importedImage) check(node *NodeInfo) fit.Problems {
 	if i.digest == "" || i.copyable && !node.RefusesMemberImages {
 		return 0
 	}
+
 	for n := range node.Images {
 		if node.Images[n].Digest != i.digest {
 			continue

@@ -64,6 +64,7 @@ func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInf
 	for i := range devices {
 		pointers[i] = &devices[i]
 	}
+
 	return NodeInfo{
 		ID:                  n.ID,
 		Name:                n.Name,

@@ -35,6 +35,7 @@ func explainOnAllowedHosts(hosts []host, d *demand, check func(hosts []host, d *
 	if !slices.ContainsFunc(hosts, func(h host) bool { return !d.mayUse(&h) }) {
 		return check(hosts, d, "the cluster")
 	}
+
 	allowed := slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return !d.mayUse(&h) })
 	if len(allowed) == 0 {
 		return &Reason{
@@ -43,16 +44,19 @@ func explainOnAllowedHosts(hosts []host, d *demand, check func(hosts []host, d *
 			Summary: "waiting for a node: all nodes are excluded by --on, pools or node settings",
 		}
 	}
+
 	reason := check(allowed, d, "this set of nodes")
 	if reason == nil {
 		return nil
 	}
+
 	unlimited := *d
 	unlimited.ignoresRule = true
 	if check(hosts, &unlimited, "the cluster") == nil {
 		reason.Code = CodeNoMatchingNode
 		reason.Summary = "waiting for a node: doesn't fit on any eligible node"
 	}
+
 	reason.Message = fmt.Sprintf("restricted to %d of %s (%s): %s",
 		len(allowed), words.Count(len(hosts), "node"), d.request.Nodes.Limits(settingsOf(hosts)), reason.Message)
 	return reason

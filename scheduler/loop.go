@@ -66,6 +66,7 @@ func (l *Loop) Run(ctx context.Context) error {
 			}
 			return err
 		}
+
 		switch {
 		case len(proposed) == 0: // without pauses, frequent changes and a long queue would keep one core busy
 			retry.Sleep(ctx, min(time.Since(started), maxPause), nil)
@@ -75,6 +76,7 @@ func (l *Loop) Run(ctx context.Context) error {
 		default:
 			repeats = 0
 		}
+
 		last = proposed
 		if l.waitForChange(ctx, view, now) != nil {
 			return nil
@@ -100,7 +102,9 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 			reasons = append(reasons, state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s})
 		}
 	}
+
 	waiting := queue.Sort(view, pending.Eligible(view, now, addReason))
+
 	// large enough for all entries, so that Suggest never waits for the log
 	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1)
 	var proposing errgroup.Group
@@ -109,6 +113,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		close(entries)
 		err = proposing.Wait()
 	}()
+
 	builder := entryBuilder{entries: entries}
 	hasPlaced := false
 	for _, run := range pending.Overdue(view, now) {
@@ -118,6 +123,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 			Suggestion: state.Suggestion{Kind: state.SuggestOverdue},
 		}, "")
 	}
+
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
 		switch {
 		case s.Node != "":
@@ -129,19 +135,24 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		default:
 			addReason(run, s)
 		}
+
 		if s.Node != "" && pending.StandsForUnread(run) {
 			break // the unread runs may be next
 		}
 	}
+
 	if len(builder.all) > 0 {
 		reasons = reasons[:min(len(reasons), max(0, maxEntryPlacements-len(builder.entry)))]
 	}
+
 	for _, p := range reasons {
 		builder.add(p, "")
 	}
+
 	if len(builder.entry) > 0 {
 		entries <- builder.entry
 	}
+
 	l.noteProposals(view, pending, builder.all)
 	return builder.all, nil
 }
@@ -189,6 +200,7 @@ func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-
 		run := costs.Run(p.Run)
 		return p.Suggestion.Node != "" && (run.HasBudget || costs.HasBudget(run.Workspace, run.User))
 	}
+
 	for entry := range entries {
 		l.Log.Debug("placing", "runs", len(entry))
 		if !hasRenewed && slices.ContainsFunc(entry, hasBudget) { // a renewal reads all nodes and their runs
@@ -197,17 +209,20 @@ func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-
 				return fmt.Errorf("renew leases: %w", err)
 			}
 		}
+
 		var applied func() error
 		if applied, err = l.Cluster.ProposePlacements(ctx, entry); err != nil {
 			break
 		}
 		pending = append(pending, applied)
 	}
+
 	for _, applied := range pending {
 		if applyErr := applied(); err == nil {
 			err = applyErr
 		}
 	}
+
 	if err != nil {
 		return fmt.Errorf("place pending runs: %w", err)
 	}

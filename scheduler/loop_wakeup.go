@@ -21,17 +21,20 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 	if view.Changed(wakeTopics...) { // avoids timeUntilDue, which reads the queue
 		return ctx.Err()
 	}
+
 	wait := ctx
 	d, ok := timeUntilDue(view, now)
 	if queue.HasRunsBehindFront(view) && (!ok || d > wholeInterval) {
 		d = wholeInterval
 		ok = true
 	}
+
 	if ok {
 		var cancel context.CancelFunc
 		wait, cancel = context.WithTimeout(ctx, d)
 		defer cancel()
 	}
+
 	_ = view.Wait(wait, wakeTopics...)
 	return ctx.Err()
 }
@@ -57,6 +60,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			ok = true
 		}
 	}
+
 	// Messages of waiting runs suggest a max duration that ends before a reservation. That advice gets out of date.
 	considerAdvice(view, now, consider)
 	for _, r := range queue.Front(view).Runs {

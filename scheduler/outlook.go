@@ -46,12 +46,14 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 		causes:  map[Request]string{},
 		mu:      new(sync.Mutex),
 	}
+
 	o.rest = sync.OnceValue(func() []*model.Run {
 		if isWhole {
 			return nil
 		}
 		return without(queue.Sort(view, queue.Whole(view).Eligible(view, now, nil)), beginning)
 	})
+
 	o.future = o.present.withQueue(o.simulatedQueue())
 	return o
 }
@@ -72,11 +74,13 @@ func (o *outlook) positions(yield func(run *model.Run, position int) bool) {
 			return
 		}
 	}
+
 	for i, run := range o.rest() {
 		if !yield(run, len(o.queue)+i+1) {
 			return
 		}
 	}
+
 	for _, run := range without(queue.Whole(o.present.view).Runs, slices.Concat(o.queue, o.rest())) {
 		if !yield(run, 0) {
 			return
@@ -117,11 +121,13 @@ func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Se
 				name, _ := nameOf(run)
 				isVisible[run.Workspace] = name != ""
 			}
+
 			row := &model.QueueRow{Run: run, Position: position, Describe: describe}
 			if !isVisible[run.Workspace] {
 				row.IsHidden = true
 				row.Describe = describeHidden
 			}
+
 			if (position > 0 || !row.IsHidden) && !yield(row) {
 				return
 			}
@@ -139,12 +145,14 @@ func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nam
 			break
 		}
 	}
+
 	simulated := at >= 0 && at < maxSimulatedRuns
 	entry := o.entryOf(run, at+1)
 	entry.MaxRate = state.MaxRate(view, run.Workspace, &run.Resources) * int64(max(1, run.Size))
 	if !simulated {
 		return entry
 	}
+
 	entry.InTheWay = o.listBlockers(at)
 	if run.Group == "" && (entry.StartsAt.IsZero() || entry.StartsAt.After(now)) {
 		entry.Advice = o.advise(at, entry.StartsAt)
@@ -157,6 +165,7 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	e := o.hiddenEntryOf(run, position)
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	e.Name, _ = o.nameOf(run)
 	e.IsHidden = false
 	e.Run = run.ID
@@ -171,6 +180,7 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 			e.Array = array.Name
 		}
 	}
+
 	switch {
 	case !e.StartsAt.IsZero():
 		e.Why = o.explainStart(run)
@@ -184,6 +194,7 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	default:
 		e.UnknownBecause = o.explainUnknownStart(run)
 	}
+
 	e.Why = cmp.Or(e.Why, e.UnknownBecause)
 	return e
 }
@@ -192,6 +203,7 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	o.simulateUntilStart(run, position)
 	view := o.present.view
 	place := o.future.places[run.ID]
@@ -206,9 +218,11 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 		Node:      place.Node,
 		Devices:   place.Devices,
 	}
+
 	if n := view.Node(place.Node); n != nil {
 		e.NodeName = n.Name
 	}
+
 	for _, held := range place.Devices {
 		d := view.Device(held.UUID)
 		if d != nil && d.Parent != "" {
@@ -218,6 +232,7 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 			e.GPUs = append(e.GPUs, d.Index)
 		}
 	}
+
 	slices.Sort(e.GPUs)
 	e.GPUs = slices.Compact(e.GPUs)
 	return e
@@ -229,6 +244,7 @@ func (o *outlook) explainUnknownStart(run *model.Run) string {
 	if !slices.Contains(shortfallWaits, w.reason.Code) {
 		return cmp.Or(w.reason.Summary, w.reason.Message)
 	}
+
 	key := w.request.fitKey()
 	key.Gang = w.request.Gang
 	if o.final == nil {
@@ -253,19 +269,23 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 	if len(blockers) == 0 {
 		return ""
 	}
+
 	first := slices.MaxFunc(blockers, func(a, b *allocation) int { // the run that will probably stay longest
 		return cmp.Or(cmp.Compare(boolToInt(a.run.Kind == model.KindInteractive), boolToInt(b.run.Kind == model.KindInteractive)),
 			b.run.Times.Assigned.Compare(a.run.Times.Assigned))
 	}).run
+
 	who := "a run in another workspace"
 	comma := ""
 	if name, owner := o.nameOf(first); name != "" {
 		who = fmt.Sprintf("%s (%s)", name, owner)
 	}
+
 	if !o.future.starts[first.ID].IsZero() {
 		who = who + ", which starts first"
 		comma = ","
 	}
+
 	switch {
 	case len(blockers) > 1:
 		return fmt.Sprintf("%s and %s have no known end time", who+comma, words.Count(len(blockers)-1, "other run"))
@@ -292,19 +312,24 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 			EndsBy: end.UTC(),
 		})
 	}
+
 	request := requestAt(view, o.queue[at], r.now)
 	for _, a := range r.findBlockers(&request) {
 		add(a.run, view.Node(a.run.Node).Name, describeNeeds(&a.run.Resources), a.endsBy)
 	}
+
 	if list != nil {
 		return list[:min(len(list), state.MaxBlockers)]
 	}
+
 	for _, earlier := range o.queue[:at] {
 		r.placeNext(new(requestAt(view, earlier, r.now)))
 	}
+
 	// "Own places" are reserved resources that block only the other runs of the same user.
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)
 	defer liftOwnPlaces()
+
 	if res := r.findBlockingPlace(newDemand(&request)); res != nil && Code(o.queue[at].Reason) == CodeWaitingForTurn {
 		add(view.Run(res.request.Run), res.unreserved.node.Name, "reserved resources", time.Time{})
 	}

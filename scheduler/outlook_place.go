@@ -40,6 +40,7 @@ func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *e
 				return slices.ContainsFunc(devices, func(d heldDevice) bool { return d.index == held.index })
 			}))
 		}
+
 		if score > bestScore {
 			best = ended
 			bestScore = score
@@ -56,6 +57,7 @@ func (o *outlook) explainStart(run *model.Run) string {
 	if place.borrowed {
 		return "after runs on " + view.Node(place.Node).Name + " are preempted"
 	}
+
 	for r := range state.Reservations(view) {
 		switch {
 		case r.From.Equal(at) && r.IsHeldBy(run.Workspace, run.User) && at.After(o.present.now):
@@ -64,11 +66,13 @@ func (o *outlook) explainStart(run *model.Run) string {
 			return "when reservation " + r.Name + " ends"
 		}
 	}
+
 	for _, held := range place.Devices {
 		if d := view.Device(held.UUID); d != nil && d.DrainEnd().Equal(at) {
 			return "when the drain on " + d.NameOn(view.Node(d.Node).Name) + " ends"
 		}
 	}
+
 	switch v := state.VolumeOf(view, run); {
 	case v != nil && v.MoveFailure.RetryAt().Equal(at):
 		return "when the volume move is retried"

@@ -88,10 +88,12 @@ func (s *simulation) withQueue(queue []*model.Run) *simulation {
 		places:    map[string]expectedPlace{},
 		decisions: make([]Decision, len(queue)),
 	}
+
 	type groupKey struct {
 		queueGroup string
 		fit        Request
 	}
+
 	groups := map[groupKey]*equalRuns{}
 	for _, run := range queue {
 		w := &waitingRun{run: run, stored: s.view.Run(run.ID), request: requestAt(s.view, run, s.now)}
@@ -122,14 +124,17 @@ func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
 	if s.last == nil {
 		s.next = s.step()
 	}
+
 	for !s.next.IsZero() && len(s.waiting) > 0 && !isDone(s.next) {
 		if s.work > maxWork {
 			return false
 		}
+
 		if s.next.After(s.now) {
 			s.now = s.next
 			s.ended = nil
 		}
+
 		s.end(func(a *allocation) bool { return a.hasEnd() && !a.endsBy.After(s.next) || s.isOnReservedGPU(a.run) })
 		for i := range s.hosts {
 			s.hosts[i].endDrains(s.now)
@@ -173,6 +178,7 @@ func (s *simulation) step() (next time.Time) {
 	if len(r.calendar.hosts) > 0 {
 		r.placeReservationHolders(s.waitingRuns())
 	}
+
 	s.version++
 	for i, w := range s.waiting {
 		if at := w.request.volume.retryAt; at.After(s.now) {
@@ -183,13 +189,16 @@ func (s *simulation) step() (next time.Time) {
 		}
 		decisions[i] = s.decide(r, w)
 	}
+
 	s.last = r
 	s.work += len(s.waiting) + hostWork*len(s.hosts)*(1+len(r.unplaceable)+len(r.gangFailures))
+
 	// A waiting run reclaims borrowed GPUs by stopping the runs that have borrowed them.
 	hasReclaimed := s.end(func(a *allocation) bool { return r.reclaims.victims[a.run.ID] })
 	if hasReclaimed {
 		next = s.now
 	}
+
 	rest := s.waiting[:0]
 	for i, w := range s.waiting {
 		switch d := &decisions[i]; {
@@ -203,6 +212,7 @@ func (s *simulation) step() (next time.Time) {
 			rest = append(rest, w)
 		}
 	}
+
 	s.waiting = rest
 	return earlierTime(next, s.nextChange())
 }
@@ -214,6 +224,7 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 		r.addRunAhead(&w.request, &d)
 		return d
 	}
+
 	r.cachedRun = w.stored
 	d := r.placeNext(&w.request)
 	switch {
@@ -234,6 +245,7 @@ func (s *simulation) nextChange() (next time.Time) {
 			next = earlierTime(next, onHost[i].endsBy)
 		}
 	}
+
 	for _, res := range slices.Concat(append(slices.Collect(maps.Values(s.last.ownPlaces)), s.last.reservedPlaces)...) {
 		for _, a := range res.earliest.blockers {
 			if !a.hasEnd() {
@@ -241,9 +253,11 @@ func (s *simulation) nextChange() (next time.Time) {
 			}
 		}
 	}
+
 	for h, i := range s.drainEnds {
 		next = earlierTime(next, h.node.Devices[i].DrainEnd())
 	}
+
 	for res := range state.Reservations(s.view) {
 		for _, at := range []time.Time{res.From, res.Until} {
 			if at.After(s.now) {
@@ -251,6 +265,7 @@ func (s *simulation) nextChange() (next time.Time) {
 			}
 		}
 	}
+
 	if !next.IsZero() && next.Before(s.now) {
 		return s.now
 	}
@@ -266,6 +281,7 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 	for _, held := range a.devices {
 		chosen = append(chosen, held.index)
 	}
+
 	h.calendar.now = s.now
 	w.request.delay = d.Delay
 	h.allocate(newDemand(&w.request), chosen)
@@ -288,6 +304,7 @@ func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 		for first < len(onHost) && !isOver(&onHost[first]) {
 			first++
 		}
+
 		s.runs[i] = slices.Clip(onHost[:first])
 		for j := first; j < len(onHost); j++ {
 			a := &onHost[j]
@@ -295,6 +312,7 @@ func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 				s.runs[i] = append(s.runs[i], *a)
 				continue
 			}
+
 			s.hosts[i].release(a)
 			s.ended = append(s.ended, endedRun{allocation: a, stopped: !a.hasEnd() || a.endsBy.After(s.now)})
 			hasEnded = true

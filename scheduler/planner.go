@@ -33,12 +33,15 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		if len(waiting) == 0 {
 			return
 		}
+
 		p.mu.Lock()
 		defer p.mu.Unlock()
+
 		p.cache.update(view, &p.scores)
 		p.updateMix(view)
 		r := newRound(view, now, p.cache.hosts, &p.scores)
 		defer p.resetHosts(r)
+
 		// A round is one pass over the queue. Two kinds of runs go before the queue: an instance that restarts keeps its
 		// node and GPUs, and users who have booked GPUs (a reservation) get these GPUs.
 		r.holdKeptPlaces()
@@ -51,6 +54,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 			if (placed >= maxRoundPlacements || run.Priority < lowest) && (run.Group == "" || run.Group != waiting[i-1].Group) {
 				return
 			}
+
 			request := requestAt(view, run, now)
 			d := r.placeNext(&request)
 			if d.Node != "" {
@@ -61,7 +65,9 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 					lowest = max(lowest, run.Priority)
 				}
 			}
+
 			s := newSuggestion(d)
+
 			// Blockers are runs in the way of this run. Their owners learn that somebody waits.
 			s.Blockers = r.blockersToTell(run, &request, &d)
 			if !yield(run, s) {
@@ -103,6 +109,7 @@ func countRequests(view state.View) *score.Mix {
 			}
 		}
 	}
+
 	for r := range view.PendingRuns() {
 		m.Add(r.Resources)
 	}
@@ -130,8 +137,10 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 			byRequest[limited]++
 		}
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.cache.update(view, &p.scores)
 	for request, count := range byRequest {
 		d := newDemand(&request)
@@ -141,6 +150,7 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 				count -= d.maxRunsOn(&idle)
 			}
 		}
+
 		if count > 0 {
 			return false
 		}

@@ -106,12 +106,14 @@ func (r *round) findPlans(ranks []Request, c claim) []*reclaimPlan {
 	if plans != nil && c.waiting.ID != "" && !ranks[0].calendarInput.confined {
 		plans = r.withLimitVictims(ranks, plans, c)
 	}
+
 	hasVictims := slices.ContainsFunc(plans, func(p *reclaimPlan) bool { return len(p.victims) > 0 })
 	if plans != nil && !hasVictims && c.ground.Rule().FollowsQueue && !shape.claimed && !c.overBudget { // it waits its turn like any run
 		r.reclaims.needless++
 		r.reclaims.failed[shape] = r.reclaims.needless > maxNeedlessSearches
 		return nil
 	}
+
 	r.reclaims.failed[shape] = plans == nil
 	return plans
 }
@@ -122,11 +124,13 @@ func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions
 	if until.IsZero() {
 		return nil
 	}
+
 	r.reclaims.sparedUntil = earlierTime(r.reclaims.sparedUntil, until)
 	reason := &Reason{
 		Code:    model.ReasonCrashLoop,
 		Message: "waiting for resources: the last run exited early, so newly started runs won't be preempted until " + words.Time(until),
 	}
+
 	for i := range ranks {
 		decisions = append(decisions, Decision{Run: ranks[i].Run, Reason: reason, Ground: c.ground})
 	}
@@ -138,20 +142,24 @@ func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
 	if waits := r.spare(ranks, c, r.reclaims.spared[shape]); waits != nil { // saves a search for each equal run
 		return waits
 	}
+
 	plans := r.findPlans(ranks, c)
 	if plans == nil {
 		return nil
 	}
+
 	decisions := make([]Decision, len(plans))
 	for i, p := range plans {
 		decisions[i] = newDecision(p.demand, &r.hosts[p.host], p.devices)
 	}
+
 	limit := r.checkReclaimAdmission(decisions)
 	freesBudget := limit.isOfBudget() && c.ground == model.GroundPreemption && r.addBudgetVictims(plans, decisions, c)
 	if waits := r.spare(ranks, c, victimsOf(plans)); waits != nil {
 		r.reclaims.spared[shape] = victimsOf(plans)
 		return waits
 	}
+
 	switch {
 	case freesBudget:
 		r.reclaims.ofBudget = append(r.reclaims.ofBudget, c.waiting)
@@ -163,6 +171,7 @@ func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
 		}
 		return decisions
 	}
+
 	for _, p := range plans {
 		r.allocate(&r.hosts[p.host], p.demand, p.devices)
 		r.hosts[p.host].updateTotals()                              // the devices may still be held
@@ -170,6 +179,7 @@ func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
 			r.reclaims.victims[v.ID] = true
 		}
 	}
+
 	r.reclaims.count++
 	return r.awaitVictims(decisions, plans, c)
 }
@@ -270,12 +280,14 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, c claim) [
 			startsBy = killed
 		}
 	}
+
 	decisions := make([]Decision, len(places))
 	for i, p := range plans {
 		reason := p.reason(r.hosts[p.host].node.Name, c)
 		run := r.view.Run(places[i].Run)
 		changesState = changesState || run == nil || run.Message != reason.Message ||
 			run.ClaimedGround() != c.ground || run.Guaranteed != (c.ground == model.GroundGuarantee)
+
 		decisions[i] = Decision{
 			Run:              places[i].Run,
 			Reason:           reason,
@@ -288,9 +300,11 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, c claim) [
 			},
 		}
 	}
+
 	if !changesState {
 		return decisions
 	}
+
 	for i := range plans {
 		s := state.Suggestion{
 			Kind:    state.SuggestMakeRoom,
@@ -298,6 +312,7 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, c claim) [
 			Node:    places[i].Node,
 			Devices: places[i].Devices,
 		}
+
 		for _, a := range plans[i].victims {
 			s.Victims = append(s.Victims, a.run.ID)
 		}

@@ -17,10 +17,12 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 	if decision, ok = r.gangDecisions[request.Run]; ok {
 		return decision, decision.Ground.IsValid()
 	}
+
 	run := r.runOf(request)
 	if run == nil || !state.MayMakeRoom(r.view, run) {
 		return decision, false
 	}
+
 	ranks := r.view.StartsWith(run)
 	if request.calendarInput.confined && r.fitsOnOwnGPUs(run) { // limits don't apply there
 		return decision, false
@@ -28,14 +30,17 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 	if !run.IsReclaiming() && !r.exceedsLimits(ranks, nil, nil) || !r.exceedsLimits(ranks, r.placed, nil) {
 		return decision, false
 	}
+
 	decisions := r.reclaim(r.rankRequests(ranks), true)
 	if decisions == nil {
 		return r.waitUnderLimit(request, run)
 	}
+
 	for _, d := range decisions {
 		r.gangDecisions[d.Run] = d
 		r.useGuarantee(request, &d)
 	}
+
 	if decisions[0].HasReservedPlace {
 		r.countPlaced(run.Workspace, run.User, &run.Resources, len(ranks))
 	}
@@ -48,6 +53,7 @@ func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decis
 	if denial == nil {
 		return decision, false
 	}
+
 	r.limitRooms.waitForRoom(request)
 	if run.Kind == model.KindInteractive { // the user's jobs leave the room under the user's own limits free
 		for _, scope := range []state.RunScope{{Workspace: run.Workspace, User: run.User}, {User: run.User}} {
@@ -114,12 +120,15 @@ func (r *round) addVictims(plans []*reclaimPlan, c claim, canStart func(leaving 
 			}
 		}
 	}
+
 	isEnough := func(victims []*allocation) bool {
 		return canStart(append(withGangs(candidates, victims), leaving...))
 	}
+
 	if !isEnough(candidates) {
 		return false
 	}
+
 	victims := c.chooseVictims(r.now, candidates, isEnough)
 	plans[0].victims = append(plans[0].victims, victims...)
 	plans[0].stopped = state.WithGangs(r.view, runsOf(plans[0].victims))

@@ -69,28 +69,34 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*reclaimPlan) {
 		if isFirstSearch && c.ground == model.GroundTurn {
 			request.calendarInput.unbrokenUntil = r.now.Add(minTurnTime)
 		}
+
 		d := newDemand(&request)
 		var best *reclaimPlan
 		for at := range r.hosts {
 			if !r.hosts[at].isBlockedByRunsOnly(d) {
 				continue
 			}
+
 			h := r.hosts[at].clone()
 			if isFirstSearch { // check reservations for a start after the victims have ended
 				h.calendar.start = r.now.Add(c.ground.Rule().WarningTime + maxStopTime)
 			}
+
 			for _, p := range plans {
 				if p.host == at {
 					h.allocate(p.demand, p.devices)
 				}
 			}
+
 			if p := r.planOnHost(&h, d, c, leaving); p != nil && (best == nil || p.cost.compare(best.cost) < 0) {
 				best = p
 			}
 		}
+
 		if best == nil {
 			return nil
 		}
+
 		for _, v := range best.stopped {
 			leaving[v.ID] = true
 		}
@@ -118,15 +124,18 @@ func (r *round) planOnHost(h *host, d *demand, c claim, leaving map[string]bool)
 			borrowed = append(borrowed, &a)
 		}
 	}
+
 	without := func(victims []*allocation) *host { return h.without(ending, withGangs(borrowed, victims)) }
 	fits := func(victims []*allocation) bool { return d.fitsOn(without(victims)) }
 	if !fits(borrowed) {
 		return nil
 	}
+
 	victims := c.chooseVictims(r.now, borrowed, fits)
 	if c.ground == model.GroundGuarantee && !h.node.GPUPart.MayReclaimFrom(&d.request.Resources, runsOf(victims)) {
 		return nil
 	}
+
 	cost := c.costOf(r.now, victims...)
 	cost.moves = boolToInt(d.request.Node != h.node.ID)
 	return &reclaimPlan{

@@ -77,9 +77,11 @@ func (c claim) chooseVictims(now time.Time, candidates []*allocation, isEnough f
 		needed := sort.Search(len(byCost), func(n int) bool { return isEnough(byCost[len(byCost)-n:]) })
 		byCost = byCost[len(byCost)-needed:]
 	}
+
 	bySize := slices.SortedStableFunc(slices.Values(byCost), func(a, b *allocation) int {
 		return cmp.Compare(a.run.Resources.GPUMilli(), b.run.Resources.GPUMilli())
 	})
+
 	victims := spareVictims(byCost, isEnough)
 	if slices.Equal(bySize, byCost) {
 		return victims

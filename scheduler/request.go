@@ -50,6 +50,7 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 	if inst != nil {
 		owner, hasRetry = inst.Owner, inst.RestartPolicy.AllowsRestart(inst.Kind, run.Restarts)
 	}
+
 	r := Request{
 		Run:              run.ID,
 		Workspace:        run.Workspace,
@@ -65,9 +66,11 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 		IsGangRank:       run.Group != "",
 		calendarInput:    calendarInputOf(view, run, now),
 	}.withSpec(view, &run.Spec, owner)
+
 	if inst == nil || inst.Volume == "" && inst.FromBackup == "" || run.Spec.VolumePath == "" || run.Resources.StorageMiB == 0 {
 		return r
 	}
+
 	r = r.withVolume(view, inst, now)
 	if r.Node != "" && state.VolumeOf(view, run) == nil {
 		return r.withFailover()
@@ -93,11 +96,13 @@ func (r *Request) fitKey() Request {
 	key.Gang = ""
 	key.Workspace = ""
 	key.User = ""
+
 	// These fields decide only about the order of runs.
 	key.Priority = 0
 	key.WaitsSince = time.Time{}
 	key.HasReservedPlace = false
 	key.IsGuaranteed = false
+
 	// These fields choose only among the hosts on which the run fits.
 	key.ImageDigest = ""
 	key.Failed = nil

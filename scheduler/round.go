@@ -93,6 +93,7 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 		gangDecisions:    map[string]Decision{},
 		gangFailures:     map[gangShape]gangFailure{},
 	}
+
 	r.limitRooms = limitRooms{round: r, shortfalls: map[shortfallKey]*state.GPUShortfall{}}
 	r.initCalendar()
 	return r
@@ -116,6 +117,7 @@ func (r *round) placeNext(request *Request) Decision {
 	if decision, ok := r.placeRestart(request); ok {
 		return decision
 	}
+
 	decision := r.placeWithinLimits(request)
 	if decision.Node != "" {
 		decision.IsBackfill = decision.IsBackfill || r.limitRooms.isBackfill(*request)
@@ -137,18 +139,22 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeRank(request)
 	}
+
 	if reason := r.checkLimits(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
+
 	key := denialKey{Request: request.fitKey()}
 	if run := r.runOf(request); run != nil {
 		key.kind, key.array = run.Kind, cmp.Or(run.Array, run.BudgetID())
 	}
+
 	key.Workspace = request.Workspace
 	key.User = request.User
 	if reason := r.deniedRequests[key]; reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
+
 	decision := r.place(request)
 	switch {
 	case decision.Node != "", decision.HasReservedPlace:
@@ -171,22 +177,26 @@ func (r *round) place(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeRank(request)
 	}
+
 	request = r.decideOwnMove(request)
 	decision := r.findPlace(request)
 	r.addRunAhead(request, &decision)
 	if len(r.calendar.hosts) == 0 || decision.Reason == nil || decision.Preparation.Node != "" {
 		return decision
 	}
+
 	// A run that waits for its turn would fit now, so no reservation is the cause.
 	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(shortfallWaits, code) {
 		return decision
 	}
+
 	key := request.fitKey()
 	reason, known := r.calendar.reasons[key]
 	if !known {
 		reason = cmp.Or(r.explainOwnReservation(request), r.explainReservation(newDemand(request)))
 		r.calendar.reasons[key] = reason
 	}
+
 	decision.Reason = cmp.Or(reason, decision.Reason)
 	return decision
 }
@@ -197,12 +207,15 @@ func (r *round) findPlace(request *Request) Decision {
 	if reason := r.limitRooms.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
+
 	waited := request.waited(r.now)
 	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited && !r.mayReclaim(request, 1) {
 		return r.refuse(request, known.reason)
 	}
+
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)
 	defer liftOwnPlaces()
+
 	d := newDemand(request)
 	if decision, ok := r.placeOnFree(d); ok {
 		if decision.Reason.isOfBudget() {
@@ -212,6 +225,7 @@ func (r *round) findPlace(request *Request) Decision {
 		}
 		return decision
 	}
+
 	decision, ok := r.backfill(d)
 	if ok {
 		return decision
@@ -219,6 +233,7 @@ func (r *round) findPlace(request *Request) Decision {
 	if decisions := r.reclaim([]Request{*request}, false); decisions != nil {
 		return decisions[0]
 	}
+
 	reason := r.explain(d)
 	expected := (*model.ExpectedPlace)(nil)
 	if !reason.Final() {
@@ -232,6 +247,7 @@ func (r *round) findPlace(request *Request) Decision {
 			r.keptOffPriority = max(r.keptOffPriority, request.Priority)
 		}
 	}
+
 	r.unplaceable[r.refusalKey(request)] = refusal{reason, waited}
 	decision = r.refuse(request, reason)
 	decision.Expected = expected
@@ -247,6 +263,7 @@ func (r *round) placeOnFree(d *demand) (decision Decision, ok bool) {
 	if reason := r.waitForOtherPlace(d, h, chosen); reason != nil {
 		return r.refuse(d.request, reason), true
 	}
+
 	decision = r.admit(newDecision(d, h, chosen))
 	if decision.Reason == nil {
 		r.allocate(h, d, chosen)
@@ -274,6 +291,7 @@ func (r *round) checkLimits(request *Request) *Reason {
 	if len(r.placed) == 0 || request.calendarInput.confined {
 		return nil
 	}
+
 	key := limitKey{request.Workspace, request.User, state.ResourceTotalsOf(&request.Resources).GPUMilli}
 	reason, known := r.limitReasons[key]
 	if !known {

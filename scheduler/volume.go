@@ -47,6 +47,7 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 		}
 		return r
 	}
+
 	r.Node, r.ExistingVolumeMiB, r.Resources.StorageMiB = v.Node, v.PromisedMiB(), max(r.Resources.StorageMiB, v.SizeMiB)
 	switch f := v.MoveFailure; {
 	case state.MayMove(view, v, now):

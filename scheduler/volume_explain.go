@@ -17,6 +17,7 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	if request.Node == "" || request.volume.mayMove && slices.ContainsFunc(hosts, isOtherChoice) {
 		return nil
 	}
+
 	name := request.Node
 	problem := "is no longer in the cluster"
 	if i, found := findHost(hosts, request.Node); found {
@@ -25,6 +26,7 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	if problem == "" {
 		return nil
 	}
+
 	summary := fmt.Sprintf("waiting for node %s, which stores its volume but %s", name, problem)
 	return &Reason{
 		Code:    CodeWaitingForVolume,
@@ -45,6 +47,7 @@ func (c candidate) describeHome() string {
 			return "has only " + has + c.restText() + " (needs " + needs + ")"
 		}
 	}
+
 	if closed := statusText(cmp.Or(c.host.node.Status&fit.NodeUnreachable, c.host.node.Status)); closed != "" {
 		return "is " + closed
 	}
@@ -78,6 +81,7 @@ func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
 	if d.Reason.Code == CodeWaitingForVolume && !request.volume.retryAt.IsZero() { // explainVolume has named the failed move
 		return d
 	}
+
 	if text := describeMoveObstacle(r.hosts, request); text != "" {
 		summary := cmp.Or(d.Reason.Summary, d.Reason.Message)
 		if d.Reason.Code == CodeWaitingForNode { // waiting may never help, so the owner needs to see what would

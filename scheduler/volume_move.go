@@ -38,12 +38,14 @@ func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 	if request.volume.transferTime == 0 {
 		return request
 	}
+
 	moving := *request
 	moving.delay = request.volume.transferTime
 	at, hasHome := findHost(r.hosts, request.Node)
 	if !hasHome {
 		return &moving
 	}
+
 	home := &r.hosts[at]
 	d := newDemand(new(request.boundToNode()))
 	ranks = slices.DeleteFunc(slices.Clone(ranks), func(m *Request) bool { return !m.isBound() || m.Node != request.Node })
@@ -87,6 +89,7 @@ func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, ranks []*Requ
 	if res := r.reservedPlaceOn(home); res != nil && !res.earliest.start.IsZero() && !res.earliest.start.After(end) {
 		home = &res.unreserved // the run with the reserved place is in runsAhead, and must not count twice
 	}
+
 	later := home.afterTests()
 	later.calendar.now = end
 	later.endDrains(end)

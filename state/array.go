@@ -48,6 +48,7 @@ func (t arrayRules) updateAll() {
 		} else if inst != nil {
 			t.update(inst)
 		}
+
 		if instances.Get(t, "id", id) == nil {
 			t.deleteResults(id)
 		}
@@ -81,19 +82,23 @@ func (t arrayRules) update(old *model.Instance) {
 	if u.ShortestMS == old.JobArray.ShortestMS {
 		u.checkBudget()
 	}
+
 	u.addTasks()
 	if u.StopReason != "" {
 		u.stopTasks()
 		u.removeEndedTasks()
 	}
+
 	u.Count(u.countTasks().active)
 	if u.HasEnded() && u.outOfMoney && u.StopReason == "" {
 		u.stopForBudget()
 	}
+
 	was := old.JobArray
 	if u.Counts == was.Counts && u.StopReason == was.StopReason && bytes.Equal(u.States, was.States) {
 		return
 	}
+
 	t.instances.put(u.inst)
 	if u.HasEnded() && !was.HasEnded() {
 		t.addEndEvent(instances.Get(t, "id", old.ID))
@@ -167,10 +172,12 @@ func (u *arrayUpdate) removeEndedTasks() {
 		if !run.Phase.IsTerminal() {
 			continue
 		}
+
 		if ms := max(1, run.ChargedMS); run.Phase == model.PhaseSucceeded {
 			u.ShortestMS = min(cmp.Or(u.ShortestMS, ms), ms)
 			u.LongestMS = max(u.LongestMS, ms)
 		}
+
 		position, _ := u.layout.Position(m.ID)
 		switch {
 		case run.Phase == model.PhaseSucceeded:
@@ -185,6 +192,7 @@ func (u *arrayUpdate) removeEndedTasks() {
 			u.States[position] = model.TaskFailed
 			u.ExitCode = max(u.ExitCode, *cmp.Or(run.ExitCode, new(0)))
 		}
+
 		u.outOfMoney = u.outOfMoney || run.Reason == string(model.CodeJobBudget)
 		for _, rank := range gangRanks(u, m) {
 			u.volumes.keepForTask(u.inst, rank, run.Phase == model.PhaseSucceeded)
@@ -204,6 +212,7 @@ func (u *arrayUpdate) checkBudget() {
 	if u.inst.Budget == nil || u.StopReason != "" || u.countTasks().active > 0 || slices.ContainsFunc(u.view().KeptPlaces(u.at), isTask) {
 		return
 	}
+
 	for m := range storedTasks(u, u.inst.ID) {
 		if run := u.latestRun(m); run.Reason == string(model.CodeJobBudget) {
 			if u.runs.isOutOfBudget(run) {
@@ -247,12 +256,14 @@ func (u *arrayUpdate) addTask(position int, runID string) error {
 	if err := cmp.Or(u.instances.checkSecrets(task), checkSpaceOf(u, spaceUse{workspace: task.Workspace, user: u.User, kind: spaceRuns})); err != nil {
 		return err
 	}
+
 	u.States[position] = model.TaskStored
 	ranks := addEarlierRuns(u, task)
 	if task.IsGang() {
 		u.instances.put(task)
 		defer u.instances.put(task) // again, to follow the ranks
 	}
+
 	for _, m := range ranks {
 		m.Attempts = task.Attempts // the ranks' old runs may have expired at different times
 		id := u.derivedID()
@@ -275,6 +286,7 @@ func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Insta
 			m.PastCost = m.PastCost + run.Cost
 		}
 	}
+
 	if task.IsGang() {
 		followRanks(in, task, ranks)
 	}

@@ -21,6 +21,7 @@ func (t arrayRules) start(inst *model.Instance) error {
 		return model.Errorf(model.CodeConflict, "all tasks in array %s already succeeded", inst.Name).
 			Advise("To rerun a single task: `berth start %s`", model.TaskRef(inst.Name, a.Layout().Number(0)))
 	}
+
 	u := t.edit(inst)
 	u.ExitCode = 0
 	u.Interruption = ""
@@ -42,10 +43,12 @@ func (u *arrayUpdate) resume() error {
 		return model.Errorf(model.CodeConflict, "array %s is still stopping", u.inst.Name).
 			Advise("Run `berth wait %s` and try again", u.inst.Name)
 	}
+
 	u.inst = u.dependencies.renew(u.inst, slices.Contains(u.States, model.TaskSucceeded) || slices.Contains(u.States, model.TaskStored))
 	if err := u.dependencies.holdArray(u.inst); err != nil {
 		return err
 	}
+
 	u.inst.Desired = model.DesiredRunning
 	u.inst.Spec.FreshRoot = false
 	u.User = cmp.Or(u.env.Principal, u.inst.Owner)
@@ -66,6 +69,7 @@ func findUnstored(in memdb.Reader, id string) (array *model.Instance, position i
 	if !ok {
 		return nil, 0
 	}
+
 	array = instances.Get(in, "id", arrayID)
 	if array == nil || array.JobArray == nil || array.Desired == model.DesiredDeleted {
 		return nil, 0
@@ -85,6 +89,7 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 	if _, err := t.instances.require(array.ID); err != nil {
 		return true, err
 	}
+
 	t.result.Object = id
 	u := t.edit(withDigest(array, imageDigest))
 	waiting := array.JobArray.States[position] == model.TaskWaiting
@@ -112,6 +117,7 @@ func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
 	if err := (&StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}).start(t.entryTx); err != nil {
 		return err
 	}
+
 	for _, task := range storedParts(t, inst) {
 		if t.latestRun(task).Phase.IsActive() {
 			if err := (&RestartInstance{ID: task.ID, Run: t.derivedID(), ImageDigest: c.ImageDigest}).apply(t.entryTx); err != nil {
@@ -119,6 +125,7 @@ func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
 			}
 		}
 	}
+
 	t.result.Object = inst.ID
 	t.result.Run = ""
 	return nil

@@ -20,6 +20,7 @@ func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
 	if array == nil {
 		return instances.Get(in, "id", id)
 	}
+
 	m := array.Task(array.JobArray.Layout(), position)
 	if m.ID != id {
 		m = memdb.First(memdb.Filter(slices.Values(newRanks(m)), func(rank *model.Instance) bool { return rank.ID == id }))
@@ -38,9 +39,11 @@ func describeUnstored(in memdb.Reader, array, m *model.Instance, state model.Tas
 		m.Resources = run.Resources
 		m.Since = run.Since
 	}
+
 	if v := awaitingVolume(in, m); v != nil {
 		m.Volume = v.ID
 	}
+
 	switch {
 	case state == model.TaskWaiting:
 		m.Status = model.StatusPending
@@ -92,6 +95,7 @@ func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
 			}
 		}
 	}
+
 	return func(yield func(*model.Instance) bool) {
 		l := job.JobArray.Layout()
 		for position := range l.Size {
@@ -134,9 +138,11 @@ func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 	if rate == 0 {
 		return nil
 	}
+
 	costOfAll := func(each time.Duration) int64 {
 		return min(model.MaxMoney, model.Cost(rate, int64(array.JobArray.Counts.Total)*each.Milliseconds()))
 	}
+
 	seconds := model.CapTime(array.Spec.MaxDuration, workspaces.Get(in, "id", array.Workspace).Limits.MaxDuration)
 	return &model.ArrayPrice{
 		TaskRate:  rate,

@@ -23,6 +23,7 @@ func (t volumeRules) keepForTask(array, m *model.Instance, hasSucceeded bool) {
 		t.keepWithJob(v)
 		return
 	}
+
 	n := *v
 	n.Detached = true
 	n.AwaitsMember = true
@@ -30,6 +31,7 @@ func (t volumeRules) keepForTask(array, m *model.Instance, hasSucceeded bool) {
 	if !v.IsLost() {
 		n.TrimIndex = t.index
 	}
+
 	if hasSucceeded && array.StoragePolicy == "delete" {
 		n.AwaitsMember = false
 		n.Policy = "delete"
@@ -48,6 +50,7 @@ func (t volumeRules) returnToTask(m *model.Instance, run *model.Run) {
 	if v == nil {
 		return
 	}
+
 	n := *v
 	n.Name = m.Name
 	n.Detached = false
@@ -55,6 +58,7 @@ func (t volumeRules) returnToTask(m *model.Instance, run *model.Run) {
 	n.AwaitsMember = false
 	t.put(&n)
 	m.Volume = v.ID
+
 	// If an earlier attempt has unpacked the user's uploaded files, unpacking them again would overwrite the task's
 	// changes. So the upload is removed from the specs, and only remembered in Code.
 	hasUnpacked := func(r *model.Run) bool { return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil) }

@@ -35,6 +35,7 @@ func (c *EnterInstance) apply(t *entryTx) error {
 	if len(c.Entrance) > model.MaxName {
 		return model.InvalidField("entrance", "is too long (max %d bytes)", model.MaxName)
 	}
+
 	t.result.Object = id
 	t.addEvent(model.Event{
 		Type:      "instance.entered",

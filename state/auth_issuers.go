@@ -50,9 +50,11 @@ func (r *removal) endIssuedBy(u *removedUser) {
 			r.revokeKey(k.ID)
 		}
 	}
+
 	for a := range authorizedKeys.Scan(r, "id") {
 		r.count("SSH key", r.keys.removeSSHKeysOf(a, func(k model.SSHKey) bool { return u.hasIssued(a.Workspace, k.IssuedBy) }))
 	}
+
 	r.count("join token", r.nodes.revokeTokens(func(j *model.JoinToken) bool { return u.hasIssued("", j.IssuedBy) }))
 	r.count("notification target", r.removeTargets(func(n *model.NotificationTarget) bool { return u.hasIssued(n.Workspace, n.IssuedBy) }))
 	r.closeInstances(u)
@@ -78,6 +80,7 @@ func (r *removal) closeWebApp(inst *model.Instance, u *removedUser) {
 	if inst.Spec.WebAccess != model.WebPublic || !u.hasIssued(inst.Workspace, cmp.Or(instances.Get(r, "id", inst.Array), inst).WebAccessChangedBy) {
 		return
 	}
+
 	n := *inst
 	n.Spec.WebAccess = model.WebOwner
 	r.instances.put(&n)

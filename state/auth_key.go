@@ -46,6 +46,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 	if err := c.validate(); err != nil {
 		return err
 	}
+
 	n := &model.Key{
 		ID:           c.ID,
 		Kind:         c.Kind,
@@ -61,24 +62,29 @@ func (c *CreateKey) apply(t *entryTx) error {
 		Service:      c.Service,
 		ServicesOnly: c.ServicesOnly,
 	}
+
 	// A KeyDrain is for a program that drains GPUs. Each drain belongs to the user who has ordered it.
 	if c.Service || c.Kind == model.KeyDrain && c.User == "" { // a program must not own the drains of the person who has set it up
 		n.User = serviceUser(c.ID)
 	}
+
 	n.ActsAsMember = c.ServicesOnly && c.Kind == model.KeyWorkspace && n.User == t.env.Principal && t.env.isClusterAdmin()
 	if c.Service && !t.env.isClusterAdmin() {
 		n.Sponsor = t.env.Principal
 	}
+
 	var err error
 	if n.AllowedIPs, err = model.NormalizeNetworks("allowed_ips", c.AllowedIPs); err != nil {
 		return err
 	}
+
 	if c.TTLSeconds > 0 {
 		n.ExpiresAt = t.at.Add(time.Duration(c.TTLSeconds) * time.Second)
 	}
 	if err := cmp.Or(t.keys.checkGrant(n), t.keys.confine("the API key", &n.Restrictions), checkNewID("API key", c.ID, keys.Get(t, "id", c.ID))); err != nil {
 		return err
 	}
+
 	t.keys.prune()
 	keys.Put(t, n)
 	t.registerUser(n.User)
@@ -87,6 +93,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 			return err
 		}
 	}
+
 	t.result.Object = n.ID
 	t.keys.addKeyEvent(n, "created")
 	return nil
@@ -144,6 +151,7 @@ func (t keyRules) checkGrant(n *model.Key) error {
 		}
 		return t.requireAdmin()
 	}
+
 	w, err := t.requireMember(n.Workspace)
 	if err != nil {
 		return err
@@ -154,6 +162,7 @@ func (t keyRules) checkGrant(n *model.Key) error {
 	if n.User == t.env.Principal {
 		return nil
 	}
+
 	if _, err := t.requireWorkspaceAdmin(w.ID); err != nil || n.Service || t.env.isClusterAdmin() {
 		return err
 	}
@@ -187,6 +196,7 @@ func (c *RotateKey) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "API key %s is %s", old.ID, status).
 			Advise("To create a new one: `berth key create`")
 	}
+
 	// The caller gets the new secret, so the rules for a new key apply.
 	if err := cmp.Or(t.keys.checkGrant(old), t.keys.checkRestrictions("API key "+old.ID, &old.Restrictions)); err != nil {
 		return err
@@ -194,6 +204,7 @@ func (c *RotateKey) apply(t *entryTx) error {
 	if c.Hash == "" {
 		return model.InvalidField("hash", "is required")
 	}
+
 	n := *old
 	n.Hash, n.IssuedBy, n.RotatedAt, n.ModifyIndex = c.Hash, t.keys.peopleBehindCaller(), t.at, t.index
 	if own := t.env.Key; own != "" && own != n.ID && !slices.Contains(n.IssuedWith, own) {
@@ -203,6 +214,7 @@ func (c *RotateKey) apply(t *entryTx) error {
 		}
 		n.IssuedWith = append(slices.Clone(n.IssuedWith), own)
 	}
+
 	keys.Put(t, &n)
 	t.result.Object = n.ID
 	t.keys.addKeyEvent(&n, "rotated")
@@ -224,11 +236,13 @@ func (t keyRules) require(id string) (*model.Key, error) {
 	if k == nil {
 		return nil, notFound
 	}
+
 	inScope := t.env.Workspace == "" || k.Workspace == t.env.Workspace
 	isOwn := k.User == t.env.Principal && t.env.Role.IsMember() && inScope
 	if isOwn || t.env.isClusterAdmin() {
 		return k, nil
 	}
+
 	if k.Workspace != "" {
 		if _, err := t.requireWorkspaceAdmin(k.Workspace); err == nil {
 			return k, t.checkRank(k.Workspace, k.User)
@@ -274,6 +288,7 @@ func (t keyRules) checkCaller(cmd Command) error {
 	if t.env.Key == "" {
 		return nil
 	}
+
 	k := keys.Get(t, "id", t.env.Key)
 	switch {
 	case k == nil:

@@ -19,18 +19,22 @@ func (t keyRules) confine(what string, b *model.Restrictions) error {
 	if own.HasExpired(t.at) {
 		return model.Errorf(model.CodeUnauthorized, "your session has expired").Advise("To log in again: `berth login`")
 	}
+
 	var limits []string
 	if b.Outlasts(own) {
 		b.ExpiresAt = own.ExpiresAt
 		limits = append(limits, "until "+words.ExactTime(own.ExpiresAt))
 	}
+
 	if len(b.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
 		b.AllowedIPs = own.AllowedIPs
 		limits = append(limits, "from "+shortList(own.AllowedIPs))
 	}
+
 	if len(limits) > 0 {
 		t.result.Notice = what + " is only valid " + strings.Join(limits, " and ") + ", matching the restrictions on " + t.callerCredential()
 	}
+
 	b.IssuedWith, b.IssuedBy = own.IssuedWith, t.peopleBehindCaller()
 	return t.checkRestrictions(what, b)
 }

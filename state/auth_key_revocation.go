@@ -25,11 +25,13 @@ func (c *RevokeKey) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	t.result.Object = old.ID
 	if c.KeepIssued {
 		t.keys.revoke(old)
 		return nil
 	}
+
 	family := t.keys.findRevocable(old)
 	endedKeys := 0
 	for _, k := range family {
@@ -38,6 +40,7 @@ func (c *RevokeKey) apply(t *entryTx) error {
 		}
 		t.keys.revoke(k)
 	}
+
 	sshKeys, joinTokens, endedTargets := t.keys.endIssuedWith(family)
 	t.result.Notice = t.keys.describeRevocation(old, endedKeys, sshKeys, joinTokens, endedTargets)
 	return nil
@@ -74,12 +77,14 @@ func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTok
 		sentences = append(sentences, fmt.Sprintf("also revoked the credentials issued with API key %s: %s, %s, %s", first.ID,
 			words.Count(apiKeys, "API key"), words.Count(sshKeys, "SSH key"), words.Count(joinTokens, "join token")))
 	}
+
 	if sshKeys > 0 {
 		sentences = append(sentences, "SSH keys can be added back (berth ssh-key add FILE.pub)")
 	}
 	if endedTargets > 0 {
 		sentences = append(sentences, "Removed "+words.Count(endedTargets, "notification target")+" (to set up a new one: berth notify add)")
 	}
+
 	others := first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key }))[1:]
 	if n := memdb.Count(slices.Values(others), func(k *model.Key) bool { return k.Status(t.at) == "valid" }); n > 0 {
 		sentences = append(sentences, fmt.Sprintf(
@@ -97,23 +102,29 @@ func (t keyRules) findIssuers() map[string]bool {
 			ids = append(ids, issuedWith...)
 		}
 	}
+
 	for k := range keys.Scan(t, "id") {
 		add(k.Status(t.at) == "valid", k.IssuedWith)
 	}
+
 	for a := range authorizedKeys.Scan(t, "id") {
 		for i := range a.Keys {
 			add(!a.Keys[i].HasExpired(t.at), a.Keys[i].IssuedWith)
 		}
 	}
+
 	for inst := range instances.Scan(t, "issuer") {
 		add(inst.DeletedAt.IsZero() && !inst.SSHKeyRestrictions.HasExpired(t.at), inst.SSHKeyRestrictions.IssuedWith)
 	}
+
 	for n := range targets.Scan(t, "id") {
 		add(!n.HasExpired(t.at), n.IssuedWith)
 	}
+
 	for j := range tokens.Scan(t, "id") {
 		add(j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at), j.IssuedWith)
 	}
+
 	isIssuer := map[string]bool{}
 	for i := 0; i < len(ids); i++ {
 		if k := keys.Get(t, "id", ids[i]); k != nil && !isIssuer[k.ID] {

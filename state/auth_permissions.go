@@ -43,6 +43,7 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	case by.Run != "": // even for an admin; RunCaller checks for a removal
 		return model.RoleMember
 	}
+
 	m := members.Get(in, "id", workspaceID, by.Principal)
 	if m == nil {
 		if key := keys.Get(in, "id", by.Key); key != nil && key.ActsAsMember {

@@ -17,6 +17,7 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 	if denial == nil || by.Run != "" || roleOf(v, by, x.Ownership().Workspace) == "" {
 		return denial
 	}
+
 	switch inst := instanceOfResults(v, x); {
 	case inst == nil:
 		return denial
@@ -49,6 +50,7 @@ func instanceOfResults(in memdb.Reader, x model.Owned) (inst *model.Instance) {
 			inst = instances.Get(in, "id", cmp.Or(x.Array, x.Instance))
 		}
 	}
+
 	if inst == nil || inst.Desired == model.DesiredDeleted || inst.Owner != x.Ownership().Owner {
 		return nil
 	}

@@ -24,10 +24,12 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 	if run == nil || !run.Phase.IsActive() {
 		return by, ""
 	}
+
 	inst := v.Instance(run.Instance)
 	if inst == nil || strings.HasPrefix(inst.Owner, model.FormerUserPrefix) {
 		return by, ""
 	}
+
 	by = Caller{Principal: inst.Owner, Role: model.RoleMember, Workspace: inst.Workspace}
 	since := run.Times.Created
 	if roleOf(v, by, inst.Workspace) == "" { // a cluster admin needs no membership
@@ -36,6 +38,7 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 	if WasRemovedSince(v, by, since) {
 		return Caller{}, ""
 	}
+
 	by.Run, by.Instance = id, inst.JobID()
 	level = model.LesserAPI(run.Spec.API, inst.Spec.API)
 	if parent := v.Instance(inst.Parent); parent != nil {
@@ -64,6 +67,7 @@ func (t *entryTx) checkRunCaller(cmd Command) error {
 	if t.env.Run == "" {
 		return nil
 	}
+
 	by, level := t.view().RunCaller(t.env.Run)
 	if level == "" || by.Principal != t.env.Principal || by.Instance != t.env.Instance || by.Workspace != t.env.Workspace || by.Role != t.env.Role {
 		return model.Errorf(model.CodeUnauthorized, "this run's token is no longer valid")
@@ -71,6 +75,7 @@ func (t *entryTx) checkRunCaller(cmd Command) error {
 	if _, isWake := cmd.(*WakeService); isWake {
 		return nil
 	}
+
 	if level == model.APIJobs {
 		switch c := cmd.(type) {
 		case *CreateInstance, *StopInstance, *DeleteInstance, *SetWorkspaceImageNames, *StoreAnswer:
@@ -95,6 +100,7 @@ func checkParent(in memdb.Reader, by Caller, x model.Owned) error {
 	case *model.ImageName:
 		parent = x.SavedBy
 	}
+
 	if o := x.Ownership(); parent != by.Instance || o.Owner != by.Principal {
 		return model.InsideError("access " + o.Object)
 	}
@@ -156,16 +162,19 @@ func checkWithinParent(child *model.Instance, parent *model.RunSpec) error {
 			return beyondParentError(child, "secret "+s.Name)
 		}
 	}
+
 	for _, s := range child.Spec.Shares {
 		if !slices.ContainsFunc(parent.Shares, func(has model.ShareMount) bool { return has.Name == s.Name }) {
 			return beyondParentError(child, "share "+s.Name)
 		}
 	}
+
 	for _, p := range child.Spec.Ports {
 		if p.IsPublished() && !slices.ContainsFunc(parent.Ports, func(has model.Port) bool { return has.IsPublished() && has.Number == p.Number }) {
 			return beyondParentError(child, "open port "+p.Number)
 		}
 	}
+
 	if keys, _ := child.Spec.SplitSSHKeys(); len(keys) > 0 {
 		return beyondParentError(child, "its own SSH key")
 	}
@@ -256,6 +265,7 @@ func (t runRules) resetIdleParent(child *model.Instance) {
 	if child.Parent == "" {
 		return
 	}
+
 	for _, run := range latestRunsOf(t, cmp.Or(instances.Get(t, "id", child.Parent), &noInstance)) {
 		switch n := *run; {
 		case !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped:

@@ -32,16 +32,19 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 	if w.IsArchived() {
 		return model.Errorf(model.CodeConflict, "can't add SSH key: workspace %s is archived", w.Slug)
 	}
+
 	n := model.SSHKey{ID: c.ID, Name: c.Name, PublicKey: c.PublicKey, CreatedAt: t.at}
 	if err := cmp.Or(n.Validate(), t.keys.confine("the SSH key", &n.Restrictions)); err != nil {
 		return err
 	}
+
 	all := model.AuthorizedKeys{Workspace: w.ID, User: t.env.Principal}
 	if old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal); old != nil {
 		all.Keys = slices.DeleteFunc(slices.Clone(old.Keys), func(k model.SSHKey) bool {
 			return k.HasExpired(t.at) || k.PublicKey == n.PublicKey && n.Outlasts(&k.Restrictions)
 		})
 	}
+
 	for _, old := range all.Keys {
 		switch {
 		case old.Name == n.Name:
@@ -51,6 +54,7 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 			return model.Errorf(model.CodeExists, "this SSH key was already added to workspace %s as %q", w.Slug, old.Name)
 		}
 	}
+
 	if len(all.Keys) >= model.MaxSSHKeys {
 		return model.Errorf(model.CodeConflict, "SSH key limit reached (%d) in workspace %s", len(all.Keys), w.Slug).
 			Advise("Delete one of your keys first")
@@ -58,6 +62,7 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 	if err := checkNewID("SSH key", c.ID, findSSHKey(&all, c.ID)); err != nil {
 		return err
 	}
+
 	all.Keys = append(all.Keys, n)
 	authorizedKeys.Put(t, &all)
 	t.result.Object = n.ID
@@ -75,11 +80,13 @@ func (c *RemoveAuthorizedKey) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal)
 	if old == nil || findSSHKey(old, c.ID) == nil {
 		return model.Errorf(model.CodeNotFound, "SSH key %.40q not found in workspace %s", c.ID, w.Slug).
 			Advise("To list your keys: `berth ssh-key ls`")
 	}
+
 	t.result.Object = c.ID
 	t.keys.removeSSHKeysOf(old, func(k model.SSHKey) bool { return k.ID == c.ID })
 	return nil
@@ -147,12 +154,14 @@ func (t restorer) restoreSSHKeys(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return
 	}
+
 	authorizedKeys.DeleteAll(t, "id")
 	for a := range authorizedKeys.Scan(present.txn, "id") {
 		if w := t.workspace(a.Workspace); w != nil && w.DeletedAt.IsZero() {
 			authorizedKeys.Put(t, a)
 		}
 	}
+
 	for inst := range instances.Scan(t, "issuer") {
 		n := *inst
 		if current := present.Instance(inst.ID); current != nil {

@@ -256,7 +256,9 @@ func (c *ForgetBackup) apply(t *entryTx) error {
 	if old == nil || old.Phase != model.BackupDeleting {
 		return nil
 	}
+
 	backups.Delete(t, old)
+
 	// The chunks that newer backups of a disk share stay in the store, and count for the next backup now.
 	isNext := func(b *model.Backup) bool { return b.Target == old.Target && b.Number > old.Number && b.Head != "" }
 	if next := memdb.First(memdb.Filter(backupRowsOf(t, old.Subject), isNext)); next != nil && old.Subject.IsDisk() {

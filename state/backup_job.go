@@ -62,6 +62,7 @@ func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 			return b == nil || !b.IsUsable() || !isStoreReachable(in, b.Target)
 		})
 	}
+
 	for _, first := range slices.Concat(candidates[:min(1, len(all))]...) {
 		var set []*model.Backup
 		earliest := first.CapturedAt
@@ -73,6 +74,7 @@ func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 				latest = latestOf(latest, own[i].CapturedAt)
 			}
 		}
+
 		if len(set) == len(all) && latest.Sub(earliest) <= maxSetSkew {
 			return set
 		}
@@ -87,6 +89,7 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 	if plan, known := p.gangs[rank.Group]; known {
 		return plan
 	}
+
 	all := volumesOfGang(p.in, rank)
 	plan := gangPlan{canBegin: true}
 	set := findResumeSet(p.in, all)
@@ -97,11 +100,13 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 			plan = gangPlan{}
 			break
 		}
+
 		skewed := last != nil && (set == nil || set[0].CreatedAt.Before(last.CreatedAt)) && p.now.Sub(last.CreatedAt) >= skewedSetRetry
 		next, _ := p.planBackup(s, nil)
 		plan.due = plan.due || skewed || isDueBy(backupDueAt(p.in, s), p.now)
 		plan.canBegin = plan.canBegin && next != nil && openBackupOf(p.in, s.Subject) == nil && !p.now.Before(BackupFailure(p.in, s.Subject).RetryAt())
 	}
+
 	p.gangs[rank.Group] = plan
 	return plan
 }
@@ -186,12 +191,14 @@ func (t volumeRules) resume(run *model.Run) {
 		} else {
 			t.keepWithJob(old)
 		}
+
 		inst.Volume = ""
 		inst.FromBackup = from.ID
 		t.instances.put(&inst)
 		if pending := t.latestRun(&inst); pending.Phase == model.PhasePending {
 			t.runs.put(new(*pending)) // wakes the scheduler
 		}
+
 		t.addEventOf("instance.restored", &inst, "", fmt.Sprintf(
 			"resuming %s from the backup taken at %s because it can't continue on node %s (old volume %s is kept)",
 			inst.Name, words.Time(from.CreatedAt), lostNode, old.ID))

@@ -67,10 +67,12 @@ func FindSource(in memdb.Reader, subject model.Subject, now time.Time) *Source {
 	if kind == nil {
 		return nil
 	}
+
 	s := kind.source(in, subject.ID, now)
 	if s == nil {
 		return nil
 	}
+
 	node := nodes.Get(in, "id", s.Node)
 	s.Subject = subject
 	s.lost = s.lost || node == nil
@@ -122,9 +124,11 @@ func listSubjects(in memdb.Reader, some iter.Seq[*model.Backup], list func(subje
 			}
 			return !done
 		}
+
 		for _, kind := range subjectKinds {
 			list(kind)(func(id string) bool { return add(model.Subject{Kind: kind.name(), ID: id}) })
 		}
+
 		some(func(b *model.Backup) bool { return add(b.Subject) })
 		backupFailures.Scan(in, "id")(func(f *backupFailure) bool { return add(f.Subject) })
 	}

@@ -72,9 +72,11 @@ func BlobHolders(in memdb.Reader, blob model.Subject) (holders []BlobHolder) {
 			}
 		}
 	}
+
 	rank := func(h BlobHolder) int {
 		return slices.Index([]bool{h.isOriginal && h.Node.Reachable, h.isOriginal, h.Node.Reachable, true}, true)
 	}
+
 	slices.SortStableFunc(holders, func(a, b BlobHolder) int { return rank(a) - rank(b) })
 	return holders
 }
@@ -88,6 +90,7 @@ func (blobKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 	if link == nil {
 		return nil
 	}
+
 	name := imageNames.Get(in, "id", link.Reference)
 	mib := link.Bytes >> 20
 	_, shown := oci.CutScope(name.Reference)
@@ -99,6 +102,7 @@ func (blobKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 		slots:     1 + mib/mibPerSlot,
 		changedAt: name.UpdatedAt,
 	}
+
 	if holders := BlobHolders(in, BlobOf(name, link.Digest)); len(holders) > 0 && holders[0].isOriginal {
 		s.Node = holders[0].Node.ID
 	}
@@ -149,12 +153,14 @@ func (v View) ImagesOnlyInBackups() iter.Seq[*model.ImageName] {
 		}
 		return [2]string{reference, digest}
 	}
+
 	isOnNode := map[[2]string]bool{}
 	for node := range memdb.Filter(v.Nodes(), func(n *model.Node) bool { return n.Reachable }) {
 		for _, image := range node.Images {
 			isOnNode[keyOf(image.Reference, image.Digest)] = true
 		}
 	}
+
 	return memdb.Filter(imageNames.Scan(v, "id"), func(name *model.ImageName) bool {
 		return !isOnNode[keyOf(name.Reference, name.Digest)] && IsImageBackedUp(v, name)
 	})

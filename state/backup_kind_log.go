@@ -28,11 +28,13 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 	if run == nil || run.Log != model.LogKept && !hasAdoptedLog(in, run) {
 		return nil
 	}
+
 	job := instances.Get(in, "id", cmp.Or(run.Array, run.Instance))
 	node := nodes.Get(in, "id", run.Node)
 	if job == nil { // no request can name the log of a deleted job
 		return nil
 	}
+
 	s := &Source{
 		Workspace: run.Workspace,
 		Owner:     job.Owner,
@@ -41,6 +43,7 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 		SizeMiB:   maxLogMiB,
 		changedAt: run.Times.Ended,
 	}
+
 	if run.Array != "" {
 		s.Name = job.Name + strings.TrimPrefix(run.Instance, run.Array)
 	}

@@ -85,6 +85,7 @@ func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 				slots:     1 + mib/mibPerSlot,
 			}
 		}
+
 		if atHand {
 			break
 		}

@@ -99,6 +99,7 @@ func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
 	if volume.Job != "" && (backupSettings(v).Interval() == 0 || runUsingVolume(v, volume) == nil) {
 		return
 	}
+
 	switch last := LastBackup(v, volume.ID); {
 	case last == nil:
 		counts.Missing++
@@ -160,6 +161,7 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	if open := openBackupOf(t, v.Subject()); open != nil && open.From == "" {
 		if open.IsPeriodic {
 			requested := *open
@@ -169,6 +171,7 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 		t.result.Object = open.ID
 		return nil
 	}
+
 	t.cancelOpenBackup(v.Subject())
 	source := sourceOfVolume(t, v)
 	source.Subject = v.Subject()
@@ -176,6 +179,7 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 	if next == nil {
 		return model.Errorf(model.CodeConflict, "can't back up %s: %s", v.Name, why)
 	}
+
 	next.IsPeriodic = false
 	t.beginBackup(next)
 	t.result.Object = next.ID
@@ -198,11 +202,13 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 	if isLastResort(t, old, t.at) && !t.env.isClusterAdmin() {
 		return t.deniedError("only cluster admins can delete the latest backup of " + v.Name + " or the one kept as a 24-hour restore point")
 	}
+
 	t.result.Object = old.ID
 	t.deleteBackup(old)
 	if v.KeepsBackups() {
 		t.volumes.put(new(*volumes.Get(t, "id", v.ID))) // it may have no backup left
 	}
+
 	t.volumes.closeShown(v, func(b *model.Backup) bool { return b.ID == old.ID })
 	return nil
 }

@@ -73,11 +73,13 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 			others.SecondaryMiB = others.SecondaryMiB + use.SecondaryMiB
 		}
 	}
+
 	for old := range backupsOf(in, b.Subject) {
 		if !b.Subject.IsDisk() && old.Target == node.ID && old.Owner == b.Owner { // b replaces it
 			own.add(old, -1)
 		}
 	}
+
 	quota = (backupCapacity(node) - others.MiB) * 3 / 4
 	if secondary := (backupCapacity(node)/2 - others.SecondaryMiB) * 3 / 4; isSecondary(b) && secondary-own.SecondaryMiB < quota-own.MiB {
 		return secondary, own.SecondaryMiB

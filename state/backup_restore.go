@@ -24,6 +24,7 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't restore %s: array tasks can't start from a backup", task.Name).
 			Advise("To download its files instead: `berth cp %s DIRECTORY`", task.Name+"@"+c.Backup+":")
 	}
+
 	old, err := t.instances.require(c.Instance)
 	if err != nil {
 		return err
@@ -31,10 +32,12 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 	if old.IsGang() {
 		return old.NoVolumeError()
 	}
+
 	n := *old
 	if err := t.volumes.startFromBackup(&n, c.Backup); err != nil {
 		return err
 	}
+
 	from := backups.Get(t, "id", c.Backup)
 	t.result.Object, t.result.Notice = n.ID, "instance "+n.Name+" restored from the backup taken at "+words.Time(from.CreatedAt)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
@@ -44,10 +47,12 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 		}
 		t.result.Notice += fmt.Sprintf("%s. The old volume %s %s", loss, v.ID, t.volumes.setAside(&n))
 	}
+
 	if t.view().canReturnTo(&n, from.Origin) { // the files belong to that image, and another one would set them aside
 		n.Spec.ImageDigest = from.Origin.ImageDigest
 		t.result.Notice += ". Image " + n.Spec.Image + " was rolled back to match the backup"
 	}
+
 	t.instances.put(&n)
 	t.addEventOf("instance.restored", &n, "", t.result.Notice)
 	return t.runs.abandonActive(&n)
@@ -68,6 +73,7 @@ func (t volumeRules) startFromBackup(inst *model.Instance, id string) error {
 	case inst.Resources.StorageMiB < c.SizeMiB:
 		return shrinkError(c.SizeMiB, inst.Resources.StorageMiB)
 	}
+
 	inst.FromBackup = c.ID
 	return nil
 }
@@ -87,6 +93,7 @@ func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message
 	if inst == nil || inst.FromBackup == "" {
 		return "", ""
 	}
+
 	c := backups.Get(in, "id", inst.FromBackup)
 	if c == nil || !isComplete(c) {
 		return model.ReasonVolumeLost, fmt.Sprintf("the selected backup no longer exists. Pick another (berth volume backups %s) "+
@@ -124,12 +131,14 @@ func (c *ShowBackup) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	for x := range volumes.Scan(t, "lasting", v.Workspace) {
 		if x.ShowsBackup == from.ID && x.Owner == v.Owner && !x.Purging && !IsOutOfReach(t, x) {
 			t.result.Object = x.ID
 			return nil
 		}
 	}
+
 	n := &model.Volume{
 		ID:             t.derivedID(),
 		Workspace:      v.Workspace,
@@ -145,6 +154,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		PurgeAt:        t.at.Add(shownBackupLifetime),
 		PurgeAnnounced: true,
 	}
+
 	node, why := chooseTarget(t, n, from.IsFromWorker, v.Node) // this node has the image of the instance
 	if node == nil {
 		node, why = chooseTarget(t, n, from.IsFromWorker, "")
@@ -152,6 +162,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 	if node == nil {
 		return model.Errorf(model.CodeConflict, "can't open the backup of %s on any node: %s", v.Name, why)
 	}
+
 	n.Node, n.Incoming = node.ID, &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
 	t.volumes.beginMove(n)
 	t.result.Object = n.ID

@@ -36,11 +36,13 @@ func (t volumeRules) followDeletion(v *model.Volume) {
 	if !v.Purging {
 		return
 	}
+
 	hasBackups := LastBackup(t, v.ID) != nil || t.view().SavedResults(v) != nil || hasWithdrawnBackup(t, v)
 	if !v.BackupsKeptUntil.After(t.at) || !hasBackups {
 		v.BackupsKeptUntil = time.Time{}
 		return
 	}
+
 	if !old.Purging {
 		t.cancelOpenBackup(v.Subject())
 		t.cancelOpenBackup(ResultsOf(v.ID))

@@ -147,11 +147,13 @@ func (p *backupPlanner) locate(subject model.Subject, node string) backupLocatio
 		if b.Target != node && b.HasData() && !isStoreReachable(p.in, b.Target) {
 			continue
 		}
+
 		if newest == nil || !newest.CreatedAt.Equal(b.CreatedAt) { // replicas of a backup share its time
 			newest = b
 			found.isHere = false
 			found.elsewhere = false
 		}
+
 		if b.Target == node && b.HasData() {
 			found.isHere = true
 		} else {

@@ -68,6 +68,7 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 	if !v.CanStoreBackups() && memdb.First(v.AllBackups()) == nil {
 		return nil
 	}
+
 	dueAt := map[model.Subject]time.Time{}
 	for _, subject := range slices.AppendSeq(earlier, subjects) {
 		source := FindSource(v, subject, now)
@@ -78,6 +79,7 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 			dueAt[subject] = backupDueAt(v, source)
 		}
 	}
+
 	slices.SortStableFunc(s.unsettled, func(a, b model.Subject) int { return dueAt[a].Compare(dueAt[b]) })
 	due := &UpdateBackups{}
 	for _, subject := range s.unsettled {
@@ -90,6 +92,7 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 			break
 		}
 	}
+
 	if len(due.Subjects) == 0 {
 		return nil
 	}

@@ -39,6 +39,7 @@ func (c *UpdateBackups) apply(t *entryTx) error {
 		for _, old := range obsolete {
 			t.deleteBackup(old)
 		}
+
 		if next != nil {
 			t.beginBackup(next)
 		}
@@ -46,6 +47,7 @@ func (c *UpdateBackups) apply(t *entryTx) error {
 			backupFailures.Delete(t, &backupFailure{Subject: subject})
 		}
 	}
+
 	if c.WarnsOwners {
 		t.warnOfLateBackups()
 	}
@@ -82,6 +84,7 @@ func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
 		slots:   map[backupQueue]int64{},
 		gangs:   map[string]gangPlan{},
 	}
+
 	for b := range backups.Scan(in, "unfinished", string(model.BackupOpen)) {
 		// An extra backup that a user has asked for delays nobody.
 		if s := FindSource(in, b.Subject, now); s != nil && (b.From != "" || p.isDue(s)) {
@@ -98,9 +101,11 @@ func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model
 			obsolete = append(obsolete, b)
 		}
 	}
+
 	if source == nil {
 		return nil, obsolete
 	}
+
 	next, _ = p.findMissing(source)
 	switch open, queue := openBackupOf(p.in, subject), queueOf(source); {
 	case open != nil && p.isPointless(open, next, source):
@@ -170,6 +175,7 @@ func backupDueAt(in memdb.Reader, s *Source) time.Time {
 	if !last.IsUsable() || last.HasData() && !isStoreSafe(in, last.Target, s.Node) {
 		return s.changedAt
 	}
+
 	at := kind.dueAt(in, s, last)
 	if at.IsZero() && last.HasData() {
 		return givenUpAt(in, last.Target, s)
@@ -230,6 +236,7 @@ func (p *backupPlanner) findBackupToCopy(s *Source) (from *model.Backup) {
 			from = b
 		}
 	}
+
 	if safe == 0 || safe == 1 && len(p.targets) > 1 && needsSecondBackup(p.in, s, p.now) {
 		return from
 	}
@@ -250,6 +257,7 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	case s.IsDisk():
 		describeDisk(p.in, next)
 	}
+
 	next.Phase = model.BackupOpen
 	if !next.IsWithdrawn { // the copy of a withdrawn backup stays with the previous owner too
 		next.Owner = s.Owner
@@ -257,11 +265,13 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	if next.Target, why = p.chooseTarget(next, s); why != "" {
 		return nil, why
 	}
+
 	isInTarget := func(b *model.Backup) bool { return b.Target == next.Target }
 	countsForLimit := func(b *model.Backup) bool { return isInTarget(b) && !b.IsWithdrawn }
 	if memdb.Count(backupRowsOf(p.in, s.Subject), countsForLimit) >= maxBackups {
 		return nil, fmt.Sprintf("backup limit reached (%d). Try again after the oldest backups are deleted", maxBackups)
 	}
+
 	// After a damaged backup nothing is shared, because older backups may have the same damaged chunks.
 	base := newestBackup(p.in, s.Subject, func(b *model.Backup) bool { return isComplete(b) && isInTarget(b) })
 	if s.IsDisk() && base != nil && base.Problem == "" {
@@ -308,19 +318,23 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 	if isBucketReadOnly(p.in) {
 		return "", "another copy of this cluster owns " + backupSettings(p.in).Bucket.Describe() + ". To take it over: " + model.TakeOverCommand
 	}
+
 	latest := latestBackups(p.in, s.Subject)
 	targets := slices.DeleteFunc(slices.Clone(p.targets), func(target string) bool {
 		hasIt := next.From != "" && slices.ContainsFunc(latest, func(b *model.Backup) bool { return b.Target == target })
 		return hasIt || target != "" && target == s.Node || !mayFit(p.in, next, target)
 	})
+
 	if len(targets) == 0 {
 		return "", p.whyNoTarget(s)
 	}
+
 	if last := newestBackup(p.in, s.Subject, isComplete); last != nil && s.IsDisk() { // that target needs only the changes
 		if i := slices.Index(targets, last.Target); i > 0 {
 			targets = slices.Concat(targets[i:i+1], targets[:i], targets[i+1:])
 		}
 	}
+
 	failures := cmp.Or(BackupFailure(p.in, s.Subject), &model.TransferFailure{}).Count
 	return targets[failures/2%len(targets)], "" // the next target after every two failures
 }

@@ -21,6 +21,7 @@ func (v View) SnapshotTargets() (targets []string) {
 		}
 		return []string{""}
 	}
+
 	for n := range v.Nodes() {
 		if !isServer(n) && n.FencedAt.IsZero() && len(targets) < maxSnapshotNodes {
 			targets = append(targets, n.ID)

@@ -28,12 +28,14 @@ func targetsByRoom(in memdb.Reader) (targets []string) {
 	if backupSettings(in).Bucket != nil {
 		return []string{""}
 	}
+
 	room := map[string]int64{}
 	for node := range nodes.Scan(in, "id") {
 		if fit.NodeStatus(node)&^fit.NodeWithoutRuns == 0 {
 			targets, room[node.ID] = append(targets, node.ID), freeBackupSpace(in, node.ID)
 		}
 	}
+
 	slices.SortStableFunc(targets, func(a, b string) int { return cmp.Compare(room[b], room[a]) })
 	return targets
 }
@@ -69,26 +71,32 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 		}
 		s.IntervalSeconds = seconds
 	}
+
 	if c.Bucket == nil {
 		return nil
 	}
+
 	if s.Bucket != nil && s.Bucket.URL != c.Bucket.URL && !isRemounted(s.Bucket, c.Bucket) {
 		if err := t.volumes.leaveBucket(s.Bucket.URL, c.Bucket.URL); err != nil {
 			return err
 		}
 	}
+
 	if s.Bucket != nil && isOnNewDisk(s.Bucket, c.Bucket) {
 		if names := describeOnlyCopies(t, "", t.at); len(names) > 0 {
 			t.result.Notice = "the previous disk has the only copy of " + shortList(names) + ". If it still works, mount it and take it over again"
 		}
 	}
+
 	if s.Bucket = nil; c.Bucket.URL == "" {
 		return nil
 	}
+
 	s.Bucket, s.LastClaim = c.Bucket, c.Bucket.Claim.ID
 	if c.Bucket.IsDirectory() {
 		return nil
 	}
+
 	_, _, _, err := model.ParseBucketURL(c.Bucket.URL)
 	return err
 }

@@ -39,6 +39,7 @@ func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.
 				}
 			}
 		}
+
 		if first, last := phaseOf(now, interval)+1, phaseOf(now.Add(window), interval); first <= last {
 			add(first, last)
 		} else {

@@ -95,6 +95,7 @@ func (v View) Meter(run string) *model.RunMetering {
 	if m == nil {
 		return nil
 	}
+
 	return &model.RunMetering{
 		Lease:             new(m.Lease),
 		Cost:              m.Spent(),
@@ -130,15 +131,18 @@ func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate 
 	if run.Times.Running.IsZero() || run.Kind == model.KindExternal {
 		return m.ChargedMS, 0
 	}
+
 	from := run.Times.Running
 	if d := v.UnchargedGPU(run); d != nil {
 		return m.EstimateLifetime(from, d.FaultySince), 0
 	}
+
 	for _, a := range run.Devices {
 		if d := v.Device(a.UUID); d != nil && m.BrokenReason != "" && d.Since.After(from) { // the GPU may have been broken until then
 			from = d.Since
 		}
 	}
+
 	if lifetime = m.EstimateLifetime(from, v.effectiveTime(now)); lifetime == m.GrantedMS {
 		return lifetime, 0
 	}

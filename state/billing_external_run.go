@@ -25,19 +25,23 @@ func (c *StartExternal) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	if c.User != "" {
 		if err := model.ValidateUser(c.User); err != nil {
 			return err
 		}
 	}
+
 	if err := t.runs.checkNewID(c.Run); err != nil {
 		return err
 	}
+
 	if c.User != "" && c.User != t.env.Principal {
 		if _, err := t.requireWorkspaceAdmin(c.Workspace); err != nil {
 			return err
 		}
 	}
+
 	run := &model.Run{
 		ID:        c.Run,
 		Workspace: w.ID,
@@ -49,6 +53,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 		Since:     t.at,
 		ExpiresAt: t.at.Add(model.ExternalLease),
 	}
+
 	run.IsUserUnverified = run.User != t.env.Principal && !t.env.isClusterAdmin()
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	t.result.Object = run.ID
@@ -61,6 +66,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 		needs:         runTotalsOf(&run.Resources),
 		countsWaiting: true,
 	})
+
 	if denial = cmp.Or(denial, t.checkExternalRuns(run, w)); denial != nil {
 		t.countDenial(w.ID, denial.Code)
 		// The result isn't stored for retries of the request, so a retry is decided again.
@@ -68,6 +74,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 		t.runs.setPhase(run, model.PhaseFailed, string(denial.Code), denial.Message)
 		return nil
 	}
+
 	t.countMonthlyRun(run)
 	t.countExternalRun(run)
 	billing.Meters.Put(t, billing.NewMeter(run, nil, billing.Quote{}))
@@ -85,12 +92,14 @@ func (c *RenewExternal) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	t.result.Object = run.ID
 	t.result.Run = run.ID
 	w := t.workspace(run.Workspace)
 	if denial := cmp.Or(checkKillSwitch(t, w), checkArchived(w)); denial != nil {
 		return denial
 	}
+
 	n := *run
 	n.ExpiresAt = t.at.Add(model.ExternalLease)
 	t.runs.put(&n)
@@ -174,6 +183,7 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 			return halfError(model.CodeConcurrency, "user "+run.User, own, left, "Wait for one of your external runs to finish")
 		}
 	}
+
 	if limit := monthlyLimit(w); claim.HalfOfWorkspace && limit != nil {
 		own := monthlyRuns(t, w.ID, run.User, month)
 		left := *limit - monthlyRuns(t, w.ID, "", month)
@@ -181,6 +191,7 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 			return halfError(model.CodeMonthlyRuns, "user "+run.User, own, left, "Wait until next month")
 		}
 	}
+
 	limit := t.cluster().Limits.MaxConcurrentRuns
 	if all := CountRuns(t, RunScope{}, RunsActive); claim.HalfOfCluster && limit != nil && all.External >= *limit-all.Runs {
 		return halfError(model.CodeConcurrency, "the cluster", all.External, *limit-all.Runs, "Wait for an external run to finish")

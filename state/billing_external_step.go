@@ -159,6 +159,7 @@ func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64)
 	if cost <= most {
 		return nil
 	}
+
 	t.deniedWorkspace = run.Workspace
 	t.refusalEvent = &model.Event{
 		Type:      "run.cost_refused",
@@ -169,6 +170,7 @@ func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64)
 		Message: fmt.Sprintf("rejected cost report from %s for external run %s: step cost %s, estimated %s",
 			t.env.Principal, run.ID, words.ExactMoney(cost), words.ExactMoney(s.Estimate())),
 	}
+
 	return model.Errorf(model.CodeCostTooHigh, "cost %s is too high for step %s (estimated %s, max %s for user %s)",
 		words.ExactMoney(cost), s.ID, words.ExactMoney(s.Estimate()), words.ExactMoney(most), t.env.Principal).
 		Advise("Check the units. If the amount is correct, ask a workspace owner or an admin to report it")

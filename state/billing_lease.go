@@ -22,6 +22,7 @@ func (c *RenewLeases) apply(t *entryTx) error {
 	if node == nil || node.Stamp.BootID != c.Stamp.BootID {
 		return model.Errorf(model.CodeConflict, "stale heartbeat from boot %s: node %s has since rebooted", c.Stamp.BootID, c.Node)
 	}
+
 	type renewal struct{ before, after *billing.Meter }
 	var limited []renewal // of the runs that a budget may end
 	t.books().RenewLeases(c.Node, c.Stamp, c.Runs, func(before, after *billing.Meter) {
@@ -29,6 +30,7 @@ func (c *RenewLeases) apply(t *entryTx) error {
 			limited = append(limited, renewal{before, after})
 		}
 	})
+
 	t.flushBooks()
 	money := t.view().Costs(t.at)
 	for _, m := range limited {
@@ -55,6 +57,7 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 	if c.Term != t.term {
 		return model.Errorf(model.CodeConflict, "ignoring lease expiry from a previous leader (term %d, now %d)", c.Term, t.term)
 	}
+
 	for _, e := range c.Runs {
 		run := runs.Get(t, "id", e.Run)
 		if lease := t.view().ExpirableLease(e.Run); lease == nil || lease.GrantNumber != e.Grant || nodes.Get(t, "id", run.Node).Reachable {
@@ -120,6 +123,7 @@ func (m Costs) LeaseGauges() (g LeaseGauges) {
 		for _, w := range m.Run(meter.Run).Warnings {
 			g.Warnings[w.Reason]++
 		}
+
 		left := meter.Lease.PaidUntil.Sub(m.at)
 		switch {
 		case meter.Node == "": // a program outside of berth (external run), whose lease isn't in the meter

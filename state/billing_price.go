@@ -19,6 +19,7 @@ func (c *SetPrice) apply(t *entryTx) error {
 	if c.Node != "" && nodes.Get(t, "id", c.Node) == nil {
 		return model.InvalidField("node", "%.40q not found", c.Node)
 	}
+
 	billing.Prices.Put(t, p)
 	t.addEvent(model.Event{
 		Type:    "price.set",
@@ -49,6 +50,7 @@ func (c *RemovePrice) apply(t *entryTx) error {
 		return model.Errorf(model.CodeNotFound, "no price set for %s", t.priceLabel(missing)).
 			Advise("To list prices: `berth admin price ls`")
 	}
+
 	billing.Prices.Delete(t, old)
 	t.addEvent(model.Event{
 		Type:    "price.removed",
@@ -78,6 +80,7 @@ func (c *SetModelPrice) apply(t *entryTx) error {
 	if err := p.Validate(); err != nil {
 		return err
 	}
+
 	billing.ModelPrices.Put(t, p)
 	t.addEvent(model.Event{
 		Type:   "price.set",

@@ -67,6 +67,7 @@ func MaxRate(in memdb.Reader, workspace string, r *model.Resources) (rate int64)
 			rate = max(rate, host.Rate)
 			continue
 		}
+
 		for d := range memdb.Filter(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool { return !d.Missing && fit.CheckHardware(&d.Info, r) == 0 }) {
 			one := billing.Quote{}
 			one.AddGPU(in, d, int64(r.MilliPerGPU()))

@@ -43,6 +43,7 @@ func (t runRules) settle(node string, r model.RunLifetime) {
 	if m == nil {
 		return
 	}
+
 	old := runs.Get(t, "id", r.Run)
 	n := *old
 	t.books().Settle(m, &n, r)

@@ -36,6 +36,7 @@ func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*mod
 			expenses = append(expenses, e)
 		}
 	}
+
 	for _, e := range queue {
 		if run := m.Run(e.Run); run != nil && !e.StartsAt.IsZero() {
 			quote := quoteFor(m, &run.Resources, &Suggestion{Node: e.Node, Devices: e.Devices})

@@ -27,16 +27,19 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	case len(short) == 0:
 		return nil
 	}
+
 	w := &model.Warning{
 		Reason: string(short[0].Code),
 		EndsAt: short[0].EndsAt,
 		Text:   message.Plain(short[0].Title + " is projected to run out"),
 		Fix:    m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by),
 	}
+
 	if denial != nil {
 		w.EndsAt = denial.EndsAt
 		w.Message = short[0].Title + " is running out"
 	}
+
 	w.Message += describeGrace(run, stopGrace(run))
 	return w
 }
@@ -57,7 +60,9 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 		if s.Kind == billing.SpendingLimit && s.EndsAt.Sub(short[0].EndsAt) > 24*time.Hour {
 			continue
 		}
+
 		l := model.Limits[slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == s.Flag })]
+
 		// A ceiling is the highest value to which the owners of a workspace may set a limit.
 		switch ceiling := *model.LimitIn(&w.Limits.Ceilings, l); {
 		case by.isClusterAdmin():
@@ -66,12 +71,14 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 		case ceiling != nil:
 			amount = min(amount, *ceiling)
 		}
+
 		if flag := " --" + l.Flag + " " + words.FlagMoney(amount); s.Level == billing.ClusterLevel {
 			ofCluster = "berth admin cluster set" + flag
 		} else {
 			ofWorkspace = cmp.Or(ofWorkspace, "berth workspace set "+w.Slug) + flag
 		}
 	}
+
 	command := strings.Join(slices.DeleteFunc([]string{ofJob, ofWorkspace, ofCluster}, func(c string) bool { return c == "" }), " && ")
 	switch {
 	case needsClusterAdmin:
@@ -111,13 +118,16 @@ func (t runRules) warnOfBudgets(money Costs, before, after *billing.Meter) {
 		n.IsBudgetEndAnnounced = true
 		t.putWarned(&n, money.BudgetWarning(&n, callerOf(&n)))
 	}
+
 	if after.DenialCode != "" {
 		return
 	}
+
 	left := time.Duration(math.MaxInt64) // no budget ends the run
 	if all := money.ShortfallsOf(after.Run); len(all) > 0 {
 		left = all[0].EndsAt.Sub(t.at)
 	}
+
 	switch n := *runs.Get(t, "id", after.Run); {
 	case !n.IsBudgetEndAnnounced && left <= model.BudgetWarningTime:
 		n.IsBudgetEndAnnounced = true

@@ -42,6 +42,7 @@ func (c *InitCluster) apply(t *entryTx) error {
 	if err := t.requireSupport(c.Version, ""); err != nil {
 		return err
 	}
+
 	clusters.Put(t, &model.Cluster{
 		ID:          c.ID,
 		Name:        c.Name,
@@ -51,16 +52,19 @@ func (c *InitCluster) apply(t *entryTx) error {
 		CreatedAt:   t.at,
 		ModifyIndex: t.index,
 	})
+
 	def := &CreateWorkspace{ID: c.Workspace, Name: new("default"), Plan: model.PlanScale}
 	if err := def.apply(t); err != nil {
 		return err
 	}
+
 	w := *t.workspace(c.Workspace)
 	w.IsDefault = true
 	workspaces.Put(t, &w)
 	for i := range c.Templates {
 		t.putTemplate(&c.Templates[i], true)
 	}
+
 	t.result.Object = c.ID
 	return nil
 }
@@ -92,26 +96,32 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	if err := cmp.Or(c.merge(&n), c.changeOfflineLimit(&n), c.changeBackupSettings(t, &n.BackupSettings)); err != nil {
 		return err
 	}
+
 	if c.Bucket != nil { // a new store has no snapshot yet
 		t.position.UrgentIndex = t.index
 	}
+
 	// A former owner has made and deleted backups. A directory may be on a new disk, or still have backups from earlier.
 	if c.Bucket != nil && (c.Bucket.Claim.Replaces != "" || c.Bucket.IsDirectory()) {
 		n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "")
 	}
+
 	n.ModifyIndex = t.index
 	clusters.Put(t, &n)
 	t.result.Object = n.ID
 	t.addEventOf("cluster.updated", &n, "", "cluster "+n.Name+" updated")
+
 	// With AutoAcceptAlways, new hardware of workers no longer waits for a cluster admin to accept it.
 	for node := range nodes.Scan(t, "id") {
 		if n.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
 			t.nodes.acceptOffers(node, "when "+t.env.Principal+" turned on auto-accept")
 		}
 	}
+
 	if c.RequiresLogin != nil && n.RequiresLogin {
 		t.result.Notice = t.runs.describePublishedPorts()
 	}
+
 	t.addKillSwitchEvent(n.ID, "", "the cluster", old.KillSwitch, n.KillSwitch)
 	if n.KillSwitch && !old.KillSwitch {
 		for w := range workspaces.Scan(t, "id") {
@@ -128,6 +138,7 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 		}
 		n.Name = *c.Name
 	}
+
 	n.KillSwitch = *cmp.Or(c.KillSwitch, &n.KillSwitch)
 	n.HoldsVersion = *cmp.Or(c.HoldsVersion, &n.HoldsVersion)
 	n.RequiresLogin = *cmp.Or(c.RequiresLogin, &n.RequiresLogin)
@@ -137,24 +148,28 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 		}
 		n.Creation = *c.Creation
 	}
+
 	if c.AutoAccept != nil {
 		if !slices.Contains([]model.AutoAccept{model.AutoAcceptJoining, model.AutoAcceptAlways, model.AutoAcceptNever}, *c.AutoAccept) {
 			return model.InvalidField("auto_accept", "must be joining, always or never (got %.40q)", *c.AutoAccept)
 		}
 		n.AutoAccept = *c.AutoAccept
 	}
+
 	if c.ServerAddresses != nil {
 		var err error
 		if n.ServerAddresses, err = model.NormalizeServerAddresses("server_addresses", *c.ServerAddresses); err != nil {
 			return err
 		}
 	}
+
 	if plan := c.Defaults.Plan; plan != nil {
 		if err := plan.Validate("new_workspace_defaults.plan"); err != nil {
 			return err
 		}
 		n.Defaults.Plan = *plan
 	}
+
 	return cmp.Or(
 		model.ChangeLimits(&n.Limits, &c.Limits, "", checkClusterLimit),
 		model.ChangeLimits(&n.Defaults.LimitTable, &c.Defaults.LimitTable, "new_workspace_defaults.", checkDefaultLimit),

@@ -25,6 +25,7 @@ func (c *ResetClock) apply(t *entryTx) error {
 	if ahead <= 0 {
 		return nil // the state's time isn't ahead
 	}
+
 	t.at = now
 	t.position.At = t.env.At
 	t.position.ClockResets++
@@ -33,10 +34,12 @@ func (c *ResetClock) apply(t *entryTx) error {
 			t.runs.redate(r, ahead)
 		}
 	}
+
 	t.devices.redate()
 	for m := range billing.Meters.All(t) {
 		t.books().Redate(m)
 	}
+
 	t.redateOutcomes(now.Add(ahead))
 	n := *t.cluster()
 	n.ModifyIndex = t.index
@@ -59,10 +62,12 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 			*moment = moment.Add(-ahead)
 		}
 	}
+
 	wait := model.StartTimeout
 	if n.Kind == model.KindExternal {
 		wait = model.ExternalLease
 	}
+
 	n.ExpiresAt = earliest(n.ExpiresAt, t.at.Add(wait))
 	n.StepsExpireAt = earliest(n.StepsExpireAt, t.at.Add(model.StepReservation))
 	n.GangDeadline = earliest(n.GangDeadline, t.at.Add(model.GangStartTimeout))
@@ -72,6 +77,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 		dated.AssignedAt = times.Assigned
 		billing.Meters.Put(t, &dated)
 	}
+
 	n.KeptUntil = earliest(n.KeptUntil, t.at.Add(model.MaxIdleTimeout*time.Second))
 	n.UnusedSince = earliest(n.UnusedSince, t.at)
 	n.Warnings = n.Warnings.Without(model.ReasonIdle)      // the node reports the idle run again
@@ -84,11 +90,13 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 			EndsAt: earliest(w.EndsAt, t.at.Add(model.MaxOveruseTime)),
 		})
 	}
+
 	if e := old.ProgramError; e != nil && e.At.After(t.at) {
 		dated := *e
 		dated.At = e.At.Add(-ahead)
 		n.ProgramError = &dated
 	}
+
 	if !reflect.DeepEqual(&n, old) {
 		t.put(&n)
 	}

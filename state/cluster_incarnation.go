@@ -38,9 +38,11 @@ func (t restorer) beginIncarnation(number uint64) {
 		t.markUnreported(&n)
 		nodes.Put(t, &n)
 	}
+
 	t.books().ResetDeadlines()
 	t.retention.repeatWarnings()
 	t.forgetMoves()
+
 	// Remove the deadline by which the members of a placed gang must be ready: the gang may have started in a lost
 	// entry. If it hasn't, the next report sets a new deadline.
 	for old := range runs.Scan(t, "connected") {

@@ -24,10 +24,12 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 	if err := checkNotRemoved(t, c.Node); err != nil {
 		return err
 	}
+
 	t.nodes.makeOnlyServer(c.Node)
 	if c.MovedStore != nil {
 		t.moveStore(*c.MovedStore, c.Node)
 	}
+
 	n := *t.cluster()
 	n.Recovery.WaitSeconds = c.Recovery.WaitSeconds
 	n.Recovery.TrustsBackups = c.Recovery.TrustsBackups
@@ -35,6 +37,7 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 	if c.Bucket != nil {
 		n.Bucket, n.LastClaim = c.Bucket, c.Bucket.Claim.ID
 	}
+
 	clusters.Put(t, &n)
 	return nil
 }
@@ -50,6 +53,7 @@ func (t nodeRules) makeOnlyServer(id string) {
 			t.demote(&n)
 		}
 	}
+
 	switch self := nodes.Get(t, "id", id); {
 	case self == nil: // its first report brings its name
 		t.put(&model.Node{

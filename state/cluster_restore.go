@@ -51,6 +51,7 @@ func (c *LoadSnapshot) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "restore interrupted by another restore or a leader change; nothing was restored").
 			Advise("Try again")
 	}
+
 	parts.Put(t, c)
 	return nil
 }
@@ -72,6 +73,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		return model.ErrorOf(t.deniedError("can't restore a snapshot: it may contain unrestricted API keys, and " +
 			t.keys.callerCredential() + " has an expiration or IP restriction")).Advise("Run the restore as root on a server")
 	}
+
 	content := []io.Reader{}
 	sum := sha256.New()
 	n := uint64(0)
@@ -83,9 +85,11 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		n = n + 1
 		sum.Write(p.Data)
 	}
+
 	if n != c.Parts || !bytes.Equal(sum.Sum(nil), c.SHA256) {
 		return model.Errorf(model.CodeConflict, "incomplete snapshot upload; nothing was restored").Advise("Try again")
 	}
+
 	db := newDatabase()
 	txn := db.Begin()
 	if err := schema.ReadSnapshot(io.MultiReader(content...), snapshotTx{txn}); err != nil {
@@ -94,16 +98,19 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		t.fatal = fmt.Errorf("the cluster was restored from a snapshot that this server can't read: %w", err)
 		return t.fatal
 	}
+
 	present := t.view()
 	saved := View{txn: txn}
 	if err := present.CheckRestorable(saved.Cluster()); err != nil {
 		return err
 	}
+
 	t.replaced = present
 	t.restorer.replaceState(db, txn)
 	t.restorer.reconcile(present)
 	t.addEventOf("cluster.restored", t.cluster(), "", fmt.Sprintf(
 		"cluster restored by %s from a snapshot taken at %s (index %d)", t.env.Principal, words.ExactTime(saved.At()), saved.Index()))
+
 	t.result.Object = t.cluster().ID
 	return nil
 }
@@ -144,6 +151,7 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 		t.position.LogOffset += saved.Index + 1 - t.index
 		t.index = saved.Index + 1
 	}
+
 	t.position.Index, t.result.Index = t.index, t.index
 	t.position.At = max(t.position.At, saved.At)
 	t.position.OutcomeCursor = ""
@@ -152,11 +160,13 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	next := nextIncarnation(replaced, &n)
 	n.Version, n.RaftGroup = max(n.Version, replaced.Version), replaced.RaftGroup // the servers stay the same
 	n.HoldsVersion = replaced.HoldsVersion                                        // a downgrade of berthd must stay possible
+
 	// Gangs that were placed after the snapshot may still use their VXLAN ids, so the counter must not go back.
 	n.VNICounter = max(n.VNICounter, replaced.VNICounter)
 	if n.ID == replaced.ID || len(replaced.ServerAddresses) > 0 {
 		n.ServerAddresses = replaced.ServerAddresses // otherwise all hosts would switch to the snapshot's old addresses
 	}
+
 	clusters.Put(t, &n)
 	t.beginIncarnation(next)
 	if n.ID != replaced.ID {
@@ -179,12 +189,15 @@ func (t restorer) reconcile(present View) {
 	for k := range present.Keys() {
 		keys.Put(t, k) // a key that was revoked since the snapshot stays revoked
 	}
+
 	for u := range knownUsers.Scan(present, "id") {
 		knownUsers.Put(t, u)
 	}
+
 	for l := range signOuts.Scan(present, "id") {
 		signOuts.Put(t, l)
 	}
+
 	t.restoreSSHKeys(present)
 	t.restoreTargets(present)
 	t.restoreVolumeOwners(present)
@@ -194,6 +207,7 @@ func (t restorer) reconcile(present View) {
 			imageNames.Put(t, name) // the images on the hosts have these names
 		}
 	}
+
 	t.restoreAudits(present)
 	for old := range nodes.Scan(t, "id") {
 		if present.Node(old.ID) == nil {
@@ -216,6 +230,7 @@ func (t restorer) restoreVolumeOwners(present View) {
 		if current == nil || current.Owner == old.Owner {
 			continue
 		}
+
 		t.volumes.removeFromInstance(old)
 		n := *current
 		n.Detached = true
@@ -277,6 +292,7 @@ func (t restorer) announceLostWork(present View) {
 		return i != nil && i.Desired == model.DesiredRunning && i.Reason != model.ReasonDependencyFailed &&
 			(i.Status == model.StatusPending || i.Status == model.StatusRunning || i.IsSleeping())
 	}
+
 	first := len(t.events)
 	for was := range present.undeletedInstances() {
 		switch now := instances.Get(t, "id", was.ID); {
@@ -299,13 +315,16 @@ func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) 
 		r := saved.Run(run)
 		return r != nil && r.Epoch == epoch
 	}
+
 	if n := present.Node(node); n != nil {
 		all = slices.DeleteFunc(slices.Clone(n.Orphans), func(o model.Orphan) bool { return known(o.Container, o.Epoch) })
 	}
+
 	for r := range present.NodeRuns(node) {
 		if known(r.ID, r.Epoch) {
 			continue
 		}
+
 		o := model.Orphan{
 			Container: r.ID,
 			Cluster:   present.Cluster().ID,
@@ -315,6 +334,7 @@ func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) 
 			Volume:    cmp.Or(present.AssignedVolume(r), &model.AssignedVolume{}).ID,
 			Milli:     r.Resources.MilliPerGPU(),
 		}
+
 		for _, d := range r.Devices {
 			o.Devices = append(o.Devices, d.UUID)
 		}

@@ -15,11 +15,13 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 		LostInstances:     missingInstances(present, saved),
 		RestoredInstances: missingInstances(saved, present),
 	}
+
 	for w := range present.Workspaces("") {
 		if saved.Workspace(w.ID) == nil && w.DeletedAt.IsZero() && !w.IsDefault {
 			r.LostWorkspaces = append(r.LostWorkspaces, w.Slug)
 		}
 	}
+
 	for v := range volumes.Scan(present.txn, "id") {
 		switch {
 		case saved.Volume(v.ID) != nil || v.Purging:
@@ -29,6 +31,7 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 			r.DetachedVolumes = append(r.DetachedVolumes, v.ID)
 		}
 	}
+
 	for n := range present.Nodes() {
 		for _, o := range OrphansAfterRestore(present, saved, n.ID) {
 			r.Quarantined = append(r.Quarantined, present.orphanedRun(n, o.Container))

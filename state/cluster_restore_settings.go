@@ -20,25 +20,30 @@ func (t restorer) keepSafeSettings(present View) {
 	if c.ID != present.Cluster().ID {
 		return
 	}
+
 	c.RequiresLogin = c.RequiresLogin || present.Cluster().RequiresLogin
 	clusters.Put(t, &c)
 	t.keepNewerSecrets(present)
 	for w := range present.WithdrawnImages() {
 		t.instances.withdrawImage(w)
 	}
+
 	for w := range workspaces.Scan(t, "id") {
 		if current := present.Workspace(w.ID); current != nil && w.DeletedAt.IsZero() {
 			t.mergeWorkspace(present, *w, current)
 		}
 	}
+
 	for inst := range instances.Scan(t, "id") {
 		t.mergeInstance(present, inst)
 	}
+
 	for old := range volumes.Scan(t, "id") {
 		n, current := *old, present.Volume(old.ID)
 		if current == nil || !n.Detached || n.Purging || current.Purging || current.Job != "" {
 			continue
 		}
+
 		if n.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, n.PurgeAt) { // a user has kept or attached the volume
 			n.Policy = current.Policy
 			n.PurgeAt = current.PurgeAt
@@ -57,12 +62,14 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		w.ModifyIndex = t.index
 		workspaces.Put(t, new(w))
 	}
+
 	if current.Retention.Duration() > w.Retention.Duration() {
 		w.Retention = current.Retention
 		w.ModifyIndex = t.index
 		workspaces.Put(t, &w)
 		t.retention.followWorkspace(w.ID)
 	}
+
 	for now := range present.Members(w.ID) {
 		m := t.workspaces.copyMember(&w, now.User)
 		// The role with fewer rights wins. repeatRemovals handles removed users.
@@ -73,6 +80,7 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 			t.workspaces.putMember(&m)
 		}
 	}
+
 	// If the ownership has moved since the snapshot, the rule above may leave no owner. Then the present owners stay.
 	isOwner := func(m *model.Member) bool { return m.Role == model.RoleOwner }
 	if memdb.Count(t.view().Members(w.ID), isOwner) == 0 {
@@ -105,9 +113,11 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 		current.WebUsers = nil
 		current.ResultsAccess = model.ResultsOwner
 	}
+
 	n.Spec.WebAccess = firstAmong(n.Spec.WebAccess, current.Spec.WebAccess, model.WebOwner, model.WebMembers)
 	n.ResultsAccess = firstAmong(n.ResultsAccess, current.ResultsAccess, model.ResultsOwner)
 	n.WebUsers = slices.DeleteFunc(slices.Clone(n.WebUsers), func(user string) bool { return !slices.Contains(current.WebUsers, user) })
+
 	// A priority above 0 was granted for the old time limits, which may grow below. So it is capped at the present one.
 	n.Priority = min(n.Priority, max(0, current.Priority))
 	n.Spec.MaxDuration = longerLimit(n.Spec.MaxDuration, current.Spec.MaxDuration)
@@ -117,17 +127,21 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	if end, atOnce := model.PurgeTime(storagePolicy(current), t.at); !atOnce && (n.StoragePolicy == "delete" || isLaterEnd(end, savedEnd)) {
 		n.StoragePolicy = current.StoragePolicy
 	}
+
 	if !n.IsPart() {
 		n.Keep = n.Keep || current.Keep
 		n.KeptUntil = latestOf(n.KeptUntil, current.KeptUntil)
 	}
+
 	if isLaterEnd(current.ToBeDeletedAt, n.ToBeDeletedAt) {
 		n.ToBeDeletedAt = current.ToBeDeletedAt
 	}
+
 	if len(old.ChangedFields(&n)) > 0 || !n.KeptUntil.Equal(old.KeptUntil) {
 		t.instances.put(&n)
 		t.volumes.followInstance(&n)
 	}
+
 	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() && !n.IsGang() {
 		t.mergeRun(&n, run, cmp.Or(present.Run(run.ID), run))
 	}
@@ -140,6 +154,7 @@ func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
 		n.Spec.MaxDuration = longerLimit(old.Spec.MaxDuration, current.Spec.MaxDuration)
 		n.Spec.IdleTimeout = longerLimit(old.Spec.IdleTimeout, current.Spec.IdleTimeout)
 	}
+
 	n.FollowWorkspace(t.workspace(inst.Workspace))
 	if w := current.Warnings.Of(model.ReasonIdle); old.Warnings.Of(model.ReasonIdle) != nil {
 		n.Warnings = n.Warnings.Without(model.ReasonIdle)
@@ -147,6 +162,7 @@ func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
 			n.Warnings = n.Warnings.With(*w)
 		}
 	}
+
 	switch {
 	case reflect.DeepEqual(n, old):
 	case old.Phase.IsActive():

@@ -29,11 +29,13 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 	if obstacles := t.view().VersionObstacles(c.To); obstacles != "" {
 		return model.Errorf(model.CodeConflict, "can't upgrade to cluster version %d yet", c.To).Advise("First, %s", obstacles)
 	}
+
 	// This check must follow the check for obstacles, because it ends a server that is too old. A server that was just
 	// rolled back is an obstacle, so it refuses the entry like all other servers and keeps running.
 	if err := t.requireSupport(c.To, c.Release); err != nil {
 		return err
 	}
+
 	n := *old
 	n.Version = c.To
 	n.ModifyIndex = t.index
@@ -63,6 +65,7 @@ func (v View) VersionObstacles(version uint64) string {
 			unreachable = append(unreachable, n.Name)
 		}
 	}
+
 	if len(outdated) > 0 {
 		steps = append(steps, "upgrade berthd on "+listNodes(outdated))
 	}
@@ -94,9 +97,11 @@ func (v View) DescribeUpgrade() string {
 			newest = n
 		}
 	}
+
 	if newest == nil {
 		return ""
 	}
+
 	to := newest.Facts.ClusterVersion
 	return fmt.Sprintf("upgrade to berthd %s is incomplete: the cluster is still at version %d, "+
 		"so new features are disabled and you can still roll back. To reach version %d, %s",
@@ -119,6 +124,7 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 		}
 		cluster = &model.Cluster{Version: 1}
 	}
+
 	cmd, removed := gate.Remove(cmd, cluster.Version)
 	by, removedFromCaller := gate.Remove(by, cluster.Version)
 	isUser := by.Role != model.RoleNode && by.Role != model.RoleSystem

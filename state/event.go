@@ -98,10 +98,12 @@ func (t *entryTx) storeEvents() *eventRow {
 	if len(t.events) == 0 {
 		return nil
 	}
+
 	row := &eventRow{Index: t.index, Events: t.events}
 	if last := events.Last(t.Txn); last != nil {
 		row.Seq = last.nextSeq()
 	}
+
 	var old []*eventRow
 	for first := range events.ScanFrom(t, "id") {
 		if row.nextSeq()-first.Seq <= capacityOf(t).Events {
@@ -109,6 +111,7 @@ func (t *entryTx) storeEvents() *eventRow {
 		}
 		old = append(old, first)
 	}
+
 	events.Put(t, row)
 	for _, e := range old {
 		events.Delete(t, e)
@@ -151,10 +154,12 @@ func (e *eventRow) records(s announceState) []EventRecord {
 		if n := s.Node(r.Node); n != nil {
 			r.NodeName = n.Name
 		}
+
 		if inst := s.Instance(r.Instance); inst != nil {
 			r.InstanceName = inst.Name
 			r.User = inst.Owner
 		}
+
 		if run := s.Run(r.Run); run != nil {
 			r.User = run.User
 			if run.Phase.IsTerminal() && r.Type == "run."+string(run.Phase) {
@@ -176,6 +181,7 @@ func parseEventID(after string) (index, n uint64, err error) {
 	if after == "" {
 		return 0, 0, nil
 	}
+
 	head, rest, _ := strings.Cut(after, ".")
 	index, err = strconv.ParseUint(head, 10, 64)
 	if err == nil {
@@ -203,6 +209,7 @@ func (v View) Events(after string) (iter.Seq[*model.Event], error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return func(yield func(*model.Event) bool) {
 		for row := range events.ScanFrom(v.txn, "id", index) {
 			skip := 0

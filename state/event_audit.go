@@ -30,6 +30,7 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	if res.Replay || t.env.Role == model.RoleSystem || t.env.Role == model.RoleNode || res.Err == nil && isStep(cmd) {
 		return
 	}
+
 	n := &model.AuditRecord{
 		Number:    1,
 		Index:     t.index,
@@ -43,12 +44,14 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 		Result:    "ok",
 		RequestID: t.env.RequestID,
 	}
+
 	if res.Err != nil {
 		n.Result = string(res.Err.Code)
 	}
 	if c, ok := cmd.(*EnterInstance); ok && res.Err == nil {
 		n.Action = "enter_" + string(c.Entrance)
 	}
+
 	// The records of other callers than cluster admins are limited. Beyond the limit, one record stands for many
 	// commands.
 	if !t.env.isClusterAdmin() {
@@ -58,12 +61,14 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 			return
 		}
 	}
+
 	n.Workspace = t.targetWorkspace(n.Target)
 	before := ""
 	if last := audits.Last(t.Txn); last != nil {
 		n.Number = last.Number + 1
 		before = last.Hash
 	}
+
 	n.Hash = n.ChainHash(before)
 	audits.Put(t, n)
 	if e := t.refusalEvent; e != nil && res.Err != nil {

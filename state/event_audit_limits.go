@@ -45,6 +45,7 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	} else if v := volumes.Get(t, "id", commandTarget(cmd)); v != nil {
 		owner = v.Owner
 	}
+
 	ofOthers := auditOther
 	switch cmd.(type) {
 	case *CreateInstance, *WakeService, *StoreAnswer, *StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep:
@@ -57,6 +58,7 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	default:
 		return auditOther
 	}
+
 	if owner == t.env.Principal {
 		return auditOwnWork
 	}
@@ -100,6 +102,7 @@ func (t *entryTx) countForAudit(res Result) (count uint64, recorded bool) {
 		class = auditRefusal
 		limit = singleRefusals
 	}
+
 	n := t.auditCountOf(class)
 	n.Count++
 	auditCounts.Put(t, &n)

@@ -43,17 +43,20 @@ func (t *entryTx) queueNotifications() {
 	} else if len(t.events) > 0 {
 		announce.Annotate(announceState{t.view(), t.deletedRows}, t.events)
 	}
+
 	for i := range t.events {
 		e := &t.events[i]
 		if e.Notification == nil {
 			continue
 		}
+
 		receivers := targets.Scan(t, "admin")
 		if user := e.Notification.User; user != "" {
 			receivers = targets.Scan(t, "user", user)
 		} else if e.Notification.IsForMembers {
 			receivers = targets.Scan(t, "id")
 		}
+
 		for n := range receivers {
 			wanted := slices.ContainsFunc(e.Notification.Kinds, func(k model.NotificationKind) bool { return slices.Contains(n.On, k) })
 			if wanted && t.view().MayReceive(n, e, t.at) {
@@ -108,26 +111,31 @@ func (c *RecordDelivery) apply(t *entryTx) error {
 	if old == nil { // removed during the attempt
 		return nil
 	}
+
 	n := *old
 	if n.PendingTest == c.Test {
 		n.PendingTest = 0
 	}
+
 	if c.Error != "" {
 		n.LastError = c.Error
 		n.FailingSince = cmp.Or(n.FailingSince, t.at)
 		t.putTarget(&n)
 		return nil
 	}
+
 	for q := range takeWhile(notificationQueue.Scan(t, "id", n.ID), func(q *QueuedNotification) bool { return !q.Place.isAfter(c.Through) }) {
 		notificationQueue.Delete(t, q)
 		n.Queued--
 	}
+
 	n.Dropped = max(0, n.Dropped-c.Dropped)
 	if !c.IsDiscarded {
 		n.DeliveredAt = t.at
 		n.LastError = ""
 		n.FailingSince = time.Time{}
 	}
+
 	t.putTarget(&n)
 	return nil
 }

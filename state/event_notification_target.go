@@ -45,6 +45,7 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 	if err := checkNewID("notification target", c.ID, targets.Get(t, "id", c.ID)); err != nil {
 		return err
 	}
+
 	n := model.NotificationTarget{ID: c.ID, User: t.env.Principal, Workspace: t.env.Workspace, CreatedAt: t.at}
 	var takenNames []string
 	for old := range targets.Scan(t, "user", n.User) {
@@ -54,17 +55,20 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 			takenNames = append(takenNames, old.Name)
 		}
 	}
+
 	n.Name = cmp.Or(c.Name, n.Name, freeName(c.Destination.Service, takenNames))
 	n.Destination, n.IsAdmin = c.Destination, t.env.isClusterAdmin()
 	if n.On, err = model.ChooseNotificationKinds(c.On, n.IsAdmin); err != nil {
 		return err
 	}
+
 	// confine gives the target the expiry of the caller's credential. The caller's AllowedIPs are set only for this call,
 	// so that confine reports no change of them.
 	n.Restrictions = model.Restrictions{AllowedIPs: t.keys.callerRestrictions().AllowedIPs}
 	if err := cmp.Or(n.Validate(), t.keys.confine("the notification target", &n.Restrictions)); err != nil {
 		return err
 	}
+
 	n.AllowedIPs = nil // a target has no clients
 	switch {
 	case slices.Contains(takenNames, n.Name):
@@ -74,6 +78,7 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 		return model.Errorf(model.CodeConflict, "notification target limit reached (%d)", len(takenNames)).
 			Advise("To list your targets: `berth notify ls`")
 	}
+
 	t.putTarget(&n)
 	t.result.Object = n.ID
 	return nil
@@ -150,11 +155,13 @@ func (c *TestTarget) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	if old.HasExpired(t.at) {
 		return model.Errorf(model.CodeConflict,
 			"notification target %s expired along with the credentials used to add it", old.Name).
 			Advise("To add it again: `berth notify add`")
 	}
+
 	n := *old
 	n.PendingTest = t.index
 	t.putTarget(&n)
@@ -167,6 +174,7 @@ func (t restorer) restoreTargets(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return
 	}
+
 	t.removeTargets(func(*model.NotificationTarget) bool { return true })
 	for n := range present.Targets() {
 		if w := t.workspace(n.Workspace); n.Workspace != "" && (w == nil || !w.DeletedAt.IsZero()) {

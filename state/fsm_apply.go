@@ -52,6 +52,7 @@ func (s *Store) ApplyBatch(entries []Entry, stopAfter func(at time.Time) bool) (
 	b := batch{db: s.db.Load(), hooks: s.hooks}
 	b.txn = b.db.Begin()
 	defer b.commit(s)
+
 	for _, e := range entries {
 		res, err := b.apply(e, 0)
 		if err != nil {
@@ -90,11 +91,13 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	if err != nil {
 		return Result{}, fmt.Errorf("apply index %d: %w", e.Index, err)
 	}
+
 	before := positionOf(b.txn)
 	if e.Index+offset <= before.logIndex() {
 		b.at = time.UnixMicro(before.At).UTC()
 		return Result{Index: before.Index}, nil
 	}
+
 	// Indexes in the state never fall, so after a restore or a recovery they can be ahead of the Raft log's indexes.
 	ahead := before.LogOffset + offset
 	now := before
@@ -113,10 +116,12 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 			position: new(now),
 		})
 	})
+
 	if tx.fatal != nil {
 		b.txn.RollbackTo(0)
 		return Result{}, fmt.Errorf("apply index %d: %w", e.Index, tx.fatal)
 	}
+
 	b.reportEvents(e.Index, tx.storedEvents, announceState{tx.view(), tx.deletedRows})
 	meta.Put(tx, tx.position)
 	b.txn = tx.Txn
@@ -136,6 +141,7 @@ func (t *entryTx) finish(cmd Command, res Result) {
 		t.changedNodes = nil
 		t.countDenial(t.deniedWorkspace, res.Err.Code)
 	}
+
 	t.storeOutcome(res)
 	t.flushBooks()
 	t.addAuditRecord(cmd, res)
@@ -171,6 +177,7 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 	if old, ok := t.previousResult(); ok {
 		return old
 	}
+
 	t.result = Result{Index: t.index}
 	txn := t.Txn
 	at := t.at
@@ -196,9 +203,11 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if err := cmp.Or(t.keys.checkCaller(cmd), t.checkRunCaller(cmd), t.checkRequestSpace(), commandKinds[typeOf(cmd)].access(t)); err != nil {
 		return err
 	}
+
 	if !t.env.isClusterAdmin() && t.env.Role != model.RoleNode {
 		t.auditClass = t.classifyForAudit(cmd)
 	}
+
 	// The error of the command comes before that of the precondition (the version of the object that the caller expects),
 	// so that only a caller with the permission learns the version of the object. In both cases the writes of the command
 	// are rolled back.
@@ -206,9 +215,11 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if err := cmp.Or(cmd.apply(t), mismatch, t.checkAuditLimit()); err != nil {
 		return err
 	}
+
 	if mayNarrowAccess(cmd, t.env.Role) {
 		t.position.UrgentIndex = t.index
 	}
+
 	t.volumes.cancelUselessMoves()
 	t.devices.advanceRepairs()
 	t.instances.cancelWithdrawnStarts()
@@ -218,6 +229,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if err := t.checkSpace(); err != nil {
 		return err
 	}
+
 	t.runs.applyGuarantees()
 	t.runs.updatePlaceWarnings()
 	return nil

@@ -19,6 +19,7 @@ func capacityOf(in memdb.Reader) Capacity {
 	if c := testCapacity.Get(in, "id", metaKey); c != nil {
 		return *c
 	}
+
 	return Capacity{
 		Events:       10_000,
 		HeldLogs:     100,

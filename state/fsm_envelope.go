@@ -54,10 +54,12 @@ func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode %T: %w", cmd, err)
 	}
+
 	payload, err := memdb.Marshal(Envelope{Type: t, At: at.UnixMicro(), Caller: by, Body: body})
 	if err != nil {
 		return nil, fmt.Errorf("encode %T envelope: %w", cmd, err)
 	}
+
 	entry := encodeFrame(payload)
 	if _, _, err := decodeEntry(entry); err != nil {
 		if newer, ok := errors.AsType[*gate.NewerDataError](err); ok { // this binary has just written the entry
@@ -89,6 +91,7 @@ func decodeEntry(entry []byte) (Envelope, Command, error) {
 	if err := memdb.Unmarshal(payload, &env); err != nil {
 		return env, nil, newerEntryError(fmt.Errorf("envelope: %w", err))
 	}
+
 	cmd := newCommand(env.Type)
 	if cmd == nil {
 		return env, nil, newerEntryError(fmt.Errorf("unknown command type %d", env.Type))
@@ -134,6 +137,7 @@ func decodeFrame(entry []byte) ([]byte, error) {
 	if entry[0] != frameVersion {
 		return nil, newerEntryError(fmt.Errorf("unknown frame version %d", entry[0]))
 	}
+
 	payload := entry[frameHeader:]
 	want := binary.BigEndian.Uint32(entry[1:])
 	got := crc32.Checksum(payload, castagnoli)

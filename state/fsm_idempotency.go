@@ -88,9 +88,11 @@ func (t *entryTx) storeOutcome(r Result) {
 	if r.Replay {
 		return
 	}
+
 	if id := t.env.RequestID; id != "" {
 		outcomes.Put(t, &outcome{ID: id, Until: t.at.Add(requestRetention).UnixMicro(), Result: r})
 	}
+
 	// With an idempotency key only final results are stored: a success, or an invalid request. After any other error,
 	// such as a reached limit, a retry is decided again.
 	if idem := t.env.IdempotencyKey; idem != nil && !t.skipOutcome && (r.Err == nil || r.Err.Code == model.CodeInvalid) {
@@ -100,9 +102,11 @@ func (t *entryTx) storeOutcome(r Result) {
 			Until:  t.at.Add(idempotencyRetention).UnixMicro(),
 			Result: r,
 		}
+
 		if r.Err == nil {
 			o.Result.Answer = idem.Answer
 		}
+
 		if t.env.Role.IsMember() {
 			o.User = t.env.Principal
 			o.Workspace = t.env.Workspace
@@ -128,6 +132,7 @@ func (t *entryTx) pruneOutcomes() {
 			old = append(old, o)
 		}
 	}
+
 	t.position.OutcomeCursor = next
 	for _, o := range old {
 		outcomes.Delete(t, o)

@@ -43,9 +43,11 @@ func (b *batch) applyOrRefuse(cmd Command, begin func() *entryTx) (tx *entryTx, 
 		}
 		return nil
 	})
+
 	if err == nil {
 		return tx, res
 	}
+
 	tx = begin()
 	res = Result{Index: tx.index, Err: model.ErrorOf(err)}
 	if b.onPanic.Guard(what, func() error { tx.finish(cmd, res); return nil }) != nil {

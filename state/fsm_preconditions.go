@@ -43,6 +43,7 @@ func (t *entryTx) checkPrecondition(cmd Command) error {
 	if t.env.Precondition == nil {
 		return nil
 	}
+
 	row := reflect.ValueOf(t.rowOf(cmd))
 	switch {
 	case !row.IsValid():
@@ -64,6 +65,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 		}
 		return secrets.Get(t, "id", workspace, t.env.Principal, id)
 	}
+
 	switch c := cmd.(type) {
 	case *UpdateCluster:
 		return t.cluster()

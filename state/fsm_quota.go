@@ -110,11 +110,13 @@ func checkSpaceOf(in memdb.Reader, s spaceUse) error {
 			return err
 		}
 	}
+
 	if user := limitedMember(in, s); user != "" {
 		if sum, limit := spaceOf(in, s, user); sum.Bytes > limit.bytes {
 			return spaceError("user "+user, sum, limit)
 		}
 	}
+
 	sum, limit := spaceOf(in, s, "")
 	if sum.Bytes <= limit.bytes {
 		return nil
@@ -318,6 +320,7 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 			} else if row.User != limitedMember(v, s) {
 				continue
 			}
+
 			if isNearlyFull(sum, limit) && !yield(row.User, fmt.Sprintf("%s has used %d%% of the %s metadata quota for %s. %s",
 				cmp.Or(row.User, "the workspace"), 100*sum.Bytes/limit.bytes, words.Bytes(limit.bytes), limit.what, limit.advice)) {
 				return
@@ -333,9 +336,11 @@ func (v View) ExcessRuns() iter.Seq[*model.Run] {
 		isLarge := func(sum *usedSpace) bool {
 			return sum.Kind == spaceHistory && sum.Bytes > capacityOf(v).HistoryBytes/2/memberDivisor
 		}
+
 		if memdb.Count(usedSpaces.Scan(v.txn, "id"), isLarge) == 0 {
 			return
 		}
+
 		freed := map[usedSpace]int64{} // bytes by sum
 		for r := range v.FoldableRuns(v.At().Add(-minHistory)) {
 			s := spaceUseOf(r)
@@ -344,6 +349,7 @@ func (v View) ExcessRuns() iter.Seq[*model.Run] {
 			if all.Bytes-freed[all] <= limit.bytes/2 && own.Bytes-freed[own] <= ownLimit.bytes/2 {
 				continue
 			}
+
 			freed[all] += int64(s.bytes)
 			freed[own] += int64(s.bytes)
 			if !yield(r) {

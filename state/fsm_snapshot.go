@@ -83,21 +83,25 @@ func (v View) SealingKeys() []string {
 			ids[i.Secrets[name].KeyID] = true
 		}
 	}
+
 	for r := range registries.Scan(v.txn, "id") {
 		ids[r.Password.KeyID] = true
 	}
+
 	for s := range secrets.Scan(v.txn, "id") {
 		ids[s.Value.KeyID] = true
 		for _, earlier := range s.Earlier {
 			ids[earlier.KeyID] = true
 		}
 	}
+
 	for n := range v.Targets() {
 		ids[n.URL.KeyID] = true
 		if n.SigningSecret != nil {
 			ids[n.SigningSecret.KeyID] = true
 		}
 	}
+
 	if bucket := backupSettings(v).Bucket; bucket != nil && bucket.SecretKey.KeyID != "" {
 		ids[bucket.SecretKey.KeyID] = true
 	}

@@ -92,6 +92,7 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 	if s := updateDerived(t.Txn, was, row); s.kind != "" && to != billing.UsageSums && to != billing.Ledger && !slices.Contains(t.grown, s) {
 		t.grown = append(t.grown, s)
 	}
+
 	if to == instances {
 		old := rowAs[model.Instance](was)
 		now := rowAs[model.Instance](row)
@@ -100,14 +101,17 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		t.noteImageUse(neededDigest(old), neededDigest(now))
 		t.retention.noteInstance(cmp.Or(now, old))
 	}
+
 	if to == backups {
 		t.noteImageUse(imageOfBackup(rowAs[model.Backup](was)), imageOfBackup(rowAs[model.Backup](row)))
 	}
+
 	t.noteGuaranteeChange(was, row)
 	t.noteWarningChange(was, row)
 	if row == nil && (to == instances || to == volumes || to == reservations) {
 		t.deletedRows = append(t.deletedRows, was)
 	}
+
 	t.noteNodeChange(was)
 	t.noteNodeChange(row)
 }

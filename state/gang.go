@@ -56,18 +56,22 @@ func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance)
 		gang.PastCost = gang.PastCost + m.PastCost
 		gang.Attempts = max(gang.Attempts, m.Attempts)
 	}
+
 	if len(latest) == 0 {
 		return
 	}
+
 	if gang.Desired != model.DesiredDeleted {
 		gang.Desired = desired
 	}
+
 	first := ranks[0]
 	gang.Run = decidingRun(gang, latest).ID
 	gang.NextRun = ""
 	if gang.Desired == model.DesiredRunning {
 		gang.NextRun = first.NextRun
 	}
+
 	gang.Spec.ImageDigest = first.Spec.ImageDigest
 	gang.Spec.Upload = first.Spec.Upload
 	gang.Code = first.Code
@@ -79,16 +83,19 @@ func (t instanceRules) updateGang(id string) {
 	if gang == nil || !gang.IsGang() {
 		return
 	}
+
 	deleted := gang.Desired == model.DesiredDeleted
 	for _, rank := range gangRanks(t, gang) {
 		if deleted && rank.Desired != model.DesiredDeleted {
 			t.deleteFor(instances.Get(t, "id", rank.ID), "", "deleted along with its gang")
 		}
 	}
+
 	ranks := gangRanks(t, gang)
 	if slices.ContainsFunc(ranks, func(m *model.Instance) bool { return m.ModifyIndex == t.index }) { // a placement may have been rolled back
 		t.put(gang)
 	}
+
 	if deleted && !slices.ContainsFunc(ranks, t.isLive) {
 		for _, m := range append(ranks, instances.Get(t, "id", id)) {
 			t.remove(m)
@@ -133,10 +140,12 @@ func (t instanceRules) eachRank(named *model.Instance, run string, do func(rank 
 		if err := do(m, id); err != nil {
 			return err
 		}
+
 		if m.Rank == named.Rank {
 			result = t.result.Run
 		}
 	}
+
 	t.result.Run = result
 	return nil
 }

@@ -21,6 +21,7 @@ func (t instanceRules) stopGangs() {
 		if run.Phase.IsTerminal() {
 			how = "ended (" + string(run.Phase) + ")"
 		}
+
 		for other := range instances.Scan(t, "gang", run.Group) {
 			r := t.latestRun(other)
 			switch {

@@ -30,6 +30,7 @@ func (t placer) connectGang(placements []Placement) {
 			MTU:      node.Facts.GangInterface.MTU,
 		}
 	}
+
 	rdma := t.commonRDMA(ranks)
 	for i := range ranks {
 		n := *runs.Get(t, "id", ranks[i].Run)
@@ -62,6 +63,7 @@ func (t placer) takeVNIs(count int) (vnis []uint32) {
 			isLive[run.Ranks[i].VNI] = true
 		}
 	}
+
 	c := *t.cluster()
 	for len(vnis) < count {
 		vni := uint32((c.VNICounter+(c.Incarnation-1)*vnisPerIncarnation)%model.MaxRankVNI + 1) // #nosec G115 -- 24 bits
@@ -70,6 +72,7 @@ func (t placer) takeVNIs(count int) (vnis []uint32) {
 			vnis = append(vnis, vni)
 		}
 	}
+
 	clusters.Put(t, &c)
 	return vnis
 }

@@ -34,18 +34,22 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 	if len(ranks) != first.Size {
 		return model.ReasonWaitingForGang, message.New("waiting for resources: only %d of %d ranks fit", len(ranks), first.Size)
 	}
+
 	laterRate := int64(0) // price per hour of the ranks that aren't placed yet
 	for i := range ranks {
 		laterRate += quoteFor(t, &first.Resources, &ranks[i].Suggestion).Rate
 	}
+
 	for i := range ranks {
 		s := &ranks[i].Suggestion
 		run := t.pendingRun(&ranks[i])
 		if run == nil || s.Kind != SuggestPlace { // a run that is named twice isn't pending any more
 			return model.ReasonWaitingForGang, message.New("waiting for resources for %d ranks", first.Size)
 		}
+
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
+
 		// The budgets must be able to pay for this rank and for all later ranks together.
 		request.quote.OtherRanksRate = laterRate
 		request.quote.IsGangOnOneNode = !slices.ContainsFunc(ranks, func(p Placement) bool { return p.Suggestion.Node != s.Node })
@@ -55,6 +59,7 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 		} else {
 			reason, why.Message = place(run, s, request.quote)
 		}
+
 		if reason != "" && i == 0 {
 			return reason, why
 		}
@@ -79,6 +84,7 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 		n = i + 1
 		placed = placed || placements[i].Suggestion.Kind == SuggestPlace
 	}
+
 	if !placed {
 		return 0
 	}

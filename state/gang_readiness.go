@@ -89,11 +89,13 @@ func (t runRules) advanceGang(run *model.Run) {
 		most = max(most, r)
 		lacksVolume = lacksVolume || m != nil && awaitsVolume(t, m)
 	}
+
 	wait := run.GangWait
 	deadline := run.GangDeadline
 	if most > rankUnprepared && deadline.IsZero() && !lacksVolume { // a move may take hours
 		deadline = t.at.Add(model.GangStartTimeout)
 	}
+
 	switch {
 	case wait == "":
 		return
@@ -107,6 +109,7 @@ func (t runRules) advanceGang(run *model.Run) {
 	case wait == model.GangAwaitsVolumes:
 		wait = model.GangAwaitsContainers
 	}
+
 	if wait != run.GangWait || !deadline.Equal(run.GangDeadline) {
 		t.setGangWait(run, wait, deadline)
 	}

@@ -43,6 +43,7 @@ func (t deviceRules) reserve(run *model.Run, node *model.Node, want []model.Devi
 	if !matchesRequest(run, want) {
 		return "bad_suggestion", "the GPUs chosen by the scheduler don't match the request"
 	}
+
 	for _, a := range want {
 		d := devices.Get(t, "id", a.UUID)
 		if d == nil || d.Node != node.ID {
@@ -55,6 +56,7 @@ func (t deviceRules) reserve(run *model.Run, node *model.Node, want []model.Devi
 			return reason, message
 		}
 	}
+
 	for _, a := range want {
 		n := *devices.Get(t, "id", a.UUID)
 		n.Holders = append(slices.Clone(n.Holders), gpu.Holder{Run: run.ID, Milli: a.Milli, Epoch: epoch})
@@ -88,6 +90,7 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	if onFault.AcceptsFaults(run.Spec.OnFault) {
 		problems &^= fit.DeviceFaulty
 	}
+
 	switch {
 	case problems&fit.DeviceUnusable != 0:
 		return "device_unusable", fmt.Sprintf("%s is unusable: %s", t.name(d), d.Unusable)
@@ -132,6 +135,7 @@ func (t deviceRules) markReleasing(run *model.Run) {
 		if d == nil {
 			continue
 		}
+
 		n := *d
 		n.Holders = slices.Clone(n.Holders)
 		for i := range n.Holders {
@@ -151,10 +155,12 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 	if d == nil || d.Node != node || run != nil && !run.Phase.IsTerminal() {
 		return
 	}
+
 	i := slices.IndexFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == rel.Run && h.Epoch == rel.Epoch })
 	if i < 0 || rel.Stuck && d.Holders[i].Stuck {
 		return
 	}
+
 	n := *d
 	n.Holders = slices.Clone(n.Holders)
 	if rel.Stuck {
@@ -162,6 +168,7 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 	} else {
 		n.Holders = slices.Delete(n.Holders, i, i+1)
 	}
+
 	t.put(&n)
 	e := model.Event{
 		Type:    "device.released",
@@ -170,10 +177,12 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 		Node:    node,
 		Message: t.devices.name(d) + " released",
 	}
+
 	if rel.Stuck {
 		e.Type, e.Reason, e.Message = "device.stuck", "release_unconfirmed", t.name(&n)+": "+n.Holders[i].Message
 		e.Serials = t.serials(&n)
 	}
+
 	t.addEvent(e)
 	t.updateUnreleased(run)
 }
@@ -183,12 +192,14 @@ func (t deviceRules) updateUnreleased(run *model.Run) {
 	if run == nil || !run.Unreleased {
 		return
 	}
+
 	for _, a := range run.Devices {
 		d := devices.Get(t, "id", a.UUID)
 		if d != nil && slices.ContainsFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run.ID }) {
 			return
 		}
 	}
+
 	n := *run
 	n.Unreleased = false
 	t.runs.put(&n)
@@ -201,17 +212,20 @@ func (t deviceRules) put(d *gpu.Device) {
 	if d.Parent != "" {
 		t.inheritDrains(d)
 	}
+
 	old := d.State
 	d.State = d.DeriveState()
 	if d.State != old {
 		d.Since = t.at
 	}
+
 	switch faulty := d.Missing || d.FailsAllRuns(); {
 	case !faulty:
 		d.FaultySince = time.Time{}
 	case d.FaultySince.IsZero():
 		d.FaultySince = t.at
 	}
+
 	if d.Missing && (d.Parent != "" || d.ReplacedBy != "" || d.Unaccepted) && len(d.Holders) == 0 && d.Blocked == "" {
 		devices.Delete(t, d)
 		return

@@ -32,6 +32,7 @@ func (c *DrainDevice) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	request := model.DrainDeviceRequest{
 		Source:          c.Source,
 		Reason:          c.Reason,
@@ -39,9 +40,11 @@ func (c *DrainDevice) apply(t *entryTx) error {
 		DurationSeconds: c.DurationSeconds,
 		Until:           c.Until,
 	}
+
 	if err := request.Validate(t.at); err != nil {
 		return err
 	}
+
 	drain := gpu.Drain{
 		By:              t.env.Principal,
 		Source:          c.Source,
@@ -51,18 +54,22 @@ func (c *DrainDevice) apply(t *entryTx) error {
 		Deadline:        t.at.Add(time.Duration(c.DeadlineSeconds) * time.Second),
 		IsRateLimited:   !t.env.isClusterAdmin(),
 	}
+
 	if c.DurationSeconds > 0 {
 		drain.Until = t.at.Add(time.Duration(c.DurationSeconds) * time.Second)
 	}
+
 	isOwn := func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) }
 	limit := maxDrains
 	if drain.IsRateLimited { // the caller is a program, and must leave room for the drains of cluster admins
 		limit /= 2
 	}
+
 	if len(d.Drains) >= limit && !slices.ContainsFunc(d.Drains, isOwn) {
 		return model.Errorf(model.CodeConflict, "drain limit reached (%d) for %s", len(d.Drains), t.devices.name(d)).
 			Advise("To list its drains: `berth admin device get %s`", d.UUID)
 	}
+
 	t.devices.drain(d, drain)
 	return nil
 }
@@ -98,6 +105,7 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 		isNews = drain.Reason != old.Reason || !drain.Deadline.Equal(old.Deadline) || drain.Until.IsZero() != old.Until.IsZero() || drain.Until.Before(old.Until)
 		n.Drains[i] = drain
 	}
+
 	t.putDrained(&n)
 	if isNews {
 		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" has been drained "+drain.Describe())
@@ -148,6 +156,7 @@ func (v View) GPUDrainMessage(inst *model.Instance) string {
 	if run == nil || !isActiveAndNotStopping(run) {
 		return ""
 	}
+
 	switch d, faulty := drainedGPUOf(v.txn, run), faultyDevicesOf(v.txn, run); {
 	case d == nil || len(faulty) > 0 && (d.DrainDeadline().IsZero() || wantsEviction(v.txn, run)):
 		return ""
@@ -182,6 +191,7 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 		if drain.DeadlinePassed || drain.Deadline.IsZero() || drain.Deadline.After(t.at) || drain.HasEnded(t.at) {
 			continue
 		}
+
 		if drain.IsRateLimited && len(active) > 0 {
 			emptied := emptiedGPUs(t, active...)
 			if at := newEvictionLimit(t, t.at).allowedAt(emptied); !at.IsZero() {
@@ -191,12 +201,14 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 			t.markEmptied(emptied)
 			n.EvictedAt = t.at
 		}
+
 		drain.DeadlinePassed = true
 		for _, run := range active {
 			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonGPUDrained, t.name(d)+" has been drained "+drain.Describe())
 		}
 		active = nil
 	}
+
 	if !slices.Equal(n.Drains, d.Drains) {
 		t.putDrained(&n)
 	}
@@ -221,6 +233,7 @@ func (c *EnableDevice) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "%s is drained for a repair", t.devices.name(d)).
 			Advise("To cancel the repair: `berth admin device repair %s --cancel`", repaired)
 	}
+
 	t.devices.endDrains(d, func(o gpu.Drain) bool { return c.All || o.HasOwner(t.env.Principal, c.Source) }, "was removed by "+t.env.Principal)
 	return nil
 }
@@ -238,9 +251,11 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 			n.Drains = append(n.Drains, drain)
 		}
 	}
+
 	if len(owners) == 0 {
 		return
 	}
+
 	t.putDrained(&n)
 	note := fmt.Sprintf("drain set by %s %s", strings.Join(owners, " and "), how)
 	if n.IsDrained() {
@@ -248,6 +263,7 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+": "+note)
 		return
 	}
+
 	for _, enabled := range slices.AppendSeq([]*gpu.Device{&n}, devices.Scan(t, "parent", d.UUID)) {
 		tested := *enabled
 		t.requireTest(&tested, 0)
@@ -286,10 +302,12 @@ func (t deviceRules) restoreDrains(present View) {
 		if current.Parent != "" || !current.IsDrained() && (restored == nil || !restored.IsDrained()) {
 			continue
 		}
+
 		n := *cmp.Or(restored, current)
 		if restored == nil {
 			n.Holders = nil
 		}
+
 		n.Drains = slices.Clone(current.Drains)
 		n.RepairOrder = current.RepairOrder
 		for i := range n.Drains {

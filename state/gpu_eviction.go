@@ -25,10 +25,12 @@ func (c *EvictRuns) apply(t *entryTx) error {
 		if run == nil || !wantsEviction(t, run) {
 			continue
 		}
+
 		gpus := emptiedGPUs(t, run)
 		if !limit.allowedAt(gpus).IsZero() {
 			continue
 		}
+
 		limit.count(gpus, t.at)
 		t.devices.markEmptied(gpus)
 		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, faultyGPUsOfGang(t, run)[0])+"; restarting on another GPU")
@@ -46,6 +48,7 @@ func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	if !wanted || !isActiveAndNotStopping(run) || node == nil || !node.Reachable {
 		return false
 	}
+
 	gpus := faultyDevicesOf(in, run)
 	own := run.Spec.OnFault
 	host := node.Facts.OnFault
@@ -88,6 +91,7 @@ func faultyGPUsOfGang(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
 	if inst == nil || inst.Group == "" {
 		return faultyDevicesOf(in, run)
 	}
+
 	for _, rank := range gangRanks(in, inst) {
 		run := runs.Get(in, "id", rank.Run)
 		if !run.Phase.IsActive() { // the GPUs may belong to another run already
@@ -99,6 +103,7 @@ func faultyGPUsOfGang(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
 			}
 		}
 	}
+
 	slices.SortStableFunc(gpus, compareFaults)
 	return gpus
 }
@@ -111,6 +116,7 @@ func faultyDevicesOf(in memdb.Reader, run *model.Run) (faulty []*gpu.Device) {
 		if d == nil || d.Node != run.Node {
 			continue
 		}
+
 		if parent := devices.Get(in, "id", d.Parent); parent != nil && parent.Node == d.Node && parent.Problem().Severity != "" {
 			d = parent
 		}
@@ -118,6 +124,7 @@ func faultyDevicesOf(in memdb.Reader, run *model.Run) (faulty []*gpu.Device) {
 			faulty = append(faulty, d)
 		}
 	}
+
 	slices.SortStableFunc(faulty, compareFaults)
 	return faulty
 }
@@ -164,16 +171,19 @@ func (v View) PlanEvictions(now time.Time, canMove func(*model.Run) bool) (plan 
 		if isPlanned[run.Group] || !wantsEviction(v.txn, run) || !canMove(run) {
 			continue
 		}
+
 		isPlanned[run.Group] = run.Group != ""
 		if limit == nil {
 			limit = newEvictionLimit(v.txn, now)
 		}
+
 		gpus := emptiedGPUs(v.txn, run)
 		if at := limit.allowedAt(gpus); !at.IsZero() {
 			plan.Waiting++
 			plan.Next = earliestKnown(plan.Next, at)
 			continue
 		}
+
 		limit.count(gpus, now)
 		plan.Now = append(plan.Now, run.ID)
 	}

@@ -37,6 +37,7 @@ func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 			l.recent = append(l.recent, d)
 		}
 	}
+
 	slices.SortStableFunc(l.recent, func(a, b *gpu.Device) int { return a.EvictedAt.Compare(b.EvictedAt) })
 	l.most = max(1, total/evictionDivisor)
 	return l
@@ -63,6 +64,7 @@ func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
 			if !r.Phase.IsActive() {
 				continue
 			}
+
 			for _, a := range r.Devices {
 				d := devices.Get(in, "id", a.UUID)
 				d = cmp.Or(devices.Get(in, "id", d.Parent), d)

@@ -96,6 +96,7 @@ func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 	if !d.Problem().Severity.IsBroken() {
 		return
 	}
+
 	reason := t.name(d) + " was lost"
 	switch {
 	case d.Reason == gpu.ReasonDriverUnresponsive:
@@ -103,6 +104,7 @@ func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 	case !d.IsLost():
 		reason = fmt.Sprintf("%s failed (%s)", t.name(d), words.Reason(d.Reason))
 	}
+
 	for _, h := range holdersOf(t, d) {
 		t.books().SetBrokenReason(h.Run, reason)
 	}
@@ -117,11 +119,13 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 			if d.ShownProblem().Severity == "" || run == nil || !run.Phase.IsActive() || isTold[run.ID] {
 				continue
 			}
+
 			message := describeFault(t, d)
 			// ShownProblem also includes faults that affect only runs with several GPUs, and Problem doesn't.
 			if d.Problem().Severity == "" {
 				message = describeMultiGPUFault(t, run)
 			}
+
 			if message != "" {
 				isTold[run.ID] = true
 				e := t.eventOf("run.gpu_faulty", run, d.ShownProblem().Reason, message)

@@ -24,16 +24,19 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 	if !hasGPUFailed(t, inst, ended) || !mayRunAgain(inst, ended) {
 		return false
 	}
+
 	counts := failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)}
 	if hasStarted(ended) {
 		counts.gpuFailures++
 	}
+
 	evicted := ended.StopReason == model.ReasonGPUFailed
 	node := nodes.Get(t, "id", ended.Node)
 	avoidsFaultyGPU := node != nil && !node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)
 	if !evicted && (counts.gpuFailures > maxGPUFailures || !avoidsFaultyGPU) {
 		return false
 	}
+
 	notBefore, when := t.delayAfterUnusableGPUs(ended)
 	t.addNextRuns(inst, ended, counts, notBefore, fmt.Sprintf("restarting on another GPU%s after a GPU failure in run %d", when, ended.Attempt))
 	return true

@@ -23,15 +23,18 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || len(run.Devices) == 0 {
 		return
 	}
+
 	d := devices.Get(t, "id", run.Devices[0].UUID)
 	if d == nil || d.Node != node || !slices.ContainsFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run.ID }) {
 		return
 	}
+
 	overFraction := run.Devices[0].IsExceededBy(r.UsedMiB, &d.Info)
 	t.devices.setOverFraction(d, run.ID, overFraction)
 	if overFraction {
 		t.markNeighbours(d, run.ID)
 	}
+
 	if isActiveAndNotStopping(run) {
 		name := instances.Get(t, "id", run.Instance).JobName()
 		t.countOveruse(run, r.Check(name, run.Resources.MemoryMiB, run.Devices[0], &d.Info), r.OveruseMS)
@@ -54,6 +57,7 @@ func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS
 		n.Warnings, w.EndsAt = n.Warnings.Without(cmp.Or(old, w).Reason), t.at.Add(n.Overuse.Left())
 		t.warn(&n, *w)
 	}
+
 	if w != nil && n.Overuse.Left() == 0 {
 		t.instances.stop(instances.Get(t, "id", n.Instance), w.Reason, w.Message)
 	}

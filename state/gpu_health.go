@@ -32,6 +32,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	if d == nil || d.Node != node {
 		return
 	}
+
 	d = t.setNotices(d, h.Notices)
 	n := *d
 	n.Tolerated = h.Tolerated
@@ -40,24 +41,28 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 		result.At = t.at
 		n.HealthCheck = &result
 	}
+
 	n.Health = h.Health
 	n.Reason = h.Reason
 	n.Text = h.Text
 	n.Severity = h.Severity
 	n.Repair = h.Repair
 	n.CanClear = h.CanClear
+
 	// A test is no fault, but a device with a fault stays unhealthy until the end of its test. A routine reason
 	// (IsRoutine) stands for a normal wait, such as for a test, and causes no event.
 	hadFault := d.Health != gpu.Healthy && (d.IsBeingTested() || !gpu.IsRoutine(d.Reason))
 	if n.IsBeingTested() && !hadFault {
 		n.Health = gpu.Healthy
 	}
+
 	if d.Health == n.Health && d.Reason == h.Reason && d.Severity == h.Severity {
 		if d.Message != h.Message || d.Repair != h.Repair || h.HealthCheck != nil || !slices.Equal(d.Tolerated, h.Tolerated) { // only details have changed
 			t.put(&n)
 		}
 		return
 	}
+
 	n.Since = t.at
 	t.put(&n)
 	t.setBrokenReasons(&n)
@@ -77,6 +82,7 @@ func (t deviceRules) setNotices(d *gpu.Device, notices []gpu.Notice) *gpu.Device
 	if slices.Equal(d.Notices, notices) {
 		return d
 	}
+
 	n := *d
 	n.Notices = notices
 	t.put(&n)

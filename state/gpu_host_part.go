@@ -60,10 +60,12 @@ func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previ
 	if granted.GPUCount > 0 {
 		return fit.Capacity{}
 	}
+
 	kept := keptForGPUs(in, node)
 	if previous == nil || previous.Node != node.ID || previous.Resources.GPUCount > 0 {
 		return kept
 	}
+
 	ifGrown := func(kept, growth int64) int64 { return kept * min(1, growth) }
 	growth := fit.CapacityOf(granted).Minus(fit.CapacityOf(&previous.Resources)).AtLeastZero()
 	return fit.Capacity{

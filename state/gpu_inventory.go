@@ -19,6 +19,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	from := ""
 	for _, info := range inv.Devices {
 		listed[info.UUID] = true
+
 		// A new device of a worker gets no runs until it is accepted, normally by a cluster admin. revokeGPU takes this
 		// acceptance back when a GPU leaves its node.
 		n := gpu.Device{
@@ -28,6 +29,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			Since:      t.at,
 			Unaccepted: node.Role == model.NodeWorker,
 		}
+
 		switch old := devices.Get(t, "id", info.UUID); {
 		case old == nil:
 			added[info.PCIBusID] = info.UUID
@@ -49,9 +51,11 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			foreign = append(foreign, info.UUID)
 			continue
 		}
+
 		n.ListedAtBoot = node.Stamp.BootID
 		t.put(&n)
 	}
+
 	if len(moved) > 0 {
 		t.addEvent(model.Event{
 			Type:    "device.moved",
@@ -60,9 +64,11 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			Message: fmt.Sprintf("%s moved from node %s", t.listNames(moved), nodeName(t, from)),
 		})
 	}
+
 	if len(foreign) > 0 {
 		t.addConflictEvent(node, foreign)
 	}
+
 	t.markMissing(node, listed, added)
 	t.deleteMissing(node)
 }
@@ -157,6 +163,7 @@ func (c *ForgetDevice) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	name := t.devices.name(d)
 	switch {
 	case !d.Missing:
@@ -169,6 +176,7 @@ func (c *ForgetDevice) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "%s is in use by quarantined container %s", name, d.Blocked).
 			Advise("To remove the container: `berth admin node reap %s %s`", nodeName(t, d.Node), d.Blocked)
 	}
+
 	devices.Delete(t, d)
 	t.nodes.revokeGPU(d)
 	t.addEventOf("device.forgotten", d, "", name+" removed from the inventory by "+t.env.Principal)

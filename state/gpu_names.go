@@ -48,6 +48,7 @@ func withHardwareNames(in memdb.Reader, text string) string {
 	if !strings.Contains(text, "berth admin ") { // true of most events
 		return text
 	}
+
 	return hardwareCommand.ReplaceAllStringFunc(text, func(match string) string {
 		parts := hardwareCommand.FindStringSubmatch(match)
 		command := parts[1]

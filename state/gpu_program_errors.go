@@ -15,6 +15,7 @@ func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Kind == model.KindExternal {
 		return
 	}
+
 	hasEnded := run.Phase.IsTerminal()
 	hasJustFailed := run.Phase == model.PhaseFailed && t.at.Sub(run.Times.Ended) <= model.ProgramErrorFailureGap
 	// For an ended run, the error matters only as the probable cause of its failure. So the run must have failed a moment
@@ -22,19 +23,23 @@ func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
 	if hasEnded && (!hasJustFailed || hasRecentProgramError(run, run.Times.Ended)) {
 		return
 	}
+
 	n := *run
 	n.ProgramError = &model.ProgramError{Reason: r.Reason, Message: r.Message, At: t.at}
 	if run.ProgramError != nil {
 		n.ProgramError.Events = run.ProgramError.Events
 	}
+
 	if hasEnded {
 		n.ProgramError.At = run.Times.Ended
 		n.Message = explainFailure(&n, run.Message, run.Times.Ended)
 	}
+
 	hasEvent := n.ProgramError.Events < model.MaxProgramErrorEvents
 	if hasEvent {
 		n.ProgramError.Events++
 	}
+
 	t.put(&n)
 	if hasEvent {
 		t.addEventOf("run.program_error", &n, r.Reason, r.Message)

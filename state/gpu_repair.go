@@ -31,6 +31,7 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	node := nodes.Get(t, "id", d.Node)
 	name := t.devices.name(d)
 	o := gpu.RepairOrder{
@@ -41,17 +42,21 @@ func (c *RepairDevice) apply(t *entryTx) error {
 		GPUs:   gpu.ResetGroup(&d.Info, node.Links),
 		BootID: node.Stamp.BootID,
 	}
+
 	if d.RepairOrder.IsActive() {
 		o = *d.RepairOrder
 	}
+
 	o.MayReboot = o.MayReboot || c.Reboot
 	o.StopServices = slices.Compact(slices.Sorted(slices.Values(slices.Concat(o.StopServices, c.StopServices))))
 	if err := (&model.RepairDeviceRequest{StopServices: o.StopServices, DeadlineSeconds: c.DeadlineSeconds}).Validate(); err != nil {
 		return err
 	}
+
 	if c.DeadlineSeconds != nil {
 		o.Deadline = earliestKnown(o.Deadline, t.at.Add(time.Duration(*c.DeadlineSeconds)*time.Second))
 	}
+
 	switch isNew := !d.RepairOrder.IsActive(); {
 	case c.Reboot && node.Role == model.NodeServer && memdb.Count(nodes.Scan(t, "id"), isServer) == 2:
 		return model.Errorf(model.CodeConflict, "rebooting %s could take down the cluster: it's one of only two servers", node.Name).
@@ -62,6 +67,7 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	case isNew:
 		t.addEventOf("device.repair_started", d, "", "repair of "+name+" requested by "+o.By)
 	}
+
 	t.devices.putRepair(d, o)
 	return nil
 }
@@ -76,6 +82,7 @@ func (c *CancelRepair) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	switch o := d.RepairOrder; {
 	case !o.IsActive() && !o.HasFailed():
 		return model.Errorf(model.CodeConflict, "%s isn't being repaired", t.devices.name(d))
@@ -83,6 +90,7 @@ func (c *CancelRepair) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't cancel the repair of %s at this step (%s)", t.devices.name(d), o.Step).
 			Advise("Try again when the step finishes, or after %s if it hangs", words.Time(o.CancelableAt()))
 	}
+
 	t.devices.endRepair(d, *d.RepairOrder, gpu.RepairCanceled, "canceled by "+t.env.Principal)
 	return nil
 }
@@ -136,6 +144,7 @@ func (t deviceRules) advanceRepairs() {
 			t.advanceRepair(d)
 		}
 	}
+
 	for _, id := range slices.Clone(t.changedNodes) {
 		if n := nodes.Get(t, "id", id); n != nil && (n.IsDrainedForRepair || memdb.First(devices.Scan(t, "repair", id)) != nil) {
 			own := slices.Collect(devices.Scan(t, "node", id))
@@ -159,6 +168,7 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 		o.Step = gpu.RepairDraining
 		o.DrainsHost = true
 	}
+
 	obstacle := ""
 	switch o.Step {
 	case gpu.RepairWaiting:
@@ -172,6 +182,7 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 			t.addEventOf("node.rebooting", node, "", "rebooting node "+node.Name+" to repair "+t.name(d))
 		}
 	}
+
 	o.Message = o.Describe(obstacle)
 	t.putRepair(d, o)
 }
@@ -187,6 +198,7 @@ func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 		if d.Blocked != "" {
 			return "a quarantined container to be removed (see berth admin node orphans " + node.Name + ")"
 		}
+
 		for _, h := range d.Holders {
 			if !h.Stuck && !slices.Contains(holders, h.Run) {
 				holders = append(holders, h.Run)
@@ -210,10 +222,12 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 	if len(node.Orphans) > 0 {
 		return "a quarantined container to be removed (see berth admin node orphans " + node.Name + ")"
 	}
+
 	live, _ := countActiveAndReleasing(t, node.ID)
 	if wait := describeWait(node, o, live); wait != "" || !isServer(node) {
 		return wait
 	}
+
 	servers := 1
 	away := []string{}
 	for other := range nodes.Scan(t, "id") {
@@ -223,11 +237,13 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 		if memdb.Count(devices.Scan(t, "repair", other.ID), func(d *gpu.Device) bool { return d.RepairOrder.IsRebootInProgress() }) > 0 {
 			return "server " + other.Name + " to finish rebooting"
 		}
+
 		servers++
 		if !other.Reachable {
 			away = append(away, other.Name)
 		}
 	}
+
 	if voters := min(servers, 5); servers > 1 && len(away) >= (voters-1)/2 { // at most five servers vote, and each absent server may be a voter
 		return cmp.Or(strings.Join(away, ", "), "a third server") + " to come online (needed for quorum)"
 	}
@@ -269,11 +285,13 @@ func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
 			needed, deadline = true, earliestKnown(deadline, o.Deadline)
 		}
 	}
+
 	isDrainedByOperator := n.Draining && !n.IsDrainedForRepair
 	upToDate := n.Draining == needed && n.DrainDeadline.Equal(deadline)
 	if isDrainedByOperator || upToDate {
 		return
 	}
+
 	n.Draining = needed
 	n.IsDrainedForRepair = needed
 	n.DrainDeadline = deadline

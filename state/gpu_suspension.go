@@ -33,6 +33,7 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 	if p.isSuspended() || !isAtFault(t, p, t.at) || !maySuspend(t, p) {
 		return
 	}
+
 	if p.device != nil {
 		d := *p.device
 		d.RunsFailSince = t.at
@@ -43,6 +44,7 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 			t.devices.name(&d)+" marked unschedulable: "+d.Problem().Message)
 		return
 	}
+
 	n := *p.node
 	n.Cordoned, n.CordonReason = true, gpu.RunsFailText("repair the node", "berth admin node uncordon "+n.Name).Message
 	t.devices.requireTests(n.ID, suspensionTime(n.Suspensions))
@@ -125,11 +127,13 @@ func countPeople(in memdb.Reader) int {
 		}
 		return len(people) < neededPeople
 	}
+
 	for m := range members.Scan(in, "id") {
 		if !add(m.User) {
 			return neededPeople
 		}
 	}
+
 	// usedSpaces has the users who own objects in the state.
 	for s := range usedSpaces.Scan(in, "id") { // cluster admins needn't be members
 		if !add(s.User) {
@@ -173,6 +177,7 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 	if d == nil || d.Node != node || result == nil || result.Failure != "" || d.TestOrder == (gpu.TestOrder{}) || result.Order != d.TestOrder.Epoch {
 		return
 	}
+
 	tested := *d
 	tested.TestOrder = gpu.TestOrder{}
 	t.put(&tested)
@@ -180,6 +185,7 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 		t.resume(&tested)
 		t.addEventOf("device.healthy", &tested, "", t.name(d)+" passed a health check and is schedulable again")
 	}
+
 	if n := *nodes.Get(t, "id", node); n.CordonReason != "" {
 		resumeNode(&n)
 		t.nodes.put(&n)

@@ -28,6 +28,7 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 	if len(places) == 0 { // the run was on no node
 		return
 	}
+
 	switch {
 	case run.Phase == model.PhaseSucceeded || lived >= gpu.QuickFailureTime:
 		for _, p := range places {
@@ -156,6 +157,7 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 			added = append(added, f)
 		}
 	}
+
 	slices.Reverse(added)
 	return added
 }
@@ -214,15 +216,18 @@ func comparisonRuns(in memdb.Reader, p runPlace) (all []*model.Run) {
 	if !p.failures().AreSuspicious() {
 		return nil
 	}
+
 	isIncluded := map[string]bool{} // by workspace
 	for _, f := range p.failures() {
 		failed := runs.Get(in, "id", f.Run)
 		if failed == nil {
 			continue
 		}
+
 		if retry := nextRun(in, failed); retry != nil {
 			all = append(all, retry)
 		}
+
 		if len(p.failures()) >= manyFailures && !isIncluded[failed.Workspace] {
 			isIncluded[failed.Workspace] = true
 			all = slices.AppendSeq(all, runs.Scan(in, "live", failed.Workspace, RunsActive))
@@ -237,6 +242,7 @@ func nextRun(in memdb.Reader, run *model.Run) *model.Run {
 	if inst == nil {
 		return nil
 	}
+
 	next := runs.Get(in, "id", inst.Run)
 	for range maxEarlierRuns {
 		if next == nil || next.Replaces == run.ID {

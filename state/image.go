@@ -61,10 +61,12 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	isPublisher := c.Owner == "" && t.env.Run == "" && len(c.Images) == 1 && t.view().IsPublisherOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
 	if err := checkOwner(t, t.env.Caller, &model.ImageName{Workspace: c.Workspace, Owner: c.Owner, SavedBy: t.env.Instance}); err != nil && !isPublisher {
 		return err
 	}
+
 	for _, image := range c.Images {
 		if denial := checkArchived(w); denial != nil && image.Digest != "" {
 			return denial
@@ -84,16 +86,19 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	if err != nil {
 		return model.InvalidField("reference", "%v", err)
 	}
+
 	name := reference.String()
 	if err := t.view().CheckImageReplacement(t.env.Caller, scope.StoredName(name)); err != nil {
 		return err
 	}
+
 	old := imageNames.Get(t, "id", scope.StoredName(name))
 	t.result.Object = name
 	shown := name
 	if scope.Owner != "" { // other members read the event, and must not learn the digest
 		shown, _, _ = strings.Cut(name, "@")
 	}
+
 	if image.Digest == "" {
 		if old != nil {
 			if err := t.removeImageName(old); err != nil {
@@ -108,6 +113,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		}
 		return nil
 	}
+
 	if _, err := reference.WithDigest(image.Digest); err != nil {
 		return model.InvalidField("digest", "%v", err)
 	}
@@ -121,9 +127,11 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		return model.Errorf(model.CodeConflict, "image limit reached (%d)", maxImageNames).
 			Advise("To remove an image: `berth image rm IMAGE`")
 	}
+
 	if old != nil && old.Digest != image.Digest {
 		t.keepReplacedImage(old)
 	}
+
 	row := &model.ImageName{
 		Reference:    scope.StoredName(name),
 		Digest:       image.Digest,
@@ -137,12 +145,14 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		SavedBy:      t.env.Instance,
 		SavedInScope: t.view().NameScope(t.env.Run, ""),
 	}
+
 	imageNames.Put(t, row)
 	t.renewSetupImage(row)
 	message := fmt.Sprintf("image %s now points to %s (set by %s)", name, image.Digest, t.env.Principal)
 	if scope.Owner != "" {
 		message = fmt.Sprintf("private image %s saved by %s", shown, t.env.Principal)
 	}
+
 	t.addEvent(model.Event{Type: "image.named", Object: shown, Workspace: scope.Workspace, Message: message})
 	return nil
 }

@@ -24,6 +24,7 @@ func (c *SetRegistry) apply(t *entryTx) error {
 	if err != nil {
 		return model.InvalidField("host", "%v", err)
 	}
+
 	n := &model.Registry{
 		Host:        host,
 		Username:    c.Username,
@@ -32,15 +33,18 @@ func (c *SetRegistry) apply(t *entryTx) error {
 		UpdatedAt:   t.at,
 		ModifyIndex: t.index,
 	}
+
 	if err := n.Validate(); err != nil {
 		return err
 	}
 	if len(c.Password.Ciphertext) == 0 {
 		return model.InvalidField("password", "is required")
 	}
+
 	if old := registries.Get(t, "id", n.Host); old != nil {
 		n.CreatedAt = old.CreatedAt
 	}
+
 	registries.Put(t, n)
 	t.result.Object = n.Host
 	t.addEvent(model.Event{
@@ -61,6 +65,7 @@ func (c *RemoveRegistry) apply(t *entryTx) error {
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "no credentials stored for registry %.80q", c.Host)
 	}
+
 	registries.Delete(t, old)
 	t.result.Object = old.Host
 	t.addEvent(model.Event{

@@ -37,9 +37,11 @@ func (v View) NodesGettingImage(run *model.Run) []*model.Node {
 			others = append(others, other)
 		}
 	}
+
 	slices.SortFunc(others, func(a, b *model.Run) int {
 		return cmp.Or(cmp.Compare(a.Epoch.Incarnation, b.Epoch.Incarnation), cmp.Compare(a.Epoch.Index, b.Epoch.Index), cmp.Compare(a.ID, b.ID))
 	})
+
 	var found []*model.Node
 	for _, other := range others {
 		if n := v.Node(other.Node); n != nil && n.Reachable && !slices.Contains(found, n) {

@@ -28,17 +28,20 @@ func (c *WithdrawImage) apply(t *entryTx) error {
 	if c.Message == "" || len(c.Message) > model.MaxName {
 		return model.InvalidField("message", "must be 1 to %d bytes", model.MaxName)
 	}
+
 	t.result.Object = c.Digest
 	t.addEvent(model.Event{
 		Type:    "image.withdrawn",
 		Object:  c.Digest,
 		Message: fmt.Sprintf("image %s withdrawn by %s: %s", c.Digest, t.env.Principal, c.Message),
 	})
+
 	w := &model.WithdrawnImage{Digest: c.Digest, Message: c.Message, User: t.env.Principal, CreatedAt: t.at}
 	if old := t.view().WithdrawnImage(c.Digest); old != nil {
 		w.User = old.User
 		w.CreatedAt = old.CreatedAt
 	}
+
 	t.instances.withdrawImage(w)
 	return nil
 }
@@ -49,9 +52,11 @@ func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 	if withdrawnImages.Put(t, w); known {
 		return
 	}
+
 	for _, name := range slices.Collect(imageNames.Scan(t, "digest", w.Digest)) {
 		imageNames.Delete(t, name)
 	}
+
 	for _, inst := range slices.Collect(instances.Scan(t, "image", w.Digest)) {
 		t.withdrawnStarts.add(inst.ID)
 		if !inst.IsPart() {
@@ -70,6 +75,7 @@ func (t instanceRules) cancelWithdrawnStarts() {
 		if inst == nil || inst.Desired != model.DesiredRunning {
 			continue
 		}
+
 		run := t.latestRun(inst)
 		switch w := t.view().WithdrawnImage(inst.Spec.ImageDigest); {
 		case w == nil:
@@ -97,6 +103,7 @@ func (c *ReinstateImage) apply(t *entryTx) error {
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "image %.80q isn't withdrawn", c.Digest).Advise("To list withdrawn images: `berth image withdrawn`")
 	}
+
 	withdrawnImages.Delete(t, old)
 	t.result.Object = old.Digest
 	t.addEvent(model.Event{

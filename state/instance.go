@@ -104,6 +104,7 @@ func (c *StartInstance) start(t *entryTx) error {
 	if handled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); handled {
 		return err
 	}
+
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
@@ -111,6 +112,7 @@ func (c *StartInstance) start(t *entryTx) error {
 	if err := t.instances.checkBudgetLeft(JobOf(t, inst)); err != nil {
 		return err
 	}
+
 	if c.FreshVolume && (inst.Array == "" || t.latestRun(inst).Phase.IsActive()) {
 		for _, m := range gangRanks(t, inst) {
 			if inst.IsGang() || m.ID == inst.ID {
@@ -122,12 +124,14 @@ func (c *StartInstance) start(t *entryTx) error {
 		}
 		inst = instances.Get(t, "id", inst.ID)
 	}
+
 	t.result.Object = c.ID
 	live := slices.DeleteFunc(gangRanks(t, inst), func(m *model.Instance) bool { return !t.isLive(m) })
 	stopping := slices.ContainsFunc(live, func(m *model.Instance) bool { return t.latestRun(m).Desired != model.RunDesiredRunning })
 	if c.ImageDigest != "" && len(live) > 0 && !stopping && t.latestRun(live[0]).Spec.ImageDigest != c.ImageDigest {
 		return c.replaceWaitingRun(t, inst)
 	}
+
 	return t.instances.eachRank(inst, c.Run, func(m *model.Instance, id string) error {
 		n := *m
 		n.Spec.FreshRoot = n.Spec.FreshRoot || c.FreshRoot
@@ -152,6 +156,7 @@ func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) erro
 				Advise("To restart with the new image: `berth restart %s --pull`", inst.TaskName())
 		}
 	}
+
 	for _, rank := range gangRanks(t, inst) {
 		if n := *rank; c.FreshRoot {
 			n.Spec.FreshRoot = true
@@ -177,6 +182,7 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 		t.deniedWorkspace = inst.Workspace
 		return denial
 	}
+
 	n := withDigest(inst, digest)
 	if inst.NextRun != "" {
 		t.result.Run = inst.NextRun
@@ -185,15 +191,18 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 		}
 		return t.view().checkImage(n)
 	}
+
 	n = t.dependencies.renew(n, false)
 	if err := cmp.Or(t.instances.checkStartable(n), t.runs.checkNewID(run), t.dependencies.checkStart(n)); err != nil {
 		return err
 	}
+
 	n.Desired = model.DesiredRunning
 	n.NextRun = run
 	n.NextUser = t.env.Principal
 	t.result.Run = run
 	t.put(n)
+
 	// Count the next run against the limit on the state's size now (checkSpace): the entry that ends the current run
 	// creates the next run, and must not be refused.
 	t.grown = append(t.grown, spaceUseOf(t.runs.next(n, run)))
@@ -209,6 +218,7 @@ func (c *StopInstance) apply(t *entryTx) error {
 	if handled, err := t.arrays.changeUnstored(c.ID, model.DesiredStopped, ""); handled {
 		return err
 	}
+
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
@@ -217,6 +227,7 @@ func (c *StopInstance) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't stop %s: its template sets stoppable = false", inst.Name).
 			Advise("To delete it instead: `berth rm %s`", inst.Name)
 	}
+
 	t.result.Object = c.ID
 	t.result.Run = inst.Run
 	why := "requested by " + t.env.Principal // shown as "Stopped (requested by bob)"
@@ -240,10 +251,12 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	if handled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); handled {
 		return err
 	}
+
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
 	}
+
 	t.result.Object = c.ID
 	switch {
 	case inst.JobArray != nil:
@@ -312,6 +325,7 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 		t.updateGang(inst.ID)
 		return
 	}
+
 	n := *inst
 	n.Desired = model.DesiredStopped
 	n.NextRun = ""
@@ -319,6 +333,7 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 	if inst.Desired == model.DesiredRunning {
 		n.StoppedBy = t.requesterOfStop(reason)
 	}
+
 	n.JobArray = n.JobArray.WithStop(reason, message, t.requesterOfStop(reason))
 	t.put(&n)
 	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
@@ -335,6 +350,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	if inst == nil || memdb.First(storedTasks(t, id)) != nil { // a deleted array stays until its tasks are gone
 		return
 	}
+
 	t.runs.resetIdleParent(inst)
 	run := t.latestRun(inst)
 	switch ended := run == nil || run.Phase.IsTerminal(); {
@@ -376,6 +392,7 @@ func (t instanceRules) put(inst *model.Instance) {
 	if n.IsGang() {
 		followRanks(t, &n, gangRanks(t, &n))
 	}
+
 	run := t.latestRun(&n)
 	if n.KeptPlace != "" && !t.needsKeptPlace(&n, run) {
 		n.KeptPlace = ""
@@ -383,6 +400,7 @@ func (t instanceRules) put(inst *model.Instance) {
 	if n.JobArray != nil && n.JobArray.HasEnded() { // only a user starts it again
 		n.CrashLoop = model.CrashLoop{}
 	}
+
 	n.Status, n.Reason, n.Message = deriveStatus(&n, run)
 	if n.Status != old {
 		n.Since = t.at
@@ -390,6 +408,7 @@ func (t instanceRules) put(inst *model.Instance) {
 	if n.Status != model.StatusRunning {
 		n.Access = nil
 	}
+
 	n.UpdatedAt = t.at
 	n.ModifyIndex = t.index
 	was := rowAs[model.Instance](t.PutRow(instances, &n))

@@ -62,12 +62,14 @@ func (c *CreateInstance) create(t *entryTx) error {
 	if err := t.instances.checkProject(w, c.Project); err != nil {
 		return err
 	}
+
 	if err := checkNewID("instance", c.ID, instances.Get(t, "id", c.ID)); err != nil {
 		return err
 	}
 	if err := c.Overrides.Validate(); err != nil {
 		return err
 	}
+
 	inst := &model.Instance{
 		ID:                 c.ID,
 		Workspace:          c.Workspace,
@@ -94,12 +96,14 @@ func (c *CreateInstance) create(t *entryTx) error {
 		CreatedAt:          t.at,
 		UpdatedAt:          t.at,
 	}
+
 	inst.Parent = t.env.Instance
 	inst.LocalFolder.Scope = t.view().NameScope(t.env.Run, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority),
 		t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After),
 		t.view().CheckNotWithdrawn(inst.Spec.Image, inst.Spec.ImageDigest))
+
 	if err := cmp.Or(t.checkNewChild(inst, c.Volume), err); err != nil { // first, so a token doesn't learn which secrets exist
 		return err
 	}
@@ -112,14 +116,17 @@ func (c *CreateInstance) create(t *entryTx) error {
 	if c.Start && c.Impossible != nil { // a failed instance would only hold the name
 		return c.Impossible
 	}
+
 	if c.Volume != "" && inst.Size > 0 {
 		return model.InvalidField("volume", "can't be set for a gang; each rank gets its own volume")
 	}
+
 	if c.Volume != "" {
 		if err := t.volumes.attachDetached(inst, c.Volume); err != nil {
 			return err
 		}
 	}
+
 	t.result.Object = inst.ID
 	t.instances.put(inst)
 	t.workspaces.acceptMembership(w)
@@ -141,6 +148,7 @@ func (c *CreateInstance) start(t *entryTx, inst *model.Instance) error {
 	case !inst.IsGang():
 		return t.runs.start(inst, c.Run)
 	}
+
 	for _, rank := range newRanks(inst) {
 		if err := checkNewID("instance", rank.ID, instances.Get(t, "id", rank.ID)); err != nil {
 			return err
@@ -151,6 +159,7 @@ func (c *CreateInstance) start(t *entryTx, inst *model.Instance) error {
 			return err
 		}
 	}
+
 	t.instances.updateGang(inst.ID)
 	t.result.Run = c.Ranks[0]
 	return nil

@@ -23,10 +23,12 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 	if err = cmp.Or(t.instances.refusePart(c.ID), err); err != nil {
 		return err
 	}
+
 	t.result.Object = c.ID
 	if inst.Desired == model.DesiredDeleted {
 		return nil
 	}
+
 	why := "deleted by " + t.env.Principal
 	for _, rank := range gangRanks(t, inst) {
 		n := *rank
@@ -38,6 +40,7 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 			t.instances.put(&n)
 		}
 	}
+
 	t.instances.delete(instances.Get(t, "id", c.ID), why)
 	return nil
 }
@@ -62,6 +65,7 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	if fate := t.volumes.detach(&n); fate != "" {
 		message += "; its volume " + fate
 	}
+
 	t.put(&n)
 	t.addEventOf("instance.deleted", &n, reason, message)
 	switch {
@@ -101,18 +105,21 @@ func (t instanceRules) tick(i *model.Instance) {
 		t.delete(i, "deleted (expired at "+words.Time(i.ToBeDeletedAt)+")")
 		return
 	}
+
 	n := *i
 	why := ""
 	if late {
 		n.ToBeDeletedAt = t.at.Add(endWarning)
 		why = " (postponed from " + words.Time(i.ToBeDeletedAt) + " to give advance notice)"
 	}
+
 	n.Warning = &model.Warning{
 		Reason: model.ReasonLifetime,
 		EndsAt: n.ToBeDeletedAt,
 		Text: message.New("it will be deleted when it expires%s", why).
 			Advise("To keep it longer: `berth keep %s --for 1d`", i.Name),
 	}
+
 	t.putWithParts(i, &n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason,
 		fmt.Sprintf("instance %s will be deleted at %s%s. %s", n.Name, words.Time(n.ToBeDeletedAt), why, n.Warning.Advice))

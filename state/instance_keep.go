@@ -25,6 +25,7 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	if err := t.checkKeepTime(c.Until, c.Undo); err != nil {
 		return err
 	}
+
 	idle := t.runsWithIdleTimeout(StoredContainers(t, inst))
 	hasDeletion := !inst.IsPart() && (inst.Kind == model.KindJob || !inst.ToBeDeletedAt.IsZero())
 	switch {
@@ -36,12 +37,15 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	case !hasDeletion && inst.Spec.IdleTimeout > 0 && !c.Until.IsZero(): // the owner has probably missed the idle stop
 		err = model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).Advise("To start it: `berth start %s`", inst.Name)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	if !inst.IsPart() {
 		c.postponeDeletion(t, instances.Get(t, "id", c.ID))
 	}
+
 	t.result.Object = c.ID
 	return nil
 }
@@ -82,6 +86,7 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 			latest, limit = deadline, fmt.Sprintf("workspace %s limits the idle timeout to %s", w.Slug, words.Seconds(*w.Limits.IdleTimeout))
 		}
 	}
+
 	if until.After(latest) && !c.Undo {
 		text := fmt.Sprintf("%s can only stay idle until %s because %s", inst.TaskName(), words.ExactTime(latest), limit)
 		if !hasDeletion && (!c.Until.IsZero() || !latest.After(t.at)) {
@@ -90,6 +95,7 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 		until = latest
 		t.result.Notice = text
 	}
+
 	for _, run := range idle {
 		n := *run
 		switch {
@@ -100,6 +106,7 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 		default:
 			continue
 		}
+
 		if n.Warnings.Of(model.ReasonIdle) != nil {
 			t.runs.warnIdle(&n)
 		} else {
@@ -131,11 +138,13 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 	case isJob && !old.Keep:
 		n.KeptUntil = latestOf(old.KeptUntil, until)
 	}
+
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		n.Warning = nil
 	} else if n.Keep == old.Keep && n.KeptUntil.Equal(old.KeptUntil) {
 		return
 	}
+
 	t.instances.putWithParts(old, &n)
 	t.addEventOf("instance.extended", &n, "", fmt.Sprintf("instance %s %s (requested by %s)", n.Name, what, t.env.Principal))
 }
@@ -152,6 +161,7 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	if err = cmp.Or(err, t.checkKeepTime(c.Until, c.Undo)); err != nil {
 		return err
 	}
+
 	switch array, _, _ := model.SplitTaskRef(v.Name); {
 	case v.Array != "":
 		return model.Errorf(model.CodeConflict, "volume %s expires with its array", v.ID).Advise("To keep the array: `berth keep %s`", array)
@@ -160,11 +170,13 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	case v.Policy == model.PolicyWithJob && !c.Until.IsZero(): // its deletion has no time yet, so any time might be earlier
 		return model.Errorf(model.CodeConflict, "volume %s expires with its job", v.ID).Advise("To keep the job: `berth keep %s`", v.Name)
 	}
+
 	t.result.Object = v.ID
 	n := *v
 	if n.Policy, n.PurgeAt = c.retention(v, t.at); n.Policy == v.Policy && n.PurgeAt.Equal(v.PurgeAt) {
 		return nil
 	}
+
 	n.Job = ""
 	n.ShowsBackup = ""
 	n.PurgeAnnounced = v.PurgeAnnounced && n.PurgeAt.Equal(v.PurgeAt)
@@ -191,10 +203,12 @@ func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, p
 	case c.Until.IsZero():
 		return "retain", time.Time{}
 	}
+
 	if immediate || isLaterEnd(c.Until, byPolicy) {
 		const day = 24 * time.Hour
 		policy = fmt.Sprintf("retain:%d", (c.Until.Sub(now)+day-1)/day)
 	}
+
 	if isLaterEnd(c.Until, purgeAt) {
 		purgeAt = c.Until.UTC()
 	}

@@ -33,9 +33,11 @@ func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error
 	if own := inScope(all, l.Scope); own != nil && l.Scope != "" {
 		return own, nil
 	}
+
 	if slices.ContainsFunc(all, func(i *model.Instance) bool { return i.Parent == "" }) { // a container can't make its owner's names ambiguous
 		all = slices.DeleteFunc(all, func(i *model.Instance) bool { return i.Parent != "" })
 	}
+
 	if l.Scope != "" && owner == l.User {
 		if at := slices.IndexFunc(all, func(i *model.Instance) bool { return i.JobScope() == "" }); at >= 0 {
 			return all[at], nil
@@ -46,6 +48,7 @@ func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error
 	if newest := all[len(all)-1]; len(all) == 1 || newest.JobScope() == "" {
 		return newest, nil
 	}
+
 	return nil, model.Errorf(model.CodeConflict, "%s is ambiguous: the name is used in %d places", ref, len(all)).
 		Advise("Change to the job's directory, or use its ID: %s", l.describe(in, all))
 }

@@ -122,6 +122,7 @@ func (t instanceRules) retireName(old *model.Instance) (number int) {
 	for findNameConflict(t, old, earlierName(name, number)) != nil {
 		number++
 	}
+
 	n := *old
 	n.Name = earlierName(name, number)
 	n.EarlierJobs = 0
@@ -154,10 +155,12 @@ func (t instanceRules) nameTakenError(old, inst *model.Instance) error {
 	if dir := old.LocalFolder.Path; dir != "" && dir != inst.LocalFolder.Path {
 		status += ", from " + dir
 	}
+
 	ref := old.Name
 	if len(instancesOf(t, old.Workspace, old.Owner, old.Name)) > 1 {
 		ref = old.ID
 	}
+
 	switch {
 	case old.Owner != t.env.Principal:
 		return model.Errorf(model.CodeExists, "%s already has an instance named %s", old.Owner, old.Name).Advise("Rename one of them")
@@ -167,6 +170,7 @@ func (t instanceRules) nameTakenError(old, inst *model.Instance) error {
 		return model.Errorf(model.CodeExists, "job %s already exists and hasn't finished (%s)", old.Name, status).
 			Advise("Choose another name, or stop it first: `berth stop %s --wait`", ref)
 	}
+
 	return model.Errorf(model.CodeExists, "instance %s already exists (%s)", old.Name, status).
 		Advise("Choose another name, or delete it first: `berth rm %s`", ref)
 }

@@ -21,10 +21,12 @@ func (c *WakeService) apply(t *entryTx) error {
 	if inst == nil || !t.view().MayCall(caller, inst) {
 		return model.Errorf(model.CodeNotFound, "service %.40q not found", c.ID)
 	}
+
 	t.result.Object = inst.ID
 	if !inst.IsSleeping() {
 		return nil
 	}
+
 	t.addEventOf("instance.woken", inst, "", "service "+inst.Name+" woken by a request from "+caller.Principal)
 	defer func() { t.env.Caller = caller }()
 	t.env.Caller = Caller{Principal: inst.Owner, Role: model.RoleMember}
@@ -98,10 +100,12 @@ func (v View) MayGetRoomSoon(waiting *model.Run) bool {
 	for last != nil && last.Node == "" {
 		last = v.Run(last.Replaces)
 	}
+
 	nearby := runs.Scan(v.txn, "node")
 	if last != nil {
 		nearby = v.NodeRuns(last.Node)
 	}
+
 	for r := range nearby {
 		givesWay := r.Spec.IsService() && r.Preemptible && r.Priority <= waiting.Priority
 		if (givesWay || r.Desired == model.RunDesiredStopped) && (len(r.Devices) > 0 || waiting.Resources.GPUCount == 0) && v.Node(r.Node).Reachable {

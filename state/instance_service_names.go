@@ -39,16 +39,19 @@ func (t instanceRules) reserveReleasedNames(old, n *model.Instance) {
 	if slices.Equal(had, has) {
 		return
 	}
+
 	w := *t.workspace(n.Workspace)
 	var all []model.ReservedName // newest first
 	for _, name := range had {
 		all = append(all, model.ReservedName{Key: name, Owner: old.Owner, Until: t.at.Add(nameReservationTime)})
 	}
+
 	counts := map[string]int{}
 	all = slices.DeleteFunc(append(all, w.ReservedNames...), func(r model.ReservedName) bool {
 		counts[r.Owner]++
 		return slices.Contains(has, r.Key) || r.Until.Before(t.at) || counts[r.Owner] > maxReservedNames
 	})
+
 	if !slices.Equal(all, w.ReservedNames) {
 		w.ReservedNames = append([]model.ReservedName(nil), all...)
 		w.ModifyIndex = t.index
@@ -78,6 +81,7 @@ func (t instanceRules) checkModels(inst *model.Instance) error {
 					Advise("Choose another name with --models, and have your server use it too")
 			}
 		}
+
 		if r := t.reservationOf(inst, modelKey(name)); r != nil {
 			return model.Errorf(model.CodeConflict, "model %q is reserved until %s for %s, who served it last", name, words.Time(r.Until), r.Owner).
 				Advise("Choose another name, or ask a workspace admin to set --models on your service")

@@ -16,8 +16,10 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	case run == nil:
 		return model.StatusStopped, "never_started", "never started"
 	}
+
 	reason = run.Reason
 	message = run.Message
+
 	// NextRun is set while a restart that a user has asked for waits for the end of the old runs.
 	switch stopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
 	case stopping && inst.NextRun != "":
@@ -29,6 +31,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	case hasProcess(run) && run.ProgramError != nil:
 		message += "; " + run.ProgramError.Message + " (at " + words.ExactTime(run.ProgramError.At) + ")"
 	}
+
 	switch {
 	case hasProcess(run):
 		return model.StatusRunning, reason, message

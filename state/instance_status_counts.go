@@ -47,10 +47,12 @@ func addStatusCount(txn *memdb.Txn, of statusCount, more int) {
 	if of.table == "" {
 		return
 	}
+
 	c := of
 	if old := statusCounts.Get(txn, "id", c.table, c.Workspace, c.Owner, string(c.Kind), c.Status); old != nil {
 		c = *old
 	}
+
 	if c.Count += more; c.Count == 0 {
 		statusCounts.Delete(txn, &c)
 		return

@@ -92,6 +92,7 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 		n.Code = &model.Upload{}
 		n.Spec.Upload = nil
 	}
+
 	t.dependencies.loseResults(old)
 	t.volumes.transferLeftBehind(old, n)
 	withoutVolume := *old
@@ -118,6 +119,7 @@ func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID stri
 	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
 		return
 	}
+
 	for link := range dependencyLinks.Scan(t, "id", id) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
@@ -141,6 +143,7 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 				given.Instance = n.ID + strings.TrimPrefix(v.Instance, old.ID)
 				given.Array = n.ID
 			}
+
 			t.put(&given)
 			t.transferBackups(v, &given)
 		}
@@ -170,15 +173,18 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 		Keep:               old.Keep,
 		KeptUntil:          old.KeptUntil,
 	}
+
 	if a := old.JobArray; a != nil {
 		n.JobArray = a.Clone()
 		n.JobArray.User = c.To
 		n.JobArray.StopReason = model.ReasonStopRequested
 		n.JobArray.StopMessage = ""
 	}
+
 	if old.Budget != nil { // the account of the new job begins at 0
 		n.Budget = new(max(1, *old.Budget-t.books().JobAccount(old.ID).Spent))
 	}
+
 	// A priority above 0 isn't transferred, because only a cluster admin may grant it.
 	n.Template.Variables = c.Variables
 	n.Priority = min(old.Priority, 0)
@@ -190,12 +196,14 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 	if n.Spec.Cache != model.NoCache { // the old owner's code must not reach a cache of the new owner
 		n.Spec.Cache = ""
 	}
+
 	n.Spec.Ports = slices.Clone(old.Spec.Ports)
 	n.Spec.Command = slices.Clone(old.Spec.Command)
 	n.Spec.Entrypoint = slices.Clone(old.Spec.Entrypoint)
 	for i := range n.Spec.Ports {
 		n.Spec.Ports[i].Publish = false
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(old.Template.Variables)) {
 		if key := old.Template.Variables[name]; model.IsPublicKey(key) && c.Variables[name] == "" { // the command may contain the previous owner's SSH key
 			for _, words := range [][]string{n.Spec.Command, n.Spec.Entrypoint} {

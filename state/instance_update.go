@@ -43,10 +43,12 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 	if c.MaxParallel != nil && old.JobArray == nil {
 		return model.InvalidField("max_parallel", "only applies to arrays, and %s isn't one", old.Name)
 	}
+
 	t.result.Object = c.ID
 	if err := c.change(t, old); err != nil {
 		return err
 	}
+
 	for _, gang := range storedGangs(t, instances.Get(t, "id", c.ID)) {
 		if err := c.changeRuns(t, gang); err != nil {
 			return err
@@ -64,6 +66,7 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	if n.HasDefaultFailover != old.HasDefaultFailover && len(changed) == 0 {
 		t.instances.putWithParts(old, n) // the same time, but now by choice
 	}
+
 	err := cmp.Or(t.instances.checkChangeable(old, n, changed), n.Validate(), w.CheckTimeLimits(&c.Spec, n.Resources.GPUCount),
 		c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
 	switch {
@@ -72,29 +75,35 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	case n.Resources != old.Resources && c.Impossible != nil: // a pending run would fail, and a restart would end a working run
 		return c.Impossible
 	}
+
 	if err := t.instances.checkNextGPUs(old, n); err != nil {
 		return err
 	}
+
 	if n.Name != old.Name {
 		if err := t.instances.claimName(n); err != nil {
 			return err
 		}
 	}
+
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		n.Warning = nil
 	}
 	if n.Spec.WebAccess != old.Spec.WebAccess {
 		n.WebAccessChangedBy = t.keys.peopleBehindCaller()
 	}
+
 	n.IsChangedByOwner = n.IsChangedByOwner || t.env.Principal == n.Owner
 	if t.env.Principal == n.Owner && n.JobArray != nil { // another user may have started it with the old settings
 		n.JobArray = n.JobArray.Clone()
 		n.JobArray.User = n.Owner
 	}
+
 	if n.HasFailover() && !old.HasFailover() && n.RestartPolicy.Mode == model.RestartNever {
 		t.result.Notice = "the job won't fail over because its restart policy is \"never\". To allow failover: berth set " +
 			n.Name + " --restart on-loss"
 	}
+
 	t.instances.putWithParts(old, n)
 	t.instances.chargeOwnerForNextRuns(instances.Get(t, "id", n.ID))
 	t.instances.addUpdateEvents(old, n, changed)
@@ -120,12 +129,14 @@ func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 	if run == nil || !run.Phase.IsActive() || n.Resources.GPUMilli() <= old.Resources.GPUMilli() {
 		return nil
 	}
+
 	next := *run
 	next.Resources = n.Resources
 	next.Devices = nil
 	if denial := checkSizeLimits(t, newAdmissionRequest(t, &next, nil, t.at)); denial != nil {
 		return denial
 	}
+
 	if denial := t.view().checkLimitsWithout(&next, run); denial != nil {
 		t.result.Notice = "the instance can't restart with these settings right now: " + denial.Message
 	}
@@ -139,10 +150,12 @@ func (c *UpdateInstance) NextRequest(v View) *model.Run {
 	if old == nil {
 		return nil
 	}
+
 	n := c.merge(old, v.Workspace(old.Workspace))
 	if n.Resources == old.Resources || n.Resources.Validate() != nil {
 		return nil
 	}
+
 	return &model.Run{
 		Instance:  n.ID,
 		Workspace: n.Workspace,
@@ -164,6 +177,7 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	if c.ToBeDeletedAt.Set {
 		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
 	}
+
 	n.Keep = *cmp.Or(c.Keep, &n.Keep)
 	if c.Budget.Set {
 		n.Budget = c.Budget.Value
@@ -174,9 +188,11 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	if c.WebUsers != nil {
 		n.WebUsers = model.SortedUsers(*c.WebUsers)
 	}
+
 	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
 		n.Resources.GPUFraction = 0 // only a single GPU can be shared
 	}
+
 	model.Overlay(&n.Resources, &c.Resources)
 	model.Overlay(&n.Spec, &c.Spec)
 	model.Overlay(&n.Policies, &c.Policies)
@@ -201,6 +217,7 @@ func (c *UpdateInstance) overrides() *model.Overrides {
 		HasDescription: c.Description != nil,
 		HasProject:     c.Project != nil,
 	}
+
 	o.Spec.Ports = nil // only their access can change
 	o.Spec.WebAccess = ""
 	return o
@@ -273,6 +290,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 			return shrinkError(v.SizeMiB, n.Resources.StorageMiB)
 		}
 	}
+
 	problems := []error{t.checkBudgetChange(n), t.checkWebUsers(w, old, n), t.checkLogin(&old.Spec, &n.Spec), t.checkModels(n), checkChangedChild(t, old, n)}
 	if n.Project != old.Project {
 		problems = append(problems, t.checkProject(w, n.Project))
@@ -323,6 +341,7 @@ func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.I
 			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" now expires at "+words.Time(n.ToBeDeletedAt)+" (changed by "+t.env.Principal+")")
 		}
 	}
+
 	if len(names) > 0 {
 		t.addEventOf("instance.updated", n, "", "instance "+n.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
 	}
@@ -337,14 +356,17 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 			blocker = cmp.Or(blocker, t.view().MaxDurationBlocker(run, inst.Spec.MaxDuration, t.env.Caller, t.at))
 		}
 	}
+
 	if blocker != "" && c.Spec.MaxDuration != nil {
 		t.result.Notice = "the new max duration won't apply to the current run: " + blocker
 	}
+
 	for _, inst := range gang {
 		old := t.latestRun(inst)
 		if old == nil || old.Phase.IsTerminal() {
 			continue
 		}
+
 		n := old.WithSettingsOf(inst)
 		n.HasBudget = inst.Budget != nil
 		if blocker != "" || c.Spec.MaxDuration == nil { // other changes must not apply a max duration refused earlier
@@ -353,10 +375,12 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil { // only the next run has no GPUs
 			n.Spec.IdleTimeout = old.Spec.IdleTimeout
 		}
+
 		n.FollowWorkspace(t.workspace(inst.Workspace))
 		if reflect.DeepEqual(n, old) {
 			continue
 		}
+
 		n.Revision++
 		if old.Phase != model.PhasePending {
 			t.runs.changeActive(old, n)
@@ -372,26 +396,31 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	if t.env.Principal == inst.Owner { // the owner pays: another user may have asked only for the old settings
 		n.User = inst.Owner
 	}
+
 	asksForMore := !n.Resources.IsWithin(&old.Resources) || n.Priority < old.Priority
 	needsOtherPlace := n.Resources != old.Resources || n.Spec.MaxDuration != old.Spec.MaxDuration
 	if asksForMore { // the place was reserved for the old settings
 		n.PlaceReserved = false
 	}
+
 	// The bound begins again. Otherwise the owner could stop the same runs again and again, and never start.
 	if !n.OverdueSince.IsZero() && (asksForMore || needsOtherPlace && old.IsReclaiming()) {
 		n.OverdueSince = t.at.Add(model.OverdueAfter)
 	}
+
 	if needsOtherPlace { // the right to reclaim GPUs is checked again
 		n.Guaranteed = false
 		if n.IsReclaiming() {
 			n.Reason = model.ReasonWaitingForPlacement
 		}
 	}
+
 	if n.Kind == model.KindInteractive && ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli {
 		if denial := t.view().checkLimitsWithout(n, old); denial != nil { // as at a start: only jobs wait for a limit
 			return denial
 		}
 	}
+
 	t.put(n)
 	return nil
 }
@@ -405,10 +434,12 @@ func (t runRules) changeActive(old, n *model.Run) {
 		n.IsEndPostponed = n.IsEndPostponed || !nodes.Get(t, "id", n.Node).Reachable // the node keeps the old limit
 		n.Warnings = n.Warnings.Without(model.ReasonAnyBudget).Without(model.ReasonMaxDuration)
 	}
+
 	// Under a limit only the node withdraws the warning. Otherwise each change of the timeout would postpone the stop.
 	if n.Spec.IdleTimeout != old.Spec.IdleTimeout && t.workspace(n.Workspace).Limits.IdleTimeout == nil {
 		n.Warnings = n.Warnings.Without(model.ReasonIdle)
 	}
+
 	t.put(n)
 	if node := nodes.Get(t, "id", n.Node); !node.Reachable && !reflect.DeepEqual(n.Spec, old.Spec) {
 		t.result.Notice = "the new time limits won't take effect until node " + node.Name + " is reachable again"

@@ -32,6 +32,7 @@ func (t instanceRules) checkBudgetLeft(job *model.Instance) error {
 	if job.Budget == nil || !job.IsEndedJob() {
 		return nil
 	}
+
 	run := t.runs.next(job, "")
 	if job.JobArray != nil {
 		run.Array = job.ID
@@ -39,6 +40,7 @@ func (t instanceRules) checkBudgetLeft(job *model.Instance) error {
 	if !t.runs.exceedsBudget(run) {
 		return nil
 	}
+
 	return model.Errorf(model.CodeJobBudget, "can't start %s: not enough budget left (%s of %s spent)", job.Name,
 		words.Money(t.books().JobAccount(job.ID).Spent), words.ExactMoney(*job.Budget)).
 		Advise("To raise the budget and continue: `berth start %s --budget AMOUNT`", job.Name)

@@ -43,14 +43,17 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 	if scope == "" {
 		return ""
 	}
+
 	if inst.Parent != "" { // its parent must not read or poison the owner's other caches
 		scope = "inside " + inst.Parent + " " + scope
 	}
+
 	cleared := cmp.Or(cacheClears.Get(v.txn, "id", inst.Workspace, inst.Owner), &cacheClear{Workspace: inst.Workspace, User: inst.Owner})
 	changes := []uint64{run.Epoch.Incarnation}
 	for _, from := range []string{scopeCluster, inst.Workspace} {
 		changes = append(changes, cmp.Or(removedUsers.Get(v.txn, "id", inst.Owner, from), &removedUser{}).Index)
 	}
+
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %d", inst.Workspace, inst.Owner, scope, changes))
 	return fmt.Sprintf("%s-%s-%.16x", cleared.owner(), cleared.generation(), hash)
 }

@@ -49,26 +49,31 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 		return nil, model.InvalidField("after", "too many dependencies (got %d, max %d)", len(requested), model.MaxDependencies).
 			Advise("Use a single array as the dependency, or chain the dependencies through intermediate jobs")
 	}
+
 	for _, r := range requested {
 		condition := cmp.Or(r.Condition, model.AfterOK)
 		if condition != model.AfterOK && condition != model.AfterAny {
 			return nil, model.InvalidField("after", "condition must be ok or any (got %.40q)", r.Condition)
 		}
+
 		var d model.Dependency
 		if at := indexOfDependency(dependent.After, r.ID); at >= 0 && (r.Job == "" || r.Job == judgeDependency(in, dependent.After[at]).Job) {
 			d = dependent.After[at]
 		} else if d, err = findDependency(in, dependent, cmp.Or(r.Job, r.ID)); err != nil {
 			return nil, err
 		}
+
 		if at := indexOfDependency(dependent.After, d.ID); at >= 0 && dependent.After[at].ReplacedBy != "" {
 			d.Job = dependent.After[at].Job // the user pins the older job, and the command still reads the same folder
 		}
+
 		d.Condition = condition
 		carryOverUse(in, dependent, &d)
 		if job := instances.Get(in, "id", d.ID); condition == model.AfterOK && job != nil && job.Kind != model.KindJob {
 			return nil, model.InvalidField("after", "%s is an interactive instance, so it never succeeds or fails", d.Job).
 				Advise("To wait until it stops, use --after %s:any", d.Job)
 		}
+
 		if at := indexOfDependency(all, d.ID); at < 0 {
 			all = append(all, d)
 		} else if condition == model.AfterOK {
@@ -91,6 +96,7 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 		return model.Dependency{}, model.InvalidField("after", "can't depend on a single array task (%.80q)", ref).
 			Advise("To wait for the whole array, use --after %.120s", strings.TrimSuffix(ref, name)+array)
 	}
+
 	inst := instances.Get(in, "id", ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
 		var refusal *model.Error
@@ -100,10 +106,12 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 			Scope:      dependent.LocalFolder.Scope,
 			HidesPaths: dependent.Parent != "",
 		}
+
 		if inst, refusal = lookup.Find(in, ref); refusal != nil {
 			return model.Dependency{}, model.InvalidField("after", "%s", refusal.Message)
 		}
 	}
+
 	if named := instancesNamed(in, workspace, ref); inst == nil && len(named) > 0 {
 		return model.Dependency{}, model.InvalidField("after", "%s", ColleagueNameError(ref, named).Message)
 	}
@@ -111,6 +119,7 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 		return model.Dependency{}, model.InvalidField("after", "job %.60q not found in workspace %s", ref, workspaces.Get(in, "id", workspace).Slug).
 			Advise("Dependencies must be in the same workspace. To list jobs: `berth ps -a`")
 	}
+
 	inst = gangOf(in, inst) // ranks end together
 	return model.Dependency{Job: inst.Name, ID: inst.ID, NeedsResults: hasResultsFor(in, inst.ID, dependent.Owner)}, nil
 }
@@ -121,11 +130,13 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	if inst.After, err = resolveDependencies(in, inst, requested); err != nil {
 		return "", err
 	}
+
 	all, failed := judgeDependencies(in, inst)
 	if failed == nil {
 		_, why := explainWait(all, inst.Owner)
 		return why.Message, nil
 	}
+
 	refusal := model.Errorf(model.CodeConflict, "can't create %s: dependency %s %s",
 		inst.JobName(), failed.Job, cmp.Or(failed.problem, "can never start"))
 	switch {
@@ -197,6 +208,7 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 	if err := t.checkNoCycle(inst, after); err != nil {
 		return nil, err
 	}
+
 	n := *inst
 	n.After = after
 	t.instances.put(&n)
@@ -216,10 +228,12 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 		return model.Errorf(model.CodeConflict, "can't add dependencies: array %s already has queued or running tasks", inst.Name).
 			Advise("Run `berth stop %s --wait`, retry this command, then run `berth start %s`", inst.Name, inst.Name)
 	}
+
 	run := t.latestRun(inst)
 	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies {
 		return nil
 	}
+
 	reason, why := explainDependencies(t, inst)
 	if reason == "" {
 		return nil
@@ -227,6 +241,7 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 	if err := t.checkAwaitingInstances(inst); err != nil {
 		return err
 	}
+
 	t.setWait(run, model.ReasonWaitingForDependency, why) // as in hold
 	return nil
 }
@@ -244,6 +259,7 @@ func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Depend
 			}
 		}
 	}
+
 	for _, d := range after {
 		if d.ID == self {
 			return model.InvalidField("after", "%s can't depend on itself", name)
@@ -295,6 +311,7 @@ func dependencyFactsOf(i *model.Instance) dependencyFacts {
 		hasUnsuccessfulJobs: hasUnsuccessfulJobs(i),
 		stale:               i.HasStaleInputs(),
 	}
+
 	if i.Reason == model.ReasonDependencyFailed {
 		f.message = i.Message
 	}
@@ -314,6 +331,7 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	if hasChanged && inst.Array != "" {
 		t.staleDependents.add(inst.Array)
 	}
+
 	if hasChanged {
 		for link := range dependencyLinks.Scan(t, "id", inst.ID) {
 			t.staleDependents.add(link.Dependent)
@@ -353,14 +371,17 @@ func (t dependencyRules) update(inst *model.Instance) {
 	} else if pending && run.AwaitsDependencies {
 		was = run.Reason
 	}
+
 	if was == "" && (!pending || !lacksInputs(t, inst)) {
 		return
 	}
+
 	reason := ""
 	why := message.Text{}
 	if pending {
 		reason, why = explainDependencies(t, inst)
 	}
+
 	if a != nil && (reason != was || why.Message != a.WaitMessage) {
 		n := *inst
 		n.JobArray = a.Clone()
@@ -368,9 +389,11 @@ func (t dependencyRules) update(inst *model.Instance) {
 		n.JobArray.WaitMessage = why.Message
 		t.instances.put(&n)
 	}
+
 	for _, run := range latestRunsOf(t, inst) {
 		t.setWait(run, reason, why)
 	}
+
 	t.instances.updateGang(inst.ID) // its own dependents may be next
 	if reason == model.ReasonDependencyFailed && was != reason {
 		t.addEventOf("instance.never_starts", inst, reason, why.Message)

@@ -29,10 +29,12 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	if d.IsDeleted = job == nil; job != nil {
 		d.Job = job.Name
 	}
+
 	result := func(state model.DependencyState, job *model.Instance, problem, command string) verdict {
 		d.State = state
 		return verdict{d, job, problem, command}
 	}
+
 	needsSuccess := d.Condition == model.AfterOK
 	if needsSuccess && d.IsLost {
 		return result(model.DependencyFailed, nil, "was deleted before it succeeded", "")
@@ -40,6 +42,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	if job == nil {
 		return result(model.DependencyMet, nil, "", "")
 	}
+
 	switch hasEnded, isSuccess := resultOf(in, job); {
 	case job.Attempts == 0 && job.JobArray == nil:
 		return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
@@ -116,12 +119,14 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason str
 	case failed.problem == "":
 		return model.ReasonDependencyFailed, message.Split(failed.job.Message, cmp.Or(runs.Get(in, "id", failed.job.Run), &model.Run{}).Advice)
 	}
+
 	name := dependent.JobName()
 	set := func(jobs string) string { return "berth set " + name + " --after " + jobs }
 	remedy := fmt.Sprintf("resubmit %s and run %s", failed.Job, set(listDependencies(all)))
 	if failed.command != "" {
 		remedy = failed.remedy(dependent.Owner)
 	}
+
 	return model.ReasonDependencyFailed, message.New("%s depends on %s, which %s", name, failed.Job, failed.problem).
 		Advise("To unblock it, %s (or drop the dependency: %s)", remedy, set(model.NoDependencies))
 }
@@ -152,21 +157,26 @@ func explainWait(all []verdict, owner string) (reason string, why message.Text) 
 		if v.State == model.DependencyMet {
 			continue
 		}
+
 		end := v.Job + " to succeed"
 		if v.Condition == model.AfterAny {
 			end = v.Job + " to finish"
 		}
+
 		ends = append(ends, end)
 		if v.problem != "" {
 			hint = fmt.Sprintf("Job %s %s, so %s", v.Job, v.problem, v.remedy(owner))
 		}
 	}
+
 	if len(ends) == 0 {
 		return "", message.Text{}
 	}
+
 	if len(ends) > maxNamedJobs {
 		ends = append(ends[:maxNamedJobs-1], fmt.Sprintf("%d more jobs", len(ends)-maxNamedJobs+1))
 	}
+
 	list := ends[len(ends)-1]
 	if len(ends) > 1 {
 		list = strings.Join(ends[:len(ends)-1], ", ") + " and " + list

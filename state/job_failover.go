@@ -21,10 +21,12 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	if !isPendingJobRestart(run) && (!isPendingJobRerun(run) || !awaitsLostNode(in, run)) {
 		return ""
 	}
+
 	v := replaceableVolume(in, run)
 	if v == nil {
 		return ""
 	}
+
 	node := nodes.Get(in, "id", v.Node)
 	due := failoverDueAt(in, run)
 	isTimeOver := !due.IsZero() && !isFailoverAhead(run, due)
@@ -134,10 +136,12 @@ func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	if previous == nil || previous.Phase == model.PhaseLost || blamedGPUOf(in, previous) == nil && drainedGPUOf(in, previous) == nil {
 		return false
 	}
+
 	ranks := memdb.Count(slices.Values(gangRanks(in, instances.Get(in, "id", run.Instance))), func(m *model.Instance) bool {
 		v := volumes.Get(in, "id", m.Volume)
 		return v != nil && v.Node == node.ID
 	})
+
 	working := memdb.Count(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool {
 		return d.Problem().Severity == "" && !d.IsDrained() && fit.CheckHardware(&d.Info, &run.Resources) == 0
 	})
@@ -151,6 +155,7 @@ func MayFollowGang(in memdb.Reader, run *model.Run) bool {
 	if run.Group == "" || !isPendingJobRestart(run) || v == nil || awaitsNextMove(in, run, v) || isReleasing(in, runs.Get(in, "id", run.Replaces)) {
 		return false
 	}
+
 	return slices.ContainsFunc(gangRanks(in, instances.Get(in, "id", run.Instance)), func(m *model.Instance) bool {
 		other := *runs.Get(in, "id", m.Run)
 		if awaitsVolume(in, &other) {

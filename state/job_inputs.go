@@ -36,6 +36,7 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 			v.Input = fmt.Sprintf("%s_%d", name, n) // no job has an underscore in its name
 		}
 	}
+
 	switch {
 	case !v.NeedsResults || v.State == model.DependencyFailed:
 	case v.AreResultsLost:
@@ -68,6 +69,7 @@ func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error)
 	if dependent == nil {
 		return nil, "", nil
 	}
+
 	all, _ := judgeDependencies(v, dependent)
 	for _, d := range all {
 		switch {
@@ -134,6 +136,7 @@ func (t runRules) requeueForInputs(run *model.Run, r *model.RunReport) bool {
 	if !hasFailed && r.Phase != model.PhaseStarting || !isPreparing(run) || !hasNeverStarted(t, run) {
 		return false
 	}
+
 	why := t.whyInputsHaveChanged(run)
 	if why == "" && hasFailed {
 		why = whyInputsAreOffline(t.view(), run)
@@ -141,6 +144,7 @@ func (t runRules) requeueForInputs(run *model.Run, r *model.RunReport) bool {
 	if why == "" {
 		return false
 	}
+
 	t.end(run, model.PhaseStopped, model.ReasonInputsFailed, why)
 	return true
 }
@@ -165,9 +169,11 @@ func (t dependencyRules) loseResults(job *model.Instance) {
 	if memdb.First(dependencyLinks.Scan(t, "id", id)) == nil || !slices.ContainsFunc(t.view().VolumesOf(job.Workspace, job.ID), (*model.Volume).MayHaveData) {
 		return
 	}
+
 	if waiting := t.findUnfinishedDependent(job, func(*model.Instance) bool { return true }); waiting != nil {
 		t.result.Notice = fmt.Sprintf("%s can no longer start: it needs the results of %s", waiting.Name, job.Name)
 	}
+
 	for link := range dependencyLinks.Scan(t, "id", id) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)

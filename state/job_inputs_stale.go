@@ -16,6 +16,7 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 	if len(inst.After) == 0 || inst.NextRun != "" || inst.Desired == model.DesiredDeleted {
 		return inst
 	}
+
 	hasRun := hasReadInputs(t, inst)
 	n := *inst
 	n.After = slices.Clone(n.After)
@@ -30,9 +31,11 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 			t.addEventOf("instance.inputs_stale", inst, "", why)
 		}
 	}
+
 	if slices.Equal(n.After, inst.After) {
 		return inst
 	}
+
 	t.instances.put(&n)
 	return instances.Get(t, "id", inst.ID)
 }
@@ -62,6 +65,7 @@ func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Depe
 	if !hasResultsFor(in, d.ID, dependent.Owner) {
 		return ""
 	}
+
 	name := dependent.Name
 	v := judgeDependency(in, d)
 	switch {
@@ -81,6 +85,7 @@ func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Ins
 	if gang := gangOf(t, inst); gang != inst && inst.Rank == 0 && len(gang.After) > 0 {
 		t.instances.put(t.renew(gang, false))
 	}
+
 	n := *inst
 	n.After = slices.Clone(n.After)
 	for i := range n.After {
@@ -91,11 +96,13 @@ func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Ins
 			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", n.Name, name)
 		}
 	}
+
 	for _, d := range n.After {
 		if why := whyResultsAreStale(t, &n, d); why != "" {
 			t.result.Notice = why
 		}
 	}
+
 	if n.HasStaleInputs() {
 		t.result.Notice = fmt.Sprintf("some tasks of %s ran with stale inputs and aren't being rerun. "+
 			"To rerun all tasks once the array has succeeded: berth start %[1]s", n.Name)
@@ -109,6 +116,7 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	if d.ReplacedBy == "" {
 		return false
 	}
+
 	owner, name := model.SplitOwnedRef(d.ReplacedBy)
 	old := instances.Get(t, "id", d.ID)
 	named := instancesOf(t, dependent.Workspace, owner, name)
@@ -118,9 +126,11 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 		}
 		return freedName(job) == d.FreedName || job.LocalFolder.Scope == dependent.LocalFolder.Scope
 	})
+
 	if at < 0 {
 		return false
 	}
+
 	next, err := findDependency(t, dependent, named[at].ID)
 	if err != nil || indexOfDependency(dependent.After, next.ID) >= 0 || t.checkNoCycle(dependent, []model.Dependency{next}) != nil {
 		return false
@@ -128,9 +138,11 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	if job := named[at]; job.Kind != model.KindJob || job.Owner != dependent.Owner {
 		return false
 	}
+
 	if old != nil {
 		next.Job = d.Job // the folder in $BERTH_INPUTS
 	}
+
 	next.Condition = d.Condition
 	next.IsUsed = d.IsUsed
 	next.IsStale = d.IsStale
@@ -143,24 +155,29 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 	if job.Kind != model.KindJob {
 		return
 	}
+
 	for link := range dependencyLinks.Scan(t, "id", freedName(job)) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
 		n.After[slices.IndexFunc(n.After, func(d model.Dependency) bool { return d.FreedName == link.Job })].ReplacedBy = model.OwnedRef(job.Owner, job.Name)
 		t.instances.put(&n)
 	}
+
 	if job.EarlierJobs == 0 {
 		return
 	}
+
 	old := inScope(instancesOf(t, job.Workspace, job.Owner, earlierName(job.Name, job.EarlierJobs)), job.LocalFolder.Scope)
 	if old == nil {
 		return
 	}
+
 	for link := range dependencyLinks.Scan(t, "id", old.ID) {
 		n := *instances.Get(t, "id", link.Dependent)
 		if n.ID == job.ID { // the new job continues from the old one
 			continue
 		}
+
 		n.After = slices.Clone(n.After)
 		d := &n.After[indexOfDependency(n.After, link.Job)]
 		d.ReplacedBy = model.OwnedRef(job.Owner, job.Name)

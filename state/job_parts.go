@@ -63,10 +63,12 @@ func (t instanceRules) putWithParts(old, n *model.Instance) {
 		n.IsNamesake = t.isNamesake(n)
 		t.volumes.followName(old, n)
 	}
+
 	t.put(n)
 	if old.Name != n.Name || old.StoragePolicy != n.StoragePolicy {
 		t.volumes.followInstance(n)
 	}
+
 	for _, part := range storedParts(t, n) {
 		if next := n.UpdatedPart(part); !reflect.DeepEqual(next, part) {
 			t.putWithParts(part, next)

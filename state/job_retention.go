@@ -87,6 +87,7 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 			earlier, first = earlier+1, earliestKnown(first, e.ExpiresAt)
 		}
 	}
+
 	if earlier == 0 {
 		return ""
 	}
@@ -105,6 +106,7 @@ func (t retentionRules) repeatWarnings() {
 			t.instances.put(&n)
 		}
 	}
+
 	for v := range volumes.Scan(t, "due") {
 		if v.PurgeAnnounced {
 			n := *v
@@ -147,6 +149,7 @@ func (t retentionRules) warn(first *model.Instance) {
 			names, from = append(names, job.Name), earliestKnown(from, e.ExpiresAt)
 		}
 	}
+
 	slices.Sort(names)
 	t.addEventOf("instance.expires_soon", first, "", describeExpiry(names, len(names), from))
 }
@@ -230,6 +233,7 @@ func (c *PruneJobs) apply(t *entryTx) error {
 	if len(c.Jobs) > model.MaxPrunedJobs {
 		return model.InvalidField("jobs", "too many for one request (got %d, max %d)", len(c.Jobs), model.MaxPrunedJobs)
 	}
+
 	for _, id := range c.Jobs {
 		if job := instances.Get(t, "id", id); job != nil && job.Desired != model.DesiredDeleted && job.Workspace == c.Workspace {
 			if err := cmp.Or(checkOwner(t, t.env.Caller, job), t.instances.refusePart(id), c.checkPrunable(job, t.at)); err != nil {
@@ -238,6 +242,7 @@ func (c *PruneJobs) apply(t *entryTx) error {
 			t.retention.expire(job, "", "deleted along with its files by "+t.env.Principal)
 		}
 	}
+
 	t.result.Object = c.Workspace
 	return nil
 }

@@ -39,6 +39,7 @@ func (c *UpdateNode) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	n := *old
 	n.NoRuns = *cmp.Or(c.NoRuns, &old.NoRuns)
 	if n.Labels, err = c.changeLabels(old.Labels); err != nil {
@@ -47,6 +48,7 @@ func (c *UpdateNode) apply(t *entryTx) error {
 	if n.NoRuns == old.NoRuns && maps.Equal(n.Labels, old.Labels) {
 		return nil
 	}
+
 	t.nodes.put(&n)
 	message := fmt.Sprintf("node %s updated by %s (labels: %s)", n.Name, t.env.Principal, cmp.Or(label.Format(n.Labels), "none"))
 	if n.NoRuns {
@@ -54,6 +56,7 @@ func (c *UpdateNode) apply(t *entryTx) error {
 	} else if old.NoRuns {
 		message += "; scheduling enabled"
 	}
+
 	t.addEventOf("node.updated", &n, "", message)
 	t.result.Notice = describeExcluded(t, &n)
 	return nil
@@ -73,6 +76,7 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 		}
 		delete(labels, key)
 	}
+
 	if len(labels) == 0 {
 		return nil, nil
 	}
@@ -86,16 +90,19 @@ func describeExcluded(in memdb.Reader, n *model.Node) string {
 		parts = append(parts, fmt.Sprintf("%s no longer eligible for this node but will keep running (to stop all runs: berth admin node drain %s)",
 			countedForm(count, "run is", "runs are"), n.Name))
 	}
+
 	for v := range memdb.Filter(volumes.Scan(in, "lasting"), func(v *model.Volume) bool { return v.Node == n.ID }) {
 		if inst := instances.Get(in, "id", v.Instance); inst != nil && !v.Detached &&
 			inst.Kind != model.KindJob && !NodeRuleOf(in, inst.Workspace, &inst.Resources).Allows(n) {
 			names = append(names, inst.Name)
 		}
 	}
+
 	if len(names) > 0 {
 		parts = append(parts, fmt.Sprintf("%s must be moved to another node before starting (%s)",
 			words.Count(len(names), "instance"), shortList(names)))
 	}
+
 	if len(parts) == 0 {
 		return ""
 	}
@@ -116,6 +123,7 @@ func (c *SetReachable) apply(t *entryTx) error {
 	if old.Reachable == c.Reachable {
 		return nil
 	}
+
 	n := *old
 	n.Reachable = c.Reachable
 	n.Since = t.at
@@ -127,11 +135,13 @@ func (c *SetReachable) apply(t *entryTx) error {
 		Node:    n.ID,
 		Message: "node " + n.Name + " is reachable again",
 	}
+
 	if !c.Reachable {
 		e.Type = "node.unreachable"
 		e.Reason = model.ReasonNodeUnreachable
 		e.Message = "node " + n.Name + " is unreachable; its runs continue, but those with a budget will stop unless the node reconnects in time"
 	}
+
 	t.addEvent(e)
 	if c.Reachable {
 		t.volumes.offerReturned(&n)
@@ -140,6 +150,7 @@ func (c *SetReachable) apply(t *entryTx) error {
 			t.books().ReserveExtension(run.ID)
 		}
 	}
+
 	t.runs.advanceGangs(n.ID)
 	return nil
 }
@@ -181,6 +192,7 @@ func (t nodeRules) restore(present View) {
 			t.endRuns(&n, model.ReasonNodeFenced, "node "+n.Name+" was fenced after the restored snapshot was taken")
 		}
 	}
+
 	for d := range removedNodes.Scan(present.txn, "id") {
 		if restored := nodes.Get(t, "id", d.Node); restored != nil {
 			t.endRuns(restored, "restored", "node "+restored.Name+" was removed after the restored snapshot was taken")
@@ -188,6 +200,7 @@ func (t nodeRules) restore(present View) {
 		}
 		removedNodes.Put(t, d)
 	}
+
 	tokens.DeleteAll(t, "id")
 	for current := range present.Tokens() {
 		tokens.Put(t, current)

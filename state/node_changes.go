@@ -45,14 +45,17 @@ func (c *nodeChanges) add(index uint64, nodes []string) {
 func (c *nodeChanges) since(index uint64) (nodes []string, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for n := c.next; n > 0; n-- {
 		if c.next-n == nodeChangesSize {
 			return nil, false
 		}
+
 		change := &c.ring[(n-1)%nodeChangesSize]
 		if change.index <= index {
 			break
 		}
+
 		if !slices.Contains(nodes, change.node) {
 			nodes = append(nodes, change.node)
 		}
@@ -102,6 +105,7 @@ func (t *entryTx) noteNodeChange(row any) {
 			t.noteNodeChange(&model.Node{ID: h.Node})
 		}
 	}
+
 	if node != "" && !slices.Contains(t.changedNodes, node) {
 		t.changedNodes = append(t.changedNodes, node)
 	}

@@ -24,14 +24,17 @@ func (c *CordonNode) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "node %s is draining", old.Name).
 			Advise("To cancel the drain: `berth admin node undrain %s`", old.Name)
 	}
+
 	suspended := old.CordonReason != "" // the cluster has cordoned the node, because runs fail there
 	liftsOtherBlocks := !c.On && (!old.FencedAt.IsZero() || len(old.FailedPaths) > 0)
 	if old.Cordoned == c.On && !suspended && !liftsOtherBlocks {
 		return nil
 	}
+
 	if suspended {
 		t.devices.requireTests(old.ID, 0)
 	}
+
 	n := *old
 	resumeNode(&n)
 	n.Cordoned = c.On
@@ -43,6 +46,7 @@ func (c *CordonNode) apply(t *entryTx) error {
 		kind = "node.uncordoned"
 		message = "uncordoned by "
 	}
+
 	t.nodes.put(&n)
 	t.addEventOf(kind, &n, "", "node "+n.Name+" "+message+t.env.Principal)
 	return nil
@@ -66,6 +70,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "node %s is drained for a GPU repair", old.Name).
 			Advise("Find the GPU with `berth admin device ls --node %s`, then run `berth admin device repair GPU --cancel`", old.Name)
 	}
+
 	n := *old
 	n.IsDrainedForRepair = false // the drain of an operator stays after the repair
 	n.DrainsVolumes = !c.Off && (c.Volumes || old.DrainsVolumes)
@@ -79,9 +84,11 @@ func (c *DrainNode) apply(t *entryTx) error {
 		}
 		return nil
 	}
+
 	if most := int64(model.MaxDrainTimeout.Seconds()); c.Seconds < 0 || c.Seconds > most {
 		return model.InvalidField("deadline_seconds", "%s", words.OutOfRange("deadline_seconds", c.Seconds, 0, most))
 	}
+
 	n.Draining = true
 	n.DrainDeadline = t.at.Add(time.Duration(c.Seconds) * time.Second)
 	n.DrainDeadlinePassed = false
@@ -90,6 +97,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	if c.Seconds > 0 {
 		until = "at " + words.Time(n.DrainDeadline)
 	}
+
 	t.addEventOf("node.draining", &n, "", "draining node "+n.Name+" (requested by "+t.env.Principal+"); runs will be stopped "+until)
 	if c.Seconds == 0 {
 		t.nodes.enforceDrainDeadline(&n)

@@ -13,6 +13,7 @@ func (c *FenceNode) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	if old.Reachable {
 		return model.Errorf(model.CodeConflict, "can't fence node %s: it's still reachable and may have active runs", old.Name).
 			Advise("To stop its runs, use `berth admin node drain %s`. Before fencing the node, power it off and wait until "+
@@ -21,6 +22,7 @@ func (c *FenceNode) apply(t *entryTx) error {
 	if !old.FencedAt.IsZero() {
 		return nil // no run was placed there since the first fence
 	}
+
 	n := *old
 	n.FencedAt = t.at
 	t.nodes.put(&n)
@@ -28,6 +30,7 @@ func (c *FenceNode) apply(t *entryTx) error {
 	for v := range volumes.Scan(t, "node", n.ID) {
 		t.volumes.offerWithdrawnBackup(v)
 	}
+
 	t.nodes.endRuns(&n, model.ReasonNodeFenced, "node "+n.Name+" was fenced by "+t.env.Principal)
 	return nil
 }
@@ -40,6 +43,7 @@ func (t nodeRules) endRuns(n *model.Node, reason, message string) {
 			t.runs.end(run, model.PhaseLost, reason, message)
 		}
 	}
+
 	t.books().ReleaseUnsettled(n.ID)
 	for old := range devices.Scan(t, "node", n.ID) {
 		d := *old
@@ -50,6 +54,7 @@ func (t nodeRules) endRuns(n *model.Node, reason, message string) {
 		if len(old.Holders) == 0 && d.Blocked == old.Blocked {
 			continue
 		}
+
 		t.devices.put(&d)
 		for _, h := range old.Holders {
 			t.devices.updateUnreleased(runs.Get(t, "id", h.Run))

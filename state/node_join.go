@@ -32,12 +32,14 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	if err := CheckJoin(t, c, t.at); err != nil {
 		return err
 	}
+
 	t.result.Object = c.Node
 	token := tokens.Get(t, "id", c.Token)
 	old := nodes.Get(t, "id", c.Node)
 	if c.isRepeated(token, old) {
 		return nil
 	}
+
 	t.nodes.removeReplaced(c.Node, c.Name)
 	used := *token
 	used.UsesLeft = used.UsesLeft - 1
@@ -53,6 +55,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 		})
 		from = " from " + c.From
 	}
+
 	tokens.Put(t, &used)
 	n := model.Node{
 		ID:        c.Node,
@@ -64,6 +67,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 		NoRuns:    token.NoRuns,
 		Text:      message.New("waiting for the node's first report").Advise("Check that berthd is running on the node"),
 	}
+
 	switch {
 	// A host that joins again as the same node keeps its labels, and the hardware that cluster admins have accepted for
 	// it. The new token adds neither.
@@ -72,12 +76,14 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	case c.Role == model.NodeWorker:
 		n.Offers = &model.Offers{Unreported: model.AllReportParts}
 	}
+
 	// Cancel an admin's order to make this worker a server. Servers have the keys for all secrets, and a host that has
 	// only shown a worker's join token must not get them.
 	if n.NextRole == model.NodeServer && n.Key != c.Key {
 		n.NextRole = ""
 		n.RoleProblem = "the node rejoined with a new key, so its role must be set again"
 	}
+
 	n.Name = c.Name
 	n.Role = c.Role
 	n.Address = c.Address
@@ -101,6 +107,7 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	old := nodes.Get(in, "id", c.Node)
 	if c.isRepeated(token, old) {
 		return nil
@@ -111,10 +118,12 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 	if token.UsesLeft > 0 {
 		return nil
 	}
+
 	last := ""
 	if len(token.Hosts) > 0 {
 		last = " (last used by " + token.Hosts[len(token.Hosts)-1].String() + "; if you don't recognize that node, the token was stolen)"
 	}
+
 	return model.Errorf(model.CodeDenied, "join token %s has no uses left%s", token.ID, last).
 		Advise("To create a new one: `berth admin cluster token create`")
 }
@@ -151,6 +160,7 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	if err := checkNotRemoved(in, c.Node); err != nil {
 		return err
 	}
+
 	switch {
 	case c.Node == "" || len(c.Node) > model.MaxNodeID:
 		return model.InvalidField("node", "ID must be 1 to %d characters", model.MaxNodeID)
@@ -170,6 +180,7 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 		return model.Errorf(model.CodeConflict, "node %s is already a %s in this cluster", old.Name, old.Role).
 			Advise("To make it a %s, run '`berth admin node set %s --role %s`' on a server", c.Role, old.Name, c.Role)
 	}
+
 	if memdb.Count(nodes.Scan(in, "id"), func(n *model.Node) bool { return isReplacedBy(n, c.Node, c.Name) }) > 0 {
 		return model.ValidateNodeName("name", c.Name)
 	}
@@ -236,16 +247,19 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 	if err := checkNotRemoved(t, c.Node); err != nil {
 		return err
 	}
+
 	switch {
 	case c.Node == "":
 		return model.InvalidField("node", "is required")
 	case !isNodeRole(c.Role):
 		return invalidRole(c.Role)
 	}
+
 	old := nodes.Get(t, "id", c.Node)
 	if old != nil && old.Role != c.Role {
 		return model.Errorf(model.CodeConflict, "node %s is registered as a %s and can't start as a %s", old.Name, old.Role, c.Role)
 	}
+
 	t.result.Object = c.Node
 	if old == nil {
 		old = &model.Node{
@@ -257,6 +271,7 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 			Text:      message.New(agentStarting),
 		}
 	}
+
 	n := *old
 	n.Role = c.Role
 	n.Address = c.Address
@@ -267,11 +282,13 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 	if n.Name == old.Name && n.Role == old.Role && n.Address == old.Address && n.Key == old.Key {
 		return nil
 	}
+
 	t.nodes.put(&n)
 	at := "with no reachable address"
 	if n.Address != "" {
 		at = "at " + n.Address
 	}
+
 	t.addEventOf("node.identified", &n, "", "node "+n.Name+" registered as a "+n.Role+" "+at)
 	return nil
 }

@@ -43,16 +43,19 @@ func (c *CreateToken) apply(t *entryTx) error {
 	case c.Hash == "":
 		return model.InvalidField("hash", "is required")
 	}
+
 	b := model.Restrictions{ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second)}
 	if err := cmp.Or(model.ValidateNodeLabels("labels", c.Labels), t.keys.confine("the join token", &b),
 		checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID))); err != nil {
 		return err
 	}
+
 	for old := range tokens.Scan(t, "id") {
 		if old.ExpiresAt.Add(tokenRetention).Before(t.at) {
 			tokens.Delete(t, old)
 		}
 	}
+
 	n := &model.JoinToken{
 		ID:          c.ID,
 		Role:        c.Role,
@@ -68,6 +71,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 		CreatedAt:   t.at,
 		ModifyIndex: t.index,
 	}
+
 	tokens.Put(t, n)
 	t.result.Object = n.ID
 	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s (can add %s, expires at %s)",

@@ -32,6 +32,7 @@ func (c *RestoreNode) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "node %s is still reachable", n.Name).
 			Advise("To move its volumes to other nodes: `berth admin node drain %s --volumes`", n.Name)
 	}
+
 	t.nodes.lose([]string{c.Node}, c.TrustBackups)
 	return nil
 }
@@ -46,6 +47,7 @@ func (t nodeRules) lose(ids []string, trustsBackups bool) {
 			t.put(&n)
 			t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" marked as lost; restoring its instances from backups")
 		}
+
 		for v := range volumes.Scan(t, "node", id) {
 			t.volumes.offerWithdrawnBackup(v)
 			if trustsBackups {
@@ -53,6 +55,7 @@ func (t nodeRules) lose(ids []string, trustsBackups bool) {
 			}
 		}
 	}
+
 	for _, id := range ids {
 		if n := nodes.Get(t, "id", id); n != nil {
 			t.endRuns(n, model.ReasonNodeFenced, "node "+n.Name+" was lost")
@@ -101,11 +104,13 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 	if !awaitsLostNode(t, run) || whyVolumeIsLeft(t, run) != "" || run.Group != "" {
 		return
 	}
+
 	inst := *instances.Get(t, "id", run.Instance)
 	from := BackupToContinueFrom(t, instanceVolume(t, run))
 	if from == nil {
 		return
 	}
+
 	message := "restoring instance " + inst.Name + " from the backup taken at " + words.Time(from.CreatedAt) +
 		" because node " + nodeName(t, instanceVolume(t, run).Node) + " was lost"
 	t.setAside(&inst)

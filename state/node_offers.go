@@ -52,6 +52,7 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	if n.Role != model.NodeWorker || r.Parts() == 0 && r.Ready == nil {
 		return
 	}
+
 	old := *cmp.Or(n.Offers, &model.Offers{})
 	offers := old
 	policy := t.cluster().AutoAccept
@@ -61,6 +62,7 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	if r.Shares != nil {
 		offers.Shares = n.Shares
 	}
+
 	// The hardware with which a worker joins is accepted automatically. It arrives in parts, such as the GPUs and the
 	// shared directories. A worker could hold a part back to get later hardware accepted. So each part is accepted in
 	// this way only once, within JoiningTime, and only until the worker is ready.
@@ -68,14 +70,17 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	if policy != model.AutoAcceptNever && !t.at.After(n.CreatedAt.Add(model.JoiningTime)) {
 		first = offers.Unreported & r.Parts()
 	}
+
 	offers.Unreported &^= r.Parts()
 	if n.Ready {
 		offers.Unreported = 0
 	}
+
 	n = t.storeOffers(n, offers, first)
 	if joined := fit.NewAccepted(old.Accepted).Uncovered(n.Offers.Accepted); len(joined) > 0 {
 		t.addAcceptedEvent(n, "on join", joined)
 	}
+
 	added := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), fit.NewAccepted(old.Waiting).Covers)
 	switch {
 	case n.HasWaitingHardware() && policy == model.AutoAcceptAlways:
@@ -96,15 +101,18 @@ func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept mode
 		more := slices.DeleteFunc(slices.Clone(present), func(o model.Offer) bool { return o.Kind.Part()&accept == 0 })
 		offers.Accepted = fit.Accept(offers.Accepted, more, present)
 	}
+
 	accepted := fit.NewAccepted(offers.Accepted)
 	if waiting := accepted.Uncovered(present); !slices.Equal(waiting, offers.Waiting) {
 		offers.Waiting = waiting
 		offers.WaitingIndex = t.index
 	}
+
 	n.Offers, n.Shares = &offers, accepted.LimitShares(offers.Shares)
 	if offers.Facts != nil {
 		n.Facts = accepted.LimitFacts(*offers.Facts)
 	}
+
 	t.put(&n)
 	uncovered := accepted.UncoveredDevices(own)
 	for _, d := range own {

@@ -22,15 +22,18 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 			orders.RepairOrders[d.UUID] = *d.RepairOrder
 		}
 	}
+
 	v.addVolumeOrders(&orders, node)
 	orders.DeleteLogs = logOrders(v, node)
 	for m := range billing.Unsettled.Scan(v, "id", node) {
 		orders.UnsettledRuns = append(orders.UnsettledRuns, m.Run)
 	}
+
 	// Orphans are containers that belong to no run. An operator orders their end with "berth admin node reap".
 	for r := range reapOrders.Scan(v, "id", node) {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}
+
 	if n := v.Node(node); n != nil {
 		orders.Caches = v.cacheSpace(n)
 		// The servers keep the archives that users have uploaded for their instances.
@@ -39,10 +42,12 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 				orders.Uploads = append(orders.Uploads, upload.ID)
 			}
 		}
+
 		// New or changed hardware gets no runs until a cluster admin runs this command.
 		if n.HasWaitingHardware() {
 			orders.AcceptCommand = "berth admin node accept " + n.Name
 		}
+
 		for _, image := range n.Images {
 			if v.isObsolete(image) {
 				orders.DeleteImages = append(orders.DeleteImages, image.Reference)

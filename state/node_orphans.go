@@ -27,10 +27,12 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	o, err := t.orphans.require(n, c.Container)
 	if err != nil {
 		return err
 	}
+
 	inst, err := t.orphans.instanceToAdopt(n, o)
 	if err != nil {
 		return err
@@ -41,6 +43,7 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	if c.Stamp == nil || c.Stamp.BootID != o.Started.BootID {
 		return model.Errorf(model.CodeUnavailable, "no recent heartbeat from node %s", n.Name).Advise("Try again when it's reachable")
 	}
+
 	volume := cmp.Or(volumeOfFile(t, o.Volume), &model.Volume{ID: o.Volume}).ID
 	inst = t.volumes.returnFound(inst, n.ID, volume)
 	run := t.runs.next(inst, o.Container)
@@ -52,18 +55,22 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	for _, uuid := range o.Devices {
 		s.Devices = append(s.Devices, model.DeviceAllocation{UUID: uuid, Milli: o.Milli})
 	}
+
 	if why := t.orphans.mismatch(run, s.Devices); why != "" {
 		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", o.Container, why)
 	}
+
 	request := newAdmissionRequest(t, run, s, t.at)
 	if denial := t.admit(request); denial != nil {
 		return denial
 	}
+
 	t.orphans.remove(n, o)
 	t.runs.add(inst, run, fmt.Sprintf("quarantined container adopted as run %d of instance %s by %s", run.Attempt, inst.Name, t.env.Principal))
 	if reason, message := t.placer.place(run, s, request.quote); reason != "" {
 		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", o.Container, message)
 	}
+
 	t.books().Adopt(run.ID, c.Stamp.BoottimeMS-o.Started.BoottimeMS)
 	return nil
 }
@@ -83,11 +90,13 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	refuse := func(code model.Code, format string, args ...any) (*model.Instance, error) {
 		return nil, model.Errorf(code, "can't adopt container %s: %s", o.Container, fmt.Sprintf(format, args...))
 	}
+
 	inst := instances.Get(t, "id", o.Instance)
 	advice := fmt.Sprintf("Let it finish, or stop it: berth admin node reap %s %s", n.Name, o.Container)
 	if v := volumeOfFile(t, o.Volume); v != nil && v.Detached {
 		advice += " (its files are kept; to open them later: berth up NAME --volume " + v.ID + ")"
 	}
+
 	switch {
 	case o.Cluster != t.cluster().ID:
 		return refuse(model.CodeConflict, "it belongs to another cluster")
@@ -103,10 +112,12 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	case runs.Get(t, "id", o.Container) != nil:
 		return refuse(model.CodeConflict, "its run is already marked as finished. To start a new one: berth start %s", inst.Name)
 	}
+
 	run := t.latestRun(inst)
 	if run != nil && run.Phase.IsActive() {
 		return refuse(model.CodeConflict, "instance %s already has an active run (%s). Stop it first", inst.Name, run.Phase)
 	}
+
 	if run != nil && run.Phase == model.PhasePending {
 		t.runs.end(run, model.PhaseStopped, "adopted", "replaced by adopted container "+o.Container)
 	}
@@ -126,6 +137,7 @@ func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) str
 		return fmt.Sprintf("it uses %s on %s, but its instance requests %s on %s",
 			words.GPUs(int64(milli)), words.Count(len(held), "device"), words.GPUs(int64(r.GPUCount*r.MilliPerGPU())), words.Count(r.GPUCount, "device"))
 	}
+
 	switch {
 	case needsVolume(run) != (run.Volume != ""):
 		return "the instance's volume was added or removed after the container started"
@@ -165,6 +177,7 @@ func (c *ReapOrphan) apply(t *entryTx) error {
 	if _, err := t.orphans.require(n, c.Container); err != nil {
 		return err
 	}
+
 	if reapOrders.Get(t, "id", c.Node, c.Container) == nil {
 		reapOrders.Put(t, c)
 		t.addEventOf("node.reaping", n, "",
@@ -192,6 +205,7 @@ func (t deviceRules) setBlocked(node string, orphans []model.Orphan) {
 			by[uuid] = o.Container
 		}
 	}
+
 	for d := range devices.Scan(t, "node", node) {
 		if d.Blocked != by[d.UUID] {
 			n := *d

@@ -48,6 +48,7 @@ func (t workspaceRules) changePools(w *model.Workspace, wanted *[]string) error 
 	if wanted == nil {
 		return nil
 	}
+
 	pools := slices.Compact(slices.Sorted(slices.Values(*wanted)))
 	if slices.Equal(pools, []string{label.Open}) {
 		pools = nil
@@ -55,6 +56,7 @@ func (t workspaceRules) changePools(w *model.Workspace, wanted *[]string) error 
 	if !slices.Equal(pools, w.Pools) && !t.env.isClusterAdmin() {
 		return t.deniedError("changing a workspace's pools requires cluster admin rights")
 	}
+
 	w.Pools = pools
 	return nil
 }
@@ -65,6 +67,7 @@ func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
 	for n := range nodes.Scan(in, "id") {
 		all = append(all, fit.SettingsOf(n))
 	}
+
 	var parts []string
 	for _, pool := range w.Pools {
 		switch {
@@ -75,9 +78,11 @@ func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
 			parts = append(parts, fmt.Sprintf("pool %s is now restricted to the workspaces assigned to it", pool))
 		}
 	}
+
 	for _, pool := range openedPools(in, old) {
 		parts = append(parts, describeOpenedPool(pool))
 	}
+
 	if err := checkGuaranteeInPools(in, w); err != nil {
 		parts = append(parts, "these pools don't have enough GPUs to cover the workspace's guarantee")
 	}
@@ -121,6 +126,7 @@ func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 			others += other.GuaranteedMilli() / gpu.MilliPerDevice
 		}
 	}
+
 	if n, total := w.GuaranteedMilli()/gpu.MilliPerDevice, countGPUs(in, own.Allows); n > 0 && others+n > total {
 		return model.InvalidField("guaranteed_gpus", "can't guarantee that many GPUs (%d): this workspace's nodes have %s, with %d guaranteed to "+
 			"other workspaces. Use at most %d, or add a pool", n, words.Count(int(total), "GPU"), others, max(0, total-others))

@@ -38,11 +38,14 @@ func (t nodeRules) drop(n *model.Node) {
 			t.volumes.cancelMove(v, "the node was removed from the cluster")
 		}
 	}
+
 	for v := range volumes.Scan(t, "node", n.ID) {
 		t.volumes.drop(v, n)
 	}
+
 	obsoleteFiles.DeleteAll(t, "id", n.ID)
 	devices.DeleteAll(t, "node", n.ID)
+
 	// Delete the node's open orders to end containers that belong to no run.
 	reapOrders.DeleteAll(t, "id", n.ID)
 	for r := range runs.Scan(t, "expiring", n.ID) {
@@ -50,6 +53,7 @@ func (t nodeRules) drop(n *model.Node) {
 		updated.Log = model.LogDeleted
 		t.runs.put(&updated)
 	}
+
 	nodes.Delete(t, n)
 	removedNodes.Put(t, &removedNode{Node: n.ID, Name: n.Name, At: t.at, IsLost: n.IsLost})
 }
@@ -60,6 +64,7 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 		return model.Errorf(model.CodeConflict, "can't remove node %s: it's the only server", n.Name).
 			Advise("Add another server first: `berth admin cluster token create --role server`")
 	}
+
 	live, releasing := countActiveAndReleasing(t, n.ID)
 	switch {
 	case live > 0 && !n.Reachable:
@@ -72,12 +77,15 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 		return model.Errorf(model.CodeConflict, "node %s is still releasing GPUs from %s", n.Name, words.Count(releasing, "finished run")).
 			Advise("Wait until `berth admin device ls` shows them as free, or power off the node and fence it")
 	}
+
 	if loseVolumes {
 		return nil
 	}
+
 	advice := "If the node is healthy, move its data first with `berth admin node drain %s --volumes --wait`. " +
 		"If only berthd is broken, run berthd rejoin on the node instead. " +
 		"If the node is gone for good, use `berth admin node remove %[1]s --lose-volumes` (backups on other nodes are kept)"
+
 	if left := t.volumes.describeOn(n.ID); len(left) > 0 {
 		return model.Errorf(model.CodeConflict, "removing node %s would lose the data in %s: %s",
 			n.Name, words.Count(len(left), "volume"), shortList(left)).Advise(advice, n.Name)
@@ -109,6 +117,7 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 		t.keepOnlyBackups(v)
 		return
 	}
+
 	if v.MayHaveData() && (!v.Detached || !v.Purging && (hasBackup(t, v) || v.Array != "")) {
 		n := *v
 		n.AwaitsMember, n.TrimIndex = false, 0 // a member that starts again gets a new volume
@@ -116,6 +125,7 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 			n.AwaitsNode = false
 			n.PurgeAt, _ = model.PurgeTime(n.Policy, t.at)
 		}
+
 		n.OnDisk = false
 		n.Reason = model.ReasonVolumeLost
 		n.Message = "node " + node.Name + " was removed from the cluster"
@@ -123,6 +133,7 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 		t.addEventOf("volume.lost", &n, n.Reason, "volume "+n.Name+" was lost when node "+node.Name+" was removed")
 		return
 	}
+
 	t.removeFromInstance(v)
 	volumes.Delete(t, v)
 	if v.MayHaveData() {

@@ -29,6 +29,7 @@ func (c *Report) apply(t *entryTx) error {
 	if err := cmp.Or(c.Validate(), checkNotRemoved(t, c.Node)); err != nil {
 		return err
 	}
+
 	t.runs.applyFinalTimes(&c.Report)
 	old := nodes.Get(t, "id", c.Node)
 	if old != nil && slices.Contains(old.PastBoots, c.Stamp.BootID) {
@@ -37,6 +38,7 @@ func (c *Report) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "stale report from previous boot %s of node %s (current boot is %s)",
 			c.Stamp.BootID, c.Node, old.Stamp.BootID)
 	}
+
 	late := old != nil && old.Stamp.BootID == c.Stamp.BootID && old.Stamp.BoottimeMS > c.Stamp.BoottimeMS
 	if !late {
 		t.nodes.applyHostReport(old, &c.Report)
@@ -45,30 +47,37 @@ func (c *Report) apply(t *entryTx) error {
 				t.runs.applyGPUMemory(c.Node, &(*c.GPUMemory)[i])
 			}
 		}
+
 		if c.Idle != nil {
 			for i := range *c.Idle {
 				t.runs.applyIdle(c.Node, &(*c.Idle)[i])
 			}
 		}
 	}
+
 	// The following parts are applied even if a newer report was applied before, since the node may send them only
 	// once. A part about a run is ignored if its epoch, which identifies the placement, isn't the current one.
 	for i := range c.ProgramErrors {
 		t.runs.applyProgramError(c.Node, &c.ProgramErrors[i])
 	}
+
 	for i := range c.Runs {
 		t.runs.applyReport(c.Node, &c.Runs[i], late)
 	}
+
 	t.runs.advanceGangs(c.Node)
 	for i := range c.Released {
 		t.devices.release(c.Node, &c.Released[i])
 	}
+
 	for i := range c.Volumes {
 		t.volumes.applyReport(c.Node, &c.Volumes[i], late)
 	}
+
 	for _, id := range c.Expired {
 		t.runs.markLogDeleted(c.Node, id)
 	}
+
 	t.result.Object = c.Node
 	return nil
 }
@@ -93,19 +102,23 @@ func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
 		// GPUs that were suspended because runs failed on them get another chance with the new driver.
 		t.devices.resumeAll(r.Node)
 	}
+
 	if r.Devices != nil {
 		t.devices.setInventory(nodes.Get(t, "id", r.Node), r.Devices)
 	}
+
 	for i := range r.Health {
 		h := healthWithSafeCommands(t, r.Node, r.Health[i])
 		t.devices.setHealth(r.Node, &h)
 		t.devices.applyHealthCheck(r.Node, &h)
 		t.devices.applyRepairResult(r.Node, h.Device, h.RepairResult)
 	}
+
 	if r.Orphans != nil || r.Devices != nil {
 		// Orphans are containers without a known run. Their devices are blocked for new runs.
 		t.devices.setBlocked(r.Node, nodes.Get(t, "id", r.Node).Orphans)
 	}
+
 	// A worker's "offers" are the hardware that it reports. Runs use only the offers that the cluster has accepted.
 	t.reviewOffers(nodes.Get(t, "id", r.Node), r)
 }
@@ -117,12 +130,14 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	if old != nil {
 		n = *old
 	}
+
 	noteReturn(&n)
 	first := old == nil || old.Stamp == model.BootTimestamp{}
 	rebooted := !first && old.Stamp.BootID != r.Stamp.BootID
 	if first || rebooted { // reports of an earlier boot are out of date
 		n.Ready, n.Reason, n.Text, n.Since = false, "starting", message.New(agentStarting), t.at
 	}
+
 	if rebooted {
 		n.Orphans = nil
 		n.FencedAt = time.Time{}
@@ -130,16 +145,19 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		past := append(slices.Clone(n.PastBoots), old.Stamp.BootID)
 		n.PastBoots = past[max(0, len(past)-maxPastBoots):]
 	}
+
 	n.Stamp = r.Stamp
 	n.UpdatedAt = t.at
 	n.ModifyIndex = t.index
 	if r.BasicFacts != nil {
 		t.setBasicFacts(&n, r.BasicFacts)
 	}
+
 	if r.Facts != nil {
 		t.setFacts(&n, r.Facts)
 		n.RDMAWorkspaces = r.RDMAWorkspaces
 	}
+
 	if r.Devices != nil {
 		n.Links = r.Devices.Links
 	}
@@ -149,9 +167,11 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	if r.Orphans != nil {
 		n.Orphans = *r.Orphans
 	}
+
 	if r.Shares != nil {
 		n.Shares = *r.Shares
 	}
+
 	if r.Ready != nil && (n.Ready != r.Ready.Ready || n.Reason != r.Ready.Reason || n.Message != r.Ready.Message) {
 		n.Ready, n.Reason, n.Since = r.Ready.Ready, r.Ready.Reason, t.at
 		n.Text = withSafeCommand(t, n.ID, r.Ready.Text)
@@ -161,6 +181,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		}
 		t.addEventOf(kind, &n, n.Reason, n.Message)
 	}
+
 	nodes.Put(t, &n)
 	if rebooted { // no process of the earlier boot is left
 		t.addEventOf("node.rebooted", &n, "new_boot_id", "node "+n.Name+" rebooted; any active runs were lost")
@@ -168,6 +189,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		t.runs.settleAll(n.ID)
 		t.devices.resumeAll(n.ID)
 	}
+
 	if rebooted || r.Orphans != nil {
 		t.orphans.pruneReapOrders(&n)
 	}
@@ -192,6 +214,7 @@ func (t nodeRules) setBasicFacts(n *model.Node, v *model.BasicFacts) {
 	if n.Name == "" {
 		n.Name = t.chooseName(n, v.Name)
 	}
+
 	n.Facts.Version = v.Version
 	n.Facts.ClusterVersion = v.ClusterVersion
 	if n.Offers != nil && n.Offers.Facts != nil {

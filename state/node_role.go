@@ -20,6 +20,7 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	n := *old
 	news := " will become a "
 	n.NextRole = c.Role
@@ -36,9 +37,11 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 		err = model.Errorf(model.CodeConflict, "can't make node %s a server: it's unreachable", old.Name).
 			Advise("Start berthd on the node first")
 	}
+
 	if err != nil || n.NextRole == old.NextRole && old.RoleProblem == "" {
 		return err
 	}
+
 	t.nodes.put(&n)
 	t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+news+c.Role+" (requested by "+t.env.Principal+")")
 	return nil
@@ -68,6 +71,7 @@ func (t nodeRules) checkDemotion(leaving *model.Node) error {
 			unreachable = append(unreachable, n.Name)
 		}
 	}
+
 	switch {
 	case staying == 0:
 		return model.Errorf(model.CodeConflict, "node %s is the only server", leaving.Name).
@@ -100,10 +104,12 @@ func (c *PromoteNode) apply(t *entryTx) error {
 	if old.NextRole != model.NodeServer || old.Key != c.Key {
 		return model.Errorf(model.CodeDenied, "node %s isn't being promoted to server, or its key doesn't match", old.Name)
 	}
+
 	problem := c.Problem
 	if _, err := model.NormalizeServerAddresses("address", []string{c.Address}); err != nil && problem == "" {
 		problem = model.ErrorOf(err).Message
 	}
+
 	if problem != "" {
 		n := *old
 		n.NextRole, n.RoleProblem = "", fmt.Sprintf("%.*s", maxRoleProblem, strings.Join(strings.FieldsFunc(problem, unicode.IsControl), " "))
@@ -111,6 +117,7 @@ func (c *PromoteNode) apply(t *entryTx) error {
 		t.addEventOf("node.role_ordered", &n, "", "couldn't promote node "+n.Name+" to server: "+n.RoleProblem)
 		return nil
 	}
+
 	n := t.nodes.promote(old, c.Address)
 	t.addEventOf("node.role_changed", n, "", "node "+n.Name+" is now a server at "+n.Address+" and can decrypt all secrets")
 	return nil

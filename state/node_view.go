@@ -18,27 +18,33 @@ import (
 // will happen to them if the node is drained, unreachable or fenced (an operator has declared that the host is off).
 func (v View) DescribeNode(n *model.Node) *model.Node {
 	shown := *n
+
 	// New or changed hardware waits until a cluster admin accepts it.
 	shown.Waiting = n.WaitingHardware()
 	for r := range v.NodeRuns(n.ID) {
 		shown.Runs = append(shown.Runs, v.describeNodeRun(n, r))
 	}
+
 	if !n.NoRuns {
 		free := fit.NodeCapacity(&n.Facts).Minus(UsedCapacity(v, n)) // negative if the capacity was lowered
 		shown.Free, shown.FreeWithoutGPUs = model.FreeCapacity(free.AtLeastZero()), model.FreeCapacity(free.Minus(keptForGPUs(v, n)).AtLeastZero())
 	}
+
 	if part := gpuPartOf(v, n); part.GPUs > 0 {
 		shown.OneGPU = new(part.Grant(model.Resources{GPUCount: 1, StorageMiB: model.DefaultStorageMiB}))
 	}
+
 	// Orphans are containers without a run. Reaping means that their end has been ordered.
 	shown.Orphans = slices.Clone(n.Orphans)
 	for i := range shown.Orphans {
 		shown.Orphans[i].Reaping = reapOrders.Get(v, "id", n.ID, shown.Orphans[i].Container) != nil
 	}
+
 	if !n.Reachable { // the last report of the node is out of date
 		shown.Reason = model.ReasonNodeUnreachable
 		shown.Message = "no heartbeat (the node is down, its network is down, or berthd isn't running)"
 	}
+
 	shown.RunsMessage = strings.Trim(v.drainOutlook(n)+"; "+unreachableOutlook(&shown), "; ")
 	return &shown
 }
@@ -54,14 +60,17 @@ func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 		Kind:      r.Kind,
 		HasDisk:   &hasDisk,
 	}
+
 	inst := v.Instance(r.Instance)
 	if inst != nil {
 		x.Name = inst.Name
 	}
+
 	if inst != nil && n.Reachable && r.Phase.IsActive() {
 		x.EndsAt, _ = inst.EarliestEnd(r)
 		x.AfterStop = v.afterDrain(inst, r)
 	}
+
 	if !n.Reachable && r.Phase.IsActive() {
 		x.EndsAt = v.OfflineDeadline(r)
 	}
@@ -84,6 +93,7 @@ func (v View) drainOutlook(n *model.Node) string {
 	if !n.Draining {
 		return ""
 	}
+
 	switch live, releasing := countActiveAndReleasing(v, n.ID); {
 	case live > 0 && n.DrainDeadline.IsZero():
 		return "waiting for " + words.Count(live, "run") + " to finish before rebooting to repair a GPU"
@@ -110,6 +120,7 @@ func unreachableOutlook(n *model.Node) string {
 	if n.Reachable {
 		return ""
 	}
+
 	since := "no heartbeat since " + words.Time(n.Since)
 	var lasting, ending int
 	var last model.NodeRun
@@ -125,10 +136,12 @@ func unreachableOutlook(n *model.Node) string {
 			}
 		}
 	}
+
 	var fate []string
 	if ending > 0 {
 		fate = append(fate, fmt.Sprintf("%s will stop by %s (when the time prepaid from the budget runs out)", words.Count(ending, "run"), words.Time(last.EndsAt)))
 	}
+
 	if lasting > 0 {
 		fate = append(fate, fmt.Sprintf("%s may still be active (if the node is powered off: berth admin node fence %s)",
 			words.Count(lasting, "run"), n.Name))
@@ -156,16 +169,19 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 	if run == nil || !run.Phase.IsActive() {
 		return ""
 	}
+
 	n := v.Node(run.Node)
 	if n == nil || n.Reachable {
 		return ""
 	}
+
 	fate := "The instance may still be running"
 	if deadline := v.OfflineDeadline(run); v.isPastOfflineDeadline(run, now) {
 		fate = "The run ended no later than " + words.Time(deadline) + ", but its outcome isn't known yet"
 	} else if !deadline.IsZero() {
 		fate = "Unless it reconnects, the node stops the instance by " + words.Time(deadline)
 	}
+
 	if v.ExpirableLease(run.ID) == nil {
 		fate += ". If the node is powered off, a cluster admin can fence it (berth admin node fence " + n.Name + ") so the instance can start elsewhere"
 	}

@@ -66,6 +66,7 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 	if denial := checkMonthlyRuns(in, q); denial != nil || q.exempt {
 		return denial
 	}
+
 	return checkActiveLimits(in, q.workspace, q.user, q.needs, func(s RunScope) RunTotals {
 		held := CountRuns(in, s, RunsActive).RunTotals
 		for _, r := range q.leaving {
@@ -73,6 +74,7 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 				held.Add(&r.Resources, -1)
 			}
 		}
+
 		// Waiting runs count only for the limits within a workspace, not for the limits of the cluster.
 		if q.countsWaiting && s.Workspace != "" {
 			held = held.plus(CountRuns(in, s, RunsWaiting).RunTotals)
@@ -142,6 +144,7 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 	if !run.HasBudget && !t.books().HasBudget(run.Workspace, run.User) {
 		return nil
 	}
+
 	r := &run.Resources
 	volume := VolumeOf(t, run)
 	for node := range memdb.Filter(nodes.Scan(t, "id"), NodeRuleOf(t, run.Workspace, r).Allows) {
@@ -151,9 +154,11 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 				s.Devices = append(s.Devices, model.DeviceAllocation{UUID: d.UUID, Milli: r.MilliPerGPU()})
 			}
 		}
+
 		if len(s.Devices) < r.GPUCount || volume != nil && volume.Node != node.ID && !MayMove(t, volume, t.at) {
 			continue
 		}
+
 		place = s
 		q := newAdmissionRequest(t, run, s, t.at)
 		if t.books().CheckBudgets(run.Workspace, run.User, q.quote, q.minGrantMS) == nil {

@@ -28,18 +28,21 @@ func (t placer) setBlockers(id string, blockers []string) {
 	if waiting.Phase != model.PhasePending {
 		return
 	}
+
 	blockers = blockers[:min(len(blockers), MaxBlockers)]
 	if !slices.Equal(waiting.Blockers, blockers) {
 		n := *waiting
 		n.Blockers = blockers
 		t.runs.put(&n)
 	}
+
 	for _, id := range blockers {
 		blocker := runs.Get(t, "id", id)
 		notice := nextNotice(t, blocker, waiting, t.at)
 		if notice == nil {
 			continue
 		}
+
 		n := *blocker
 		n.Notice = notice
 		t.runs.put(&n)
@@ -63,15 +66,18 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 	if blocker == nil || !blocker.Phase.IsActive() {
 		return nil
 	}
+
 	old := blocker.Notice
 	next := &model.Notice{Run: waiting.ID, User: waiting.User, At: now}
 	if old == nil {
 		return next
 	}
+
 	// The notice stays with the run that it names while that run waits.
 	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID {
 		return nil
 	}
+
 	sameRun := old.Run == waiting.ID
 	elapsed := now.Sub(old.At)
 	isDueForOtherUser := old.User != waiting.User && elapsed >= minNoticeInterval
@@ -82,6 +88,7 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 	case sameRun:
 		return nil
 	}
+
 	// Another run waits now, but the next message isn't due yet.
 	return &model.Notice{Run: waiting.ID, User: old.User, At: old.At}
 }
@@ -110,12 +117,14 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	if waiting == nil {
 		return ""
 	}
+
 	who := "a run in another workspace"
 	name := instanceName(in, blocker)
 	needs := GrantOn(in, blocker.Node, waiting.Resources)
 	if canSee(waiting.Workspace) {
 		who = fmt.Sprintf("%s (%s)", instanceName(in, waiting), waiting.User)
 	}
+
 	what := words.Count(needs.GPUCount, "GPU")
 	switch {
 	case waiting.Reason == "waiting_for_cpu":
@@ -127,6 +136,7 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	case needs.IsShared():
 		what = "a fraction of a GPU"
 	}
+
 	if waiting.Size > 0 {
 		what += fmt.Sprintf(" per rank (%d ranks)", waiting.Size)
 	}

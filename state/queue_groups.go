@@ -18,12 +18,14 @@ func queueGroupKey(r *model.Run) []byte {
 	if r.Group != "" || r.HasBudget && r.Array == "" || r.Replaces != "" || r.PlaceReserved || !r.OverdueSince.IsZero() || len(r.Blockers) > 0 {
 		alone = r.ID
 	}
+
 	needs := &r.Resources
 	sum := fnv.New64a()
 	text := memdb.Key(alone, r.User, string(r.Kind), r.Array, r.Reason, r.Message, needs.GPUVendor, needs.GPUType, needs.NodeSelector)
 	for _, n := range []int64{int64(r.Priority), needs.GPUMilli(), needs.GPUMemoryMiB, needs.CPUMilli, needs.MemoryMiB, needs.StorageMiB, r.Spec.MaxDuration} {
 		text = append(strconv.AppendInt(text, n, 10), ' ')
 	}
+
 	_, _ = sum.Write(text) // never fails
 	return memdb.Key(r.Workspace, RunsWaiting, sum.Sum64())
 }

@@ -77,6 +77,7 @@ func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage
 	if lenders == nil && w.GuaranteedMilli() == 0 {
 		return nil
 	}
+
 	u := &model.GuaranteeUsage{}
 	for r := range runs.Scan(in, "live", w.ID, RunsActive) {
 		if r.Guaranteed {
@@ -105,6 +106,7 @@ func (t *entryTx) noteGuaranteeChange(was, row any) {
 			workspace = n.Workspace
 		}
 	}
+
 	if workspace != "" && !slices.Contains(t.staleGuarantees, workspace) {
 		t.staleGuarantees = append(t.staleGuarantees, workspace)
 	}
@@ -117,13 +119,16 @@ func (t runRules) applyGuarantees() {
 		for _, gang := range t.competingRuns(workspace, left > 0) {
 			first := gang[0]
 			needs := first.Resources.GPUMilli() * int64(len(gang))
+
 			// A pending run or gang stays within the guarantee only while all its runs wait for borrowed GPUs to come back.
 			isReclaiming := len(gang) == max(1, first.Size) &&
 				!slices.ContainsFunc(gang, func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForBorrowedGPUs })
+
 			fits := (first.Phase.IsActive() || isReclaiming) && needs <= left
 			if fits {
 				left -= needs
 			}
+
 			for _, r := range gang {
 				t.setGuaranteed(r, fits)
 			}
@@ -143,6 +148,7 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 			}
 		}
 	}
+
 	rank := func(r *model.Run) int {
 		switch {
 		case !r.Guaranteed:
@@ -152,9 +158,11 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 		}
 		return 0
 	}
+
 	slices.SortStableFunc(all, func(a, b *model.Run) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), a.Times.Assigned.Compare(b.Times.Assigned))
 	})
+
 	positions := map[string]int{} // in gangs, by group
 	for _, r := range all {
 		if at, known := positions[r.Group]; known && r.Group != "" {

@@ -43,12 +43,15 @@ func (t instanceRules) restartInPlace(named *model.Instance, run, digest string)
 		obstacle = cmp.Or(obstacle, t.whyPlaceIsLost(m, t.latestRun(m)))
 		return t.promiseNextRun(m, id, digest)
 	})
+
 	if err != nil {
 		return err
 	}
+
 	if obstacle != "" && isActiveAndNotStopping(t.latestRun(named)) {
 		t.result.Notice = named.TaskName() + " will be requeued and may have to wait: " + obstacle
 	}
+
 	for _, m := range ranks {
 		if obstacle == "" {
 			n := *instances.Get(t, "id", m.ID)
@@ -66,6 +69,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	if !isActiveAndNotStopping(run) {
 		return "not all ranks are running"
 	}
+
 	w := t.workspace(inst.Workspace)
 	inst = inst.WithTimeLimits(w)
 	switch node, limit := nodes.Get(t, "id", run.Node), w.Limits.MaxDuration; {
@@ -86,6 +90,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	case inst.Spec.MaxDuration == 0:
 		return t.view().MaxDurationBlocker(run, 0, t.env.Caller, t.at)
 	}
+
 	total := int64(t.at.Sub(run.Times.Assigned)/time.Second) + inst.Spec.MaxDuration
 	return t.view().MaxDurationBlocker(run, max(total, run.Spec.MaxDuration+1), t.env.Caller, t.at)
 }
@@ -125,9 +130,11 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 	if !slices.ContainsFunc(ranks, hasPromise) || slices.ContainsFunc(ranks, t.isLive) {
 		return
 	}
+
 	canceled := slices.ContainsFunc(ranks, func(m *model.Instance) bool {
 		return m.NextRun == "" || t.runs.checkNewID(m.NextRun) != nil // another run may have got the id
 	})
+
 	for _, m := range ranks {
 		next := *m
 		next.NextRun = ""
@@ -136,6 +143,7 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 			t.put(&next)
 			continue
 		}
+
 		run := t.runs.next(&next, m.NextRun)
 		run.User = cmp.Or(m.NextUser, run.User)
 		old := t.latestRun(m)
@@ -149,9 +157,11 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 				run.EarlierHoldMS = heldTime(old, t.at).Milliseconds()
 			}
 		}
+
 		if old.Node == "" { // the restart of a waiting run keeps its age in the queue
 			run.QueueKey = cmp.Or(old.QueueKey, old.ID)
 		}
+
 		t.dependencies.hold(&next, run)
 		t.runs.add(&next, run, fmt.Sprintf("run %d of %s created", run.Attempt, next.Name))
 	}

@@ -20,6 +20,7 @@ func MayBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 	if !HasWaitedLong(run, now) {
 		return false
 	}
+
 	isRecent := func(at time.Time) bool { return now.Sub(at) < model.OverdueAfter }
 	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) }
 	for _, other := range overdueRunsOf(in, run.User) {
@@ -122,6 +123,7 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 	if model.Code(waiting.Reason) != model.CodeConcurrency {
 		return true
 	}
+
 	var needs RunTotals
 	needs.Add(&waiting.Resources, int64(max(1, waiting.Size)))
 	filled := false
@@ -132,6 +134,7 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 				held.Add(&r.Resources, -1)
 			}
 		}
+
 		if held.milli(l.Limit) > l.value*1000 {
 			if l.scope.includes(run) {
 				return true

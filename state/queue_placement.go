@@ -83,6 +83,7 @@ func (t placer) applyNext(placements []Placement) (count int) {
 		t.placeGang(placements[:n])
 		return n
 	}
+
 	if run := t.pendingRun(&placements[0]); run != nil {
 		t.admitAndApply(run, &placements[0].Suggestion)
 	}
@@ -150,6 +151,7 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 	if node == nil {
 		return "node_unknown", "the selected node is no longer in the cluster"
 	}
+
 	run = withGrantOn(t, node.ID, run)
 	volume, reason, message := t.volumes.plan(node, run)
 	if reason != "" {
@@ -161,11 +163,13 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 	if reason, message = t.calendar.check(run, node, s.Devices); reason != "" {
 		return reason, message
 	}
+
 	// The epoch is the position of the placement in the Raft log. An adopted run takes over an existing container.
 	epoch := cmp.Or(run.Epoch, t.epoch()) // an adopted run keeps the epoch of its container
 	if reason, message = t.devices.reserve(run, node, s.Devices, epoch); reason != "" {
 		return reason, message
 	}
+
 	t.assign(run, node, s, q, epoch, volume)
 	return "", ""
 }
@@ -190,10 +194,12 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	if volume != nil {
 		t.volumes.attach(volume, &n)
 	}
+
 	message := "placed on " + node.Name
 	if len(n.Devices) > 0 {
 		message += " with " + words.Count(len(n.Devices), "GPU")
 	}
+
 	n.Phase = model.PhaseAssigned
 	n.Times.Assigned = t.at
 	t.endOtherOverdueRuns(&n)
@@ -219,15 +225,18 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 		used = used.Plus(kept)
 		users = "runs (including capacity set aside for GPUs)"
 	}
+
 	n := fit.Node{
 		Status:     fit.NodeStatus(node),
 		SharesGPUs: f.Sharing != "",
 		Runs:       CountNodeRuns(t, node.ID),
 		Free:       fit.NodeCapacity(f).Minus(used),
 	}
+
 	if r.GPUCount == 0 && !adopted {
 		n.Runs += gpuPartOf(t, node).KeptRuns(r)
 	}
+
 	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})
 	shareProblem, share := fit.SharesOf(workspaces.Get(t, "id", run.Workspace), run.Spec.Shares).Check(node.Shares)
 	problems |= shareProblem
@@ -291,12 +300,15 @@ func UsedCapacity(in memdb.Reader, n *model.Node) (used fit.Capacity) {
 	if stored.BackupsMiB > 0 {
 		used.StorageMiB += max(0, stored.BackupsMiB-n.Facts.BackupReserveMiB())
 	}
+
 	for f := range obsoleteFiles.Scan(in, "id", node) {
 		used.StorageMiB += f.MiB
 	}
+
 	for v := range memdb.Filter(volumes.Scan(in, "incoming", node), (*model.Volume).IsMoving) {
 		used.StorageMiB += incomingMiB(v)
 	}
+
 	for r := range runs.Scan(in, "node", node) {
 		if !r.Phase.IsActive() {
 			continue

@@ -33,6 +33,7 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	if inst == nil || inst.Attempts == 0 || inst.Attempts == 1 && inst.Run == run.ID {
 		return nil
 	}
+
 	failed := &FailedPlaces{}
 	for _, rank := range gangRanks(v.txn, inst) {
 		previous := v.Run(rank.Run)
@@ -41,9 +42,11 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 		}
 		failed.addSeries(v.txn, previous)
 	}
+
 	if failed.Latest == nil {
 		return nil
 	}
+
 	if run.Restarts > 0 && inst.Group == "" && !hasWorked(failed.Latest, v.At()) && !isArrayIdle(v, run) {
 		failed.WaitUntil = map[string]time.Time{}
 		for _, p := range placesOf(v.txn, failed.Latest) {
@@ -69,6 +72,7 @@ func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 		if run == nil || run.Node == "" {
 			return
 		}
+
 		switch {
 		case mayPlaceBeCause(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run) ||
 			run.Reason == model.ReasonMoveFailed || run.Reason == model.ReasonRestoreFailed:
@@ -103,6 +107,7 @@ func waitUntil(in memdb.Reader, failures gpu.RunFailures, own *model.Run) time.T
 	}) {
 		return time.Time{}
 	}
+
 	latest := runs.Get(in, "id", failures[len(failures)-1].Run)
 	if latest == nil {
 		return time.Time{}

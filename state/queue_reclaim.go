@@ -37,6 +37,7 @@ func HasGround(in memdb.Reader, waiting *model.Run, g model.Ground, limited bool
 	hasVictimIn := func(index string) bool {
 		return memdb.First(memdb.Filter(runs.Scan(in, index), func(r *model.Run) bool { return g.Against(r, waiting) == g })) != nil
 	}
+
 	switch g {
 	case waiting.ClaimedGround():
 		return true
@@ -85,6 +86,7 @@ func (t placer) reclaim(ranks []Placement) {
 			t.runs.setWaiting(run, reason, why)
 			continue
 		}
+
 		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, message.Plain(ranks[i].Suggestion.Message), true)
 		if n := *runs.Get(t, "id", run.ID); n.Ground != ground || n.Guaranteed != (ground == model.GroundGuarantee) {
 			n.Ground = ground
@@ -92,6 +94,7 @@ func (t placer) reclaim(ranks []Placement) {
 			t.runs.put(&n)
 		}
 	}
+
 	end, areWarned := ReclaimEnd(ground, victims, t.at)
 	for _, v := range victims {
 		rule := ground.Rule()
@@ -109,6 +112,7 @@ func (t placer) reclaim(ranks []Placement) {
 			t.instances.stop(inst, rule.StopReason, why)
 		}
 	}
+
 	if len(victims) > 0 && !end.After(t.at) {
 		t.restarter.notePreemption(waiting)
 	}
@@ -155,21 +159,25 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 		if !s.Ground.IsValid() || s.Ground != ranks[0].Suggestion.Ground {
 			return nil, reasonReclaimRefused, "can't preempt: all ranks in a gang must have the same reason for preempting other runs"
 		}
+
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()
 		}
 		if s.Ground == model.GroundGuarantee && (run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace)) {
 			return nil, reasonReclaimRefused, "can't preempt: the run isn't covered by the workspace's GPU guarantee"
 		}
+
 		named, allowed := t.victimsOf(run, s)
 		if !allowed {
 			return nil, reasonReclaimRefused, "the blocking runs can't be preempted"
 		}
+
 		victims = WithGangs(t, append(victims, named...))
 		if !SparedUntil(t, run, victims, t.at).IsZero() {
 			return nil, model.ReasonCrashLoop, "can't preempt newly started runs after a crash"
 		}
 	}
+
 	if reason, message = t.checkStartWithout(ranks, t.leavingRuns(victims)); reason != "" {
 		return nil, reason, message
 	}
@@ -191,6 +199,7 @@ func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reas
 		if denial := checkAdmission(t, books, request); denial != nil {
 			return string(denial.Code), denial.Message
 		}
+
 		run.Node, run.Devices, run.Resources = s.Node, s.Devices, GrantOn(t, s.Node, run.Resources)
 		if !t.fitsWithout(&run, leaving, planned) {
 			return reasonReclaimRefused, "preempting other runs wouldn't free enough resources"
@@ -215,14 +224,17 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 			victims = append(victims, v)
 		}
 	}
+
 	if s.Ground != model.GroundGuarantee {
 		return victims, true
 	}
+
 	// A victim that isn't filling a cluster limit must be holding GPUs on the run's node.
 	full := t.fullClusterLimits(run)
 	local := slices.DeleteFunc(slices.Clone(victims), func(v *model.Run) bool {
 		return slices.ContainsFunc(full, func(l activeLimit) bool { return l.scope.includes(v) && runTotalsOf(&v.Resources).milli(l.Limit) > 0 })
 	})
+
 	if slices.ContainsFunc(local, func(v *model.Run) bool { return v.Node != s.Node || v.Resources.GPUCount == 0 }) {
 		return nil, false
 	}
@@ -236,6 +248,7 @@ func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
 		if l.scope.Workspace != "" {
 			return true
 		}
+
 		held := CountRuns(t, l.scope, RunsActive).RunTotals
 		held.Add(&run.Resources, int64(max(1, run.Size)))
 		for r := range t.view().PendingRuns() {
@@ -261,6 +274,7 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 	if node == nil || fit.NodeStatus(node) != 0 || !mayRunOn(t, run, node) || !matchesRequest(run, run.Devices) {
 		return false
 	}
+
 	cpu := node.Facts.CPUMilli
 	memory := node.Facts.MemoryMiB
 	held := map[string]int{}
@@ -274,6 +288,7 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 			held[a.UUID] += a.Milli
 		}
 	}
+
 	return cpu >= 0 && memory >= 0 && !slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool {
 		d := devices.Get(t, "id", a.UUID)
 		return d == nil || d.Node != node.ID || held[a.UUID] > gpu.MilliPerDevice || fit.IsKeptOff(d, run, node.Facts.OnFault) ||
@@ -287,6 +302,7 @@ func (t runRules) explainReclaim(victim, waiting *model.Run, g model.Ground) str
 	if g == model.GroundGuarantee && victim.Resources.GPUCount == 0 {
 		why = "preempted for another workspace's GPU guarantee (cluster run limit reached)"
 	}
+
 	switch inst := instances.Get(t, "id", victim.Instance); {
 	case victim.Spec.IsService():
 		return why

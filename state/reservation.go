@@ -51,6 +51,7 @@ func (c *CreateReservation) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	r := c.newReservation(t)
 	if !t.env.isClusterAdmin() {
 		return model.ErrorOf(t.deniedError("reserving GPUs requires cluster admin rights")).
@@ -63,6 +64,7 @@ func (c *CreateReservation) apply(t *entryTx) error {
 	if err := t.calendar.chooseGPUs(r, c.Preferred); err != nil {
 		return err
 	}
+
 	t.calendar.put(r, "created", "created by")
 	return nil
 }
@@ -88,6 +90,7 @@ func (c *CreateReservation) newReservation(t *entryTx) *model.Reservation {
 		CreatedBy: t.env.Principal,
 		CreatedAt: t.at,
 	}
+
 	t.calendar.setPeriod(r, c.From, c.Until, c.Seconds)
 	return r
 }
@@ -117,6 +120,7 @@ func (c *CreateReservation) commandLine(t *entryTx, r *model.Reservation, w *mod
 	if c.Name != "" {
 		line += " --name " + model.ShellWord(c.Name)
 	}
+
 	if c.User != "" {
 		line += " --for-user " + model.ShellWord(c.User)
 	}
@@ -158,21 +162,25 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 	isWanted := func(d *gpu.Device) bool {
 		return d != nil && gpu.Matches(r.GPUType, &d.Info) && (r.Node == "" || d.Node == r.Node)
 	}
+
 	var others []string
 	for other := range Reservations(t) {
 		if n := len(slices.DeleteFunc(reservedGPUs(other), func(uuid string) bool { return !isWanted(devices.Get(t, "id", uuid)) })); n > 0 && competes(r, other) {
 			others = append(others, fmt.Sprintf("%s has %d %s", other.Name, n, other.Period()))
 		}
 	}
+
 	available := "none"
 	if free > 0 {
 		available = fmt.Sprint("only ", free)
 	}
+
 	text := fmt.Sprintf("can't reserve %s %s: %s available", countedGPUs(r.GPUCount, r.GPUType), r.Period(), available)
 	if len(others) > 0 {
 		return model.Errorf(model.CodeConflict, "%s because of other reservations (%s)", text, shortList(others)).
 			Advise("Request fewer GPUs or a different time. To list reservations: `berth admin reservation ls`")
 	}
+
 	switch existing := memdb.Count(devices.Scan(t, "id"), isWanted); {
 	case existing == 0 && r.Node == "":
 		text = "the cluster has no " + cmp.Or(r.GPUType, "GPUs")
@@ -200,10 +208,12 @@ func (c *UpdateReservation) apply(t *entryTx) error {
 	if !t.env.isClusterAdmin() { // not left to commandKinds, because TryReservation calls only apply
 		return t.deniedError("changing a reservation requires cluster admin rights")
 	}
+
 	old, err := t.calendar.require(c.ID)
 	if err != nil {
 		return err
 	}
+
 	r := c.merge(t, old)
 	w, err := t.requireMember(r.Workspace)
 	hasNewHolder := r.Workspace != old.Workspace || r.User != old.User
@@ -216,9 +226,11 @@ func (c *UpdateReservation) apply(t *entryTx) error {
 	if err := t.calendar.chooseGPUs(r, reservedGPUs(old)); err != nil {
 		return err
 	}
+
 	if hasNewHolder {
 		t.calendar.delete(old, "withdrawn", "reassigned by "+t.env.Principal)
 	}
+
 	t.calendar.put(r, "changed", "updated by")
 	return nil
 }
@@ -259,6 +271,7 @@ func (c *DeleteReservation) apply(t *entryTx) error {
 			"only its holder, a workspace owner or admin, or a cluster admin can delete reservation %s (you are %s)",
 			r.Name, t.env.Principal)
 	}
+
 	t.result.Object = r.ID
 	t.calendar.delete(r, "deleted", "deleted by "+t.env.Principal)
 	t.calendar.updateRuns()
@@ -315,6 +328,7 @@ func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 	if n := nodes.Get(in, "id", d.Node); n != nil && n.NoRuns && d.State == gpu.Free {
 		shown.State = gpu.Unavailable
 	}
+
 	for _, b := range bookingsOn(in, d.Node) {
 		if slices.Contains(b.Host.GPUs, d.UUID) {
 			shown.Reservation = b.Name
@@ -343,6 +357,7 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 		t.delete(old, "ended", "ended; active runs will continue")
 		return true
 	}
+
 	r := new(*old)
 	r.IsActive = r.Covers(t.at)
 	if usable := t.setGPUs(r, reservedGPUs(old)); usable < r.GPUCount {
@@ -351,9 +366,11 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 			t.announce("moved", r, "moved to "+t.describeGPUs(r)+" because some of its GPUs became unavailable")
 		}
 	}
+
 	if reflect.DeepEqual(r, old) {
 		return false
 	}
+
 	r.ModifyIndex = t.index
 	reservations.Put(t, r)
 	if r.IsActive && !old.IsActive {
@@ -372,10 +389,12 @@ func (v View) calendarDueAt() time.Time {
 	if due.IsZero() && memdb.First(Reservations(v)) == nil {
 		return due
 	}
+
 	// A trial tick on a copy of the state shows whether something is due already.
 	if v.forkAt(v.At()).calendar.tick() {
 		return v.At()
 	}
+
 	for r := range Reservations(v) {
 		times := []time.Time{r.From.Add(-endWarning), r.From, r.Until}
 		for _, h := range r.Hosts {

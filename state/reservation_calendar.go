@@ -77,12 +77,14 @@ func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant 
 		NeedsUntil:     term.NeedsUntil(placed),
 		Uses:           fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB},
 	}
+
 	if end := run.LatestEnd(); !end.IsZero() {
 		o.End = earliestKnown(end, term.Deadline)
 	}
 	if w := run.Warnings.Of(model.ReasonReserved); w != nil {
 		o.StopsAt = w.EndsAt
 	}
+
 	for _, a := range run.Devices {
 		o.GPUs = append(o.GPUs, a.UUID)
 	}
@@ -97,14 +99,17 @@ func (t calendarRules) check(run *model.Run, node *model.Node, want []model.Devi
 	if c == nil || run.Epoch != (gpu.Epoch{}) {
 		return "", ""
 	}
+
 	c.Runs = slices.DeleteFunc(c.Runs, func(o fit.Occupant) bool {
 		return slices.ContainsFunc(leaving, func(r *model.Run) bool { return r.ID == o.Run })
 	})
+
 	o := occupantOf(t, run, t.at)
 	r := c.CheckCapacity(&o, t.at)
 	for _, a := range want {
 		r = cmp.Or(c.CheckGPU(&o, a.UUID, t.at), r)
 	}
+
 	if r == nil {
 		return "", ""
 	}

@@ -28,6 +28,7 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 			}
 		}
 	}
+
 	for run := range runs.Scan(t, "displaced") {
 		if !isInTheWay[run.ID] {
 			n := *run
@@ -51,19 +52,23 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 	if d.At.Before(soonest) {
 		d.At = soonest
 	}
+
 	w := model.Warning{
 		Reason: model.ReasonReserved,
 		EndsAt: d.At,
 		Text:   message.New("reservation %s needs this run's resources on %s", d.For.Name, nodeName(t, run.Node)),
 	}
+
 	w.Message += ", so the run will be requeued" + describeGrace(run, stopGrace(run))
 	if !t.at.Before(d.At.Add(-endWarning)) {
 		w.Text = w.Advise("Save your work now")
 	}
+
 	due := !t.at.Before(d.At.Add(-stopGrace(run)))
 	if due {
 		w.EndsAt = t.at.Add(stopGrace(run))
 	}
+
 	n := *run
 	n.Warnings = n.Warnings.With(w)
 	n.InTheWayOf = d.For.ID

@@ -80,10 +80,12 @@ func (t calendarRules) portionOf(d *gpu.Device) fit.Capacity {
 	if d.LeftHost {
 		return fit.Capacity{}
 	}
+
 	node := nodes.Get(t, "id", d.Node)
 	if part := gpuPartOf(t, node); part.GPUs > 0 {
 		return part.Of(&model.Resources{GPUCount: 1, GPUType: d.Type})
 	}
+
 	parts := max(1, int64(memdb.Count(devices.Scan(t, "node", d.Node), func(o *gpu.Device) bool { return o.Parent == "" && !o.LeftHost && !o.Unaccepted })))
 	if d.Parent != "" {
 		parts *= int64(countRows(devices.Scan(t, "parent", d.Parent)))
@@ -117,18 +119,22 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 			onOwnHosts = append(onOwnHosts, d.UUID)
 		}
 	}
+
 	own := slices.DeleteFunc(reservedGPUs(r), func(uuid string) bool {
 		d := devices.Get(t, "id", uuid)
 		return d == nil || !t.mayUseNodeOf(r, d) && !t.isInUse(r, d) || slices.Contains(taken, uuid)
 	})
+
 	uuids := fillUp(nil, t.filterInUse(r, own), r.GPUCount)
 	missing := r.GPUCount - len(uuids)
 	hosts := fit.PreferGPUs(fit.PreferGPUs(t.findFreeHosts(r, node, uuids), preferred, missing), onOwnHosts, missing)
+
 	// Own GPUs that are broken and have no replacement don't prevent a change.
 	uuids = fillUp(append(uuids, fit.ChooseGPUs(r, hosts, missing, t.at)...), own, r.GPUCount)
 	if len(uuids) < r.GPUCount {
 		return t.explainShortfall(r, len(uuids))
 	}
+
 	t.setGPUs(r, uuids)
 	return nil
 }
@@ -155,6 +161,7 @@ func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except [
 		if node != "" && n.ID != node {
 			continue
 		}
+
 		h := fit.FreeHost{IsAway: !absenceEnd(n).IsZero()}
 		others := slices.DeleteFunc(bookingsOn(t, n.ID), func(b fit.Booking) bool { return b.ID == r.ID })
 		all := slices.Collect(devices.Scan(t, "node", n.ID))
@@ -164,6 +171,7 @@ func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except [
 				h.GPUs = append(h.GPUs, fit.FreeGPU{UUID: d.UUID, Portion: t.portionOf(d)})
 			}
 		}
+
 		if len(h.GPUs) > 0 {
 			h.Calendar = newCalendar(t, n, others)
 			t.addStops(r, &h)
@@ -196,11 +204,13 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 		if d == nil || !t.mayUseNodeOf(r, d) && !t.isInUse(r, d) {
 			continue
 		}
+
 		i := slices.IndexFunc(r.Hosts, func(h model.ReservedHost) bool { return h.Node == d.Node })
 		if i < 0 {
 			i = len(r.Hosts)
 			r.Hosts = append(r.Hosts, model.ReservedHost{Node: d.Node})
 		}
+
 		h := &r.Hosts[i]
 		portion := t.portionOf(d)
 		h.GPUs = append(h.GPUs, uuid)
@@ -212,6 +222,7 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 			h.Unusable = append(h.Unusable, uuid)
 		}
 	}
+
 	if usable < r.GPUCount {
 		r.Problem = fmt.Sprintf(
 			"%d of %s unavailable, and no matching replacement is free. For details, see berth admin device ls and berth admin node ls",
@@ -230,6 +241,7 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 	if urgent {
 		node = ""
 	}
+
 	uuids := t.filterInUse(old, reservedGPUs(old))
 	uuids = append(uuids, fit.ChooseGPUs(old, t.findFreeHosts(old, node, uuids), old.GPUCount-len(uuids), t.at)...)
 	r := *old

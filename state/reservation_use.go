@@ -89,6 +89,7 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 	if run == nil {
 		return denial
 	}
+
 	var first *model.Reservation
 	for r := range Reservations(in) {
 		isEarlier := r.From.After(at) && (first == nil || r.From.Before(first.From))
@@ -96,9 +97,11 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 			first = r
 		}
 	}
+
 	if first == nil {
 		return denial
 	}
+
 	return model.Errorf(model.CodeConcurrency,
 		"waiting for reservation %s (starts at %s): starting sooner would exceed a concurrency limit",
 		first.Name, words.Time(first.From))
@@ -117,6 +120,7 @@ func (m Costs) FindObstacle(r *model.Reservation) string {
 		}
 		quote.AddHost(m, h.Node, &model.Resources{CPUMilli: h.CPUMilli, MemoryMiB: h.MemoryMiB})
 	}
+
 	if denial := cmp.Or(checkBlocked(m, w, r.User), checkMonthlyRuns(m, admissionRequest{workspace: w, at: from}),
 		m.CheckPeriod(w.ID, r.User, quote, from, r.Until)); denial != nil {
 		return "the reservation can't be fully used: " + denial.Message

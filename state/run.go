@@ -107,6 +107,7 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	if inst.JobArray != nil {
 		return t.arrays.start(inst)
 	}
+
 	inst = t.dependencies.renew(inst, false)
 	run := t.next(inst, id)
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
@@ -117,12 +118,14 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	if run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {
 		denial = nil // the limit may be filled by the jobs that the run waits for
 	}
+
 	if denial != nil && !t.waitsAfterDenial(run, request, denial.Code) {
 		return denial
 	}
 	if err := cmp.Or(t.instances.checkStartable(inst), t.checkNewID(id), t.dependencies.checkStart(inst)); err != nil {
 		return err
 	}
+
 	t.add(inst, run, fmt.Sprintf("run %d of %s created", run.Attempt, inst.Name))
 	t.result.Run = run.ID
 	if denial != nil && !run.AwaitsDependencies {
@@ -188,9 +191,11 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 		Since:       t.at,
 		ModifyIndex: t.index,
 	}
+
 	if w := t.workspace(inst.Workspace); w != nil {
 		run.FollowWorkspace(w)
 	}
+
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	if prev := t.latestRun(inst); prev != nil {
 		run.Replaces = prev.ID
@@ -199,6 +204,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 			run.Overuse = prev.Overuse
 		}
 	}
+
 	if run.User == "" || t.env.Role == model.RoleNode {
 		run.User = inst.Owner
 	}
@@ -231,6 +237,7 @@ func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Te
 	if run.Reason == reason && run.Message == why.Message && run.PlaceReserved == placeReserved {
 		return
 	}
+
 	n := *run
 	n.Reason = reason
 	n.Message = why.Message
@@ -277,6 +284,7 @@ func (t runRules) stop(run *model.Run, reason, message string) {
 	if run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
 		return
 	}
+
 	n.Desired = model.RunDesiredStopped
 	n.Reason = reason
 	n.Message = message
@@ -305,6 +313,7 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 			t.books().CloseUnsettled(run)
 		}
 	}
+
 	if run.Phase.CanBecome(model.PhaseStarting) {
 		t.volumes.releaseSpace(run.Volume)
 	}
@@ -326,11 +335,13 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 			phase = model.PhaseLost
 		}
 	}
+
 	if run.StopReason == model.ReasonLauncherEnded { // rank 0 has finished the gang's work, so this exit doesn't matter
 		phase = model.PhaseSucceeded
 		reason = run.StopReason
 		message = run.StopMessage
 	}
+
 	n.Blockers = nil
 	t.closeMeter(&n, lived, t.at)
 	if phase == model.PhaseStopped && reason == string(model.CodeJobBudget) {
@@ -339,6 +350,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 			message = t.instances.describeExhaustedBudget(job)
 		}
 	}
+
 	t.instances.addPastCost(n.Instance, n.Cost)
 	t.devices.markReleasing(&n)
 	t.keepLog(&n)
@@ -377,6 +389,7 @@ func (t runRules) put(run *model.Run) {
 	if run.Group != "" && stopsOtherRanks(run) && !stopsOtherRanks(runs.Get(t, "id", run.ID)) {
 		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)
 	}
+
 	runs.Put(t, run)
 	if inst := instanceOfLatest(t, run); inst != nil {
 		t.instances.put(inst)

@@ -80,6 +80,7 @@ func nextAbandonment(in memdb.Reader) (next *model.Run, at time.Time) {
 			} else if !isStoppingOnRequest(run) {
 				continue
 			}
+
 			if next == nil || due.Before(at) {
 				next = run
 				at = due
@@ -109,12 +110,14 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	if byPolicy, _ := model.PurgeTime(n.Policy, t.at); n.Policy != "retain" && byPolicy.Before(byDefault) {
 		n.Policy = model.DefaultStoragePolicy
 	}
+
 	if n.AwaitsNode = node != nil && !node.Reachable; n.AwaitsNode {
 		t.put(&n)
 		fate = "will be kept at least until node " + node.Name + " is back"
 	} else {
 		fate = t.setPurgeTime(&n)
 	}
+
 	t.addDetachedEvent(&n, fate)
 	return fate
 }

@@ -101,12 +101,14 @@ func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
 	if from == to && (from == "" || before.User == after.User && before.Resources == after.Resources && before.Preemptible == after.Preemptible) {
 		return
 	}
+
 	add := func(group string, r *model.Run, runs int64) {
 		for _, scope := range ScopesOf(r.Workspace, r.User) {
 			// An admin of the workspace can name any user for such a run, and must not use up that user's cluster-wide limit.
 			if r.IsUserUnverified && scope == (RunScope{User: r.User}) {
 				continue
 			}
+
 			n := CountRuns(txn, scope, group)
 			n.Add(&r.Resources, runs)
 			if r.Preemptible {
@@ -115,6 +117,7 @@ func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
 			if r.Kind == model.KindExternal {
 				n.External += runs
 			}
+
 			if n.Runs == 0 {
 				runCounts.Delete(txn, &n)
 				continue
@@ -122,6 +125,7 @@ func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
 			runCounts.Put(txn, &n)
 		}
 	}
+
 	if from != "" {
 		add(from, before, -1)
 	}

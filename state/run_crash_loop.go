@@ -34,6 +34,7 @@ func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 	if holder == nil || ended.Node == "" {
 		return
 	}
+
 	n := *holder
 	hasWorked := resetsCounts(inst, ended) || ended.Phase == model.PhaseSucceeded && !inst.RestartPolicy.ShouldRestart(ended.Phase)
 	if resetsCounts(inst, ended) || isStartedByUser(ended) {
@@ -42,10 +43,12 @@ func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 		n.CrashLoop.Count = 0
 		n.CrashLoop.LastAt = time.Time{}
 	}
+
 	if !hasWorked && ended.Reason != model.ReasonGPUFailed && (ended.Phase == model.PhaseFailed || ended.Phase == model.PhaseSucceeded) {
 		n.CrashLoop.Count = min(n.CrashLoop.Count+1, maxCountedCrashes)
 		n.CrashLoop.LastAt = t.at
 	}
+
 	if n.CrashLoop != holder.CrashLoop {
 		t.instances.put(&n)
 	}
@@ -65,10 +68,12 @@ func SparedUntil(in memdb.Reader, waiting *model.Run, victims []*model.Run, now 
 	if len(victims) == 0 || isStartedByUser(waiting) {
 		return until
 	}
+
 	holder := crashLoopHolder(in, waiting)
 	if holder == nil {
 		return until
 	}
+
 	for _, v := range victims {
 		end := latestOf(sparedFromCrashes(holder.CrashLoop, waiting, v), sparedFromShortTasks(holder, v))
 		if end.After(now) && end.After(until) {

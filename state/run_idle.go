@@ -62,11 +62,13 @@ func (t runRules) applyIdle(node string, r *model.RunIdle) {
 		t.applyServiceIdle(run, r.IsIdle)
 		return
 	}
+
 	// The stop of one rank ends a whole gang, so a gang is idle only while all its ranks are.
 	gang := WithGangs(t, []*model.Run{run})
 	isIdle := func(rank *model.Run) bool {
 		return rank.ID == run.ID && r.IsIdle || rank.ID != run.ID && rank.IsIdle()
 	}
+
 	inUse := slices.ContainsFunc(gang, func(rank *model.Run) bool { return !isIdle(rank) }) || t.view().hasBusyChildren(run)
 	for _, rank := range gang {
 		n := *rank
@@ -104,6 +106,7 @@ func (t runRules) warnIdle(run *model.Run) {
 	if run.KeptUntil.After(end) {
 		end = run.KeptUntil
 	}
+
 	n := *run
 	n.IdleWarningTerm = t.term
 	n.Warnings = n.Warnings.With(model.Warning{Reason: model.ReasonIdle}) // KeepCommand counts from the warning
@@ -159,6 +162,7 @@ func (t runRules) stopIdle(run *model.Run) {
 		t.putToSleep(run)
 		return
 	}
+
 	inst := instances.Get(t, "id", run.Instance)
 	if !nodes.Get(t, "id", run.Node).Reachable || inst == nil {
 		t.withdrawWarning(run, model.ReasonIdle, "idle stop canceled: can't check GPU usage while the node is unreachable")
@@ -168,12 +172,14 @@ func (t runRules) stopIdle(run *model.Run) {
 		t.withdrawWarning(run, model.ReasonIdle, childrenAreActive)
 		return
 	}
+
 	// A new Raft term means that the cluster had no leader for some time after the warning. In that time the node
 	// couldn't report a new use, and the owner couldn't call KeepInstance. So the warning begins again.
 	if run.IdleWarningTerm != t.term {
 		t.warnIdle(run)
 		return
 	}
+
 	t.instances.stop(inst, model.ReasonIdle, fmt.Sprintf("GPUs were idle for %s. To start it again: berth start %s",
 		words.Seconds(run.Spec.IdleTimeout), inst.Name))
 }

@@ -32,12 +32,14 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 	case run.User != by.Principal && !roleOf(v, by, run.Workspace).IsManager():
 		return "the run was started by and is billed to " + run.User
 	}
+
 	if denial := cmp.Or(checkBlocked(v, v.Workspace(run.Workspace), run.User), v.checkLimitsWithout(run, run)); denial != nil {
 		return "the run wouldn't be allowed to start now (" + words.Reason(string(denial.Code)) + ")"
 	}
 	if r := v.findCrossedReservation(&n, now); r != nil {
 		return fmt.Sprintf("the run would overlap reservation %s, %s. Choose a max duration that ends before then", r.Name, r.Period())
 	}
+
 	const later = ". Try again once that run has started"
 	switch {
 	case run.IsBackfill && v.hasOvertaken(run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
@@ -55,12 +57,14 @@ func (v View) findCrossedReservation(extended *model.Run, now time.Time) *model.
 	if c == nil {
 		return nil
 	}
+
 	before := c.Displacements(now)
 	for i := range c.Runs {
 		if c.Runs[i].Run == extended.ID {
 			c.Runs[i] = occupantOf(v, extended, extended.Times.Assigned)
 		}
 	}
+
 	for _, d := range c.Displacements(now) {
 		if !slices.ContainsFunc(before, func(old fit.Displacement) bool { return old.Run == d.Run }) {
 			return d.For

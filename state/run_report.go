@@ -14,6 +14,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	if !isOfThisPlacement || run.Kind == model.KindExternal || !r.Phase.IsReportedByAgent() || run.Phase.IsTerminal() {
 		return
 	}
+
 	run = t.followOveruseStop(run, r)
 	lived, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
 	t.books().Charge(run.ID, lived, unused)
@@ -42,12 +43,14 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		if r.HasNoVolume {
 			t.volumes.discardUncreated(run.Volume)
 		}
+
 		t.noteFailedPaths(run, r)
 		reason, message := t.findFailureCause(run, r)
 		phase := r.Phase
 		if reason == model.ReasonExitUnknown { // the node lost the container, as in a reboot; the program didn't fail
 			phase = model.PhaseLost
 		}
+
 		// In a gang with a launcher, member 0 runs the command and the others only serve SSH. An early end of such a
 		// member must count as a failure: a success doesn't end the gang, so member 0 would wait for ever.
 		if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" {
@@ -98,6 +101,7 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 	if message = blameNeighbour(run, r, t.at); message != "" {
 		return model.ReasonGPUMemoryTaken, message
 	}
+
 	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited { // the pressure may be gone at the exit, if the program has deleted its files
 		return r.Reason, explainFailure(run, r.Message+"; before that, "+run.Message, t.at)
 	}

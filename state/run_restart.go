@@ -25,6 +25,7 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 	defer t.countCrash(inst, ended) // last, because the next run is added to a copy of inst
+
 	if ended.Reason == model.ReasonAbandoned && ended.Phase == model.PhaseLost {
 		t.requeue(inst, ended, "because node "+nodeName(t, ended.Node)+" is unreachable")
 		return
@@ -32,12 +33,14 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	if t.restartAfterGPUFailure(inst, ended) || t.restartAfterLoss(inst, ended) || t.restartNeighbour(inst, ended) {
 		return
 	}
+
 	policy := inst.RestartPolicy.WithDefault(inst.Kind)
 	if isRefusedByNode(ended) || ended.Reason == model.ReasonMoveFailed && !hasStarted(ended) ||
 		policy.Mode == model.RestartNever && wasLostBeforeStart(t, ended) {
 		t.requeue(inst, ended, "before it started: "+ended.Message)
 		return
 	}
+
 	// A rank can fail from the loss of its peers before the stop reaches its own node.
 	if ended.Phase == model.PhaseStopped || ended.Phase == model.PhaseFailed && ended.Group != "" {
 		switch ended.StopReason {
@@ -55,9 +58,11 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 			return
 		}
 	}
+
 	if t.restartAfterTimeout(inst, ended) {
 		return
 	}
+
 	// Local restarts share one max duration, so the last process hasn't had all of it.
 	hasUsedMaxDuration := ended.Reason == model.ReasonMaxDuration && ended.LocalRestarts.Total == 0
 	if ended.Node == "" || hasUsedMaxDuration || !policy.ShouldRestart(ended.Phase) {
@@ -72,10 +77,12 @@ func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) b
 	if inst.Kind != model.KindJob || inst.TimeoutRestarts == 0 || ended.Phase != model.PhaseFailed {
 		return false
 	}
+
 	// A rank can crash, and report it first, because its peer exited at the time limit.
 	if !slices.ContainsFunc(gangRanks(t, inst), func(rank *model.Instance) bool { return t.latestRun(rank).Reason == model.ReasonMaxDuration }) {
 		return false
 	}
+
 	n := *ended
 	switch n.Timeouts++; {
 	case n.Timeouts > inst.TimeoutRestarts:
@@ -98,6 +105,7 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 	if ended.Phase == model.PhaseLost && delay == model.MinRestartDelay { // after a first loss, the next run isn't likely to fail
 		delay = 0
 	}
+
 	if policy.IsExceededBy(count) {
 		t.giveUp(ended, fmt.Sprintf("restart limit reached (%d)", policy.MaxRestarts))
 		return
@@ -105,16 +113,19 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 	if t.giveUpWithoutSpace(inst, ended, count) {
 		return
 	}
+
 	which := fmt.Sprintf("restart %d", count)
 	if policy.MaxRestarts > 0 {
 		which = fmt.Sprintf("restart %d of %d", count, policy.MaxRestarts)
 	}
+
 	when := "now"
 	notBefore := time.Time{}
 	if delay > 0 {
 		notBefore = t.at.Add(delay)
 		when = "at " + words.ExactTime(notBefore)
 	}
+
 	t.addNextRuns(inst, ended, failureCounts{count, gpuFailuresUntil(ended, ended.Times.Ended)}, notBefore,
 		fmt.Sprintf("restarting %s (%s) after run %d %s: %s", when, which, ended.Attempt, phaseVerb(ended.Phase), ended.Message))
 }
@@ -131,6 +142,7 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 		}
 		inst = instances.Get(t, "id", inst.ID)
 	}
+
 	user := t.userOfRestart(inst, ended)
 	for _, rank := range gangRanks(t, inst) {
 		n := t.runs.next(rank, t.derivedID())
@@ -140,6 +152,7 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 		if changed && rank.IsChangedByOwner {
 			n.User = rank.Owner
 		}
+
 		n.GPUFailures, n.Losses = counts.gpuFailures, countLosses(inst, ended)
 		n.Timeouts = ended.Timeouts
 		n.NotBefore = notBefore
@@ -147,12 +160,14 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 		if ended.Phase == model.PhaseStopped { // the cluster has stopped the run, so it keeps its age in the queue
 			n.QueueKey = cmp.Or(ended.QueueKey, ended.ID)
 		}
+
 		switch ended.StopReason {
 		case model.ReasonReclaimed:
 			n.OvertookAt = ended.OvertookAt
 		case model.ReasonReserved:
 			n.OverdueSince = ended.OverdueSince
 		}
+
 		if !notBefore.IsZero() {
 			n.Reason = model.ReasonRestartBackoff
 		}
@@ -167,6 +182,7 @@ func (t restarter) restartDrained(inst *model.Instance, ended *model.Run, policy
 	if ended.StopReason == model.ReasonGPUDrained {
 		cause = ended.StopMessage
 	}
+
 	if !policy.ShouldRestart(model.PhaseLost) {
 		n := *ended
 		n.Message = fmt.Sprintf("stopped because %s; not restarting (restart policy: %s). To restart: berth start %s",

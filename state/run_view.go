@@ -32,14 +32,17 @@ func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 		}
 		return slices.Values(slices.SortedFunc(slices.Values(all), func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) }))
 	}
+
 	if _, _, isTask := model.SplitTaskRef(id); isTask {
 		return runs.Scan(v.txn, "task", id)
 	}
+
 	if inst := v.Instance(id); inst != nil {
 		for run := v.Run(inst.Run); run != nil; run = v.Run(run.Replaces) {
 			all = append(all, run)
 		}
 	}
+
 	slices.Reverse(all)
 	return slices.Values(all)
 }

@@ -141,6 +141,7 @@ func (t runRules) warnOfPlaces(gang []*model.Run) {
 				first = w
 			}
 		}
+
 		first.Reason = kind.reason
 		for _, rank := range gang {
 			run := runs.Get(t, "id", rank.ID)

@@ -31,6 +31,7 @@ func (c *SetSecret) apply(t *entryTx) error {
 	if w.IsArchived() {
 		return model.Errorf(model.CodeConflict, "can't set secret: workspace %s is archived", w.Slug)
 	}
+
 	s := &model.NamedSecret{
 		Workspace:   w.ID,
 		Owner:       owner,
@@ -40,15 +41,18 @@ func (c *SetSecret) apply(t *entryTx) error {
 		UpdatedAt:   t.at,
 		ModifyIndex: t.index,
 	}
+
 	if err := s.Validate(); err != nil {
 		return err
 	}
+
 	if old := secrets.Get(t, "id", w.ID, owner, c.Name); old != nil {
 		s.CreatedAt = old.CreatedAt
 		if owner != "" {
 			s.Earlier = append([]model.SealedSecret{old.Value}, old.Earlier[:min(len(old.Earlier), model.MaxEarlierValues-1)]...)
 		}
 	}
+
 	secrets.Put(t, s)
 	t.addSecretEvent(s, "set")
 	return nil
@@ -66,11 +70,13 @@ func (c *RemoveSecret) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	old := secrets.Get(t, "id", w.ID, owner, c.Name)
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "secret %.40q not found for %s", c.Name, cmp.Or(owner, "workspace "+w.Slug)).
 			Advise("To list secrets: `berth secret ls`")
 	}
+
 	secrets.Delete(t, old)
 	t.addSecretEvent(old, "removed")
 	return nil

@@ -24,6 +24,7 @@ func (c *PutTemplate) apply(t *entryTx) error {
 	if old := templates.Get(t, "id", c.Template.Name); old != nil && old.BuiltIn {
 		return model.Errorf(model.CodeConflict, "can't replace built-in template %q", old.Name).Advise("Choose a different name")
 	}
+
 	t.putTemplate(&c.Template, false)
 	t.result.Object = c.Template.Name
 	t.addEvent(model.Event{
@@ -77,6 +78,7 @@ func (c *InstallTemplates) apply(t *entryTx) error {
 		if err := n.Validate(); err != nil {
 			return err
 		}
+
 		old := templates.Get(t, "id", n.Name)
 		switch {
 		case old != nil && !old.BuiltIn:

@@ -36,12 +36,14 @@ func (c *SetMember) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	m := t.workspaces.copyMember(w, c.User)
 	was := m.Role
 	m.Role = c.Role
 	if err := m.Validate(); err != nil {
 		return err
 	}
+
 	switch {
 	case c.New && was != "":
 		return model.Errorf(model.CodeExists, "%s is already in workspace %s (role: %s)", c.User, w.Slug, was).
@@ -49,35 +51,42 @@ func (c *SetMember) apply(t *entryTx) error {
 	case !c.New && was == "":
 		return notMemberError(w, c.User)
 	}
+
 	if err := t.workspaces.checkRoleChange(w, c.User, was, c.Role); err != nil {
 		return err
 	}
+
 	if c.New {
 		if err := t.workspaces.checkNewMember(w, c.User, c.NewLogin); err != nil {
 			return err
 		}
 	}
+
 	t.result.Object = c.User
 	if !m.IsConfirmed && t.env.isClusterAdmin() {
 		m.IsConfirmed = true
 		m.IsUnsolicited = false
 		t.workspaces.putMember(new(m))
 	}
+
 	if was == c.Role {
 		return nil
 	}
+
 	e := model.Event{
 		Type:      "member.changed",
 		Object:    c.User,
 		Workspace: w.ID,
 		Message:   c.User + "'s role in workspace " + w.Slug + " changed from " + string(was) + " to " + string(c.Role),
 	}
+
 	if c.New {
 		m.CreatedAt = t.at
 		m.IsUnsolicited = !m.IsConfirmed
 		e.Type = "member.added"
 		e.Message = c.User + " added to workspace " + w.Slug + " as " + string(c.Role)
 	}
+
 	t.workspaces.putMember(&m)
 	t.addEvent(e)
 	return nil
@@ -115,6 +124,7 @@ func (t workspaceRules) putMember(m *model.Member) {
 		members.Delete(t, m)
 		return
 	}
+
 	if m.Colour == 0 {
 		m.Colour = colourFor(t, m.User)
 	}
@@ -131,6 +141,7 @@ func colourFor(in memdb.Reader, user string) int {
 			return m.Colour
 		}
 	}
+
 	const maxCounted = 500 // among more users, each colour is in use many times
 	var uses [1 + model.Colours]int
 	counted := 0
@@ -160,6 +171,7 @@ func (t workspaceRules) checkRoleChange(w *model.Workspace, user string, was, ro
 	if user == t.env.Principal && was != "" {
 		return t.deniedError("only another owner or a cluster admin can change your membership")
 	}
+
 	own := roleOf(t, t.env.Caller, w.ID)
 	if (was.IsManager() || role.IsManager()) && own != model.RoleClusterAdmin && own != model.RoleOwner {
 		return t.deniedError("only workspace owners can grant or revoke the owner and admin roles")
@@ -208,10 +220,12 @@ func (c *BlockUser) apply(t *entryTx) error {
 	if err := model.ValidateUser(c.User); err != nil {
 		return err
 	}
+
 	m := t.workspaces.copyMember(w, c.User)
 	if err := t.workspaces.checkBlock(&m); err != nil {
 		return err
 	}
+
 	m.Blocked = c.Blocked
 	t.workspaces.putMember(&m)
 	t.result.Object = c.User
@@ -221,10 +235,12 @@ func (c *BlockUser) apply(t *entryTx) error {
 		Workspace: w.ID,
 		Message:   "user " + c.User + " unblocked",
 	}
+
 	if c.Blocked {
 		e.Type = "member.blocked"
 		e.Message = "user " + c.User + " blocked from starting runs; active runs aren't affected"
 	}
+
 	t.addEvent(e)
 	return nil
 }

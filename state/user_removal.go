@@ -55,6 +55,7 @@ func (c *RemoveMember) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	old := members.Get(t, "id", w.ID, c.User)
 	if old == nil || old.Role == "" {
 		return notMemberError(w, c.User)
@@ -62,6 +63,7 @@ func (c *RemoveMember) apply(t *entryTx) error {
 	if err := t.workspaces.checkRoleChange(w, c.User, old.Role, ""); err != nil {
 		return err
 	}
+
 	r := newRemoval(t)
 	removed := r.record(c.User, w.ID)
 	r.leaveWorkspace(w, c.User)
@@ -71,6 +73,7 @@ func (c *RemoveMember) apply(t *entryTx) error {
 		r.notes = append(r.notes, fmt.Sprintf("%s still has %s and %s. To revoke all access: berth admin user rm %s",
 			c.User, words.Count(len(t.workspacesOf(c.User)), "workspace"), words.Count(t.keys.countValid(c.User), "API key"), model.ShellWord(c.User)))
 	}
+
 	r.finish(c.User)
 	return nil
 }
@@ -90,18 +93,21 @@ func (c *RemoveUser) apply(t *entryTx) error {
 	if c.User == t.env.Principal {
 		return model.ErrorOf(t.deniedError("you can't remove yourself")).Advise("Ask another cluster admin")
 	}
+
 	// The event comes first, so that the audit record belongs to no workspace.
 	t.addEvent(model.Event{
 		Type:    "user.removed",
 		Object:  c.User,
 		Message: c.User + " was removed from the cluster by " + t.env.Principal,
 	})
+
 	r := newRemoval(t)
 	removed := r.record(c.User, scopeCluster)
 	r.add("membership", t.workspacesOf(c.User)...)
 	for w := range workspaces.Scan(t, "id") {
 		r.leaveWorkspace(w, c.User)
 	}
+
 	r.revokeKeysOf(c.User, func(*model.Key) bool { return true })
 	r.removeTargetsOf(c.User, func(*model.NotificationTarget) bool { return true })
 	r.count("join token", t.nodes.revokeTokens(func(j *model.JoinToken) bool { return j.CreatedBy == c.User }))
@@ -111,6 +117,7 @@ func (c *RemoveUser) apply(t *entryTx) error {
 	if len(r.kinds)+r.keptVolumes == 0 && !userExists(t, c.User) { // no error: the state doesn't know a cluster admin of the identity provider
 		r.notes = append(r.notes, "Found nothing else belonging to "+c.User+". To check the name: berth admin user ls")
 	}
+
 	knownUsers.DeleteAll(t, "id", c.User)
 	r.finish(c.User)
 	return nil
@@ -142,6 +149,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.endMembership(w, user)
 	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
+
 	// The task of an array can have a public page without the name of the user who has opened it.
 	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
 		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
@@ -150,7 +158,9 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 			r.closeWebApp(inst, &removedUser{User: user, Scope: w.ID})
 		}
 	}
+
 	r.disownRuns(w, user)
+
 	// External runs run outside of berth and have no instance, so the loop above hasn't stopped them.
 	for run := range runs.Scan(r, "live", w.ID, RunsActive) {
 		if run.Kind == model.KindExternal && run.User == user {
@@ -158,11 +168,13 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 			r.count("external run", 1)
 		}
 	}
+
 	for old := range memdb.ScanMentioning(volumes, r, []string{user}, "workspace", w.ID) {
 		if old.Owner == user {
 			r.keepVolume(*old)
 		}
 	}
+
 	for old := range imageNames.Scan(r, "workspace", w.ID) {
 		if n := *old; n.Owner == user {
 			n.Owner = model.FormerUserPrefix + user
@@ -172,6 +184,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 			imageNames.Put(r, &n)
 		}
 	}
+
 	for old := range memdb.ScanMentioning(backups, r, []string{user}, "id") { // a later user with this name gets a quota of their own
 		if n, s := *old, FindSource(r, old.Subject, r.at); n.Owner == user && (s == nil || s.Workspace == w.ID) {
 			n.Owner = model.FormerUserPrefix + user
@@ -200,6 +213,7 @@ const reasonUserRemoved = "user_removed"
 // by removing a user. An active run only gets the mark IsUserRemoved, because its money is reserved under the old name.
 func (r *removal) disownRuns(w *model.Workspace, user string) {
 	former := model.FormerUserPrefix + user
+
 	// A deleted job is a cold row, although it can have a run of the user that is still stopping.
 	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.StatusDeleted)}, "workspace", w.ID) {
 		if n := *old; n.NextUser == user {
@@ -210,6 +224,7 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 			n.JobArray.User = former
 			r.instances.put(&n)
 		}
+
 		if run := r.latestRun(old); run != nil && run.User == user && !run.Phase.IsTerminal() {
 			n := *run
 			n.IsUserRemoved = n.Phase.IsActive()
@@ -238,6 +253,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 		if r.workspaces.isLastOwner(w, m.Role) && w.DeletedAt.IsZero() {
 			r.notes = append(r.notes, "Workspace "+w.Slug+" no longer has an owner")
 		}
+
 		m.Role = ""
 		m.IsConfirmed = false
 		m.IsUnsolicited = false
@@ -249,6 +265,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 			Message:   user + " was removed from workspace " + w.Slug,
 		})
 	}
+
 	r.count("secret", countRows(secrets.Scan(r, "id", w.ID, user)))
 	secrets.DeleteAll(r, "id", w.ID, user)
 	cacheClears.DeleteAll(r, "id", w.ID, user)
@@ -256,6 +273,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 		r.count("SSH key", len(all.Keys))
 		authorizedKeys.Delete(r, all)
 	}
+
 	r.count("web app invitation", r.instances.removeWebUser(w.ID, user))
 	r.count("reservation", r.calendar.deleteOf(w.ID, user, "the user was removed from the workspace"))
 	r.removeTargetsOf(user, func(n *model.NotificationTarget) bool { return n.Workspace == w.ID })
@@ -274,12 +292,14 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 		n.SSHKeyRestrictions.ExpiresAt = r.at
 		r.count("SSH key", len(publicKeys))
 	}
+
 	run := r.latestRun(old)
 	live := n.NextRun != "" || n.IsSleeping() || run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
 	if !live || n.Desired != model.DesiredRunning || n.IsPart() { // a job stops its parts
 		r.instances.put(&n)
 		return
 	}
+
 	r.instances.stop(&n, reasonUserRemoved, why)
 	r.add("running or queued instance", n.Name)
 }
@@ -345,11 +365,13 @@ func (r *removal) finish(user string) {
 		}
 		ended = append(ended, text)
 	}
+
 	sentences := []string{"revoked or stopped for " + user + ": " + strings.Join(ended, ", ")}
 	if r.keptVolumes > 0 {
 		sentences = append(sentences, fmt.Sprintf("Kept %s owned by %s (to transfer: berth transfer NAME --to USER)",
 			words.Count(r.keptVolumes, "volume"), model.FormerUserPrefix+user))
 	}
+
 	r.result.Object, r.result.Notice = user, strings.Join(append(sentences, r.notes...), ". ")
 	r.grown = nil // skip the limit on the state's size, which must not prevent a removal
 }
@@ -375,17 +397,20 @@ func (t restorer) repeatRemovals(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return
 	}
+
 	r := newRemoval(t.entryTx)
 	for row := range removedUsers.Scan(present.txn, "id") {
 		if saved := removedUsers.Get(t, "id", row.User, row.Scope); saved != nil && saved.Index >= row.Index {
 			continue
 		}
+
 		removedUsers.Put(t, row)
 		for w := range workspaces.Scan(t, "id") {
 			if row.Scope == w.ID || row.Scope == scopeCluster {
 				r.leaveWorkspace(w, row.User)
 			}
 		}
+
 		r.closeInstances(row)
 		if row.Scope == scopeCluster {
 			knownUsers.DeleteAll(t, "id", row.User)

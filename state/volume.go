@@ -113,9 +113,11 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 			return model.ReasonNodeUnreachable, why
 		}
 	}
+
 	if resumeSetOf(in, run) != nil {
 		return reasonVolume, aboutToResume
 	}
+
 	v := instanceVolume(in, run)
 	// A job that leaves its node still waits for a volume that it can take along.
 	if v != nil && v.Incoming == nil && whyVolumeIsLeft(in, run) != "" && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
@@ -129,6 +131,7 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 	if v == nil {
 		return whyBackupIsUnusable(in, instances.Get(in, "id", run.Instance))
 	}
+
 	switch node, user, orphan := nodeName(in, v.Node), runUsingVolume(in, v), orphanUsingVolume(in, v); {
 	case v.IsLost() && removedNodes.Get(in, "id", v.Node) != nil:
 		return model.ReasonVolumeLost, fmt.Sprintf("volume was lost when node %s was removed. To continue, %s", node, AdviseRestore(in, v))
@@ -158,11 +161,13 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	if resumeSetOf(t, run) != nil {
 		return nil, reasonVolume, aboutToResume
 	}
+
 	// An adopted run has a container, and so a volume, already.
 	mayBeIncoming := run.Volume == "" && (node.Role == model.NodeWorker || MayGoToServers(t, inst))
 	if old == nil {
 		return t.planNew(inst, node, run, mayBeIncoming)
 	}
+
 	n := *old
 	n.SizeMiB = max(n.SizeMiB, run.Resources.StorageMiB)
 	switch {
@@ -176,6 +181,7 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	default:
 		n.IdleMiB = 0
 	}
+
 	if reason, message = whyVolumeIsUnusable(t, old, run); reason != "" {
 		return nil, reason, message
 	}
@@ -209,6 +215,7 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 		OnDisk:    run.Volume != "",
 		Array:     inst.Array,
 	}
+
 	if inst.Kind == model.KindJob {
 		v.Job, v.Scope = cmp.Or(inst.Array, inst.ID), inst.JobScope()
 	}
@@ -221,9 +228,11 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 	if !mayBeIncoming {
 		return nil, reasonVolume, "node " + node.Name + " " + WhyServersRefuse(t, inst)
 	}
+
 	if volumes.Get(t, "id", v.ID) != nil { // the run had created that volume in a state that is lost
 		v.ID = t.derivedID()
 	}
+
 	c := backups.Get(t, "id", inst.FromBackup)
 	v.SizeMiB = max(v.SizeMiB, c.SizeMiB)
 	v.Incoming = &model.Move{Node: node.ID, Backup: c.ID, Run: run.ID, DataMiB: c.DataMiB}
@@ -241,6 +250,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	if old := instanceVolume(t, run); old != nil && old.ID != v.ID {
 		t.replace(old, run)
 	}
+
 	run.Volume = v.ID
 	t.outdateResults(v.ID)
 	if old := volumes.Get(t, "id", v.ID); v.Incoming != nil {
@@ -248,6 +258,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	} else if old == nil || *old != *v {
 		t.put(v)
 	}
+
 	if inst := instances.Get(t, "id", run.Instance); inst.Volume != v.ID {
 		n := *inst
 		n.Volume = v.ID
@@ -270,6 +281,7 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	if inst.Spec.Upload != nil || jobUploadOf(&inst) != nil {
 		message += "Uploaded files will be copied to the new volume. "
 	}
+
 	message += fmt.Sprintf("Files that earlier runs wrote to %s aren't on the new volume. The old volume (%s) ", run.Spec.VolumePath, old.ID)
 	t.keepWithJob(old)
 	if removedNodes.Get(t, "id", old.Node) != nil {
@@ -280,6 +292,7 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 			message += ", and you can open it with berth up NAME --volume " + old.ID
 		}
 	}
+
 	run.ReplacedVolume = old.ID
 	t.addEventOf("run.volume_replaced", run, model.ReasonVolumeLost, message)
 }
@@ -311,6 +324,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	if err := checkOwner(t, t.env.Caller, v); err != nil {
 		return err
 	}
+
 	switch {
 	case v.Array != "" || inst.JobArray != nil:
 		return model.InvalidField("volume",
@@ -328,6 +342,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	case inst.Resources.StorageMiB < v.SizeMiB:
 		return shrinkError(v.SizeMiB, inst.Resources.StorageMiB)
 	}
+
 	n := *v
 	n.Instance, n.Name, n.Owner, n.Policy, n.Scope = inst.ID, inst.Name, inst.Owner, storagePolicy(inst), inst.JobScope()
 	n.Detached = false
@@ -360,6 +375,7 @@ func (t volumeRules) put(v *model.Volume) {
 		volumes.Delete(t, v)
 		return
 	}
+
 	volumes.Put(t, v)
 	if v.IsLost() && !v.Purging {
 		t.offerWithdrawnBackup(v)

@@ -32,6 +32,7 @@ func (t restorer) restoreNewVolumes(present View) {
 			CreatedAt:        v.CreatedAt,
 			BackupsKeptUntil: v.BackupsKeptUntil,
 		}
+
 		if instances.Get(t, "id", v.Job) == nil {
 			// A user's space in the state is limited. A volume with Job set uses the separate space for history, so the
 			// many volumes of a large array don't prevent new work.
@@ -77,9 +78,11 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	isNewNode := nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince)
 	known := volumeOfFile(t, r.ID) != nil || obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
 		memdb.Count(volumes.Scan(t, "incoming"), func(v *model.Volume) bool { return v.Incoming.File == r.ID }) > 0
+
 	if r.ID == "" || known || isNewNode || volumes.Count(t, "retained", node) >= maxFoundVolumes {
 		return
 	}
+
 	t.addFound(model.Volume{
 		ID:        r.ID,
 		Workspace: l.Workspace,
@@ -112,12 +115,14 @@ func (t volumeRules) putFound(v model.Volume) {
 		v.Reason = model.ReasonVolumeLost
 		v.Message = "only backups remain"
 	}
+
 	if w == nil {
 		w = t.workspaces.ensureRestored()
 	}
 	if w == nil || !w.DeletedAt.IsZero() {
 		return
 	}
+
 	advice := "To open it: berth up NAME --volume " + v.ID
 	if BackupToRead(t, ResultsOf(v.ID)) != nil && v.Job != "" {
 		ref := v.Name
@@ -126,6 +131,7 @@ func (t volumeRules) putFound(v model.Volume) {
 		}
 		advice = "To download its results: berth job results " + ref
 	}
+
 	message := fmt.Sprintf("found a volume for instance %s (%s) that's newer than the restored snapshot; keeping it until someone deletes it. %s",
 		v.Name, v.Owner, advice)
 	v.Owner = restoredOwner(t, v.Workspace, v.Owner)
@@ -156,6 +162,7 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 	if w := t.workspace(id); w != nil {
 		return w
 	}
+
 	w := &model.Workspace{
 		ID:                 id,
 		Name:               new("restored"),
@@ -166,9 +173,11 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 		UpdatedAt:          t.at,
 		ModifyIndex:        t.index,
 	}
+
 	if cmp.Or(t.assignSlug(w, true), t.setDefaultLimits(w)) != nil {
 		return nil
 	}
+
 	workspaces.Put(t, w)
 	t.addEventOf("workspace.created", w, "restored", "workspace "+w.Slug+" created to hold volumes from a workspace that's missing from the restored snapshot")
 	return w
@@ -180,10 +189,12 @@ func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.I
 	if v == nil || v.Node != node || v.Purging || inst.Volume != "" {
 		return inst
 	}
+
 	hasSameOwner := v.Owner == inst.Owner || v.Owner == model.FormerUserPrefix+inst.Owner
 	if v.Instance != inst.ID || v.Workspace != inst.Workspace || !hasSameOwner {
 		return inst
 	}
+
 	attached := *v
 	n := *inst
 	attached.OnDisk = true
@@ -197,6 +208,7 @@ func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.I
 	if inst.Kind == model.KindJob {
 		attached.Job = cmp.Or(inst.Array, inst.ID)
 	}
+
 	t.put(&attached)
 	n.Volume = id
 	n.FromBackup = ""

@@ -23,6 +23,7 @@ func (c *MoveVolume) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	t.result.Object = v.ID
 	switch a := v.Incoming; {
 	case a == nil && c.Node == v.Node, a != nil && c.Node == a.Node:
@@ -31,10 +32,12 @@ func (c *MoveVolume) apply(t *entryTx) error {
 		t.volumes.cancelMove(v, "canceled by "+t.env.Principal)
 		return nil
 	}
+
 	target, why := planMove(t, v, c.Node)
 	if why != "" {
 		return model.Errorf(model.CodeConflict, "can't move volume %s: %s", v.Name, why)
 	}
+
 	n := *v
 	n.Incoming = &model.Move{Node: target.ID, DataMiB: v.PromisedMiB()}
 	t.volumes.beginMove(&n)
@@ -115,6 +118,7 @@ func chooseTarget(in memdb.Reader, v *model.Volume, fromWorker bool, only string
 			best = node
 		}
 	}
+
 	if best == nil {
 		return nil, cmp.Or(shortList(refusals), "no matching destination node (to list nodes: berth admin node ls)")
 	}

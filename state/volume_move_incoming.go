@@ -97,14 +97,17 @@ func (t volumeRules) finishMove(v *model.Volume) {
 		restored.FromBackup = ""
 		t.instances.put(&restored)
 	}
+
 	// A run that is stopping won't mount the volume, so its node won't report the volume as idle.
 	if n.IdleMiB = max(1, a.DataMiB); v.IdleMiB == 0 {
 		n.IdleSince = t.at
 	}
+
 	if run := runs.Get(t, "id", a.Run); run != nil && isActiveAndNotStopping(run) {
 		n.IdleMiB = 0
 		t.runs.put(new(*run)) // the node gets the assignment again
 	}
+
 	t.put(&n)
 	t.runs.advanceGangs(a.Node)
 	t.addEventOf("volume.moved", &n, "", describeMove(t, v)+" completed")
@@ -132,6 +135,7 @@ func (t volumeRules) dropMove(v *model.Volume, why string) {
 		phase = model.PhaseFailed
 		reason = model.ReasonRestoreFailed
 	}
+
 	t.addEventOf("volume.move_failed", v, reason, message)
 	if old := runs.Get(t, "id", v.Incoming.Run); old != nil {
 		run := *old
@@ -188,6 +192,7 @@ func (t restorer) restorePlaces(present View) {
 	if t.cluster().ID != present.Cluster().ID {
 		return
 	}
+
 	for old := range volumes.Scan(t, "id") {
 		n, current := *old, cmp.Or(present.Volume(old.ID), old)
 		if current.File != old.File {
@@ -198,6 +203,7 @@ func (t restorer) restorePlaces(present View) {
 			n.Reason = current.Reason
 			n.Message = current.Message
 		}
+
 		n.SizeMiB = max(n.SizeMiB, current.SizeMiB)
 		n.IdleSince = current.IdleSince
 		if current.IdleMiB == 0 && n.IdleMiB != 0 {
@@ -207,13 +213,16 @@ func (t restorer) restorePlaces(present View) {
 			t.volumes.put(&n)
 		}
 	}
+
 	for f := range obsoleteFiles.Scan(present, "id") {
 		obsoleteFiles.Put(t, f)
 	}
+
 	backups.DeleteAll(t, "id")
 	for c := range backups.Scan(present, "id") {
 		backups.Put(t, c)
 	}
+
 	c := *t.cluster()
 	c.BackupSettings, c.Recovery = present.Cluster().BackupSettings, present.Cluster().Recovery
 	clusters.Put(t, &c)

@@ -14,9 +14,11 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		t.applyFound(node, r)
 		return
 	}
+
 	if r.Deleted {
 		obsoleteFiles.Delete(t, &obsoleteFile{Node: node, File: r.ID})
 	}
+
 	v := volumeOfFile(t, r.ID)
 	if v == nil || v.Node != node {
 		return
@@ -24,6 +26,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	if v.Incoming != nil && !v.IsMoving() { // being restored from a backup
 		return
 	}
+
 	n := *v
 	switch {
 	case r.Deleted && v.KeepsBackups() && v.IsLost(): // a repeated report
@@ -85,6 +88,7 @@ func (t volumeRules) markOnDisk(v *model.Volume, r *model.VolumeReport) {
 	if r.IdleMiB != 0 && t.isIdle(v) {
 		n.IdleMiB, n.IdleSince = r.IdleMiB, t.at // the report of the creation was lost in a crash of the node
 	}
+
 	t.put(&n)
 	message := "volume " + n.Name + " created on node " + nodeName(t, v.Node)
 	if v.IsLost() {

@@ -36,15 +36,18 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 	if inst.Desired != model.DesiredDeleted && v.Array == "" { // the job goes on without the volume
 		n.Job = ""
 	}
+
 	end := t.retention.filesExpireAt(inst)
 	if byPolicy, _ := model.PurgeTime(n.Policy, t.at); n.Job == "" || inst.StoragePolicy != "" || !end.Before(byPolicy) {
 		fate = t.setPurgeTime(&n)
 	} else {
 		fate = t.expireWithJob(&n, end)
 	}
+
 	if n.IsLost() {
 		fate = "is missing from its node and " + fate
 	}
+
 	t.addDetachedEvent(&n, fate)
 	return fate
 }
@@ -182,6 +185,7 @@ func (c *RemoveVolume) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	t.result.Object = v.ID
 	switch why := "removed by " + t.env.Principal; {
 	case c.Purge && !t.env.isClusterAdmin():
@@ -232,11 +236,13 @@ func (t volumeRules) tick(v *model.Volume) {
 		t.purge(v, "retention period expired")
 		return
 	}
+
 	n := *v
 	n.PurgeAnnounced = true
 	if earliest := t.at.Add(model.PurgeWarning); n.PurgeAt.Before(earliest) {
 		n.PurgeAt = earliest
 	}
+
 	t.put(&n)
 	t.addEventOf("volume.purge_soon", &n, "", fmt.Sprintf(
 		"volume %s on node %s will be deleted at %s. To keep it: berth keep %s", n.Name, nodeName(t, n.Node),

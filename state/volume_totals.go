@@ -72,6 +72,7 @@ func addStorage(txn *memdb.Txn, more StorageSums, sign int64) {
 	if more == (StorageSums{Target: more.Target}) {
 		return
 	}
+
 	s := StorageOn(txn, more.Target)
 	s.PromisedMiB += sign * more.PromisedMiB
 	s.DetachedMiB += sign * more.DetachedMiB

@@ -31,14 +31,17 @@ func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 	if isTask {
 		ofJob = volumes.Scan(v, "job", job, instance)
 	}
+
 	all := slices.DeleteFunc(slices.AppendSeq(slices.Collect(ofJob), volumes.Scan(v, "lasting", workspaceID)), func(x *model.Volume) bool {
 		return x.Workspace != workspaceID || x.Instance != instance && x.Array != instance
 	})
+
 	if gang := InstanceOrTask(v, instance); gang != nil && gang.IsGang() {
 		for rank := range gang.Size {
 			all = append(all, v.VolumesOf(workspaceID, model.RankRef(instance, rank))...)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
 	return all
 }
@@ -107,9 +110,11 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 			})
 		}
 	}
+
 	for f := range obsoleteFiles.Scan(v, "id", node) {
 		orders.PurgeVolumes = append(orders.PurgeVolumes, f.File)
 	}
+
 	for x := range volumes.Scan(v, "incoming", node) {
 		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveOrder{
 			File: x.Incoming.File,
@@ -123,6 +128,7 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 			},
 		})
 	}
+
 	for c := range v.OpenBackups() {
 		if x := v.Volume(c.Subject.ID); x != nil && c.ReadsDisk() && x.Node == node && !x.Purging {
 			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{ID: c.ID, File: x.FileID()})

@@ -49,6 +49,7 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 	if err := cmp.Or(c.checkAuthority(t), checkNewID("workspace", c.ID, t.workspace(c.ID))); err != nil {
 		return err
 	}
+
 	w := &model.Workspace{
 		ID:                 c.ID,
 		Name:               c.Name,
@@ -62,6 +63,7 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 		ModifyIndex:        t.index,
 		DefaultIdleTimeout: model.DefaultIdleTimeout,
 	}
+
 	if err := t.workspaces.setDefaultLimits(w); err != nil {
 		return err
 	}
@@ -71,10 +73,12 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 	if err := w.Validate(); err != nil {
 		return err
 	}
+
 	if !t.env.isClusterAdmin() {
 		w.CreatedBy = t.env.Principal
 		w.SlugUnconfirmed = true
 	}
+
 	workspaces.Put(t, w)
 	if u := t.env.Principal; u != "" {
 		t.workspaces.putMember(&model.Member{
@@ -85,11 +89,13 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 			UpdatedAt: t.at,
 		})
 	}
+
 	t.result.Object = w.ID
 	t.addEventOf("workspace.created", w, "", "workspace "+w.Slug+" created")
 	if c.With == nil {
 		return nil
 	}
+
 	with := *c.With
 	with.ID = w.ID
 	return with.apply(t)
@@ -168,6 +174,7 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	w := *old
 	c.merge(&w)
 	if err := cmp.Or(t.workspaces.changeSlug(&w, old, c.SlugUnconfirmed), t.workspaces.changePools(&w, c.Pools)); err != nil {
@@ -176,6 +183,7 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	if err := t.workspaces.changeLimits(&w, c.Plan, &c.Limits, &c.Ceilings); err != nil {
 		return err
 	}
+
 	if c.Limits.SpendingLimit.Set {
 		w.NominalLimit = t.workspaces.nominalLimit(old, c)
 	}
@@ -185,11 +193,13 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	if c.IsDefault != nil && !*c.IsDefault && w.IsDefault {
 		return model.InvalidField("is_default", "can't be unset. Make another workspace the default instead")
 	}
+
 	if c.IsDefault != nil && *c.IsDefault && !w.IsDefault {
 		if err := t.workspaces.moveDefault(&w); err != nil {
 			return err
 		}
 	}
+
 	w.UpdatedAt = t.at
 	w.ModifyIndex = t.index
 	workspaces.Put(t, &w)
@@ -201,12 +211,14 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	if w.Retention.Duration() != old.Retention.Duration() {
 		t.result.Notice = strings.Trim(t.result.Notice+"; "+t.retention.followWorkspace(w.ID), "; ")
 	}
+
 	if w.Limits.MaxDuration != old.Limits.MaxDuration || w.Limits.IdleTimeout != old.Limits.IdleTimeout { // an unchanged limit keeps its pointer
 		t.result.Notice = strings.Trim(t.result.Notice+"; "+t.workspaces.propagateTimeLimits(&w), "; ")
 	}
 	if w.OnFault != old.OnFault {
 		t.workspaces.propagateFaultPolicy(&w)
 	}
+
 	t.addKillSwitchEvent(w.ID, w.ID, "workspace "+w.Slug, old.KillSwitch, w.KillSwitch)
 	if w.KillSwitch && !old.KillSwitch {
 		t.workspaces.stopRuns(w.ID, model.ReasonKillSwitch, "kill switch for workspace "+w.Slug+" turned on by "+t.env.Principal)
@@ -222,6 +234,7 @@ func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 		if n.Kind == model.KindExternal || n.Spec.OnFault == old.Spec.OnFault {
 			continue
 		}
+
 		// Time on a broken GPU is free, except with the policy "observe", which accepts such GPUs. A run whose GPU was
 		// broken before its start keeps this policy. Otherwise a change of the policy would make its GPU free of charge.
 		if paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &n) && hasStarted(old) &&
@@ -256,6 +269,7 @@ func (t workspaceRules) changeSlug(w, old *model.Workspace, unconfirmed *bool) e
 	case w.Slug != old.Slug:
 		w.SlugUnconfirmed = !t.env.isClusterAdmin()
 	}
+
 	if w.Slug == old.Slug {
 		return nil
 	}
@@ -269,6 +283,7 @@ func (c *UpdateWorkspace) merge(w *model.Workspace) {
 	if c.Settings != nil {
 		w.Settings = c.Settings
 	}
+
 	w.Slug = *cmp.Or(c.Slug, &w.Slug)
 	w.Description = cmp.Or(c.Description, w.Description)
 	w.Retention = *cmp.Or(c.Retention, &w.Retention)
@@ -286,6 +301,7 @@ func (t workspaceRules) moveDefault(w *model.Workspace) error {
 	if w.IsArchived() {
 		return model.Errorf(model.CodeConflict, "can't make workspace %s the default: it's archived", w.Slug)
 	}
+
 	old := *workspaces.Get(t, "default", "default")
 	old.IsDefault = false
 	old.UpdatedAt = t.at
@@ -319,6 +335,7 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 	if old.IsDefault {
 		return nil, model.Errorf(model.CodeConflict, "can't archive the default workspace").Advise("Make another workspace the default first")
 	}
+
 	w := *old
 	w.ArchivedAt = t.at
 	w.UpdatedAt = t.at
@@ -327,11 +344,13 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 	if err := t.releasePools(old); err != nil {
 		return nil, err
 	}
+
 	for inst := range instances.Scan(t, "workspace", w.ID) {
 		if inst.Desired == model.DesiredRunning && !inst.IsGang() {
 			t.instances.stop(inst, "workspace_archived", "the workspace was archived")
 		}
 	}
+
 	t.stopRuns(w.ID, "workspace_archived", "the workspace was archived")
 	t.calendar.deleteOf(w.ID, "", "the workspace was archived")
 	for k := range keys.Scan(t, "id") {
@@ -339,6 +358,7 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 			t.keys.revoke(k)
 		}
 	}
+
 	t.addEventOf("workspace.archived", &w, "", "workspace "+w.Slug+" archived")
 	return &w, nil
 }
@@ -358,24 +378,29 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	isLive := func(i *model.Instance) bool {
 		run := t.latestRun(i)
 		return run != nil && !run.Phase.IsTerminal() && i.Group == ""
 	}
+
 	if n := memdb.Count(instances.Scan(t, "workspace", old.ID), isLive); c.Idle && n > 0 {
 		return model.Errorf(model.CodeConflict, "workspace %s has %s", old.Slug, words.Count(n, "running instance")).
 			Advise("Stop all instances first")
 	}
+
 	t.result.Object = c.ID
 	w, err := t.workspaces.archive(old)
 	if err != nil {
 		return err
 	}
+
 	if !c.LoseVolumes {
 		if err := t.workspaces.checkNoKeptVolumes(w); err != nil {
 			return err
 		}
 	}
+
 	n := *w
 	n.DeletedAt = t.at
 	n.UpdatedAt = t.at
@@ -399,9 +424,11 @@ func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 			owners[v.Owner] = true
 		}
 	}
+
 	if count == 0 {
 		return nil
 	}
+
 	return model.Errorf(model.CodeConflict, "deleting workspace %s would lose the data in %s (owned by %s)",
 		w.Slug, words.Count(count, "volume"), shortList(slices.Sorted(maps.Keys(owners)))).
 		Advise("To keep the files, use `berth workspace archive %s`. If nobody needs them, use `berth workspace rm %[1]s --lose-volumes`", w.Slug)
@@ -415,11 +442,13 @@ func (t workspaceRules) deleteObjects(workspaceID string) {
 			t.volumes.put(&n) // for expireWithWorkspace
 		}
 	}
+
 	for inst := range instances.Scan(t, "workspace", workspaceID) {
 		if inst.Desired != model.DesiredDeleted {
 			t.instances.delete(inst, "deleted with its workspace")
 		}
 	}
+
 	projects.DeleteAll(t, "workspace", workspaceID)
 	secrets.DeleteAll(t, "id", workspaceID)
 	cacheClears.DeleteAll(t, "id", workspaceID)

@@ -45,12 +45,14 @@ func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, af
 	if before == after {
 		return
 	}
+
 	e := model.Event{
 		Type:      "kill_switch.off",
 		Object:    object,
 		Workspace: workspace,
 		Message:   "kill switch turned off for " + owner + "; queued runs can start, but stopped runs won't restart",
 	}
+
 	if after {
 		e.Type = "kill_switch.on"
 		e.Message = "kill switch turned on for " + owner + "; stopping all runs and blocking new ones"

@@ -20,13 +20,16 @@ func (t workspaceRules) changeLimits(w *model.Workspace, plan *model.Plan, limit
 			return err
 		}
 	}
+
 	if changesPlan {
 		w.Plan = *plan
 		t.limitToPlan(w)
 	}
+
 	before, guaranteed := w.Limits.SpendingLimit, w.GuaranteedMilli()
 	err := model.ChangeLimits(&w.Limits.LimitTable, withoutUnchanged(limits, &w.Limits.LimitTable),
 		"", func(l *model.Limit, n *int64) error { return t.checkLimit(w, l, n) })
+
 	if err != nil {
 		return err
 	}
@@ -112,6 +115,7 @@ func (t workspaceRules) limitToPlan(w *model.Workspace) {
 			*own = fixed
 		}
 	}
+
 	if len(removed) > 0 {
 		t.result.Notice = fmt.Sprintf("removed %s (not included in the %s plan)", strings.Join(removed, " and "), w.Plan)
 	}
@@ -139,6 +143,7 @@ func (t workspaceRules) changeSpendingLimit(w *model.Workspace, before *int64) e
 	if limit == nil || limit == before {
 		return nil
 	}
+
 	if before == nil {
 		w.Generation++
 		t.books().StartGeneration(w.ID, w.Generation)

@@ -27,6 +27,7 @@ func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []act
 			if l.Holds == "" {
 				continue
 			}
+
 			scope := RunScope{Workspace: of.workspace}
 			if l.IsPerUser() {
 				scope.User = user
@@ -65,10 +66,12 @@ func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
 		if q.exempt || needs <= l.value*1000 {
 			continue
 		}
+
 		subject := "run"
 		if q.gangSize > 1 {
 			subject = "gang"
 		}
+
 		holder, command := l.describe(q.workspace)
 		return model.Errorf(model.CodeConcurrency, "%s needs %s, but %s is limited to %d at a time",
 			subject, countMilli(needs, l.Unit), holder, l.value).
@@ -94,9 +97,11 @@ func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs R
 		if more == 0 || has+more <= l.value*1000 {
 			continue
 		}
+
 		holder, command := l.describe(w)
 		err := model.Errorf(model.CodeConcurrency, "%s limit reached: needs %s, but %s is using %s of %d",
 			l.Unit, words.Milli(more), holder, words.Milli(has), l.value)
+
 		if l.Holds == "runs" {
 			err = model.Errorf(model.CodeConcurrency, "run limit reached (%d): %s has %s running or queued", l.value, holder, words.Milli(has))
 		}
@@ -153,6 +158,7 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 			held.Runs += CountRuns(t, s, RunsWaiting).Runs
 			held.Resources.GPUMilli += CountRuns(t, RunScope{s.Workspace, run.User}, RunsWaiting).Resources.GPUMilli
 		}
+
 		for r := range runs.Scan(t, "node") {
 			awaited := r.Kind == model.KindJob && r.Phase.IsActive() && (!isOwnJob(r) || hasWaitingJobs || r.Array != "")
 			yields := guaranteed && model.GroundGuarantee.Against(r, run) != 0

@@ -26,6 +26,7 @@ func (m Costs) LimitGaps(workspace string) (warnings []string) {
 			names[gap] = append(names[gap], instanceName(m, r))
 		}
 	}
+
 	for _, reason := range reasons {
 		list := names[reason]
 		if more := len(list) - maxGapNames; more > 0 {
@@ -46,9 +47,11 @@ func (m Costs) limitGap(run *model.Run) string {
 	if !run.Phase.IsActive() || run.Kind == model.KindExternal {
 		return ""
 	}
+
 	hasBudget := m.HasBudget(run.Workspace, run.User)
 	meter := m.Meter(run.ID)
 	node := m.Node(run.Node)
+
 	// run.Rate is the hourly price from the placement. now.Rate is what the same run would cost if it were placed now.
 	now := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
 	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})

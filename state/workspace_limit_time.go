@@ -21,11 +21,13 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 		if inst == nil || old.Phase != model.PhasePending && !isActiveAndNotStopping(old) {
 			continue
 		}
+
 		n := *old
 		n.Spec.IdleTimeout = inst.Spec.IdleTimeout
 		if n.Phase == model.PhasePending {
 			n.Spec.MaxDuration = inst.Spec.MaxDuration
 		}
+
 		n.FollowWorkspace(w)
 		if limit := w.Limits.IdleTimeout; limit != nil {
 			n.KeptUntil = earliest(n.KeptUntil, t.at.Add(time.Duration(*limit)*time.Second))
@@ -33,6 +35,7 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 		if reflect.DeepEqual(&n, old) {
 			continue
 		}
+
 		n.Revision++
 		if isShorterTime(n.Spec.MaxDuration, old.Spec.MaxDuration) {
 			shorter = append(shorter, inst.Name)
@@ -40,16 +43,19 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 		if isShorterTime(n.Spec.IdleTimeout, old.Spec.IdleTimeout) && n.Phase.IsActive() {
 			idleSooner = append(idleSooner, inst.Name)
 		}
+
 		if n.Phase == model.PhasePending {
 			n.Guaranteed = n.Guaranteed && n.Spec.MaxDuration == old.Spec.MaxDuration // the right to reclaim GPUs is checked again
 			t.runs.put(&n)
 			continue
 		}
+
 		t.runs.changeActive(old, &n)
 		if n.Warnings.Of(model.ReasonIdle) != nil && !n.KeptUntil.Equal(old.KeptUntil) {
 			t.runs.warnIdle(&n)
 		}
 	}
+
 	if len(shorter) > 0 {
 		notice = "the workspace's max duration now applies to these queued runs: " + shortList(shorter) + "; "
 	}

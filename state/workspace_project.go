@@ -44,6 +44,7 @@ func (c *CreateProject) apply(t *entryTx) error {
 	if err := checkNewID("project", c.ID, projects.Get(t, "id", c.ID)); err != nil {
 		return err
 	}
+
 	return t.workspaces.putProject(&model.Project{
 		ID:          c.ID,
 		Workspace:   w.ID,
@@ -75,6 +76,7 @@ func (c *UpdateProject) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	p := *old
 	p.Title = *cmp.Or(c.Title, &p.Title)
 	p.Status = *cmp.Or(c.Status, &p.Status)
@@ -99,13 +101,16 @@ func (c *DeleteProject) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	isInside := func(i *model.Instance) bool {
 		return i.Project == old.ID && !i.IsPart() && i.Desired != model.DesiredDeleted
 	}
+
 	if n := memdb.Count(memdb.ScanMentioning(instances, t, []string{old.ID}, "workspace", old.Workspace), isInside); n > 0 {
 		return model.Errorf(model.CodeConflict, "project %s still has %s", old.Title, words.Count(n, "instance")).
 			Advise("Delete the project's instances first")
 	}
+
 	projects.Delete(t, old)
 	t.result.Object = old.ID
 	t.workspaces.addProjectEvent(old, "deleted")

@@ -13,6 +13,7 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 	if w == nil {
 		return nil
 	}
+
 	a := m.Account(id)
 	month := model.Month(m.at)
 	u := &model.WorkspaceUsage{
@@ -31,11 +32,13 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 			Runs:     m.MonthlyRuns(id),
 		},
 	}
+
 	if m.HasBudget(id, "") && !billing.HasPrices(m) {
 		u.Warnings = []string{fmt.Sprintf(
 			"workspace %s has a budget but no prices are set, so only external runs count against it. "+
 				"To set a price: berth admin price set gpu TYPE AMOUNT", w.Slug)}
 	}
+
 	u.Warnings = append(u.Warnings, m.LimitGaps(id)...)
 	switch {
 	case m.Cluster().KillSwitch:
@@ -52,6 +55,7 @@ func (m Costs) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
 		Waiting: int(runCountOf(m, w.ID, RunsWaiting)),
 		Holders: []model.ConcurrencyHolder{},
 	}
+
 	for r := range m.ActiveRuns(w.ID) {
 		h := model.ConcurrencyHolder{
 			Run:      r.ID,
@@ -63,6 +67,7 @@ func (m Costs) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
 			Since:    r.Times.Assigned,
 			Rate:     r.Rate,
 		}
+
 		if inst := m.Instance(r.Instance); inst != nil {
 			h.Name = inst.Name
 		}
@@ -74,6 +79,7 @@ func (m Costs) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
 		}
 		u.Holders = append(u.Holders, h)
 	}
+
 	u.Active = len(u.Holders)
 	return u
 }

@@ -34,6 +34,7 @@ func handler(files fs.FS) http.Handler {
 		if path.Ext(name) == "" {
 			name = "index.html"
 		}
+
 		content, err := fs.ReadFile(files, name)
 		switch {
 		case err != nil && name == "index.html":
@@ -43,6 +44,7 @@ func handler(files fs.FS) http.Handler {
 			http.Error(w, "File not found. berthd may have been upgraded, so try reloading the page.", http.StatusNotFound)
 			return
 		}
+
 		setCacheHeaders(w.Header(), name)
 		if compressed, err := fs.ReadFile(files, name+".gz"); err == nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 			w.Header().Set("Content-Encoding", "gzip")

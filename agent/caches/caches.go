@@ -84,14 +84,17 @@ func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir
 	if s.cfg.MaxMiB == 0 {
 		return "", nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, acquireTimeout)
 	defer cancel()
+
 	unlock, err := s.turn.Lock(ctx, "")
 	if err != nil {
 		return "", err
 	}
 	defer s.Wake()
 	defer unlock()
+
 	dir, err = s.mount(ctx, id, needMiB)
 	var note error
 	if (errors.Is(err, errUnclean) || errors.Is(err, runtime.ErrCorrupt)) && !s.isInUse(id) {
@@ -100,9 +103,11 @@ func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir
 			dir, err = s.mount(ctx, id, needMiB)
 		}
 	}
+
 	if err != nil {
 		return "", err
 	}
+
 	s.touch(id)
 	s.cfg.Locks.Adopt(run, locks.Cache(id))
 	return dir, note
@@ -113,10 +118,12 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 	if err != nil {
 		return "", err
 	}
+
 	var old runtime.Volume
 	if i := slices.IndexFunc(list, func(v runtime.Volume) bool { return v.ID == id }); i >= 0 {
 		old = list[i]
 	}
+
 	// With less than this to spare, a job's first download would lock simultaneous jobs out.
 	least := needMiB + needMiB/4
 	size := old.SizeMiB
@@ -126,13 +133,16 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 	} else {
 		dir, size, err = s.allocate(ctx, id, max(size, least), max(size, 2*needMiB))
 	}
+
 	if err != nil {
 		return "", err
 	}
+
 	mark := filepath.Join(dir, mountedMark)
 	if _, err := os.Lstat(mark); err == nil && !old.Mounted {
 		return "", errUnclean
 	}
+
 	// A full cache grows. Deleting single files would leave tools with half a package or model.
 	if used := int64(s.fullness(dir) * float64(size)); old.ID != "" && size-used < needMiB {
 		if busy {
@@ -153,10 +163,12 @@ func (s *Store) allocate(ctx context.Context, id string, leastMiB, mostMiB int64
 	if sizeMiB = min(mostMiB, u.roomMiB); err != nil || sizeMiB < leastMiB {
 		return "", 0, errors.Join(errNoRoom, err)
 	}
+
 	excess, err := s.claim(ctx, s.inUseMiB(u.all)+sizeMiB)
 	if sizeMiB -= excess; err != nil || sizeMiB < leastMiB {
 		return "", 0, cmp.Or(err, errNoRoom)
 	}
+
 	u.idle = slices.DeleteFunc(u.idle, func(v runtime.Volume) bool { return v.ID == id })
 	u.roomMiB = u.roomMiB - sizeMiB
 	s.evict(ctx, s.surplus(u))

@@ -33,8 +33,10 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 	if mib == 0 {
 		return 0, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
+
 	for {
 		if o := s.orders.Load(); s.hold(o, mib) {
 			return o.ExcessMiB, nil

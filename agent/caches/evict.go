@@ -39,6 +39,7 @@ func (s *Store) measure(ctx context.Context) (u usage, err error) {
 			u.idle = append(u.idle, v)
 		}
 	}
+
 	u.roomMiB += min(s.cfg.MaxMiB, spare/2)
 	return u, errors.Join(err, promisedErr, freeErr)
 }
@@ -49,6 +50,7 @@ func (s *Store) surplus(u usage) (ids []string) {
 	for _, v := range u.idle {
 		used[v.ID] = s.lastUse(v.ID)
 	}
+
 	slices.SortFunc(u.idle, func(a, b runtime.Volume) int { return used[b.ID].Compare(used[a.ID]) })
 	for i, v := range u.idle {
 		if v.DiskMiB > u.roomMiB || i >= maxIdle || time.Since(used[v.ID]) > maxIdleTime || s.orders.Load().IsCleared(v.ID) {
@@ -112,6 +114,7 @@ func (s *Store) collect(ctx context.Context) {
 	if err != nil || !s.cfg.IsReady() {
 		return
 	}
+
 	for _, v := range list {
 		if s.isInUse(v.ID) {
 			s.touch(v.ID)
@@ -119,6 +122,7 @@ func (s *Store) collect(ctx context.Context) {
 			s.unmount(ctx, v)
 		}
 	}
+
 	s.withTurn(ctx, func() {
 		if list, err := s.cfg.Volumes.List(ctx); err == nil { // a cache may have been mounted since
 			s.hold(s.orders.Load(), s.offeredMiB(s.inUseMiB(list)))

@@ -42,16 +42,19 @@ func (e *StalePlacementError) Error() string {
 func (f *File) ReserveDevices(a *model.Assignment) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	for _, d := range a.Devices {
 		if err := f.checkDevice(a, d); err != nil {
 			return err
 		}
 	}
+
 	next := f.data
 	next.Devices = maps.Clone(f.data.Devices)
 	if next.HighestEpoch.Less(a.Epoch) {
 		next.HighestEpoch = a.Epoch
 	}
+
 	for _, d := range a.Devices {
 		last := next.Devices[d.UUID]
 		if !a.Epoch.Less(last.Epoch) {
@@ -63,11 +66,13 @@ func (f *File) ReserveDevices(a *model.Assignment) error {
 		}
 		next.Devices[d.UUID] = last
 	}
+
 	if next.HighestEpoch != f.data.HighestEpoch || !maps.Equal(next.Devices, f.data.Devices) {
 		if err := f.save(next); err != nil {
 			return err
 		}
 	}
+
 	f.addHolder(a.Run, a.Devices)
 	return nil
 }
@@ -80,6 +85,7 @@ func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error 
 	if a.Epoch.Less(last.WholeDevice) || isWholeDevice(d) && a.Epoch.Less(last.Epoch) {
 		return &StalePlacementError{device: d.UUID, last: last}
 	}
+
 	sum := d.Milli
 	other := ""
 	for run, milli := range f.holders[d.UUID] {
@@ -88,6 +94,7 @@ func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error 
 			other = run
 		}
 	}
+
 	if sum > gpu.MilliPerDevice {
 		return &DeviceBusyError{device: d.UUID, run: other}
 	}

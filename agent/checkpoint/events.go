@@ -85,6 +85,7 @@ func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64
 		}
 		return
 	}
+
 	h.Event = fault
 	h.EventMS = atMS
 	h.Undecided = ""

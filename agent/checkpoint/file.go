@@ -90,12 +90,14 @@ func newData() data {
 func (f *File) AcceptView(cluster string, at gpu.Epoch) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.data.Cluster != cluster {
 		health := map[string]DeviceHealth{}
 		for device, h := range f.data.Health {
 			h.Cleared = gpu.Epoch{}
 			health[device] = h
 		}
+
 		next := newData()
 		next.Cluster = cluster
 		next.Health = health
@@ -133,6 +135,7 @@ func replaceFile(path string, text []byte) error {
 	if err != nil {
 		return err
 	}
+
 	info, err := file.Stat()
 	if err == nil {
 		size := max(info.Size(), minFileSize)
@@ -141,9 +144,11 @@ func replaceFile(path string, text []byte) error {
 		}
 		_, err = file.Write(append(text, bytes.Repeat([]byte(" "), int(size)-len(text))...))
 	}
+
 	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return err
 	}
+
 	// The exchange fails if there is no old file, or if the file system can't exchange files.
 	if unix.Renameat2(unix.AT_FDCWD, draft, unix.AT_FDCWD, path, unix.RENAME_EXCHANGE) != nil {
 		if err := os.Rename(draft, path); err != nil {

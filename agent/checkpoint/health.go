@@ -74,6 +74,7 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	if !h.Cleared.Less(order) {
 		return false
 	}
+
 	// An operator who clears one problem doesn't mean to declare the others normal. So each command goes one stage
 	// further: the first ends faults and notices of events, the next ones accept blocked copies (see package devices), a low
 	// speed, and at last NVLinks that are down and low settings.
@@ -84,6 +85,7 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 		h.Test.IsSpeedAccepted = true
 		accepting = false
 	}
+
 	h.markLowValuesRepaired(accepting)
 	h.clearEvent()
 	h.Memory.accept()
@@ -132,9 +134,11 @@ func (h DeviceHealth) Report(device string) model.DeviceHealth {
 		CanClear:  worst.CanClear,
 		Tolerated: h.Tolerated,
 	}
+
 	if worst != (gpu.Fault{}) {
 		report.Health = gpu.Unhealthy
 	}
+
 	for _, source := range slices.Sorted(maps.Keys(h.Notices)) {
 		report.Notices = append(report.Notices, h.Notices[source]...)
 	}
@@ -153,12 +157,14 @@ func (f *File) Health(device string) DeviceHealth {
 func (f *File) UpdateHealth(device string, change func(*DeviceHealth)) (*model.DeviceHealth, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	before := f.data.Health[device]
 	after := before
 	change(&after)
 	if reflect.DeepEqual(after, before) {
 		return nil, nil
 	}
+
 	next := f.data
 	next.Health = map[string]DeviceHealth{}
 	maps.Copy(next.Health, f.data.Health)
@@ -166,6 +172,7 @@ func (f *File) UpdateHealth(device string, change func(*DeviceHealth)) (*model.D
 	if reflect.ValueOf(after).IsZero() {
 		delete(next.Health, device)
 	}
+
 	report := after.Report(device)
 	if err := f.save(next); err != nil || reflect.DeepEqual(report, before.Report(device)) {
 		return nil, err

@@ -28,10 +28,12 @@ func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, steady bool) bo
 	if m.DriverLoadID != driverLoadID {
 		highest = max(highest, maxNewIdleMemory)
 	}
+
 	if usedMiB > highest {
 		m.LeftMiB = usedMiB
 		return false
 	}
+
 	m.LeftMiB = 0
 	if m.DriverLoadID != driverLoadID || steady && usedMiB < m.MiB {
 		m.MiB = usedMiB

@@ -46,6 +46,7 @@ type PortConflict struct {
 func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict PortConflict, inUse func(owner string) bool) (map[string]int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	owner := portsOwner(a)
 	own := f.data.Ports[owner]
 	next := f.data
@@ -55,6 +56,7 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 	if a.Resources.GPUCount == 0 { // the last tenth stays free, so that these runs can't keep others off the GPUs
 		forNew.Last -= (within.Last - within.First + 1) / 10
 	}
+
 	ports := map[string]int{}
 	maps.Copy(ports, own.ByName)
 	maps.Copy(ports, conflict.Assigned)
@@ -66,6 +68,7 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 		if ports[port.Name] >= within.First && ports[port.Name] <= within.Last && !slices.Contains(conflict.Taken, port.Name) {
 			continue
 		}
+
 		next.Ports[owner] = hostPorts{LastStart: next.PortStarts, ByName: ports} // so that pickPort skips the ports picked in this loop
 		picked, err := next.pickPort(owner, forNew, inUse)
 		if err != nil {
@@ -73,6 +76,7 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 		}
 		ports[port.Name] = picked
 	}
+
 	next.Ports[owner] = hostPorts{LastStart: next.PortStarts, ByName: ports, Address: within.Address}
 	if maps.Equal(ports, own.ByName) && (within.Address == own.Address || len(ports) == 0) {
 		f.data = next // only the counters have changed; they reach the disk with the next save
@@ -91,6 +95,7 @@ func (d *data) pickPort(owner string, within PortRange, inUse func(owner string)
 				taken[port] = true
 			}
 		}
+
 		for range within.Last - within.First + 1 {
 			if d.LastPort++; d.LastPort < within.First || d.LastPort > within.Last {
 				d.LastPort = within.First
@@ -99,12 +104,14 @@ func (d *data) pickPort(owner string, within PortRange, inUse func(owner string)
 				return d.LastPort, nil
 			}
 		}
+
 		oldest := ""
 		for other, ports := range d.Ports {
 			if other != owner && !inUse(other) && (oldest == "" || ports.LastStart < d.Ports[oldest].LastStart) {
 				oldest = other
 			}
 		}
+
 		if oldest == "" {
 			return 0, fmt.Errorf("port range %d-%d: %w", within.First, within.Last, ErrNoPorts)
 		}
@@ -141,6 +148,7 @@ func (f *File) MovedAddress(a *model.Assignment) string {
 func (f *File) AccessInfo(a *model.Assignment) []model.AccessInfo {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	var list []model.AccessInfo
 	own := f.data.Ports[portsOwner(a)]
 	for _, port := range a.Spec.Ports {

@@ -109,6 +109,7 @@ func (f *File) RunsOfEarlierBoots(bootID string) []string {
 func (f *File) SaveLifetimes(runs []model.RunLifetime) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	next := f.data
 	next.Lifecycles = maps.Clone(f.data.Lifecycles)
 	for _, run := range runs {
@@ -118,6 +119,7 @@ func (f *File) SaveLifetimes(runs []model.RunLifetime) error {
 			next.Lifecycles[run.Run] = l
 		}
 	}
+
 	if maps.Equal(next.Lifecycles, f.data.Lifecycles) {
 		return nil
 	}

@@ -37,6 +37,7 @@ func scan(file *os.File) (*archive, error) {
 	if info.Size() > model.MaxUploadBytes {
 		return nil, fmt.Errorf("%w: too large", ErrUnshareable)
 	}
+
 	a := &archive{chunks: chunked.Split(file, info.Size()), plain: bufio.NewReader(io.MultiReader())}
 	var hash maphash.Hash
 	buffer := make([]byte, 64<<10)
@@ -47,6 +48,7 @@ func scan(file *os.File) (*archive, error) {
 		}
 		a.sums = append(a.sums, hash.Sum64())
 	}
+
 	a.id = fmt.Sprintf("%x", a.sums)
 	return a, nil
 }
@@ -69,9 +71,11 @@ func (a *archive) Read(p []byte) (n int, err error) {
 		a.plain.Reset(&a.inflater)
 		a.next++
 	}
+
 	if n, err = a.plain.Read(p); err != nil {
 		return n, fmt.Errorf("%w: %s", ErrUnshareable, err.Error())
 	}
+
 	a.position += int64(n)
 	return n, nil
 }

@@ -49,22 +49,26 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 	if !supportsLayers(s.cfg.Dir) {
 		return "", fmt.Errorf("%w on this filesystem", ErrUnshareable)
 	}
+
 	source, err := s.fetch(ctx, disk, u)
 	if err != nil {
 		return "", err
 	}
 	defer source.Close()
+
 	stored, err := os.OpenFile(disk.archivePath()+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return "", err
 	}
 	defer os.Remove(stored.Name()) //nolint:errcheck // nothing to remove after the rename
 	defer stored.Close()
+
 	copied := make(chan error, 1)
 	go func() {
 		_, err := io.Copy(stored, source)
 		copied <- errors.Join(err, stored.Sync())
 	}()
+
 	uploader, _, _ := strings.Cut(u.ID, "-")
 	t, err := s.checkOut(ctx, source, request{
 		disk:     disk.ID,
@@ -73,6 +77,7 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 		stamp:    stamp{owner: u.Owner},
 		maxBytes: min(u.MaxBytes, maxTreeBytes),
 	})
+
 	if err = errors.Join(err, <-copied); err != nil {
 		return "", err
 	}
@@ -92,10 +97,12 @@ func (s *Store) Open(ctx context.Context, disk Disk, owner *runtime.User) (dir s
 		return "", err
 	}
 	defer archive.Close()
+
 	info, err := archive.Stat()
 	if err != nil {
 		return "", err
 	}
+
 	stat := info.Sys().(*syscall.Stat_t)
 	want := stamp{runtime.User{UID: stat.Uid, GID: stat.Gid}, info.ModTime().UnixNano()}
 	if owner != nil && *owner != want.owner {
@@ -104,6 +111,7 @@ func (s *Store) Open(ctx context.Context, disk Disk, owner *runtime.User) (dir s
 			return "", err
 		}
 	}
+
 	t, err := s.checkOut(ctx, archive, request{disk: disk.ID, stamp: want, maxBytes: maxTreeBytes})
 	if err != nil {
 		return "", err
@@ -118,15 +126,18 @@ func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error
 		return nil, err
 	}
 	defer unlock()
+
 	it, isNew, err := s.acquire(disk.ID, func(it *item) int {
 		if it.upload == u.ID {
 			return exactMatch
 		}
 		return 0
 	})
+
 	if err != nil {
 		return nil, err
 	}
+
 	if isNew {
 		if err = s.resize(it, u.Size, false); err == nil {
 			err = download(it.content(), u)
@@ -167,11 +178,13 @@ func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, 
 	if err != nil {
 		return nil, err
 	}
+
 	unlock, err := s.lock(ctx, a.id)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
+
 	it, private, err := s.acquire(r.disk, func(it *item) int { return s.rate(it, a, r) })
 	if err != nil {
 		return nil, err
@@ -179,18 +192,22 @@ func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, 
 	if !private {
 		return it.tree, nil
 	}
+
 	if r.uploader != "" {
 		r.stamp.modTime = time.Now().UnixNano()
 	}
+
 	t, err := unpack(ctx, it.content(), it.tree, a, r.stamp, func(bytes int64) error {
 		if bytes > r.maxBytes {
 			return fmt.Errorf("%w: too large", ErrUnshareable)
 		}
 		return s.resize(it, bytes, r.uploader == "")
 	})
+
 	if err != nil {
 		return nil, errors.Join(err, s.remove(it))
 	}
+
 	s.publish(it, contents{tree: t, uploader: r.uploader, job: r.job})
 	return t, nil
 }
@@ -201,6 +218,7 @@ func (s *Store) rate(it *item, a *archive, r request) int {
 	if t == nil {
 		return 0
 	}
+
 	same := t.archive == a.id && t.stamp.owner == r.stamp.owner && t.bytes <= r.maxBytes
 	switch {
 	case r.uploader == "" && same && t.stamp == r.stamp:

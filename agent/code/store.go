@@ -71,6 +71,7 @@ func New(cfg Config) (*Store, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create code directory: %w", err)
 	}
+
 	s := &Store{cfg: cfg, maxBytes: maxStoreBytes, items: map[*item]bool{}, locks: map[string]chan struct{}{}}
 	entries, err := os.ReadDir(cfg.Dir)
 	for _, entry := range entries {
@@ -106,6 +107,7 @@ func (s *Store) lock(ctx context.Context, key string) (unlock func(), err error)
 		s.mu.Lock()
 	}
 	defer s.mu.Unlock()
+
 	s.locks[key] = make(chan struct{})
 	return func() {
 		s.mu.Lock()
@@ -123,6 +125,7 @@ const exactMatch = math.MaxInt
 func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	best = &item{dir: filepath.Join(s.cfg.Dir, rand.Text())}
 	bestRating := 0
 	for it := range s.items {
@@ -134,6 +137,7 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private 
 			bestRating = rating
 		}
 	}
+
 	s.items[best] = true
 	if s.isIdle(best) || !slices.Contains(best.users, disk) {
 		if err := errors.Join(os.MkdirAll(best.usersDir(), 0o700), os.WriteFile(filepath.Join(best.usersDir(), disk), nil, 0o600)); err != nil {
@@ -141,6 +145,7 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private 
 		}
 		best.users = append(best.users, disk)
 	}
+
 	best.ready = bestRating == exactMatch
 	best.lastUse = time.Now()
 	return best, !best.ready, nil
@@ -170,11 +175,13 @@ func (s *Store) resize(it *item, bytes int64, required bool) error {
 	if bytes <= it.bytes { // only the caller changes it
 		return nil
 	}
+
 	const step = 1 << 20
 	growth := bytes + step - it.bytes
 	s.mu.Lock()
 	it.bytes += growth
 	s.mu.Unlock()
+
 	for !s.hasDiskSpace(growth) || s.size() > s.maxBytes {
 		switch {
 		case s.evict(func(*item) bool { return true }):
@@ -221,11 +228,14 @@ func (s *Store) evict(isDue func(*item) bool) bool {
 			oldest = it
 		}
 	}
+
 	delete(s.items, oldest)
 	s.mu.Unlock()
+
 	if oldest == nil {
 		return false
 	}
+
 	if err := s.remove(oldest); err != nil {
 		retry.Warn(s.cfg.Log, "failed to delete unused code; will retry when berthd restarts", err)
 	}

@@ -93,11 +93,13 @@ func unpack(ctx context.Context, dir string, old *tree, from *archive, s stamp, 
 			return nil, err
 		}
 	}
+
 	top, err := unix.Open(dir, unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer unix.Close(top)
+
 	t := &tree{
 		dir:      dir,
 		archive:  from.id,
@@ -105,6 +107,7 @@ func unpack(ctx context.Context, dir string, old *tree, from *archive, s stamp, 
 		segments: map[uint64]*segment{},
 		entries:  make(map[string]entry, len(old.entries)),
 	}
+
 	u := &unpacker{tree: t, old: old, from: from, top: top, reserve: reserve, buffer: make([]byte, 64<<10)}
 	for isLast := false; !isLast; {
 		if isLast, err = u.addSegment(ctx); err != nil {
@@ -121,12 +124,14 @@ func (u *unpacker) addSegment(ctx context.Context) (isLast bool, err error) {
 			return false, u.keep(s)
 		}
 	}
+
 	for s := new(segment); ctx.Err() == nil; {
 		if err := u.addEntry(s); errors.Is(err, io.EOF) {
 			return true, u.from.finish()
 		} else if err != nil {
 			return false, err
 		}
+
 		if u.from.isBetweenChunks() {
 			s.sums = slices.Clone(u.from.sums[first:u.from.next])
 			u.segments[s.sums[0]] = s
@@ -179,16 +184,20 @@ func (u *unpacker) addEntry(s *segment) error {
 	case h.Size < 0 || h.Size > maxTreeBytes:
 		return fmt.Errorf("%w: too large", ErrUnshareable)
 	}
+
 	input.N = h.Size
+
 	// Names stay in memory, so they cost more than their bytes.
 	e := entry{strings.Clone(path.Clean(h.Name)), h.Typeflag == tar.TypeDir, h.Size + diskBlock + 16*int64(len(h.Name)), s}
 	if err := u.admit(e); err != nil {
 		return err
 	}
+
 	s.entries = append(s.entries, e)
 	if err := u.create(e, h, content); err != nil {
 		return fmt.Errorf("unpack %.100q: %w", e.name, err)
 	}
+
 	_, err = io.ReadFull(u.from, u.buffer[:-u.from.position&(tarBlock-1)])
 	return err
 }
@@ -202,6 +211,7 @@ func (u *unpacker) create(e entry, h *tar.Header, content io.Reader) error {
 			return err
 		}
 	}
+
 	switch h.Typeflag {
 	case tar.TypeSymlink:
 		return unix.Symlinkat(h.Linkname, u.top, e.name)
@@ -231,6 +241,7 @@ func (u *unpacker) finish() error {
 			}
 		}
 	}
+
 	const batchSize = 512
 	var batches errgroup.Group
 	batches.SetLimit(goruntime.NumCPU())

@@ -73,10 +73,12 @@ func frameworkEnv(a *model.Assignment) map[string]string {
 		"OMPI_MCA_hwloc_base_binding_policy":    "none",
 		"PRTE_MCA_hwloc_default_binding_policy": "none",
 	}
+
 	// A rank of Open MPI spins while it waits for a message, and so keeps the sender from a core that both share.
 	if a.Resources.CPUMilli < int64(slotsOf(a))*1000 {
 		env["OMPI_MCA_mpi_yield_when_idle"] = "1"
 	}
+
 	// LOCAL_RANK tells Lightning, accelerate and DeepSpeed that all processes are started and numbered already.
 	if slotsOf(a) == 1 && !a.Gang.HasLauncher {
 		maps.Copy(env, map[string]string{"LOCAL_RANK": "0", "LOCAL_WORLD_SIZE": "1"})

@@ -43,6 +43,7 @@ func Labels(cluster string, a *model.Assignment) map[string]string {
 			devices[i] += "=" + strconv.Itoa(d.Milli)
 		}
 	}
+
 	labels := map[string]string{
 		LabelCluster:     cluster,
 		LabelRun:         a.Run,
@@ -53,6 +54,7 @@ func Labels(cluster string, a *model.Assignment) map[string]string {
 		LabelDevices:     strings.Join(devices, ","),
 		LabelStopGrace:   strconv.FormatInt(a.Spec.StopGrace, 10),
 	}
+
 	if volume := VolumeID(a); volume != "" {
 		labels[LabelVolume] = volume
 	}
@@ -92,6 +94,7 @@ func ParseLabels(c *runtime.Container) (Placement, error) {
 		}
 		return n
 	}
+
 	p.Epoch.Incarnation = number(c.Labels[LabelIncarnation])
 	p.Epoch.Index = number(c.Labels[LabelIndex])
 	for entry := range strings.SplitSeq(c.Labels[LabelDevices], ",") {
@@ -105,6 +108,7 @@ func ParseLabels(c *runtime.Container) (Placement, error) {
 		}
 		p.Devices = append(p.Devices, d)
 	}
+
 	if p.Cluster == "" || c.Labels[LabelRun] != c.ID {
 		failed = fmt.Errorf("container %s is missing berth's labels", c.ID)
 	}

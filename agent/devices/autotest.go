@@ -44,13 +44,16 @@ func (t *tester) testNext(ctx context.Context) bool {
 	if inventory == nil {
 		return false
 	}
+
 	for i := range inventory.Devices {
 		t.refresh(inventory.Devices[i].UUID)
 	}
+
 	if t.lock(ctx) != nil {
 		return false
 	}
 	defer t.unlock()
+
 	devices := t.chooseDevices()
 	// Check for faults, and choose again: after a boot, the switches between the GPUs (the fabric) may not be ready yet,
 	// and the test would blame the GPUs for that.
@@ -58,6 +61,7 @@ func (t *tester) testNext(ctx context.Context) bool {
 		t.m.checkFreshSamples(ctx, inventory, func(device string) bool { return slices.Contains(devices, device) })
 		devices = t.chooseDevices()
 	}
+
 	results, err := t.testDevices(ctx, devices, 0)
 	if err != nil && ctx.Err() == nil {
 		t.giveUp(devices, err)
@@ -69,9 +73,11 @@ func (t *tester) testNext(ctx context.Context) bool {
 func (t *tester) chooseDevices() (requested []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if !t.configured {
 		return nil
 	}
+
 	var repeated []string
 	for _, d := range t.m.inventory.Load().Devices {
 		health := t.m.host.Checkpoint.Health(d.UUID)
@@ -81,6 +87,7 @@ func (t *tester) chooseDevices() (requested []string) {
 			repeated = devices
 		}
 	}
+
 	if len(requested) > 0 {
 		return requested
 	}
@@ -94,14 +101,17 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 	if h.HealthCheck == (gpu.Fault{}) && len(h.Notices[checkpoint.TestNotices]) == 0 {
 		return nil
 	}
+
 	delay, now := t.retests[device], t.m.host.Boottime()
 	if delay.until == 0 {
 		delay.begin(now)
 		t.retests[device] = delay
 	}
+
 	if now < delay.until || !t.isIdle(device) {
 		return nil
 	}
+
 	peers := t.m.listedOf(h.Test.FailedPeers)
 	if i := slices.IndexFunc(peers, t.isIdle); i >= 0 {
 		return []string{device, peers[i]}
@@ -186,10 +196,12 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 		if hadFault && !h.HasHardwareFault() {
 			h.RequestTest()
 		}
+
 		if hasOrder && order.epoch != h.Test.Order && order.at <= t.m.host.Boottime() {
 			h.Test.Order = order.epoch
 			h.RequestTest()
 		}
+
 		h.AwaitedTest = gpu.Fault{}
 		if state := facts.state(h); (state == testDue || state == testRunning) && h.WorstFault() == (gpu.Fault{}) {
 			h.AwaitedTest = whileChecking

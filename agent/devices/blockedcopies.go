@@ -64,6 +64,7 @@ func (m *Manager) excuseBlockedCopies(results map[string]gpu.HealthCheck) {
 	} else if !m.hasBlockedPair() {
 		m.setBlockedNotice("")
 	}
+
 	for uuid, r := range results {
 		others := slices.DeleteFunc(slices.Clone(r.FailedPeers), func(peer string) bool { return m.historyOf(gpuPair{uuid, peer}).IsBlocked })
 		if len(others) == 0 && len(r.FailedPeers) > 0 {
@@ -106,6 +107,7 @@ func (m *Manager) findFailedPairs(results map[string]gpu.HealthCheck) []gpuPair 
 			earlier = append(earlier, p)
 		}
 	}
+
 	if len(failed) == 0 {
 		return nil
 	}

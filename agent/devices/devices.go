@@ -106,6 +106,7 @@ func New(cfg Config, host Host) *Manager {
 	if cfg.Systemd == nil {
 		cfg.Systemd = systemd.Systemctl{}
 	}
+
 	m := &Manager{cfg: cfg, host: host, idleMemory: map[string]int64{}}
 	m.SetTolerated(cfg.Tolerate)
 	m.tester = tester{
@@ -116,6 +117,7 @@ func New(cfg Config, host Host) *Manager {
 		retests:       map[string]backoff{},
 		cooldownUntil: map[failureKind]time.Duration{},
 	}
+
 	m.events.init(host.Checkpoint)
 	m.judge = judge{slot: make(chan struct{}, 1), gpus: map[string]judgedGPU{}}
 	m.repairer = repairer{m: m, changed: make(chan struct{}, 1)}
@@ -151,6 +153,7 @@ func (m *Manager) ClearFaults(cleared map[string]gpu.Epoch) {
 			m.acceptFailedCopies(device, before)
 		}
 	}
+
 	if hasNewOrder { // the operator may have repaired a GPU, so query the failed GPUs again
 		m.cfg.GPU.RetryFailed()
 		m.host.CheckNow()

@@ -48,6 +48,7 @@ func (m *Manager) watchEvents(ctx context.Context) {
 	case <-m.events.listed:
 	case <-ctx.Done():
 	}
+
 	for failures := 1; ctx.Err() == nil; failures++ {
 		err := m.cfg.GPU.Events(ctx, func(event gpu.Event) {
 			failures = 0
@@ -101,6 +102,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 		m.updateHealth(event.UUID, (*checkpoint.DeviceHealth).RequestTest) // the test decides
 		return
 	}
+
 	load := m.driverLoadID()
 	now := m.host.Boottime()
 	hasAction := m.hasRecoveryAction(event.UUID)
@@ -110,6 +112,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 		}
 		m.events.undecidedAt[key] = now
 	}
+
 	for _, device := range m.withSlices(event.UUID) {
 		fault := event.Fault.WithClearCommand(device)
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) {

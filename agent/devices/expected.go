@@ -96,6 +96,7 @@ const acceptAdvice = "If this is expected: `berth admin device clear %s`"
 func (m *Manager) checkSettings(inventory *gpu.Inventory, samples map[string]gpu.Sample) {
 	m.expected.mu.Lock()
 	defer m.expected.mu.Unlock()
+
 	now := m.host.Boottime()
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
@@ -103,6 +104,7 @@ func (m *Manager) checkSettings(inventory *gpu.Inventory, samples map[string]gpu
 		if !isRead || d.Parent != "" {
 			continue
 		}
+
 		needsSample := false
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 			var notices []gpu.Notice
@@ -115,6 +117,7 @@ func (m *Manager) checkSettings(inventory *gpu.Inventory, samples map[string]gpu
 			}
 			h.SetNotices("expected", append(notices, m.expected.links.errorNotices(d.UUID, h.Cleared, r.Values, inventory, now)...)...)
 		})
+
 		if needsSample {
 			m.host.CheckNow()
 		}
@@ -130,6 +133,7 @@ func (m *Manager) judgeSetting(
 	if !isRead {
 		return false
 	}
+
 	if s.isIntended != nil && s.isIntended(d, samples[d.UUID]) {
 		if value < h.Expected[s.name].Normal {
 			h.Test.Best = checkpoint.Speeds{} // the GPU is slower on purpose
@@ -137,6 +141,7 @@ func (m *Manager) judgeSetting(
 		h.SetExpectation(s.name, checkpoint.Expectation{Normal: value})
 		return false
 	}
+
 	t := m.expected.trendOf(d.UUID, &s.property)
 	now := m.host.Boottime()
 	isFirst := t.samples == 0
@@ -153,6 +158,7 @@ func (m *Manager) judgeSetting(
 		})
 		e = checkpoint.Expectation{Normal: values[len(values)/2], IsInferred: true}
 	}
+
 	h.SetExpectation(s.name, t.judge(e, &s.property, now))
 	return false
 }

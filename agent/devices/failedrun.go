@@ -26,11 +26,14 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 	if end.Phase != model.PhaseFailed || !model.IsProcessFailure(end.Reason) || len(devices) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, faultReportTimeout)
 	defer cancel()
+
 	if devices[0].Milli < gpu.MilliPerDevice { // another run may have taken the memory since the last measurement
 		m.CheckOveruse(ctx)
 	}
+
 	for ctx.Err() == nil {
 		if err := m.readFaults(ctx, devices); err != nil {
 			m.warn("can't check GPUs after failed run", err, "run", end.Run)
@@ -50,6 +53,7 @@ func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocati
 	if err != nil {
 		return fmt.Errorf("list GPUs: %w", err)
 	}
+
 	load := m.driverLoadID()
 	missing := false
 	for _, d := range devices {
@@ -59,6 +63,7 @@ func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocati
 		}
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(inventory.Faults[d.UUID], load) })
 	}
+
 	if missing {
 		m.host.Reports.Add(model.Report{Devices: &inventory})
 	}
@@ -125,15 +130,19 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 		releases = append(releases, model.DeviceRelease{Device: d.UUID})
 		t.m.updateHealth(d.UUID, (*checkpoint.DeviceHealth).RequestTest)
 	}
+
 	if t.awaitUnused(ctx, a.Run, releases) {
 		t.addEndedRun(a)
 		retry.Poll(ctx, retry.MinBackoff, testResultTimeout, func() bool { return t.m.AwaitsTest(a.Devices) == "" || a.IsNeverRetried })
 	}
+
 	for _, d := range a.Devices {
 		t.refresh(d.UUID)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	now := t.m.host.Boottime()
 	for _, d := range a.Devices {
 		t.cooldownUntil[failureKind{d.UUID, len(a.Devices) > 1}] = now + max(minCooldown, cooldownFactor*min(now-began, testResultTimeout))

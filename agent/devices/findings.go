@@ -73,15 +73,19 @@ func (all findings) add(r *gpu.Sample, now time.Duration, urgent bool) {
 		seen[value.Reason] = value
 		all[value.Reason] = cmp.Or(all[value.Reason], &finding{isNotice: isNotice})
 	}
+
 	if r.Fault != (gpu.Fault{}) {
 		note(r.Fault, false /* isNotice */)
 	}
+
 	for _, n := range r.Notices {
 		note(gpu.Fault{Reason: n.Reason, Text: n.Text}, true /* isNotice */)
 	}
+
 	for reason, value := range seen {
 		all[reason].see(value, now, urgent)
 	}
+
 	// A sample has only one fault. So an unconfirmed fault may hide a milder fault, which hasn't ended.
 	mayHide := r.Fault != gpu.Fault{} && all[r.Fault.Reason].reported == gpu.Fault{}
 	for reason, f := range all {
@@ -98,11 +102,13 @@ func (f *finding) see(value gpu.Fault, now time.Duration, urgent bool) {
 	if f.samples == 1 {
 		f.since = now
 	}
+
 	f.lastSeen = now
 	reported := f.reported != gpu.Fault{}
 	if !reported && gpu.NeedsConfirmation(value.Reason) && !f.isConfirmed(urgent && !f.isNotice) {
 		return
 	}
+
 	f.history.Observe(f.rule(), bootMoment(now), true /* isSeen */)
 	if reported && value != f.reported && value.Reason != gpu.ReasonFabricDown {
 		if f.isFlapping() { // the report stays as it is, so that the changes don't fill the log
@@ -110,9 +116,11 @@ func (f *finding) see(value gpu.Fault, now time.Duration, urgent bool) {
 		}
 		f.history.BeginEpisode(bootMoment(now))
 	}
+
 	if value.Reason == gpu.ReasonFabricDown && f.mayFabricBeStarting(now) {
 		value = fabricStarting
 	}
+
 	// A held finding keeps its report, unless that report only says that the fabric is starting.
 	f.held = f.held && f.isFlapping()
 	if !f.held || f.reported == fabricStarting {
@@ -160,9 +168,11 @@ func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 		if value == (gpu.Fault{}) {
 			continue
 		}
+
 		if f.held {
 			value.Text = value.Advise("%s%s", flapNote, words.Duration(f.history.Hold(f.rule())))
 		}
+
 		if f.isNotice {
 			notices = append(notices, gpu.Notice{Reason: value.Reason, Text: value.Text})
 		} else if worst == (gpu.Fault{}) || value.Outranks(worst) {

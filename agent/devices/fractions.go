@@ -55,10 +55,12 @@ func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, p
 			used.ContainerMiB = usage.Memory >> 20
 			isIncomplete[a] = isIncomplete[a] || err != nil
 		}
+
 		warning := used.Check(a.Name, a.Resources.MemoryMiB, a.Devices[0], d)
 		if warning == nil && isIncomplete[a] {
 			continue
 		}
+
 		used.OveruseMS = m.host.Runs.CountOveruse(a.Run, warning)
 		if warning != nil || model.Warnings(a.Warnings).OfOveruse() != nil {
 			list = append(list, used)
@@ -67,6 +69,7 @@ func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, p
 			overFraction = append(overFraction, a)
 		}
 	}
+
 	if len(list) > 0 {
 		m.host.Reports.Add(model.Report{GPUMemory: &list})
 	}
@@ -105,6 +108,7 @@ func (m *Manager) findTakenFraction(ctx context.Context, inventory *gpu.Inventor
 	if !assignment.Resources.IsShared() || len(processes) == 0 {
 		return gpu.Fault{}
 	}
+
 	for _, a := range m.reportOveruse(ctx, inventory, processes) {
 		if a.Run != assignment.Run && assignment.HasDevice(a.Devices[0].UUID) {
 			return gpu.Fault{

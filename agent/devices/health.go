@@ -15,10 +15,12 @@ import (
 func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHealth)) {
 	m.tester.mu.Lock()
 	defer m.tester.mu.Unlock()
+
 	report, err := m.host.Checkpoint.UpdateHealth(device, m.tester.withTests(device, change))
 	if err != nil {
 		m.warn("failed to save device health", err, "device", device)
 	}
+
 	if report != nil {
 		level := slog.LevelWarn
 		if report.Reason == "" || report.Reason == gpu.ReasonChecking {
@@ -45,10 +47,12 @@ func (m *Manager) IsBroken(device string, acceptsFaults bool) bool {
 	if health.Severity.IsBroken() && (!acceptsFaults || gpu.Fault{Reason: health.Reason}.IsAbsence()) {
 		return true
 	}
+
 	inventory := m.inventory.Load()
 	if inventory == nil {
 		return false
 	}
+
 	for i := range inventory.Devices {
 		if d := &inventory.Devices[i]; d.UUID == device {
 			return d.Parent != "" && m.IsBroken(d.Parent, acceptsFaults)

@@ -13,6 +13,7 @@ func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequ
 	if err := m.host.Runs.WaitUntilSynced(ctx); err != nil {
 		return nil, err
 	}
+
 	inventory := m.inventory.Load()
 	if m.cfg.HealthChecker == nil || inventory == nil {
 		return nil, model.Errorf(model.CodeUnavailable, "node %s hasn't detected its GPUs yet", m.host.Name).
@@ -23,10 +24,12 @@ func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequ
 			Advise("Try again when it finishes")
 	}
 	defer m.tester.isManual.Store(false)
+
 	if err := m.tester.lock(ctx); err != nil {
 		return nil, err
 	}
 	defer m.tester.unlock()
+
 	load := time.Duration(max(0, min(request.LoadSeconds, model.MaxHealthCheckLoad))) * time.Second
 	list := make([]model.DeviceHealthCheck, len(inventory.Devices))
 	var free []string
@@ -41,10 +44,12 @@ func (m *Manager) HealthCheck(ctx context.Context, request model.HealthCheckRequ
 			free = append(free, d.UUID)
 		}
 	}
+
 	results, err := m.tester.testDevices(ctx, free, load)
 	if err != nil {
 		return nil, model.Errorf(model.CodeConflict, "can't run a GPU health check on node %s: %v", m.host.Name, err)
 	}
+
 	for i := range list {
 		if result, ok := results[list[i].UUID]; ok {
 			list[i].Result = &result
@@ -68,6 +73,7 @@ func (t *tester) whyNotTestable(d *gpu.Info) string {
 	case health.Foreign != gpu.Fault{}:
 		return health.Foreign.Message
 	}
+
 	if run := t.runOnDevice(d.UUID); run != "" {
 		return "in use by run " + run
 	}

@@ -22,6 +22,7 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 		m.warn("failed to list GPUs; keeping the previous inventory", err)
 		return nil, nil
 	}
+
 	load := m.driverLoadID() // an id that changes at each reboot, and each time the driver is loaded
 	m.tester.setDriver(load + "/" + inventory.DriverVersion)
 	m.inventory.Store(&inventory)
@@ -32,6 +33,7 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 			h.SetType(d.Type)
 		})
 	}
+
 	m.events.setListed()
 	m.noteSlowDriver(&inventory)
 	if m.reported == nil || !reflect.DeepEqual(*m.reported, inventory) {
@@ -40,6 +42,7 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 		}
 		m.reported = &inventory
 	}
+
 	m.tester.resume()
 	return &inventory, nil
 }
@@ -50,15 +53,18 @@ func (m *Manager) configure(ctx context.Context, inventory *gpu.Inventory) error
 	for i, d := range inventory.Devices {
 		devices[i] = m.cfg.GPU.ContainerDevice(d)
 	}
+
 	if err := m.host.Runtime.SetDevices(ctx, devices); err != nil {
 		return fmt.Errorf("register GPUs with container runtime: %w", err)
 	}
+
 	m.configured.Store(true)
 	m.host.Checkpoint.RetainSlices(func(device string) bool { return inventory.GPUIndex(device) >= 0 })
 	report := model.Report{Devices: inventory}
 	for _, d := range inventory.Devices {
 		report.Health = append(report.Health, m.host.Checkpoint.Health(d.UUID).Report(d.UUID))
 	}
+
 	m.host.Reports.Add(report)
 	return nil
 }
@@ -69,12 +75,14 @@ func (m *Manager) NUMANodes(devices []string) (nodes []int) {
 	if inventory == nil {
 		return nil
 	}
+
 	isUsed := func(device string) bool { return slices.Contains(devices, device) }
 	for i := range inventory.Devices {
 		if d := &inventory.Devices[i]; d.Parent == "" && d.NUMANode >= 0 && slices.ContainsFunc(m.withSlices(d.UUID), isUsed) {
 			nodes = append(nodes, d.NUMANode)
 		}
 	}
+
 	slices.Sort(nodes)
 	return slices.Compact(nodes)
 }

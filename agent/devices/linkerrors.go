@@ -35,11 +35,13 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 	if s.errors == nil {
 		s.errors = map[string]*linkErrors{}
 	}
+
 	e := s.errors[device]
 	if e == nil || e.cleared != cleared {
 		e = &linkErrors{cleared: cleared}
 		s.errors[device] = e
 	}
+
 	hasErrors := false
 	for q, rate := range linkErrorRates {
 		base, hasBase := e.earlier.values[q]
@@ -48,13 +50,16 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 			hasErrors = true
 		}
 	}
+
 	e.earlier = e.previous
 	e.previous = counterSample{now, values}
+
 	// NVLinks has no entry if the links don't matter: for the only GPU of a host, or a GPU in MIG mode.
 	links, judged := inventory.NVLinks[device]
 	if !e.history.Observe(linkErrorHold, bootMoment(now), hasErrors) || !judged {
 		return nil
 	}
+
 	return []gpu.Notice{{
 		Reason: "nvlink_errors",
 		Text: message.New("NVLink errors in the last hour may slow down multi-GPU runs").

@@ -31,10 +31,12 @@ type linkState struct {
 func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 	m.expected.mu.Lock()
 	defer m.expected.mu.Unlock()
+
 	now := m.host.Boottime()
 	starting := m.areLinksStarting(inventory, now)
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
+
 		// NVLinks has no entry if the links don't matter: for the only GPU of a host, or a GPU in MIG mode.
 		links, judged := inventory.NVLinks[d.UUID]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
@@ -42,6 +44,7 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 			if h.Links.Reason == gpu.ReasonLinksStarting {
 				h.Links = gpu.Fault{}
 			}
+
 			switch {
 			case links.IsUnknown || h.Driver != gpu.Fault{}: // the last finding stays
 			case !judged:
@@ -74,11 +77,13 @@ func expectedLinks(h *checkpoint.DeviceHealth, d *gpu.Info, inventory *gpu.Inven
 	if known || links.Up == 0 && links.Required == 0 {
 		return e
 	}
+
 	// The host has only some GPUs of a board, as a virtual machine may. Their numbers of links differ, so they aren't
 	// compared.
 	if links.IsPartOfMesh {
 		return checkpoint.Expectation{Normal: float64(max(links.Up, links.Required)), IsInferred: true}
 	}
+
 	counts := valuesOfModel(inventory, d.Model, func(uuid string) (float64, bool) { return float64(inventory.NVLinks[uuid].Up), true })
 	return checkpoint.Expectation{Normal: max(slices.Max(counts), float64(links.Required)), IsInferred: true}
 }
@@ -87,10 +92,12 @@ func linkFault(device string, e checkpoint.Expectation, advice string) gpu.Fault
 	if !e.IsLow {
 		return gpu.Fault{}
 	}
+
 	cause := fmt.Sprintf("only %.0f of %.0f NVLinks are up", e.Low, e.Normal)
 	if e.Low == 0 {
 		cause = "all NVLinks are down"
 	}
+
 	return gpu.Fault{
 		Reason:   gpu.ReasonLinksDown,
 		Severity: gpu.SingleGPUOnly,
@@ -110,6 +117,7 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 		s.driverLoadID = load
 		s.haveBeenUp = false
 	}
+
 	isAnyUp := false
 	anyMissing := false
 	hostBlocked := true
@@ -122,10 +130,12 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 			hostBlocked = hostBlocked && h.Sample.StopsAllPrograms()
 		}
 	}
+
 	if len(inventory.NVLinks) > 0 && hostBlocked && !isAnyUp { // the service that trains the links may not run yet
 		s.loadedAt = now
 		s.haveBeenUp = false
 	}
+
 	s.haveBeenUp = s.haveBeenUp || isAnyUp && !anyMissing
 	s.starting = (s.starting || !isAnyUp) && !s.haveBeenUp && now < s.loadedAt+linkStartTime
 	return s.starting

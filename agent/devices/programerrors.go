@@ -17,6 +17,7 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 	for _, device := range m.withSlices(event.UUID) {
 		holders = append(holders, m.host.Checkpoint.DeviceHolders(device)...)
 	}
+
 	slices.Sort(holders)
 	holders = slices.Compact(holders)
 	message := event.ProgramError.Message
@@ -25,19 +26,23 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 	} else if m.hasDesktop(event.UUID) {
 		message += " (the node's desktop also uses this GPU and may have caused this)"
 	}
+
 	for _, run := range holders {
 		assignment := m.host.Runs.TakeProgramError(run)
 		if assignment == nil { // for example, the run is stopping, or an error was reported recently
 			continue
 		}
+
 		// IfRepeated is set for errors that faulty hardware can cause too.
 		if len(holders) == 1 && event.IfRepeated != (gpu.Notice{}) {
 			m.judgeRepetition(event, assignment)
 		}
+
 		text := message
 		if len(assignment.Devices) > 1 {
 			text += "; affected device: " + m.nameOfGPU(event.UUID)
 		}
+
 		m.host.Reports.Add(model.Report{ProgramErrors: []model.RunProgramError{
 			{Run: run, Epoch: assignment.Epoch, Reason: event.ProgramError.Reason, Message: text}}})
 	}
@@ -76,6 +81,7 @@ func (m *Manager) judgeRepetition(event gpu.Event, assignment *model.Assignment)
 func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (needsTest bool, people int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	list := slices.DeleteFunc(s.programErrors[key], func(p failedProgram) bool { return failed.at-p.at > repetitionWindow })
 	failed.runs = 1
 	if i := slices.IndexFunc(list, func(p failedProgram) bool { return p.user == failed.user }); i >= 0 {
@@ -85,12 +91,14 @@ func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (ne
 		}
 		list = slices.Delete(list, i, i+1)
 	}
+
 	list = append(list, failed)
 	s.programErrors[key] = list
 	runs := 0
 	for _, p := range list {
 		runs += p.runs
 	}
+
 	if runs >= repeatedRuns {
 		for i := range list {
 			list[i].runs = 0

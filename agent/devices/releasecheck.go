@@ -23,12 +23,15 @@ func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.
 	if len(releases) == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, useTimeout)
 	defer cancel()
+
 	processes, err := m.processesUnlessSlow(ctx)
 	if err != nil {
 		return fmt.Errorf("list GPU processes: %w", err)
 	}
+
 	var users []string
 	for _, p := range processes {
 		if !slices.ContainsFunc(releases, func(r model.DeviceRelease) bool { return r.Device == p.UUID }) {
@@ -38,13 +41,16 @@ func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.
 			users = append(users, fmt.Sprintf("process %d (%s) on %s", p.PID, process.Command, m.nameOfGPU(p.UUID)))
 		}
 	}
+
 	if len(users) > 0 {
 		return errors.New("run finished, but the GPU driver still shows " + strings.Join(users, ", "))
 	}
+
 	inventory := m.inventory.Load()
 	if !hasRun || inventory == nil {
 		return nil
 	}
+
 	uses := m.readDeviceUse(ctx, inventory, processes)
 	for _, r := range releases {
 		if fault := m.findLeftMemory(inventory, r.Device, uses[r.Device]); fault != (gpu.Fault{}) {

@@ -92,15 +92,19 @@ func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairO
 		default:
 			return
 		}
+
 		if ctx.Err() != nil { // an interrupted step hasn't failed
 			return
 		}
+
 		result.Epoch = order.Epoch
 		result.Step = order.Step
 		r.results[device] = result
 	}
+
 	r.m.tester.mu.Lock() // keeps the order of reports about the device
 	defer r.m.tester.mu.Unlock()
+
 	report := r.m.host.Checkpoint.Health(device).Report(device)
 	report.RepairResult = &result
 	r.m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{report}})
@@ -112,6 +116,7 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 	if !retry.Poll(ctx, time.Second, settleTimeout, func() bool { return m.inventory.Load() != nil && m.host.Runs.WaitUntilSynced(ctx) == nil }) {
 		return gpu.RepairResult{Failure: "node couldn't list its GPUs and containers", MayNeedReboot: true}
 	}
+
 	gpus := slices.DeleteFunc(slices.Clone(m.inventory.Load().Devices), func(d gpu.Info) bool { return !slices.Contains(order.GPUs, d.UUID) })
 	if len(gpus) == 0 {
 		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}
@@ -120,17 +125,20 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 		return gpu.RepairResult{Failure: err.Error()}
 	}
 	defer m.tester.unlock()
+
 	if current := r.currentOrders()[device]; current.Epoch != order.Epoch {
 		return gpu.RepairResult{Failure: "repair was canceled before the reset"}
 	}
 	defer m.host.CheckNow()
 	defer r.startServices(context.WithoutCancel(ctx))
+
 	if result := r.stopOpeners(ctx, gpus, order); result.Failure != "" {
 		return result
 	}
 	if err := m.cfg.GPU.Reset(ctx, gpus); err != nil {
 		return gpu.RepairResult{Failure: "reset failed: " + err.Error(), MayNeedReboot: true}
 	}
+
 	for _, g := range gpus {
 		m.judge.forget(g.UUID)
 		for _, device := range m.withSlices(g.UUID) {
@@ -168,6 +176,7 @@ func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairRe
 	if m.host.Runs.WaitUntilSynced(ctx) != nil || !m.IsConfigured() {
 		return nil, gpu.RepairResult{Failure: "node couldn't list its GPUs and containers"}
 	}
+
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err == nil {
 		for _, d := range inventory.Devices {
@@ -175,6 +184,7 @@ func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairRe
 		}
 		err = cmp.Or(m.CheckSamples(ctx, &inventory), m.FindForeignUse(ctx))
 	}
+
 	if err != nil {
 		return nil, gpu.RepairResult{Failure: fmt.Sprintf("can't query the GPU: %v", err), MayNeedReboot: true}
 	}
@@ -187,11 +197,13 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 	if inventory.GPUIndex(device) < 0 {
 		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}, len(inventory.Devices) > 0
 	}
+
 	if fault := m.host.Checkpoint.Health(device).FaultWithoutTest(); fault != (gpu.Fault{}) {
 		result.Failure = "GPU is still faulty: " + fault.Brief()
 		result.MayNeedReboot = fault.Repair != "" || fault.Severity.IsBroken()
 		return result, fault.Severity.IsBroken() || fault.Severity == gpu.Worn
 	}
+
 	var own, all []string // own: the GPU under repair, or its MIG devices
 	for _, d := range inventory.Devices {
 		switch parent := inventory.GPUOf(d.UUID); {
@@ -207,6 +219,7 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 			all = append(all, d.UUID)
 		}
 	}
+
 	if len(own) == 0 {
 		return result, true
 	}
@@ -225,10 +238,12 @@ func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.R
 			load = repairLoad
 		}
 	}
+
 	results, err := m.testNow(ctx, slices.Compact(slices.Sorted(slices.Values(all))), load)
 	if err != nil {
 		return gpu.RepairResult{Failure: "can't start the health check: " + err.Error()}, false
 	}
+
 	for _, uuid := range own {
 		switch v, tested := results[uuid]; {
 		case !tested:

@@ -62,10 +62,13 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	case <-ctx.Done():
 		return fmt.Errorf("read GPU metrics: %w", ctx.Err())
 	}
+
 	if j.judged > stale { // another call has made a fresh sample meanwhile
 		return nil
 	}
+
 	number := j.begun.Add(1)
+
 	// After an error event, the driver needs some seconds to recommend a recovery action. For events before the time
 	// settled, the recommendation in this reading is final.
 	settled := (m.host.Boottime() - recoveryActionDelay).Milliseconds()
@@ -73,6 +76,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	if err != nil {
 		return fmt.Errorf("read GPU metrics: %w", err)
 	}
+
 	j.judged = number
 	samples := map[string]gpu.Sample{}
 	for _, r := range list {
@@ -81,6 +85,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 			samples[r.UUID] = r
 		}
 	}
+
 	for _, d := range inventory.Devices {
 		r, isRead := samples[inventory.GPUOf(d.UUID)]
 		_, hasAction := r.Values[gpu.RecoveryAction]
@@ -94,6 +99,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 			h.Decide(hasAction, settled)
 		})
 	}
+
 	m.checkSettings(inventory, samples)
 	return nil
 }
@@ -103,13 +109,16 @@ func (m *Manager) judgeSample(r *gpu.Sample) (gpu.Fault, []gpu.Notice) {
 	j := &m.judge
 	stored := m.host.Checkpoint.Health(r.UUID)
 	load := m.driverLoadID()
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	g, known := j.gpus[r.UUID]
 	if !known || g.load != load || g.cleared != stored.Cleared {
 		g = judgedGPU{newFindings(stored.Sample, stored.Notices[noticesOfSamples]), load, stored.Cleared}
 		j.gpus[r.UUID] = g
 	}
+
 	g.add(r, m.host.Boottime(), j.waitingRuns.Load() > 0)
 	if g.hasUnconfirmed(func(*finding) bool { return true }) && !j.recheckPlanned.Swap(true) {
 		time.AfterFunc(confirmTime/(confirmSamples-1), func() {
@@ -126,13 +135,16 @@ func (m *Manager) judgeSample(r *gpu.Sample) (gpu.Fault, []gpu.Notice) {
 func (m *Manager) checkFreshSamples(ctx context.Context, inventory *gpu.Inventory, isWanted func(device string) bool) {
 	ctx, cancel := context.WithTimeout(ctx, freshSamplesTimeout)
 	defer cancel()
+
 	m.judge.waitingRuns.Add(1)
 	defer m.judge.waitingRuns.Add(-1)
+
 	isInDoubt := func(d gpu.Info) bool {
 		m.judge.mu.Lock()
 		defer m.judge.mu.Unlock()
 		return isWanted(d.UUID) && m.judge.gpus[inventory.GPUOf(d.UUID)].hasUnconfirmed(func(f *finding) bool { return !f.isNotice && f.reported != fabricStarting })
 	}
+
 	for ctx.Err() == nil {
 		if err := m.CheckSamples(ctx, inventory); err != nil {
 			m.warn("failed to check GPU health before starting a run", err)

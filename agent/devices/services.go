@@ -43,9 +43,11 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 		services, result = r.findServices(ctx, gpus, order)
 		return result.Failure == ""
 	})
+
 	if result.Failure != "" || len(services) == 0 {
 		return result
 	}
+
 	units, err := r.m.cfg.Systemd.WithDependents(ctx, services)
 	if err != nil {
 		return gpu.RepairResult{Failure: err.Error()}
@@ -54,17 +56,20 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 		return gpu.RepairResult{Failure: fmt.Sprintf("GPU is in use by %s, which can't be stopped without also stopping %s. Remove the systemd dependency",
 			strings.Join(services, ", "), units[i])}
 	}
+
 	if slices.ContainsFunc(units, func(unit string) bool { return !order.MayStop(unit) }) {
 		return gpu.RepairResult{
 			Failure:        "resetting the GPU requires stopping " + strings.Join(units, ", "),
 			NeededServices: units[:min(len(units), model.MaxReportChanges)],
 		}
 	}
+
 	// The names are on the disk before the stop, so that the services start again after a crash.
 	file := r.m.host.Checkpoint
 	if err := file.SetStoppedServices(append(file.StoppedServices(), units...)); err != nil {
 		return gpu.RepairResult{Failure: err.Error()}
 	}
+
 	r.startFailures = 0
 	r.m.host.Log.Info("stopping services for GPU reset", "services", units)
 	if err := r.m.cfg.Systemd.Stop(ctx, units); err != nil {
@@ -81,6 +86,7 @@ func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu
 	if err != nil {
 		return nil, gpu.RepairResult{Failure: "can't list the node's processes: " + err.Error()}
 	}
+
 	for _, pid := range pids {
 		process, exists := r.m.cfg.ProcessOf(pid)
 		switch service := systemd.ServiceOf(process.Cgroup); {
@@ -152,6 +158,7 @@ func (r *repairer) startServices(ctx context.Context) {
 	if len(stopped) == 0 {
 		return
 	}
+
 	if err := r.m.cfg.Systemd.Start(ctx, stopped); err != nil {
 		if r.startFailures++; r.startFailures < maxStartFailures || ctx.Err() != nil {
 			r.m.warn("failed to restart services after GPU reset; will retry", err, "services", stopped)
@@ -159,6 +166,7 @@ func (r *repairer) startServices(ctx context.Context) {
 		}
 		r.m.host.Log.Error("failed to restart services after GPU reset; start them manually", "services", stopped, "error", err)
 	}
+
 	if err := r.m.host.Checkpoint.SetStoppedServices(nil); err != nil {
 		r.m.warn("failed to record that services were restarted", err)
 	}

@@ -20,6 +20,7 @@ func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 				Advise("Check the kernel log for driver errors and reboot the node if this continues"),
 		}}
 	}
+
 	for _, d := range inventory.Devices {
 		if d.Parent == "" {
 			m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetNotices("driver", notices...) })

@@ -23,6 +23,7 @@ func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Health
 		if t.describeSlowness(uuid, results).Message == "" || t.isSharedOutsideOfBerth(ctx, uuid) {
 			continue
 		}
+
 		if alone, err := t.runTest(ctx, []string{uuid}, 0); err == nil {
 			r := results[uuid]
 			again := alone[uuid]
@@ -63,6 +64,7 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthChec
 	if d == nil || d.Parent != "" {
 		return message.Text{}
 	}
+
 	// Speed 0 is for computing; 1 and 2 are for copies to and from the GPU.
 	for i, speed := range speedsOf(results[uuid]) {
 		expected := own.Best[i]
@@ -72,6 +74,7 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthChec
 			expected = usual
 			than = "the speed of other GPUs of this type"
 		}
+
 		if ratio := float64(speed) / float64(expected); speed > 0 && ratio < slowRatio {
 			work := "running"
 			advice := "Check its cooling, clocks and power limit"
@@ -97,6 +100,7 @@ func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Health
 			speeds = append(speeds, best)
 		}
 	}
+
 	slices.Sort(speeds)
 	switch {
 	case kind == 0 && len(speeds) > 0:

@@ -17,6 +17,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 	if err != nil {
 		return gpu.Fault{}, err
 	}
+
 	var uses map[string]deviceUse
 	// With a fault in the inventory, the driver may not answer any other question.
 	if !slices.ContainsFunc(assignment.Devices, func(d model.DeviceAllocation) bool { return inventory.Faults[d.UUID] != gpu.Fault{} }) {
@@ -30,6 +31,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		uses = m.readDeviceUse(ctx, &inventory, processes)
 		m.checkFreshSamples(ctx, &inventory, assignment.HasDevice)
 	}
+
 	// load identifies the present boot of the host and the latest loading of the driver.
 	load := m.driverLoadID()
 	for i := range inventory.Devices {
@@ -37,6 +39,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		if !assignment.HasDevice(d.UUID) {
 			continue
 		}
+
 		fault := inventory.Faults[d.UUID]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(fault, load) })
 		if fault == (gpu.Fault{}) && uses != nil {
@@ -46,9 +49,11 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 			}
 			fault = m.judgeUse(d, inventory.GPUIndex(d.UUID), use)
 		}
+
 		if fault == (gpu.Fault{}) {
 			fault = m.findHardwareFault(assignment, d.UUID)
 		}
+
 		if fault != (gpu.Fault{}) {
 			fault.Text = fault.Prefix("can't use %s: ", d.NameOn(m.host.Name))
 			return fault, nil

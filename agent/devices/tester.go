@@ -92,6 +92,7 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 		return nil, nil
 	}
 	defer t.release()
+
 	watchCtx, stopWatching := context.WithCancel(ctx)
 	watched := make(chan map[string]thermals, 1)
 	go func() { watched <- t.watchTemperature(watchCtx, reserved) }()
@@ -101,6 +102,7 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 	if err != nil {
 		return nil, err
 	}
+
 	// If copies between two GPUs have failed, these steps find out whether the host or one of the GPUs is at fault.
 	t.findFaultyPeer(ctx, reserved, results)
 	t.m.excuseBlockedCopies(results)
@@ -110,9 +112,11 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+
 	t.mu.Lock()
 	t.pause = backoff{}
 	t.mu.Unlock()
+
 	for _, uuid := range slices.Sorted(maps.Keys(results)) {
 		result := results[uuid]
 		if load > 0 {

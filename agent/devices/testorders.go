@@ -19,6 +19,7 @@ func (t *tester) setOrders(orders map[string]gpu.TestOrder) {
 	if !t.isAutomatic() {
 		return
 	}
+
 	t.mu.Lock()
 	known := t.orders
 	t.orders = map[string]delayedOrder{}
@@ -30,6 +31,7 @@ func (t *tester) setOrders(orders map[string]gpu.TestOrder) {
 		}
 	}
 	t.mu.Unlock()
+
 	for device := range orders {
 		t.refresh(device)
 	}

@@ -21,6 +21,7 @@ import (
 func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, slowness message.Text) {
 	result := results[device]
 	fault := t.faultOf(device, results)
+
 	// If copies to some peers have failed earlier, only a test with one of these peers can show that they work again.
 	// Without such a peer (lacksPeer), a passed test doesn't end the fault.
 	failedPeers := t.m.listedOf(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
@@ -28,6 +29,7 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 		r, tested := results[peer]
 		return tested && (r.Failure == "" || len(r.FailedPeers) > 0)
 	})
+
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 		// A request for a new test during this test has replaced testInProgress. Its value stays, and causes another
 		// test.
@@ -35,26 +37,32 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 			h.Test.DriverLoadID = t.driverLoadID
 			result.Order = h.Test.Order
 		}
+
 		t.retests[device] = backoff{count: t.retests[device].count}
 		if result.IsInconclusive {
 			setUntested(h, result.Failure)
 			return
 		}
+
 		if fault != (gpu.Fault{}) || !lacksPeer {
 			h.HealthCheck = fault
 			h.Test.FailedPeers = result.FailedPeers
 			h.Test.HasFailedUnderLoad = fault.Severity.IsBroken() && result.LoadSeconds > 0
 		}
+
 		h.SetNotices(checkpoint.TestNotices) // removes the notices of the previous test
 		if slowness.Message != "" {
 			h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonSlow, Text: slowness})
 		}
+
 		for i, speed := range speedsOf(result) {
 			h.Test.Best[i] = max(h.Test.Best[i], speed)
 		}
 	})
+
 	t.mu.Lock() // keeps the order of reports about the device
 	defer t.mu.Unlock()
+
 	report := t.m.host.Checkpoint.Health(device).Report(device)
 	report.HealthCheck = &result
 	t.m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{report}})
@@ -66,6 +74,7 @@ func (t *tester) faultOf(device string, results map[string]gpu.HealthCheck) gpu.
 	if r.Failure == "" {
 		return gpu.Fault{}
 	}
+
 	f := gpu.Fault{Reason: gpu.ReasonHealthCheckFailed, Severity: gpu.Broken, CanClear: t.isAutomatic()}
 	f.Text = message.New("health check failed: %s", r.Failure)
 	if len(r.FailedPeers) > 0 {
@@ -78,11 +87,13 @@ func (t *tester) faultOf(device string, results map[string]gpu.HealthCheck) gpu.
 		f.Text = message.New("health check failed when paired with GPU %s: %s", strings.Join(peers, ", "), r.Failure).
 			Advise("Single-GPU runs can still use it")
 	}
+
 	if t.isAutomatic() && r.LoadSeconds == 0 {
 		f.Text = f.Advise("The check will be retried automatically. To run it now: `berth admin node check %s`", t.m.host.Name)
 	} else {
 		f.Text = f.Advise("To check it again: `berth admin node check %s`", t.m.host.Name)
 	}
+
 	if slices.ContainsFunc(r.FailedPeers, func(peer string) bool { return slices.Contains(results[peer].FailedPeers, device) }) {
 		f.Text = f.Advise("To allow multi-GPU runs anyway (with %s=1): `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
 	} else if f.CanClear {
@@ -99,6 +110,7 @@ func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results m
 	if len(devices) != 2 || len(pair) != 2 || t.m.historyOf(gpuPair{pair[0], pair[1]}).IsBlocked {
 		return
 	}
+
 	for _, d := range t.m.inventory.Load().Devices {
 		t.mu.Lock()
 		idle := t.isIdle(d.UUID)

@@ -52,9 +52,11 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 		t.lows = flap.History{}
 		return checkpoint.Expectation{Normal: t.value}
 	}
+
 	if e.IsRepaired {
 		t.lows = flap.History{}
 	}
+
 	confirmed := t.samples >= p.confirmations
 	isFinding := t.lows.Observe(lowValueHold, bootMoment(now), isLow && (e.IsLow || confirmed))
 	switch {
@@ -65,9 +67,11 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 	case !e.IsLow && !confirmed: // too few low values for a new finding
 		return e
 	}
+
 	if !e.IsLow || confirmed && t.value < e.Low || steady { // e.Low is in a message, so it must change rarely
 		e.Low = t.value
 	}
+
 	e.IsLow = true
 	e.IsRepaired = false
 	return e

@@ -46,6 +46,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 	if inventory == nil || len(inventory.Devices) == 0 {
 		return nil
 	}
+
 	processes, err := m.cfg.GPU.Processes(ctx)
 	if errors.Is(err, gpu.ErrSlow) {
 		return nil
@@ -53,9 +54,11 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list GPU processes: %w", err)
 	}
+
 	uses := m.readDeviceUse(ctx, inventory, processes)
 	m.idleMu.Lock()
 	defer m.idleMu.Unlock()
+
 	earlier := m.idleMemory
 	m.idleMemory = map[string]int64{}
 	for i := range inventory.Devices {
@@ -65,6 +68,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 		if wasMeasured {
 			m.idleMemory[d.UUID] = before
 		}
+
 		switch {
 		case use.memory == memoryOfDesktop:
 		case m.host.Checkpoint.IsDeviceHeld(d.UUID) || !hasMemoryOfItsOwn(inventory, d):
@@ -78,6 +82,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 			use.memory = memorySteady
 			m.idleMemory[d.UUID] = use.memoryMiB
 		}
+
 		m.storeTolerated(d.UUID, use)
 		m.judgeUse(d, inventory.GPUIndex(d.UUID), use)
 	}
@@ -92,6 +97,7 @@ func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, p
 			uses[p.UUID] = m.withProcess(uses[p.UUID], p, process)
 		}
 	}
+
 	for device, use := range uses {
 		if m.isMemoryOfDesktop(device, use) {
 			use.memory = memoryOfDesktop
@@ -108,6 +114,7 @@ func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) dev
 		use.tolerated = append(use.tolerated, process.Command)
 		use.hasDesktop = use.hasDesktop || p.IsGraphics
 	}
+
 	switch {
 	// A process of a run, or a tolerated process of unknown size, is part of the total. So the total doesn't show what
 	// earlier programs have left.
@@ -144,6 +151,7 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 		}
 		return uses
 	}
+
 	again, _ := m.cfg.GPU.UsedMemory(ctx) // after an error, the first measurement counts
 	for _, use := range append(list, again...) {
 		if first, ok := uses[use.UUID]; ok && first.memoryMiB <= use.UsedMiB {

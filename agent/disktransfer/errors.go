@@ -24,6 +24,7 @@ func (s *Service) explain(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	err = cmp.Or(context.Cause(ctx), err)
 	code := model.CodeInternal
 	switch known, isKnown := errors.AsType[*model.Error](err); {

@@ -22,14 +22,17 @@ func (s *Service) ReceiveDisk(ctx context.Context, file string, stream io.Reader
 	return s.call(ctx, orderKey{id: file}, func(ctx context.Context, o *order) error {
 		o.receivers.Add(1)
 		defer o.receivers.Add(-1)
+
 		if err := s.cfg.SaveLabel(o.receive); err != nil {
 			return fmt.Errorf("save volume owner: %w", err)
 		}
+
 		s.cfg.Crash(CrashBeforeReceive)
 		spec := runtime.VolumeSpec{ID: file, SizeMiB: o.receive.Label.SizeMiB}
 		if err := s.cfg.Volumes.Receive(ctx, spec, readUntilDone(ctx, stream), o.receivedMiB.Store); err != nil {
 			return err
 		}
+
 		s.cfg.Crash(CrashAfterReceive)
 		return nil
 	})

@@ -30,10 +30,12 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 		if err != nil {
 			return err
 		}
+
 		list, err := chunks.Decode(readUntilDone(ctx, base), volume.SizeMiB)
 		if err != nil {
 			return err
 		}
+
 		// No mount can begin during a move (GuardedVolumes), and each mount that has begun earlier holds the lock.
 		isUnlocked := func() bool { return !s.cfg.Locks.IsLocked(locks.Volume(volume.ID)) }
 		var pause runtime.Pause
@@ -42,10 +44,12 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 		} else if !retry.Poll(ctx, lockInterval, lockTimeout, isUnlocked) {
 			return s.unavailable("volume is still in use")
 		}
+
 		s.cfg.Crash(CrashBeforeSend)
 		if err := s.cfg.Volumes.Send(ctx, volume.ID, list, streamWriter{ctx, stream}, pause); err != nil {
 			return err
 		}
+
 		s.cfg.Crash(CrashAfterSend)
 		return nil
 	})
@@ -56,15 +60,18 @@ func (s *Service) endWithCall(call context.Context, pause runtime.Pause) runtime
 	if pause == nil {
 		return nil
 	}
+
 	return func(ctx context.Context) (func(), error) {
 		resume, err := pause(ctx)
 		if err != nil {
 			return nil, err
 		}
+
 		s.cfg.Crash(CrashInPause)
 		resume = sync.OnceFunc(resume)
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		if call.Err() == nil { // otherwise Run may be waiting already, and the backup ends by itself
 			s.pauses.Go(func() {
 				<-call.Done()

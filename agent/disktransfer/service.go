@@ -75,14 +75,18 @@ func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrd
 	for _, o := range sends {
 		next[orderKey{o.ID, true}] = &order{send: o, endCall: func(error) {}}
 	}
+
 	for _, o := range receives {
 		next[orderKey{o.File, false}] = &order{receive: o, endCall: func(error) {}}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.orders == nil {
 		retry.Notify(s.wake)
 	}
+
 	for key, old := range s.orders {
 		if o := next[key]; o != nil && o.send == old.send && o.receive == old.receive {
 			next[key] = old
@@ -137,6 +141,7 @@ func (s *Service) call(ctx context.Context, key orderKey, work func(context.Cont
 	if err := s.cfg.WaitUntilSynced(ctx); err != nil {
 		return s.explain(ctx, err)
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s.mu.Lock()
@@ -146,6 +151,7 @@ func (s *Service) call(ctx context.Context, key orderKey, work func(context.Cont
 		o.endCall = cancel
 	}
 	s.mu.Unlock()
+
 	if err != nil {
 		return err
 	}

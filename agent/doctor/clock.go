@@ -54,6 +54,7 @@ func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
 	default:
 		return message.Text{}
 	}
+
 	return message.New("system clock looks wrong: it reads %s, but %s", reads, why).
 		Advise(setTime+". If it's already correct, run: touch %s", filepath.Join(dataDir, ClockFile))
 }

@@ -33,6 +33,7 @@ func (e *checker) checkMountNamespace(context.Context) {
 	if pid == 0 || e.UID != 0 {
 		return // only root can read the namespaces
 	}
+
 	first, err1 := os.Readlink(e.path("/proc/1/ns/mnt"))
 	own, err2 := os.Readlink(e.path(fmt.Sprintf("/proc/%d/ns/mnt", pid)))
 	switch {
@@ -53,6 +54,7 @@ func (e *checker) checkControlSocket(context.Context) {
 	if err != nil {
 		return // e.checkDaemon reports the missing socket
 	}
+
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	mode := info.Mode().Perm()
 	switch {
@@ -102,6 +104,7 @@ func (e *checker) checkDaemon(ctx context.Context) {
 		defer cancel()
 		d, err = e.Daemon(ctx)
 	}
+
 	switch {
 	case !hasSocket && e.UID != 0:
 		e.warn("berthd", runAsRoot, "berthd isn't running, or you don't have access to %s", e.Socket)
@@ -128,6 +131,7 @@ func (e *checker) checkDaemon(ctx context.Context) {
 	default:
 		e.ok("berthd", "berthd %s is running and node %s is ready", d.Version, d.Node)
 	}
+
 	e.warnIfSet("dns", d.DNSProblem)
 	e.warnIfSet("gang-network", d.GangNetworkProblem)
 	for _, s := range d.Shares {

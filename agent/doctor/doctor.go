@@ -97,16 +97,19 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 			check.run(ctx)
 		}
 	}
+
 	for _, c := range e.checks {
 		if c.Status == model.CheckOK || c.Fix == runAsRoot {
 			continue
 		}
+
 		w := model.StatusWarning{
 			Severity: severityOf(c),
 			Code:     model.WarningHostCheck,
 			Reason:   c.Name,
 			Text:     message.Plain(c.Message),
 		}
+
 		if c.Fix != "" {
 			w.Text = w.Advise("Suggested fix on that node: %s", c.Fix)
 		}

@@ -25,6 +25,7 @@ func AskGuard(runDir string) func(context.Context) (Guard, error) {
 		if err != nil {
 			return Guard{}, err
 		}
+
 		g := Guard{Pid: s.Pid, MissingProtection: s.Missing, Damaged: s.Damaged}
 		entries, err := cl.List(ctx)
 		for i := range entries {
@@ -42,8 +43,10 @@ func (e *checker) checkGuard(ctx context.Context) {
 	if e.skipUnlessRoot("guard") {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	g, err := e.Guard(ctx)
 	switch {
 	case err != nil && e.daemonPid() == 0:

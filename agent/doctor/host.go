@@ -78,10 +78,12 @@ func (h Host) readGzip(name string) string {
 		return ""
 	}
 	defer file.Close()
+
 	unpacked, err := gzip.NewReader(file)
 	if err != nil {
 		return ""
 	}
+
 	text, err := io.ReadAll(io.LimitReader(unpacked, 16<<20))
 	if err != nil {
 		return ""
@@ -143,6 +145,7 @@ func runProgram(ctx context.Context, path string, args ...string) (string, error
 		ctx, cancel = context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
 	}
+
 	cmd := exec.CommandContext(ctx, path, args...) // #nosec G204 -- programs of this host
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	cmd.WaitDelay = time.Second
@@ -153,6 +156,7 @@ func runProgram(ctx context.Context, path string, args ...string) (string, error
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
 		return "", fmt.Errorf("%s: %s", path, strings.Join(strings.Fields(string(failed.Stderr)), " "))
 	}
+
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}
@@ -187,6 +191,7 @@ func statfs(path string) (Filesystem, error) {
 	if err := cmp.Or(unix.Statfs(path, &s), unix.Stat(path, &file)); err != nil {
 		return Filesystem{}, fmt.Errorf("statfs %s: %w", path, err)
 	}
+
 	magic := int64(s.Type) & 0xffffffff
 	name := cmp.Or(fsNames[magic], fmt.Sprintf("type %#x", magic))
 	block := uint64(s.Frsize) // #nosec G115 -- a size
@@ -209,9 +214,11 @@ func syncTimes(dir string) (took []time.Duration, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	if err := os.Remove(f.Name()); err != nil { // at once, so that a crash leaves no file
 		return nil, err
 	}
+
 	block := make([]byte, 4096)
 	for range syncSamples {
 		start := time.Now()
@@ -232,19 +239,23 @@ func syncTimes(dir string) (took []time.Duration, err error) {
 func pingGRPC(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	deadline, _ := ctx.Deadline()
 	if err := conn.SetDeadline(deadline); err != nil {
 		return err
 	}
+
 	emptySettings := []byte{0, 0, 0, 4, 0, 0, 0, 0, 0}
 	if _, err := conn.Write(slices.Concat([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), emptySettings)); err != nil {
 		return err
 	}
+
 	frame := make([]byte, len(emptySettings))
 	if _, err := io.ReadFull(conn, frame); err != nil {
 		return fmt.Errorf("server accepts connections but isn't responding: %w", err)

@@ -85,6 +85,7 @@ func (e *checker) checkFeatures(context.Context) {
 			unknown = append(unknown, f.module)
 		}
 	}
+
 	switch {
 	case len(absent) > 0:
 		e.fail("kernel-features", "install your distribution's full kernel (Ubuntu: linux-modules-extra), or build one with these features",
@@ -94,6 +95,7 @@ func (e *checker) checkFeatures(context.Context) {
 	default:
 		e.ok("kernel-features", "%s", strings.Join(there, ", "))
 	}
+
 	if e.exists("/dev/loop-control") {
 		e.ok("loop-devices", "/dev/loop-control exists")
 	} else {
@@ -152,6 +154,7 @@ func (e *checker) checkCgroupV2() {
 	if config := e.kernelConfig(); len(config) > 1 && !strings.Contains(config, "\nCONFIG_CGROUP_BPF=y") {
 		missing = append(missing, "devices (CONFIG_CGROUP_BPF)")
 	}
+
 	if len(missing) > 0 {
 		e.fail("cgroups", "enable these controllers on the kernel command line, or install your distribution's kernel",
 			"can't enforce container limits: cgroup v2 is missing %s", strings.Join(missing, ", "))
@@ -167,6 +170,7 @@ func (e *checker) checkCgroupV1() {
 			enabled[fields[0]] = true
 		}
 	}
+
 	var missing []string
 	for _, name := range []string{"cpu", "cpuacct", "memory", "pids", "devices", "freezer"} {
 		switch {
@@ -176,6 +180,7 @@ func (e *checker) checkCgroupV1() {
 			missing = append(missing, name+" (not mounted)")
 		}
 	}
+
 	if len(missing) > 0 {
 		e.fail("cgroups", "mount these controllers, or boot with systemd.unified_cgroup_hierarchy=1 for cgroup v2 (memory may need cgroup_enable=memory)",
 			"can't enforce container limits: cgroup v1 is missing %s", strings.Join(missing, ", "))

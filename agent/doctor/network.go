@@ -42,6 +42,7 @@ func (e *checker) checkFirewall(ctx context.Context) {
 	if e.skipUnlessRoot("firewall") {
 		return
 	}
+
 	if _, err := e.Run(ctx, e.findProgram("nft"), "-c", nftProbe); err != nil {
 		e.fail("firewall", "install your distribution's full kernel (nf_tables, nft_nat, nft_masq, nft_fib_inet, nft_reject_inet)",
 			"kernel rejected berth's firewall rules: %v", err)
@@ -51,6 +52,7 @@ func (e *checker) checkFirewall(ctx context.Context) {
 		e.fail("firewall", "run iptables -S FORWARD for details (Debian's iptables package works with nf_tables)", "iptables failed: %v", err)
 		return
 	}
+
 	if _, err := e.Run(ctx, e.findProgram("nft"), "--check", countProbe); err != nil {
 		e.warn("firewall", "install a kernel that includes the nft_connlimit module",
 			"kernel doesn't support connection limits, so one container could fill the node's conntrack table")
@@ -74,11 +76,13 @@ func (e *checker) checkRoutes(context.Context) {
 		e.ok("subnet", "berthd picks an unused subnet automatically (if you set network.subnet, check it with --subnet)")
 		return
 	}
+
 	for line := range strings.Lines(e.read("/proc/net/route")) {
 		fields := strings.Fields(line)
 		if len(fields) < 8 || fields[0] == e.Bridge {
 			continue
 		}
+
 		// Routes wider than /8 don't count: they are the default route, or the halves by which some VPNs replace it.
 		if route := routePrefix(fields[1], fields[7]); route.Bits() >= 8 && route.Overlaps(e.Subnet) {
 			e.fail("subnet", "set network.subnet in /etc/berth/berthd.toml to an unused subnet, then rerun with --subnet",

@@ -64,8 +64,10 @@ func (e *checker) checkGPUHealth(ctx context.Context) {
 		e.warn(name, "install the berth package", "skipped (requires berthd)")
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, gpuHealthTimeout)
 	defer cancel()
+
 	var checks []model.Check
 	out, err := e.Run(ctx, program, "check-gpus")
 	if err == nil {
@@ -87,6 +89,7 @@ func (e *checker) checkKernelLog() {
 		mask, err := strconv.ParseUint(m[1], 16, 64)
 		hasCapability = err != nil || mask&(1<<unix.CAP_SYSLOG) != 0
 	}
+
 	switch {
 	case !e.exists("/dev/kmsg"):
 		e.warn(name, "run berthd directly on the host, or pass /dev/kmsg into its container", "/dev/kmsg doesn't exist, so %s", effect)
@@ -122,6 +125,7 @@ func (e *checker) checkMissingDriver() {
 			found++
 		}
 	}
+
 	switch {
 	case found == 0:
 		e.ok("nvidia-driver", "no NVIDIA GPUs or driver found; this node can only use CPUs or simulated GPUs")
@@ -155,6 +159,7 @@ func (e *checker) checkDriverLibraries(version string) {
 				}
 			}
 		}
+
 		switch {
 		case len(versions) == 0 && !soname:
 			e.fail("nvidia-"+library.name, library.install, "%s.so.1 isn't installed", library.name)
@@ -194,6 +199,7 @@ func (e *checker) checkDeviceNodes() {
 			want = append(want, "/dev/nvidia"+m[1])
 		}
 	}
+
 	missing := slices.DeleteFunc(want, func(path string) bool { return e.deviceMajor(path) != "" })
 	uvm := e.deviceMajor("/dev/nvidia-uvm")
 	loaded := uvmMajorPattern.FindStringSubmatch(e.read("/proc/devices"))

@@ -49,6 +49,7 @@ func (e *checker) checkContainerd(ctx context.Context) {
 	if program == "" {
 		return
 	}
+
 	version := e.programVersion(ctx, "containerd-version", program)
 	switch {
 	case version == "":
@@ -72,6 +73,7 @@ func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
 		e.ok("containerd", "berthd will start %s", program)
 		return
 	}
+
 	err := e.PingGRPC(ctx, chosen.Address)
 	switch {
 	case err == nil:

@@ -51,6 +51,7 @@ func (e *checker) checkDisks(context.Context) {
 	if data != nil {
 		e.checkDataFilesystem(data.Type)
 	}
+
 	root := e.containerdRoot()
 	if images := e.checkDiskSpace("disk-images", root); images != nil {
 		if e.inDaemon && hasDataProblem && data != nil && images.Device == data.Device {
@@ -74,6 +75,7 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 		e.warn(name, "", "can't read disk usage for %s: %v", dir, err)
 		return nil
 	}
+
 	free := fmt.Sprintf("%s: %s of %s free", dir, words.Bytes(fs.Free), words.Bytes(fs.Size))
 	fixSpace := "free up disk space, or use a larger disk"
 	switch {
@@ -129,12 +131,14 @@ func (e *checker) checkFsync(context.Context) {
 	if e.skipUnlessRoot("fsync") {
 		return
 	}
+
 	dir := e.nearestExisting(e.DataDir)
 	took, err := e.Sync(dir)
 	if err != nil || len(took) == 0 {
 		e.warn("fsync", "check whether the disk is full or read-only: df "+dir+"; dmesg", "test write to %s failed: %v", dir, err)
 		return
 	}
+
 	slices.Sort(took)
 	median := took[len(took)/2]
 	if median > maxFsync {
@@ -154,6 +158,7 @@ func (e *checker) checkMemory(context.Context) {
 			sizes[name] = n * kib
 		}
 	}
+
 	total := sizes["MemTotal"]
 	available := sizes["MemAvailable"]
 	switch {
@@ -199,17 +204,20 @@ func (e *checker) checkOpenFiles(context.Context) {
 	if limits == "" {
 		who, limits = "the current user", e.read("/proc/self/limits")
 	}
+
 	for line := range strings.Lines(limits) {
 		rest, ok := strings.CutPrefix(line, "Max open files")
 		fields := strings.Fields(rest)
 		if !ok || len(fields) < 2 {
 			continue
 		}
+
 		if hard, err := strconv.Atoi(fields[1]); err == nil && hard < minOpenFiles {
 			e.warn("open-files", "set LimitNOFILE=1048576 in berthd.service, or ulimit -Hn 1048576",
 				"open file limit for %s is %d, but at least %d is required", who, hard, minOpenFiles)
 			return
 		}
+
 		e.ok("open-files", "open file limit for %s is %s", who, fields[1])
 		return
 	}

@@ -44,16 +44,19 @@ func (e *checker) checkUnit(ctx context.Context) {
 		e.ok("unit", "systemd isn't running; make sure something else starts berthd at boot")
 		return
 	}
+
 	out, err := e.Run(ctx, e.findProgram("systemctl"), "show", "berthd.service")
 	if err != nil {
 		e.warn("unit", "systemctl status berthd", "can't read berthd.service status: %v", err)
 		return
 	}
+
 	p := parseProperties(out)
 	e.checkUnitState(p)
 	if p["LoadState"] != "loaded" {
 		return
 	}
+
 	e.checkUnitMounts(p)
 	if mode := p["KillMode"]; mode != "process" {
 		e.fail("unit-kill-mode", "set KillMode=process in berthd.service, then systemctl daemon-reload",
@@ -97,11 +100,13 @@ func (e *checker) checkUnitMounts(p map[string]string) {
 			set = append(set, name+"="+value)
 		}
 	}
+
 	slices.Sort(set)
 	if len(set) == 0 {
 		e.ok("unit-mounts", "berthd.service doesn't use a private mount namespace")
 		return
 	}
+
 	where := p["FragmentPath"] + " " + p["DropInPaths"]
 	e.fail("unit-mounts", "remove these settings from "+strings.TrimSpace(where)+", then systemctl daemon-reload && systemctl restart berthd",
 		"berthd.service has settings that create a private mount namespace, which hides volumes from containerd: %s", strings.Join(set, ", "))

@@ -18,6 +18,7 @@ func (e *checker) checkVulnerabilities(ctx context.Context, name, program, versi
 	if len(affecting) > 0 { // dpkg-query is slow
 		p = e.findPackage(ctx, program)
 	}
+
 	var open, fix []string
 	fixedByDistribution := 0
 	for _, h := range affecting {
@@ -28,6 +29,7 @@ func (e *checker) checkVulnerabilities(ctx context.Context, name, program, versi
 			fix = append(fix, left...)
 		}
 	}
+
 	switch {
 	case len(open) == 0 && fixedByDistribution > 0:
 		e.ok(name, "%s has no known vulnerabilities (its changelog lists %d as patched)", p, fixedByDistribution)
@@ -73,17 +75,20 @@ func (e *checker) findPackage(ctx context.Context, file string) debianPackage {
 	if query == "" {
 		return debianPackage{}
 	}
+
 	out, err := e.Run(ctx, query, "-S", file)
 	name, _, ok := strings.Cut(out, ": ")
 	if err != nil || !ok {
 		return debianPackage{}
 	}
+
 	name, _, _ = strings.Cut(name, ":") // remove the architecture
 	out, err = e.Run(ctx, query, "-W", "-f=${Version}\n${Maintainer}", name)
 	version, maintainer, ok := strings.Cut(out, "\n")
 	if err != nil || !ok {
 		return debianPackage{}
 	}
+
 	return debianPackage{
 		name:       name,
 		version:    version,

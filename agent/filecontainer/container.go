@@ -20,11 +20,13 @@ func (s *Server) mount(c *container) (err error) {
 	if err := s.lock(c); err != nil {
 		return err
 	}
+
 	if _, err := s.cfg.Volumes.Inspect(c.ctx, c.disk.Volume); errors.Is(err, runtime.ErrNotFound) {
 		return model.Errorf(model.CodeConflict, "volume %s (instance %s) is no longer on node %s", c.disk.Volume, c.disk.Name, s.cfg.Node)
 	} else if err != nil {
 		return s.explain(c, err)
 	}
+
 	// The scheduler may have given the unused space of the volume to other runs.
 	c.dir, err = s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{
 		ID:           c.disk.Volume,
@@ -40,6 +42,7 @@ func (s *Server) start(c *container) error {
 	if err != nil {
 		return err
 	}
+
 	resources := &containerspec.Resources{Disk: c.dir, Results: resultsDir(c.dir)}
 	resources.Code, err = s.cfg.Code.Open(c.ctx, code.Disk{ID: c.disk.Volume, Dir: c.dir}, nil)
 	if errors.Is(err, code.ErrUnshareable) { // the job's own files must stay accessible
@@ -47,11 +50,13 @@ func (s *Server) start(c *container) error {
 	} else if err != nil {
 		return s.explain(c, err)
 	}
+
 	spec := containerspec.New(s.cfg.ClusterID(), image.Reference, "", c.assignment(image.Digest), resources)
 	spec.Root = runtime.RootInspect
 	if _, err := s.cfg.Runtime.Create(c.ctx, spec); err != nil {
 		return s.explain(c, err)
 	}
+
 	_, err = s.cfg.Runtime.Start(c.ctx, c.id)
 	return s.explain(c, err)
 }
@@ -61,15 +66,19 @@ func (s *Server) ReserveSpace(id string) error {
 	s.mu.Lock()
 	c := s.containers[id]
 	s.mu.Unlock()
+
 	if c == nil {
 		return nil
 	}
+
 	<-c.opened
 	c.mounting.Lock()
 	defer c.mounting.Unlock()
+
 	if c.ctx.Err() != nil {
 		return errClosed
 	}
+
 	_, err := s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB})
 	return s.explain(c, err)
 }
@@ -138,7 +147,9 @@ func (s *Server) explain(c *container, err error) error {
 func (s *Server) remove(c *container) {
 	c.mounting.Lock()
 	defer c.mounting.Unlock()
+
 	base := context.WithoutCancel(c.ctx)
+
 	// TryLock returns "" if c has the lock. If somebody else has it, nothing was mounted.
 	for s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume)) == "" {
 		ctx, cancel := context.WithTimeout(base, removeTimeout)
@@ -146,21 +157,26 @@ func (s *Server) remove(c *container) {
 		if c.needed.Load() {
 			err = s.deleteContainer(ctx, c.id)
 		}
+
 		if s.isStopping() { // a report would be lost now; the next agent finds the mount, and reports the change of the volume
 			cancel()
 			return
 		}
+
 		if err == nil {
 			err = s.cfg.Volumes.Unmount(ctx, c.disk.Volume)
 		}
+
 		if err == nil {
 			s.cfg.Locks.Unlock(c.id)
 			s.cfg.Released(ctx, c.disk.Volume)
 		}
+
 		cancel()
 		if err == nil {
 			return
 		}
+
 		s.cfg.Log.Warn("failed to remove file access container; will retry", "container", c.id, "error", err)
 		time.Sleep(retryInterval)
 	}

@@ -56,27 +56,33 @@ func (s *Server) ReadResults(ctx context.Context, id, path string, read func(con
 		return resultfiles.ErrNeedsContainer
 	}
 	defer s.countReads(id, -1)
+
 	if s.countReads(id, 1) > maxReads {
 		return errTooManyReads
 	}
+
 	if disk := s.postponedDisk(id); disk != nil {
 		packed, err := s.cfg.Packs.Read(disk.Volume, func(t *resultfiles.Tree) error { return read(ctx, t) })
 		if packed {
 			return explainRead(ctx, err)
 		}
 	}
+
 	c, err := s.find(ctx, id)
 	if err != nil {
 		return err
 	}
+
 	return s.request(ctx, c, func(ctx context.Context) error {
 		if c.needed.Load() { // the container may be changing the files
 			return resultfiles.ErrNeedsContainer
 		}
+
 		tree, err := c.results()
 		if err != nil { // the container copies what it can, and explains the rest
 			return resultfiles.ErrNeedsContainer
 		}
+
 		if err = read(ctx, tree); !errors.Is(err, resultfiles.ErrNeedsContainer) {
 			c.unanswered.Add(-1)
 		}

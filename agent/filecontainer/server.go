@@ -160,6 +160,7 @@ func (s *Server) open(ctx context.Context, disk model.StoredDisk) (*container, e
 	if err := s.cfg.CheckVolume(disk.Volume); err != nil {
 		return nil, err
 	}
+
 	for {
 		c, retryAfter, err := s.findOrStart(disk)
 		if err != nil {
@@ -169,6 +170,7 @@ func (s *Server) open(ctx context.Context, disk model.StoredDisk) (*container, e
 			c.unanswered.Add(1)
 			return c, s.await(ctx, c, c.opened)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
@@ -185,6 +187,7 @@ func (s *Server) await(ctx context.Context, c *container, ready <-chan struct{})
 		c.opening--
 		c.lastUse = time.Now()
 	}()
+
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -198,6 +201,7 @@ func (s *Server) await(ctx context.Context, c *container, ready <-chan struct{})
 func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if c := s.containers[ID(disk.Volume)]; c != nil {
 		if c.ctx.Err() != nil {
 			return nil, c.gone, nil
@@ -208,6 +212,7 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 	if s.ctx == nil || s.ctx.Err() != nil {
 		return nil, nil, model.Errorf(model.CodeUnavailable, "node %s is starting or stopping", s.cfg.Node).Advise("Try again shortly")
 	}
+
 	if retryAfter, err := s.makeRoom(&disk); retryAfter != nil || err != nil {
 		return nil, retryAfter, err
 	}
@@ -236,6 +241,7 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, e
 		limit = maxPerWorkspace
 		whose = "per workspace"
 	}
+
 	switch {
 	case count < limit && len(s.containers) < maxContainers:
 		return nil, nil
@@ -244,12 +250,14 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, e
 			"node %s is already copying files for too many stopped instances (max %d %s)", s.cfg.Node, limit, whose).
 			Advise("Try again when another copy finishes")
 	}
+
 	done := unused.opening == 0 && unused.unanswered.Load() <= 0 && !unused.needed.Load()
 	if left := minOpenTime - unused.unusedFor(); left > 0 && !done {
 		timeout := make(chan struct{})
 		time.AfterFunc(left, func() { close(timeout) })
 		return timeout, nil
 	}
+
 	unused.end(errMadeRoom)
 	return unused.gone, nil
 }
@@ -284,19 +292,23 @@ func (s *Server) serve(c *container) {
 	if err := s.mount(c); err != nil {
 		c.end(err)
 	}
+
 	close(c.opened)
 	for s.endIfIdle(c); c.ctx.Err() == nil && !c.needed.Load(); s.endIfIdle(c) {
 		retry.Sleep(c.ctx, idleTime, c.wake)
 	}
+
 	if c.ctx.Err() == nil {
 		if err := s.start(c); err != nil {
 			c.end(err)
 		}
 	}
+
 	close(c.started)
 	for s.endIfIdle(c); c.ctx.Err() == nil; s.endIfIdle(c) {
 		retry.Sleep(c.ctx, idleTime, nil)
 	}
+
 	s.remove(c)
 	s.mu.Lock()
 	delete(s.containers, c.id)
@@ -320,13 +332,16 @@ func (s *Server) Use(ctx context.Context, id string, work func(context.Context) 
 	if !IsFileContainer(id) {
 		return work(ctx)
 	}
+
 	c, err := s.find(ctx, id)
 	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	c.opening++
 	s.mu.Unlock()
+
 	c.needed.Store(true)
 	retry.Notify(c.wake)
 	if err := s.await(ctx, c, c.started); err != nil {
@@ -353,12 +368,15 @@ func (s *Server) request(ctx context.Context, c *container, work func(context.Co
 	s.mu.Lock()
 	c.requests++
 	s.mu.Unlock()
+
 	workCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
+
 	err := work(workCtx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	c.requests--
 	c.lastUse = time.Now()
 	if err != nil && ctx.Err() == nil && c.ctx.Err() != nil {
@@ -409,13 +427,16 @@ func (s *Server) RemoveLeftovers(ctx context.Context, list []runtime.Container) 
 			others = append(others, c)
 			continue
 		}
+
 		s.mu.Lock()
 		known := s.containers[c.ID] != nil || s.unpacking[c.ID] != nil
 		s.mu.Unlock()
+
 		if !known {
 			errs = append(errs, s.deleteContainer(ctx, c.ID))
 		}
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("remove leftover file access containers: %w", err)
 	}

@@ -23,17 +23,21 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, 
 	id := idPrefix + a.Run + "-upload"
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
+
 	s.mu.Lock()
 	s.unpacking[id] = end
 	s.mu.Unlock()
+
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.unpacking, id)
 	}()
+
 	if err := s.deleteContainer(ctx, id); err != nil { // an earlier attempt may have left a container
 		return err
 	}
+
 	// A temporary container does the work. It has the image and the limits of the run, but no GPUs and no secrets.
 	unpacker := *a
 	unpacker.Run = id
@@ -45,11 +49,13 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, 
 		VolumePath:  a.Spec.DataDir(),
 		Entrypoint:  []string{runtime.HelperPath, "pause"},
 	}
+
 	spec := containerspec.New(s.cfg.ClusterID(), image, "", &unpacker, disk)
 	err := s.runUnpacker(ctx, spec, unpacker.Spec.VolumePath, archive)
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
+
 	cleanUp, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
 	defer cancel()
 	return errors.Join(err, s.deleteContainer(cleanUp, id))
@@ -63,9 +69,11 @@ func (s *Server) runUnpacker(ctx context.Context, spec runtime.Spec, dir string,
 	if _, err := s.cfg.Runtime.Start(ctx, spec.ID); err != nil {
 		return err
 	}
+
 	var stderr strings.Builder
 	code, err := s.cfg.Runtime.Exec(ctx, spec.ID, process.ExecSpec{Command: []string{runtime.HelperPath, "tar-in", dir}},
 		process.ExecStreams{Stdin: archive, Stderr: &stderr})
+
 	switch {
 	case err != nil:
 		return err

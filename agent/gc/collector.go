@@ -166,6 +166,7 @@ func (c *Collector) Run(ctx context.Context) {
 			if isSweep {
 				c.sweepLeftovers(ctx)
 			}
+
 			c.deleteVolumes(ctx, orders.Volumes, volumes)
 			c.trimVolumes(ctx, orders.Trims, trims)
 			c.deleteOrderedLogs(orders.Logs, logs)
@@ -175,12 +176,14 @@ func (c *Collector) Run(ctx context.Context) {
 				c.RemoveUploads()
 				nextSweep = c.Boottime() + Interval
 			}
+
 			now := c.Boottime()
 			if urgent := c.imagesDue.Swap(false); urgent || lastImages == 0 || now >= lastImages+ImageInterval {
 				lastImages = now
 				c.removeImages(ctx, orders.PinnedImages, urgent)
 				c.layersDue.Store(true)
 			}
+
 			if c.layersDue.Swap(false) {
 				c.discardLayers(ctx)
 			}

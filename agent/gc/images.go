@@ -35,6 +35,7 @@ func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bo
 	if c.images.Policy.High == 0 {
 		return
 	}
+
 	removed, err := c.images.RunOnce(ctx, time.Now(), func(i runtime.Image) bool { return c.Runs.UsesImage(i) || slices.Contains(pinned, i.Digest) })
 	if urgent && len(pinned) > 0 && len(removed) == 0 && err == nil {
 		removed, err = c.images.RunOnce(ctx, time.Now(), c.Runs.UsesImage)
@@ -42,6 +43,7 @@ func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bo
 	if err != nil {
 		c.warn("failed to remove unused images; will retry", err)
 	}
+
 	if len(removed) > 0 {
 		c.Log.Info("removed unused images to free disk space", "images", strings.Join(removed, ", "))
 		c.ImagesChanged(ctx)
@@ -64,10 +66,12 @@ func (c *Collector) findNames(ctx context.Context, digests []string) (names []st
 	if len(digests) == 0 {
 		return nil
 	}
+
 	images, err := c.Runtime.Images(ctx)
 	if err != nil {
 		c.warn("failed to list images for deletion; will retry", err)
 	}
+
 	for _, image := range images {
 		if slices.Contains(digests, image.Digest) {
 			names = append(names, image.Reference)
@@ -120,11 +124,13 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 	if high <= 0 {
 		return nil
 	}
+
 	full := percent(disk) > float64(high)
 	low = min(low, high)
 	if !full {
 		low = 100 // only the number of images counts
 	}
+
 	stays := map[string]bool{} // by digest
 	var candidates []imageUse
 	for _, image := range images {
@@ -132,6 +138,7 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 			stays[image.Digest] = true
 		}
 	}
+
 	latest := map[string]time.Time{} // by digest
 	for _, image := range images {
 		if stays[image.Digest] {
@@ -142,12 +149,14 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 			latest[image.Digest] = image.lastNeeded()
 		}
 	}
+
 	slices.SortFunc(candidates, func(a, b imageUse) int {
 		if order := cmp.Compare(a.Size, b.Size); order != 0 && !full {
 			return order
 		}
 		return cmp.Or(latest[a.Digest].Compare(latest[b.Digest]), strings.Compare(a.Digest, b.Digest), strings.Compare(a.Reference, b.Reference))
 	})
+
 	var remove []string
 	previous := "" // digest
 	for i, image := range candidates {
@@ -209,6 +218,7 @@ func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(
 	if err != nil {
 		return nil, fmt.Errorf("list images: %w", err)
 	}
+
 	uses := c.recordUse(images, now, inUse)
 	var layersErr error // images are removed nevertheless
 	for high, full := c.Policy.High, false; ; {
@@ -216,6 +226,7 @@ func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(
 		if err != nil {
 			return removed, fmt.Errorf("read image disk usage: %w", err)
 		}
+
 		if !full && high > 0 && percent(disk) > float64(high) {
 			full, high = true, max(min(c.Policy.Low, high), 1) // remove down to Low
 			if layersErr = errors.Join(c.Store.RemoveUnfinishedPulls(ctx), c.Store.DiscardLayers(ctx)); layersErr != nil {
@@ -223,10 +234,12 @@ func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(
 			}
 			continue
 		}
+
 		remove := imagesToRemove(uses, disk, c.Policy.Keep, high, c.Policy.Low)
 		if len(remove) == 0 {
 			return removed, layersErr
 		}
+
 		at := slices.IndexFunc(uses, func(u imageUse) bool { return u.Reference == remove[0] })
 		switch err := c.Store.RemoveImage(ctx, remove[0]); {
 		case err == nil:
@@ -254,10 +267,12 @@ func (c *imageCollector) recordUse(images []runtime.Image, now time.Time, inUse 
 			used[image.Digest] = now
 		}
 	}
+
 	for i := range uses {
 		uses[i].LastUsed = used[uses[i].Digest]
 		uses[i].IsAwaited = uses[i].StaysUntilUsed && uses[i].LastUsed.IsZero() && now.Sub(uses[i].Pulled) < maxWaitForUse
 	}
+
 	c.lastUsed = used
 	return uses
 }

@@ -17,10 +17,12 @@ import (
 // run or container uses. removeLeftovers never deletes the data of a volume.
 func (c *Collector) removeLeftovers(ctx context.Context) {
 	defer c.unlock(leftoverTask)
+
 	attached, err := c.Networks.List(ctx)
 	if err != nil {
 		c.warn("failed to list networks", err)
 	}
+
 	for _, id := range attached {
 		if c.Runs.IsManaged(id) || c.Locks.TryLock(leftoverTask, locks.Network(id)) != "" {
 			continue
@@ -30,10 +32,12 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 		}
 		c.Locks.Unlock(leftoverTask)
 	}
+
 	mounted, err := c.Volumes.ListMounted(ctx)
 	if err != nil {
 		c.warn("failed to list volumes", err)
 	}
+
 	for _, volume := range mounted {
 		if containerspec.IsTemporary(volume.ID) {
 			c.temporaryDisks[volume.ID] = true
@@ -75,6 +79,7 @@ func (c *Collector) clearStaleDeadlines(ctx context.Context) {
 	if err != nil {
 		return // error ignored: the start of a run or the renewal of a lease reports the same error
 	}
+
 	for _, e := range entries {
 		if c.Runs.IsManaged(e.Run) {
 			continue
@@ -91,6 +96,7 @@ func (c *Collector) removeStaleNotices() {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.warn("failed to list /run/berth directories for runs", err)
 	}
+
 	for _, entry := range entries {
 		if c.Runs.IsManaged(entry.Name()) {
 			continue

@@ -41,6 +41,7 @@ func (x *logIndex) reload() error {
 	if err != nil {
 		return err
 	}
+
 	x.ended = map[string]endedLog{}
 	x.bytes = 0
 	x.strays = map[string][]string{}
@@ -93,10 +94,12 @@ func (x *logIndex) measure(run string) endedLog {
 		if unix.Lstat(path, &stat) != nil {
 			continue
 		}
+
 		log.size += max(stat.Blocks*512, minLogSize)
 		if at := time.Unix(stat.Mtim.Unix()); at.After(log.ended) {
 			log.ended = at
 		}
+
 		name := make([]byte, 128)
 		if n, err := unix.Lgetxattr(path, ownerAttribute, name); err == nil {
 			log.workspace, log.owner = oci.SplitScope(string(name[:n]))

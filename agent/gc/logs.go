@@ -69,13 +69,16 @@ func (c *Collector) deleteLogs(runs []string) (deleted []string) {
 				failed = errors.Join(failed, err)
 			}
 		}
+
 		if failed != nil {
 			c.warn("failed to delete run log; will retry", failed, "run", run)
 			continue
 		}
+
 		c.logs.forget(run)
 		deleted = append(deleted, run)
 	}
+
 	slices.Sort(deleted)
 	return deleted
 }
@@ -118,6 +121,7 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 	slices.SortFunc(logs, func(a, b endedLog) int {
 		return cmp.Or(a.ended.Compare(b.ended), strings.Compare(a.run, b.run))
 	})
+
 	type person struct{ workspace, owner string }
 	var people []person
 	queues := map[person][]endedLog{}
@@ -129,6 +133,7 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 		ofWorkspace[p.workspace] += size
 		total += size
 	}
+
 	for _, log := range logs {
 		p := person{log.workspace, log.owner}
 		if queues[p] == nil {
@@ -137,6 +142,7 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 		queues[p] = append(queues[p], log)
 		count(p, log.size)
 	}
+
 	slices.SortFunc(people, func(a, b person) int { return strings.Compare(a.workspace+a.owner, b.workspace+b.owner) })
 	for total > space {
 		largest := slices.MaxFunc(people, func(a, b person) int {

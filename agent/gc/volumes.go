@@ -24,6 +24,7 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 		if reported[id] == deleted {
 			continue
 		}
+
 		outcome := deleted
 		if other := c.Locks.TryLock(volumeTask, locks.Volume(id)); other != "" {
 			outcome = "still in use by " + other
@@ -31,10 +32,12 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 			outcome = "deletion failed (retrying): " + err.Error()
 			c.warn("failed to delete volume; will retry", err, "volume", id)
 		}
+
 		c.unlock(volumeTask)
 		if ctx.Err() != nil || reported[id] == outcome {
 			continue
 		}
+
 		reported[id] = outcome
 		report := model.VolumeReport{ID: id, Deleted: outcome == deleted}
 		if !report.Deleted {
@@ -58,6 +61,7 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 		if known && before == "" || ctx.Err() != nil {
 			continue
 		}
+
 		switch report, err := c.trimVolume(ctx, order); {
 		case err == nil:
 			reported[order] = ""
@@ -79,22 +83,27 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (mode
 		return report, errVolumeInUse
 	}
 	defer c.unlock(trimTask)
+
 	volume, err := c.Volumes.Inspect(ctx, id)
 	if errors.Is(err, runtime.ErrNotFound) {
 		return report, nil // a missing volume isn't empty: the host may lack one of its disks for now
 	} else if err != nil {
 		return report, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, mountTimeout)
 	defer cancel()
+
 	dir, err := c.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: volume.SizeMiB, IsUnreserved: true})
 	if err != nil {
 		return report, err
 	}
+
 	report.IsEmpty, err = c.trimMounted(ctx, order, dir)
 	if err := errors.Join(err, c.Volumes.Unmount(ctx, id)); err != nil {
 		return report, err
 	}
+
 	if volume, err = c.Volumes.Inspect(ctx, id); err == nil {
 		report.IdleMiB = max(1, volume.DiskMiB) // 0 would mean "unchanged"
 	}
@@ -109,23 +118,28 @@ func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir 
 		return false, err
 	}
 	defer func() { _ = root.Close() }() // only a handle: no data is lost
+
 	if err := c.checkMounted(ctx, order.Volume, dir, root); err != nil {
 		return false, err
 	}
+
 	top, err := root.Open(".")
 	if err != nil {
 		return false, err
 	}
 	defer top.Close()
+
 	names := []string{runtime.DiskRoot, runtime.DiskOldRoot, runtime.DiskPrevious}
 	if order.DeletesData {
 		names = append(names, runtime.DiskUpload, runtime.DiskData) // in this order, or deleted files could reappear
 	}
+
 	for _, name := range names {
 		if err := tenantfiles.RemoveAll(ctx, top, name); err != nil {
 			return false, err
 		}
 	}
+
 	_, err = root.Lstat(runtime.DiskUpload)
 	return errors.Is(err, fs.ErrNotExist) && isEmptyDir(root, runtime.DiskData) && isEmptyDir(root, runtime.DiskResults), nil
 }
@@ -148,6 +162,7 @@ func (c *Collector) checkMounted(ctx context.Context, id, dir string, root *os.R
 	if err != nil {
 		return err
 	}
+
 	opened, err := root.Stat(".")
 	if err != nil {
 		return err

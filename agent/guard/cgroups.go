@@ -23,20 +23,24 @@ func CgroupsOf(pid int) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	own, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
 	if err != nil {
 		return nil, fmt.Errorf("process %d: %w", pid, err)
 	}
+
 	// Without a visible parent, no cgroup counts as shared.
 	parent, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", stat.Parent))
 	mounts, err := mountinfo.GetMounts(onlyCgroups)
 	if err != nil {
 		return nil, err
 	}
+
 	dirs := slices.DeleteFunc(cgroupDirs(string(own), string(parent), mounts), func(dir string) bool {
 		_, err := os.Stat(dir)
 		return err != nil
 	})
+
 	if len(dirs) == 0 {
 		return nil, fmt.Errorf("process %d doesn't have its own cgroup", pid)
 	}
@@ -57,6 +61,7 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 		if len(parts) != 3 || slices.Contains(shared, line) {
 			continue
 		}
+
 		controller, _, _ := strings.Cut(parts[1], ",") // empty: version 2
 		for _, m := range mounts {
 			if below := pathBelow(m, parts[2]); below != "" && hasController(m, controller) {
@@ -69,6 +74,7 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 			}
 		}
 	}
+
 	name := containerCgroupName(found)
 	var dirs []string
 	for _, f := range found {

@@ -76,17 +76,21 @@ func (c *Client) call(ctx context.Context, r request) (entries []Entry, last rep
 	if len(line) >= maxLine {
 		return nil, last, fmt.Errorf("guard: %w: request is too large (%d bytes, max %d)", ErrInvalid, len(line), maxLine)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", c.socket)
 	if err != nil {
 		return nil, last, c.unavailable(ctx, err)
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
 	if _, err := conn.Write(append(line, '\n')); err != nil {
 		return nil, last, c.unavailable(ctx, err)
 	}
+
 	for replies := json.NewDecoder(conn); ; {
 		var next reply
 		if err := replies.Decode(&next); err != nil {

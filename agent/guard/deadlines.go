@@ -73,19 +73,24 @@ func (t *deadlineTable) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	t.ctx = ctx
 	t.timers = map[string]*runTimer{}
 	t.unsaved = map[string]bool{}
 	t.saveNow = make(chan struct{}, 1)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for _, p := range problems {
 		t.log.Error("can't enforce saved deadline", "error", p)
 		t.lastError = p.Error()
 	}
+
 	for _, e := range entries {
 		t.startTimer(e)
 	}
+
 	t.goroutines.Go(func() { t.saveLoop(ctx) })
 	return nil
 }
@@ -104,19 +109,24 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	if d.BootID != t.bootID {
 		return fmt.Errorf("%w: run %s has boot ID %q, current is %s", ErrOtherBoot, d.Run, d.BootID, t.bootID)
 	}
+
 	for _, dir := range d.Cgroups {
 		if err := t.processes.checkCgroup(dir); err != nil {
 			return fmt.Errorf("run %s: %w", d.Run, err)
 		}
 	}
+
 	t.storeMu.Lock()
 	defer t.storeMu.Unlock()
+
 	if t.closed {
 		return errors.New("berth-guard is shutting down")
 	}
+
 	t.mu.Lock()
 	next, err := t.replaceEntry(d, stop)
 	t.mu.Unlock()
+
 	if err != nil {
 		return err
 	}
@@ -131,16 +141,19 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	next, err := t.replaceEntry(d, stop)
 	r := t.timers[d.Run]
 	if r == nil {
 		t.startTimer(next)
 		return err
 	}
+
 	r.entry = next
 	if next.Kill != stored.Kill || next.Termed != stored.Termed || next.Killed != stored.Killed || next.Emptied != stored.Emptied {
 		t.markUnsaved(d.Run)
 	}
+
 	retry.Notify(r.changed)
 	return err
 }
@@ -162,13 +175,17 @@ func (t *deadlineTable) remove(run string) error {
 	if !isRunName(run) {
 		return fmt.Errorf("%w: run %.200q", ErrInvalid, run)
 	}
+
 	t.storeMu.Lock()
 	defer t.storeMu.Unlock()
+
 	if err := t.store.remove(run); err != nil {
 		return t.recordFailure(fmt.Errorf("remove deadline for run %s: %w", run, err))
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if r := t.timers[run]; r != nil {
 		r.cancel()
 		delete(t.timers, run)
@@ -257,8 +274,10 @@ func (t *deadlineTable) saveOne(run string) {
 		t.mu.Unlock()
 		return
 	}
+
 	e := r.entry
 	t.mu.Unlock()
+
 	if err := t.store.write(&e); err != nil {
 		_ = t.recordFailure(fmt.Errorf("save state for run %s: %w", run, err))
 	}

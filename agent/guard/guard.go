@@ -126,6 +126,7 @@ func (d *Deadline) Check() error {
 	case len(d.NoticeText) > MaxNotice:
 		return fmt.Errorf("%w: run %s: notice is too large (%d bytes, max %d)", ErrInvalid, d.Run, len(d.NoticeText), MaxNotice)
 	}
+
 	for _, dir := range d.Cgroups {
 		if !isCleanPath(dir) {
 			return fmt.Errorf("%w: run %s: cgroup path %.200q must be absolute", ErrInvalid, d.Run, dir)

@@ -25,6 +25,7 @@ func checkCgroupDir(dir string) error {
 	if err := errors.Join(unix.Statfs(dir, &fsOfDir), unix.Lstat(dir, &dirStat), unix.Stat(filepath.Dir(dir), &parentStat)); err != nil {
 		return err
 	}
+
 	switch {
 	case fsOfDir.Type != unix.CGROUP2_SUPER_MAGIC && fsOfDir.Type != unix.CGROUP_SUPER_MAGIC, dirStat.Mode&unix.S_IFMT != unix.S_IFDIR:
 		return fmt.Errorf("%w: %s isn't a cgroup", ErrInvalid, dir)
@@ -56,6 +57,7 @@ func (hostProcesses) killCgroups(dirs []string) (cgroupState, error) {
 			empty = empty && len(pids) == 0
 		}
 	}
+
 	switch {
 	case !empty:
 		return processesRemain, errors.Join(append(errs, signalAll(existing))...)
@@ -80,10 +82,12 @@ func signalAll(dirs []string) error {
 			freezers = append(freezers, dir)
 		}
 	}
+
 	var errs []error
 	for _, dir := range freezers {
 		errs = append(errs, freeze(dir))
 	}
+
 	killed := map[int]bool{}
 	for range maxKillPasses {
 		before := len(killed)
@@ -94,6 +98,7 @@ func signalAll(dirs []string) error {
 			break
 		}
 	}
+
 	for _, dir := range freezers {
 		errs = append(errs, thaw(dir))
 	}
@@ -113,6 +118,7 @@ func freeze(dir string) error {
 	if err := writeCgroupFile(dir, freezerState, "FROZEN"); err != nil {
 		return err
 	}
+
 	for began := time.Now(); time.Since(began) < freezeTimeout; time.Sleep(time.Millisecond) {
 		text, err := os.ReadFile(filepath.Join(dir, freezerState))
 		if err != nil && !isGone(err) {
@@ -163,6 +169,7 @@ func killBatch(dir string, pids []int, killed map[int]bool) error {
 		opened[pid], _ = os.FindProcess(pid) // never fails on Linux
 		defer opened[pid].Release()          //nolint:errcheck // never fails on Linux
 	}
+
 	current, err := readPids(dir)
 	for _, pid := range current {
 		if p := opened[pid]; p != nil && pid != os.Getpid() && pid != 1 {
@@ -187,9 +194,11 @@ func sendSignal(p *os.Process, signal unix.Signal) error {
 func (hostProcesses) sendTerm(d *Deadline) error {
 	p, _ := os.FindProcess(d.Pid) // never fails on Linux
 	defer p.Release()             //nolint:errcheck // never fails on Linux
+
 	if started, _ := ProcessStart(d.Pid); d.Started != 0 && started != d.Started {
 		return nil // the process has ended, or its pid was reused
 	}
+
 	for _, dir := range d.Cgroups {
 		pids, err := pidsBelow(dir)
 		if ignoreGone(err) != nil {

@@ -18,6 +18,7 @@ func pidsBelow(dir string) (map[int]bool, error) {
 	if err := checkCgroupDir(dir); err != nil {
 		return nil, err
 	}
+
 	all := map[int]bool{}
 	err := walkCgroups(dir, func(sub string) error {
 		pids, err := readPids(sub)
@@ -26,6 +27,7 @@ func pidsBelow(dir string) (map[int]bool, error) {
 		}
 		return err
 	})
+
 	if err == nil && (all[os.Getpid()] || all[1]) {
 		err = fmt.Errorf("%w: %s can't be a run's cgroup because it contains berth-guard or PID 1", ErrInvalid, dir)
 	}
@@ -60,6 +62,7 @@ func readPids(dir string) ([]int, error) {
 	if errors.Is(err, unix.EOPNOTSUPP) { // a threaded cgroup of version 2, whose parent lists the processes
 		return nil, nil
 	}
+
 	var pids []int
 	for field := range strings.FieldsSeq(string(text)) {
 		pid, err := strconv.Atoi(field)

@@ -21,11 +21,13 @@ func ReadStat(pid int) (ProcessStat, error) {
 	if err != nil {
 		return ProcessStat{}, fmt.Errorf("process %d: %w", pid, err)
 	}
+
 	// The name may contain parentheses and spaces.
 	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	if len(fields) <= start {
 		return ProcessStat{}, fmt.Errorf("process %d: /proc/PID/stat has only %d fields", pid, len(fields))
 	}
+
 	stat := ProcessStat{IsZombie: strings.Contains("ZX", fields[state]), HasTerminal: fields[terminal] != "0"}
 	_, err = fmt.Sscan(fields[parent]+" "+fields[session]+" "+fields[start], &stat.Parent, &stat.Session, &stat.Start)
 	return stat, err

@@ -33,6 +33,7 @@ func Protect() Protection {
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Release()
 	}
+
 	p := Protection{}
 	// MCL_ONFAULT locks only used pages, not the whole address space that the Go
 	// runtime reserves.
@@ -41,6 +42,7 @@ func Protect() Protection {
 	} else {
 		p.Locked = true
 	}
+
 	const file = "/proc/self/oom_score_adj"
 	err := os.WriteFile(file, []byte(oomExempt), 0)
 	text, readErr := os.ReadFile(file)
@@ -68,6 +70,7 @@ func EnterOwnCgroup() error {
 		if err == nil || errors.Is(err, fs.ErrExist) {
 			err = joinCgroup(own)
 		}
+
 		// A new cpuset of version 1, for example, accepts no process before its CPUs are set.
 		if err != nil && joinCgroup(root) == nil {
 			_ = unix.Rmdir(own)
@@ -99,6 +102,7 @@ func (p *Protection) RecordCgroup(err error) {
 		p.addMissing("failed to move to a dedicated cgroup in one or more hierarchies: %w", err)
 		return
 	}
+
 	for line := range strings.Lines(string(text)) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(parts) == 3 && strings.Contains(filepath.Base(parts[2]), guardCgroup) {

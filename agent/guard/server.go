@@ -60,26 +60,32 @@ func (s *Server) Run(ctx context.Context) error {
 	if err := os.Chmod(s.Dir, 0o700); err != nil { // #nosec G302 -- a directory
 		return err
 	}
+
 	unlock, err := lock(s.Dir)
 	if err != nil {
 		return err
 	}
 	defer unlock()
+
 	store, err := openStore(s.Dir)
 	if err != nil {
 		return err
 	}
+
 	s.deadlines = &deadlineTable{bootID: s.BootID, now: s.Now, store: store, processes: s.processes, log: s.Log}
 	timersCtx, stopTimers := context.WithCancel(context.WithoutCancel(ctx)) // the timers must outlive the connections
 	defer s.deadlines.goroutines.Wait()
 	defer stopTimers()
+
 	if err := s.deadlines.start(timersCtx); err != nil {
 		return err
 	}
+
 	listener, err := listen(s.Socket)
 	if err != nil {
 		return err
 	}
+
 	s.serve(ctx, listener)
 	return nil
 }
@@ -94,11 +100,13 @@ func (s *Server) setDefaults() (err error) {
 	if s.processes == nil {
 		s.processes = hostProcesses{}
 	}
+
 	if s.BootID == "" {
 		if s.BootID, err = hostBootID(); err != nil {
 			return err
 		}
 	}
+
 	s.since = s.Now()
 	return nil
 }
@@ -131,11 +139,13 @@ func listen(socket string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(socket), 0o700); err != nil {
 		return nil, err
 	}
+
 	if info, err := os.Lstat(socket); err == nil && info.Mode().Type() == os.ModeSocket {
 		if err := os.Remove(socket); err != nil {
 			return nil, err
 		}
 	}
+
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		return nil, err
@@ -151,11 +161,13 @@ func (s *Server) serve(ctx context.Context, l net.Listener) {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()
 	defer l.Close() // removes the socket, before the next guard can lock the directory
+
 	context.AfterFunc(ctx, func() { _ = l.Close() })
 	s.Log.Info("guard started", "pid", os.Getpid(), "dir", s.Dir, "missing_protection", s.Protection.Missing)
 	if s.Ready != nil {
 		s.Ready()
 	}
+
 	var conns errgroup.Group
 	conns.SetLimit(maxConns)
 	for ctx.Err() == nil {
@@ -176,6 +188,7 @@ func (s *Server) serve(ctx context.Context, l net.Listener) {
 func (s *Server) serveConn(ctx context.Context, conn net.Conn, quit func()) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
 	lines := bufio.NewScanner(conn)
 	out := json.NewEncoder(conn)
 	lines.Buffer(nil, maxLine)
@@ -185,12 +198,14 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, quit func()) erro
 			defer quit()
 			return out.Encode(reply{})
 		}
+
 		for _, r := range replies {
 			if err := out.Encode(r); err != nil {
 				return err
 			}
 		}
 	}
+
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
 		return out.Encode(errorReply(fmt.Errorf("%w: line is too long (max %d bytes)", ErrInvalid, maxLine)))
 	}
@@ -226,6 +241,7 @@ func (s *Server) handleRequest(line []byte) (replies []reply, quit bool) {
 	default:
 		err = fmt.Errorf("%w: unknown operation %.50q", ErrInvalid, string(r.Op))
 	}
+
 	if err != nil {
 		last = errorReply(err)
 	}

@@ -47,6 +47,7 @@ func ReplaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, erro
 	case isEnded(old, now):
 		return *old, nil
 	}
+
 	next := Entry{Deadline: *d, Termed: old.Termed}
 	if d.Term > old.Termed {
 		next.Termed = 0

@@ -44,6 +44,7 @@ func (s *store) load(bootID string) (entries []Entry, problems []error, err erro
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, f := range files {
 		path := filepath.Join(s.dir, f.Name())
 		run, ok := strings.CutSuffix(f.Name(), entrySuffix)
@@ -51,6 +52,7 @@ func (s *store) load(bootID string) (entries []Entry, problems []error, err erro
 			problems = append(problems, os.RemoveAll(path))
 			continue
 		}
+
 		e, err := readEntry(path, run)
 		switch {
 		case err != nil:
@@ -71,10 +73,12 @@ func readEntry(path, run string) (e Entry, err error) {
 		return e, err
 	}
 	defer file.Close()
+
 	content, err := io.ReadAll(io.LimitReader(file, 8*maxLine))
 	if err != nil {
 		return e, err
 	}
+
 	text, sum, _ := bytes.Cut(content, []byte("\n"))
 	if string(sum) != checksum(text) {
 		return e, errors.New("checksum mismatch")

@@ -53,6 +53,7 @@ func (s *Supervisor) EnsureRunning(ctx context.Context) {
 			})
 		}
 	}
+
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
@@ -96,19 +97,23 @@ func Shutdown(ctx context.Context, client *Client) error {
 	if isNotListening(err) {
 		return nil
 	}
+
 	errs := []error{err}
 	for i := range entries {
 		errs = append(errs, client.Clear(ctx, entries[i].Run))
 	}
+
 	old, err := client.Status(ctx)
 	errs = append(errs, err, client.Quit(ctx))
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("stop berth-guard: %w", err)
 	}
+
 	hasEnded := func() bool {
 		status, err := client.Status(ctx)
 		return isNotListening(err) || err == nil && status.Pid != old.Pid
 	}
+
 	if !retry.Poll(ctx, pollInterval, startTimeout, hasEnded) {
 		return fmt.Errorf("berth-guard (PID %d) didn't exit within %s", old.Pid, startTimeout)
 	}

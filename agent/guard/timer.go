@@ -48,6 +48,7 @@ func (t *deadlineTable) enforceDeadline(ctx context.Context, r *runTimer) {
 func (t *deadlineTable) nextAction(r *runTimer) (e Entry, due action, wait int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	now := t.now()
 	due, wait = step(&r.entry, now)
 	switch {
@@ -123,11 +124,14 @@ func (t *deadlineTable) recordEntryError(r *runTimer, err error) {
 	if err != nil {
 		text = err.Error()
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if text == r.entry.Error {
 		return
 	}
+
 	r.entry.Error = text
 	t.markUnsaved(r.entry.Run)
 	if err != nil {

@@ -57,11 +57,14 @@ func (v *Checker) Run(ctx context.Context, devices []string, numaNodes []int, lo
 		return nil, errors.New("another health check is already running")
 	}
 	defer v.busy.Store(false)
+
 	ctx, cancel := context.WithTimeout(ctx, startTimeout+load)
 	defer cancel()
+
 	if err := v.remove(ctx); err != nil {
 		return nil, err
 	}
+
 	err = v.runContainer(ctx, devices, numaNodes, load)
 	cleanUp := context.WithoutCancel(ctx)
 	failed := errors.Join(v.remove(cleanUp), v.removeImage(cleanUp)) // the log is complete after the removal
@@ -83,6 +86,7 @@ func (v *Checker) runContainer(ctx context.Context, devices []string, numaNodes 
 	if _, err := v.cfg.Runtime.Import(ctx, bytes.NewReader(archive), Image); err != nil {
 		return fmt.Errorf("import health check image: %w", err)
 	}
+
 	mounts, err := programMounts(v.cfg.Program[0])
 	if err != nil {
 		return fmt.Errorf("find health check files: %w", err)
@@ -90,11 +94,13 @@ func (v *Checker) runContainer(ctx context.Context, devices []string, numaNodes 
 	if err := os.Remove(v.cfg.LogPath); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+
 	spec := containerspec.New("", Image, v.cfg.LogPath, assignment(devices, load, v.cfg.Program), &containerspec.Resources{Shares: mounts})
 	if len(numaNodes) == 1 { // copies from the memory of another NUMA node may have less than half the speed
 		spec.OwnCores = true
 		spec.NUMANodes = numaNodes
 	}
+
 	if _, err := v.cfg.Runtime.Create(ctx, spec); err != nil {
 		return fmt.Errorf("create health check container: %w", err)
 	}
@@ -114,6 +120,7 @@ func (v *Checker) awaitResults(ctx context.Context, devices []string) error {
 		if mayBeRunning {
 			<-waitCtx.Done()
 		}
+
 		cancel()
 		if _, missing := v.readResults(devices); err == nil || missing == nil {
 			return nil
@@ -134,6 +141,7 @@ func assignment(devices []string, load time.Duration, program []string) *model.A
 		Resources: model.Resources{GPUCount: len(devices), CPUMilli: count * cpuMilli, MemoryMiB: count * memoryMiB},
 		Spec:      model.RunSpec{Entrypoint: slices.Concat(program, []string{"--load", load.String()}, devices)},
 	}
+
 	for _, uuid := range devices {
 		a.Devices = append(a.Devices, model.DeviceAllocation{UUID: uuid, Milli: gpu.MilliPerDevice})
 	}

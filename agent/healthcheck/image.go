@@ -28,6 +28,7 @@ func EmptyImage() ([]byte, error) {
 	if err := errors.Join(files.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: "tmp/", Mode: 0o1777}), files.Close()); err != nil {
 		return nil, err
 	}
+
 	sum := fmt.Sprintf("%x", sha256.Sum256(layer.Bytes()))
 	config := fmt.Appendf(nil, `{"architecture":%q,"config":{},"os":"linux","rootfs":{"diff_ids":["sha256:%s"],"type":"layers"}}`, goruntime.GOARCH, sum)
 	manifest := fmt.Appendf(nil, `[{"Config":"config.json","Layers":["%s.tar"],"RepoTags":[%q]}]`, sum, Image)
@@ -43,6 +44,7 @@ func EmptyImage() ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	err := out.Close() // writes the end of the archive
 	return archive.Bytes(), err
 }
@@ -62,14 +64,17 @@ func programMounts(program string) ([]runtime.Mount, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", program, err)
 	}
+
 	maps, err := os.ReadFile("/proc/self/maps")
 	if err != nil {
 		return nil, err
 	}
+
 	paths := []string{program}
 	if linker != "" {
 		paths = append(paths, linker)
 	}
+
 	if match := cLibraryPath.FindSubmatch(maps); match != nil {
 		for _, name := range libraries {
 			path := filepath.Join(string(match[1]), name)
@@ -78,6 +83,7 @@ func programMounts(program string) ([]runtime.Mount, error) {
 			}
 		}
 	}
+
 	mounts := make([]runtime.Mount, len(paths))
 	for i, path := range paths {
 		mounts[i] = runtime.Mount{Source: path, Target: path, ReadOnly: true, IsProgram: true}
@@ -92,6 +98,7 @@ func linkerOf(program string) (string, error) {
 		return "", err
 	}
 	defer func() { _ = file.Close() }() // the file is only read
+
 	for _, part := range file.Progs {
 		if part.Type == elf.PT_INTERP {
 			name, err := io.ReadAll(part.Open())

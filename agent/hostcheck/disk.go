@@ -96,6 +96,7 @@ func (d *Disk) Run(ctx context.Context) {
 	for d.cfg.Space == nil && retry.Sleep(ctx, thawInterval, d.wake) {
 		d.freezeContainers(ctx)
 	}
+
 	for ctx.Err() == nil {
 		space, err := d.cfg.Space()
 		if err != nil {
@@ -104,6 +105,7 @@ func (d *Disk) Run(ctx context.Context) {
 			d.cfg.Log.Warn("free space on volume disk crossed a threshold", "free_mib", space.Free>>20, "accepts_runs", now == diskOK, "containers_frozen", now >= diskFull)
 			d.cfg.Changed()
 		}
+
 		d.freezeContainers(ctx)
 		if d.IsFull() {
 			d.cfg.Full()
@@ -127,12 +129,14 @@ func (d *Disk) update(space DiskSpace) (before, now diskLevel) {
 func (d *Disk) freezeContainers(ctx context.Context) {
 	d.freezeMu.Lock()
 	defer d.freezeMu.Unlock()
+
 	running := d.cfg.Running()
 	level := d.current()
 	maps.DeleteFunc(d.thawed, func(id string, _ bool) bool {
 		_, isRunning := running[id]
 		return !isRunning
 	})
+
 	for id, mustStop := range running {
 		freeze := level == diskExhausted || level == diskFull && !mustStop
 		if !freeze && (d.thawed[id] || d.pauseOf(id) != nil) { // a freeze is repeated, because the guard thaws after a pause
@@ -160,6 +164,7 @@ func (d *Disk) current() diskLevel {
 func (d *Disk) Readiness() model.Readiness {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	mib := d.mark >> 20
 	switch d.level {
 	case diskLow:

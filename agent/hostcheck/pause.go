@@ -11,16 +11,20 @@ import (
 func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) {
 	d.freezeMu.Lock()
 	defer d.freezeMu.Unlock()
+
 	if d.pauseOf(id) != nil {
 		return nil, fmt.Errorf("container is already paused for another backup: %w", runtime.ErrInUse)
 	}
+
 	d.mu.Lock()
 	d.paused[id] = make(chan struct{})
 	d.mu.Unlock()
+
 	if err := d.cfg.Freeze(ctx, id, true); err != nil {
 		d.endPause(ctx, id)
 		return nil, err
 	}
+
 	return func() {
 		d.freezeMu.Lock()
 		defer d.freezeMu.Unlock()

@@ -93,6 +93,7 @@ func (s *Shares) Run(ctx context.Context) {
 				go func() { result <- s.check(share) }()
 			}
 		}
+
 		deadline, cancel := context.WithTimeout(ctx, shareTimeout)
 		for i, share := range current {
 			result := checks[keyOf(share)]
@@ -100,6 +101,7 @@ func (s *Shares) Run(ctx context.Context) {
 			if len(result) > 0 { // prefer a finished check, even if the timeout has expired
 				timeout = nil
 			}
+
 			select {
 			case current[i] = <-result:
 				current[i].Workspaces = share.Workspaces // the check may be older than the configuration
@@ -108,6 +110,7 @@ func (s *Shares) Run(ctx context.Context) {
 				current[i].Problem = "filesystem isn't responding"
 			}
 		}
+
 		cancel()
 		if ctx.Err() == nil {
 			s.set(current)
@@ -123,14 +126,17 @@ func (s *Shares) check(share model.Share) model.Share {
 		share.Problem = err.Error()
 		return share
 	}
+
 	if info.IsPublicOnly {
 		share.Note = fmt.Sprintf(
 			"containers can only read world-readable files (the directory is owned by root, or %s doesn't support ID mapping)",
 			info.Type)
 	}
+
 	if info.OpenSockets != "" {
 		share.Note = strings.TrimPrefix(share.Note+"; containers can access some host sockets and named pipes in this share because "+info.OpenSockets, "; ")
 	}
+
 	share.SizeMiB = info.Total >> 20
 	step := max(1, share.SizeMiB/shareSteps)
 	share.FreeMiB = info.Free >> 20 / step * step
@@ -143,9 +149,11 @@ func (s *Shares) set(current []model.Share) {
 	same := slices.EqualFunc(s.current, current, func(x, y model.Share) bool { return reflect.DeepEqual(x, y) })
 	s.current = current
 	s.mu.Unlock()
+
 	if same {
 		return
 	}
+
 	for _, share := range current {
 		if share.Problem != "" {
 			s.log.Warn("share is unavailable to containers", "share", share.Name, "path", share.Path, "problem", share.Problem)

@@ -58,8 +58,10 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	if !t.needed.Swap(false) {
 		return model.Readiness{Ready: true}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, startTestTimeout)
 	defer cancel()
+
 	readiness := model.Readiness{Ready: true}
 	if err := t.testDisk(ctx); err != nil {
 		readiness = model.Readiness{
@@ -67,12 +69,14 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 			Text:   message.New("can't create container volumes: %v", err).Advise("New containers will start once this is fixed"),
 		}
 	}
+
 	if err := t.testNetwork(ctx); err != nil {
 		readiness = model.Readiness{
 			Reason: ReasonNetworkFailed,
 			Text:   message.New("can't set up container networking: %v", err).Advise("New containers will start once this is fixed"),
 		}
 	}
+
 	if !readiness.Ready {
 		t.needed.Store(true)
 	}

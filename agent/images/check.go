@@ -33,13 +33,16 @@ func (s *Store) Check(ctx context.Context, reference, digest string) error {
 		return err
 	}
 	defer unlock()
+
 	if s.IsChecked(digest) {
 		return nil
 	}
+
 	err = s.cfg.Runtime.CheckImage(ctx, reference, runtime.CheckQuick)
 	if errors.Is(err, runtime.ErrNotFound) {
 		return ErrMissing
 	}
+
 	if err == nil {
 		s.checked.Store(digest, nil)
 		s.requestScrub(digest)

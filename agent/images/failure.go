@@ -40,6 +40,7 @@ func explain(image, node string, err error) Failure {
 			break
 		}
 	}
+
 	f.Err = err
 	f.Message = fmt.Sprintf("node %s can't pull image %s", node, image)
 	if f.isOfRegistry() {

@@ -109,6 +109,7 @@ func matchImage(images []runtime.Image, owner oci.Scope, reference, digest strin
 		case owner.Has(image.Reference):
 			rank = 2
 		}
+
 		if rank >= best {
 			found = image.Reference
 			ok = true
@@ -128,21 +129,26 @@ func (s *Store) known() []runtime.Image {
 func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
 	s.listMu.Lock() // reports keep the order of the lists
 	defer s.listMu.Unlock()
+
 	listed, err := s.cfg.Runtime.Images(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list images: %w", err)
 	}
+
 	// Leave out berth's internal images: the image of the GPU test, and the empty image.
 	images := slices.DeleteFunc(append([]runtime.Image{}, listed...), func(i runtime.Image) bool {
 		return i.Reference == healthcheck.Image || i.Reference == emptyImage
 	})
+
 	slices.SortFunc(images, func(x, y runtime.Image) int { return strings.Compare(x.Reference, y.Reference) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.images == nil || !slices.Equal(s.images, images) {
 		reported := nodeImages(images)
 		s.cfg.Reports.Add(model.Report{Images: &reported})
 	}
+
 	s.images = images
 	return images, nil
 }

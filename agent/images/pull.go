@@ -32,12 +32,15 @@ func (s *Store) PullForRun(ctx context.Context, a *model.Assignment) (reference 
 		Login:     a.Login,
 		Scope:     a.ImageScope,
 	})
+
 	source.Peers = s.readBlobsWith(model.BlobRequest{Run: a.Run})
 	defer s.setProgress(a.Run, nil)
+
 	image, err := s.pullForMember(ctx, OwnerOf(a), source, func(p oci.PullProgress) { s.setProgress(a.Run, &p) })
 	if doneBytes = s.RunPulls()[a.Run].DoneBytes; err != nil {
 		return "", doneBytes, err
 	}
+
 	s.checked.Store(image.Digest, nil)
 	_, _ = s.Refresh(ctx) // the next check of the host reports the image if this fails
 	return image.Reference, doneBytes, nil

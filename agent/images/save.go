@@ -20,6 +20,7 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 		return model.SavedImage{}, err
 	}
 	defer unlock()
+
 	if _, name := oci.CutScope(order.Name); setupcache.IsImage(name) { // several clients may have waited for this setup
 		images, err := s.store.cfg.Runtime.Images(ctx)
 		if err != nil {
@@ -29,10 +30,12 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 			return model.SavedImage{Image: nodeImages(images[i : i+1])[0]}, s.report(ctx)
 		}
 	}
+
 	base, err := s.store.findOrPull(ctx, order.Owner, order.Base)
 	if err != nil {
 		return model.SavedImage{}, err
 	}
+
 	saved, err := s.store.cfg.Runtime.Save(ctx, runtime.SaveSpec{
 		Container: order.Container,
 		Base:      base,
@@ -42,12 +45,15 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 		Search:    order.Search,
 		Env:       order.Env,
 	})
+
 	if err != nil {
 		return model.SavedImage{}, s.saveError(order.Name, err)
 	}
+
 	// The image exists now, so the end of the container must not fail the call.
 	reporting, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveReportTimeout)
 	defer cancel()
+
 	image := nodeImages([]runtime.Image{saved.Image})[0]
 	return model.SavedImage{
 		Image:    image,

@@ -33,6 +33,7 @@ func (s *Service) PullImage(ctx context.Context, source model.ImageSource, progr
 			return s.store.pullForMember(ctx, oci.Scope{Workspace: source.Workspace, Owner: source.User}, from, progress)
 		}
 	}
+
 	image, err := pull(ctx, s.store.sourceWithPeers(source), progress)
 	if err != nil {
 		return model.NodeImage{}, s.store.explainError(source, err)
@@ -86,9 +87,11 @@ func (s *Service) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oc
 		return oci.BlobPart{}, model.Errorf(model.CodeUnavailable, "node %s is busy sending images to other nodes", s.store.cfg.Node).
 			Advise("Pull the image from its registry instead")
 	}
+
 	if offset == 0 {
 		s.store.requestScrub(blob.Image)
 	}
+
 	part, err := s.store.cfg.Runtime.ReadBlob(ctx, blob, offset)
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):

@@ -52,6 +52,7 @@ func Watch(ctx context.Context, cfg Config) {
 				cfg.Report(model.Report{Runs: []model.RunReport{*report}})
 			}
 		}
+
 		runs = current
 		retry.Sleep(ctx, Interval, nil)
 	}
@@ -86,13 +87,16 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 	if !s.measured && reason == a.ResourcePressure { // an earlier daemon has reported the pressure, with the right time
 		s.message = message
 	}
+
 	s.measured = true
 	if reason == a.ResourcePressure && message == s.message || now < s.nextReport {
 		return nil
 	}
+
 	if now > s.nextReport+MaxPause {
 		s.pause = 0
 	}
+
 	s.message = message
 	s.pause = min(max(2*s.pause, Interval), MaxPause)
 	s.nextReport = now + s.pause
@@ -117,14 +121,17 @@ func (s *runState) describe(a *model.Assignment, measured runtime.ResourcePressu
 	if measured.Disk != runtime.DiskHasSpace {
 		add(model.ReasonStorageFull, DescribeDisk(a, measured.Disk))
 	}
+
 	if measured.IsShmFull {
 		add(model.ReasonShmFull, fmt.Sprintf("/dev/shm is full (%s), which causes bus errors. Delete files there or raise --shm-size",
 			words.Size(a.Spec.ShmSize(a.Resources.MemoryMiB))))
 	}
+
 	if s.oomKills.set(measured.OOMKills, when, now) {
 		add(model.ReasonChildOOM, fmt.Sprintf("a process ran out of memory %s (limit %s, %d killed so far). Request more with --memory",
 			s.oomKills.when, words.Size(a.Resources.MemoryMiB), s.oomKills.value))
 	}
+
 	if s.refusals.set(measured.RefusedProcesses, when, now) {
 		add(model.ReasonPidsLimit, fmt.Sprintf("hit the process and thread limit (%d) %s. Raise it with --pids-limit",
 			a.Spec.MaxPids(a.Resources.CPUMilli), s.refusals.when))

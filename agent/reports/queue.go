@@ -69,6 +69,7 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 			}
 			continue
 		}
+
 		err := send(ctx, batch)
 		switch {
 		case err == nil:
@@ -77,11 +78,13 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 			refused.note(&batch, true /* refused */)
 			err = sendParts(ctx, replaceRefused(batch), &refused, send)
 		}
+
 		if err == nil {
 			if ready := refused.takeReadiness(); ready != nil {
 				err = sendParts(ctx, []model.Report{{Ready: ready}}, &refused, send)
 			}
 		}
+
 		q.mu.Lock()
 		if err != nil {
 			q.waiting = merge(batch, q.waiting)
@@ -148,9 +151,11 @@ func merge(earlier, later model.Report) model.Report {
 		earlier.Facts = later.Facts
 		earlier.RDMAWorkspaces = later.RDMAWorkspaces
 	}
+
 	if later.Lifetimes != nil {
 		earlier.Lifetimes = later.Lifetimes
 	}
+
 	earlier.Devices = cmp.Or(later.Devices, earlier.Devices)
 	earlier.Images = cmp.Or(later.Images, earlier.Images)
 	earlier.Ready = cmp.Or(later.Ready, earlier.Ready)
@@ -162,6 +167,7 @@ func merge(earlier, later model.Report) model.Report {
 	for _, run := range later.Runs {
 		earlier.Runs = appendRun(earlier.Runs, run)
 	}
+
 	earlier.Released = append(earlier.Released, later.Released...)
 	earlier.Health = append(earlier.Health, later.Health...)
 	earlier.Volumes = append(earlier.Volumes, later.Volumes...)

@@ -59,6 +59,7 @@ func replaceRefused(report model.Report) []model.Report {
 	if parts := divide(report); len(parts) > 1 {
 		return parts
 	}
+
 	const refused = "details unavailable because the cluster rejected the node's report. See the node's berthd log"
 	var plain model.Report
 	for _, r := range report.Runs {
@@ -75,6 +76,7 @@ func replaceRefused(report model.Report) []model.Report {
 			HasNoVolume: r.HasNoVolume,
 		})
 	}
+
 	for _, h := range report.Health {
 		short := model.DeviceHealth{
 			Device:   h.Device,
@@ -83,15 +85,18 @@ func replaceRefused(report model.Report) []model.Report {
 			Severity: h.Severity,
 			Repair:   h.Repair,
 		}
+
 		if h.Message != "" {
 			short.Text = message.New(refused)
 		}
+
 		if reflect.DeepEqual(short, h) { // refused even without details: an older server may not know these two values
 			short.Severity = ""
 			short.Repair = ""
 		}
 		plain.Health = append(plain.Health, short)
 	}
+
 	// No detail is left to remove, so the report is dropped.
 	if reflect.DeepEqual(plain, report) {
 		return nil
@@ -105,6 +110,7 @@ func divide(report model.Report) (parts []model.Report) {
 	if report.Facts != nil {
 		parts = append(parts, model.Report{Facts: report.Facts, RDMAWorkspaces: report.RDMAWorkspaces})
 	}
+
 	rest := report
 	rest.Facts = nil
 	rest.RDMAWorkspaces = nil
@@ -121,6 +127,7 @@ func divide(report model.Report) (parts []model.Report) {
 				reflect.ValueOf(&part).Elem().Field(i).Set(value)
 				parts = append(parts, part)
 			}
+
 			switch field := all.Field(i); {
 			case field.Kind() == reflect.Slice:
 				for at := range field.Len() {

@@ -22,13 +22,16 @@ func (s *Server) connect(ctx context.Context, run string, port int, use model.Po
 	if !use.IsRequest() {
 		return s.cfg.Networks.Dial(ctx, run, port)
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, maxBacklogWait, errBacklogFull)
 	defer cancel()
+
 	unlock, err := s.connecting.Lock(ctx, run)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
+
 	for timeout := firstConnectTimeout; ctx.Err() == nil; timeout *= 2 { // the kernel would wait a second to retry
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		conn, err := s.cfg.Networks.Dial(attempt, run, port)

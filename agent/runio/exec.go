@@ -33,29 +33,35 @@ func (s *Server) exec(ctx context.Context, run, key string, spec process.ExecSpe
 		spec.Command = []string{runtime.HelperPath, "ssh"}
 		spec.SSH = false
 	}
+
 	if len(spec.Command) == 0 {
 		return 0, model.InvalidField("command", "is required")
 	}
 	if err := s.cfg.Runs.CheckRunning(ctx, run); err != nil {
 		return 0, err
 	}
+
 	kind := execRequests
 	if spec.IsKeptTerminal() && streams.Stdin != nil {
 		kind = keptTerminals
 	}
+
 	end, err := s.limits.open(key, kind)
 	if err != nil {
 		return 0, err
 	}
 	defer end()
+
 	streams = countTraffic(s.limits.trafficOf(key), &spec, streams)
 	if err := s.limits.waitForStart(ctx, key); err != nil {
 		return 0, err
 	}
+
 	code, err := s.cfg.Runtime.Exec(ctx, run, spec, streams)
 	if err == nil {
 		return code, nil
 	}
+
 	redacted := s.cfg.Runs.Redact(run, err)
 	switch {
 	case ctx.Err() != nil:

@@ -51,11 +51,13 @@ type runRequests struct {
 func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	r := l.find(run)
 	if r.open[kind] >= kind.max {
 		return nil, model.Errorf(model.CodeTooManyRequests, "too many open %s (max %d per run)", kind.name, kind.max).
 			Advise("Close some and try again")
 	}
+
 	r.open[kind]++
 	return sync.OnceFunc(func() {
 		l.mu.Lock()
@@ -106,9 +108,11 @@ func (l *limiter) find(run string) *runRequests {
 	maps.DeleteFunc(l.runs, func(other string, r *runRequests) bool {
 		return other != run && len(r.open) == 0 && r.starts.Tokens() >= execBurst && !r.traffic.isRecent()
 	})
+
 	if l.runs == nil {
 		l.runs = map[string]*runRequests{}
 	}
+
 	if l.runs[run] == nil {
 		l.runs[run] = &runRequests{
 			open:   map[requestKind]int{},

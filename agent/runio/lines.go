@@ -41,11 +41,13 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 				out.WriteString(written.Format(model.LogTimeLayout))
 			}
 		}
+
 		if !l.skipped {
 			out.Write(record.Text)
 		}
 		l.isMidLine = record.IsPartial
 	}
+
 	l.rest = append(l.rest[:0], l.rest[end:]...)
 	if out.Len() > 0 {
 		if _, err := l.w.Write(out.Bytes()); err != nil {

@@ -25,21 +25,25 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 		return model.Errorf(model.CodeNotFound, "no logs for this run on node %s", s.cfg.Node).
 			Advise("Either it never ran there, or its logs expired or were deleted to free up space")
 	}
+
 	if spec.Follow {
 		if err := s.cfg.Runs.WaitUntilSynced(ctx); err != nil {
 			return err
 		}
 	}
+
 	end, err := s.limits.open(run, logRequests)
 	if err != nil {
 		return err
 	}
 	defer end()
+
 	log := &logReader{
 		path: s.cfg.LogPath(run),
 		out:  lineWriter{w: w, showNumbers: spec.LineNumbers, showTimes: spec.Timestamps, since: spec.Since},
 	}
 	defer log.close()
+
 	if err := log.copyTail(spec.Tail); err != nil {
 		return s.logError(ctx, err)
 	}
@@ -59,11 +63,13 @@ func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
 		if err != nil || ctx.Err() != nil {
 			return s.logError(ctx, errors.Join(err, ctx.Err()))
 		}
+
 		if n > 0 || !hasEnded {
 			lastActive = time.Now()
 		} else if complete || time.Since(lastActive) > logwriter.DrainTime {
 			return nil
 		}
+
 		if hasEnded {
 			began = lastActive
 		}

@@ -60,6 +60,7 @@ func (r *logReader) copyFrom(file *os.File, offset int64) error {
 	if file == nil {
 		return nil
 	}
+
 	if r.out.showNumbers {
 		skipped, _, err := findLine(file, 0, offset, -1)
 		if err != nil {
@@ -67,6 +68,7 @@ func (r *logReader) copyFrom(file *os.File, offset int64) error {
 		}
 		r.out.number += skipped
 	}
+
 	_, err := file.Seek(offset, io.SeekStart)
 	if err == nil {
 		_, err = io.Copy(&r.out, file)
@@ -82,10 +84,12 @@ func (r *logReader) copyNew() (written int64, err error) {
 				return written, err
 			}
 		}
+
 		rotated, err := r.isRotated() // checked before the read: a rotated file doesn't grow
 		if err != nil {
 			return written, err
 		}
+
 		n, err := io.Copy(&r.out, r.file)
 		written += n
 		if err != nil || !rotated {
@@ -94,6 +98,7 @@ func (r *logReader) copyNew() (written int64, err error) {
 		if r.readUntil, err = lastRecordTime(r.file); err != nil {
 			return written, err
 		}
+
 		r.file.Close()
 		r.file = nil
 		r.out.rest = nil
@@ -135,6 +140,7 @@ func findRecordsAfter(file *os.File, after time.Time) (start, end int64, err err
 		if err != nil {
 			return 0, 0, err
 		}
+
 		end += int64(len(record))
 		if !crilog.Parse(record).Time.After(after) {
 			start = end
@@ -170,16 +176,19 @@ func (r *logReader) isRotated() (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	at, err := r.file.Seek(0, io.SeekCurrent)
 	if err != nil {
 		return false, err
 	}
+
 	if open.Size() < at {
 		r.out.rest = nil
 		if _, err := r.file.Seek(0, io.SeekStart); err != nil {
 			return false, err
 		}
 	}
+
 	current, err := os.Stat(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil // the new file isn't created yet, or the log was deleted
@@ -193,10 +202,12 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 	if file == nil || lines < 0 {
 		return 0, lines, nil
 	}
+
 	end, err := file.Seek(0, io.SeekEnd)
 	if err != nil || lines == 0 {
 		return end, 0, err
 	}
+
 	for window := int64(tailWindow); ; window *= 4 {
 		begin := max(0, end-window)
 		found, _, err := findLine(file, begin, end, -1)
@@ -224,12 +235,14 @@ func findLine(file *os.File, begin, end int64, index int) (lines int, offset int
 		if err != nil {
 			return lines, offset, err
 		}
+
 		if isStart {
 			if lines == index {
 				return lines, offset, nil
 			}
 			lines++
 		}
+
 		// The part may begin within a record, so it is unknown whether that first record ends a line.
 		isStart = (begin == 0 || offset > begin) && !crilog.Parse(record).IsPartial
 		offset += int64(len(record))

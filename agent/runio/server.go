@@ -58,10 +58,12 @@ func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortU
 	if err := s.cfg.Runs.CheckRunning(ctx, run); err != nil {
 		return nil, err
 	}
+
 	end, err := s.openConnection(run, use)
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := s.connect(ctx, run, port, use)
 	if err != nil {
 		end()
@@ -78,15 +80,18 @@ func (s *Server) openConnection(run string, use model.PortUse) (end func(), err 
 	if use == model.PortRequest {
 		return s.openRequest(run)
 	}
+
 	endStream, err := s.limits.open(run, dialRequests)
 	if err != nil || use != model.PortEvents {
 		return endStream, err
 	}
+
 	endRequest, err := s.openRequest(run)
 	if err != nil {
 		endStream()
 		return nil, err
 	}
+
 	timer := time.AfterFunc(time.Minute, endRequest)
 	return func() { timer.Stop(); endRequest(); endStream() }, nil
 }

@@ -28,12 +28,14 @@ type traffic struct {
 func (t *traffic) add(input, output int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	now := time.Now()
 	if now.Sub(t.windowStart) >= trafficWindow {
 		t.windowStart = now
 		t.input = 0
 		t.output = 0
 	}
+
 	t.input = t.input + input
 	t.output = t.output + output
 	if t.input >= usedInput || t.output >= usedOutput {

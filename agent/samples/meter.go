@@ -160,25 +160,30 @@ func (m *Meter) measureRuns(ctx context.Context) {
 			if _, measured := earlier[run]; !measured {
 				earlier[run] = firstCPUTime(running.Started)
 			}
+
 			usage, err := m.cfg.Usage(ctx, run)
 			if err != nil {
 				m.cfg.Log.Debug("failed to collect container metrics", "run", run, "error", err)
 			}
+
 			current[run] = cpuTime{}
 			if usage.CPU > 0 {
 				current[run] = cpuTime{usage.CPU, time.Now()}
 			}
+
 			m.store.Add(run, runValues(running.Assignment, usage, earlier[run], current[run]))
 			if err == nil {
 				m.noteWrites(run, usage.Written)
 			}
 		}
+
 		for run := range earlier {
 			if _, running := current[run]; !running {
 				m.store.Remove(run)
 				m.writes.Delete(run)
 			}
 		}
+
 		earlier = current
 		retry.Sleep(ctx, m.store.UntilNext(), nil)
 	}
@@ -224,6 +229,7 @@ func (m *Meter) RunSamples() []model.RunSample {
 		maps.Copy(r.Values, values)
 		list = append(list, r)
 	}
+
 	slices.SortFunc(list, func(x, y model.RunSample) int { return cmp.Compare(x.Run, y.Run) })
 	return list
 }
@@ -240,6 +246,7 @@ func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]flo
 			known[q]++
 		}
 	}
+
 	out := map[gpu.Quantity]float64{}
 	for from, to := range map[gpu.Quantity]gpu.Quantity{gpu.Utilization: model.RunGPUUtilization,
 		gpu.MemoryUsed: model.RunGPUMemoryUsed, gpu.MemoryTotal: model.RunGPUMemoryTotal} {
@@ -247,6 +254,7 @@ func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]flo
 			out[to] = sums[from]
 		}
 	}
+
 	if sum, known := out[model.RunGPUUtilization]; known {
 		out[model.RunGPUUtilization] = roundToMilli(sum / float64(len(devices)))
 	}

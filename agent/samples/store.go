@@ -57,6 +57,7 @@ func (s *Store) UntilNext() time.Duration { return Interval - time.Since(s.start
 func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := time.Now()
 	at := s.interval(now)
 	x := s.series[id]
@@ -65,6 +66,7 @@ func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 		x = &series{first: at, last: at - 1, history: map[gpu.Quantity]*[length]float32{}}
 		s.series[id] = x
 	}
+
 	x.latest = values
 	x.latestAt = now
 	x.advance(at)
@@ -120,11 +122,13 @@ func (s *Store) Latest(id string) (map[gpu.Quantity]float64, time.Time) {
 func (s *Store) Mean(id string, q gpu.Quantity, span time.Duration) (mean float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	x := s.series[id]
 	count := int64(span / Interval)
 	if x == nil || time.Since(x.latestAt) > maxAge {
 		return 0
 	}
+
 	for _, value := range x.values(x.last-count+1, x.last)[q] {
 		if value != nil {
 			mean += float64(*value)
@@ -137,11 +141,13 @@ func (s *Store) Mean(id string, q gpu.Quantity, span time.Duration) (mean float6
 func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	h := model.MetricsHistory{Times: []int64{}, Values: model.MetricSeries{}}
 	x := s.series[id]
 	if x == nil {
 		return h
 	}
+
 	now := time.Now()
 	current := s.interval(now)
 	from := max(x.first, current-length+1)
@@ -150,6 +156,7 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 	for i := from; i <= to; i++ {
 		h.Times = append(h.Times, start.Add(time.Duration(i)*Interval).Unix())
 	}
+
 	h.Values = x.values(from, to)
 	for _, uuid := range devices {
 		if device := s.series[uuid]; device != nil {

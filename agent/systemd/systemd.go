@@ -40,10 +40,12 @@ func (Systemctl) WithDependents(ctx context.Context, units []string) ([]string, 
 		if slices.Contains(strings.Fields(flags), "yes") {
 			return nil, fmt.Errorf("can't stop %s automatically because systemctl wouldn't be able to restart it. Stop it manually", all[i])
 		}
+
 		dependents, err := run(ctx, "show", "--value", "--property=RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo", "--", all[i])
 		if err != nil {
 			return nil, err
 		}
+
 		for unit := range strings.FieldsSeq(dependents) {
 			state, err := run(ctx, "show", "--value", "--property=ActiveState", "--", unit)
 			if err != nil {

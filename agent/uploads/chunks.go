@@ -47,6 +47,7 @@ func (s *Store) latestArchives(uploader string, limit int) *archiveSearch {
 			own = append(own, info)
 		}
 	}
+
 	slices.SortFunc(own, func(a, b fs.FileInfo) int { return lastUse(b).Compare(lastUse(a)) })
 	search := &archiveSearch{limit: limit, index: chunked.Index{}}
 	for _, info := range own {

@@ -51,12 +51,14 @@ func (s *Store) removeSpares() error {
 	if err = errors.Join(err, unix.Statfs(s.dir, &disk)); err != nil {
 		return err
 	}
+
 	var spares []fs.FileInfo
 	for _, entry := range entries {
 		if info, err := entry.Info(); err == nil && strings.HasPrefix(entry.Name(), sparePrefix) {
 			spares = append(spares, info)
 		}
 	}
+
 	slices.SortFunc(spares, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	hasSpace := disk.Bavail >= disk.Blocks/minFreeDivisor
 	ofUser := map[string]int64{}

@@ -71,22 +71,27 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 		return "", 0, context.Cause(ctx)
 	}
 	defer slot.Release(1)
+
 	used, err := s.usedBy(model.UploadAccount(uploader))
 	if err != nil {
 		return "", 0, storeError(err)
 	}
+
 	earlier := s.latestArchives(uploader, 2*offeredArchives)
 	defer earlier.close()
+
 	archive, err = chunked.Expand(archive, earlier.find)
 	if err != nil {
 		return "", 0, storeError(err)
 	}
+
 	name := filepath.Join(s.dir, unfinishedPrefix+uploader+rand.Text())
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return "", 0, storeError(err)
 	}
 	defer os.Remove(name) //nolint:errcheck // after the rename there is nothing to remove
+
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(eagerFile{file}, sum), 512<<10)
 	size, err = s.copyArchive(out, archive, model.UploadGroup(uploader), model.MaxUploadsOfUser-used)
@@ -96,6 +101,7 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 	if err = errors.Join(err, file.Close()); err != nil {
 		return "", 0, storeError(err)
 	}
+
 	id = uploader + hex.EncodeToString(sum.Sum(nil))
 	if !model.IsUploadID(id) {
 		return "", 0, model.InvalidField("uploader", "invalid value %.80q", uploader)
@@ -134,10 +140,12 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 		if err := unix.Statfs(s.dir, &disk); err != nil {
 			return size, err
 		}
+
 		together, err := s.usedBy(group) // includes unfinished uploads
 		if err != nil {
 			return size, err
 		}
+
 		n, err := io.CopyN(w, archive, checkBytes)
 		size += n
 		switch {
@@ -179,6 +187,7 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 	if !model.IsUploadID(id) {
 		return nil, model.InvalidField("id", "invalid upload ID %.80q", id)
 	}
+
 	s.restoreSpare(id)
 	file, err := os.Open(filepath.Join(s.dir, id)) // #nosec G304 -- the id has no separators
 	if errors.Is(err, fs.ErrNotExist) {
@@ -188,6 +197,7 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 		return nil, storeError(err)
 	}
 	defer file.Close()
+
 	data := make([]byte, model.MaxUploadChunk)
 	n, err := file.ReadAt(data, max(0, offset))
 	if err != nil && !errors.Is(err, io.EOF) {

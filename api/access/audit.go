@@ -50,12 +50,14 @@ func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID st
 	if o.Owner == caller.User || g.visits.has(v, g.api.Now()) {
 		return nil
 	}
+
 	by := caller.StateCaller()
 	by.RequestID = uuid.Must(uuid.NewV7()).String()
 	if _, err := g.api.Cluster.Propose(ctx, &state.EnterInstance{ID: objectID, Entrance: entrance}, by); err != nil {
 		cause := model.ErrorOf(err)
 		return model.Errorf(cause.Code, "can't access another user's instance: failed to write the audit record: %s", cause.Message)
 	}
+
 	switch entrance {
 	case state.EnterByWebApp, state.EnterByPort, state.EnterToList, state.EnterForLogs, state.EnterForTokens:
 		g.visits.add(v, g.api.Now())

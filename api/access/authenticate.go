@@ -20,11 +20,13 @@ func (g *Gate) Authenticate(r *http.Request) context.Context {
 	if g.api.Cluster == nil && HasCredential(r) { // a worker can't check keys
 		return ctx
 	}
+
 	var (
 		caller Principal
 		s      session
 		err    error
 	)
+
 	switch text := credential(r.Header); {
 	case text != "":
 		caller, s, err = g.authenticateCredential(r, text)
@@ -38,6 +40,7 @@ func (g *Gate) Authenticate(r *http.Request) context.Context {
 	default:
 		return ctx
 	}
+
 	if err == nil {
 		err = cmp.Or(checkReadOnly(r, caller), checkDrainer(r, caller), checkServicesOnly(r, caller))
 	}
@@ -77,10 +80,12 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 	if g.config.TokenVerifier != nil && !isAPIKey(text) {
 		return g.authenticateToken(r.Context(), text)
 	}
+
 	k, err := g.validKey(r, text)
 	if err != nil {
 		return Principal{}, session{}, err
 	}
+
 	p := Principal{
 		User:         k.User,
 		Role:         model.RoleMember,
@@ -90,6 +95,7 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 		ReadContents: k.ReadContents,
 		ServicesOnly: k.ServicesOnly,
 	}
+
 	switch k.Kind {
 	case model.KeyAdmin:
 		p.Role = model.RoleClusterAdmin
@@ -108,6 +114,7 @@ func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 	if !ok {
 		return nil, model.Errorf(model.CodeUnauthorized, "invalid API key: must start with berth_")
 	}
+
 	k, err := g.findKey(r, id, model.HashKey(secret))
 	switch {
 	case err != nil:
@@ -115,6 +122,7 @@ func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 	case k == nil:
 		return nil, model.Errorf(model.CodeUnauthorized, "unknown API key")
 	}
+
 	now := g.api.Now()
 	if status := k.Status(now); status != "valid" {
 		return nil, model.Errorf(model.CodeUnauthorized, "this API key is %s", status).Advise("%s", model.LoginAdvice(k.User))
@@ -122,6 +130,7 @@ func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 	if client := model.ClientIP(r.RemoteAddr); !k.Covers([]string{client}) {
 		return nil, model.Errorf(model.CodeDenied, "this API key isn't allowed from %s", client)
 	}
+
 	g.keyUsage.record(k, now)
 	return k, nil
 }

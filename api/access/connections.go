@@ -24,13 +24,16 @@ func (g *Gate) limitConnections(r *http.Request, to string) error {
 		conn.StopCounting()
 		return nil
 	}
+
 	names := g.limitNames(caller)
 	for i := range names {
 		names[i] = to + names[i]
 	}
+
 	if !ok || conn.SetClient(names...) {
 		return nil
 	}
+
 	return model.Errorf(model.CodeTooManyRequests,
 		"too many connections from user %s, or to this server overall", caller.User).Advise("Close some connections, or use another server")
 }

@@ -36,6 +36,7 @@ func setCookie(w http.ResponseWriter, r *http.Request, kind, value string, lifet
 	if kind == sessionCookie {
 		sameSite = http.SameSiteStrictMode
 	}
+
 	http.SetCookie(w, &http.Cookie{
 		Name:     cookieName(r, kind),
 		Value:    value,

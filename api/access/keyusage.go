@@ -42,12 +42,14 @@ func (u *keyUsage) takeAll() map[string]int64 {
 func (g *Gate) Run(ctx context.Context) error {
 	tick := time.NewTicker(keyUsagePrecision / 2)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		}
+
 		if last := g.keyUsage.takeAll(); len(last) > 0 {
 			if _, err := g.api.Cluster.Propose(ctx, &state.NoteKeyUse{Used: last}, state.Caller{Role: model.RoleSystem}); err != nil && ctx.Err() == nil {
 				g.api.Log.Debug("failed to record API key usage", "error", err)

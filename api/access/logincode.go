@@ -76,6 +76,7 @@ func (g *Gate) redeemCode(purpose, text string) (session, error) {
 	if purpose != codePurpose {
 		advice = "Open the web app's URL again"
 	}
+
 	switch {
 	case !g.sealer.open(purpose, text, &c):
 		return session{}, model.Errorf(model.CodeUnauthorized, "invalid sign-in code").Advise("%s", advice)

@@ -52,6 +52,7 @@ func (g *Gate) startProviderLogin(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, errCrossOrigin)
 		return
 	}
+
 	flow := flowCookie{
 		LoginFlow: LoginFlow{
 			State:    rand.Text(),
@@ -62,11 +63,13 @@ func (g *Gate) startProviderLogin(w http.ResponseWriter, r *http.Request) {
 		To:        returnPath(r.URL.Query().Get("to")),
 		ExpiresAt: g.api.Now().Add(flowTime),
 	}
+
 	address, err := g.config.LoginProvider.LoginURL(r.Context(), flow.LoginFlow)
 	if err != nil {
 		g.api.WriteError(w, r, err)
 		return
 	}
+
 	setCookie(w, r, loginCookie, g.sealer.seal(flowPurpose, flow), flowTime)
 	http.Redirect(w, r, address, http.StatusFound)
 }
@@ -95,10 +98,12 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 		return flow, s, model.Errorf(model.CodeUnauthorized, "%s rejected the sign-in: %.100q %.300q",
 			g.config.LoginProvider.Host(), query.Get("error"), query.Get("error_description"))
 	}
+
 	claims, err := g.config.LoginProvider.FinishLogin(r.Context(), flow.LoginFlow, query.Get("code"))
 	if err != nil {
 		return flow, s, err
 	}
+
 	// The token's expiry limits how long the token itself is accepted, often some minutes. The session
 	// lasts as long as any other.
 	s = s.limitTime(g.api.Now())

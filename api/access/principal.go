@@ -80,6 +80,7 @@ func PrincipalOf(ctx context.Context) (Principal, error) {
 	if why, ok := ctx.Value(authErrorKey{}).(error); ok {
 		return Principal{}, why
 	}
+
 	p, ok := ctx.Value(principalKey{}).(Principal)
 	if p.MetricsOnly {
 		return p, errMetricsOnly
@@ -106,6 +107,7 @@ func CheckMetrics(ctx context.Context) error {
 	if why, ok := ctx.Value(authErrorKey{}).(error); ok {
 		return why
 	}
+
 	who, ok := ctx.Value(principalKey{}).(Principal)
 	switch {
 	case !ok:

@@ -60,13 +60,16 @@ func (r *rateLimiter) currentRate() int {
 func (r *rateLimiter) limiterOf(caller string, now time.Time) *rate.Limiter {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.perSecond == 0 {
 		return nil
 	}
+
 	if now.After(r.nextCleanup) {
 		maps.DeleteFunc(r.callers, func(_ string, l *rate.Limiter) bool { return l.TokensAt(now) >= float64(r.burst()) })
 		r.nextCleanup = now.Add(burstWindow)
 	}
+
 	if r.callers == nil {
 		r.callers = map[string]*rate.Limiter{}
 	}
@@ -105,6 +108,7 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 	if _, hasCredential := r.Context().Value(sessionKey{}).(session); !ok || !hasCredential {
 		return nil
 	}
+
 	// names is [user], or [workspace, user in this workspace] for a caller who is limited to one workspace.
 	names := g.limitNames(caller)
 	user := names[len(names)-1]
@@ -114,12 +118,14 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 	} else if caller.Run != "" {
 		rates[0].name = "run " + caller.Run
 	}
+
 	if caller.Role == model.RoleMember {
 		rates = append(rates, namedRate{&g.userLimiter, user})
 	}
 	if caller.Workspace != "" {
 		rates = append(rates, namedRate{&g.workspaceLimiter, names[0]})
 	}
+
 	if r.Context().Value(completionKey{}) != nil {
 		for i := range rates {
 			rates[i].name = "completion reports from " + rates[i].name

@@ -25,6 +25,7 @@ func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
 	if n.workspace == "" && v.Instance(n.instance) != nil {
 		return false
 	}
+
 	label := n.label
 	if strings.HasPrefix(label, "xn--") { // browsers show such a label in other alphabets, whose letters may look like any name
 		return true
@@ -32,6 +33,7 @@ func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
 	if slices.Contains(serviceNames, withoutNumber(label)) || hasSignInWord(label) || isFirstLabel(label, g.config.ProviderHost) {
 		return true
 	}
+
 	for node := range v.Nodes() {
 		if isFirstLabel(label, node.Name) || isFirstLabel(label, node.Address) {
 			return true

@@ -46,10 +46,12 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 	if err := g.checkProxy(r); err != nil {
 		return nil, err
 	}
+
 	client, err := forwardedClient(r.Header)
 	if err != nil {
 		return nil, err
 	}
+
 	r = r.Clone(context.WithValue(WithRemoteClient(r.Context()), proxiedKey{}, true))
 	r.RemoteAddr = netip.AddrPortFrom(client, 0).String()
 	r.TLS = &tls.ConnectionState{}
@@ -57,6 +59,7 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 	if port := g.config.Proxy.URL.Port(); port != "" { // some proxies leave the port out
 		r.Host = net.JoinHostPort(r.Host, port)
 	}
+
 	for _, name := range append([]string{proxySecretHeader}, forwardingHeaders...) { // containers get the other headers
 		r.Header.Del(name)
 	}

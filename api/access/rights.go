@@ -31,24 +31,29 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 	if err != nil || g.api.Cluster == nil { // a worker passes requests on to a server, which checks the rights
 		return
 	}
+
 	v := g.api.Cluster.View()
 	key := v.Key(caller.Key)
 	if key != nil {
 		g.cancelAt(ctx, key.ExpiresAt, cancel)
 	}
+
 	login, hasCredential := ctx.Value(sessionKey{}).(session)
 	if !hasCredential {
 		login = session{Principal: caller, IssuedAt: g.api.Now()}
 	}
+
 	g.cancelAt(ctx, login.ExpiresAt, cancel)
 	hasRights := func(v state.View) bool {
 		keyValid := caller.Key == "" || isSameKey(key, v.Key(caller.Key))
 		return keyValid && !caller.hasLostRun(v) && login.checkEnded(v, caller) == nil && isAllowed(v, caller)
 	}
+
 	topics := append([]state.Topic{state.TopicMembers, state.TopicKeys, state.TopicRemovals, state.TopicSignOuts}, further...)
 	if caller.Run != "" {
 		topics = append(topics, state.TopicRuns, state.TopicInstances)
 	}
+
 	go func() {
 		defer cancel()
 		// The first check is necessary because the rights may have ended after the authentication.

@@ -72,6 +72,7 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 	if run == "" || err != nil {
 		return Principal{}, session{}, errRunToken
 	}
+
 	view := g.api.Cluster.View()
 	by, level := view.RunCaller(run)
 	if level == "" { // this server may be behind
@@ -83,6 +84,7 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 			return Principal{}, session{}, errRunToken
 		}
 	}
+
 	caller := Principal{
 		User:      by.Principal,
 		Role:      by.Role,
@@ -91,6 +93,7 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 		Instance:  by.Instance,
 		level:     level,
 	}
+
 	caller.NameScope = view.NameScope(run, "")
 	return caller, session{Key: token}, checkRunRoute(level, r.Method, r.URL.EscapedPath())
 }

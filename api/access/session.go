@@ -65,6 +65,7 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 	if !isSameOrigin(r) || !isOwnHost(r) {
 		return Principal{}, session{}, errCrossOrigin
 	}
+
 	var s session
 	if !g.openCookie(r, sessionCookie, cookieName(r, sessionCookie), &s) {
 		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "your session is no longer valid").Advise("Sign in again")
@@ -72,6 +73,7 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 	if !s.ExpiresAt.After(g.api.Now()) {
 		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "your session has expired").Advise("Sign in again")
 	}
+
 	caller, err := g.callerOfSession(r, s)
 	return caller, s, err
 }

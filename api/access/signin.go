@@ -52,9 +52,11 @@ func (g *Gate) Register(mux *http.ServeMux) {
 		mux.HandleFunc("GET /workspace/{slug}", toWorkspace)
 		mux.HandleFunc("GET /workspace/{slug}/{$}", toWorkspace)
 	}
+
 	if g.api.Cluster == nil {
 		return
 	}
+
 	handle := func(method, path string, h http.HandlerFunc) { mux.Handle(method+" "+path, withUIHeaders(h)) }
 	handle(http.MethodGet, sessionPath, g.getSession)
 	handle(http.MethodPost, sessionPath, g.signIn)
@@ -103,6 +105,7 @@ func (g *Gate) describeSession(caller Principal, s session) SessionInfo {
 		ReadOnly:  caller.ReadOnly,
 		IsDemo:    g.config.IsDemo,
 	}
+
 	if g.config.LoginProvider != nil {
 		info.Provider = g.config.LoginProvider.Host()
 	}
@@ -132,17 +135,20 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 	if !isSameOrigin(r) || !isOwnHost(r) { // another web site could sign the person in as somebody else
 		return caller, s, errCrossOrigin
 	}
+
 	var in struct{ Key, Code string }
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
 	if err := d.Decode(&in); err != nil || (in.Key == "") == (in.Code == "") {
 		return caller, s, model.Errorf(model.CodeMalformed, `request body must be {"key": "berth_…"} or {"code": "…"}`)
 	}
+
 	if in.Key != "" {
 		caller, s, err = g.authenticateCredential(r, in.Key)
 	} else if s, err = g.redeemCode(codePurpose, in.Code); err == nil {
 		caller, err = g.callerOfSession(r, s)
 	}
+
 	switch {
 	case err != nil:
 		if limited := g.countRequest(connlimit.NameOfAddress(r.RemoteAddr)); limited != nil {
@@ -156,6 +162,7 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 	case caller.Role == model.RoleDrainer:
 		return caller, s, errDrainOnly
 	}
+
 	if old, err := PrincipalOf(r.Context()); err == nil && in.Code != "" && old.User != caller.User {
 		// Login CSRF: a link on another site could contain an attacker's code and replace the person's session.
 		return caller, s, model.Errorf(model.CodeConflict,
@@ -171,6 +178,7 @@ func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, err)
 		return
 	}
+
 	setCookie(w, r, sessionCookie, "", -time.Second)
 	// Not sessionOf, which refuses a DELETE with a read-only key.
 	if caller, s, invalid := g.authenticateSession(r); invalid == nil && s.ID != "" {

@@ -49,28 +49,34 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 	if claims.Admin || claims.Workspace == "" {
 		return p, checkRemoval(g.api.Cluster.View())
 	}
+
 	view := g.api.Cluster.Current(ctx)
 	w := cmp.Or(view.Workspace(claims.Workspace), view.WorkspaceBySlug(claims.Workspace))
 	if w == nil || !w.DeletedAt.IsZero() {
 		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist", claims.Workspace).
 			Advise("Ask a cluster admin to create it")
 	}
+
 	if claims.Workspace != w.ID && w.SlugUnconfirmed {
 		return Principal{}, model.Errorf(model.CodeDenied,
 			"this token is for workspace %s, but a cluster admin hasn't confirmed that this workspace belongs to your team", w.Slug).
 			Advise("Ask a cluster admin to check who owns the workspace, then change or confirm its slug: "+
 				"`berth workspace set %s --confirm-slug`", w.Slug)
 	}
+
 	p.Workspace = w.ID
 	if err := checkRemoval(view); err != nil {
 		return Principal{}, err
 	}
+
 	m := view.Member(w.ID, claims.User)
+
 	// IsConfirmed: a cluster admin or the identity provider has given the role, and not an admin of the workspace.
 	hasRole := m != nil && m.Role == claims.Role && m.IsConfirmed
 	if claims.Role == "" || hasRole {
 		return p, nil
 	}
+
 	_, err := g.api.Cluster.Propose(ctx, &state.SetMember{
 		Workspace: w.ID,
 		User:      claims.User,
@@ -82,6 +88,7 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 			Principal: "identity provider",
 			Role:      model.RoleClusterAdmin,
 		})
+
 	if model.CodeOf(err) == model.CodeExists { // another request has added the member first
 		err = nil
 	}

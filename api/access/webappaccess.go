@@ -37,6 +37,7 @@ func (g *Gate) findVisitor(r *http.Request, n webAppName, inst *model.Instance) 
 	if text := credential(r.Header); isAPIKey(text) {
 		return g.authenticateCredential(r, text)
 	}
+
 	var s session
 	if inst == nil || !g.openCookie(r, webAppCookie, webAppPurpose(r, n), &s) || !s.ExpiresAt.After(g.api.Now()) {
 		return Principal{}, session{}, errNoLogin
@@ -44,6 +45,7 @@ func (g *Gate) findVisitor(r *http.Request, n webAppName, inst *model.Instance) 
 	if !isSameOrigin(r) && !isNavigation(r) { // the page of another instance could act in the visitor's name
 		return Principal{}, session{}, errCrossOrigin
 	}
+
 	caller, err := g.callerOfSession(r, s)
 	if err != nil {
 		return caller, session{}, errNoLogin
@@ -83,14 +85,17 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 		}
 		return r, g.countRequest(connlimit.NameOfAddress(r.RemoteAddr))
 	}
+
 	caller, s, err := g.findVisitor(r, n, inst)
 	if err != nil {
 		return r, err
 	}
+
 	r = r.WithContext(withCredential(r.Context(), caller, s))
 	if v := g.api.Cluster.View(); inst == nil || !mayUsePort(v, caller, inst, port) {
 		return r, errNoWebApp
 	}
+
 	to := toAPI
 	if inst.Spec.Serves(*port) {
 		to = toServices
@@ -101,6 +106,7 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 	if err := g.recordVisit(r, inst, port); err != nil {
 		return r, err
 	}
+
 	// Each instance has a separate rate limit, so a page's scripts can't use up the visitor's limit for the API.
 	return r, g.countRequest("user " + caller.User + " at instance " + inst.ID)
 }
@@ -134,11 +140,13 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, errNoWebApp)
 		return
 	}
+
 	if r.TLS != nil && g.config.PublicURL.Host == "" {
 		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "web apps aren't reachable remotely because no domain is configured").
 			Advise("Use `berth port-forward INSTANCE PORT`, or ask an operator to set up a domain"))
 		return
 	}
+
 	if !isSameOrigin(r) && !query.Has("again") {
 		// The session cookie is SameSite=Strict, so a request from another site lacks it. Send a page that loads this
 		// address again: the second request is same-origin and has the cookie.
@@ -146,6 +154,7 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 		writePage(w, http.StatusOK, message{Title: "Opening " + n.instance, Next: openPath + "?" + query.Encode()})
 		return
 	}
+
 	caller, s, err := sessionOf(r.Context())
 	if err != nil && g.config.UI != nil {
 		g.config.UI.ServeHTTP(w, r)
@@ -155,12 +164,14 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 		g.api.WriteError(w, r, err)
 		return
 	}
+
 	v := g.api.Cluster.View()
 	inst, port := g.findWebApp(v, n)
 	if inst == nil || !mayVisit(v, caller, inst) {
 		g.refuseVisitor(w, r, n, errNoWebApp)
 		return
 	}
+
 	label := idLabel(inst, port)
 	login := url.Values{"code": {g.sealer.seal(codePurpose+" "+label, g.newCode(s))}, "to": {query.Get("to")}}
 	redirect(w, r, g.webAppOrigin(r, label)+webAppLoginPath+"?"+login.Encode())
@@ -172,21 +183,25 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 	if err != nil {
 		return err
 	}
+
 	caller, err := g.callerOfSession(r, s)
 	if err != nil {
 		return err
 	}
+
 	v := g.api.Cluster.View()
 	inst, port := g.findWebApp(v, n)
 	if inst == nil || !mayVisit(v, caller, inst) {
 		return errNoWebApp
 	}
+
 	// The redirect below can contain the page's token. So a visit to another user's instance gets its audit record now.
 	if mayUseWebApp(v, caller, inst) {
 		if err := g.RecordEntering(r.Context(), caller, inst.ID, state.EnterByWebApp); err != nil {
 			return err
 		}
 	}
+
 	setCookie(w, r, webAppCookie, g.sealer.seal(webAppPurpose(r, n), s), s.ExpiresAt.Sub(g.api.Now()))
 	to := localPath(r.URL.Query().Get("to"))
 	if to == "/" && mayUseWebApp(v, caller, inst) {
@@ -196,6 +211,7 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 		}
 		to = localPath(start) // a path such as //HOST in a template would send the secrets to another host
 	}
+
 	w.Header().Set("Referrer-Policy", "no-referrer")
 	redirect(w, r, to)
 	return nil

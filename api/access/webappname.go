@@ -49,6 +49,7 @@ func parseWebAppName(label string) (webAppName, bool) {
 		n.instance = parts[1]
 		n.workspace = parts[2]
 	}
+
 	isLabel := len(label) <= model.MaxSlug && strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 	return n, isLabel && n.instance != "" && !slices.Contains(parts, "")
 }
@@ -65,6 +66,7 @@ func (g *Gate) webAppNameOf(r *http.Request) (webAppName, bool) {
 	if r.TLS != nil {
 		domain = g.config.PublicURL.Hostname()
 	}
+
 	label, ok := strings.CutSuffix(hostName(r.Host), "."+domain)
 	if !ok || domain == "" {
 		return webAppName{}, false
@@ -119,6 +121,7 @@ func (g *Gate) findWebApp(v state.View, n webAppName) (*model.Instance, *model.P
 	if g.isReservedLabel(v, n) {
 		return nil, nil
 	}
+
 	inst := v.Instance(n.instance)
 	if inst == nil {
 		w := v.DefaultWorkspace()
@@ -130,6 +133,7 @@ func (g *Gate) findWebApp(v state.View, n webAppName) (*model.Instance, *model.P
 		}
 		inst = v.InstanceByName(w.ID, n.instance)
 	}
+
 	if inst == nil || inst.Status == model.StatusDeleted || inst.IsGang() { // each member has its own pages
 		return nil, nil
 	}
@@ -164,10 +168,12 @@ func (g *Gate) WebAppURL(ctx context.Context, v state.View, inst *model.Instance
 		base = g.config.LocalURL
 		domain = localDomain
 	}
+
 	at := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == port && p.HasWebApp() })
 	if at < 0 || base.Host == "" || inst.Array != "" || inst.JobArray != nil { // array tasks have no valid host names
 		return ""
 	}
+
 	host := g.WebAppLabel(v, inst, &inst.Spec.Ports[at]) + "." + domain
 	if base.Port() != "" {
 		host = net.JoinHostPort(host, base.Port())
@@ -182,11 +188,13 @@ func (g *Gate) WebAppLabel(v state.View, inst *model.Instance, port *model.Port)
 	if port.Name != webAppPort(inst, "").Name {
 		parts = []string{port.Number, inst.Name}
 	}
+
 	if w := v.DefaultWorkspace(); w == nil || w.ID != inst.Workspace {
 		if own := v.Workspace(inst.Workspace); own != nil {
 			parts = append(parts, own.Slug)
 		}
 	}
+
 	label := strings.Join(parts, "--")
 	if n, ok := parseWebAppName(label); ok {
 		if found, at := g.findWebApp(v, n); found != nil && found.ID == inst.ID && at.Name == port.Name {

@@ -50,12 +50,14 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	if strings.HasPrefix(r.URL.Path, reservedPath) {
 		return errNoWebApp
 	}
+
 	v := g.api.Cluster.View()
 	inst, port := g.findWebApp(v, n)
 	r, err := g.admitVisitor(r, n, inst, port)
 	if err != nil {
 		return err
 	}
+
 	if _, s, _ := sessionOf(r.Context()); s.ID != "" && isLogout(r) && !inst.Spec.Serves(*port) {
 		if err := g.endSession(r, callerOf(r), s); err != nil {
 			return err
@@ -66,9 +68,11 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	if isRootServiceWorker(r) {
 		return model.Errorf(model.CodeDenied, "root-scoped service workers aren't allowed because they would also control future instances with this name")
 	}
+
 	if inst.Spec.Serves(*port) {
 		return g.callService(w, r, inst, "")
 	}
+
 	run := v.Run(inst.Run)
 	if err := checkWebAppRuns(r, inst, run); model.CodeOf(err) == model.CodeConflict && wantsPage(r) && callerOf(r).User == inst.Owner {
 		// A start costs money, so its button is on berth's own origin, where no other site can trigger it.
@@ -77,20 +81,24 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	} else if err != nil {
 		return err
 	}
+
 	ctx, stop := g.WithRights(r.Context(), func(v state.View, caller Principal) bool {
 		current := v.Instance(inst.ID)
 		return current != nil && mayVisit(v, caller, current)
 	})
 	defer stop()
+
 	if inst.Spec.WebAccess != model.WebOwner || len(inst.WebUsers) > 0 {
 		go g.watchWebAppAccess(ctx, stop, inst)
 	}
+
 	// Without full duplex, Go reads a whole upload before the client sees an early error.
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	transport := g.webAppTransport
 	if portUse(r, inst) == model.PortPoll {
 		transport = g.pollTransport
 	}
+
 	g.webAppProxy(r, run.ID, port, transport).ServeHTTP(w, r.WithContext(ctx))
 	return nil
 }
@@ -244,10 +252,12 @@ func (g *Gate) dialWebApp(ctx context.Context, address string, use model.PortUse
 	if err != nil {
 		return nil, err
 	}
+
 	port, err := strconv.Atoi(number)
 	if err != nil {
 		return nil, err
 	}
+
 	run := g.api.Cluster.View().Run(id)
 	if run == nil {
 		return nil, model.Errorf(model.CodeUnavailable, "run %s is no longer running", id)
@@ -290,13 +300,16 @@ func removeCredentials(h http.Header) {
 	for _, line := range h.Values("Cookie") {
 		others = append(others, slices.DeleteFunc(strings.Split(line, ";"), isBerthCookie)...)
 	}
+
 	h.Del("Cookie")
 	if len(others) > 0 {
 		h.Set("Cookie", strings.TrimSpace(strings.Join(others, ";")))
 	}
+
 	for key := credential(h); isAPIKey(key); key = credential(h) {
 		removeHeadersWith(h, key)
 	}
+
 	if isAPIKey(h.Get("X-Api-Key")) {
 		h.Del("X-Api-Key")
 	}
@@ -316,6 +329,7 @@ func cleanWebAppResponse(h http.Header) {
 	for _, name := range []string{"Clear-Site-Data", "Service-Worker-Allowed", "Alt-Svc", "Strict-Transport-Security", "Nel", "Report-To", "X-Request-Id"} {
 		h.Del(name)
 	}
+
 	maps.DeleteFunc(h, func(name string, _ []string) bool { return strings.HasPrefix(name, "X-Accel-") })
 	cookies := slices.DeleteFunc(h.Values("Set-Cookie"), isBerthCookie)
 	h.Del("Set-Cookie")

@@ -73,6 +73,7 @@ func New(ctx context.Context, c Config) (m *Manager, err error) {
 		certificates: map[string]*tls.Certificate{},
 		failures:     map[string]error{},
 	}
+
 	if m.accountKey, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), c.AccountSeed); err != nil {
 		return nil, fmt.Errorf("create ACME account key: %w", err)
 	}
@@ -82,6 +83,7 @@ func New(ctx context.Context, c Config) (m *Manager, err error) {
 	if m.httpAddr, err = net.ResolveTCPAddr("tcp", c.HTTPAddress); err != nil {
 		return nil, fmt.Errorf("resolve HTTP challenge address: %w", err)
 	}
+
 	for _, name := range c.Names {
 		_ = m.load(ctx, name) // Run orders a missing certificate, and reports other errors
 	}
@@ -120,6 +122,7 @@ func (m *Manager) Run(ctx context.Context) error {
 			wait = retry
 			retry = min(2*retry, maxRetry)
 		}
+
 		select {
 		case <-time.After(wait):
 		case <-m.wake:
@@ -146,10 +149,12 @@ func (m *Manager) renewAll(ctx context.Context) (ok bool) {
 		if ctx.Err() != nil {
 			return false
 		}
+
 		if err != nil {
 			ok = false
 			m.cfg.Log.Warn("certificate order failed; will retry", "name", name, "authority", m.cfg.Directory, "error", err)
 		}
+
 		m.mu.Lock()
 		m.failures[name] = err
 		m.mu.Unlock()
@@ -185,12 +190,15 @@ func (m *Manager) removeStored(ctx context.Context, name string) {
 func (m *Manager) load(ctx context.Context, name string) error {
 	client, stop := m.newClient()
 	defer stop()
+
 	stored, err := client.CacheManagedCertificate(ctx, name)
 	if err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if old := m.certificates[name]; old == nil || !old.Leaf.Equal(stored.Leaf) {
 		m.cfg.Log.Info("loaded certificate", "name", name, "expires", stored.Leaf.NotAfter)
 		m.certificates[name] = &stored.Certificate
@@ -205,11 +213,13 @@ func (m *Manager) newClient() (client *certmagic.Config, stop func()) {
 		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return client, nil },
 		Logger:           zap.NewNop(),
 	})
+
 	client = certmagic.New(cache, certmagic.Config{
 		Storage: &certmagic.FileStorage{Path: m.storageDir()},
 		OCSP:    certmagic.OCSPConfig{DisableStapling: true},
 		Logger:  zap.NewNop(),
 	})
+
 	template := certmagic.ACMEIssuer{
 		CA:                        m.cfg.Directory,
 		TrustedRoots:              m.cfg.Roots,
@@ -224,6 +234,7 @@ func (m *Manager) newClient() (client *certmagic.Config, stop func()) {
 			return account, nil
 		},
 	}
+
 	if m.httpAddr.IP != nil {
 		template.ListenHost = m.httpAddr.IP.String()
 	}
@@ -233,6 +244,7 @@ func (m *Manager) newClient() (client *certmagic.Config, stop func()) {
 	if m.cfg.DNSCommand != "" {
 		template.DNS01Solver = dnsCommand(m.cfg.DNSCommand)
 	}
+
 	client.Issuers = []certmagic.Issuer{silentIssuer{certmagic.NewACMEIssuer(client, template)}}
 	return client, cache.Stop
 }
@@ -250,6 +262,7 @@ func (m *Manager) Warning(now time.Time) string {
 	certificates := maps.Clone(m.certificates)
 	failures := maps.Clone(m.failures)
 	m.mu.Unlock()
+
 	for _, name := range m.cfg.Names {
 		effect := "browsers can't connect to " + name + " until it has a certificate"
 		if c := certificates[name]; c != nil {
@@ -259,6 +272,7 @@ func (m *Manager) Warning(now time.Time) string {
 			}
 			effect = fmt.Sprintf("the certificate for %s %s at %s", name, verb, words.Time(c.Leaf.NotAfter))
 		}
+
 		if err := failures[name]; err != nil {
 			return fmt.Sprintf("%s; the certificate request to %s failed (%v). berthd will retry automatically. To retry now: systemctl reload berthd",
 				effect, m.cfg.Directory, err)

@@ -37,9 +37,11 @@ func (m *Manager) Serve(ctx context.Context, l net.Listener) error {
 		MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:       slog.NewLogLogger(m.cfg.Log.Handler(), slog.LevelDebug),
 	}
+
 	connlimit.Watch(server)
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 	defer stop()
+
 	if err := server.Serve(connlimit.New(0).Listen(l)); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve ACME challenges on %s: %w", l.Addr(), err)
 	}

@@ -58,11 +58,13 @@ func NewDocument(text []byte) (*Document, error) {
 	var whole struct {
 		Components struct{ Schemas map[string]map[string]any }
 	}
+
 	for _, to := range []any{d, &whole} {
 		if err := json.Unmarshal(text, to); err != nil {
 			return nil, err
 		}
 	}
+
 	schemas := map[string]any{}
 	for name, s := range whole.Components.Schemas {
 		if s["properties"] != nil {
@@ -70,11 +72,13 @@ func NewDocument(text []byte) (*Document, error) {
 		}
 		schemas[name] = s
 	}
+
 	for path, methods := range d.Paths {
 		for method := range methods {
 			d.routes.Handle(strings.ToUpper(method)+" "+path, http.NotFoundHandler())
 		}
 	}
+
 	d.compiler.AssertFormat()
 	return d, d.compiler.AddResource(documentURL, map[string]any{"components": map[string]any{"schemas": schemas}})
 }

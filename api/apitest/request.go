@@ -26,9 +26,11 @@ func Request(ctx context.Context, h http.Handler, method, path, body string, hea
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
+
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
+
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, req)
 	return Recorded(w)

@@ -186,11 +186,13 @@ func All[T any](ctx context.Context, all Collection[T], o ListOptions) iter.Seq2
 				yield(none, err)
 				return
 			}
+
 			for _, item := range page.Items {
 				if !yield(item, nil) {
 					return
 				}
 			}
+
 			if page.NextCursor == "" {
 				return
 			}

@@ -36,9 +36,11 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		err = u.Err // without the URL, which is made up for a socket
 	}
+
 	hint := "To check berthd: systemctl status berthd"
 	var unverified *tls.CertificateVerificationError
 	switch {
@@ -105,14 +107,17 @@ func decodeProblem(res *http.Response) error {
 			Values  []string `json:"values"`
 		} `json:"unknown"`
 	}
+
 	text, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
 	kind, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type"))
 	if err != nil || kind != "application/problem+json" || json.Unmarshal(text, &p) != nil || p.Code == "" {
 		return foreignResponseError(res)
 	}
+
 	if p.Code == model.CodeInternal && p.RequestID != "" {
 		p.Detail += " (request ID " + p.RequestID + ")"
 	}
+
 	p.Message = p.Detail
 	e := &model.Error{Code: p.Code, Text: p.Text, Fields: p.Fields}
 	if p.Unknown != nil {

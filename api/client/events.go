@@ -35,15 +35,18 @@ func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[mode
 			f.After = e.ID
 			return yield(e, nil)
 		}
+
 		var connected time.Time // time of the latest successful connection
 		for {
 			opened, err := c.streamEvents(ctx, f, handle)
 			if errors.Is(err, errReaderStopped) {
 				return
 			}
+
 			if opened {
 				connected = time.Now()
 			}
+
 			final := model.CodeOf(err) != model.CodeUnavailable || time.Since(connected) > reconnectTime
 			if err != nil && final || ctx.Err() != nil || !retry.Sleep(ctx, reconnectPause, nil) {
 				yield(model.Event{}, cmp.Or(ctx.Err(), err))
@@ -88,6 +91,7 @@ func readEvents(r io.Reader, handle func(model.Event) bool) error {
 		if !ok {
 			continue
 		}
+
 		var e model.Event
 		if err := json.Unmarshal(data, &e); err != nil {
 			return fmt.Errorf("decode event: %w", err)
@@ -96,6 +100,7 @@ func readEvents(r io.Reader, handle func(model.Event) bool) error {
 			return errReaderStopped
 		}
 	}
+
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
 		return fmt.Errorf("read events: %w", lines.Err())
 	}

@@ -26,12 +26,14 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 		if opened {
 			lostAt = time.Now()
 		}
+
 		wasNeverConnected := isFirst && !opened
 		overdue := wasNeverConnected || time.Since(lostAt) > reconnectTime
 		final := model.CodeOf(err) != model.CodeUnavailable || overdue && (o.ShouldRetry == nil || !o.ShouldRetry(err))
 		if final || !retry.Sleep(ctx, reconnectPause, nil) {
 			return err
 		}
+
 		out.reconnect()
 		if out.resume.time != "" {
 			o.Since = out.resume.time
@@ -84,15 +86,18 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 			}
 			continue
 		}
+
 		end := bytes.IndexByte(rest, '\n') + 1
 		l.inLine = end == 0
 		if l.inLine {
 			end = len(rest)
 		}
+
 		repeated := l.repeatedBytes()
 		if l.showTimes && l.at.bytes == 0 && repeated == 0 {
 			out.WriteString(l.at.time + " ")
 		}
+
 		l.at.bytes += end
 		if newBytes := min(end, l.at.bytes-repeated); newBytes > 0 {
 			out.Write(rest[end-newBytes : end])
@@ -100,6 +105,7 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 		}
 		rest = rest[end:]
 	}
+
 	if _, err := l.w.Write(out.Bytes()); err != nil {
 		return 0, err
 	}

@@ -25,12 +25,14 @@ func (c *Client) ImportImage(ctx context.Context, archive io.Reader, o ImportOpt
 	if progress != nil {
 		archive = &progressReader{Reader: archive, progress: progress}
 	}
+
 	page, err := requestObject[Page[model.NodeImage]](ctx, c, request{
 		method: http.MethodPost,
 		path:   "/images",
 		query:  params{"node": o.Node, "name": o.Name},
 		stream: archive,
 	})
+
 	if err != nil {
 		return nil, err
 	}
@@ -92,6 +94,7 @@ func (c *Client) PullImage(ctx context.Context, p model.PullImageRequest, each f
 		}
 		return true
 	})
+
 	slices.SortFunc(errs, func(x, y error) int { return cmp.Compare(x.Error(), y.Error()) })
 	return image, errors.Join(append(errs, err)...)
 }

@@ -15,17 +15,20 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 	if c.options.Addr != "" || c.options.Token != "" {
 		return model.LocalView{}, nil
 	}
+
 	view, err := requestObject[model.LocalView](ctx, c, request{
 		method:     http.MethodGet,
 		path:       "/local/runs",
 		isRootPath: true,
 	})
+
 	if model.CodeOf(err) == model.CodeNotFound { // the demo, or an older berthd
 		return model.LocalView{}, nil
 	}
 	if err != nil {
 		return model.LocalView{}, err
 	}
+
 	if slug := c.options.Workspace; slug != "" {
 		view.Runs = slices.DeleteFunc(view.Runs, func(r model.LocalRun) bool { return r.Workspace != slug })
 	}

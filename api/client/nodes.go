@@ -56,9 +56,11 @@ func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Durat
 			path:   path("nodes", ref, "wait"),
 			query:  query,
 		})
+
 		if err != nil || len(n.Runs) == 0 {
 			return n, err
 		}
+
 		if progress != nil {
 			progress(n)
 		}

@@ -69,10 +69,12 @@ func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error)
 		return nil, err
 	}
 	defer res.Body.Close()
+
 	answer := new(T)
 	if res.StatusCode == http.StatusNoContent {
 		return answer, nil
 	}
+
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(answer); err != nil {
 		if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			return nil, model.Errorf(model.CodeConflict, "unexpected type for field %q in the response to %s %s", mismatch.Field, r.method, r.path).
@@ -80,6 +82,7 @@ func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error)
 		}
 		return nil, fmt.Errorf("read response to %s %s: %w", r.method, r.path, err)
 	}
+
 	if reader, ok := any(answer).(interface{ readHeader(http.Header) }); ok {
 		reader.readHeader(res.Header)
 	}
@@ -93,6 +96,7 @@ func requestLines[T any](ctx context.Context, c *Client, r request, handle func(
 		return err
 	}
 	defer res.Body.Close()
+
 	for lines := json.NewDecoder(res.Body); ; {
 		var line T
 		switch err := lines.Decode(&line); {
@@ -122,18 +126,21 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode request body for %s %s: %w", r.method, r.path, err)
 	}
+
 	header := c.buildHeader(ctx, r)
 	for attempt := 1; ; attempt++ {
 		res, err := c.sendOnce(ctx, r, header, body)
 		if err != nil {
 			return nil, err
 		}
+
 		if res.StatusCode < 300 {
 			if text := res.Header.Get(model.NoticeHeader); text != "" && c.OnNotice != nil {
 				c.OnNotice(text)
 			}
 			return res, nil
 		}
+
 		pause, again := retryAfter(res)
 		err = decodeProblem(res)
 		res.Body.Close()
@@ -153,6 +160,7 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 	if c.options.Workspace != "" {
 		h.Set("X-Berth-Workspace", c.options.Workspace)
 	}
+
 	scope, _ := ctx.Value(scopeKey{}).(string)
 	if scope = cmp.Or(scope, c.options.Scope); scope != "" {
 		h.Set(model.ScopeHeader, scope)
@@ -160,10 +168,12 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 	if r.body != nil {
 		h.Set("Content-Type", "application/json")
 	}
+
 	if r.stream != nil {
 		h.Set("Content-Type", "application/octet-stream")
 		h.Set("Expect", "100-continue") // the daemon can reject the request before gigabytes are sent
 	}
+
 	if r.method != http.MethodGet && r.stream == nil && !r.harmless {
 		key, ok := ctx.Value(idempotencyKey{}).(string)
 		if !ok {
@@ -179,19 +189,23 @@ func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, bo
 	if r.body != nil {
 		reader = bytes.NewReader(body)
 	}
+
 	address := c.base + apiPath + r.path
 	if r.isRootPath {
 		address = c.base + r.path
 	}
+
 	req, err := http.NewRequestWithContext(ctx, r.method, address+r.query.String(), reader)
 	if err != nil {
 		return nil, fmt.Errorf("request to %s: %w", c.options.displayAddress(), err)
 	}
+
 	req.Header = header
 	do := c.http.Do
 	if r.stream != nil || r.isDownload {
 		do = c.transfer
 	}
+
 	res, err := do(req)
 	if err != nil {
 		return nil, c.connectionError(ctx, err)

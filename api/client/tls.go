@@ -32,6 +32,7 @@ func (o Options) tlsConfig() (*tls.Config, error) {
 			return nil, model.Errorf(model.CodeInvalid, "no PEM certificates found in %s", o.CAFile)
 		}
 	}
+
 	if o.CAHash != "" {
 		u, err := url.Parse(o.Addr)
 		if err != nil {
@@ -54,11 +55,13 @@ func verifyPinned(shown []*x509.Certificate, hash, name string) error {
 	if i < 0 {
 		return errAuthorityChanged
 	}
+
 	options := x509.VerifyOptions{Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool(), DNSName: name}
 	options.Roots.AddCert(shown[i])
 	for _, c := range shown[1:] {
 		options.Intermediates.AddCert(c)
 	}
+
 	if isServerCertificate(shown[0]) {
 		options.DNSName = ""
 	}
@@ -87,15 +90,18 @@ func FetchAuthority(ctx context.Context, o Options) (hash string, err error) {
 	if err != nil || u.Scheme != "https" {
 		return "", nil //nolint:nilerr // New reports an invalid address
 	}
+
 	config, err := o.tlsConfig()
 	if err != nil {
 		return "", err
 	}
+
 	config.ServerName = u.Hostname()
 	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
 	if err == nil {
 		return "", conn.Close()
 	}
+
 	var unverified *tls.CertificateVerificationError
 	if errors.As(err, &unverified) && o.CAFile == "" && o.CAHash == "" {
 		shown := unverified.UnverifiedCertificates

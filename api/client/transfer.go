@@ -21,6 +21,7 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 	if r.URL.Scheme != "https" { // berthd serves plain HTTP only locally
 		return c.http.Do(r)
 	}
+
 	dialer := &resume.Dialer{
 		Config:    resume.Config{Timeout: resume.APITimeout},
 		Transport: c.http.Transport,
@@ -28,6 +29,7 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 		Header:    http.Header{"Authorization": r.Header["Authorization"]},
 		OnOutage:  c.reportOutage,
 	}
+
 	lifetime, abort := context.WithCancel(context.WithoutCancel(r.Context()))
 	conn, err := dialer.Dial(r.Context(), lifetime)
 	if err != nil {
@@ -36,20 +38,24 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 		}
 		return nil, err
 	}
+
 	finish := func() {
 		defer time.AfterFunc(closeTimeout, abort).Stop()
 		_ = conn.Close() // never fails
 		<-conn.Done()
 	}
+
 	transport := &http.Transport{
 		ExpectContinueTimeout: continueTimeout,
 		DialTLSContext:        func(context.Context, string, string) (net.Conn, error) { return conn, nil },
 	} // its carriers have TLS
+
 	res, err := transport.RoundTrip(r)
 	if err != nil {
 		finish()
 		return nil, err
 	}
+
 	res.Body = transferBody{res.Body, finish}
 	return res, nil
 }

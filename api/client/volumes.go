@@ -42,10 +42,12 @@ func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*
 	if v.Incoming == nil {
 		return v, nil
 	}
+
 	last, err := c.Volumes.poll(ctx, v.ID, progress, func(x *model.Volume) bool { return x.Incoming == nil || !x.Incoming.Since.Equal(v.Incoming.Since) })
 	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && last.Node != v.Incoming.Node; !hasFailed {
 		return last, err
 	}
+
 	why := "failed to move the volume for instance " + v.Name
 	for e, err := range All(ctx, c.Events, ListOptions{Object: v.ID}) { // a failed restore leaves no volume that could have the cause
 		if err == nil && e.Type == "volume.move_failed" {
@@ -61,10 +63,12 @@ func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.
 	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && !last.IsUsable(); !hasFailed {
 		return last, err
 	}
+
 	v, err := c.Volumes.Get(ctx, open.Subject.ID)
 	if err != nil {
 		return nil, err
 	}
+
 	why := "canceled, possibly because the volume was moved"
 	if f := v.BackupFailure; f != nil && !f.At.Before(open.CreatedAt) {
 		why = f.Message
@@ -97,6 +101,7 @@ func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), 
 				progress(object)
 			}
 		}
+
 		if !retry.Sleep(ctx, pause, nil) {
 			return nil, ctx.Err()
 		}

@@ -41,14 +41,17 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 			query["timeout"] = max(min(time.Until(deadline), pollTime(last)), 0).String()
 			query["after"] = last.ModifyIndex
 		}
+
 		inst, err := requestObject[model.Instance](ctx, c, request{
 			method: http.MethodGet,
 			path:   path("instances", ref, "wait"),
 			query:  query,
 		})
+
 		if phase == "deleted" && model.CodeOf(err) == model.CodeNotFound {
 			return last, nil
 		}
+
 		mayReconnect := model.CodeOf(err) == model.CodeUnavailable && time.Since(answered) < reconnectTime && time.Until(deadline) > 0
 		if mayReconnect && retry.Sleep(ctx, reconnectPause, nil) {
 			continue
@@ -56,13 +59,16 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 		if err != nil {
 			return last, err
 		}
+
 		answered = time.Now()
 		if hasReached(inst, phase) {
 			return inst, nil
 		}
+
 		if progress != nil && (last == nil || inst.ModifyIndex != last.ModifyIndex || inst.Message != last.Message) {
 			progress(inst)
 		}
+
 		last = inst
 		ref = inst.ID
 		if time.Until(deadline) <= 0 {

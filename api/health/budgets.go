@@ -27,6 +27,7 @@ func (f *findings) checkBudgets(v *api.View) {
 				words.Count(leases.Overdue, "run"), words.Duration(max(leases.OverdueLeft, 0))).
 				Advise("Check for an exhausted budget or an unreachable node"))
 	}
+
 	checkBudgets := func(workspace, owner string, about model.StatusWarning) {
 		for _, b := range costs.Gauges(workspace) {
 			if used := b.Spent + b.Reserved; b.Limit > 0 && used >= b.Limit/100*nearlyAllPercent {
@@ -37,11 +38,13 @@ func (f *findings) checkBudgets(v *api.View) {
 			}
 		}
 	}
+
 	checkBudgets("", "the cluster", aboutCluster(model.SeverityWarning, "budget_nearly_used", "berth admin cluster get"))
 	for w := range v.VisibleWorkspaces() {
 		if w.IsArchived() {
 			continue
 		}
+
 		about := model.StatusWarning{
 			Severity: model.SeverityWarning,
 			Code:     "budget_nearly_used",
@@ -50,6 +53,7 @@ func (f *findings) checkBudgets(v *api.View) {
 			Name:     w.Slug,
 			More:     "berth workspace usage " + w.Slug,
 		}
+
 		checkBudgets(w.ID, "workspace "+w.Slug, about)
 		denials := costs.Denials(w.ID, model.DayOf(v.Now()))
 		for _, code := range slices.Sorted(maps.Keys(denials)) {

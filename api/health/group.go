@@ -46,9 +46,11 @@ func Arrange(warnings []model.StatusWarning) []model.StatusWarning {
 			hidden[effect{firstNode(w), code}] = true
 		}
 	}
+
 	warnings = slices.DeleteFunc(warnings, func(w model.StatusWarning) bool {
 		return hidden[effect{"", w.Code}] || hidden[effect{firstNode(&w), w.Code}] || hidden[effect{firstNode(&w), w.Code + "/" + w.Reason}]
 	})
+
 	slices.SortStableFunc(warnings, func(a, b model.StatusWarning) int {
 		return cmp.Or(cmp.Compare(slices.Index(severities, a.Severity), slices.Index(severities, b.Severity)),
 			cmp.Compare(rank(&a), rank(&b)), cmp.Compare(firstNode(&a), firstNode(&b)))
@@ -86,6 +88,7 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 		severity           model.Severity
 		kind, code, reason string
 	}
+
 	keyOf := func(w *model.StatusWarning) key { return key{w.Severity, w.Kind, w.Code, w.Reason} }
 	names := map[key][]string{}
 	for i := range warnings {
@@ -94,6 +97,7 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 			names[keyOf(w)] = append(names[keyOf(w)], name)
 		}
 	}
+
 	grouped := []model.StatusWarning{}
 	isShown := map[key]bool{}
 	for _, w := range warnings {
@@ -102,6 +106,7 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 			if isShown[k] {
 				continue
 			}
+
 			isShown[k] = true
 			noun := w.Kind
 			if len(w.Nodes) > 0 {

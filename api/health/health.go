@@ -41,20 +41,25 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 		all.add(aboutCluster(model.SeverityError, codeNoLeader, ""),
 			message.New("the cluster has been read-only for %s: %s", words.Duration(server.Age), server.LeaderProblem))
 	}
+
 	if v.Cluster().KillSwitch {
 		about := aboutCluster(model.SeverityWarning, "kill_switch", "berth admin cluster kill-switch off")
 		all.add(about, message.New("the cluster kill switch is on, so no runs can start").
 			Advise("To turn it off: `%s`", about.More))
 	}
+
 	if !v.IsClusterAdmin() {
 		return all
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+
 	var requests sync.WaitGroup
 	if server.Leader != "" {
 		requests.Go(func() { ofServers.checkServers(ctx, v) })
 	}
+
 	all.askHosts(ctx, v, server.Leader != "")
 	requests.Wait()
 	all.checkRuns(v)
@@ -62,6 +67,7 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 		all.checkStorage(v, n)
 		all.checkReleases(v, n)
 	}
+
 	all.checkBudgets(v)
 	all.checkRecovery(v)
 	return append(ofServers, all...)

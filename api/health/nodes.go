@@ -30,6 +30,7 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 			errs[i] = model.Errorf(model.CodeUnavailable, "unreachable")
 			continue
 		}
+
 		requests.Go(func() {
 			var agent model.NodeService
 			if agent, errs[i] = v.Service.Cluster.Node(n.ID); errs[i] == nil {
@@ -37,6 +38,7 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 			}
 		})
 	}
+
 	requests.Wait()
 	servers := 0
 	for i, n := range nodes {
@@ -44,6 +46,7 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 		if isServer {
 			servers++
 		}
+
 		switch {
 		case errs[i] == nil:
 			f.addHostWarnings(n, answers[i])
@@ -64,13 +67,16 @@ func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning
 		if isAboutSnapshots && n.Role != model.NodeServer {
 			continue
 		}
+
 		if w.Code == "" || !codePattern.MatchString(w.Code) || !codePattern.MatchString(w.Reason) {
 			w.Code = "other"
 			w.Reason = ""
 		}
+
 		if !slices.Contains(severities, w.Severity) {
 			w.Severity = model.SeverityWarning
 		}
+
 		w.Command = "" // a compromised node must not choose a command that the web UI offers to admins
 		f.add(aboutNode(n, w.Severity, w.Code, w.Reason), w.Map(limitToLine).Prefix("node %s: ", n.Name))
 	}

@@ -43,21 +43,25 @@ func (f *findings) checkRuns(v *api.View) {
 			failures[run.Node] = append(failures[run.Node], run)
 		}
 	}
+
 	for n := range v.Nodes() {
 		retried := api.Filter(v.NodeRuns(n.ID), func(run *model.Run) bool { return run.Phase.IsActive() && hasStartFailed(run, now) })
 		f.checkStarts(v, n, slices.AppendSeq(failures[n.ID], retried))
 	}
+
 	waiting := 0
 	for run := range v.PendingRuns() {
 		if now.Sub(run.Times.Created) > maxPendingTime {
 			waiting++
 		}
 	}
+
 	if unpaid > time.Second {
 		f.add(aboutCluster(model.SeverityWarning, "time_unpaid", "berth get "+lateRun.ID),
 			message.New("runs exceeded their budgeted time by %s in the last hour", words.Duration(unpaid)).
 				Advise("Check berth-guard and the load on their nodes"))
 	}
+
 	if waiting > 0 {
 		f.add(aboutCluster(model.SeverityInfo, "runs_pending_long", "berth queue"),
 			message.New("%s queued for over an hour", words.Count(waiting, "run")).Advise("To see why: `berth queue`"))
@@ -71,12 +75,14 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 	for _, run := range failures {
 		byReason[run.Reason] = append(byReason[run.Reason], run)
 	}
+
 	failedAt := func(run *model.Run) time.Time {
 		if run.Phase.IsTerminal() {
 			return run.Times.Ended
 		}
 		return v.Now()
 	}
+
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
 		runs := byReason[reason]
 		latest := slices.MaxFunc(runs, func(a, b *model.Run) int { return failedAt(a).Compare(failedAt(b)) })
@@ -87,6 +93,7 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 		} else if len(runs) < minStartFailures {
 			continue
 		}
+
 		f.add(about, message.New("runs are failing to start on node %s (%s): %d in the last 30m, most recently at %s: %s",
 			n.Name, reason, len(runs), words.Time(failedAt(latest)), latest.Message).
 			Advise("Run sudo berth admin doctor on that node. To stop scheduling on it: `berth admin node cordon %s`", n.Name))

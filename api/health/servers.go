@@ -28,6 +28,7 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 			message.New("can't get server status from the leader: %v", err))
 		return
 	}
+
 	voters := 0
 	healthy := 0
 	for i := range servers {
@@ -35,6 +36,7 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 		if n := v.Node(s.Node); n != nil {
 			f.checkServer(n, s)
 		}
+
 		if s.Voter {
 			voters++
 			if s.Healthy {
@@ -42,6 +44,7 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 			}
 		}
 	}
+
 	if healthy < voters && healthy == voters/2+1 {
 		f.add(aboutCluster(model.SeverityError, "no_spare_voter", serversCommand),
 			message.New("only %d of %d voting servers are healthy; if one more fails, the cluster loses quorum",
@@ -56,6 +59,7 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 		w.More = serversCommand
 		return w
 	}
+
 	const advice = "Check its disk, network and logs (journalctl -u berthd -e)"
 	switch offset := time.Duration(s.ClockOffsetMS) * time.Millisecond; {
 	case !s.Healthy && !n.Reachable && s.IsSilent: // the warning node_unreachable says the same
@@ -80,11 +84,13 @@ func (f *findings) mergeSnapshotWarnings(servers int) {
 	if servers < 2 {
 		return
 	}
+
 	counts := map[string]int{}
 	*f = slices.DeleteFunc(*f, func(w model.StatusWarning) bool {
 		counts[w.Code]++
 		return w.Code == model.WarningSnapshotsOff || w.Code == model.WarningSnapshotsUnsafe
 	})
+
 	switch off, unsafe := counts[model.WarningSnapshotsOff], counts[model.WarningSnapshotsUnsafe]; {
 	case off >= servers:
 		f.add(aboutCluster(model.SeverityWarning, model.WarningSnapshotsOff, ""),

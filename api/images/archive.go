@@ -18,6 +18,7 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 	if node.Role == model.NodeServer {
 		return agent.ImportImage(ctx, archive, name, needed...)
 	}
+
 	copied, readImages := parseWhileReading(archive, name)
 	stored, err := agent.ImportImage(ctx, copied, name, needed...)
 	found, archiveErr := readImages()
@@ -27,6 +28,7 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 	case archiveErr != nil:
 		return nil, model.Errorf(model.CodeInvalid, "%s", strings.TrimPrefix(archiveErr.Error(), imagearchive.ErrInvalid.Error()+": "))
 	}
+
 	images := make([]model.NodeImage, len(found))
 	for i, image := range found {
 		at := slices.IndexFunc(stored, func(has model.NodeImage) bool {
@@ -53,6 +55,7 @@ func parseWhileReading(archive io.Reader, name string) (copied io.Reader, readIm
 		found, err = new(imagearchive.Archive).Read(reader, name)
 		_, _ = io.Copy(io.Discard, reader) // drain the pipe, or the TeeReader would block after a parse error
 	}()
+
 	return io.TeeReader(archive, writer), func() ([]imagearchive.Image, error) {
 		_ = writer.Close() // never fails
 		<-done

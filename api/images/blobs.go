@@ -44,16 +44,19 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 	if err != nil {
 		return nil, err
 	}
+
 	var content struct {
 		Manifests, Layers []ocispec.Descriptor
 		Config            ocispec.Descriptor
 	}
+
 	if err := json.Unmarshal(text, &content); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "manifest %s: %v", document, err)
 	}
 	if l.count += len(content.Manifests) + len(content.Layers) + 1; l.count > maxBlobs {
 		return nil, model.Errorf(model.CodeInvalid, "image has too many blobs (max %d)", maxBlobs)
 	}
+
 	blobs := []model.ImageBlob{{Digest: document.String(), Bytes: int64(len(text))}}
 	for _, manifest := range content.Manifests {
 		more, err := l.list(ctx, manifest.Digest, true)
@@ -62,6 +65,7 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 		}
 		blobs = append(blobs, more...)
 	}
+
 	for _, part := range append(content.Layers, content.Config) {
 		if part.Size <= 0 || part.Digest.Validate() != nil {
 			continue
@@ -73,6 +77,7 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 		}
 		blobs = append(blobs, model.ImageBlob{Digest: part.Digest.String(), Bytes: part.Size})
 	}
+
 	if len(blobs) == 1 {
 		return nil, model.Errorf(model.CodeNotFound, "the node has no complete manifest for index %s", document)
 	}

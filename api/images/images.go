@@ -29,9 +29,11 @@ func Register(r *api.Router) {
 		api.Once(importImage), api.ReturnCreated,
 		api.TakeStream("output of docker save or podman save, or any tar archive with an OCI image layout; "+
 			"may be compressed with gzip, zstd or xz"))
+
 	api.AddRoute(r, "POST /images/pull", "pull-image", "Pull an image to some or all nodes", pullImage,
 		api.ReturnContent("one NodePullEvent per line; each node's last line contains the image or an error",
 			api.TextType, api.JSONLines[model.NodePullEvent](r)))
+
 	api.AddObject(r, "POST /images/publish", "publish-image",
 		"Publish one of your images to the workspace. It gets a name like anna.berth/env", publishImage, api.ReturnCreated)
 	api.AddRoute(r, "DELETE /images", "remove-image", "Remove an image from a node", removeImage)
@@ -58,6 +60,7 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 	if err != nil {
 		return nil, err
 	}
+
 	// A scope is the owner of an image: a user in a workspace, a workspace, or the cluster (the zero scope). The first
 	// scope that has an image with this name wins.
 	scopes := []oci.Scope{{}} // callers without a workspace see the images of the cluster
@@ -69,6 +72,7 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 	case in.Ref() != "" || in.Owner != "":
 		return nil, err
 	}
+
 	var named []*model.ImageOnNode
 	reference, err := oci.ParseReference(in.Reference)
 	for _, n := range nodes {
@@ -76,11 +80,13 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 			return i.Reference != in.Reference && (err != nil || !isSameReference(i.Reference, reference))
 		})...)
 	}
+
 	for _, scope := range scopes {
 		if i := slices.IndexFunc(named, func(i *model.ImageOnNode) bool { return i.Workspace == scope.Workspace && i.Owner == scope.Owner }); i >= 0 {
 			return named[i], nil
 		}
 	}
+
 	return nil, model.Errorf(model.CodeNotFound, "image %q not found", in.Reference).
 		Advise("To list images and their owners: `berth image ls`")
 }

@@ -28,6 +28,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	if err := in.CheckArchive(); err != nil {
 		return nil, err
 	}
+
 	scope, err := importScope(v, in.Ref())
 	if err != nil {
 		return nil, err
@@ -35,10 +36,12 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	if _, err := oci.ParseReference(in.Name); in.Name != "" && err != nil {
 		return nil, model.InvalidField("name", "%v", err)
 	}
+
 	node, agent, err := findImageAgent(v, in.Node)
 	if err != nil {
 		return nil, err
 	}
+
 	// The zero scope is the whole cluster. Only cluster admins import there, and the limits below don't apply to them.
 	body := in.Upload()
 	if scope != (oci.Scope{}) {
@@ -49,6 +52,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		}
 		defer release()
 	}
+
 	images, err := storeArchive(ctx, node, agent, body, scope.StoredName(in.Name), state.NeededImages(v, node, scope)...)
 	if err != nil {
 		body.DiscardRest()
@@ -60,6 +64,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	if err := awaitImages(ctx, v, node.ID, images); err != nil {
 		return nil, err
 	}
+
 	v.Refresh()
 	answer := &importResponse{Meta: v.Meta(), Body: api.Page[model.NodeImage]{Items: []*model.NodeImage{}}}
 	for i := range images {
@@ -88,6 +93,7 @@ func admitImport(ctx context.Context, v *api.View, node *model.Node, workspace s
 func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, setup *model.SetupImage, images []model.NodeImage) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), imageReportTimeout)
 	defer cancel()
+
 	names := make([]state.NamedImage, len(images))
 	var err error
 	for i := 0; i < len(images) && err == nil; i++ {
@@ -95,9 +101,11 @@ func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope
 		names[i] = state.NamedImage{Reference: reference, Digest: images[i].Digest, Setup: setup}
 		names[i].Blobs, err = listBlobs(ctx, agent, images[i].Digest)
 	}
+
 	if err == nil {
 		_, err = v.Propose(ctx, setImageNames(scope, names))
 	}
+
 	if err != nil && model.CodeOf(err) != model.CodeUnavailable && scope != (oci.Scope{}) {
 		for _, image := range images {
 			_ = agent.RemoveImage(ctx, image.Reference) // the error of the proposal matters more
@@ -121,6 +129,7 @@ const imageReportTimeout = 10 * time.Second
 func awaitImages(ctx context.Context, v *api.View, node string, images []model.NodeImage) error {
 	ctx, cancel := context.WithTimeout(ctx, imageReportTimeout)
 	defer cancel()
+
 	for {
 		latest := v.Service.Cluster.View() // v itself must not change: several calls can share it
 		n := latest.Node(node)
@@ -129,9 +138,11 @@ func awaitImages(ctx context.Context, v *api.View, node string, images []model.N
 				return has.Digest == want.Digest && (want.Reference == "" || has.Reference == want.Reference)
 			})
 		})
+
 		if !missing {
 			return nil
 		}
+
 		if err := latest.Wait(ctx, state.TopicNodes); err != nil {
 			return model.Errorf(model.CodeUnavailable,
 				"image was imported, but the node didn't report it within %s", words.Duration(imageReportTimeout)).

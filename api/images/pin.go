@@ -48,6 +48,7 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 	if err != nil {
 		return "", newImageError("%v", err)
 	}
+
 	digest, err := api.Find(v, func() string { return findDigest(v, scopes, reference) })
 	if digest != "" || err != nil {
 		return digest, err
@@ -55,15 +56,18 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 	if setupcache.IsImage(image) {
 		return "", newExpiredSetupError()
 	}
+
 	if digests := digestsOnServers(v, reference, false /* pulled */); len(digests) > 1 {
 		return "", newImageError("image %s is ambiguous: servers have different images with this name (%s). "+
 			"To import the right one: berth image import FILE",
 			image, strings.Join(digests, ", "))
 	}
+
 	source, err := Source(v, image)
 	if err != nil {
 		return "", err
 	}
+
 	digest, err = resolveDigest(ctx, v, source)
 	switch {
 	case err == nil:
@@ -97,11 +101,13 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 		}
 		return ""
 	}
+
 	for _, scope := range scopes {
 		if name := v.ImageName(scope.StoredName(reference.String())); name != nil && !isOfOtherInstance(v, name) && hasImage(v, scopes, name.Digest) {
 			return name.Digest
 		}
 	}
+
 	if digests := digestsOnServers(v, reference, false /* pulled */); len(digests) == 1 {
 		return digests[0]
 	}
@@ -199,6 +205,7 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 			if !isSimilar || slices.Contains(names, name) || !isInScope(v, scopes, has) {
 				continue
 			}
+
 			if reference == missing && isOfOtherInstance(v, v.ImageName(has.Reference)) {
 				return ". Your image with this name was saved from inside an instance, so only that instance can use it. Save it again from outside"
 			} else if reference == missing {
@@ -207,9 +214,11 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 			names = append(names, name)
 		}
 	}
+
 	if len(names) == 0 {
 		return ""
 	}
+
 	slices.Sort(names)
 	return ". Did you mean " + strings.Join(names[:min(len(names), maxSuggestions)], " or ") + "?"
 }
@@ -247,6 +256,7 @@ func isAvailable(v *api.View, scopes []oci.Scope, spec *model.RunSpec) bool {
 	if v.IsImportedImage(digest, scopes[0].Workspace, scopes[0].Owner) {
 		return true
 	}
+
 	for n := range v.Nodes() {
 		for _, has := range n.Images { // a replaced image without a name in the state is about to be deleted
 			if has.Digest == digest && isInScope(v, scopes, has) && !oci.IsReplaced(has.Reference, digest) {

@@ -65,11 +65,13 @@ func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, 
 	if err != nil {
 		return err
 	}
+
 	found, err := agent.FindSecrets(ctx, model.SecretSearch{
 		Image:  image.Reference,
 		Digest: image.Digest,
 		Search: secretscan.NewSearch(values),
 	})
+
 	if err != nil {
 		return api.SearchError("image "+name, err)
 	} else if len(found) > 0 {

@@ -36,28 +36,34 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 	if err != nil {
 		return nil, err
 	}
+
 	nodes, err := chooseNodes(v, in.Body.Nodes)
 	if err != nil {
 		return nil, err
 	}
+
 	source, err := Source(v, in.Body.Reference)
 	if err != nil {
 		return nil, err
 	}
+
 	owner := oci.Scope{Workspace: scope.Workspace}
 	if scope.Workspace != "" {
 		owner.Owner = v.Caller.User
 	}
+
 	source.Workspace, source.User, source.StaysUntilUsed = scope.Workspace, v.Caller.User, v.IsClusterAdmin()
 	if source.Digest, err = digestToPull(ctx, v, owner, source); err != nil {
 		return nil, err
 	}
+
 	imported := v.IsImportedImage(source.Digest, owner.Workspace, owner.Owner)
 	if imported && !v.CanCopyImage(owner, &model.RunSpec{Image: source.Reference, ImageDigest: source.Digest}) {
 		return nil, model.Errorf(model.CodeConflict,
 			"imported image %s isn't on any reachable node", source.Reference).
 			Advise("Start a node that has it, or import it again")
 	}
+
 	source.Scope = v.ImportScope(source.Digest, owner)
 	return v.Stream(ctx, &in.RawConnection, api.TextType, "", true, func(ctx context.Context, d *stream.Response) error {
 		pullOnNodes(ctx, v, nodes, source, owner, json.NewEncoder(d))
@@ -90,12 +96,14 @@ func chooseNodes(v *api.View, refs []string) (nodes []*model.Node, err error) {
 			nodes = append(nodes, n)
 		}
 	}
+
 	if len(refs) == 0 {
 		nodes = slices.Collect(api.Filter(v.Nodes(), func(n *model.Node) bool { return n.Ready && n.Reachable && !n.Cordoned && !n.Draining && !n.NoRuns }))
 	}
 	if len(nodes) == 0 {
 		return nil, model.Errorf(model.CodeConflict, "no schedulable nodes").Advise("To see why: `berth admin node ls`")
 	}
+
 	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return strings.Compare(string(a.Role), string(b.Role)) }) // "server" < "worker"
 	return nodes, nil
 }
@@ -114,6 +122,7 @@ func pullOnNodes(ctx context.Context, v *api.View, nodes []*model.Node, source m
 				defer mu.Unlock()
 				_ = lines.Encode(model.NodePullEvent{Node: node.Name, PullEvent: e}) // ctx ends when the client is gone
 			}
+
 			image, err := pullOnNode(ctx, v, node, nodes[:i], source, owner, write)
 			if err != nil {
 				write(model.PullEvent{Error: model.ErrorOf(v.ShutdownError(err))})
@@ -133,6 +142,7 @@ func pullOnNode(ctx context.Context, v *api.View, node *model.Node, before []*mo
 			return image, nil // imported on this node, so it is never removed to free space
 		}
 	}
+
 	agent, err := v.Service.Cluster.Node(node.ID)
 	if err != nil {
 		return model.NodeImage{}, err
@@ -153,9 +163,11 @@ func pullAndAwait(ctx context.Context, v *api.View, node *model.Node, agent mode
 			write(model.PullEvent{Progress: &p})
 		}
 	})
+
 	if err != nil {
 		return image, err
 	}
+
 	image.Reference, image.Digest = source.Reference, source.Digest // don't trust the values from the node
 	return image, awaitImages(ctx, v, node.ID, []model.NodeImage{{Digest: image.Digest}})
 }

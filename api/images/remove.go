@@ -28,23 +28,28 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	if err != nil {
 		return nil, err
 	}
+
 	nodes, err := v.SelectNodes(in.Node)
 	if err != nil {
 		return nil, err
 	}
+
 	scope, err := removalScope(v, node, nodes, in)
 	if err != nil {
 		return nil, err
 	}
+
 	reference, err := oci.ParseReference(in.Reference)
 	if err != nil { // another program has stored the image under a name that berth doesn't use
 		return nil, agent.RemoveImage(ctx, in.Reference)
 	}
+
 	stored, holders := findInScope(v, nodes, scope, in.Reference)
 	if scope == (oci.Scope{}) {
 		stored = clusterImageName(node, in.Reference, reference)
 		holders = []*model.Node{node}
 	}
+
 	// The name goes first, because the state refuses to take the image away from an instance.
 	if name := v.ImageName(scope.StoredName(reference.String())); name != nil && !isOnOtherNode(v.View, holders, name) {
 		if _, err := v.Propose(ctx, setImageNames(scope, []state.NamedImage{{Reference: in.Reference}})); err != nil { // no digest: deletes the name

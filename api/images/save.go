@@ -47,6 +47,7 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 	if err := v.CheckNotWithdrawn(c.Spec.Image, c.Spec.ImageDigest); err != nil { // the saved image would contain it
 		return nil, err
 	}
+
 	order := model.SaveOrder{
 		Owner: oci.Scope{
 			Workspace: scope.Workspace,
@@ -56,29 +57,36 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		Needed: state.NeededImages(v, c.Node, scope),
 		Env:    env,
 	}
+
 	if order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner); err != nil {
 		return nil, err
 	}
+
 	values, err := v.PrivateValues(c.Instance.Workspace, c.Instance.Owner, c.Instance.Secrets, slices.Concat(c.Instance.Spec.Env, c.Spec.Env))
 	if err != nil {
 		return nil, err
 	}
+
 	if v.Caller.Run != "" { // a finding would confirm a guess; publishing searches again
 		values = nil
 	}
+
 	order.Search = secretscan.NewSearch(values)
 	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, setup, func() (model.NodeImage, error) {
 		if order.Container, err = c.Open(ctx); err != nil {
 			return model.NodeImage{}, err
 		}
+
 		saved, err := c.Agent.SaveImage(ctx, order)
 		if err != nil {
 			return saved.Image, err
 		}
+
 		// The digest of a saved image is new. With a known digest, a worker could give the name the image of another user.
 		if isKnownDigest(v, saved.Image.Digest) && (setup == nil || hasOtherName(v, saved.Image.Digest, order.Name)) {
 			return saved.Image, model.Errorf(model.CodeInternal, "node %s returned an existing image instead of the newly saved one", c.Node.Name)
 		}
+
 		if notice := describeOmissions(&saved, c.Spec.DataDir()); notice != "" {
 			api.RequestOf(ctx).ResponseHeader.Set(model.NoticeHeader, notice)
 		}
@@ -107,18 +115,22 @@ func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.
 	} else if earlier != nil {
 		return describeNamedImage(v, stored)
 	}
+
 	if err := cmp.Or(checkNotArchived(v.Workspace(scope.Workspace)), v.CheckImageReplacement(v.Caller.StateCaller(), stored)); err != nil {
 		return nil, err
 	}
+
 	release, err := admitImport(ctx, v, node, scope.Workspace)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
+
 	image, err := store()
 	if err != nil {
 		return nil, v.ShutdownError(err)
 	}
+
 	image.Reference = stored // don't trust the value from the node
 	if err := nameImages(ctx, v, agent, scope, setup, []model.NodeImage{image}); err != nil {
 		return nil, err
@@ -126,6 +138,7 @@ func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.
 	if err := awaitImages(ctx, v, node.ID, []model.NodeImage{image}); err != nil {
 		return nil, err
 	}
+
 	v.Refresh()
 	removeOldVersions(ctx, v, scope, image)
 	return describeNamedImage(v, stored)
@@ -172,6 +185,7 @@ func findNamedImage(v *api.View, stored string) (node *model.Node, image model.N
 	if name == nil || strings.HasPrefix(name.Owner, model.FormerUserPrefix) {
 		return nil, image
 	}
+
 	for n := range v.Nodes() {
 		for _, has := range n.Images {
 			if has.Reference == stored && has.Digest == name.Digest && (node == nil || n.Reachable && (!node.Reachable || image.Pulled)) {
@@ -189,6 +203,7 @@ func describeNamedImage(v *api.View, stored string) (*model.ImageOnNode, error) 
 	if node == nil {
 		return nil, model.Errorf(model.CodeNotFound, "image %s was just removed", image.Reference)
 	}
+
 	name := v.ImageName(stored)
 	return &model.ImageOnNode{
 		Node:      node.ID,
@@ -206,6 +221,7 @@ func describeOmissions(saved *model.SavedImage, dataDir string) string {
 		notes = append(notes, fmt.Sprintf("packages in %s weren't saved because they're in the data directory "+
 			"(install them outside %s and save again)", listPaths(dataDir, saved.Packages), dataDir))
 	}
+
 	if len(saved.Logins) > 0 {
 		notes = append(notes, "skipped files that may contain credentials: "+listPaths("/", saved.Logins))
 	}

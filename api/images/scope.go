@@ -26,10 +26,12 @@ func importScope(v *api.View, workspaceRef string) (oci.Scope, error) {
 	if v.IsClusterAdmin() {
 		return oci.Scope{}, nil
 	}
+
 	w, err := v.FindWorkspace(workspaceRef)
 	if err == nil {
 		err = checkNotArchived(w)
 	}
+
 	switch {
 	case err != nil:
 		return oci.Scope{}, err
@@ -61,9 +63,11 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 			others[w.ID] = true
 		}
 	}
+
 	if creator == "" || len(others) < maxWorkspacesPerUser {
 		return nil
 	}
+
 	return model.Errorf(model.CodeConflict,
 		"limit reached: node %s already has images from %d other workspaces created by %s",
 		n.Name, len(others), creator).
@@ -80,14 +84,17 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 	if v.IsClusterAdmin() && owner == "" && isOfCluster {
 		return oci.Scope{}, nil
 	}
+
 	w, err := v.FindWorkspace(in.Ref())
 	if err != nil {
 		return oci.Scope{}, err
 	}
+
 	scopes := []oci.Scope{{Workspace: w.ID, Owner: strings.TrimPrefix(owner, model.FormerUserPrefix)}}
 	if owner == "" {
 		scopes = scopesOf(w.ID, v.Caller.User)[:2]
 	}
+
 	for _, scope := range scopes {
 		stored, _ := findInScope(v, nodes, scope, reference)
 		name := cmp.Or(v.ImageName(stored), &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner})
@@ -98,12 +105,15 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 			return scope, v.CheckOwner(name)
 		}
 	}
+
 	if v.IsClusterAdmin() && owner == "" {
 		return oci.Scope{}, nil
 	}
+
 	if in.Node != "" {
 		reference += " on node " + n.Name
 	}
+
 	return oci.Scope{}, model.Errorf(model.CodeNotFound, "image %[2]s not found in workspace %[1]s", w.Slug, reference).
 		Advise("To list images and their owners: `berth image ls`")
 }
@@ -116,6 +126,7 @@ func findInScope(v *api.View, nodes []*model.Node, scope oci.Scope, reference st
 	if err == nil && v.ImageName(name) != nil { // it may be only in its backup
 		stored = name
 	}
+
 	for _, n := range nodes {
 		if err == nil && slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == name }) {
 			stored = name
@@ -132,6 +143,7 @@ func listedNodes(v *api.View, ref string) ([]*model.Node, error) {
 	if ref != "" || err != nil {
 		return nodes, err
 	}
+
 	backups := &model.Node{Name: "(backup)", Reachable: true}
 	for name := range v.ImagesOnlyInBackups() {
 		image := model.NodeImage{Reference: name.Reference, Digest: name.Digest}
@@ -155,9 +167,11 @@ func Visible(v *api.View, n *model.Node) []*model.ImageOnNode {
 			NodeImage: image,
 			Workspace: oci.WorkspaceOf(image.Reference),
 		}
+
 		if !v.CanSee(row.Workspace) {
 			continue
 		}
+
 		_, row.Reference = oci.CutScope(image.Reference)
 		if row.Workspace != "" {
 			row.Owner = importerOf(v, row.Workspace, image.Reference)

@@ -21,14 +21,17 @@ func Source(v *api.View, image string) (model.ImageSource, error) {
 	if err != nil {
 		return source, model.InvalidField("reference", "%v", err)
 	}
+
 	registry := v.Registry(reference.Registry())
 	if registry == nil {
 		return source, nil
 	}
+
 	password, err := v.Service.Cluster.Open(registry.Password)
 	if err != nil {
 		return source, fmt.Errorf("read password for registry %s: %w", registry.Host, err)
 	}
+
 	source.Login = &model.RegistryLogin{Host: registry.Host, Username: registry.Username, Password: password}
 	return source, nil
 }
@@ -45,8 +48,10 @@ func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (
 			source.Reference, api.ProblemOf(err).Detail).
 			Advise("Try again later, or import it: `berth image import FILE`")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
+
 	digest, err := agent.ResolveImage(ctx, source)
 	switch {
 	case err == nil && digest == "":
@@ -88,13 +93,16 @@ func NewPass(v *api.View, node string, source model.ImageSource, owner oci.Scope
 		Owner:     owner,
 		ExpiresAt: time.Now().Add(passLifetime),
 	}
+
 	for _, i := range rand.Perm(len(before))[:min(len(before), maxNodesBefore)] {
 		pass.Before = append(pass.Before, before[i].ID)
 	}
+
 	text, err := json.Marshal(pass)
 	if err != nil {
 		return nil, err
 	}
+
 	sealed, err := v.Service.Cluster.Seal(model.NewSecret(string(text)))
 	return &sealed, err
 }

@@ -11,6 +11,7 @@ func DescribePin(v *api.View, inst *model.Instance) *model.PinnedImage {
 	if pinned.Digest == "" {
 		return nil
 	}
+
 	current := knownDigest(v, inst)
 	pinned.IsOutdated = current != "" && current != pinned.Digest && v.WithdrawnImage(current) == nil
 	switch err := v.CheckNotWithdrawn(inst.Spec.Image, pinned.Digest); {
@@ -31,6 +32,7 @@ func knownDigest(v *api.View, inst *model.Instance) string {
 	if inst.Kind == model.KindJob || v.IsImportedImage(inst.Spec.ImageDigest, inst.Workspace, inst.Owner) {
 		return ""
 	}
+
 	digest, due := v.Tags.Get(inst.Spec.Image)
 	if due {
 		own := *v // the request goes on to change v

@@ -38,6 +38,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	if inst.JobArray == nil {
 		return
 	}
+
 	inst.Cost = v.Costs(v.Now()).JobAccount(inst.ID).Spent
 	var first []model.Warning
 	for _, m := range state.StoredContainers(v, inst) {
@@ -50,6 +51,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 			}
 		}
 	}
+
 	inst.Warnings = slices.Concat(first, inst.Warnings)
 	inst.Cause = cmp.Or(inst.JobArray.StopMessage, inst.JobArray.WaitMessage)
 	if next := nextTask(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {

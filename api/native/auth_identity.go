@@ -24,11 +24,13 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 		ReadContents: v.Caller.CheckContents() == nil,
 		Workspaces:   []model.WorkspaceRole{},
 	}
+
 	for w := range v.VisibleWorkspaces() {
 		if len(me.Workspaces) == maxIdentityWorkspaces {
 			me.HasMore = true
 			break
 		}
+
 		me.Workspaces = append(me.Workspaces, model.WorkspaceRole{
 			ID:        w.ID,
 			Slug:      w.Slug,
@@ -38,9 +40,11 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 			Role:      v.RoleOf(v.Caller.StateCaller(), w.ID),
 		})
 	}
+
 	if w := v.VisibleWorkspace(""); w != nil {
 		me.ImplicitWorkspace = w.Slug
 	}
+
 	if run := v.Run(v.Caller.Run); run != nil {
 		name, _ := nameOfRun(v, run)
 		me.Instance = &model.CallingInstance{
@@ -51,6 +55,7 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 		}
 		return me, nil
 	}
+
 	me.Colours = memberColours(v, me.Workspaces)
 	return me, nil
 }

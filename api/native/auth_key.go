@@ -59,6 +59,7 @@ func CreateKey(ctx context.Context, v *api.View, b *model.CreateKeyRequest) (*mo
 		Service:      b.Service,
 		ServicesOnly: b.ServicesOnly,
 	}
+
 	if b.Kind == model.KeyWorkspace {
 		w, err := v.FindWorkspace(b.Workspace)
 		if err != nil {

@@ -83,11 +83,13 @@ func AddSSHKey(ctx context.Context, v *api.View, w *model.Workspace, r *model.Ad
 	if err != nil {
 		return nil, err
 	}
+
 	name := cmp.Or(r.Name, comment)
 	res, err := v.Propose(ctx, &state.AddAuthorizedKey{Workspace: w.ID, Name: name, PublicKey: key})
 	if err != nil {
 		return nil, err
 	}
+
 	for _, k := range SSHKeys(v, w.ID) {
 		if k.ID == res.Object {
 			return k, nil
@@ -107,6 +109,7 @@ func parsePublicKey(line string) (key, comment string, err error) {
 	case len(bytes.TrimSpace(rest)) > 0:
 		return "", "", model.InvalidField("public_key", "must be a single key on one line")
 	}
+
 	if _, isCertificate := parsed.(*ssh.Certificate); isCertificate {
 		return "", "", model.InvalidField("public_key", "must be a public key, not a certificate")
 	}

@@ -18,10 +18,12 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 	if in.Bucket == nil && !in.TakesOverBucket {
 		return nil, nil
 	}
+
 	// The state checks the caller too, but only after this server would have connected to the caller's address.
 	if err := v.RequireClusterAdmin("set the cluster's backup bucket"); err != nil {
 		return nil, err
 	}
+
 	old := cmp.Or(v.Cluster().Bucket, &model.Bucket{})
 	b := *cmp.Or(in.Bucket, &model.BucketRequest{URL: old.URL})
 	same := b == model.BucketRequest{URL: old.URL} // also if the client sends back what it has read
@@ -51,10 +53,12 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 		}
 		b.AccessKey, b.SecretKey = old.AccessKey, secret.Reveal()
 	}
+
 	claim, err := testBucket(ctx, v.Cluster(), b, in.TakesOverBucket)
 	if err != nil {
 		return nil, err
 	}
+
 	sealed, err := v.Service.Cluster.Seal(model.NewSecret(b.SecretKey))
 	return &model.Bucket{URL: b.URL, AccessKey: b.AccessKey, SecretKey: sealed, Claim: claim}, err
 }
@@ -89,8 +93,10 @@ func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, ta
 	if err != nil {
 		return none, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	claim := model.BucketClaim{ID: cmp.Or(c.LastClaim, rand.Text()), Cluster: c.ID}
 	stored, err := backupstore.ReadClaim(ctx, bucket)
 	switch {
@@ -104,6 +110,7 @@ func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, ta
 	default:
 		claim.ID, claim.Replaces = rand.Text(), stored.ID
 	}
+
 	if err == nil {
 		err = backupstore.Probe(ctx, bucket)
 	}

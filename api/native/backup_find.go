@@ -75,10 +75,12 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	if volume := visibleVolume(v, ref); volume != nil {
 		return []*model.Volume{volume}, nil, v.CheckOwner(volume)
 	}
+
 	inst, err := v.FindInstance(ref, workspaceRef)
 	if err == nil {
 		err = v.CheckOwner(inst)
 	}
+
 	switch w := v.VisibleWorkspace(workspaceRef); {
 	case err == nil && inst.HasParts():
 		return nil, nil, inst.NoVolumeError()
@@ -92,12 +94,14 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 			Workspace: w.ID,
 			Owner:     cmp.Or(owner, v.Caller.User),
 		}
+
 		if own, err := volumesOfOneScope(v, ref, volumesOf(v, deleted)); err != nil {
 			return nil, nil, err
 		} else if len(own) > 0 {
 			return own, nil, v.CheckOwner(own[0])
 		}
 	}
+
 	if w := v.VisibleWorkspace(workspaceRef); inst == nil && w != nil {
 		if others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)); len(others) > 0 && others[0].Owner != v.Caller.User && v.CheckOwner(others[0]) == nil {
 			err = model.Errorf(model.CodeNotFound, "you don't have an instance or job named %q, but user %s does (it may have been deleted)", ref, others[0].Owner).
@@ -121,16 +125,19 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 	if i := slices.IndexFunc(all, func(c *model.Backup) bool { return c.ID == model.CanonicalID(when) }); i >= 0 {
 		return all[i], nil
 	}
+
 	if volume := v.Volume(cmp.Or(inst, &model.Instance{}).Volume); volume != nil && when == model.LatestBackup {
 		if origin := state.BackupToContinueFrom(v, volume); origin != nil && origin.ID == volume.RestoredFrom { // not what the owner went back from
 			return presentBackup(v, origin), nil
 		}
 	}
+
 	all = slices.DeleteFunc(all, func(c *model.Backup) bool { return !c.IsUsable() })
 	if inst != nil { // the name alone isn't enough: an admin can transfer a volume with any name and any programs
 		all = slices.DeleteFunc(all, func(c *model.Backup) bool { return state.VolumeOfBackup(v, v.Backup(c.ID)).Instance != inst.ID })
 		ref = inst.Name
 	}
+
 	// A volume that the instance has left gets a last backup afterwards, which isn't the state of the instance at that time.
 	isOfPresent := func(c *model.Backup) bool { return !c.IsOfDetached }
 	wanted := "usable backup"
@@ -143,6 +150,7 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 		all = nil
 		wanted = "backup with that ID"
 	}
+
 	if all = preferBackups(all, isOfPresent); len(all) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).Advise("To list backups: `berth volume backups %s`", ref)
 	}

@@ -50,10 +50,12 @@ func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWrit
 	if node == nil || !node.Reachable {
 		return fromBackup
 	}
+
 	return func(ctx context.Context, w io.Writer) error {
 		watched := &watchedWriter{Writer: w}
 		reading, cancel := context.WithCancel(ctx)
 		defer cancel()
+
 		go func() { // the read itself would wait for the node to come back
 			for retry.Sleep(reading, time.Second, nil) && !watched.hasData.Load() {
 				if _, err := v.Service.Cluster.Node(node.ID); err != nil {
@@ -61,6 +63,7 @@ func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWrit
 				}
 			}
 		}()
+
 		if err := fromNode(reading, watched); err == nil || watched.hasData.Load() || ctx.Err() != nil {
 			return err
 		}
@@ -86,6 +89,7 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 	fromBackup := func(ctx context.Context, w io.Writer) error {
 		return readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error { return saved.LoadLog(ctx, spec, w) })
 	}
+
 	switch {
 	case c == nil && v.Node(run.Node) == nil:
 		return nil, model.Errorf(model.CodeNotFound, "logs unavailable: the run's node was removed and they weren't backed up")
@@ -120,10 +124,12 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 	if !strings.HasPrefix(name+"/", runtime.ResultsPath+"/") || volume == nil || v.CheckOwner(volume) != nil {
 		return nil, nil
 	}
+
 	saved := v.SavedResults(volume)
 	if saved == nil || !state.IsOutOfReach(v, volume) {
 		return nil, nil
 	}
+
 	return volume, func(ctx context.Context, w io.Writer) error {
 		load := func(all io.Writer) error { return savedResults(v, saved)(ctx, all) }
 		err := archive.Subtree(w, load, strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/"))
@@ -140,12 +146,14 @@ func withOutdatedBackups(ctx context.Context, v *api.View, files *instanceFiles,
 	if files.disk == nil {
 		return write()
 	}
+
 	outdate := func() error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 		defer cancel()
 		_, err := v.Service.Cluster.Propose(ctx, &state.OutdateBackups{Volume: files.objectID}, state.Caller{Role: model.RoleSystem})
 		return err
 	}
+
 	if err := outdate(); err != nil {
 		return err
 	}
@@ -161,6 +169,7 @@ const (
 func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	ctx, cancel := context.WithTimeout(ctx, savedMetricsTimeout)
 	defer cancel()
+
 	var requests errgroup.Group
 	requests.SetLimit(parallelSavedMetrics)
 	for _, report := range reports {

@@ -31,6 +31,7 @@ func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.Stre
 	if err != nil {
 		return nil, err
 	}
+
 	return v.Stream(ctx, &in.RawConnection, api.TextType, "", false, func(ctx context.Context, d *stream.Response) error {
 		out := bufio.NewWriterSize(d, 64<<10)
 		rows := json.NewEncoder(out)

@@ -44,24 +44,28 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 	if err != nil {
 		return nil, err
 	}
+
 	report := &model.UsageReport{
 		By:    []string{},
 		Items: []model.UsageRow{},
 		Since: api.NilIfZero(q.Since),
 		Until: api.NilIfZero(q.Until),
 	}
+
 	for _, by := range in.By {
 		if slices.Contains(report.By, by) {
 			return nil, model.InvalidField("by", "%s is listed twice", by)
 		}
 		report.By = append(report.By, by)
 	}
+
 	if v.Caller.Run != "" {
 		q.User = v.Caller.User
 	}
 	if total := v.LiveCosts().Usage(q); len(total) > 0 {
 		report.Total = total[0]
 	}
+
 	q.By = report.By
 	report.Items = append(report.Items, v.LiveCosts().Usage(q)...)
 	return report, nil
@@ -82,6 +86,7 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 	if err != nil {
 		return nil, err
 	}
+
 	var waiting []*model.QueueEntry
 	if len(v.Prices()) > 0 {
 		release, err := acquirePlanner(ctx, v)
@@ -93,6 +98,7 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 		waiting = model.QueueEntries(v.ForecastQueue(func(run *model.Run) (name, owner string) { return run.ID, run.User }))
 		release()
 	}
+
 	workspaces := slices.DeleteFunc(slices.Collect(v.Workspaces("")), func(w *model.Workspace) bool { return !q.HasWorkspace(w.ID) })
 	return v.LiveCosts().Spending(workspaces, v.Caller.User, waiting), nil
 }
@@ -110,6 +116,7 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 	if q.Since != 0 && q.Until != 0 && q.Until < q.Since {
 		return q, model.InvalidField("until", "%s is before the start date (%s)", q.Until, q.Since)
 	}
+
 	// v.Chosen is set if the URL limits the request to one workspace.
 	ref := in.Ref()
 	seesAll := v.IsClusterAdmin() && v.Chosen == ""
@@ -120,6 +127,7 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 		q.Workspace = w.ID
 		return q, nil
 	}
+
 	if ref == "*" {
 		visible := map[string]bool{}
 		for w := range v.VisibleWorkspaces() {
@@ -128,10 +136,12 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 		q.Includes = func(workspace string) bool { return visible[workspace] }
 		return q, nil
 	}
+
 	w, err := v.FindWorkspace(ref)
 	if err != nil {
 		return q, err
 	}
+
 	q.Workspace = w.ID
 	return q, nil
 }

@@ -38,6 +38,7 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 		Creation:   b.Creation,
 		AutoAccept: b.AutoAccept,
 	}
+
 	change.HoldsVersion = b.HoldsVersion // keeps the present data format after an upgrade, so that a rollback is possible
 	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses
@@ -49,6 +50,7 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 	if change.Bucket, err = prepareBucket(ctx, v, b); err != nil {
 		return nil, err
 	}
+
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
 	}

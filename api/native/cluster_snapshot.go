@@ -28,14 +28,17 @@ func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*hum
 	if err := v.RequireClusterAdmin("save cluster snapshots"); err != nil {
 		return nil, err
 	}
+
 	latest, err := v.Service.Cluster.Consistent(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	file, err := snapshots.New(latest, v.Service.Cluster.Status().Term, v.Now())
 	if err != nil {
 		return nil, err
 	}
+
 	return v.Stream(ctx, in, api.BinaryType, "", false, func(_ context.Context, d *stream.Response) error {
 		out := bufio.NewWriterSize(d, 64<<10)
 		if err := file.Write(out); err != nil {
@@ -57,6 +60,7 @@ func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result
 		result, err = snapshots.Restore(ctx, v.Service.Cluster, v.NewRequestCaller(), body)
 		v.Refresh()
 	}
+
 	if err != nil {
 		body.DiscardRest()
 	}

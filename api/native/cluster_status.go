@@ -46,6 +46,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		Instances: map[string]int{},
 		Warnings:  []model.StatusWarning{},
 	}
+
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {
 		about := model.StatusWarning{
 			Severity: model.SeverityError,
@@ -57,10 +58,12 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 			words.ExactTime(v.At()), words.Duration(ahead)).
 			Advise("If the server's clock is correct, run `%s`", about.More))
 	}
+
 	if text := v.DescribeUpgrade(); text != "" {
 		warn(s, model.StatusWarning{Severity: model.SeverityInfo, Code: "upgrade_unfinished", Kind: "cluster"},
 			message.Plain(text))
 	}
+
 	for n := range v.Nodes() {
 		shown := v.DescribeNode(n)
 		countNode(s, shown)
@@ -71,9 +74,11 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		warnAboutDrains(v, s, n)
 		warnAboutNotices(v, s, n)
 	}
+
 	for d := range v.Devices() {
 		countDevice(s, state.WithReservation(v.View, d))
 	}
+
 	warnAboutEvictions(v, s)
 	warnAboutGuarantees(v, s)
 	warnAboutReservations(v, s)
@@ -92,6 +97,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 			s.Runs[c.Status] += c.Count
 		}
 	}
+
 	s.EndingSoon = endingSoon(v)
 	s.LongestWaiting = longestWaiting(v)
 	warnAboutPrices(v, s)
@@ -131,6 +137,7 @@ func longestWaiting(v *api.View) *model.WaitingRun {
 		if inst == nil || !v.CanSee(run.Workspace) || run.Reason == model.ReasonRestartBackoff {
 			continue
 		}
+
 		shown := PresentInstance(v, inst)
 		return &model.WaitingRun{
 			Run:       run.ID,
@@ -155,11 +162,13 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 	for inst := range v.WarnedInstances() {
 		candidates[inst.ID] = inst
 	}
+
 	for w := range v.VisibleWorkspaces() {
 		for run := range v.ActiveRuns(w.ID) {
 			candidates[run.Instance] = v.Instance(run.Instance) // nil for an external run
 		}
 	}
+
 	var all []model.ExpiringObject
 	for _, id := range slices.Sorted(maps.Keys(candidates)) {
 		if inst := candidates[id]; inst != nil && v.CanSee(inst.Workspace) {
@@ -175,6 +184,7 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 			}
 		}
 	}
+
 	slices.SortFunc(all, func(x, y model.ExpiringObject) int {
 		return cmp.Or(x.EndsAt.Compare(y.EndsAt), cmp.Compare(x.Run, y.Run))
 	})

@@ -45,15 +45,18 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 		warn(s, aboutNode(n, model.SeverityError, "node_not_ready", n.Reason),
 			n.Prefix("node %s isn't ready (%s): ", n.Name, words.Reason(n.Reason)))
 	}
+
 	if n.CordonReason != "" {
 		warn(s, aboutNode(n, model.SeverityError, "node_suspended", ""),
 			message.New("node %s was cordoned automatically: %s", n.Name, n.CordonReason))
 	}
+
 	if n.NextRole != "" {
 		warn(s, aboutNode(n, model.SeverityInfo, "role_changing", ""),
 			message.New("node %s is changing from %s to %s", n.Name, n.Role, n.NextRole).
 				Advise("If this takes more than a few minutes, check `berth admin cluster status` and the node's berthd log"))
 	}
+
 	if n.Waiting != nil {
 		accept := aboutNode(n, model.SeverityWarning, model.WarningHardwareWaiting, "")
 		accept.More = "berth admin node accept " + n.Name
@@ -74,19 +77,23 @@ func warnAboutHost(s *model.Overview, n *model.Node) {
 			warn(s, aboutNode(n, model.SeverityWarning, code, ""), message.New("node %s: %s", n.Name, problem))
 		}
 	}
+
 	if problem := n.Facts.DNSProblem; problem.Message != "" {
 		warn(s, aboutNode(n, model.SeverityWarning, "dns", ""), problem.Prefix("node %s: ", n.Name))
 	}
 	if problem := n.Facts.GangNetworkProblem(); problem.Message != "" {
 		warn(s, aboutNode(n, model.SeverityInfo, model.WarningGangNetwork, ""), problem.Prefix("node %s: ", n.Name))
 	}
+
 	if n.Facts.GPUSource == "simulated" {
 		warn(s, aboutNode(n, model.SeverityInfo, "gpus_simulated", ""),
 			message.New("node %s has SIMULATED GPUs, not real hardware", n.Name))
 	}
+
 	if problem := n.Facts.GPUMessage; problem != "" && n.Facts.GPUSource != "none" { // a host without GPUs needs no warning
 		warn(s, aboutNode(n, model.SeverityWarning, "gpu_driver", ""), message.New("node %s: %s", n.Name, problem))
 	}
+
 	if len(n.Orphans) > 0 {
 		orphans := aboutNode(n, model.SeverityWarning, "quarantined_containers", "")
 		orphans.More = "berth admin node orphans " + n.Name
@@ -104,6 +111,7 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 	if n.Role != model.NodeServer || n.JoinedFrom == "" || v.Now().Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
 		return
 	}
+
 	about := model.StatusWarning{
 		Severity: model.SeverityInfo,
 		Code:     "server_joined",
@@ -113,6 +121,7 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 		Name:     n.Name,
 		More:     "berth admin cluster token ls",
 	}
+
 	warn(s, about, message.New("server %s joined from %s on %s and can decrypt all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
 		Advise("If you don't recognize it, a join token may have been stolen. To list tokens: `%s`", about.More))
@@ -127,6 +136,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 		ID:       w.ID,
 		Name:     w.Slug,
 	}
+
 	if w.KillSwitch && !w.IsArchived() {
 		killSwitch := about
 		killSwitch.Code = "kill_switch"
@@ -134,6 +144,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 		warn(s, killSwitch, message.New("kill switch is on in workspace %s, so no runs can start", w.Slug).
 			Advise("To turn it off: `%s`", killSwitch.More))
 	}
+
 	if n := v.Costs(v.Now()).Denials(w.ID, model.DayOf(v.Now()))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
 		refused := about
 		refused.Code = "costs_refused"
@@ -142,6 +153,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 			message.New("workspace %s: rejected %s from external runs today because the cost was too high", w.Slug, words.Count(n, "cost report")).
 				Advise("To see the sender: `%s`", refused.More))
 	}
+
 	warnAboutExpiry(v, s, w)
 	warnAboutSpace(v, s, w)
 	for _, gap := range v.Costs(v.Now()).LimitGaps(w.ID) {
@@ -155,6 +167,7 @@ func warnAboutPrices(v *api.View, s *model.Overview) {
 	if len(prices) == 0 && !hasMoneyLimit(v) {
 		return
 	}
+
 	for _, name := range unpricedGPUTypes(v, prices) {
 		about := model.StatusWarning{
 			Severity: model.SeverityWarning,
@@ -165,6 +178,7 @@ func warnAboutPrices(v *api.View, s *model.Overview) {
 			Name:     name,
 			More:     fmt.Sprintf("berth admin price set gpu %s AMOUNT", model.ShellWord(name)),
 		}
+
 		warn(s, about,
 			message.New("GPU type %s has no price, so workspaces with a budget or a spending limit can't use it", name).
 				Advise("To set a price: `%s`", about.More))

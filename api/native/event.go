@@ -100,15 +100,18 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 		// An event id is LOG_INDEX.NUMBER, so this id comes after all events of the current state.
 		after = fmt.Sprintf("%d.%d", v.Index(), uint32(math.MaxUint32))
 	}
+
 	if _, err := v.Events(after); err != nil {
 		return nil, err
 	}
+
 	return &huma.StreamResponse{Body: func(c huma.Context) {
 		c.SetHeader("Content-Type", "text/event-stream")
 		c.SetHeader("Cache-Control", "no-store")
 		c.SetStatus(http.StatusOK)
 		ctx, cancel := v.WithShutdown(ctx)
 		defer cancel()
+
 		w := c.BodyWriter().(http.ResponseWriter) // humago's BodyWriter is the http.ResponseWriter
 		s := &eventStream{w: w, control: http.NewResponseController(w)}
 		if err := sendEvents(ctx, v, s, after, model.CanonicalID(in.Object)); err != nil && ctx.Err() == nil {
@@ -124,16 +127,19 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 	if err := s.write(": berth\n\n"); err != nil {
 		return err
 	}
+
 	for {
 		rows, err := v.Events(after)
 		if err != nil {
 			return err
 		}
+
 		if v.HasDeletedEvents(after) {
 			if err := s.event(&model.Event{ID: after, At: v.At(), Type: "stream.gap", Message: gapMessage}); err != nil {
 				return err
 			}
 		}
+
 		for e := range rows {
 			after = e.ID
 			if showsEvent(v, e, object) {
@@ -142,9 +148,11 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 				}
 			}
 		}
+
 		if err := s.control.Flush(); err != nil {
 			return err
 		}
+
 		quiet, cancel := context.WithTimeout(ctx, heartbeat)
 		err = v.Wait(quiet, state.TopicEvents)
 		cancel()

@@ -34,6 +34,7 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 	matches := func(rec *model.AuditRecord) bool {
 		return matchesFilter(in.Actor, rec.Actor) && matchesFilter(object, rec.Target) && matchesFilter(in.Action, rec.Action)
 	}
+
 	list := api.LongList[model.AuditRecord]{
 		Name: "audit",
 		From: func(key string) iter.Seq[*model.AuditRecord] {
@@ -49,6 +50,7 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 		Key:  func(rec *model.AuditRecord) string { return strconv.FormatUint(rec.Number, 10) },
 		Show: func(rec *model.AuditRecord) *model.AuditRecord { return presentAudit(v, rec) },
 	}
+
 	if in.Actor+object+in.Action == "" && v.IsClusterAdmin() && v.Chosen == "" {
 		list.Total = new(v.CountAudits())
 	}

@@ -30,13 +30,16 @@ func registerNotifications(r *api.Router) {
 	api.AddRoute(r, "GET /notification-targets", "list-notification-targets",
 		"List your notification targets, oldest first. URLs are omitted. Cluster admins see all users' targets",
 		listTargets)
+
 	api.AddObject(r, "POST /notification-targets", "add-notification-target",
 		"Add a chat, email or webhook target for your notifications. It expires with the credentials used to add it. "+
 			"A webhook's signing secret is returned only in this response", addTarget, api.ReturnCreated)
+
 	api.AddObject(r, "GET /notification-targets/{id}", "get-notification-target", "Get a notification target (the URL is omitted)", getTarget)
 	api.AddObject(r, "POST /notification-targets/{id}/test", "test-notification-target",
 		"Send a test notification. Poll the target until pending_test is cleared, then check last_error",
 		testTarget, api.Conditional)
+
 	api.AddRoute(r, "DELETE /notification-targets/{id}", "remove-notification-target",
 		"Remove a notification target and its pending notifications", removeTarget, api.Conditional)
 }
@@ -64,6 +67,7 @@ func findTarget(v *api.View, ref string) (*model.NotificationTarget, error) {
 		}
 		return named
 	})
+
 	if err == nil && found == nil {
 		if strings.ContainsAny(ref, ":@") { // ref may be the secret URL of a target, so the error must not repeat it
 			ref = "…"
@@ -84,10 +88,12 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 	if err != nil {
 		return nil, err
 	}
+
 	to := model.Destination{Service: parsed.Service, Address: parsed.Address, Fingerprint: fingerprintURL(v, url)}
 	if to.URL, err = v.Service.Cluster.Seal(url); err != nil {
 		return nil, err
 	}
+
 	var secret string
 	if to.Service == send.Webhook {
 		secret = send.NewSigningSecret()
@@ -96,6 +102,7 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 			return nil, err
 		}
 	}
+
 	// The state checks the kinds and the name too, but even a refused command stays in the Raft log. A user may have put
 	// the secret URL into one of these fields by mistake, so they are checked before the command is proposed.
 	if _, err := model.ChooseNotificationKinds(in.Body.On, true); err != nil {
@@ -104,14 +111,17 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 	if name := in.Body.Name; name != "" && model.ValidateLabel("name", name, model.MaxSlug) != nil {
 		return nil, model.InvalidField("name", "must be up to %d lowercase letters, digits and hyphens, and can't start or end with a hyphen", model.MaxSlug)
 	}
+
 	res, secret, err := v.SecretProposer(ctx)(&state.AddTarget{
 		Name:        in.Body.Name,
 		On:          in.Body.On,
 		Destination: to,
 	}, secret)
+
 	if err != nil {
 		return nil, err
 	}
+
 	added, err := findTarget(v, res.Object)
 	if err != nil {
 		return nil, err
@@ -159,6 +169,7 @@ func warnAboutTargets(v *api.View, s *model.Overview) {
 			Kind:     "cluster",
 			More:     "berth notify ls",
 		}
+
 		switch {
 		case t.User != v.Caller.User:
 		case t.HasExpired(v.Now()):

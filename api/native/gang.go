@@ -18,16 +18,20 @@ func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.
 		ranks = append(ranks, present(v, m))
 		addRank(gang, ranks[m.Rank])
 	}
+
 	if len(ranks) == 0 { // the gang is gone
 		return
 	}
+
 	at := slices.IndexFunc(ranks, func(m *model.Instance) bool {
 		return m.Status == gang.Status && slices.Contains(
 			[]string{model.ReasonNodeUnreachable, model.ReasonGPUFaulty, model.ReasonGPUDrained, model.ReasonDiskFull, model.ReasonVolumeIncoming}, m.Reason)
 	})
+
 	if at < 0 {
 		at = max(0, slices.IndexFunc(ranks, func(m *model.Instance) bool { return m.Run == gang.Run }))
 	}
+
 	m := ranks[at]
 	gang.Run, gang.LatestRun, gang.Reason, gang.Price = m.Run, m.LatestRun, m.Reason, priceOfAll(ranks)
 	gang.NextStart = m.NextStart
@@ -53,6 +57,7 @@ func addRank(gang, m *model.Instance) {
 			Cost:      m.Cost,
 			LatestRun: m.LatestRun,
 		})
+
 	gang.Cost = gang.Cost + m.Cost
 	gang.CostRate = gang.CostRate + m.CostRate
 	gang.Borrowed = gang.Borrowed || m.Borrowed
@@ -61,6 +66,7 @@ func addRank(gang, m *model.Instance) {
 	if len(m.Warnings) > 0 && (len(gang.Warnings) == 0 || m.Warnings[0].EndsAt.Before(gang.Warnings[0].EndsAt)) {
 		gang.Warnings = m.Warnings
 	}
+
 	if !m.EndsAt.IsZero() && (gang.EndsAt.IsZero() || m.EndsAt.Before(gang.EndsAt)) {
 		gang.EndsAt = m.EndsAt
 		gang.EndsReason = m.EndsReason

@@ -34,6 +34,7 @@ func (t DeviceTarget) Find(v *api.View) (*gpu.Device, error) {
 		lookUp = func() *gpu.Device { return gpu.FindOnHost(place, slices.Collect(v.NodeDevices(n.ID))) }
 		listCommand += " --node " + n.Name
 	}
+
 	if d, err := api.Find(v, lookUp); d != nil || err != nil {
 		return d, err
 	}
@@ -68,9 +69,11 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 		}
 		rows = v.NodeDevices(n.ID)
 	}
+
 	rows = api.Filter(rows, func(d *gpu.Device) bool {
 		return in.State == "" || string(state.WithReservation(v.View, d).State) == in.State
 	})
+
 	return api.Paginate(v, "devices", &in.Paging, rows, func(d *gpu.Device) string { return d.UUID },
 		func(d *gpu.Device) *gpu.Device { return presentDevice(v, d) })
 }
@@ -85,6 +88,7 @@ func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	for i, notice := range d.Notices {
 		shown.Notices[i].Text = notice.Map(v.WithHardwareNames)
 	}
+
 	shown.Name = d.UUID
 	if n := v.Node(d.Node); n != nil {
 		shown.Name = gpu.ShortName(d, n.Name, slices.Collect(v.NodeDevices(n.ID)))
@@ -92,6 +96,7 @@ func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	if v.IsClusterAdmin() {
 		return &shown
 	}
+
 	shown.Holders = slices.Clone(d.Holders)
 	for i := range shown.Holders {
 		if run := v.Run(shown.Holders[i].Run); run == nil || !v.CanSee(run.Workspace) {
@@ -138,6 +143,7 @@ func drainDevice(ctx context.Context, v *api.View, d *gpu.Device, in *drainDevic
 	if err != nil {
 		return nil, err
 	}
+
 	return changeDevice(ctx, v, d, &state.DrainDevice{
 		UUID:            d.UUID,
 		Source:          b.Source,

@@ -35,6 +35,7 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 		}
 		q.Node = n.ID
 	}
+
 	if in.Instance != "" {
 		inst, err := v.FindInstance(in.Instance, in.WorkspaceHeader)
 		if err != nil {
@@ -42,12 +43,14 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 		}
 		q.Instance = state.FirstRank(v.View, inst).ID
 	}
+
 	// Each caller computes only one timeline at a time.
 	release, err := v.Acquire(ctx, "timeline of "+v.Caller.User+" in "+v.Caller.Workspace, 1) // a long period takes much CPU time
 	if err != nil {
 		return nil, err
 	}
 	defer release()
+
 	return v.GPUHistory.Timeline(v.View, v.Now(), q, gpuhistory.Reader{
 		CanSee: v.CanSee,
 		LatestEnd: func(run *model.Run) time.Time {

@@ -33,10 +33,12 @@ func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*a
 	if err != nil {
 		return nil, err
 	}
+
 	var ids []string
 	for _, n := range nodes {
 		ids = append(ids, n.ID)
 	}
+
 	var samples []*gpu.Sample
 	_, err = askNodes(ctx, v, ids, sampleTimeout, model.NodeService.Samples, func(node string, r gpu.Sample) {
 		if d := v.Device(r.UUID); d != nil && d.Node == node { // ignore samples about the GPUs of other nodes
@@ -48,9 +50,11 @@ func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*a
 			samples = append(samples, &r)
 		}
 	})
+
 	if in.Node != "" && err != nil {
 		return nil, err
 	}
+
 	slices.SortFunc(samples, func(x, y *gpu.Sample) int { return cmp.Compare(x.UUID, y.UUID) })
 	return api.Paginate(v, "metrics", &in.Paging, slices.Values(samples), func(x *gpu.Sample) string { return x.UUID })
 }
@@ -61,6 +65,7 @@ func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout t
 	ask func(model.NodeService, context.Context) ([]T, error), add func(node string, sample T)) (unavailable []string, failure error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	unavailable = []string{}
 	var mu sync.Mutex
 	var requests sync.WaitGroup
@@ -71,18 +76,22 @@ func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout t
 			if err == nil {
 				samples, err = ask(agent, ctx)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			if err != nil {
 				v.Log.Debug("failed to get node metrics", "node", node, "error", err)
 				unavailable = append(unavailable, node)
 				failure = err
 			}
+
 			for _, r := range samples {
 				add(node, r)
 			}
 		})
 	}
+
 	requests.Wait()
 	slices.Sort(unavailable)
 	return unavailable, failure
@@ -120,6 +129,7 @@ func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*mod
 	if err != nil {
 		return nil, err
 	}
+
 	runs := []*model.Run{}
 	nodes := []string{}
 	for run := range active {
@@ -128,10 +138,12 @@ func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*mod
 			nodes = append(nodes, run.Node)
 		}
 	}
+
 	slices.Sort(nodes)
 	samples := map[runOnNode]model.RunSample{}
 	unavailable, _ := askNodes(ctx, v, slices.Compact(nodes), runSamplesTimeout, model.NodeService.RunSamples,
 		func(node string, r model.RunSample) { samples[runOnNode{r.Run, node}] = r })
+
 	body := &model.RunMetrics{Items: []model.RunSample{}, UnavailableNodes: unavailable}
 	for _, run := range runs {
 		if r, ok := samples[runOnNode{run.ID, run.Node}]; ok {

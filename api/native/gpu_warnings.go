@@ -32,6 +32,7 @@ func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 			affected[p.Reason] = append(affected[p.Reason], d)
 		}
 	}
+
 	for _, reason := range reasons {
 		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
 		first := gpus[0]
@@ -57,6 +58,7 @@ func warnAboutNotices(v *api.View, s *model.Overview, n *model.Node) {
 			affected[notice.Reason] = append(affected[notice.Reason], d)
 		}
 	}
+
 	for _, notice := range firsts {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "device_notice", Reason: notice.Reason}
 		warnAboutGPUs(v, s, about, n, affected[notice.Reason], notice.Prefix(": "))
@@ -72,6 +74,7 @@ func warnAboutDrains(v *api.View, s *model.Overview, n *model.Node) {
 			affected[d.DescribeDrains()] = append(affected[d.DescribeDrains()], d)
 		}
 	}
+
 	for _, text := range slices.Sorted(maps.Keys(affected)) {
 		warnAboutGPUs(v, s, model.StatusWarning{
 			Severity: model.SeverityWarning,
@@ -101,12 +104,14 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 	if plan.Waiting == 0 {
 		return
 	}
+
 	about := model.StatusWarning{
 		Severity: model.SeverityWarning,
 		Code:     "evictions_wait",
 		Kind:     "cluster",
 		More:     "berth admin device ls",
 	}
+
 	warn(to, about, message.New("%s waiting to be evicted from faulty GPUs (next eviction at %s): %s",
 		words.Count(plan.Waiting, "run"), words.Time(plan.Next), state.EvictionLimitMessage).
 		Advise("If the GPUs are healthy, check the driver. To list GPUs: `%s`", about.More))
@@ -122,6 +127,7 @@ func warnAboutGuarantees(v *api.View, to *model.Overview) {
 			working++
 		}
 	}
+
 	if guaranteed > working {
 		about := model.StatusWarning{
 			Severity: model.SeverityWarning,

@@ -28,13 +28,16 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 	if err != nil {
 		return nil, err
 	}
+
 	files, err := findFiles(ctx, v, &filesInput{
 		ContainerTarget: ContainerTarget{InstanceTarget: in.InstanceTarget},
 		Path:            "/",
 	})
+
 	if err != nil {
 		return nil, err
 	}
+
 	container := images.Container{
 		Instance: inst,
 		Node:     v.Node(files.run.Node),
@@ -42,12 +45,14 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 		Spec:     &files.run.Spec,
 		Open:     files.open,
 	}
+
 	if files.disk != nil {
 		if inst.Array != "" {
 			return nil, model.Errorf(model.CodeConflict, "can't save %s as an image: only standalone jobs keep their root filesystem after exiting", inst.Name)
 		}
 		container.Node = v.Node(v.Volume(files.objectID).Node)
 	}
+
 	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToRead)
 	if err != nil {
 		return nil, err
@@ -63,8 +68,10 @@ func saveCaller(ctx context.Context, v *api.View, inst *model.Instance, r model.
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := v.WithShutdown(ctx)
 	defer cancel()
+
 	files := &instanceFiles{run: run}
 	return images.Save(ctx, v, images.Container{
 		Instance: inst,

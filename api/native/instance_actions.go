@@ -114,10 +114,12 @@ func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, comman
 	if err := v.CheckOwner(inst); err != nil { // before the registry is asked for the image
 		return nil, err
 	}
+
 	cmd, err := command(ctx, v, inst)
 	if err != nil {
 		return nil, err
 	}
+
 	res, err := v.Propose(ctx, cmd)
 	if err != nil {
 		return nil, err
@@ -132,6 +134,7 @@ func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Ins
 				return nil, err
 			}
 		}
+
 		digest, err := in.chooseDigest(ctx, v, inst)
 		return &state.StartInstance{
 			ID:          inst.ID,
@@ -169,6 +172,7 @@ func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instanc
 	if old == nil || err != nil {
 		return nil, err
 	}
+
 	inst := v.Instance(old.Object)
 	switch {
 	case inst == nil:

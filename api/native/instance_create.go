@@ -36,10 +36,12 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 	if b.HasLauncher && b.Ranks == 0 {
 		return nil, model.InvalidField("launcher", "only applies to gangs; set the gang size or omit the launcher")
 	}
+
 	w, err := v.FindWorkspace(cmp.Or(b.Workspace, workspaceRef))
 	if err != nil {
 		return nil, err
 	}
+
 	cmd, err := createCommand(ctx, v, w, b)
 	if err != nil {
 		return nil, err
@@ -55,6 +57,7 @@ func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance
 	if err != nil {
 		return nil, err
 	}
+
 	// The result of a replayed request may name an instance that has been deleted since.
 	return instanceOrDeleted(v, res.Object, &model.Instance{
 		ID:        res.Object,
@@ -73,10 +76,12 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err != nil {
 		return nil, err
 	}
+
 	t = t.ForKind(b.Kind)
 	if len(ValidSSHKeys(v, w.ID)) > 0 {
 		t = t.WithStoredKeys()
 	}
+
 	spec, public, secrets, err := b.Render(t, rand.Text)
 	if err != nil {
 		return nil, err
@@ -84,33 +89,40 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err := cmp.Or(w.CheckTimeLimits(&b.Spec, chooseResources(v, t, b).GPUCount), ChooseIdleTimeout(&spec, w, t, b), addUpload(ctx, v, &spec, w, b)); err != nil {
 		return nil, err
 	}
+
 	end, err := model.StoredTime("to_be_deleted_at", b.ToBeDeletedAt)
 	if err != nil {
 		return nil, err
 	}
+
 	sealed := map[string]model.SealedSecret{}
 	for name, secret := range secrets {
 		if sealed[name], err = v.Service.Cluster.Seal(secret); err != nil {
 			return nil, err
 		}
 	}
+
 	project, err := findProjectID(v, w, b.Project)
 	if err != nil {
 		return nil, err
 	}
+
 	volume, err := findVolumeToAttach(v, w, b.Volume)
 	if err != nil {
 		return nil, err
 	}
+
 	if !b.DryRun || !b.SkipsRegistry {
 		if spec.ImageDigest, err = chooseImage(ctx, v, w, spec.Image, volume, b.Pull); err != nil {
 			return nil, err
 		}
 	}
+
 	array, err := b.JobArray.WithoutRanges()
 	if err != nil {
 		return nil, err
 	}
+
 	return &state.CreateInstance{
 		Workspace:          w.ID,
 		Project:            project,
@@ -158,9 +170,11 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 	} else if parent := v.Run(v.Caller.Run); parent != nil && !images.IsSavedByCaller(v, image) {
 		earlier = parent.Spec
 	}
+
 	if pull || !oci.IsSameName(earlier.Image, image) {
 		return images.Pin(ctx, v, w.ID, v.Caller.User, image)
 	}
+
 	digest, err := images.PinLike(ctx, v, w.ID, v.Caller.User, &earlier)
 	if header := api.RequestOf(ctx).ResponseHeader; err == nil && digest != earlier.ImageDigest && header != nil {
 		header.Set(model.NoticeHeader, "using the current version of "+image+" because the one last used with this volume is unavailable")

@@ -46,6 +46,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 		}
 		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedWebApps(ctx, v, inst)}, nil
 	}
+
 	secrets := secretNames(v, inst)
 	expand := model.PathWithoutSecrets
 	if !in.HideSecrets {
@@ -55,6 +56,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 		}
 		expand = withSecrets(secrets)
 	}
+
 	out := &model.InstanceEndpoints{
 		Instance:  inst.ID,
 		Name:      inst.Name,
@@ -64,6 +66,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 		WebAccess: inst.Spec.WebAccess,
 		Service:   v.Gate.ServiceInfo(ctx, v.View, inst),
 	}
+
 	if hasEndpoints(inst) {
 		for _, e := range allEndpoints(inst, expand) {
 			e.WebAppURL = v.Gate.WebAppURL(ctx, v.View, inst, e.Name)
@@ -89,6 +92,7 @@ func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *mode
 		WebAccess: inst.Spec.WebAccess,
 		Service:   v.Gate.ServiceInfo(ctx, v.View, inst),
 	}
+
 	for _, port := range inst.Spec.Ports {
 		if webApp := v.Gate.WebAppURL(ctx, v.View, inst, port.Name); webApp != "" && hasEndpoints(inst) {
 			out.Endpoints = append(out.Endpoints, model.Endpoint{
@@ -107,15 +111,18 @@ func allEndpoints(inst *model.Instance, expand func(path string) string) (all []
 	for _, i := range inst.Access {
 		all = append(all, endpointOf(inst, i, expand))
 	}
+
 	for _, port := range inst.Spec.Ports {
 		if slices.ContainsFunc(inst.Access, func(i model.AccessInfo) bool { return i.Name == port.Name }) {
 			continue
 		}
+
 		endpoint := model.Endpoint{
 			Name:     port.Name,
 			Protocol: port.Protocol,
 			Command:  "berth port-forward " + inst.Name + " " + model.ShellWord(cmp.Or(port.Name, port.Number)),
 		}
+
 		if port.HasWebApp() {
 			endpoint.Path = expand(port.Path)
 		}
@@ -159,6 +166,7 @@ func openSecrets(v *api.View, inst *model.Instance) (map[string]string, error) {
 	if v.Caller.ReadOnly {
 		return open, nil
 	}
+
 	for name := range open {
 		secret, err := v.Service.Cluster.Open(inst.Secrets[name])
 		if err != nil {

@@ -90,14 +90,17 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to strea
 	if err := access.CheckOrigin(r); err != nil {
 		return nil, err
 	}
+
 	inst, err := v.FindOwnInstance(in.ID, in.Ref())
 	if err != nil {
 		return nil, err
 	}
+
 	run, agent, err := findContainer(v, inst)
 	if err != nil {
 		return nil, err
 	}
+
 	// If the instance belongs to another user, Enter writes an audit record with this kind of access.
 	entrance := state.EnterByExec
 	if to.Port != 0 {
@@ -105,13 +108,16 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to strea
 	} else if to.Terminal != "" {
 		entrance = state.EnterByTerminal
 	}
+
 	ctx, stop, err := v.Enter(ctx, run.Instance, entrance)
 	if err != nil {
 		return nil, err
 	}
 	defer stop()
+
 	v.Streams.Add(1)
 	defer v.Streams.Done()
+
 	to.Run = run.ID
 	if err := stream.Serve(w, r.WithContext(ctx), agent, to); err != nil {
 		return nil, v.ShutdownError(err)

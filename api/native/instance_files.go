@@ -71,11 +71,13 @@ func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writ
 	if f.disk == nil && name == "" && f.run.Desired == model.RunDesiredStopped { // it may be writing a last checkpoint
 		f = cmp.Or(f.afterExit(ctx, maxStopWait), f)
 	}
+
 	watched := &watchedWriter{Writer: w}
 	id, err := f.open(ctx)
 	if err == nil {
 		err = f.agent.CopyFrom(ctx, id, name, watched)
 	}
+
 	if code := model.CodeOf(err); err != nil && f.disk == nil && (code == model.CodeConflict || code == model.CodeInternal) {
 		switch stored := f.afterExit(ctx, maxExitWait); {
 		case stored != nil && watched.hasData.Load():
@@ -84,6 +86,7 @@ func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writ
 			return stored.writeArchive(ctx, name, w)
 		}
 	}
+
 	if name == "" && model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "can't read results: %s", model.ErrorOf(err).Message)
 	}
@@ -94,6 +97,7 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	if err := in.CheckArchive(); err != nil {
 		return nil, err
 	}
+
 	files, err := findFiles(ctx, v, in)
 	if err != nil {
 		return nil, err
@@ -101,16 +105,19 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	if volume := v.Volume(files.objectID); volume != nil && volume.ShowsBackup != "" {
 		return nil, model.Errorf(model.CodeConflict, "volume %s is a read-only backup of instance %s", volume.ID, volume.Name)
 	}
+
 	// A container chooses the names of its jobs, and could pick that of an instance that its owner has deleted.
 	if named, _ := v.FindInstance(in.ID, in.Ref()); named != nil && named.Parent != "" && named.ID != in.ID {
 		return nil, model.Errorf(model.CodeConflict, "%s was submitted from inside an instance, which could read these files", named.Name).
 			Advise("To copy them anyway, use its ID: %s", named.ID)
 	}
+
 	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToWrite)
 	if err != nil {
 		return nil, err
 	}
 	defer cancel()
+
 	body := in.Upload()
 	id, err := files.open(ctx)
 	if err == nil {
@@ -127,15 +134,18 @@ func listFiles(ctx context.Context, v *api.View, in *filesInput) (*api.Response[
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToList)
 	if err != nil {
 		return nil, err
 	}
 	defer cancel()
+
 	id, err := files.open(ctx)
 	if err != nil {
 		return nil, v.ShutdownError(err)
 	}
+
 	found, err := files.agent.ListFiles(ctx, id, path.Clean(in.Path))
 	return &api.Response[*listing.Listing]{Body: found}, v.ShutdownError(err)
 }
@@ -161,11 +171,13 @@ func sendFile(ctx context.Context, pack outputWriter, name string, d *stream.Res
 		defer close(ended)
 		writer.CloseWithError(pack(ctx, writer))
 	}()
+
 	defer func() {
 		cancel()
 		_ = packed.Close() // never fails
 		<-ended
 	}()
+
 	file, err := archive.OpenSingle(packed)
 	if errors.Is(err, archive.ErrNotRegular) {
 		return model.InvalidField("path", "%s isn't a regular file", name).Advise("To copy a directory: `berth cp INSTANCE:PATH DIRECTORY`")
@@ -173,6 +185,7 @@ func sendFile(ctx context.Context, pack outputWriter, name string, d *stream.Res
 	if err != nil {
 		return err
 	}
+
 	describeDownload(d.Writer.Header(), path.Base(name), file.Size)
 	d.Begin()
 	_, err = file.WriteTo(d)

@@ -51,10 +51,12 @@ func (f *instanceFiles) afterExit(ctx context.Context, timeout time.Duration) *i
 	}) {
 		return nil
 	}
+
 	volume := now.Volume(f.run.Volume)
 	if volume == nil || volume.Node != f.run.Node || volume.Owner != before.Owner || volume.Purging || volume.Incoming != nil {
 		return nil
 	}
+
 	disk := now.StoredDisk(volume, f.run)
 	if volume.Owner != f.reader {
 		disk.Reader = f.reader
@@ -76,12 +78,14 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	if !path.IsAbs(in.Path) || strings.ContainsRune(in.Path, 0) {
 		return nil, model.InvalidField("path", "%q must be an absolute path", in.Path)
 	}
+
 	ref := in.ID
 	if volume := visibleVolume(v, ref); volume != nil && volume.Detached {
 		return findDetachedFiles(v, volume)
 	} else if volume != nil {
 		ref = volume.Instance
 	}
+
 	inst, err := v.FindOwnInstance(ref, in.Ref())
 	if err != nil {
 		return nil, err
@@ -92,6 +96,7 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	if run, volume := v.Run(inst.Run), v.Volume(inst.Volume); run == nil || !run.Phase.IsActive() || volume != nil && volume.Incoming != nil {
 		return findFilesOnDisk(v, inst)
 	}
+
 	run, agent, err := findContainer(v, inst)
 	if err != nil {
 		return nil, err
@@ -143,6 +148,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 		return nil, model.Errorf(model.CodeConflict, "only the results of %s are kept, not its other files", inst.Name).
 			Advise("To download them: `berth job results %s`", inst.Name)
 	}
+
 	return nil, model.Errorf(model.CodeConflict,
 		"instance %s has no files (status: %s)", inst.Name, strings.ToLower(string(inst.Status))).
 		Advise("Files persist between runs only if the template has a data directory. To start the instance: `berth start %s`", inst.Name)
@@ -179,6 +185,7 @@ func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
 	if c != nil {
 		volume = cmp.Or(v.Volume(c.Subject.ID), volume)
 	}
+
 	if last := lastRunOn(v, volume); last != nil {
 		run = *last
 	} else if inst := v.Instance(volume.Instance); inst != nil {
@@ -187,12 +194,14 @@ func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
 	} else if c == nil {
 		c = state.LastBackup(v.View, volume.ID)
 	}
+
 	if c != nil && c.Origin.VolumePath != "" {
 		run.Kind = c.Origin.Kind
 		run.Spec.Image = c.Origin.Image
 		run.Spec.ImageDigest = c.Origin.ImageDigest
 		run.Spec.VolumePath = c.Origin.VolumePath
 	}
+
 	run.Spec.VolumePath = cmp.Or(run.Spec.VolumePath, unknownDataDir)
 	return &run
 }
@@ -217,12 +226,14 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	case volume.Purging:
 		return nil, model.Errorf(model.CodeConflict, "the volume for %s is being deleted", volume.Name)
 	}
+
 	agent, err := v.Service.Cluster.Node(volume.Node)
 	if offer := offerBackup(v, volume); err != nil && offer != "" {
 		return nil, model.Errorf(model.CodeOf(err), "%s%s", model.ErrorOf(err).Message, offer)
 	} else if err != nil {
 		return nil, err
 	}
+
 	disk := v.StoredDisk(volume, last)
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last, disk: &disk}, nil
 }
@@ -232,6 +243,7 @@ func offerBackup(v *api.View, volume *model.Volume) (offer string) {
 	if v.SavedResults(volume) != nil {
 		offer = ". To download the backed-up results: berth job results " + volume.Name
 	}
+
 	if c := state.LastBackup(v.View, volume.ID); c != nil {
 		browse := "browse the backup from " + words.Time(c.CreatedAt) + ": berth ls " + volume.ID + "@latest"
 		if offer == "" && state.IsVolumeOfJob(v, volume) {

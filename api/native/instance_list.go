@@ -48,16 +48,19 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		key := func(m *model.Instance) string { return taskKey(m.Name) }
 		return api.Paginate(v, listName, &in.Paging, api.Filter(state.PartsOf(v, array), matches), key, present)
 	}
+
 	workspaces, err := findWorkspaces(v, in.Ref())
 	if err != nil {
 		return nil, err
 	}
+
 	if in.mayHaveEndedJobs() && in.MaxEnded == 0 {
 		isListed := matches
 		if in.MaxWaiting > 0 {
 			live := in.selectLive(v, workspaces, matches)
 			isListed = func(i *model.Instance) bool { return matches(i) && (!i.IsPendingJob() || slices.Contains(live, i)) }
 		}
+
 		list := api.LongList[model.Instance]{
 			Name:  listName,
 			Key:   instanceKey,
@@ -69,15 +72,18 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		}
 		return list.Page(v, &in.Paging)
 	}
+
 	var ended []*model.Instance
 	for _, w := range workspaces {
 		if in.mayHaveEndedJobs() {
 			ended = append(ended, in.selectEndedJobs(v, w, matches)...)
 		}
 	}
+
 	if in.Search == "" {
 		ended = newestJobs(ended, in.MaxEnded)
 	}
+
 	rows := append(in.selectLive(v, workspaces, matches), ended...)
 	slices.SortFunc(rows, func(a, b *model.Instance) int {
 		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.ID, b.ID))
@@ -134,6 +140,7 @@ func (in *listInstancesInput) selectLive(v *api.View, workspaces []*model.Worksp
 				}
 			}
 		}
+
 		var newest []*model.Instance
 		for job := range api.Filter(v.PendingJobs(w.ID), func(job *model.Instance) bool { return !isPlaced[job.ID] && matches(job) }) {
 			if in.MaxWaiting > 0 && len(newest) >= in.MaxWaiting {

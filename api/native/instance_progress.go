@@ -56,19 +56,23 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	if run == nil {
 		return
 	}
+
 	missing := state.MissingRanks(v.View, run)
 	if len(missing) == 0 {
 		return
 	}
+
 	inst.Reason = model.ReasonWaitingForGang
 	inst.Message = fmt.Sprintf("%d of %d ranks ready", run.Size-len(missing), run.Size)
 	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, func(m *model.Run) bool { return !isPinging(v, m) }) {
 		inst.Message = fmt.Sprintf("all %d ranks ready; checking connectivity", run.Size)
 		return
 	}
+
 	for _, m := range missing[:min(len(missing), maxNamedRanks)] {
 		inst.Message += "; " + run.Ranks[m.Rank].Name + " " + describeMissingRank(v, m)
 	}
+
 	if more := len(missing) - maxNamedRanks; more > 0 {
 		inst.Message += fmt.Sprintf(" (+%d more)", more)
 	}
@@ -93,6 +97,7 @@ func describeMissingRank(v *api.View, run *model.Run) string {
 	case run.Phase == model.PhaseAssigned:
 		return "is waiting for node " + node.Name
 	}
+
 	if p, pulling := askPullProgress(v, run.Node, run.ID); pulling {
 		return fmt.Sprintf("is pulling its image (%d%%)", pullPercent(p))
 	}

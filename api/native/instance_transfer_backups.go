@@ -37,22 +37,27 @@ func refreshBackup(ctx context.Context, v *api.View, id string) error {
 		}
 		return view
 	}
+
 	limited, cancel := context.WithTimeout(ctx, maxIdleWait)
 	defer cancel()
+
 	view := await(limited, func(view state.View) bool { return view.Volume(id) == nil || view.Volume(id).IdleMiB != 0 })
 	for range 2 { // the first may have begun before the stop
 		begun, err := v.Service.Cluster.Propose(ctx, &state.BackUpVolume{ID: id}, v.NewRequestCaller())
 		if err != nil {
 			return err
 		}
+
 		view = await(ctx, func(view state.View) bool {
 			b := view.Backup(begun.Object)
 			return view.Index() >= begun.Index && (b == nil || b.Phase != model.BackupOpen)
 		})
+
 		if !isBackupOutdated(view, id) {
 			return nil
 		}
 	}
+
 	if failure := state.BackupFailure(view, model.VolumeSubject(id)); failure != nil {
 		return model.Errorf(model.CodeConflict, "%s", failure.Message)
 	}

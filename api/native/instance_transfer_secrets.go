@@ -73,15 +73,18 @@ func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, vari
 	if search.IsEmpty() {
 		return nil
 	}
+
 	scanner := secretscan.NewScanner(search)
 	if err := scanner.Scan(ctx, "its command or settings", strings.NewReader(givenSettings(inst, variables))); err != nil {
 		return err
 	}
+
 	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil { // as in state.TransferInstance
 		if err := scanUpload(ctx, v, scanner, upload); err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return api.SearchError(inst.Name, err)
 		}
 	}
+
 	if found := scanner.Findings(); len(found) > 0 {
 		return secretsFound(inst.Name, found)
 	}
@@ -160,6 +163,7 @@ func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volum
 	if err := checkSecretsExist(v, what, last); err != nil {
 		return err
 	}
+
 	values, err := privateValuesOn(v, volume)
 	if search := secretscan.NewSearch(values); err == nil && !search.IsEmpty() {
 		err = searchVolumes(ctx, v, what, []*model.Volume{volume}, search)
@@ -188,10 +192,12 @@ func searchVolume(ctx context.Context, v *api.View, volume *model.Volume, search
 	if err != nil {
 		return nil, err
 	}
+
 	disk, err := files.open(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	found, err := files.agent.FindSecrets(ctx, model.SecretSearch{Disk: disk, Search: search})
 	for i := range found {
 		found[i].File = pathInContainer(found[i].File, last.Spec.DataDir())

@@ -30,6 +30,7 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 			api.RefuseChanges(ctx, shown, "use berth transfer NAME --to USER", "owner"),
 			api.RefuseChanges(ctx, shown, "create a new instance", "id", "workspace", "kind", "template", "local_folder", "array"),
 			checkStatusAndVolume(ctx, shown), checkNoNull(api.RequestOf(ctx).Body))
+
 		if err != nil {
 			return nil, err
 		}
@@ -42,10 +43,12 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	if err != nil {
 		return nil, err
 	}
+
 	ports, err := inst.PortsWithAccess(b.PortAccess)
 	if err != nil {
 		return nil, err
 	}
+
 	spec.Ports = append(spec.Ports, ports...)
 	cmd := &state.UpdateInstance{
 		ID:            inst.ID,
@@ -56,6 +59,7 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 		Policies:      b.PolicyRequest,
 		After:         b.After,
 	}
+
 	cmd.Budget = b.Budget
 	cmd.WebUsers = b.WebUsers
 	cmd.Keep = b.Keep
@@ -63,6 +67,7 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	if b.Description.Set {
 		cmd.Description = new(model.TextOf(b.Description.Value))
 	}
+
 	if b.Project.Set {
 		id, err := findProjectID(v, v.Workspace(inst.Workspace), model.TextOf(b.Project.Value))
 		if err != nil {
@@ -70,6 +75,7 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 		}
 		cmd.Project = &id
 	}
+
 	if at := b.ToBeDeletedAt.Value; at != nil {
 		stored, err := model.StoredTime("to_be_deleted_at", *at)
 		if err != nil {
@@ -100,6 +106,7 @@ func checkNoNull(body []byte) error {
 	if err := json.Unmarshal(body, &sent); err != nil {
 		return err
 	}
+
 	removable := []string{"description", "project", "to_be_deleted_at", "budget_micro_usd"}
 	for _, field := range model.InstanceFields {
 		if value, isSent := sent[field.Name]; isSent && !slices.Contains(removable, field.Name) {

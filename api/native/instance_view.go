@@ -24,14 +24,17 @@ func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.V
 	out.IsService = inst.Spec.IsService()
 	out.After = state.DescribeDependencies(v.View, inst)
 	defer addIDs(v, inst, &out)
+
 	addJobFields(v, &out)
 	if inst.Parent != "" {
 		out.ParentName = cmp.Or(v.Instance(inst.Parent), &model.Instance{}).Name
 	}
+
 	if inst.IsGang() {
 		addRanks(v, &out, presentRank)
 		return &out
 	}
+
 	out.Warnings = instanceWarnings(v, inst)
 	addLatestRun(v, &out)
 	addNextStart(v, &out)
@@ -79,15 +82,18 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 	if run == nil {
 		return
 	}
+
 	if w := budgetWarning(v, run); w != nil && (inst.EndsAt.IsZero() || w.EndsAt.Before(inst.EndsAt)) {
 		inst.EndsAt = w.EndsAt
 		inst.EndsReason = w.Reason
 	}
+
 	inst.LatestRun, inst.InTheWay = run.Summary(), state.InTheWayMessage(v.View, run, v.CanSee)
 	inst.Borrowed = state.IsBorrowed(v.View, run)
 	if node := v.Node(run.Node); node != nil {
 		inst.LatestRun.NodeName = node.Name
 	}
+
 	if meter := v.Meter(run.ID); meter != nil {
 		inst.Cost += meter.Cost
 		addUnchargedCost(v, inst, run.ID)
@@ -110,6 +116,7 @@ func addNextStart(v *api.View, inst *model.Instance) {
 		}
 		return ""
 	}
+
 	for i := range inst.NextStart {
 		switch c := &inst.NextStart[i]; {
 		case c.Flag == "project":
@@ -140,10 +147,12 @@ func addRemedy(v *api.View, inst *model.Instance) {
 	if run == nil || inst.Reason != run.Reason || v.Node(run.Node) == nil {
 		return
 	}
+
 	changed := state.JobOf(v, inst)
 	if canRestart := !inst.IsPart() && inst.Spec.Stoppable; !run.Phase.IsTerminal() && !canRestart {
 		return
 	}
+
 	remedy := changed.RemedyFor(run, state.FactsFor(v.View, v.Node(run.Node), &changed.Resources), v.Workspace(run.Workspace))
 	// Only a caller who may follow the advice gets it. A priority above 0 needs a cluster admin.
 	if remedy != nil && v.CheckOwner(inst) == nil && (inst.Priority <= 0 || v.IsClusterAdmin()) {
@@ -171,6 +180,7 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 			inst.MayBeRunningOn = v.Node(run.Node).Name
 		}
 	}
+
 	if where := v.UnreachableMessage(inst, v.Now()); where != "" {
 		inst.Warnings = slices.DeleteFunc(slices.Clone(inst.Warnings), func(w model.Warning) bool { return w.EndsAt.Before(v.Now()) })
 		text := message.Plain(where)
@@ -182,10 +192,12 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 		inst.Advice = text.Advice
 		return
 	}
+
 	run := v.Run(inst.Run)
 	if run == nil || run.Phase != model.PhaseRunning {
 		return
 	}
+
 	if node := v.Node(run.Node); node != nil && !node.Ready && node.Reason == model.ReasonDiskFull {
 		inst.Reason = node.Reason
 		inst.Message = fmt.Sprintf("node %s: %s", node.Name, node.Message)
@@ -204,6 +216,7 @@ func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 		}
 		out.ActiveJobs = append(out.ActiveJobs, ref)
 	}
+
 	if run := v.Run(inst.Run); run != nil && !inst.IsGang() {
 		out.Price = v.CachedCosts().PriceOf(run, v.Caller.StateCaller())
 	}
@@ -241,6 +254,7 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	if v.CheckOwner(inst) == nil {
 		return inst
 	}
+
 	n := *inst
 	n.Template.Variables = nil
 	n.Access = nil

@@ -45,15 +45,18 @@ func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in 
 		return nil, err
 	}
 	defer cancel()
+
 	for {
 		done, err := checkPhase(inst, in.Phase)
 		if err != nil {
 			return nil, err
 		}
+
 		changed := in.After != 0 && inst.ModifyIndex > in.After
 		if done || changed || v.Wait(ctx, state.TopicInstances) != nil {
 			return presentWithPrice(v, inst), nil
 		}
+
 		v.Refresh()
 		next := v.Instance(inst.ID)
 		switch {
@@ -85,9 +88,11 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 			return false, unreachablePhase(inst).Advise("To start it: `berth start %s`", inst.Name)
 		}
 	}
+
 	if inst.Reason == model.ReasonDependencyFailed {
 		return false, model.Errorf(model.CodeConflict, "instance %s: %s", inst.Name, inst.Message)
 	}
+
 	switch inst.Status {
 	case model.StatusFailed:
 		return false, unreachablePhase(inst).Advise("For details: `berth get %s`", inst.Name)
@@ -114,12 +119,14 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 		return nil, err
 	}
 	defer cancel()
+
 	var first *model.Node // as it was at the start of the request
 	for {
 		n, err := v.FindNode(in.ID)
 		if err != nil {
 			return nil, err
 		}
+
 		now := presentNode(v, n)
 		first = cmp.Or(first, now)
 		switch {
@@ -129,6 +136,7 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 			return nil, model.Errorf(model.CodeConflict, "node %s isn't draining", now.Name).
 				Advise("To drain it: `berth admin node drain %s`", now.Name)
 		}
+
 		if v.Wait(ctx, state.TopicRuns, state.TopicNodes) != nil {
 			return now, nil
 		}

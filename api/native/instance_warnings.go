@@ -17,14 +17,17 @@ func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 		all = append(all, *inst.Warning)
 		all[0].Fix.Command = inst.Warning.Command
 	}
+
 	if run := v.Run(inst.Run); run != nil {
 		all = append(all, runWarnings(v, run)...)
 	}
+
 	if len(all) > 0 && v.CheckOwner(inst) != nil {
 		for i := range all {
 			all[i].Fix = model.Fix{}
 		}
 	}
+
 	slices.SortStableFunc(all, func(x, y model.Warning) int { return x.EndsAt.Compare(y.EndsAt) })
 	return all
 }
@@ -41,6 +44,7 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 			w.Fix.Command = v.ExtensionCommand(run, v.Caller.StateCaller(), v.Now())
 		}
 	}
+
 	// A stored warning about a budget was left out above. A new forecast replaces it, even if the end isn't near.
 	denied := run.Warnings.Of(model.ReasonAnyBudget) != nil
 	if w := budgetWarning(v, run); w != nil && (denied || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime) {

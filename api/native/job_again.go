@@ -32,6 +32,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	if answer, err := replayedInstance(ctx, v, &model.Instance{Name: in.Body.Name, Kind: model.KindJob}); answer != nil || err != nil {
 		return answer, err
 	}
+
 	job, err := v.FindOwnInstance(in.ID, in.Ref())
 	if err != nil {
 		return nil, err
@@ -39,6 +40,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	if job.Array != "" && in.Body.JobArray != nil {
 		return nil, model.InvalidField("job_array", "%s is a task in an array; specify the array instead", job.Name)
 	}
+
 	job = originalOf(v, job)
 	if err := checkRepeatable(ctx, v, job); err != nil {
 		return nil, err
@@ -46,12 +48,14 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	if in.Body.JobArray, err = in.Body.JobArray.WithoutRanges(); err != nil {
 		return nil, err
 	}
+
 	cmd := againCommand(job, &in.Body)
 	dropUninheritedSettings(v, job, cmd)
 	wasExempt := !job.Spec.GetsDefaultIdleTimeout(job.Kind, job.Resources.GPUCount)
 	if wasExempt && cmd.Spec.IdleTimeout == 0 && cmd.Spec.GetsDefaultIdleTimeout(cmd.Kind, cmd.Resources.GPUCount) {
 		cmd.Spec.IdleTimeout = v.Workspace(job.Workspace).DefaultIdleTimeout
 	}
+
 	cmd.LocalFolder.Scope = cmp.Or(v.NameScope, cmd.LocalFolder.Scope)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
 	if cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job); err != nil {
@@ -82,6 +86,7 @@ func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceI
 	if v.CheckOwner(job) != nil {
 		return &model.JobSource{Image: spec.Image}, nil
 	}
+
 	return &model.JobSource{
 		Image:       spec.Image,
 		Entrypoint:  spec.Entrypoint,
@@ -109,6 +114,7 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 		return model.Errorf(model.CodeConflict, "can't resubmit %s: its code was uploaded by the previous owner", job.Name).
 			Advise("To rerun it with the files on its volume: `berth start %s`", job.Name)
 	}
+
 	err := transfer.CheckUpload(ctx, v.Service.Cluster, code)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "the uploaded code for %s is no longer available", job.Name).
@@ -138,10 +144,12 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 		HasDefaultFailover: job.HasDefaultFailover,
 		LocalFolder:        job.LocalFolder,
 	}
+
 	cmd.Spec.FreshRoot = false
 	if count := b.Resources.GPUCount; count != nil && *count != 1 {
 		cmd.Resources.GPUFraction = 0 // only a single GPU can be shared
 	}
+
 	model.Overlay(&cmd.Resources, &b.Resources)
 	if cmd.Resources.GPUCount == 0 {
 		cmd.Spec.IdleTimeout = 0
@@ -152,6 +160,7 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 	if b.Budget.Set {
 		cmd.Budget = b.Budget.Value
 	}
+
 	if len(b.Command) > 0 {
 		cmd.Spec.Command = b.Command
 		cmd.Template.Variables = maps.Clone(job.Template.Variables)
@@ -165,13 +174,16 @@ func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.Create
 	if old.Owner != v.Caller.User { // a colleague's code must not act for the caller
 		cmd.Spec.API = ""
 	}
+
 	if old.Owner != v.Caller.User || old.Parent != v.Caller.Instance { // a colleague or a container can claim any repository or cache
 		cmd.Spec.Cache = ""
 		cmd.LocalFolder = model.LocalFolder{}
 	}
+
 	if old.SSHKeyRestrictions.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again
 		_, cmd.Spec.Env = cmd.Spec.SplitSSHKeys()
 	}
+
 	// Only a cluster admin may give a priority above 0, and gives it to one job.
 	if v.RoleOf(v.Caller.StateCaller(), old.Workspace) != model.RoleClusterAdmin {
 		cmd.Priority = min(cmd.Priority, 0)
@@ -186,9 +198,11 @@ func nextJobName(v *api.View, job *model.Instance) string {
 		inScope := v.Caller.NameScope == "" || i.LocalFolder.Scope == v.Caller.NameScope
 		return i.Owner == v.Caller.User && inScope
 	}
+
 	isUsed := func(name string) bool {
 		return slices.ContainsFunc(v.InstancesNamed(job.Workspace, name), isOwn)
 	}
+
 	isTaken := func(name string) bool { return isUsed(name) || job.Size > 0 && isUsed(name+"-0") }
 	base := strings.ReplaceAll(job.Name, "_", "-")
 	if job.IsGang() { // NAME-2 may be a rank
@@ -197,9 +211,11 @@ func nextJobName(v *api.View, job *model.Instance) string {
 	if base != job.Name && !isTaken(base) && len(base) <= maxBaseName {
 		return base
 	}
+
 	if shorter, hasNumber := strings.CutSuffix(strings.TrimRight(base, "0123456789"), "-"); hasNumber && job.Name == base && isTaken(shorter) {
 		base = shorter
 	}
+
 	for n := 2; ; n++ {
 		if name := fmt.Sprintf("%.*s-%d", maxBaseName, base, n); !isTaken(name) {
 			return name

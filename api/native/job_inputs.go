@@ -31,6 +31,7 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 	if err != nil {
 		return err
 	}
+
 	// The owner may be a cluster admin who is no member. addResults limits the view to what is open to the owner.
 	v := &api.View{View: view, Service: in.Service, Caller: access.Principal{User: owner, Role: model.RoleClusterAdmin}}
 	var skipped strings.Builder
@@ -40,11 +41,13 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 			fmt.Fprintf(&skipped, "%.500q: %s\n", name, reason)
 		}
 	}
+
 	for _, input := range inputs {
 		if err := addInput(ctx, v, bundle, input); err != nil {
 			return explainMissingInput(v, run, input.Job, err)
 		}
 	}
+
 	// A job may have been started again, closed or deleted during the copy.
 	if _, _, err = in.Service.Cluster.View().InputsOf(run); err == nil && skipped.Len() > 0 {
 		err = bundle.AddFile(archive.SkippedListName, []byte(skipped.String()))
@@ -59,6 +62,7 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 	if err := bundle.AddDir(input.Folder); err != nil {
 		return err
 	}
+
 	if !input.Job.HasParts() {
 		run, copies := findResultsOfJob(v, input.Job)
 		if run != "" {
@@ -66,6 +70,7 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 		}
 		return addResults(ctx, v, bundle, input.Folder, copies)
 	}
+
 	table, copies, reports, err := findResultsOfJobs(ctx, v, input.Job)
 	if err == nil {
 		err = addResults(ctx, v, bundle, input.Folder, copies)

@@ -33,6 +33,7 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 	if err := v.CheckReader(inst); err != nil {
 		return nil, err
 	}
+
 	jobs := slices.Values([]*model.Instance{inst})
 	if inst.HasParts() {
 		if in.Curve == jobmetrics.Everything && !inst.IsGang() {
@@ -40,6 +41,7 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 		}
 		jobs = state.PartsOf(v, inst)
 	}
+
 	reports := func(yield func(*jobmetrics.Report) bool) {
 		for job := range jobs {
 			if report := newMetricsReport(v, job); report != nil && !yield(report) {
@@ -47,6 +49,7 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 			}
 		}
 	}
+
 	page, err := api.Paginate(v, "metrics"+inst.ID, &in.Paging, reports, func(r *jobmetrics.Report) string { return taskKey(r.Name) })
 	if err == nil {
 		fetchMetrics(ctx, v, page.Body.Items, in.Curve)
@@ -81,6 +84,7 @@ func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report
 func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
+
 	byNode := map[string]map[string]*jobmetrics.Report{}
 	for _, report := range reports {
 		run := v.Run(report.Run)
@@ -93,6 +97,7 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 		}
 		byNode[run.Node][run.ID] = report
 	}
+
 	var requests sync.WaitGroup
 	for id, ofNode := range byNode {
 		problem := "the node that stored the results was removed from the cluster"
@@ -100,12 +105,14 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 		if node != nil {
 			problem = "node " + node.Name + " isn't responding; metrics are unavailable until it's back"
 		}
+
 		agent, err := v.Service.Cluster.Node(id)
 		requests.Go(func() {
 			for runs := range slices.Chunk(slices.Sorted(maps.Keys(ofNode)), jobmetrics.MaxRuns) {
 				if err == nil {
 					err = askForMetrics(ctx, agent, jobmetrics.Request{Runs: runs, Curve: curve}, ofNode)
 				}
+
 				if err != nil { // after the first error, the node isn't asked again
 					for _, run := range runs {
 						ofNode[run].Problem = problem

@@ -43,10 +43,12 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 	if !array.HasParts() {
 		return getSingleJobResults(ctx, v, array, in)
 	}
+
 	table, copies, _, err := findResultsOfJobs(ctx, v, array)
 	if err != nil {
 		return nil, err
 	}
+
 	return streamJobResults(ctx, v, in, array.ID, func(ctx context.Context, w io.Writer) error {
 		bundle := archive.NewBundle(w, array.Name+"-results")
 		if err := bundle.AddFile(model.TaskTableName, table); err != nil {
@@ -71,6 +73,7 @@ func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) 
 	if array.JobArray != nil {
 		layout = array.JobArray.Layout()
 	}
+
 	for _, m := range state.ContainersOf(v, array) {
 		shown := *m
 		if layout != nil {
@@ -82,11 +85,13 @@ func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) 
 			reports = append(reports, report)
 		}
 	}
+
 	fetchMetrics(ctx, v, reports, "")
 	var filled []jobmetrics.Report
 	for _, report := range reports {
 		filled = append(filled, *report)
 	}
+
 	var text bytes.Buffer
 	err := csv.NewWriter(&text).WriteAll(model.TaskTable(jobs, filled))
 	return text.Bytes(), copiesOfJobs(v, array, jobs, reports), reports, err
@@ -107,6 +112,7 @@ func copiesOfJobs(v *api.View, array *model.Instance, jobs []model.Instance, rep
 			run = &model.Run{ID: id, Volume: id}
 			hasFiles = true
 		}
+
 		copies = append(copies, copiesOfOtherDisks(v, m, m.PartNumber(), disks[m.ID], run.Volume)...)
 		// An empty report doesn't prove an empty disk: the node deletes the report of an ended run with the log, and
 		// has no report about a later attempt before that attempt starts.
@@ -140,6 +146,7 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 	case len(copies) == 0 && !latest.files.outdated:
 		return streamJobResults(ctx, v, in, latest.files.volume, latest.files.write)
 	}
+
 	copies = append(copies, latest)
 	return streamJobResults(ctx, v, in, job.ID, func(ctx context.Context, w io.Writer) error {
 		return writeResults(ctx, archive.NewBundle(w, job.Name+"-results"), copies)
@@ -176,10 +183,12 @@ func copiesOfOtherDisks(v *api.View, job *model.Instance, dir string, disks []*m
 		if disk.ID == latest {
 			continue
 		}
+
 		folder := model.ResultsFolder(disk.ID, 0)
 		if last := lastRunOn(v, disk); last != nil && last.Instance == job.ID {
 			folder = model.ResultsFolder(disk.ID, last.Attempt)
 		}
+
 		c := newResultCopy(v, job.Name+", "+folder, path.Join(dir, folder), disk.ID)
 		c.expendable = state.IsOutOfReach(v, disk) && v.SavedResults(disk) == nil
 		copies = append(copies, c)
@@ -200,6 +209,7 @@ func writeResults(ctx context.Context, bundle *archive.Bundle, copies []resultCo
 			fmt.Fprintf(&problems, "%s: %s\n", c.title, model.ErrorOf(c.err).Message)
 		}
 	}
+
 	if problems.Len() > 0 {
 		if err := bundle.AddFile("problems.txt", []byte(problems.String())); err != nil {
 			return err

@@ -72,6 +72,7 @@ func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
 			Name:     n.Name,
 			More:     "berth job prune --older-than 30d --dry-run",
 		}
+
 		warn(s, about,
 			message.New("node %s has only %s of storage left for new runs; finished jobs and stopped instances are using %s",
 				n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB)).

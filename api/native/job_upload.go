@@ -66,17 +66,21 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 	if err := in.CheckArchive(); err != nil {
 		return nil, err
 	}
+
 	agent, uploader, err := findUploadStore(v, &in.Scope)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := v.WithShutdown(ctx)
 	defer cancel()
+
 	body := in.Upload()
 	start := make([]byte, len(gzipMagic))
 	if _, err := io.ReadFull(body, start); err != nil || string(start) != gzipMagic {
 		return nil, model.Errorf(model.CodeInvalid, "upload must be a gzipped tar archive")
 	}
+
 	stored, err := agent.StoreUpload(ctx, uploader, io.MultiReader(strings.NewReader(gzipMagic), body))
 	if err != nil && ctx.Err() == nil {
 		body.DiscardRest()

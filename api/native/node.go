@@ -38,6 +38,7 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 			*run = model.NodeRun{Phase: run.Phase, EndsAt: run.EndsAt}
 		}
 	}
+
 	if n.Draining && v.IsClusterAdmin() {
 		shown.Volumes = describeNodeVolumes(v, n)
 		if n.DrainsVolumes {
@@ -45,15 +46,18 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 			shown.Stuck = shown.Stuck[:min(len(shown.Stuck), 20)]
 		}
 	}
+
 	shown.Images = []model.NodeImage{}
 	for _, image := range images.Visible(v, n) {
 		shown.Images = append(shown.Images, image.NodeImage)
 	}
+
 	// Waiting lists what the node offers and no cluster admin has accepted yet. The list can name shared directories of
 	// other workspaces.
 	if shown.Waiting != nil && !v.IsClusterAdmin() {
 		shown.Waiting.Items = nil
 	}
+
 	for i := range shown.Orphans {
 		if o := &shown.Orphans[i]; !v.IsClusterAdmin() {
 			o.Container = ""

@@ -50,18 +50,22 @@ func registerNodeActions(r *api.Router) {
 	api.AddObject(r, "POST /nodes/{id}/accept", "accept-node", "Accept a worker's new or changed hardware so that runs can use it", acceptNode, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/cordon", "cordon-node", "Mark a node as unschedulable. Existing runs continue",
 		onNode(func(node string) state.Command { return &state.CordonNode{Node: node, On: true} }), api.Conditional)
+
 	api.AddObject(r, "POST /nodes/{id}/uncordon", "uncordon-node", "Mark a cordoned or fenced node as schedulable",
 		onNode(func(node string) state.Command { return &state.CordonNode{Node: node} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/drain", "drain-node",
 		"Drain a node. No new runs start on it, and existing runs are stopped at the deadline", drainNode, api.Conditional)
+
 	api.AddObject(r, "POST /nodes/{id}/undrain", "undrain-node", "Cancel a drain",
 		onNode(func(node string) state.Command { return &state.DrainNode{Node: node, Off: true} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable node is powered off. Its runs are marked lost and can restart on other nodes",
 		onNode(func(node string) state.Command { return &state.FenceNode{Node: node} }), api.Conditional)
+
 	api.AddRoute(r, "POST /nodes/{id}/restore", "restore-node",
 		"Declare an unreachable or removed node lost. Fences the node and restores its instances from backups", restoreNode)
 	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Revoke a node's key so that the node can rejoin with a new key and keep its identity",
 		onNode(func(node string) state.Command { return &state.ResetNodeKey{Node: node} }), api.Conditional)
+
 	api.AddObject(r, "POST /nodes/{id}/role", "set-node-role",
 		"Promote a worker to server, or demote a server to worker. next_role is set until the change completes", setNodeRole, api.Conditional)
 	api.AddRoute(r, "DELETE /nodes/{id}", "remove-node", "Remove an empty node from the cluster. Its ID can't be reused", removeNode, api.Conditional)

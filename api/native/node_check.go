@@ -21,14 +21,17 @@ func checkNodeHealth(ctx context.Context, v *api.View, in *healthCheckInput) (*m
 	if err := v.RequireClusterAdmin("run GPU health checks"); err != nil {
 		return nil, err
 	}
+
 	n, err := v.FindNode(in.ID)
 	if err != nil {
 		return nil, err
 	}
+
 	agent, err := v.Service.Cluster.Node(n.ID)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := v.WithShutdown(ctx)
 	defer cancel()
 	results, err := agent.CheckGPUHealth(ctx, in.Body)

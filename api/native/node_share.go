@@ -61,6 +61,7 @@ func sharesOn(v *api.View, nodes []*model.Node) (shares []*model.ShareOnNode) {
 			shares = append(shares, &model.ShareOnNode{Node: n.ID, NodeName: n.Name, Share: s})
 		}
 	}
+
 	slices.SortFunc(shares, func(x, y *model.ShareOnNode) int { return strings.Compare(shareKey(x), shareKey(y)) })
 	return shares
 }

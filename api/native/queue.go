@@ -46,6 +46,7 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 		return nil, err
 	}
 	defer release()
+
 	rows := api.Filter(v.ForecastQueue(runNamer(v)), func(r *model.QueueRow) bool { return !r.IsHidden || in.Others })
 	list := api.LongList[model.QueueRow]{
 		Name: "queue",
@@ -54,6 +55,7 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 			return api.Filter(rows, func(r *model.QueueRow) bool { return queueKey(r) >= key })
 		},
 	}
+
 	if !in.Others {
 		list.Total = new(0)
 		for w := range v.VisibleWorkspaces() {
@@ -62,10 +64,12 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 	} else if all := v.CountPendingRuns(); all > maxCountedRows {
 		list.Total = &all
 	}
+
 	page, err := list.Page(v, &in.Paging)
 	if err != nil {
 		return nil, err
 	}
+
 	entries := model.QueueEntries(slices.Values(page.Body.Items))
 	return &api.PageResponse[model.QueueEntry]{
 		Meta:  page.Meta,

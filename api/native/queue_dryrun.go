@@ -42,6 +42,7 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 	if err := tryCreation(v, *c, replaced); err != nil {
 		return nil, err
 	}
+
 	w := v.Workspace(c.Workspace)
 	inst := &model.Instance{
 		Workspace:     w.ID,
@@ -67,6 +68,7 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 		Reason:        "dry_run",
 		Message:       "nothing was created",
 	}
+
 	inst.Parent = v.Caller.Instance
 	inst.LocalFolder.Scope = cmp.Or(v.Caller.NameScope, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
@@ -82,6 +84,7 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 		Resources:   inst.Resources,
 		Spec:        inst.Spec,
 	}
+
 	run.Size = inst.Size
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, inst.Size))}
 	sealed := *inst
@@ -91,6 +94,7 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 	if err != nil {
 		return nil, err
 	}
+
 	inst.Plan.Placement.Denied = cmp.Or(wait, inst.Plan.Placement.Denied)
 	if old := v.Instance(replaced); old != nil && v.CheckOwner(old) == nil {
 		inst.Plan.Changes = old.WithTimeLimits(w).ChangesTo(inst)
@@ -136,6 +140,7 @@ func summarizePlacements(answers []model.Placement, count int) model.Placement {
 	if out.Price != nil && !out.Fits { // the price of one run at its expected place
 		out.Price = &model.RunPrice{Rate: out.Price.Rate * int64(count)}
 	}
+
 	switch {
 	case count == 1:
 	case out.Fits:

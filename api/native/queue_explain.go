@@ -36,6 +36,7 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 		Warnings:  inst.Warnings,
 		Borrowed:  inst.Borrowed,
 	}
+
 	if run := v.Run(runToExplain(v, inst)); run != nil {
 		why.Phase, why.Network = run.Phase, describeGangNetwork(v, run)
 		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
@@ -44,6 +45,7 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 			}
 		}
 	}
+
 	addIdleGPUs(ctx, v, why)
 	return why, nil
 }
@@ -55,15 +57,18 @@ func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run 
 		return err
 	}
 	defer release()
+
 	if v.Forecaster != nil {
 		why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
 	}
+
 	p := v.Explain(v.WithTime(v.Now()), run)
 	if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the expected start comes only from the forecast of the queue
 		p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
 	} else if p.Expected != nil {
 		p.Expected.StartsBy = time.Time{}
 	}
+
 	addPrice(v, run, &p)
 	why.Placement = &p
 	return nil
@@ -80,6 +85,7 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 	if len(run.Ranks) == 0 || !run.Phase.IsActive() {
 		return nil
 	}
+
 	network := &model.GangNetwork{}
 	hosts := map[string]bool{}
 	onOneHost := !slices.ContainsFunc(run.Ranks, func(m model.PlacedRank) bool { return m.Node != run.Node })
@@ -88,15 +94,18 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 		if !onOneHost {
 			shown.Address = m.Address
 		}
+
 		if node := v.Node(m.Node); node != nil && !onOneHost && node.Facts.GangAddress == m.Address {
 			shown.Interface = node.Facts.GangInterface
 			if problem := node.Facts.GangNetworkProblem().Message; problem != "" && !hosts[m.Node] {
 				network.Warnings = append(network.Warnings, m.NodeName+": "+problem)
 			}
 		}
+
 		network.Ranks = append(network.Ranks, shown)
 		hosts[m.Node] = true
 	}
+
 	network.Summary = fmt.Sprintf("VXLAN over UDP between %d nodes", len(hosts))
 	if onOneHost {
 		network.Summary = "single node (traffic between ranks stays local)"

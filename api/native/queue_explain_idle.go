@@ -21,6 +21,7 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 			texts[why.Queue.InTheWay[i].Run] = &why.Queue.InTheWay[i].Idle
 		}
 	}
+
 	var nodes []string
 	for id := range texts {
 		run := v.Run(id)
@@ -30,6 +31,7 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 			nodes = append(nodes, run.Node)
 		}
 	}
+
 	// The error is ignored, because the explanation is useful without the samples.
 	_, _ = askNodes(ctx, v, nodes, runSamplesTimeout, model.NodeService.RunSamples, func(node string, r model.RunSample) {
 		if text := texts[r.Run]; text != nil && v.Run(r.Run).Node == node {
@@ -55,6 +57,7 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 	if warning != nil {
 		stop = warning.EndsAt
 	}
+
 	switch {
 	case run.Spec.IdleTimeout == 0:
 		return "no idle timeout is set"

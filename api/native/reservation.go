@@ -80,6 +80,7 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 		out.User = ""
 		out.CreatedBy = ""
 	}
+
 	for _, h := range r.Hosts {
 		for run := range v.NodeRuns(h.Node) {
 			if name, owner := nameOfRun(v, run); run.InTheWayOf == r.ID && run.Phase.IsActive() && name != "" {
@@ -111,6 +112,7 @@ func warnAboutReservations(v *api.View, s *model.Overview) {
 			Name:     r.Name,
 			More:     "berth admin reservation get " + r.Name,
 		}
+
 		switch problem := cmp.Or(r.Problem, presentReservation(v, r).Note); {
 		case problem != "":
 			warn(s, about, message.New("reservation %s (%s): %s", r.Name, r.Period(), problem))
@@ -128,6 +130,7 @@ func createReservation(ctx context.Context, v *api.View, in *createReservationIn
 	if err != nil {
 		return nil, err
 	}
+
 	if res == nil {
 		cmd, err := newCreateReservation(v, in)
 		if err != nil {
@@ -136,12 +139,14 @@ func createReservation(ctx context.Context, v *api.View, in *createReservationIn
 		if in.Body.DryRun {
 			return tryNewReservation(v, cmd)
 		}
+
 		made, err := v.Propose(ctx, cmd)
 		if err != nil {
 			return nil, err
 		}
 		res = &made
 	}
+
 	r, err := ReservationTarget{res.Object}.Find(v)
 	if err != nil {
 		return nil, err
@@ -154,12 +159,14 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 	if b.Until.IsZero() == (b.DurationSeconds == 0) {
 		return nil, model.InvalidField("until", "set either until or duration_seconds")
 	}
+
 	from, fromErr := model.StoredTime("from", b.From)
 	until, untilErr := model.StoredTime("until", b.Until)
 	w, err := findHoldersWorkspace(v, cmp.Or(b.Workspace, in.WorkspaceHeader), b.User)
 	if err := cmp.Or(fromErr, untilErr, err); err != nil {
 		return nil, err
 	}
+
 	cmd := &state.CreateReservation{
 		Name:      b.Name,
 		Workspace: w.ID,
@@ -171,9 +178,11 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 		Seconds:   b.DurationSeconds,
 		Preferred: b.PreferredGPUs,
 	}
+
 	if b.Workspace == "" {
 		cmd.User = cmp.Or(b.User, v.Caller.User)
 	}
+
 	if b.Node != "" {
 		n, err := v.FindNode(b.Node)
 		if err != nil {
@@ -192,6 +201,7 @@ func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, erro
 			w := v.VisibleWorkspace(m.Workspace)
 			return m.Role != "" && w != nil && !w.IsArchived()
 		}))
+
 		if len(own) > 1 {
 			own = slices.DeleteFunc(own, func(m *model.Member) bool { return m.IsUnsolicited })
 		}
@@ -229,10 +239,12 @@ func updateReservation(ctx context.Context, v *api.View, r *model.Reservation, i
 	if err := api.RefuseChanges(ctx, r, "create a new reservation", "id", "name", "gpu_type", "node"); err != nil {
 		return nil, err
 	}
+
 	cmd, err := newUpdateReservation(v, r.ID, &in.Body)
 	if err != nil {
 		return nil, err
 	}
+
 	if in.Body.DryRun {
 		tried, err := tryReservation(v, cmd, r.ID)
 		if err == nil {
@@ -243,6 +255,7 @@ func updateReservation(ctx context.Context, v *api.View, r *model.Reservation, i
 	if _, err := v.Propose(ctx, cmd); err != nil {
 		return nil, err
 	}
+
 	if r, err = (ReservationTarget{r.ID}).Find(v); err != nil {
 		return nil, err
 	}
@@ -261,6 +274,7 @@ func newUpdateReservation(v *api.View, id string, b *model.UpdateReservationRequ
 		Until:     until,
 		Seconds:   b.DurationSeconds,
 	}
+
 	switch {
 	case !b.From.IsZero() && b.StartsNow:
 		return nil, model.InvalidField("from", "set either from or starts_now")

@@ -44,6 +44,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 	if err != nil {
 		return nil, err
 	}
+
 	node, instance := in.Node, model.CanonicalID(in.Instance)
 	if node != "" {
 		n, err := v.FindNode(node)
@@ -52,15 +53,18 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		}
 		node = n.ID
 	}
+
 	matchesCount := func(c *model.StatusCount) bool {
 		return matchesFilter(in.Phase, c.Status) && matchesFilter(in.Kind, string(c.Kind))
 	}
+
 	matches := func(run *model.Run) bool {
 		return matchesCount(&model.StatusCount{Kind: run.Kind, Status: string(run.Phase)}) &&
 			matchesInstance(instance, run) && !v.HidesRun(run) &&
 			matchesFilter(node, run.Node) &&
 			(!in.Latest || isLatest(v, run))
 	}
+
 	if few, ok := findFewRuns(v, in.Volume, instance); ok {
 		few = slices.DeleteFunc(few, func(run *model.Run) bool {
 			return !matches(run) || !slices.Contains(workspaces, v.Workspace(run.Workspace))
@@ -68,12 +72,14 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		slices.SortFunc(few, func(a, b *model.Run) int { return cmp.Compare(a.ID, b.ID) })
 		return paginateRuns(v, "runs of "+in.Volume+instance, &in.Paging, slices.Values(few))
 	}
+
 	list := api.LongList[model.Run]{
 		Name: "runs",
 		Key:  runKey,
 		Show: func(run *model.Run) *model.Run { return presentRun(v, run) },
 		From: func(key string) iter.Seq[*model.Run] { return api.Filter(rowsFrom(workspaces, key, v.Runs), matches) },
 	}
+
 	if instance == "" && node == "" && !in.Latest && v.Caller.Run == "" {
 		list.Total = sumCounts(workspaces, v.RunCounts, matchesCount)
 	}

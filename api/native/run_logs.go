@@ -41,14 +41,17 @@ func (r *LogRange) LogSpec(now time.Time) (model.LogSpec, error) {
 	if r.Since == "" {
 		return spec, nil
 	}
+
 	at, err := model.ParseTime("since", r.Since)
 	if age, durationErr := time.ParseDuration(r.Since); durationErr == nil && age >= 0 {
 		at = now.Add(-age)
 		err = nil
 	}
+
 	if err != nil {
 		return spec, model.InvalidField("since", "must be a duration like 10m or a timestamp like 2026-01-31T12:00:00Z (got %q)", r.Since)
 	}
+
 	spec.Since = at.UTC()
 	return spec, nil
 }
@@ -74,18 +77,22 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 	if err := v.CheckLogReader(inst); err != nil {
 		return nil, err
 	}
+
 	spec, err := in.LogSpec(v.Now())
 	if err != nil {
 		return nil, err
 	}
+
 	run, err := findRunWithLogs(v, inst, in)
 	if err != nil {
 		return nil, err
 	}
+
 	hideSecrets, err := newLogFilter(v, inst, run)
 	if err != nil {
 		return nil, err
 	}
+
 	spec.LineNumbers = in.LineNumbers
 	return StreamLogs(ctx, v, &in.RawConnection, run, spec, api.TextType, hideSecrets)
 }
@@ -95,21 +102,25 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 	if v.CheckOwner(inst) == nil {
 		return nil, nil
 	}
+
 	sealed, err := v.SecretsOfRun(inst, run)
 	if err != nil {
 		return nil, err
 	}
+
 	secrets := map[string]model.Secret{}
 	if run.Spec.API != "" {
 		for i, token := range model.AllRunTokens(v.Service.Cluster, run.ID) {
 			secrets[model.RunTokenKey+strconv.Itoa(i)] = model.NewSecret(token)
 		}
 	}
+
 	for name, values := range redact.EnvSecrets(slices.Concat(inst.Spec.Env, run.Spec.Env)) {
 		for i, value := range values {
 			secrets[fmt.Sprint(name, "=", i)] = model.NewSecret(value)
 		}
 	}
+
 	for name, value := range sealed {
 		if secrets[name], err = v.Service.Cluster.Open(value); err != nil {
 			return nil, err
@@ -131,12 +142,14 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	if inst.HasParts() {
 		return nil, inst.NoContainerError("berth logs %s")
 	}
+
 	run = v.Run(cmp.Or(in.Run, inst.Run))
 	if in.Previous {
 		if run, err = previousRun(v, inst); err != nil {
 			return nil, err
 		}
 	}
+
 	switch {
 	case in.Run != "" && (run == nil || run.Instance != inst.ID):
 		return nil, model.Errorf(model.CodeNotFound, "instance %s has no run %q", inst.Name, in.Run).
@@ -163,6 +176,7 @@ func StreamLogs(ctx context.Context, v *api.View, conn *api.RawConnection, run *
 	if err != nil {
 		return nil, err
 	}
+
 	return v.StreamOutput(ctx, conn, contentType, run.Instance, func(ctx context.Context, w *stream.Response) error {
 		if format == nil {
 			return write(ctx, w)

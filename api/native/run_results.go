@@ -65,6 +65,7 @@ func findResults(v *api.View, id string) (*results, error) {
 		}
 		run = &model.Run{Kind: model.KindJob, Volume: id}
 	}
+
 	volume := v.Volume(run.Volume)
 	if run.Array != "" && (volume == nil || volume.IsErased()) {
 		return nil, errNoFiles
@@ -75,6 +76,7 @@ func findResults(v *api.View, id string) (*results, error) {
 	if err := v.CheckReader(volume); err != nil {
 		return nil, err
 	}
+
 	found, err := chooseResults(v, volume, cmp.Or(lastRunOn(v, volume), run))
 	if err == nil && v.CheckOwner(volume) != nil {
 		found.write = withoutSecrets(v, volume, found.write)
@@ -102,10 +104,12 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 	if err == nil && files.disk != nil && volume.Owner != v.Caller.User {
 		files.disk.Reader = v.Caller.User
 	}
+
 	found := &results{
 		volume: volume.ID,
 		write:  func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) },
 	}
+
 	saved := v.SavedResults(volume)
 	node := v.Node(volume.Node)
 	away := node == nil || !node.Reachable || volume.IsLost()
@@ -117,6 +121,7 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 	default:
 		found.write = withFallback(v, node, found.write, savedResults(v, saved))
 	}
+
 	found.outdated = saved.IsOutdated
 	return found, nil
 }

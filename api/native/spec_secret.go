@@ -72,6 +72,7 @@ func setSecret(ctx context.Context, v *api.View, w *model.Workspace, in *setSecr
 	if err := model.ValidateSecretValue(in.Body.Value); err != nil {
 		return nil, err
 	}
+
 	sealed, err := v.Service.Cluster.Seal(model.NewSecret(in.Body.Value))
 	if err != nil {
 		return nil, err
@@ -79,6 +80,7 @@ func setSecret(ctx context.Context, v *api.View, w *model.Workspace, in *setSecr
 	if _, err := v.Propose(ctx, &state.SetSecret{Workspace: w.ID, Name: in.Name, Value: sealed, Shared: in.Body.Shared}); err != nil {
 		return nil, err
 	}
+
 	deleted := &model.NamedSecret{Workspace: w.ID, Name: in.Name, Shared: in.Body.Shared} // the answer if another request has just deleted the secret
 	return cmp.Or(findSecret(v, w, in.Name, in.Body.Shared), deleted), nil
 }

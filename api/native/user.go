@@ -55,17 +55,20 @@ func visibleUsers(v *api.View) []*model.User {
 		}
 		return all[name]
 	}
+
 	if v.Caller.Role == model.RoleClusterAdmin && v.Chosen == "" {
 		for name := range v.UserNames() {
 			user(name)
 		}
 	}
+
 	for m := range v.Memberships("") {
 		if w := v.Workspace(m.Workspace); w.DeletedAt.IsZero() && v.CanSee(w.ID) {
 			u := user(m.User)
 			u.Memberships = append(u.Memberships, *m)
 		}
 	}
+
 	for k := range VisibleKeys(v) {
 		if k.Status(v.At()) == "valid" {
 			user(k.User).Keys++

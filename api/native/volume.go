@@ -70,21 +70,25 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 	if err != nil {
 		return nil, err
 	}
+
 	candidates := v.Volumes
 	if in.Detached {
 		candidates = v.DetachedVolumes
 	}
+
 	if in.Instance != "" {
 		candidates = func(workspaceID, from string) iter.Seq[*model.Volume] {
 			return api.Filter(slices.Values(v.VolumesOf(workspaceID, in.Instance)), func(volume *model.Volume) bool { return volume.ID >= from })
 		}
 	}
+
 	matches := func(volume *model.Volume) bool {
 		if v.Caller.Run != "" && v.CheckOwner(volume) != nil {
 			return false
 		}
 		return (in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance && volume.ShowsBackup == "") && (!in.Detached || volume.Detached)
 	}
+
 	return api.LongList[model.Volume]{
 		Name: "volumes",
 		From: func(key string) iter.Seq[*model.Volume] {
@@ -117,16 +121,19 @@ func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.V
 	if err != nil {
 		return nil, err
 	}
+
 	target := &model.Node{}
 	if in.Body.Node != "" {
 		if target, err = v.FindNode(in.Body.Node); err != nil {
 			return nil, AsInvalidField("node", err)
 		}
 	}
+
 	awaitUnmount(ctx, v, volume.ID)
 	if _, err := v.Propose(ctx, &state.MoveVolume{ID: volume.ID, Node: target.ID}); err != nil {
 		return nil, err
 	}
+
 	// Without a move in the answer, clients take the move for complete.
 	if now := v.Volume(volume.ID); now != nil && now.Incoming == nil && now.MoveFailure != nil && now.MoveFailure != volume.MoveFailure {
 		return nil, model.Errorf(model.CodeConflict, "can't move the volume for %s: %s", now.Name, now.MoveFailure.Message)
@@ -188,16 +195,19 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	if found != nil || err != nil {
 		return found, err
 	}
+
 	w, err := v.FindWorkspaceOfName("volume", ref, workspaceRef)
 	if err != nil {
 		return nil, err
 	}
+
 	var attached *model.Volume
 	var detached []*model.Volume
 	named, err := volumesOfOneOwner(v, w, ref)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, volume := range named {
 		switch {
 		case volume.ShowsBackup != "":
@@ -207,9 +217,11 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 			attached = volume
 		}
 	}
+
 	if kept := slices.DeleteFunc(slices.Clone(detached), (*model.Volume).KeepsBackups); attached != nil || len(kept) > 0 {
 		detached = kept // a name means a deleted volume only if there is no other
 	}
+
 	switch {
 	case attached != nil && (!prefersDetached || len(detached) == 0):
 		return attached, nil
@@ -218,9 +230,11 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	case len(detached) > 1:
 		return nil, ambiguousVolumeError(ref, detached)
 	}
+
 	if job, err := v.FindInstance(ref, workspaceRef); err == nil && job.HasParts() {
 		return nil, job.NoVolumeError()
 	}
+
 	return nil, model.Errorf(model.CodeNotFound, "volume %q not found in workspace %s", ref, w.Slug).
 		Advise("To list volumes: `berth volume ls`")
 }
@@ -236,9 +250,11 @@ func ambiguousVolumeError(name string, detached []*model.Volume) error {
 		}
 		choices = append(choices, volume.ID+" ("+details+")")
 	}
+
 	if older := len(detached) - maxListed; older > 0 {
 		choices = append(choices, words.Count(older, "older volume"))
 	}
+
 	return model.Errorf(model.CodeConflict, "%d deleted instances were named %s", len(detached), name).
 		Advise("Specify the volume by ID: %s. To list volumes with their IDs: `berth volume ls -o wide`", strings.Join(choices, " or "))
 }
@@ -265,10 +281,12 @@ func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.V
 	if len(all) == 0 || all[0].Instance == model.CanonicalID(ref) {
 		return all, nil
 	}
+
 	first := all[0]
 	in := func(scope string) []*model.Volume {
 		return slices.DeleteFunc(slices.Clone(all), func(x *model.Volume) bool { return scopeOfVolume(v, x) != scope })
 	}
+
 	switch inst, refusal := v.Lookup(first.Workspace).Find(v.View, model.OwnedRef(first.Owner, first.Name)); {
 	case inst != nil:
 		return in(inst.JobScope()), nil

@@ -22,10 +22,12 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	if c := v.SavedResults(volume); c != nil && !c.IsOutdated && c.Problem == "" && v.IsRestorable(c) {
 		shown.ResultsBackupAt = c.CreatedAt
 	}
+
 	shown.BackupFailure = state.BackupFailure(v.View, volume.Subject())
 	if v.CanStoreBackups() {
 		shown.BackupProblem = v.WhyBackupIsLate(volume, v.Now())
 	}
+
 	if volume.Incoming != nil {
 		shown.Incoming = new(*volume.Incoming)
 		shown.Incoming.ReceivedMiB = askReceivedMiB(v, volume.Incoming)
@@ -74,6 +76,7 @@ func describeNodeVolumes(v *api.View, n *model.Node) (all []model.NodeVolume) {
 		if !volume.OnDisk || volume.Purging || !v.CanSee(volume.Workspace) {
 			continue
 		}
+
 		shown := model.NodeVolume{ID: volume.ID, Name: volume.Name, Owner: volume.Owner, DataMiB: volume.PromisedMiB()}
 		if volume.IsMoving() {
 			shown.Message = presentVolume(v, volume).Message
@@ -114,9 +117,11 @@ func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLat
 			names[risk.String()], example = true, cmp.Or(example, risk.String()+": "+risk.Problem)
 		}
 	}
+
 	if len(names) == 0 {
 		return
 	}
+
 	about := model.StatusWarning{
 		Severity: model.SeverityWarning,
 		Code:     "backup_late",
@@ -125,11 +130,13 @@ func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLat
 		Name:     w.Slug,
 		More:     "berth volume ls -A",
 	}
+
 	count := words.Count(len(names), "overdue backup")
 	place := "workspace " + w.Slug
 	if len(allLate) == state.MaxLateBackups {
 		count = "at least " + count
 	}
+
 	if w.ID == "" {
 		about.Kind = "cluster"
 		about.More = "berth image ls"

@@ -50,6 +50,7 @@ func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput)
 		Plan:        b.Plan,
 		Retention:   b.Retention,
 	}
+
 	// These settings are applied as an update within the same command. Ceilings are the highest values to which the
 	// owners of the workspace may set its limits.
 	if b.WorkspaceLimitsChange != (model.WorkspaceLimitsChange{}) || b.KillSwitch != nil || b.IsDefault != nil {
@@ -75,15 +76,18 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	if err := api.RefuseChanges(ctx, w, "the body refers to a different workspace", "id"); err != nil {
 		return nil, err
 	}
+
 	b := &in.Body
 	onFault := (*model.FaultPolicy)(b.OnFault)
 	if model.TextOf(b.OnFault) == "node" {
 		onFault = new(model.FaultPolicy) // empty: the setting of each host applies
 	}
+
 	readers := (*model.ResultsAccess)(b.DefaultResultsAccess)
 	if model.TextOf(b.DefaultResultsAccess) == "owner" {
 		readers = new(model.ResultsOwner)
 	}
+
 	return ChangeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID:                   w.ID,
 		Name:                 b.Name.Value,
@@ -116,10 +120,12 @@ func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*mode
 		return nil, model.Errorf(model.CodeDenied, "can't create a workspace through a URL scoped to workspace %s", v.Workspace(v.Chosen).Slug).
 			Advise("Use the URL without %sWORKSPACE", api.WorkspacePrefix)
 	}
+
 	res, err := v.Propose(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
+
 	w, err := v.FindWorkspace(res.Object)
 	if err != nil {
 		return nil, err
@@ -170,6 +176,7 @@ func rowsFrom[T any](workspaces []*model.Workspace, key string, rows func(worksp
 			} else if w.ID == first {
 				from = firstID
 			}
+
 			for row := range rows(w.ID, from) {
 				if !yield(row) {
 					return

@@ -72,21 +72,26 @@ func applyKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, on bo
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
 	}
+
 	if w != nil {
 		w = cmp.Or(v.Workspace(w.ID), w)
 	}
+
 	k := newKillSwitch(v, w)
 	if !on {
 		return k, nil
 	}
+
 	for run := range api.Filter(slices.Values(activeRuns(v, w)), isStoppedBySwitch) {
 		addStoppedRun(v, k, run)
 	}
+
 	for _, old := range before {
 		if run := v.Run(old.ID); run != nil && run.Phase.IsTerminal() && isStoppedBySwitch(run) {
 			addStoppedRun(v, k, run)
 		}
 	}
+
 	addOfflineRuns(v, k)
 	return k, nil
 }
@@ -108,6 +113,7 @@ func newKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 		Runs:        []model.StoppedRun{},
 		Unreachable: []model.StoppedRun{},
 	}
+
 	if w != nil {
 		k.Active = w.KillSwitch
 		k.Workspace = w.ID
@@ -143,9 +149,11 @@ func addStoppedRun(v *api.View, k *model.KillSwitch, run *model.Run) {
 		Phase:     run.Phase,
 		Node:      run.Node,
 	}
+
 	if inst := v.Instance(run.Instance); inst != nil {
 		s.Name = inst.Name
 	}
+
 	list := &k.Runs
 	if n := v.Node(run.Node); n != nil {
 		s.NodeName = n.Name

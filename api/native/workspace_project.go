@@ -63,6 +63,7 @@ func FindProject(v *api.View, w *model.Workspace, ref string) (*model.Project, e
 		}
 		return nil
 	})
+
 	switch {
 	case err != nil:
 		return nil, err
@@ -123,6 +124,7 @@ func updateProject(ctx context.Context, v *api.View, p *model.Project, in *updat
 	if err := api.RefuseChanges(ctx, p, "a project's ID and workspace are permanent", "id", "workspace"); err != nil {
 		return nil, err
 	}
+
 	b := &in.Body
 	return ChangeProject(ctx, v, p.Workspace, &state.UpdateProject{
 		ID:          p.ID,

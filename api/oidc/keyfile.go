@@ -35,10 +35,12 @@ func (f *fileKeys) VerifySignature(ctx context.Context, token string) ([]byte, e
 func (f *fileKeys) current() (*oidc.StaticKeySet, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	info, err := os.Stat(f.path)
 	if err == nil && f.loaded != nil && info.ModTime().Equal(f.modifiedAt) {
 		return f.loaded, nil
 	}
+
 	var next *oidc.StaticKeySet
 	if err == nil {
 		next, err = readKeys(f.path)
@@ -57,16 +59,19 @@ func readKeys(path string) (*oidc.StaticKeySet, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var set jose.JSONWebKeySet
 	if err := json.Unmarshal(text, &set); err != nil {
 		return nil, fmt.Errorf("%s isn't a valid JSON Web Key Set (RFC 7517): %w", path, err)
 	}
+
 	keys := &oidc.StaticKeySet{}
 	for _, k := range set.Keys {
 		if public := k.Public().Key; public != nil && k.Use != "enc" { // nil: a symmetric key
 			keys.PublicKeys = append(keys.PublicKeys, public)
 		}
 	}
+
 	if len(keys.PublicKeys) == 0 {
 		return nil, fmt.Errorf("no public signing keys found in %s", path)
 	}

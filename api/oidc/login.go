@@ -63,6 +63,7 @@ func (l *Login) client(ctx context.Context, redirect string) (*oauth2.Config, er
 	if err != nil {
 		return nil, err
 	}
+
 	secret, err := l.secret()
 	return &oauth2.Config{
 		ClientID:     l.config.ClientID,
@@ -88,10 +89,12 @@ func (l *Login) FinishLogin(ctx context.Context, f access.LoginFlow, code string
 	if err != nil {
 		return access.TokenClaims{}, err
 	}
+
 	tokens, err := client.Exchange(oidc.ClientContext(ctx, l.verifier.http), code, oauth2.VerifierOption(f.Verifier))
 	if err != nil {
 		return access.TokenClaims{}, model.Errorf(model.CodeUnauthorized, "%s rejected the sign-in: %v", l.Host(), err)
 	}
+
 	text, _ := tokens.Extra("id_token").(string) // an empty text is refused below
 	t, err := l.verifier.verify(ctx, text, l.config.ClientID)
 	switch {

@@ -61,6 +61,7 @@ func New(c Config) (*Verifier, error) {
 	case c.Audience == "":
 		return nil, errors.New("token authentication requires an audience, so that tokens issued for other apps are rejected")
 	}
+
 	c.UserClaim = cmp.Or(c.UserClaim, "sub")
 	v := &Verifier{c: c, http: &http.Client{Timeout: fetchTimeout}}
 	if c.JWKSFile != "" {
@@ -82,9 +83,11 @@ func (v *Verifier) verifier(ctx context.Context) (*oidc.IDTokenVerifier, error) 
 		SupportedSigningAlgs: algorithms,
 		Now:                  v.c.Now,
 	}
+
 	if v.keys != nil {
 		return oidc.NewVerifier(v.c.Issuer, v.keys, config), nil
 	}
+
 	provider, err := v.discover(ctx)
 	if err != nil {
 		return nil, err
@@ -127,6 +130,7 @@ func (v *Verifier) verify(ctx context.Context, token, audience string) (*oidc.ID
 	if err != nil {
 		return nil, err
 	}
+
 	t, err := verifier.Verify(ctx, token)
 	var expired *oidc.TokenExpiredError
 	switch {
@@ -154,10 +158,12 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 	if err := t.Claims(&claims); err != nil {
 		return access.TokenClaims{}, tokenError("can't parse claims: %v", err)
 	}
+
 	user, err := v.userOf(claims)
 	if err != nil {
 		return access.TokenClaims{}, err
 	}
+
 	identity := access.TokenClaims{User: user, ExpiresAt: t.Expiry, IssuedAt: t.IssuedAt}
 	roles := claimStrings(claims[v.c.RoleClaim])
 	if v.c.AdminRole != "" && slices.Contains(roles, v.c.AdminRole) {
@@ -167,11 +173,13 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 	if v.c.WorkspaceClaim == "" {
 		return identity, nil
 	}
+
 	// A token without this claim would give access to all workspaces of the user.
 	named := claimStrings(claims[v.c.WorkspaceClaim])
 	if len(named) != 1 || named[0] == "" {
 		return access.TokenClaims{}, tokenError("missing workspace claim %s (auth.workspace_claim)", v.c.WorkspaceClaim)
 	}
+
 	identity.Workspace = named[0]
 	for _, role := range []model.Role{model.RoleOwner, model.RoleAdmin, model.RoleMember} {
 		if slices.Contains(roles, string(role)) {
@@ -193,6 +201,7 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 	if len(names) != 1 || names[0] == "" {
 		return "", tokenError("missing user claim %s (auth.user_claim)", claim)
 	}
+
 	user := userPrefix + names[0]
 	if strings.HasSuffix(claim, "email") { // also claims such as https://lab.example/email
 		if claims[claim+"_verified"] != true { // anyone can enter an unverified address
@@ -204,6 +213,7 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 			return "", tokenError("%.80q in claim %s isn't an email address", user, claim)
 		}
 	}
+
 	// The JSON decoder turns all invalid characters into unicode.ReplacementChar, so two users could get the same name.
 	isHidden := func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar }
 	if model.ValidateUser(user) != nil || strings.ContainsFunc(user, isHidden) || strings.TrimSpace(names[0]) != names[0] {

@@ -40,14 +40,17 @@ func Publish(registered *huma.OpenAPI) *huma.OpenAPI {
 			Responses:       registered.Components.Responses,
 		},
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(securitySchemes)) {
 		doc.Security = append(doc.Security, map[string][]string{name: {}})
 	}
+
 	tags := map[string]bool{}
 	for _, op := range operationsOf(registered) {
 		doc.AddOperation(publishOperation(*op, schemas))
 		tags[op.Tags[0]] = true
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(tags)) {
 		doc.Tags = append(doc.Tags, &huma.Tag{Name: name})
 	}
@@ -69,12 +72,14 @@ func publishOperation(op huma.Operation, schemas *schemaSet) *huma.Operation {
 	for i, p := range op.Parameters {
 		op.Parameters[i] = publishParameter(*p)
 	}
+
 	if body := requestSchema(&op); body != nil {
 		op.RequestBody = &huma.RequestBody{
 			Required: op.RequestBody.Required,
 			Content:  map[string]*huma.MediaType{jsonType: {Schema: schemas.convert(body, nil, inRequest)}},
 		}
 	}
+
 	op.Responses = maps.Clone(op.Responses)
 	for status, r := range op.Responses {
 		if r.Ref == "" {

@@ -55,14 +55,17 @@ func normalizeParts(v reflect.Value, indexes []int, part func(reflect.Value, int
 		if v.Kind() == reflect.Struct && v.Field(i).IsZero() && canBeAbsent(v.Type().Field(i)) {
 			continue
 		}
+
 		filled, changed := normalize(part(v, i))
 		if v.Kind() == reflect.Struct && isInternal(v.Type().Field(i)) {
 			filled = reflect.Zero(filled.Type())
 			changed = true
 		}
+
 		if !changed {
 			continue
 		}
+
 		if !isCopy {
 			v = shallowCopy(v)
 			isCopy = true
@@ -105,6 +108,7 @@ func visitedFields(t reflect.Type) (indexes []int) {
 	if known, ok := visitedFieldsByType.Load(t); ok {
 		return known.([]int)
 	}
+
 	for f := range t.Fields() {
 		content := f.Type
 		if kind := content.Kind(); canBeAbsent(f) && (kind == reflect.Slice || kind == reflect.Map) {
@@ -114,6 +118,7 @@ func visitedFields(t reflect.Type) (indexes []int) {
 			indexes = append(indexes, f.Index[0])
 		}
 	}
+
 	visitedFieldsByType.Store(t, indexes)
 	return indexes
 }

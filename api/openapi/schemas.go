@@ -81,6 +81,7 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 			}
 		}
 	}
+
 	for _, op := range operationsOf(doc) {
 		s.findReferences(requestSchema(op), skipped)
 		for _, r := range op.Responses {
@@ -89,6 +90,7 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 			}
 		}
 	}
+
 	// The remaining schemas are those of errors and of the messages of websockets, and huma's unused error types.
 	for name := range s.registered.Map() {
 		if ref := refPrefix + name; !skipped[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), modulePrefix) {
@@ -161,6 +163,7 @@ func (s *schemaSet) publishObject(ref string, d direction) string {
 	if d == inAnswer && answer != nil {
 		return ref
 	}
+
 	object := s.convertObject(ref, d)
 	switch {
 	case d == inAnswer:
@@ -170,10 +173,12 @@ func (s *schemaSet) publishObject(ref string, d direction) string {
 	case answer != nil:
 		name += "Input"
 	}
+
 	// Only requests forbid unknown properties: a client must accept the answers of later versions.
 	if d == inRequest {
 		object.AdditionalProperties = false
 	}
+
 	s.published.Map()[name] = object
 	return refPrefix + name
 }
@@ -235,6 +240,7 @@ func (s *schemaSet) convertField(from *huma.Schema, f reflect.StructField, d dir
 		// read-only.
 		to.ReadOnly, to.Nullable = false, to.Nullable && !canBeAbsent(f)
 	}
+
 	if most, err := strconv.ParseFloat(f.Tag.Get("most"), 64); err == nil {
 		least, _ := strconv.ParseFloat(f.Tag.Get("least"), 64) // 0 without the tag
 		// The tags "least" and "most" give the range of an option. 0 is always valid, so the minimum must not exclude it.

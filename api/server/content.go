@@ -70,6 +70,7 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		return nil
 	}
+
 	req := api.RequestOf(r.Context())
 	streamed := a.IsStreamed(pattern)
 	codings := []string{"identity", "gzip", "x-gzip"}
@@ -79,20 +80,24 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 		// ResponseWriter. The compressing ResponseWriter would belong to another request by then.
 		r.Header.Del("Accept-Encoding")
 	}
+
 	if coding := r.Header.Get("Content-Encoding"); coding != "" && !slices.Contains(codings, coding) {
 		w.Header().Set("Accept-Encoding", strings.Join(codings, ", "))
 		return api.NewProblem(http.StatusUnsupportedMediaType, model.CodeMalformed,
 			fmt.Sprintf("unsupported Content-Encoding %.40q. Send the body uncompressed", coding), nil)
 	}
+
 	if !streamed {
 		if fields := discardedFields(req.Dialect, pattern); fields != nil {
 			req.Body, err = a.readBodyWithout(w, r, fields)
 		} else {
 			req.Body, err = readBody(w, r)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		r.Body = io.NopCloser(bytes.NewReader(req.Body))
 		a.Gate.ChargeBody(r, len(req.Body))
 	}
@@ -105,7 +110,9 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	if access.IsSignIn(r.URL.Path) {
 		limit = access.MaxSignInBody
 	}
+
 	control := http.NewResponseController(w)
+
 	// Connections without deadlines, such as test recorders, return an error here.
 	_ = control.SetReadDeadline(time.Now().Add(bodyTimeout))
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))

@@ -22,6 +22,7 @@ func (a *API) registerHealth(mux *http.ServeMux, checkReady func(context.Context
 		}
 		writeJSON(w, map[string]string{"status": "ready"})
 	})
+
 	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, model.VersionInfo{
 			Version:        a.Version,
@@ -29,6 +30,7 @@ func (a *API) registerHealth(mux *http.ServeMux, checkReady func(context.Context
 			ClusterVersion: state.Version,
 		})
 	})
+
 	if a.Metrics != nil {
 		mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
 			if err := access.CheckMetrics(r.Context()); err != nil {
@@ -49,6 +51,7 @@ func (a *API) checkReady(ctx context.Context) error {
 	if v.Cluster() == nil {
 		return model.Errorf(model.CodeUnavailable, "the cluster isn't initialized yet")
 	}
+
 	n := v.Node(a.NodeID)
 	switch {
 	case n == nil:

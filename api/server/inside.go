@@ -33,6 +33,7 @@ func (a *API) withOwnerShare(owner string, next http.Handler) http.Handler {
 	if a.WorkerStatus == nil {
 		return next
 	}
+
 	stored, _ := a.ownerShares.LoadOrStore(owner, semaphore.NewWeighted(maxForwarded/4))
 	share := stored.(*semaphore.Weighted)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

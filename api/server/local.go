@@ -37,6 +37,7 @@ func (a *API) forLocalAdmin(handle func(http.ResponseWriter, *http.Request) erro
 		default:
 			err = handle(w, r)
 		}
+
 		if err != nil {
 			api.WriteError(w, r, err)
 		}
@@ -49,18 +50,22 @@ func (a *API) writeLocalLogs(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || tail < -1 {
 		return model.InvalidField("tail", "must be a number of lines (got %q)", query.Get("tail"))
 	}
+
 	lines := native.LogRange{
 		Tail:       tail,
 		Since:      query.Get("since"),
 		Follow:     query.Get("follow") == "true",
 		Timestamps: query.Get("timestamps") == "true",
 	}
+
 	spec, err := lines.LogSpec(a.Now())
 	if err != nil {
 		return err
 	}
+
 	ctx, stop := a.WithShutdown(r.Context())
 	defer stop()
+
 	response := &stream.Response{Writer: w, ContentType: "text/plain; charset=utf-8"}
 	if err := a.ShutdownError(a.LocalLogs(ctx, r.PathValue("run"), spec, response)); !response.End(model.ErrorOf(err)) {
 		return err

@@ -30,35 +30,43 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 			ResponseHeader: w.Header(),
 			Version:        a.Version,
 		}
+
 		r = r.WithContext(api.WithRequest(a.Gate.Authenticate(r), req))
 		w.Header().Set("X-Request-Id", req.ID)
 		_, callerErr := access.PrincipalOf(r.Context())
 		if callerErr != nil && r.ContentLength != 0 && r.ProtoMajor == 1 {
 			w.Header().Set("Connection", "close") // else http.Server would read the body before it answers
 		}
+
 		recorder := &statusRecorder{ResponseWriter: w}
 		start := time.Now()
 		defer a.finishRequest(recorder, r, start)
+
 		if isCompletion(mux, r, req.Dialect) {
 			r = r.WithContext(access.WithCompletion(r.Context()))
 		}
+
 		if err := a.Gate.Limit(r); err != nil {
 			api.WriteError(recorder, r, err)
 			return
 		}
+
 		normalizeHeaders(r.Header)
 		if wantsEventStream(r) {
 			r.URL = r.URL.JoinPath("stream")
 		}
+
 		_, pattern := mux.Handler(r)
 		isStream := a.IsStreamed(pattern) || isLongLived(r, pattern) ||
 			req.Dialect != nil && slices.Contains(req.Dialect.Streams, routeOf(pattern))
+
 		recorder.done = a.Observe(routeOf(pattern), r.Method, isStream)
 		needsCaller := a.Cluster != nil && (req.Dialect != nil || strings.HasPrefix(routeOf(pattern), api.BasePath))
 		if needsCaller && callerErr != nil { // the body isn't read, and validation errors aren't shown
 			api.WriteError(recorder, r, callerErr)
 			return
 		}
+
 		if pattern == "" {
 			problem := unknownRouteProblem(mux, recorder, r, unknownPath)
 			// Unknown tells the client that this berthd may be too old. That would be wrong on a worker (no Cluster),
@@ -69,10 +77,12 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 			api.WriteError(recorder, r, problem)
 			return
 		}
+
 		if err := a.prepareBody(recorder, r, pattern); err != nil {
 			api.WriteError(recorder, r, err)
 			return
 		}
+
 		// Streams aren't compressed, because their handlers decide when bytes are sent. The pages of the sign-in aren't
 		// compressed, because they contain secret codes, which the compressed size could help to guess.
 		if a.HasStreamedResponse(pattern) || pattern == transferRoute || access.IsSignIn(r.URL.Path) {
@@ -122,6 +132,7 @@ func (a *API) finishRequest(w *statusRecorder, r *http.Request, start time.Time)
 			a.Log.With("request_id", api.RequestOf(r.Context()).ID, "method", r.Method, "path", r.URL.Path).Log(r.Context(), level, what, more...)
 		}
 	}
+
 	if p := recover(); p != nil {
 		if err, ok := p.(error); ok && errors.Is(err, http.ErrAbortHandler) {
 			panic(p)
@@ -133,6 +144,7 @@ func (a *API) finishRequest(w *statusRecorder, r *http.Request, start time.Time)
 		}
 		return
 	}
+
 	if w.status >= http.StatusInternalServerError && w.status != http.StatusServiceUnavailable {
 		logRequest(slog.LevelError, "request failed", "status", w.status, "duration", time.Since(start))
 		return

@@ -39,6 +39,7 @@ func New(c api.Config) (*API, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.Gate = access.New(c.Config, access.API{
 		Cluster:    s.Cluster,
 		Log:        s.Log,
@@ -61,16 +62,19 @@ func New(c api.Config) (*API, error) {
 			return native.StartPath(&api.View{View: v, Service: s, Caller: caller}, inst, port)
 		},
 	})
+
 	a := &API{Service: s}
 	if c.WorkerStatus != nil {
 		a.serveWorker()
 		return a, nil
 	}
+
 	mux := http.NewServeMux()
 	s.Serve(mux, nativeRoutes())
 	for _, d := range c.Dialects {
 		s.Serve(mux, d.Routes())
 	}
+
 	a.registerHealth(mux, a.checkReady)
 	a.registerLocal(mux)
 	s.Gate.Register(mux)

@@ -54,10 +54,12 @@ func (a *API) divert(route string, matches func(*http.Request) bool, proxy http.
 			next.ServeHTTP(w, r)
 			return
 		}
+
 		req := &api.Request{ID: requestID(r), Method: r.Method, Path: r.URL.EscapedPath(), Dialect: proxyErrors}
 		w.Header().Set("X-Request-Id", req.ID)
 		recorder := &statusRecorder{ResponseWriter: w, done: a.Observe(route, r.Method, true)}
 		defer recorder.reportDone()
+
 		a.Streams.Add(1)
 		defer a.Streams.Done()
 		proxy(recorder, r.WithContext(api.WithRequest(r.Context(), req)))

@@ -22,19 +22,23 @@ func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
 		MaxConns:         maxTransfers,
 		MaxConnsPerOwner: maxTransfersPerUser,
 	}
+
 	mux.HandleFunc(transferRoute, func(w http.ResponseWriter, outer *http.Request) {
 		caller, err := access.PrincipalOf(outer.Context())
 		if err != nil {
 			api.WriteError(w, outer, err)
 			return
 		}
+
 		ctx, cancel := context.WithCancel(access.WithRemoteClient(context.Background()))
 		defer cancel()
 		defer context.AfterFunc(a.Shutdown, cancel)()
+
 		conn := transfers.Accept(ctx, w, outer, caller.User)
 		if conn == nil {
 			return
 		}
+
 		conn.Serve(a.Server(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			// A reverse proxy can't see these requests, so they mustn't reach the rest of the API.
 			if _, pattern := mux.Handler(r); !a.IsStreamed(pattern) && !a.HasStreamedResponse(pattern) || r.Header.Get("Upgrade") != "" {

@@ -27,6 +27,7 @@ func (a *API) serveWorker() {
 		}
 		return nil
 	})
+
 	a.registerLocal(mux)
 	a.Gate.Register(mux)
 	mux.HandleFunc("GET "+api.BasePath+"/status", func(w http.ResponseWriter, r *http.Request) {
@@ -36,6 +37,7 @@ func (a *API) serveWorker() {
 		}
 		writeJSON(w, openapi.ForClients(a.WorkerStatus()))
 	})
+
 	own := withWorkspacePrefix(a.withRequest(mux, "a worker's control socket only supports the status, ps and logs commands. "+
 		"Set BERTH_TOKEN to have requests forwarded to a server, or run the command on a server"))
 	servers := a.proxyToServer()
@@ -66,6 +68,7 @@ func (a *API) proxyToServer() http.Handler {
 		req := a.earlyRequest(r)
 		ctx, stop := a.WithShutdown(api.WithRequest(r.Context(), req))
 		defer stop()
+
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
@@ -76,23 +79,27 @@ func (a *API) proxyToServer() http.Handler {
 				Advise("Close some event streams, logs or port forwards, or connect to a server directly"))
 			return
 		}
+
 		// Anonymous and authenticated connections have separate limits. A worker can't check keys, so it counts the
 		// connection as authenticated until the server answers.
 		conn := connlimit.FromContext(r.Context())
 		conn.SetClient("callers with an API key") // undone below if the server refuses the key
 		a.Streams.Add(1)
 		defer a.Streams.Done()
+
 		r = r.WithContext(ctx)
 		fail := func(w http.ResponseWriter, r *http.Request, err error) {
 			w.Header().Set("X-Request-Id", req.ID)
 			api.WriteError(w, r, model.Errorf(model.CodeUnavailable, "can't forward the request to a server: %v", err).
 				Advise("To see what runs on this node, run 'sudo berth ps' without an API key"))
 		}
+
 		transport := a.ServerTransport()
 		if transport == nil {
 			fail(w, r, errors.New("no server is reachable"))
 			return
 		}
+
 		// Without full duplex, Go reads a whole upload before the client sees an early error.
 		_ = http.NewResponseController(w).EnableFullDuplex()
 		(&httputil.ReverseProxy{

@@ -29,6 +29,7 @@ func withWorkspacePrefix(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
+
 		workspace, _ := url.PathUnescape(escaped) // EscapedPath returns valid escapes
 		r = r.Clone(api.WithAddressedWorkspace(r.Context(), workspace))
 		r.URL.Path, _ = url.PathUnescape(rest)

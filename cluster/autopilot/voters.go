@@ -67,8 +67,10 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 	if faultTolerance(all, isVoter) < 0 {
 		return Change{} // no change can be committed
 	}
+
 	all = slices.Clone(all)
 	slices.SortFunc(all, compareRank)
+
 	// Handle replaced ids first. The server's new id needs the same address, and Raft allows each address only once.
 	for _, s := range all {
 		switch {
@@ -78,6 +80,7 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 			return Change{UpdateAddress, s.ID, s.Address}
 		}
 	}
+
 	for _, s := range all {
 		address := uniqueAddress(all, &s)
 		mustLeaveRaft := s.isInRaft() && (!s.isInCluster() || s.IsLeaving)
@@ -132,6 +135,7 @@ func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Chan
 	if !slices.ContainsFunc(ranked, func(s Server) bool { return s.IsLeader && s.IsLeaving }) {
 		return Change{}
 	}
+
 	for _, s := range ranked {
 		switch {
 		case s.IsLeaving || !s.isInCluster() || !s.isInRaft() || s.HealthyFor == 0:
@@ -151,17 +155,20 @@ func balanceVotes(all []Server, stabilizationTime time.Duration) Change {
 	if faultTolerance(all, isChosen) <= faultTolerance(all, isVoter) && countVoters(all)%2 == 1 {
 		return Change{}
 	}
+
 	// First silent voters lose their votes, then new servers get votes, then answering voters
 	// lose votes.
 	for _, silent := range []bool{true, false} {
 		if !silent && countVoters(all) == 2 && slices.ContainsFunc(all, mayVoteSoon) {
 			break // with one voter, new entries would have only one copy until the third server votes
 		}
+
 		for _, s := range all {
 			if s.IsVoter && !chosen[s.ID] && !s.IsLeader && (s.SilentFor > 0) == silent && hasQuorumWithout(all, s.ID) {
 				return Change{Demote, s.ID, s.RaftAddress}
 			}
 		}
+
 		for _, s := range all {
 			if !s.IsVoter && chosen[s.ID] {
 				return Change{Promote, s.ID, s.RaftAddress}
@@ -196,10 +203,12 @@ func chooseVoters(ranked []Server, stabilizationTime time.Duration) map[string]b
 			candidates = append(candidates, s.ID)
 		}
 	}
+
 	n := min(len(candidates), MaxVoters)
 	if n%2 == 0 && n > 0 {
 		n--
 	}
+
 	chosen := map[string]bool{}
 	for _, id := range candidates[:n] {
 		chosen[id] = true

@@ -97,8 +97,10 @@ func (d *Digester) compute(snapshot *state.Snapshot, index uint64) {
 	if err != nil && !errors.Is(err, errStopped) {
 		d.log.Error("failed to compute state digest", "index", index, "error", err)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.busy = false
 	d.interval = intervalFor(d.minInterval, took)
 	if err == nil {
@@ -158,10 +160,12 @@ func FindDifference(digests map[string][]Digest, servers int) (found Difference)
 			sums[d.Index][d.Sum] = append(sums[d.Index][d.Sum], id)
 		}
 	}
+
 	for index, idsBySum := range sums {
 		if len(idsBySum) == 1 {
 			continue
 		}
+
 		d := Difference{Index: index}
 		for sum, ids := range idsBySum {
 			if 2*len(ids) > servers {
@@ -170,6 +174,7 @@ func FindDifference(digests map[string][]Digest, servers int) (found Difference)
 				d.Servers = append(d.Servers, ids...)
 			}
 		}
+
 		slices.Sort(d.Servers)
 		if found.Index == 0 || d.isPreferredTo(&found) {
 			found = d

@@ -57,6 +57,7 @@ func readRecords(path string, add func(record)) (damaged int, err error) {
 		return 0, err
 	}
 	defer f.Close()
+
 	lines := bufio.NewReaderSize(f, maxLine)
 	for err == nil || errors.Is(err, bufio.ErrBufferFull) {
 		var line []byte
@@ -69,6 +70,7 @@ func readRecords(path string, add func(record)) (damaged int, err error) {
 			damaged++
 		}
 	}
+
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
@@ -96,6 +98,7 @@ func (s *Store) Save() (err error) {
 	f := s.file
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	s.mu.Lock()
 	records := s.unsaved
 	s.unsaved = nil
@@ -103,11 +106,13 @@ func (s *Store) Save() (err error) {
 		records = s.records(func(model.Day) bool { return true })
 	}
 	s.mu.Unlock()
+
 	if f.room < 0 {
 		err = f.replace(records)
 	} else if len(records) > 0 {
 		err = f.append(records)
 	}
+
 	if err != nil {
 		f.room = -1
 		return fmt.Errorf("save GPU history: %w", err)

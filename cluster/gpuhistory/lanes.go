@@ -33,6 +33,7 @@ func lanesOf(view state.View, node string) lanes {
 			}
 		}
 	}
+
 	for index := 0; len(rest) > 0; index++ {
 		if all[index] == nil {
 			all[index] = rest[0]

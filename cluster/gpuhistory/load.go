@@ -59,6 +59,7 @@ func (l *Load) minutes() (cells []cell) {
 	if l.IsCoarse {
 		width = coarseMinutes
 	}
+
 	for i, percent := range l.Percent {
 		c := cellOf(percent)
 		if percent > 100 {
@@ -67,6 +68,7 @@ func (l *Load) minutes() (cells []cell) {
 			c.low = min(percent, l.Min[i])
 			c.high = min(100, max(percent, l.Max[i]))
 		}
+
 		for range width {
 			cells = append(cells, c)
 		}
@@ -93,6 +95,7 @@ func (s *Store) mergeLoad(l *Load) (changed bool) {
 			part = downsample(part, first)
 			first = first / coarseMinutes
 		}
+
 		for i, value := range part {
 			if value != unknownCell && cells[first+i] == unknownCell {
 				cells[first+i] = value
@@ -138,6 +141,7 @@ func (s *Store) pruneLoads(now time.Time) {
 				days[day] = downsample(cells, 0)
 			}
 		}
+
 		if len(days) == 0 {
 			delete(s.loads, lane)
 		}
@@ -163,6 +167,7 @@ func (s *Store) loadOf(lane laneKey, w *window) []cell {
 			at = next
 		}
 	}
+
 	for len(summaries) > 0 && summaries[len(summaries)-1].weight == 0 {
 		summaries = summaries[:len(summaries)-1]
 	}

@@ -14,26 +14,31 @@ import (
 func (s *Store) Observe(view state.View, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	epoch := view.Epoch()
 	if !s.observedAt.Less(epoch) || view.Cluster() == nil {
 		return
 	}
+
 	lanes := laneCache{view, map[string]lanes{}}
 	add := func(run *model.Run) {
 		if len(run.Devices) > 0 && !run.Times.Assigned.IsZero() {
 			s.add(record{Run: describeRun(view, run, lanes.of(run.Node))})
 		}
 	}
+
 	for run := range view.RunsWrittenSince(s.observed) {
 		if run.Times.Ended.After(now.Add(-Retention)) {
 			add(run)
 		}
 	}
+
 	for w := range view.Workspaces("") {
 		for run := range view.ActiveRuns(w.ID) {
 			add(run)
 		}
 	}
+
 	s.endForgottenRuns(view, now)
 	s.observeOutages(view, lanes, now)
 	s.observed = view
@@ -72,15 +77,18 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 			Rate:      run.Rate,
 		},
 	}
+
 	if run.Phase.IsTerminal() {
 		r.Until, r.Cost, r.IdleCost = run.Times.Ended.UTC(), run.Cost, model.Cost(run.Rate, run.Unused.IdleMS)
 	}
+
 	for _, held := range run.Devices {
 		d := view.Device(held.UUID)
 		index, ok := lanes.indexOf(d)
 		if !ok {
 			continue
 		}
+
 		r.GPUs = append(r.GPUs, index)
 		r.GPUType = lanes[index].Type
 		r.Slice = d.Profile
@@ -89,6 +97,7 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 			r.FractionMilli = max(1, lanes.portionOf(d, index)*held.Milli/gpu.MilliPerDevice)
 		}
 	}
+
 	slices.Sort(r.GPUs)
 	r.GPUs = slices.Compact(r.GPUs)
 	r.addNames(view, run)
@@ -102,6 +111,7 @@ func (r *Run) addNames(view state.View, run *model.Run) {
 			r.Owner = inst.Owner
 		}
 	}
+
 	if array := view.Instance(run.Array); array != nil {
 		r.Array = array.Name
 	}
@@ -111,6 +121,7 @@ func (r *Run) addNames(view state.View, run *model.Run) {
 	if w := view.Workspace(run.Workspace); w != nil {
 		r.WorkspaceSlug = w.Slug
 	}
+
 	if n := view.Node(run.Node); n != nil {
 		r.NodeName = n.Name
 	}

@@ -30,6 +30,7 @@ func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) 
 			s.add(record{Outage: &o})
 		}
 	}
+
 	for key, o := range over {
 		end := view.At()
 		if n, d := view.Node(key.node), lanes.of(key.node)[key.gpu]; n != nil && o.Kind == timeline.Down {
@@ -55,11 +56,13 @@ func outagesOf(view state.View, n *model.Node, lanes lanes) (all []Outage) {
 		}
 		all = append(all, outage)
 	}
+
 	whole := outageOfNode(view, n)
 	indexes := slices.Sorted(maps.Keys(lanes))
 	if whole.Kind != "" && len(lanes) > 0 {
 		add(whole, indexes...)
 	}
+
 	for _, index := range indexes {
 		if o := outageOfGPU(view, lanes[index]); o.Kind != "" && o.Kind != whole.Kind {
 			add(o, index)
@@ -113,6 +116,7 @@ func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	if problem.Reason == "" || problem.Reason == gpu.ReasonChecking || problem.Reason == gpu.ReasonUnusable && isSliced(view, d) {
 		return timeline.Outage{}
 	}
+
 	o := timeline.Outage{
 		Kind:    timeline.Broken,
 		From:    cmp.Or(d.FaultySince, d.RunsFailSince, d.Since),
@@ -120,6 +124,7 @@ func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 		Advice:  problem.Message,
 		Command: problem.Command,
 	}
+
 	if problem.Reason == gpu.ReasonDrained {
 		o.From, o.Cause = d.Drains[0].Since, "drained by "+d.Drains[0].Owner()
 	}

@@ -54,6 +54,7 @@ func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	case to.Unix() <= 0:
 		return nil, model.InvalidField("to", "must be after 1970 (got %s)", words.Time(to))
 	}
+
 	first := max(0, from.Unix())
 	seconds := to.Unix() - first
 	steps := int64(max(1, min(maxSteps, maxLoadCells/max(1, lanes))))
@@ -89,6 +90,7 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 		lanes:  laneCache{view, map[string]lanes{}},
 		hosts:  map[string]*timeline.NodeLanes{},
 	}
+
 	count := 0
 	for n := range view.Nodes() {
 		// A query for one instance gets only the lanes of its runs, which addRuns adds.
@@ -97,12 +99,15 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 			b.addLanes(n.ID, n.Name, "", slices.Collect(maps.Keys(b.lanes.of(n.ID))))
 		}
 	}
+
 	var err error
 	if b.window, err = newWindow(q, now, count); err != nil {
 		return nil, err
 	}
+
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	answer := &timeline.Timeline{
 		From:        b.from,
 		To:          b.to,
@@ -110,12 +115,14 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 		StepSeconds: b.stepSeconds,
 		OmittedRuns: b.addRuns(),
 	}
+
 	b.addOutages()
 	b.addReservations()
 	for _, h := range b.hosts {
 		b.completeLanes(h)
 		answer.Hosts = append(answer.Hosts, *h)
 	}
+
 	slices.SortFunc(answer.Hosts, func(x, y timeline.NodeLanes) int { return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.ID, y.ID)) })
 	return answer, nil
 }
@@ -132,6 +139,7 @@ func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.No
 		}
 		b.hosts[node] = h
 	}
+
 	for _, index := range indexes {
 		if at, found := findLane(h, index); !found {
 			h.Lanes = slices.Insert(h.Lanes, at, timeline.Lane{Index: index, Type: gpuType})
@@ -167,6 +175,7 @@ func (b *query) completeLanes(h *timeline.NodeLanes) {
 				lane.LoadNow = new(int(percent))
 			}
 		}
+
 		if d := b.lanes.of(h.ID)[lane.Index]; d != nil && n != nil {
 			lane.UUID = d.UUID
 			lane.Type = d.Type
@@ -198,6 +207,7 @@ func (b *query) addReservations() {
 					indexes = append(indexes, index)
 				}
 			}
+
 			slices.Sort(indexes)
 			shown := timeline.LaneReservation{
 				ID:    r.ID,
@@ -206,10 +216,12 @@ func (b *query) addReservations() {
 				From:  r.From,
 				Until: r.Until,
 			}
+
 			if b.CanSee(r.Workspace) {
 				shown.User = r.User
 				shown.Workspace = r.Workspace
 			}
+
 			if h := b.hosts[part.Node]; shown.GPUs != nil {
 				h.Reservations = append(h.Reservations, shown)
 			}

@@ -21,6 +21,7 @@ func (b *query) withIdleSpans(stored *Run) *Run {
 	for _, span := range r.Idle {
 		sum += span.Cost
 	}
+
 	if !r.Until.IsZero() {
 		spreadDifference(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, int64(len(r.Idle))*maxClockError.Milliseconds()))
 	} else if run := b.view.Run(r.Run); run != nil {
@@ -30,6 +31,7 @@ func (b *query) withIdleSpans(stored *Run) *Run {
 			r.EndsBy = later(end, b.now).UTC()
 		}
 	}
+
 	r.Idle = slices.DeleteFunc(r.Idle, func(s timeline.IdleSpan) bool { return !b.overlaps(s.From, s.Until) })
 	return &r
 }
@@ -46,17 +48,21 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 			until = b.now
 			shown = time.Time{}
 		}
+
 		if !until.After(idle.From) {
 			continue
 		}
+
 		if len(spans) == 0 || !isSameTime(spans[len(spans)-1].From, idle.From) || !isSameTime(spans[len(spans)-1].Until, shown) {
 			spans = append(spans, timeline.IdleSpan{From: idle.From, Until: shown})
 		}
+
 		span := &spans[len(spans)-1]
 		rate := r.Rate / int64(len(r.GPUs))
 		span.GPUs = append(span.GPUs, idle.GPU)
 		slices.Sort(span.GPUs)
 		span.Rate += rate
+
 		// As in the ledger, the first minute (ShortestIdleTime) counts as a normal pause, and not as idle cost.
 		span.Cost += model.Cost(rate, (until.Sub(idle.From) - gpu.ShortestIdleTime).Milliseconds())
 	}

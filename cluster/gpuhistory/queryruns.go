@@ -22,6 +22,7 @@ func (b *query) addRuns() (omitted int) {
 			selected = append(selected, r)
 		}
 	}
+
 	slices.SortFunc(selected, func(x, y *Run) int { return cmp.Or(x.From.Compare(y.From), cmp.Compare(x.Run, y.Run)) })
 	periodOf := func(r *Run) (from, until time.Time) { return closePeriod(r.From, r.Until) }
 	runs := keepLongest(b.joinShortRuns(selected), maxRuns, time.Time{}, periodOf)
@@ -43,11 +44,13 @@ func limitIdleSpans(runs []*Run) {
 			spans = append(spans, &r.Idle[i])
 		}
 	}
+
 	periodOf := func(s *timeline.IdleSpan) (from, until time.Time) { return closePeriod(s.From, s.Until) }
 	isKept := map[*timeline.IdleSpan]bool{}
 	for _, span := range keepLongest(spans, maxIdleSpans, time.Time{}, periodOf) {
 		isKept[span] = true
 	}
+
 	for _, r := range runs {
 		var idle []timeline.IdleSpan
 		for i := range r.Idle {
@@ -77,9 +80,11 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 			last.join(r)
 			continue
 		}
+
 		for _, index := range r.GPUs {
 			delete(open, laneKey{r.Node, index})
 		}
+
 		joined = append(joined, r)
 		if isShort(r.From, r.Until) && b.Instance == "" {
 			open[lane] = r
@@ -120,6 +125,7 @@ func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
 			r.Idle[i].Rate = 0
 			r.Idle[i].Cost = 0
 		}
+
 		return timeline.LaneRun{
 			GPUs:          r.GPUs,
 			From:          r.From,
@@ -132,10 +138,12 @@ func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
 			Idle:          r.Idle,
 		}
 	}
+
 	if b.view.Instance(cmp.Or(r.ArrayID, r.Instance)) == nil { // tasks of an array exist as long as the array
 		r.Instance = ""
 		r.ArrayID = ""
 	}
+
 	r.Name = cmp.Or(r.Name, namelessRun)
 	return r
 }

@@ -48,11 +48,13 @@ func (r *Recorder) Run(ctx context.Context) error {
 	loops.Go(func() { r.copyFromServers(ctx) })
 	loops.Go(func() { r.saveRegularly(ctx) })
 	loops.Wait()
+
 	r.Store.mu.Lock()
 	for node, last := range r.Store.samples {
 		r.Store.closeMinute(node, last)
 	}
 	r.Store.mu.Unlock()
+
 	if err := r.Store.Save(); err != nil {
 		r.Log.Warn("failed to save GPU history on shutdown; recent samples were lost", "error", err)
 	}
@@ -115,9 +117,11 @@ func (r *Recorder) saveRegularly(ctx context.Context) {
 			prunedAt = now
 			err = nil
 		}
+
 		if err != nil {
 			return
 		}
+
 		if err = r.Store.Save(); err != nil {
 			r.Log.Warn("failed to save GPU history; keeping it in memory", "error", err)
 		}
@@ -146,6 +150,7 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 func (r *Recorder) backupDays(ctx context.Context, server string, from, until time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
+
 	for day := model.DayOf(until); day >= model.DayOf(from); day-- {
 		text, err := r.Cluster.GPUHistoryOf(ctx, server, day)
 		if err != nil {

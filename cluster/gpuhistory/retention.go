@@ -53,6 +53,7 @@ func keepLongest[T any](items []T, limit int, oldest time.Time, period func(T) (
 	if len(items) <= limit {
 		return items
 	}
+
 	lengths := make([]time.Duration, len(items))
 	order := make([]int, len(items))
 	for i, x := range items {
@@ -60,6 +61,7 @@ func keepLongest[T any](items []T, limit int, oldest time.Time, period func(T) (
 		lengths[i] = until.Sub(from)
 		order[i] = i
 	}
+
 	slices.SortFunc(order, func(a, b int) int { return cmp.Or(cmp.Compare(lengths[b], lengths[a]), cmp.Compare(a, b)) })
 	slices.Sort(order[:limit])
 	for to, from := range order[:limit] {

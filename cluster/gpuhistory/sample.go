@@ -42,8 +42,10 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*summary{}, isIdle: map[runLane]bool{}}
 	whole := map[int]float64{}
 	sliced := map[int]float64{}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, r := range samples {
 		d := view.Device(r.UUID)
 		index, ok := lanes.indexOf(d)
@@ -51,17 +53,20 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 		if !ok || !known || math.IsNaN(utilization) {
 			continue
 		}
+
 		if d.Parent == "" {
 			whole[index] = utilization
 		} else {
 			sliced[index] += utilization * float64(lanes.portionOf(d, index)) / gpu.MilliPerDevice
 		}
+
 		for _, span := range idleSpansOf(view, d, &r, now) {
 			span.GPU = index
 			next.isIdle[runLane{span.Run, index}] = true
 			s.add(record{Idle: &span})
 		}
 	}
+
 	for _, utilizations := range []map[int]float64{sliced, whole} {
 		for index, utilization := range utilizations {
 			next.percent[index] = byte(math.Round(100 * min(1, max(0, utilization))))
@@ -79,6 +84,7 @@ func (s *Store) addSample(node string, next *sample) {
 	} else if last != nil {
 		s.closeMinute(node, last)
 	}
+
 	s.samples[node] = next
 	for index, percent := range next.percent {
 		cells := s.cellsOf(laneKey{node, index}, day, false)
@@ -107,21 +113,25 @@ func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Sample, now time.Time) (
 	if !r.IsIdle(r.At) {
 		return nil
 	}
+
 	at := r.At
 	if now.Sub(at).Abs() > maxClockError {
 		at = now
 	}
+
 	for _, holder := range d.Holders {
 		run := view.Run(holder.Run)
 		if run == nil || run.Times.Running.IsZero() || run.Phase.IsTerminal() || view.UnchargedGPU(run) != nil {
 			continue
 		}
+
 		from := later(at.Add(-r.At.Sub(r.IdleSince)), run.Times.Assigned)
 		for _, held := range run.Devices {
 			if other := view.Device(held.UUID); other != nil {
 				from = later(from, other.Since) // the end of a fault
 			}
 		}
+
 		spans = append(spans, Idle{
 			Run:   run.ID,
 			From:  from.Truncate(time.Second).UTC(),

@@ -146,6 +146,7 @@ func (s *Store) mergeRun(r *Run) bool {
 		if r.Phase == model.PhaseLost && !old.Until.IsZero() && r.Until.After(old.Until) { // another server has guessed the end
 			return false
 		}
+
 		r.GPUs = old.GPUs
 		r.FractionMilli = old.FractionMilli
 		r.Slice = old.Slice
@@ -159,9 +160,11 @@ func (s *Store) mergeRun(r *Run) bool {
 			r.WorkspaceSlug = old.WorkspaceSlug
 		}
 	}
+
 	if len(r.GPUs) == 0 || reflect.DeepEqual(r, old) {
 		return false
 	}
+
 	s.runs[r.Run] = r
 	return true
 }
@@ -172,9 +175,11 @@ func (s *Store) mergeIdle(span Idle) bool {
 	covered := slices.ContainsFunc(spans, func(old Idle) bool {
 		return old.GPU == span.GPU && !old.From.After(span.From) && !old.Until.Before(span.Until)
 	})
+
 	if covered || !span.Until.After(span.From) {
 		return false
 	}
+
 	spans = slices.DeleteFunc(spans, func(old Idle) bool {
 		if old.GPU != span.GPU || !old.From.Before(span.Until) || !span.From.Before(old.Until) {
 			return false
@@ -182,6 +187,7 @@ func (s *Store) mergeIdle(span Idle) bool {
 		span.From, span.Until = earlier(span.From, old.From), later(span.Until, old.Until)
 		return true
 	})
+
 	at, _ := slices.BinarySearchFunc(spans, span, func(a, b Idle) int { return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.GPU, b.GPU)) })
 	s.idle[span.Run] = slices.Insert(spans, at, span)
 	return true
@@ -199,6 +205,7 @@ func (s *Store) mergeOutage(o Outage) bool {
 		s.current[key] = o
 		return !reflect.DeepEqual(o, current)
 	}
+
 	endsCurrent := hasCurrent && current.From.Equal(o.From)
 	if endsCurrent {
 		delete(s.current, key)
@@ -206,6 +213,7 @@ func (s *Store) mergeOutage(o Outage) bool {
 	if !o.Until.After(o.From) || o.Kind == timeline.Down && o.Until.Sub(o.From) < shortestDowntime {
 		return endsCurrent
 	}
+
 	for i := range s.outages[key] {
 		if old := &s.outages[key][i]; old.From.Before(o.Until) && o.From.Before(old.Until) {
 			changed := endsCurrent || o.From.Before(old.From) || o.Until.Before(old.Until)
@@ -213,6 +221,7 @@ func (s *Store) mergeOutage(o Outage) bool {
 			return changed
 		}
 	}
+
 	s.outages[key] = append(s.outages[key], o)
 	return true
 }
@@ -226,6 +235,7 @@ func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
 			all = append(all, record{Run: r})
 		}
 	}
+
 	for spans := range maps.Values(s.idle) {
 		for _, i := range spans {
 			if endsOnDay(i.Until) {
@@ -233,11 +243,13 @@ func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
 			}
 		}
 	}
+
 	for _, o := range s.allOutages() {
 		if endsOnDay(o.Until) {
 			all = append(all, record{Outage: &o})
 		}
 	}
+
 	for lane, days := range s.loads {
 		for day, cells := range days {
 			if isSelected(day) {

@@ -49,21 +49,25 @@ func Open(path string) (*Keyring, error) {
 			return nil, err
 		}
 	}
+
 	content, err := trust.ReadKeyFile(path, "rotate all cluster secrets")
 	if err != nil {
 		return nil, fmt.Errorf("open keyring: %w", err)
 	}
+
 	var file keyFile
 	// The error of Unmarshal isn't shown, because it may quote the keys.
 	if json.Unmarshal(content, &file) != nil || len(file.Keys) == 0 {
 		return nil, message.Errorf("no keys found in %s", path).Advise("Restore the file from a backup")
 	}
+
 	k := &Keyring{path: path, content: content}
 	for _, key := range file.Keys {
 		if err := k.addKey(keyset.Key(key)); err != nil {
 			return nil, message.Errorf("%s: %w", path, err).Advise("Restore the file from a backup")
 		}
 	}
+
 	if k.authority, err = trust.ParseAuthority([]byte(file.Authority)); err != nil {
 		return nil, message.Errorf("%s: %w", path, err).Advise("Restore the file from a backup")
 	}
@@ -88,12 +92,14 @@ func create(path string) error {
 	if err != nil {
 		return err
 	}
+
 	key := make([]byte, keyset.SecretLen)
 	rand.Read(key) // never fails, as documented
 	text, err := json.MarshalIndent(keyFile{
 		Keys:      []sealingKey{{ID: rand.Text()[:8], Secret: key}},
 		Authority: string(authority.PEM()),
 	}, "", "  ")
+
 	if err != nil {
 		return fmt.Errorf("create encryption key: %w", err)
 	}
@@ -123,6 +129,7 @@ func (k *Keyring) Open(s model.SealedSecret) (model.Secret, error) {
 	if len(s.Nonce) != nonceLen {
 		return model.Secret{}, fmt.Errorf("secret encrypted with key %q is corrupt: invalid nonce length %d", s.KeyID, len(s.Nonce))
 	}
+
 	text, err := key.AEAD().Open(nil, nil, slices.Concat(s.Nonce, s.Ciphertext), nil)
 	if err != nil {
 		return model.Secret{}, fmt.Errorf("can't decrypt secret with key %q from %s: the secret or the key is corrupt", s.KeyID, k.path)

@@ -37,6 +37,7 @@ func (m *leaseManager) charge(ctx context.Context, nodes ...*model.Node) error {
 			all = append(all, m.cluster.View().UnchargedRuns(latest.beat)...)
 		}
 	}
+
 	for runs := range slices.Chunk(all, maxChargesPerEntry) {
 		if err := m.propose(ctx, &state.ChargeRuns{Runs: runs}); err != nil {
 			return fmt.Errorf("charge %s: %w", words.Count(len(runs), "run"), err)

@@ -53,6 +53,7 @@ func (m *leaseManager) observeGrants(view state.View, node string, now time.Dura
 		}
 		grants[run.ID] = g
 	}
+
 	m.grants[node] = grants
 	return grants
 }
@@ -70,6 +71,7 @@ func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (nex
 			}
 			continue
 		}
+
 		grants := m.observeGrants(view, node.ID, now)
 		for run := range view.NodeRuns(node.ID) { // in the order of the state
 			g, ok := grants[run.ID]
@@ -86,9 +88,11 @@ func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (nex
 			}
 		}
 	}
+
 	if len(cmd.Runs) == 0 {
 		return next, nil
 	}
+
 	m.log.Warn("leases expired on unreachable nodes", "runs", len(cmd.Runs))
 	if err := m.propose(ctx, cmd); err != nil {
 		return 0, fmt.Errorf("expire %s: %w", words.Count(len(cmd.Runs), "lease"), err)

@@ -48,6 +48,7 @@ func newHeartbeatTable(boottime func() time.Duration) *heartbeatTable {
 func (h *heartbeatTable) record(beat model.Heartbeat) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	beats := h.beats[beat.Node]
 	if i := slices.IndexFunc(beats, func(r receivedBeat) bool { return r.beat.Stamp.BootID == beat.Stamp.BootID }); i >= 0 {
 		if beats[i].beat.Stamp.BoottimeMS >= beat.Stamp.BoottimeMS {
@@ -55,6 +56,7 @@ func (h *heartbeatTable) record(beat model.Heartbeat) {
 		}
 		beats = slices.Delete(beats, i, i+1)
 	}
+
 	beats = append(beats, receivedBeat{beat: beat, receivedAt: h.boottime(), unanswered: true})
 	h.beats[beat.Node] = beats[max(0, len(beats)-maxBootsPerNode):]
 	retry.Notify(h.received)
@@ -75,12 +77,14 @@ func (h *heartbeatTable) recentStamp(node *model.Node) *model.BootTimestamp {
 func (h *heartbeatTable) latest(node *model.Node) (latest receivedBeat, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	beats := h.beats[node.ID]
 	isPast := func(r receivedBeat) bool { return slices.Contains(node.PastBoots, r.beat.Stamp.BootID) }
 	if len(node.PastBoots) > 0 && slices.ContainsFunc(beats, isPast) {
 		beats = slices.DeleteFunc(beats, isPast)
 		h.beats[node.ID] = beats
 	}
+
 	if len(beats) == 0 {
 		return receivedBeat{}, false
 	}

@@ -56,10 +56,12 @@ func (h *history) Run(ctx context.Context, cluster proposer) error {
 		case h.HistoryConfig = <-h.changed: // while this server didn't lead
 		default:
 		}
+
 		next, err := h.RunOnce(ctx, cluster)
 		if err != nil {
 			return err
 		}
+
 		select {
 		case h.HistoryConfig = <-h.changed:
 		case <-time.After(next):
@@ -83,16 +85,19 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 		h.exportErr.Store(nil)
 		return next, nil
 	}
+
 	var rows []*model.LedgerEntry
 	for _, run := range slices.Concat(runs, excess) {
 		rows = slices.AppendSeq(rows, view.Costs(view.At()).RunLedger(run))
 	}
+
 	if err := errors.Join(appendRows("history.export", h.LedgerExport, rows), appendRows("history.audit_export", h.AuditExport, audits)); err != nil {
 		h.exportErr.Store(&err)
 		h.log.Error("failed to export history; pruning is paused until an export succeeds",
 			"runs", len(runs)+len(excess), "audit_records", len(audits), "error", err)
 		return exportRetry, nil
 	}
+
 	h.exportErr.Store(nil)
 	fold := &state.FoldHistory{Before: before.UnixMicro(), Runs: runs, Excess: excess}
 	if len(audits) > 0 {
@@ -101,6 +106,7 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 	if err := cluster.Propose(ctx, fold); err != nil {
 		return 0, fmt.Errorf("prune runs that finished before %s: %w", before.Format(time.RFC3339), err)
 	}
+
 	h.log.Info("pruned old history", "runs", len(runs), "excess_runs", len(excess), "rows", len(rows), "audit_records", len(audits), "before", before)
 	if len(runs) == maxRunsPerEntry || len(excess) == maxRunsPerEntry || len(audits) == maxAuditsPerEntry {
 		next = 0
@@ -146,6 +152,7 @@ func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expire
 		excess = max(last.Number, maxRecords) - maxRecords
 		break
 	}
+
 	// A record is added only when the next record is seen, so the latest record is never added.
 	var previous *model.AuditRecord
 	for r := range view.Audits(0) {
@@ -166,6 +173,7 @@ func appendRows[T any](key, path string, rows []T) error {
 	if path == "" || len(rows) == 0 {
 		return nil
 	}
+
 	var text bytes.Buffer
 	lines := json.NewEncoder(&text)
 	for _, row := range rows {
@@ -173,6 +181,7 @@ func appendRows[T any](key, path string, rows []T) error {
 			return fmt.Errorf("%s: %w", key, err)
 		}
 	}
+
 	if err := appendLines(path, text.Bytes()); err != nil {
 		return message.Errorf("%s: %w", key, err).Advise("Check that the directory exists and the disk isn't full")
 	}
@@ -187,19 +196,23 @@ func appendLines(path string, text []byte) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
+
 	size, err := file.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
 	}
+
 	last := []byte{'\n'}
 	if size > 0 {
 		if _, err := file.ReadAt(last, size-1); err != nil {
 			return err
 		}
 	}
+
 	if last[0] != '\n' {
 		text = slices.Insert(text, 0, '\n')
 	}
+
 	_, err = file.Write(text)
 	if err == nil {
 		err = file.Sync()

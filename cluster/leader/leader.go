@@ -119,10 +119,12 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 	if err := l.prepareState(ctx, t); err != nil {
 		return err
 	}
+
 	loops, ctx := errgroup.WithContext(ctx)
 	start := func(name string, run func(context.Context) error) {
 		loops.Go(func() error { return l.keepRunning(ctx, name, run) })
 	}
+
 	start("lease renewal", t.leases.Run)
 	start("scheduling", loop.Run)
 	start("timer processing", (&ticker{t}).Run)
@@ -131,6 +133,7 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 	if l.Notify != nil {
 		loops.Go(func() error { l.Notify(ctx); return nil })
 	}
+
 	loops.Go(func() error { return waitForRestart(ctx, t.View) })
 	return loops.Wait()
 }
@@ -147,6 +150,7 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 			return fmt.Errorf("create cluster: %w", err)
 		}
 	}
+
 	// A panic in the state's code (hasRuleFailed) must not end the term: the next leader would have the same bug.
 	if err := installTemplates(ctx, t, l.Templates); err != nil && !hasRuleFailed(err) {
 		return err
@@ -154,6 +158,7 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 	if !t.View().HasSnapshotParts() {
 		return nil
 	}
+
 	// An empty LoadSnapshot deletes the uploaded parts.
 	if err := t.Propose(ctx, &state.LoadSnapshot{}); err != nil && !hasRuleFailed(err) {
 		return fmt.Errorf("clean up interrupted restore: %w", err)

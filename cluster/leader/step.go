@@ -32,9 +32,11 @@ func (s *Stepper) Step(ctx context.Context) error {
 	if _, err := (&evictor{t, s.loop.Planner.CanMove}).RunOnce(ctx, t.View()); err != nil {
 		return err
 	}
+
 	if _, err := s.leader.history.RunOnce(ctx, t); err != nil {
 		return err
 	}
+
 	_, err := s.loop.RunOnce(ctx, t.View(), t.Now())
 	return err
 }

@@ -16,10 +16,12 @@ func installTemplates(ctx context.Context, cluster proposer, files fs.FS) error 
 	if files == nil {
 		return nil
 	}
+
 	templates, err := readTemplates(files)
 	if err != nil {
 		return err
 	}
+
 	outdated := outdatedTemplates(cluster.View(), templates)
 	if len(outdated) == 0 {
 		return nil
@@ -35,6 +37,7 @@ func readTemplates(files fs.FS) ([]model.Template, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list built-in templates: %w", err)
 	}
+
 	var templates []model.Template
 	for _, name := range names {
 		var t model.Template

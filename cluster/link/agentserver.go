@@ -25,43 +25,55 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	mux.Handle(pathHealthCheck, Handle(func(ctx context.Context, in model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
 		return agent.CheckGPUHealth(ctx, in)
 	}))
+
 	mux.Handle(pathWarnings, Handle(func(ctx context.Context, _ empty) ([]model.StatusWarning, error) { return agent.Warnings(ctx) }))
 	mux.Handle(pathSamples, Handle(func(ctx context.Context, _ empty) ([]gpu.Sample, error) { return agent.Samples(ctx) }))
 	mux.Handle(pathRunSamples, Handle(func(ctx context.Context, _ empty) ([]model.RunSample, error) { return agent.RunSamples(ctx) }))
 	mux.Handle(pathHistory, Handle(func(ctx context.Context, id string) (model.MetricsHistory, error) {
 		return agent.MetricsHistory(ctx, id)
 	}))
+
 	mux.Handle(pathRunMetrics, Handle(func(ctx context.Context, in jobmetrics.Request) ([]jobmetrics.Summary, error) {
 		return agent.RunMetrics(ctx, in)
 	}))
+
 	mux.Handle(pathOpenDisk, Handle(func(ctx context.Context, disk model.StoredDisk) (string, error) {
 		return agent.OpenDisk(ctx, disk)
 	}))
+
 	mux.Handle(pathStoreUpload, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (model.Upload, error) {
 		return agent.StoreUpload(ctx, q.Get("prefix"), archive)
 	}))
+
 	mux.Handle(pathListChunks, Handle(func(ctx context.Context, in chunksRequest) ([]string, error) {
 		return agent.ListUploadChunks(ctx, in.Uploader, in.Name)
 	}))
+
 	mux.Handle(pathReadUpload, Handle(func(ctx context.Context, in uploadRequest) (RawBytes, error) {
 		return agent.ReadUpload(ctx, in.ID, in.Offset)
 	}))
+
 	mux.Handle(pathBlob, Handle(func(ctx context.Context, in blobRequest) (oci.BlobPart, error) {
 		return agent.ReadBlob(ctx, in.Blob, in.Offset)
 	}))
+
 	mux.HandleFunc(pathStream, func(w http.ResponseWriter, r *http.Request) { serveStream(w, r, agent) })
 	mux.Handle(pathLogs, HandleDownload(func(ctx context.Context, in logsRequest, w io.Writer) error {
 		return agent.Logs(ctx, in.Run, in.LogSpec, w)
 	}))
+
 	mux.Handle(pathCopyFrom, HandleDownload(func(ctx context.Context, in pathRequest, w io.Writer) error {
 		return agent.CopyFrom(ctx, in.Run, in.Path, w)
 	}))
+
 	mux.Handle(pathList, Handle(func(ctx context.Context, in pathRequest) (*listing.Listing, error) {
 		return agent.ListFiles(ctx, in.Run, in.Path)
 	}))
+
 	mux.Handle(pathCopyTo, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (empty, error) {
 		return empty{}, agent.CopyTo(ctx, q.Get("run"), q.Get("dir"), archive)
 	}))
+
 	serveImages(mux, agent)
 	serveDisks(mux, agent)
 	serveBackupStore(mux, agent)
@@ -72,22 +84,27 @@ func serveImages(mux *http.ServeMux, agent model.NodeService) {
 	mux.Handle(pathImport, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) ([]model.NodeImage, error) {
 		return agent.ImportImage(ctx, archive, q.Get("name"), q["needed"]...)
 	}))
+
 	mux.Handle(pathPull, HandleDownload(func(ctx context.Context, in imageSource, w io.Writer) error { return pull(ctx, agent, in.source(), w) }))
 	mux.Handle(pathResolve, Handle(func(ctx context.Context, in imageSource) (string, error) { return agent.ResolveImage(ctx, in.source()) }))
 	mux.Handle(pathRemove, Handle(func(ctx context.Context, in removeRequest) (empty, error) {
 		return empty{}, agent.RemoveImage(ctx, in.Reference, in.Needed...)
 	}))
+
 	mux.Handle(pathPulling, Handle(func(_ context.Context, run string) (pullingAnswer, error) {
 		progress, pulling := agent.Pulling(run)
 		return pullingAnswer{progress, pulling}, nil
 	}))
+
 	mux.Handle(pathSave, Handle(func(ctx context.Context, in saveRequest) (model.SavedImage, error) {
 		in.Order.Base = in.Base.source()
 		return agent.SaveImage(ctx, in.Order)
 	}))
+
 	mux.Handle(pathFindSecrets, Handle(func(ctx context.Context, in model.SecretSearch) ([]secretscan.Finding, error) {
 		return agent.FindSecrets(ctx, in)
 	}))
+
 	mux.Handle(pathPublish, Handle(func(ctx context.Context, in publishRequest) (model.NodeImage, error) {
 		return agent.PublishImage(ctx, in.Reference, in.Name, in.Needed...)
 	}))
@@ -152,6 +169,7 @@ func serveStream(w http.ResponseWriter, r *http.Request, agent model.NodeService
 			Terminal: q.Get("terminal"),
 		})
 	}
+
 	if err != nil {
 		writeError(w, err)
 	}

@@ -72,26 +72,31 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 	if err != nil {
 		return fmt.Errorf("call %s: %w", pathStream, err)
 	}
+
 	copyWebSocketHeaders(request.Header, r.Header)
 	res, err := a.http.Transport.RoundTrip(request)
 	if err != nil {
 		return newUnavailable(unanswered(), rootCause(ctx, err), "call "+pathStream)
 	}
 	defer res.Body.Close()
+
 	node, open := res.Body.(io.ReadWriteCloser)
 	if !open || res.StatusCode != http.StatusSwitchingProtocols {
 		return peerError(ctx, readError(res, pathStream), pathStream)
 	}
+
 	client, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return model.Errorf(model.CodeMalformed, "can't upgrade to WebSocket: %v", err)
 	}
+
 	copyWebSocketHeaders(w.Header(), res.Header)
 	answer := http.Response{StatusCode: res.StatusCode, ProtoMajor: 1, ProtoMinor: 1, Header: w.Header()}
 	if errors.Join(answer.Write(buffered), buffered.Flush()) != nil {
 		_ = client.Close() // the client is gone
 		return nil
 	}
+
 	stream.Relay(ctx, client, buffered, node)
 	return nil
 }

@@ -57,6 +57,7 @@ func (k backupStore) List(ctx context.Context, folder string, visit func(name st
 		return err
 	}
 	defer res.Body.Close()
+
 	lines := bufio.NewReaderSize(res.Body, maxObjectLine)
 	for range maxObjectLines {
 		line, err := lines.ReadSlice('\n')
@@ -65,6 +66,7 @@ func (k backupStore) List(ctx context.Context, folder string, visit func(name st
 		} else if err != nil {
 			return newUnavailable(ErrBroken, rootCause(ctx, err), "read response from "+pathListObjects)
 		}
+
 		name, number, _ := strings.Cut(string(line[:len(line)-1]), " ")
 		size, err := strconv.ParseInt(number, 10, 64)
 		if err != nil || size < 0 || !strings.HasPrefix(name, folder) {
@@ -94,6 +96,7 @@ func serveBackupStore(mux *http.ServeMux, agent model.NodeService) {
 		}
 		return empty{}, agent.BackupStore().Put(ctx, q.Get("name"), data)
 	}))
+
 	mux.Handle(pathGetObject, Handle(func(ctx context.Context, name string) (RawBytes, error) { return agent.BackupStore().Get(ctx, name) }))
 	mux.Handle(pathListObjects, HandleDownload(func(ctx context.Context, folder string, w io.Writer) error {
 		lines := bufio.NewWriter(w)
@@ -103,6 +106,7 @@ func serveBackupStore(mux *http.ServeMux, agent model.NodeService) {
 		})
 		return cmp.Or(err, lines.Flush())
 	}))
+
 	mux.Handle(pathDeleteObjects, Handle(func(ctx context.Context, names []string) (empty, error) {
 		return empty{}, agent.BackupStore().Delete(ctx, names...)
 	}))

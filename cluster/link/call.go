@@ -51,11 +51,13 @@ func readAnswer(ctx context.Context, res *http.Response, path string, maxBytes i
 	if err != nil {
 		return newUnavailable(ErrBroken, rootCause(ctx, err), "read response from "+path)
 	}
+
 	if binary, ok := out.(encoding.BinaryUnmarshaler); ok {
 		err = binary.UnmarshalBinary(text)
 	} else if out != nil {
 		err = json.Unmarshal(text, out)
 	}
+
 	if err != nil {
 		return fmt.Errorf("read response from %s: %w", path, err)
 	}
@@ -77,6 +79,7 @@ func post(ctx context.Context, c *http.Client, path, kind string, body io.Reader
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", path, err)
 	}
+
 	r.Header.Set("Content-Type", kind)
 	res, err := c.Do(r)
 	if err != nil {

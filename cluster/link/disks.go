@@ -41,12 +41,15 @@ func serveDisks(mux *http.ServeMux, agent model.NodeService) {
 			return agent.Disks().SendDisk(r.Context(), r.URL.Query().Get("order"), r.Body, answer)
 		})
 	}))
+
 	mux.Handle(pathListReceived, HandleDownload(func(ctx context.Context, file string, list io.Writer) error {
 		return agent.Disks().ListReceived(ctx, file, list)
 	}))
+
 	mux.Handle(pathReceiveDisk, allowLateReads(handleUpload(func(ctx context.Context, q url.Values, r io.Reader) (empty, error) {
 		return empty{}, agent.Disks().ReceiveDisk(ctx, q.Get("file"), r)
 	})))
+
 	mux.Handle(pathReceiveStatus, Handle(func(ctx context.Context, file string) (model.ReceiveStatus, error) {
 		return agent.Disks().ReceiveStatus(ctx, file)
 	}))

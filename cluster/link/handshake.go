@@ -32,6 +32,7 @@ func (c Config) authenticate(certificates []*x509.Certificate, own *trust.Identi
 	if len(certificates) == 0 {
 		return peerInfo{}, fmt.Errorf("%w: no certificate presented", trust.ErrUnknownAuthority)
 	}
+
 	leaf := certificates[0]
 	peer, err := trust.VerifyCertificate(leaf, own.Authority(), time.Now())
 	if err != nil && !trust.NeedsRenewal(err) {
@@ -40,6 +41,7 @@ func (c Config) authenticate(certificates []*x509.Certificate, own *trust.Identi
 	if err := c.checkRaftGroup(peer, leaf); err != nil {
 		return peerInfo{}, err
 	}
+
 	info := peerInfo{peer: peer, key: leaf.PublicKey, keyHash: trust.KeyHash(leaf.PublicKey), dateErr: err}
 	if err := c.Admit(peer, info.keyHash); err != nil {
 		return peerInfo{}, fmt.Errorf("%w: %s: %w", ErrNotInCluster, peer, err)
@@ -79,11 +81,13 @@ func (c Config) serverTLS() *tls.Config {
 			if !slices.ContainsFunc(hello.SupportedProtos, isNodeProtocol) && c.WebCertificate != nil {
 				return c.webConfig(hello, own)
 			}
+
 			// A client must offer exactly one protocol, so that the checks for one protocol
 			// never apply to another.
 			if len(hello.SupportedProtos) != 1 || !isNodeProtocol(hello.SupportedProtos[0]) {
 				return nil, fmt.Errorf("client must offer exactly one berth protocol (got %q)", hello.SupportedProtos)
 			}
+
 			// With its certificate, a client proves in each handshake that it has the private key.
 			// So nobody else can repeat a recorded request.
 			return &tls.Config{
@@ -138,6 +142,7 @@ func readGreeting(conn net.Conn) error {
 	if _, err := io.ReadFull(conn, length[:]); err != nil {
 		return fmt.Errorf("wait for server handshake: %w", err)
 	}
+
 	n := binary.BigEndian.Uint16(length[:])
 	if n == 0 {
 		return nil
@@ -145,6 +150,7 @@ func readGreeting(conn net.Conn) error {
 	if n > maxGreeting {
 		return errors.New("server handshake is too long (is berthd running at that address?)")
 	}
+
 	text := make([]byte, n)
 	refusal := &model.Error{}
 	if _, err := io.ReadFull(conn, text); err != nil {

@@ -94,6 +94,7 @@ func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 			join.ServeHTTP(w, r)
 		}),
 	}
+
 	connlimit.Watch(server)
 	server.SetKeepAlivesEnabled(false)
 	next := server.ConnContext

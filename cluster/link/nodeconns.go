@@ -37,9 +37,11 @@ const (
 func (n *nodeConns) add(c net.Conn, info peerInfo) *nodeConn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.closed {
 		return nil
 	}
+
 	conn := &nodeConn{Conn: c, peer: info, all: n}
 	if info.peer.Role == trust.Worker {
 		others := n.connsOf(info.peer)
@@ -52,9 +54,11 @@ func (n *nodeConns) add(c net.Conn, info peerInfo) *nodeConn {
 			conn.streamSlots = make(chan struct{}, maxWorkerStreams)
 		}
 	}
+
 	if n.open == nil {
 		n.open = map[*nodeConn]bool{}
 	}
+
 	n.open[conn] = true
 	return conn
 }

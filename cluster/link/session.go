@@ -53,12 +53,14 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 	if dials {
 		start = yamux.Client
 	}
+
 	w := &timeoutConn{Conn: conn, timeout: c.PeerTimeout}
 	mux, err := start(w, config, newStreamMemory)
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("start session: %w", err)
 	}
+
 	s := &Session{peerInfo: info, conn: w, mux: mux, log: c.Log}
 	s.transport = newTransport(s.open)
 	s.pings.Go(func() {
@@ -182,9 +184,11 @@ var (
 func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 	requests, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	if s.Expired() {
 		defer time.AfterFunc(s.conn.timeout, func() { _ = s.conn.closeWith(errRenewed) }).Stop()
 	}
+
 	running := &handlerGroup{next: h}
 	server := s.newServer(running)
 	server.BaseContext = func(net.Listener) context.Context { return requests }
@@ -195,6 +199,7 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 		err = fmt.Errorf("%w (%s): %w", errSessionEnded, s.peer, err)
 		s.Close() //nolint:errcheck // nobody reads its streams any more
 	}
+
 	cancel(errSessionEnded)
 	server.Close() //nolint:errcheck // it has no listener on the host
 	running.close()

@@ -31,8 +31,10 @@ func (m *streamMemory) ReserveMemory(size int, priority uint8) error {
 	if priority == math.MaxUint8 {
 		return nil
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.ended {
 		return net.ErrClosed
 	}
@@ -40,6 +42,7 @@ func (m *streamMemory) ReserveMemory(size int, priority uint8) error {
 		grownWindows.Add(int64(-size))
 		return errManyWindows
 	}
+
 	m.grown += int64(size)
 	return nil
 }

@@ -48,6 +48,7 @@ func NewTransfers(peer trust.Peer, limit *bandwidth.Limit, handler http.Handler,
 	if peer.Role == trust.Server {
 		most = maxServerTransfers
 	}
+
 	t := &Transfers{
 		canFailOver: canFailOver,
 		handlers:    handlerGroup{next: handler},
@@ -57,6 +58,7 @@ func NewTransfers(peer trust.Peer, limit *bandwidth.Limit, handler http.Handler,
 			MaxConnsPerOwner: most,
 		},
 	}
+
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	t.transport = newTransport(t.dial)
 	return t
@@ -81,6 +83,7 @@ func (t *Transfers) session() (*Session, error) {
 	sessions := slices.Clone(t.sessions)
 	outage := time.Since(t.lostAt)
 	t.mu.Unlock()
+
 	switch {
 	case t.ctx.Err() != nil:
 	case len(sessions) > 0:
@@ -108,6 +111,7 @@ func (t *Transfers) dial(ctx context.Context) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, resume.MaxOutage)
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
+
 	for {
 		switch conn, err := dialer.Dial(ctx, t.ctx); {
 		case err == nil:

@@ -22,6 +22,7 @@ import (
 func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	complete := s.runs == nil || after != s.sent.At
 	for {
 		view := s.cluster.View()
@@ -30,6 +31,7 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 			if err != nil {
 				return model.AssignmentView{}, err
 			}
+
 			if s.hasChanges(&out) {
 				s.sent = out
 				s.runs = runs
@@ -37,6 +39,7 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 				return out, nil
 			}
 		}
+
 		// TopicWorkspaces is for a new cluster, whose first entry creates the default
 		// workspace.
 		if err := view.Wait(ctx, state.TopicRuns, state.TopicInstances, state.TopicMeters, state.TopicWorkspaces, state.TopicVolumes,
@@ -59,10 +62,12 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 		Snapshot:   complete,
 		NodeOrders: view.NodeOrders(s.node),
 	}
+
 	out.ClusterVersion = view.Cluster().Version
 	if complete || s.lastView.Changed(state.TopicCacheClears) {
 		s.generations = view.CacheGenerations()
 	}
+
 	out.Caches.Generations = s.generations
 	s.lastView = &view
 	runs := sentRuns{}
@@ -72,6 +77,7 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 			runs[run.ID] = keys
 			continue
 		}
+
 		a, err := s.assignment(view, run)
 		if err != nil {
 			if err := s.failRun(ctx, run, err); err != nil {
@@ -79,12 +85,15 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 			}
 			continue
 		}
+
 		runs[run.ID] = keys
 		out.Upsert = append(out.Upsert, a)
 	}
+
 	if err := s.limitSize(ctx, &out, runs); err != nil {
 		return out, nil, err
 	}
+
 	if !complete {
 		for _, id := range slices.Sorted(maps.Keys(s.runs)) {
 			if _, present := runs[id]; !present {
@@ -109,20 +118,24 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 		if err != nil {
 			return fmt.Errorf("encode assignment for run %s: %w", a.Run, err)
 		}
+
 		total += len(text)
 		// A run that has ended can't be failed any more.
 		if !a.Phase.IsTerminal() {
 			sizes[a.Run] = len(text)
 		}
 	}
+
 	for total > maxViewBytes && len(sizes) > 0 {
 		largest := slices.MaxFunc(out.Upsert, func(a, b model.Assignment) int { return cmp.Compare(sizes[a.Run], sizes[b.Run]) })
 		message := fmt.Sprintf("command, environment, secrets and SSH keys are too large (%s): the total for all runs on this node exceeds the limit. "+
 			"Move large data into files",
 			words.Bytes(sizes[largest.Run]))
+
 		if err := s.reportFailure(ctx, model.RunReport{Run: largest.Run, Epoch: largest.Epoch, Reason: "assignment_too_large", Message: message}); err != nil {
 			return err
 		}
+
 		total -= sizes[largest.Run]
 		delete(sizes, largest.Run)
 		delete(runs, largest.Run)

@@ -42,11 +42,13 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 	if err != nil {
 		return oci.BlobPart{}, err
 	}
+
 	needsRegistry := !isUsableWithoutRegistry(view, image)
 	sources := s.blobSources(view, image)
 	if n := request.Source; n > 0 { // the node asks for the n-th source only
 		sources = sources[min(n-1, len(sources)):min(n, len(sources))]
 	}
+
 	if needsRegistry {
 		if request.Source > 0 { // a node may choose the source only for an image that needs no registry
 			sources = nil
@@ -56,20 +58,24 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 		defer cancel()
 		ctx = limited
 	}
+
 	name := view.FindBackedUpImage(image.owner, image.spec.ImageDigest)
 	if len(sources) > 0 && !needsRegistry && name == nil {
 		sources[len(sources)-1].isLastResort = true
 	}
+
 	part, err := s.readFrom(ctx, sources, oci.Blob{
 		Image:  image.spec.ImageDigest,
 		Digest: request.Digest,
 	}, request.Offset)
+
 	if name != nil && len(part.Data) == 0 && ctx.Err() == nil {
 		part, err = transfer.ReadBlobBackup(ctx, s.cluster, name, request.Digest, request.Offset)
 	}
 	if err != nil && !needsRegistry && request.Source == 0 && s.isSourceInterrupted(view, image, request.Digest) {
 		return oci.BlobPart{}, nil
 	}
+
 	part.NeedsRegistry = needsRegistry
 	return part, err
 }
@@ -92,10 +98,12 @@ func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededI
 	if err != nil {
 		return nil, model.Errorf(model.CodeDenied, "invalid image access token")
 	}
+
 	var pass model.ImagePass
 	if err := json.Unmarshal([]byte(text.Reveal()), &pass); err != nil || pass.Node != s.node || !time.Now().Before(pass.ExpiresAt) {
 		return nil, model.Errorf(model.CodeDenied, "image access token expired or was issued to another node")
 	}
+
 	image := &neededImage{owner: pass.Owner, spec: &model.RunSpec{Image: pass.Image, ImageDigest: pass.Digest}}
 	for _, id := range pass.Before {
 		if n := view.Node(id); n != nil && n.Reachable {
@@ -111,9 +119,11 @@ func (s *Server) isSourceInterrupted(view state.View, image *neededImage, digest
 	if name := view.FindBackedUpImage(image.owner, image.spec.ImageDigest); name != nil {
 		saved = state.BackupToRead(view, state.BlobOf(name, digest))
 	}
+
 	isImage := func(i model.NodeImage) bool {
 		return i.CanBeCopied(image.owner, image.spec.Image, image.spec.ImageDigest)
 	}
+
 	for n := range view.Nodes() {
 		if isSource := slices.ContainsFunc(n.Images, isImage) || saved != nil && saved.Target == n.ID; !isSource || n.ID == s.node {
 			continue
@@ -142,6 +152,7 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 		if err != nil {
 			continue
 		}
+
 		part, err := source.read(ctx, agent, blob, offset)
 		switch {
 		case ctx.Err() != nil:
@@ -153,6 +164,7 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 			mayComeLater = true
 		}
 	}
+
 	if mayComeLater {
 		return oci.BlobPart{}, nil
 	}
@@ -167,6 +179,7 @@ func isUsableWithoutRegistry(view state.View, image *neededImage) bool {
 	if view.IsImportedImage(digest, image.owner.Workspace, image.owner.Owner) {
 		return true
 	}
+
 	for n := range view.Nodes() {
 		if n.Role == model.NodeServer && slices.ContainsFunc(n.Images, func(i model.NodeImage) bool {
 			return !i.Pulled && i.Digest == digest && oci.WorkspaceOf(i.Reference) == ""
@@ -187,9 +200,11 @@ func (s *Server) blobSources(view state.View, image *neededImage) (sources []blo
 			complete = append(complete, n)
 		}
 	}
+
 	for _, n := range s.selectSources(complete) {
 		sources = append(sources, blobSource{node: n.ID})
 	}
+
 	for _, n := range s.selectSources(image.before) {
 		if !slices.Contains(sources, blobSource{node: n.ID}) {
 			sources = append(sources, blobSource{node: n.ID, getting: true})
@@ -206,12 +221,14 @@ func (s *Server) selectSources(nodes []*model.Node) []*model.Node {
 		_, _ = h.Write([]byte(s.node + " " + n.ID)) // never fails
 		return h.Sum64()
 	}
+
 	roleRank := func(n *model.Node) int {
 		if n.Role == model.NodeServer {
 			return 0
 		}
 		return 1
 	}
+
 	slices.SortFunc(nodes, func(a, b *model.Node) int {
 		return cmp.Or(cmp.Compare(roleRank(a), roleRank(b)), cmp.Compare(hashRank(a), hashRank(b)))
 	})

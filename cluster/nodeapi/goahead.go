@@ -15,15 +15,18 @@ func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimes
 	if err != nil {
 		return model.GoAheadAnswer{}, err
 	}
+
 	answer := model.GoAheadAnswer{At: view.Epoch()}
 	if cluster := view.Cluster(); cluster != nil {
 		answer.Cluster = cluster.ID
 	}
+
 	run := view.Run(runID)
 	if run == nil {
 		answer.Reason = "run " + runID + " not found"
 		return answer, nil
 	}
+
 	answer.Known, answer.Ended = true, run.Phase.IsTerminal()
 	answer.Reason = s.whyNotStart(view, run, sent)
 	answer.Start = answer.Reason == ""

@@ -57,21 +57,26 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 	handle := func(path string, maxBytes int64, handler http.Handler) {
 		mux.Handle(path, http.MaxBytesHandler(handler, maxBytes))
 	}
+
 	quota := h.Reports.quotaOf(s.node)
 	handle(pathAssignments, MaxQuestionBytes,
 		limitOpen(quota.assignments, handleWhile(h.WhileCurrent, func(ctx context.Context, after gpu.Epoch) (wireAssignments, error) {
 			view, err := s.Assignments(ctx, after)
 			return toWire(view), err
 		})))
+
 	handle(pathReport, maxReportBytes, h.Reports.limit(s.node, handleWhile(h.WhileCurrent, func(ctx context.Context, in model.Report) (struct{}, error) {
 		return struct{}{}, s.Report(ctx, in)
 	})))
+
 	handle(pathGoAhead, MaxQuestionBytes, handleWhile(h.WhileCurrent, func(ctx context.Context, in goAheadRequest) (model.GoAheadAnswer, error) {
 		return s.GoAhead(ctx, in.Run, in.Sent)
 	}))
+
 	handle(pathUpload, MaxQuestionBytes, limitOpen(quota.uploads, link.Handle(func(ctx context.Context, in uploadRequest) (link.RawBytes, error) {
 		return s.ReadUpload(ctx, in.Run, in.Offset)
 	})))
+
 	handle(pathInputs, MaxQuestionBytes, limitOpen(quota.inputs, link.HandleDownload(s.ReadInputs)))
 	handle(pathBlob, MaxQuestionBytes, limitOpen(quota.blobs, link.Handle(s.ReadBlob)))
 	handle(pathHeartbeat, maxHeartbeatBytes, limitOpen(quota.beats, link.Handle(func(ctx context.Context, in model.Heartbeat) (ClusterInfo, error) {
@@ -113,6 +118,7 @@ func toWire(view model.AssignmentView) wireAssignments {
 			}
 			w.Secrets[a.Run][name] = []byte(s.Reveal())
 		}
+
 		if l := a.Login; l != nil {
 			w.Logins[a.Run] = link.NewLogin(l)
 		}

@@ -41,9 +41,11 @@ type nodeQuota struct {
 func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.nodes == nil {
 		l.nodes = map[string]*nodeQuota{}
 	}
+
 	if l.nodes[node] == nil {
 		l.nodes[node] = &nodeQuota{
 			reports:     make(chan struct{}, 1),

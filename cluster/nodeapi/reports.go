@@ -36,6 +36,7 @@ func (s *Server) showRefusal(ctx context.Context, why error) error {
 	if n == nil || n.Reason == reasonReportRefused {
 		return nil
 	}
+
 	return s.propose(ctx, model.Report{
 		Node:  s.node,
 		Stamp: n.Stamp,

@@ -32,11 +32,13 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		Gang:        assignedGang(view, run),
 		GangWait:    run.GangWait,
 	}
+
 	if keys := ownersKeys(view, run); keys != nil && !run.Phase.IsTerminal() {
 		for i := range keys.Keys {
 			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].AuthorizedLine(keys.Keys[i].PublicKey))
 		}
 	}
+
 	// The cluster demands a login for each access, and a port that is published on the host would bypass the login.
 	if run.RequiresLogin {
 		a.Spec.Ports = unpublishPorts(run.Spec.Ports)
@@ -44,36 +46,43 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if run.ServesLauncher() { // only member 0 of this gang runs the command that the probe checks
 		a.Spec.Probe = nil
 	}
+
 	a.IsIdle, a.ResourcePressure = run.IsIdle(), run.ResourcePressure()
 	a.Warnings = slices.Clone(run.Warnings)
 	a.User = run.User
 	if w := view.Workspace(run.Workspace); w != nil {
 		a.WorkspaceName = w.Slug
 	}
+
 	a.Volume = view.AssignedVolume(run)
 	inst := view.Instance(run.Instance)
 	if inst == nil {
 		return withoutCommand(a), nil
 	}
+
 	a.Name, a.Owner, a.Cache = inst.Name, inst.Owner, view.CacheID(inst, run)
 	confineSSHKeys(&a, run, &inst.SSHKeyRestrictions)
 	if inst.Warning != nil {
 		a.Warnings = append(a.Warnings, *inst.Warning)
 	}
+
 	a.IsNeverRetried = !state.RestartsAfterGPUFailure(inst, run)
 	if restartsLocally(inst, run) {
 		a.RestartPolicy = new(inst.RestartPolicy)
 		a.Restarts = run.Restarts
 	}
+
 	if !canStart(run) {
 		if a.RestartPolicy == nil || s.openSecrets(&a, inst, view) != nil { // a deleted secret doesn't stop a running process
 			a = withoutCommand(a)
 		}
 		return a, nil
 	}
+
 	if len(inst.After) > 0 || inst.IsPart() {
 		a.InputsMiB = view.InputsMiB(run)
 	}
+
 	err := cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
 	s.addGangSecret(&a, run)
 	return a, err
@@ -113,10 +122,12 @@ func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
 	if len(run.Ranks) == 0 {
 		return nil
 	}
+
 	gang := &model.AssignedGang{Rank: run.Rank, HasLauncher: run.HasLauncher, RDMA: run.RDMA}
 	if run.RDMA != "" {
 		gang.WorkspaceNames = view.Workspace(run.Workspace).TrustedNames()
 	}
+
 	for _, m := range run.Ranks {
 		gang.Ranks = append(gang.Ranks, model.AssignedRank{
 			Name:    m.Name,
@@ -156,10 +167,12 @@ func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view sta
 	if len(inst.Secrets)+len(a.Spec.Secrets) == 0 && a.Spec.API == "" {
 		return nil
 	}
+
 	a.Secrets = map[string]model.Secret{}
 	if a.Spec.API != "" {
 		a.Secrets[model.RunTokenKey] = model.RunToken(s.cluster, a.Run)
 	}
+
 	for name, sealed := range inst.Secrets {
 		secret, err := s.cluster.Open(sealed)
 		if err != nil {
@@ -167,6 +180,7 @@ func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view sta
 		}
 		a.Secrets[name] = secret
 	}
+
 	for _, r := range a.Spec.Secrets {
 		found, err := view.Secret(inst, r.Name)
 		if err != nil {
@@ -184,14 +198,17 @@ func (s *Server) openLogin(a *model.Assignment, view state.View) error {
 	if err != nil { // the node explains why the image can't be pulled
 		return nil
 	}
+
 	r := view.Registry(reference.Registry())
 	if r == nil {
 		return nil
 	}
+
 	password, err := s.cluster.Open(r.Password)
 	if err != nil {
 		return fmt.Errorf("credentials for registry %s: %w", r.Host, err)
 	}
+
 	a.Login = &model.RegistryLogin{Host: r.Host, Username: r.Username, Password: password}
 	return nil
 }

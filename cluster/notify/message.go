@@ -48,6 +48,7 @@ func detailsOf(view state.View, e *model.Event) details {
 		Node:         e.Node,
 		Reason:       e.Reason,
 	}
+
 	if w := view.Workspace(e.Workspace); w != nil {
 		d.WorkspaceName = w.Slug
 	}
@@ -68,6 +69,7 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 		record.Test = t.PendingTest
 		return ownMessage(view, t, now, "test", t.PendingTest, "test notification", "Notifications for "+t.User+" will be sent here."), record
 	}
+
 	var events []*model.Event
 	size := 0
 	for q := range view.QueueOf(t.ID) {
@@ -83,15 +85,18 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 		}
 		record.Through = q.Place
 	}
+
 	if len(events) == 0 {
 		record.IsDiscarded = true
 		record.Dropped = t.Dropped
 		return send.Message{}, record
 	}
+
 	m := messageOf(view, events[0])
 	if t.Service != send.Webhook { // the id must be unique: mail programs hide a mail whose id they have seen
 		m.ID += fmt.Sprintf("_%d_%s", len(events), t.ID)
 	}
+
 	if len(events) > 1 {
 		m.Title = fmt.Sprintf("%s (+%d more)", m.Title, len(events)-1)
 		m.Text = ""

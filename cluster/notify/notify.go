@@ -53,9 +53,11 @@ func (n *Notifier) Counts() map[string]Count {
 func (n *Notifier) countAttempt(service string, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.counts == nil {
 		n.counts = map[string]Count{}
 	}
+
 	count := n.counts[service]
 	if err == nil {
 		count.Delivered++
@@ -94,6 +96,7 @@ func (n *Notifier) limiterOf(t *model.NotificationTarget) *rate.Limiter {
 func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
+
 	stops := map[string]context.CancelFunc{} // by target
 	for {
 		view := cluster.View()
@@ -103,6 +106,7 @@ func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 				delete(stops, id)
 			}
 		}
+
 		for t := range view.Targets() {
 			if stops[t.ID] == nil {
 				workerCtx, stop := context.WithCancel(ctx) // #nosec G118 -- called above, or ctx ends
@@ -110,6 +114,7 @@ func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 				workers.Go(func() { (&worker{Notifier: n, cluster: cluster, target: t.ID}).run(workerCtx) })
 			}
 		}
+
 		if view.Wait(ctx, state.TopicTargets) != nil {
 			return
 		}
@@ -184,6 +189,7 @@ func (w *worker) deliver(ctx context.Context, view state.View, t *model.Notifica
 		}
 		w.countAttempt(t.Service, err)
 	}
+
 	if err != nil {
 		record.Error = err.Error()
 		w.noteFailure()
@@ -192,6 +198,7 @@ func (w *worker) deliver(ctx context.Context, view state.View, t *model.Notifica
 		}
 		w.Log.Warn("failed to deliver notification", "target", t.ID, "user", t.User, "service", t.Service, "error", err)
 	}
+
 	if _, proposeErr := w.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); proposeErr != nil {
 		w.noteFailure() // the message is sent again, but not at once
 	} else if err == nil {

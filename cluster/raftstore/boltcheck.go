@@ -51,6 +51,7 @@ func (l *boltLog) readValues() error {
 	if err != nil {
 		return fmt.Errorf("read term and vote: %w", err)
 	}
+
 	end := len(checksummed) - crc32.Size
 	if end < 0 || binary.BigEndian.Uint32(checksummed[end:]) != crc32.Checksum(checksummed[:end], castagnoli) {
 		return errors.New("checksum mismatch in term and vote")
@@ -90,15 +91,18 @@ func checkPages(path string) error {
 		return err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
+
 	content, err := unix.Mmap(int(f.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED) // #nosec G115 -- a file descriptor
 	if err != nil {
 		return err
 	}
 	defer unix.Munmap(content) //nolint:errcheck // nothing was written
+
 	// The file has the page size of the kernel that created it. Hosts with arm64 have kernels with different page sizes.
 	b := &boltFile{content, int(binary.NativeEndian.Uint32(content[pageHeader+metaPageSize:])), map[uint64]bool{}}
 	var root, newest uint64
@@ -109,6 +113,7 @@ func checkPages(path string) error {
 		if sum.Sum64() != binary.NativeEndian.Uint64(meta[metaChecksum:]) {
 			return fmt.Errorf("checksum mismatch in meta page %d", page)
 		}
+
 		if transaction := binary.NativeEndian.Uint64(meta[metaTransaction:]); transaction >= newest {
 			root = binary.NativeEndian.Uint64(meta[metaRoot:])
 			newest = transaction
@@ -154,6 +159,7 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 		if at+position != end {
 			return fmt.Errorf("page %d is corrupt", id)
 		}
+
 		var err error
 		if kind == branchPage {
 			err = b.checkPage(binary.NativeEndian.Uint64(page[at+8:]))
@@ -164,11 +170,13 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 				err = b.checkElements(0, value[pageHeader:])
 			}
 		}
+
 		if err != nil {
 			return err
 		}
 		end += keySize + valueSize
 	}
+
 	if binary.NativeEndian.Uint64(page) != id || kind != branchPage && kind != leafPage || number(headerOverflow) != (end-1)/b.pageSize {
 		return fmt.Errorf("page %d is corrupt", id)
 	}

@@ -51,6 +51,7 @@ func openBoltLog(path string) (*boltLog, error) {
 			return nil, fmt.Errorf("create Raft log: %w", err)
 		}
 	}
+
 	l := &boltLog{values: map[string][]byte{}}
 	err := recoverFault(func() error { return l.check(path) })
 	if errors.Is(err, berrors.ErrTimeout) {
@@ -59,12 +60,14 @@ func openBoltLog(path string) (*boltLog, error) {
 	if err != nil {
 		return nil, damaged(path, err)
 	}
+
 	// Opening the file also writes a transaction. So if a sync failed before this start, the data that l.check has read
 	// from the page cache now reaches the disk.
 	err = recoverFault(func() (err error) {
 		l.BoltStore, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
 		return err
 	})
+
 	if errors.Is(err, ErrUntrusted) {
 		return nil, damaged(path, err)
 	}
@@ -84,6 +87,7 @@ func createBoltLog(path string) error {
 	if err := os.Remove(draft); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+
 	db, err := raftboltdb.New(raftboltdb.Options{Path: draft, BoltOptions: boltOptions()})
 	if err != nil {
 		return err
@@ -103,6 +107,7 @@ func (l *boltLog) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
+
 	last, err := l.LastIndex()
 	if err == nil && last > 0 && entries[0].Index > last+1 {
 		err = l.DeleteRange(0, last)
@@ -110,6 +115,7 @@ func (l *boltLog) StoreLogs(entries []*raft.Log) error {
 	if err != nil {
 		return err
 	}
+
 	checksummed := make([]*raft.Log, len(entries))
 	for i, e := range entries { // without AppendedAt, which Raft needs only for metrics
 		checksummed[i] = &raft.Log{
@@ -154,11 +160,13 @@ const (
 func (l *boltLog) Set(key, value []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	values := maps.Clone(l.values)
 	values[string(key)] = bytes.Clone(value)
 	if string(key) == voteTermKey {
 		delete(values, voteCandidateKey)
 	}
+
 	text, err := json.Marshal(values)
 	if err != nil {
 		return err
@@ -166,6 +174,7 @@ func (l *boltLog) Set(key, value []byte) error {
 	if err := l.BoltStore.Set(valuesKey, binary.BigEndian.AppendUint32(text, crc32.Checksum(text, castagnoli))); err != nil {
 		return err
 	}
+
 	l.values = values
 	return nil
 }

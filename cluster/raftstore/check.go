@@ -32,6 +32,7 @@ func (s *Store) checkHistory() error {
 	if err != nil {
 		return Untrusted(fmt.Errorf("snapshot is corrupt (left untouched): %w", err))
 	}
+
 	first, err := s.FirstIndex()
 	if err != nil {
 		return err
@@ -58,6 +59,7 @@ func checkOwner(dir, id string) error {
 		return message.Errorf("Raft log in %s belongs to node %s, but this is node %s", dir, owner, id).
 			Advise("Restore the node-id file. If the log predates a rejoin, run `berthd rejoin` again")
 	}
+
 	if path := filepath.Join(dir, logFile); isMissingOrEmpty(path) {
 		return Untrusted(fmt.Errorf("the Raft log %s existed before but is now missing or empty", path))
 	}

@@ -43,19 +43,24 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		Configuration:      servers,
 		ConfigurationIndex: serversIndex,
 	})
+
 	if err != nil {
 		return nil, err
 	}
+
 	s.mu.Lock()
 	file, err := s.FileSnapshotStore.Create(version, index, term, servers, serversIndex, transport)
 	if err == nil {
 		s.writing[file.ID()] = true
 	}
+
 	s.removeIncomplete()
 	s.mu.Unlock()
+
 	if err != nil {
 		return nil, err
 	}
+
 	sink := snapshotSink{file, s}
 	if _, err := sink.Write(header); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
@@ -69,6 +74,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if err != nil {
 		return nil, nil, err
 	}
+
 	header, err := snapshotHeader(*meta)
 	written := make([]byte, len(header))
 	if err == nil {
@@ -80,6 +86,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if err != nil {
 		return nil, nil, errors.Join(err, file.Close())
 	}
+
 	state := *meta
 	state.Size -= int64(len(header))
 	return &state, file, nil
@@ -91,12 +98,14 @@ func (s *snapshotStore) check() (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	complete := 0
 	for _, f := range folders {
 		if f.IsDir() && !strings.HasSuffix(f.Name(), incompleteSuffix) {
 			complete++
 		}
 	}
+
 	readable, err := s.List()
 	if err != nil {
 		return 0, err
@@ -104,6 +113,7 @@ func (s *snapshotStore) check() (uint64, error) {
 	if len(readable) < min(complete, retainedSnapshots) {
 		return 0, fmt.Errorf("unreadable meta.json in %s (%s)", s.dir, words.Count(complete, "snapshot"))
 	}
+
 	newest := uint64(0)
 	for _, meta := range readable {
 		if err := s.checkOne(meta.ID); err != nil {

@@ -71,14 +71,17 @@ func New(dir string, log LogStore, logger hclog.Logger, fatal FatalError) (*Stor
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open snapshots in %s: %w", dir, err), log.Close())
 	}
+
 	s.snapshots = &snapshotStore{
 		FileSnapshotStore: files,
 		dir:               filepath.Join(dir, "snapshots"),
 		writing:           map[string]bool{},
 	}
+
 	if err := s.checkHistory(); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
+
 	s.snapshots.removeIncomplete() // no other goroutine has the store yet
 	return s, nil
 }
@@ -98,10 +101,12 @@ func (s *Store) Bootstrap(conf *raft.Config, transport raft.Transport) error {
 	if err := s.undoPartialBootstrap(); err != nil {
 		return err
 	}
+
 	exists, err := raft.HasExistingState(s, s, s.snapshots)
 	if err != nil {
 		return err
 	}
+
 	if !exists {
 		alone := raft.Configuration{Servers: []raft.Server{{ID: conf.LocalID, Address: transport.LocalAddr()}}}
 		if err := raft.BootstrapCluster(conf, s, s, s.snapshots, transport, alone); err != nil {
@@ -121,10 +126,12 @@ func (s *Store) undoPartialBootstrap() error {
 	if err != nil || last > 0 {
 		return err
 	}
+
 	snapshots, err := s.snapshots.List()
 	if err != nil || len(snapshots) > 0 {
 		return err
 	}
+
 	owned, err := HasOwner(s.dir)
 	if err != nil || owned {
 		return err
@@ -143,14 +150,17 @@ func (s *Store) call(verb string, operation func() error) error {
 	if err := s.fatal.Get(); err != nil {
 		return err
 	}
+
 	err := recoverFault(operation)
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, ErrKeyNotFound) {
 		return err
 	}
+
 	err = fmt.Errorf("%s %s: %w", verb, filepath.Join(s.dir, logFile), err)
 	if verb == verbRead {
 		err = Untrusted(err)
 	}
+
 	s.fatal.Set(message.Errorf("shutting down after Raft log failure: %w", err).Advise("Check the disk, then restart berthd"))
 	return err
 }

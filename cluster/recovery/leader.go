@@ -92,6 +92,7 @@ func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
 			_ = view.Wait(ctx, state.TopicCluster)
 			continue
 		}
+
 		pause := pollInterval
 		for _, target := range left.UnreadStores {
 			if err := readUnreadStore(ctx, cluster, target); err != nil && ctx.Err() == nil {
@@ -99,6 +100,7 @@ func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
 				pause = readRetryInterval
 			}
 		}
+
 		if left.WaitSeconds > 0 && (time.Since(began).Seconds() >= float64(left.WaitSeconds) || len(view.AwaitedNodes()) == 0) {
 			_ = propose(ctx, cluster, &state.EndRecovery{}) // the next round repeats it
 		}

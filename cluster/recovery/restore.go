@@ -45,6 +45,7 @@ func Restore(ctx context.Context, o Options) (movedTo string, err error) {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, draft.Discard()) }()
+
 	snapshot, err := o.Source.ChooseSnapshot(ctx, draft, o.Snapshot)
 	if err == nil && o.Confirm != nil {
 		err = o.Confirm(&snapshot.Header)
@@ -55,6 +56,7 @@ func Restore(ctx context.Context, o Options) (movedTo string, err error) {
 	if err == nil {
 		err = o.beginRecovery(ctx, draft, snapshot)
 	}
+
 	if err != nil {
 		return "", err
 	}
@@ -68,11 +70,14 @@ func (o *Options) loadSnapshot(ctx context.Context, draft *cluster.Draft, snapsh
 		Workspace: rand.Text(),
 		Version:   min(snapshot.Header.Version, state.Version),
 	}
+
 	if err := propose(ctx, draft, empty); err != nil {
 		return err
 	}
+
 	file, loaded := io.Pipe()
 	defer file.Close()
+
 	go func() { loaded.CloseWithError(backupstore.OpenSnapshots(o.Source, draft).Load(ctx, snapshot, loaded)) }()
 	_, err := snapshots.Restore(ctx, draft, state.Caller{
 		Role:      model.RoleClusterAdmin,
@@ -87,6 +92,7 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 		Node:     draft.NodeID,
 		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups},
 	}
+
 	target := snapshot.Target
 	switch {
 	case !o.Source.IsBucket() && isSameFile(o.Source.Place, o.BackupsDir):
@@ -96,6 +102,7 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 		target = ""
 		begin.Bucket, err = o.describeBucket(ctx, draft)
 	}
+
 	if err == nil {
 		err = propose(ctx, draft, begin)
 	}

@@ -61,6 +61,7 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 	if err != nil {
 		return none, err
 	}
+
 	claim, err := backupstore.ReadClaim(ctx, s)
 	const advice = "Choose a snapshot with --snapshot. To list them: `berthd backups ls %s`"
 	all := found.Items
@@ -68,6 +69,7 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 	if own := slices.DeleteFunc(slices.Clone(all), func(x backupstore.Snapshot) bool { return x.Claim != claim.ID }); len(own) > 0 && id == "" {
 		all = own
 	}
+
 	switch i := slices.IndexFunc(all, func(x backupstore.Snapshot) bool { return x.ID == id }); {
 	case i >= 0:
 		return all[i], nil
@@ -84,6 +86,7 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 	case slices.ContainsFunc(all, func(x backupstore.Snapshot) bool { return x.Header.Cluster != all[0].Header.Cluster }):
 		return none, message.Errorf("%s has snapshots from multiple clusters", s.Place).Advise(advice, s.Place)
 	}
+
 	slices.SortStableFunc(all, func(a, b backupstore.Snapshot) int { return cmp.Compare(a.Header.Incarnation, b.Header.Incarnation) })
 	return all[len(all)-1], nil
 }

@@ -25,12 +25,14 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 	if err != nil {
 		return err
 	}
+
 	isListed := map[[2]string]bool{}
 	found := []*state.AdoptBackup{}
 	for _, head := range heads {
 		if isListed[[2]string{head.ID, head.Name}] = true; view.Backup(head.ID) != nil {
 			continue
 		}
+
 		adopt, err := readHead(ctx, cluster, store, head)
 		if errors.Is(err, backupstore.ErrDamaged) {
 			continue
@@ -39,17 +41,20 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 		}
 		adopt.Backup.Target, found = target, append(found, adopt)
 	}
+
 	var missing []string
 	for b := range view.AllBackups() {
 		if b.Target == target && b.HasData() && !isListed[[2]string{b.ID, b.Head}] {
 			missing = append(missing, b.ID)
 		}
 	}
+
 	for ids := range slices.Chunk(missing, maxDroppedBackups) {
 		if err := propose(ctx, cluster, &state.DropBackups{IDs: ids}); err != nil {
 			return err
 		}
 	}
+
 	slices.SortFunc(found, compareForAdoption)
 	for _, adopt := range found {
 		if err := propose(ctx, cluster, adopt); err != nil {
@@ -112,6 +117,7 @@ func readUnreadStore(ctx context.Context, cluster Cluster, target string) error 
 		ctx, cancel = context.WithTimeout(ctx, nodeReadTimeout)
 		defer cancel()
 	}
+
 	store, err := backupstore.OpenStore(cluster, bucket, target)
 	if err == nil && node == nil && !bucket.IsReadOnly { // completes a takeover, so that the former owner changes nothing later
 		err = store.Sync(ctx)
@@ -122,6 +128,7 @@ func readUnreadStore(ctx context.Context, cluster Cluster, target string) error 
 	if err != nil {
 		return noteLostBucket(ctx, cluster, view, err)
 	}
+
 	if node == nil && cluster.View().Cluster().Bucket != bucket { // a takeover may have come between
 		return nil
 	}

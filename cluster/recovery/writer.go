@@ -86,6 +86,7 @@ func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View,
 	} else {
 		a.retryPause = min(max(2*lastPause, minRetryPause), maxRetryPause)
 	}
+
 	if err != nil && ctx.Err() == nil {
 		retry.Warn(w.Log, "failed to store snapshot; will retry", err, "after", a.retryPause)
 	}

@@ -38,13 +38,16 @@ type attempt struct {
 func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	a.watchdog = time.AfterFunc(a.maxSilence(), func() { cancel(fmt.Errorf("%s stalled", describeTask(a.view, a.task))) })
 	defer a.watchdog.Stop()
+
 	if a.backup != nil {
 		success, err = a.workOnBackup(ctx)
 	} else {
 		success, err = &state.EndMove{Volume: a.subject.ID, File: a.id}, a.fillTarget(ctx)
 	}
+
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

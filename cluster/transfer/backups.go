@@ -39,6 +39,7 @@ func (a *attempt) workOnBackup(ctx context.Context) (state.Command, error) {
 	if a.kind == kindDeletion && a.backup.Head == "" && !retry.Sleep(ctx, cancelDelay, nil) {
 		return nil, ctx.Err()
 	}
+
 	objects, err := a.openStore(a.backup)
 	switch {
 	case err != nil:
@@ -49,10 +50,12 @@ func (a *attempt) workOnBackup(ctx context.Context) (state.Command, error) {
 		freed, err := f.delete(ctx, objects)
 		return &state.ForgetBackup{ID: a.id, FreedMiB: freed}, a.blame(a.to, err)
 	}
+
 	s := state.FindSource(a.view, a.subject, a.view.At())
 	if s == nil || a.view.Backup(a.id).Phase != model.BackupOpen {
 		return nil, errOutdated
 	}
+
 	end, err := f.save(ctx, objects, s)
 	return end, a.blame(a.to, err)
 }

@@ -68,6 +68,7 @@ func (f diskFormat) openSource() (send func(context.Context, io.Reader, io.Write
 			return node.Disks().SendDisk(ctx, f.id, base, w)
 		}, sizeMiB, err
 	}
+
 	load, err := f.openDiskBackup()
 	return func(ctx context.Context, base io.Reader, w io.Writer) error {
 		list, err := chunks.Decode(base, sizeMiB)

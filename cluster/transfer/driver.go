@@ -60,6 +60,7 @@ type dispatcher struct {
 func (d *Driver) Run(ctx context.Context) error {
 	p := &dispatcher{Driver: d, begun: map[taskKey]*execution{}}
 	defer p.work.Wait()
+
 	p.work.Go(func() { d.proposeDueMoves(ctx) })
 	p.work.Go(func() { d.proposeDueBackups(ctx) })
 	for ctx.Err() == nil {
@@ -77,12 +78,14 @@ func (d *Driver) Run(ctx context.Context) error {
 func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.CancelFunc) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.wake = wake
 	obsolete := maps.Clone(p.begun)
 	used := usage{}
 	for _, t := range tasks {
 		delete(obsolete, t.taskKey)
 	}
+
 	for key, e := range p.begun {
 		if obsolete[key] != nil {
 			e.cancel()
@@ -93,6 +96,7 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 			delete(p.begun, key)
 		}
 	}
+
 	for _, t := range tasks {
 		if p.begun[t.taskKey] == nil && used.hasRoomFor(t) {
 			used.add(t)

@@ -18,18 +18,22 @@ func (a *attempt) fillTarget(ctx context.Context) error {
 	if err != nil {
 		return a.blame(a.to, err)
 	}
+
 	target := node.Disks()
 	if status, err := target.ReceiveStatus(ctx, a.id); err != nil || status.IsComplete {
 		return a.blame(a.to, err)
 	}
+
 	send, err := a.openSource()
 	if err != nil {
 		return a.blame(a.from, err)
 	}
+
 	base, err := a.listReceived(ctx, target)
 	if err != nil {
 		return a.blame(a.to, err)
 	}
+
 	a.watchdog.Reset(a.maxSilence())
 	return a.blame(a.to, pipe(ctx,
 		func(ctx context.Context, w io.Writer) error {
@@ -69,8 +73,10 @@ func (a *attempt) openSource() (source, error) {
 func pipe(ctx context.Context, write func(context.Context, io.Writer) error, read func(context.Context, io.Reader) error) error {
 	var writer sync.WaitGroup
 	defer writer.Wait()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
 	writer.Go(func() {
@@ -80,6 +86,7 @@ func pipe(ctx context.Context, write func(context.Context, io.Writer) error, rea
 		}
 		w.CloseWithError(err)
 	})
+
 	if err := read(ctx, r); err != nil {
 		cancel(err)
 		return context.Cause(ctx)

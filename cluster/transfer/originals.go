@@ -38,6 +38,7 @@ func (a *attempt) openLog(ctx context.Context, node model.NodeService) (log orig
 	if len(summaries) > 0 && summaries[0].Run == run {
 		log.metrics = &summaries[0]
 	}
+
 	log.send = func(w io.Writer) error {
 		if err := node.Logs(ctx, run, backupstore.WholeLog, w); model.CodeOf(err) != model.CodeNotFound {
 			return err
@@ -58,14 +59,17 @@ func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.
 	if volume.Job != "" {
 		last.Kind = model.KindJob
 	}
+
 	for run := range a.view.RunsOn(volume) {
 		if !run.Times.Starting.IsZero() || !run.Times.Running.IsZero() || run.ExitCode != nil {
 			last = run
 		}
 	}
+
 	if last.Kind != model.KindJob {
 		return nil
 	}
+
 	id, err := node.OpenDisk(ctx, a.view.StoredDisk(volume, last))
 	if err == nil {
 		err = node.CopyFrom(ctx, id, "", w)
@@ -94,6 +98,7 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 	if len(holders) == 0 {
 		return original{}, errOutdated
 	}
+
 	blob := holders[0]
 	var node model.NodeService // kept between parts, because Node fails during an outage
 	read := func(offset int64) (_ []byte, err error) {
@@ -103,6 +108,7 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 					return nil, err
 				}
 			}
+
 			switch part, err := node.ReadBlob(ctx, holders[0].Blob, offset); {
 			case model.CodeOf(err) == model.CodeNotFound && len(holders) > 1:
 				holders = holders[1:]
@@ -124,6 +130,7 @@ func sendVerified(w io.Writer, want digest.Digest, read func(offset int64) ([]by
 	if err := want.Validate(); err != nil {
 		return fmt.Errorf("digest %.80q: %w", want, err)
 	}
+
 	verifier := want.Verifier()
 	for offset := int64(0); ; {
 		data, err := read(offset)
@@ -138,6 +145,7 @@ func sendVerified(w io.Writer, want digest.Digest, read func(offset int64) ([]by
 		}
 		offset += int64(len(data))
 	}
+
 	if !verifier.Verified() {
 		return fmt.Errorf("content doesn't match digest %s", want)
 	}

@@ -37,6 +37,7 @@ func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int6
 				server.Name, model.ErrorOf(err).Message)
 		}
 	}
+
 	if saved == nil {
 		return nil, failure
 	}
@@ -77,8 +78,10 @@ func readBackup(ctx context.Context, c Reader, b *model.Backup, offset, size int
 	if offset < 0 || offset >= size {
 		return nil, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
+
 	view := c.View()
 	objects, err := backupstore.OpenStore(c, view.Cluster().Bucket, b.Target)
 	var data []byte

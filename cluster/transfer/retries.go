@@ -35,6 +35,7 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	default:
 		err = d.recordSuccess(ctx, success)
 	}
+
 	if model.CodeOf(err) == model.CodeUnavailable {
 		return 0
 	}
@@ -46,6 +47,7 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 	limit := taskTime + time.Duration(t.dataMiB)*resume.MaxTimePerMiB
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s timed out after %s", describeTask(d.Cluster.View(), t), words.Duration(limit)))
 	defer cancel()
+
 	var failingSince time.Time
 	var received chunks.List
 	var furthest int64 // of a plain stream, which starts over with each attempt
@@ -56,6 +58,7 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 			failures = 0
 			continue
 		}
+
 		a := &attempt{task: t, cluster: d.Cluster, view: view, received: &received}
 		success, err := a.run(ctx)
 		if a.sentBytes >= furthest+chunks.Size {
@@ -67,6 +70,7 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 		if failures++; failures == 1 {
 			failingSince = time.Now()
 		}
+
 		if err == nil || model.ErrorOf(err).Code != model.CodeUnavailable || time.Since(failingSince) >= stallTimeout {
 			return success, err
 		}
@@ -90,6 +94,7 @@ func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 			return err
 		}
 	}
+
 	switch t.kind {
 	case kindDeletion, kindCheck:
 		return nil

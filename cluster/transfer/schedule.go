@@ -35,6 +35,7 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 	hasChanged := func(scanned, _ state.View) bool {
 		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicBackups, state.TopicNodes, state.TopicInstances, state.TopicImageNames)
 	}
+
 	var scan state.BackupScan
 	var wholeAt time.Time
 	var wholeTook time.Duration
@@ -47,6 +48,7 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 		if time.Since(wholeAt) < pause {
 			return scan.Changed(view, now), false
 		}
+
 		wholeAt = time.Now()
 		due := scan.All(view, now)
 		wholeTook = time.Since(wholeAt)
@@ -65,6 +67,7 @@ func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present s
 		if scanned, at = d.Cluster.View(), time.Now(); !d.IsLeader() {
 			continue
 		}
+
 		err := d.OnPanic.Guard("move and backup scheduling", func() error {
 			due, isRare := scan(scanned, d.Now())
 			if pause = minScanPause; !isRare {
@@ -72,6 +75,7 @@ func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present s
 			}
 			return d.proposeAll(ctx, due)
 		})
+
 		if err != nil {
 			d.Log.Debug("deferring moves and backups to the next scan", "error", err)
 		}

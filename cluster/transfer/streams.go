@@ -26,6 +26,7 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 	if err != nil {
 		return nil, f.blame(f.from, err)
 	}
+
 	stored, err := backupstore.OpenOutputs(objects, f.cluster).Save(ctx, backupstore.OutputRequest{
 		ID:           f.id,
 		MaxStoredMiB: state.RoomFor(f.view, f.backup, f.to),
@@ -54,6 +55,7 @@ func (f streamFormat) openSource(ctx context.Context) (original, error) {
 		}
 		return original{saved.Metrics, func(w io.Writer) error { return saved.Load(ctx, w) }}, nil
 	}
+
 	node, err := f.cluster.Node(f.from)
 	if err != nil {
 		return original{}, err

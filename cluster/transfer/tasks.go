@@ -47,12 +47,14 @@ func findTasks(view state.View, server string, now time.Time) []task {
 	if len(tasks) == 0 {
 		return nil
 	}
+
 	var servers []string
 	for node := range view.Nodes() {
 		if node.Role == model.NodeServer && node.Reachable {
 			servers = append(servers, node.ID)
 		}
 	}
+
 	tasks = slices.DeleteFunc(tasks, func(t task) bool { return chooseDriver(t, servers) != server })
 	slices.SortStableFunc(tasks, func(a, b task) int { return a.since.Compare(b.since) })
 	return tasks
@@ -105,12 +107,15 @@ func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 			tasks = append(tasks, t)
 		}
 	}
+
 	for _, b := range view.BackupsToDelete() {
 		tasks = append(tasks, task{taskKey{kindDeletion, b.ID}, b.Subject, b, nil, b.Target, b.Target, max(b.SizeMiB, b.StoredMiB), b.CreatedAt})
 	}
+
 	for _, b := range view.BackupsToCheck(now, checkWindow) {
 		tasks = append(tasks, task{taskKey{kindCheck, b.ID}, b.Subject, b, b, b.Target, b.Target, max(b.SizeMiB, b.StoredMiB), b.CreatedAt})
 	}
+
 	return slices.DeleteFunc(tasks, func(t task) bool { // these wait for their target
 		node := view.Node(t.to)
 		return node != nil && !node.Reachable && (t.kind != kindBackup || !t.backup.ReadsDisk() && !state.IsBrieflyAway(node, now))

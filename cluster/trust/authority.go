@@ -52,6 +52,7 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	_, everyIPv4, _ := net.ParseCIDR("0.0.0.0/0") // constants
 	_, everyIPv6, _ := net.ParseCIDR("::/0")
 	template := &x509.Certificate{
@@ -69,10 +70,12 @@ func NewAuthority(now time.Time) (*Authority, error) {
 		ExcludedDNSDomains:  []string{""}, // all domains
 		ExcludedIPRanges:    []*net.IPNet{everyIPv4, everyIPv6},
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("create cluster CA: %w", err)
 	}
+
 	certificate, err := x509.ParseCertificate(der)
 	if err != nil {
 		return nil, fmt.Errorf("create cluster CA: %w", err)
@@ -127,10 +130,12 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 	if now.Before(a.certificate.NotBefore) || now.After(a.certificate.NotAfter) {
 		return nil, fmt.Errorf("system clock is wrong: it reads %s, when the cluster's CA isn't valid", words.Time(now))
 	}
+
 	end := now.Add(nodeValidity)
 	if end.After(a.certificate.NotAfter) {
 		end = a.certificate.NotAfter
 	}
+
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: peer.Node},
 		NotBefore:             now.Add(-backdating),
@@ -140,10 +145,12 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		URIs:                  []*url.URL{uri},
 	}
+
 	group, err := asn1.Marshal(a.raftGroup)
 	if err != nil {
 		return nil, fmt.Errorf("encode Raft group: %w", err)
 	}
+
 	template.ExtraExtensions = []pkix.Extension{{Id: raftGroupExtension, Value: group}}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)
 	if err != nil {

@@ -46,11 +46,13 @@ func newIdentity(key *ecdsa.PrivateKey, certificates []*x509.Certificate) (*Iden
 	if key == nil || len(certificates) != 2 {
 		return nil, errors.New("node identity requires a key, a node certificate and a CA certificate")
 	}
+
 	leaf := certificates[0]
 	authority := certificates[1]
 	if !key.PublicKey.Equal(leaf.PublicKey) {
 		return nil, errors.New("node certificate doesn't match its key")
 	}
+
 	// Verify at the last valid moment instead of now, so that an expired certificate passes.
 	peer, err := VerifyCertificate(leaf, authority, leaf.NotAfter)
 	if err != nil {
@@ -98,11 +100,13 @@ func LoadIdentity(path string) (*Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read node identity: %w", err)
 	}
+
 	key, certificates, err := parsePEM(text)
 	if err != nil {
 		return nil, message.Errorf("invalid node identity in %s: %w", path, err).
 			Advise("Restore the file from a backup or, if this node is a server, run `berthd rejoin`")
 	}
+
 	i, err := newIdentity(key, certificates)
 	if err != nil {
 		return nil, message.Errorf("%s: %w", path, err).Advise("Restore the file from a backup")

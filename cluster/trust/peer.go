@@ -75,6 +75,7 @@ func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) 
 		at = certificate.NotAfter
 		problem = ErrExpired
 	}
+
 	roots := x509.NewCertPool()
 	roots.AddCert(authority)
 	if _, err := certificate.Verify(x509.VerifyOptions{
@@ -82,6 +83,7 @@ func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) 
 	}); err != nil {
 		return Peer{}, fmt.Errorf("%w: %w", ErrUnknownAuthority, err)
 	}
+
 	p, err := peerOf(certificate)
 	if err == nil && problem != nil {
 		err = message.Errorf("%w (%s, valid from %s to %s, but the clock reads %s)", problem, p,

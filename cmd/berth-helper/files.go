@@ -34,6 +34,7 @@ func runTarOut(path string, w io.Writer) (code int) {
 	if name == string(filepath.Separator) {
 		name = "."
 	}
+
 	_, err := archive.Pack(w, func(err error) { code = exitCodeOf(err) }, archive.Source{Path: path, Name: name, ContainerPath: path})
 	if errors.Is(err, fs.ErrNotExist) {
 		return exitCodeOf(fmt.Errorf("%s: no such file or directory", path))
@@ -57,6 +58,7 @@ func runTarIn(dir string, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("extract to %s: %w", dir, err)
 	}
+
 	// Read the padding, so that the sender doesn't fail.
 	_, _ = io.Copy(io.Discard, plain)
 	_, _ = io.Copy(io.Discard, r)

@@ -47,6 +47,7 @@ func runGuard(args []string) error {
 	default:
 		err = runGuardServer(a)
 	}
+
 	if err != nil {
 		return fmt.Errorf("berth-helper guard: %w", err)
 	}
@@ -63,6 +64,7 @@ func guardLog(dir string) string { return filepath.Join(dir, "guard.log") }
 func runGuardServer(a guardArgs) error {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT)
 	defer stop()
+
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
 	unix.Umask(0o022) // all users of a container must be able to read its notice.json
 	protection := guard.Protect()
@@ -75,6 +77,7 @@ func runGuardServer(a guardArgs) error {
 		defer file.Close()
 		out = file
 	}
+
 	protection.RecordCgroup(cgroupErr)
 	server := guard.Server{
 		Dir:        a.dir,

@@ -36,19 +36,23 @@ func startGuard(a guardArgs) error {
 			_ = unix.Kill(pid, unix.SIGKILL)
 			retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool { return guard.LockHolder(a.dir) == 0 })
 		}
+
 		started, failed := startDetached(a)
 		if failed != nil {
 			return failed
 		}
+
 		retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool {
 			s, err = client.Status(ctx)
 			// The new process is the guard, or has exited because another guard has the lock.
 			return err == nil && (s.Pid == started || unix.Kill(started, 0) != nil)
 		})
 	}
+
 	if err != nil {
 		return fmt.Errorf("guard isn't responding: %w (last log lines: %s)", err, logTail(guardLog(a.dir)))
 	}
+
 	fmt.Printf("guard for %s is running (pid %d)\n", a.dir, s.Pid)
 	return nil
 }
@@ -60,16 +64,19 @@ func startDetached(a guardArgs) (pid int, err error) {
 	if err := os.MkdirAll(a.dir, 0o700); err != nil {
 		return 0, err
 	}
+
 	out, err := os.OpenFile(guardLog(a.dir), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return 0, err
 	}
 	defer out.Close()
+
 	// The guard must not inherit open files. Kernels before 5.11 don't support this
 	// call, but berthd passes no open files anyway.
 	if err := unix.CloseRange(3, ^uint(0), unix.CLOSE_RANGE_CLOEXEC); err != nil && !errors.Is(err, unix.ENOSYS) && !errors.Is(err, unix.EINVAL) {
 		return 0, fmt.Errorf("close inherited files: %w", err)
 	}
+
 	child := &exec.Cmd{
 		Path:        "/proc/self/exe",
 		Args:        []string{os.Args[0], "guard", "--detached", "--dir", a.dir, "--socket", a.socket},
@@ -79,9 +86,11 @@ func startDetached(a guardArgs) (pid int, err error) {
 		Stderr:      out,
 		SysProcAttr: &unix.SysProcAttr{Setsid: true},
 	}
+
 	if err := child.Start(); err != nil {
 		return 0, err
 	}
+
 	go func() { _ = child.Wait() }() // avoids a zombie
 	return child.Process.Pid, nil
 }

@@ -164,6 +164,7 @@ func runTool(args []string) int {
 		fmt.Println(version)
 		return 0
 	}
+
 	fmt.Fprintln(os.Stderr, usage)
 	return 2
 }

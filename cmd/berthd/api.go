@@ -17,9 +17,11 @@ func (p *components) configureAPI(h *daemon.Host) error {
 		}
 		return nil
 	}
+
 	h.AddAddresses = func(s *api.ClusterStatus) {
 		s.Address, s.Authority = p.loginAddress()
 	}
+
 	var err error
 	if h.API.Proxy, err = c.Proxy.Load(); err != nil {
 		return err

@@ -74,6 +74,7 @@ func withStore(run func(storeReader, []string) error) func(*cobra.Command, []str
 		if r.keys, err = keyring.Open(r.keyFile); err != nil {
 			return err
 		}
+
 		if r.store, err = recovery.OpenSource(r.place); err == nil {
 			err = run(r, args[1:])
 		}
@@ -107,26 +108,32 @@ func (r storeReader) listContent([]string) error {
 	if err != nil {
 		return err
 	}
+
 	outputs, err := backupstore.FindOutputs(r.cmd.Context(), r.store, r.keys)
 	if err != nil {
 		return err
 	}
+
 	snapshots, err := backupstore.FindSnapshots(r.cmd.Context(), r.store, r.keys)
 	if err == nil {
 		err = r.checkFound("backups or snapshots", len(backups.Items)+len(outputs.Items)+len(snapshots.Items),
 			slices.Concat(backups.Unreadable, outputs.Unreadable, snapshots.Unreadable))
 	}
+
 	if err != nil {
 		return err
 	}
+
 	table := tabwriter.NewWriter(r.cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "BACKUP\tTIME\tWORKSPACE\tINSTANCE\tOWNER\tDATA")
 	for _, c := range backups.Items {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", c.ID, words.Time(c.CreatedAt), c.Workspace, c.Instance, words.Sanitize(c.Owner), words.Size(c.DataMiB))
 	}
+
 	for _, o := range outputs.Items {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s of %s\n", o.ID, words.Time(o.CreatedAt), o.Workspace, words.Sanitize(o.Name), words.Sanitize(o.Owner), words.Bytes(o.Bytes), o.Kind)
 	}
+
 	if len(snapshots.Items) > 0 {
 		fmt.Fprint(table, "\n", formatSnapshots(snapshots.Items))
 	}
@@ -153,6 +160,7 @@ func (r storeReader) extractBackup(args []string) error {
 	} else if output != nil {
 		return r.extractOutput(output, path)
 	}
+
 	found, err := backupstore.FindBackups(r.cmd.Context(), r.store, r.keys)
 	if err == nil {
 		err = r.checkFound("backups", len(found.Items), found.Unreadable)
@@ -160,14 +168,17 @@ func (r storeReader) extractBackup(args []string) error {
 	if err != nil {
 		return err
 	}
+
 	i := slices.IndexFunc(found.Items, func(c backupstore.StoredBackup) bool { return c.ID == id })
 	if i < 0 {
 		return message.Errorf("backup %q not found or unreadable", id).Advise("To list backups: berthd backups ls %s", r.place)
 	}
+
 	c := found.Items[i]
 	err = writeNewFile(path, func(f *os.File) error {
 		return backupstore.OpenVolume(r.store, r.keys, c.Volume).Extract(r.cmd.Context(), c.Ref, f)
 	})
+
 	if err == nil {
 		r.cmd.Printf("Wrote %s: ext4 image of instance %s's volume, backed up %s\n", path, c.Instance, words.Time(c.CreatedAt))
 	}

@@ -44,6 +44,7 @@ func (c *certificates) forAPI(settings config.TLS) func(*tls.ClientHelloInfo) (*
 	if !settings.API {
 		return nil
 	}
+
 	return func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 		if files := c.api.Load(); files != nil {
 			return files.get(hello)

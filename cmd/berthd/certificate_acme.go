@@ -21,10 +21,12 @@ func (p *components) openACME(ctx context.Context) error {
 	if len(p.config.ACME.Names) == 0 {
 		return nil
 	}
+
 	c, err := p.config.ACME.Load()
 	if err != nil {
 		return err
 	}
+
 	c.Dir, c.AccountSeed, c.Log = dir, p.daemon.Server.ACMEAccountSeed(), daemon.ComponentLog(p.log, "acme")
 	manager, err := acme.New(ctx, c)
 	p.certificates.acme.Store(manager)
@@ -41,9 +43,11 @@ func (p *components) runACME(ctx context.Context) error {
 	if p.config.ACME.DNSCommand != "" {
 		return manager.Run(ctx)
 	}
+
 	l, err := listenOrWait("acme.http_listen", p.config.ACME.HTTPListen, p.log)
 	served := make(chan struct{})
 	defer func() { <-served }()
+
 	go func() {
 		defer close(served)
 		if err == nil {

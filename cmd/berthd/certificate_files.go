@@ -84,19 +84,23 @@ func chooseHostName(leaf *x509.Certificate, domain, host string) string {
 			names = append(names, name)
 		}
 	}
+
 	names = append(names, leaf.DNSNames...)
 	for _, name := range leaf.DNSNames {
 		names = append(names, strings.Replace(name, "*", short, 1))
 	}
+
 	for _, ip := range leaf.IPAddresses {
 		names = append(names, ip.String())
 	}
+
 	names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, "*") || leaf.VerifyHostname(name) != nil })
 	for _, name := range names {
 		if name != "localhost" && !net.ParseIP(name).IsLoopback() {
 			return name
 		}
 	}
+
 	if len(names) > 0 {
 		return names[0]
 	}
@@ -129,6 +133,7 @@ func (f *certificateFiles) warning(now time.Time) string {
 	if err != nil {
 		return fmt.Sprintf("still using the previous certificate because %s failed to load: %v", f.cert, err)
 	}
+
 	const advice = "Replace the certificate and key files; berthd reloads them automatically"
 	start := certificate.Leaf.NotBefore
 	end := certificate.Leaf.NotAfter

@@ -72,6 +72,7 @@ func moveFiles(dir string) (to string, err error) {
 	if to, err = cluster.NewOldFilesDir(dir, "clear"); err != nil {
 		return "", fmt.Errorf("data directory: %w", err)
 	}
+
 	for _, f := range files {
 		if f.Name() == lockFile || strings.HasPrefix(f.Name(), cluster.OldFilesPrefix) {
 			continue
@@ -90,10 +91,12 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
+
 	errs := []error{clearContainers(ctx, c, log)}
 	if errs[0] == nil { // else the guard process stays, to end the remaining containers at their deadlines
 		errs = append(errs, guard.Shutdown(ctx, guard.NewClient(guardSocket(c))))
 	}
+
 	errs = append(errs, containerd.ClearRunDirs(c.RunDir), os.RemoveAll(assignmentsDir(c)), clearVolumes(ctx, c, log), clearNetworks(ctx, c, log))
 	if err := errors.Join(errs...); err != nil {
 		return message.Errorf("cleanup is incomplete:\n%w", err).Advise("Fix the errors above and try again")
@@ -156,15 +159,18 @@ func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) err
 	if choice.Own {
 		return containerd.Clear(ctx, containerd.OwnDir(c.DataDir), choice.CgroupParent)
 	}
+
 	clusterID, err := lastClusterID(c)
 	if err != nil || clusterID == "" {
 		return err
 	}
+
 	host, err := openRuntime(ctx, c, log)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = host.Close() }()
+
 	list, err := host.List(ctx)
 	errs := []error{err}
 	for _, container := range list {
@@ -172,6 +178,7 @@ func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) err
 			errs = append(errs, host.Kill(ctx, container.ID), host.Delete(ctx, container.ID))
 		}
 	}
+
 	cgroup.Host().RemoveEmpty(choice.CgroupParent)
 	return errors.Join(errs...)
 }

@@ -34,10 +34,12 @@ func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error 
 	if m, err := cluster.LoadJoinState(c.DataDir); err != nil || m.Role != trust.Server {
 		return err
 	}
+
 	problem := func() message.Text { return readClock().Problem(c.DataDir, doctor.MaxClockLag) }
 	if problem().Message != "" {
 		return explainUntilSolved(ctx, c, log, problem)
 	}
+
 	for ctx.Err() == nil && boottime() < clockSyncWait && readClock().LooksRestored(c.DataDir, boottime()) {
 		sdNotify(log, "STATUS=Waiting up to a minute for the clock to synchronize")
 		retry.Sleep(ctx, clockInterval, nil)
@@ -52,10 +54,13 @@ func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, 
 	if err != nil {
 		return err
 	}
+
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	server := &http.Server{
 		ReadHeaderTimeout: clockInterval,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -66,9 +71,11 @@ func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, 
 		}),
 	}
 	defer func() { _ = server.Close() }() // berthd restarts or exits next
+
 	for _, listener := range append(l.public, l.control) {
 		tasks.Go(func() { _ = server.Serve(listener) }) // closes the listener
 	}
+
 	tasks.Go(func() { _ = runWatchdog(ctx, log, context.Context.Err) }) // never fails
 	log.Error("waiting for the system clock to be set", "problem", problem().Message)
 	for text := problem(); text.Message != "" && ctx.Err() == nil; text = problem() {
@@ -76,6 +83,7 @@ func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, 
 		sdNotify(log, systemd.SdNotifyReady+"\nSTATUS=Waiting: "+text.Message)
 		retry.Sleep(ctx, clockInterval, nil)
 	}
+
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -99,6 +107,7 @@ func (p *components) watchClock(ctx context.Context) error {
 		case !wasWrong:
 			p.log.Error("this node may be unable to connect until its clock is set", "problem", problem)
 		}
+
 		if isWrong || wasWrong {
 			sdNotify(p.log, "STATUS="+problem)
 		}

@@ -19,11 +19,13 @@ func (p *components) applyConfig(ctx context.Context, c config.Config) error {
 	if err != nil {
 		return err
 	}
+
 	p.runtime.SetImagePolicy(prepared.images)
 	p.network.SetPolicy(prepared.network)
 	if _, err := p.network.Repair(ctx); err != nil {
 		p.log.Warn("failed to update container firewall rules; will retry", "error", err)
 	}
+
 	p.daemon.Agent.Reconfigure(agentSettings(c))
 	p.daemon.API.Gate.SetRequestsPerSecond(int(c.Limits.RequestsPerSecond))
 	if p.daemon.Server != nil {
@@ -49,14 +51,17 @@ func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err erro
 	if out.network, err = network.ParsePolicy(c.ContainerNetwork(nil)); err != nil || !isServer {
 		return out, err
 	}
+
 	out.server = daemon.ServerSettings{
 		History:   c.History.LeaderConfig(),
 		Snapshots: c.SnapshotSchedule(),
 		BackupDir: c.Backups.CleanDir(),
 	}
+
 	if out.server.Sender, err = c.Notify.Sender(); err != nil {
 		return out, err
 	}
+
 	out.server.Sender.Denied = out.network.DenyList()
 	out.certificate, err = loadAPICertificate(c.TLS)
 	return out, err

@@ -16,6 +16,7 @@ func configCommand() *cobra.Command {
 		if err := checkConfigFiles(c); err != nil {
 			return err
 		}
+
 		defaults := config.Keys(new(config.Default()))
 		for i, k := range config.Keys(&c) {
 			if !k.IsHidden || k.String() != defaults[i].String() {
@@ -24,12 +25,14 @@ func configCommand() *cobra.Command {
 		}
 		return nil
 	})
+
 	keys := &cobra.Command{
 		Use:   "keys",
 		Short: "List config keys with their flags, environment variables and defaults",
 		Args:  cobra.NoArgs,
 		Run:   func(cmd *cobra.Command, _ []string) { listKeys(cmd.OutOrStdout()) },
 	}
+
 	cmd.AddCommand(check, keys)
 	return cmd
 }

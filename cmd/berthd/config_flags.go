@@ -19,6 +19,7 @@ func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
 	for _, k := range config.Keys(new(config.Config)) {
 		cmd.Flags().Lookup(k.Flag()).Hidden = k.Path != "data_dir"
 	}
+
 	cmd.Flags().Lookup("config").Usage += "; override its values with the same flags as berthd run"
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := configLoader(cmd)()

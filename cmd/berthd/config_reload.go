@@ -56,10 +56,12 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 	if err == nil {
 		err = apply(ctx, next)
 	}
+
 	if err != nil {
 		l.refuse(log, err)
 		return
 	}
+
 	l.mu.Lock()
 	l.active = next
 	l.refusal = nil
@@ -67,6 +69,7 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 	l.level.Set(next.SlogLevel())
 	bandwidth.Node.Set(next.Network.TransferMbit)
 	l.mu.Unlock()
+
 	log.Info("config reloaded", "changed", strings.Join(changedKeys, ", "))
 	if len(restartKeys) > 0 {
 		log.Warn("some config changes require a restart", "keys", strings.Join(restartKeys, ", "))
@@ -99,6 +102,7 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 	if err != nil {
 		return next, nil, nil, err
 	}
+
 	next = l.current()
 	from := config.AllKeys(&loaded)
 	for i, k := range config.AllKeys(&next) {
@@ -111,6 +115,7 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 			restartKeys = append(restartKeys, k.Path)
 		}
 	}
+
 	if err := next.Validate(); err != nil {
 		return next, nil, nil, fmt.Errorf("changes to %s depend on %s, which can't change without a restart",
 			strings.Join(changedKeys, ", "), strings.Join(restartKeys, ", "))

@@ -20,10 +20,12 @@ func openRuntime(ctx context.Context, c config.Config, log *slog.Logger) (*conta
 	if err != nil {
 		return nil, err
 	}
+
 	ids, err := containerd.ParseIDRange(c.Isolation.IDRange)
 	if err != nil {
 		return nil, err
 	}
+
 	cfg := imageConfig(c)
 	cfg.Address = c.Containerd.Address
 	cfg.CgroupParent = c.Containerd.CgroupParent
@@ -77,6 +79,7 @@ func containerdCommand() *cobra.Command {
 		Short: "Stop the bundled containerd (containers keep running)",
 		Args:  cobra.NoArgs,
 	}
+
 	withConfig(stop, whileStopped(func(cmd *cobra.Command, cfg config.Config) error {
 		choice, err := containerd.ReadChoice(cfg.DataDir)
 		if err != nil {
@@ -92,6 +95,7 @@ func containerdCommand() *cobra.Command {
 		}
 		return containerd.Stop(cmd.Context(), containerd.OwnDir(cfg.DataDir))
 	}))
+
 	cmd.AddCommand(stop)
 	return cmd
 }

@@ -40,6 +40,7 @@ func readDataVersion(dir string) (dataVersion, error) {
 	if err := json.Unmarshal(text, &v); err != nil {
 		return v, message.Errorf("%s is corrupt: %w", path, err).Advise("Delete the file and start the berthd version that last ran here")
 	}
+
 	if v.ClusterVersion > gate.Version {
 		return v, fmt.Errorf("berthd %s can't start (nothing was changed): %w", version,
 			&gate.NewerDataError{Data: "the data in " + dir, Release: v.Release, Version: v.ClusterVersion})

@@ -33,14 +33,17 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 			Log:             daemon.ComponentLog(p.log, "gpu"),
 		}), nil
 	}
+
 	if kernel := nvml.Detect(driverRoot()); kernel.Loaded {
 		return nil, message.Errorf("can't simulate GPUs while NVIDIA driver %s is loaded", kernel.Version).
 			Advise("Remove simulate_gpus from the config")
 	}
+
 	sim, err := simulated.Parse(c.SimulateGPUs)
 	if err != nil {
 		return nil, fmt.Errorf("simulate_gpus: %w", err)
 	}
+
 	driver := simulated.New(p.node, sim)
 	driver.IsHeld = func(uuid string) bool { return p.daemon.Agent.IsDeviceHeld(uuid) } // the agent is created later
 	driver.IsIdle = func(uuid string) bool { return p.daemon.Agent.AwaitsRequests(uuid) }

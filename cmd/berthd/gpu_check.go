@@ -48,16 +48,19 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 	for errors.Is(err, gpu.ErrStarting) && retry.Sleep(ctx, time.Second, nil) { // berth admin doctor limits the time
 		inventory, err = driver.Inventory(ctx)
 	}
+
 	if err != nil {
 		return nil, err
 	}
 	if len(inventory.Devices) == 0 {
 		return nil, errors.New(inventory.Message)
 	}
+
 	samples, err := driver.Samples(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	var checks []model.Check
 	indexes := map[string][]string{} // of the GPUs, by the name of the check
 	add := func(index int, status model.CheckStatus, reason string, text message.Text) {
@@ -67,23 +70,28 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 		}
 		indexes[name] = append(indexes[name], fmt.Sprint(index))
 	}
+
 	for _, d := range slices.DeleteFunc(inventory.Devices, func(d gpu.Info) bool { return d.Parent != "" }) {
 		var r gpu.Sample
 		if i := slices.IndexFunc(samples, func(r gpu.Sample) bool { return r.UUID == d.UUID }); i >= 0 {
 			r = samples[i]
 		}
+
 		if f := cmp.Or(inventory.Faults[d.UUID], r.Fault); gpu.NeedsConfirmation(f.Reason) {
 			add(d.Index, model.CheckWarn, f.Reason, f.Text)
 		} else if f != (gpu.Fault{}) {
 			add(d.Index, model.CheckFail, f.Reason, f.Text)
 		}
+
 		for _, n := range r.Notices {
 			add(d.Index, model.CheckWarn, n.Reason, n.Text)
 		}
 	}
+
 	for i := range checks {
 		checks[i].Message = fmt.Sprintf("GPU %s: %s", strings.Join(indexes[checks[i].Name], ", "), checks[i].Message)
 	}
+
 	if len(checks) == 0 {
 		checks = []model.Check{{
 			Name:    "nvidia-health",

@@ -47,6 +47,7 @@ func healthCheckCommand() *cobra.Command {
 			}))
 		},
 	}
+
 	cmd.Flags().DurationVar(&load, "load", 0, "how long to run the load test")
 	return cmd
 }

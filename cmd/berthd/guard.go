@@ -27,14 +27,17 @@ func openGuard(ctx context.Context, c config.Config, log *slog.Logger) (*guard.S
 	if err != nil {
 		return nil, err
 	}
+
 	s := &guard.Supervisor{
 		Client: guard.NewClient(guardSocket(c)),
 		Log:    log,
 		Start:  guard.StartProcess(helper, guardDir(c), guardSocket(c)),
 	}
+
 	if hasGuardUnit(c) {
 		s.Start = guard.StartUnit(guardUnit)
 	}
+
 	s.EnsureRunning(ctx)
 	return s, nil
 }

@@ -23,14 +23,17 @@ func hostFacts(c config.Config) (model.NodeFacts, error) {
 	if err != nil {
 		return model.NodeFacts{}, err
 	}
+
 	sizes, note, err := offeredSizes(c, host)
 	if err != nil {
 		return model.NodeFacts{}, err
 	}
+
 	boot, err := bootID()
 	if err != nil {
 		return model.NodeFacts{}, err
 	}
+
 	return model.NodeFacts{
 		Name:                nodeName(c),
 		BootID:              boot,
@@ -57,10 +60,12 @@ func hostSizes(dataDir string) (config.Sizes, error) {
 	if err := unix.Sysinfo(&mem); err != nil {
 		return config.Sizes{}, fmt.Errorf("read memory size: %w", err)
 	}
+
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dataDir, &disk); err != nil {
 		return config.Sizes{}, fmt.Errorf("read disk size of %s: %w", dataDir, err)
 	}
+
 	const mib = 1 << 20
 	return config.Sizes{
 		CPUMilli:   int64(goruntime.NumCPU()) * 1000,
@@ -92,12 +97,14 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 			excess = append(excess, words.Field(s.name)+" "+words.Amount(s.name, s.set)+" (actual: "+words.Amount(s.name, s.has)+")")
 		}
 	}
+
 	if c.Node.StorageMiB == 0 {
 		offered.StorageMiB = model.StorageForRuns(offered.StorageMiB)
 	}
 	if len(excess) == 0 {
 		return offered, "", nil
 	}
+
 	note = "configured capacity exceeds the hardware: " + strings.Join(excess, ", ")
 	if c.SimulateGPUs == "" {
 		return offered, "", message.Errorf("config: [node] %s", note).Advise("Lower the values; overcommitting requires simulate_gpus")

@@ -59,11 +59,13 @@ func (p *publishAddress) get() string {
 	if p.config.Network.PublishAddress != "" {
 		return p.config.Network.PublishAddress
 	}
+
 	m, _ := cluster.LoadJoinState(p.config.DataDir) // berthd doesn't start with a damaged file
 	known := m.Address
 	if known == "" && len(m.Servers) > 0 {
 		known = m.Servers[0].Address
 	}
+
 	host, _, _ := net.SplitHostPort(known)
 	isSingleHost := !m.Joined && !p.hasOtherHosts()
 	if isSingleHost || host == "localhost" || net.ParseIP(host).IsLoopback() {
@@ -92,14 +94,17 @@ func (s *sourceAddress) destinations() []string {
 func findSourceAddress(destinations []string, last string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), addressTimeout)
 	defer cancel()
+
 	for _, host := range destinations {
 		if withoutPort, _, err := net.SplitHostPort(host); err == nil {
 			host = withoutPort
 		}
+
 		dialCtx := ctx
 		if net.ParseIP(host) != nil {
 			dialCtx = context.WithoutCancel(ctx) // needs no DNS, which may have used up the time
 		}
+
 		// Connecting a UDP socket chooses a route and sends nothing.
 		conn, err := new(net.Dialer).DialContext(dialCtx, "udp4", net.JoinHostPort(host, "9"))
 		if _, isDNS := errors.AsType[*net.DNSError](err); isDNS && hasAddress(last) {
@@ -108,6 +113,7 @@ func findSourceAddress(destinations []string, last string) string {
 		if err != nil {
 			continue
 		}
+
 		source, ok := conn.LocalAddr().(*net.UDPAddr)
 		_ = conn.Close() // nothing was sent
 		if ok && source.IP.IsGlobalUnicast() {

@@ -20,6 +20,7 @@ func (p *components) watchAddress(ctx context.Context) error {
 	if host, _, _ := net.SplitHostPort(p.config.TLSListen); host != "" && !net.ParseIP(host).IsUnspecified() {
 		return nil // tls_listen names a fixed address; if the host loses it, a restart would fail
 	}
+
 	hosts := &sourceAddress{config: p.config}
 	last := findSourceAddress(hosts.destinations(), "")
 	for tick := time.Tick(addressCheckInterval); ; {
@@ -28,15 +29,18 @@ func (p *components) watchAddress(ctx context.Context) error {
 			return nil
 		case <-tick:
 		}
+
 		if last != "" && hasAddress(last) {
 			continue
 		}
+
 		present := findSourceAddress(hosts.destinations(), "")
 		isServer := p.daemon.Server != nil
 		_, advertiseErr := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{})
 		if present == "" || (isServer && advertiseErr != nil) {
 			continue // a server can't start before it has a default route
 		}
+
 		// A server whose port for other nodes is closed isn't restarted.
 		alone := isServer && p.daemon.Server.Address() == ""
 		if present != last && !alone {

@@ -63,6 +63,7 @@ func (s storage) offer() (int64, error) {
 	if available = model.StorageForRuns(available); err != nil || available >= s.offered {
 		return s.offered, err
 	}
+
 	step := int64(minStorageStep) // grows to between 0.4 % and 0.8 % of a large disk
 	for step < available/256 {
 		step *= 2

@@ -102,11 +102,13 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster bool, err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
+
 	joined, err := cluster.FindJoinedNode(ctx, cluster.JoinConfig{
 		Dir:    c.DataDir,
 		Server: cmd.Flags().Arg(0),
 		Token:  token,
 	})
+
 	if err != nil {
 		return false, err
 	}
@@ -118,11 +120,13 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster 
 		return true, message.Errorf("this node is already a %s in the cluster, but the token is for a %s", joined.Role, parsed.Role).
 			Advise("To change its role, run `berth admin node set %s --role %s` on a server", cmp.Or(joined.Node, nodeName(c)), parsed.Role)
 	}
+
 	if joined.Unconfirmed != nil {
 		fmt.Fprintf(cmd.OutOrStdout(), "Already joined the cluster as a %s; nothing to do\n", joined.Role)
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't confirm cluster membership with %s: %v\n", cmd.Flags().Arg(0), joined.Unconfirmed)
 		return true, nil
 	}
+
 	fmt.Fprintf(cmd.OutOrStdout(), "Already joined cluster %s as %s %s; nothing to do\n", joined.Cluster, joined.Role, joined.Node)
 	if m, err := cluster.LoadJoinState(c.DataDir); err == nil && !m.KnowsAddress(c.DataDir, cmd.Flags().Arg(0)) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "If the server addresses changed, run: berthd connect %s\n", cmd.Flags().Arg(0))
@@ -151,6 +155,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 		return joined, fmt.Errorf("berthd must be stopped first: %w", err)
 	}
 	defer unlock()
+
 	join := cluster.Rejoin
 	sameCluster := true
 	if token != "" {
@@ -160,8 +165,10 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 		}
 		join = cluster.Join
 	}
+
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
+
 	joined, err = join(ctx, cluster.JoinConfig{
 		Dir:       c.DataDir,
 		Server:    cmd.Flags().Arg(0),
@@ -170,6 +177,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 		Listen:    c.TLSListen,
 		Advertise: c.TLSAdvertise,
 	})
+
 	if err != nil || sameCluster {
 		return joined, err
 	}
@@ -201,19 +209,23 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 	if _, err := os.Stat(filepath.Join(c.DataDir, "raft")); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
+
 	node, err := cluster.LoadNodeID(c.DataDir)
 	if err != nil {
 		return err
 	}
+
 	own, err := cluster.Open(cluster.Config{
 		Dir:    c.DataDir,
 		NodeID: node,
 		Store:  state.New(),
 		Log:    daemon.ComponentLog(log, "cluster"),
 	})
+
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	ended := make(chan error, 1)
 	go func() { ended <- own.Run(ctx) }()
@@ -225,6 +237,7 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 	case <-ctx.Done():
 		err = message.Errorf("can't check whether this node's current cluster is empty: startup timed out (the cluster may have other servers)").Advise("Use a different data directory")
 	}
+
 	cancel()
 	return cmp.Or(<-ended, err)
 }

@@ -25,13 +25,16 @@ func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 			l.close()
 		}
 	}()
+
 	if l.control, err = listenControl(c.Socket); err != nil {
 		return nil, err
 	}
+
 	socket, err := listenAPISocket(c.Socket)
 	if err != nil {
 		return nil, err
 	}
+
 	l.public = append(l.public, socket)
 	warnClosedDir(filepath.Dir(c.Socket), log)
 	if c.HTTPListen != "" {
@@ -39,6 +42,7 @@ func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		l.public = append(l.public, loopback)
 		c.HTTPListen = withBoundPort(c.HTTPListen, loopback)
 		if other := otherLoopback(c.HTTPListen); other != "" {
@@ -47,6 +51,7 @@ func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 			}
 		}
 	}
+
 	l.metrics, err = listenMetrics(c.Metrics, daemon.ComponentLog(log, "metrics"))
 	return l, err
 }

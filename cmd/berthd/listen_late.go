@@ -46,6 +46,7 @@ func (l *lateListener) Accept() (net.Conn, error) {
 		if !errors.Is(err, syscall.EADDRINUSE) {
 			return nil, err
 		}
+
 		select {
 		case <-l.retry:
 		case <-l.ctx.Done():

@@ -22,6 +22,7 @@ func newLogWithLevel(c config.Config, level slog.Leveler, w io.Writer) *slog.Log
 			return a
 		},
 	}
+
 	if c.LogFormat == "json" {
 		return slog.New(slog.NewJSONHandler(w, options))
 	}

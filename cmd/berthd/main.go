@@ -46,6 +46,7 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 	}
+
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.AddCommand(runCommand(), joinCommand(), configCommand(), containerdCommand(), clearCommand(), recoverCommand(), rejoinCommand(), connectCommand(),
@@ -64,6 +65,7 @@ func runCommand() *cobra.Command {
 			"  berthd run --demo\n" +
 			"  berthd run --data-dir ./data --socket ./berth.sock --simulate-gpus A100-SXM4-80GB:8",
 	}
+
 	addConfigFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		defer func() {
@@ -71,6 +73,7 @@ func runCommand() *cobra.Command {
 				reportFailure(err)
 			}
 		}()
+
 		hangUps := make(chan os.Signal, 1) // keeps a signal that arrives during the start
 		signal.Notify(hangUps, syscall.SIGHUP)
 		load := configLoader(cmd)
@@ -78,6 +81,7 @@ func runCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		live := newLiveConfig(c, load, hangUps)
 		return serveWithRestarts(cmd.Context(), live, newLogWithLevel(c, &live.level, cmd.ErrOrStderr()))
 	}

@@ -25,11 +25,13 @@ func (p *components) diskMetrics(ctx context.Context) ([]metrics.Disk, error) {
 	if err := unix.Statfs(p.config.DataDir, &stat); err != nil {
 		return nil, fmt.Errorf("read disk usage of %s: %w", p.config.DataDir, err)
 	}
+
 	all := []metrics.Disk{{
 		Name: "data",
 		Size: int64(stat.Blocks) * stat.Bsize, // #nosec G115 -- a host's disk
 		Free: int64(stat.Bavail) * stat.Bsize, // #nosec G115 -- less than that
 	}}
+
 	if images, err := p.runtime.ImageDisk(ctx); err == nil {
 		all = append(all, metrics.Disk{Name: "images", Size: images.Total, Free: images.Total - images.Used})
 	}
@@ -57,6 +59,7 @@ func loadMetrics(m config.Metrics) (c metrics.ServerConfig, err error) {
 			return c, fmt.Errorf("metrics.tls_cert, tls_key: %w", err)
 		}
 	}
+
 	if m.BearerFile != "" {
 		if _, err := metrics.ReadToken(m.BearerFile); err != nil {
 			return c, fmt.Errorf("metrics.bearer_file: %w", err)

@@ -21,14 +21,17 @@ func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*netw
 			config.Servers = append(config.Servers, address.Addr())
 		}
 	}
+
 	n, err := network.New(config)
 	if err != nil {
 		return nil, err
 	}
+
 	warnings, err := n.Check(ctx)
 	if err != nil {
 		log.Warn("container networking is unavailable on this node", "error", err)
 	}
+
 	for _, w := range warnings {
 		log.Warn("container network problem", "warning", w)
 	}

@@ -77,6 +77,7 @@ func describeRecovery(r *cluster.Recovery, dir string) []string {
 			counts.Workspaces, counts.Instances, counts.LiveRuns, counts.Nodes, counts.Volumes, words.Money(counts.SpentMicroUSD)),
 		fmt.Sprintf("Voters (%d needed for quorum):", len(r.Voters)/2+1),
 	}
+
 	for _, id := range r.Voters {
 		name := "unknown name"
 		if n := r.View.Node(cluster.NodeOf(id)); n != nil {
@@ -87,15 +88,18 @@ func describeRecovery(r *cluster.Recovery, dir string) []string {
 		}
 		lines = append(lines, fmt.Sprintf("  %s (%s)", id, name))
 	}
+
 	if r.IsOnlyVoter() {
 		return lines
 	}
+
 	if r.Replaced != "" {
 		lines = append(lines, "WARNING: this cluster was already recovered. Continue only if the recovered server is also lost: "+r.Replaced)
 	}
 	if !slices.Contains(r.Voters, r.RaftID) {
 		lines = append(lines, "WARNING: this server isn't a voter, so its state may be stale. Recover from a voter if you still have one.")
 	}
+
 	return append(lines,
 		"If you continue, this becomes the only server, and:",
 		fmt.Sprintf("  - all changes after index %d are lost, even if they were acknowledged", r.Index),

@@ -116,15 +116,18 @@ func restoreStoppedHost(cmd *cobra.Command, c config.Config, o recovery.Options)
 		return fmt.Errorf("berthd must be stopped first: %w", err)
 	}
 	defer unlock()
+
 	if m, err := cluster.LoadJoinState(c.DataDir); err == nil && m.IsAlone() {
 		if err := checkOwnClusterEmpty(cmd.Context(), c, o.Log); err != nil {
 			return message.Errorf("%w", err).Advise("If you don't need that cluster, move %s elsewhere", filepath.Join(c.DataDir, "raft"))
 		}
 	}
+
 	movedTo, err := recovery.Restore(cmd.Context(), o)
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintf(cmd.OutOrStdout(), "Restored the cluster with this machine as its only server\nMoved the old files to %s\n", movedTo)
 	return forgetDataVersion(c.DataDir)
 }

@@ -50,6 +50,7 @@ func writeKey(cmd *cobra.Command, c config.Config, key []byte) error {
 		_, err := cmd.OutOrStdout().Write(key)
 		return err
 	}
+
 	path, err := filepath.Abs(cmd.Flags().Arg(0))
 	if err != nil {
 		return err

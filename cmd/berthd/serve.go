@@ -24,6 +24,7 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 	if doctor.ThisHost().IsWSL() { // simulated GPUs may still work
 		log.Error(doctor.WSLProblem)
 	}
+
 	for {
 		err := serve(ctx, live, log)
 		if !errors.Is(err, cluster.ErrRestart) {
@@ -101,9 +102,11 @@ func (p *components) listenerServices(l *listeners) []daemon.Service {
 	if d.Server != nil { // no limit on a worker: it only passes requests on, and the servers identify the callers
 		connections = int(p.config.Limits.Connections)
 	}
+
 	for _, public := range l.public {
 		all = append(all, d.NewHTTPService(connlimit.New(connections).Listen(public), d.API.Server(d.API.Handler())))
 	}
+
 	if l.metrics != nil {
 		all = append(all, func(ctx context.Context) error { return l.metrics.Serve(ctx, d.Metrics.Handler()) })
 	}

@@ -64,15 +64,18 @@ func reportFailure(failure error) {
 	if l == nil {
 		return
 	}
+
 	why := message.Of(failure)
 	answer := model.Errorf(model.CodeUnavailable, "berthd failed and is restarting: %s", why.Brief()).
 		Advise("%s", cmp.Or(why.Advice, "To see its log: journalctl -u berthd"))
+
 	server := &http.Server{
 		ReadHeaderTimeout: reportTime,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			api.WriteError(w, r, answer)
 		}),
 	}
+
 	time.AfterFunc(reportTime, func() { _ = server.Close() })
 	_ = server.Serve(l)
 }
@@ -90,6 +93,7 @@ func listenUnix(name, path string, allowUsers func(path string) error) (net.List
 	if err := errors.Join(removeStaleSocket(path), makeSocketDir(filepath.Dir(path))); err != nil {
 		return nil, fmt.Errorf("%s %s: %w", name, path, err)
 	}
+
 	old := syscall.Umask(0o177) // other users must not connect between bind and chmod
 	l, err := net.Listen("unix", path)
 	syscall.Umask(old)
@@ -135,6 +139,7 @@ func removeStaleSocket(path string) error {
 	if info.Mode()&os.ModeSocket == 0 {
 		return message.Errorf("file exists and isn't a socket").Advise("Move the file, or use a different --socket")
 	}
+
 	conn, err := net.Dial("unix", path)
 	if err == nil {
 		_ = conn.Close()

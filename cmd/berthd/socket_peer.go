@@ -48,10 +48,12 @@ func readSocketPeer(conn net.Conn) (socketPeer, error) {
 	if !ok {
 		return socketPeer{}, fmt.Errorf("read peer credentials: %T isn't a Unix socket", conn)
 	}
+
 	raw, err := u.SyscallConn()
 	if err != nil {
 		return socketPeer{}, fmt.Errorf("read peer credentials: %w", err)
 	}
+
 	var cred *unix.Ucred
 	var groups []uint32
 	var credErr error
@@ -59,9 +61,11 @@ func readSocketPeer(conn net.Conn) (socketPeer, error) {
 		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 		groups = peerGroups(int(fd))
 	})
+
 	if err := cmp.Or(err, credErr); err != nil {
 		return socketPeer{}, fmt.Errorf("read peer credentials: %w", err)
 	}
+
 	gid, exists := controlGroupID()
 	inGroup := exists && (int(cred.Gid) == gid || slices.Contains(groups, uint32(gid))) // #nosec G115 -- a gid
 	return socketPeer{
@@ -83,9 +87,11 @@ func peerGroups(fd int) []uint32 {
 	groups := make([]uint32, 256)
 	for {
 		size := uint32(len(groups)) * 4 // #nosec G115 -- a few KiB
+
 		// #nosec G103 -- x/sys has no call for SO_PEERGROUPS
 		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_PEERGROUPS,
 			uintptr(unsafe.Pointer(&groups[0])), uintptr(unsafe.Pointer(&size)), 0)
+
 		switch {
 		case errno == unix.ERANGE && len(groups) < 1<<16:
 			groups = make([]uint32, size/4+1)

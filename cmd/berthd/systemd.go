@@ -30,6 +30,7 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 	if err != nil || timeout == 0 {
 		return nil //nolint:nilerr // an invalid WATCHDOG_USEC means no watchdog
 	}
+
 	for tick := time.Tick(timeout / 3); ; {
 		bounded, cancel := context.WithTimeout(ctx, timeout/3)
 		err := check(bounded)
@@ -39,6 +40,7 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 		} else if ctx.Err() == nil {
 			log.Error("self-check failed; not resetting the systemd watchdog", "error", err)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

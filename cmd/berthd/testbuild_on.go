@@ -20,9 +20,11 @@ func clockOffset() time.Duration {
 		content, _ := os.ReadFile(text) // no file, no offset
 		text = strings.TrimSpace(string(content))
 	}
+
 	if text == "" {
 		return 0
 	}
+
 	d, err := time.ParseDuration(text)
 	if err != nil {
 		panic(fmt.Sprintf("BERTH_CLOCK_AHEAD: %v", err))

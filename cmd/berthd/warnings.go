@@ -50,6 +50,7 @@ func (p *components) newHostChecks() []*hostCheck {
 	if clockOffset() != 0 {
 		host.Clock = func() (doctor.Clock, error) { return readClock(), nil }
 	}
+
 	options := doctor.Options{
 		DataDir:  c.DataDir,
 		Socket:   c.Socket,
@@ -57,6 +58,7 @@ func (p *components) newHostChecks() []*hostCheck {
 		Programs: runtime.ProgramDir(),
 		Guard:    doctor.AskGuard(c.RunDir),
 	}
+
 	return []*hostCheck{
 		{interval: 5 * time.Second, run: func(ctx context.Context) []model.StatusWarning {
 			return slices.Concat(doctor.Warnings(ctx, host, options, doctor.Cheap), p.daemon.CheckSnapshotPlace(), p.checkSubnets())
@@ -96,6 +98,7 @@ func (c *hostCheck) warnings(now time.Time) (all []model.StatusWarning) {
 	if latest := c.latest.Load(); latest != nil {
 		all = slices.Clone(*latest)
 	}
+
 	if since := c.runningSince.Load(); since != nil && now.Sub(*since) > maxCheckTime {
 		all = append(all, model.StatusWarning{
 			Severity: model.SeverityError,

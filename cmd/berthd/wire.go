@@ -45,6 +45,7 @@ func (p *components) open(ctx context.Context) (err error) {
 	if p.node, err = cluster.LoadNodeID(p.config.DataDir); err != nil {
 		return err
 	}
+
 	facts, err := hostFacts(p.config)
 	if err != nil {
 		return err
@@ -55,9 +56,11 @@ func (p *components) open(ctx context.Context) (err error) {
 	if p.runtime, err = openRuntime(ctx, p.config, daemon.ComponentLog(p.log, "runtime")); err != nil {
 		return err
 	}
+
 	if p.storage, err = openStorage(p.config, facts.StorageMiB, daemon.ComponentLog(p.log, "volumes")); err != nil {
 		return err
 	}
+
 	p.volumes = p.storage.volumes
 	if p.caches, err = openCaches(p.config, daemon.ComponentLog(p.log, "caches")); err != nil {
 		return err
@@ -68,13 +71,16 @@ func (p *components) open(ctx context.Context) (err error) {
 	if p.daemon, err = daemon.Open(p.daemonConfig()); err != nil {
 		return err
 	}
+
 	if err := p.openACME(ctx); err != nil {
 		return err
 	}
+
 	p.hostChecks = p.newHostChecks()
 	if p.guard, err = openGuard(ctx, p.config, daemon.ComponentLog(p.log, "guard")); err != nil {
 		return err
 	}
+
 	host := daemon.Host{
 		Warnings: p.hostWarnings,
 		Metrics: metrics.Config{
@@ -83,6 +89,7 @@ func (p *components) open(ctx context.Context) (err error) {
 			Guard: p.guardMetrics,
 		},
 	}
+
 	if host.Agent, err = p.agentConfig(ctx, facts); err != nil {
 		return err
 	}
@@ -130,19 +137,23 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 	if err != nil {
 		return agent.Config{}, err
 	}
+
 	publish := &publishAddress{sourceAddress: sourceAddress{config: c}, hasOtherHosts: p.daemon.HasOtherHosts}
 	replace := replaceLostAddress(publish.get())
 	if err := p.network.MovePorts(ctx, replace); err != nil {
 		p.log.Warn("failed to update published ports; running containers may still use the node's old address", "error", err)
 	}
+
 	diskSpace, err := p.diskSpace()
 	if err != nil {
 		return agent.Config{}, err
 	}
+
 	healthChecker, err := p.newHealthChecker()
 	if err != nil {
 		return agent.Config{}, err
 	}
+
 	return agent.Config{
 		CacheDir: assignmentsDir(c),
 		Runtime:  p.runtime,
@@ -189,6 +200,7 @@ func (p *components) close() error {
 	if p.volumes != nil {
 		errs = append(errs, p.volumes.Close())
 	}
+
 	if p.runtime != nil {
 		errs = append(errs, p.runtime.Close())
 	}

@@ -40,6 +40,7 @@ func (c *Config) validateACME() error {
 			return fmt.Errorf("config: wildcard %q in acme.names requires acme.dns_command", name)
 		}
 	}
+
 	switch domain := c.TLS.Domain; {
 	case len(a.Names) == 0:
 		if a.CAFile+a.Email+a.EABFile+a.DNSCommand != "" {
@@ -70,9 +71,11 @@ func (a *ACME) Load() (c acme.Config, err error) {
 		HTTPAddress: a.HTTPListen,
 		DNSCommand:  a.DNSCommand,
 	}
+
 	if _, err := exec.LookPath(a.DNSCommand); a.DNSCommand != "" && err != nil {
 		return c, fmt.Errorf("acme.dns_command must be an executable file: %w", err)
 	}
+
 	if a.CAFile != "" {
 		text, err := os.ReadFile(a.CAFile)
 		if err != nil {
@@ -82,6 +85,7 @@ func (a *ACME) Load() (c acme.Config, err error) {
 			return c, fmt.Errorf("acme.ca_file: no PEM certificate found in %s", a.CAFile)
 		}
 	}
+
 	if a.EABFile != "" {
 		text, err := trust.ReadKeyFile(a.EABFile, "get a new MAC key from the certificate authority")
 		if err != nil {

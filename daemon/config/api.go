@@ -27,6 +27,7 @@ func (c *Config) PublicURL() *url.URL {
 	if c.TLS.Domain == "" {
 		return nil
 	}
+
 	_, port, err := net.SplitHostPort(c.TLSAdvertise)
 	if err != nil {
 		_, port, _ = net.SplitHostPort(c.TLSListen) // validate has checked the address

@@ -59,6 +59,7 @@ func (a *Auth) Configure(config *api.Config) error {
 	if !a.isEnabled() {
 		return nil
 	}
+
 	verifier, err := oidc.New(oidc.Config{
 		Issuer:         a.Issuer,
 		JWKSFile:       a.JWKSFile,
@@ -68,23 +69,28 @@ func (a *Auth) Configure(config *api.Config) error {
 		RoleClaim:      a.RoleClaim,
 		AdminRole:      a.AdminRole,
 	})
+
 	if err != nil {
 		return err
 	}
+
 	config.TokenVerifier = verifier
 	config.KeyLifetime = time.Duration(a.KeyDays) * 24 * time.Hour
 	config.ProviderHost = verifier.Host()
 	if a.ClientID == "" {
 		return nil
 	}
+
 	login, err := oidc.NewLogin(verifier, oidc.LoginConfig{
 		ClientID:   a.ClientID,
 		SecretFile: a.ClientSecretFile,
 		Scopes:     a.Scopes,
 	})
+
 	if err != nil {
 		return err
 	}
+
 	config.LoginProvider = login
 	return nil
 }

@@ -32,18 +32,21 @@ func (g *GPU) validate() error {
 	default:
 		return fmt.Errorf("config: gpu.sharing must be timeslice or empty (got %q)", g.Sharing)
 	}
+
 	for _, name := range g.Tolerate {
 		if name == "" || strings.Contains(name, "/") {
 			return message.Errorf("config: gpu.tolerate must list process names, e.g. Xorg (got %q)", name).
 				Advise("To list process names: ps -e -o comm")
 		}
 	}
+
 	if g.HostPercent < 0 || g.HostPercent > 100 {
 		return fmt.Errorf("config: gpu.node_percent must be between 0 and 100 (got %d)", g.HostPercent)
 	}
 	if err := model.FaultPolicy(g.OnFault).Validate("gpu.on_fault"); err != nil {
 		return fmt.Errorf("config: %w", err)
 	}
+
 	for _, uuid := range slices.Concat(g.Include, g.Exclude) {
 		if !nvml.IsUUID(uuid) {
 			return message.Errorf("config: gpu.include and gpu.exclude must list UUIDs, e.g. GPU-85ee7a79-… (got %q)", uuid).

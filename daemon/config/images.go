@@ -21,6 +21,7 @@ func (i *Images) validate() error {
 			return fmt.Errorf("config: images.allowed_registries: %w", err)
 		}
 	}
+
 	switch {
 	case max(i.MaxGiB, i.WorkspaceGiB, i.MemberGiB) > maxSize:
 		return fmt.Errorf("config: images.max_gib, workspace_gib and member_gib can't exceed %d", maxSize)

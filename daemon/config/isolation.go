@@ -26,10 +26,12 @@ func (c *Isolation) validate() error {
 	if !slices.Contains(modes, containerd.UserNamespaces(c.UserNamespace)) {
 		return fmt.Errorf("config: isolation.user_namespace must be require, auto or off (got %q)", c.UserNamespace)
 	}
+
 	ids, err := containerd.ParseIDRange(c.IDRange)
 	if err != nil {
 		return fmt.Errorf("config: isolation.id_range: %w", err)
 	}
+
 	for _, file := range subordinateIDs {
 		if err := checkOverlap(file, ids); err != nil {
 			return fmt.Errorf("config: isolation.id_range %s: %w", c.IDRange, err)

@@ -110,6 +110,7 @@ func structKeys(v reflect.Value, table Key) (keys []Key) {
 			IsHidden:   table.IsHidden || f.Tag.Get("hidden") == "true",
 			IsReloaded: f.Tag.Get("reload") == "true",
 		}
+
 		if f.Type.Kind() == reflect.Struct {
 			keys = append(keys, structKeys(value, k)...)
 		} else {

@@ -27,12 +27,14 @@ func Load(version, path string, named bool, lookup func(string) (string, bool), 
 			return c, err
 		}
 	}
+
 	for _, k := range Keys(&c) {
 		if v, ok := lookup(k.Env()); ok {
 			if err := k.set(v); err != nil {
 				return c, fmt.Errorf("config: invalid %s: %w", k.Env(), err)
 			}
 		}
+
 		if v, ok := flags[k.Flag()]; ok {
 			if err := k.set(v); err != nil {
 				return c, fmt.Errorf("config: invalid --%s: %w", k.Flag(), err)

@@ -38,6 +38,7 @@ func (c *Config) validateNetwork() error {
 	if _, ok := model.ParseGangAddress(c.Network.GangAddress); !ok && c.Network.GangAddress != "" {
 		return fmt.Errorf("config: network.gang_address must be an IPv4 address that other nodes can reach, e.g. 10.0.0.5 (got %q)", c.Network.GangAddress)
 	}
+
 	// Linux gives the ports from 32768 on to the connections of all programs.
 	if port := c.Network.GangPort; port < 1 || port > 32767 {
 		return fmt.Errorf("config: network.gang_port must be between 1 and 32767 (got %d)", port)
@@ -45,6 +46,7 @@ func (c *Config) validateNetwork() error {
 	if mbit := c.Network.TransferMbit; mbit < 0 || mbit > maxTransferMbit {
 		return fmt.Errorf("config: network.transfer_mbit must be between 0 and %d (got %d)", maxTransferMbit, mbit)
 	}
+
 	_, err := c.Network.ParsePortRange()
 	return err
 }

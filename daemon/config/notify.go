@@ -35,6 +35,7 @@ func (n *Notify) Sender() (s send.Sender, err error) {
 		}
 		s.Allowed = append(s.Allowed, network)
 	}
+
 	if n.SMTP != "" {
 		s.Mail, err = n.mailServer()
 	}
@@ -50,12 +51,14 @@ func (n *Notify) mailServer() (*send.MailServer, error) {
 		return nil, message.Errorf("config: invalid notify.smtp credentials").
 			Advise("Put the user in the URL (smtp://USER@HOST:587) and the password in notify.smtp_password_file")
 	}
+
 	var password []byte
 	if n.SMTPPasswordFile != "" {
 		if password, err = trust.ReadKeyFile(n.SMTPPasswordFile, "change the SMTP password"); err != nil {
 			return nil, fmt.Errorf("config: notify.smtp_password_file: %w", err)
 		}
 	}
+
 	server, err := send.NewMailServer(u, model.NewSecret(strings.TrimRight(string(password), "\r\n")), n.MailFrom)
 	if err != nil {
 		return nil, fmt.Errorf("config: notify.smtp and notify.mail_from: %w", err)

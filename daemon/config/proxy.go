@@ -63,10 +63,12 @@ func (p *Proxy) Load() (*access.Proxy, error) {
 	if p.URL == "" {
 		return nil, nil
 	}
+
 	text, err := trust.ReadKeyFile(p.SecretFile, "rotate the secret in this file and in the proxy")
 	if err != nil {
 		return nil, fmt.Errorf("proxy.secret_file: %w", err)
 	}
+
 	secret := strings.TrimSpace(string(text))
 	if len(secret) < minProxySecret || strings.ContainsAny(secret, " \t\r\n") {
 		return nil, message.Errorf("proxy.secret_file: %s must contain at least %d characters with no spaces", p.SecretFile, minProxySecret).

@@ -29,6 +29,7 @@ func validateRegistries(registries []Registry) error {
 		if err != nil || seen[host] {
 			return fmt.Errorf("config: [[registry]] host must be a unique HOST[:PORT], e.g. registry.lab:5000 (got %q)", r.Host)
 		}
+
 		seen[host] = true
 		for _, mirror := range r.Mirrors {
 			if !isHTTPURL(mirror) {

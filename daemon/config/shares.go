@@ -25,21 +25,25 @@ func (c *Config) validateShares() error {
 	if len(c.Shares) > model.MaxShares {
 		return fmt.Errorf("config: %d [[share]] entries (max %d)", len(c.Shares), model.MaxShares)
 	}
+
 	seen := map[string]bool{}
 	for _, s := range c.Shares {
 		if err := model.ValidateLabel("name", s.Name, model.MaxSlug); err != nil || seen[s.Name] {
 			return fmt.Errorf("config: [[share]] name must be unique and use only lowercase letters, digits and hyphens (got %q)", s.Name)
 		}
+
 		seen[s.Name] = true
 		if !isBelowRoot(s.Path) {
 			return fmt.Errorf("config: path for [[share]] %s must be an absolute directory path, e.g. /srv/imagenet (got %q)", s.Name, s.Path)
 		}
+
 		for _, own := range []string{c.DataDir, c.RunDir} {
 			if strings.HasPrefix(own+"/", s.Path+"/") || strings.HasPrefix(s.Path+"/", own+"/") {
 				return message.Errorf("config: [[share]] %s (%s) would expose berthd's files in %s to containers", s.Name, s.Path, own).
 					Advise("Choose a different directory")
 			}
 		}
+
 		if s.HubCache && !s.isReadOnly() {
 			return message.Errorf("config: [[share]] %s must be read-only to use hub_cache; otherwise any user could modify everyone's models", s.Name).
 				Advise("To populate the cache, add a second, writable [[share]] with the same path")

@@ -20,6 +20,7 @@ func (c *Config) Validate() error {
 	if c.DataDir == "" || c.Socket == "" {
 		return errors.New("config: data_dir and socket can't be empty")
 	}
+
 	for _, p := range []*string{&c.DataDir, &c.RunDir, &c.Socket} {
 		abs, err := filepath.Abs(*p)
 		if err != nil {
@@ -27,6 +28,7 @@ func (c *Config) Validate() error {
 		}
 		*p = abs
 	}
+
 	if p := c.Containerd.CgroupParent; !isBelowRoot(p) {
 		return fmt.Errorf("config: containerd.cgroup_parent must be a path below the cgroup root, e.g. /berth (got %q)", p)
 	}
@@ -36,11 +38,13 @@ func (c *Config) Validate() error {
 	if err := errors.Join(validateHTTPListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen)); err != nil {
 		return err
 	}
+
 	if c.SimulateGPUs != "" {
 		if _, err := simulated.Parse(c.SimulateGPUs); err != nil {
 			return fmt.Errorf("config: simulate_gpus: %w", err)
 		}
 	}
+
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, c.LogLevel) {
 		return fmt.Errorf("config: log_level must be debug, info, warn or error (got %q)", c.LogLevel)
 	}
@@ -50,16 +54,19 @@ func (c *Config) Validate() error {
 	if p := c.Cluster.RaftMultiplier; p < 1 || p > 20 {
 		return fmt.Errorf("config: cluster.raft_multiplier must be between 1 and 20 (got %d)", p)
 	}
+
 	if c.Name != "" {
 		if err := model.ValidateNodeName("name", c.Name); err != nil {
 			return fmt.Errorf("config: %w", err)
 		}
 	}
+
 	for _, s := range []Sizes{c.Node, c.Reserve} {
 		if s.CPUMilli < 0 || s.MemoryMiB < 0 || s.StorageMiB < 0 {
 			return errors.New("config: [node] and [reserve] sizes can't be negative")
 		}
 	}
+
 	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.validateACME(),
 		c.validateProxy(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
 		c.Images.validate(), c.Logs.validate(), c.Caches.validate(), c.History.validate(), c.Backups.validate(),

@@ -53,8 +53,10 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 		return state.Result{}, model.Errorf(model.CodeConflict, "can't change node roles in the demo").
 			Advise("For a real cluster, start berthd without --demo")
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	view := c.View()
 	now := c.clock.now()
 	index := view.LogIndex() + 1
@@ -64,11 +66,13 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 	case *state.StartInstance:
 		cmd.Run = newID(now, index)
 	}
+
 	c.prepare(view, cmd)
 	entry, err := state.Encode(cmd, by, now)
 	if err != nil {
 		return state.Result{}, err
 	}
+
 	result, err := c.store.ApplyInTerm(index, term, entry)
 	if result.Err != nil {
 		return result, result.Err

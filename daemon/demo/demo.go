@@ -94,9 +94,11 @@ func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.
 			return errors.New("notifications are disabled in the demo")
 		},
 	}
+
 	for _, listener := range listeners {
 		services.Go(func() error { return web.Serve(listener) })
 	}
+
 	services.Go(func() error { return l.runInRealTime(ctx) })
 	services.Go(func() error { return l.api.Run(ctx) })
 	services.Go(func() error {

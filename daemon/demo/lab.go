@@ -80,6 +80,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		numbers: map[string]int{},
 		random:  mathrand.New(mathrand.NewPCG(1, 2)),
 	} // #nosec G404 -- made-up work
+
 	founding := l.opening.Add(-past)
 	l.setTime(founding)
 	l.history = gpuhistory.New()
@@ -90,10 +91,12 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		Now:      c.clock.now,
 		Boottime: func() time.Duration { return c.clock.now().Sub(founding) },
 	})
+
 	c.prepare = lead.Prepare
 	if l.leader, err = lead.NewStepper(ctx, c, term); err != nil {
 		return nil, err
 	}
+
 	for i, h := range hosts {
 		host, err := simhost.Boot(ctx, simhost.Config{
 			ID:        fmt.Sprintf("01900000-0000-7000-8000-%012d", i+1),
@@ -108,11 +111,13 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 			ProgramOf: l.programOf,
 			Hosts:     func() []*simhost.Host { return c.hosts },
 		})
+
 		if err != nil {
 			return nil, err
 		}
 		c.hosts = append(c.hosts, host)
 	}
+
 	config.Cluster = c
 	config.NodeID = c.hosts[0].ID
 	config.Now = c.clock.now
@@ -122,6 +127,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	if l.api, err = daemon.NewAPI(config); err != nil {
 		return nil, err
 	}
+
 	l.planScript()
 	l.plan(founding, l.doRoutine)
 	return l, l.setUp(ctx)
@@ -160,12 +166,14 @@ func (l *lab) catchUp(ctx context.Context) error {
 		if present {
 			next = wall
 		}
+
 		l.setTime(slices.MaxFunc([]time.Time{next, l.cluster.clock.now()}, time.Time.Compare))
 		if err := errors.Join(l.step(ctx), l.failures, ctx.Err()); err != nil {
 			return fmt.Errorf("simulate lab at %s: %w", words.Time(l.now), err)
 		}
 		l.record(ctx, present)
 	}
+
 	l.cluster.clock.limit.Store(l.now.Add(clockLead).UnixMicro())
 	return nil
 }
@@ -181,6 +189,7 @@ func (l *lab) record(ctx context.Context, present bool) {
 		}
 		l.recordedAt = minute
 	}
+
 	if present && l.now.Sub(l.measuredAt) >= measureInterval {
 		for _, h := range l.cluster.hosts {
 			samples, _ := h.Samples(ctx) // a simulated host always answers

@@ -82,6 +82,7 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 			},
 		},
 	}
+
 	var projects []string
 	for _, p := range people {
 		role := map[string]model.Role{visitor: model.RoleOwner, "curlew": model.RoleAdmin}[p.name]
@@ -91,14 +92,17 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 			Role:      cmp.Or(role, model.RoleMember),
 			New:       true,
 		})
+
 		if !slices.Contains(projects, p.project) {
 			projects = append(projects, p.project)
 			commands = append(commands, &state.CreateProject{Workspace: w, Title: p.project})
 		}
 	}
+
 	for _, cmd := range commands {
 		err = errors.Join(err, l.propose(ctx, visitor, cmd))
 	}
+
 	key, keyErr := native.CreateKey(ctx, l.as(visitor), &model.CreateKeyRequest{Kind: model.KeyAdmin, Name: "demo CLI"})
 	if keyErr == nil {
 		l.visitorKey = key.Secret

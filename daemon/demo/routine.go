@@ -33,15 +33,18 @@ func (l *lab) doRoutine(ctx context.Context) error {
 	if hour := l.now.Local().Hour(); hour < 8 || hour > 21 {
 		pause *= 4
 	}
+
 	l.plan(l.now.Add(pause), l.doRoutine)
 	err := l.deleteOldWork(ctx)
 	if since := l.now.Sub(l.opening); since >= routineEnd && since < routineResumption {
 		return err
 	}
+
 	w := l.inventWork()
 	if !l.isWorthSubmitting(w) {
 		return err
 	}
+
 	l.numbers[w.name]++
 	w.name = fmt.Sprintf("%s-%d", w.name, l.numbers[w.name])
 	return errors.Join(err, l.submit(ctx, w))

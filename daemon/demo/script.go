@@ -85,6 +85,7 @@ func (s *scene) work() *work {
 		}
 		w.program.Idle = append(w.program.Idle, idle)
 	}
+
 	if w.isNotebook() {
 		w.limit = notebookLimit
 	}
@@ -186,11 +187,13 @@ func (l *lab) placeScriptedRuns(ctx context.Context) error {
 	if !l.now.Before(l.opening) {
 		return nil
 	}
+
 	for run := range l.cluster.View().PendingRuns() {
 		w := l.works[cmp.Or(run.JobID(), run.Instance)]
 		if w == nil || w.place == nil {
 			continue
 		}
+
 		host := l.cluster.hosts[w.place.host]
 		s := state.Suggestion{Node: host.ID}
 		for _, uuid := range host.UUIDs()[w.place.first : w.place.last+1] {
@@ -198,9 +201,11 @@ func (l *lab) placeScriptedRuns(ctx context.Context) error {
 				s.Devices = append(s.Devices, model.DeviceAllocation{UUID: uuid, Milli: 1000})
 			}
 		}
+
 		if len(s.Devices) < w.gpus {
 			continue
 		}
+
 		place := &state.PlaceRuns{Placements: []state.Placement{{Run: run.ID, Revision: run.Revision, Suggestion: s}}}
 		if _, err := l.cluster.Propose(ctx, place, state.Caller{Role: model.RoleSystem}); err != nil {
 			return err
@@ -217,6 +222,7 @@ func (l *lab) reserveCourse(ctx context.Context, after time.Time) error {
 	for !slices.Contains([]string{"09:00", "14:00", "18:00"}, from.Local().Format("15:04")) {
 		from = from.Add(15 * time.Minute)
 	}
+
 	l.plan(from.Add(length+time.Hour), func(ctx context.Context) error { return l.reserveCourse(ctx, l.now) })
 	return l.propose(ctx, visitor, &state.CreateReservation{
 		Name:      "gpu-course",

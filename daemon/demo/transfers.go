@@ -14,6 +14,7 @@ func (l *lab) transferVolumes(ctx context.Context) {
 	propose := func(cmd state.Command) {
 		_, _ = l.cluster.Propose(ctx, cmd, state.Caller{Principal: "leader", Role: model.RoleSystem}) // the next step finds what is still due
 	}
+
 	// The search reads all volumes, which is too slow for each step of the past.
 	if age := l.cluster.clock.wall().Sub(l.now); age < time.Hour || age < 3*day && l.now.Sub(l.transfersAt) >= time.Hour {
 		l.transfersAt = l.now
@@ -21,12 +22,14 @@ func (l *lab) transferVolumes(ctx context.Context) {
 			propose(due)
 		}
 	}
+
 	view := l.cluster.View()
 	for v := range view.IncomingVolumes() {
 		if l.now.Sub(v.Incoming.Since) >= simhost.MoveTime {
 			propose(&state.EndMove{Volume: v.ID, File: v.Incoming.File})
 		}
 	}
+
 	for c := range view.OpenBackups() {
 		end := &state.EndBackup{ID: c.ID} // logs and results stay empty, so that nobody tries to read them
 		if data := simhost.DataMiB(c.SizeMiB); c.Subject.IsDisk() {
@@ -36,6 +39,7 @@ func (l *lab) transferVolumes(ctx context.Context) {
 		}
 		propose(end)
 	}
+
 	for _, c := range view.BackupsToDelete() {
 		propose(&state.ForgetBackup{ID: c.ID, FreedMiB: c.StoredMiB})
 	}

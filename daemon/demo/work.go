@@ -43,11 +43,13 @@ func (w *work) request() *model.CreateInstanceRequest {
 			StorageMiB: new(int64(50 << 10)),
 		},
 	}
+
 	r.StoragePolicy = "delete"
 	r.MaxDuration = new(int64(w.limit.Seconds()))
 	if w.isNotebook() {
 		return r
 	}
+
 	if w.program.Pattern == simhost.Serving {
 		r.Template = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}
 		r.Kind = model.KindInteractive
@@ -57,12 +59,14 @@ func (w *work) request() *model.CreateInstanceRequest {
 		r.Command = []string{"python", "serve.py"}
 		return r
 	}
+
 	command := "python train.py --config " + w.name + ".yaml"
 	if w.sweep != nil {
 		command = "python train.py --lr {lr} --weight-decay {weight_decay} --epochs 12"
 	} else if w.gpus > 1 {
 		command = fmt.Sprintf("torchrun --nproc-per-node %d train.py --config %s.yaml", w.gpus, w.name)
 	}
+
 	r.Template, r.Command = model.TemplateChoice{
 		Name:      "job",
 		Variables: map[string]string{"image": jobImage},
@@ -76,6 +80,7 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 		l.works[old.ID] = w
 		return l.propose(ctx, w.owner, &state.StartInstance{ID: old.ID})
 	}
+
 	request := w.request()
 	if !w.isNotebook() {
 		uploader := model.UploaderID(l.cluster.View().LimitOwner(l.workspace()), l.workspace(), w.owner)
@@ -84,16 +89,19 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 			Branch:  "main",
 			IsDirty: len(w.name)%2 == 0,
 		}
+
 		request.Upload = &model.Upload{
 			ID:   fmt.Sprintf("%s%x", uploader, sha256.Sum256([]byte(w.name))),
 			Size: 30<<10 + l.random.Int64N(200<<10),
 			Node: l.api.NodeID,
 		}
 	}
+
 	inst, err := native.CreateInstance(ctx, l.as(w.owner), "", request)
 	if err != nil {
 		return fmt.Errorf("create %s: %w", w.name, err)
 	}
+
 	l.works[inst.ID] = w
 	return nil
 }
@@ -104,6 +112,7 @@ func (l *lab) programOf(run *model.Run) simhost.Program {
 	if w == nil {
 		return l.withParameters(run, simhost.GuessProgram(run))
 	}
+
 	p := l.withParameters(run, w.program)
 	// The demo has random work, and a fixed story (script.go). Random work must end before the story needs its GPUs.
 	if w.place == nil && l.now.Before(l.opening.Add(scriptStart)) {
@@ -112,6 +121,7 @@ func (l *lab) programOf(run *model.Run) simhost.Program {
 	if !w.isNotebook() {
 		return p
 	}
+
 	if p.Length < w.limit {
 		l.plan(l.now.Add(p.Length), func(ctx context.Context) error {
 			if r := l.cluster.View().Run(run.ID); r == nil || !r.Phase.IsActive() {
@@ -120,6 +130,7 @@ func (l *lab) programOf(run *model.Run) simhost.Program {
 			return l.propose(ctx, w.owner, &state.StopInstance{ID: run.Instance})
 		})
 	}
+
 	p.Length = 0
 	return p
 }

@@ -36,6 +36,7 @@ func All() (all []Runbook) {
 			Title: strings.TrimPrefix(heading, "# "),
 			Text:  string(text),
 		}
+
 		if before, after, ok := strings.Cut(r.Text, codesMark); ok {
 			line := before[strings.LastIndex(before, "\n")+1:]
 			for _, quoted := range code.FindAllString(line, -1) {

@@ -38,6 +38,7 @@ type message struct {
 func (c *Config) runChild(ctx context.Context, devices, test string, load time.Duration) (answer message, err error) {
 	ctx, kill := context.WithCancel(ctx)
 	defer kill()
+
 	args := append(append([]string{}, c.Command[1:]...), test, load.String())
 	cmd := exec.CommandContext(ctx, c.Command[0], args...) // #nosec G204 -- this program
 	cmd.Env = append(os.Environ(), visibleDevices+"="+devices, "GOTRACEBACK=none")
@@ -48,24 +49,29 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 	if err == nil {
 		err = cmd.Start()
 	}
+
 	if err != nil {
 		return answer, inconclusiveError{fmt.Errorf("start health check: %w", err)}
 	}
+
 	messages := make(chan message)
 	go func() {
 		defer close(messages)
 		readMessages(output, messages)
 		_ = cmd.Wait() // may hang in the driver too; ProcessState has the result
 	}()
+
 	answer, exceeded := awaitEnd(messages, cmp.Or(c.timeout, childTimeout)+load)
 	if exceeded == 0 {
 		return answer, explainEnd(answer, cmd.ProcessState, strings.TrimSpace(stderr.String()))
 	}
+
 	kill()
 	if _, exceeded := awaitEnd(messages, exitTimeout); exceeded > 0 {
 		return answer, errors.New("GPU isn't responding and the health check process can't be killed. " +
 			"To reboot the node: berth admin device repair GPU --reboot")
 	}
+
 	return answer, fmt.Errorf(
 		"GPU stopped responding while %s (timed out after %s). Check the kernel log for \"NVRM\", then "+resetAdvice,
 		cmp.Or(answer.Step, "finishing the health check"), words.Duration(exceeded))

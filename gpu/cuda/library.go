@@ -59,11 +59,13 @@ func check(code C.int, doing string, harmless ...int) error {
 	if code == 0 {
 		return nil
 	}
+
 	name := "unknown error"
 	var text *C.char
 	if C.canNameErrors() != 0 && C.cuGetErrorName(code, &text) == 0 && text != nil {
 		name = C.GoString(text)
 	}
+
 	err := fmt.Errorf("can't %s (%s, CUDA error %d)", doing, name, int(code))
 	if remedy := remedies[int(code)]; remedy != "" {
 		err = fmt.Errorf("%w. %s", err, remedy)
@@ -82,10 +84,12 @@ func open() (gpus int, err error) {
 		return 0, inconclusiveError{fmt.Errorf("can't load the CUDA library: %s. "+
 			"Install it on the node (libcuda1 on Debian)", C.GoString(problem))}
 	}
+
 	var count C.int
 	if err := check(C.cuInit(0), "initialize CUDA"); err != nil {
 		return 0, err
 	}
+
 	err = check(C.cuDeviceGetCount(&count), "count GPUs")
 	return int(count), err
 }
@@ -104,6 +108,7 @@ func openDevice(ordinal int) (*device, error) {
 	if err := check(C.cuDeviceGet(&id, C.int(ordinal)), "open the GPU"); err != nil {
 		return nil, err
 	}
+
 	code := C.cuDevicePrimaryCtxRetain(&d.context, id)
 	err := check(code, "create a CUDA context")
 	if (code == cudaErrorDeviceUnavailable || code == cudaErrorInvalidDevice) && limitsContexts(id) {
@@ -141,9 +146,11 @@ func (d *device) compile() error {
 			break
 		}
 	}
+
 	if err := check(code, "compile a kernel", compilerErrors...); err != nil {
 		return err
 	}
+
 	name := C.CString("advance")
 	defer C.free(unsafe.Pointer(name))
 	return check(C.cuModuleGetFunction(&d.kernel, module, name), "find the compiled kernel")

@@ -36,13 +36,16 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	if err := t.prepare(load); err != nil {
 		return r, err
 	}
+
 	t.begin("copying")
 	for i := range t.block {
 		t.block[i] = uint32(i) // #nosec G115 -- less than 2^32 words
 	}
+
 	if r.ToDevice, err = measureSpeed(blockSize, 0, func() error { return t.device.write(0, t.block) }); err != nil {
 		return r, err
 	}
+
 	clear(t.block)
 	if r.FromDevice, err = measureSpeed(blockSize, 0, func() error { return t.device.read(0, t.block) }); err != nil {
 		return r, err
@@ -50,10 +53,12 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	if err := t.compare(linearFunction{factor: 1}, 0, "copied"); err != nil {
 		return r, err
 	}
+
 	t.begin("computing")
 	if r.Compute, err = measureSpeed(blockSize/wordSize*testRounds, warmUpTime, func() error { return t.device.advance(blockSize, testRounds) }); err != nil {
 		return r, err
 	}
+
 	for offset := 0; offset < t.device.size; offset += blockSize { // each block has the same content
 		if err := t.device.write(offset, t.block); err != nil {
 			return r, err
@@ -80,14 +85,17 @@ func (t *gpuTest) prepare(load time.Duration) error {
 	if gpus != 1 {
 		return fmt.Errorf("CUDA sees %d GPUs, expected 1. Restart berthd on the node", gpus)
 	}
+
 	t.begin("creating a CUDA context")
 	if t.device, err = openDevice(0); err != nil {
 		return err
 	}
+
 	t.begin("compiling a kernel")
 	if err := t.device.compile(); err != nil {
 		return err
 	}
+
 	t.begin("allocating memory")
 	size := blockSize
 	if load > 0 {
@@ -96,6 +104,7 @@ func (t *gpuTest) prepare(load time.Duration) error {
 	if err := t.device.allocate(size); err != nil {
 		return err
 	}
+
 	t.block, err = hostMemory()
 	return err
 }
@@ -112,6 +121,7 @@ func (t *gpuTest) compute(load time.Duration) error {
 		if err := t.device.advance(t.device.size, rounds); err != nil {
 			return err
 		}
+
 		took := time.Since(launched)
 		expected = expected.then(functionOfRounds(rounds))
 		if err := t.device.read(offset, t.block); err != nil {
@@ -123,6 +133,7 @@ func (t *gpuTest) compute(load time.Duration) error {
 		if time.Since(began) >= load {
 			return nil
 		}
+
 		offset = (offset + blockSize) % t.device.size
 		if took < launchTime/2 {
 			rounds = min(2*rounds, 1<<30)

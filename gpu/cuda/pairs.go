@@ -26,10 +26,12 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 	if len(gpus) < 2 {
 		return
 	}
+
 	speeds, pairs, err := c.copyBetween(ctx, gpus...)
 	if err != nil && !isInconclusive(err) {
 		pairs = c.testPairs(ctx, gpus)
 	}
+
 	hasFailedPair := slices.ContainsFunc(gpus, func(uuid string) bool { return len(pairs.failedPeers(uuid, gpus)) > 0 })
 	for i, uuid := range gpus {
 		result := results[uuid]
@@ -92,11 +94,13 @@ func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
 		if len(round) == 0 {
 			break
 		}
+
 		parts := make([]pairResults, len(round))
 		var tests sync.WaitGroup
 		for i, p := range round {
 			tests.Go(func() { _, parts[i], _ = config.copyBetween(ctx, p[0], p[1]) })
 		}
+
 		tests.Wait()
 		for _, part := range parts {
 			maps.Copy(results, part)

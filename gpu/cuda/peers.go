@@ -21,10 +21,12 @@ func testPeers(send func(message)) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	block, err := hostMemory()
 	if err != nil {
 		return nil, err
 	}
+
 	count := len(devices)
 	speeds := make([]int64, count)
 	seed := uint32(0)
@@ -35,16 +37,19 @@ func testPeers(send func(message)) ([]int64, error) {
 			if err := from.use(); err != nil {
 				return nil, err
 			}
+
 			step := message{Step: "copying", Timeout: smallCopyTimeout}
 			if from.connect(devices[j]) {
 				step.Staged = [][2]int{{i, j}}
 			}
+
 			send(step)
 			seed++
 			if _, err := from.copyAndCompare(devices[j], block[:smallBlockSize/wordSize], seed); err != nil {
 				return nil, err
 			}
 		}
+
 		send(message{Step: "copying", Timeout: largeCopyTimeout})
 		seed++
 		if speeds[i], err = from.copyAndCompare(devices[(i+1)%count], block, seed); err != nil {
@@ -61,6 +66,7 @@ func openPeers(send func(message)) ([]*device, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	devices := make([]*device, count)
 	for i := range devices {
 		send(message{Step: fmt.Sprintf("creating CUDA context %d", i)})
@@ -79,16 +85,19 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 	for i := range block {
 		block[i] = uint32(i) * seed // #nosec G115 -- less than 2^32 words
 	}
+
 	if err := d.use(); err != nil {
 		return 0, err
 	}
 	if err := d.write(0, block); err != nil {
 		return 0, err
 	}
+
 	size := len(block) * wordSize
 	if speed, err = measureSpeed(float64(size), 0, func() error { return d.copyTo(peer, size) }); err != nil {
 		return 0, err
 	}
+
 	clear(block)
 	if err := peer.use(); err != nil {
 		return 0, err
@@ -96,6 +105,7 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 	if err := peer.read(0, block); err != nil {
 		return 0, err
 	}
+
 	for i, word := range block {
 		if want := uint32(i) * seed; word != want { // #nosec G115 -- less than 2^32 words
 			return 0, errors.New("GPU-to-GPU copy corrupted data. If the node has an IOMMU, disable it or PCIe ACS in the BIOS")

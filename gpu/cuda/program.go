@@ -58,14 +58,18 @@ func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 				LoadSeconds: int(c.Load.Seconds()),
 				Note:        note,
 			}
+
 			if err = cmp.Or(checkSharedMemory(), err); err != nil {
 				check.Failure, check.IsInconclusive = strings.ReplaceAll(err.Error(), "\n", " "), isInconclusive(err)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			results[uuid] = check
 		})
 	}
+
 	tests.Wait()
 	c.addPeers(ctx, results)
 	return results
@@ -94,13 +98,17 @@ func ChildMain(args []string, out io.Writer) error {
 	if len(args) != 2 {
 		return errors.New("this command is for internal use by berthd")
 	}
+
 	load, err := time.ParseDuration(args[1])
 	if err != nil {
 		return fmt.Errorf("parse load duration: %w", err)
 	}
+
 	goruntime.LockOSThread() // CUDA has a current device for each thread
 	defer goruntime.UnlockOSThread()
+
 	write := json.NewEncoder(out)
+
 	// The error is ignored: if the pipe is closed, the final Encode fails too.
 	send := func(m message) { _ = write.Encode(m) }
 	begin := func(step string) { send(message{Step: step}) }
@@ -115,6 +123,7 @@ func ChildMain(args []string, out io.Writer) error {
 	default:
 		err = fmt.Errorf("unknown test %q", args[0])
 	}
+
 	if err != nil {
 		answer = message{Failure: err.Error(), IsInconclusive: isInconclusive(err)}
 	}

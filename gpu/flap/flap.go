@@ -32,13 +32,16 @@ func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
 			h.episodes = 1
 		}
 	}
+
 	if seen != h.wasSeen {
 		h.wasSeen = seen
 		h.lastChange = now
 	}
+
 	if seen && !h.inEpisode {
 		h.BeginEpisode(now)
 	}
+
 	if seen {
 		h.lastSeen = now
 	} else if now.Sub(h.lastSeen) >= h.Hold(r) {

@@ -39,9 +39,11 @@ func New(model string, count int) *Fake {
 		CUDAVersion:   "12.4",
 		Devices:       []gpu.Info{},
 	}}
+
 	if count == 0 {
 		f.inventory = gpu.Inventory{Source: "none", Message: "NVIDIA driver isn't loaded", Devices: []gpu.Info{}}
 	}
+
 	for i := range count {
 		f.inventory.Devices = append(f.inventory.Devices, gpu.Info{
 			UUID:      fmt.Sprintf("GPU-00000000-0000-0000-0000-%012d", i),
@@ -134,6 +136,7 @@ func (f *Fake) checkCall(ctx context.Context) error {
 		f.status.Unresponsive, f.status.Message = errors.Is(f.err, gpu.ErrUnresponsive), f.err.Error()
 		return f.err
 	}
+
 	f.status.Unresponsive = false
 	f.status.Message = ""
 	if f.inventory.Source != "none" {
@@ -159,9 +162,11 @@ func (f *Fake) Inventory(ctx context.Context) (gpu.Inventory, error) {
 func (f *Fake) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	f.lock(ctx)
 	defer f.mu.Unlock()
+
 	if err := f.checkCall(ctx); err != nil {
 		return nil, err
 	}
+
 	samples := slices.Clone(f.samples)
 	for i := range samples {
 		r := &samples[i]
@@ -203,13 +208,16 @@ func (f *Fake) Events(ctx context.Context, handle func(gpu.Event)) error {
 	if f.watchers == nil {
 		f.watchers = map[chan gpu.Event]bool{}
 	}
+
 	f.watchers[events] = true
 	f.mu.Unlock()
+
 	defer func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		delete(f.watchers, events)
 	}()
+
 	for {
 		select {
 		case e := <-events:

@@ -31,14 +31,17 @@ func buildStub(ctx context.Context, source, out string, flags []string) error {
 	if err != nil {
 		return fmt.Errorf("find %s and NVML header: %w", source, err)
 	}
+
 	own, header, _ := strings.Cut(strings.TrimSpace(string(dirs)), "\n")
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
 		return err
 	}
+
 	// Looking at the directory also tells the test cache that gcc reads it.
 	if _, err := os.Stat(filepath.Join(own, filepath.Dir(source))); err != nil {
 		return err
 	}
+
 	args := append([]string{"-shared", "-fPIC", "-w", "-I" + header, "-o", out, filepath.Join(own, source)}, flags...)
 	if text, err := exec.CommandContext(ctx, "gcc", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("compile %s: %w\n%s", source, err, text)

@@ -26,15 +26,18 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 		if diff := cmp.Diff(want, readInventory(t, second)); diff != "" {
 			t.Errorf("second reader returned a different inventory (-first +second):\n%s", diff)
 		}
+
 		closeReader(t, first)
 		if diff := cmp.Diff(want, readInventory(t, second)); diff != "" {
 			t.Errorf("closing one reader affected another (-before +after):\n%s", diff)
 		}
 		closeReader(t, second)
 	})
+
 	t.Run("results are copies", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
+
 		want := readInventory(t, reader)
 		changed := readInventory(t, reader)
 		want.Devices = slices.Clone(want.Devices)
@@ -45,6 +48,7 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 			t.Errorf("caller's change leaked into the driver (-before +after):\n%s", diff)
 		}
 	})
+
 	t.Run("consistent", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
@@ -52,9 +56,11 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 			t.Error(problem)
 		}
 	})
+
 	t.Run("canceled context returns an error", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
+
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if _, err := reader.Inventory(ctx); !errors.Is(err, context.Canceled) {
@@ -66,10 +72,12 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 		if _, err := reader.Processes(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("processes: error %v, want %v", err, context.Canceled)
 		}
+
 		if _, err := reader.UsedMemory(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("used memory: error %v, want %v", err, context.Canceled)
 		}
 	})
+
 	t.Run("containers", func(t *testing.T) { checkContainers(t, open(t)) })
 	t.Run("soft state", func(t *testing.T) { liveSuite(t, open) })
 }
@@ -107,6 +115,7 @@ func sourceProblems(inventory gpu.Inventory) (problems []string) {
 	if len(inventory.Devices) == 0 && inventory.Message == "" {
 		problems = append(problems, "no devices and no explanatory message")
 	}
+
 	if inventory.Source == "none" && len(inventory.Devices) > 0 {
 		problems = append(problems, "inventory has devices but no source")
 	}
@@ -123,6 +132,7 @@ func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (proble
 		bad := func(format string, args ...any) {
 			problems = append(problems, d.UUID+": "+fmt.Sprintf(format, args...))
 		}
+
 		if d.UUID == "" || d.Model == "" || d.Vendor == "" {
 			bad("UUID, model or vendor is empty")
 		}
@@ -132,24 +142,28 @@ func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (proble
 		if d.MemoryMiB <= 0 {
 			bad("%d MiB of memory", d.MemoryMiB)
 		}
+
 		if d.NUMANode < -1 {
 			bad("NUMA node %d", d.NUMANode)
 		}
 		if d.Simulated != (inventory.Source == "simulated") {
 			bad("simulated is %v in an inventory from %q", d.Simulated, inventory.Source)
 		}
+
 		if d.Parent != "" { // a MIG device has the minor and the address of its GPU
 			if parent, ok := byUUID[d.Parent]; !ok || parent.Parent != "" {
 				bad("parent %s isn't a physical GPU on this node", d.Parent)
 			}
 			continue
 		}
+
 		if other, ok := minors[d.Minor]; ok {
 			bad("minor %d is also used by %s", d.Minor, other)
 		}
 		if other, ok := buses[d.PCIBusID]; ok && d.PCIBusID != "" {
 			bad("PCI address %s is also used by %s", d.PCIBusID, other)
 		}
+
 		minors[d.Minor] = d.UUID
 		buses[d.PCIBusID] = d.UUID
 	}
@@ -160,6 +174,7 @@ func linkProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (problems
 	levels := []gpu.PCIeLink{
 		gpu.LinkBoard, gpu.LinkSwitch, gpu.LinkMultiSwitch, gpu.LinkHostBridge, gpu.LinkCPU, gpu.LinkSystem,
 	}
+
 	seen := map[[2]string]bool{}
 	for _, l := range inventory.Links {
 		bad := func(text string) { problems = append(problems, fmt.Sprintf("link %s to %s: %s", l.A, l.B, text)) }
@@ -172,9 +187,11 @@ func linkProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (problems
 		if l.A >= l.B {
 			bad("the smaller UUID must come first")
 		}
+
 		if seen[[2]string{l.A, l.B}] {
 			bad("duplicate entry")
 		}
+
 		seen[[2]string{l.A, l.B}] = true
 		if l.NVLink < 0 || !slices.Contains(levels, l.PCIe) {
 			bad(fmt.Sprintf("%d NVLinks, PCIe %q", l.NVLink, l.PCIe))

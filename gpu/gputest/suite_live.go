@@ -23,50 +23,61 @@ func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	t.Run("samples", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
+
 		inventory := readInventory(t, reader)
 		for range 2 { // the second call isn't affected by changes to the first result
 			samples, err := reader.Samples(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for _, problem := range SampleProblems(inventory, samples, time.Now()) {
 				t.Error(problem)
 			}
+
 			for _, r := range samples {
 				clear(r.Values)
 			}
 			clear(samples)
 		}
 	})
+
 	t.Run("processes", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
+
 		inventory := readInventory(t, reader)
 		processes, err := reader.Processes(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, problem := range ProcessProblems(inventory, processes) {
 			t.Error(problem)
 		}
 	})
+
 	t.Run("used memory", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
+
 		inventory := readInventory(t, reader)
 		uses, err := reader.UsedMemory(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, problem := range MemoryProblems(inventory, uses) {
 			t.Error(problem)
 		}
 	})
+
 	t.Run("events stop when the context is canceled", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
 		checkEventsEnd(t, reader)
 	})
+
 	t.Run("status", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
@@ -82,11 +93,13 @@ func checkStatus(t *testing.T, reader gpu.Driver) {
 	if status.Unresponsive || status.Message != "" || status.Restarts != 0 {
 		t.Errorf("status after successful call: %+v", status)
 	}
+
 	if answered := !status.LastSuccess.IsZero(); answered != (inventory.Source != "none") {
 		t.Errorf("last success at %s with source %q", status.LastSuccess, inventory.Source)
 	} else if answered && (status.LastSuccess.Before(before) || status.LastSuccess.After(time.Now())) {
 		t.Errorf("last success at %s, but call started at %s", status.LastSuccess, before)
 	}
+
 	if diff := cmp.Diff(inventory, readInventory(t, reader)); diff != "" {
 		t.Errorf("reading the status changed the inventory:\n%s", diff)
 	}
@@ -100,6 +113,7 @@ func checkEventsEnd(t *testing.T, reader gpu.Driver) {
 			t.Error("received an event after the watch returned")
 		}
 	}
+
 	for _, wait := range []time.Duration{0, 50 * time.Millisecond} {
 		hasEnded.Store(false)
 		ctx, cancel := context.WithTimeout(t.Context(), wait)
@@ -113,6 +127,7 @@ func checkEventsEnd(t *testing.T, reader gpu.Driver) {
 		case <-time.After(testTimeout):
 			t.Errorf("still running %s after the context expired", testTimeout)
 		}
+
 		hasEnded.Store(true)
 		cancel()
 	}
@@ -134,12 +149,14 @@ func SampleProblems(inventory gpu.Inventory, samples []gpu.Sample, now time.Time
 		bad := func(format string, args ...any) {
 			problems = append(problems, "sample for "+r.UUID+": "+fmt.Sprintf(format, args...))
 		}
+
 		if !hasDevice(inventory, r.UUID) {
 			bad("device isn't on this node")
 		}
 		if seen[r.UUID] {
 			bad("duplicate entry")
 		}
+
 		seen[r.UUID] = true
 		if r.At.IsZero() || r.At.After(now) {
 			bad("timestamp %s is invalid (now %s)", r.At, now)
@@ -147,6 +164,7 @@ func SampleProblems(inventory gpu.Inventory, samples []gpu.Sample, now time.Time
 		if len(r.Values) == 0 {
 			bad("empty samples should be omitted")
 		}
+
 		for q, v := range r.Values {
 			switch {
 			case math.IsNaN(v) || math.IsInf(v, 0) || v < 0:
@@ -157,6 +175,7 @@ func SampleProblems(inventory gpu.Inventory, samples []gpu.Sample, now time.Time
 				bad("%s is %v, want 0 or 1", q, v)
 			}
 		}
+
 		if used, total := r.Values[gpu.MemoryUsed]+r.Values[gpu.MemoryFree], r.Values[gpu.MemoryTotal]; used > total {
 			bad("used plus free memory is %v bytes, but total is %v", used, total)
 		}
@@ -170,11 +189,13 @@ func ProcessProblems(inventory gpu.Inventory, processes []gpu.Process) (problems
 		uuid string
 		pid  int
 	}
+
 	seen := map[key]bool{}
 	for _, p := range processes {
 		bad := func(text string) {
 			problems = append(problems, fmt.Sprintf("process %d on %s: %s", p.PID, p.UUID, text))
 		}
+
 		if !hasDevice(inventory, p.UUID) {
 			bad("device isn't on this node")
 		}
@@ -184,6 +205,7 @@ func ProcessProblems(inventory gpu.Inventory, processes []gpu.Process) (problems
 		if p.UsedMiB < 0 {
 			bad(fmt.Sprintf("%d MiB used", p.UsedMiB))
 		}
+
 		if seen[key{p.UUID, p.PID}] {
 			bad("duplicate entry")
 		}

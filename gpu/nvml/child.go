@@ -64,6 +64,7 @@ func startChild(command []string, onStepEnd func(step, time.Duration), onExit fu
 	if len(command) == 0 {
 		return nil, errors.New("NVML helper command isn't configured")
 	}
+
 	c := &child{
 		ready:     make(chan struct{}),
 		failed:    make(chan struct{}),
@@ -72,6 +73,7 @@ func startChild(command []string, onStepEnd func(step, time.Duration), onExit fu
 		started:   time.Now(),
 		onStepEnd: onStepEnd,
 	}
+
 	c.cmd = exec.Command(command[0], command[1:]...) // #nosec G204 -- the command is berthd itself
 	c.cmd.Stderr = &c.stderr
 	c.cmd.WaitDelay = stderrDelay
@@ -90,6 +92,7 @@ func startChild(command []string, onStepEnd func(step, time.Duration), onExit fu
 func (c *child) run(started chan<- error, onExit func(*child, error)) {
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
+
 	stdout, err := c.cmd.StdoutPipe()
 	if err == nil {
 		c.stdin, err = c.cmd.StdinPipe()
@@ -97,10 +100,12 @@ func (c *child) run(started chan<- error, onExit func(*child, error)) {
 	if err == nil {
 		err = c.cmd.Start()
 	}
+
 	started <- err
 	if err != nil {
 		return
 	}
+
 	// Read all messages before the exit is reported: the last step message names the GPU that caused a crash.
 	for messages := json.NewDecoder(stdout); ; {
 		var r response
@@ -109,6 +114,7 @@ func (c *child) run(started chan<- error, onExit func(*child, error)) {
 		}
 		c.handle(r)
 	}
+
 	_ = c.cmd.Process.Kill() // a child without stdout is useless
 	_ = c.cmd.Wait()         // error ignored: ProcessState has the exit status
 	onExit(c, c.exitError())
@@ -136,11 +142,13 @@ func (c *child) handle(r response) {
 	if p == nil {
 		return
 	}
+
 	isAnswer := r.Step == nil
 	// Another step with the same GPU proves nothing: the child repeats a step even if its first call hangs.
 	if previous.GPU != noGPU && (isAnswer || r.Step.GPU != previous.GPU) {
 		c.hasGPUAnswered.Store(true)
 	}
+
 	c.onStepEnd(previous.step, time.Since(previous.began)) // locks Driver.mu, so c.mu must not be held
 	if isAnswer {
 		p.answer <- r
@@ -151,10 +159,12 @@ func (c *child) handle(r response) {
 func (c *child) advanceRequest(r response) (p *pendingRequest, previous currentStep) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	p = c.pending[r.ID]
 	if p == nil {
 		return nil, currentStep{}
 	}
+
 	previous = p.current
 	if r.Step != nil {
 		p.current = currentStep{*r.Step, time.Now()}
@@ -188,12 +198,15 @@ func (c *child) send(method string, args any) (*pendingRequest, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &pendingRequest{answer: make(chan response, 1), current: currentStep{step{GPU: noGPU}, time.Now()}}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.failureReason != nil {
 		return nil, c.failureReason
 	}
+
 	c.lastID++
 	c.pending[c.lastID] = p
 	if err := json.NewEncoder(c.stdin).Encode(request{ID: c.lastID, Method: method, Args: raw}); err != nil {

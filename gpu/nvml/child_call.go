@@ -19,6 +19,7 @@ func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, ar
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	select {
 	case slot <- struct{}{}:
 	case <-ctx.Done():
@@ -26,14 +27,17 @@ func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, ar
 	case <-d.closed:
 		return errClosed
 	}
+
 	if err := d.beginCall(); err != nil {
 		<-slot
 		return err
 	}
+
 	type outcome struct {
 		result json.RawMessage
 		err    error
 	}
+
 	answered := make(chan outcome, 1)
 	go func() {
 		defer d.calls.Done()
@@ -41,6 +45,7 @@ func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, ar
 		<-slot
 		answered <- outcome{result, err}
 	}()
+
 	select {
 	case o := <-answered:
 		if o.err != nil {
@@ -75,6 +80,7 @@ func (d *Driver) request(method string, args any) (*child, json.RawMessage, erro
 		if err != nil {
 			return nil, nil, err
 		}
+
 		var result json.RawMessage
 		select {
 		case <-c.ready:
@@ -82,6 +88,7 @@ func (d *Driver) request(method string, args any) (*child, json.RawMessage, erro
 		case <-c.failed:
 			err = c.failure()
 		}
+
 		switch {
 		case errors.Is(err, errReplaced):
 			continue
@@ -116,6 +123,7 @@ func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.R
 			d.failChild(c, fmt.Errorf("%w to %q within %s", errNoAnswer, method, words.Duration(limit)), current.GPU)
 			return nil, c.failure()
 		}
+
 		select {
 		case r := <-p.answer:
 			return d.recordAnswer(c, r)
@@ -162,12 +170,15 @@ func (d *Driver) recordAnswer(c *child, r response) (json.RawMessage, error) {
 func (d *Driver) failChild(c *child, reason error, index int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if c.failure() != nil {
 		return
 	}
+
 	if c == d.child && errors.Is(reason, errNoAnswer) {
 		d.devices.hangBegan = d.unansweredSince()
 	}
+
 	if c == d.child && index != noGPU {
 		d.cfg.Log.Warn("GPU isn't responding; taking it out of service", "index", index, "reason", reason, "pid", c.pid())
 		d.devices.markFailed(index, faults.Unresponsive(index, reason.Error()))
@@ -175,6 +186,7 @@ func (d *Driver) failChild(c *child, reason error, index int) {
 		d.replaceChild()
 		return
 	}
+
 	if c == d.child && !errors.Is(reason, errClosed) {
 		d.cfg.Log.Warn("GPU driver isn't responding", "pid", c.pid(), "reason", reason)
 		d.setUnresponsive(reason)

@@ -14,24 +14,28 @@ func (d *Driver) currentChild() (*child, error) {
 	load := driverLoadID(d.cfg.Root) // an id that changes when the driver is loaded again
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.isClosed() {
 		return nil, errClosed
 	}
 	if d.resetting {
 		return nil, gpu.ErrResetting
 	}
+
 	if d.child != nil && d.child.load != load {
 		// The child still has the library of the old driver. GPUs may work with the new one.
 		d.cfg.Log.Info("GPU driver was reloaded", "driver", Detect(d.cfg.Root).Version)
 		d.devices.noteDriverReload()
 		d.replaceChild()
 	}
+
 	if d.child != nil {
 		return d.child, nil
 	}
 	if time.Now().Before(d.nextStart) {
 		return nil, fmt.Errorf("%w: %s", gpu.ErrUnresponsive, d.status.Message)
 	}
+
 	c, err := d.startProcess()
 	if err != nil {
 		d.delayRestart()
@@ -39,11 +43,14 @@ func (d *Driver) currentChild() (*child, error) {
 		d.devices.setDriverFault(withKernelLogAdvice(err.Error()), false /* broken */)
 		return nil, fmt.Errorf("%w: %w", gpu.ErrUnresponsive, err)
 	}
+
 	if d.starts++; d.starts > 1 {
 		d.status.Restarts++
 	}
+
 	c.load, d.child = load, c
 	set := settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Skip: d.devices.failedIndexes()}
+
 	// Adding to d.calls can't race with the Wait in Close: mu is held, and the Driver isn't closed.
 	d.calls.Go(func() { _ = d.initChild(c, set) })
 	return c, nil
@@ -78,12 +85,15 @@ func (d *Driver) childEnded(c *child, reason error) {
 	} else {
 		d.failChild(c, reason, c.calledGPU())
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	delete(d.processes, c)
 	if c != d.child {
 		return
 	}
+
 	d.child = nil
 	if time.Since(c.started) > d.cfg.MaxBackoff {
 		d.backoff = 0

@@ -21,6 +21,7 @@ const childGCPercent = 50
 // hang or crash the process at any time.
 func ChildMain(stdin, stdout *os.File) error {
 	debug.SetGCPercent(childGCPercent)
+
 	// NVML may print to stdout, so the answers use another file descriptor.
 	answers, err := unix.FcntlInt(stdout.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
@@ -29,6 +30,7 @@ func ChildMain(stdin, stdout *os.File) error {
 	if err := unix.Dup2(int(os.Stderr.Fd()), int(stdout.Fd())); err != nil {
 		return fmt.Errorf("redirect stdout: %w", err)
 	}
+
 	out := os.NewFile(uintptr(answers), "answers")
 	defer out.Close()
 	return (&server{out: out}).serve(stdin)
@@ -79,6 +81,7 @@ func (s *server) answer(r request) {
 	if err == nil {
 		answer.Result, err = json.Marshal(result)
 	}
+
 	if err != nil {
 		answer.Error = err.Error()
 		answer.Result = nil

@@ -39,18 +39,22 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	mig := latest.MIGInstances[info.UUID]
 	cuda, _, _ := strings.Cut(latest.Inventory.CUDAVersion, ".")
 	d.mu.Unlock()
+
 	c := containerDevice{gpu.ContainerDevice{Name: info.UUID, Files: files}, d.cfg.Root}
 	// The variable has the driver's major CUDA version, such as "12". An image for a newer version then uses its own
 	// forward-compatibility libraries. Consumer GPUs don't support these libraries.
 	if isConsumer := strings.HasPrefix(info.Type, "GEFORCE") || strings.HasPrefix(info.Type, "TITAN"); !isConsumer && cuda != "" {
 		c.Env = map[string]string{gpu.OwnCUDAVariable: cuda}
 	}
+
 	for _, name := range sharedNodes {
 		c.addNode(name)
 	}
+
 	if gpuNode := deviceNode(info.Minor); !c.addNode(gpuNode.Path) {
 		c.Nodes = append(c.Nodes, gpuNode) // the host lacks the node: use the standard numbers
 	}
+
 	if info.Parent != "" {
 		for _, file := range mig.capabilities(info.Minor) {
 			if node, ok := capabilityNode(c.root, file); ok && !c.addNode(node.Path) && node.Major != 0 {
@@ -58,6 +62,7 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 			}
 		}
 	}
+
 	if d.cfg.Graphics {
 		c.addGraphics(info)
 	}

@@ -36,6 +36,7 @@ func makeControlNodes(root string) error {
 	for i := range gpus {
 		nodes = append(nodes, deviceNode(int64(i)))
 	}
+
 	return makeNodes(root, append(nodes, gpu.DeviceNode{
 		Path:  "/dev/nvidiactl",
 		Major: nvidiaMajor,
@@ -49,6 +50,7 @@ func makeUVMNodes(root string) error {
 	if hasNode(root, "/dev/nvidia-uvm") {
 		return nil
 	}
+
 	major := majorOf(root, "nvidia-uvm")
 	if major == 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), modprobeTimeout)
@@ -61,6 +63,7 @@ func makeUVMNodes(root string) error {
 			return errors.New("nvidia-uvm isn't in /proc/devices after modprobe")
 		}
 	}
+
 	return makeNodes(root, gpu.DeviceNode{Path: "/dev/nvidia-uvm", Major: major, Minor: uvmMinor},
 		gpu.DeviceNode{Path: "/dev/nvidia-uvm-tools", Major: major, Minor: uvmToolsMinor})
 }
@@ -72,22 +75,26 @@ func makeNodes(root string, nodes ...gpu.DeviceNode) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	params := map[string]int64{"ModifyDeviceFiles": 1, "DeviceFileUID": 0, "DeviceFileGID": 0, "DeviceFileMode": 0o666}
 	maps.Copy(params, numbers)
 	if params["ModifyDeviceFiles"] == 0 {
 		return errors.New("driver parameter ModifyDeviceFiles=0 disables device file creation")
 	}
+
 	var errs []error
 	for _, node := range nodes {
 		if hasNode(root, node.Path) {
 			continue
 		}
+
 		path := filepath.Join(root, node.Path)
 		number := unix.Mkdev(uint32(node.Major), uint32(node.Minor))        // #nosec G115 -- numbers of devices
 		if err := unix.Mknod(path, unix.S_IFCHR, int(number)); err != nil { // #nosec G115 -- as above
 			errs = append(errs, fmt.Errorf("create %s: %w", node.Path, err))
 			continue
 		}
+
 		// The mode isn't an argument of Mknod, because the umask would change the mode.
 		errs = append(errs, os.Chown(path, int(params["DeviceFileUID"]), int(params["DeviceFileGID"])),
 			os.Chmod(path, fs.FileMode(params["DeviceFileMode"])&fs.ModePerm)) // #nosec G115 -- bits of a mode

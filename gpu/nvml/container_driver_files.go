@@ -33,11 +33,13 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem messag
 			}
 		}
 	}
+
 	if source := filepath.Join(root, openCLFile); taken[gpu.DriverLibDir+"/libnvidia-opencl.so.1"] && !taken[openCLFile] {
 		if _, err := os.Stat(source); err == nil {
 			files = append(files, gpu.DriverFile{Source: source, Target: openCLFile})
 		}
 	}
+
 	slices.SortFunc(files, func(a, b gpu.DriverFile) int { return cmp.Compare(a.Target, b.Target) })
 	if !taken[gpu.DriverLibDir+"/libcuda.so.1"] {
 		return files, missingCUDA(root, version)
@@ -82,13 +84,16 @@ func findFiles(root, version string) (found []gpu.DriverFile) {
 		nvcdi.WithFeatureFlags(nvcdi.FeatureDisableNvsandboxUtils, nvcdi.FeatureDisableIPCDiscoverer),
 		nvcdi.WithLogger(quiet),
 	)
+
 	if err != nil {
 		return nil
 	}
+
 	edits, err := lib.GetCommonEdits()
 	if err != nil {
 		return nil
 	}
+
 	for _, m := range edits.Mounts {
 		found = append(found, gpu.DriverFile{Source: m.HostPath, Target: m.ContainerPath})
 	}
@@ -117,10 +122,12 @@ func containerMounts(f gpu.DriverFile) []gpu.DriverFile {
 	if !strings.Contains(path.Base(f.Target), ".so.") {
 		return []gpu.DriverFile{f}
 	}
+
 	soname, ok := sonameOf(f.Source)
 	if !ok {
 		return nil
 	}
+
 	mounts := []gpu.DriverFile{{Source: f.Source, Target: path.Join(gpu.DriverLibDir, soname)}}
 	if plain, _, _ := strings.Cut(soname, ".so."); plain == "libcuda" {
 		// Some programs open libcuda.so without a version.
@@ -137,14 +144,17 @@ func sonameOf(file string) (string, bool) {
 		return "", false
 	}
 	defer func() { _ = self.Close() }()
+
 	lib, err := elf.Open(file)
 	if err != nil {
 		return "", false
 	}
 	defer func() { _ = lib.Close() }()
+
 	if lib.Machine != self.Machine || lib.Class != self.Class {
 		return "", false
 	}
+
 	names, err := lib.DynString(elf.DT_SONAME)
 	if err != nil || len(names) == 0 || names[0] != filepath.Base(names[0]) {
 		return filepath.Base(file), true

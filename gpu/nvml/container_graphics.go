@@ -22,6 +22,7 @@ func (c *containerDevice) addGraphics(info gpu.Info) {
 	if info.Parent != "" {
 		return
 	}
+
 	c.addNode("/dev/nvidia-modeset")
 	c.addRenderNodes(info.PCIBusID)
 	for _, dir := range []string{"/etc", "/usr/share"} {

@@ -59,11 +59,13 @@ func (s *server) list(p *progress) (deviceList, error) {
 	if ret != nvml.SUCCESS {
 		return deviceList{}, fmt.Errorf("count GPUs: %s", ret.Error())
 	}
+
 	l := deviceList{count: min(count, plausible.MaxGPUs), failed: map[int]failure{}}
 	for i := range l.count {
 		if !s.settings.includes(i) {
 			continue
 		}
+
 		p.beginGPUCall(i, true /* waking */)
 		d, ret := s.readDevice(i)
 		if d == nil && ret == nvml.ERROR_INVALID_ARGUMENT { // the count was too high
@@ -74,9 +76,11 @@ func (s *server) list(p *progress) (deviceList, error) {
 			l.failed[i] = failure{IsLost: isLost(ret), Error: ret.Error()}
 			continue
 		}
+
 		l.devices = append(l.devices, d)
 		l.devices = append(l.devices, s.migDevicesOf(d)...)
 	}
+
 	p.endGPUCalls()
 	s.devices.Store(&l.devices)
 	return l, nil
@@ -89,6 +93,7 @@ func (s *server) readDevice(index int) (*device, nvml.Return) {
 	if ret != nvml.SUCCESS {
 		return nil, ret
 	}
+
 	d := &device{Device: handle, gpu: index, info: gpu.Info{Index: index, Minor: int64(index), Vendor: "NVIDIA"}}
 	if d.info.UUID, ret = handle.GetUUID(); ret != nvml.SUCCESS {
 		return d, ret
@@ -96,25 +101,30 @@ func (s *server) readDevice(index int) (*device, nvml.Return) {
 	if d.info.Model, ret = handle.GetName(); ret != nvml.SUCCESS {
 		return d, ret
 	}
+
 	d.info.Type = gpu.TypeName(d.info.Model)
 	if ret = s.describeMemory(d); ret != nvml.SUCCESS {
 		return d, ret
 	}
+
 	if s.lib.has("nvmlDeviceGetMinorNumber") {
 		if minor, ret := handle.GetMinorNumber(); ret == nvml.SUCCESS {
 			d.info.Minor = int64(minor)
 		}
 	}
+
 	if s.lib.hasAny("nvmlDeviceGetPciInfo_v3", "nvmlDeviceGetPciInfo_v2", "nvmlDeviceGetPciInfo") {
 		if pci, ret := handle.GetPciInfo(); ret == nvml.SUCCESS {
 			d.info.PCIBusID = pciAddress(pci)
 		}
 	}
+
 	if s.lib.has("nvmlDeviceGetCudaComputeCapability") {
 		if major, minor, ret := handle.GetCudaComputeCapability(); ret == nvml.SUCCESS {
 			d.info.Capability = fmt.Sprintf("%d.%d", major, minor)
 		}
 	}
+
 	d.info.Serial = s.readSerial(handle)
 	d.info.NUMANode = numaNode(s.settings.Root, d.info.PCIBusID)
 	return d, nvml.SUCCESS

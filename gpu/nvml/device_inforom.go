@@ -29,6 +29,7 @@ func (s *server) validateInfoROMs(devices []*device, p *progress, now func() tim
 		if began.Before(s.cache.infoROMs[d.info.UUID].next) {
 			continue
 		}
+
 		p.beginGPUCall(d.gpu, true /* waking */) // for the longer time limit
 		ret := d.ValidateInforom()
 		result := infoROMResult{known: ret == nvml.SUCCESS, next: now().Add(infoROMInterval)}

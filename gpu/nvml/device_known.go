@@ -32,10 +32,12 @@ func (d *Driver) saveKnown() {
 	if path == "" {
 		return
 	}
+
 	text, err := json.Marshal(d.devices.knownDevices)
 	if bytes.Equal(text, d.devices.saved) {
 		return
 	}
+
 	d.devices.saved = text
 	if err == nil {
 		err = os.WriteFile(path+".new", text, 0o600)

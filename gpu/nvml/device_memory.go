@@ -46,6 +46,7 @@ func (s *server) describeMemory(d *device) nvml.Return {
 	if ret != nvml.SUCCESS {
 		return ret
 	}
+
 	d.info.MemoryMiB = int64(memory.Total / mib) // #nosec G115 -- at most 44 bits
 	if graceTypes.MatchString(d.info.Type) || s.isNUMANode(d) {
 		d.memory = numaMemory

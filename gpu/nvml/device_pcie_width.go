@@ -19,12 +19,14 @@ func (s *server) readPCIeWidth(d *device, v values) {
 	if !s.lib.hasAll("nvmlDeviceGetCurrPcieLinkWidth", "nvmlDeviceGetMaxPcieLinkWidth") || s.usesC2C(d) {
 		return
 	}
+
 	savedPower := s.savesPower(d) // the GPU may wake up between two calls
 	width, widthRet := d.GetCurrPcieLinkWidth()
 	normal, normalRet := d.GetMaxPcieLinkWidth()
 	if widthRet != nvml.SUCCESS || normalRet != nvml.SUCCESS || min(width, normal) < 1 || max(width, normal) > maxPCIeLanes {
 		return
 	}
+
 	if width >= normal || !savedPower && !s.savesPower(d) {
 		s.cache.workingWidths = withEntry(s.cache.workingWidths, d.info.UUID, width)
 	}

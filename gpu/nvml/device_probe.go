@@ -19,6 +19,7 @@ func (d *Driver) startProbes() {
 	if d.isClosed() || d.resetting {
 		return
 	}
+
 	for _, index := range d.devices.failedIndexes() {
 		f := d.devices.failed[index]
 		if f.nextProbe.IsZero() {
@@ -27,11 +28,13 @@ func (d *Driver) startProbes() {
 		if time.Now().Before(f.nextProbe) || f.process != nil && d.processes[f.process] {
 			continue
 		}
+
 		c, err := d.startProcess()
 		if err != nil {
 			d.cfg.Log.Warn("can't probe failed GPU", "index", index, "reason", err)
 			return
 		}
+
 		f.process, f.nextProbe = c, d.nextProbe(f)
 		f.probes++
 		d.calls.Go(func() { d.probe(c, index) })
@@ -70,12 +73,15 @@ func (d *Driver) probe(c *child, index int) {
 			err = failureIn(result, index)
 		}
 	}
+
 	c.kill(errProbed)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if f := d.devices.failed[index]; err != nil || f == nil || f.process != c {
 		return
 	}
+
 	d.cfg.Log.Info("GPU is responding again", "index", index)
 	d.devices.markRecovered(index)
 	d.replaceChild()

@@ -14,6 +14,7 @@ func (s *server) processesOf(d *device) (processes []gpu.Process) {
 	if d.migEnabled {
 		return nil
 	}
+
 	seen := map[uint32]int{} // index in processes, by PID
 	for _, p := range s.readProcesses(d) {
 		i, ok := seen[p.Pid]
@@ -22,6 +23,7 @@ func (s *server) processesOf(d *device) (processes []gpu.Process) {
 			seen[p.Pid] = i
 			processes = append(processes, gpu.Process{UUID: d.info.UUID, PID: int(p.Pid)})
 		}
+
 		processes[i].UsedMiB = max(processes[i].UsedMiB, usedMiB(p.UsedGpuMemory))
 		if p.isGraphics {
 			processes[i].IsGraphics = true

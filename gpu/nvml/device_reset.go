@@ -36,6 +36,7 @@ func (d *Driver) FindOpeners(gpus []gpu.Info) (pids []int, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
 		if err != nil || !hasOpened(filepath.Join(proc, entry.Name()), gpus) || d.isChild(pid) {
@@ -83,14 +84,17 @@ func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	for _, answer := range d.slow.answers { // an answer from before the reset would bring back the fault
 		answer.at = time.Time{}
 	}
+
 	for _, g := range gpus {
 		if f := d.devices.failed[g.Index]; err == nil && f != nil && f.fault != (gpu.Fault{}) {
 			d.devices.markRecovered(g.Index) // the next child finds out whether the GPU answers
 		}
 	}
 	d.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 	defer cancel()
+
 	for range 2 { // the first list may have begun during the reset
 		if listed, err := d.startListing(); err == nil {
 			select {
@@ -110,11 +114,14 @@ func (d *Driver) suspendChildren(ctx context.Context) {
 	d.replaceChild()
 	processes := slices.Collect(maps.Keys(d.processes))
 	d.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.HangTimeout)
 	defer cancel()
+
 	for _, c := range processes {
 		c.kill(errReplaced)
 	}
+
 	for _, c := range processes {
 		select {
 		case <-c.exited:
@@ -130,9 +137,11 @@ func resetGPUs(ctx context.Context, gpus []gpu.Info, timeout time.Duration) erro
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	base := context.WithoutCancel(ctx)
 	ctx, cancel := context.WithTimeout(base, timeout)
 	defer cancel()
+
 	var uuids, persistent []string
 	for _, g := range gpus {
 		uuids = append(uuids, g.UUID)
@@ -142,9 +151,11 @@ func resetGPUs(ctx context.Context, gpus []gpu.Info, timeout time.Duration) erro
 			persistent = append(persistent, g.UUID)
 		}
 	}
+
 	_, err := runResetProgram(ctx, "--gpu-reset", "-i", strings.Join(uuids, ","))
 	ctx, cancel = context.WithTimeout(base, timeout)
 	defer cancel()
+
 	for _, uuid := range persistent {
 		_, _ = runResetProgram(ctx, "-pm", "1", "-i", uuid)
 	}
@@ -161,6 +172,7 @@ func runResetProgram(ctx context.Context, args ...string) (string, error) {
 		output, err = exec.CommandContext(ctx, resetProgram, args...).CombinedOutput() // #nosec G204 -- UUIDs from the driver
 		ended <- err
 	}()
+
 	select {
 	case <-ctx.Done():
 		return "", errResetHangs

@@ -34,6 +34,7 @@ func (s *server) sampleOf(d *device) []gpu.Sample {
 	if ret := s.readMemory(d, v); ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
 		return nil
 	}
+
 	if d.info.Parent == "" { // a MIG device has only its memory
 		for _, r := range metricReaders {
 			if s.lib.has(r.symbol) && isLost(r.read(d.Device, v)) {
@@ -44,9 +45,11 @@ func (s *server) sampleOf(d *device) []gpu.Sample {
 		s.dropUsualThrottling(d, v)
 		s.readHealth(d, v)
 	}
+
 	if len(v) == 0 {
 		return nil
 	}
+
 	for q, value := range v {
 		if math.IsNaN(value) || math.IsInf(value, 0) {
 			v[q] = -1 // JSON can't encode NaN or Inf; -1 is also recognized as an impossible value
@@ -198,12 +201,14 @@ func (s *server) readMemory(d *device, v values) nvml.Return {
 	if d.memory == integratedMemory {
 		return s.readIntegratedMemory(d, v)
 	}
+
 	if s.lib.has("nvmlDeviceGetMemoryInfo_v2") {
 		if m, ret := d.GetMemoryInfo_v2(); ret == nvml.SUCCESS {
 			v[gpu.MemoryTotal], v[gpu.MemoryUsed], v[gpu.MemoryFree] = float64(m.Total), float64(m.Used), float64(m.Free)
 			return ret
 		}
 	}
+
 	m, ret := d.GetMemoryInfo()
 	if ret == nvml.SUCCESS {
 		v[gpu.MemoryTotal], v[gpu.MemoryUsed], v[gpu.MemoryFree] = float64(m.Total), float64(m.Used), float64(m.Free)
@@ -247,10 +252,12 @@ func readFields(d nvml.Device, v values) nvml.Return {
 		{FieldId: nvml.FI_DEV_MEMORY_TEMP}, {FieldId: nvml.FI_DEV_GET_GPU_RECOVERY_ACTION},
 		{FieldId: nvml.FI_DEV_RETIRED_SBE}, {FieldId: nvml.FI_DEV_RETIRED_DBE}, {FieldId: nvml.FI_DEV_RETIRED_PENDING},
 	}
+
 	ret := d.GetFieldValues(fields)
 	if ret != nvml.SUCCESS {
 		return ret
 	}
+
 	for i, f := range fields {
 		if value, ok := fieldValue(f); ok {
 			v[quantities[i]] = value
@@ -263,6 +270,7 @@ func fieldValue(f nvml.FieldValue) (float64, bool) {
 	if nvml.Return(f.NvmlReturn) != nvml.SUCCESS { // #nosec G115 -- the library's own code
 		return 0, false
 	}
+
 	switch bits := binary.NativeEndian.Uint64(f.Value[:]); nvml.ValueType(f.ValueType) { // #nosec G115 -- one of seven
 	case nvml.VALUE_TYPE_DOUBLE:
 		return math.Float64frombits(bits), true

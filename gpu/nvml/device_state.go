@@ -116,11 +116,13 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	if s.latest.Count != reply.Count {
 		s.filter = plausible.Filter{} // the filter knows GPUs by their indexes too
 	}
+
 	if s.listed && s.latest.Count != reply.Count && len(s.failedIndexes()) > 0 {
 		s.latest.Count = reply.Count
 		s.forgetFailures()
 		return true
 	}
+
 	reply.Inventory.NVLinks = reply.NVLinks
 	s.filter.Inventory(&reply.Inventory, s.Known, time.Now())
 	s.latest = *reply
@@ -128,21 +130,25 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	for index, f := range reply.Failed {
 		s.markFailed(index, f.fault(index))
 	}
+
 	known := slices.Clone(reply.Inventory.Devices)
 	for _, info := range s.Known {
 		if !containsDevice(known, info.UUID) && s.mayBeInstalled(&info) {
 			known = append(known, info)
 		}
 	}
+
 	for _, info := range reply.Inventory.Devices {
 		s.seen[info.UUID] = true
 	}
+
 	s.Known = known
 	s.SwitchPorts = s.SwitchPorts.with(reply.SwitchPorts)
 	order := map[string]int{}
 	for i := range known {
 		order[known[i].UUID] = s.indexOf(&known[i])
 	}
+
 	slices.SortStableFunc(s.Known, func(a, b gpu.Info) int { return cmp.Compare(order[a.UUID], order[b.UUID]) })
 	return false
 }
@@ -181,17 +187,20 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 			inventory.Faults[s.Known[i].UUID] = fault
 		}
 	}
+
 	for _, index := range s.failedIndexes() {
 		if !s.isKnownGPU(index) {
 			inventory.AddMessage(fmt.Sprintf("GPU %d: %s", index, s.failed[index].fault.Message))
 		}
 	}
+
 	causes := s.filter.Causes()
 	for _, index := range slices.Sorted(maps.Keys(causes)) {
 		if !s.isKnownGPU(index) {
 			inventory.AddMessage(faults.Impossible(index, causes[index]).Message)
 		}
 	}
+
 	if len(s.Known) == 0 && !s.listed {
 		inventory.AddMessage(cmp.Or(s.driverFault.Message, slowStartText.Message))
 	} else if len(s.Known) == 0 {

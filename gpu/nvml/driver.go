@@ -112,9 +112,11 @@ func (d *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	samples, err := callDriver[gpu.Sample](ctx, d, methodSamples)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if err == nil {
 		samples = d.devices.filter.Samples(samples)
 	}
+
 	for i := range samples {
 		r := &samples[i]
 		if time.Since(r.At) > maxAnswerAge { // an old utilization must not make a run idle
@@ -175,11 +177,14 @@ func (d *Driver) Close() error {
 	if !d.isClosed() {
 		close(d.closed)
 	}
+
 	processes := slices.Collect(maps.Keys(d.processes))
 	d.mu.Unlock()
+
 	for _, c := range processes {
 		c.kill(errClosed)
 	}
+
 	d.calls.Wait()
 	deadline := time.After(closeGrace)
 	for _, c := range processes {

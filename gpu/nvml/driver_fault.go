@@ -107,6 +107,7 @@ func (d *Driver) endDriverFault(c *child) {
 	if d.devices.driverFault == (gpu.Fault{}) || !stable {
 		return
 	}
+
 	d.devices.driverFault = gpu.Fault{}
 	d.failures.isCrashLoop = false
 	d.failures.recovered = time.Now()

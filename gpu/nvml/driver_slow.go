@@ -53,12 +53,15 @@ func (d *Driver) noteDuration(s step, took time.Duration) {
 	if s.IsWaiting || took <= normal {
 		return
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if time.Since(d.slow.last) >= slowPeriod {
 		d.cfg.Log.Warn("GPU driver is responding slowly", "index", s.GPU, "took", took.Round(time.Millisecond))
 		d.slow.longest = 0
 	}
+
 	d.slow.last = time.Now()
 	d.slow.longest = max(d.slow.longest, took.Round(time.Second))
 }
@@ -101,8 +104,10 @@ func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Du
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if time.Since(answer.at) > maxAnswerAge || method == methodMemory && (!isNew || answer.at.Before(began)) {
 		return gpu.ErrSlow
 	}
@@ -113,23 +118,28 @@ func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Du
 func (d *Driver) startLateAnswer(method string) (answer *lateAnswer, done <-chan struct{}, isNew bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.slow.answers[method] == nil {
 		d.slow.answers[method] = &lateAnswer{}
 	}
+
 	answer = d.slow.answers[method]
 	if answer.done != nil || d.isClosed() {
 		return answer, answer.done, false
 	}
+
 	answer.done = make(chan struct{})
 	d.calls.Go(func() {
 		var result json.RawMessage
 		err := d.call(context.Background(), d.callSlot, method, nil, &result)
 		d.mu.Lock()
 		defer d.mu.Unlock()
+
 		if err == nil {
 			answer.result = result
 			answer.at = time.Now()
 		}
+
 		close(answer.done)
 		answer.done = nil
 	})

@@ -31,8 +31,10 @@ func (d *Driver) unansweredSince() time.Time {
 	if d.child == nil || d.child.failure() != nil {
 		return since
 	}
+
 	d.child.mu.Lock()
 	defer d.child.mu.Unlock()
+
 	for _, p := range d.child.pending {
 		due := p.current.began
 		if p.current.GPU == noGPU { // the call may be the wait for events, which normally takes WatchInterval

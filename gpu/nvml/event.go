@@ -23,23 +23,27 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 		defer d.kernelLogMu.Unlock()
 		defer log.close()
 	}
+
 	batches := make(chan []gpu.Event)
 	merger := newMerger()
 	go d.sendEvents(ctx, batches)
 	ticker := time.NewTicker(d.cfg.WatchInterval)
 	defer ticker.Stop()
+
 	var fromNVML []gpu.Event
 	for rounds, open := 0, true; open; {
 		host := d.copyDevices()
 		for _, event := range merger.merge(log.read(host), fromNVML, &host.Inventory, time.Now()) {
 			handle(event)
 		}
+
 		log.commit()
 		source := batches
 		rounds++
 		if rounds > maxRounds {
 			source = nil // only the next tick ends the wait
 		}
+
 		select {
 		case fromNVML, open = <-source:
 		case <-ticker.C:
@@ -58,9 +62,11 @@ func (d *Driver) sendEvents(ctx context.Context, batches chan<- []gpu.Event) {
 		if ctx.Err() != nil || d.isClosed() {
 			return
 		}
+
 		if len(events) > 0 {
 			batches <- events
 		}
+
 		if err != nil {
 			select {
 			case <-time.After(d.cfg.WatchInterval):
@@ -75,11 +81,14 @@ func (d *Driver) waitEvents(ctx context.Context) ([]gpu.Event, error) {
 	if !Detect(d.cfg.Root).Loaded {
 		return nil, errNotLoaded
 	}
+
 	args := watchArgs{WaitMillis: uint32(d.cfg.WatchInterval.Milliseconds())} // #nosec G115 -- of the order of a second
 	var reply watchReply
 	err := d.call(ctx, d.watchSlot, methodWatch, args, &reply)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for index, f := range reply.Failed {
 		d.devices.markFailed(index, f.fault(index))
 	}

@@ -39,6 +39,7 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 	if s.disabled || !host.listed {
 		return nil
 	}
+
 	batch, err := s.readBatch()
 	if err != nil {
 		s.disabled = true
@@ -47,9 +48,11 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 		s.warnIfNotStored(logPosition(&s.driver.cfg).SkipExisting()) // NVML reports the errors from now on
 		return nil
 	}
+
 	if batch.HasGap {
 		s.warnOnce("kernel log overflowed, so GPU errors may have been missed. Run dmesg to see what's filling it")
 	}
+
 	s.hasReports = batch.IsOld || len(batch.Reports) > 0
 	now := time.Now()
 	for _, report := range batch.Reports {
@@ -122,10 +125,12 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 	if report.Kind == kernellog.FatalSXid {
 		return h.eventsOfSwitch(report)
 	}
+
 	i := slices.IndexFunc(h.Devices, func(d gpu.Info) bool { return d.Parent == "" && d.PCIBusID == report.Address })
 	if i < 0 {
 		return nil
 	}
+
 	info := &h.Devices[i]
 	event := gpu.Event{
 		UUID:        info.UUID,
@@ -133,8 +138,10 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 		Code:        report.Code,
 		IsDuplicate: report.Kind == kernellog.OffTheBus,
 	}
+
 	faults.JudgeEvent(&event, info.Index)
 	faults.JudgeDetails(&event, report.Details, info.Index, info.Capability)
+
 	// A report may name a MIG GPU instance but no compute instance. It then concerns all MIG devices of that GPU
 	// instance. If it is a fault, no MIG device matches, and the whole GPU gets the event.
 	isOfGPUInstance := report.ComputeInstance == kernellog.None && event.Fault == gpu.Fault{}
@@ -145,6 +152,7 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 			events = append(events, event)
 		}
 	}
+
 	if len(events) == 0 {
 		return []gpu.Event{event}
 	}
@@ -161,6 +169,7 @@ func (h *hostDevices) eventsOfSwitch(report kernellog.Report) (events []gpu.Even
 		if d.Parent != "" || isOneGPU && d.UUID != atPort || arePortsKnown && !h.switchPorts.hasGPU(d.UUID) {
 			continue
 		}
+
 		events = append(events, gpu.Event{
 			UUID:    d.UUID,
 			Kind:    gpu.EventSwitchError,

@@ -44,6 +44,7 @@ func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now t
 		}
 		events = append(events, e)
 	}
+
 	for _, e := range fromNVML {
 		e.IsDuplicate = m.match(&e, host, -1, now)
 		// For some Xids, details that only the log has change the meaning. NVML's duplicate lacks them, so it is
@@ -52,6 +53,7 @@ func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now t
 			events = append(events, e)
 		}
 	}
+
 	m.silenceCleanups(events, host, now)
 	return combineEqual(events)
 }
@@ -78,6 +80,7 @@ func (m *merger) silenceCleanups(events []gpu.Event, host *gpu.Inventory, now ti
 			m.lastError[host.GPUOf(e.UUID)] = now
 		}
 	}
+
 	for i := range events {
 		if e := &events[i]; e.Kind == gpu.EventError && e.Code == faults.CleanupXid && now.Sub(m.lastError[host.GPUOf(e.UUID)]) <= sameIncident {
 			e.ProgramError = gpu.Fault{}

@@ -25,6 +25,7 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 	if left := wait - time.Since(began); left > 0 && len(reply.Events) == 0 {
 		time.Sleep(left) // without event support the wait returns at once
 	}
+
 	for _, d := range devices {
 		// A device with a parent is a MIG slice. The check of its GPU covers it.
 		if d.info.Parent != "" {
@@ -45,6 +46,7 @@ func (s *server) collectEvents(devices []*device, wait time.Duration, p *progres
 	if set == nil {
 		return nil
 	}
+
 	for range maxEvents {
 		p.beginHostCall()
 		data, ret := set.Wait(uint32(wait.Milliseconds())) // #nosec G115 -- of the order of a second
@@ -71,6 +73,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 		!s.lib.hasAny("nvmlEventSetWait_v2", "nvmlEventSetWait") {
 		return nil
 	}
+
 	w := &s.watched
 	if w.events == nil {
 		set, ret := s.lib.EventSetCreate()
@@ -80,6 +83,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 		w.events = set
 		w.registered = map[string]bool{}
 	}
+
 	for _, d := range devices {
 		if d.info.Parent != "" || w.registered[d.info.UUID] {
 			continue
@@ -110,12 +114,14 @@ func (s *server) toEvent(devices []*device, data nvml.EventData) (gpu.Event, boo
 	default:
 		return event, false
 	}
+
 	for _, d := range devices {
 		if d.info.Parent == "" && d.Device == data.Device {
 			event.UUID = d.info.UUID
 			faults.JudgeEvent(&event, d.gpu)
 		}
 	}
+
 	// If the error names a MIG device, the event is about that device. Old drivers don't set the ids of MIG devices.
 	if event.Kind == gpu.EventError && data.GpuInstanceId != noGPUInstance && s.lib.has("nvmlEventSetWait_v2") {
 		for _, d := range devices {

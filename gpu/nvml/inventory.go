@@ -14,6 +14,7 @@ func (s *server) inventory(p *progress) (inventoryReply, error) {
 	if err != nil {
 		return inventoryReply{}, err
 	}
+
 	driverVersion := s.driverVersion()
 	p.beginHostCall()
 	reply := inventoryReply{
@@ -27,12 +28,14 @@ func (s *server) inventory(p *progress) (inventoryReply, error) {
 		Failed:       list.failed,
 		MIGInstances: map[string]migInstance{},
 	}
+
 	for _, d := range list.devices {
 		reply.Inventory.Devices = append(reply.Inventory.Devices, d.info)
 		if d.info.Parent != "" {
 			reply.MIGInstances[d.info.UUID] = d.mig
 		}
 	}
+
 	reply.Inventory.Links, reply.NVLinks = s.links(&list, p)
 	reply.SwitchPorts = s.readSwitchPorts(list.devices, p)
 	p.endGPUCalls()
@@ -57,6 +60,7 @@ func (s *server) cudaVersion() string {
 	case s.lib.has("nvmlSystemGetCudaDriverVersion"):
 		version, ret = s.lib.SystemGetCudaDriverVersion()
 	}
+
 	if ret != nvml.SUCCESS {
 		return ""
 	}

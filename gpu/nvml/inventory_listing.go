@@ -16,6 +16,7 @@ func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	if err := ctx.Err(); err != nil {
 		return gpu.Inventory{}, err
 	}
+
 	inventory := noDriver()
 	if Detect(d.cfg.Root).Loaded {
 		var err error
@@ -23,6 +24,7 @@ func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
 			return gpu.Inventory{}, err
 		}
 	}
+
 	inventory.Select(d.cfg.Include, d.cfg.Exclude)
 	return inventory, nil
 }
@@ -34,6 +36,7 @@ func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	if err != nil {
 		return gpu.Inventory{}, err
 	}
+
 	wait, _ := d.answerWait()
 	select {
 	case <-listed:
@@ -43,8 +46,10 @@ func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	case <-ctx.Done():
 		return gpu.Inventory{}, ctx.Err()
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.judgeHungGPUs()
 	// errStarting makes the whole node wait for the first list. A slow driver can need many minutes for this list, so in
 	// that case there is no error, and only the GPUs are unusable meanwhile.
@@ -59,9 +64,11 @@ func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 func (d *Driver) startListing() (<-chan struct{}, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.isClosed() {
 		return nil, errClosed
 	}
+
 	if d.listing == nil {
 		listed := make(chan struct{})
 		d.listing = listed
@@ -98,8 +105,10 @@ func (d *Driver) requestList() (again bool) {
 	if err == nil {
 		err = json.Unmarshal(result, &reply)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	switch {
 	case err == nil && c == d.child: // the answer of a replaced child is out of date
 		c.hasListed = true
@@ -113,6 +122,7 @@ func (d *Driver) requestList() (again bool) {
 	case err != nil:
 		d.judgeListError(c, err)
 	}
+
 	d.startProbes()
 	return false
 }

@@ -26,14 +26,17 @@ func openLibrary(path string) (*library, error) {
 	if err := file.Open(); err != nil {
 		return nil, fmt.Errorf("load NVML library: %w", err)
 	}
+
 	for _, needed := range []string{"nvmlErrorString", "nvmlShutdown", "nvmlDeviceGetUUID", "nvmlDeviceGetName", "nvmlDeviceGetMemoryInfo"} {
 		if err := file.Lookup(needed); err != nil {
 			return nil, fmt.Errorf("unsupported NVML version in %s: %w", path, err)
 		}
 	}
+
 	if file.Lookup("nvmlInit_v2") != nil && file.Lookup("nvmlInit") != nil {
 		return nil, fmt.Errorf("%s isn't an NVML library: nvmlInit is missing", path)
 	}
+
 	l := &library{nvml.New(nvml.WithLibraryPath(path))}
 	if ret := l.Init(); ret != nvml.SUCCESS {
 		return nil, initError(ret)

@@ -16,14 +16,17 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 			gpus = append(gpus, d)
 		}
 	}
+
 	if len(gpus) < 2 {
 		return nil, nil
 	}
+
 	counts := make([]nvlinkCounts, len(gpus))
 	for i, d := range gpus {
 		p.beginGPUCall(d.gpu, false /* waking */)
 		counts[i] = s.nvlinksOf(d)
 	}
+
 	// A virtual machine may have got its GPUs without their switches or their peers. Then no link is missing. Many
 	// hypervisors hide from the driver, but only a virtual machine has less than a board. The agent still finds links
 	// that used to be up.
@@ -33,6 +36,7 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 			counts[i].down = 0
 		}
 	}
+
 	for i, a := range gpus {
 		p.beginGPUCall(a.gpu, false /* waking */)
 		for j := i + 1; j < len(gpus); j++ {
@@ -67,6 +71,7 @@ func (s *server) nvlinksOf(d *device) nvlinkCounts {
 	if !s.lib.has("nvmlDeviceGetNvLinkState") || !s.lib.hasAny("nvmlDeviceGetNvLinkRemotePciInfo_v2", "nvmlDeviceGetNvLinkRemotePciInfo") {
 		return counts
 	}
+
 	for link := range nvml.NVLINK_MAX_LINKS {
 		state, ret := d.GetNvLinkState(link)
 		switch {
@@ -79,6 +84,7 @@ func (s *server) nvlinksOf(d *device) nvlinkCounts {
 			counts.down++
 			continue
 		}
+
 		counts.up++
 		if s.lib.has("nvmlDeviceGetNvLinkRemoteDeviceType") {
 			kind, ret := d.GetNvLinkRemoteDeviceType(link)
@@ -87,6 +93,7 @@ func (s *server) nvlinksOf(d *device) nvlinkCounts {
 				continue
 			}
 		}
+
 		if remote, ret := d.GetNvLinkRemotePciInfo(link); ret == nvml.SUCCESS {
 			counts.direct[pciAddress(remote)]++
 		}

@@ -67,6 +67,7 @@ func (m *fabricManager) check(root string) *fabricManager {
 	if m.isCurrent {
 		return m
 	}
+
 	switches, _ := os.ReadDir(filepath.Join(root, procSwitches)) // without the directory, the host has no switches
 	m.isCurrent = true
 	m.needed = len(switches) > 0

@@ -42,6 +42,7 @@ func requiredLinks(model string, counts *nvlinkCounts, hasWholeBoard bool) int {
 	if counts.down == 0 { // also true if a virtual GPU or a setting of the driver hides the links
 		return 0
 	}
+
 	for _, m := range boardModels {
 		switch {
 		case !m.name.MatchString(model):
@@ -60,10 +61,12 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 	if !hasSwitches && slices.ContainsFunc(gpus, func(d *device) bool { return d.migEnabled }) {
 		return nil // MIG mode turns the links of a GPU off, and so the links that lead to the GPU
 	}
+
 	// In a mesh, the GPUs are linked directly, without switches. On a whole board, at least one GPU has all its links up.
 	// If no GPU has, the host has only a part of the board.
 	isPartOfMesh := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return len(c.direct) > 1 }) &&
 		!slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 && c.down == 0 })
+
 	states := map[string]gpu.NVLinks{}
 	isOneCutOff := len(gpus) < total
 	for i, d := range gpus {
@@ -75,11 +78,13 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 			Advice:       faults.LinkAdvice(d.gpu),
 			Required:     requiredLinks(d.info.Model, c, hasSwitches || len(gpus) >= smallestBoard),
 		}
+
 		if !d.migEnabled {
 			states[d.info.UUID] = state
 			isOneCutOff = isOneCutOff || state.Up == 0 && state.Required > 0
 		}
 	}
+
 	// Without switches, each neighbour of an unreachable GPU loses some links too. The neighbours still reach each
 	// other, so their links aren't judged.
 	for i, d := range gpus {
@@ -114,12 +119,14 @@ func readLinkErrors(d nvml.Device, v values) nvml.Return {
 		}
 		return known
 	}
+
 	if read(gpu.NVLinkRecoveries, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_RECOVERY_ERROR_COUNT_TOTAL}) {
 		read(gpu.NVLinkReplays, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_REPLAY_ERROR_COUNT_TOTAL})
 		read(gpu.NVLinkCRCErrors, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_CRC_FLIT_ERROR_COUNT_TOTAL},
 			nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_CRC_DATA_ERROR_COUNT_TOTAL})
 		return nvml.SUCCESS
 	}
+
 	var perLink []nvml.FieldValue
 	for link := range uint32(nvml.NVLINK_MAX_LINKS) {
 		perLink = append(perLink, nvml.FieldValue{
@@ -127,6 +134,7 @@ func readLinkErrors(d nvml.Device, v values) nvml.Return {
 			ScopeId: link,
 		})
 	}
+
 	read(gpu.NVLinkRecoveries, perLink...)
 	return nvml.SUCCESS
 }

@@ -48,9 +48,11 @@ func (s *server) readSwitchPorts(devices []*device, p *progress) switchPorts {
 	if !s.lib.hasAll("nvmlDeviceGetNvLinkState", "nvmlDeviceGetNvLinkRemoteDeviceType", "nvmlDeviceGetNvLinkRemotePciInfo_v2", "nvmlDeviceGetFieldValues") {
 		return nil
 	}
+
 	if s.portCache.ports == nil {
 		s.portCache = portCache{switchPorts{}, map[gpuLink]bool{}}
 	}
+
 	for _, d := range devices {
 		if d.info.Parent == "" {
 			p.beginGPUCall(d.gpu, false /* waking */)
@@ -69,6 +71,7 @@ func (c *portCache) addPortsOf(d *device) {
 		if c.isNamed[key] {
 			continue
 		}
+
 		state, ret := d.GetNvLinkState(link)
 		if ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
 			return // no more links
@@ -79,14 +82,17 @@ func (c *portCache) addPortsOf(d *device) {
 		if kind, ret := d.GetNvLinkRemoteDeviceType(link); ret != nvml.SUCCESS || kind != nvml.NVLINK_DEVICE_TYPE_SWITCH {
 			return // the links of a GPU lead either to switches or to GPUs
 		}
+
 		remote, ret := d.GetNvLinkRemotePciInfo(link)
 		if ret != nvml.SUCCESS || remote.Device > maxPCIDevice {
 			return // the switches aren't on the PCI bus of this host
 		}
+
 		fields := []nvml.FieldValue{{FieldId: nvml.FI_DEV_NVLINK_REMOTE_NVLINK_ID, ScopeId: uint32(link)}} // #nosec G115 -- a small number
 		if d.GetFieldValues(fields) != nvml.SUCCESS {
 			continue
 		}
+
 		if port, ok := fieldValue(fields[0]); ok {
 			c.ports[portName(pciAddress(remote), int(port))] = d.info.UUID
 			c.isNamed[key] = true

@@ -15,17 +15,21 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 	if !s.lib.has("nvmlDeviceGetMigMode") {
 		return nil
 	}
+
 	current, pending, ret := d.GetMigMode()
 	if ret != nvml.SUCCESS {
 		return nil
 	}
+
 	if current != pending {
 		d.info.Unusable = "MIG mode change is pending"
 		d.info.UnusableAdvice = "Reset the GPU or reboot the node to apply it"
 	}
+
 	if current != nvml.DEVICE_MIG_ENABLE {
 		return nil
 	}
+
 	d.migEnabled = true
 	if s.lib.hasAll("nvmlDeviceGetMaxMigDeviceCount", "nvmlDeviceGetMigDeviceHandleByIndex") {
 		count, _ := d.GetMaxMigDeviceCount()
@@ -39,6 +43,7 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 			}
 		}
 	}
+
 	switch {
 	case d.info.Unusable != "":
 	case len(found) > 0: // CUDA can use only its MIG devices
@@ -58,15 +63,18 @@ func (s *server) readMIGDevice(parent *device, handle nvml.Device, index int) *d
 	if ret != nvml.SUCCESS {
 		return nil
 	}
+
 	memory, ret := handle.GetMemoryInfo()
 	if ret != nvml.SUCCESS {
 		return nil
 	}
+
 	memoryMiB := int64(memory.Total / mib) // #nosec G115 -- bytes of a memory
 	info := parent.info.NewSlice(s.migProfile(handle), memoryMiB)
 	if info.Profile == "" {
 		return nil
 	}
+
 	info.UUID = uuid
 	info.Index = index
 	d := &device{Device: handle, gpu: parent.gpu, info: info, memory: parent.memory}
@@ -89,13 +97,16 @@ func (s *server) migProfile(handle nvml.Device) string {
 			return found[1]
 		}
 	}
+
 	if !s.lib.hasAny("nvmlDeviceGetAttributes_v2", "nvmlDeviceGetAttributes") {
 		return ""
 	}
+
 	a, ret := handle.GetAttributes()
 	if ret != nvml.SUCCESS {
 		return ""
 	}
+
 	profile := fmt.Sprintf("%dg.%dgb", a.GpuInstanceSliceCount, (a.MemorySizeMB+1023)/1024)
 	if a.ComputeInstanceSliceCount != a.GpuInstanceSliceCount {
 		profile = fmt.Sprintf("%dc.%s", a.ComputeInstanceSliceCount, profile)

@@ -92,6 +92,7 @@ func (f *Filter) filterSample(r *gpu.Sample) {
 	if f.series[r.UUID] == nil {
 		f.series[r.UUID] = map[gpu.Quantity]*series{}
 	}
+
 	all, memoryMiB := f.series[r.UUID], f.memoryOf(r.UUID)
 	values := map[gpu.Quantity]float64{}
 	hasNotice := false
@@ -104,6 +105,7 @@ func (f *Filter) filterSample(r *gpu.Sample) {
 		}
 		hasNotice = all[q].updateNotice(r.At) && !limitsOf(q).isOftenWrong || hasNotice
 	}
+
 	r.Values = values
 	if hasNotice {
 		r.Notices = append(r.Notices, gpu.Notice{

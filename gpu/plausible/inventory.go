@@ -58,11 +58,13 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 		f.changes = map[string]change{}
 		f.impossible = map[int]*impossibleGPU{}
 	}
+
 	for _, version := range []*string{&inventory.DriverVersion, &inventory.CUDAVersion} {
 		if !validVersion.MatchString(*version) {
 			*version = ""
 		}
 	}
+
 	groups := groupByGPU(inventory)
 	believed := gpu.Inventory{Devices: []gpu.Info{}}
 	causes := f.findCauses(groups, known)
@@ -76,14 +78,17 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 			isDisputed[d.UUID] = true
 			g = f.substitute(groups, causes, i, known)
 		}
+
 		if len(g.devices) == 0 || findDevice(believed.Devices, g.devices[0].UUID) != nil {
 			continue
 		}
+
 		isReplaced[g.devices[0].UUID] = causes[i] != ""
 		for _, d := range g.devices {
 			believed.Devices = append(believed.Devices, f.withoutJump(withPlainTexts(d), now))
 		}
 	}
+
 	maps.DeleteFunc(f.changes, func(uuid string, _ change) bool { return findDevice(believed.Devices, uuid) == nil })
 	believed.Links = f.filterLinks(inventory.Links, isReplaced)
 	believed.NVLinks = f.filterNVLinks(inventory.NVLinks, isReplaced, isDisputed)
@@ -155,6 +160,7 @@ func (f *Filter) findCauses(groups []group, known []gpu.Info) []string {
 			if unchanged := old != nil && old.UUID == d.UUID && old.Minor == d.Minor; unchanged != wantsUnchanged {
 				continue
 			}
+
 			if causes[i] = f.findCause(g, isTaken); causes[i] == "" {
 				isTaken[d.Minor] = true
 				for _, part := range g.devices {
@@ -173,6 +179,7 @@ func (f *Filter) findCause(g group, isTaken map[any]bool) string {
 		if i > 0 {
 			of = " on a MIG device"
 		}
+
 		switch {
 		case !validUUID.MatchString(d.UUID):
 			return "an invalid UUID" + of
@@ -184,6 +191,7 @@ func (f *Filter) findCause(g group, isTaken map[any]bool) string {
 			return "an invalid memory size" + of
 		}
 	}
+
 	switch d, old := &g.devices[0], f.identities[g.devices[0].Index]; {
 	case d.Minor < 0 || d.Minor > maxMinor || isTaken[d.Minor]:
 		return "an invalid minor number"
@@ -207,15 +215,18 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 		}
 		return validUUID.MatchString(uuid)
 	}
+
 	for _, g := range groupByGPU(&f.listed) {
 		if uuid := g.devices[0].UUID; uuid == f.identities[d.Index].uuid && isFree(uuid) {
 			return g
 		}
 	}
+
 	old := findDevice(known, d.UUID)
 	if !isFree(d.UUID) {
 		old = findGPU(known, d.Index)
 	}
+
 	switch {
 	case old != nil && old.Parent == "" && isFree(old.UUID):
 		d.UUID = old.UUID
@@ -225,10 +236,12 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 	case !isFree(d.UUID):
 		return group{}
 	}
+
 	if !validModel.MatchString(d.Model) {
 		d.Model = "unknown"
 		d.Type = "UNKNOWN"
 	}
+
 	if !isPossibleSize(d.MemoryMiB) {
 		d.MemoryMiB = 0
 	}
@@ -272,9 +285,11 @@ func (f *Filter) withoutJump(d gpu.Info, now time.Time) gpu.Info {
 		delete(f.changes, d.UUID)
 		return d
 	}
+
 	if f.changes[d.UUID].values != values {
 		f.changes[d.UUID] = change{values, now}
 	}
+
 	if now.Sub(f.changes[d.UUID].since) < changeTime {
 		d.MemoryMiB = old.MemoryMiB
 		d.PCIBusID = old.PCIBusID

@@ -26,6 +26,7 @@ func (f *Filter) filterLinks(links []gpu.Link, isReplaced map[string]bool) (beli
 			byPair[pair{l.A, l.B}] = l
 		}
 	}
+
 	for _, key := range slices.SortedFunc(maps.Keys(byPair), func(x, y pair) int { return slices.Compare([]string{x.a, x.b}, []string{y.a, y.b}) }) {
 		believed = append(believed, byPair[key])
 	}
@@ -43,6 +44,7 @@ func (f *Filter) filterNVLinks(states map[string]gpu.NVLinks, isReplaced, isDisp
 		if !ok {
 			continue
 		}
+
 		if believed == nil {
 			believed = map[string]gpu.NVLinks{}
 		}

@@ -91,6 +91,7 @@ func isPossible(q gpu.Quantity, values map[gpu.Quantity]float64, memoryMiB int64
 	if !(l.least <= value && value <= l.most) || value == math.MaxUint32 { // drivers set all bits of a value that isn't available
 		return false
 	}
+
 	switch q {
 	case gpu.Power:
 		limit := values[gpu.PowerLimit]

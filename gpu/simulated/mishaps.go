@@ -46,12 +46,15 @@ func (m *mishaps) isIdle(uuid string, held bool, now time.Time) bool {
 	if m == nil {
 		return false
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if !held {
 		delete(m.heldSince, uuid)
 		return false
 	}
+
 	if m.heldSince[uuid].IsZero() {
 		m.heldSince[uuid] = now
 	}

@@ -77,11 +77,13 @@ func Parse(s string) (Simulation, error) {
 	if !ok || name == "" {
 		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: expected MODEL:COUNT, e.g. %s:8", s, models[0].Type())
 	}
+
 	at := slices.IndexFunc(models, func(m Model) bool { return gpu.Matches(name, &gpu.Info{Type: m.Type()}) })
 	if at < 0 {
 		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: unknown model %q (available: %s)",
 			s, name, strings.Join(Types(), ", "))
 	}
+
 	count, err := strconv.Atoi(strings.TrimSpace(number))
 	if err != nil || count < 1 || count > MaxCount {
 		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: count must be an integer between 1 and %d (got %q)",

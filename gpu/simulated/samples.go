@@ -16,6 +16,7 @@ func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	now := s.now()
 	samples := make([]gpu.Sample, len(s.inventory.Devices))
 	for i, d := range s.inventory.Devices {
@@ -24,6 +25,7 @@ func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 		if s.mishaps.isIdle(d.UUID, held, now) || held && s.IsIdle != nil && s.IsIdle(d.UUID) {
 			work = 0
 		}
+
 		if s.mishaps.isBroken(i, len(samples), now) {
 			work = 0
 			samples[i].Fault = simulatedFault

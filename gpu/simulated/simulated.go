@@ -61,9 +61,11 @@ func New(node string, sim Simulation) *Driver {
 		CUDAVersion:   simulatedCUDA,
 		Devices:       make([]gpu.Info, sim.Count),
 	}
+
 	for i := range sim.Count {
 		inventory.Devices[i] = simulateDevice(node, i, sim.Model)
 	}
+
 	for i := range sim.Count {
 		for j := i + 1; j < sim.Count; j++ {
 			a := inventory.Devices[i].UUID

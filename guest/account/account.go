@@ -42,9 +42,11 @@ func Current() Account {
 			break
 		}
 	}
+
 	if !isUsableShell(entry.Shell) || entry.Shell == defaultShell { // useradd writes /bin/sh if nobody chooses a shell
 		entry.Shell = FindShell()
 	}
+
 	return Account{
 		Name:  cmp.Or(entry.Name, os.Getenv("USER"), uid),
 		Home:  cmp.Or(os.Getenv("HOME"), entry.Home, "/"),

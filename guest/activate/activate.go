@@ -69,6 +69,7 @@ func restore(container, now variables, force bool) variables {
 	if now["JUPYTER_PATH"] == "" {
 		result["JUPYTER_PATH"] = container["JUPYTER_PATH"]
 	}
+
 	if mustActivate {
 		first = slices.Index(original, bin) + 1
 		for _, name := range selectors {
@@ -77,6 +78,7 @@ func restore(container, now variables, force bool) variables {
 	} else if len(without(original, now.path())) == 0 {
 		return result
 	}
+
 	added := without(now.path(), original)
 	path := slices.Concat(original[:first], without(added, systemDirs), original[first:])
 	result["PATH"] = strings.Join(append(path, without(added, path)...), ":")
@@ -99,6 +101,7 @@ func Script() string {
 		}
 		fmt.Fprintf(&script, "[ \"$(command -v conda)\" != conda ] || conda %s\n", action)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if want[name] != "" {
 			fmt.Fprintf(&script, "export %s=%s\n", name, quote(want[name]))

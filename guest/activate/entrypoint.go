@@ -28,6 +28,7 @@ func runsArguments(entrypoint []string) bool {
 	if slices.Contains([]string{"conda", "mamba", "micromamba"}, program) { // conda run -n base, but not conda run -n base python
 		return regexp.MustCompile(`^run( (-n|--name|-p|--prefix) \S+| -\S+)*$`).MatchString(strings.Join(entrypoint[1:], " "))
 	}
+
 	var script []byte
 	switch isShell := program == "bash" || program == "sh"; {
 	case len(entrypoint) == 1:
@@ -38,6 +39,7 @@ func runsArguments(entrypoint []string) bool {
 	case isShell: // bash -c SCRIPT --
 		script = []byte(entrypoint[len(entrypoint)-2])
 	}
+
 	runs := regexp.MustCompile(`(?m)(^|[;&]|\bexec)\s*"?\$\{?(@|\w+\[@\])`)
 	examines := regexp.MustCompile(`(\bcase|\[|\btest|=) *"?\$\{?1|\bshift\b|\bset -- `)
 	script = bytes.ReplaceAll(script, []byte("\\\n"), nil)

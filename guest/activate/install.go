@@ -66,16 +66,20 @@ func writeFiles(container variables) error {
 		if entry.IsDir() {
 			return errors.Join(os.MkdirAll(target, 0o755), os.Lchown(target, 0, 0)) // #nosec G301 -- for all users
 		}
+
 		content, _ := files.ReadFile(name) // embedded files are always readable
 		return update(target, content)
 	})
+
 	if err != nil {
 		return err
 	}
+
 	_ = os.Symlink(process.ActivateDir+"/profile.sh", profileLink) // it may exist, or the image may have no profile.d
 	if container.customPython() != "" || container.expectsEnvironment() {
 		hookSystemBashrc()
 	}
+
 	encoded, err := json.Marshal(container)
 	if err != nil {
 		return err

@@ -39,10 +39,12 @@ func configureSSHClient(root string, ranks []gangRank, port, secret string) erro
 	if err != nil {
 		return err
 	}
+
 	var patterns []string
 	for _, m := range ranks {
 		patterns = append(patterns, m.name, m.address)
 	}
+
 	config := fmt.Sprintf(sshClientConfig, strings.Join(patterns, " "), port, keyPath, knownHostsPath)
 	knownHosts := "* " + string(ssh.MarshalAuthorizedKey(signerOf(gangKey(secret, hostRole)).PublicKey()))
 	return errors.Join(

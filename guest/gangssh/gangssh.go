@@ -58,6 +58,7 @@ func ParseArgs(args []string) (g Args, ok bool) {
 func Run(g Args) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
+
 	ranks := findRanks("/", strings.Fields(os.Getenv(hostsVariable)))
 	// The next steps change files of the image. Most commands need none of these files, so an error is only printed.
 	if err := configureSSHClient("/", ranks, g.port, os.Getenv(gangSecretVariable)); err != nil {
@@ -66,11 +67,13 @@ func Run(g Args) int {
 	if err := linkHostFile("/", os.Getenv(hostFileVariable)); err != nil {
 		fmt.Fprintf(os.Stderr, "berth: DeepSpeed needs --hostfile $%s: %v\n", hostFileVariable, err)
 	}
+
 	// The server starts after the files are written, because a session may use ssh at once, as Open MPI does.
 	if err := startGangServer(g.port); err != nil {
 		fmt.Fprintln(os.Stderr, "berth: failed to start the SSH server for the other ranks:", err)
 		return 1
 	}
+
 	_ = os.Unsetenv(gangSecretVariable)
 	if g.isLauncher {
 		awaitRanks(ctx, ranks, g.port)

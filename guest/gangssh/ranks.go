@@ -40,6 +40,7 @@ func awaitRanks(ctx context.Context, ranks []gangRank, port string) {
 		notice := time.AfterFunc(rankWaitNotice, func() {
 			fmt.Fprintf(os.Stderr, "berth: waiting for %s to accept SSH connections\nTo check on it: berth get %[1]s\n", m.name)
 		})
+
 		for ctx.Err() == nil {
 			if conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(m.address, port)); err == nil {
 				conn.Close()

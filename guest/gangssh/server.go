@@ -25,11 +25,13 @@ func startGangServer(port string) error {
 		return err
 	}
 	defer listener.Close()
+
 	socket, err := listener.(*net.TCPListener).File()
 	if err != nil {
 		return err
 	}
 	defer socket.Close()
+
 	cmd := exec.Command(os.Args[0], "sshd", "--gang") // #nosec G204 -- this program
 	cmd.ExtraFiles = []*os.File{socket}
 	cmd.Stderr = os.Stderr
@@ -51,16 +53,19 @@ func RunServer() error {
 	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 	defer stop()
+
 	secret := os.Getenv(gangSecretVariable)
 	if secret == "" {
 		return fmt.Errorf("%s isn't set", gangSecretVariable)
 	}
+
 	_ = os.Unsetenv(gangSecretVariable)
 	socket := os.NewFile(3, "socket")
 	listener, err := net.FileListener(socket)
 	if err := errors.Join(err, socket.Close()); err != nil {
 		return err
 	}
+
 	host := signerOf(gangKey(secret, hostRole))
 	client := signerOf(gangKey(secret, clientRole))
 	return sshd.ServeKey(ctx, listener, host, client.PublicKey(), maxGangLogins)

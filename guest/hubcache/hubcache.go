@@ -65,11 +65,14 @@ func (l *linker) linkRepository(shared, private string) error {
 	if errors.Is(err, fs.ErrNotExist) { // the download has just begun
 		return nil
 	}
+
 	needed := countMissing(private, blobs)
 	if err != nil || needed > l.room {
 		return cmp.Or(err, errTooMany)
 	}
+
 	l.room -= needed
+
 	// Without the directory for snapshots, the library calls the cache corrupted.
 	err = cmp.Or(os.MkdirAll(private+"/blobs", 0o777), os.MkdirAll(private+"/snapshots", 0o777))
 	for _, blob := range blobs {

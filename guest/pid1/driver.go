@@ -40,13 +40,16 @@ func updateLoaderCache(ctx context.Context, dirs []string) error {
 	if program == "" {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, ldconfigTimeout)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, program, append([]string{"-X"}, dirs...)...) // #nosec G204 -- see above; -X changes no links
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}                     // no LD_PRELOAD, because the program inherits capabilities
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
 	err := cmd.Run()
+
 	// The owner of the cache chooses the libraries of setuid programs. Error ignored: musl has no cache.
 	_ = os.Lchown("/etc/ld.so.cache", 0, 0)
 	return err

@@ -21,6 +21,7 @@ func linkDriver(root, architecture string) {
 	if err != nil {
 		return // the container has no GPU
 	}
+
 	// glibc and compilers search these directories without any setting. usr/lib64 is for Red Hat, and comes last because
 	// it also exists on Debian.
 	loaderDirs := []string{debianDirs[architecture], "usr/lib64"}
@@ -28,9 +29,11 @@ func linkDriver(root, architecture string) {
 		_, err := os.Stat(filepath.Join(root, dir))
 		return err == nil
 	})
+
 	if dir < 0 {
 		return
 	}
+
 	for _, library := range libraries {
 		_ = os.Symlink(filepath.Join(driverLibraries, library.Name()), filepath.Join(root, loaderDirs[dir], library.Name()))
 	}

@@ -22,10 +22,12 @@ func Exec(command []string) int {
 	if !needsCapabilities {
 		err = DropCapabilities()
 	}
+
 	path, lookErr := exec.LookPath(command[0])
 	if err = errors.Join(err, lookErr); err == nil {
 		err = syscall.Exec(path, command, os.Environ()) // #nosec G204 -- the user's command in the user's container
 	}
+
 	fmt.Fprintf(os.Stderr, "berth: can't run %q: %v\n", command[0], err)
 	if lookErr != nil {
 		return diagnose.ExitNotFound

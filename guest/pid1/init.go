@@ -50,6 +50,7 @@ func ParseArgs(args []string) (parsed Args, ok bool) {
 			return Args{}, false
 		}
 	}
+
 	if len(args)-1 <= words || args[0] != "--" {
 		return Args{}, false
 	}
@@ -68,18 +69,22 @@ func Run(args Args) int {
 	if !linkResults() {
 		return 1
 	}
+
 	if err := activate.Install(); err != nil {
 		fmt.Fprintln(os.Stderr, "berth: shells and notebooks may not use your Python environment:", err)
 	}
+
 	watchSrun()
 	child, code := spawn(activate.AfterEntrypoint(args.entrypoint, args.command))
 	if code == 0 {
 		c := &containerInit{command: child, stop: args.stop, seesAll: seesOwnProcesses()}
 		code = c.run(signals)
 	}
+
 	if sentence := diagnose.Explain(slices.Concat(args.entrypoint, args.command), code); sentence != "" {
 		fmt.Fprintln(os.Stderr, "berth:", sentence)
 	}
+
 	code = blameSrun(code)
 	if !linkResults() { // the program may have replaced the link with a new directory
 		return max(code, 1)
@@ -108,9 +113,11 @@ func (c *containerInit) run(signals <-chan os.Signal) int {
 			c.handle(s.(unix.Signal))
 		case <-ticks:
 		}
+
 		if c.mustStop() && c.stopProcesses() {
 			return c.exitCode()
 		}
+
 		if c.plan != nil && ticks == nil {
 			ticks = time.Tick(stopInterval)
 		}
@@ -160,14 +167,17 @@ func (c *containerInit) stopProcesses() (done bool) {
 	if !c.seesAll {
 		return true
 	}
+
 	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.IsZombie })
 	if len(live) == 0 {
 		return !reap(c.recordEnd) // threads of a zombie may still end
 	}
+
 	if c.plan == nil {
 		c.plan = newStopPlan()
 		c.killAt = time.Now().Add(leftoverGrace)
 	}
+
 	for _, order := range c.plan.next(live, time.Now()) {
 		_ = unix.Kill(order.pid, order.signal) // ESRCH: the process has just ended
 	}
@@ -190,8 +200,10 @@ func spawn(args []string) (pid, code int) {
 	if os.Getenv("HOME") == "" {
 		_ = os.Setenv("HOME", account.Current().Home) // as images expect
 	}
+
 	goruntime.LockOSThread() // capabilities are per thread, and LookPath and ForkExec must run with the reduced set
 	defer goruntime.UnlockOSThread()
+
 	path := ""
 	err := DropCapabilities()
 	if err == nil {
@@ -203,10 +215,12 @@ func spawn(args []string) (pid, code int) {
 	if err == nil {
 		return pid, 0
 	}
+
 	if errors.Is(err, exec.ErrNotFound) || (path == "" && errors.Is(err, fs.ErrNotExist)) {
 		fmt.Fprintf(os.Stderr, "berth: can't run %q: %v. Check that the command is spelled correctly and installed in the image\n", args[0], err)
 		return 0, diagnose.ExitNotFound
 	}
+
 	fmt.Fprintf(os.Stderr, "berth: can't run %q: %v\n", args[0], err)
 	return 0, diagnose.ExitCannotRun
 }

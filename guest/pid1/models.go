@@ -23,6 +23,7 @@ const linkTimeout = 5 * time.Second
 func RunWithModels(shares, command []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
+
 	result := make(chan error, 1)
 	go func() { result <- linkAsUser(hubcache.Dir(), shares) }()
 	var err error
@@ -32,9 +33,11 @@ func RunWithModels(shares, command []string) int {
 		err = errors.New("timed out reading the share")
 	case <-ctx.Done():
 	}
+
 	if ctx.Err() != nil {
 		return 128 + int(unix.SIGTERM)
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "berth: couldn't link some shared models into the Hugging Face cache, so they'll be downloaded on demand:", err)
 	}
@@ -47,12 +50,14 @@ func linkAsUser(cache string, shares []string) error {
 	if err := DropCapabilities(); err != nil {
 		return err
 	}
+
 	// Some images start as root and then become the owner of the home directory, who must be able to write to the cache.
 	// For other users than root, the calls change nothing.
 	var owner unix.Stat_t
 	for dir := cache; unix.Stat(dir, &owner) != nil && dir != filepath.Dir(dir); {
 		dir = filepath.Dir(dir)
 	}
+
 	_, _ = unix.Setfsgid(int(owner.Gid)), unix.Setfsuid(int(owner.Uid))
 	return hubcache.Link(cache, shares)
 }

@@ -55,6 +55,7 @@ func readProcesses(stop unix.Signal) []process {
 			all = append(all, p)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b process) int { return a.pid - b.pid })
 	return all
 }
@@ -67,11 +68,13 @@ func readProcess(pid int, stop unix.Signal) (process, error) {
 	if err := errors.Join(statErr, statusErr, commandErr); err != nil {
 		return process{}, err
 	}
+
 	p := process{pid: pid, ProcessStat: stat}
 	p.readCommand(string(command))
 	if strings.HasPrefix(string(command), spec.HelperPath+"\x00") { // like any Go program, it catches signals only to drop them
 		stop = unix.SIGTERM
 	}
+
 	p.readSignals(string(status), stop)
 	input, _ := os.Readlink(dir + "fd/0") // fails for processes of other users
 	p.readsPipe = strings.HasPrefix(input, "pipe:")
@@ -89,17 +92,20 @@ func (p *process) readSignals(status string, stop unix.Signal) {
 			masks[name], _ = strconv.ParseUint(strings.TrimSpace(value), 16, 64)
 		}
 	}
+
 	has := func(mask uint64, s unix.Signal) bool { return mask&(1<<(s-1)) != 0 }
 	handled := masks["SigCgt"]
 	if !p.isShell && !has(masks["SigBlk"], unix.SIGSEGV) {
 		handled |= masks["SigBlk"]
 	}
+
 	for _, s := range []unix.Signal{stop, unix.SIGTERM} {
 		if has(handled, s) {
 			p.handled = s
 			break
 		}
 	}
+
 	p.ignoresTerm = has(masks["SigIgn"], unix.SIGTERM)
 	p.isBackground = has(masks["SigIgn"], unix.SIGINT) || has(masks["SigIgn"], unix.SIGQUIT)
 }

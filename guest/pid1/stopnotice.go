@@ -39,10 +39,12 @@ func readStopReason(path string) string {
 			Message string `json:"message"`
 		} `json:"stopping"`
 	}
+
 	content, err := os.ReadFile(path)
 	if err != nil || json.Unmarshal(content, &notice) != nil || notice.Stopping.Message == "" {
 		return "container is stopping"
 	}
+
 	return "container is stopping: " + strings.Map(func(c rune) rune {
 		if unicode.IsControl(c) {
 			return ' '

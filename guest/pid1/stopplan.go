@@ -67,13 +67,16 @@ func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 	isRunning := func(isShell bool) bool {
 		return slices.ContainsFunc(live, func(p process) bool { return p.isShell == isShell && s.isSignaled(&p) })
 	}
+
 	if isRunning(false) { // programs other than shells are still saving their work
 		s.programsEnded = time.Time{}
 		return r.orders
 	}
+
 	if s.programsEnded.IsZero() {
 		s.programsEnded = now
 	}
+
 	hasTerminatedJobs := r.terminateJobs(live)
 	if !hasTerminatedJobs && !isRunning(true) { // no shell runs its trap any more
 		r.terminate(r.children[0])
@@ -88,6 +91,7 @@ func childrenByParent(live []process) map[int][]*process {
 	for i := range live {
 		pids[live[i].pid] = true
 	}
+
 	children := map[int][]*process{}
 	for i := range live {
 		parent := live[i].Parent
@@ -133,6 +137,7 @@ func (r *stopRound) signalFirst(p *process) (running bool) {
 		}
 		return true
 	}
+
 	running = r.signalPrograms(r.children[p.pid])
 	if running && p.handled == 0 && !p.ignoresTerm && !r.suspended.has(p) {
 		r.suspended.add(p)

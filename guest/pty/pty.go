@@ -17,6 +17,7 @@ func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File
 		return nil, err
 	}
 	defer terminal.Close()
+
 	_ = size.Apply(master)
 	cmd.Stdin = terminal
 	cmd.Stdout = terminal
@@ -24,6 +25,7 @@ func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File
 	if nameVariable != "" {
 		cmd.Env = append(cmd.Env, nameVariable+"="+terminal.Name())
 	}
+
 	cmd.SysProcAttr.Setctty = true
 	if err := cmd.Start(); err != nil {
 		master.Close()
@@ -39,6 +41,7 @@ func openPTY() (master, terminal *os.File, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var number int
 	err = WithFD(master, func(fd int) error {
 		if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
@@ -47,9 +50,11 @@ func openPTY() (master, terminal *os.File, err error) {
 		number, err = unix.IoctlGetInt(fd, unix.TIOCGPTN)
 		return err
 	})
+
 	if err == nil {
 		terminal, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	}
+
 	if err != nil {
 		master.Close()
 		return nil, nil, fmt.Errorf("open pty: %w", err)

@@ -36,6 +36,7 @@ func parseKeys(text string) ([]authorizedKey, error) {
 		if err != nil {
 			return keys, fmt.Errorf("key %d isn't a valid public key: %w", len(keys)+1, err)
 		}
+
 		key := authorizedKey{PublicKey: public}
 		for _, option := range options {
 			if !key.setOption(option) {

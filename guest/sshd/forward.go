@@ -21,6 +21,7 @@ func forward(ctx context.Context, offer ssh.NewChannel) {
 		_ = offer.Reject(ssh.ConnectionFailed, err.Error())
 		return
 	}
+
 	dialer := net.Dialer{Timeout: dialTimeout}
 	conn, err := dialer.DialContext(ctx, network, address)
 	if err != nil {
@@ -48,11 +49,13 @@ func parseForward(offer ssh.NewChannel) (network, address string, err error) {
 		err := ssh.Unmarshal(offer.ExtraData(), &target)
 		return "tcp", joinAddr(target.Host, target.Port), err
 	}
+
 	var target struct {
 		Path       string
 		OriginHost string
 		OriginPort uint32
 	}
+
 	err = ssh.Unmarshal(offer.ExtraData(), &target)
 	return "unix", target.Path, err
 }
@@ -65,6 +68,7 @@ func relay(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan 
 		conn.Close()
 		return
 	}
+
 	go ssh.DiscardRequests(requests)
 	closeBoth := func() {
 		conn.Close()
@@ -72,6 +76,7 @@ func relay(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan 
 	}
 	defer closeBoth()
 	defer context.AfterFunc(ctx, closeBoth)()
+
 	var copying sync.WaitGroup
 	copying.Go(func() {
 		_, _ = io.Copy(conn, channel)
@@ -79,6 +84,7 @@ func relay(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan 
 			_ = half.CloseWrite()
 		}
 	})
+
 	copying.Go(func() {
 		_, _ = io.Copy(channel, conn)
 		_ = channel.CloseWrite()
@@ -133,6 +139,7 @@ func (l *listeners) handle(ctx context.Context, request *ssh.Request) (answer []
 		if request.Type == "cancel-streamlocal-forward@openssh.com" {
 			return nil, l.close(asked.Path)
 		}
+
 		return nil, l.listenUnix(ctx, asked.Path, func(net.Conn) (string, []byte) {
 			return "forwarded-streamlocal@openssh.com", ssh.Marshal(struct{ Path, Reserved string }{asked.Path, ""})
 		})
@@ -147,10 +154,12 @@ func (l *listeners) listenTCP(ctx context.Context, asked forwardedPort) (answer 
 	if err != nil {
 		return nil, err
 	}
+
 	if asked.Port == 0 {
 		asked.Port = uint32(listener.Addr().(*net.TCPAddr).Port)
 		answer = ssh.Marshal(struct{ Port uint32 }{asked.Port})
 	}
+
 	return answer, l.add(ctx, joinAddr(asked.Host, asked.Port), listener, func(conn net.Conn) (string, []byte) {
 		origin := conn.RemoteAddr().(*net.TCPAddr)
 		return "forwarded-tcpip", ssh.Marshal(tcpChannel{asked.Host, asked.Port, origin.IP.String(), uint32(origin.Port)})

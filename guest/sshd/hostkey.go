@@ -28,6 +28,7 @@ func hostKey(dir string) (ssh.Signer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("host key: %w", err)
 	}
+
 	signer, err := ssh.ParsePrivateKey(content)
 	if err != nil {
 		return nil, message.Errorf("invalid host key %s: %w", path, err).
@@ -42,10 +43,12 @@ func makeHostKey(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	block, err := ssh.MarshalPrivateKey(private, "berth")
 	if err != nil {
 		return nil, err
 	}
+
 	content := pem.EncodeToMemory(block)
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o700); err != nil {

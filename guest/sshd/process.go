@@ -43,6 +43,7 @@ func (x *session) startProcess(command string) (*sessionProcess, error) {
 	if command != "" {
 		cmd.Args = append(cmd.Args, "-c", command)
 	}
+
 	cmd.Env, cmd.Dir = x.environment(), x.server.account.Directory()
 	activate.HookShell(cmd)
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
@@ -54,6 +55,7 @@ func (x *session) startProcess(command string) (*sessionProcess, error) {
 			return err
 		}
 	}
+
 	if err := start(); err != nil {
 		return nil, fmt.Errorf("run %s: %w", shell, err)
 	}
@@ -70,6 +72,7 @@ func (p *sessionProcess) startPiped() (err error) {
 			p.disconnect()
 		}
 	}()
+
 	if stdin, p.stdin, err = os.Pipe(); err != nil {
 		return err
 	}
@@ -79,6 +82,7 @@ func (p *sessionProcess) startPiped() (err error) {
 	if p.stderr, stderr, err = os.Pipe(); err != nil {
 		return err
 	}
+
 	p.cmd.Stdin = stdin
 	p.cmd.Stdout = stdout
 	p.cmd.Stderr = stderr
@@ -98,8 +102,10 @@ func closeFiles(files ...*os.File) {
 func (p *sessionProcess) serve(channel ssh.Channel) {
 	defer func() { _ = channel.Close() }()
 	defer p.disconnect()
+
 	var output sync.WaitGroup
 	defer output.Wait()
+
 	if p.master != nil {
 		go func() { _, _ = io.Copy(p.master, channel) }()
 		output.Go(func() { _, _ = io.Copy(channel, p.master) })
@@ -111,6 +117,7 @@ func (p *sessionProcess) serve(channel ssh.Channel) {
 		output.Go(func() { _, _ = io.Copy(channel, p.stdout) })
 		output.Go(func() { _, _ = io.Copy(channel.Stderr(), p.stderr) })
 	}
+
 	_ = p.cmd.Wait() // sendStatus reads the result
 	p.explainFailure(channel)
 	p.sendStatus(channel)

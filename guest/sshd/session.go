@@ -46,6 +46,7 @@ func (s *sshServer) serveSession(ctx context.Context, client *ssh.ServerConn, of
 	if err != nil {
 		return
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	x := &session{server: s, client: client, channel: channel, agents: newListeners(client)}
 	defer x.agents.closeAll()
@@ -53,6 +54,7 @@ func (s *sshServer) serveSession(ctx context.Context, client *ssh.ServerConn, of
 	defer func() { _ = channel.Close() }()
 	defer context.AfterFunc(ctx, x.disconnect)()
 	defer x.disconnect()
+
 	for request := range requests {
 		ok := x.handle(ctx, request)
 		if request.WantReply {
@@ -81,9 +83,11 @@ func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 			Columns, Rows, Width, Height uint32
 			Modes                        string
 		}
+
 		if ssh.Unmarshal(request.Payload, &asked) != nil || x.started {
 			return false
 		}
+
 		x.terminal = cmp.Or(asked.Term, "dumb")
 		x.size = pty.WindowSize{Columns: asked.Columns, Rows: asked.Rows, Width: asked.Width, Height: asked.Height}
 		return true
@@ -138,6 +142,7 @@ func (x *session) serveStarted(request string) {
 
 func (x *session) serveSFTP() {
 	defer func() { _ = x.channel.Close() }()
+
 	// Relative paths begin at the home directory, which is the working directory of this process. Don't use the option
 	// WithServerWorkingDirectory: it would make the targets of new symbolic links absolute.
 	server, err := sftp.NewServer(x.channel)
@@ -145,6 +150,7 @@ func (x *session) serveSFTP() {
 		return
 	}
 	defer func() { _ = server.Close() }()
+
 	code := 0
 	if err := server.Serve(); err != nil {
 		code = 1
@@ -196,16 +202,19 @@ func (x *session) forwardAgent(ctx context.Context) bool {
 	if len(x.agents.open) > 0 { // a session has only one socket
 		return false
 	}
+
 	dir, err := os.MkdirTemp("", "berth-agent-") // with mode 0700
 	if err != nil {
 		return false
 	}
+
 	context.AfterFunc(ctx, func() { _ = os.RemoveAll(dir) })
 	socket := filepath.Join(dir, "agent")
 	err = x.agents.listenUnix(ctx, socket, func(net.Conn) (string, []byte) { return "auth-agent@openssh.com", nil })
 	if err != nil {
 		return false
 	}
+
 	x.env = append(x.env, "SSH_AUTH_SOCK="+socket)
 	return true
 }

@@ -44,18 +44,22 @@ func Serve(port, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	listener, err := Listen(port)
 	if err != nil {
 		return err
 	}
+
 	// Handling SIGHUP gives child processes the default action for SIGHUP. Otherwise they would inherit "ignore" from a
 	// server that was started with nohup.
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 	defer stop()
+
 	fmt.Fprintf(os.Stderr, "berth: SSH server listening on %s (host key %s)\n", listener.Addr(), server.fingerprint)
 	if !slices.ContainsFunc(server.knownKeys(), func(k authorizedKey) bool { return !k.hasExpired() }) {
 		fmt.Fprintln(os.Stderr, "berth: no authorized SSH keys yet. To add yours: berth ssh-key add FILE.pub")
 	}
+
 	server.serve(ctx, listener)
 	return nil
 }
@@ -99,10 +103,12 @@ func newSSHServer(explicit, storedPath, dir string) (*sshServer, error) {
 	if len(keys) == 0 && storedPath == "" {
 		return nil, fmt.Errorf("no public key found in %s", ExplicitKeysVariable)
 	}
+
 	host, err := hostKey(dir)
 	if err != nil {
 		return nil, err
 	}
+
 	s := &sshServer{explicit: keys, storedPath: storedPath}
 	return s, s.prepare(host, &ssh.ServerConfig{PublicKeyCallback: s.checkKey})
 }
@@ -148,6 +154,7 @@ func (s *sshServer) serve(ctx context.Context, listener net.Listener) {
 	defer context.AfterFunc(ctx, func() { listener.Close() })()
 	var connections sync.WaitGroup
 	defer connections.Wait()
+
 	for {
 		conn, err := listener.Accept()
 		if ctx.Err() != nil {
@@ -157,6 +164,7 @@ func (s *sshServer) serve(ctx context.Context, listener net.Listener) {
 			time.Sleep(50 * time.Millisecond)
 			continue
 		}
+
 		select {
 		case s.logins <- struct{}{}:
 			connections.Go(func() { s.serveConn(ctx, conn) })
@@ -171,6 +179,7 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 	defer conn.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	context.AfterFunc(ctx, func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(loginTimeout))
 	client, channels, requests, err := ssh.NewServerConn(conn, s.config)
@@ -178,6 +187,7 @@ func (s *sshServer) serveConn(ctx context.Context, conn net.Conn) {
 	if err != nil {
 		return
 	}
+
 	_ = conn.SetDeadline(time.Time{})
 	go func() {
 		s.waitForEndOfKey(ctx, client)
@@ -209,9 +219,11 @@ func (s *sshServer) serveClient(ctx context.Context, client *ssh.ServerConn, cha
 	ctx, cancel := context.WithCancel(ctx)
 	var serving sync.WaitGroup
 	defer serving.Wait()
+
 	listeners := newListeners(client)
 	defer listeners.closeAll()
 	defer cancel() // before the waits: all channels end with the connection
+
 	sshorder.Serve(channels, requests, func(offer ssh.NewChannel) {
 		switch offer.ChannelType() {
 		case "session":

@@ -26,14 +26,17 @@ func ServeStdio() error {
 	if err != nil {
 		return fmt.Errorf("read host key: %w", err)
 	}
+
 	server := &sshServer{}
 	if err := server.prepare(host, &ssh.ServerConfig{NoClientAuth: true}); err != nil {
 		return err
 	}
+
 	client, channels, requests, err := ssh.NewServerConn(conn, server.config)
 	if err != nil {
 		return fmt.Errorf("start SSH connection: %w", err)
 	}
+
 	server.serveClient(context.Background(), client, channels, requests)
 	return nil
 }

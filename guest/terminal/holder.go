@@ -59,6 +59,7 @@ func RunHolder(columns, rows string, command []string) error {
 	if err != nil {
 		return err
 	}
+
 	width, _ := strconv.ParseUint(columns, 10, 16)
 	height, _ := strconv.ParseUint(rows, 10, 16)
 	newHolder(command, pty.WindowSize{Columns: uint32(width), Rows: uint32(height)}, stallTimeout).serve(listener.(*net.UnixListener))
@@ -73,6 +74,7 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 		done:         make(chan struct{}),
 		shellEnded:   make(chan struct{}),
 	}
+
 	h.finish = sync.OnceFunc(func() { close(h.done) })
 	h.shell.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	var err error
@@ -81,6 +83,7 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 		h.recordEnd(1)
 		return h
 	}
+
 	var output sync.WaitGroup
 	output.Go(func() {
 		for chunk := make([]byte, outputChunk); ; {
@@ -91,6 +94,7 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 			}
 		}
 	})
+
 	go func() {
 		_ = h.shell.Wait() // the state of the process has the result
 		// A program in the background may keep the terminal open, so the reader can't wait for the end of the output.
@@ -139,6 +143,7 @@ func (h *holder) serveClient(conn *net.UnixConn, listener net.Listener) {
 	if checkPeer(conn) != nil {
 		return
 	}
+
 	for {
 		kind, content, err := readFrame(conn)
 		switch {

@@ -30,6 +30,7 @@ func (s *scrollback) add(output []byte) {
 	if s.text == nil {
 		s.text, s.modes = make([]byte, 0, maxScrollback), map[string]byte{} // unused pages need no memory
 	}
+
 	if len(s.text)+len(output) > maxScrollback {
 		// The cut is before a line feed or an escape character, so that the rest doesn't begin inside a sequence.
 		cut := maxScrollback / 2

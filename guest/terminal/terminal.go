@@ -23,6 +23,7 @@ func Run(name string, command []string) error {
 	if _, err := term.MakeRaw(0); err != nil {
 		return fmt.Errorf("persistent terminals require a TTY: %w", err)
 	}
+
 	// When the container stops, PID 1 writes the reason to all terminals. TIOCEXCL keeps it from opening this terminal,
 	// so that the user sees the reason only once, through the holder's terminal.
 	_ = unix.IoctlSetInt(0, unix.TIOCEXCL, 0)
@@ -31,16 +32,19 @@ func Run(name string, command []string) error {
 	if err := startHolder(name, command); err != nil {
 		return fmt.Errorf("start terminal: %w", err)
 	}
+
 	conn, err := dialHolder(name, frameAttach, encodedSize())
 	if err != nil {
 		return fmt.Errorf("open terminal: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
+
 	go func() {
 		for range resized {
 			_ = writeFrame(conn, frameResize, encodedSize()) // the copy below notices a broken connection
 		}
 	}()
+
 	go func() {
 		input := make([]byte, 4096)
 		for {
@@ -49,6 +53,7 @@ func Run(name string, command []string) error {
 			}
 		}
 	}()
+
 	_, _ = io.Copy(os.Stdout, conn) // escape sequences in the output (Mark) say why the connection has ended
 	return nil
 }
@@ -92,9 +97,11 @@ func dialHolder(name string, kind byte, content []byte) (*net.UnixConn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err = checkPeer(conn); err == nil {
 		err = writeFrame(conn, kind, content)
 	}
+
 	if err != nil {
 		_ = conn.Close()
 		return nil, err
@@ -112,11 +119,13 @@ func startHolder(name string, command []string) error {
 		return err
 	}
 	defer func() { _ = listener.Close() }()
+
 	socket, err := listener.File()
 	if err != nil {
 		return err
 	}
 	defer socket.Close()
+
 	columns, rows, _ := term.GetSize(0)
 	holder := exec.Command("/proc/self/exe", append([]string{"terminal-holder", strconv.Itoa(columns), strconv.Itoa(rows)}, command...)...)
 	holder.Args[0] = os.Args[0]

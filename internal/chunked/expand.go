@@ -39,6 +39,7 @@ func (x Index) Add(file io.ReaderAt, series Series) bool {
 		if !ok || h.Series != series {
 			break
 		}
+
 		size := int64(headerSize) + int64(h.BodySize)
 		if id := h.id(); x[id] == nil && len(x) < MaxIndexed {
 			x[id] = io.NewSectionReader(file, offset, size)
@@ -106,6 +107,7 @@ func (e *expander) next() ([]byte, error) {
 	if _, err := io.ReadFull(e.in, e.buffer[:headerSize]); err != nil {
 		return nil, err
 	}
+
 	h, ok := parseHeader(e.buffer)
 	if e.count++; !ok || e.count > maxChunks {
 		return nil, ErrInvalid
@@ -113,12 +115,14 @@ func (e *expander) next() ([]byte, error) {
 	if h.BodySize == 0 {
 		return e.load(h.id())
 	}
+
 	member := e.buffer[:headerSize+int(h.BodySize)]
 	if _, err := io.ReadFull(e.in, member[headerSize:]); errors.Is(err, io.EOF) {
 		return nil, ErrInvalid
 	} else if err != nil {
 		return nil, err
 	}
+
 	// A chunk stored under a false hash would end up in later files.
 	sum := blake3.New()
 	err := e.plain.Reset(bytes.NewReader(member))

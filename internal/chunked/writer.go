@@ -119,9 +119,11 @@ func (w *Writer) encode(chunk []byte) []byte {
 	if w.known[h.id()] {
 		return h.encode()
 	}
+
 	var compressed bytes.Buffer
 	deflater := deflaters.Get().(*flate.Writer)
 	defer deflaters.Put(deflater)
+
 	deflater.Reset(&compressed)
 	_, _ = deflater.Write(chunk) // writes to a buffer can't fail
 	_ = deflater.Close()

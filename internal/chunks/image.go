@@ -36,6 +36,7 @@ func OpenImage(path string) (*Image, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	size, err := file.Seek(0, io.SeekEnd)
 	if err == nil && size%Size != 0 {
 		err = fmt.Errorf("size of %s (%d bytes) isn't a multiple of 1 MiB: %w", path, size, ErrInvalid)
@@ -117,11 +118,13 @@ func (m *Image) Scan(ctx context.Context, indexes iter.Seq[int64], visit func(in
 		}
 		return r.data
 	}
+
 	nextData := int64(-1)
 	for index := range indexes {
 		if index > nextData {
 			nextData = m.findData(index)
 		}
+
 		switch {
 		case ctx.Err() != nil:
 			err = context.Cause(ctx)
@@ -133,10 +136,12 @@ func (m *Image) Scan(ctx context.Context, indexes iter.Seq[int64], visit func(in
 			buffer := finishOldest()
 			queue = append(queue, m.startRead(index, buffer))
 		}
+
 		if err != nil {
 			break
 		}
 	}
+
 	for len(queue) > 0 {
 		finishOldest()
 	}

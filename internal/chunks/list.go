@@ -139,6 +139,7 @@ func Decode(r io.Reader, maxChunks int64) (*List, error) {
 		case e.Index < next:
 			return nil, fmt.Errorf("chunk %d is out of order: %w", e.Index, ErrInvalid)
 		}
+
 		l.Set(e.Index, e.Sum)
 		next = e.Index + 1
 	}

@@ -108,8 +108,10 @@ func (c *Conn) onStateChange(state http.ConnState) {
 	if c == nil {
 		return
 	}
+
 	c.limiter.mu.Lock()
 	defer c.limiter.mu.Unlock()
+
 	switch {
 	case c.pool == nil:
 	case state == http.StateIdle:

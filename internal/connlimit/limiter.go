@@ -102,6 +102,7 @@ func (l *Limiter) move(c *Conn, to *pool, clients ...string) bool {
 func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if to == nil {
 		c.leavePool()
 		return nil, true
@@ -109,6 +110,7 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 	if to == &l.anonymous && l.closed {
 		return nil, false
 	}
+
 	needed := c.weight()
 	if c.pool == to && slices.Equal(c.clients, clients) {
 		needed = 0 // the pool counts the connection already
@@ -116,9 +118,11 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 	if replaced, ok = to.makeRoom(clients, needed); !ok {
 		return nil, false
 	}
+
 	if replaced == c { // the client of the connection has changed
 		replaced = nil
 	}
+
 	c.leavePool()
 	to.add(c, clients)
 	c.busy = to == &l.authenticated
@@ -160,9 +164,11 @@ func (p *pool) makeRoom(clients []string, needed int) (replaced *Conn, ok bool) 
 		}
 		most /= 2
 	}
+
 	if p.max == 0 || full == "" && p.size+needed <= p.max {
 		return nil, true
 	}
+
 	for e := p.conns.Front(); e != nil; e = e.Next() {
 		if c := e.Value.(*Conn); !c.busy && (full == "" || slices.Contains(c.clients, full)) {
 			c.leavePool()

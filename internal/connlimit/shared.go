@@ -17,11 +17,14 @@ func ServeShared(h http.Handler, w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r)
 		return
 	}
+
 	shared.StopCounting()
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
+
 	request := &requestConn{Conn: shared, cancel: cancel, control: http.NewResponseController(w)}
 	defer request.detach()
+
 	counted := shared.limiter.add(request, r.RemoteAddr)
 	if counted == nil {
 		panic(http.ErrAbortHandler) // the server shuts down

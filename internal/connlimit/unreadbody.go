@@ -24,7 +24,9 @@ func LimitUnreadBody(h http.Handler) http.Handler {
 			h.ServeHTTP(w, r)
 			return
 		}
+
 		body := &trackedBody{ReadCloser: r.Body}
+
 		// Copy the request, because the original must keep the body that http.Server has created. Only then, after a
 		// response to an unfinished upload, does http.Server wait before it closes the connection, so that the client
 		// can read the response.

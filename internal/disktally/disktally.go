@@ -67,9 +67,11 @@ func (t *Tally) takeChanged() []string {
 func (t *Tally) Bytes() int64 {
 	t.measuring.Lock()
 	defer t.measuring.Unlock()
+
 	if t.sizes == nil {
 		t.sizes = map[string]size{}
 	}
+
 	if time.Since(t.recheckedAt) >= recheckInterval {
 		t.recheckedAt = time.Now()
 		for path, known := range t.sizes {
@@ -78,6 +80,7 @@ func (t *Tally) Bytes() int64 {
 			}
 		}
 	}
+
 	for _, path := range t.takeChanged() {
 		now := measure(path)
 		t.total += now.bytes - t.sizes[path].bytes
@@ -96,11 +99,13 @@ func measure(path string) (s size) {
 	if !info.IsDir() {
 		return size{bytes: info.Sys().(*syscall.Stat_t).Blocks * 512}
 	}
+
 	dir, err := os.Open(path)
 	if err != nil {
 		return s
 	}
 	defer dir.Close()
+
 	s.modifiedAt = info.ModTime()
 	for entries, _ := dir.Readdir(1024); len(entries) > 0; entries, _ = dir.Readdir(1024) {
 		for _, entry := range entries {

@@ -39,9 +39,11 @@ func WriteFrom(path string, write func(io.Writer) error) error {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	defer os.Remove(f.Name()) //nolint:errcheck // after the rename there is no such file
+
 	if err := write(f); err != nil {
 		return errors.Join(err, f.Close())
 	}
+
 	err = errors.Join(f.Sync(), f.Close())
 	if err == nil {
 		err = os.Rename(f.Name(), path)

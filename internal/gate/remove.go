@@ -34,6 +34,7 @@ func FeatureOf(field reflect.StructField) Feature {
 	if f.Name == "" || f.Name == "-" {
 		f.Name = field.Name
 	}
+
 	tag, hasTag := field.Tag.Lookup("since")
 	tag, f.IsOptional = strings.CutSuffix(tag, ",optional")
 	switch since, err := strconv.ParseUint(tag, 10, 64); {
@@ -77,15 +78,18 @@ func (r *remover) removesWhole(v reflect.Value) bool {
 	if !v.Type().Implements(versionedType) || v.IsZero() {
 		return false
 	}
+
 	f := Feature{Since: v.Interface().(Versioned).SinceVersion()}
 	if f.Since <= r.version {
 		return false
 	}
+
 	if v = reflect.Indirect(v); v.Kind() == reflect.Struct {
 		f.Name = v.Type().Name()
 	} else {
 		f.Name = fmt.Sprintf("the value %q", fmt.Sprint(v))
 	}
+
 	r.removed = append(r.removed, f)
 	return true
 }
@@ -95,6 +99,7 @@ func (r *remover) withoutFeatures(v reflect.Value) reflect.Value {
 	if newestIn(v.Type()) <= r.version || v.IsZero() {
 		return v
 	}
+
 	out := reflect.New(v.Type()).Elem()
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -167,10 +172,12 @@ func findNewest(t reflect.Type, seen map[reflect.Type]bool) (newest uint64) {
 	if seen[t] {
 		return 0
 	}
+
 	seen[t] = true
 	if t.Implements(versionedType) {
 		return math.MaxUint64 // only the value knows its version
 	}
+
 	switch t.Kind() {
 	case reflect.Map:
 		return max(findNewest(t.Key(), seen), findNewest(t.Elem(), seen))

@@ -24,10 +24,12 @@ func (e *NewerDataError) Error() string {
 		writer = "berthd " + e.Release
 		wanted = "berthd " + e.Release + " or later"
 	}
+
 	detail := fmt.Sprintf("cluster version %d", e.Version)
 	if e.Version == 0 {
 		detail = fmt.Sprintf("intact but in an unknown format: %v", e.Cause)
 	}
+
 	return fmt.Sprintf("%s was written by %s (%s), but this berthd only supports up to cluster version %d. Install %s",
 		e.Data, writer, detail, Version, wanted)
 }

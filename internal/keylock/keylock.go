@@ -22,6 +22,7 @@ func (l *Locks) Lock(ctx context.Context, key string) (unlock func(), err error)
 				close(released)
 			}, nil
 		}
+
 		select {
 		case <-other.(chan struct{}):
 		case <-ctx.Done():

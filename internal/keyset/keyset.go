@@ -137,11 +137,13 @@ func (s Set) Open(sealed []byte, context string) ([]byte, error) {
 	if len(sealed) < 2 || len(sealed) < 2+int(sealed[1]) {
 		return nil, ErrInvalid
 	}
+
 	header := sealed[:2+int(sealed[1])]
 	key, err := s.Find(string(header[2:]))
 	if err != nil {
 		return nil, err
 	}
+
 	plaintext, err := key.AEAD().Open(nil, nil, sealed[len(header):], slices.Concat(header, []byte(context)))
 	if err != nil {
 		return nil, ErrInvalid

@@ -43,11 +43,13 @@ func Of(err error) Text {
 	if !ok {
 		return Plain(err.Error())
 	}
+
 	parts := inner.Parts()
 	before, after, shown := strings.Cut(err.Error(), inner.Error())
 	if !shown {
 		return Plain(err.Error())
 	}
+
 	text := Plain(before + parts.Brief() + after).add([]string{parts.Advice})
 	text.Command = parts.Command
 	return text

@@ -77,9 +77,11 @@ func (t Text) add(pieces []string) Text {
 	if advice == "" {
 		return t
 	}
+
 	if t.Advice != "" {
 		t.Advice += separator
 	}
+
 	t.Cause = t.Brief()
 	t.Message += separator + advice
 	t.Advice += advice

@@ -36,18 +36,22 @@ func CreatePrivate(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	rights, err := windows.SecurityDescriptorFromString(fmt.Sprintf("O:%sD:P(A;;FA;;;%[1]s)(A;;FA;;;SY)", me.User.Sid))
 	if err != nil {
 		return nil, err
 	}
+
 	name, err := windows.UTF16PtrFromString(path)
 	if err != nil {
 		return nil, err
 	}
+
 	security := &windows.SecurityAttributes{
 		Length:             uint32(unsafe.Sizeof(windows.SecurityAttributes{})),
 		SecurityDescriptor: rights,
 	}
+
 	handle, err := windows.CreateFile(name, windows.GENERIC_READ|windows.GENERIC_WRITE, 0, security, windows.CREATE_NEW, windows.FILE_ATTRIBUTE_NORMAL, 0)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
@@ -62,10 +66,12 @@ func FindExposure(path string, _ fs.FileInfo) *Exposure {
 	if err != nil || rights == nil {
 		return unknown
 	}
+
 	list, _, err := rights.DACL()
 	if err != nil || list == nil {
 		return unknown
 	}
+
 	for i := range uint32(list.AceCount) {
 		var entry *windows.ACCESS_ALLOWED_ACE
 		if windows.GetAce(list, i, &entry) != nil || entry.Header.AceType > windows.ACCESS_DENIED_ACE_TYPE {

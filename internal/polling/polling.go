@@ -68,6 +68,7 @@ func IsWebSocketMessage(data []byte) bool {
 	if len(data) != header+int(data[1]&^masked) {
 		return true
 	}
+
 	message := bytes.Clone(data[header:])
 	for i := range message {
 		message[i] ^= data[2+i%4]

@@ -31,6 +31,7 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 	if file == "" && c.IsInteractive() {
 		return c.askSecret(prompt)
 	}
+
 	source := c.Stdin
 	if file != "" && file != "-" {
 		opened, err := os.Open(file)
@@ -40,10 +41,12 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 		defer opened.Close()
 		source = opened
 	}
+
 	text, err := c.wait(func() (string, error) {
 		text, err := io.ReadAll(io.LimitReader(source, maxSecret+1))
 		return string(text), err
 	})
+
 	switch {
 	case errors.Is(err, context.Canceled):
 		return "", err
@@ -62,11 +65,13 @@ func (c *Console) askSecret(prompt string) (string, error) {
 		return "", fmt.Errorf("read from terminal: %w", err)
 	}
 	defer show()
+
 	fmt.Fprint(c.Stderr, words.Sanitize(prompt))
 	typed, err := c.readLine()
 	if errors.Is(err, context.Canceled) || platform.IsWindows && errors.Is(err, io.EOF) { // there, Ctrl-C ends the read before the signal comes
 		return "", context.Canceled
 	}
+
 	fmt.Fprintln(c.Stderr)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", fmt.Errorf("read from terminal: %w", err)
@@ -102,6 +107,7 @@ func (c *Console) wait(read func() (string, error)) (string, error) {
 		text, err = read()
 		ended <- err
 	}()
+
 	select {
 	case err := <-ended:
 		return text, err

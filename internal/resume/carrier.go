@@ -44,15 +44,18 @@ type carrier struct {
 func (k *carrier) run() {
 	ctx, cancel := context.WithCancel(k.conn.ctx)
 	defer cancel()
+
 	context.AfterFunc(ctx, func() {
 		k.conn.update(func() {})
 		k.wire.Close()
 	})
+
 	if timeout := k.conn.config.Timeout; timeout > 0 {
 		k.silence = time.AfterFunc(timeout, cancel)
 		defer k.silence.Stop()
 		go k.ping(ctx, time.Tick(timeout/pingsPerTimeout))
 	}
+
 	var greeting header
 	k.conn.update(func() { greeting = k.newHeader() })
 	var sender sync.WaitGroup
@@ -61,6 +64,7 @@ func (k *carrier) run() {
 			cancel()
 		}
 	})
+
 	if k.receive() != nil {
 		cancel()
 	}
@@ -95,6 +99,7 @@ func (k *carrier) send(ctx context.Context, h header) error {
 			data = s2.Encode(compressed, data)
 			k.conn.mu.Unlock()
 		}
+
 		h.Length = uint32(len(data))
 		frame, _ = binary.Append(frame[:0], binary.BigEndian, h) // header has a fixed size
 		frame = append(frame, data...)
@@ -112,6 +117,7 @@ func (k *carrier) nextFrame() (h header, data []byte, due bool) {
 	if !k.greeted {
 		return h, nil, false
 	}
+
 	isLast := c.peerClosed || c.isClient && c.closed || c.outComplete && k.sent == c.out.end
 	if !isLast {
 		data = c.config.PeerLimit.Burst(c.config.Limit.Burst(c.out.at(k.sent)))
@@ -119,6 +125,7 @@ func (k *carrier) nextFrame() (h header, data []byte, due bool) {
 	if len(data) == 0 && !isLast && !k.pingDue && c.in.start-k.acknowledged < ackBytes {
 		return h, nil, false
 	}
+
 	k.sent += int64(len(data))
 	h = k.newHeader()
 	h.IsLast = isLast
@@ -157,6 +164,7 @@ func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
 	if h.Length > uint32(maxFrame) {
 		return h, nil, errProtocol
 	}
+
 	compressed := buffer[:h.Length]
 	if _, err := io.ReadFull(r, compressed); err != nil {
 		return h, nil, err
@@ -180,6 +188,7 @@ func (k *carrier) apply(h header, data []byte) error {
 	if h.Read < c.out.start || h.Read > sent || sent > c.out.end || c.in.size()+int64(len(data)) > window {
 		return errProtocol
 	}
+
 	k.sent = sent
 	k.greeted = true
 	c.peerClosed = h.IsLast

@@ -122,9 +122,11 @@ func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadW
 			c.abort(io.EOF)
 			return
 		}
+
 		if k.greeted {
 			deadline = time.Now().Add(MaxOutage)
 		}
+
 		ctx, cancel := context.WithDeadlineCause(c.ctx, deadline, ErrGone)
 		var err error
 		wire, err = next(ctx)
@@ -161,6 +163,7 @@ func (c *Conn) deliver() {
 		data = c.config.Limit.Burst(c.in.at(c.in.start))
 		return len(data) > 0 || c.peerClosed
 	}
+
 	for c.await(c.ctx, hasNews) && len(data) > 0 {
 		c.config.Limit.WaitToReceive(c.ctx, len(data))
 		if _, err := c.pipe.Write(data); err != nil {

@@ -58,10 +58,12 @@ func (d *Dialer) redial(ctx context.Context, id string) (io.ReadWriteCloser, err
 	if d.OnOutage != nil && ctx.Err() == nil {
 		d.OnOutage()
 	}
+
 	timeout := MaxOutage
 	if d.Timeout > 0 {
 		timeout = d.Timeout
 	}
+
 	for retry.Sleep(ctx, RedialPause, nil) {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		wire, err := d.upgrade(attempt, resumeHeader, id)
@@ -78,6 +80,7 @@ func (d *Dialer) upgrade(ctx context.Context, idHeader, id string) (io.ReadWrite
 	if err != nil {
 		return nil, err
 	}
+
 	r.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {protocol}, idHeader: {id}}
 	maps.Copy(r.Header, d.Header)
 	res, err := d.Transport.RoundTrip(r)
@@ -87,6 +90,7 @@ func (d *Dialer) upgrade(ctx context.Context, idHeader, id string) (io.ReadWrite
 	if wire, ok := res.Body.(io.ReadWriteCloser); ok && res.StatusCode == http.StatusSwitchingProtocols {
 		return wire, nil
 	}
+
 	res.Body.Close()
 	if idHeader == resumeHeader && res.StatusCode < http.StatusInternalServerError && res.StatusCode != http.StatusTooManyRequests {
 		return nil, ErrGone

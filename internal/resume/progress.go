@@ -38,10 +38,12 @@ func DialExternal(ctx context.Context, dialer net.Dialer, network, address strin
 		Interval: deadTime / (probes + 1),
 		Count:    probes,
 	}
+
 	conn, err := dialer.DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
+
 	limitRetransmission(conn)
 	return bandwidth.Node.Wrap(conn), nil
 }

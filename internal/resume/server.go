@@ -43,16 +43,19 @@ func (s *Server) Accept(lifetime context.Context, w http.ResponseWriter, r *http
 		s.resume(w, key)
 		return nil
 	}
+
 	c := s.add(lifetime, key)
 	if c == nil {
 		w.WriteHeader(http.StatusTooManyRequests)
 		return nil
 	}
+
 	wire := c.switchTo(w)
 	if wire == nil {
 		c.abort(ErrGone)
 		return nil
 	}
+
 	go c.run(wire, c.awaitWire)
 	return c.Conn
 }
@@ -61,18 +64,22 @@ func (s *Server) Accept(lifetime context.Context, w http.ResponseWriter, r *http
 func (s *Server) add(lifetime context.Context, key connKey) *accepted {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	owned := 0
 	for other := range s.conns {
 		if other.owner == key.owner {
 			owned++
 		}
 	}
+
 	if len(s.conns) >= s.MaxConns || owned >= s.MaxConnsPerOwner || s.conns[key] != nil {
 		return nil
 	}
+
 	if s.conns == nil {
 		s.conns = map[connKey]*accepted{}
 	}
+
 	c := &accepted{Conn: newConn(lifetime, s.Config, false), wires: make(chan io.ReadWriteCloser)}
 	s.conns[key] = c
 	context.AfterFunc(c.ctx, func() {
@@ -87,10 +94,12 @@ func (s *Server) resume(w http.ResponseWriter, key connKey) {
 	s.mu.Lock()
 	c := s.conns[key]
 	s.mu.Unlock()
+
 	if c == nil {
 		w.WriteHeader(http.StatusGone)
 		return
 	}
+
 	if wire := c.switchTo(w); wire != nil {
 		select {
 		case c.wires <- wire:
@@ -111,10 +120,12 @@ func (c *accepted) switchTo(w http.ResponseWriter) io.ReadWriteCloser {
 	if err != nil {
 		return nil
 	}
+
 	var previous io.Closer
 	if c.update(func() { previous, c.current = c.current, conn }); previous != nil {
 		go previous.Close() // can block on a dead link
 	}
+
 	return struct {
 		io.Reader
 		io.WriteCloser

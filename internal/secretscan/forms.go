@@ -63,6 +63,7 @@ func encodings(plain string) []string {
 		inJSON, strings.NewReplacer(`\u003c`, "<", `\u003e`, ">", `\u0026`, "&").Replace(inJSON),
 		inQuery, inURL, strings.ReplaceAll(inURL, "%2F", "/"), url.PathEscape(plain), url.User(plain).String(),
 	}
+
 	// In the base64 of "user:password", the value begins at any of three offsets. Its first and last characters
 	// depend on its neighbors.
 	for offset, skipped := range []int{0, 2, 3} {

@@ -57,6 +57,7 @@ func (s *Scanner) Scan(ctx context.Context, name string, content io.Reader) erro
 		name = "a file whose name contains a secret"
 		s.Add(Finding{secret, name})
 	})
+
 	found := func(secret string) { s.Add(Finding{secret, name}) }
 	for kept := 0; ctx.Err() == nil; {
 		n, err := content.Read(s.buffer[kept:])
@@ -81,10 +82,12 @@ func (s *Scanner) ScanTar(ctx context.Context, archive io.Reader) error {
 		} else if err != nil {
 			return err
 		}
+
 		header := bytes.NewBufferString(entry.Linkname + "\n")
 		for _, value := range entry.PAXRecords {
 			header.WriteString(value + "\n")
 		}
+
 		if err := s.Scan(ctx, path.Join("/", entry.Name), io.MultiReader(header, entries)); err != nil {
 			return err
 		}
@@ -99,6 +102,7 @@ func (s *Scanner) match(text []byte, skipped int, found func(secret string)) {
 		if !s.hasTail[tail] {
 			continue
 		}
+
 		for _, f := range s.byTail[tail] {
 			if f.Size > end {
 				continue

@@ -14,10 +14,12 @@ func Nearest(name string, known []string) string {
 		if len(short) > len(long) {
 			short, long = long, short
 		}
+
 		distance := editDistance(short, long)
 		if len(short) >= 3 && strings.HasPrefix(long, short) { // such as environment and env
 			distance = min(distance, 2)
 		}
+
 		// At most half of the letters may differ: otherwise all very short names would be similar.
 		if distance < least && distance < len(long)/2+1 {
 			best = k
@@ -37,6 +39,7 @@ func editDistance(a, b string) int {
 	for j := range row {
 		row[j] = j
 	}
+
 	for i := range len(a) {
 		diagonal := row[0]
 		row[0] = i + 1

@@ -108,11 +108,13 @@ func Seconds(seconds int64) string {
 	if seconds < 60 {
 		return fmt.Sprintf("%ds", seconds)
 	}
+
 	var text string
 	if seconds >= 48*3600 {
 		text = fmt.Sprintf("%dd", seconds/86400)
 		seconds = seconds % 86400
 	}
+
 	for _, unit := range []struct {
 		seconds int64
 		name    string
@@ -188,6 +190,7 @@ func ExactMoney(micro int64) string {
 	for i := len(whole) - 3; i > 0; i -= 3 {
 		whole = whole[:i] + "," + whole[i:]
 	}
+
 	text := "$" + whole + "." + decimals[:2] + strings.TrimRight(decimals[2:], "0")
 	if isNegative {
 		return "-" + text

@@ -9,6 +9,7 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 	if len(points) <= limit {
 		return points
 	}
+
 	inner := points[1 : len(points)-1]
 	intervals := float64((limit - 2) / 2)
 	first, _ := xy(inner[0])
@@ -20,12 +21,14 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 		}
 		return 0
 	}
+
 	valueOf := func(i int) float64 {
 		if _, y := xy(inner[i]); !math.IsNaN(y) {
 			return y
 		}
 		return math.Inf(1)
 	}
+
 	kept := append(make([]P, 0, limit), points[0])
 	for i := 0; i < len(inner); {
 		low := i
@@ -38,6 +41,7 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 				high = i
 			}
 		}
+
 		if kept = append(kept, inner[min(low, high)]); low != high {
 			kept = append(kept, inner[max(low, high)])
 		}
@@ -50,10 +54,12 @@ func (c *Curve) downsampled(limit int) *Curve {
 	if c == nil || len(c.Steps) <= limit || len(c.Values) != len(c.Steps) {
 		return c
 	}
+
 	indexes := make([]int, len(c.Steps))
 	for i := range indexes {
 		indexes[i] = i
 	}
+
 	short := &Curve{Axis: c.Axis}
 	for _, i := range Downsample(indexes, limit, c.point) {
 		short.Steps = append(short.Steps, c.Steps[i])

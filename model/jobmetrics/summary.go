@@ -77,6 +77,7 @@ func (s Summary) WithCurve(name string) Summary {
 	if name == Everything {
 		return s
 	}
+
 	s.Metrics = slices.Clone(s.Metrics)
 	s.Files = nil
 	for i := range s.Metrics {
@@ -99,6 +100,7 @@ func (s *Summary) Format(name string, digits int) string {
 	case s.Metrics[at].Value == nil:
 		return s.Metrics[at].Text
 	}
+
 	value := *s.Metrics[at].Value
 	if value == float64(int64(value)) {
 		return strconv.FormatInt(int64(value), 10)

@@ -63,6 +63,7 @@ func Validate(labels map[string]string) error {
 	if len(labels) > MaxLabels {
 		return fmt.Errorf("too many labels (%d, max %d)", len(labels), MaxLabels)
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		if err := ValidateKey(key); err != nil {
 			return err
@@ -71,6 +72,7 @@ func Validate(labels map[string]string) error {
 			return err
 		}
 	}
+
 	switch pool := labels[Pool]; pool {
 	case "":
 		return nil
@@ -111,6 +113,7 @@ func Parse(text string) (s Selector, err error) {
 	if len(text) > MaxSelector {
 		return nil, fmt.Errorf("too long (%d bytes, max %d)", len(text), MaxSelector)
 	}
+
 	key := Node
 	negated := false
 	for word := range strings.SplitSeq(text, ",") {
@@ -120,10 +123,12 @@ func Parse(text string) (s Selector, err error) {
 			key = strings.TrimSpace(key)
 			value = after
 		}
+
 		value = strings.TrimSpace(value)
 		if key == "" || value == "" || strings.ContainsFunc(key+value, isInvalidCharacter) {
 			return nil, fmt.Errorf("invalid selector %.70q: expected KEY=VALUE, KEY!=VALUE or node names, e.g. pool=teaching or gpu-1,gpu-2", word)
 		}
+
 		at := slices.IndexFunc(s, func(t Term) bool { return t.Key == strings.ToLower(key) && t.IsNegated == negated })
 		if at < 0 {
 			at, s = len(s), append(s, Term{Key: strings.ToLower(key), IsNegated: negated})

@@ -31,14 +31,17 @@ func ParseReference(text string) (Reference, error) {
 	if len(text) > MaxReference {
 		return Reference{}, newReferenceError(text, fmt.Sprintf("too long (max %d characters)", MaxReference))
 	}
+
 	named, err := reference.ParseNormalizedNamed(text)
 	if err != nil {
 		return Reference{}, newReferenceError(text, err.Error())
 	}
+
 	host := strings.ToLower(reference.Domain(named))
 	if host != "localhost" && !strings.ContainsAny(host, ".:") {
 		return Reference{}, newReferenceError(text, "repository names must be lowercase, and a registry host must include a dot or port")
 	}
+
 	r := Reference{registry: canonicalRegistry(host), repository: reference.Path(named)}
 	if r.registry == DefaultRegistry && !strings.Contains(r.repository, "/") {
 		r.repository = "library/" + r.repository
@@ -46,6 +49,7 @@ func ParseReference(text string) (Reference, error) {
 	if digested, ok := named.(reference.Digested); ok {
 		return r.WithDigest(digested.Digest().String())
 	}
+
 	r.tag = "latest"
 	if tagged, ok := named.(reference.Tagged); ok {
 		r.tag = tagged.Tag()

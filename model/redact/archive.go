@@ -19,9 +19,11 @@ func Archive(w io.Writer, values []string, write func(io.Writer) error) error {
 	for _, value := range values {
 		forms = append(forms, secretscan.Forms(value)...)
 	}
+
 	if len(forms) == 0 {
 		return write(w)
 	}
+
 	slices.SortFunc(forms, longestFirst)
 	from, to := io.Pipe()
 	ended := make(chan struct{})
@@ -29,6 +31,7 @@ func Archive(w io.Writer, values []string, write func(io.Writer) error) error {
 		defer close(ended)
 		to.CloseWithError(write(to))
 	}()
+
 	err := maskEntries(w, from, forms)
 	from.CloseWithError(err)
 	<-ended
@@ -41,6 +44,7 @@ func maskEntries(w io.Writer, from io.Reader, forms []string) error {
 	for _, form := range forms {
 		pairs = append(pairs, form, mask(len(form)))
 	}
+
 	names := strings.NewReplacer(pairs...)
 	in := tar.NewReader(bufio.NewReader(from))
 	out := tar.NewWriter(w)
@@ -57,6 +61,7 @@ func maskEntries(w io.Writer, from io.Reader, forms []string) error {
 		} else if err != nil {
 			return err
 		}
+
 		entry.Name, entry.Linkname, entry.PAXRecords = names.Replace(entry.Name), names.Replace(entry.Linkname), nil
 		if err := out.WriteHeader(entry); err != nil {
 			return err

@@ -30,10 +30,12 @@ func EnvSecrets(env []process.EnvVar) map[string][]string {
 		if !IsSecretVariable(v.Name+"="+v.Value) || harmlessValue.MatchString(v.Value) {
 			continue
 		}
+
 		values := []string{v.Value}
 		if match := passwordInURL.FindStringSubmatch(v.Value); match != nil {
 			values = append(values, match[1])
 		}
+
 		for _, value := range values {
 			if len(secretscan.Forms(value)) > 0 {
 				found[v.Name] = append(found[v.Name], value)

@@ -59,6 +59,7 @@ func formsOf(secrets map[string]model.Secret) (forms []string) {
 			}
 		}
 	}
+
 	slices.SortFunc(forms, longestFirst)
 	return forms
 }

@@ -48,6 +48,7 @@ func (w *Writer) replace(text string, isEnd bool) (err error) {
 			text = text[1:]
 		}
 	}
+
 	if w.rest = text; len(out) > 0 {
 		_, err = w.to.Write(out)
 	}

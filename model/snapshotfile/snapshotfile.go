@@ -55,6 +55,7 @@ func Open(r io.Reader) (*Reader, error) {
 	case !strings.HasPrefix(FileType, string(start)):
 		return nil, Errorf("not a berth snapshot (starts with %.20q)", start)
 	}
+
 	var lines [3][]byte
 	for i := range lines {
 		line, err := s.readLine()
@@ -67,6 +68,7 @@ func Open(r io.Reader) (*Reader, error) {
 				Advise("Upgrade berth, or try another copy of the file")
 		}
 	}
+
 	if sum := sha256.Sum256(bytes.Join(lines[:2], nil)); string(lines[2]) != hex.EncodeToString(sum[:])+"\n" {
 		return nil, Errorf("header checksum mismatch").Advise("Try another copy of the file, or a different snapshot")
 	}
@@ -99,6 +101,7 @@ func (s *Reader) Read(p []byte) (int, error) {
 	if s.read >= s.Header.Bytes {
 		return 0, s.verify()
 	}
+
 	n, err := s.from.Read(p[:min(int64(len(p)), s.Header.Bytes-s.read)])
 	s.hash.Write(p[:n])
 	s.read += int64(n)

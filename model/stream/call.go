@@ -26,6 +26,7 @@ func Dial(
 		HTTPClient: &http.Client{Transport: answer},
 		HTTPHeader: header,
 	})
+
 	if err != nil && res != nil && res.Body != nil {
 		res.Body.Close()
 	}
@@ -61,14 +62,17 @@ func Exec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec, stream
 	if err == nil {
 		err = ws.Write(ctx, websocket.MessageText, text)
 	}
+
 	if err != nil {
 		_ = ws.CloseNow() // the connection is broken
 		return 0, sessionError(ctx, fmt.Errorf("%w: %w", ErrBroken, err))
 	}
+
 	end := &receivedEnd{}
 	s := New(ws, Config{Receive: []Channel{Stdout, Stderr}, Send: []Channel{Stdin}, OnFrame: end.onFrame})
 	defer s.Close()
 	defer context.AfterFunc(ctx, s.Abort)()
+
 	go sendInput(s, streams.Stdin)
 	go sendSizes(s, streams.Resize)
 	if err := receiveOutput(s, streams); err != nil {

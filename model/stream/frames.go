@@ -40,6 +40,7 @@ func frameSizes(p []byte) (header, content int) {
 	if len(p) < header {
 		return header, 0
 	}
+
 	content = int(p[1] &^ maskBit)
 	switch content {
 	case length16:
@@ -91,17 +92,21 @@ func (w *frameWriter) Write(p []byte) (int, error) {
 		header, content := frameSizes(p)
 		w.missing = header + maskSize + content
 	}
+
 	w.missing -= len(p)
 	if w.pieces == nil && w.missing <= 0 {
 		return w.ReadWriteCloser.Write(p)
 	}
+
 	if w.pieces == nil {
 		w.pieces = piecesPool.Get().(*[]byte)
 	}
+
 	*w.pieces = append(*w.pieces, p...)
 	if w.missing > 0 {
 		return len(p), nil
 	}
+
 	_, err := w.ReadWriteCloser.Write(*w.pieces)
 	*w.pieces = (*w.pieces)[:0]
 	piecesPool.Put(w.pieces)

@@ -27,26 +27,31 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	var receiving sync.WaitGroup
 	defer receiving.Wait()
 	defer client.Close()
+
 	end := func() {
 		_ = client.SetDeadline(time.Now().Add(endTimeout)) // fails if the client is gone
 		_ = node.Close()
 	}
 	defer end()
 	defer context.AfterFunc(ctx, end)()
+
 	receiving.Go(func() {
 		_, _ = io.Copy(node, fromClient)
 		end()
 		_, _ = io.Copy(io.Discard, fromClient) // closing with unread bytes sends a TCP reset, which drops the last output
 	})
+
 	frames := &frameScanner{}
 	err := frames.copy(client, node)
 	// No End is sent after a close frame, or after a frame that is incomplete or invalid.
 	if frames.closed || frames.isMidFrame() {
 		return
 	}
+
 	if err == nil {
 		err = model.Errorf(model.CodeUnavailable, "lost connection to the node")
 	}
+
 	end()
 	content, _ := json.Marshal(End{Error: errorFor(ctx, err)}) // strings only
 	last := appendFrame(nil, finalBinary, append([]byte{byte(Ended)}, content...))
@@ -71,6 +76,7 @@ func (f *frameScanner) isMidFrame() bool { return f.missing > 0 || len(f.header)
 func (f *frameScanner) copy(to io.Writer, from io.Reader) error {
 	buffer := blockPool.Get().(*block)
 	defer blockPool.Put(buffer)
+
 	for {
 		n, err := from.Read(buffer[:])
 		if bad := f.scan(buffer[:n]); bad != nil {
@@ -93,6 +99,7 @@ func (f *frameScanner) scan(p []byte) error {
 			p = p[n:]
 			continue
 		}
+
 		f.header = append(f.header, p[0])
 		p = p[1:]
 		switch header, content := frameSizes(f.header); {

@@ -79,10 +79,12 @@ func (r *Response) Write(p []byte) (int, error) {
 func (r *Response) End(err *model.Error) (answered bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.hasEnded = true
 	if err != nil && !r.hasBegun {
 		return false
 	}
+
 	r.begin()
 	if err != nil {
 		text, _ := json.Marshal(err) // strings only
@@ -97,6 +99,7 @@ func EndError(res *http.Response) error {
 	if quoted == "" {
 		return nil
 	}
+
 	e := &model.Error{}
 	text, err := strconv.Unquote(quoted)
 	if err == nil {
@@ -139,6 +142,7 @@ func ReadPull(res *http.Response, progress func(oci.PullProgress)) (*model.NodeI
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrBroken, err)
 		}
+
 		switch {
 		case e.Error != nil:
 			return nil, e.Error

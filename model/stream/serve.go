@@ -44,17 +44,20 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 	if remote, ok := node.(RemoteNode); ok {
 		return remote.ServeStream(w, r, to)
 	}
+
 	if to.Port == 0 {
 		if ws, err := websocket.Accept(w, r, nil); err == nil { // otherwise Accept has sent the error
 			serveExec(r.Context(), ws, node, to)
 		}
 		return nil
 	}
+
 	conn, err := node.Dial(r.Context(), to.Run, to.Port, to.Use)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	if ws, err := websocket.Accept(w, r, nil); err == nil {
 		serveConnection(r.Context(), ws, conn)
 	}
@@ -67,6 +70,7 @@ func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
 	if to.Terminal != "" {
 		spec = spec.InKeptTerminal(to.Terminal)
 	}
+
 	resize := make(chan process.TerminalSize, 1)
 	s := New(ws, Config{
 		Receive: []Channel{Stdin},
@@ -74,6 +78,7 @@ func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
 		OnFrame: func(c Channel, content []byte) { onResize(resize, c, content) },
 	})
 	defer s.Close()
+
 	end := End{}
 	if err == nil {
 		running, cancel := s.withSession(ctx)
@@ -85,6 +90,7 @@ func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
 		})
 		cancel()
 	}
+
 	end.Error = errorFor(ctx, err)
 	_ = s.SendJSON(Ended, end) // an error means that the client is gone
 }
@@ -164,12 +170,14 @@ func copyBoth(ctx context.Context, conn model.Stream, s *Session) error {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = abortOnError(context.Cause(ctx)) })()
+
 	copyAll := func(to io.Writer, from io.Reader, closeWrite func() error) error {
 		if _, err := io.Copy(to, from); err != nil {
 			return abortOnError(err)
 		}
 		return abortOnError(closeWrite())
 	}
+
 	both.Go(func() error { return copyAll(conn, s.Reader(Data), conn.CloseWrite) })
 	both.Go(func() error { return copyAll(s.Writer(Data), conn, s.CloseWrite) })
 	if err := both.Wait(); err != nil {

@@ -24,6 +24,7 @@ func PrepareSocket(conn net.Conn) {
 	if !ok {
 		return
 	}
+
 	if raw, err := tcp.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // the connection also works without the options
 			// SO_SNDBUF instead of SO_SNDBUFFORCE would make the buffer smaller on most hosts, where

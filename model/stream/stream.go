@@ -93,12 +93,15 @@ func New(ws *websocket.Conn, c Config) *Session {
 		frame:     make([]byte, 0, maxFrame+1),
 		ended:     make(chan struct{}),
 	}
+
 	for _, channel := range c.Receive {
 		s.receiving[channel] = newReceiveWindow()
 	}
+
 	for _, channel := range c.Send {
 		s.sending[channel] = newSendWindow()
 	}
+
 	interval := cmp.Or(c.PingInterval, 30*time.Second)
 	ws.SetReadLimit(maxMessage)
 	s.tasks.Go(s.readFrames)
@@ -163,11 +166,13 @@ func (s *Session) readFrames() {
 		if err == nil {
 			continue
 		}
+
 		if websocket.CloseStatus(err) == websocket.StatusNormalClosure {
 			s.finish(nil)
 		} else {
 			s.finish(fmt.Errorf("%w: %v", ErrBroken, err)) // not %w: io.EOF in the chain would mean that all bytes have come
 		}
+
 		_ = s.ws.Close(websocket.StatusPolicyViolation, "") // fails if the connection is broken
 		return
 	}
@@ -180,10 +185,12 @@ func (s *Session) readFrame(kind websocket.MessageType, message io.Reader) error
 	} else if err != nil {
 		return fmt.Errorf("read frame channel: %w", err)
 	}
+
 	c := Channel(channel[0])
 	if window := s.receiving[c]; window != nil {
 		return window.fill(message)
 	}
+
 	content, err := io.ReadAll(message)
 	if err != nil {
 		return fmt.Errorf("read frame: %w", err)
@@ -228,6 +235,7 @@ func (s *Session) runPings(interval, timeout time.Duration) {
 			return
 		case <-tick:
 		}
+
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		err := s.ws.Ping(ctx)
 		cancel()
@@ -295,12 +303,14 @@ func (w *writer) Write(p []byte) (written int, err error) {
 func (w *writer) ReadFrom(r io.Reader) (sent int64, err error) {
 	frame := blockPool.Get().(*block)
 	defer blockPool.Put(frame)
+
 	frame[0] = byte(w.channel)
 	for {
 		reserved, err := w.window.reserve(maxFrame)
 		if err != nil {
 			return sent, err
 		}
+
 		n, readErr := r.Read(frame[1 : 1+reserved])
 		w.window.add(reserved - n)
 		if n > 0 {
@@ -309,6 +319,7 @@ func (w *writer) ReadFrom(r io.Reader) (sent int64, err error) {
 			}
 			sent += int64(n)
 		}
+
 		if errors.Is(readErr, io.EOF) {
 			return sent, nil
 		}
@@ -348,6 +359,7 @@ func (r *reader) WriteTo(w io.Writer) (written int64, err error) {
 		if err != nil {
 			return written, err
 		}
+
 		n, err := w.Write(unread)
 		r.advance(n)
 		written += int64(n)

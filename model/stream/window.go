@@ -115,12 +115,15 @@ func (w *receiveWindow) freeBlocks() {
 func (w *receiveWindow) next() ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for w.unread == 0 && !w.ended {
 		w.wake.Wait()
 	}
+
 	if w.unread == 0 {
 		return nil, cmp.Or(w.err, io.EOF)
 	}
+
 	if w.begin == blockSize { // fill was using the block when its last byte was read
 		w.freeBlocks()
 	}
@@ -132,6 +135,7 @@ func (w *receiveWindow) next() ([]byte, error) {
 func (w *receiveWindow) advance(n int) (credit int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.begin = w.begin + n
 	w.unread = w.unread - n
 	w.freeBlocks()
@@ -139,6 +143,7 @@ func (w *receiveWindow) advance(n int) (credit int) {
 	if w.unacknowledged < w.size/4 || w.ended {
 		return 0
 	}
+
 	credit = w.unacknowledged
 	w.unacknowledged = 0
 	return credit + w.grow()

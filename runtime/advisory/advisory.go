@@ -53,6 +53,7 @@ func ParseVersion(text string) string {
 	if m == nil {
 		return ""
 	}
+
 	v := "v" + m[1]
 	if strings.Count(m[1], ".") == 1 {
 		v += ".0"

@@ -41,10 +41,12 @@ func copyToNewFile(root *os.Root, from, to string) error {
 		return err
 	}
 	defer source.Close()
+
 	target, err := root.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
+
 	_, err = io.Copy(target, source)
 	if err := errors.Join(err, target.Close()); err != nil {
 		return errors.Join(err, root.Remove(to))

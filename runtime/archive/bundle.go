@@ -57,10 +57,12 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 		writer.CloseWithError(err)
 		written <- err
 	}()
+
 	padded, err := b.copyEntries(path.Join(b.dir, name), tar.NewReader(reader))
 	if err == nil {
 		_, err = io.Copy(io.Discard, reader)
 	}
+
 	reader.CloseWithError(err)
 	if writeErr := <-written; writeErr != nil {
 		return writeErr
@@ -78,6 +80,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 		_, below, _ := strings.Cut(path.Clean("/" + name)[1:], "/")
 		return path.Join(dir, below)
 	}
+
 	previous := ""
 	for b.err == nil {
 		h, err := in.Next()
@@ -86,13 +89,16 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 		} else if err != nil {
 			return "", err
 		}
+
 		if h.PAXRecords[sizeRecord] != "" {
 			padded = previous
 		}
+
 		previous = rename(h.Name)
 		if b.skips(dir, rename(h.Name), h) {
 			continue
 		}
+
 		entry := &tar.Header{
 			Typeflag: h.Typeflag,
 			Name:     rename(h.Name),
@@ -101,6 +107,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 			Mode:     h.Mode & 0o777,
 			ModTime:  h.ModTime,
 		}
+
 		switch h.Typeflag {
 		case tar.TypeLink:
 			entry.Linkname = rename(h.Linkname)
@@ -108,6 +115,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 		default:
 			continue
 		}
+
 		if b.err = b.out.WriteHeader(entry); b.err == nil {
 			_, b.err = io.Copy(b.out, in) // #nosec G110 -- the archive isn't compressed
 		}

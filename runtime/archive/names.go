@@ -57,16 +57,19 @@ func (c *nameChecker) check(name string) error {
 	if platform.IsWindows && invalidOnWindows.MatchString(base) {
 		return refusal(fmt.Sprintf("name %.200q isn't allowed on Windows", base))
 	}
+
 	known := c.dirs[depth]
 	if known == nil || known.dir != dir {
 		known = &knownNames{dir: dir, names: map[string]bool{".": true}}
 		c.dirs[depth] = known
 	}
+
 	_, err := c.lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		known.names[base] = true
 		return nil
 	}
+
 	if err == nil && !known.listed {
 		err = c.list(known)
 	}

@@ -16,6 +16,7 @@ func (u *unpacker) addNamedFile(name string, entry *tar.Header) error {
 	if platform.IsWindows {
 		mode |= 0o200 // the next copy couldn't replace a read-only file
 	}
+
 	f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
@@ -36,12 +37,14 @@ func (u *unpacker) fill(f *os.File, entry *tar.Header) error {
 	if _, err := io.CopyBuffer(w, from, u.buffer); err != nil {
 		return err
 	}
+
 	size := u.finalSize(entry)
 	if size != w.end { // the file ends with a hole, or has become shorter while it was packed
 		if err := f.Truncate(size); err != nil {
 			return err
 		}
 	}
+
 	u.stats.Files++
 	u.stats.Bytes += size
 	return nil

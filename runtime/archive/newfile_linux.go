@@ -19,19 +19,23 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 	if err != nil {
 		return err
 	}
+
 	mode := uint32(entry.FileInfo().Mode().Perm())
 	fd, err := unix.Openat(int(dir.Fd()), ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, mode)
 	if err != nil { // the file system can't store files without a name
 		return u.replace(name, func(temporary string) error { return u.addNamedFile(temporary, entry) })
 	}
+
 	f := os.NewFile(uintptr(fd), name)
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	if err := u.fill(f, entry); err != nil {
 		return err
 	}
 	if err := setTime(f, entry.ModTime); err != nil {
 		return err
 	}
+
 	link := func(name string) error {
 		// The path through /proc is slower, but needs no privilege before Linux 6.10.
 		if err := unix.Linkat(fd, "", int(dir.Fd()), path.Base(name), unix.AT_EMPTY_PATH); err == nil || errors.Is(err, fs.ErrExist) {
@@ -39,6 +43,7 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 		}
 		return unix.Linkat(unix.AT_FDCWD, pathOf(f), int(dir.Fd()), path.Base(name), unix.AT_SYMLINK_FOLLOW)
 	}
+
 	if err = link(name); errors.Is(err, fs.ErrExist) {
 		return u.replace(name, link)
 	}

@@ -85,6 +85,7 @@ func (p *packer) pack(w io.Writer, sources []Source) (Stats, error) {
 	if p.records, _ = w.(recordWriter); p.records == nil {
 		w = out
 	}
+
 	p.tar = tar.NewWriter(w)
 	p.buffer = make([]byte, bufferSize)
 	if p.sync != nil {
@@ -92,6 +93,7 @@ func (p *packer) pack(w io.Writer, sources []Source) (Stats, error) {
 			return p.stats, err
 		}
 	}
+
 	for _, source := range sources {
 		if err := p.addSource(source); err != nil {
 			return p.stats, err
@@ -109,6 +111,7 @@ func (p *packer) addSource(source Source) error {
 	if err != nil {
 		return err
 	}
+
 	info, err := os.Stat(top)
 	if err != nil {
 		return err
@@ -120,9 +123,11 @@ func (p *packer) addSource(source Source) error {
 	if info.Mode().Type() == fs.ModeIrregular {
 		return p.leaveOutIrregular(top)
 	}
+
 	if !info.IsDir() {
 		return nil
 	}
+
 	source.Path = top
 	p.source = &source
 	if source.Root == nil {
@@ -131,12 +136,15 @@ func (p *packer) addSource(source Source) error {
 		}
 		defer source.Root.Close()
 	}
+
 	dir := &openDir{top: source.Root}
 	defer dir.close()
+
 	return source.Walk(func(below string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return p.leaveOut(err)
 		}
+
 		file := filepath.Join(top, below)
 		name := path.Join(source.Name, below)
 		if !p.isWanted(name) {
@@ -185,14 +193,17 @@ func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) err
 			return err
 		}
 	}
+
 	if s.walked != nil {
 		return nil
 	}
+
 	return filepath.WalkDir(s.Path, func(file string, entry fs.DirEntry, err error) error {
 		below, relErr := filepath.Rel(s.Path, file)
 		if relErr != nil {
 			return relErr
 		}
+
 		below = filepath.ToSlash(below)
 		if s.IsIgnored != nil && below != "." && s.IsIgnored(below, entry.IsDir()) {
 			if entry.IsDir() {
@@ -247,6 +258,7 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 		if err != nil {
 			return p.leaveOut(withPath(err, file))
 		}
+
 		switch info.Mode().Type() {
 		case 0: // another program has replaced the entry by a regular file
 		case fs.ModeDir, fs.ModeDir | fs.ModeIrregular: // the second is a folder of a service such as OneDrive
@@ -263,6 +275,7 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 			return nil
 		}
 	}
+
 	f, err := dir.OpenFile(base, platform.ReadFlags, 0)
 	return p.addFile(f, err, file, name)
 }
@@ -273,12 +286,14 @@ func (s *Source) portableTarget(link, target string) string {
 	if s.ContainerPath == "" || s.ContainerPath == "/" || IsInside(below, target) {
 		return target
 	}
+
 	full := target
 	if rest, ok := strings.CutPrefix(target+"/", path.Clean(s.ContainerPath)+"/"); ok {
 		full = s.Path + "/" + rest
 	} else if !path.IsAbs(target) {
 		full = filepath.Dir(link) + "/" + target
 	}
+
 	// The directory may have other paths, through links or bind mounts.
 	dir, base := path.Split(strings.TrimRight(full, "/"))
 	dir, err := platform.ResolveLinks(dir)
@@ -286,6 +301,7 @@ func (s *Source) portableTarget(link, target string) string {
 	if err != nil || topErr != nil {
 		return target
 	}
+
 	full = filepath.Join(dir, base)
 	for dir := full; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if info, err := os.Stat(dir); err == nil && os.SameFile(info, top) {
@@ -315,6 +331,7 @@ func (p *packer) addFile(f *os.File, err error, file, name string) error {
 		return p.leaveOut(withPath(err, file))
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() {
 		return p.leaveOut(fmt.Errorf("%s is no longer a regular file", file))
@@ -322,6 +339,7 @@ func (p *packer) addFile(f *os.File, err error, file, name string) error {
 	if err := p.writeHeader(tar.TypeReg, info, f, name, ""); err != nil {
 		return err
 	}
+
 	n, err := io.CopyBuffer(p.tar, io.LimitReader(f, info.Size()), p.buffer)
 	p.stats.Files++
 	p.stats.Bytes += n
@@ -330,9 +348,11 @@ func (p *packer) addFile(f *os.File, err error, file, name string) error {
 			p.report(fmt.Errorf("%s %w", file, ErrChanged))
 		}
 	}
+
 	if n == info.Size() {
 		return nil
 	}
+
 	if err != nil {
 		p.report(fmt.Errorf("%s: copied only %d of %d bytes: %w", file, n, info.Size(), err))
 	}
@@ -369,12 +389,14 @@ func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, n
 		ModTime:  info.ModTime(),
 		Mode:     ModeOf(info, content),
 	}
+
 	if kind == tar.TypeReg {
 		header.Size = info.Size()
 	}
 	if p.isCode {
 		header.ModTime = time.Unix(0, 0)
 	}
+
 	if p.records != nil {
 		if err := cmp.Or(p.tar.Flush(), p.records.StartRecord(name, header.Size)); err != nil {
 			return err

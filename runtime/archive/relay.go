@@ -32,6 +32,7 @@ func (u *unpacker) relayCopy(out *tar.Writer) error {
 		}
 		return u.writeEntry(out, path.Join(u.Name, below), entry)
 	}
+
 	first, err := u.first()
 	if first == nil {
 		return err
@@ -55,12 +56,14 @@ func (u *unpacker) writeEntry(out *tar.Writer, name string, entry *tar.Header) e
 		ModTime:  entry.ModTime,
 		Mode:     int64(entry.FileInfo().Mode().Perm()),
 	}
+
 	if err := out.WriteHeader(header); err != nil || entry.Typeflag != tar.TypeReg {
 		return err
 	}
 	if _, err := io.Copy(out, u.entries); err != nil {
 		return err
 	}
+
 	size := u.finalSize(entry)
 	u.stats.Files++
 	u.stats.Bytes += size

@@ -86,10 +86,12 @@ func (l *ResultList) replaceUsersFile(name string, create func() error) error {
 	if err != nil {
 		return fmt.Errorf("back up the local file: %w", err)
 	}
+
 	err = create()
 	if hasSameContent(l.root, name, backup) {
 		return cmp.Or(err, l.root.Remove(backup))
 	}
+
 	l.record(name, inPlaceOfUsers)
 	l.record(backup, "") // an ignore rule for name wouldn't keep the backup out of uploads
 	l.onBackup(name, backup)
@@ -151,10 +153,12 @@ func appendResultList(w io.Writer, r io.Reader) error {
 		}
 		held.contentEnd = held.total + entry.Size
 	}
+
 	if hasEndMark := errors.Is(err, io.EOF) && held.total-held.contentEnd >= 2*tarBlock; !hasEndMark || top == "" {
 		_, err := io.Copy(w, io.MultiReader(&held.tail, r))
 		return cmp.Or(held.err, err)
 	}
+
 	// The hash keeps the lists of two archives apart if they're unpacked in the same place.
 	name := fmt.Sprintf("%s/%s-%.4x", top, ResultListName, sha256.Sum256(list))
 	out := tar.NewWriter(w)

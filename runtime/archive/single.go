@@ -36,10 +36,12 @@ func (f *SingleFile) WriteTo(w io.Writer) (int64, error) {
 	if f.Size == 0 {
 		return 0, nil
 	}
+
 	n, err := io.CopyN(w, f.u.entries, f.Size-1)
 	if err != nil {
 		return n, err
 	}
+
 	last, err := io.ReadAll(f.u.entries)
 	if err != nil {
 		return n, err
@@ -47,6 +49,7 @@ func (f *SingleFile) WriteTo(w io.Writer) (int64, error) {
 	if f.u.finalSize(f.header) != f.Size {
 		return n, fmt.Errorf("file shrank during the copy (expected %d bytes)", f.Size)
 	}
+
 	written, err := w.Write(last)
 	return n + int64(written), err
 }

@@ -18,6 +18,7 @@ func (u *unpacker) skipReason(name string, entry *tar.Header) string {
 	default:
 		return "not a file, directory or symlink"
 	}
+
 	switch {
 	case len(name) > maxPath:
 		return "path too long"

@@ -28,6 +28,7 @@ func (w *sparseWriter) Write(p []byte) (written int, err error) {
 			}
 			w.end = w.offset + int64(n)
 		}
+
 		w.offset += int64(n)
 		written += n
 	}

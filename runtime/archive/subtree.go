@@ -48,13 +48,16 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err 
 		case err != nil:
 			return "", err
 		}
+
 		if rest, ok := strings.CutPrefix(name+"/", entry.Name+"/"); ok && !found && entry.Typeflag == tar.TypeSymlink && !path.IsAbs(entry.Linkname) {
 			return path.Join(path.Dir(entry.Name), entry.Linkname, rest), nil
 		}
+
 		rest, isBelow := strings.CutPrefix(entry.Name, name)
 		if !isBelow || rest != "" && rest[0] != '/' {
 			continue
 		}
+
 		entry.Name = base + rest
 		found = true
 		if err := out.WriteHeader(entry); err != nil {

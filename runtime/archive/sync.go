@@ -154,10 +154,12 @@ func (s *syncer) add(name string, entry *tar.Header) error {
 		// Receiving a file takes time, so the destination is checked afterward.
 		staged = path.Join(path.Dir(name), ".berth-"+rand.Text())
 	}
+
 	u.content.Reset()
 	if err := u.create(staged, entry); err != nil {
 		return err
 	}
+
 	version := contentVersion(entry.FileInfo().Mode(), entry.Linkname, u.content)
 	if s.policy == Initial {
 		s.base[name] = version
@@ -174,6 +176,7 @@ func (s *syncer) install(staged, name, version string) error {
 			_ = root.Chtimes(staged, time.Time{}, time.Unix(old.ModTime().Unix()+1, 0)) // the content matters more
 		}
 	}
+
 	switch current := s.versionOf(name); {
 	case current == version:
 		if version != dirVersion && (s.base[name] == "" || strings.HasPrefix(s.base[name], nativeMark)) {
@@ -187,6 +190,7 @@ func (s *syncer) install(staged, name, version string) error {
 			return err
 		}
 	}
+
 	s.base[name] = version
 	return nil
 }
@@ -225,11 +229,13 @@ func (s *syncer) versionOf(name string) string {
 		target, _ := root.Readlink(name) // empty unless it's a link
 		return contentVersion(info.Mode(), target, nil)
 	}
+
 	file, err := root.OpenFile(name, platform.ReadFlags, 0)
 	if err != nil {
 		return unknownVersion
 	}
 	defer file.Close()
+
 	content := sha256.New()
 	_, readErr := io.CopyN(content, file, info.Size())
 	if after, err := root.Lstat(name); readErr != nil || err != nil || !os.SameFile(info, after) || wasWritten(info, after) {

@@ -39,6 +39,7 @@ func (s *syncer) replace(staged, name, current, version string) (done bool, err 
 		s.retire(staged, name, version)
 		return done, nil
 	}
+
 	if errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist) { // created or deleted just now
 		err = nil
 	}
@@ -50,6 +51,7 @@ func (s *syncer) discard(name, current string) bool {
 	if current == dirVersion {
 		return s.remove(name) == nil
 	}
+
 	aside := conflictName(name)
 	if s.u.root.Rename(name, aside) != nil {
 		return false
@@ -58,6 +60,7 @@ func (s *syncer) discard(name, current string) bool {
 		_ = renameIfFree(s.u.root, aside, name) // if the name was taken again, both files stay
 		return false
 	}
+
 	s.retire(aside, name, current)
 	return true
 }

@@ -66,21 +66,25 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 		return Stats{}, err
 	}
 	defer func() { _ = root.Close() }() // only a handle: no data is lost
+
 	u := &unpacker{
 		Options: o,
 		root:    root,
 		entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)),
 		buffer:  make([]byte, bufferSize),
 	}
+
 	u.names = newNameChecker(root)
 	u.started = time.Now()
 	defer u.closeDir()
 	defer u.names.latest.close()
+
 	if o.Name == "" {
 		err = u.forEachEntry(u.add)
 	} else {
 		err = u.addCopy()
 	}
+
 	if u.sync != nil { // also after an error, because some files have been replaced
 		err = cmp.Or(err, u.sync.saveBase())
 	}
@@ -114,6 +118,7 @@ func (u *unpacker) addCopy() error {
 	if first == nil || err != nil {
 		return err
 	}
+
 	if first.Typeflag == tar.TypeReg {
 		if err := u.listResults(func() error { return u.add(u.Name, first) }); err != nil {
 			return err
@@ -127,8 +132,10 @@ func (u *unpacker) addCopy() error {
 		return err
 	}
 	defer func() { _ = u.root.Close() }()
+
 	u.checked, u.names = "", newNameChecker(u.root)
 	defer u.names.latest.close()
+
 	return u.listResults(func() error {
 		if err := u.claimResults(); err != nil {
 			return err
@@ -183,6 +190,7 @@ func (u *unpacker) next() (entry *tar.Header, err error) {
 		if entry != nil {
 			u.applyRecords(entry.PAXRecords)
 		}
+
 		entry, err = u.entries.Next()
 		if errors.Is(err, io.EOF) {
 			return nil, nil
@@ -216,14 +224,17 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 		if entry == nil || err != nil {
 			return err
 		}
+
 		name := path.Clean(entry.Name)
 		if !isLocal(name) {
 			return fmt.Errorf("copy aborted: archive entry %q is outside the target directory", entry.Name)
 		}
+
 		if u.Name != "" {
 			_, below, _ := strings.Cut(name, "/")
 			name = path.Clean(below)
 		}
+
 		if u.Exclude != nil && u.Exclude(name, entry) {
 			continue
 		}
@@ -238,6 +249,7 @@ func (u *unpacker) add(name string, entry *tar.Header) (err error) {
 	if u.Trusted && entry.ModTime.Unix() == 0 { // see PackCode
 		entry.ModTime = u.started
 	}
+
 	switch {
 	case u.sync != nil:
 		err = u.sync.add(name, entry)
@@ -246,6 +258,7 @@ func (u *unpacker) add(name string, entry *tar.Header) (err error) {
 	default:
 		err = u.create(name, entry)
 	}
+
 	if reason, ok := errors.AsType[refusal](err); ok {
 		u.Skip(entry, string(reason))
 		return nil
@@ -264,6 +277,7 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 	if entry.Typeflag == tar.TypeDir {
 		return u.makeDir(name, entry.FileInfo().Mode())
 	}
+
 	dir := path.Dir(name)
 	if err := u.makeDir(dir, fs.ModePerm); err != nil {
 		return err
@@ -271,6 +285,7 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 	if err := u.checkName(name); err != nil {
 		return err
 	}
+
 	var err error
 	switch entry.Typeflag {
 	case tar.TypeSymlink:
@@ -280,6 +295,7 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 	default:
 		err = u.addFile(name, entry)
 	}
+
 	if err != nil {
 		return err
 	}
@@ -336,11 +352,13 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	if err := u.checkName(dir); err != nil {
 		return err
 	}
+
 	info, err := u.root.Lstat(dir)
 	if err == nil && (info.Mode().Type() == fs.ModeSymlink || info.Mode().Type() == fs.ModeIrregular) { // a junction of Windows is irregular
 		return message.Errorf("won't copy through symlink %q at the destination", dir).
 			Advise("Delete the link, or copy directly to its target")
 	}
+
 	if err != nil || !info.IsDir() {
 		if err := u.root.Mkdir(dir, mode.Perm()|0o700); err != nil {
 			return err
@@ -349,6 +367,7 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 			return err
 		}
 	}
+
 	u.checked = dir
 	return nil
 }

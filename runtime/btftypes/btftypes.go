@@ -13,6 +13,7 @@ func FindMember(parent btf.Member, name string) (btf.Member, bool) {
 	case *btf.Union:
 		members = t.Members
 	}
+
 	for _, member := range members {
 		member.Offset += parent.Offset
 		if member.Name == name {

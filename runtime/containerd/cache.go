@@ -28,22 +28,26 @@ func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci 
 	if c.spec.Cache == "" {
 		return func() {}, nil
 	}
+
 	m := specs.Mount{
 		Source:      filepath.Join(r.cfg.tempMountsDir(), "cache-"+c.spec.ID),
 		Type:        "bind",
 		Options:     bindOptions(runtime.Mount{}),
 		Destination: path.Join("/", envValue(oci.Process.Env, "HOME"), ".cache"),
 	}
+
 	unmount = func() { _ = removeMount(m.Source) } // removeStaleMounts tries again
 	oci.Mounts = append(slices.Clone(oci.Mounts), m)
 	hidden, err := r.findHiddenCache(c, root, m.Destination, &oci)
 	if err == nil {
 		err = r.stageCache(c, hidden, m.Source)
 	}
+
 	if err != nil {
 		c.cacheProblem = err.Error()
 		return unmount, nil
 	}
+
 	process := *oci.Process
 	process.Env = divertBuilds(process.Env, m.Destination, hidden)
 	oci.Process = &process
@@ -65,6 +69,7 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 			return filepath.Join(data, below), nil
 		}
 	}
+
 	home, err := tenantfiles.Resolve(root, path.Dir(target), kernelDirs...)
 	if err != nil || checkMountPoints(root, oci) != nil {
 		return "", errCachePlace
@@ -77,18 +82,21 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	first := int(c.ids.first)
 	user := c.details.user
 	tree := cacheTree{uid: first + int(user.UID), gid: first + int(user.GID)}
+
 	// Some images start as root and then become the owner of the home directory.
 	var home unix.Stat_t
 	if user.UID == 0 && unix.Lstat(filepath.Dir(hidden), &home) == nil {
 		tree.uid = int(home.Uid)
 		tree.gid = int(home.Gid)
 	}
+
 	if os.Mkdir(hidden, 0o700) == nil { // runc would create it for root, and a later attempt may get no cache
 		_ = os.Lchown(hidden, tree.uid, tree.gid)
 	}
 	if info, err := os.Lstat(hidden); err == nil && !info.IsDir() || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return errCachePlace
 	}
+
 	// One user couldn't change another's files, and tools like pip ignore a cache that they don't own.
 	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, tree.uid-first))
 	err := errors.Join(os.MkdirAll(source, 0o700), os.MkdirAll(staged, 0o700))
@@ -99,9 +107,11 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	default:
 		err = unix.Mount(source, staged, "", unix.MS_BIND, "")
 	}
+
 	if err != nil {
 		return err
 	}
+
 	// Otherwise, the mounts on top would propagate to every other mount of the cache.
 	if err := unix.Mount("", staged, "", unix.MS_PRIVATE, ""); err != nil {
 		return err

@@ -28,6 +28,7 @@ func divertBuilds(env []string, target, hidden string) []string {
 		value := envValue(env, variable)
 		return value != "" && !isWithin(path.Clean(value), target)
 	}
+
 	var defaults []string
 	for _, dir := range buildDirs {
 		configured := dir.config != "" && hasContent(filepath.Dir(hidden), dir.config)

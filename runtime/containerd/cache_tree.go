@@ -75,6 +75,7 @@ func (t *cacheTree) showImage(dir int, hidden, below string) error {
 	if t.entries += len(names); t.entries > maxCacheEntries {
 		return fmt.Errorf("the image has more than %d entries there", maxCacheEntries)
 	}
+
 	for _, name := range names {
 		entry := path.Join(below, name)
 		source := filepath.Join(hidden, entry)
@@ -91,6 +92,7 @@ func (t *cacheTree) showImage(dir int, hidden, below string) error {
 		default:
 			err = t.withDir(dir, name, func(inner int) error { return bindEntry(source, inner, "") })
 		}
+
 		if err != nil {
 			return fmt.Errorf("can't add the image's %.80q: %w", name, err)
 		}

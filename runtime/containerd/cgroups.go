@@ -30,9 +30,11 @@ func specCgroupPath(spec []byte, id string) string {
 			CgroupsPath string `json:"cgroupsPath"`
 		} `json:"linux"`
 	}
+
 	if json.Unmarshal(spec, &s) != nil {
 		return ""
 	}
+
 	name := s.Linux.CgroupsPath
 	if !path.IsAbs(name) || path.Clean(name) != name || path.Base(name) != id {
 		return ""
@@ -63,16 +65,20 @@ func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error)
 	if name, ok := r.cgroupPaths.Load(id); ok {
 		return name.(string), nil
 	}
+
 	bounded, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
+
 	record, err := r.client.ContainerService().Get(bounded, id)
 	if err == nil {
 		return r.recordedCgroupPath(record), nil
 	}
+
 	name := r.newCgroupPath(id)
 	if connection.IsNotFound(err) || len(r.cgroups.Dirs(name)) > 0 {
 		return name, nil
 	}
+
 	return "", message.Errorf("containerd at %s isn't responding, and container %s has no cgroup %s (it may have exited): %w: %w",
 		r.cfg.Address, id, name, runtime.ErrUnavailable, err).Advise("Check that containerd is running")
 }

@@ -67,23 +67,28 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 	if _, err := r.Info(ctx); err != nil {
 		return runtime.Created{}, err
 	}
+
 	previous := filepath.Join(spec.Disk, runtime.DiskPrevious)
 	if spec.Disk != "" {
 		spec.Mounts = append(slices.Clone(spec.Mounts), runtime.Mount{Source: previous, Target: runtime.PreviousPath})
 	}
+
 	c := &creation{spec: spec, hostFiles: r.newHostFiles(spec.ID)}
 	if err := r.createRecord(ctx, c); err != nil {
 		return runtime.Created{}, err
 	}
+
 	pid, err := r.createTask(ctx, c)
 	if err != nil {
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 		return runtime.Created{}, errors.Join(r.client.WrapError(err, "create container %s", spec.ID), r.removeContainer(cleanup, c.record))
 	}
+
 	if err := r.cgroups.LimitAllProcesses(r.cfg.CgroupParent, "/proc/sys"); err != nil {
 		r.cfg.Log.Warn("failed to set overall PID limit; containers can exhaust this node's PIDs", "error", err)
 	}
+
 	return runtime.Created{
 		CgroupPath:       r.recordedCgroupPath(c.record),
 		Pid:              int(pid),
@@ -100,6 +105,7 @@ func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 	if c.image, c.details, err = r.findImage(ctx, c.spec.Image, c.spec.Digest); err != nil {
 		return err
 	}
+
 	c.chooseView()
 	hasNewIDs := false
 	if r.ids != nil {
@@ -120,10 +126,12 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	if err != nil {
 		return err
 	}
+
 	encoded, err := typeurl.MarshalAny(oci)
 	if err != nil {
 		return fmt.Errorf("encode container spec: %w", err)
 	}
+
 	labels := map[string]string{}
 	maps.Copy(labels, c.spec.Labels)
 	labels[imagestore.DigestLabel] = c.image.Target.Digest.String()
@@ -133,22 +141,26 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	if c.spec.Disk != "" {
 		labels[diskLabel] = c.spec.Disk
 	}
+
 	if c.spec.Code != "" {
 		labels[codeLabel] = c.spec.Code
 	}
 	if c.spec.Limits.CPUMilli > 0 {
 		labels[cpuLabel] = strconv.FormatInt(c.spec.Limits.CPUMilli, 10)
 	}
+
 	if c.spec.OwnCores {
 		nodes, _ := json.Marshal(c.spec.NUMANodes) // numbers can always be encoded
 		labels[coresLabel] = string(nodes)
 	}
+
 	if slices.ContainsFunc(c.spec.Mounts, func(m runtime.Mount) bool { return m.Share }) {
 		labels[sharesLabel] = "true"
 	}
 	if stop := stopSignalOf(c.spec, c.details.config); stop != unix.SIGTERM && !isHelperPID1(c.spec, c.details.config) {
 		labels[stopSignalLabel] = strconv.Itoa(int(stop))
 	}
+
 	c.record = containers.Container{
 		ID:          c.spec.ID,
 		Labels:      labels,
@@ -158,6 +170,7 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 		Snapshotter: imagestore.Snapshotter,
 		SnapshotKey: c.spec.ID,
 	}
+
 	_, err = r.client.ContainerService().Create(ctx, c.record)
 	return err
 }
@@ -168,57 +181,72 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 	if err != nil {
 		return 0, err
 	}
+
 	files, err := r.rootFS(ctx, c)
 	if err != nil {
 		return 0, err
 	}
+
 	var oci specs.Spec // as runc will read it
 	if err := json.Unmarshal(c.record.Spec.GetValue(), &oci); err != nil {
 		return 0, fmt.Errorf("read container spec: %w", err)
 	}
+
 	root, unmountRoot, err := r.mountRoot(c.spec.ID, files)
 	if err != nil {
 		return 0, err
 	}
 	defer unmountRoot()
+
 	if err := checkMountPoints(root, &oci); err != nil {
 		return 0, err
 	}
+
 	missing := findMissingMountPoints(root, &oci)
 	if err := allowPrograms(root); err != nil {
 		return 0, err
 	}
+
 	if c.spec.OwnCores { // runc needs the file; Start writes the chosen cores
 		if err := r.writeCores(c.spec.ID, offeredCores()); err != nil {
 			return 0, err
 		}
 	}
 	defer c.hostFiles.unmount()
+
 	if err := c.hostFiles.mount(); err != nil {
 		return 0, err
 	}
+
 	unmountShares, err := r.mountShares(ctx, c.spec, oci.Process.User, c.ids)
 	if err != nil {
 		return 0, err
 	}
 	defer unmountShares()
+
 	unmountData, err := r.mountData(c)
 	defer unmountData()
+
 	if err != nil {
 		return 0, err
 	}
+
 	unmountCache, err := r.mountCache(ctx, c, root, oci)
 	defer unmountCache()
+
 	if err != nil {
 		return 0, err
 	}
+
 	response, err := r.requestTask(ctx, c, root, output)
 	if err != nil {
 		return 0, err
 	}
+
 	if !c.isView {
 		markMountPoints(c.spec.Disk, missing)
 	}
+
 	// If ctx has ended meanwhile, Create must fail and remove the task.
 	return response.Pid, ctx.Err()
 }
@@ -231,8 +259,10 @@ func (r *Runtime) requestTask(ctx context.Context, c *creation, root, output str
 	if err != nil {
 		return nil, err
 	}
+
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), taskTimeout)
 	defer cancel()
+
 	return r.client.TaskService().Create(bounded, &tasks.CreateTaskRequest{
 		ContainerID: c.spec.ID,
 		Stdout:      output,

@@ -38,6 +38,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	if err := r.cgroups.Kill(ctx, path); err != nil {
 		return err
 	}
+
 	known, err := r.deleteTask(ctx, record.ID)
 	if err == nil && !known {
 		err = r.endForgottenTask(ctx, record.ID, path)
@@ -45,15 +46,18 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	if err != nil {
 		return r.client.WrapError(err, "delete task for container %s", record.ID)
 	}
+
 	if record.SnapshotKey != "" {
 		err := r.client.SnapshotService(record.Snapshotter).Remove(ctx, record.SnapshotKey)
 		if connection.IgnoreNotFound(err) != nil {
 			return r.client.WrapError(err, "remove snapshot for container %s", record.ID)
 		}
 	}
+
 	if err := errors.Join(r.unmapDisk(record.ID), r.cgroups.Remove(path), os.RemoveAll(r.coresPath(record.ID))); err != nil {
 		return err
 	}
+
 	// startTask has stored a sandbox record, so that the exit code survives a restart of containerd.
 	if err := r.client.SandboxStore().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
 		return r.client.WrapError(err, "delete sandbox record for container %s", record.ID)
@@ -61,6 +65,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	if err := r.client.ContainerService().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
 		return r.client.WrapError(err, "delete container %s", record.ID)
 	}
+
 	r.cgroupPaths.Delete(record.ID)
 	r.disks.Delete(record.ID)
 	if r.ids != nil {
@@ -102,6 +107,7 @@ func (r *Runtime) endForgottenTask(ctx context.Context, id, cgroup string) error
 			return fmt.Errorf("stop shim: %w", err)
 		}
 	}
+
 	if err := r.cgroups.Kill(ctx, cgroup); err != nil {
 		return err
 	}

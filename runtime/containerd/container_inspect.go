@@ -45,21 +45,25 @@ func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	if ignoreNotExist(err) != nil {
 		return nil, fmt.Errorf("list container volume mounts: %w", err)
 	}
+
 	// The tasks are listed after the records. In the opposite order, a container that is created
 	// between the two calls would look like a container whose task is gone.
 	records, err := r.client.ContainerService().List(ctx)
 	if err != nil {
 		return nil, r.client.WrapError(err, "list containers")
 	}
+
 	r.unmapUnusedDisks(mapped, records)
 	response, err := r.client.TaskService().List(ctx, &tasks.ListTasksRequest{})
 	if err != nil {
 		return nil, r.client.WrapError(err, "list tasks")
 	}
+
 	processes := make(map[string]*tasktypes.Process, len(response.Tasks))
 	for _, process := range response.Tasks {
 		processes[process.ID] = process
 	}
+
 	list := make([]runtime.Container, len(records))
 	for i, record := range records {
 		list[i] = r.describeContainer(record, processes[record.ID])
@@ -87,11 +91,13 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 		StartedAt:  startedAt,
 		StopSignal: recordedStopSignal(record),
 	}
+
 	for key, value := range record.Labels {
 		if !slices.Contains(internalLabels, key) {
 			c.Labels[key] = value
 		}
 	}
+
 	switch process.GetStatus() {
 	case tasktypes.Status_CREATED:
 		c.State = runtime.StateCreated

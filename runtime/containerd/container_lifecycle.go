@@ -25,11 +25,13 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 	if err != nil {
 		return runtime.Process{}, r.client.WrapError(err, "start container %s", id)
 	}
+
 	process := runtime.Process{Pid: int(pid), StartedAt: time.Now().UTC()}
 	marked := containers.Container{
 		ID:     id,
 		Labels: map[string]string{startedLabel: process.StartedAt.Format(time.RFC3339Nano)},
 	}
+
 	if _, err := r.client.ContainerService().Update(ctx, marked, "labels."+startedLabel); err != nil {
 		r.cfg.Log.Warn("failed to record container start time", "container", id, "error", err)
 	}
@@ -51,17 +53,21 @@ func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err err
 	if err != nil {
 		return 0, err
 	}
+
 	_, err = r.client.SandboxStore().Create(ctx, sandbox.Sandbox{
 		ID:      id,
 		Runtime: sandbox.RuntimeOpts{Name: runcRuntime},
 	})
+
 	if err != nil && connection.IsUnavailable(err) {
 		return 0, err
 	}
+
 	if err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
 		r.cfg.Log.Warn("failed to register container sandbox; its exit code will be lost if it exits while containerd is down",
 			"container", id, "error", err)
 	}
+
 	response, err := r.client.TaskService().Start(ctx, &tasks.StartRequest{ContainerID: id})
 	return response.GetPid(), err
 }
@@ -98,6 +104,7 @@ func (r *Runtime) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 	if connection.IsUnavailable(err) || ctx.Err() != nil {
 		return runtime.Exit{}, r.client.WrapError(err, "wait for container %s", id)
 	}
+
 	// containerd has no task, or the shim that knew the exit code is dead.
 	c, inspectErr := r.Inspect(ctx, id)
 	if inspectErr != nil {

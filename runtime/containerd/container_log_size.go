@@ -26,10 +26,12 @@ func rotateLog(dir string) error {
 	if err != nil || info.Size() < maxDaemonLog {
 		return ignoreNotExist(err) // berth-containerd.service logs to the journal and has no such file
 	}
+
 	log, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
+
 	older, err := os.OpenFile(path+".1", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o640)
 	if err == nil {
 		_, err = io.Copy(older, log)
@@ -52,10 +54,12 @@ func (r *Runtime) emptyRuncLog(ctx context.Context, container string) error {
 	if err != nil {
 		return err
 	}
+
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", response.GetProcess().GetPid()))
 	if err != nil {
 		return ignoreNotExist(err)
 	}
+
 	_, parent, _ := strings.Cut(string(status), "\nPPid:\t")
 	shim, _, _ := strings.Cut(parent, "\n")
 	log := filepath.Join("/proc", shim, "cwd", "log.json") // the shim runs in the directory of the container

@@ -60,10 +60,12 @@ func isShmFull(pid int) bool {
 		return false
 	}
 	defer unix.Close(root)
+
 	shm, err := unix.Openat2(root, "dev/shm", &unix.OpenHow{
 		Flags:   unix.O_PATH | unix.O_CLOEXEC,
 		Resolve: unix.RESOLVE_NO_SYMLINKS,
 	})
+
 	if err != nil {
 		return false
 	}

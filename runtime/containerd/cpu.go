@@ -40,12 +40,15 @@ func (r *Runtime) limitCPU(record containers.Container) error {
 	if label == "" {
 		return nil
 	}
+
 	milli, err := strconv.ParseInt(label, 10, 64)
 	if err != nil || milli <= 0 {
 		return fmt.Errorf("label %s must be a number of millicores (got %q)", cpuLabel, label)
 	}
+
 	r.cpuMu.Lock()
 	defer r.cpuMu.Unlock()
+
 	err = r.cgroups.LimitCPU(r.recordedCgroupPath(record), milli)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", runtime.ErrNotFound, err)
@@ -62,15 +65,18 @@ func (r *Runtime) assignCores(record containers.Container, milli int64) error {
 	if label == "" {
 		return nil
 	}
+
 	var nodes []int
 	if err := json.Unmarshal([]byte(label), &nodes); err != nil {
 		return fmt.Errorf("label %s must be a list of NUMA nodes (got %q)", coresLabel, label)
 	}
+
 	near := cpuset.New()
 	for _, node := range nodes {
 		cores, _ := cgroup.ReadCores(fmt.Sprintf("/sys/devices/system/node/node%d/cpulist", node)) // an unknown node has no cores
 		near = near.Union(cores)
 	}
+
 	cores, err := r.cgroups.AssignCores(r.recordedCgroupPath(record), milli, offeredCores(), near)
 	if err != nil {
 		return err
@@ -86,6 +92,7 @@ func offeredCores() cpuset.CPUSet {
 		online, _ := cgroup.ReadCores(onlineCores)
 		return online
 	}
+
 	var cores []int
 	for core := 0; len(cores) < mask.Count(); core++ {
 		if mask.IsSet(core) {
@@ -108,11 +115,13 @@ func (r *Runtime) cgroupInfoMounts(spec runtime.Spec) []specs.Mount {
 			Options:     []string{"ro", "nosuid", "noexec", "nodev"},
 		}
 	}
+
 	var mounts []specs.Mount
 	if !r.cgroups.Unified {
 		// runc puts the controllers into a tmpfs, and makes the tmpfs read-only only if the spec has a tmpfs at this path.
 		mounts = append(mounts, kernelMount("tmpfs"))
 	}
+
 	mounts = append(mounts, kernelMount("cgroup"))
 	if spec.OwnCores {
 		mounts = append(mounts, specs.Mount{

@@ -51,14 +51,17 @@ func (r *Runtime) writeDevices(devices []gpu.ContainerDevice) error {
 	if len(devices) == 0 { // a CDI spec can't be empty
 		return r.devices.RemoveSpec(deviceFile)
 	}
+
 	spec := &cdispecs.Spec{Kind: deviceKind}
 	for _, device := range devices {
 		spec.Devices = append(spec.Devices, cdispecs.Device{Name: device.Name, ContainerEdits: containerEdits(device)})
 	}
+
 	version, err := cdispecs.MinimumRequiredVersion(spec)
 	if err != nil {
 		return err
 	}
+
 	spec.Version = version
 	return r.devices.WriteSpec(spec, deviceFile)
 }
@@ -78,6 +81,7 @@ func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 			Permissions: "rw",
 		})
 	}
+
 	for _, file := range device.Files {
 		e.Mounts = append(e.Mounts, &cdispecs.Mount{
 			HostPath:      file.Source,
@@ -86,6 +90,7 @@ func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 			Options:       bindOptions(runtime.Mount{ReadOnly: true}),
 		})
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(device.Env)) {
 		e.Env = append(e.Env, name+"="+device.Env[name])
 	}
@@ -96,10 +101,12 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 	if len(names) == 0 {
 		return nil
 	}
+
 	qualified := make([]string, len(names))
 	for i, name := range names {
 		qualified[i] = deviceKind + "=" + name
 	}
+
 	others := slices.Clone(spec.Mounts) // CDI sorts the files of the driver in between
 	if unknown, err := r.devices.InjectDevices(spec, qualified...); err != nil {
 		if len(unknown) > 0 {
@@ -107,6 +114,7 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 		}
 		return fmt.Errorf("inject devices: %w", err)
 	}
+
 	for i, mount := range spec.Mounts {
 		if !slices.ContainsFunc(others, func(other specs.Mount) bool { return other.Source == mount.Source }) {
 			spec.Mounts[i].Source = files.pathForAllUsers(mount.Source)
@@ -126,6 +134,7 @@ func addDeviceNodes(linux *specs.Linux, nodes []gpu.DeviceNode) {
 			Major: node.Major,
 			Minor: node.Minor,
 		})
+
 		linux.Resources.Devices = append(linux.Resources.Devices, specs.LinuxDeviceCgroup{
 			Allow:  true,
 			Type:   "c",

@@ -29,11 +29,13 @@ func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
 	if lower == "" || !exists(upper) { // a view doesn't create the directory
 		return func() {}, nil
 	}
+
 	target := r.dataPath(c.spec.ID)
 	unmount = func() { _ = removeMount(target) } // removeStaleMounts tries again
 	if err := errors.Join(os.MkdirAll(target, 0o700), os.MkdirAll(work, 0o700)); err != nil {
 		return unmount, err
 	}
+
 	if c.ids.isUsed() {
 		// The overlay makes its own read-only clone of this mount.
 		lower = filepath.Join(r.cfg.tempMountsDir(), "code-"+c.spec.ID)
@@ -42,6 +44,7 @@ func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
 			return unmount, err
 		}
 	}
+
 	// Without redirect_dir, renaming an uploaded directory would fail. A forged redirect can only reach the same upload.
 	// xino gives all files the same st_dev, as on a plain volume.
 	return unmount, mountOverlay(target, "lowerdir="+lower, "upperdir="+upper, "workdir="+work, "redirect_dir=on", "xino=auto")
@@ -53,11 +56,13 @@ func (r *Runtime) withDataDir(disk, code string, read func(dir string) error) er
 	if !exists(upper) { // no run has started yet
 		return read(code)
 	}
+
 	target, err := os.MkdirTemp(r.cfg.tempMountsDir(), "data-")
 	if err != nil {
 		return err
 	}
 	defer removeMount(target) //nolint:errcheck // removeStaleMounts tries again
+
 	if err := mountOverlay(target, "lowerdir="+upper+":"+code, "redirect_dir=follow", "ro"); err != nil {
 		return err
 	}

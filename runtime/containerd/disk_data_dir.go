@@ -67,10 +67,12 @@ func (r *Runtime) prepareDataDir(ctx context.Context, root, code string, m runti
 			return fmt.Errorf("copy image files to volume: %w", err)
 		}
 	}
+
 	owner := user
 	if user.UID == 0 && inImage {
 		owner = specs.User{UID: stat.Uid, GID: stat.Gid}
 	}
+
 	if user.UID != 0 || recordedUser(m.Source) != "" {
 		if err := r.changeOwner(ctx, m.Source, owner); err != nil {
 			return err
@@ -99,15 +101,18 @@ func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User)
 	if err := recordUser(dir, changingUser); err != nil {
 		return err
 	}
+
 	parent, err := os.Open(filepath.Dir(dir))
 	if err != nil {
 		return err
 	}
 	defer parent.Close()
+
 	if err := chown.Continue(ctx, parent, filepath.Base(dir)); err != nil {
 		r.chowns.Store(dir, chown)
 		return err
 	}
+
 	info, err := os.Lstat(dir) // containers can't replace dir by a link, because dir is their mount point
 	if err != nil {
 		return err
@@ -122,6 +127,7 @@ func createDataDir(ctx context.Context, dir, from, code string, inImage bool) er
 	if err := removeTree(ctx, work); err != nil {
 		return err
 	}
+
 	if inImage {
 		err := continuity.CopyDir(work, from)
 		if err == nil && code != "" {
@@ -133,6 +139,7 @@ func createDataDir(ctx context.Context, dir, from, code string, inImage bool) er
 	} else if err := makeRootDir(work); err != nil {
 		return err
 	}
+
 	if err := durablefile.SyncFilesystem(work); err != nil {
 		return err
 	}

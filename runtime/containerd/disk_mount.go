@@ -32,11 +32,13 @@ func (r *Runtime) mapDisk(disk, target string, ids idMapping) error {
 	if err := os.MkdirAll(target, 0o700); err != nil {
 		return err
 	}
+
 	namespace, err := r.namespaces.open(ids.withRoot(), ids.withRoot())
 	if err != nil {
 		return err
 	}
 	defer namespace.Close()
+
 	if err := mount.IDMapMount(disk, target, int(namespace.Fd())); err != nil {
 		return fmt.Errorf("create ID-mapped volume mount: %w", err)
 	}

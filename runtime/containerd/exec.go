@@ -38,19 +38,23 @@ func (r *Runtime) Exec(ctx context.Context, id string, spec process.ExecSpec, st
 	if err := validateExec(spec); err != nil {
 		return 0, err
 	}
+
 	record, err := r.getRunning(ctx, id)
 	if err != nil {
 		return 0, err
 	}
+
 	p, err := execProcess(record.Spec.GetValue(), spec)
 	if err != nil {
 		return 0, fmt.Errorf("exec in container %s: %w", id, err)
 	}
+
 	if spec.User != "" {
 		if err := r.setUser(ctx, record, p, spec); err != nil {
 			return 0, err
 		}
 	}
+
 	code, err := r.runProcess(ctx, record, p, streams)
 	return code, r.explainFailure(ctx, record, p, streams, code, err)
 }
@@ -61,14 +65,17 @@ func (r *Runtime) runProcess(ctx context.Context, record containers.Container, p
 	if p.Terminal && streams.Stdin == nil {
 		streams.Stdin = strings.NewReader("")
 	}
+
 	dir, err := makeExecDir(r.cfg.execDir(), id)
 	if err != nil {
 		return 0, fmt.Errorf("exec in container %s: %w", id, err)
 	}
+
 	e := &execution{r: r, dir: dir, cgroup: r.recordedCgroupPath(record)}
 	if e.pipes, err = newPipes(dir.path, p.Terminal, streams.Stdin != nil); err != nil {
 		return 0, errors.Join(fmt.Errorf("exec in container %s: create pipes: %w", id, err), dir.remove())
 	}
+
 	if err := e.start(ctx, p); err != nil {
 		if err := r.emptyRuncLog(ctx, id); err != nil {
 			r.cfg.Log.Debug("failed to check runc log size", "container", id, "error", err)
@@ -76,6 +83,7 @@ func (r *Runtime) runProcess(ctx context.Context, record containers.Container, p
 		e.cleanUp(ctx)
 		return 0, err
 	}
+
 	code, err := e.run(ctx, streams)
 	if e.pipes.heldOpen.Load() {
 		// The shim waits some seconds for the other process that holds the output open. Until then,
@@ -113,8 +121,10 @@ func (e *execution) start(ctx context.Context, process *specs.Process) error {
 	if err != nil {
 		return fmt.Errorf("encode process spec: %w", err)
 	}
+
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), taskTimeout)
 	defer cancel()
+
 	service := e.r.client.TaskService()
 	if _, err := service.Exec(bounded, &tasks.ExecProcessRequest{
 		ContainerID: e.dir.container, ExecID: e.dir.exec, Terminal: process.Terminal, Spec: encoded,
@@ -122,10 +132,12 @@ func (e *execution) start(ctx context.Context, process *specs.Process) error {
 	}); err != nil {
 		return e.explainError(ctx, err)
 	}
+
 	response, err := service.Start(bounded, &tasks.StartRequest{ContainerID: e.dir.container, ExecID: e.dir.exec})
 	if err != nil {
 		return e.explainError(ctx, err)
 	}
+
 	e.pid = int(response.Pid)
 	e.pipes.closeOutputWriters()
 	return nil
@@ -164,6 +176,7 @@ func parseCommandError(err error) (reason string, ok bool) {
 func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil) // ends the goroutines that copy the streams
+
 	drained := e.pipes.copyOutput(streams, fail)
 	if streams.Stdin != nil {
 		go e.copyInput(ctx, streams.Stdin, fail)
@@ -171,6 +184,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 	if streams.Resize != nil {
 		go e.resize(ctx, streams.Resize)
 	}
+
 	code, err := e.wait(ctx)
 	if err == nil {
 		e.pipes.markEnded()
@@ -184,6 +198,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 		}
 		err = fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
 	}
+
 	e.pipes.discarding.Store(true)
 	e.pipes.markEnded()
 	<-drained
@@ -198,10 +213,12 @@ func (e *execution) wait(ctx context.Context) (int, error) {
 	if err == nil {
 		return int(response.ExitStatus), nil
 	}
+
 	e.kill(context.WithoutCancel(ctx))
 	if ctx.Err() == nil {
 		return 0, e.explainError(ctx, err)
 	}
+
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancel()
 	_, _ = service.Wait(bounded, request) // until containerd has noticed the end
@@ -214,6 +231,7 @@ func (e *execution) wait(ctx context.Context) (int, error) {
 func (e *execution) kill(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
+
 	if e.isAlive() { // runc makes the process the leader of a new group
 		_ = unix.Kill(-e.pid, unix.SIGHUP)
 		_ = unix.Kill(-e.pid, unix.SIGCONT) // a stopped process can't handle SIGHUP
@@ -221,6 +239,7 @@ func (e *execution) kill(ctx context.Context) {
 		defer cancel()
 		e.waitForEnd(hangingUp)
 	}
+
 	if e.isAlive() {
 		_ = unix.Kill(e.pid, unix.SIGKILL)
 		e.waitForEnd(ctx)
@@ -246,11 +265,13 @@ func (e *execution) cleanUp(ctx context.Context) {
 	defer cancel()
 	defer context.AfterFunc(e.r.closing, cancel)()
 	defer e.dir.unlock()
+
 	err := e.deleteProcess(ctx)
 	if err == nil {
 		e.pipes.waitForShim(ctx)
 		err = e.dir.remove()
 	}
+
 	if err != nil {
 		e.r.cfg.Log.Warn("failed to clean up exec; will retry when berthd restarts", "container", e.dir.container, "error", err)
 	}
@@ -280,6 +301,7 @@ func (e *execution) resize(ctx context.Context, sizes <-chan process.TerminalSiz
 			if !ok {
 				return
 			}
+
 			// An error is ignored, because the process may have just ended.
 			_, _ = e.r.client.TaskService().ResizePty(ctx, &tasks.ResizePtyRequest{
 				ContainerID: e.dir.container,

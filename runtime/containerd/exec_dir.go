@@ -36,6 +36,7 @@ func makeExecDir(parent, container string) (*execDir, error) {
 		return nil, err
 	}
 	defer parentLock.Close()
+
 	d := &execDir{container: container, exec: uuid.NewString()}
 	d.path = filepath.Join(parent, container+"-"+d.exec)
 	if err := os.Mkdir(d.path, 0o700); err != nil {
@@ -75,21 +76,25 @@ func lockAbandonedExecs(parent string) ([]*execDir, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return nil, err
 	}
+
 	parentLock, err := lockDir(parent, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer parentLock.Close()
+
 	entries, err := os.ReadDir(parent)
 	if err != nil {
 		return nil, err
 	}
+
 	var abandoned []*execDir
 	for _, entry := range entries {
 		d, ok := parseExecDir(parent, entry.Name())
 		if !ok {
 			continue
 		}
+
 		d.lock, err = lockDir(d.path, unix.LOCK_NB)
 		switch {
 		case err == nil:
@@ -122,6 +127,7 @@ func (r *Runtime) endAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 			if err == nil {
 				break
 			}
+
 			r.cfg.Log.Debug("failed to kill orphaned exec process; will retry", "container", d.container, "error", err)
 			if !retry.Sleep(ctx, endRetryInterval, nil) {
 				d.unlock()
@@ -136,10 +142,12 @@ func (r *Runtime) endAbandonedExec(ctx context.Context, d *execDir) error {
 	if err != nil {
 		return err
 	}
+
 	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: d.container, ExecID: d.exec})
 	if err != nil {
 		return r.client.WrapError(connection.IgnoreNotFound(err), "exec in container %s", d.container)
 	}
+
 	// The shim may be blocked by a full pipe until the output is read.
 	for _, name := range []string{stdoutName, stderrName} {
 		if output, err := os.OpenFile(filepath.Join(d.path, name), os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
@@ -147,6 +155,7 @@ func (r *Runtime) endAbandonedExec(ctx context.Context, d *execDir) error {
 			go discard(output)
 		}
 	}
+
 	e := &execution{r: r, dir: d, cgroup: path, pid: int(response.GetProcess().GetPid())}
 	e.kill(ctx)
 	return e.deleteProcess(ctx)

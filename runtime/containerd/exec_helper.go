@@ -60,10 +60,12 @@ func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *s
 	if err != nil {
 		return err
 	}
+
 	var found user.ExecUser
 	if code != 0 || json.Unmarshal([]byte(output), &found) != nil {
 		return fmt.Errorf("%w: can't look up user %q (exit code %d): %.300s", runtime.ErrInvalid, spec.User, code, output)
 	}
+
 	var ids []uint32
 	for _, id := range append([]int{found.Uid, found.Gid}, found.Sgids...) {
 		if id < 0 || id >= idsPerContainer {
@@ -71,6 +73,7 @@ func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *s
 		}
 		ids = append(ids, uint32(id))
 	}
+
 	if ids[0] != p.User.UID {
 		name, _, _ := strings.Cut(spec.User, ":")
 		for _, v := range []process.EnvVar{{Name: "HOME", Value: found.Home}, {Name: "USER", Value: name}} {
@@ -79,6 +82,7 @@ func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *s
 			}
 		}
 	}
+
 	p.User = specs.User{UID: ids[0], GID: ids[1], AdditionalGids: ids[2:]}
 	return nil
 }
@@ -92,14 +96,17 @@ func (r *Runtime) explainFailure(ctx context.Context, record containers.Containe
 		out = streams.Stdout
 		lineEnd = "\r\n"
 	}
+
 	if errors.Is(err, runtime.ErrInvalid) {
 		code = diagnose.ExitCannotRun
 	} else if err != nil || out == nil {
 		return err
 	}
+
 	if !diagnose.HasSuspects(p.Args, code) {
 		return err
 	}
+
 	// Without an answer, the result of the process stays as it is.
 	sentence, _, _ := r.askHelper(ctx, record, *p, append([]string{"diagnose", strconv.Itoa(code)}, p.Args...)...)
 	switch {

@@ -27,6 +27,7 @@ func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(er
 				return // the process has ended
 			}
 		}
+
 		if err == io.EOF {
 			break
 		}
@@ -35,6 +36,7 @@ func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(er
 			return
 		}
 	}
+
 	if e.pipes.stderrPath == "" { // only a terminal has no separate stderr
 		e.endTerminalInput(newline)
 		return
@@ -64,6 +66,7 @@ func (e *execution) closeStdin(ctx context.Context) {
 		ExecID:      e.dir.exec,
 		Stdin:       true,
 	})
+
 	e.pipes.stdin.Close()
 	for pause := 10 * time.Millisecond; pause < 20*time.Second && retry.Sleep(ctx, pause, nil); pause *= 10 {
 		withDescriptor(e.pipes.stdinRead, func(fd uintptr) {

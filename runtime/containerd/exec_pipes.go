@@ -63,14 +63,17 @@ func newPipes(dir string, terminal, input bool) (_ *pipes, err error) {
 			p.close()
 		}
 	}()
+
 	if p.stdoutPath, err = p.addOutput(dir, stdoutName); err != nil {
 		return nil, err
 	}
+
 	if !terminal {
 		if p.stderrPath, err = p.addOutput(dir, stderrName); err != nil {
 			return nil, err
 		}
 	}
+
 	if input {
 		p.stdinPath, p.stdinRead, p.stdin, err = makePipe(dir, stdinName)
 	}
@@ -100,6 +103,7 @@ func makePipe(dir, name string) (path string, read, write *os.File, err error) {
 		read.Close()
 		return "", nil, nil, err
 	}
+
 	// The kernel limits the total capacity of a user's pipes. A small pipe is only slower.
 	withDescriptor(read, func(fd uintptr) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeBuffer) })
 	return path, read, write, nil
@@ -154,6 +158,7 @@ func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drain
 			discard(output)
 		})
 	}
+
 	done := make(chan struct{})
 	go func() {
 		copying.Wait()
@@ -193,6 +198,7 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 		if ended {
 			_ = output.SetReadDeadline(now.Add(quietTime))
 		}
+
 		if ended && p.discarding.Load() {
 			if discardUntil.IsZero() {
 				discardUntil = now.Add(quietTime)
@@ -201,17 +207,20 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 				return nil
 			}
 		}
+
 		n, err := output.Read(buffer)
 		if n > 0 && !p.discarding.Load() {
 			if _, err := w.Write(buffer[:n]); err != nil {
 				return err
 			}
 		}
+
 		// The output isn't complete if markEnded has interrupted the read, or if bytes came at the
 		// last moment.
 		if errors.Is(err, os.ErrDeadlineExceeded) && (!ended || unreadBytes(output) > 0) {
 			continue
 		}
+
 		if err != nil {
 			if !errors.Is(err, io.EOF) {
 				p.heldOpen.Store(true)

@@ -26,6 +26,7 @@ func validateExec(spec process.ExecSpec) error {
 	if len(spec.Command) == 0 || spec.Command[0] == "" {
 		return fmt.Errorf("%w: no command specified", runtime.ErrInvalid)
 	}
+
 	// The kernel refuses longer paths too. The check is here because runc hangs if its error message, which quotes the
 	// path, is very long.
 	if len(spec.Command[0]) > maxPath || len(spec.Dir) > maxPath {
@@ -34,6 +35,7 @@ func validateExec(spec process.ExecSpec) error {
 	if len(spec.User) > maxUser {
 		return fmt.Errorf("%w: user name is too long (max %d bytes)", runtime.ErrInvalid, maxUser)
 	}
+
 	texts := append(slices.Clone(spec.Command), spec.Dir, spec.User)
 	for _, v := range spec.Env {
 		if v.Name == "" || strings.ContainsRune(v.Name, '=') {
@@ -41,9 +43,11 @@ func validateExec(spec process.ExecSpec) error {
 		}
 		texts = append(texts, v.Name, v.Value)
 	}
+
 	if spec.Dir != "" && !path.IsAbs(spec.Dir) {
 		return fmt.Errorf("%w: directory %q must be absolute", runtime.ErrInvalid, spec.Dir)
 	}
+
 	for _, text := range texts {
 		if strings.ContainsRune(text, 0) {
 			return fmt.Errorf("%w: %q contains a NUL byte", runtime.ErrInvalid, text)
@@ -59,30 +63,37 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 		Process *specs.Process `json:"process"`
 		Mounts  []specs.Mount  `json:"mounts"`
 	}
+
 	if err := json.Unmarshal(encoded, &container); err != nil {
 		return nil, fmt.Errorf("read container spec: %w", err)
 	}
+
 	p := container.Process
 	if p == nil {
 		return nil, errors.New("container spec has no process")
 	}
+
 	if len(p.Args) > 0 && p.Args[0] == process.HelperPath { // PID 1 may have put a kernelspec there (package guest/activate)
 		dirs := process.ActivateDir + "/jupyter:" + envValue(p.Env, "JUPYTER_PATH")
 		p.Env = mergeEnv(p.Env, []string{"JUPYTER_PATH=" + strings.TrimSuffix(dirs, ":")})
 	}
+
 	p.Args = spec.Command
 	if p.Capabilities != nil {
 		p.Capabilities.Inheritable, p.Capabilities.Ambient = nil, nil // for PID 1 only
 	}
+
 	own := runtime.Spec{ExpandEnv: map[string]bool{}}
 	for _, v := range spec.Env {
 		own.Env, own.ExpandEnv[v.Name] = append(own.Env, v.Name+"="+v.Value), v.NeedsExpansion()
 	}
+
 	p.Cwd = cmp.Or(spec.Dir, p.Cwd)
 	env, err := expandEnv(append([]string{"PWD=" + p.Cwd}, p.Env...), own)
 	if err != nil {
 		return nil, err
 	}
+
 	p.Env = mergeEnv(p.Env, env)
 	if hasDriver(container.Mounts) {
 		p.Env = addDriverPath(p.Env)
@@ -90,6 +101,7 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 	if len(p.Args) > 0 && path.Base(p.Args[0]) == "bash" {
 		p.Env = mergeEnv([]string{process.ActivateAtPrompt}, p.Env)
 	}
+
 	p.Terminal = spec.Terminal
 	p.ConsoleSize = nil
 	if spec.Terminal {

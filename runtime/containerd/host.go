@@ -29,14 +29,17 @@ func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, er
 	if err != nil {
 		return nil, err
 	}
+
 	if choice == nil {
 		if choice, err = makeChoice(ctx, want, dataDir, cfg.Log); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := choice.checkSettings(want, dataDir); err != nil {
 		return nil, err
 	}
+
 	cfg.Address = choice.Address
 	cfg.CgroupParent = choice.CgroupParent
 	cfg.Namespace = choice.Namespace
@@ -44,6 +47,7 @@ func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, er
 	if err != nil {
 		return nil, err
 	}
+
 	h := &HostRuntime{Runtime: r, isOwn: choice.Own, dataDir: dataDir}
 	if h.isOwn {
 		h.ensureRunning(ctx)
@@ -98,6 +102,7 @@ func (h *HostRuntime) Supervise(ctx context.Context) error {
 	if !h.isOwn {
 		return nil
 	}
+
 	for {
 		h.ensureRunning(ctx)
 		if err := rotateLog(OwnDir(h.dataDir)); err != nil {

@@ -49,6 +49,7 @@ func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Lo
 		choice.Address = address
 		choice.Own = true
 	}
+
 	log.Info("selected containerd for this data directory (can't be changed later)", "address", choice.Address, "own", choice.Own)
 	return &choice, choice.write(dataDir)
 }
@@ -81,6 +82,7 @@ func ReadChoice(dataDir string) (*Choice, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read containerd address: %w", err)
 	}
+
 	c := &Choice{}
 	if err := json.Unmarshal(raw, c); err != nil {
 		return nil, fmt.Errorf("read containerd address from %s: %w", choicePath(dataDir), err)

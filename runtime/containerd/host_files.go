@@ -48,6 +48,7 @@ func (h *hostFiles) replaceDeviceNodes(s *specs.Spec) {
 			number := unix.Mkdev(uint32(node.Major), uint32(node.Minor))                               // #nosec G115 -- device numbers
 			return os.NewSyscallError("mknod "+node.Path, unix.Mknod(path, unix.S_IFCHR, int(number))) // #nosec G115 -- as above
 		})
+
 		s.Mounts = append(s.Mounts, specs.Mount{
 			Source:      source,
 			Destination: node.Path,
@@ -65,6 +66,7 @@ func (h *hostFiles) pathForAllUsers(file string) string {
 	if err != nil || !info.Mode().IsRegular() {
 		return file // runc reports a missing file
 	}
+
 	needed := fs.FileMode(0o444)
 	if info.Mode()&0o100 != 0 {
 		needed = 0o555
@@ -86,6 +88,7 @@ func (h *hostFiles) mount() error {
 	if err := unix.Mount("berth", h.dir, "tmpfs", unix.MS_NOSUID, "mode=700"); err != nil {
 		return fmt.Errorf("mount tmpfs at %s: %w", h.dir, err)
 	}
+
 	for _, write := range h.writers {
 		if err := write(); err != nil {
 			return fmt.Errorf("copy host file for container: %w", err)

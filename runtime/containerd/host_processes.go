@@ -60,9 +60,11 @@ func endProcess(ctx context.Context, pid int, signal unix.Signal) error {
 		return err
 	}
 	defer unix.Close(fd)
+
 	if err := unix.PidfdSendSignal(fd, signal, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
 		return err
 	}
+
 	for ctx.Err() == nil {
 		// A pidfd becomes readable when the process has ended. The timeout is short, so that the
 		// end of ctx is noticed.

@@ -30,9 +30,11 @@ func (c Config) removeStaleMounts() error {
 			return err
 		}
 	}
+
 	if err := unmountBelow(c.tempMountsDir()); err != nil {
 		return err
 	}
+
 	stale, err := filepath.Glob(filepath.Join(c.tempMountsDir(), "*"))
 	for _, dir := range stale {
 		err = errors.Join(err, os.Remove(dir))

@@ -40,12 +40,14 @@ func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 	if err != nil {
 		return runtime.Info{}, r.client.WrapError(err, "get containerd version")
 	}
+
 	info := runtime.Info{
 		Name:     "containerd",
 		Version:  strings.TrimSuffix(version.Version, "+unknown"),
 		Address:  r.cfg.Address,
 		Weakness: r.weakness,
 	}
+
 	if parsed := advisory.ParseVersion(info.Version); parsed == "" || semver.Compare(parsed, minVersion) < 0 {
 		return info, fmt.Errorf("%w: containerd at %s is version %q, but berth requires %s or later",
 			runtime.ErrInsecure, r.cfg.Address, info.Version, minVersion[1:])
@@ -53,6 +55,7 @@ func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 	if info.Runc, err = r.runcVersion(ctx); err != nil {
 		return info, err
 	}
+
 	if known := breakouts(info.Version, info.Runc); known != "" {
 		known = fmt.Sprintf("runtime at %s has known container escape vulnerabilities: %s", r.cfg.Address, known)
 		if !r.cfg.AllowInsecure {
@@ -68,27 +71,33 @@ func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 func (r *Runtime) runcVersion(ctx context.Context) (string, error) {
 	r.runc.mu.Lock()
 	defer r.runc.mu.Unlock()
+
 	if r.runc.version != "" && time.Since(r.runc.readAt) < runcCacheTime {
 		return r.runc.version, nil
 	}
+
 	response, err := r.client.IntrospectionService().PluginInfo(ctx, "io.containerd.runtime.v2", "task", &apitypes.RuntimeRequest{RuntimePath: runcRuntime})
 	if err != nil {
 		return "", r.client.WrapError(err, "get runc version")
 	}
+
 	var info apitypes.RuntimeInfo
 	var supported features.Features
 	if err := typeurl.UnmarshalTo(response.Extra, &info); err != nil {
 		return "", fmt.Errorf("read runc info: %w", err)
 	}
+
 	if info.Features != nil {
 		if err := typeurl.UnmarshalTo(info.Features, &supported); err != nil {
 			return "", fmt.Errorf("read runc features: %w", err)
 		}
 	}
+
 	version := strings.TrimSpace(supported.Annotations[runcVersionKey])
 	if version == "" { // runc reports its version since 1.1
 		return "", fmt.Errorf("%w: runc for containerd at %s doesn't report its version", runtime.ErrInsecure, r.cfg.Address)
 	}
+
 	r.runc.version = version
 	r.runc.readAt = time.Now()
 	return version, nil

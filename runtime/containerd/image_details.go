@@ -46,24 +46,29 @@ func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (imag
 	if err != nil {
 		return images.Image{}, nil, r.client.WrapError(err, "look up image %q on this node", reference)
 	}
+
 	digest := image.Target.Digest
 	if wanted != "" && digest.String() != wanted {
 		return images.Image{}, nil, message.Errorf("image %s has digest %s on this node, but the container needs %s: %w",
 			reference, digest, wanted, runtime.ErrNotFound).Advise("Import the matching image")
 	}
+
 	r.detailsMu.Lock()
 	details := r.details[digest]
 	r.detailsMu.Unlock()
+
 	if details != nil {
 		return image, details, nil
 	}
 	if details, err = r.readDetails(ctx, image); err != nil {
 		return images.Image{}, nil, r.client.WrapError(err, "read image %s", reference)
 	}
+
 	r.detailsMu.Lock()
 	if len(r.details) >= maxDetails {
 		clear(r.details)
 	}
+
 	r.details[digest] = details
 	r.detailsMu.Unlock()
 	return image, details, nil
@@ -82,12 +87,14 @@ func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDe
 	if err != nil {
 		return nil, err
 	}
+
 	details := &imageDetails{config: config.Config, parent: identity.ChainID(config.RootFS.DiffIDs).String()}
 	ctx, release, err := r.CreateLease(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
+
 	snapshotter := r.client.SnapshotService(imagestore.Snapshotter)
 	key := "user-" + uuid.NewString()
 	layers, err := r.CreateSnapshot(ctx, image, details.parent, func() ([]mount.Mount, error) { return snapshotter.View(ctx, key, details.parent) })
@@ -95,12 +102,14 @@ func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDe
 		return nil, err
 	}
 	defer func() { _ = snapshotter.Remove(context.WithoutCancel(ctx), key) }()
+
 	return details, r.withReadOnlyMount(layers, func(root string) (err error) {
 		details.user, details.home, err = readUser(root, details.config.User)
 		details.userUnnamed = details.home == "" && details.user.UID != 0
 		if !canWriteTo(root, details.home, details.user) {
 			details.home = ""
 		}
+
 		home := cmp.Or(envValue(details.config.Env, "HOME"), details.home)
 		if place, err := tenantfiles.Resolve(root, home); err == nil && place != "/" && len(place) <= maxHomePlace {
 			details.homePlace = place

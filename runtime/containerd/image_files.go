@@ -32,17 +32,20 @@ func (r *Runtime) withReadOnlyMount(layers []mount.Mount, read func(root string)
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return err
 	}
+
 	root, err := os.MkdirTemp(parent, "")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.Remove(root)) }() // RemoveAll could delete the mounted files
+
 	guarded := make([]mount.Mount, len(layers))
 	for i, layer := range layers {
 		layer.Options = append(slices.Clone(layer.Options), "ro", "nosuid", "nodev", "noexec")
 		guarded[i] = layer
 	}
 	defer func() { err = errors.Join(err, mount.UnmountMounts(guarded, root, unix.UMOUNT_NOFOLLOW)) }()
+
 	if err := mount.All(guarded, root); err != nil {
 		return fmt.Errorf("mount image layers: %w", err)
 	}
@@ -57,14 +60,17 @@ func readUser(root, declared string) (found specs.User, home string, err error) 
 	if err != nil {
 		return found, "", err
 	}
+
 	group, err := readUserFile(root, "/etc/group")
 	if err != nil {
 		return found, "", err
 	}
+
 	u, err := user.GetExecUser(declared, nil, bytes.NewReader(passwd), bytes.NewReader(group))
 	if err != nil {
 		return found, "", fmt.Errorf("%w: image user %q: %w", runtime.ErrInvalid, declared, err)
 	}
+
 	found = specs.User{UID: uint32(u.Uid), GID: uint32(u.Gid)} // #nosec G115 -- GetExecUser checks the range
 	for _, gid := range u.Sgids {
 		found.AdditionalGids = append(found.AdditionalGids, uint32(gid)) // #nosec G115 -- as above

@@ -27,6 +27,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 	if err != nil {
 		return runtime.Saved{}, r.client.WrapError(err, "container %s", spec.Container)
 	}
+
 	var oci specs.Spec
 	if err := json.Unmarshal(record.Spec.GetValue(), &oci); err != nil {
 		return runtime.Saved{}, fmt.Errorf("read spec for container %s: %w", spec.Container, err)
@@ -34,19 +35,23 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 	if err := r.checkRunning(ctx, spec.Container); err != nil {
 		return runtime.Saved{}, err
 	}
+
 	base, details, err := r.findImage(ctx, spec.Base, spec.Source.Digest)
 	if err != nil {
 		return runtime.Saved{}, err
 	}
+
 	disk := record.Labels[diskLabel]
 	if disk == "" || readLayerBase(filepath.Join(disk, runtime.DiskRoot)).chain != details.parent {
 		return runtime.Saved{}, fmt.Errorf("%w: nothing to save: the volume has no root filesystem changes based on this image", runtime.ErrInvalid)
 	}
+
 	request := layerdiff.Request{
 		Upper: filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper),
 		Data:  filepath.Join(disk, runtime.DiskData),
 		Home:  envValue(oci.Process.Env, "HOME"),
 	}
+
 	var report layerdiff.Report
 	saved, err := r.AddLayer(ctx, base, spec, func(ctx context.Context, layer io.Writer, limit imagestore.Limit) (err error) {
 		request.MaxBytes = limit.Bytes
@@ -62,6 +67,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 		}
 		return nil
 	})
+
 	saved.Logins = report.Logins
 	saved.Packages = report.Packages
 	return saved, err
@@ -74,6 +80,7 @@ func (r *Runtime) writeLayer(ctx context.Context, id string, request layerdiff.R
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
 	defer stop(nil)
+
 	waiting.Go(func() {
 		_, err := r.Wait(running, id)
 		if err == nil {
@@ -81,6 +88,7 @@ func (r *Runtime) writeLayer(ctx context.Context, id string, request layerdiff.R
 		}
 		stop(err)
 	})
+
 	report, err := layerdiff.Write(running, r.cfg.Helper, request, maxLayerSilence, layer)
 	if err != nil {
 		return report, err

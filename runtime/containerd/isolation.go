@@ -47,6 +47,7 @@ func openIsolation(cfg Config) (i isolation, err error) {
 			i.profile = profileName
 		}
 	}
+
 	i.ids, i.weakness, err = openIDTable(cfg)
 	if err := raiseKernelLimits("/proc/sys"); err != nil {
 		cfg.Log.Warn("failed to raise kernel limits; one container can exhaust this node's inotify watches, PTYs, PIDs or AIO contexts", "error", err)
@@ -75,6 +76,7 @@ func raiseKernelLimits(dir string) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // this kernel has no such objects
 		}
+
 		current, parseErr := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
 		if err == nil && (parseErr != nil || current < least) {
 			err = os.WriteFile(path, []byte(strconv.FormatInt(least, 10)), 0)
@@ -96,6 +98,7 @@ func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
 	default:
 		return nil, "", fmt.Errorf("isolation.user_namespace must be auto, require or off (got %q)", wanted)
 	}
+
 	missing := missingUserNamespaces()
 	if missing == "" {
 		table, err = newIDTable(cfg.IDs, idOwner(cfg.Address, cfg.Namespace))

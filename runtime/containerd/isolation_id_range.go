@@ -114,14 +114,17 @@ func (t *idTable) reserve(
 ) (m idMapping, isNew bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.used == nil {
 		if err := t.load(ctx, list); err != nil {
 			return idMapping{}, false, err
 		}
 	}
+
 	if first, ok := t.used[id]; ok {
 		return idMapping{first: first}, false, nil
 	}
+
 	for first := t.ids.First; first+idsPerContainer-1 <= t.ids.Last; first += idsPerContainer {
 		err := os.Symlink(t.owner, t.claim(first))
 		if errors.Is(err, fs.ErrExist) {
@@ -133,6 +136,7 @@ func (t *idTable) reserve(
 		t.used[id] = first
 		return idMapping{first: first}, true, nil
 	}
+
 	return idMapping{}, false, message.Errorf("isolation.id_range %s is exhausted (used by %s, and possibly by another berthd on this node)",
 		t.ids, words.Count(len(t.used), "container")).Advise("Configure a larger range")
 }
@@ -150,6 +154,7 @@ func (t *idTable) load(ctx context.Context, list func(context.Context, ...string
 	if err := os.MkdirAll(t.claimDir, 0o700); err != nil {
 		return err
 	}
+
 	used := map[string]int64{}
 	claimed := map[string]bool{}
 	for _, c := range existing {
@@ -162,6 +167,7 @@ func (t *idTable) load(ctx context.Context, list func(context.Context, ...string
 			return err
 		}
 	}
+
 	t.used = used
 	return removeIDClaims(t.claimDir, func(claim, owner string) bool { return owner == t.owner && !claimed[claim] })
 }

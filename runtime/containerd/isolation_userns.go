@@ -25,6 +25,7 @@ type userNamespaces struct {
 func (n *userNamespaces) open(uids, gids string) (*os.File, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	key := uids + " " + gids
 	file := n.cached[key]
 	if file == nil {
@@ -37,6 +38,7 @@ func (n *userNamespaces) open(uids, gids string) (*os.File, error) {
 		}
 		n.cached[key] = file
 	}
+
 	fd, err := unix.FcntlInt(file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open user namespace: %w", err)

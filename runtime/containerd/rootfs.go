@@ -29,9 +29,11 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 		}
 		return snapshotter.Prepare(ctx, spec.ID, parent)
 	})
+
 	if err != nil {
 		return files, err
 	}
+
 	disk := r.diskPath(spec, c.ids)
 	switch {
 	case spec.Disk == "":
@@ -47,6 +49,7 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 		}
 		files = overlay(c.layers, filepath.Join(disk, runtime.DiskRoot), c.ids)
 	}
+
 	if c.ids.isUsed() {
 		err = r.mapDisk(spec.Disk, disk, c.ids)
 	}
@@ -67,10 +70,12 @@ func overlay(layers []mount.Mount, root string, ids idMapping) mount.Mount {
 			"upperdir=" + filepath.Join(root, runtime.LayerUpper), "workdir=" + filepath.Join(root, runtime.LayerWork),
 		},
 	}
+
 	m.Options = append(m.Options, foreignLayerOptions...)
 	if ids.isUsed() {
 		m.Options = append(m.Options, "uidmap="+ids.text(), "gidmap="+ids.text())
 	}
+
 	if layers[0].Type != "overlay" { // a single layer
 		m.Options = append(m.Options, "lowerdir="+layers[0].Source)
 	} else {

@@ -51,6 +51,7 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 	if err := r.completeRootLayer(ctx, c); err != nil {
 		return err
 	}
+
 	hasSameBase := readLayerBase(current) == base
 	isDisposable := exists(disposable)
 	unused := hasSameBase && len(firstNames(filepath.Join(current, runtime.LayerUpper), 1)) == 0
@@ -62,6 +63,7 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 	case policy == runtime.RootDelete && isDisposable:
 		old = filepath.Join(disk, scratchDir)
 	}
+
 	if err := os.Rename(current, old); err != nil {
 		return err
 	}
@@ -75,15 +77,18 @@ func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 	if err := removeTree(ctx, fresh); err != nil {
 		return err
 	}
+
 	if previous := filepath.Join(disk, runtime.DiskPrevious); !exists(previous) {
 		if err := makeRootDir(previous); err != nil {
 			return err
 		}
 	}
+
 	if current := filepath.Join(disk, runtime.DiskRoot); !exists(current) {
 		if err := makeRootLayer(fresh, c.details.layerBase(), c.spec.Root == runtime.RootDelete); err != nil {
 			return err
 		}
+
 		// With empty records, the layer would match no image after a power cut, and its files would be set aside.
 		if err := durablefile.SyncFilesystem(fresh); err != nil {
 			return err
@@ -116,11 +121,13 @@ func makeRootLayer(dir string, base layerBase, disposable bool) error {
 			return err
 		}
 	}
+
 	if disposable {
 		if err := os.WriteFile(filepath.Join(dir, runtime.LayerDisposable), nil, 0o600); err != nil {
 			return err
 		}
 	}
+
 	return errors.Join(os.WriteFile(filepath.Join(dir, runtime.LayerImage), []byte(base.chain), 0o600),
 		os.WriteFile(filepath.Join(dir, runtime.LayerUser), fmt.Appendf(nil, "%d:%d %s", base.uid, base.gid, base.home), 0o600))
 }

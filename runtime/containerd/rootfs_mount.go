@@ -20,6 +20,7 @@ import (
 func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ func(), err error) {
 	root := filepath.Join(r.cfg.tempMountsDir(), "root-"+container)
 	layers := filepath.Join(r.cfg.tempMountsDir(), "layers-"+container)
+
 	// Errors ignored: at the next start of berthd, removeStaleMounts unmounts the files.
 	unmount := func() { _, _ = removeMount(root), removeMount(layers) }
 	defer func() {
@@ -27,14 +28,17 @@ func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ fu
 			unmount()
 		}
 	}()
+
 	for _, path := range []string{root, layers} {
 		if err := os.MkdirAll(path, 0o700); err != nil {
 			return "", nil, err
 		}
 	}
+
 	if files, err = r.mapLayers(files, layers); err != nil {
 		return "", nil, err
 	}
+
 	files.Options = append(slices.Clone(files.Options), "nosuid", "nodev", "noexec")
 	if err := files.Mount(root); err != nil {
 		return "", nil, fmt.Errorf("mount root filesystem: %w", err)
@@ -64,23 +68,28 @@ func (r *Runtime) mapLayers(overlay mount.Mount, target string) (mount.Mount, er
 			others = append(others, option)
 		}
 	}
+
 	layers := strings.Split(values["lowerdir"], ":")
 	parent := filepath.Dir(filepath.Dir(layers[0])) // a layer is PARENT/NUMBER/fs
 	isOutside := func(layer string) bool { return !isBelow(layer, parent) }
 	if overlay.Type != "overlay" || values["uidmap"] == "" || parent == "/" || slices.ContainsFunc(layers, isOutside) {
 		return overlay, nil // containerd maps the ids, if necessary
 	}
+
 	namespace, err := r.namespaces.open(values["uidmap"], values["gidmap"])
 	if err != nil {
 		return overlay, err
 	}
 	defer namespace.Close()
+
 	if err := mount.IDMapMountWithAttrs(parent, target, int(namespace.Fd()), unix.MOUNT_ATTR_RDONLY, 0); err != nil {
 		return overlay, fmt.Errorf("create ID-mapped mount for image layers: %w", err)
 	}
+
 	for i, layer := range layers {
 		layers[i] = filepath.Join(target, strings.TrimPrefix(layer, parent))
 	}
+
 	overlay.Options = append(others, "lowerdir="+strings.Join(layers, ":"))
 	return overlay, nil
 }

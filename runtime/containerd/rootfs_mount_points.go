@@ -33,12 +33,14 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		if slices.ContainsFunc(kernelDirs, func(dir string) bool { return isBelow(target, dir) }) {
 			continue // a nested file system of the kernel, such as /dev/pts
 		}
+
 		if slices.Contains(kernelDirs, target) {
 			if place, err := tenantfiles.Resolve(root, target); err != nil || place != target {
 				return fmt.Errorf("%w: %s in the container must be a directory, not a symlink", runtime.ErrInvalid, target)
 			}
 			continue
 		}
+
 		place, err := tenantfiles.Resolve(root, target, used...)
 		if reached, ok := errors.AsType[*tenantfiles.MountError](err); ok {
 			return newMountPointError(target, reached.Mount, reached.Mount)
@@ -46,6 +48,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		if err != nil {
 			return fmt.Errorf("%w: can't use mount point %s: %w", runtime.ErrInvalid, target, err)
 		}
+
 		for _, other := range used {
 			if isBelow(other, place) {
 				return newMountPointError(target, place, other)
@@ -53,6 +56,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		}
 		used = append(used, place)
 	}
+
 	// The files in /proc lead out of the container while runc starts the process.
 	if dir, err := tenantfiles.Resolve(root, spec.Process.Cwd); err != nil || isWithin(dir, "/proc") {
 		return fmt.Errorf("%w: working directory %s can't be resolved or is inside /proc", runtime.ErrInvalid, spec.Process.Cwd)

@@ -34,15 +34,18 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 	if !exists(old) {
 		return nil
 	}
+
 	if c.spec.Root == runtime.RootKeep {
 		if err := r.withReadOnlyMount(c.layers, func(image string) error { return r.keepHomes(ctx, c, image) }); err != nil {
 			return fmt.Errorf("preserve home directory: %w", err)
 		}
 	}
+
 	previous := filepath.Join(c.spec.Disk, runtime.DiskPrevious)
 	if err := setAside(filepath.Join(old, runtime.LayerUpper), previous); err != nil {
 		return fmt.Errorf("move old files aside: %w", err)
 	}
+
 	if c.details.user.UID != 0 { // the user must be able to read and delete them
 		if err := r.changeOwner(ctx, previous, c.details.user); err != nil {
 			return err
@@ -62,16 +65,19 @@ func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) erro
 		image:  image,
 		mounts: c.spec.Mounts,
 	}
+
 	before := readLayerBase(oldDir)
 	now := readLayerBase(newDir)
 	home := m.findPlace(now.home)
 	if home == "" { // for example, the data directory is mounted there
 		home = m.findPlace(before.home)
 	}
+
 	err := m.move(before.home, home)
 	for _, other := range append(m.listHomes(), "/root") {
 		err = errors.Join(err, m.move(other, m.findPlace(other)))
 	}
+
 	if err != nil || before.uid == now.uid || !isPlainDir(m.to, home) {
 		return err
 	}
@@ -103,6 +109,7 @@ func (m *homeMover) findPlace(dir string) string {
 		target, _ := tenantfiles.Resolve(m.image, mount.Target) // checkMountPoints reports errors
 		hidden = append(hidden, target)
 	}
+
 	if err != nil || place == "/" || slices.ContainsFunc(hidden, func(mount string) bool { return isWithin(place, mount) }) {
 		return ""
 	}
@@ -119,6 +126,7 @@ func (m *homeMover) move(dir, place string) error {
 	if place == "" || !isPlainDir(m.from, dir) || len(firstNames(source, 1)) == 0 {
 		return nil
 	}
+
 	parent := ""
 	for name := range strings.FieldsFuncSeq(path.Dir(place), func(c rune) bool { return c == '/' }) {
 		parent += "/" + name
@@ -126,6 +134,7 @@ func (m *homeMover) move(dir, place string) error {
 			return err
 		}
 	}
+
 	if target := filepath.Join(m.to, place); !exists(target) {
 		return os.Rename(source, target)
 	}
@@ -140,6 +149,7 @@ func (m *homeMover) copyUp(dir string) error {
 	if exists(target) {
 		return nil
 	}
+
 	_, stat, inImage := findDir(m.image, dir)
 	if !inImage {
 		stat = unix.Stat_t{Mode: 0o755}

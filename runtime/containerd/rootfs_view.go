@@ -21,10 +21,12 @@ func (c *creation) chooseView() {
 	if disk == "" || c.spec.Root != runtime.RootInspect {
 		return
 	}
+
 	base := readLayerBase(filepath.Join(disk, runtime.DiskRoot))
 	if c.isView = base != c.details.layerBase() || exists(filepath.Join(disk, runtime.DiskOldRoot)); !c.isView {
 		return
 	}
+
 	c.spec.Mounts = slices.DeleteFunc(slices.Clone(c.spec.Mounts), func(m runtime.Mount) bool { return !exists(m.Source) })
 	if base.chain != "" {
 		details := *c.details
@@ -43,12 +45,15 @@ func viewOf(snapshot mount.Mount, disk, mapped string) mount.Mount {
 			layers = append(layers, filepath.Join(mapped, layer, runtime.LayerUpper))
 		}
 	}
+
 	if len(layers) == 0 {
 		return snapshot
 	}
+
 	writable := slices.DeleteFunc(slices.Clone(snapshot.Options), func(option string) bool {
 		return !strings.HasPrefix(option, "upperdir=") && !strings.HasPrefix(option, "workdir=")
 	})
+
 	snapshot.Options = slices.Concat(writable, foreignLayerOptions, []string{"lowerdir=" + strings.Join(layers, ":")})
 	return snapshot
 }

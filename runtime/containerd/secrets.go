@@ -24,19 +24,23 @@ func (r *Runtime) FindSecretsOnDisk(ctx context.Context, container string, searc
 	if err != nil {
 		return nil, r.client.WrapError(err, "container %s", container)
 	}
+
 	disk := record.Labels[diskLabel]
 	if disk == "" {
 		return nil, fmt.Errorf("%w: container %s has no volume", runtime.ErrInvalid, container)
 	}
+
 	code := record.Labels[codeLabel]
 	if code == "" {
 		return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
 	}
+
 	// Search what the next owner would see: uploaded files count, unless they've been deleted or replaced.
 	found, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search, "/"+runtime.DiskData, "/"+runtime.DiskUpload)
 	if err != nil {
 		return nil, err
 	}
+
 	err = r.withDataDir(disk, code, func(dir string) error {
 		inData, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, dir, search)
 		for _, finding := range inData {

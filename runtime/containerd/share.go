@@ -26,6 +26,7 @@ func openShare(dir string) (*os.File, error) {
 		Flags:   unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC,
 		Resolve: unix.RESOLVE_NO_SYMLINKS,
 	})
+
 	switch {
 	case err == nil:
 		return os.NewFile(uintptr(fd), dir), nil // #nosec G115 -- a file descriptor isn't negative
@@ -56,14 +57,17 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
 		return -1, false, err
 	}
+
 	flags := uint(unix.OPEN_TREE_CLONE | unix.OPEN_TREE_CLOEXEC | unix.AT_EMPTY_PATH)
 	if readOnly {
 		flags |= unix.AT_RECURSIVE
 	}
+
 	tree, err = unix.OpenTree(int(dir.Fd()), "", flags)
 	if err != nil {
 		return -1, false, fmt.Errorf("clone mount: %w", err)
 	}
+
 	attributes := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV, Propagation: unix.MS_PRIVATE}
 	if readOnly {
 		attributes.Attr_set |= unix.MOUNT_ATTR_RDONLY
@@ -71,6 +75,7 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes); err != nil {
 		return -1, false, errors.Join(fmt.Errorf("set mount attributes (requires Linux 5.12 or later): %w", err), unix.Close(tree))
 	}
+
 	uid := stat.Uid
 	gid := stat.Gid
 	isOfRoot := stat.Uid == 0 || stat.Gid == 0
@@ -78,14 +83,17 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 		uid = unusedID
 		gid = unusedID
 	}
+
 	if _, err := r.socketFilter(); err != nil && readOnly {
 		gid = unusedID
 	}
+
 	namespace, err := r.namespaces.open(fmt.Sprintf("%d:%d:1", uid, user.UID), fmt.Sprintf("%d:%d:1", gid, user.GID))
 	if err != nil {
 		return -1, false, errors.Join(err, unix.Close(tree))
 	}
 	defer namespace.Close()
+
 	mapped := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(namespace.Fd())}
 	err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &mapped)
 	return tree, err == nil && !isOfRoot, nil
@@ -129,14 +137,17 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 			shares = append(shares, i)
 		}
 	}
+
 	unmount := func() {
 		for _, i := range shares {
 			_ = removeMount(r.sharePath(spec.ID, i)) // after a failure, removeStaleMounts unmounts the share
 		}
 	}
+
 	if len(shares) == 0 {
 		return unmount, nil
 	}
+
 	onHost := runtime.User{UID: user.UID + uint32(ids.first), GID: user.GID + uint32(ids.first)} // #nosec G115 -- checked by newIDTable
 	var failure error
 	done := make(chan struct{})
@@ -149,6 +160,7 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 			}
 		}
 	}()
+
 	select {
 	case <-done:
 		if failure != nil {
@@ -171,16 +183,19 @@ func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) 
 		return err
 	}
 	defer dir.Close()
+
 	tree, mapped, err := r.cloneShare(dir, m.ReadOnly, user)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(tree)
+
 	if !m.ReadOnly {
 		if err := r.checkWriters(dir, mapped, false); err != nil { // the options of an NFS export can change at any time
 			return err
 		}
 	}
+
 	if err := os.MkdirAll(target, 0o700); err != nil {
 		return err
 	}

@@ -33,21 +33,25 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 		return info, err
 	}
 	defer dir.Close()
+
 	mounted, err := mountOf(dir)
 	if err != nil {
 		return info, fmt.Errorf("can't find the directory's mount: %w", err)
 	}
+
 	var stat unix.Stat_t
 	var disk unix.Statfs_t
 	if err := cmp.Or(unix.Fstat(int(dir.Fd()), &stat), unix.Fstatfs(int(dir.Fd()), &disk)); err != nil {
 		return info, fmt.Errorf("can't access filesystem: %w", err)
 	}
+
 	// #nosec G115 -- sizes of a file system
 	info = runtime.ShareInfo{
 		Type:  mounted.FSType,
 		Total: int64(disk.Blocks) * disk.Bsize,
 		Free:  int64(disk.Bavail) * disk.Bsize,
 	}
+
 	if !readOnly {
 		if err := r.checkWritableShare(mounted, &stat); err != nil {
 			return info, err
@@ -55,6 +59,7 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	} else if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {
 		return info, message.Errorf("directory is empty").Advise("Check that its filesystem is mounted")
 	}
+
 	// A trial mount shows whether the share can be mapped.
 	anyUser := runtime.User{UID: uint32(DefaultIDRange.First), GID: uint32(DefaultIDRange.First)}
 	tree, mapped, err := r.cloneShare(dir, readOnly, anyUser)
@@ -62,10 +67,12 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 		return info, err
 	}
 	defer unix.Close(tree)
+
 	info.IsPublicOnly = readOnly && !mapped
 	if _, err := r.socketFilter(); err != nil {
 		info.OpenSockets = err.Error()
 	}
+
 	const readableByAll = unix.S_IROTH | unix.S_IXOTH
 	switch {
 	case !readOnly:
@@ -87,6 +94,7 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 		if err != nil {
 			return err
 		}
+
 		other, err := mountOf(dir)
 		dir.Close()
 		if err != nil {
@@ -97,6 +105,7 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 				Advise("Mount a dedicated filesystem there, or set read_only = true")
 		}
 	}
+
 	if !slices.Contains(strings.Split(mounted.Options, ","), "nosuid") {
 		return message.Errorf("containers could leave setuid binaries in the share").
 			Advise("Mount its filesystem with the nosuid option")
@@ -128,17 +137,20 @@ func (r *Runtime) checkNoSockets(dir *os.File, mapped bool) error {
 	if _, err := r.socketFilter(); err == nil {
 		return nil
 	}
+
 	var owner unix.Stat_t
 	sockets, err := os.ReadFile("/proc/thread-self/net/unix") // without the sockets of containers, which have other namespaces
 	if err := cmp.Or(err, unix.Fstat(int(dir.Fd()), &owner)); err != nil {
 		return fmt.Errorf("can't list sockets: %w", err)
 	}
+
 	for _, match := range boundPath.FindAllStringSubmatch(string(sockets), -1) {
 		name := strings.TrimPrefix(filepath.Clean(match[1]), filepath.Clean(dir.Name())+"/")
 		var stat unix.Stat_t
 		if !filepath.IsLocal(name) || unix.Fstatat(int(dir.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW) != nil {
 			continue // not in the share
 		}
+
 		isSocket := stat.Mode&unix.S_IFMT == unix.S_IFSOCK
 		belongsToOwner := stat.Uid == owner.Uid && stat.Gid == owner.Gid
 		if isSocket && (!mapped || belongsToOwner) {
@@ -155,10 +167,12 @@ func mountOf(file *os.File) (*mountinfo.Info, error) {
 	if err := unix.Statx(int(file.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_MNT_ID, &stat); err != nil {
 		return nil, err
 	}
+
 	found, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
 		same := uint64(m.ID) == stat.Mnt_id // #nosec G115 -- not negative
 		return !same, same
 	})
+
 	if err != nil || len(found) == 0 {
 		return nil, cmp.Or(err, errors.New("no longer mounted"))
 	}

@@ -41,17 +41,20 @@ func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 		return message.Errorf("directory has the sticky bit set, so containers can't rename or delete their files").
 			Advise("Run chmod -t on it")
 	}
+
 	share := squashedShare{device: stat.Dev, inode: stat.Ino, uid: stat.Uid, gid: stat.Gid}
 	cached, _ := r.squashedShares.Load(dir.Name())
 	if mayUseCache && cached == share {
 		return nil
 	}
+
 	err := probeSquash(dir, &stat)
 	full := errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
 	if err == nil || full && cached == share { // users need a container to delete files from a full share
 		r.squashedShares.Store(dir.Name(), share)
 		return nil
 	}
+
 	r.squashedShares.Delete(dir.Name())
 	if errors.Is(err, errOtherOwner) || errors.Is(err, os.ErrPermission) {
 		return message.Errorf("containers can't write to the share: its filesystem supports neither ID mapping nor squashing to the directory owner").
@@ -72,11 +75,13 @@ func probeSquash(dir *os.File, owner *unix.Stat_t) error {
 			return err
 		}
 		defer func() { err = cmp.Or(err, unix.Unlinkat(int(dir.Fd()), name, unix.AT_REMOVEDIR)) }()
+
 		private, err := unix.Openat(int(dir.Fd()), name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 		if err != nil {
 			return err
 		}
 		defer unix.Close(private)
+
 		// An inherited setgid bit would hide the group that the server gives to users. Some file systems have fixed modes.
 		_ = unix.Fchmod(private, 0o700)
 		check := func() error { return checkNewOwner(private, owner) }

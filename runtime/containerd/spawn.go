@@ -72,15 +72,18 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	address = filepath.Join(dir, socketName)
 	if len(address) > maxSocketPath {
 		return "", message.Errorf("containerd socket path %s is too long (%d characters, max %d)", address, len(address), maxSocketPath).
 			Advise("Use a shorter data directory path")
 	}
+
 	timeout := cmp.Or(cfg.Timeout, defaultSpawnTimeout)
 	if isServing(ctx, address) {
 		return address, nil
 	}
+
 	if pid := findContainerd(dir); pid > 0 {
 		served, err := waitForExisting(ctx, pid, address, timeout)
 		if err != nil {
@@ -91,6 +94,7 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 		}
 		cfg.Log.Warn("bundled containerd exited or was killed for not responding; restarting it", "pid", pid, "timeout", timeout)
 	}
+
 	binary, err := exec.LookPath(filepath.Join(cfg.Programs, "containerd"))
 	if err != nil {
 		return "", message.Errorf("can't find containerd: %w", err).
@@ -102,23 +106,29 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	if err := writeConfig(dir); err != nil {
 		return "", fmt.Errorf("write containerd config: %w", err)
 	}
+
 	if cfg.Service {
 		return address, startService(ctx, cfg, binary, address, timeout)
 	}
+
 	containerd, err := startDetached(binary, dir)
 	if err != nil {
 		return "", fmt.Errorf("start %s: %w", binary, err)
 	}
+
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	go func() { // waits for the end of containerd, so that no zombie process is left
 		_ = containerd.Wait()
 		stop(errors.New("process exited"))
 	}()
+
 	if err := waitUntilServing(ctx, address, timeout); err != nil {
 		return "", fmt.Errorf("%s failed to start: %w (last log lines: %s)",
 			binary, cmp.Or(context.Cause(ctx), err), lastLines(filepath.Join(dir, logName)))
 	}
+
 	cfg.Log.Info("started bundled containerd", "binary", binary, "address", address)
 	return address, nil
 }
@@ -132,6 +142,7 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 		log = filepath.Join(filepath.Dir(address), logName)
 		command = transientUnitCommand(binary, log)
 	}
+
 	out, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput() // #nosec G204 -- programs of systemd
 	if err == nil {
 		err = waitUntilServing(ctx, address, timeout)
@@ -139,6 +150,7 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 	if err != nil {
 		return message.Errorf("systemd failed to start %s: %w: %s", binary, err, bytes.TrimSpace(out)).Advise("For details, see %s", log)
 	}
+
 	cfg.Log.Info("started bundled containerd", "unit", cfg.Unit, "address", address)
 	return nil
 }
@@ -176,11 +188,13 @@ func maxProcsVariable() string {
 func waitForExisting(ctx context.Context, pid int, address string, timeout time.Duration) (served bool, err error) {
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
+
 	ended := make(chan error, 1)
 	go func() {
 		ended <- endProcess(waiting, pid, 0) // signal 0: only wait
 		stop()
 	}()
+
 	served = waitUntilServing(waiting, address, timeout) == nil
 	stop()
 	if waitErr := <-ended; served || waitErr == nil {
@@ -208,15 +222,18 @@ func writeConfig(dir string) error {
 	if err := os.MkdirAll(state, 0o711); err != nil { // #nosec G301 -- see stateDir
 		return err
 	}
+
 	for _, path := range []string{stateParent, state} {
 		if err := os.Chmod(path, 0o711); err != nil { // #nosec G302 -- independent of the umask
 			return err
 		}
 	}
+
 	var text strings.Builder
 	if err := configTemplate.Execute(&text, map[string]string{"Dir": dir, "State": state}); err != nil {
 		return err
 	}
+
 	// At boot, systemd starts containerd with these files before berthd can rewrite them.
 	return errors.Join(
 		durablefile.Update(filepath.Join(dir, environmentName), []byte(maxProcsVariable()+"\n")),
@@ -230,11 +247,13 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 	if err := os.Rename(name, name+".1"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	log, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o640) // rotateLog needs O_APPEND
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
+
 	// containerd and runc need the usual umask, as under systemd: the users of containers must be able to enter the
 	// directories that these programs create. Commands of Exec inherit the umask too.
 	cmd := exec.Command("/bin/sh", "-c", `umask 022 && exec "$0" "$@"`, binary, "--config", filepath.Join(dir, configName))
@@ -243,6 +262,7 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 	cmd.Stdout = log
 	cmd.Stderr = log
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
+
 	// Under nohup, berthd ignores SIGHUP. containerd and the programs in containers would inherit that, and would
 	// survive a closed terminal. A child process gets the default action for a signal that its parent handles, so berthd
 	// handles SIGHUP while it starts containerd.
@@ -270,11 +290,13 @@ func isServing(ctx context.Context, address string) bool {
 func waitUntilServing(ctx context.Context, address string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	c, err := connection.Open(address)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	ok, err := c.IsServing(ctx)
 	if err == nil && !ok {
 		err = errors.New("health check returned NOT_SERVING")

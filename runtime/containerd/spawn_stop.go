@@ -45,33 +45,40 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 	if err != nil {
 		return err
 	}
+
 	cgroups := recordedCgroups(ctx, dir)
 	if err := Stop(ctx, dir); err != nil {
 		return err
 	}
+
 	bundles, err := filepath.Glob(bundlePath(dir, "*", "*"))
 	if err != nil {
 		return err
 	}
+
 	for _, bundle := range bundles {
 		if cgroups[bundle] == "" { // containerd doesn't answer
 			cgroups[bundle] = bundleCgroup(bundle)
 		}
 	}
+
 	for _, pid := range findProcesses("-address", filepath.Join(dir, socketName)) {
 		if err := endProcess(ctx, pid, unix.SIGKILL); err != nil {
 			return fmt.Errorf("stop containerd shims in %s: %w", dir, err)
 		}
 	}
+
 	for bundle, path := range cgroups {
 		if err := clearContainer(ctx, bundle, path); err != nil {
 			return err
 		}
 	}
+
 	cgroup.Host().RemoveEmpty(cgroupParent)
 	isOwn := func(_, owner string) bool {
 		return strings.HasPrefix(owner, idOwner(filepath.Join(dir, socketName), ""))
 	}
+
 	if err := errors.Join(unmountBelow(dir), unmountBelow(stateDir(dir)), removeIDClaims(idClaimDir, isOwn)); err != nil {
 		return err
 	}
@@ -90,11 +97,13 @@ func recordedCgroups(ctx context.Context, dir string) map[string]string {
 	cgroups := map[string]string{}
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
+
 	c, err := connection.Open(filepath.Join(dir, socketName))
 	if err != nil {
 		return cgroups
 	}
 	defer c.Close()
+
 	names, _ := c.NamespaceService().List(ctx)
 	for _, namespace := range names {
 		records, _ := c.ContainerService().List(namespaces.WithNamespace(ctx, namespace))
@@ -118,6 +127,7 @@ func clearContainer(ctx context.Context, bundle, path string) error {
 			return err
 		}
 	}
+
 	if path != "" {
 		if err := cgroup.Host().Kill(ctx, path); err != nil {
 			return err

@@ -41,6 +41,7 @@ func commandOf(spec runtime.Spec, image ocispec.ImageConfig) []string {
 	case len(args) == 0:
 		args = image.Cmd
 	}
+
 	if len(entrypoint) == 1 && entrypoint[0] == "" {
 		entrypoint = nil
 	}
@@ -77,10 +78,12 @@ func setCommand(p *specs.Process, spec runtime.Spec, image ocispec.ImageConfig, 
 	if hasOwnInit(spec, command) {
 		return
 	}
+
 	p.Args = []string{runtime.HelperPath, "init"}
 	if stop := stopSignalOf(spec, image); stop != unix.SIGTERM {
 		p.Args = append(p.Args, "--stop-signal", strconv.Itoa(int(stop)))
 	}
+
 	command = withoutSimpleInit(command)
 	if words := len(command) - len(spec.Args); words > 0 && len(spec.Args) > 0 && len(spec.Entrypoint) == 0 {
 		p.Args = append(p.Args, "--entrypoint", strconv.Itoa(words))
@@ -94,10 +97,12 @@ func withoutSimpleInit(command []string) []string {
 	if !slices.Contains(simpleInits, path.Base(command[0])) {
 		return command
 	}
+
 	program := 1
 	for program < len(command) && slices.Contains([]string{"-g", "-s", "-v", "-w"}, command[program]) {
 		program++
 	}
+
 	if program < len(command) && command[program] == "--" {
 		program++
 	}

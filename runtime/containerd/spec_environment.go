@@ -28,20 +28,24 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	if home == "/" {
 		home = cmp.Or(spec.HomeDir, home)
 	}
+
 	// Python buffers its output unless the output is a terminal. The log would get lines late, and lose lines at a
 	// kill.
 	defaults := []string{"PATH=" + defaultPath, "HOME=" + home, "PYTHONUNBUFFERED=1"}
 	if image.userUnnamed { // without a name, Python's getpass.getuser fails, and with it the import of PyTorch's compiler
 		defaults = append(defaults, "USER="+strconv.Itoa(int(image.user.UID)))
 	}
+
 	base := mergeEnv(defaults, image.config.Env)
 	own, err := expandEnv(append([]string{"PWD=" + workDir(image, spec)}, base...), spec)
 	if err != nil {
 		return nil, err
 	}
+
 	if token := envValue(own, "BERTH_TOKEN"); token != "" && slices.Contains(spec.Env, "OPENAI_API_KEY="+token) && slices.ContainsFunc(base, runtime.IsOpenAIVariable) {
 		own = slices.DeleteFunc(slices.Clone(own), runtime.IsOpenAIVariable) // they're only berth's defaults
 	}
+
 	env := mergeEnv(base, own)
 	if given := envValue(spec.Env, "PATH"); given != "" && given == envValue(base, setupcache.PathVariable) {
 		// The image's setup started from this PATH. Applying it again could hide the environment that the setup activated.
@@ -53,6 +57,7 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 		}
 		env = mergeEnv(env, []string{"PATH=" + strings.Join(dirs, ":")})
 	}
+
 	for _, name := range []string{"CONDA_PREFIX", "VIRTUAL_ENV"} { // naming an environment activates it
 		prefix := envValue(own, name)
 		dirs := envValue(env, "PATH")
@@ -60,9 +65,11 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 			env = mergeEnv(env, []string{"PATH=" + bin + ":" + dirs})
 		}
 	}
+
 	if spec.HasClient {
 		env = mergeEnv(env, []string{"PATH=" + envValue(env, "PATH") + ":" + path.Dir(runtime.ClientPath)})
 	}
+
 	return slices.DeleteFunc(env, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return gpu.IsRuntimeVariable(name)

@@ -23,6 +23,7 @@ func expandEnv(base []string, spec runtime.Spec) ([]string, error) {
 		name, value, _ := strings.Cut(variable, "=")
 		e.values[name] = value
 	}
+
 	for _, variable := range spec.Env {
 		if name, value, _ := strings.Cut(variable, "="); spec.ExpandEnv[name] {
 			e.pending[name] = value
@@ -30,6 +31,7 @@ func expandEnv(base []string, spec runtime.Spec) ([]string, error) {
 			e.values[name] = value
 		}
 	}
+
 	env := make([]string, len(spec.Env))
 	for i, variable := range spec.Env {
 		name, _, _ := strings.Cut(variable, "=")
@@ -78,6 +80,7 @@ func (e *expansion) expand(owner, text string) string {
 		case operator == "-" && value == "", operator == "+" && value != "":
 			value = e.expand(owner, alternative)
 		}
+
 		if e.inserted += len(value); e.inserted > maxExpansion {
 			return ""
 		}

@@ -27,10 +27,12 @@ func hostRlimits() (rlimits, error) {
 	if data[0].Effective&(1<<unix.CAP_SYS_RESOURCE) != 0 {
 		return limits, nil
 	}
+
 	var current unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &current); err != nil {
 		return rlimits{}, err
 	}
+
 	limits.nofileHard = min(limits.nofileHard, current.Max)
 	limits.nofileSoft = min(limits.nofileSoft, limits.nofileHard)
 	limits.memlock = false
@@ -43,6 +45,7 @@ func (l rlimits) spec(openFiles int64) []specs.POSIXRlimit {
 		l.nofileHard = min(l.nofileHard, uint64(openFiles))
 		l.nofileSoft = l.nofileHard
 	}
+
 	limits := []specs.POSIXRlimit{{Type: "RLIMIT_NOFILE", Soft: l.nofileSoft, Hard: l.nofileHard}}
 	if l.memlock {
 		limits = append(limits, specs.POSIXRlimit{
@@ -51,6 +54,7 @@ func (l rlimits) spec(openFiles int64) []specs.POSIXRlimit {
 			Hard: unix.RLIM_INFINITY,
 		})
 	}
+
 	pattern, err := os.ReadFile("/proc/sys/kernel/core_pattern")
 	if err != nil || dumpsToHost(string(pattern)) {
 		// Disable core dumps. If core_pattern is a pipe to a program, the kernel ignores every limit except 1.

@@ -24,11 +24,13 @@ func validateSpec(spec runtime.Spec) error {
 	if len(spec.Dir) > maxPath {
 		return fmt.Errorf("%w: working directory for container %s is too long (max %d bytes)", runtime.ErrInvalid, spec.ID, maxPath)
 	}
+
 	for _, variable := range spec.Env {
 		if name, _, ok := strings.Cut(variable, "="); !ok || name == "" {
 			return fmt.Errorf("%w: environment variables for container %s must be KEY=value", runtime.ErrInvalid, spec.ID)
 		}
 	}
+
 	for _, mount := range spec.Mounts {
 		if !filepath.IsAbs(mount.Source) || !filepath.IsAbs(mount.Target) {
 			return fmt.Errorf("%w: mount source %q and target %q must be absolute paths", runtime.ErrInvalid, mount.Source, mount.Target)
@@ -37,6 +39,7 @@ func validateSpec(spec runtime.Spec) error {
 			return fmt.Errorf("%w: can't mount on %q: %s is reserved", runtime.ErrInvalid, mount.Target, parent)
 		}
 	}
+
 	for what, name := range map[string]string{"log path": spec.LogPath, "network namespace": spec.NetNS} {
 		if name != "" && !filepath.IsAbs(name) {
 			return fmt.Errorf("%w: %s %q must be absolute", runtime.ErrInvalid, what, name)
@@ -55,6 +58,7 @@ func reservedPath(target string) (parent string, reserved bool) {
 	case runtime.ResultsPath, runtime.InputsPath:
 		return "", false
 	}
+
 	for _, parent := range slices.Concat(kernelDirs, []string{path.Dir(runtime.HelperPath)}) {
 		if isWithin(target, parent) {
 			return parent, true

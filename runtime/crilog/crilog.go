@@ -52,10 +52,12 @@ func Parse(line []byte) Record {
 	if len(line) <= HeaderSize {
 		return Record{Text: line}
 	}
+
 	at, err := time.Parse(timeLayout, string(line[:len(timeLayout)]))
 	if err != nil {
 		return Record{Text: line}
 	}
+
 	r := Record{Time: at, Stream: Stdout, Text: line[HeaderSize:], IsPartial: line[tagOffset] == 'P'}
 	if bytes.HasPrefix(line[len(timeLayout)+1:], []byte(Stderr)) {
 		r.Stream = Stderr

@@ -24,12 +24,14 @@ func filesOf(words []string, dir string, how use) []suspect {
 	for len(words) > 0 && (slices.Contains(wrappers, words[0]) || strings.Contains(words[0], "=")) {
 		words = words[1:]
 	}
+
 	if len(words) == 0 {
 		return nil
 	}
 	if len(words) > 1 && (words[0] == "source" || words[0] == ".") {
 		return []suspect{{words[1], dir, readByShell}}
 	}
+
 	var found []suspect
 	if !IsShell(words[0]) && !strings.HasPrefix(words[0], "/.berth/") {
 		found = append(found, suspect{words[0], dir, how})
@@ -83,11 +85,13 @@ func splitLine(line string) (commands [][]string) {
 		if text == "<<" {
 			break
 		}
+
 		if strings.ContainsAny(text[:1], ";&|()\n") {
 			commands = append(commands, words)
 			words = nil
 			continue
 		}
+
 		word := quoted.ReplaceAllString(text, "$1$2$3")
 		if strings.HasPrefix(text, "~/") {
 			word = os.Getenv("HOME") + word[1:]

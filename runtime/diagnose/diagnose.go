@@ -51,6 +51,7 @@ func suspectsOf(command []string, code int) []suspect {
 		mayBeCause := s.use == readByShell || notStarted || hasFailed && isNamedByPath
 		return !mayBeCause
 	})
+
 	// An entrypoint may have failed to start its first argument. exitOfRunc doesn't count here: runc starts only the
 	// entrypoint itself, and many programs exit with 255, such as Python after sys.exit(-1).
 	if notStarted && code != exitOfRunc && len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0]) {

@@ -42,6 +42,7 @@ func (s suspect) check() string {
 			isOutsideOfPath = true
 		}
 	}
+
 	info, err := os.Stat(name)
 	if err != nil || !info.Mode().IsRegular() {
 		return ""
@@ -49,11 +50,13 @@ func (s suspect) check() string {
 	if isOutsideOfPath {
 		return fmt.Sprintf("%s isn't in PATH. Use %s instead", s.name, quote("./"+s.name))
 	}
+
 	file, err := os.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0) // #nosec G304 -- in the container, for its user
 	if err != nil {
 		return ""
 	}
 	defer file.Close()
+
 	head, _ := io.ReadAll(io.LimitReader(file, headSize)) // after an error, the bytes until then are checked
 	switch {
 	case s.hasWindowsLineEnds(string(head)):
@@ -117,15 +120,18 @@ func checkProgram(name string, file io.ReaderAt) string {
 	if err != nil {
 		return ""
 	}
+
 	architecture, known := architectures[program.Machine]
 	if !known {
 		architecture = program.Machine.String()
 	}
+
 	runsHere := architecture == goruntime.GOARCH || architecture == "386" && goruntime.GOARCH == "amd64"
 	if !runsHere {
 		return fmt.Sprintf("%s is built for %s, but this node is %s. Rebuild the binary or image for linux/%[3]s",
 			name, architecture, goruntime.GOARCH)
 	}
+
 	for _, part := range program.Progs {
 		if part.Type != elf.PT_INTERP {
 			continue

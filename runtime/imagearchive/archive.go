@@ -56,17 +56,21 @@ func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 		return nil, err
 	}
 	defer closePlain()
+
 	if err := a.readFiles(plain); err != nil {
 		return nil, err
 	}
+
 	readIndex := a.parseIndex
 	if a.documents[ocispec.ImageLayoutFile] == nil && a.documents[dockerManifest] != nil {
 		readIndex = a.convertDockerImages
 	}
+
 	index, err := readIndex()
 	if err != nil {
 		return nil, err
 	}
+
 	images, err := namedImages(index, name)
 	if err == nil && scope != "" {
 		err = addScope(scope, images)
@@ -94,15 +98,18 @@ func (a *Archive) readFiles(plain io.Reader) error {
 		if entries == maxEntries {
 			return fmt.Errorf("%w: archive has too many entries (max %d)", ErrInvalid, maxEntries)
 		}
+
 		if a.Reserve != nil {
 			if err := a.Reserve(header.Size); err != nil {
 				return err
 			}
 		}
+
 		if err := a.readEntry(header); err != nil {
 			return err
 		}
 	}
+
 	// The checksum of a compressed stream comes after the padding, so the padding must be read.
 	padding, err := io.CopyN(io.Discard, plain, maxPadding)
 	if err == nil {
@@ -128,9 +135,11 @@ func (a *Archive) readEntry(header *tar.Header) error {
 	case header.Typeflag != tar.TypeReg:
 		return fmt.Errorf("%w: archive entry %.100q isn't a file or directory", ErrInvalid, header.Name)
 	}
+
 	if blob := blobPath.FindStringSubmatch(name); blob != nil {
 		return a.storeFile(name, digest.NewDigestFromEncoded(digest.SHA256, blob[1]), header.Size)
 	}
+
 	switch {
 	case name == ocispec.ImageLayoutFile, name == ocispec.ImageIndexFile, name == dockerManifest:
 		return a.readDocument(name, header.Size)
@@ -139,6 +148,7 @@ func (a *Archive) readEntry(header *tar.Header) error {
 	case dockerFile.MatchString(name):
 		return a.storeFile(name, "", header.Size)
 	}
+
 	return message.Errorf("%w: archive entry %.100q isn't part of an image", ErrInvalid, header.Name).
 		Advise("Create the archive with docker save, not docker export")
 }
@@ -150,10 +160,12 @@ func (a *Archive) readDocument(name string, size int64) error {
 	if err := CheckSize(name, size); err != nil {
 		return err
 	}
+
 	content, err := io.ReadAll(a.files)
 	if err != nil {
 		return NewTarError(err)
 	}
+
 	a.documents[name] = content
 	return CheckElements(name, content)
 }
@@ -171,6 +183,7 @@ func (a *Archive) parseIndex() (*ocispec.Index, error) {
 		return nil, fmt.Errorf("%w: unsupported OCI image layout version %.100q (expected %s)",
 			ErrInvalid, version.Version, ocispec.ImageLayoutVersion)
 	}
+
 	index := &ocispec.Index{}
 	return index, a.decodeDocument(ocispec.ImageIndexFile, index)
 }
@@ -196,6 +209,7 @@ func (a *Archive) storeFile(name string, known digest.Digest, size int64) error 
 		Digest:    known,
 		Size:      size,
 	}
+
 	var content io.Reader = buffered
 	sum := digest.SHA256.Digester()
 	if known == "" {
@@ -204,9 +218,11 @@ func (a *Archive) storeFile(name string, known digest.Digest, size int64) error 
 	if err := a.storeBlob(known, size, content); err != nil {
 		return err
 	}
+
 	if known == "" {
 		blob.Digest = sum.Digest()
 	}
+
 	a.blobs[name] = blob
 	return nil
 }

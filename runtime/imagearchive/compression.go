@@ -57,6 +57,7 @@ func Decompress(stream io.Reader) (plain io.Reader, closePlain func(), err error
 			closePlain = decoder.Close
 		}
 	}
+
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: can't decompress archive: %w", ErrInvalid, err)
 	}

@@ -74,15 +74,18 @@ func (a *Archive) convertDockerImages() (*ocispec.Index, error) {
 	if len(images) > maxImages {
 		return nil, newCountError(len(images))
 	}
+
 	index := &ocispec.Index{}
 	for _, image := range images {
 		manifest, err := a.convertDockerImage(image)
 		if err != nil {
 			return nil, err
 		}
+
 		if len(image.RepoTags) == 0 {
 			image.RepoTags = []string{""}
 		}
+
 		for _, tag := range image.RepoTags {
 			manifest.Annotations = map[string]string{annotationName: tag}
 			index.Manifests = append(index.Manifests, manifest)
@@ -96,6 +99,7 @@ func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, err
 	if err != nil {
 		return config, err
 	}
+
 	config.MediaType = ocispec.MediaTypeImageConfig
 	manifest := ocispec.Manifest{
 		Versioned: specs.Versioned{SchemaVersion: 2},
@@ -103,6 +107,7 @@ func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, err
 		Config:    config,
 		Layers:    []ocispec.Descriptor{},
 	}
+
 	for _, name := range image.Layers {
 		layer, err := a.findBlob(name)
 		if err != nil {
@@ -110,10 +115,12 @@ func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, err
 		}
 		manifest.Layers = append(manifest.Layers, layer)
 	}
+
 	document, err := json.Marshal(manifest)
 	if err != nil {
 		return ocispec.Descriptor{}, fmt.Errorf("write image manifest: %w", err)
 	}
+
 	found := ocispec.Descriptor{
 		MediaType: manifest.MediaType,
 		Digest:    digest.FromBytes(document),

@@ -17,6 +17,7 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 	if count := len(index.Manifests); count == 0 || count > maxImages {
 		return nil, newCountError(count)
 	}
+
 	if name != "" {
 		first := index.Manifests[0]
 		if slices.ContainsFunc(index.Manifests, func(d ocispec.Descriptor) bool { return d.Digest != first.Digest }) {
@@ -25,6 +26,7 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 		}
 		index.Manifests = index.Manifests[:1]
 	}
+
 	var found []Image
 	taken := map[oci.Reference]bool{}
 	for _, manifest := range index.Manifests {
@@ -32,6 +34,7 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 			Name:   cmp.Or(name, manifest.Annotations[annotationName], manifest.Annotations[ocispec.AnnotationRefName]),
 			Target: manifest,
 		}
+
 		image.Target.Annotations = nil
 		parsed, err := oci.ParseReference(image.Name)
 		switch {
@@ -46,6 +49,7 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 		case taken[parsed]:
 			return nil, fmt.Errorf("%w: archive has multiple images named %s", ErrInvalid, image.Name)
 		}
+
 		taken[parsed] = true
 		found = append(found, image)
 	}

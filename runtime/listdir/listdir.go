@@ -31,21 +31,26 @@ func Read(name string) (*listing.Listing, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	l := &listing.Listing{Path: name, File: describe(info)}
 	l.Name = path.Base(name)
 	if !info.IsDir() {
 		return l, nil
 	}
+
 	l.Entries = []listing.File{}
+
 	// Another program may replace the directory by a pipe, which would block the open call.
 	dir, err := os.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
+
 	if err := addEntries(l, dir); err != nil {
 		return nil, err
 	}
+
 	slices.SortFunc(l.Entries, func(a, b listing.File) int { return cmp.Compare(a.Name, b.Name) })
 	return l, nil
 }
@@ -60,15 +65,18 @@ func addEntries(l *listing.Listing, dir *os.File) error {
 		if err != nil {
 			return err
 		}
+
 		for _, entry := range found {
 			info, err := entry.Info()
 			if err != nil {
 				continue // the file was deleted meanwhile
 			}
+
 			file := describe(info)
 			if file.Type == listing.TypeLink {
 				followLink(&file, filepath.Join(dir.Name(), file.Name))
 			}
+
 			text += len(file.Name) + len(file.Target)
 			if len(l.Entries) == listing.MaxEntries || text > MaxText {
 				l.Truncated = true

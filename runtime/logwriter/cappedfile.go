@@ -42,6 +42,7 @@ func (c *CappedFile) Write(p []byte) (int, error) {
 func (c *CappedFile) record(stream string, output []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	stored := 0
 	if c.writeDropNote() {
 		if end := bytes.IndexByte(output, '\n') + 1; c.rateNoteDue && end > 0 {
@@ -122,12 +123,14 @@ func (c *CappedFile) write(records []byte) (output int) {
 	if c.file == nil {
 		return 0
 	}
+
 	n, err := c.file.Write(records)
 	if err != nil {
 		c.dropErr = err
 		n = bytes.LastIndexByte(records[:n], '\n') + 1
 		_ = c.file.Truncate(c.size + int64(n)) // removes an incomplete record
 	}
+
 	c.size += int64(n)
 	for line := range bytes.Lines(records[:n]) {
 		record := crilog.Parse(line)

@@ -30,6 +30,7 @@ func Finish(ctx context.Context, path string) bool {
 		return errors.Is(err, os.ErrNotExist)
 	}
 	defer dir.Close()
+
 	return retry.Poll(ctx, time.Millisecond, DrainTime, func() bool {
 		lock := lockOf(path, unix.F_WRLCK)
 		if err = unix.FcntlFlock(dir.Fd(), unix.F_OFD_GETLK, lock); lock.Pid > 0 {

@@ -48,6 +48,7 @@ func (l *outputLimiter) copyOutput(log *CappedFile, name string, stream io.Reade
 		if err != nil {
 			return
 		}
+
 		log.record(name, buffer[:n])
 		lines := bytes.Count(buffer[:n], []byte("\n"))
 		pause, tooMuch := l.delay(n+lines*crilog.HeaderSize, time.Now()) // each line needs a header in the log

@@ -209,11 +209,13 @@ func records(file *os.File, start, end int64, failure *error) iter.Seq2[int64, c
 			if errors.Is(err, io.EOF) {
 				return
 			}
+
 			// A power cut can leave a long run of zeros, which is read in pieces.
 			if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
 				*failure = err
 				return
 			}
+
 			offset += int64(len(line))
 			if !yield(offset, crilog.Parse(line)) {
 				return

@@ -34,6 +34,7 @@ func (p *parser) parseLines(text []byte, isLast bool) {
 	p.text = text
 	p.at = 0
 	defer func() { p.text, p.linesBefore = nil, p.linesBefore+bytes.Count(text, []byte("\n")) }()
+
 	for p.skipSpace() {
 		start := p.at
 		p.name = p.name[:0]
@@ -44,10 +45,12 @@ func (p *parser) parseLines(text []byte, isLast bool) {
 			p.truncated = true
 			return
 		}
+
 		p.badLines++
 		if p.badLines == 1 {
 			p.firstBadLine = p.lineOfError(start)
 		}
+
 		from := max(start, min(p.at, len(text))-1) // the brace of the next line may have caused the error
 		next := bytes.Index(text[from:], []byte("\n{"))
 		if next < 0 {
@@ -104,19 +107,23 @@ func (p *parser) parseObject(depth int, r *record) bool {
 	if p.accept('}') {
 		return true
 	}
+
 	outer := len(p.name)
 	for {
 		key, ok := p.parseString()
 		if !ok || !p.accept(':') {
 			return false
 		}
+
 		if outer > 0 {
 			p.name = append(p.name, '.')
 		}
+
 		p.name = append(p.name, key[:min(len(key), jobmetrics.MaxName+1)]...)
 		if !p.parseValue(depth+1, r, key) {
 			return false
 		}
+
 		p.name = p.name[:outer]
 		if !p.accept(',') {
 			return p.accept('}')
@@ -133,6 +140,7 @@ func (p *parser) parseValue(depth int, r *record, key []byte) bool {
 	case p.text[p.at] == '[':
 		return p.parseList(depth, r != nil)
 	}
+
 	v, ok := p.parseScalar()
 	if ok && r != nil && !v.isNull() {
 		r.add(p.table.find(p.name), key, v)
@@ -147,6 +155,7 @@ func (p *parser) parseList(depth int, wanted bool) bool {
 	if p.accept(']') {
 		return true
 	}
+
 	var numbers *series
 	for ok := true; ok && p.skipSpace() && depth <= maxDepth; {
 		switch c := p.text[p.at]; {
@@ -160,6 +169,7 @@ func (p *parser) parseList(depth int, wanted bool) bool {
 				numbers = p.table.addToList(numbers, p.name, v)
 			}
 		}
+
 		if ok && !p.accept(',') {
 			return p.accept(']')
 		}
@@ -173,11 +183,13 @@ func (p *parser) parseScalar() (v value, ok bool) {
 		v.text, ok = p.parseString()
 		return v, ok
 	}
+
 	length := bytes.IndexAny(p.text[p.at:], ",]} \n\r\t")
 	if length < 0 { // the next bytes may belong to the number
 		p.at = len(p.text)
 		return v, false
 	}
+
 	word := p.text[p.at : p.at+length]
 	p.at += length
 	switch string(word) {
@@ -186,6 +198,7 @@ func (p *parser) parseScalar() (v value, ok bool) {
 	case "true", "false":
 		return value{text: word}, true
 	}
+
 	number, err := strconv.ParseFloat(string(word), 64) // accepts NaN and Infinity
 	return value{number: number, isNumber: true}, err == nil || errors.Is(err, strconv.ErrRange)
 }
@@ -195,6 +208,7 @@ func (p *parser) parseString() (text []byte, ok bool) {
 	if !p.accept('"') {
 		return nil, false
 	}
+
 	start := p.at
 	hasEscapes := false
 	for ; p.at < len(p.text) && p.text[p.at] != '\n'; p.at++ {

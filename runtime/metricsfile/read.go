@@ -43,9 +43,11 @@ func (l limits) read(name string, file io.ReaderAt, size int64, finished bool) j
 	} else {
 		err = p.readRange(0, size)
 	}
+
 	if err != nil {
 		return jobmetrics.Summary{Problem: fmt.Sprintf("can't read %s: %v", name, err)}
 	}
+
 	s := jobmetrics.Summary{Metrics: p.table.metrics()}
 	switch {
 	case p.hasHugeObject || size > l.file && len(s.Metrics) == 0:
@@ -59,6 +61,7 @@ func (l limits) read(name string, file io.ReaderAt, size int64, finished bool) j
 	case p.truncated && finished:
 		s.AddProblem("skipped an incomplete JSON object at the end of " + name)
 	}
+
 	if p.table.incomplete {
 		s.AddProblem(fmt.Sprintf("showing only the first %d keys in %s (max key length %d bytes)", jobmetrics.MaxMetrics, name, jobmetrics.MaxName))
 	}
@@ -83,11 +86,13 @@ func (p *reader) readRange(offset, end int64) error {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
+
 		text, isLast := p.buffer[:n], n < len(p.buffer) || offset+int64(n) == end // the file may have become shorter
 		cut := bytes.LastIndex(text, objectStart)
 		if !isLast && cut >= 0 {
 			text = text[:cut+1]
 		}
+
 		p.hasHugeObject = p.hasHugeObject || !isLast && cut < 0
 		next := offset + int64(len(text))
 		if offset == 0 {
@@ -97,10 +102,12 @@ func (p *reader) readRange(offset, end int64) error {
 		} else if !atObject {
 			text = nil
 		}
+
 		p.parseLines(text, isLast)
 		if isLast {
 			break
 		}
+
 		offset = next
 		atObject = cut >= 0
 	}
@@ -118,11 +125,13 @@ func (p *reader) readSamples(size, half int64) error {
 			offset = size - half
 			end = size
 		}
+
 		if i > 0 {
 			gapStart, gapEnd := (i-1)*distance+sampleSize, i*distance // the unread bytes before this part
 			// skip estimates the number of unread values: it multiplies the counts so far by this factor.
 			p.table.skip(float64(gapEnd) / float64(gapStart))
 		}
+
 		if err := p.readRange(offset, end); err != nil {
 			return err
 		}

@@ -36,13 +36,16 @@ func Load(path, curve string) (s jobmetrics.Summary, err error) {
 	if err != nil {
 		return s, err
 	}
+
 	lines := bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
 	if err := json.Unmarshal(lines[0], &s); err != nil || len(lines) != 2+len(s.Metrics) {
 		return jobmetrics.Summary{}, errors.New("saved summary is corrupt")
 	}
+
 	if curve == jobmetrics.Everything {
 		err = json.Unmarshal(lines[1], &s.Files)
 	}
+
 	for i := range s.Metrics {
 		if m := &s.Metrics[i]; curve == jobmetrics.Everything || curve == m.Name {
 			err = errors.Join(err, json.Unmarshal(lines[2+i], &m.Curve))

@@ -35,14 +35,17 @@ func (s *series) add(v value, axis string, step float64) {
 		s.last.text = bytes.Clone(v.text[:min(len(v.text), jobmetrics.MaxText+1)]) // the reader reuses its buffer
 		return
 	}
+
 	if s.axis != "" && axis == s.axis && s.isResumedAt(step) {
 		s.points = slices.DeleteFunc(s.points, func(p point) bool { return p.step >= step })
 	}
+
 	if len(s.points) == 0 {
 		s.axis = axis
 	} else if axis != s.axis || step < s.points[len(s.points)-1].step {
 		s.axis = ""
 	}
+
 	s.count++
 	if s.points = append(s.points, point{s.count, step, v.number}); len(s.points) >= maxKeptPoints {
 		s.points = append(s.points[:0], jobmetrics.Downsample(s.points, maxKeptPoints/2, point.byCount)...)
@@ -67,12 +70,14 @@ func (s *series) curve(limit int) *jobmetrics.Curve {
 	if !s.hasCurve() {
 		return nil
 	}
+
 	c := &jobmetrics.Curve{Axis: s.axis}
 	xy := point.byStep
 	if length := s.points[len(s.points)-1].step - s.points[0].step; s.axis == "" || length == 0 || !isFinite(length) {
 		c.Axis = ""
 		xy = point.byCount
 	}
+
 	for _, p := range jobmetrics.Downsample(s.points, limit, xy) {
 		x, y := xy(p)
 		c.Steps, c.Values = append(c.Steps, x), append(c.Values, rounded(y))

@@ -108,6 +108,7 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 			curves++
 		}
 	}
+
 	for _, s := range t.all {
 		m := jobmetrics.Metric{Name: strings.ToValidUTF8(s.name, "?")}
 		switch v := s.last; {
@@ -122,6 +123,7 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 		default:
 			m.Text = strings.NewReplacer("+Inf", "Infinity", "-Inf", "-Infinity").Replace(strconv.FormatFloat(v.number, 'g', -1, 64))
 		}
+
 		m.Curve = s.curve(min(jobmetrics.MaxPoints, jobmetrics.MaxTotalPoints/max(1, curves)))
 		metrics = append(metrics, m)
 	}

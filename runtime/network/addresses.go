@@ -15,6 +15,7 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 	for _, r := range records {
 		used[r.Address] = true
 	}
+
 	last := n.lastAddress
 	if !last.IsValid() { // after a restart or a change of the subnet: take the highest address in use
 		for address := range used {
@@ -23,21 +24,25 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 			}
 		}
 	}
+
 	first := n.gateway.Next()
 	start := first
 	if last.IsValid() && n.isAssignable(last.Next()) {
 		start = last.Next()
 	}
+
 	for address := start; ; {
 		foreign := slices.ContainsFunc(overlaps, func(u usedNetwork) bool { return u.prefix.Bits() > n.subnet.Bits() && u.prefix.Contains(address) })
 		if !used[address] && !foreign {
 			n.lastAddress = address
 			return address, nil
 		}
+
 		address = address.Next()
 		if !n.isAssignable(address) {
 			address = first
 		}
+
 		if address == start {
 			return netip.Addr{}, message.Errorf("%w in %s (%d in use)", runtime.ErrNoAddress, n.subnet, len(used)).
 				Advise("Configure a larger network.subnet")

@@ -22,12 +22,15 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	if err := checkID(spec.ID); err != nil {
 		return runtime.Attachment{}, err
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	records, err := n.records()
 	if err != nil {
 		return runtime.Attachment{}, err
 	}
+
 	old, known := records[spec.ID]
 	if known && n.isComplete(old) && isSameNetwork(old.Spec, spec) {
 		old.Spec.Hostname = spec.Hostname
@@ -36,20 +39,24 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	if err := errors.Join(checkPorts(ctx, spec, records), n.checkGang(spec, records)); err != nil {
 		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
 	}
+
 	overlaps, err := n.avoidOverlaps(records)
 	if err != nil {
 		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
 	}
+
 	r := record{Spec: spec, Address: old.Address}
 	if !known || !n.isAssignable(r.Address) {
 		if r.Address, err = n.freeAddress(records, overlaps); err != nil {
 			return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
 		}
 	}
+
 	err = n.remove(ctx, spec.ID, records)
 	if err == nil {
 		err = n.create(ctx, r, records)
 	}
+
 	if err != nil {
 		clean := n.remove(context.WithoutCancel(ctx), spec.ID, records)
 		// remove keeps the record if it can't set the firewall rules. Delete the record anyway: if the rules couldn't
@@ -98,6 +105,7 @@ func (n *Networks) create(ctx context.Context, r record, records map[string]reco
 	if err := n.saveRecord(r); err != nil {
 		return err
 	}
+
 	records[r.Spec.ID] = r
 	if _, err := n.ensureChains(ctx, records); err != nil {
 		return err
@@ -108,6 +116,7 @@ func (n *Networks) create(ctx context.Context, r record, records map[string]reco
 	if err := n.applyRules(ctx, records); err != nil {
 		return err
 	}
+
 	if err := makeNetNS(n.nsPath(r.Spec.ID), n.sysPath(r.Spec.ID), setLoopbackUp); err != nil {
 		return err
 	}
@@ -122,8 +131,10 @@ func (n *Networks) Detach(ctx context.Context, id string) error {
 	if err := checkID(id); err != nil {
 		return err
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	records, err := n.records()
 	if err != nil {
 		return err
@@ -139,6 +150,7 @@ func (n *Networks) remove(ctx context.Context, id string, records map[string]rec
 	if err := removeLink(n.linkName(id)); err != nil {
 		return err
 	}
+
 	r, known := records[id]
 	// Without a record, it is unknown whether the container was in a gang.
 	if !known || r.Spec.Gang != nil {
@@ -146,20 +158,24 @@ func (n *Networks) remove(ctx context.Context, id string, records map[string]rec
 			return err
 		}
 	}
+
 	if err := errors.Join(removeMountPoint(n.nsPath(id)), removeMountPoint(n.sysPath(id))); err != nil {
 		return err
 	}
+
 	delete(records, id)
 	if known {
 		if err := n.forgetNeighbour(r.Address); err != nil {
 			return err
 		}
 	}
+
 	if len(r.Spec.Ports) > 0 || r.Spec.Gang != nil {
 		if err := n.applyRules(ctx, records); err != nil {
 			return err
 		}
 	}
+
 	if r.Spec.Gang != nil {
 		if _, err := n.ensureChains(ctx, records); err != nil {
 			return err

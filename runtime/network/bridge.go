@@ -17,10 +17,12 @@ func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err erro
 	if err != nil {
 		return nil, nil, err
 	}
+
 	changed, err := n.ensureSysctls()
 	if err != nil {
 		return nil, nil, err
 	}
+
 	missing = append(missing, changed...)
 	if bridge.Attrs().Flags&net.FlagUp == 0 {
 		missing = append(missing, "bridge "+n.bridge+" was down")
@@ -38,16 +40,19 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 		missing = append(missing, "bridge "+n.bridge)
 		bridge, err = n.makeBridge()
 	}
+
 	if err != nil {
 		return nil, nil, err
 	}
 	if err := n.checkOwner(bridge); err != nil {
 		return nil, nil, err
 	}
+
 	addresses, err := netlink.AddrList(bridge, netlink.FAMILY_V4)
 	if err != nil {
 		return nil, nil, fmt.Errorf("list addresses on %s: %w", n.bridge, err)
 	}
+
 	want := netlink.Addr{IPNet: ipNetwork(n.gateway, n.subnet.Bits())}
 	has := false
 	for _, address := range addresses {
@@ -57,6 +62,7 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 			return nil, nil, fmt.Errorf("remove %s from %s: %w", address.IPNet, n.bridge, err)
 		}
 	}
+
 	if !has {
 		if err := n.checkMainRoutes(); err != nil {
 			return nil, nil, err
@@ -73,11 +79,13 @@ func (n *Networks) makeBridge() (netlink.Link, error) {
 	if err := n.checkMainRoutes(); err != nil {
 		return nil, err
 	}
+
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU, attrs.HardwareAddr = n.bridge, uplinkMTU(), macOf(n.gateway)
 	if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil {
 		return nil, fmt.Errorf("create bridge %s (requires root and the bridge kernel module): %w", n.bridge, err)
 	}
+
 	bridge, err := netlink.LinkByName(n.bridge)
 	if err == nil {
 		err = netlink.LinkSetAlias(bridge, n.owner())
@@ -85,6 +93,7 @@ func (n *Networks) makeBridge() (netlink.Link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("bridge %s: %w", n.bridge, err)
 	}
+
 	bridge.Attrs().Alias = n.owner()
 	return bridge, nil
 }

@@ -15,29 +15,36 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 			return nil, newNotInstalledError(program)
 		}
 	}
+
 	chains, err := run(ctx, "", "nft", "list", "chains")
 	if err != nil {
 		return nil, fmt.Errorf("can't use nftables (requires root and the nf_tables kernel module): %w", err)
 	}
+
 	bridge, err := findLink(n.bridge)
 	if err != nil {
 		return nil, err
 	}
+
 	if problem := n.DNSProblem().Message; problem != "" {
 		warnings = append(warnings, problem)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if bridge != nil {
 		if err := n.checkOwner(bridge); err != nil {
 			return nil, err
 		}
 	}
+
 	// A route of the host may overlap the containers' subnet. That is an error only if the operator has set the subnet:
 	// otherwise berthd can choose another one.
 	if err := n.checkMainRoutes(); err != nil && !n.choosesSubnet {
 		return nil, err
 	}
+
 	if !n.firewall.countsConnections(ctx) {
 		warnings = append(warnings, "nft_connlimit kernel module is missing, so one container can fill this node's conntrack table. "+
 			"Install your distribution's full kernel")
@@ -59,6 +66,7 @@ func findDroppingChains(chains, bridge string) (warnings []string) {
 		if rest, ok := strings.CutPrefix(line, "chain "); ok {
 			chain = strings.TrimSuffix(rest, " {")
 		}
+
 		ip4 := strings.HasPrefix(table, "ip ") || strings.HasPrefix(table, "inet ")
 		ours := table == "ip filter" && chain == "FORWARD"
 		if ip4 && !ours && strings.Contains(line, "hook forward") && strings.Contains(line, "policy drop") {

@@ -16,18 +16,22 @@ import (
 func (n *Networks) Clear(ctx context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if err := n.removeBridges(ctx); err != nil {
 		return err
 	}
+
 	ids, err := n.knownIDs()
 	if err != nil {
 		return err
 	}
+
 	for _, id := range ids {
 		if err := n.remove(ctx, id, nil); err != nil { // without records, remove sets no rules
 			return fmt.Errorf("network %s: %w", id, err)
 		}
 	}
+
 	return errors.Join(os.RemoveAll(n.dir), os.RemoveAll(n.subnetFile()),
 		os.RemoveAll(filepath.Join(n.runDir, "netns")), os.RemoveAll(filepath.Join(n.runDir, "sys")))
 }
@@ -39,10 +43,12 @@ func (n *Networks) removeBridges(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	if !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == n.bridge }) {
 		errs = append(errs, n.firewall.removeRules(ctx))
 	}
+
 	for _, bridge := range links {
 		name := bridge.Attrs().Name
 		// berth writes the owner of a bridge into the bridge's alias. A crash can leave a bridge without an alias; such a
@@ -50,6 +56,7 @@ func (n *Networks) removeBridges(ctx context.Context) error {
 		if n.checkOwner(bridge) != nil || name != n.bridge && bridge.Attrs().Alias == "" {
 			continue
 		}
+
 		for _, port := range links {
 			if port.Attrs().MasterIndex == bridge.Attrs().Index && port.Type() == "veth" {
 				errs = append(errs, removeLink(port.Attrs().Name))

@@ -20,9 +20,11 @@ func (n *Networks) Dial(ctx context.Context, id string, port int) (net.Conn, err
 		socket, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		return err
 	})
+
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := connect(ctx, os.NewFile(uintptr(socket), "socket"), port)
 	if err != nil {
 		return nil, fmt.Errorf("network %s: connect to port %d: %w", id, port, err)
@@ -63,9 +65,11 @@ func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = socket.SetWriteDeadline(time.Now()) })() // ends the wait
+
 	target := &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}
 	hasStarted := false
 	var failure error
+
 	// Write calls the function at once, and again whenever the socket is writable, until the function returns true.
 	err = raw.Write(func(fd uintptr) (done bool) {
 		if !hasStarted {
@@ -76,6 +80,7 @@ func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 		done, failure = connectResult(int(fd))
 		return done
 	})
+
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)

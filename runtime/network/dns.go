@@ -25,12 +25,14 @@ func (n *Networks) resolvConf() (text string, servers []netip.Addr) {
 			return text, servers
 		}
 	}
+
 	for _, server := range n.policy.Load().dns {
 		if reachable(server) {
 			text += "nameserver " + server.String() + "\n"
 			servers = append(servers, server)
 		}
 	}
+
 	if len(servers) == 0 {
 		return "# No DNS server on this node is reachable from containers. See network.dns in berthd.toml.\n", nil
 	}
@@ -41,14 +43,17 @@ func (n *Networks) resolvConf() (text string, servers []netip.Addr) {
 func (n *Networks) DNSProblem() message.Text {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if _, servers := n.resolvConf(); len(servers) > 0 {
 		return message.Text{}
 	}
+
 	raw, _ := os.ReadFile(n.resolvPaths[0]) // #nosec G304 -- a fixed place
 	cause := "no DNS server is configured on this node"
 	if _, named := pickServers(string(raw), func(netip.Addr) bool { return true }); len(named) > 0 {
 		cause = fmt.Sprintf("containers can't reach this node's DNS servers %s because their addresses are local, blocked or IPv6", named)
 	}
+
 	return message.New("DNS doesn't work in containers: %s", cause).
 		Advise(`Add a reachable server under [network] in /etc/berth/berthd.toml, e.g. dns = ["192.168.1.1"], then reload berthd`)
 }
@@ -60,6 +65,7 @@ func pickServers(resolv string, reachable func(netip.Addr) bool) (text string, s
 		if len(fields) < 2 {
 			continue
 		}
+
 		switch fields[0] {
 		case "nameserver":
 			if address, err := netip.ParseAddr(fields[1]); err == nil && reachable(address) {
@@ -82,11 +88,13 @@ func (n *Networks) reachableFilter() func(netip.Addr) bool {
 	if err != nil {
 		n.log.Warn("failed to list node addresses; containers may get an unreachable local DNS server", "error", err)
 	}
+
 	for _, address := range addresses {
 		if prefix, err := netip.ParsePrefix(address.String()); err == nil {
 			own[prefix.Addr()] = true
 		}
 	}
+
 	policy := n.policy.Load()
 	return func(address netip.Addr) bool {
 		contains := func(p netip.Prefix) bool { return p.Contains(address) }

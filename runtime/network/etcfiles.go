@@ -39,11 +39,13 @@ func writeInPlace(path, text string) error {
 	if old, err := os.ReadFile(path); err == nil && string(old) == text { // #nosec G304 -- below Dir
 		return nil
 	}
+
 	// The old text is overwritten before the file is cut, so that the file needs no new space on a full disk.
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o644) // #nosec G302 -- see above
 	if err != nil {
 		return err
 	}
+
 	if _, err = file.WriteString(text); err == nil {
 		err = file.Truncate(int64(len(text)))
 	}

@@ -65,12 +65,14 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 	} else if before != 0 && before == f.generation {
 		return nil
 	}
+
 	if _, err := run(ctx, text, "nft", "-f", "-"); err != nil {
 		// An existing table may have another structure, from another version of berth.
 		if _, retried := run(ctx, f.tableDeletion()+text, "nft", "-f", "-"); retried != nil {
 			return fmt.Errorf("apply rules to nftables table %s: %w", f.tableName(), err)
 		}
 	}
+
 	f.applied = text
 	f.generation = 0
 	if before != 0 && rulesetGeneration() == before+1 { // otherwise, another program has changed something too
@@ -88,6 +90,7 @@ func rulesetGeneration() uint32 {
 	if err != nil || len(replies) == 0 || len(replies[0]) < headerSize {
 		return 0
 	}
+
 	attributes, _ := nl.ParseRouteAttr(replies[0][headerSize:])
 	for _, a := range attributes {
 		if a.Attr.Type == unix.NFTA_GEN_ID && len(a.Value) == 4 {
@@ -108,10 +111,12 @@ func (f *firewall) repair(ctx context.Context, text string) (missing []string, e
 	if err := f.apply(ctx, text); err != nil {
 		return nil, err
 	}
+
 	after := f.list(ctx)
 	if after == "" {
 		return nil, fmt.Errorf("nftables table %s is missing after applying rules: %w", f.tableName(), runtime.ErrUnavailable)
 	}
+
 	f.listed = after
 	switch {
 	case before == "":

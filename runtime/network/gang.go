@@ -51,9 +51,11 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 		"CheckedMark":    checkedMark,
 		"ConnectionRate": connectionRate(),
 	})
+
 	if err != nil {
 		return err
 	}
+
 	var link netlink.Link
 	err = inNetNS(ns.Name(), func() error {
 		if _, err := run(ctx, rules.String(), "nft", "-f", "-"); err != nil { // before packets can flow
@@ -62,6 +64,7 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 		link, err = findLink(containerInterface)
 		return err
 	})
+
 	switch {
 	case err != nil:
 	case len(remoteHosts(gang)) == 0:
@@ -69,12 +72,14 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	case link == nil:
 		err = n.makeVXLAN(ns, r, mtu)
 	}
+
 	if err == nil {
 		err = inNetNS(ns.Name(), func() error { return n.configureGangLink(gang) })
 	}
 	if err != nil {
 		return err
 	}
+
 	for _, other := range n.localRanks(r, records) {
 		if !hasAddress(n.nsPath(other.Spec.ID), other.visibleAddress()) {
 			continue // the pair is created when the other rank's network is completed
@@ -112,6 +117,7 @@ func gangMTU(gang *runtime.GangSpec) int {
 			}
 		}
 	}
+
 	if len(sizes) == 0 {
 		return defaultMTU
 	}
@@ -141,6 +147,7 @@ func ensureIdlePair(exists bool, r record, mtu int) error {
 func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	gang := r.Spec.Gang
 	attrs := netlink.NewLinkAttrs()
+
 	// Older kernels refuse a name that an interface of the host has, such as eth0.
 	attrs.Name = "gang" + strings.TrimPrefix(n.linkName(r.Spec.ID), "berth")
 	attrs.MTU, attrs.HardwareAddr, attrs.Namespace = mtu, macOf(r.visibleAddress()), netlink.NsFd(int(ns.Fd()))
@@ -149,12 +156,14 @@ func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	if err := inNetNS(ns.Name(), func() error { return removeLink(attrs.Name) }); err != nil { // left by a crash
 		return err
 	}
+
 	if err := netlink.LinkAdd(vxlan); errors.Is(err, unix.EEXIST) {
 		return message.Errorf("VNI %d on UDP port %d is used by another process, possibly a second berthd: %w",
 			vxlan.VxlanId, n.gangPort, runtime.ErrUnavailable).Advise("Give each cluster its own network.gang_port")
 	} else if err != nil {
 		return fmt.Errorf("create VXLAN interface with VNI %d (requires the vxlan kernel module): %w", vxlan.VxlanId, err)
 	}
+
 	return inNetNS(ns.Name(), func() error {
 		link, err := netlink.LinkByName(attrs.Name)
 		if err != nil {
@@ -174,16 +183,19 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 	if err := ensureMAC(link, macOf(runtime.RankAddress(gang.Rank))); err != nil {
 		return err
 	}
+
 	if err := netlink.LinkSetUp(link); errors.Is(err, unix.EADDRINUSE) {
 		return message.Errorf("gang UDP port %d is used by another process: %w", n.gangPort, runtime.ErrUnavailable).
 			Advise("To find it: ss -ulpn")
 	} else if err != nil {
 		return fmt.Errorf("bring up %s: %w", containerInterface, err)
 	}
+
 	for rank, peer := range gang.Ranks {
 		if peer.Host == gang.Ranks[gang.Rank].Host {
 			continue
 		}
+
 		address := runtime.RankAddress(rank)
 		err := errors.Join(
 			netlink.NeighSet(&netlink.Neigh{
@@ -197,10 +209,12 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 			}),
 			netlink.NeighSet(neighbour(link, address)),
 		)
+
 		if err != nil {
 			return fmt.Errorf("add forwarding entries for %s to %s: %w", peer.Name, containerInterface, err)
 		}
 	}
+
 	own := netlink.Addr{IPNet: ipNetwork(runtime.RankAddress(gang.Rank), runtime.GangSubnet().Bits())}
 	if err := netlink.AddrReplace(link, &own); err != nil {
 		return fmt.Errorf("add address %s to %s: %w", own.IPNet, containerInterface, err)
@@ -225,12 +239,14 @@ func removeGangLinks(nsPath string) error {
 	if !isNetNS(nsPath) {
 		return nil
 	}
+
 	return inNetNS(nsPath, func() error {
 		links, err := listLinks()
 		links = slices.DeleteFunc(links, func(link netlink.Link) bool { return link.Type() != "vxlan" && link.Type() != "veth" })
 		if err != nil || len(links) == 0 {
 			return err
 		}
+
 		// Delete all interfaces as one group: each request takes tens of milliseconds, and a rank can have 64
 		// interfaces.
 		const group = 1
@@ -239,6 +255,7 @@ func removeGangLinks(nsPath string) error {
 				return fmt.Errorf("remove interface %s: %w", link.Attrs().Name, err)
 			}
 		}
+
 		request := nl.NewNetlinkRequest(unix.RTM_DELLINK, unix.NLM_F_ACK)
 		request.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
 		request.AddData(nl.NewRtAttr(unix.IFLA_GROUP, nl.Uint32Attr(group)))

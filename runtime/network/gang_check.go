@@ -28,12 +28,14 @@ func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record
 		return message.Errorf("container subnet %s overlaps gang subnet %s: %w", n.subnet, runtime.GangSubnet(), runtime.ErrUnavailable).
 			Advise("Change network.subnet")
 	}
+
 	self := gang.Ranks[gang.Rank]
 	for id, r := range records {
 		if other := r.Spec.Gang; id != spec.ID && other != nil && other.Ranks[other.Rank].VNI == self.VNI {
 			return fmt.Errorf("network %s is still using VNI %d: %w", id, self.VNI, runtime.ErrUnavailable)
 		}
 	}
+
 	if len(remoteHosts(gang)) == 0 {
 		return nil
 	}
@@ -53,6 +55,7 @@ func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 	if size := len(gang.Ranks); gang.Rank < 0 || gang.Rank >= size || size > most {
 		return fmt.Errorf("rank %d or gang size %d is out of range (max size %d): %w", gang.Rank, size, most, runtime.ErrInvalid)
 	}
+
 	hasRemote := len(remoteHosts(gang)) > 0
 	for rank, peer := range gang.Ranks {
 		taken := slices.ContainsFunc(gang.Ranks[:rank], func(m runtime.GangRank) bool { return m.VNI == peer.VNI })

@@ -42,11 +42,13 @@ func (n *Networks) connectRanks(a, b record, mtu int) error {
 			return err
 		}
 		defer nsB.Close()
+
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.MTU, attrs.HardwareAddr = rankLinkName(b), mtu, macOf(a.visibleAddress())
 		veth := netlink.NewVeth(attrs)
 		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = rankLinkName(a), macOf(b.visibleAddress()), uint32(mtu) // #nosec G115 -- at most 65535
 		veth.PeerNamespace = netlink.NsFd(int(nsB.Fd()))
+
 		// An existing end of the pair is stale: its peer is in an earlier namespace of the other rank.
 		if err := inNetNS(pathB, func() error { return removeLink(veth.PeerName) }); err != nil {
 			return err
@@ -64,6 +66,7 @@ func routeToRank(from, to record) error {
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(
 		netlink.LinkSetUp(link),
 		netlink.NeighSet(neighbour(link, to.visibleAddress())),

@@ -31,6 +31,7 @@ func gateProgram() []unix.SockFilter {
 		load, jumpIfEqual = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
 		protocol, mark    = 0xfffff000, 0xfffff014 // SKF_AD_PROTOCOL and SKF_AD_MARK of linux/filter.h, plus SKF_AD_OFF
 	)
+
 	return []unix.SockFilter{
 		{Code: load, K: protocol},
 		{Code: jumpIfEqual, K: unix.ETH_P_ARP, Jt: 3}, // to TC_ACT_OK, which lets the packet pass
@@ -57,6 +58,7 @@ func setGate(link netlink.Link) error {
 		Handle:    netlink.MakeHandle(0xffff, 0),
 		Parent:    netlink.HANDLE_CLSACT,
 	}})
+
 	if err == nil || errors.Is(err, unix.EEXIST) {
 		err = addGate(index)
 	}
@@ -73,6 +75,7 @@ func addGate(index int) error {
 	if err != nil {
 		return err
 	}
+
 	request := nl.NewNetlinkRequest(unix.RTM_NEWTFILTER, unix.NLM_F_CREATE|unix.NLM_F_ACK)
 	request.AddData(&nl.TcMsg{
 		Ifindex: int32(index), // #nosec G115 -- the index of an interface
@@ -80,6 +83,7 @@ func addGate(index int) error {
 		Parent:  netlink.HANDLE_MIN_EGRESS,
 		Info:    netlink.MakeHandle(gateID, nl.Swap16(unix.ETH_P_ALL)),
 	})
+
 	request.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("bpf")))
 	options := nl.NewRtAttr(nl.TCA_OPTIONS, nil)
 	options.AddRtAttr(nl.TCA_BPF_OPS_LEN, nl.Uint16Attr(uint16(len(program)))) // #nosec G115 -- a few instructions

@@ -55,6 +55,7 @@ func (h hostLinks) compare(addresses []netlink.Addr, usedAddress netip.Addr) (us
 			faster = i
 		}
 	}
+
 	// An interface without a speed may be a VPN that the operator wants, or the fast card of a virtual machine. So no
 	// other interface is suggested for it.
 	if used.SpeedMbit == 0 || faster.SpeedMbit <= used.SpeedMbit {
@@ -91,6 +92,7 @@ func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 	if link.Type() == "device" || link.Type() == "ipoib" {
 		return h.cardSpeed(attrs.Name)
 	}
+
 	hasParent := slices.Contains(lanKinds, link.Type()) && attrs.NetNsID < 0 // the parent of a veth is its other end
 	for _, lower := range h.all {
 		if lower.Attrs().MasterIndex == attrs.Index || hasParent && lower.Attrs().Index == attrs.ParentIndex {

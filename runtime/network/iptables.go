@@ -56,6 +56,7 @@ func setChains(ctx context.Context, chains ...acceptChain) (missing []string, er
 	if err != nil {
 		return nil, fmt.Errorf("list iptables rules: %w", err)
 	}
+
 	for _, chain := range chains {
 		commands := chain.corrections(listing)
 		if commands == "" {
@@ -64,6 +65,7 @@ func setChains(ctx context.Context, chains ...acceptChain) (missing []string, er
 		if _, err := run(ctx, "*filter\n"+commands+"COMMIT\n", "iptables-restore", "-w", "5", "--noflush"); err != nil {
 			return missing, fmt.Errorf("update iptables chain %s: %w", chain.name, err)
 		}
+
 		if len(chain.rules) > 0 {
 			missing = append(missing, "iptables chain "+chain.name)
 		}
@@ -91,6 +93,7 @@ func (c acceptChain) corrections(listing string) string {
 			jumpTooLate = true
 		}
 	}
+
 	reset := ":" + c.name + " - [0:0]\n" + strings.Repeat("-D "+jump+"\n", jumps) // declaring a chain empties it
 	correct := jumps == 1 && !jumpTooLate && slices.Equal(rules, c.rules)
 	switch {

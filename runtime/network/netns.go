@@ -68,20 +68,24 @@ func makeNetNS(path, sysFS string, prepare func() error) error {
 	if err := unix.Mknod(path, unix.S_IFREG|0o444, 0); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("create mount point %s: %w", path, err)
 	}
+
 	return onOwnThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("create network namespace (requires root): %w", err)
 		}
+
 		for _, scope := range []string{"all", "default"} {
 			if _, err := setSysctl("net/ipv6/conf/"+scope+"/disable_ipv6", "1"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
+
 		for name, value := range netSysctls {
 			if _, err := setSysctl(name, value); err != nil {
 				return err
 			}
 		}
+
 		if err := prepare(); err != nil {
 			return err
 		}
@@ -107,6 +111,7 @@ func removeMountPoint(path string) error {
 			return fmt.Errorf("unmount %s: %w", path, err)
 		}
 	}
+
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -67,6 +67,7 @@ func New(cfg Config) (*Networks, error) {
 	if cfg.Dir == "" || cfg.RunDir == "" {
 		return nil, errors.New("network: Dir and RunDir must be set")
 	}
+
 	n := &Networks{
 		bridge:        cfg.Bridge,
 		firewall:      &firewall{bridge: cfg.Bridge},
@@ -80,6 +81,7 @@ func New(cfg Config) (*Networks, error) {
 			"/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf", "/run/dnsmasq/resolv.conf",
 		},
 	}
+
 	var err error
 	if n.dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("network: %w", err)
@@ -90,17 +92,20 @@ func New(cfg Config) (*Networks, error) {
 	if !bridgeName.MatchString(n.bridge) {
 		return nil, fmt.Errorf("network.bridge must start with a letter and contain at most 15 letters, digits, dots and hyphens (got %q)", n.bridge)
 	}
+
 	subnet, ok := parseSubnet(cfg.Subnet)
 	if n.choosesSubnet {
 		subnet = n.storedSubnet()
 	} else if !ok {
 		return nil, fmt.Errorf("network.subnet must be an IPv4 network between /8 and /28, e.g. 10.89.0.0/16 (got %q)", cfg.Subnet)
 	}
+
 	n.setSubnet(subnet)
 	policy, err := ParsePolicy(cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	n.SetPolicy(policy)
 	return n, nil
 }

@@ -26,9 +26,11 @@ func ParsePolicy(cfg Config) (p Policy, err error) {
 		}
 		p.dns = append(p.dns, address)
 	}
+
 	if p.deny, err = parseNetworks("deny", cfg.Deny); err != nil {
 		return p, err
 	}
+
 	p.allow, err = parseNetworks("allow", cfg.Allow)
 	return p, err
 }
@@ -47,6 +49,7 @@ func parseNetworks(key string, texts []string) ([]netip.Prefix, error) {
 		}
 		all = append(all, prefix.Masked())
 	}
+
 	slices.SortStableFunc(all, func(a, b netip.Prefix) int { return a.Bits() - b.Bits() }) // widest first
 	var networks []netip.Prefix
 	for _, prefix := range all {

@@ -22,11 +22,13 @@ func checkPorts(ctx context.Context, spec runtime.NetworkSpec, records map[strin
 		if err := checkPort(port); err != nil {
 			return err
 		}
+
 		for _, other := range spec.Ports[:i] {
 			if collide(port, other) {
 				return fmt.Errorf("duplicate port %d: %w", port.HostPort, runtime.ErrInvalid)
 			}
 		}
+
 		for id, r := range records {
 			for _, other := range r.Spec.Ports {
 				if id != spec.ID && collide(port, other) {
@@ -34,6 +36,7 @@ func checkPorts(ctx context.Context, spec runtime.NetworkSpec, records map[strin
 				}
 			}
 		}
+
 		if err := checkPortFree(ctx, port); err != nil {
 			return err
 		}
@@ -81,25 +84,31 @@ func checkPortFree(ctx context.Context, port runtime.PublishedPort) error {
 func (n *Networks) MovePorts(ctx context.Context, replace func(hostIP string) string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	records, err := n.records()
 	if err != nil {
 		return err
 	}
+
 	hasMoved := false
 	for id, r := range records {
 		if !slices.ContainsFunc(r.Spec.Ports, func(p runtime.PublishedPort) bool { return p.HostIP != replace(p.HostIP) }) {
 			continue
 		}
+
 		r.Spec.Ports = slices.Clone(r.Spec.Ports)
 		for i := range r.Spec.Ports {
 			r.Spec.Ports[i].HostIP = replace(r.Spec.Ports[i].HostIP)
 		}
+
 		if err := n.saveRecord(r); err != nil {
 			return err
 		}
+
 		records[id] = r
 		hasMoved = true
 	}
+
 	if !hasMoved {
 		return nil
 	}

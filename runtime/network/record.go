@@ -63,6 +63,7 @@ func (n *Networks) attachment(r record) runtime.Attachment {
 		ResolvConf: filepath.Join(dir, "resolv.conf"),
 		Hosts:      filepath.Join(dir, "hosts"),
 	}
+
 	if prefix := roceRange(r.Spec); prefix.IsValid() {
 		a.RoCERange = prefix.String()
 	}
@@ -83,6 +84,7 @@ func (n *Networks) knownIDs() ([]string, error) {
 			}
 		}
 	}
+
 	slices.Sort(ids)
 	return slices.Compact(ids), nil
 }
@@ -94,6 +96,7 @@ func (n *Networks) records() (map[string]record, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := map[string]record{}
 	for _, id := range ids {
 		raw, err := os.ReadFile(filepath.Join(n.recordDir(id), recordName))
@@ -103,6 +106,7 @@ func (n *Networks) records() (map[string]record, error) {
 		if err != nil {
 			return nil, fmt.Errorf("network %s: %w", id, err)
 		}
+
 		var r record
 		if json.Unmarshal(raw, &r) == nil && r.Spec.ID == id && r.Address.Is4() {
 			all[id] = r
@@ -118,10 +122,12 @@ func (n *Networks) saveRecord(r record) error {
 	if err != nil {
 		return err
 	}
+
 	dir := n.recordDir(r.Spec.ID)
 	if err := os.MkdirAll(dir, 0o755); err != nil { // #nosec G301 -- files in it are mounted into containers
 		return err
 	}
+
 	path := filepath.Join(dir, recordName)
 	if err := os.WriteFile(path+".new", raw, 0o600); err != nil {
 		return err

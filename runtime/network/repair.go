@@ -23,31 +23,38 @@ import (
 func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	records, err := n.records()
 	if err != nil || len(records) == 0 && n.firewall.applied == "" {
 		return nil, err
 	}
+
 	if len(records) == 0 {
 		if err := n.moveIdleBridge(ctx, records); err != nil {
 			return nil, err
 		}
 	}
+
 	text, err := n.renderRules(ctx, records)
 	if err != nil {
 		return nil, err
 	}
+
 	rules, err := n.firewall.repair(ctx, text)
 	if err != nil || len(records) == 0 {
 		return rules, err
 	}
+
 	chains, err := n.ensureChains(ctx, records)
 	if err != nil {
 		return rules, err
 	}
+
 	bridge, missing, err := n.ensureHost()
 	if err != nil {
 		return slices.Concat(rules, chains), err
 	}
+
 	links, err := n.reconnect(ctx, bridge, records)
 	return slices.Concat(rules, chains, missing, links), err
 }

@@ -66,18 +66,22 @@ func (n *Networks) addRoCEInterfaces(ctx context.Context, spec runtime.NetworkSp
 	if len(spec.RoCEInterfaces) == 0 {
 		return nil
 	}
+
 	ns, err := os.Open(n.nsPath(spec.ID))
 	if err != nil {
 		return err
 	}
 	defer ns.Close()
+
 	err = inNetNS(ns.Name(), func() error {
 		_, err := run(ctx, roceRules, "nft", "-f", "-")
 		return err
 	})
+
 	if err != nil {
 		return fmt.Errorf("apply RoCE rules: %w", err)
 	}
+
 	address := roceRange(spec).Addr()
 	for i, card := range spec.RoCEInterfaces {
 		address = address.Next()
@@ -93,12 +97,15 @@ func addRoCEInterface(ns *os.File, card, name string, address netip.Addr) error 
 	if err != nil {
 		return err
 	}
+
 	attrs := netlink.NewLinkAttrs()
+
 	// Older kernels refuse a name that an interface of the host has, and some hosts have an rdma0.
 	attrs.Name, attrs.ParentIndex, attrs.Namespace = "berth-new-roce", parent.Attrs().Index, netlink.NsFd(int(ns.Fd()))
 	if err := netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: attrs, Mode: netlink.MACVLAN_MODE_BRIDGE}); err != nil {
 		return err
 	}
+
 	return inNetNS(ns.Name(), func() error {
 		link, err := netlink.LinkByName(attrs.Name)
 		if err == nil {
@@ -107,14 +114,17 @@ func addRoCEInterface(ns *os.File, card, name string, address netip.Addr) error 
 		if err != nil {
 			return err
 		}
+
 		for _, setting := range roceSysctls {
 			if _, err := setSysctl(fmt.Sprintf(setting[0], name), setting[1]); err != nil {
 				return err
 			}
 		}
+
 		if err := netlink.LinkSetUp(link); err != nil {
 			return err
 		}
+
 		return netlink.AddrAdd(link, &netlink.Addr{
 			IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(10, 128)},
 			Flags: unix.IFA_F_NODAD,

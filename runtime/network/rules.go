@@ -50,6 +50,7 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 	if err != nil {
 		return "", err
 	}
+
 	_, servers := n.resolvConf()
 	policy := n.policy.Load()
 	data := rules{
@@ -68,6 +69,7 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 		GangPort:          n.gangPort,
 		GangSenders:       gangSenders(records),
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(records)) { // the same records must give the same text
 		r := records[id]
 		for _, port := range r.Spec.Ports {
@@ -78,6 +80,7 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 			}
 		}
 	}
+
 	data.Targets = slices.Concat(data.Published, data.Anywhere)
 	var text strings.Builder
 	err = rulesTemplate.Execute(&text, data)

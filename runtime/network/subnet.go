@@ -79,6 +79,7 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	routes, err := listIPv4Routes()
 	for _, route := range routes {
 		isDefault := prefixLength(route) < minNetworkBits
@@ -90,6 +91,7 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 			used = append(used, usedNetwork{netip.PrefixFrom(address, prefixLength(route)), &route})
 		}
 	}
+
 	slices.SortStableFunc(used, func(a, b usedNetwork) int { return a.prefix.Bits() - b.prefix.Bits() })
 	servers := slices.Concat(n.servers, n.policy.Load().dns)
 	for _, path := range n.resolvPaths {
@@ -97,6 +99,7 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 		_, named := pickServers(string(raw), netip.Addr.Is4)
 		servers = append(servers, named...)
 	}
+
 	for _, address := range servers {
 		used = append(used, usedNetwork{prefix: netip.PrefixFrom(address, address.BitLen())})
 	}
@@ -139,16 +142,19 @@ func (n *Networks) avoidOverlaps(records map[string]record) ([]usedNetwork, erro
 	if err != nil || len(overlaps) == 0 {
 		return nil, err
 	}
+
 	subnet, ok := n.freeSubnet(used)
 	for id := range records {
 		ok = ok && !isNetNS(n.nsPath(id)) // a reboot leaves records without a namespace
 	}
+
 	if !ok {
 		return overlaps, nil
 	}
 	if err := errors.Join(os.MkdirAll(filepath.Dir(n.dir), 0o700), durablefile.Write(n.subnetFile(), []byte(subnet.String()+"\n"))); err != nil {
 		return nil, fmt.Errorf("save new container subnet: %w", err)
 	}
+
 	n.log.Warn("changed container subnet to avoid an overlap", "subnet", subnet, "before", n.subnet, "overlapped_with", overlaps[0].String())
 	n.setSubnet(subnet)
 	return nil, nil
@@ -189,6 +195,7 @@ func (n *Networks) checkRouteTo(address netip.Addr, bridge netlink.Link) error {
 	if len(routes) == 0 || routes[0].LinkIndex == bridge.Attrs().Index {
 		return nil
 	}
+
 	route := routes[0]
 	prefix := netip.PrefixFrom(address, prefixLength(route)).Masked()
 	if route.Table == unix.RT_TABLE_MAIN && prefix.Bits() < n.subnet.Bits() {
@@ -220,6 +227,7 @@ func (n *Networks) SubnetProblem() string {
 func (n *Networks) GangSubnetProblem() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	used, _ := n.usedNetworks() // Attach reports the error
 	gangs := runtime.GangSubnet()
 	if n.subnet.Overlaps(gangs) {

@@ -31,6 +31,7 @@ func (n *Networks) ensureSysctls() (changed []string, err error) {
 		if err != nil {
 			return changed, err
 		}
+
 		if wrote {
 			changed = append(changed, "sysctl "+s.name+" = "+s.value)
 		}

@@ -25,16 +25,19 @@ func uplinks() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	routes, err := allRoutes()
 	if err != nil {
 		return nil, fmt.Errorf("list routes: %w", err)
 	}
+
 	indexes := map[int]bool{}
 	for _, link := range links {
 		if master := link.Attrs().MasterIndex; master != 0 && (link.Type() == "device" || slices.Contains(lanKinds, link.Type())) {
 			indexes[master] = true
 		}
 	}
+
 	for _, route := range routes {
 		// Some VPNs for all traffic have two routes, for half of all addresses each.
 		if route.Type != unix.RTN_UNICAST || prefixLength(route) > 1 {
@@ -45,12 +48,14 @@ func uplinks() ([]string, error) {
 			indexes[hop.LinkIndex] = true
 		}
 	}
+
 	var names []string
 	for _, link := range links {
 		if indexes[link.Attrs().Index] {
 			names = append(names, link.Attrs().Name)
 		}
 	}
+
 	slices.Sort(names)
 	return names, nil
 }

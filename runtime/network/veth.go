@@ -128,6 +128,7 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 	if err := ensureMAC(outer, bridge.Attrs().HardwareAddr); err != nil { // see bypassBridge
 		return err
 	}
+
 	err := errors.Join(
 		netlink.LinkSetMaster(outer, bridge),
 		netlink.LinkSetIsolated(outer, true),
@@ -142,9 +143,11 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 		}),
 		netlink.NeighSet(neighbour(bridge, address)),
 	)
+
 	if err != nil {
 		return fmt.Errorf("connect %s to %s: %w", outer.Attrs().Name, n.bridge, err)
 	}
+
 	_ = bypassBridge(bridge, outer) // optional, so a kernel without act_mirred still runs containers
 	return nil
 }
@@ -164,6 +167,7 @@ func bypassBridge(bridge, outer netlink.Link) error {
 			Protocol:  unix.ETH_P_IP,
 		},
 	}
+
 	_ = netlink.FilterDel(filter) // it may lead to a deleted bridge
 	return netlink.FilterAdd(filter)
 }

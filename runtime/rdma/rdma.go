@@ -39,26 +39,31 @@ func (h Host) Find() (runtime.RDMA, error) {
 	if h.read("sys/module/ib_core/parameters/netns_mode") == "N" {
 		return runtime.RDMA{}, errors.New("RDMA devices are hidden from containers. Remove netns_mode=0 from the ib_core module options and reboot")
 	}
+
 	devices := h.activeDevices()
 	if len(devices) == 0 {
 		return runtime.RDMA{}, errors.New("no RDMA device has an active port. Check the output of rdma link, the ib_uverbs module, and the rdma.devices setting")
 	}
+
 	hasInfiniBand := slices.ContainsFunc(devices, func(d device) bool { return !d.isRoCE })
 	found := runtime.RDMA{IsRoCE: !hasInfiniBand}
 	for _, d := range devices {
 		if d.isRoCE != found.IsRoCE {
 			continue
 		}
+
 		node, err := h.node(d.verbs)
 		if err != nil {
 			return runtime.RDMA{}, err
 		}
+
 		found.Names = append(found.Names, d.name)
 		found.Nodes = append(found.Nodes, node)
 		if found.IsRoCE {
 			found.Interfaces = append(found.Interfaces, d.interfaces...)
 		}
 	}
+
 	switch node, err := h.node("rdma_cm"); {
 	case err == nil:
 		found.Nodes = append(found.Nodes, node)
@@ -75,6 +80,7 @@ func (h Host) activeDevices() (devices []device) {
 		if d.name == "" || len(h.Include) > 0 && !slices.Contains(h.Include, d.name) {
 			continue
 		}
+
 		ports := filepath.Join("sys/class/infiniband", d.name, "ports")
 		hasInfiniBand := false
 		for _, port := range h.list(ports) {
@@ -87,6 +93,7 @@ func (h Host) activeDevices() (devices []device) {
 				d.interfaces = append(d.interfaces, name)
 			}
 		}
+
 		d.isRoCE = !hasInfiniBand
 		if hasInfiniBand || len(d.interfaces) > 0 {
 			devices = append(devices, d)

@@ -81,6 +81,7 @@ func New(references ...string) *Fake {
 		programs:   map[string]Program{},
 		nextPid:    1000,
 	}
+
 	for _, reference := range references {
 		f.AddImage(reference)
 	}

@@ -46,14 +46,18 @@ func (f *Fake) Exec(ctx context.Context, id string, spec process.ExecSpec, strea
 	if err := f.enter(ctx, "Exec"); err != nil {
 		return 0, err
 	}
+
 	program, ended, err := f.program(id, spec)
 	if err != nil {
 		return 0, fmt.Errorf("exec in container %s: %w", id, err)
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	call, closeOutput := newCall(id, spec, streams, cancel)
 	defer closeOutput()
+
 	code := make(chan int, 1)
 	go func() { code <- program(ctx, call) }()
 	select {
@@ -72,6 +76,7 @@ func (f *Fake) Exec(ctx context.Context, id string, spec process.ExecSpec, strea
 func (f *Fake) program(id string, spec process.ExecSpec) (program Program, ended <-chan struct{}, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	c := f.containers[id]
 	switch {
 	case len(spec.Command) == 0:
@@ -81,6 +86,7 @@ func (f *Fake) program(id string, spec process.ExecSpec) (program Program, ended
 	case c.State != runtime.StateRunning:
 		return nil, nil, runtime.ErrNotRunning
 	}
+
 	if program = f.programs[spec.Command[0]]; program == nil {
 		program = suitePrograms[strings.Join(spec.Command, " ")]
 	}
@@ -100,6 +106,7 @@ func newCall(id string, spec process.ExecSpec, streams process.ExecStreams, fail
 	if call.Stdin == nil {
 		call.Stdin = strings.NewReader("")
 	}
+
 	call.Stdin = &input{Reader: call.Stdin, fail: fail}
 	stdout := &output{w: streams.Stdout, fail: fail}
 	stderr := &output{w: streams.Stderr, fail: fail}
@@ -108,6 +115,7 @@ func newCall(id string, spec process.ExecSpec, streams process.ExecStreams, fail
 	if spec.Terminal {
 		call.Stderr = stdout
 	}
+
 	return call, func() {
 		stdout.close()
 		stderr.close()
@@ -139,12 +147,14 @@ type output struct {
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.closed {
 		return 0, io.ErrClosedPipe
 	}
 	if o.w == nil {
 		return len(p), nil
 	}
+
 	n, err := o.w.Write(p)
 	if err != nil {
 		o.fail(err)
@@ -190,6 +200,7 @@ var suitePrograms = map[string]Program{
 				return 0
 			}
 		}
+
 		fmt.Fprint(call.Stdout, "resized\r\n")
 		fmt.Fprint(call.Stderr, "same\r\n")
 		line, _ := bufio.NewReader(call.Stdin).ReadString('\n')

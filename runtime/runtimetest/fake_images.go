@@ -25,12 +25,14 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...s
 	if err := f.enter(ctx, "Import"); err != nil {
 		return nil, err
 	}
+
 	stored := blobs{}
 	archive := imagearchive.Archive{StoreBlob: stored.store}
 	found, err := archive.Read(stream, name)
 	if err != nil {
 		return nil, err
 	}
+
 	images := make([]runtime.Image, len(found))
 	for i, image := range found {
 		images[i] = runtime.Image{Reference: image.Name, Digest: image.Target.Digest.String()}
@@ -38,8 +40,10 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...s
 			return nil, fmt.Errorf("%w: %w", runtime.ErrInvalid, err)
 		}
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	maps.Copy(f.blobs, stored)
 	for _, image := range images {
 		f.putImported(image)
@@ -70,8 +74,10 @@ func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, 
 	if err := f.enter(ctx, "Save"); err != nil {
 		return runtime.Saved{}, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	c := f.containers[spec.Container]
 	base, hasBase := f.images[spec.Base]
 	switch {
@@ -80,6 +86,7 @@ func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, 
 	case c.State != runtime.StateRunning:
 		return runtime.Saved{}, fmt.Errorf("container %s: %w", spec.Container, runtime.ErrNotRunning)
 	}
+
 	var manifest ocispec.Manifest
 	_ = json.Unmarshal(f.blobs[digest.Digest(base.Digest)], &manifest) // an image of a simulated registry has no blobs
 	manifest.Config = f.blobs.add([]byte("{}"))
@@ -88,6 +95,7 @@ func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, 
 	if err != nil {
 		return runtime.Saved{}, err
 	}
+
 	image := runtime.Image{Reference: spec.Name, Digest: f.blobs.add(text).Digest.String(), Size: base.Size + 1}
 	f.putImported(image)
 	return runtime.Saved{Image: image}, nil
@@ -108,12 +116,15 @@ func (f *Fake) PublishImage(ctx context.Context, reference, name string, _ ...st
 	if err := f.enter(ctx, "PublishImage"); err != nil {
 		return runtime.Image{}, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	own, exists := f.images[reference]
 	if !exists {
 		return runtime.Image{}, fmt.Errorf("image %s: %w", reference, runtime.ErrNotFound)
 	}
+
 	image := runtime.Image{Reference: name, Digest: own.Digest, Size: own.Size}
 	f.putImported(image)
 	return image, nil
@@ -201,6 +212,7 @@ func (b blobs) sizeOf(name digest.Digest) (int64, error) {
 	if err := json.Unmarshal(b[name], &manifest); err != nil {
 		return 0, fmt.Errorf("manifest %s: %w", name, err)
 	}
+
 	size := int64(len(b[name]))
 	for _, part := range append(manifest.Layers, manifest.Config) {
 		blob, ok := b[part.Digest]

@@ -21,8 +21,10 @@ func (f *Fake) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, 
 	if err := f.enter(ctx, "Create"); err != nil {
 		return runtime.Created{}, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	image, ok := f.images[spec.Image]
 	switch {
 	case spec.ID == "" || strings.ContainsAny(spec.ID, "/ "):
@@ -34,16 +36,19 @@ func (f *Fake) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, 
 	case spec.Digest != "" && spec.Digest != image.Digest:
 		return runtime.Created{}, fmt.Errorf("image %s is %s: %w", spec.Image, image.Digest, runtime.ErrNotFound)
 	}
+
 	for _, device := range spec.Devices {
 		if !f.devices[device] {
 			return runtime.Created{}, fmt.Errorf("device %s: %w", device, runtime.ErrInvalid)
 		}
 	}
+
 	f.nextPid++
 	labels := maps.Clone(spec.Labels)
 	if labels == nil {
 		labels = map[string]string{}
 	}
+
 	c := &container{
 		Container: runtime.Container{
 			ID:         spec.ID,
@@ -60,6 +65,7 @@ func (f *Fake) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, 
 		ended:       make(chan struct{}),
 		imageDigest: image.Digest,
 	}
+
 	f.containers[spec.ID] = c
 	return runtime.Created{CgroupPath: c.CgroupPath, Pid: c.Pid, StopSignal: c.StopSignal}, nil
 }
@@ -69,8 +75,10 @@ func (f *Fake) Start(ctx context.Context, id string) (runtime.Process, error) {
 	if err := f.enter(ctx, "Start"); err != nil {
 		return runtime.Process{}, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	c := f.containers[id]
 	if c == nil {
 		return runtime.Process{}, fmt.Errorf("container %s: %w", id, runtime.ErrNotFound)
@@ -78,6 +86,7 @@ func (f *Fake) Start(ctx context.Context, id string) (runtime.Process, error) {
 	if c.State != runtime.StateCreated {
 		return runtime.Process{}, fmt.Errorf("container %s was already started", id)
 	}
+
 	c.State = runtime.StateRunning
 	process := runtime.Process{Pid: c.Pid, StartedAt: time.Now().UTC()}
 	c.StartedAt = process.StartedAt
@@ -118,8 +127,10 @@ func (f *Fake) Signal(ctx context.Context, id string, signal int) error {
 	if err := f.enter(ctx, "Signal"); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	c := f.containers[id]
 	switch {
 	case c == nil:
@@ -129,6 +140,7 @@ func (f *Fake) Signal(ctx context.Context, id string, signal int) error {
 	case c.State == runtime.StateCreated || c.stuck:
 		return nil
 	}
+
 	behaviour, _ := c.behaviour()
 	switch unix.Signal(signal) {
 	case unix.SIGKILL:
@@ -151,18 +163,21 @@ func (f *Fake) Kill(ctx context.Context, id string) error {
 	if err := f.enter(ctx, "Kill"); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	c := f.containers[id]
 	if c == nil || c.State == runtime.StateExited {
 		f.mu.Unlock()
 		return nil
 	}
+
 	if !c.stuck {
 		c.finish(runtime.Exit{Known: true, Code: 128 + int(unix.SIGKILL)})
 		f.mu.Unlock()
 		return nil
 	}
 	f.mu.Unlock()
+
 	<-ctx.Done()
 	return fmt.Errorf("container %s is still running after SIGKILL: %w", id, context.Cause(ctx))
 }
@@ -238,17 +253,21 @@ func (f *Fake) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 	if err := f.enter(ctx, "Wait"); err != nil {
 		return runtime.Exit{}, err
 	}
+
 	f.mu.Lock()
 	c := f.containers[id]
 	f.mu.Unlock()
+
 	if c == nil {
 		return runtime.Exit{}, fmt.Errorf("container %s: %w", id, runtime.ErrNotFound)
 	}
+
 	select {
 	case <-c.ended:
 	case <-ctx.Done():
 		return runtime.Exit{}, ctx.Err()
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return c.Exit, nil
@@ -259,21 +278,26 @@ func (f *Fake) Delete(ctx context.Context, id string) error {
 	if err := f.enter(ctx, "Delete"); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	c := f.containers[id]
 	if c == nil {
 		return nil
 	}
+
 	switch c.State {
 	case runtime.StateRunning:
 		return fmt.Errorf("can't delete running container %s: %w", id, runtime.ErrInUse)
 	case runtime.StateCreated:
 		c.finish(runtime.Exit{Known: true, Code: 128 + int(unix.SIGKILL)}) // ends pending calls of Wait
 	}
+
 	if !c.StartedAt.IsZero() {
 		f.lifetimes[id] = c.Exit.At.Sub(c.StartedAt)
 	}
+
 	delete(f.containers, id)
 	return nil
 }

@@ -14,6 +14,7 @@ func (f *FakeNetworks) Listen(_ context.Context, id string, port int) (net.Liste
 	if _, ok := f.Attached(id); !ok {
 		return nil, fmt.Errorf("network %s: %w", id, runtime.ErrNotFound)
 	}
+
 	l := &fakeListener{port: port, conns: make(chan net.Conn), closed: make(chan struct{})}
 	stop := f.Serve(id, port, func(conn net.Conn) {
 		select {
@@ -22,6 +23,7 @@ func (f *FakeNetworks) Listen(_ context.Context, id string, port int) (net.Liste
 			conn.Close()
 		}
 	})
+
 	l.close = sync.OnceFunc(func() { stop(); close(l.closed) })
 	return l, nil
 }

@@ -128,15 +128,19 @@ func (f *FakeNetworks) Attach(ctx context.Context, spec runtime.NetworkSpec) (ru
 	if err := f.enter(ctx, "Attach"); err != nil {
 		return runtime.Attachment{}, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if err := f.check(spec); err != nil {
 		return runtime.Attachment{}, err
 	}
+
 	old, ok := f.attached[spec.ID]
 	if ok && slices.Equal(old.spec.Ports, spec.Ports) && old.spec.Gang.Equal(spec.Gang) {
 		return old.Attachment, nil
 	}
+
 	address := old.Address
 	if address == "" {
 		var err error
@@ -144,10 +148,12 @@ func (f *FakeNetworks) Attach(ctx context.Context, spec runtime.NetworkSpec) (ru
 			return runtime.Attachment{}, err
 		}
 	}
+
 	attachment, err := f.write(spec, address)
 	if err != nil {
 		return runtime.Attachment{}, err
 	}
+
 	spec.Ports = slices.Clone(spec.Ports)
 	f.attached[spec.ID] = fakeAttachment{spec, attachment}
 	return attachment, nil
@@ -157,6 +163,7 @@ func (f *FakeNetworks) check(spec runtime.NetworkSpec) error {
 	if spec.ID == "" || len(spec.ID) > 76 || strings.Trim(spec.ID, ".") == "" || strings.ContainsAny(spec.ID, "/ \n") {
 		return fmt.Errorf("network ID %q: %w", spec.ID, runtime.ErrInvalid)
 	}
+
 	for i, port := range spec.Ports {
 		address, err := netip.ParseAddr(port.HostIP)
 		twice := slices.ContainsFunc(spec.Ports[:i], func(other runtime.PublishedPort) bool { return other.HostPort == port.HostPort })
@@ -166,6 +173,7 @@ func (f *FakeNetworks) check(spec runtime.NetworkSpec) error {
 		if f.taken[port.HostPort] {
 			return fmt.Errorf("port %d: %w", port.HostPort, runtime.ErrPortTaken)
 		}
+
 		for id, other := range f.attached {
 			if id != spec.ID && slices.ContainsFunc(other.spec.Ports, func(p runtime.PublishedPort) bool { return p.HostPort == port.HostPort }) {
 				return fmt.Errorf("port %d is already published for %s: %w", port.HostPort, id, runtime.ErrPortTaken)
@@ -200,9 +208,11 @@ func (f *FakeNetworks) write(spec runtime.NetworkSpec, address string) (runtime.
 		ResolvConf: filepath.Join(dir, "resolv.conf"),
 		Hosts:      filepath.Join(dir, "hosts"),
 	}
+
 	if err := os.MkdirAll(dir, 0o755); err != nil { // #nosec G301 -- mounted into containers
 		return runtime.Attachment{}, err
 	}
+
 	for path, text := range map[string]string{
 		a.NetNS:      "",
 		a.ResolvConf: "nameserver 192.0.2.53\n",
@@ -245,11 +255,13 @@ func (f *FakeNetworks) Dial(ctx context.Context, id string, port int) (net.Conn,
 	if err := f.enter(ctx, "Dial"); err != nil {
 		return nil, err
 	}
+
 	f.mu.Lock()
 	_, ok := f.attached[id]
 	dial := f.dial
 	handle := f.served[fakePort{id, port}]
 	f.mu.Unlock()
+
 	switch {
 	case !ok:
 		return nil, fmt.Errorf("network %s: %w", id, runtime.ErrNotFound)
@@ -258,6 +270,7 @@ func (f *FakeNetworks) Dial(ctx context.Context, id string, port int) (net.Conn,
 	case handle == nil:
 		return nil, fmt.Errorf("dial 127.0.0.1:%d in network %s: connection refused", port, id)
 	}
+
 	ours, theirs := net.Pipe()
 	go handle(theirs)
 	return ours, nil

@@ -94,6 +94,7 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 	if err := f.enter(ctx, "Pull"); err != nil {
 		return runtime.Image{}, err
 	}
+
 	found, err := f.find(ctx, source)
 	if err == nil && found.Architecture != "" {
 		err = fmt.Errorf("%w: image %s is built for %s", runtime.ErrPlatform, source.Reference, found.Architecture)
@@ -101,6 +102,7 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 	if err != nil {
 		return runtime.Image{}, err
 	}
+
 	reached := oci.PullProgress{
 		Reference:  source.Reference,
 		DoneBytes:  remoteSize / 2,
@@ -108,14 +110,17 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 		Layers:     2,
 		LayersDone: 1,
 	}
+
 	progress(reached)
 	if err = f.enter(ctx, "Unpack"); err == nil && found.Damaged {
 		err = fmt.Errorf("%w: image %s: layer doesn't match its digest", runtime.ErrInvalid, source.Reference)
 	}
+
 	if err != nil {
 		progress(reached)
 		return runtime.Image{}, err
 	}
+
 	progress(oci.PullProgress{
 		Reference:  source.Reference,
 		DoneBytes:  remoteSize,
@@ -124,8 +129,10 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 		LayersDone: 2,
 		Unpacking:  true,
 	})
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	image := runtime.Image{
 		Reference:      source.Reference,
 		Digest:         found.digest,
@@ -133,9 +140,11 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 		Pulled:         time.Now().UTC().Truncate(time.Second),
 		StaysUntilUsed: source.StaysUntilUsed,
 	}
+
 	if reference, err := oci.ParseReference(source.Reference); err == nil && source.Scope != (oci.Scope{}) {
 		image.Reference = source.Scope.StoredName(reference.String())
 	}
+
 	f.putImage(image)
 	return image, nil
 }
@@ -170,6 +179,7 @@ func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, err
 			content = append(content, part.Data...)
 			size = part.Size
 		}
+
 		if err := fetched.store(name, 0, bytes.NewReader(content)); err != nil {
 			return nil, err
 		}
@@ -183,6 +193,7 @@ func (f *Fake) ask(source runtime.ImageSource) (remote, error) {
 	if source.Digest != "" {
 		pinned = source.Digest
 	}
+
 	host, _, _ := strings.Cut(name, "/")
 	if name == "" || strings.ContainsAny(name, " ?") || strings.ToLower(name) != name {
 		return remote{}, fmt.Errorf("%w: bad image name %q", runtime.ErrInvalid, source.Reference)
@@ -190,6 +201,7 @@ func (f *Fake) ask(source runtime.ImageSource) (remote, error) {
 	if !f.allows(host) {
 		return remote{}, fmt.Errorf("%w: registry %s isn't allowed", runtime.ErrDenied, host)
 	}
+
 	known := false
 	for reference, offered := range f.remotes {
 		known = known || strings.HasPrefix(reference, host+"/")
@@ -203,6 +215,7 @@ func (f *Fake) ask(source runtime.ImageSource) (remote, error) {
 			return offered, nil
 		}
 	}
+
 	if !known {
 		return remote{}, fmt.Errorf("%w: %s is unreachable", runtime.ErrRegistry, host)
 	}
@@ -223,8 +236,10 @@ func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.B
 	if err := f.enter(ctx, "ReadBlob"); err != nil {
 		return oci.BlobPart{}, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	for _, image := range f.images {
 		content, exists := f.blobs[digest.Digest(blob.Digest)]
 		size := int64(len(content))

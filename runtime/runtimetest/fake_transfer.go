@@ -23,6 +23,7 @@ func (f *FakeVolumes) Send(ctx context.Context, id string, base *chunks.List, st
 	if err := f.enter(ctx, "Send"); err != nil {
 		return err
 	}
+
 	image, before, err := f.pack(id, pause != nil)
 	if err == nil && before.mounted {
 		err = f.pauseBriefly(ctx, pause)
@@ -30,15 +31,18 @@ func (f *FakeVolumes) Send(ctx context.Context, id string, base *chunks.List, st
 	if err != nil {
 		return err
 	}
+
 	w, err := chunks.NewWriter(stream, base, before.sizeMiB)
 	end := int64(len(image) / chunks.Size)
 	for index := range base.All() {
 		end = max(end, index+1)
 	}
+
 	for index := int64(0); index < end && err == nil; index++ {
 		data := image[:min(len(image), chunks.Size)]
 		image, err = image[len(data):], cmp.Or(w.Put(index, chunks.SumOf(data), data), context.Cause(ctx))
 	}
+
 	if err = cmp.Or(err, f.checkUnused(id, before.uses)); err != nil {
 		return err
 	}
@@ -67,6 +71,7 @@ func (f *FakeVolumes) checkUnused(id string, uses int) error {
 func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	v, dir := f.volumes[id], f.hidden(id)
 	switch {
 	case v == nil:
@@ -76,6 +81,7 @@ func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error)
 	case v.mounted || v.holders > 0:
 		return nil, *v, fmt.Errorf("volume %s: %w", id, runtime.ErrInUse)
 	}
+
 	v.uses++
 	var image bytes.Buffer
 	err := tar.NewWriter(&image).AddFS(os.DirFS(dir))
@@ -106,10 +112,12 @@ func (f *FakeVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stre
 	if err := f.enter(ctx, "Receive"); err != nil {
 		return err
 	}
+
 	base, complete := f.listPart(spec.ID)
 	if complete {
 		return nil
 	}
+
 	reader, err := chunks.NewReader(stream, base, spec.SizeMiB)
 	for buffer := make([]byte, chunks.Size); err == nil; clear(buffer) {
 		var index int64
@@ -117,6 +125,7 @@ func (f *FakeVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stre
 			progress(f.putChunk(spec.ID, index, slices.Clone(buffer)))
 		}
 	}
+
 	if !errors.Is(err, io.EOF) {
 		return err
 	}
@@ -171,6 +180,7 @@ func unpackImage(image *tar.Reader, dir string) error {
 		return err
 	}
 	defer root.Close()
+
 	for err == nil {
 		var file *tar.Header
 		switch file, err = image.Next(); {

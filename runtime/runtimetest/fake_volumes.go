@@ -88,11 +88,14 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 	if err := f.enter(ctx, "Mount"); err != nil {
 		return "", err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if !volumeID.MatchString(spec.ID) || spec.SizeMiB < 8 {
 		return "", fmt.Errorf("volume %q of %d MiB: %w", spec.ID, spec.SizeMiB, runtime.ErrInvalid)
 	}
+
 	v := f.volumes[spec.ID]
 	if v == nil {
 		v = &fakeVolume{}
@@ -101,6 +104,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 		}
 		f.volumes[spec.ID] = v
 	}
+
 	v.uses++
 	v.sizeMiB = max(v.sizeMiB, spec.SizeMiB)
 	v.reserved = v.mounted && v.reserved || !spec.IsUnreserved
@@ -110,6 +114,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 	if err := os.Rename(f.hidden(spec.ID), f.path(spec.ID)); err != nil {
 		return "", err
 	}
+
 	v.mounted = true
 	return f.path(spec.ID), nil
 }
@@ -133,11 +138,14 @@ func (f *FakeVolumes) Unmount(ctx context.Context, id string) error {
 	if err := f.enter(ctx, "Unmount"); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if !volumeID.MatchString(id) {
 		return fmt.Errorf("volume %q: %w", id, runtime.ErrInvalid)
 	}
+
 	v := f.volumes[id]
 	if v == nil {
 		return nil
@@ -150,11 +158,14 @@ func (f *FakeVolumes) Remove(ctx context.Context, id string) error {
 	if err := f.enter(ctx, "Remove"); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if !volumeID.MatchString(id) {
 		return fmt.Errorf("volume %q: %w", id, runtime.ErrInvalid)
 	}
+
 	delete(f.parts, id)
 	v := f.volumes[id]
 	if v == nil {
@@ -166,6 +177,7 @@ func (f *FakeVolumes) Remove(ctx context.Context, id string) error {
 	if err := f.detach(id, v); err != nil {
 		return err
 	}
+
 	delete(f.volumes, id)
 	return os.RemoveAll(f.hidden(id))
 }
@@ -205,21 +217,26 @@ func (f *FakeVolumes) list(ctx context.Context, method string, isWanted func(id 
 	if err := f.enter(ctx, method); err != nil {
 		return nil, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	var list []runtime.Volume
 	for id, v := range f.volumes {
 		if !isWanted(id) {
 			continue
 		}
+
 		at := f.hidden(id)
 		if v.mounted {
 			at = f.path(id)
 		}
+
 		size, err := mebibytes(at)
 		if err != nil {
 			return nil, err
 		}
+
 		list = append(list, runtime.Volume{
 			ID:      id,
 			SizeMiB: v.sizeMiB,
@@ -228,6 +245,7 @@ func (f *FakeVolumes) list(ctx context.Context, method string, isWanted func(id 
 			DiskMiB: size,
 		})
 	}
+
 	slices.SortFunc(list, func(a, b runtime.Volume) int { return strings.Compare(a.ID, b.ID) })
 	return list, nil
 }
@@ -247,6 +265,7 @@ func mebibytes(dir string) (int64, error) {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
+
 		if info, err := entry.Info(); err == nil {
 			size += info.Size()
 		}

@@ -29,9 +29,11 @@ func (f *faults) Block(method string) (release func()) {
 	gate := make(chan struct{})
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.gates == nil {
 		f.gates = map[string]chan struct{}{}
 	}
+
 	f.gates[method] = gate
 	return sync.OnceFunc(func() {
 		f.mu.Lock()
@@ -47,17 +49,21 @@ func (f *faults) enter(ctx context.Context, method string) error {
 	f.mu.Lock()
 	gate := f.gates[method]
 	f.mu.Unlock()
+
 	if gate != nil {
 		select {
 		case <-gate:
 		case <-ctx.Done():
 		}
 	}
+
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if queued := f.failures[method]; len(queued) > 0 {
 		f.failures[method] = queued[1:]
 		return queued[0]

@@ -92,6 +92,7 @@ func Suite(t *testing.T, host Host) {
 			test.run(s, t)
 		})
 	}
+
 	if err := host.Runtime.RemoveImage(context.Background(), suiteImage); err != nil {
 		t.Errorf("remove the suite's image: %v", err)
 	}
@@ -109,6 +110,7 @@ func (s *suite) spec(t *testing.T, behaviour ...string) runtime.Spec {
 		}
 		return -1
 	}, path.Base(t.Name()))
+
 	return runtime.Spec{
 		ID:      id,
 		Image:   suiteImage,

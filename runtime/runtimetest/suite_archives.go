@@ -26,12 +26,14 @@ func rewrite(t *testing.T, archive []byte, keep func(*tar.Header) bool) []byte {
 		if err == io.EOF {
 			break
 		}
+
 		if err != nil {
 			t.Fatal(err)
 		}
 		if !keep(header) {
 			continue
 		}
+
 		if err := out.WriteHeader(header); err != nil {
 			t.Fatal(err)
 		}
@@ -39,6 +41,7 @@ func rewrite(t *testing.T, archive []byte, keep func(*tar.Header) bool) []byte {
 			t.Fatal(err)
 		}
 	}
+
 	if err := out.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -56,6 +59,7 @@ func extended(t *testing.T, archive []byte, name string, content []byte) []byte 
 	if _, err := out.Write(content); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := out.Flush(); err != nil { // Flush writes no end marker, because the original entries follow
 		t.Fatal(err)
 	}
@@ -84,17 +88,21 @@ func replaced(t *testing.T, archive []byte, prefix string, change func([]byte) [
 		if err == io.EOF {
 			break
 		}
+
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		content, err := io.ReadAll(in)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if strings.HasPrefix(header.Name, prefix) {
 			content = change(content)
 			header.Size = int64(len(content))
 		}
+
 		if err := out.WriteHeader(header); err != nil {
 			t.Fatal(err)
 		}
@@ -102,6 +110,7 @@ func replaced(t *testing.T, archive []byte, prefix string, change func([]byte) [
 			t.Fatal(err)
 		}
 	}
+
 	if err := out.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -115,6 +124,7 @@ func withoutUniqueNames(t *testing.T, index []byte) []byte {
 	if err := json.Unmarshal(index, &fields); err != nil {
 		t.Fatal(err)
 	}
+
 	manifests := fields["manifests"].([]any)
 	fields["manifests"] = append(manifests, manifests...)
 	content, err := json.Marshal(fields)
@@ -133,23 +143,28 @@ func dockerArchive(t *testing.T, archive []byte) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var manifest ocispec.Manifest
 	if err := json.Unmarshal(stored[found[0].Target.Digest], &manifest); err != nil {
 		t.Fatal(err)
 	}
+
 	unzipped, err := gzip.NewReader(bytes.NewReader(stored[manifest.Layers[0].Digest]))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	layer, err := io.ReadAll(unzipped)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	first := strings.Repeat("1", 64)
 	second := strings.Repeat("2", 64)
 	config := manifest.Config.Digest.Encoded() + ".json"
 	images := fmt.Sprintf(`[{"Config":%q,"RepoTags":["good:1"],"Layers":["%s/layer.tar"]},{"Config":%[1]q,"RepoTags":["second:1"],"Layers":["%[3]s/layer.tar"]}]`,
 		config, first, second)
+
 	var saved bytes.Buffer
 	out := tar.NewWriter(&saved)
 	for _, file := range []struct {
@@ -168,6 +183,7 @@ func dockerArchive(t *testing.T, archive []byte) []byte {
 			header.Typeflag = tar.TypeSymlink
 			header.Linkname = file.link
 		}
+
 		if err := out.WriteHeader(header); err != nil {
 			t.Fatal(err)
 		}
@@ -175,6 +191,7 @@ func dockerArchive(t *testing.T, archive []byte) []byte {
 			t.Fatal(err)
 		}
 	}
+
 	if err := out.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -44,6 +44,7 @@ func (s *suite) exitCode(t *testing.T) {
 	if err != nil || process.Pid == 0 || process.StartedAt.Before(before) {
 		t.Fatalf("Start gives %+v, %v", process, err)
 	}
+
 	exit := s.mustWait(t, spec.ID)
 	if !exit.Known || exit.Code != 7 || exit.OOM || exit.At.Before(before) {
 		t.Errorf("exit is %+v, want code 7", exit)
@@ -54,11 +55,13 @@ func (s *suite) exitCode(t *testing.T) {
 	if c := s.mustInspect(t, spec.ID); c.State != runtime.StateExited || c.Exit.Code != 7 || c.Pid != 0 {
 		t.Errorf("after its end the container is %+v", c)
 	}
+
 	for range 2 { // the call is idempotent
 		if err := s.Runtime.Delete(t.Context(), spec.ID); err != nil {
 			t.Errorf("Delete: %v", err)
 		}
 	}
+
 	_, err = s.Runtime.Inspect(t.Context(), spec.ID)
 	wantError(t, "Inspect of a deleted container", err, runtime.ErrNotFound)
 	_, err = s.Runtime.Wait(t.Context(), spec.ID)
@@ -97,9 +100,11 @@ func (s *suite) signals(t *testing.T) {
 	if err := s.Runtime.Signal(t.Context(), spec.ID, int(unix.SIGKILL)); err != nil {
 		t.Errorf("KILL: %v", err)
 	}
+
 	if exit := s.mustWait(t, spec.ID); exit.Code != 137 {
 		t.Errorf("exit is %+v, want code 137", exit)
 	}
+
 	err := s.Runtime.Signal(t.Context(), spec.ID, int(unix.SIGTERM))
 	wantError(t, "Signal after the end", err, runtime.ErrNotRunning)
 }
@@ -125,6 +130,7 @@ func (s *suite) killFrozen(t *testing.T) {
 			t.Fatalf("Freeze: %v", err)
 		}
 	}
+
 	if c := s.mustInspect(t, spec.ID); c.State != runtime.StateRunning {
 		t.Errorf("a frozen container is %s", c.State)
 	}
@@ -134,6 +140,7 @@ func (s *suite) killFrozen(t *testing.T) {
 	if exit := s.mustWait(t, spec.ID); exit.Code != 137 {
 		t.Errorf("exit is %+v, want code 137", exit)
 	}
+
 	if err := s.Runtime.Freeze(t.Context(), "nobody", true); err != nil {
 		t.Errorf("Freeze of a missing container: %v", err)
 	}
@@ -254,22 +261,26 @@ func (s *suite) list(t *testing.T) {
 		specs = append(specs, spec)
 		s.mustCreate(t, spec)
 	}
+
 	for _, spec := range specs[1:] {
 		if _, err := s.Runtime.Start(t.Context(), spec.ID); err != nil {
 			t.Fatalf("Start: %v", err)
 		}
 	}
+
 	s.mustWait(t, specs[2].ID)
 	list, err := s.Runtime.List(t.Context())
 	if err != nil {
 		t.Fatalf("List: %v", err)
 	}
+
 	want := []runtime.State{runtime.StateCreated, runtime.StateRunning, runtime.StateExited}
 	for i, spec := range specs {
 		at := slices.IndexFunc(list, func(c runtime.Container) bool { return c.ID == spec.ID })
 		if at < 0 {
 			t.Fatalf("List has %v, not %s", ids(list), spec.ID)
 		}
+
 		c := list[at]
 		if c.State != want[i] || c.Image != suiteImage || c.CreatedAt.IsZero() || (c.Pid == 0) != (want[i] == runtime.StateExited) {
 			t.Errorf("List gives %+v, want state %s", c, want[i])
@@ -288,6 +299,7 @@ func (s *suite) reopenRunning(t *testing.T) {
 	process := s.mustRun(t, spec)
 	again := s.Reopen(t)
 	defer again.Close()
+
 	if c, err := again.Inspect(t.Context(), spec.ID); err != nil || c.State != runtime.StateRunning || c.Pid != process.Pid {
 		t.Errorf("another client sees %+v, %v; want pid %d running", c, err, process.Pid)
 	}
@@ -305,9 +317,11 @@ func (s *suite) reopenEnded(t *testing.T) {
 	if _, err := s.Runtime.Start(t.Context(), spec.ID); err != nil {
 		t.Fatal(err)
 	}
+
 	s.mustWait(t, spec.ID)
 	again := s.Reopen(t)
 	defer again.Close()
+
 	exit, err := again.Wait(t.Context(), spec.ID)
 	if err != nil || (exit.Known && exit.Code != 4) {
 		t.Errorf("another client's Wait gives %+v, %v; want code 4 or an unknown code", exit, err)
@@ -335,12 +349,14 @@ func (s *suite) several(t *testing.T) {
 		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 			defer cancel()
+
 			if _, err := s.Runtime.Create(ctx, spec); err != nil {
 				return err
 			}
 			if _, err := s.Runtime.Start(ctx, spec.ID); err != nil {
 				return err
 			}
+
 			exit, err := s.Runtime.Wait(ctx, spec.ID)
 			if err != nil {
 				return err
@@ -351,6 +367,7 @@ func (s *suite) several(t *testing.T) {
 			return s.Runtime.Delete(ctx, spec.ID)
 		})
 	}
+
 	if err := group.Wait(); err != nil {
 		t.Error(err)
 	}

@@ -62,6 +62,7 @@ func (s *suite) exec(t *testing.T) {
 	if code != 7 || stdout != "to stdout\n" || stderr != "to stderr\n" {
 		t.Errorf("code %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
+
 	place := script(scriptPlace)
 	place.Env = []process.EnvVar{{Name: "MINE", Value: "a=b c"}}
 	place.Dir = "/etc"
@@ -79,11 +80,13 @@ func (s *suite) execInput(t *testing.T) {
 	if code, stdout, _ := s.mustExec(t, id, cat, nil); code != 0 || stdout != "" {
 		t.Errorf("without input: code %d, stdout %q", code, stdout)
 	}
+
 	for _, input := range []string{"", "a line\n", "no end of line", strings.Repeat("0123456789abcdef", 64<<10)} {
 		if code, stdout, _ := s.mustExec(t, id, cat, strings.NewReader(input)); code != 0 || stdout != input {
 			t.Errorf("for %d bytes of input the output has %d bytes, code %d", len(input), len(stdout), code)
 		}
 	}
+
 	broken := io.MultiReader(strings.NewReader("half"), failingReader{})
 	_, err := s.Runtime.Exec(t.Context(), id, cat, process.ExecStreams{Stdin: broken})
 	wantError(t, "Exec with input that breaks off", err, errBroken)
@@ -139,6 +142,7 @@ func (s *suite) execTerminal(t *testing.T) {
 	var shown screen
 	typed, typing := io.Pipe()
 	defer func() { _ = typing.Close() }()
+
 	sizes := make(chan process.TerminalSize)
 	ended := make(chan error, 1)
 	go func() {
@@ -148,6 +152,7 @@ func (s *suite) execTerminal(t *testing.T) {
 		}
 		ended <- err
 	}()
+
 	Eventually(t, "the first size is shown", func() bool { return shown.has("40 100\r\n") })
 	sizes <- resized
 	Eventually(t, "the new size is seen, and stderr shown", func() bool { return shown.has("resized\r\nsame\r\n") })
@@ -172,13 +177,16 @@ func (s *suite) execGivesUp(t *testing.T) {
 			_, err := s.Runtime.Exec(ctx, id, spec, process.ExecStreams{Stdout: &shown})
 			ended <- err
 		}()
+
 		Eventually(t, "it has started", func() bool { return shown.has("started") })
 		cancel(errBroken)
 		wantError(t, "Exec", <-ended, errBroken)
 	}
+
 	if c := s.mustInspect(t, id); c.State != runtime.StateRunning {
 		t.Errorf("the container is %s", c.State)
 	}
+
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := s.Runtime.Exec(cancelled, id, script(scriptStreams), process.ExecStreams{})
@@ -195,6 +203,7 @@ func (s *suite) execRefused(t *testing.T) {
 	if _, err := s.Runtime.Start(t.Context(), spec.ID); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, args := range [][]string{nil, {"no-such-command"}, {"/no/such/command"}} {
 		_, err := s.Runtime.Exec(t.Context(), spec.ID, process.ExecSpec{Command: args}, process.ExecStreams{})
 		wantError(t, "Exec of "+strings.Join(args, " "), err, runtime.ErrInvalid)
@@ -202,6 +211,7 @@ func (s *suite) execRefused(t *testing.T) {
 			t.Errorf("the error is %v, want the command in it", err)
 		}
 	}
+
 	lost := script(scriptStreams)
 	lost.Dir = noDir
 	_, err = s.Runtime.Exec(t.Context(), spec.ID, lost, process.ExecStreams{})
@@ -209,6 +219,7 @@ func (s *suite) execRefused(t *testing.T) {
 	if err := s.Runtime.Kill(t.Context(), spec.ID); err != nil {
 		t.Fatal(err)
 	}
+
 	s.mustWait(t, spec.ID)
 	_, err = s.Runtime.Exec(t.Context(), spec.ID, script(scriptStreams), process.ExecStreams{})
 	wantError(t, "Exec in an ended container", err, runtime.ErrNotRunning)
@@ -222,11 +233,13 @@ func (s *suite) execKilled(t *testing.T) {
 		code int
 		err  error
 	}
+
 	ended := make(chan end, 1)
 	go func() {
 		code, err := s.Runtime.Exec(t.Context(), id, script(scriptForever), process.ExecStreams{Stdout: &shown})
 		ended <- end{code, err}
 	}()
+
 	Eventually(t, "it has started", func() bool { return shown.has("started") })
 	if err := s.Runtime.Kill(t.Context(), id); err != nil {
 		t.Fatal(err)

@@ -21,20 +21,24 @@ func (s *suite) images(t *testing.T) {
 		if again := s.mustImport(t, "good:1"); again != image {
 			t.Errorf("imported again: %+v, was %+v", again, image)
 		}
+
 		s.wantImages(t, image)
 		named, err := s.Runtime.Import(t.Context(), bytes.NewReader(zipped(t, s.Archive(t, "good:1"))), "another:2")
 		if err != nil || len(named) != 1 || named[0].Reference != "another:2" || named[0].Digest != image.Digest {
 			t.Fatalf("a compressed archive under another name: %+v, %v", named, err)
 		}
+
 		s.wantImages(t, named[0], image)
 		for _, reference := range []string{"good:1", "another:2"} {
 			if err := s.Runtime.RemoveImage(t.Context(), reference); err != nil {
 				t.Errorf("RemoveImage: %v", err)
 			}
 		}
+
 		wantError(t, "second RemoveImage", s.Runtime.RemoveImage(t.Context(), "good:1"), runtime.ErrNotFound)
 		s.wantImages(t)
 	})
+
 	good := s.Archive(t, "good:1")
 	s.importDockerArchives(t, good)
 	for name, archive := range map[string][]byte{
@@ -72,6 +76,7 @@ func (s *suite) importDockerArchives(t *testing.T, good []byte) {
 			t.Errorf("RemoveImage: %v", err)
 		}
 	})
+
 	t.Run("import of what old versions of docker save write", func(t *testing.T) {
 		images, err := s.Runtime.Import(t.Context(), bytes.NewReader(dockerArchive(t, good)), "")
 		if err != nil || len(images) != 2 || images[0].Reference != "good:1" || images[1].Reference != "second:1" || images[0].Digest != images[1].Digest {

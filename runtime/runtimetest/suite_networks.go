@@ -120,6 +120,7 @@ func (s *networkSuite) attachDetach(t *testing.T) {
 	if address, err := netip.ParseAddr(a.Address); err != nil || !address.Is4() {
 		t.Errorf("address %q", a.Address)
 	}
+
 	for path, words := range map[string][]string{
 		a.NetNS:      nil,
 		a.ResolvConf: nil,
@@ -132,12 +133,14 @@ func (s *networkSuite) attachDetach(t *testing.T) {
 		if _, err := os.Stat(path); err != nil {
 			t.Error(err)
 		}
+
 		for _, word := range words {
 			if !strings.Contains(string(raw), word) {
 				t.Errorf("%s has no %q:\n%s", path, word, raw)
 			}
 		}
 	}
+
 	if diff := cmp.Diff([]string{"one"}, s.list(t)); diff != "" {
 		t.Errorf("List (-want +got):\n%s", diff)
 	}
@@ -147,6 +150,7 @@ func (s *networkSuite) attachDetach(t *testing.T) {
 	if list := s.list(t); len(list) != 0 {
 		t.Errorf("List after Detach: %v", list)
 	}
+
 	if _, err := os.Stat(a.NetNS); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the namespace still exists after Detach: %v", err)
 	}
@@ -212,9 +216,11 @@ func (s *networkSuite) noAddress(t *testing.T) {
 	for i := range s.Room {
 		addresses[s.attach(t, fmt.Sprintf("n%d", i)).Address] = true
 	}
+
 	if len(addresses) != s.Room {
 		t.Errorf("%d attachments have %d addresses", s.Room, len(addresses))
 	}
+
 	s.refused(t, runtime.NetworkSpec{ID: "more"}, runtime.ErrNoAddress)
 	if err := s.Networks.Detach(t.Context(), "n3"); err != nil {
 		t.Fatal(err)
@@ -236,6 +242,7 @@ func (s *networkSuite) dial(t *testing.T) {
 	for _, id := range []string{"one", "two"} {
 		s.Serve(t, id, s.attach(t, id), 8080)
 	}
+
 	for _, id := range []string{"one", "two", "one"} {
 		conn, err := s.Networks.Dial(t.Context(), id, 8080)
 		if err != nil {
@@ -247,6 +254,7 @@ func (s *networkSuite) dial(t *testing.T) {
 		}
 		conn.Close()
 	}
+
 	if conn, err := s.Networks.Dial(t.Context(), "one", 8081); err == nil {
 		conn.Close()
 		t.Error("Dial reaches a port without a listener")
@@ -282,6 +290,7 @@ func (s *networkSuite) reopen(t *testing.T) {
 	if diff := cmp.Diff([]string{"one"}, again.list(t)); diff != "" {
 		t.Errorf("List (-want +got):\n%s", diff)
 	}
+
 	again.repairs(t, false)
 	if diff := cmp.Diff(first, again.attach(t, "one", local(31001, 80))); diff != "" {
 		t.Errorf("Attach after a restart (-before +after):\n%s", diff)
@@ -289,6 +298,7 @@ func (s *networkSuite) reopen(t *testing.T) {
 	if second := again.attach(t, "two"); second.Address == first.Address {
 		t.Errorf("attachment two has the address %s of attachment one", second.Address)
 	}
+
 	again.refused(t, runtime.NetworkSpec{
 		ID:    "three",
 		Ports: []runtime.PublishedPort{local(31001, 80)},
@@ -322,6 +332,7 @@ func (s *networkSuite) several(t *testing.T) {
 			results <- errors.Join(err, s.Networks.Detach(t.Context(), id))
 		}()
 	}
+
 	for range each {
 		if err := <-results; err != nil {
 			t.Error(err)
@@ -333,6 +344,7 @@ func (s *networkSuite) listen(t *testing.T) {
 	if _, err := s.Networks.Listen(t.Context(), "one", 7180); !errors.Is(err, runtime.ErrNotFound) {
 		t.Errorf("without an attachment: %v", err)
 	}
+
 	s.attach(t, "one")
 	s.attach(t, "two")
 	l, err := s.Networks.Listen(t.Context(), "one", 7180)
@@ -340,6 +352,7 @@ func (s *networkSuite) listen(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	for _, id := range []string{"one", "two"} {
 		conn, err := s.Networks.Dial(t.Context(), id, 7180)
 		if (err == nil) != (id == "one") {

@@ -18,6 +18,7 @@ func (s *suite) pulls(t *testing.T) {
 	if s.Offer == nil {
 		return
 	}
+
 	for _, test := range []struct {
 		name string
 		run  func(*suite, *testing.T)
@@ -62,6 +63,7 @@ func (s *suite) pull(t *testing.T) {
 	if err != nil || !strings.HasPrefix(digest, "sha256:") {
 		t.Fatalf("Resolve gives %q, %v", digest, err)
 	}
+
 	s.wantImages(t) // Resolve pulls no image
 	var last oci.PullProgress
 	before := time.Now().UTC().Truncate(time.Second)
@@ -71,12 +73,14 @@ func (s *suite) pull(t *testing.T) {
 		}
 		last = p
 	})
+
 	if image.Reference != reference || image.Digest != digest || image.Size <= 0 || image.Pulled.Before(before) || image.Pulled.After(time.Now()) {
 		t.Errorf("pulled %+v, want %s with digest %s and the current time", image, reference, digest)
 	}
 	if last.Reference != reference || last.DoneBytes != last.TotalBytes || last.LayersDone != last.Layers || last.Layers == 0 || !last.Unpacking {
 		t.Errorf("at the end progress is %+v", last)
 	}
+
 	s.wantImages(t, image)
 	s.mustRemove(t, reference)
 }
@@ -112,6 +116,7 @@ func (s *suite) pullDigest(t *testing.T) {
 		_, err = s.Runtime.Pull(t.Context(), source, nil)
 		wantError(t, "Pull of an absent digest", err, runtime.ErrNotFound)
 	}
+
 	now, err := s.Runtime.Resolve(t.Context(), runtime.ImageSource{Reference: reference})
 	if err != nil {
 		t.Fatal(err)
@@ -137,6 +142,7 @@ func (s *suite) pullLogin(t *testing.T) {
 		}
 		s.wantImages(t)
 	}
+
 	s.mustPull(t, runtime.ImageSource{Reference: reference, Username: "ada", Password: "open-sesame"}, nil)
 	s.mustRemove(t, reference)
 }

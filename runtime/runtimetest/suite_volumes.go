@@ -76,6 +76,7 @@ func (s *volumesSuite) mount(t *testing.T) {
 	if !filepath.IsAbs(path) {
 		t.Errorf("the path %s isn't absolute", path)
 	}
+
 	var stat unix.Stat_t
 	if err := unix.Stat(path, &stat); err != nil {
 		t.Fatal(err)
@@ -113,6 +114,7 @@ func (s *volumesSuite) grow(t *testing.T) {
 		larger.SizeMiB = mib
 		return larger
 	}
+
 	path := s.mustMount(t, size(16))
 	write(t, filepath.Join(path, "file"), "kept")
 	for _, step := range []struct {
@@ -137,6 +139,7 @@ func (s *volumesSuite) badSpecs(t *testing.T) {
 		wantError(t, "Unmount of "+id, s.Volumes.Unmount(t.Context(), id), runtime.ErrInvalid)
 		wantError(t, "Remove of "+id, s.Volumes.Remove(t.Context(), id), runtime.ErrInvalid)
 	}
+
 	for _, size := range []int64{-1, 0, 7} {
 		small := spec("vol-1")
 		small.SizeMiB = size
@@ -163,6 +166,7 @@ func (s *volumesSuite) inUse(t *testing.T) {
 	volume := runtime.Volume{ID: "vol-1", SizeMiB: 16, Mounted: true, Path: path}
 	release := s.Hold(t, volume)
 	defer release()
+
 	s.mustUnmount(t, "vol-1")
 	s.mustMount(t, spec("vol-1")) // while the volume is in use
 	wantFile(t, filepath.Join(path, "file"), "kept")
@@ -182,10 +186,12 @@ func (s *volumesSuite) remove(t *testing.T) {
 	if _, err := os.Stat(path); err == nil {
 		t.Error("the directory of a removed volume is still there")
 	}
+
 	s.mustMount(t, spec("vol-1"))
 	if _, err := os.Stat(filepath.Join(path, "file")); err == nil {
 		t.Error("a new volume has a file of the removed one with its id")
 	}
+
 	s.mustUnmount(t, "vol-1")
 	s.mustRemove(t, "vol-1")
 	s.want(t)
@@ -200,6 +206,7 @@ func (s *volumesSuite) list(t *testing.T) {
 		runtime.Volume{ID: "vol-a", SizeMiB: 16, Path: a},
 		runtime.Volume{ID: "vol-b", SizeMiB: 16, Mounted: true, Path: b},
 	)
+
 	list, err := s.Volumes.List(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -210,9 +217,11 @@ func (s *volumesSuite) list(t *testing.T) {
 	if got, err := s.Volumes.ListMounted(t.Context()); err != nil || len(got) != 1 || got[0].Path != b {
 		t.Errorf("ListMounted = %v, %v, want vol-b", got, err)
 	}
+
 	if got, err := s.Volumes.Inspect(t.Context(), "vol-a"); err != nil || got != list[0] {
 		t.Errorf("Inspect = %v, %v, want %v", got, err, list[0])
 	}
+
 	for _, id := range []string{"vol-c", "", "../images/vol-a"} {
 		if _, err := s.Volumes.Inspect(t.Context(), id); !errors.Is(err, runtime.ErrNotFound) {
 			t.Errorf("Inspect(%q) = %v, want ErrNotFound", id, err)
@@ -249,11 +258,13 @@ func (s *volumesSuite) oneAtOnce(t *testing.T) {
 				t.Errorf("Mount: %v", err)
 			}
 		})
+
 		all.Go(func() {
 			if err := WhileInUse(func() error { return s.Volumes.Unmount(t.Context(), "vol-1") }); err != nil {
 				t.Errorf("Unmount: %v", err)
 			}
 		})
+
 		all.Go(func() {
 			if _, err := s.Volumes.List(t.Context()); err != nil {
 				t.Errorf("List: %v", err)
@@ -273,6 +284,7 @@ func (s *volumesSuite) manyAtOnce(t *testing.T) {
 					t.Errorf("Mount of %s: %v", id, err)
 					return
 				}
+
 				if err := os.WriteFile(filepath.Join(path, id), nil, 0o600); err != nil {
 					t.Error(err)
 				}
@@ -282,6 +294,7 @@ func (s *volumesSuite) manyAtOnce(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	s.want(t)
 }
@@ -346,6 +359,7 @@ func write(t *testing.T, path, text string) {
 		t.Fatal(err)
 	}
 	defer file.Close()
+
 	if _, err := file.WriteString(text); err != nil {
 		t.Fatal(err)
 	}

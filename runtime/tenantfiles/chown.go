@@ -39,19 +39,23 @@ func (c *Chown) changeTree(ctx context.Context, parent *os.File, name string, de
 	if err := unix.Fstatat(int(parent.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return err
 	}
+
 	if stat.Uid != c.UID {
 		if err := unix.Fchownat(int(parent.Fd()), name, int(c.UID), int(c.GID), unix.AT_SYMLINK_NOFOLLOW); err != nil {
 			return err
 		}
 	}
+
 	if stat.Mode&unix.S_IFMT != unix.S_IFDIR || depth == maxChownDepth {
 		return nil
 	}
+
 	dir, err := openDir(parent, name)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
+
 	count := 0
 	return forEachName(ctx, dir, func(entry string) error {
 		count++
@@ -61,6 +65,7 @@ func (c *Chown) changeTree(ctx context.Context, parent *os.File, name string, de
 		if err := c.changeTree(ctx, dir, entry, depth+1); err != nil {
 			return err
 		}
+
 		c.finished[depth] = count
 		c.finished[depth+1] = 0 // for the next subdirectory
 		return nil

@@ -37,6 +37,7 @@ func RemoveAll(ctx context.Context, parent *os.File, name string) error {
 func removeFor(ctx context.Context, limit time.Duration, parent *os.File, name string) error {
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	for {
 		err := removeEmpty(parent, name)
 		if errors.Is(err, unix.ENOTEMPTY) {
@@ -45,6 +46,7 @@ func removeFor(ctx context.Context, limit time.Duration, parent *os.File, name s
 				continue
 			}
 		}
+
 		switch {
 		case err == nil:
 			return nil
@@ -62,6 +64,7 @@ func emptyTree(ctx context.Context, parent *os.File, name string) error {
 		return err
 	}
 	defer top.Close()
+
 	t := &tree{top: top}
 	return forEachName(ctx, top, func(entry string) error {
 		if err := t.removeShallow(ctx, entry); err != nil {
@@ -96,10 +99,12 @@ func (t *tree) removeShallow(ctx context.Context, name string) error {
 		if !errors.Is(err, unix.ENOTEMPTY) {
 			return err
 		}
+
 		dir, err := openDir(t.top, name)
 		if err != nil {
 			return err
 		}
+
 		err = forEachName(ctx, dir, func(entry string) error {
 			err := removeEmpty(dir, entry)
 			if errors.Is(err, unix.ENOTEMPTY) {
@@ -107,6 +112,7 @@ func (t *tree) removeShallow(ctx context.Context, name string) error {
 			}
 			return err
 		})
+
 		dir.Close()
 		if err != nil {
 			return err
@@ -154,6 +160,7 @@ func forEachName(ctx context.Context, dir *os.File, do func(name string) error) 
 		if err := ctx.Err(); err != nil { // also if a damaged directory is never empty
 			return err
 		}
+
 		names, err := dir.Readdirnames(namesPerRead)
 		for _, name := range names {
 			if err := ctx.Err(); err != nil {
@@ -163,6 +170,7 @@ func forEachName(ctx context.Context, dir *os.File, do func(name string) error) 
 				return err
 			}
 		}
+
 		if errors.Is(err, io.EOF) {
 			return nil
 		}

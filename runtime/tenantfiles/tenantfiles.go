@@ -63,21 +63,25 @@ func Open(root, name string) (*os.File, os.FileInfo, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	dir, err := os.OpenRoot(root)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer func() { _ = dir.Close() }()
+
 	path = "." + path
 	if info, err := dir.Lstat(path); err != nil {
 		return nil, nil, err
 	} else if !info.Mode().IsRegular() { // opening a device can change the device
 		return nil, nil, errNotRegular(name)
 	}
+
 	file, err := dir.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	info, err := file.Stat()
 	if err != nil || !info.Mode().IsRegular() {
 		return nil, nil, errors.Join(errNotRegular(name), err, file.Close())
@@ -92,6 +96,7 @@ func ReadFile(root, name string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	defer file.Close()
+
 	content, err := io.ReadAll(io.LimitReader(file, limit+1))
 	if err != nil {
 		return nil, err

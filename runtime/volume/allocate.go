@@ -21,15 +21,18 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	if v.thin {
 		return nil
 	}
+
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(image.Fd()), &stat); err != nil {
 		return err
 	}
+
 	size = max(size, stat.Size)
 	missing := (size - stat.Blocks*sectorSize) / mebibyte
 	if missing <= 0 {
 		return nil
 	}
+
 	v.evictStagedFor(missing)
 	free, _, err := diskSpace(v.dir)
 	if err != nil {
@@ -39,6 +42,7 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 		return fmt.Errorf("volume needs %s more, but %s has only %s free (%s reserved): %w",
 			words.Size(missing), v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
 	}
+
 	err = unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
 	switch {
 	case errors.Is(err, unix.EOPNOTSUPP):
@@ -69,6 +73,7 @@ func deallocateUnwritten(image *os.File) error {
 		if err != nil {
 			return ignoreHoleErrors(err)
 		}
+
 		end, err = unix.Seek(fd, start, unix.SEEK_DATA)
 		if errors.Is(err, unix.ENXIO) { // no data until the end of the file
 			end, err = unix.Seek(fd, 0, io.SeekEnd)

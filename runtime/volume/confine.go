@@ -44,13 +44,16 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 	if err != nil {
 		return err
 	}
+
 	id := newToolID()
 	defer func() { err = errors.Join(err, image.Chmod(0o600), image.Chown(0, 0)) }()
 	// The group can't enter the directory of the images, so only a process with the descriptor can open the image.
 	if err := errors.Join(image.Chown(0, int(id)), image.Chmod(0o660)); err != nil {
 		return err
 	}
+
 	var output toolOutput
+
 	// The shell waits for a line of input, so the tool can't fork or exit before runWatched has found its namespace.
 	shell := []string{"-c", `read -r line || exit 125; exec "$0" "$@"`, path} // e2fsck uses 1 and 2 for success
 	command := exec.CommandContext(ctx, "/bin/sh", slices.Concat(shell, t.options, []string{toolImage})...)
@@ -66,6 +69,7 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 		Setsid:     true,
 		Pdeathsig:  syscall.SIGKILL, // the next daemon must be the only writer of the image
 	}
+
 	err = runWatched(command)
 	return t.explain(err, output)
 }
@@ -77,11 +81,14 @@ func runWatched(command *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
+
 	goruntime.LockOSThread() // the end of this thread would send Pdeathsig
 	defer goruntime.UnlockOSThread()
+
 	if err := command.Start(); err != nil {
 		return err
 	}
+
 	process := fmt.Sprintf("/proc/%d", command.Process.Pid)
 	_ = os.WriteFile(process+"/oom_score_adj", []byte("1000"), 0) // it inherited the daemon's protection from the OOM killer
 	network, err := os.Open(process + "/ns/net")
@@ -89,6 +96,7 @@ func runWatched(command *exec.Cmd) error {
 		defer killAllIn(network)
 		_, err = stdin.Write([]byte("\n"))
 	}
+
 	_ = stdin.Close() // without the line, the shell exits instead of running the tool
 	return cmp.Or(err, command.Wait())
 }
@@ -101,6 +109,7 @@ func killAllIn(network *os.File) {
 	if host, hostErr := os.Stat("/proc/self/ns/net"); err != nil || hostErr != nil || os.SameFile(own, host) {
 		return
 	}
+
 	const maxPasses = 100 // they may fork meanwhile
 	for pass, found := 0, true; found && pass < maxPasses; pass++ {
 		found = false
@@ -111,6 +120,7 @@ func killAllIn(network *os.File) {
 				found = syscall.Kill(pid, syscall.SIGKILL) == nil || found
 			}
 		}
+
 		if found {
 			time.Sleep(10 * time.Millisecond)
 		}

@@ -16,11 +16,13 @@ func (v *Volumes) createVolume(ctx context.Context, spec runtime.VolumeSpec) err
 	if err := v.checkFreeSpace(spec.SizeMiB); err != nil {
 		return err
 	}
+
 	work := unfinishedPrefix + spec.ID
 	if err := v.images.RemoveAll(work); err != nil {
 		return err
 	}
 	defer func() { _ = v.images.RemoveAll(work) }() // removeLeftovers tries again after a failure
+
 	image := filepath.Join(work, "image")
 	if err := v.buildImage(ctx, work, image, spec); err != nil {
 		return markNoSpace(err)
@@ -36,6 +38,7 @@ func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runti
 	if err := v.images.MkdirAll(content, 0o755); err != nil {
 		return err
 	}
+
 	// The marker file later proves that a mounted file system is this volume.
 	marker := filepath.Join(content, markerName)
 	if err := v.images.WriteFile(marker, []byte(spec.ID+"\n"), 0o444); err != nil {
@@ -44,11 +47,13 @@ func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runti
 	if err := errors.Join(v.images.Chmod(content, 0o755), v.images.Chmod(marker, 0o444)); err != nil { // independent of the umask
 		return err
 	}
+
 	file, err := v.images.OpenFile(image, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
+
 	if err := file.Truncate(spec.SizeMiB * mebibyte); err != nil {
 		return err
 	}
@@ -72,6 +77,7 @@ func (v *Volumes) mkfs(ctx context.Context, content string, image *os.File) erro
 		return err
 	}
 	defer dir.Close()
+
 	return tool{
 		name:  "mkfs.ext4",
 		input: dir,

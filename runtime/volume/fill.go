@@ -33,15 +33,18 @@ func (v *Volumes) fillPart(ctx context.Context, spec runtime.VolumeSpec, base *c
 	if err != nil {
 		return err
 	}
+
 	part, err := v.images.OpenFile(spec.ID+partSuffix, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
 	defer part.Close()
+
 	_, _ = unix.FcntlInt(part.Fd(), unix.F_SETFL, unix.O_DIRECT) // spares the page cache, if the file system can
 	if err := part.Truncate(reader.Chunks * chunks.Size); err != nil {
 		return err
 	}
+
 	queue := make(chan chunk, queuedChunks)
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return v.writeChunks(part, queue, progress) })
@@ -64,6 +67,7 @@ func readChunks(ctx context.Context, reader *chunks.Reader, queue chan<- chunk) 
 		case sum == chunks.Sum{}:
 			data = nil
 		}
+
 		select {
 		case queue <- chunk{index, data}:
 		case <-ctx.Done():
@@ -78,10 +82,12 @@ func (v *Volumes) writeChunks(part *os.File, queue <-chan chunk, progress func(i
 		if unix.Fstat(int(part.Fd()), &stat) == nil {
 			progress(stat.Blocks * sectorSize / mebibyte)
 		}
+
 		next, ok := <-queue
 		if !ok {
 			return part.Sync()
 		}
+
 		err := v.writeChunk(part, next)
 		if err == nil && n%chunksPerSync == 0 {
 			err = part.Sync()

@@ -73,6 +73,7 @@ func checkAfter(ctx context.Context, image *os.File, options ...string) error {
 	if err := cmp.Or(e2fsck("-f", "-n").run(ctx, image), checkSuperblock(image)); err != nil {
 		return err
 	}
+
 	const features, needsRecovery = 0x60, 0x4
 	super, err := readSuperblock(image)
 	if err == nil && (super.hasErrors || super.raw[features]&needsRecovery != 0) {
@@ -86,6 +87,7 @@ func checkSuperblock(image *os.File) error {
 	if err != nil {
 		return err
 	}
+
 	for _, rule := range superblockRules {
 		for i := range rule.words {
 			if got := binary.LittleEndian.Uint32(super.raw[rule.offset+4*i:]); got&^rule.ignored != rule.want {
@@ -93,11 +95,13 @@ func checkSuperblock(image *os.File) error {
 			}
 		}
 	}
+
 	id := super.raw[0x68:]
 	device, err := os.Readlink(fmt.Sprintf("%s/%x-%x-%x-%x-%x", uuidLinks, id[:4], id[4:6], id[6:8], id[8:10], id[10:16]))
 	if err == nil && !strings.HasPrefix(filepath.Base(device), "loop") {
 		return errors.New("filesystem UUID conflicts with a disk on this node")
 	}
+
 	info, err := image.Stat()
 	if err == nil && (super.bytes <= 0 || super.bytes > info.Size()) {
 		return errors.New("filesystem is larger than its image file")
@@ -112,11 +116,13 @@ func setID(image *os.File, id string) error {
 		return err
 	}
 	defer device.Close()
+
 	mount, err := mountDetached(device)
 	if err != nil {
 		return fmt.Errorf("mount incoming filesystem: %w", err)
 	}
 	defer unix.Close(mount)
+
 	path := fmt.Sprintf("/proc/self/fd/%d", mount)
 	if err := checkLayout(path); err != nil {
 		return err

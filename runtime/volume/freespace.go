@@ -24,15 +24,18 @@ func (v *Volumes) ReservesSpace() (bool, error) {
 	if err := unix.Statfs(v.dir, &disk); err != nil {
 		return false, fmt.Errorf("statfs %s: %w", v.dir, err)
 	}
+
 	// Thin volumes are sparse files, for which no space is reserved.
 	if v.thin || slices.Contains(copyOnWriteTypes, int64(disk.Type)) { //nolint:unconvert // the type depends on the architecture
 		return false, nil
 	}
+
 	const name = unfinishedPrefix + "space" // removeLeftovers deletes the file after a crash
 	file, err := v.images.Create(name)
 	if err != nil {
 		return false, err
 	}
+
 	err = unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, 1)
 	if closing := errors.Join(file.Close(), v.images.Remove(name)); closing != nil {
 		return false, closing

@@ -29,6 +29,7 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 	if err != nil {
 		return err
 	}
+
 	size := info.Size()
 	want := info.Size()
 	if spec.SizeMiB > size/mebibyte {
@@ -36,6 +37,7 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 			return fmt.Errorf("grow to %s: %w", words.Size(spec.SizeMiB), err)
 		}
 	}
+
 	super, err := readSuperblock(device)
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", device.Name(), err, runtime.ErrCorrupt)
@@ -46,9 +48,11 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 	if err := device.updateCapacity(); err != nil {
 		return err
 	}
+
 	if err := resizeMounted(v.mountPath(spec.ID), want); err != nil {
 		return fmt.Errorf("grow to %s: %w", words.Bytes(want), err)
 	}
+
 	v.log.Info("expanded volume", "volume", spec.ID, "size_mib", want/mebibyte)
 	return nil
 }
@@ -63,10 +67,12 @@ func (v *Volumes) growUnmounted(ctx context.Context, id string, image *os.File) 
 	if err := runE2fsck(image); err != nil { // resize2fs requires a check before
 		return err
 	}
+
 	// The end of ctx must not interrupt resize2fs, because that could damage the file system.
 	if err := (tool{name: "resize2fs"}).run(context.Background(), image); err != nil {
 		return fmt.Errorf("grow: %w", markNoSpace(err))
 	}
+
 	v.log.Info("expanded volume offline", "volume", id)
 	return nil
 }
@@ -80,6 +86,7 @@ func (v *Volumes) enlargeImage(id string, image *os.File, sizeMiB int64) (size i
 	if err := v.checkFreeSpace(sizeMiB); err != nil {
 		return 0, err
 	}
+
 	size = sizeMiB * mebibyte
 	if err := v.reserveSpace(id, image, size); err != nil {
 		return 0, err
@@ -97,11 +104,13 @@ func resizeMounted(mountPoint string, size int64) error {
 		resizeFS  = 0x40086610 // EXT4_IOC_RESIZE_FS
 		blockSize = 4096       // mkfs and superblockRules allow no other
 	)
+
 	dir, err := os.Open(mountPoint) // #nosec G304 -- berth's own mount point
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
+
 	blocks := uint64(size / blockSize)
 	switch _, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), resizeFS, uintptr(unsafe.Pointer(&blocks))); errno { // #nosec G103 -- the kernel reads one number
 	case 0:

@@ -20,11 +20,13 @@ func findDeviceInUse(image *os.File) (*loopDevice, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, disk := range disks {
 		number, err := strconv.Atoi(strings.TrimPrefix(disk.Name(), "loop"))
 		if err != nil || unix.Access("/sys/block/"+disk.Name()+"/loop", unix.F_OK) != nil { // not attached
 			continue
 		}
+
 		device, err := openLoop(number)
 		if errors.Is(err, unix.ENXIO) {
 			continue // the device was removed in the meantime
@@ -32,6 +34,7 @@ func findDeviceInUse(image *os.File) (*loopDevice, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		found, err := device.isBackedBy(image)
 		if found && err == nil {
 			found, err = device.isMounted()
@@ -39,6 +42,7 @@ func findDeviceInUse(image *os.File) (*loopDevice, error) {
 		if found && err == nil {
 			return device, nil
 		}
+
 		device.Close()
 		if err != nil {
 			return nil, err
@@ -54,6 +58,7 @@ func (d *loopDevice) describeUser() string {
 	if err := unix.Fstat(int(d.Fd()), &stat); err != nil {
 		return "the filesystem is still mounted"
 	}
+
 	number := fmt.Sprintf(" %d:%d ", unix.Major(stat.Rdev), unix.Minor(stat.Rdev))
 	processes, _ := filepath.Glob("/proc/[0-9]*")
 	for _, process := range processes {

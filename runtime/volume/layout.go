@@ -58,6 +58,7 @@ func checkDir(top, name string) error {
 		return ignoreMissing(err)
 	}
 	defer dir.Close()
+
 	names, err := dir.Readdirnames(maxLayoutEntries + 1)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -65,10 +66,12 @@ func checkDir(top, name string) error {
 	if len(names) > maxLayoutEntries {
 		return fmt.Errorf("%q has more than %d entries", name, maxLayoutEntries)
 	}
+
 	// The kernel could find one entry now and the other one later.
 	if len(slices.Compact(slices.Sorted(slices.Values(names)))) < len(names) {
 		return fmt.Errorf("%q has duplicate entries", name)
 	}
+
 	for i := range names {
 		names[i] = path.Join(name, names[i])
 	}

@@ -44,16 +44,19 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list volumes in %s: %w", v.dir, err)
 	}
+
 	mounted, err := v.mountedIDs()
 	if err != nil {
 		return nil, err
 	}
+
 	var ids []string
 	for _, entry := range entries {
 		if id, isImage := strings.CutSuffix(entry.Name(), imageSuffix); isImage {
 			ids = append(ids, id)
 		}
 	}
+
 	slices.Sort(ids)
 	return v.describe(ctx, ids, func(id string) bool { return slices.Contains(mounted, id) })
 }
@@ -63,11 +66,13 @@ func (v *Volumes) describe(ctx context.Context, ids []string, isMounted func(id 
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	var list []runtime.Volume
 	for _, id := range ids {
 		if !validID.MatchString(id) {
 			continue
 		}
+
 		var stat unix.Stat_t
 		err := unix.Stat(v.imagePath(id+imageSuffix), &stat)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -76,6 +81,7 @@ func (v *Volumes) describe(ctx context.Context, ids []string, isMounted func(id 
 		if err != nil {
 			return nil, fmt.Errorf("volume %s: %w", id, err)
 		}
+
 		list = append(list, runtime.Volume{
 			ID:      id,
 			Path:    v.mountPath(id),

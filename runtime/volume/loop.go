@@ -32,19 +32,23 @@ func attachLoop(image *os.File) (*loopDevice, error) {
 		return nil, message.Errorf("can't use loop devices: %w", err).Advise("Load the loop kernel module and run berthd as root")
 	}
 	defer control.Close()
+
 	for range 64 {
 		number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
 			return nil, fmt.Errorf("find free loop device: %w", err)
 		}
+
 		device, err := openLoop(number)
 		if err != nil {
 			return nil, err
 		}
+
 		err = configureLoop(device, image)
 		if err == nil {
 			return device, nil
 		}
+
 		device.Close()
 		if !errors.Is(err, unix.EBUSY) { // EBUSY: another process has attached a file to the device
 			return nil, fmt.Errorf("attach %s to %s: %w", image.Name(), device.Name(), err)
@@ -75,14 +79,17 @@ func configureLoopLegacy(fd, image int, info unix.LoopInfo64) error {
 	if err := unix.IoctlSetInt(fd, unix.LOOP_SET_FD, image); err != nil {
 		return err
 	}
+
 	info.Flags = unix.LO_FLAGS_AUTOCLEAR
 	err := unix.IoctlLoopSetStatus64(fd, &info)
 	for i := 0; i < 16 && errors.Is(err, unix.EAGAIN); i++ { // the kernel still writes pages of the device
 		err = unix.IoctlLoopSetStatus64(fd, &info)
 	}
+
 	if err != nil {
 		return errors.Join(err, unix.IoctlSetInt(fd, unix.LOOP_CLR_FD, 0))
 	}
+
 	_ = unix.IoctlSetInt(fd, unix.LOOP_SET_DIRECT_IO, 1) // a failure only makes the device slower
 	return nil
 }
@@ -97,6 +104,7 @@ func (d *loopDevice) isBackedBy(image *os.File) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("get status of %s: %w", d.Name(), err)
 	}
+
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(image.Fd()), &stat); err != nil {
 		return false, fmt.Errorf("stat %s: %w", image.Name(), err)
@@ -124,6 +132,7 @@ func openLoop(number int) (*loopDevice, error) {
 			device = unix.Mkdev(major, minor)
 		}
 	}
+
 	file, err := openDeviceNode("/dev/"+name, unix.S_IFBLK, device)
 	if err != nil {
 		return nil, err

@@ -26,6 +26,7 @@ func checkMarker(path, id string) error {
 		return fmt.Errorf("filesystem at %s isn't a berth volume: %w: %w", path, err, runtime.ErrCorrupt)
 	}
 	defer marker.Close()
+
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(marker.Fd()), &stat); err != nil {
 		return fmt.Errorf("stat %s: %w", marker.Name(), err)
@@ -33,6 +34,7 @@ func checkMarker(path, id string) error {
 	if stat.Mode&unix.S_IFMT != unix.S_IFREG || stat.Uid != 0 {
 		return fmt.Errorf("%s isn't a regular file owned by root: %w", marker.Name(), runtime.ErrCorrupt)
 	}
+
 	raw, err := io.ReadAll(io.LimitReader(marker, maxIDLength+2))
 	if err != nil {
 		return fmt.Errorf("read %s: %w: %w", marker.Name(), err, runtime.ErrCorrupt)

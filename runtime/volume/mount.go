@@ -28,28 +28,33 @@ func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	if spec.SizeMiB < minSizeMiB {
 		return fmt.Errorf("size %s is below the minimum of %s: %w", words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)
 	}
+
 	v.endSend(spec.ID)
 	image, isNew, err := v.openImage(ctx, spec)
 	if err != nil {
 		return err
 	}
 	defer image.Close()
+
 	earlier, err := v.findMount(spec.ID)
 	if err != nil {
 		return err
 	}
+
 	err = v.mountImage(ctx, spec, image)
 	if errors.Is(err, errResizeDenied) {
 		if err = v.growUnmounted(ctx, spec.ID, image); err == nil {
 			err = v.mountImage(ctx, spec, image)
 		}
 	}
+
 	if err == nil && !spec.IsUnreserved {
 		err = v.reserveSpace(spec.ID, image, 0)
 	}
 	if err == nil || earlier != nil {
 		return err
 	}
+
 	err = errors.Join(err, ignoreInUse(v.unmount(ctx, spec.ID)))
 	if isNew {
 		err = errors.Join(err, v.images.Remove(spec.ID+imageSuffix))
@@ -64,6 +69,7 @@ func (v *Volumes) mountImage(ctx context.Context, spec runtime.VolumeSpec, image
 	if err != nil {
 		return err
 	}
+
 	isNewMount := device == nil
 	if isNewMount {
 		if device, err = v.mountWithRepair(spec.ID, image); err != nil {
@@ -71,6 +77,7 @@ func (v *Volumes) mountImage(ctx context.Context, spec runtime.VolumeSpec, image
 		}
 	}
 	defer device.Close()
+
 	if err = checkContent(v.mountPath(spec.ID), spec.ID); err == nil {
 		err = v.grow(spec, image, device)
 	}
@@ -87,6 +94,7 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 	if !errors.Is(err, fs.ErrNotExist) {
 		return image, false, err
 	}
+
 	mounted, err := v.findMount(spec.ID)
 	if err != nil {
 		return nil, false, err
@@ -98,6 +106,7 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 	if err := v.createVolume(ctx, spec); err != nil {
 		return nil, false, fmt.Errorf("create: %w", err)
 	}
+
 	v.log.Info("created volume", "volume", spec.ID, "size_mib", spec.SizeMiB)
 	image, err = v.images.OpenFile(name, os.O_RDWR, 0)
 	return image, true, err
@@ -113,15 +122,18 @@ func (v *Volumes) reuseMount(ctx context.Context, id string, image *os.File) (*l
 	if mounted == nil || err != nil {
 		return nil, err
 	}
+
 	device, err := openMountedDevice(mounted)
 	if err != nil {
 		return nil, err
 	}
+
 	if device != nil {
 		isVolume, err := device.isBackedBy(image)
 		if err == nil && isVolume && mounted.FSType == "ext4" && !isReadOnly(mounted) {
 			return device, nil
 		}
+
 		device.Close()
 		if err != nil {
 			return nil, err
@@ -131,6 +143,7 @@ func (v *Volumes) reuseMount(ctx context.Context, id string, image *os.File) (*l
 			return nil, ignoreInUse(v.unmount(ctx, id))
 		}
 	}
+
 	return nil, message.Errorf("another filesystem (%s from %s) is mounted at %s: %w",
 		mounted.FSType, mounted.Source, v.mountPath(id), runtime.ErrCorrupt).Advise("Unmount it first")
 }
@@ -164,6 +177,7 @@ func (v *Volumes) makeMountPoint(id string) error {
 	if err := v.mounts.Mkdir(id, 0); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+
 	entries, err := fs.ReadDir(v.mounts.FS(), id)
 	if err != nil {
 		return err

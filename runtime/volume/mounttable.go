@@ -17,6 +17,7 @@ func (v *Volumes) findMount(id string) (*mountinfo.Info, error) {
 	if mounted, err := v.isMounted(id); !mounted || err != nil {
 		return nil, err
 	}
+
 	path := v.mountPath(id)
 	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != path, false })
 	if err != nil {
@@ -34,6 +35,7 @@ func (v *Volumes) mountedIDs() (ids []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("list mounted volumes: %w", err)
 	}
+
 	for _, entry := range entries {
 		if mounted, err := v.isMounted(entry.Name()); err != nil {
 			return nil, err
@@ -59,15 +61,18 @@ func openMountedDevice(mounted *mountinfo.Info) (*loopDevice, error) {
 	if mounted.Major != loopMajor {
 		return nil, nil
 	}
+
 	file, err := os.OpenFile(mounted.Source, os.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
+
 	var stat unix.Stat_t
 	err = unix.Fstat(int(file.Fd()), &stat)
 	if err == nil && stat.Rdev != unix.Mkdev(uint32(mounted.Major), uint32(mounted.Minor)) {
 		err = fmt.Errorf("%s isn't the mounted device %d:%d", mounted.Source, mounted.Major, mounted.Minor)
 	}
+
 	if err != nil {
 		file.Close()
 		return nil, err

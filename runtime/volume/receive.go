@@ -30,6 +30,7 @@ func (v *Volumes) ListReceived(ctx context.Context, id string, to io.Writer) err
 		v.listed.Store(id, list)
 		return list.Encode(&encoded)
 	})
+
 	if err == nil {
 		_, err = encoded.WriteTo(to)
 	}
@@ -42,13 +43,16 @@ func (v *Volumes) listPart(ctx context.Context, id string) (*chunks.List, error)
 		return &chunks.List{}, ignoreMissing(err)
 	}
 	defer part.Close()
+
 	if err := waitUnused(ctx, part, time.Now().Add(v.inUseTimeout)); err != nil { // after an interruption of setID
 		return nil, err
 	}
+
 	image, err := chunks.OpenImage(part.Name())
 	if err != nil {
 		return nil, err
 	}
+
 	list, err := image.List(ctx)
 	return list, errors.Join(err, image.Close())
 }
@@ -60,11 +64,13 @@ func (v *Volumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream i
 		if _, err := v.images.Lstat(spec.ID + imageSuffix); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
+
 		if !listed {
 			if base, err = v.listPart(ctx, spec.ID); err != nil {
 				return err
 			}
 		}
+
 		if err := v.fillPart(ctx, spec, base.(*chunks.List), stream, progress); err != nil {
 			return markNoSpace(err)
 		}
@@ -79,6 +85,7 @@ func (v *Volumes) finishPart(ctx context.Context, id string) error {
 		return err
 	}
 	defer part.Close()
+
 	if err := checkForeignImage(ctx, part); err != nil {
 		return err
 	}
@@ -91,6 +98,7 @@ func (v *Volumes) finishPart(ctx context.Context, id string) error {
 	if err := v.images.Rename(id+partSuffix, id+imageSuffix); err != nil {
 		return err
 	}
+
 	v.log.Info("received volume", "volume", id)
 	return durablefile.SyncFolder(v.images.Name())
 }

@@ -20,10 +20,12 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 	if err := v.makeMountPoint(id); err != nil {
 		return nil, err
 	}
+
 	device, err := findDeviceInUse(image)
 	if err != nil {
 		return nil, err
 	}
+
 	if device != nil { // an active file system can't be repaired
 		if super, err := readSuperblock(device); err == nil && super.hasErrors {
 			defer device.Close()
@@ -31,6 +33,7 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 		}
 		return v.mountDevice(id, device)
 	}
+
 	if super, err := readSuperblock(image); err == nil && !super.hasErrors {
 		device, err := v.attachAndMount(id, image)
 		if !isDamageError(err) {
@@ -38,9 +41,11 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 		}
 		v.log.Warn("failed to mount volume; repairing", "volume", id, "error", err)
 	}
+
 	if err := runE2fsck(image); err != nil {
 		return nil, err
 	}
+
 	v.log.Warn("repaired volume", "volume", id)
 	device, err = v.attachAndMount(id, image)
 	if isDamageError(err) {

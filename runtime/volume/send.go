@@ -24,6 +24,7 @@ func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer v.sends.CompareAndDelete(id, &cancel)
+
 	var mounted bool
 	retry.Poll(ctx, sendPollInterval, v.inUseTimeout, func() bool {
 		err = v.withVolume(ctx, id, func() (err error) {
@@ -35,14 +36,17 @@ func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream
 		})
 		return !errors.Is(err, runtime.ErrInUse)
 	})
+
 	if err != nil {
 		return err
 	}
+
 	if stream = (contextWriter{ctx, stream}); mounted {
 		err = v.sendMounted(ctx, id, base, stream, pause)
 	} else {
 		err = v.sendUnmounted(ctx, id, base, stream)
 	}
+
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -59,6 +63,7 @@ func (v *Volumes) checkSendable(ctx context.Context, id string, canPause bool) (
 		return false, err
 	}
 	defer image.Close()
+
 	if mounted, err := v.findMount(id); err != nil || mounted != nil && canPause {
 		return true, err
 	}

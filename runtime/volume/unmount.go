@@ -58,6 +58,7 @@ func (v *Volumes) UnmountAll(ctx context.Context, timeout time.Duration) error {
 			errs = append(errs, v.withVolume(ctx, id, func() error { return v.detach(ctx, id) }))
 		}
 	}
+
 	deadline := time.Now().Add(timeout)
 	for _, volume := range volumes {
 		errs = append(errs, v.withVolume(ctx, volume.ID, func() error { return v.freeWhenUnused(ctx, volume.ID, deadline) }))
@@ -72,14 +73,17 @@ func (v *Volumes) remove(ctx context.Context, id string) error {
 	if err := v.images.RemoveAll(unfinishedPrefix + id); err != nil {
 		return err
 	}
+
 	err := v.images.Remove(id + imageSuffix)
 	if err == nil {
 		v.log.Info("deleted volume", "volume", id)
 		err = durablefile.SyncFolder(v.images.Name())
 	}
+
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	// Never use RemoveAll here: files that were written to the mount point while the volume wasn't
 	// mounted must stay.
 	if err := v.mounts.Remove(id); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -136,6 +140,7 @@ func (v *Volumes) freeWhenUnused(ctx context.Context, id string, deadline time.T
 		return err
 	}
 	defer image.Close()
+
 	if err := waitUnused(ctx, image, deadline); err != nil {
 		return err
 	}
@@ -154,6 +159,7 @@ func waitUnused(ctx context.Context, image *os.File, deadline time.Time) error {
 			defer device.Close()
 			return fmt.Errorf("%s: %w", device.describeUser(), runtime.ErrInUse)
 		}
+
 		device.Close()
 		select {
 		case <-ctx.Done():
@@ -172,6 +178,7 @@ func (v *Volumes) trimFreeBlocks(id string) {
 	if mounted, err := v.isMounted(id); !mounted || err != nil {
 		return
 	}
+
 	dir, err := os.Open(v.mountPath(id))
 	if err == nil {
 		defer dir.Close()

@@ -99,6 +99,7 @@ func New(cfg Config) (*Volumes, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("volumes: Dir must be set")
 	}
+
 	v := &Volumes{
 		reserveMiB:     cmp.Or(cfg.ReserveMiB, defaultReserveMiB),
 		hostReserveMiB: cfg.HostReserveMiB,
@@ -106,14 +107,17 @@ func New(cfg Config) (*Volumes, error) {
 		inUseTimeout:   defaultInUseTimeout,
 		log:            cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
+
 	v.live = live.New(v.log)
 	if err := v.openDirs(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("volumes in %s: %w", cfg.Dir, err)
 	}
+
 	// The last process may have been killed between the rename of an image and the sync.
 	if err := errors.Join(v.removeLeftovers(), durablefile.SyncFolder(v.images.Name())); err != nil {
 		return nil, errors.Join(fmt.Errorf("volumes in %s: %w", cfg.Dir, err), v.Close())
 	}
+
 	for _, image := range imagesIn(v.dir) {
 		v.occupied.Changed(image)
 	}
@@ -131,6 +135,7 @@ func (v *Volumes) openDirs(dir string) error {
 			return err
 		}
 	}
+
 	absolute, err := filepath.Abs(dir)
 	if err != nil {
 		return err
@@ -141,6 +146,7 @@ func (v *Volumes) openDirs(dir string) error {
 	if v.images, err = os.OpenRoot(filepath.Join(v.dir, imagesDir)); err != nil {
 		return err
 	}
+
 	if v.mounts, err = os.OpenRoot(filepath.Join(v.dir, mountsDir)); err != nil {
 		return errors.Join(err, v.images.Close())
 	}
@@ -153,6 +159,7 @@ func (v *Volumes) removeLeftovers() error {
 	if err != nil {
 		return err
 	}
+
 	for _, entry := range images {
 		if !strings.HasPrefix(entry.Name(), unfinishedPrefix) {
 			continue
@@ -162,10 +169,12 @@ func (v *Volumes) removeLeftovers() error {
 		}
 		v.log.Info("deleted incomplete volume", "volume", strings.TrimPrefix(entry.Name(), unfinishedPrefix))
 	}
+
 	mounts, err := fs.ReadDir(v.mounts.FS(), ".")
 	if err != nil {
 		return err
 	}
+
 	for _, entry := range mounts {
 		if _, err := v.images.Lstat(entry.Name() + imageSuffix); !errors.Is(err, fs.ErrNotExist) || !entry.IsDir() {
 			continue
@@ -199,6 +208,7 @@ func (v *Volumes) withLock(ctx context.Context, id, key string, work func() erro
 		return fmt.Errorf("volume ID %q must contain only letters, digits and hyphens (max %d characters): %w",
 			id, maxIDLength, runtime.ErrInvalid)
 	}
+
 	unlock, err := v.locks.Lock(ctx, key)
 	if err != nil {
 		return err
@@ -206,6 +216,7 @@ func (v *Volumes) withLock(ctx context.Context, id, key string, work func() erro
 	defer unlock()
 	defer v.occupied.Changing(v.imagePath(id + imageSuffix))()
 	defer v.occupied.Changing(v.imagePath(id + partSuffix))()
+
 	if err := work(); err != nil {
 		return fmt.Errorf("volume %s: %w", id, err)
 	}

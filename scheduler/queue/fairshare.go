@@ -107,19 +107,23 @@ func (f *fairShare) userOf(workspace, name string) *user {
 	if u := f.users[scope]; u != nil {
 		return u
 	}
+
 	owner := state.RunScope{Workspace: workspace}
 	if w := f.view.Workspace(workspace); w != nil && w.CreatedBy != "" {
 		owner = state.RunScope{User: w.CreatedBy}
 	}
+
 	if person := state.PersonOf(f.view, name); person != name {
 		f.users[scope] = f.userOf(workspace, person)
 		return f.users[scope]
 	}
+
 	u := &user{
 		scope:  scope,
 		group:  getOrCreate(f.groups, owner),
 		person: getOrCreate(f.accounts, state.RunScope{User: name}),
 	}
+
 	switch m := f.view.Member(workspace, name); {
 	case m != nil && m.IsConfirmed && owner.User == "":
 		u.account = u.person
@@ -132,6 +136,7 @@ func (f *fairShare) userOf(workspace, name string) *user {
 		u.use = &u.person.own
 		u.account.group = u.group
 	}
+
 	u.person.members = append(u.person.members, u)
 	f.users[scope] = u
 	return u
@@ -167,11 +172,13 @@ func (f *fairShare) takeTurns(runs []*model.Run) {
 		} else {
 			u.jobs = append(u.jobs, r)
 		}
+
 		u.ages = append(u.ages, i)
 		if len(u.ages) == 1 {
 			f.updateUser(u)
 		}
 	}
+
 	for i := range runs {
 		g := f.waiting[0]
 		u := g.waiting[0]
@@ -179,6 +186,7 @@ func (f *fairShare) takeTurns(runs []*model.Run) {
 		if u.first.run == nil {
 			u.first = turn{runs[i], u.score, g.score}
 		}
+
 		u.add(f.requestedUse(runs[i]))
 		f.updateUser(u)
 		f.updateOthers(u.person, u)

@@ -46,12 +46,14 @@ func frontOf(view state.View, depth int) Pending {
 	if !HasRunsBehindFront(view) {
 		return Whole(view)
 	}
+
 	p := Pending{isBeforeUnread: map[*model.Run]bool{}}
 	for run, hasMore := range view.FirstPendingRuns(depth) {
 		if p.Runs = append(p.Runs, run); hasMore {
 			p.isBeforeUnread[run] = true
 		}
 	}
+
 	slices.SortFunc(p.Runs, func(a, b *model.Run) int {
 		return cmp.Or(cmp.Compare(cmp.Or(a.QueueKey, a.ID), cmp.Or(b.QueueKey, b.ID)), cmp.Compare(a.ID, b.ID))
 	})

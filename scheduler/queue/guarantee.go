@@ -25,6 +25,7 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 	if state.GuaranteedGPUs(view) == 0 && !slices.ContainsFunc(sorted, goesFirst) {
 		return nil
 	}
+
 	ranks := rankByGuarantee(view, sorted)
 	slices.SortStableFunc(sorted, func(a, b *model.Run) int {
 		switch {
@@ -56,12 +57,14 @@ func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaran
 		if goesFirst(r) || r.Resources.GPUCount == 0 || hasSeenGang[r.Group] {
 			continue
 		}
+
 		if r.Group != "" {
 			hasSeenGang[r.Group] = true
 		}
 		if _, known := left[r.Workspace]; !known {
 			left[r.Workspace] = state.GuaranteeLeft(view, r.Workspace)
 		}
+
 		if needs := r.Resources.GPUMilli() * int64(max(1, r.Size)); needs <= left[r.Workspace] {
 			if !slices.Contains(stuckReasons, r.Reason) {
 				left[r.Workspace] -= needs

@@ -36,9 +36,11 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 		if r.NotBefore.After(now) {
 			continue
 		}
+
 		hasShortfall := false
 		key := admissionKey{r.Workspace, r.User, r.BudgetID(), state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth,
 			r.Resources.GPUType, r.Resources.GPUVendor, r.Resources.GPUMemoryMiB}
+
 		if key != lastKey {
 			known := false
 			denial, known = denials[key]
@@ -49,6 +51,7 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 			}
 			lastKey = key
 		}
+
 		var reason, message string
 		if denial != nil {
 			reason = string(denial.Code)
@@ -56,10 +59,12 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 		} else {
 			reason, message = state.VolumeBlocker(view, r)
 		}
+
 		if mayMakeRoom(view, r, denial) {
 			runs = append(runs, r)
 			continue
 		}
+
 		if reason == "" || hasShortfall {
 			runs = append(runs, r)
 		}

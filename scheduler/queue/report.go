@@ -25,10 +25,12 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 	for r := range view.PendingRuns() {
 		waiting[f.userOf(r.Workspace, r.User)]++
 	}
+
 	rows := map[*user]*model.FairShareUser{}
 	for _, u := range f.users {
 		rows[u] = f.newRow(u, waiting[u]) // before f.sort, which raises a user's score with each turn
 	}
+
 	var inTurn []*user
 	for i, r := range f.sort(Whole(view).Eligible(view, now, nil)) {
 		if u := f.userOf(r.Workspace, r.User); rows[u].Position == 0 {
@@ -36,9 +38,11 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 			rows[u].Position, rows[u].NextInstance, rows[u].NextName = i+1, r.Instance, view.Instance(r.Instance).Name
 		}
 	}
+
 	for i, u := range inTurn {
 		rows[u].Why = f.explainTurn(inTurn, i)
 	}
+
 	report := &model.FairShare{At: now, Summary: "The queue is empty.", Rule: rule, Items: []model.FairShareUser{}}
 	if len(inTurn) > 0 {
 		report.Summary = "The next run is in another workspace."
@@ -46,6 +50,7 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 			report.Summary = fmt.Sprintf("Next up: %s's %s (%s).", next.User, next.NextName, next.Why)
 		}
 	}
+
 	for _, row := range slices.SortedFunc(maps.Values(rows), compareRows) {
 		if includes(row.Workspace) && view.Workspace(row.Workspace).DeletedAt.IsZero() {
 			report.Items = append(report.Items, *row)
@@ -64,6 +69,7 @@ func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 		HeldGPUMilli: u.use.held.GPUMilli,
 		ScoreMS:      int64(u.use.score(&f.capacity)),
 	}
+
 	// A user who holds a larger part of the cluster's cores or memory than of its GPUs counts as holding more GPUs.
 	if milli := int64(u.use.dominantMilli(&f.capacity)); milli > row.HeldGPUMilli {
 		row.CountsAsMilli = milli
@@ -108,6 +114,7 @@ func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 	if a.group != b.group {
 		x.score, y.score = x.accountScore, y.accountScore
 	}
+
 	switch {
 	case x.run.IsReclaiming() && !x.run.Guaranteed:
 		return "preempting other runs", "behind a run that is preempting others"
@@ -124,6 +131,7 @@ func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 	case x.score > y.score:
 		return "this group's turn", "behind a user in the same group"
 	}
+
 	before = "lowest score"
 	behind = "higher score"
 	if x.score != a.first.score {

@@ -25,6 +25,7 @@ func (f *fairShare) sort(runs []*model.Run) []*model.Run {
 	if !slices.IsSortedFunc(runs, comparePriority) {
 		slices.SortStableFunc(runs, comparePriority)
 	}
+
 	for begin := 0; begin < len(runs); {
 		end := begin
 		for end < len(runs) && comparePriority(runs[end], runs[begin]) == 0 {
@@ -33,6 +34,7 @@ func (f *fairShare) sort(runs []*model.Run) []*model.Run {
 		f.takeTurns(runs[begin:end])
 		begin = end
 	}
+
 	f.ranks = preferGuaranteed(f.view, runs)
 	return groupGangs(runs)
 }
@@ -42,12 +44,14 @@ func groupGangs(runs []*model.Run) []*model.Run {
 	if !slices.ContainsFunc(runs, func(r *model.Run) bool { return r.Group != "" }) {
 		return runs
 	}
+
 	gangs := map[string][]*model.Run{}
 	for _, r := range runs {
 		if r.Group != "" {
 			gangs[r.Group] = append(gangs[r.Group], r)
 		}
 	}
+
 	grouped := make([]*model.Run, 0, len(runs))
 	for _, r := range runs {
 		if r.Group == "" {

@@ -74,6 +74,7 @@ func (f *fairShare) readUse(now time.Time) {
 				f.userOf(w.ID, sum.User).add(use{recentGPUMS: float64(sum.GPUMS) * f.gpuFraction(sum.GPUType) * decay(sum.Day, now)})
 			}
 		}
+
 		for run := range f.view.ActiveRuns(w.ID) {
 			if meter := billing.Meters.Get(f.view, run.ID); meter != nil && run.Node != "" {
 				active := f.activeUse(run, meter, now)
@@ -100,6 +101,7 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 			ms += float64(max(0, now.Sub(start).Milliseconds()-meter.ChargedMS-meter.Unused.BrokenMS))
 		}
 	}
+
 	u.recentGPUMS = ms * gpuMilli / gpu.MilliPerDevice
 	return u
 }
@@ -126,14 +128,17 @@ func (f *fairShare) readHardware() {
 		f.capacity.CPUMilli += n.Facts.CPUMilli
 		f.capacity.MemoryMiB += n.Facts.MemoryMiB
 	}
+
 	for d := range f.view.Devices() {
 		if n := f.view.Node(d.Node); state.IsWholeGPU(d) && n != nil && !n.NoRuns {
 			f.capacity.GPUMilli += gpu.MilliPerDevice
 			f.attainable[d.Node] += gpu.MilliPerDevice
 		}
+
 		if !d.Problem().Severity.IsBroken() {
 			continue
 		}
+
 		for run := range f.view.NodeRuns(d.Node) {
 			f.hasBrokenGPU[run.ID] = f.view.UnchargedGPU(run) != nil
 		}

@@ -64,6 +64,7 @@ func (s *Scorer) updateGroups(hosts Hosts) {
 			g.add(i, s.classOf(hosts, i))
 		}
 	}
+
 	for _, i := range g.changed {
 		g.remove(i)
 		g.add(i, s.classOf(hosts, i))
@@ -100,12 +101,14 @@ func (g *hostGroups) remove(host int) {
 	if group == nil {
 		return
 	}
+
 	g.byHost[host] = nil
 	i, _ := slices.BinarySearch(group.hosts, host)
 	group.hosts = slices.Delete(group.hosts, i, i+1)
 	if len(group.hosts) > 0 {
 		return
 	}
+
 	last := g.all[len(g.all)-1]
 	g.all[group.index] = last
 	last.index = group.index
@@ -119,6 +122,7 @@ func (s *Scorer) classOf(hosts Hosts, host int) *hostClass {
 	if !ok {
 		return nil
 	}
+
 	class := &hostClass{summary: s.summarize(&h), allowsSharing: h.AllowsSharing}
 	held := 0
 	for i := range h.Devices {
@@ -130,6 +134,7 @@ func (s *Scorer) classOf(hosts Hosts, host int) *hostClass {
 			class.uniqueHost = host + 1
 		}
 	}
+
 	// A summary describes at most maxPartlyFree partly used GPUs, and can't tell more than maxKinds kinds of GPUs apart.
 	if held > maxPartlyFree || class.kind == maxKinds-1 {
 		class.uniqueHost = host + 1

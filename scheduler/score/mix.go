@@ -38,6 +38,7 @@ func (m *Mix) Add(r model.Resources) {
 	if m.counts == nil {
 		m.counts = map[model.Resources]int{}
 	}
+
 	r.StorageMiB = 0    // a lack of storage rarely leaves GPUs unused
 	r.NodeSelector = "" // the scoring of hosts ignores node labels
 	m.counts[r]++

@@ -19,10 +19,12 @@ func (s *Scorer) setPrices() {
 		if p.count < 2 {
 			continue
 		}
+
 		places := int64(0)
 		for _, g := range s.groups.all {
 			places += int64(len(g.hosts)) * g.countPlaces(p)
 		}
+
 		// places is a fixed-point number, in which onePlace stands for 1.
 		price := scarcity * p.frequency * p.gpuMilli() / onePlace / math.Pow(float64(places)/onePlace+priceOffset, steepness)
 		s.multiGPU = append(s.multiGPU, pricedShape{*p, price})
@@ -40,6 +42,7 @@ func (s *Scorer) setExclusiveDemand() {
 		devices[g.kind] += n
 		allDevices += n
 	}
+
 	s.exclusiveDemand = [maxKinds]float64{}
 	for i := range s.shapes {
 		if p := &s.shapes[i]; p.count > 0 {
@@ -47,6 +50,7 @@ func (s *Scorer) setExclusiveDemand() {
 			s.addExclusiveDemand(p, &devices, allDevices)
 		}
 	}
+
 	for kind := range s.exclusiveDemand {
 		if allDemand > 0 {
 			s.exclusiveDemand[kind] = min(1, s.exclusiveDemand[kind]*allDevices/allDemand)
@@ -63,9 +67,11 @@ func (s *Scorer) addExclusiveDemand(p *shape, devices *[maxKinds]float64, allDev
 			accepted += n
 		}
 	}
+
 	if accepted == 0 || accepted == allDevices {
 		return
 	}
+
 	for kind := range devices {
 		if p.acceptsKind(int16(kind)) {
 			s.exclusiveDemand[kind] += p.frequency * p.gpuMilli() / accepted

@@ -88,9 +88,11 @@ func (s *Scorer) Prepare(hosts Hosts) bool {
 	if s.Mix == nil || len(s.Mix.entries) == 0 || hosts.Len() < 2 {
 		return false
 	}
+
 	if s.kinds == nil {
 		s.kinds = map[fit.Hardware]int16{}
 	}
+
 	s.updateGroups(hosts)
 	isNewMix := len(s.entries) == 0 || &s.entries[0] != &s.Mix.entries[0]
 	s.choices++
@@ -124,15 +126,18 @@ func (s *Scorer) Cheapest(hosts Hosts, r *model.Resources) int {
 		if !g.mayFit(&wanted) || g.uniqueHost > 0 && g.firstFitting(hosts) < 0 {
 			continue
 		}
+
 		cached := g.cachedCost(id)
 		if cached.round != s.priceRound {
 			cached.cost = s.cost(g, &wanted)
 			cached.round = s.priceRound
 		}
+
 		cost := cached.cost
 		if cost > lowest || cost == lowest && !hosts.Less(g.hosts[0], best) {
 			continue // by hosts.Less, no host of the group is better than the first
 		}
+
 		if h := g.firstFitting(hosts); h >= 0 && (cost < lowest || hosts.Less(h, best)) {
 			best = h
 			lowest = cost
@@ -226,6 +231,7 @@ func (s *Scorer) loadMix() {
 			}
 		}
 	}
+
 	// Multiples of the golden ratio are spread evenly between 0 and 1. So each shape comes
 	// as often as in the mix, without random numbers.
 	for i := range s.moves {
@@ -256,9 +262,11 @@ func (s *Scorer) shapeOf(r *model.Resources) shape {
 		count:  int16(min(r.GPUCount, math.MaxInt16)),
 		milli:  int16(r.MilliPerGPU()),
 	}
+
 	if r.IsShared() {
 		p.count = max(1, p.count)
 	}
+
 	for kind := range s.samples {
 		if fit.CheckHardware(&s.samples[kind].Info, r) == 0 {
 			p.kinds |= 1 << kind

@@ -43,11 +43,13 @@ func (s *Scorer) summarize(h *Host) summary {
 	if len(h.Devices) > 0 {
 		out.kind = s.kindOf(h.Devices[0].Info)
 	}
+
 	for i := range h.Devices {
 		d := &h.Devices[i]
 		if d.IsUsable {
 			out.devices++
 		}
+
 		switch {
 		case !d.HasRoom:
 		case d.HeldMilli == 0:
@@ -92,6 +94,7 @@ func (h *summary) allocateGPUFraction(milli int16) {
 	for i < maxPartlyFree && h.partlyFree[i] >= milli {
 		i++
 	}
+
 	if i == 0 {
 		if h.idleDevices > 0 { // otherwise the GPU fraction comes from a device beyond maxPartlyFree
 			h.idleDevices--
@@ -99,6 +102,7 @@ func (h *summary) allocateGPUFraction(milli int16) {
 		}
 		return
 	}
+
 	left := h.partlyFree[i-1] - milli
 	copy(h.partlyFree[i-1:], h.partlyFree[i:])
 	h.partlyFree[maxPartlyFree-1] = 0
@@ -138,6 +142,7 @@ func (h *summary) countPlaces(p *shape) int64 {
 				n += int64(free / p.milli)
 			}
 		}
+
 		n /= int64(p.count)
 		if p.cpu > 0 {
 			n = min(n, h.cpu/p.cpu)
@@ -147,9 +152,11 @@ func (h *summary) countPlaces(p *shape) int64 {
 		}
 		return n * onePlace
 	}
+
 	if h.devices < p.count || !p.acceptsKind(h.kind) {
 		return 0
 	}
+
 	missing := float64(max(0, p.count-h.idleDevices))
 	if h.cpu < p.cpu {
 		missing = max(missing, float64(p.count)*(1-float64(h.cpu)/float64(p.cpu)))

@@ -29,16 +29,19 @@ func newSmallHost(h *Host) (s smallHost) {
 	for i := range all {
 		all[i] = i
 	}
+
 	s.fillTables(newLinks(h, all).pairScore, len(all))
 	for _, i := range h.Free {
 		s.free |= 1 << i
 	}
+
 	var ids []string
 	for i := range h.Devices {
 		run, milli := h.Held(i)
 		if milli == 0 {
 			continue
 		}
+
 		at := slices.Index(ids, run)
 		if at < 0 {
 			at = len(ids)
@@ -65,6 +68,7 @@ func (s *smallHost) fillTables(pairScore []int, n int) {
 			bestPair[set] = max(bestPair[set], link)
 			bestFour[set] = max(bestFour[set], bestFour[set&^(others&-others)]) // the set without this device
 		}
+
 		bestFour[set] = max(bestFour[set], bestFour[rest])
 		if bits.OnesCount(set) == 4 {
 			bestFour[set] = s.linkScore[set]
@@ -83,10 +87,12 @@ func (s *smallHost) choose(n int) []int {
 	for range s.runs { // expectedFuture grows by the same factor
 		weight *= stillRunningOdds + 1
 	}
+
 	for set := s.free; set > 0; set = (set - 1) & s.free { // for each subset of the free devices
 		if bits.OnesCount(set) != n {
 			continue
 		}
+
 		rest := s.free &^ set
 		value := weight*s.linkScore[set] + s.expectedFuture(rest, s.runs)
 		if chosen == 0 || value > highest || value == highest && s.linkScore[rest] >= restScore {
@@ -95,6 +101,7 @@ func (s *smallHost) choose(n int) []int {
 			restScore = s.linkScore[rest]
 		}
 	}
+
 	devices := make([]int, 0, n)
 	for ; chosen > 0; chosen &= chosen - 1 {
 		devices = append(devices, bits.TrailingZeros(chosen))

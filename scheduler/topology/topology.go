@@ -32,10 +32,12 @@ func (h *Host) ChooseWhole(n int) []int {
 		small := newSmallHost(h)
 		return small.choose(n)
 	}
+
 	l := newLinks(h, h.Free)
 	if len(h.Free) > maxExhaustiveDevices {
 		return l.chooseGreedily(n)
 	}
+
 	s := search{links: l, size: n, set: make([]int, 0, n)}
 	s.extend(0, rating{})
 	return l.devicesAt(s.best)
@@ -76,15 +78,18 @@ func newLinks(h *Host, devices []int) *links {
 	for p, i := range devices {
 		position[h.Devices[i].UUID] = p
 	}
+
 	set := func(a, b int, link gpu.Link) {
 		score := scoreUnit*link.Score() + alignmentScore(&h.Devices[devices[a]], &h.Devices[devices[b]])
 		l.pairScore[a*n+b], l.pairScore[b*n+a] = score, score
 	}
+
 	for a := range n {
 		for b := range a {
 			set(a, b, gpu.Link{})
 		}
 	}
+
 	for _, link := range h.Links {
 		a, okA := position[link.A]
 		b, okB := position[link.B]
@@ -92,6 +97,7 @@ func newLinks(h *Host, devices []int) *links {
 			set(a, b, link)
 		}
 	}
+
 	for i, score := range l.pairScore {
 		l.deviceScore[i/n] += score
 	}
@@ -166,6 +172,7 @@ func (s *search) extend(from int, r rating) {
 		}
 		return
 	}
+
 	for p := from; p <= len(s.links.devices)-(s.size-len(s.set)); p++ {
 		extended := s.links.extendedRating(r, s.set, p)
 		s.set = append(s.set, p)
@@ -187,6 +194,7 @@ func (l *links) chooseGreedily(size int) []int {
 			r = l.extendedRating(r, set, next)
 			set = append(set, next)
 		}
+
 		if best == nil || r.isBetterThan(bestRating) {
 			best = set
 			bestRating = r

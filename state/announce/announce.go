@@ -40,18 +40,22 @@ func Annotate(s State, events []model.Event) {
 		if !HasRule(e.Type) {
 			continue
 		}
+
 		n := rules[e.Type](entry{s, events}, e)
 		if n == nil {
 			continue
 		}
+
 		n.Text = s.WithUniqueName(e.Instance, n.Text)
 		if slug := s.WorkspaceFlag(e.Workspace); slug != "" {
 			n.Title += " (workspace " + slug + ")"
 			n.Text = message.InWorkspace(n.Text, slug)
 		}
+
 		if len(n.Text) > model.MaxNotificationText {
 			n.Text = strings.ToValidUTF8(n.Text[:model.MaxNotificationText-len("…")], "") + "…"
 		}
+
 		key := dedupKeyOf(e, n)
 		if isRepetitive(s, e) {
 			if wasGiven == nil {
@@ -61,6 +65,7 @@ func Annotate(s State, events []model.Event) {
 				continue
 			}
 		}
+
 		if first := given[key]; first == nil {
 			given[key] = n
 			e.Notification = n
@@ -190,12 +195,14 @@ func ofInstance(describe instanceRule) rule {
 		if inst == nil || inst.Owner == "" || e.Run != "" && in.Run(e.Run) == nil {
 			return nil
 		}
+
 		var n *model.Notification
 		if inst.Array == "" {
 			n = describe(in, e, inst)
 		} else {
 			n = describeTask(in, e, inst)
 		}
+
 		if n != nil {
 			n.User, n.Title, n.IsOfJob = inst.Owner, subjectOf(inst)+" "+n.Title, inst.Kind == model.KindJob
 		}
@@ -241,9 +248,11 @@ func memberRemoved(in entry, e *model.Event) *model.Notification {
 		return other.Workspace == e.Workspace && strings.TrimPrefix(other.Owner, model.FormerUserPrefix) == e.Object &&
 			(other.Run != "" || other.Type == "array.ended")
 	}
+
 	if e.Principal == e.Object || !slices.ContainsFunc(in.events, isStop) {
 		return nil
 	}
+
 	return &model.Notification{
 		Kinds: []model.NotificationKind{model.NotifyFailed, model.NotifyEnded},
 		User:  e.Object,
@@ -267,6 +276,7 @@ func ofVolume(title string, kinds ...model.NotificationKind) rule {
 		if v == nil || v.Owner == "" || v.Array != "" {
 			return nil
 		}
+
 		return &model.Notification{
 			Kinds: kinds,
 			User:  v.Owner,
@@ -286,6 +296,7 @@ func ofReservation(title string) rule {
 		if r == nil {
 			return nil
 		}
+
 		return &model.Notification{
 			Kinds:        []model.NotificationKind{model.NotifyReservation},
 			User:         r.User,

@@ -107,6 +107,7 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	if e.Reason == model.ReasonIdle && e.Principal == inst.Owner { // the owner has just moved the end
 		return nil
 	}
+
 	isForecast := isOfBudget(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
 	for _, other := range in.gangRuns(inst, in.Run(e.Run)) {
 		warned := slices.ContainsFunc(other.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
@@ -114,6 +115,7 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 			return nil // an earlier entry has announced the end of the gang
 		}
 	}
+
 	return &model.Notification{
 		Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
 		Title: "will stop soon",
@@ -131,6 +133,7 @@ func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notific
 	if followsOtherEnd || isEndWanted(inst, run) || w != nil && !w.EndsAt.After(killAt) {
 		return nil
 	}
+
 	return &model.Notification{
 		Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
 		Title: "is stopping",
@@ -164,6 +167,7 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	if run == nil || inRestartLoop || wanted || isEndWanted(inst, run) {
 		return nil
 	}
+
 	requeued := run.Phase == model.PhaseStopped && startsAgain || inst.IsSleeping()
 	n := &model.Notification{Kinds: endKinds(cmp.Or(run.StopReason, run.Reason), run.Phase != model.PhaseSucceeded && !requeued)}
 	switch run.Phase {
@@ -179,15 +183,18 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	default:
 		n.Title, n.Text = "failed", describeFailure(run)
 	}
+
 	n.Text += "."
 	if !run.Times.Running.IsZero() {
 		n.Text += fmt.Sprintf(" Ran for %s.", words.Duration(run.Times.Ended.Sub(run.Times.Running)))
 	}
+
 	if startsAgain {
 		n.Text += " It will restart."
 	} else if inst.IsSleeping() {
 		n.Text += " The next request starts it again."
 	}
+
 	if name := in.Instance(run.Instance).Name; run.ExitCode != nil {
 		n.Text += " Logs: berth logs " + name
 	} else {

@@ -114,15 +114,18 @@ func (b *Books) Flush() {
 			Totals.Put(b.out, s)
 		}
 	}
+
 	for _, k := range slices.Sorted(maps.Keys(b.accounts)) {
 		a := b.accounts[k]
 		if *a != (Account{Workspace: a.Workspace}) || Accounts.Get(b.state, "id", a.Workspace) != nil {
 			Accounts.Put(b.out, a)
 		}
 	}
+
 	for _, k := range slices.Sorted(maps.Keys(b.usage)) {
 		UsageSums.Put(b.out, b.usage[k])
 	}
+
 	b.flushJobAccounts()
 	b.flushCommittedSums()
 }

@@ -61,9 +61,11 @@ func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l b
 		l.workspace = w.ID
 		limits = &w.Limits.LimitTable
 	}
+
 	if k.level == UserLevel {
 		l.user = user
 	}
+
 	if limit := k.limitIn(limits); limit != nil {
 		l.limit = *limit
 		isSet = true
@@ -197,6 +199,7 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 			periodFrom = from
 			firstDay = first
 		}
+
 		left := l.left(b, day)
 		// Money is already committed for this time. All commitments fitted into the budget together, so none of them is
 		// subtracted here.
@@ -204,6 +207,7 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 			left = l.leftBeside(b, day, 0)
 			end = min(end, s.committedMS)
 		}
+
 		left -= model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom)
 		// A new commitment must leave money for active runs without a known end, such as notebooks.
 		if s.sparesOpenEndedRuns {
@@ -227,6 +231,7 @@ func (b *Books) affordableUntil(budgets []budget, s span, minEnd int64) (end int
 	if s.rate == 0 {
 		return end, nil
 	}
+
 	for i := range budgets {
 		to := budgets[i].affordableUntil(b, s)
 		end = min(end, to)

@@ -28,15 +28,18 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 			left = l.leftBeside(b, model.DayOf(b.at), 0)
 			first.committedMS = first.to
 		}
+
 		// Nor does a free run need the reserved money. External runs (no q.Run) have no rate, but their steps aren't free.
 		if q.Rate == 0 && q.Run != nil {
 			_, reserved := l.used(b, model.DayOf(b.at))
 			left += reserved
 		}
+
 		if left <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < first.to {
 			return l.denial(b, scope.workspace, rate, first.to)
 		}
 	}
+
 	if len(budgets) == 0 || q.UnpricedType == "" {
 		_, denial := b.planCommitment(q.Run, rate)
 		return denial
@@ -53,11 +56,13 @@ func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Ti
 	if len(budgets) > 0 && q.UnpricedType != "" {
 		return missingPrice(q, budgets, scope.workspace)
 	}
+
 	s := span{rate: q.Rate, to: length, committedMS: length, startedAtMS: from.UnixMilli()}
 	_, short := b.affordableUntil(budgets, s, length)
 	if short == nil {
 		return nil
 	}
+
 	return short.adviseRaise(model.Errorf(short.code, "at %s/hour, %s would run out around %s", words.Money(q.Rate),
 		short.title(scope.workspace), words.Time(from.Add(millis(short.affordableUntil(b, s))))), scope.workspace)
 }
@@ -104,6 +109,7 @@ func (l *budget) denialOf(b *Books, w *model.Workspace, needs string, waitsForJo
 	if _, next := l.period.around(day); l.period != forever {
 		cause += " (resets at " + words.Time(next.Start()) + ")"
 	}
+
 	err := model.Errorf(l.code, "insufficient budget: %s", cause).Advise("%s", l.explainHalf(b))
 	_, reserved := l.used(b, day)
 	if reserved += l.committedNow(b); reserved > 0 {
@@ -122,6 +128,7 @@ func (l *budget) describeBalance(b *Books, w *model.Workspace, day model.Day) st
 	if l.period == monthly {
 		when = "this month"
 	}
+
 	switch {
 	case l.isHalved(b):
 		return fmt.Sprintf("external runs have %s left under %s", left, l.title(w))

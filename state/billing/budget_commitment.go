@@ -106,6 +106,7 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	if m.Kind == model.KindJob && c.EndMS == 0 {
 		active.OpenJobRate += sign * m.Rate
 	}
+
 	s := span{to: c.EndMS, startedAtMS: c.StartedAtMS}
 	for from := c.FromMS; from < s.to; {
 		day, end := s.segment(from)
@@ -121,6 +122,7 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	if c.EndMS == 0 && (c.StartedAtMS != 0 || !b.isLimited(m)) {
 		return
 	}
+
 	b.countCommitment(m, -1)
 	c.FromMS = m.GrantedMS
 	c.EndMS = min(c.EndMS, cmp.Or(m.MaxDurationMS, c.EndMS))
@@ -137,6 +139,7 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 	if c.EndMS == 0 || ms <= 0 {
 		return
 	}
+
 	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
 	added := span{
 		rate:                m.Rate,
@@ -145,6 +148,7 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 		startedAtMS:         c.StartedAtMS,
 		sparesOpenEndedRuns: true,
 	}
+
 	if _, short := b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), added, end); short == nil {
 		b.countCommitment(m, -1)
 		c.EndMS = end

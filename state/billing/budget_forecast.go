@@ -97,6 +97,7 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 		}
 		return known[key]
 	}
+
 	for _, e := range expenses {
 		s := spenderOf(e.Workspace, e.User)
 		s.expenses = append(s.expenses, e)
@@ -106,6 +107,7 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 			f.rates[totalsKey{level: UserLevel, workspace: e.Workspace, user: e.User}] += e.Rate
 		}
 	}
+
 	state, today := f.now.state, model.DayOf(f.now.at)
 	for a := range Accounts.Scan(state, "id") {
 		w := state.Workspace(a.Workspace)
@@ -113,6 +115,7 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 		if first == nil || w == nil || w.IsArchived() || !w.DeletedAt.IsZero() || w.KillSwitch || state.Cluster().KillSwitch {
 			continue
 		}
+
 		since := max(first.Day, today-usualDays)
 		for day := since; day < today; day++ {
 			for s := range usersWithMoney(state, w.ID, day) {
@@ -152,6 +155,7 @@ func (f *Forecast) spend(from, until time.Time) {
 			spendersOf[l] = append(spendersOf[l], s)
 		}
 	}
+
 	for _, level := range []Level{UserLevel, WorkspaceLevel, ClusterLevel} {
 		for _, l := range budgets {
 			if l.level == level {
@@ -159,6 +163,7 @@ func (f *Forecast) spend(from, until time.Time) {
 			}
 		}
 	}
+
 	for _, s := range f.spenders {
 		generation := f.then.budgetScope(s.workspace, s.user).generation()
 		f.then.addMoney(&Meter{Workspace: s.workspace, User: s.user}, model.DayOf(from), generation, 0, s.cost)
@@ -174,9 +179,11 @@ func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Ti
 	for _, s := range spenders {
 		wanted = min(wanted+s.cost, model.MaxMoney)
 	}
+
 	if wanted <= left {
 		return
 	}
+
 	if _, known := f.usedUpAt[l]; !known && (l.period != daily || from.Equal(f.now.at)) {
 		minutes := sort.Search(int(until.Sub(from)/time.Minute), func(minutes int) bool {
 			cost := int64(0)
@@ -187,6 +194,7 @@ func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Ti
 		})
 		f.usedUpAt[l] = from.Add(time.Duration(minutes) * time.Minute)
 	}
+
 	for _, s := range spenders {
 		s.cost = scale(s.cost, left, wanted)
 	}
@@ -200,15 +208,18 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 		Month:   f.sumPeriod(workspaces, monthly),
 		Budgets: []model.BudgetForecast{},
 	}
+
 	for _, w := range workspaces {
 		out.Rate += f.rates[totalsKey{level: WorkspaceLevel, workspace: w.ID}]
 	}
+
 	add := func(k *budgetKind, w *model.Workspace, of string) {
 		l, isSet := k.budgetOf(f.now.state, w, of)
 		// The budget of another user is shown only if it will be used up.
 		if !isSet || l.user != "" && l.user != user && f.usedUpAt[l].IsZero() {
 			return
 		}
+
 		forecast, _ := l.used(f.then, model.DayOf(f.now.at))
 		out.Budgets = append(out.Budgets, model.BudgetForecast{
 			BudgetUsage: l.usage(f.now, true),
@@ -218,18 +229,22 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 			UsedUpAt:    f.usedUpAt[l],
 		})
 	}
+
 	for _, k := range budgetKinds {
 		if k.level == ClusterLevel && len(workspaces) > 0 {
 			add(k, nil, "")
 		}
+
 		for _, w := range workspaces {
 			if k.level == ClusterLevel || w.IsArchived() || !w.DeletedAt.IsZero() {
 				continue
 			}
+
 			users := f.now.usersOf(k, w.ID)
 			if k.level == UserLevel && !slices.Contains(users, user) {
 				users = append(users, user)
 			}
+
 			for _, of := range users {
 				add(k, w, of)
 			}
@@ -252,9 +267,11 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 			spending = append(spending, w)
 		}
 	}
+
 	if len(spending) == 0 {
 		spending = workspaces
 	}
+
 	for _, k := range budgetKinds {
 		if k.period != p || k.level == UserLevel || len(spending) == 0 {
 			continue
@@ -278,17 +295,20 @@ func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (lim
 		if !isSet {
 			return nil, time.Time{}
 		}
+
 		sum = min(sum+l.limit, model.MaxMoney)
 		spent += f.then.sumTotals(totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}, monthly).Spent
 		if k.level == ClusterLevel {
 			sum = l.limit
 		}
+
 		if at := f.usedUpAt[l]; at.After(usedUpAt) {
 			usedUpAt = at
 		} else if at.IsZero() {
 			enough = true
 		}
 	}
+
 	switch {
 	case k.level == ClusterLevel && spent < f.then.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly).Spent:
 		return nil, time.Time{}

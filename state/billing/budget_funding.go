@@ -42,6 +42,7 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	if run == nil || rate == 0 || run.Epoch != (gpu.Epoch{}) {
 		return 0, nil
 	}
+
 	f := funding{Books: b, run: run, rate: rate, budgets: b.budgetsOf(run.Workspace, run.User, run.BudgetID())}
 	if len(f.budgets) == 0 {
 		return 0, nil
@@ -52,6 +53,7 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	if inst := b.state.Instance(run.Instance); inst != nil && inst.KeptPlace != "" {
 		return f.planRestart(), nil
 	}
+
 	f.restarts = slices.DeleteFunc(b.state.KeptPlaces(b.at), func(r *model.Run) bool { return r.Kind != model.KindJob })
 	// Only jobs get commitments. Another run waits only if its first lease would take money that restarting jobs need.
 	if run.Kind != model.KindJob {
@@ -81,6 +83,7 @@ func (f *funding) planRestart() int64 {
 func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	least, expected := f.measuredLengths()
 	length := cmp.Or(f.askedMS(f.run), expected)
+
 	// If even waiting wouldn't bring the money for the max duration, a task of an array asks only for its expected
 	// length.
 	isWaitUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
@@ -93,10 +96,12 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	if denial = f.checkOtherJobs(cmp.Or(length, assumedLengthMS)); denial != nil {
 		return 0, denial
 	}
+
 	// The job waits for midnight, but not for the next month: a max duration is often far above the real length.
 	if f.askedMS(f.run) == 0 {
 		length = cmp.Or(least, msPerHour)
 	}
+
 	return 0, cmp.Or(f.checkNextDay(length), f.checkNextDay(min(length, msPerHour)),
 		f.findDenial(least, func(l *budget) bool { return l.period != daily }))
 }
@@ -132,12 +137,14 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	if array == nil || array.JobArray.LongestMS == 0 {
 		return 0, 0
 	}
+
 	// The grace time is added, because SIGTERM comes that long before the end of the paid time. The shortest lease is
 	// added, because a lease is renewed only if there is money for that much.
 	a := array.JobArray
 	grace := f.run.Spec.StopGrace * 1000
 	least = a.ShortestMS + grace
 	expected = a.LongestMS + grace + model.MinLeaseDuration.Milliseconds()
+
 	// The shortest tasks end first, so the first measurements may be too low. Therefore the estimate begins at
 	// assumedLengthMS. Each success halves it, and each task that is still active takes one halving back.
 	ofArray := budget{budgetKind: jobKind, workspace: array.Workspace, job: array}
@@ -213,10 +220,12 @@ func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Er
 	if l == nil {
 		return nil
 	}
+
 	w := f.state.Workspace(f.run.Workspace)
 	if f.run.Kind != model.KindJob {
 		return l.adviseRaise(l.denialOf(f.Books, w, "", true).Advise("The remaining budget is set aside for a job that's restarting"), w)
 	}
+
 	needs := fmt.Sprintf("needs up to %s to run for %s", words.Money(model.Cost(f.rate, length)), words.Duration(millis(length)))
 	err := l.denialOf(f.Books, w, needs, f.hasOtherJobs(l))
 	if rate := l.activeRates(f.Books).OpenRate; rate > 0 {

@@ -58,10 +58,12 @@ func (b *Books) budgetsOf(workspace, user, job string) []budget {
 	if job == "" {
 		return budgets
 	}
+
 	inst := b.state.Instance(job)
 	if inst == nil || inst.Budget == nil {
 		return budgets
 	}
+
 	return append(slices.Clip(budgets), budget{
 		budgetKind: jobKind,
 		limit:      *inst.Budget,
@@ -81,10 +83,12 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	if m.Job == "" || m.Rate == 0 {
 		return end
 	}
+
 	inst := b.state.Instance(m.Job)
 	if inst == nil || inst.Budget == nil || inst.JobArray == nil {
 		return end
 	}
+
 	a := inst.JobArray
 	atOnce := max(1, min(a.Counts.Waiting+a.Counts.Running, a.Layout().MaxActive)) * max(1, inst.Size)
 	portion := (*inst.Budget - b.openJobAccount(m.Job).Spent) / int64(atOnce)

@@ -50,6 +50,7 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 	if m == nil || m.Rate == 0 || m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
 		return nil
 	}
+
 	all := b.shortfalls(m.Workspace, m.User, m.Job, m.demandAt(b.at).LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
 		if m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS && l.keepsCommitments(b) {
 			return nil
@@ -61,6 +62,7 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		}
 		return s
 	})
+
 	for i := range all {
 		if all[i].EndsAt.Before(m.reservedUntil()) { // the run keeps the time that is reserved
 			all[i].EndsAt = m.reservedUntil()
@@ -102,6 +104,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	day := model.DayOf(b.at)
 	_, next := l.period.around(day)
 	_, afterNext := l.period.around(next)
+
 	// All times are in ms from now. The present period of the budget ends at reset, and the next period at nextReset.
 	reset := next.Start().Sub(b.at).Milliseconds()
 	nextReset := afterNext.Start().Sub(b.at).Milliseconds()
@@ -112,20 +115,24 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		if m.Rate == 0 || !l.covers(m.Workspace, m.User, m.Job) {
 			continue
 		}
+
 		paid := m.reservedUntil().Sub(b.at).Milliseconds()
 		if l.period != forever {
 			paid = min(paid, reset)
 		}
+
 		used -= model.Cost(m.Rate, paid)
 		demands = append(demands, m.demandAt(b.at))
 		if m.Commitment.EndMS == 0 {
 			open, forOpen = append(open, m.demandAt(b.at)), forOpen+model.Cost(m.Rate, paid)
 		}
 	}
+
 	end := usedUpAfter(demands, 0, l.limit-used)
 	if l.committedSum(b, day).Amount > 0 { // money is kept for jobs, so the other runs may end earlier
 		end = min(end, usedUpAfter(open, 0, forOpen))
 	}
+
 	s := &Shortfall{
 		Kind:   l.kind,
 		Flag:   l.flag,
@@ -136,15 +143,18 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		Limit:  l.limit,
 		Needed: used + costBetween(demands, 0, end+msPerDay),
 	}
+
 	if l.period != forever {
 		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
 		if end >= reset { // the budget starts again
 			end = usedUpAfter(demands, reset, l.limit)
 		}
 	}
+
 	if end >= maxForecastMS || l.period != forever && end >= nextReset {
 		return nil
 	}
+
 	s.EndsAt = b.at.Add(millis(end))
 	return s
 }
@@ -157,6 +167,7 @@ func usedUpAfter(demands []Demand, from, money int64) int64 {
 	for _, d := range demands {
 		rate += d.Rate
 	}
+
 	for _, d := range demands {
 		if span := d.LeftMS - from; span > 0 && rate > 0 {
 			if paid := model.MaxAffordableMS(rate, money); paid < span {

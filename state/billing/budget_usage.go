@@ -20,6 +20,7 @@ func (b *Books) Gauges(workspace string) (all []Gauge) {
 	if workspace == "" {
 		level = ClusterLevel
 	}
+
 	for _, k := range budgetKinds {
 		if k.level != level {
 			continue
@@ -77,6 +78,7 @@ func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
 		u.Spent = a.Spent
 		u.Reserved = a.Reserved
 	}
+
 	if isSet {
 		// Committed money is kept for running jobs, so that they can finish.
 		u.Reserved += l.committedSum(b, day).Amount

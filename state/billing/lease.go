@@ -29,9 +29,11 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 		PaidUntil:   b.at.Add(millis(granted)),
 		IsDeadline:  r.isDeadline,
 	}
+
 	if heartbeat != nil && heartbeat.BootID == bootID {
 		m.Lease.End = model.BootTimestamp{BootID: bootID, BoottimeMS: heartbeat.BoottimeMS + granted}
 	}
+
 	m.AssignedAt = b.at
 	m.LeaseIndex = b.index
 	m.DeadlineConfirmed = r.isDeadline // a node starts no run before the guard has the deadline
@@ -75,6 +77,7 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	default:
 		whole.rate += b.otherRanksRate(m, end)
 	}
+
 	affordable, deniedBy := b.affordableUntil(budgets, whole, minEnd)
 	r.span.to = max(affordable, m.GrantedMS)
 	r.deniedBy = deniedBy
@@ -147,21 +150,26 @@ func (b *Books) RenewLeases(node string, heartbeat model.BootTimestamp, runs []m
 		if oldPages[n] == nil {
 			oldPages[n] = Meters.page(b.state, n)
 		}
+
 		at, ok := oldPages[n].find(run.Run)
 		if !ok || oldPages[n].meters[at].Node != node {
 			continue
 		}
+
 		if newPages[n] == nil {
 			newPages[n] = &meterPage{number: n, meters: slices.Clone(oldPages[n].meters)}
 		}
+
 		before := oldPages[n].meters[at]
 		if newPages[n].meters[at] != before {
 			continue // the heartbeat names the run twice
 		}
+
 		after := b.renew(before, heartbeat, run)
 		newPages[n].meters[at] = after
 		renewed(before, after)
 	}
+
 	for _, page := range newPages {
 		if page != nil {
 			Meters.Table.Put(b.out, page)
@@ -182,6 +190,7 @@ func (b *Books) renew(old *Meter, heartbeat model.BootTimestamp, r *model.RunLif
 		b.grant(&m, plan, heartbeat, lifetime)
 		b.chargeReserved(&m, lifetime) // charges the time that the run was past its grant
 	}
+
 	if m.Lease.IsDeadline != old.Lease.IsDeadline { // the node doesn't know yet
 		m.DeadlineConfirmed = false
 	}
@@ -201,6 +210,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	if plan.deniedBy != nil {
 		plan.span.to = m.GrantedMS
 	}
+
 	shortened := plan.leasedMS() < m.ExtendedMS // a budget or a limit was lowered
 	m.ExtendedMS = plan.extendedMS
 	if plan.deniedBy != nil {
@@ -209,6 +219,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 			m.DenialCode = denial.Code
 			m.DenialMessage = denial.Message
 		}
+
 		if l.End.BootID == heartbeat.BootID && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime) {
 			if l.IsDeadline != plan.isDeadline {
 				l.IsDeadline = plan.isDeadline
@@ -220,6 +231,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 		m.DenialCode = ""
 		m.DenialMessage = ""
 	}
+
 	b.reserve(m, plan.span)
 	end := model.BootTimestamp{BootID: heartbeat.BootID, BoottimeMS: m.leaseEndMS(heartbeat, lifetime)}
 	if shortened {
@@ -229,9 +241,11 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	} else if l.End.BootID == heartbeat.BootID {
 		end.BoottimeMS = max(end.BoottimeMS, l.End.BoottimeMS)
 	}
+
 	if l.IsDeadline || plan.isDeadline { // nodes are told only about leases that are deadlines
 		m.LeaseIndex = b.index
 	}
+
 	granted := end.BoottimeMS - heartbeat.BoottimeMS
 	*l = model.Lease{
 		GrantNumber: l.GrantNumber + 1,
@@ -265,11 +279,13 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 		if m == nil || m.Node != heartbeat.Node {
 			continue
 		}
+
 		lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, b.at)
 		if unused.StartupMS > m.Unused.StartupMS {
 			m = new(*m)
 			m.setStartup(unused.StartupMS)
 		}
+
 		lifetime = max(lifetime, m.ChargedMS)
 		plan := b.planRenewal(m, lifetime)
 		confirms := !m.DeadlineConfirmed && m.confirmsDeadline(heartbeat.Stamp, &r)
@@ -283,6 +299,7 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 			ChangesState: confirms || plan.deniedBy != nil && (m.DenialCode != plan.deniedBy.code || plan.isDeadline != m.Lease.IsDeadline),
 		})
 	}
+
 	slices.SortFunc(all, func(a, b LeaseState) int {
 		return cmp.Or(cmp.Compare(a.Lease.End.BoottimeMS, b.Lease.End.BoottimeMS), cmp.Compare(a.Run, b.Run))
 	})

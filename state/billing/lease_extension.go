@@ -28,10 +28,12 @@ func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 	if m.MaxDurationMS > 0 {
 		end = min(end, m.MaxDurationMS)
 	}
+
 	if end > grant.to && b.isLimited(m) {
 		end = min(end, m.Commitment.EndMS, lifetime+b.state.Cluster().OfflineLimit().Milliseconds())
 		end = b.fundedUntil(m, span{from: grant.to, to: end, startedAtMS: grant.startedAtMS})
 	}
+
 	if end <= grant.to {
 		return 0
 	}

@@ -91,6 +91,7 @@ func (m *Meter) LedgerEntry() *model.LedgerEntry {
 		ChargedThrough: m.ChargedMS,
 		Unused:         m.OpenEntry.Unused,
 	}
+
 	if e.Unused.BrokenMS > 0 {
 		e.BrokenReason = m.ExplainBrokenTime()
 	}
@@ -209,6 +210,7 @@ func (b *Books) Ledger(workspace string, since, until model.Day) iter.Seq[*model
 				return
 			}
 		}
+
 		for m := range b.activeMeters(workspace) {
 			if m.hasOpenEntry() && isWithin(m.OpenEntry.Day) && !yield(m.LedgerEntry()) {
 				return

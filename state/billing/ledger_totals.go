@@ -97,6 +97,7 @@ func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
 	if p == daily {
 		return *b.openTotals(k.level, k.workspace, k.user, k.day)
 	}
+
 	var next model.Day
 	k.day, next = p.around(k.day)
 	days := b.months[k]
@@ -106,6 +107,7 @@ func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
 		}
 		b.months[k] = days
 	}
+
 	for _, s := range days {
 		sum.Spent = sum.Spent + s.Spent
 		sum.Reserved = sum.Reserved + s.Reserved
@@ -149,16 +151,19 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 	if m.Kind == model.KindExternal {
 		external = reserved + spent
 	}
+
 	for _, s := range b.totalsOfRun(m, day) {
 		s.Reserved += reserved
 		s.Spent += spent
 		s.External += external
 	}
+
 	if m.Job != "" {
 		a := b.openJobAccount(m.Job)
 		a.Reserved += reserved
 		a.Spent += spent
 	}
+
 	a := b.openAccount(m.Workspace)
 	a.Reserved += reserved
 	a.Spent += spent

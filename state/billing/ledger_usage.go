@@ -20,12 +20,14 @@ func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 			q.User != "" && u.User != q.User {
 			return
 		}
+
 		row, k := newUsageRow(u, q.By)
 		sum := groups[k]
 		if sum == nil {
 			sum = &row
 			groups[k] = sum
 		}
+
 		sum.Spent += u.Spent
 		sum.MS += u.MS
 		sum.GPUMS += u.GPUMS
@@ -36,6 +38,7 @@ func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 		sum.IdleSpent += u.IdleSpent
 		sum.BrokenGPUMS += u.BrokenGPUMS
 	}
+
 	if slices.Contains(q.By, "hour") {
 		for e := range b.Ledger(q.Workspace, q.Since, q.Until) {
 			for u := range hourlyUsage(e, b.state.Run(e.Run)) {
@@ -50,6 +53,7 @@ func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 			add(m.openEntryUsage())
 		}
 	}
+
 	rows := make([]model.UsageRow, 0, len(groups))
 	for _, k := range slices.Sorted(maps.Keys(groups)) {
 		rows = append(rows, *groups[k])
@@ -108,12 +112,15 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 			})
 		}
 	}
+
 	var gpuMilli int64
 	for _, d := range run.Devices {
 		gpuMilli += int64(d.Milli)
 	}
+
 	return func(yield func(*Usage) bool) {
 		charged := e.ChargedThrough - e.MS // ms of the run's lifetime (its chargeable time) before this entry
+
 		// offset is the time at which the lifetime begins, in ms since 1970. The recorded start of a run is the
 		// time of a report of the node, a little later than the real start. So the computed time of the entry
 		// can be outside of its day, and is moved into that day.
@@ -126,6 +133,7 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 			if end < e.ChargedThrough {
 				cost = min(left, model.Cost(e.Rate, end)-model.Cost(e.Rate, charged))
 			}
+
 			idleBefore := idleUntil(e, charged)
 			idle := idleUntil(e, end)
 			u := &Usage{
@@ -142,9 +150,11 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 				IdleGPUMS: GPUTime(idle, gpuMilli) - GPUTime(idleBefore, gpuMilli),
 				IdleSpent: model.Cost(e.Rate, idle) - model.Cost(e.Rate, idleBefore),
 			}
+
 			if !yield(u) {
 				return
 			}
+
 			charged = end
 			left = left - cost
 		}

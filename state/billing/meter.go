@@ -111,6 +111,7 @@ func NewMeter(run *model.Run, inst *model.Instance, q Quote) *Meter {
 		MaxDurationMS:  run.Spec.MaxDuration * 1000,
 		GraceMS:        run.Spec.StopGrace * 1000,
 	}
+
 	if inst != nil {
 		m.Project = inst.Project
 		// A gang fails over by default so that surviving ranks don't wait for a lost one. On one node there are none.
@@ -158,6 +159,7 @@ func (b *Books) SetMaxDuration(run string, seconds int64) {
 	if addedMS := m.MaxDurationMS - m.Commitment.EndMS; addedMS > 0 {
 		b.extendCommitment(&m, addedMS)
 	}
+
 	b.updateCommitment(&m, m.Commitment.StartedAtMS) // shrinks it if the new limit is shorter
 	Meters.Put(b.out, &m)
 }

@@ -28,6 +28,7 @@ func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
 		startedAtMS: at.UnixMilli() - lifetime,
 		committedMS: m.Commitment.EndMS,
 	}
+
 	latestDay := m.OpenEntry.Day
 	if n := len(m.Reservations); n > 0 {
 		latestDay = m.Reservations[n-1].Day
@@ -60,6 +61,7 @@ func (b *Books) reserve(m *Meter, s span) {
 		from = end
 		m.StartedAtMS = s.startedAtMS
 	}
+
 	m.Reservations = all
 	m.GrantedMS = max(m.GrantedMS, s.to)
 	b.updateCommitment(m, s.startedAtMS)
@@ -88,6 +90,7 @@ func (b *Books) releaseAfter(m *Meter, lifetime int64) {
 		}
 		from = p.EndMS
 	}
+
 	m.Reservations = kept
 	m.GrantedMS = lifetime
 }

@@ -11,6 +11,7 @@ func (b *Books) Redate(old *Meter) {
 	if latest := b.at.Add(millis(m.Lease.GrantedMS)); m.Lease.PaidUntil.After(latest) {
 		m.Lease.PaidUntil = latest
 	}
+
 	hasFutureEntry := m.OpenEntry.Day > today
 	hasFutureReservation := len(m.Reservations) > 0 && m.Reservations[0].Day > today
 	hasFutureDay := hasFutureEntry || hasFutureReservation
@@ -20,6 +21,7 @@ func (b *Books) Redate(old *Meter) {
 	if hasFutureDay {
 		b.reserveAgain(&m)
 	}
+
 	if hasFutureDay || !m.Lease.PaidUntil.Equal(old.Lease.PaidUntil) {
 		Meters.Put(b.out, &m)
 	}

@@ -55,10 +55,12 @@ func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Erro
 			return l.stepDenial(b, scope.workspace, estimate)
 		}
 	}
+
 	s := Step{ID: id, Model: modelName, Reserved: estimate, Day: day, Generation: scope.generation(), StartedAt: b.at}
 	if estimate > 0 {
 		s.ExpiresAt = b.at.Add(model.StepReservation)
 	}
+
 	b.addMoney(&m, s.Day, s.Generation, s.Reserved, 0)
 	m.Steps = append(slices.Clip(m.Steps), s)
 	Meters.Put(b.out, &m)
@@ -76,6 +78,7 @@ func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 	if used == (model.StepUsage{}) {
 		return
 	}
+
 	e := &model.LedgerEntry{
 		Run:        m.Run,
 		Workspace:  m.Workspace,
@@ -85,9 +88,11 @@ func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 		Generation: s.Generation,
 		Model:      s.Model,
 	}
+
 	if old := Ledger.Get(b.state, "id", ledgerKey(e)); old != nil {
 		*e = *old
 	}
+
 	e.Amount += used.Cost
 	e.PromptTokens += used.PromptTokens
 	e.CompletionTokens += used.CompletionTokens
@@ -121,6 +126,7 @@ func (b *Books) ExpireSteps(run string) (next time.Time) {
 			next = s.ExpiresAt
 		}
 	}
+
 	Meters.Put(b.out, &m)
 	return next
 }

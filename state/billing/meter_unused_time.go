@@ -93,6 +93,7 @@ func (b *Books) addBroken(m *Meter, brokenMS int64) {
 	if added <= 0 {
 		return
 	}
+
 	m.Unused.BrokenMS = brokenMS
 	s := span{to: added, startedAtMS: b.at.UnixMilli() - added}
 	for from := int64(0); from < s.to; {
@@ -103,6 +104,7 @@ func (b *Books) addBroken(m *Meter, brokenMS int64) {
 		m.OpenEntry.Unused.BrokenMS += end - from
 		from = end
 	}
+
 	if len(m.Reservations) > 0 && m.Reservations[0].Day < m.OpenEntry.Day {
 		b.reserveAgain(m)
 	}

@@ -54,11 +54,13 @@ func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) 
 				}
 				length = len(gpu.TypeKey(p.GPUType))
 			}
+
 			if length > longest {
 				longest = length
 				amount = p.Amount
 			}
 		}
+
 		if longest >= 0 {
 			return amount, true
 		}

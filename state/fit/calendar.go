@@ -93,15 +93,18 @@ func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
 			end = at
 		}
 	}
+
 	if !o.NeedsUntil.IsZero() {
 		endBy(o.NeedsUntil)
 	}
+
 	earliestStop := now.Add(model.ReclaimWarningTime + o.StopGrace)
 	for _, b := range c.Bookings {
 		if b.Covers(now) && b.Covers(earliestStop) && b.IsHeldBy(o) {
 			endBy(b.Until)
 		}
 	}
+
 	return func(yield func(Booking) bool) {
 		for _, b := range c.Bookings {
 			if b.Reaches(end, now) && !b.IsHeldBy(o) && !yield(b) {
@@ -172,6 +175,7 @@ func neededAmount(active []Booking, runs []Occupant, amountOf func(Capacity) int
 		unused[i] = amountOf(Capacity{CPUMilli: b.Host.CPUMilli, MemoryMiB: b.Host.MemoryMiB})
 		sum += unused[i]
 	}
+
 	for r := range runs {
 		rest := amountOf(runs[r].Uses)
 		for i, b := range active {
@@ -237,6 +241,7 @@ func (c *Calendar) findDisplacer(active []Booking, others []Occupant, o *Occupan
 		}
 		newest = b.Reservation
 	}
+
 	if newest == nil || c.hasRoom(active, others, o) {
 		return nil
 	}

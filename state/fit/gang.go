@@ -52,6 +52,7 @@ func FindGangConflict(hosts []GangHost, now time.Time) *GangConflict {
 			if a.ID == b.ID {
 				continue
 			}
+
 			if a.HasAddress() && (!b.HasAddress() || len(b.FailedPaths) > len(a.FailedPaths)) {
 				a, b = b, a
 			}

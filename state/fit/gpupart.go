@@ -28,10 +28,12 @@ func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	if slices.ContainsFunc(devices, func(d *gpu.Device) bool { return d.UnifiedMemory }) {
 		unifiedMiB = f.MemoryMiB
 	}
+
 	cards := countOfferedCards(devices)
 	if cards == 0 || f.GPUHostPercent == 0 {
 		return GPUPart{UnifiedMiB: unifiedMiB}
 	}
+
 	p := GPUPart{GPUs: cards, UnifiedMiB: unifiedMiB, Percent: f.GPUHostPercent}
 	storage := max(p.partOf(f.StorageMiB, model.DefaultStorageMiB), min(p.partOf(f.StorageMiB, 0), model.DefaultStorageMiB))
 	p.Total = Capacity{p.partOf(f.CPUMilli, model.DefaultCPUMilli), p.partOf(f.MemoryMiB, model.DefaultMemoryMiB), storage}

@@ -96,15 +96,18 @@ func (r NodeRule) Limits(nodes []NodeSettings) string {
 	for _, n := range nodes {
 		problems |= r.Check(n)
 	}
+
 	var parts []string
 	if problems&NotSelected != 0 {
 		parts = append(parts, "--on "+r.selector)
 	}
+
 	if problems&PoolForbidden != 0 && r.pools != "" {
 		parts = append(parts, "workspace pools: "+r.pools)
 	} else if problems&PoolForbidden != 0 {
 		parts = append(parts, "restricted pools: "+r.closed)
 	}
+
 	if problems&NodeWithoutRuns != 0 {
 		parts = append(parts, "runs disabled on some nodes")
 	}
@@ -119,6 +122,7 @@ func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 	if r.selector != "" {
 		which = "node matching --on " + r.selector
 	}
+
 	switch {
 	case len(selected) == 0:
 		return fmt.Sprintf("no node matches --on %s; %s", r.selector, r.describeValues(nodes))
@@ -129,6 +133,7 @@ func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 			"Ask a cluster admin for access: berth workspace set WORKSPACE --pools %s,POOL",
 			which, listValues(label.Pool, taking), label.Open)
 	}
+
 	return fmt.Sprintf("no %s is in the workspace's pools (%s); %s. Ask a cluster admin for access: berth workspace set WORKSPACE --pools POOL",
 		which, r.pools, DescribePools(nodes))
 }

@@ -26,9 +26,11 @@ func OffersOf(facts *model.NodeFacts, shares []model.Share, devices []*gpu.Devic
 	for _, d := range devices {
 		all = append(all, existing.offersOf(d)...)
 	}
+
 	if facts != nil {
 		all = append(all, offersOfFacts(facts)...)
 	}
+
 	for i := range shares {
 		all = append(all, offersOfShare(&shares[i])...)
 	}
@@ -79,13 +81,16 @@ func offersOfFacts(f *model.NodeFacts) []model.Offer {
 		{Kind: model.OfferMemory, Amount: f.MemoryMiB},
 		{Kind: model.OfferStorage, Amount: max(f.StorageMiB, f.MaxStorageMiB)},
 	}, func(o model.Offer) bool { return o.Amount == 0 })
+
 	if f.Sharing != "" {
 		offers = append(offers, model.Offer{Kind: model.OfferSharing, Name: f.Sharing})
 	}
+
 	// With this policy, new runs start on faulty GPUs too.
 	if f.OnFault == model.FaultObserve {
 		offers = append(offers, model.Offer{Kind: model.OfferFaultyGPUs})
 	}
+
 	// The node stores images that members of workspaces have imported.
 	if !f.RefusesMemberImages {
 		offers = append(offers, model.Offer{Kind: model.OfferMemberImages})
@@ -177,6 +182,7 @@ func (a Accepted) LimitFacts(f model.NodeFacts) model.NodeFacts {
 		}
 		return a.largest[model.Offer{Kind: kind}].Amount
 	}
+
 	f.CPUMilli, f.MemoryMiB = limit(model.OfferCPU, f.CPUMilli), limit(model.OfferMemory, f.MemoryMiB)
 	f.StorageMiB, f.MaxStorageMiB = limit(model.OfferStorage, f.StorageMiB), limit(model.OfferStorage, f.MaxStorageMiB)
 	if !a.Covers(model.Offer{Kind: model.OfferSharing, Name: f.Sharing}) {
@@ -185,6 +191,7 @@ func (a Accepted) LimitFacts(f model.NodeFacts) model.NodeFacts {
 	if f.OnFault == model.FaultObserve && !a.Covers(model.Offer{Kind: model.OfferFaultyGPUs}) {
 		f.OnFault = model.FaultExclude
 	}
+
 	f.RefusesMemberImages = f.RefusesMemberImages || !a.Covers(model.Offer{Kind: model.OfferMemberImages})
 	return f
 }
@@ -196,6 +203,7 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 			limited = append(limited, s)
 			continue
 		}
+
 		offered := s.Workspaces
 		s.Workspaces = nil
 		for _, o := range a.offers {
@@ -203,6 +211,7 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 				s.Workspaces = append(s.Workspaces, o.Workspace)
 			}
 		}
+
 		if len(s.Workspaces) > 0 {
 			limited = append(limited, s)
 		}

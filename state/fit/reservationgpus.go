@@ -44,6 +44,7 @@ func PreferGPUs(hosts []FreeHost, preferred []string, count int) []FreeHost {
 			narrowed = append(narrowed, h)
 		}
 	}
+
 	if count > 0 {
 		return hosts
 	}
@@ -124,9 +125,11 @@ func (h *FreeHost) choose(r *model.Reservation, n int, stopped stops, now time.T
 	for _, g := range h.GPUs {
 		options = append(options, h.newOption(r, g, now))
 	}
+
 	slices.SortStableFunc(options, func(a, b gpuOption) int {
 		return cmp.Or(compareBools(len(a.inTheWay) > 0, len(b.inTheWay) > 0), a.cost.compare(b.cost))
 	})
+
 	host := &model.ReservedHost{}
 	for _, o := range freedBy(options, chooseStops(options, stopped, n))[:n] {
 		c.cost = c.cost.plus(o.cost)
@@ -134,9 +137,11 @@ func (h *FreeHost) choose(r *model.Reservation, n int, stopped stops, now time.T
 		host.CPUMilli += o.Portion.CPUMilli
 		host.MemoryMiB += o.Portion.MemoryMiB
 	}
+
 	with := h.Calendar
 	with.Bookings = append(slices.Clone(with.Bookings), Booking{r, host})
 	SortBookings(with.Bookings)
+
 	// The reserved cores and memory can need further stops.
 	c.uuids, c.stops = host.GPUs, h.stopsFor(&with, now).without(h.stopsFor(&h.Calendar, now)).without(stopped)
 	c.cost.away, c.cost.lostWork = h.IsAway, c.stops.lostWork()
@@ -175,11 +180,13 @@ func (h *FreeHost) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 			busyUntil = start
 		}
 	}
+
 	for _, b := range h.Bookings { // before another reservation, the GPU takes only runs with an end anyway
 		if slices.Contains(b.Host.GPUs, g.UUID) {
 			busyUntil = latest(busyUntil, b.Until)
 		}
 	}
+
 	o.cost.idle = max(0, start.Sub(busyUntil))
 	if !slices.ContainsFunc(r.Hosts, func(host model.ReservedHost) bool { return slices.Contains(host.GPUs, g.UUID) }) {
 		o.cost.added = 1
@@ -201,6 +208,7 @@ func chooseStops(options []gpuOption, earlier stops, n int) stops {
 	for len(freedBy(options, all)) < n {
 		all = all.with(findNextStops(options, all, n))
 	}
+
 	added := all.without(earlier)
 	slices.SortStableFunc(added, func(a, b Stop) int { return cmp.Compare(b.LostWork, a.LostWork) })
 	for _, stop := range added {
@@ -221,6 +229,7 @@ func findNextStops(options []gpuOption, stopped stops, n int) (best stops) {
 		if len(next) == 0 {
 			continue
 		}
+
 		freed := int64(min(len(freedBy(options, stopped.with(next))), n) - free)
 		byWorkPerGPU := cmp.Compare(next.lostWork()*bestFreed, best.lostWork()*freed) // two fractions, cross-multiplied
 		if best == nil || cmp.Or(byWorkPerGPU, cmp.Compare(bestFreed, freed)) < 0 {

@@ -20,10 +20,12 @@ func SharesOf(w *model.Workspace, mounts []model.ShareMount) Shares {
 	if len(mounts) == 0 {
 		return Shares{}
 	}
+
 	names := make([]string, len(mounts))
 	for i, m := range mounts {
 		names[i] = m.Name
 	}
+
 	slices.Sort(names)
 	s := Shares{names: strings.Join(names, " ")}
 	if w != nil {
@@ -63,6 +65,7 @@ func (s Shares) Check(onNode []model.Share) (Problems, model.Share) {
 	if s.names == "" {
 		return 0, model.Share{}
 	}
+
 	allowed := s.Allowed(onNode)
 	unavailable := model.Share{}
 	for _, name := range s.Names() {

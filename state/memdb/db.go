@@ -46,11 +46,13 @@ func (db *DB) Commit(t *Txn) {
 	for i := range t.trees {
 		t.trees[i].owner = nil
 	}
+
 	t.DiscardUndo()
 	t.packOldRows()
 	if cap(t.undo) <= maxSpareUndo {
 		db.spareUndo = t.undo
 	}
+
 	t.undo = nil
 	before := db.current.Swap(t)
 	for i := range db.changed {
@@ -74,6 +76,7 @@ func (db *DB) Wait(ctx context.Context, since *Txn, tables ...string) error {
 	for _, table := range tables {
 		cases = append(cases, receiveFrom(db.changed[db.firstTree(table)].channel()))
 	}
+
 	// Check after getting the channels: an earlier commit doesn't close these channels, so select would miss it.
 	if db.Changed(since, tables...) {
 		return nil

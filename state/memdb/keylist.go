@@ -13,6 +13,7 @@ func newKeyList(keys []string) keyList {
 	if len(keys) == 0 {
 		return keyList{}
 	}
+
 	first := keys[0]
 	last := keys[len(keys)-1]
 	common := 0
@@ -20,9 +21,11 @@ func newKeyList(keys []string) keyList {
 	for common < len(first) && first[common] == last[common] {
 		common++
 	}
+
 	for _, key := range keys {
 		size += len(key) - common
 	}
+
 	text := append(make([]byte, 0, common+size), first[:common]...)
 	ends := make([]uint32, 1, len(keys)+1)
 	ends[0] = lengthOf(text)
@@ -76,6 +79,7 @@ func (l keyList) find(key []byte) (at int, ok bool) {
 		}
 		return l.len(), false
 	}
+
 	for end := l.len(); at < end; {
 		if middle := (at + end) / 2; l.rest(middle) < string(rest) {
 			at = middle + 1

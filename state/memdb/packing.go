@@ -53,10 +53,12 @@ func (t *Table[T]) loadCold(c *coldRow[T]) *T {
 	if latest := t.latestDecoded.Load(); latest != nil && latest.of == c && UnpackedRows > 0 {
 		return &latest.row
 	}
+
 	decoded := &decodedRow[T]{of: c}
 	if err := Unmarshal(c.packed.encoded(), &decoded.row); err != nil {
 		panic(fmt.Errorf("memdb: decode packed row: %w", err))
 	}
+
 	t.latestDecoded.Store(decoded)
 	return &decoded.row
 }
@@ -140,10 +142,12 @@ func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
 	if latest.trees[t.first].get(t.Indexes[0].Key(row)) != stored {
 		return
 	}
+
 	data, err := Marshal(row)
 	if err != nil || len(data) < s2.MinDictSize { // the next snapshot reports an error
 		return
 	}
+
 	// Snapshots are written from the packed row, so a fault of the compression would be for ever.
 	if cold.packed = with.compress(data); cold.packed.holds(data) {
 		cold.whole.Store(nil)
@@ -161,11 +165,13 @@ func (c *compressor) compress(row []byte) packedRow {
 	if c.dict != nil {
 		data = c.dict.Encode(nil, row)
 	}
+
 	if c.dict == nil || int(c.latest.end)+len(data) > len(c.latest.block.data) {
 		c.dict = s2.MakeDict(row, nil)
 		data = c.dict.Encode(nil, row)
 		c.latest = packedRow{block: &block{s2.MakeDict(row, nil), make([]byte, max(blockSize, len(data)))}}
 	}
+
 	c.latest.first, c.latest.end = c.latest.end, c.latest.end+lengthOf(data)
 	copy(c.latest.block.data[c.latest.first:], data)
 	return c.latest

@@ -74,6 +74,7 @@ func ScanHeads[T any](t *Table[T], from Reader, index string, n int, group func(
 			if first == nil {
 				return
 			}
+
 			members := withPrefix(group(first))
 			heads := []any(nil)
 			for stored := range txn.scan(at, members, nil) {
@@ -81,6 +82,7 @@ func ScanHeads[T any](t *Table[T], from Reader, index string, n int, group func(
 					break
 				}
 			}
+
 			for i, stored := range heads[:min(n, len(heads))] {
 				if !yield(t.load(stored), i == n-1 && len(heads) > n) {
 					return
@@ -104,6 +106,7 @@ func (n *treeNode) visitMissing(other *tree, visit func(any) bool) bool {
 	if n == nil || other.hasNode(n) {
 		return true
 	}
+
 	for i, item := range n.items {
 		if !n.leaf {
 			if !n.child(i).visitMissing(other, visit) {

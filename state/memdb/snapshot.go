@@ -40,6 +40,7 @@ func (s *Schema) WriteSnapshot(w io.Writer, txn *Txn, version uint64) error {
 			return fmt.Errorf("write snapshot: table %s: %w", t.TableName(), err)
 		}
 	}
+
 	err := cmp.Or(encoder.NewEncoder(out).Encode(section{}), out.Flush())
 	if err == nil {
 		_, err = w.Write(sum.Sum(nil))
@@ -58,6 +59,7 @@ func writeTable(out io.Writer, t AnyTable, txn *Txn) error {
 	if err := encoder.NewEncoder(out).Encode(header); err != nil {
 		return err
 	}
+
 	for row, err := range t.EncodeRows(txn) {
 		if err != nil {
 			return err
@@ -98,6 +100,7 @@ func (s *Schema) readTables(in io.Reader, txn ReadWriter, last string) (*cbor.De
 	if _, err := io.ReadFull(in, magic); err != nil || string(magic) != snapshotMagic {
 		return nil, fmt.Errorf("%w: %q", errNoSnapshot, magic)
 	}
+
 	version, err := binary.ReadUvarint(byteReader{in})
 	if err != nil {
 		return nil, fmt.Errorf("read cluster version: %w", err)
@@ -105,6 +108,7 @@ func (s *Schema) readTables(in io.Reader, txn ReadWriter, last string) (*cbor.De
 	if version > gate.Version {
 		return nil, &gate.NewerDataError{Data: "the snapshot", Version: version}
 	}
+
 	dec := decoder.NewDecoder(in)
 	for {
 		table, err := s.readTable(dec, txn)
@@ -132,10 +136,12 @@ func (s *Schema) readTable(dec *cbor.Decoder, txn ReadWriter) (string, error) {
 	if header == (section{}) {
 		return "", nil
 	}
+
 	t, ok := s.byName[header.Table]
 	if !ok {
 		return "", fmt.Errorf("unknown table %q", header.Table)
 	}
+
 	for range header.Rows {
 		var row cbor.RawMessage
 		if err := dec.Decode(&row); err != nil {

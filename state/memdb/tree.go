@@ -61,23 +61,28 @@ func (t *tree) set(key []byte, row any) (previous any) {
 	if row == nil && t.get(key) == nil {
 		return nil
 	}
+
 	if t.owner == nil {
 		t.owner = new(owner)
 	}
+
 	var root *treeNode
 	if t.root == nil {
 		root = &treeNode{owner: t.owner, leaf: true}
 	} else {
 		root = t.root.mutableFor(t.owner)
 	}
+
 	previous = root.set(key, row)
 	if len(root.items) > maxNodeItems {
 		root = &treeNode{owner: t.owner, items: []any{root}}
 		root.split(0, key)
 	}
+
 	for !root.leaf && len(root.items) == 1 {
 		root = root.child(0)
 	}
+
 	t.root = root
 	if len(root.items) == 0 {
 		t.root = nil
@@ -101,12 +106,14 @@ func (n *treeNode) set(key []byte, row any) (previous any) {
 			n.keys, n.items = n.keys.with(at, key), slices.Concat(n.items[:at], []any{row}, n.items[at:])
 			return nil
 		}
+
 		previous = n.items[at]
 		if n.items[at] = row; row == nil {
 			n.keys, n.items = n.keys.without(at), slices.Delete(n.items, at, at+1)
 		}
 		return previous
 	}
+
 	at := n.childIndex(key)
 	child := n.child(at).mutableFor(n.owner)
 	n.items[at] = child
@@ -138,16 +145,19 @@ func (n *treeNode) split(at int, key []byte) {
 	if keys[len(keys)-1] <= string(key) {
 		cut = len(left.items) - 1
 	}
+
 	between := cut // the position of the key that goes between the halves
 	if !left.leaf {
 		between--
 	}
+
 	right := &treeNode{
 		owner: n.owner,
 		leaf:  left.leaf,
 		keys:  newKeyList(keys[cut:]),
 		items: slices.Clone(left.items[cut:]),
 	}
+
 	left.keys = newKeyList(keys[:between])
 	left.items = slices.Clone(left.items[:cut])
 	n.keys, n.items = n.keys.with(at, []byte(keys[between])), slices.Insert(n.items, at+1, any(right))
@@ -160,10 +170,12 @@ func (n *treeNode) merge(at int) {
 	if len(left.items)+len(right.items) > maxNodeItems-minNodeItems {
 		return
 	}
+
 	keys := left.keys.all()
 	if !left.leaf {
 		keys = append(keys, string(n.keys.appendKey(nil, at)))
 	}
+
 	n.items[at] = &treeNode{
 		owner: n.owner,
 		leaf:  left.leaf,
@@ -185,6 +197,7 @@ func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end
 	if n == nil {
 		return true
 	}
+
 	first := 0
 	end := len(n.items)
 	if r.until != nil {
@@ -192,13 +205,16 @@ func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end
 			end++
 		}
 	}
+
 	if n.leaf {
 		first, _ = n.keys.find(r.from)
 		return first >= end || visit(n, first, end)
 	}
+
 	if r.from != nil {
 		first = n.childIndex(r.from)
 	}
+
 	for i := first; i < end; i++ {
 		at := r.position(i, first, end)
 		within := keyRange{isBackward: r.isBackward}

@@ -84,6 +84,7 @@ func (t *Txn) updateIndexes(of AnyTable, previous, row, stored any) {
 		if oldKey != nil && !bytes.Equal(oldKey, newKey) {
 			t.set(first+i, oldKey, nil)
 		}
+
 		if newKey != nil {
 			t.set(first+i, newKey, stored)
 		}
@@ -108,6 +109,7 @@ func (t *Txn) scan(at int, r keyRange, isWanted func(keys keyList, at int) bool)
 	return func(yield func(any) bool) {
 		root, release := t.pinTree(at)
 		defer release()
+
 		counter := readRows.Load()
 		counter.add() // the search for the first row
 		root.visitLeaves(r, func(leaf *treeNode, first, end int) bool {

@@ -35,6 +35,7 @@ func (d disks) placeProblem(what, dir, dataDir string) string {
 	case own.FSType == "tmpfs" || own.FSType == "ramfs":
 		return fmt.Sprintf("%s in %s are stored in memory (%s) and won't survive a reboot", what, dir, own.FSType)
 	}
+
 	dataDisks := d.disksOfMount(data, 0)
 	if slices.ContainsFunc(d.disksOfMount(own, 0), func(disk string) bool { return slices.Contains(dataDisks, disk) }) {
 		return fmt.Sprintf("%s in %s are on the same disk as the data directory", what, dir)
@@ -83,14 +84,17 @@ func (d disks) disksOfDevice(link string, depth int) (all []string) {
 	if err != nil || depth > maxDepth {
 		return nil
 	}
+
 	if _, err := os.Stat(filepath.Join(device, "partition")); err == nil {
 		device = filepath.Dir(device)
 	}
+
 	if file, err := os.ReadFile(filepath.Join(device, "loop/backing_file")); err == nil { // #nosec G304 -- in sysfs
 		if m := d.mountOf(strings.TrimSpace(string(file))); m != nil {
 			all = d.disksOfMount(m, depth+1)
 		}
 	}
+
 	lower, _ := filepath.Glob(filepath.Join(device, "slaves/*")) // error ignored: the pattern is valid
 	for _, link := range lower {
 		all = append(all, d.disksOfDevice(link, depth+1)...)

@@ -29,12 +29,14 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 	if c == nil {
 		return nil, errors.New("the cluster has no state yet")
 	}
+
 	f := &File{state: view.Snapshot()}
 	sum := sha256.New()
 	size := &byteCounter{}
 	if err := f.state.Write(io.MultiWriter(sum, size)); err != nil {
 		return nil, err
 	}
+
 	f.Header = model.SnapshotHeader{
 		Cluster:     c.ID,
 		Name:        c.Name,
@@ -49,6 +51,7 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 		Bytes:       size.n,
 		SHA256:      hex.EncodeToString(sum.Sum(nil)),
 	}
+
 	var err error
 	if f.headerLines, err = snapshotfile.EncodeHeader(f.Header); err != nil {
 		return nil, err

@@ -42,6 +42,7 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 	if err == nil {
 		err = parts.flush()
 	}
+
 	if err == nil {
 		_, err = c.Propose(ctx, &state.RestoreSnapshot{
 			Restore: parts.id,
@@ -49,9 +50,11 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 			SHA256:  parts.sum.Sum(nil),
 		}, by)
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, parts.discard())
 	}
+
 	plan.Applied = true
 	return plan, nil
 }
@@ -63,6 +66,7 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 	if err != nil {
 		return nil, err
 	}
+
 	present, err := c.Consistent(ctx)
 	if err != nil {
 		return nil, err
@@ -70,6 +74,7 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 	if present.Cluster() == nil {
 		return nil, model.Errorf(model.CodeUnavailable, "the cluster is still initializing").Advise("Try again in a moment")
 	}
+
 	h := &r.Header
 	if h.Version > gate.Version {
 		return nil, model.Errorf(model.CodeInvalid, "nothing was restored: %v on all nodes",
@@ -78,12 +83,14 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 	if err := present.CheckRestorable(&model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
 		return nil, err
 	}
+
 	if missing, path := c.Missing(h.Keys); len(missing) > 0 {
 		return nil, model.Errorf(model.CodeConflict, "nothing was restored: the snapshot's secrets are encrypted with key %s, which isn't in %s",
 			strings.Join(missing, ", "), path).
 			Advise("Stop berthd, copy secret.key from a server in cluster %s (%s) or from a backup of its data directory, then start berthd",
 				h.Name, h.Cluster)
 	}
+
 	saved := state.New()
 	if err := saved.Restore(io.TeeReader(r, to)); err != nil {
 		if fileErr, ok := errors.AsType[*model.Error](err); ok { // of Reader, or of the cluster
@@ -91,6 +98,7 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 		}
 		return nil, snapshotfile.Errorf("%v", err)
 	}
+
 	plan := state.PreviewRestore(present, saved.View())
 	plan.Snapshot = h
 	return plan, nil

@@ -79,6 +79,7 @@ func (s *Schedule) Run(ctx context.Context) error {
 		if s.config.Interval > 0 {
 			next = time.After(s.RunOnce(time.Now()))
 		}
+
 		select {
 		case <-next:
 		case c := <-s.changed:
@@ -98,12 +99,14 @@ func (s *Schedule) RunOnce(now time.Time) (wait time.Duration) {
 			return wait
 		}
 	}
+
 	path, err := s.writeFile(now)
 	if err != nil {
 		s.lastErr.Store(&err)
 		s.log.Error("failed to write scheduled snapshot; will retry", "dir", s.config.Dir, "after", retryInterval, "error", err)
 		return min(retryInterval, s.config.Interval)
 	}
+
 	s.lastErr.Store(nil)
 	s.latestUnix.Store(now.Unix())
 	s.log.Info("snapshot written", "path", path)
@@ -121,6 +124,7 @@ func (s *Schedule) writeFile(now time.Time) (path string, err error) {
 	if err := os.MkdirAll(s.config.Dir, 0o700); err != nil {
 		return "", err
 	}
+
 	path = filepath.Join(s.config.Dir, now.UTC().Format(fileLayout))
 	return path, durablefile.WriteFrom(path, func(w io.Writer) error {
 		out := bufio.NewWriterSize(w, 1<<16)
@@ -155,15 +159,18 @@ func (s *Schedule) prune(now time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	if i := slices.IndexFunc(names, func(name string) bool { return timeOfFile(name).After(now) }); i >= 0 {
 		names = slices.Concat(names[i:], names[:i])
 	}
+
 	old := names[:max(0, len(names)-s.config.MaxFiles)]
 	drafts, err := filepath.Glob(filepath.Join(s.config.Dir, "berth-*.snapshot.new-*"))
 	errs := []error{err}
 	for _, draft := range drafts {
 		errs = append(errs, os.Remove(draft))
 	}
+
 	for _, name := range old {
 		errs = append(errs, os.Remove(filepath.Join(s.config.Dir, name)))
 	}

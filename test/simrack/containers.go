@@ -78,12 +78,15 @@ func (c *Containers) Start(ctx context.Context, id string) (runtime.Process, err
 	if err := c.startError(id); err != nil {
 		return runtime.Process{}, err
 	}
+
 	process, err := c.Fake.Start(ctx, id)
 	if err != nil {
 		return process, err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	spec := c.specs[id]
 	c.started = append(c.started, spec)
 	c.checkHolders(spec)

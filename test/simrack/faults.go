@@ -25,11 +25,13 @@ func (r *Rack) crash(state memnet.State, hosts []*Host) {
 		restore := h.SaveData()
 		defer restore() // undoes what berthd writes while it stops
 	}
+
 	for _, h := range hosts {
 		if h.interrupt(state); state == memnet.Off {
 			h.halt()
 		}
 	}
+
 	for _, h := range hosts {
 		h.Stop()
 	}

@@ -49,6 +49,7 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 	spec := c.specs[call.ID]
 	args := call.Spec.Command[1:]
 	c.mu.Unlock()
+
 	err := fmt.Errorf("test/simrack doesn't simulate berth-helper %v", args)
 	switch args[0] {
 	case "list":
@@ -64,6 +65,7 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 		_, err = archive.Pack(call.Stdout, func(err error) { readErr = err }, source)
 		err = errors.Join(err, readErr)
 	}
+
 	if err != nil {
 		fmt.Fprintln(call.Stderr, err)
 		return 1

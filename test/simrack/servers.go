@@ -18,6 +18,7 @@ func (r *Rack) Join(server *Host, role string, hosts ...*Host) {
 	if len(hosts) == 0 {
 		return
 	}
+
 	token, err := server.Client().CreateJoinToken(r.t.Context(), model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)})
 	r.Must(err)
 	for _, h := range hosts {
@@ -26,6 +27,7 @@ func (r *Rack) Join(server *Host, role string, hosts ...*Host) {
 		r.Must(err)
 		h.Start()
 	}
+
 	for _, h := range hosts {
 		r.Within(time.Minute, server.checkReady(h))
 		if role == model.NodeWorker {

@@ -74,6 +74,7 @@ func (h *Host) PolicyClient() *policyapi.Client { return h.policy }
 func (u *User) TryBerth(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
+
 	input, inputErr := os.Open(os.DevNull)
 	output, outputErr := os.CreateTemp(u.rack.t.TempDir(), "")
 	if err := errors.Join(inputErr, outputErr); err != nil {
@@ -81,10 +82,12 @@ func (u *User) TryBerth(ctx context.Context, args ...string) (string, error) {
 	}
 	defer input.Close()
 	defer output.Close()
+
 	code := cli.ExecuteContext(ctx, *u.env, func(a *cli.App) *cobra.Command {
 		a.FixedOptions = &u.options
 		return commands.NewRoot(a, version)
 	}, args, input, output, output)
+
 	text, err := os.ReadFile(output.Name())
 	if code != 0 {
 		err = fmt.Errorf("berth %s: exit code %d: %s", strings.Join(args, " "), code, text)

@@ -24,10 +24,12 @@ func Churn(ctx context.Context, nodes []Node, trace []Request, load float64, see
 	if err != nil {
 		return Accepted{}, err
 	}
+
 	interval, err := meanInterval(nodes, trace, load)
 	if err != nil {
 		return Accepted{}, err
 	}
+
 	var gpus, several tally
 	requests := arrivalProcess{arrivals, interval, seed}
 	err = requests.run(ctx, func(i int, random *rand.Rand) (placed bool, err error) {
@@ -60,14 +62,17 @@ func (s *arrivalProcess) run(ctx context.Context, arrive func(i int, random *ran
 		if err := ctx.Err(); err != nil {
 			return fmt.Errorf("interrupted: %w", err)
 		}
+
 		now += random.ExpFloat64() * s.interval
 		for len(ends) > 0 && ends[0].at <= now {
 			end(heap.Pop(&ends).(runEnd).request)
 		}
+
 		placed, err := arrive(i, random)
 		if err != nil {
 			return fmt.Errorf("request %d: %w", i, err)
 		}
+
 		if lifetime := random.ExpFloat64(); placed {
 			heap.Push(&ends, runEnd{now + lifetime, i})
 		}
@@ -85,9 +90,11 @@ func meanInterval(nodes []Node, trace []Request, load float64) (float64, error) 
 	for i := range nodes {
 		has += nodes[i].GPUs * gpu.MilliPerDevice
 	}
+
 	for i := range trace {
 		asked += trace[i].Milli()
 	}
+
 	if has == 0 || asked == 0 || load <= 0 {
 		return 0, fmt.Errorf("there is no load without GPUs (nodes %d, requests %d thousandths, load %v)", has, asked, load)
 	}

@@ -82,6 +82,7 @@ func (n *Node) check() error {
 	case n.GPUs < 0 || n.GPUs > maxGPUs:
 		return fieldErrorf("gpus", "%d is outside 0…%d", n.GPUs, maxGPUs)
 	}
+
 	for i := range n.Links {
 		if err := n.Links[i].check(n.GPUs); err != nil {
 			return fmt.Errorf("links[%d]: %w", i, err)
@@ -98,6 +99,7 @@ func (n *Node) forScheduler() *scheduler.NodeInfo {
 		AllowsSharing:      true,
 		Total:              fit.Capacity{CPUMilli: n.CPUMilli, MemoryMiB: n.MemoryMiB},
 	}
+
 	for i := range n.GPUs {
 		out.Devices = append(out.Devices, gpu.Device{
 			Info:   gpu.Info{UUID: fmt.Sprintf("%s/%d", n.Name, i), Index: i, Model: n.Model, Type: exactType(n.Model)},
@@ -106,6 +108,7 @@ func (n *Node) forScheduler() *scheduler.NodeInfo {
 			Health: gpu.Healthy,
 		})
 	}
+
 	for i := range n.Links {
 		l := &n.Links[i]
 		out.Links = append(out.Links, gpu.Link{
@@ -173,14 +176,17 @@ func (c *Cluster) Place(id string, r Request) (Place, error) {
 	if _, running := c.runs[id]; running {
 		return Place{}, fmt.Errorf("%s has its place already: release it first", id)
 	}
+
 	node, devices := c.fleet.Place(&scheduler.Request{Run: id, Resources: r.resources()})
 	if node == nil {
 		return Place{}, nil
 	}
+
 	for _, i := range devices {
 		device := &node.Devices[i]
 		device.Holders = append(device.Holders, gpu.Holder{Run: id, Milli: r.GPUMilli})
 	}
+
 	node.Used.CPUMilli += r.CPUMilli
 	node.Used.MemoryMiB += r.MemoryMiB
 	c.runs[id] = run{r, node, devices}
@@ -193,6 +199,7 @@ func (c *Cluster) Release(id string) bool {
 	if !ok {
 		return false
 	}
+
 	delete(c.runs, id)
 	on.node.Used.CPUMilli -= on.request.CPUMilli
 	on.node.Used.MemoryMiB -= on.request.MemoryMiB
@@ -200,6 +207,7 @@ func (c *Cluster) Release(id string) bool {
 		device := &on.node.Devices[i]
 		device.Holders = slices.DeleteFunc(device.Holders, func(h gpu.Holder) bool { return h.Run == id })
 	}
+
 	c.fleet.Refresh(on.node.ID)
 	return true
 }

@@ -30,6 +30,7 @@ func newCSVReader(name string, r io.Reader) *csvReader {
 	if mark, _ := text.Peek(len(byteOrderMark)); string(mark) == byteOrderMark { // an error means a shorter file
 		_, _ = text.Discard(len(byteOrderMark))
 	}
+
 	t := &csvReader{name: name, csv: csv.NewReader(text), columns: map[string]int{}}
 	t.csv.ReuseRecord, t.csv.Comma = true, separatorOf(text)
 	header, err := t.csv.Read()
@@ -37,6 +38,7 @@ func newCSVReader(name string, r io.Reader) *csvReader {
 		t.err = fmt.Errorf("%s is empty: its first row names the columns", name)
 		return t
 	}
+
 	t.err = t.withPosition(err)
 	for i, column := range header {
 		t.columns[strings.TrimSpace(column)] = i
@@ -107,6 +109,7 @@ func (t *csvReader) number(column string) int64 {
 		t.fail(column, fmt.Errorf("the file has no such column: %s", hint))
 		return 0
 	}
+
 	n, err := strconv.ParseInt(strings.TrimSpace(t.text(column)), 10, 64)
 	if err != nil {
 		t.fail(column, fmt.Errorf("%q is no whole number", t.text(column)))

@@ -20,6 +20,7 @@ func DescribeNodes(nodes []model.Node, devices []gpu.Device) []Node {
 	for _, d := range allocatable(devices) {
 		types[d.Node] = append(types[d.Node], modelLabel(d))
 	}
+
 	var out []Node
 	names := map[string]bool{}
 	for i := range nodes {
@@ -44,6 +45,7 @@ func (n Node) splitByType(types []string) (parts []Node) {
 			begin++
 			part.GPUs++
 		}
+
 		part.CPUMilli = n.CPUMilli * int64(part.GPUs) / int64(len(types))
 		part.MemoryMiB = n.MemoryMiB * int64(part.GPUs) / int64(len(types))
 		if len(parts) > 0 {
@@ -51,6 +53,7 @@ func (n Node) splitByType(types []string) (parts []Node) {
 		}
 		parts = append(parts, part)
 	}
+
 	if len(parts) == 0 {
 		return []Node{n}
 	}
@@ -81,12 +84,14 @@ func DescribeRuns(runs []model.Run, devices []gpu.Device) []Request {
 	for _, d := range allocatable(devices) {
 		kinds[modelLabel(d)] = d
 	}
+
 	var out []Request
 	for i := range runs {
 		run := &runs[i]
 		if run.Kind == model.KindExternal || !run.Phase.IsActive() && run.Phase != model.PhasePending {
 			continue
 		}
+
 		r := &run.Resources
 		q := Request{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, NumGPU: r.GPUCount}
 		if q.NumGPU > 0 {
@@ -105,12 +110,14 @@ func specOf(r *model.Resources, kinds map[string]*gpu.Device) string {
 			types = append(types, name)
 		}
 	}
+
 	switch len(types) {
 	case len(kinds):
 		return ""
 	case 0:
 		return "none" // the cluster has none of the accepted types
 	}
+
 	slices.Sort(types)
 	return strings.Join(types, "|")
 }

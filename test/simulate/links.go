@@ -41,6 +41,7 @@ func (l *Link) add(score int64) error {
 	if score < 0 || score > maxGPUs*scoreOfNVLink {
 		return fieldErrorf("score", "%d is outside 0…%d", score, maxGPUs*scoreOfNVLink)
 	}
+
 	l.NVLink += int(score / scoreOfNVLink)
 	rest := int(score % scoreOfNVLink)
 	if rest == 0 {
@@ -49,6 +50,7 @@ func (l *Link) add(score int64) error {
 	if l.PCIe != "" {
 		return fieldErrorf("score", "%d has a second PCIe link of GPUs %d and %d", score, l.A, l.B)
 	}
+
 	for _, pcie := range gpu.PCIeLinks() {
 		if (gpu.Link{PCIe: pcie}).Score() == rest {
 			l.PCIe = pcie
@@ -70,11 +72,13 @@ func ReadLinks(name string, r io.Reader) ([]Node, error) {
 		if l.A > l.B {
 			l.A, l.B = l.B, l.A
 		}
+
 		i := slices.IndexFunc(nodes, func(n Node) bool { return n.Name == node })
 		if i < 0 {
 			i = len(nodes)
 			nodes = append(nodes, Node{Name: node})
 		}
+
 		n := &nodes[i]
 		n.GPUs = max(n.GPUs, l.B+1)
 		t.failOn(n.check())
@@ -85,6 +89,7 @@ func ReadLinks(name string, r io.Reader) ([]Node, error) {
 		}
 		t.failOn(n.Links[at].add(t.number("score")))
 	}
+
 	if t.err == nil && len(nodes) == 0 {
 		return nil, fmt.Errorf("%s has no links", name)
 	}

@@ -40,6 +40,7 @@ func (s *Server) Handler() http.Handler {
 		}
 		return map[string]int{"nodes": len(*body.Nodes)}, s.reset(*body.Nodes)
 	}))
+
 	mux.HandleFunc("POST /place", handleJSON(func(body placeRequest) (any, error) { return s.place(&body) }))
 	mux.HandleFunc("POST /release", handleJSON(func(body struct {
 		Seq *int64 `json:"seq"`
@@ -81,12 +82,15 @@ func (s *Server) place(body *placeRequest) (any, error) {
 	if body.Seq == nil {
 		return nil, errNoSeq
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	p, err := s.cluster.Place(runID(*body.Seq), body.Request)
 	if err != nil {
 		return nil, err
 	}
+
 	if p.Node == "" {
 		s.refused[*body.Seq] = true
 	} else {
@@ -117,6 +121,7 @@ func handleJSON[T any](do func(body T) (any, error)) http.HandlerFunc {
 		if err == nil {
 			out, err = do(body)
 		}
+
 		w.Header().Set("Content-Type", "application/json")
 		if err != nil {
 			w.WriteHeader(http.StatusBadRequest)

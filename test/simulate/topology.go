@@ -54,6 +54,7 @@ func measure(ctx context.Context, w *linkScores, to placer, seed uint64, request
 		if err := ctx.Err(); err != nil {
 			return LinkQuality{}, fmt.Errorf("interrupted: %w", err)
 		}
+
 		running = slices.DeleteFunc(running, func(id string) bool { return random.IntN(meanLifetime) == 0 && to.Release(id) })
 		id := strconv.Itoa(i)
 		n := requestSizes[random.IntN(len(requestSizes))]
@@ -61,6 +62,7 @@ func measure(ctx context.Context, w *linkScores, to placer, seed uint64, request
 		if err != nil {
 			return LinkQuality{}, fmt.Errorf("request %d: %w", i, err)
 		}
+
 		if p.Node != "" {
 			running = append(running, id)
 			sum[n] += float64(w.scoreOf(p.GPUs)) / float64(max(1, w.maxScore(n)))
@@ -145,6 +147,7 @@ func (b *bestEffort) Place(id string, r Request) (Place, error) {
 	if bits.OnesCount(b.free) < r.NumGPU {
 		return Place{}, nil
 	}
+
 	set, known := b.chosenSets[[2]uint{b.free, uint(r.NumGPU)}]
 	switch {
 	case r.NumGPU == 1:
@@ -154,6 +157,7 @@ func (b *bestEffort) Place(id string, r Request) (Place, error) {
 		_, set = b.divide(b.free, r.NumGPU)
 		b.chosenSets[[2]uint{b.free, uint(r.NumGPU)}] = set
 	}
+
 	b.free &^= set
 	b.runs[id] = set
 	return Place{Node: "its own", GPUs: indexesOf(set)}, nil
@@ -172,6 +176,7 @@ func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
 	if size < n {
 		return b.scoreOf(indexesOf(free)), 0
 	}
+
 	most = -1
 	first := free & -free
 	for set := free; set > 0; set = (set - 1) & free {
@@ -179,11 +184,13 @@ func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
 		if k := bits.OnesCount(set); set&first == 0 || k != n && k != size%n {
 			continue
 		}
+
 		sum, other := b.divide(free&^set, n)
 		own := b.scoreOf(indexesOf(set))
 		if sum+own <= most {
 			continue
 		}
+
 		most = sum + own
 		chosen = other
 		if bits.OnesCount(set) == n && (other == 0 || own >= b.scoreOf(indexesOf(other))) {

@@ -68,6 +68,7 @@ func Inflate(trace []Request, seed uint64, milli int) ([]Request, error) {
 	if !slices.ContainsFunc(trace, func(r Request) bool { return r.Milli() > 0 }) {
 		return nil, fmt.Errorf("no request of the trace asks for GPUs")
 	}
+
 	random := rand.New(rand.NewPCG(seed, 0))
 	arrivals := slices.Clone(trace)
 	random.Shuffle(len(arrivals), func(i, j int) { arrivals[i], arrivals[j] = arrivals[j], arrivals[i] })
@@ -89,26 +90,32 @@ func Replay(ctx context.Context, nodes []Node, trace []Request, load float64, se
 	if err != nil {
 		return 0, err
 	}
+
 	capacity := 0
 	held := 0
 	for i := range nodes {
 		capacity += nodes[i].GPUs * gpu.MilliPerDevice
 	}
+
 	if capacity == 0 {
 		return 0, fmt.Errorf("no node has GPUs")
 	}
+
 	arrivals, err := Inflate(trace, seed, int(load*float64(capacity)))
 	if err != nil {
 		return 0, err
 	}
+
 	for i := range arrivals {
 		if err := ctx.Err(); err != nil {
 			return 0, fmt.Errorf("interrupted: %w", err)
 		}
+
 		p, err := c.Place(strconv.Itoa(i), arrivals[i])
 		if err != nil {
 			return 0, fmt.Errorf("request %d: %w", i, err)
 		}
+
 		if p.Node != "" {
 			held += arrivals[i].Milli()
 		}

@@ -68,6 +68,7 @@ func (g *Fake) Stop(_ context.Context, d guard.Deadline) error { return g.store(
 func (g *Fake) store(d guard.Deadline, stop bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if err := g.checkUp(); err != nil {
 		return err
 	}
@@ -77,6 +78,7 @@ func (g *Fake) store(d guard.Deadline, stop bool) error {
 	if d.BootID != g.bootID {
 		return guard.ErrOtherBoot
 	}
+
 	next := guard.Entry{Deadline: d}
 	now := g.boottime().Milliseconds()
 	if held := g.entries[d.Run]; held != nil {
@@ -85,6 +87,7 @@ func (g *Fake) store(d guard.Deadline, stop bool) error {
 			return err
 		}
 	}
+
 	g.entries[d.Run] = &next
 	g.schedule(d.Run, now)
 	return nil
@@ -106,6 +109,7 @@ func (g *Fake) schedule(run string, now int64) {
 func (g *Fake) act(run string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	e, now := g.entries[run], g.boottime().Milliseconds()
 	switch {
 	case e == nil || g.state == Dead:
@@ -113,11 +117,13 @@ func (g *Fake) act(run string) {
 		if e.Killed == 0 {
 			e.Killed = now
 		}
+
 		id, stuck := g.containerOf(e)
 		if stuck {
 			g.timers[run] = time.AfterFunc(time.Second, func() { g.act(run) })
 			return
 		}
+
 		if id != "" {
 			g.containers.KillProcess(e.Pid)
 		}

@@ -40,6 +40,7 @@ func register(r *api.Router) {
 	api.AddRoute(r, "POST "+workspacesPath+"/{id}", "update-workspace", "Update a workspace", api.WithTarget(updateWorkspace))
 	api.AddRoute(r, "POST "+workspacesPath+"/{id}/archive", "archive-workspace",
 		"Permanently archive a workspace and revoke its API keys", api.WithTarget(archiveWorkspace))
+
 	api.AddRoute(r, "GET "+workspacesPath+"/{id}/spending-limit", "get-spending-limit",
 		"Get a workspace's spending limit (null if none is set)", api.WithTarget(getLimit))
 	api.AddRoute(r, "PUT "+workspacesPath+"/{id}/spending-limit", "set-spending-limit", "Set a workspace's spending limit", api.WithTarget(setLimit))
@@ -73,10 +74,12 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	if p.Status >= http.StatusInternalServerError {
 		other = "internal_error"
 	}
+
 	r := &api.ErrorResponse{
 		Status: p.Status,
 		Body:   &Error{Code: cmp.Or(errorCodes[p.Status], other), Message: p.Detail, Details: p.Fields},
 	}
+
 	if p.Status == http.StatusConflict {
 		// Boltz's clients retry after a conflict, as if another request held a lock. No
 		// conflict of berth ends by itself.

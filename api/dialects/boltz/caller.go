@@ -50,15 +50,18 @@ func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Calle
 			OrganizationName: cluster.Name,
 			Workspace:        model.Optional[string]{Set: true, Value: api.NilIfZero(k.Workspace)},
 		}
+
 		if k.ReadOnly {
 			out.Mode = "test"
 		}
 		return &api.Response[Caller]{Body: out}, nil
 	}
+
 	m := Membership{Organization: cluster.ID, OrganizationName: cluster.Name, Role: "member"}
 	if v.IsClusterAdmin() {
 		m.Role = "admin"
 	}
+
 	user := Caller{
 		Type:        "user",
 		Selected:    cluster.ID,

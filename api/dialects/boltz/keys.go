@@ -79,9 +79,11 @@ func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*api.Respo
 		AllowedIPs: b.AllowedIPs,
 		ReadOnly:   b.Mode == "test",
 	}
+
 	if b.Days != nil {
 		request.TTLSeconds = *b.Days * int64(24*time.Hour/time.Second)
 	}
+
 	k, err := native.CreateKey(ctx, v, request)
 	if err != nil {
 		return nil, err
@@ -98,6 +100,7 @@ func listKeys(_ context.Context, v *api.View, in *listKeysInput) (*pageResponse[
 		}
 		workspace = w.ID
 	}
+
 	cursor := Cursor{Limit: in.Limit, After: strings.ToLower(in.After), Before: strings.ToLower(in.Before)}
 	keys := api.Filter(native.VisibleKeys(v), func(k *model.Key) bool { return isBoltzKey(k) && (workspace == "" || k.Workspace == workspace) })
 	return newPage(keys, &cursor, func(k *model.Key) string { return k.ID },

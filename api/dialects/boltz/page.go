@@ -26,6 +26,7 @@ func newPage[R, T any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string, sh
 	for _, row := range found {
 		p.Body.Data = append(p.Body.Data, show(row))
 	}
+
 	if n := len(found); n > 0 {
 		first := idOf(found[0])
 		last := idOf(found[n-1])
@@ -51,6 +52,7 @@ func rowsBetween[R any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string) (
 		if cursor.Before != "" && id >= cursor.Before {
 			break
 		}
+
 		if len(found) == cursor.Limit {
 			hasMore = true
 			if !backward {

@@ -83,12 +83,14 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 	if err := in.validatePage(); err != nil {
 		return nil, err
 	}
+
 	sums := map[string]*Usage{}
 	if len(in.Applications) == 0 {
 		if sums, err = in.sum(v, during); err != nil {
 			return nil, err
 		}
 	}
+
 	out := &usageResponse{}
 	out.Body.Data = []*Usage{}
 	last := ""
@@ -96,11 +98,13 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 		if key <= in.Page {
 			continue
 		}
+
 		if len(out.Body.Data) == in.Limit {
 			out.Body.HasMore = true
 			out.Body.NextPage = &last
 			break
 		}
+
 		out.Body.Data = append(out.Body.Data, sums[key])
 		last = key
 	}
@@ -115,6 +119,7 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 	if err != nil {
 		return nil, err
 	}
+
 	by := windows[in.Window]
 	sums := map[string]*Usage{}
 	for _, id := range ids {
@@ -124,18 +129,22 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 			Until:     model.DayOf(during.end.Add(-1)),
 			By:        []string{by.dimension, "workspace"},
 		}
+
 		for _, row := range v.LiveCosts().Usage(q) {
 			u := Usage{Start: row.Hour}
 			if row.Day != nil {
 				u.Start = row.Day.Start()
 			}
+
 			u.End = u.Start.Add(by.size)
 			if !u.End.After(during.start) || !u.Start.Before(during.end) {
 				continue
 			}
+
 			if slices.Contains(in.GroupBy, "workspace_id") {
 				u.Workspace = row.Workspace
 			}
+
 			key := u.Start.Format(time.RFC3339) + "/" + u.Workspace
 			if sums[key] == nil {
 				sums[key] = &u
@@ -165,6 +174,7 @@ func (in *usageInput) workspaceIDs(v *api.View) (ids []string, err error) {
 		}
 		return ids, nil
 	}
+
 	for _, text := range in.Workspaces {
 		id, err := parseID("workspace_ids[]", text)
 		if err != nil {

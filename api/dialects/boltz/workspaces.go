@@ -90,6 +90,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 			return nil, err
 		}
 	}
+
 	name := in.Body.Name
 	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID:        w.ID,
@@ -125,6 +126,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*pageRespons
 	if cursor.Before, err = parseID("before_id", in.Before); err != nil {
 		return nil, err
 	}
+
 	rows := api.Filter(v.VisibleWorkspaces(), func(w *model.Workspace) bool {
 		return strings.HasPrefix(strings.ToLower(model.TextOf(w.Name)), strings.ToLower(in.Name))
 	})

@@ -48,6 +48,7 @@ func listActivity(_ context.Context, v *api.View, w *model.Workspace, in *listAc
 			Details:    ActivityDetails{e.Message},
 			CreatedAt:  e.At,
 		}
+
 		if v.Member(w.ID, e.Principal) != nil {
 			a.ActorType = new("member")
 		}

@@ -66,6 +66,7 @@ func withInput(ctx context.Context, err error) error {
 	if !ok || e.Code != model.CodeInvalid {
 		return err
 	}
+
 	var body map[string]any
 	_ = json.Unmarshal(api.RequestOf(ctx).Body, &body) // huma has already parsed the body
 	p := api.ProblemOf(err)
@@ -90,10 +91,12 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	case p.Status != http.StatusUnprocessableEntity && p.Status != http.StatusBadRequest:
 		return &api.ErrorResponse{Status: p.Status, Body: Error{p.Detail}}
 	}
+
 	details := p.Details
 	if len(details) == 0 {
 		details = []*huma.ErrorDetail{{Location: "body", Message: p.Detail}}
 	}
+
 	var body Invalid
 	for _, d := range details {
 		body.Detail = append(body.Detail, issueOf(d, p.Status == http.StatusBadRequest))
@@ -121,12 +124,14 @@ func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
 		Msg:   "Value error, " + d.Message,
 		Input: d.Value,
 	}
+
 	switch {
 	case i.Loc[0] == "query": // every value of a query is a text
 		i.Input = fmt.Sprint(d.Value)
 	case d.Location == "body" && d.Value != nil: // the whole body may contain secrets
 		i.Input = struct{}{}
 	}
+
 	var missing string
 	if _, err := fmt.Sscanf(d.Message, validation.MsgExpectedRequiredProperty, &missing); err == nil {
 		i.Type = "missing"
@@ -134,6 +139,7 @@ func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
 		i.Msg = "Field required"
 		return i
 	}
+
 	for _, r := range rules {
 		if rest, ok := strings.CutPrefix(d.Message, r.humaPrefix); ok {
 			i.Type = r.kind
@@ -144,6 +150,7 @@ func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
 			return i
 		}
 	}
+
 	if malformed {
 		i.Type = "json_invalid"
 		i.Msg = "JSON decode error: " + d.Message

@@ -111,6 +111,7 @@ func updateProject(ctx context.Context, v *api.View, w *model.Workspace, in *upd
 	if err != nil {
 		return nil, err
 	}
+
 	b := &in.Body
 	return projectResponse(native.ChangeProject(ctx, v, w.ID, &state.UpdateProject{
 		ID:          p.ID,

@@ -23,11 +23,13 @@ func getUser(_ context.Context, v *api.View, _ *struct{}) (*api.Response[User], 
 	if strings.Contains(name, "@") {
 		u.Email = name
 	}
+
 	for m := range v.Memberships(name) {
 		if u.CreatedAt.IsZero() || m.CreatedAt.Before(u.CreatedAt) {
 			u.CreatedAt = m.CreatedAt
 		}
 	}
+
 	if u.CreatedAt.IsZero() {
 		u.CreatedAt = v.DefaultWorkspace().CreatedAt
 	}

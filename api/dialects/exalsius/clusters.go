@@ -93,6 +93,7 @@ func clusterOf(v *api.View) Cluster {
 			updatedAt = n.CreatedAt
 		}
 	}
+
 	return Cluster{
 		ID:        c.ID,
 		Name:      c.Name,
@@ -145,6 +146,7 @@ func getClusterNodes(_ context.Context, v *api.View, c *model.Cluster, _ *cluste
 func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *clusterInput) (*clusterResources, error) {
 	out := &clusterResources{}
 	out.Body.Resources = []NodeResources{}
+
 	// If the caller has no default workspace, only the nodes that all workspaces may use have available hardware.
 	workspace := cmp.Or(v.VisibleWorkspace(""), &model.Workspace{})
 	rule := state.NodeRuleOf(v.View, workspace.ID, &model.Resources{})
@@ -154,6 +156,7 @@ func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *cl
 			zero := int32p(0)
 			available = Hardware{GPUCount: zero, CPUCores: zero, MemoryGB: zero, StorageGB: zero}
 		}
+
 		out.Body.Resources = append(out.Body.Resources, NodeResources{
 			NodeID:    n.ID,
 			NodeName:  n.Name,
@@ -161,6 +164,7 @@ func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *cl
 			Occupied:  occupied,
 		})
 	}
+
 	out.Body.Total = len(out.Body.Resources)
 	return out, nil
 }

@@ -34,12 +34,14 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 	if !isCluster(v, in.Body.ClusterID) {
 		return nil, model.InvalidField("cluster_id", "cluster %q not found. To get the cluster ID: GET /v1/clusters", in.Body.ClusterID)
 	}
+
 	if _, err := in.Find(v); model.CodeOf(err) == model.CodeNotFound {
 		// The published document has no 404 for this operation.
 		return nil, model.InvalidField(workspaceHeader, "%s", api.ProblemOf(err).Detail)
 	} else if err != nil {
 		return nil, err
 	}
+
 	request, err := in.Body.request()
 	if err != nil {
 		return nil, err
@@ -47,6 +49,7 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 	if err := resolveAlias(v, &request.Template); err != nil {
 		return nil, err
 	}
+
 	if !v.Cluster().RequiresLogin {
 		request.Ports = webAppsWithLogin(v.Template(request.Template.Name))
 	}

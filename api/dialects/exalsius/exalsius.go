@@ -45,6 +45,7 @@ func register(r *api.Router) {
 			Content:     map[string]*huma.MediaType{problemType: {Schema: api.SchemaOf[Problem](r)}},
 		}
 	}
+
 	api.AddRoute(r, "POST /v1/workspaces", "createWorkspace", "Create and start a workspace", createWorkspace, api.ReturnCreated, errors)
 	api.AddRoute(r, "GET /v1/workspaces", "listWorkspaces", "List all workspaces, oldest first", listWorkspaces, errors)
 	api.AddRoute(r, "GET "+workspacePath, "describeWorkspace", "Get details of a single workspace", api.WithTarget(getWorkspace), errors)
@@ -53,6 +54,7 @@ func register(r *api.Router) {
 	api.AddRoute(r, "POST "+workspacePath+"/stop", "stopWorkspace", "Stop a workspace", commandHandler(native.StopCommand), errors)
 	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs", "Stream workspace logs", api.WithTarget(getLogs), errors,
 		api.ReturnContent("one JSON object per line", ndjsonType, api.SchemaOf[Line](r)))
+
 	api.AddRoute(r, "GET /v1/management/workspace-templates", "listWorkspaceTemplates", "List all workspace templates", listTemplates, errors)
 	api.AddRoute(r, "GET "+sshKeysPath, "listSshKeys", "List your SSH keys", listSSHKeys, errors)
 	api.AddRoute(r, "POST "+sshKeysPath, "addSshKey", "Add an SSH key for your workspaces", api.WithTarget(addSSHKey), api.ReturnCreated, errors)
@@ -62,6 +64,7 @@ func register(r *api.Router) {
 	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/nodes", "getNodes", "List the cluster's nodes", api.WithTarget(getClusterNodes), errors)
 	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/resources", "getClusterResources",
 		"Get available and used resources for each node", api.WithTarget(getClusterResources), errors)
+
 	api.AddRoute(r, "GET "+nodesPath, "listNodes", "List all nodes", listNodes, errors)
 	api.AddRoute(r, "GET /v1/node/{node_id}", "describeNode", "Get details of a node", getNode, errors)
 }
@@ -98,6 +101,7 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	if p.Code == model.CodeIdempotencyKeyReused {
 		status = http.StatusConflict
 	}
+
 	switch {
 	case p.Code.IsAdmission(): // a limit, a budget or a similar rule prevents the start
 		kind = string(p.Code)
@@ -107,6 +111,7 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	case status >= http.StatusInternalServerError:
 		kind = "server-error"
 	}
+
 	body := Problem{}
 	d := &body.Detail
 	d.Type, d.Title, d.Status, d.Detail, d.Instance = "/errors/"+kind, http.StatusText(status), status, text, p.Instance

@@ -30,6 +30,7 @@ func (h *Hardware) request() model.ResourceRequest {
 		MemoryMiB:    multiply(h.MemoryGB, 1024),
 		StorageMiB:   multiply(h.StorageGB, 1024),
 	}
+
 	if h.GPUCount != nil {
 		q.GPUCount = new(int(*h.GPUCount))
 	}
@@ -54,6 +55,7 @@ func requestedHardware(r model.Resources) Hardware {
 		GPUVendor: api.NilIfZero(r.GPUVendor),
 		GPUType:   api.NilIfZero(r.GPUType),
 	}
+
 	if r.GPUMemoryMiB > 0 {
 		h.GPUMemory = int32p(divideUp(r.GPUMemoryMiB, 1024))
 	}
@@ -104,6 +106,7 @@ func gpuHardware(devices []*gpu.Device) Hardware {
 	if len(devices) == 0 {
 		return h
 	}
+
 	var types []string
 	memory := devices[0].MemoryMiB
 	for _, d := range devices {
@@ -112,6 +115,7 @@ func gpuHardware(devices []*gpu.Device) Hardware {
 		}
 		memory = min(memory, d.MemoryMiB)
 	}
+
 	h.GPUVendor, h.GPUType, h.GPUMemory = &devices[0].Vendor, new(strings.Join(types, "|")), int32p(memory/1024)
 	return h
 }

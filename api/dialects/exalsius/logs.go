@@ -43,6 +43,7 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 	if err != nil {
 		return nil, err
 	}
+
 	toLines := func(w io.Writer) io.WriteCloser {
 		return &lineWriter{
 			to: json.NewEncoder(w),
@@ -53,6 +54,7 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 			},
 		}
 	}
+
 	return native.StreamLogs(ctx, v, &in.RawConnection, run,
 		model.LogSpec{Follow: in.Follow, Tail: in.Tail, Timestamps: true}, ndjsonType, toLines)
 }

@@ -123,6 +123,7 @@ func nodeOf(v *api.View, n *model.Node) Node {
 		Software:   Software{NVIDIA: n.Facts.DriverVersion},
 		System:     System{Kernel: n.Facts.Kernel},
 	}
+
 	if !n.Ready || !n.Reachable {
 		out.Status = "FAILED"
 		out.Warning = n.Message

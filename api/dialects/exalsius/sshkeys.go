@@ -59,6 +59,7 @@ func listSSHKeys(_ context.Context, v *api.View, in *api.WorkspaceChoice) (*sshK
 	if err != nil {
 		return nil, err
 	}
+
 	out := &sshKeys{}
 	out.Body.Keys = []SSHKey{}
 	for _, w := range organizations {
@@ -66,6 +67,7 @@ func listSSHKeys(_ context.Context, v *api.View, in *api.WorkspaceChoice) (*sshK
 			out.Body.Keys = append(out.Body.Keys, SSHKey{ID: k.ID, Name: k.Name, Scope: "private"})
 		}
 	}
+
 	out.Body.Total = len(out.Body.Keys)
 	return out, nil
 }
@@ -94,6 +96,7 @@ func publicKeyOf(encoded string) (string, error) {
 	if _, _, _, _, err := ssh.ParseAuthorizedKey(text); err == nil {
 		return string(text), nil
 	}
+
 	signer, err := ssh.ParsePrivateKey(text)
 	if missing := (*ssh.PassphraseMissingError)(nil); errors.As(err, &missing) && missing.PublicKey != nil {
 		return string(ssh.MarshalAuthorizedKey(missing.PublicKey)), nil
@@ -110,15 +113,18 @@ func deleteSSHKey(ctx context.Context, v *api.View, in *deleteSSHKeyInput) (*str
 	if err != nil {
 		return nil, err
 	}
+
 	// If no organization has the key, the deletion is still sent, to the first organization: the request may repeat a
 	// successful deletion, and must then get the same answer.
 	at := max(0, slices.IndexFunc(organizations, func(w *model.Workspace) bool {
 		return slices.ContainsFunc(native.SSHKeys(v, w.ID), func(k *model.SSHKey) bool { return k.ID == model.CanonicalID(in.ID) })
 	}))
+
 	workspace := ""
 	if len(organizations) > 0 {
 		workspace = organizations[at].ID
 	}
+
 	err = native.RemoveSSHKey(ctx, v, workspace, in.ID)
 	if model.CodeOf(err) == model.CodeNotFound {
 		err = model.Errorf(model.CodeNotFound, "SSH key %q not found. To list your keys: GET /v1/management/ssh-keys", in.ID)

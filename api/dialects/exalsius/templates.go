@@ -51,6 +51,7 @@ func listTemplates(_ context.Context, v *api.View, _ *struct{}) (*templates, err
 			}
 		}
 	}
+
 	out.Total, b.Total = len(b.Templates), len(b.Templates)
 	return out, nil
 }
@@ -82,6 +83,7 @@ func resolveAlias(v *api.View, choice *model.TemplateChoice) error {
 	if !ok || v.Template(choice.Name) != nil {
 		return nil
 	}
+
 	choice.Name = a.template
 	for shown, advice := range a.unsupported {
 		if choice.Variables[shown] != "" {
@@ -89,6 +91,7 @@ func resolveAlias(v *api.View, choice *model.TemplateChoice) error {
 		}
 		delete(choice.Variables, shown)
 	}
+
 	for shown, variable := range a.variables {
 		if value, given := choice.Variables[shown]; given {
 			choice.Variables[variable] = value

@@ -77,13 +77,16 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	if in.ClusterID != "" && uuid.Validate(in.ClusterID) != nil {
 		return nil, noCluster(in.ClusterID)
 	}
+
 	organizations, err := in.FindAll(v)
 	if err != nil {
 		return nil, err
 	}
+
 	if in.ClusterID != "" && !isCluster(v, in.ClusterID) {
 		organizations = nil
 	}
+
 	out := &list{}
 	out.Body.Workspaces = []Workspace{}
 	for _, w := range organizations {
@@ -93,6 +96,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 			out.Body.Workspaces = append(out.Body.Workspaces, workspaceOf(w, shown, accessOf(shown, in.knowsSSH(), nil)))
 		}
 	}
+
 	slices.SortStableFunc(out.Body.Workspaces, func(a, b Workspace) int { return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID)) })
 	out.Total = len(out.Body.Workspaces)
 	out.Body.Total = out.Total

@@ -87,6 +87,7 @@ func workspaceOf(w *model.Workspace, inst *model.Instance, access []Access) Work
 		CreatedAt:     inst.CreatedAt,
 		ToBeDeletedAt: inst.ToBeDeletedAt,
 	}
+
 	for name, value := range inst.Template.Variables {
 		out.Template.Variables[name] = value
 	}
@@ -101,6 +102,7 @@ func accessOf(inst *model.Instance, knowsSSH bool, endpoints []model.Endpoint) [
 		if !knowsSSH && port.Protocol != "HTTP" && port.Protocol != "HTTPS" {
 			continue
 		}
+
 		a := Access{
 			Type:        "NODE_PORT",
 			Protocol:    port.Protocol,
@@ -109,6 +111,7 @@ func accessOf(inst *model.Instance, knowsSSH bool, endpoints []model.Endpoint) [
 			ExternalIP:  port.Host,
 			ExternalIPs: []string{port.Host},
 		}
+
 		if endpoints != nil {
 			a.Description = cmp.Or(endpoints[i].URL, endpoints[i].Command)
 		}

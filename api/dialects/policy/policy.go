@@ -40,19 +40,23 @@ func register(r *api.Router) {
 	api.AddRoute(r, "PATCH /v1/workspace/", "update-workspace", "Update the workspace. A null budget means unlimited", api.WithTarget(updateWorkspace))
 	api.AddRoute(r, "POST /v1/workspace/kill-switch", "set-kill-switch",
 		"Turn the kill switch on or off. While it's on, all runs are stopped and none can start", api.WithTarget(setKillSwitch))
+
 	api.AddRoute(r, "GET /v1/usage/summary", "get-usage-summary", "Get a summary of spend and run counts", api.WithTarget(getUsage))
 	api.AddRoute(r, "POST /v1/runs/", "start-run",
 		"Request permission to start a run. A denial is a normal response, not an error", api.WithTarget(startRun), api.ReturnCreated)
+
 	api.AddRoute(r, "GET /v1/runs/", "list-runs", "List runs created through this API, newest first", listRuns)
 	api.AddRoute(r, "GET /v1/runs/{id}", "get-run", "Get a run. If it's still active, this also delays its expiration by up to a day", api.WithTarget(getRun))
 	api.AddRoute(r, "POST /v1/runs/{id}/end", "end-run", "Mark a run as finished", api.WithTarget(endRun))
 	api.AddRoute(r, "POST /v1/runs/{id}/steps", "start-step",
 		"Request permission for a step, such as an LLM call. A denial is a normal response, not an error",
 		api.WithTarget(startStep), api.ReturnCreated)
+
 	api.AddRoute(r, "PATCH /v1/runs/{id}/steps/{step_id}", "end-step", "Mark a step as finished and report its usage", api.WithTarget(endStep))
 	api.AddRoute(r, "GET /v1/model-pricing/", "list-model-pricing", "List model prices", listPrices)
 	api.AddRoute(r, "PUT /v1/model-pricing/{model}", "set-model-pricing",
 		"Set a model's price. Set is_active to false to remove it. Requires cluster admin rights", setPrice)
+
 	api.AddRoute(r, "PUT /v1/model-pricing/{provider}/{name...}", "set-provider-model-pricing",
 		"Set the price of a model whose name has a slash", setPrice, joinModelName)
 	api.AddRoute(r, "GET /v1/api-keys/", "get-api-key", "Get the caller's API key, without its secret", getKey)

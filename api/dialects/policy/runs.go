@@ -142,6 +142,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*runList, erro
 	if err != nil {
 		return nil, err
 	}
+
 	var found []*model.Run
 	for _, w := range workspaces {
 		for run := range v.ExternalRuns(w.ID) {
@@ -151,6 +152,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*runList, erro
 			}
 		}
 	}
+
 	slices.SortFunc(found, func(a, b *model.Run) int { return cmp.Compare(b.ID, a.ID) }) // ids are in the order of creation
 	out := &runList{Total: len(found), Body: []runDetails{}}
 	found = found[min(in.Offset, len(found)):]
@@ -209,6 +211,7 @@ func renewLease(ctx context.Context, v *api.View, run *model.Run) error {
 	if run.Phase != model.PhaseRunning || v.CheckOwner(run) != nil || run.ExpiresAt.Sub(v.Now()) >= model.ExternalLease-renewAfter {
 		return nil
 	}
+
 	// The state refuses to renew a run that has just ended, or while a kill switch is on. The
 	// response then shows the reason.
 	// The renewal has no Idempotency-Key: the key of the request belongs to the command that follows.

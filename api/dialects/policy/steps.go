@@ -70,6 +70,7 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 	if err := renewLease(ctx, v, run); err != nil {
 		return nil, err
 	}
+
 	out := &stepAnswer{}
 	out.Body.Run = run.ID
 	out.Body.Type = b.Type
@@ -82,10 +83,12 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 		out.Body.ID = res.Object
 		return out, nil
 	}
+
 	code := stepDenialOf(v, run.ID, err)
 	if code == "" {
 		return nil, err
 	}
+
 	// A denied step isn't stored, but clients expect an id.
 	out.Body.ID = uuid.NewSHA1(uuid.Nil, fmt.Appendf(nil, "%s step %d", run.ID, b.Sequence)).String()
 	out.Body.Status = "BLOCKED"
@@ -111,6 +114,7 @@ func endStep(ctx context.Context, v *api.View, run *model.Run, in *endStepInput)
 	if err != nil {
 		return nil, err
 	}
+
 	cmd := &state.EndStep{
 		Run:              run.ID,
 		ID:               model.CanonicalID(in.Step),
@@ -118,10 +122,12 @@ func endStep(ctx context.Context, v *api.View, run *model.Run, in *endStepInput)
 		PromptTokens:     orZero(b.PromptTokens),
 		CompletionTokens: orZero(b.CompletionTokens),
 	}
+
 	res, err := proposeDetached(ctx, v, cmd)
 	if err != nil {
 		return nil, err
 	}
+
 	out := &endStepAnswer{}
 	out.Body.ID, out.Body.Run, out.Body.Status = cmd.ID, run.ID, *cmp.Or(b.Status, new("COMPLETED"))
 	out.Body.PromptTokens = b.PromptTokens

@@ -62,9 +62,11 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 			b.Today.add(s)
 		}
 	}
+
 	for _, row := range v.LiveCosts().Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"user", "day"}}) {
 		count(row.User, *row.Day, sum{Total: usd(row.Spent), Tokens: row.PromptTokens + row.CompletionTokens})
 	}
+
 	// The numbers of runs don't come from the ledger, which counts a run on each day on which the run is charged.
 	for run := range v.Runs(w.ID, "") {
 		// Month is the month for whose run limit the run counts. Restarts don't count.
@@ -73,12 +75,14 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 			count(run.User, day, sum{Runs: 1})
 		}
 	}
+
 	b.ByModel = []modelSum{}
 	for _, row := range v.LiveCosts().Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"model"}}) {
 		if row.Model != "" {
 			b.ByModel = append(b.ByModel, modelSum{row.Model, usd(row.Spent), row.PromptTokens, row.CompletionTokens})
 		}
 	}
+
 	for _, user := range slices.Sorted(maps.Keys(users)) {
 		b.ByUser = append(b.ByUser, userSum{user, users[user].Total, users[user].Runs})
 	}

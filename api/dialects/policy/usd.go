@@ -77,6 +77,7 @@ func scale(n json.Number, decimals int, limit int64) (scaled int64, ok bool) {
 	case length > len(strconv.FormatInt(limit, 10)):
 		return 0, false
 	}
+
 	digits += strings.Repeat("0", max(0, length+1-len(digits)))
 	scaled, _ = strconv.ParseInt("0"+digits[:length], 10, 64) // fits: it has no more digits than limit
 	if digits[length] >= '5' {

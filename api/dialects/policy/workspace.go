@@ -53,10 +53,12 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	if err != nil {
 		return nil, err
 	}
+
 	user, err := microUSD("user_daily_budget_usd", b.UserDailyBudget.Value)
 	if err != nil {
 		return nil, err
 	}
+
 	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID:   w.ID,
 		Name: b.Name,

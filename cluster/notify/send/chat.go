@@ -81,10 +81,12 @@ func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 		return nil, fmt.Errorf("must start with mailto:, smtp://, https:// (signed webhook), or %s://",
 			strings.Join(slices.Sorted(maps.Keys(chats)), "://, "))
 	}
+
 	_ = sendChat(u, Message{Title: "test", Text: "test"}, func(r *http.Request) (*http.Response, error) { // always fails
 		first = cmp.Or(first, r.URL)
 		return nil, errRequestFailed
 	})
+
 	// A Matrix URL with a user and a password is refused: each message would be a new login at the Matrix server.
 	if first == nil || u.Scheme == "matrix" && u.User.Username() != "" {
 		return nil, fmt.Errorf("must be in the form %s", service.form)
@@ -114,6 +116,7 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 			err = errRequestFailed
 		}
 	}()
+
 	var requestErr error
 	requests := 0
 	client := httpClient(func(r *http.Request) (response *http.Response, err error) {
@@ -126,6 +129,7 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 		requestErr = cmp.Or(requestErr, err)
 		return nil, errRequestFailed
 	})
+
 	// The client is set twice: Initialize sends requests for some services, and replaces the client for other services.
 	service := chats[u.Scheme].create()
 	service.SetHTTPClient(client)
@@ -133,6 +137,7 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 		service.SetHTTPClient(client)
 		err = service.Send(withoutMarkup(m.Title+"\n"+m.Text), &types.Params{})
 	}
+
 	if errors.Is(err, slack.ErrAPIResponseFailure) {
 		if code := slackErrorCode.FindStringSubmatch(err.Error()); code != nil {
 			return failure("Slack rejected the message: " + code[1])

@@ -52,14 +52,17 @@ func (s *Sender) dial(ctx context.Context, address string, proxy *url.URL) (net.
 	if err != nil {
 		return nil, err
 	}
+
 	lookUp := net.DefaultResolver.LookupNetIP
 	if s.lookUp != nil {
 		lookUp = s.lookUp
 	}
+
 	ips, err := lookUp(ctx, "ip", host)
 	if err != nil {
 		return nil, err
 	}
+
 	var dialErr error
 	for _, ip := range ips {
 		if s.checkAddress(ip) != nil {
@@ -83,10 +86,12 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 	if proxy.Scheme != "http" {
 		return nil, failure("berthd's proxy must be an http:// proxy. Contact a cluster admin")
 	}
+
 	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(proxy.Hostname(), cmp.Or(proxy.Port(), "80")))
 	if err != nil {
 		return nil, failure("can't reach berthd's proxy. Contact a cluster admin")
 	}
+
 	_ = conn.SetDeadline(time.Now().Add(timeout)) // fails only for a closed connection
 	request := &http.Request{
 		Method: http.MethodConnect,
@@ -94,13 +99,16 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 		Host:   address,
 		Header: http.Header{},
 	}
+
 	if proxy.User != nil {
 		password, _ := proxy.User.Password()
 		request.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(proxy.User.Username()+":"+password)))
 	}
+
 	if err := request.Write(conn); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
+
 	response, err := http.ReadResponse(bufio.NewReader(conn), request) //nolint:bodyclose // the body is the tunnel
 	if err != nil || response.StatusCode != http.StatusOK {
 		return nil, errors.Join(failure("berthd's proxy rejected the connection. Contact a cluster admin"), conn.Close())

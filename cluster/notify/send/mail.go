@@ -39,10 +39,12 @@ func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer,
 	if u.Scheme != "smtp" && u.Scheme != "smtps" || u.Hostname() == "" {
 		return nil, errors.New("mail server must be smtp://HOST:PORT or smtps://HOST:PORT")
 	}
+
 	sender, err := mail.ParseAddress(from)
 	if err != nil {
 		return nil, errors.New("sender (from) must be an email address, e.g. berth@example.org")
 	}
+
 	s := &MailServer{
 		host:     u.Hostname(),
 		port:     cmp.Or(u.Port(), "25"),
@@ -50,10 +52,12 @@ func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer,
 		user:     u.User.Username(),
 		password: password,
 	}
+
 	s.isTLS = u.Scheme == "smtps" || s.port == "465"
 	if s.isTLS {
 		s.port = cmp.Or(u.Port(), "465")
 	}
+
 	s.usesStartTLS = !s.isTLS && option(u, "starttls", "usestarttls") != "no"
 	return s, nil
 }
@@ -91,16 +95,19 @@ func (t *Target) setRecipients(server *MailServer, list string) error {
 	if server == nil {
 		return errors.New("email needs a mail server, but the cluster has none. Ask a cluster admin to set notify.smtp in berthd.toml, or specify your own server with an smtp:// URL")
 	}
+
 	addresses, err := mail.ParseAddressList(list)
 	if err != nil || len(addresses) == 0 || len(addresses) > maxRecipients {
 		return fmt.Errorf("must have 1 to %d recipients, e.g. anna@example.org", maxRecipients)
 	}
+
 	for _, a := range addresses {
 		if strings.ContainsAny(a.Address, " <>\"\\\t") {
 			return errors.New("email address can't contain whitespace, quotes, backslashes or angle brackets")
 		}
 		t.to = append(t.to, a.Address)
 	}
+
 	t.server, t.Address = server, strings.Join(t.to, ", ")
 	return nil
 }
@@ -121,11 +128,13 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 	} else {
 		tcp, err = s.dial(ctx, address, nil)
 	}
+
 	if err != nil {
 		return err
 	}
 	defer tcp.Close()
 	defer context.AfterFunc(ctx, func() { _ = tcp.Close() })()
+
 	client, err := t.server.logIn(limitedConn{tcp, io.LimitReader(tcp, maxAnswer)}, s.mailRoots)
 	if err != nil {
 		return err
@@ -133,11 +142,13 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 	if err := client.Mail(t.server.from.Address); err != nil {
 		return err
 	}
+
 	for _, to := range t.to {
 		if err := client.Rcpt(to); err != nil {
 			return err
 		}
 	}
+
 	data, err := client.Data()
 	if err != nil {
 		return err
@@ -145,6 +156,7 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 	if err := cmp.Or(t.writeMail(data, m), data.Close()); err != nil {
 		return err
 	}
+
 	_ = client.Quit() // the server has accepted the message
 	return nil
 }
@@ -155,6 +167,7 @@ func (s *MailServer) logIn(conn net.Conn, roots *x509.CertPool) (*smtp.Client, e
 	if s.isTLS {
 		conn = tls.Client(conn, config)
 	}
+
 	client, err := smtp.NewClient(conn, s.host)
 	if err != nil {
 		return nil, err
@@ -162,11 +175,13 @@ func (s *MailServer) logIn(conn net.Conn, roots *x509.CertPool) (*smtp.Client, e
 	if err := client.Hello(s.domain()); err != nil {
 		return nil, err
 	}
+
 	if offered, _ := client.Extension("STARTTLS"); offered && s.usesStartTLS {
 		if err := client.StartTLS(config); err != nil {
 			return nil, err
 		}
 	}
+
 	if s.user == "" {
 		return client, nil
 	}
@@ -194,6 +209,7 @@ func (t *Target) writeMail(w io.Writer, m Message) error {
 		"Content-Transfer-Encoding: quoted-printable",
 		"", "",
 	}, "\r\n"))
+
 	body := quotedprintable.NewWriter(w)
 	_, bodyErr := io.WriteString(body, m.Text+"\n")
 	return cmp.Or(err, bodyErr, body.Close())

@@ -81,13 +81,16 @@ func (s *Sender) parse(text string) (*Target, error) {
 	if len(text) > model.MaxTargetURL {
 		return nil, fmt.Errorf("too long (max %d bytes)", model.MaxTargetURL)
 	}
+
 	if !strings.Contains(text, ":") && strings.Contains(text, "@") {
 		text = "mailto:" + text
 	}
+
 	u, err := url.Parse(rewriteChatWebhook(text))
 	if err != nil { // the error quotes the URL
 		return nil, errors.New("not a valid URL. Percent-encode any special characters in the password. For examples: berth notify add --help")
 	}
+
 	t := &Target{Service: u.Scheme, url: u}
 	switch u.Scheme {
 	case mailto:
@@ -102,10 +105,12 @@ func (s *Sender) parse(text string) (*Target, error) {
 		t.Address = u.Host
 		return t, s.checkHost(u.Hostname())
 	}
+
 	first, err := findChatEndpoint(u)
 	if err != nil {
 		return nil, err
 	}
+
 	t.Address = first.Host
 	return t, s.checkHost(first.Hostname())
 }
@@ -130,8 +135,10 @@ func (s *Sender) Send(ctx context.Context, address, signingSecret model.Secret, 
 	if err != nil { // the settings have changed
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	switch t.Service {
 	case mailto, ownSMTP:
 		err = s.sendMail(ctx, t, m)
@@ -140,6 +147,7 @@ func (s *Sender) Send(ctx context.Context, address, signingSecret model.Secret, 
 	default:
 		err = sendChat(t.url, m, func(r *http.Request) (*http.Response, error) { return s.do(r.WithContext(ctx)) })
 	}
+
 	if err != nil && ctx.Err() != nil {
 		err = ctx.Err()
 	}
@@ -158,6 +166,7 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 			return nil, failure("berthd's proxy setting is invalid. Contact a cluster admin")
 		}
 	}
+
 	client := http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
@@ -169,10 +178,12 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 			},
 		},
 	}
+
 	response, err := client.Do(r) // #nosec G704 -- dial checks the address
 	if err != nil {
 		return nil, err
 	}
+
 	if status := response.StatusCode; status/100 != 2 {
 		_ = response.Body.Close()
 		text := strings.TrimSpace(fmt.Sprintf("server returned %d %s", status, http.StatusText(status)))
@@ -181,6 +192,7 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 		}
 		return nil, failure(text)
 	}
+
 	response.Body = http.MaxBytesReader(nil, response.Body, maxAnswer)
 	return response, nil
 }
@@ -204,9 +216,11 @@ func explain(err error) error {
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return failure("can't resolve host name")
 	}
+
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return failure("server certificate doesn't match the host name or isn't trusted by berthd")
 	}
+
 	network, isNetwork := errors.AsType[net.Error](err)
 	switch {
 	case isNetwork && network.Timeout():

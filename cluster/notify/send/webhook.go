@@ -45,15 +45,18 @@ func (s *Sender) sendWebhook(ctx context.Context, u *url.URL, secret model.Secre
 	if err != nil {
 		return err
 	}
+
 	timestamp := strconv.FormatInt(time.Now().Unix(), 10)
 	signature, err := sign(secret, m.ID, timestamp, body)
 	if err != nil {
 		return err
 	}
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
+
 	r.Header = http.Header{"Content-Type": {"application/json"}, "User-Agent": {"berth"},
 		"Webhook-Id": {m.ID}, "Webhook-Timestamp": {timestamp}, "Webhook-Signature": {signature}}
 	response, err := s.do(r)

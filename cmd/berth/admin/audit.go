@@ -61,6 +61,7 @@ func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, l
 	if last > 0 {
 		o.Limit = min(last, o.Limit)
 	}
+
 	for r, err := range client.All(ctx, cl.Audit, o) {
 		if err != nil {
 			return nil, err
@@ -70,6 +71,7 @@ func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, l
 			break
 		}
 	}
+
 	slices.Reverse(records)
 	return records, nil
 }

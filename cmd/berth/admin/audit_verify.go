@@ -30,10 +30,12 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 			return err
 		}
 	}
+
 	records, err := latestAudit(ctx, cl, client.ListOptions{}, 0)
 	if err != nil {
 		return err
 	}
+
 	var latestInCluster uint64
 	for i := range records {
 		if err := chain.Verify(&records[i]); err != nil {
@@ -41,11 +43,13 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 		}
 		latestInCluster = records[i].Number
 	}
+
 	count, latest := chain.Verified()
 	if latest > latestInCluster { // the cluster never deletes its latest record
 		return message.Errorf("%s ends at audit record %d, but the cluster's log ends at %d", file, latest, latestInCluster).
 			Advise("Records were either added to the file or removed from the cluster's log")
 	}
+
 	a.PrintLine("verified %s (through record %d)", words.Count(int64(count), "audit record"), latest)
 	return nil
 }
@@ -57,6 +61,7 @@ func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) err
 		return fmt.Errorf("read audit export: %w", err)
 	}
 	defer f.Close()
+
 	lines := bufio.NewReader(f)
 	for number := 1; ; number++ {
 		line, readErr := lines.ReadBytes('\n')
@@ -67,6 +72,7 @@ func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) err
 		if err != nil {
 			return fmt.Errorf("%s:%d: %w", file, number, err)
 		}
+
 		switch readErr {
 		case nil:
 		case io.EOF:
@@ -85,15 +91,18 @@ func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 	if err := json.NewDecoder(bytes.NewReader(line)).Decode(&fields); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, nil
 	}
+
 	r := &model.AuditRecord{}
 	if err := json.Unmarshal(line, r); err != nil {
 		return nil, fmt.Errorf("invalid audit record: %w", err)
 	}
+
 	// Unmarshal ignores unknown fields and the case of names, so other programs could see values that no hash covers.
 	text, err := json.Marshal(r)
 	if err := cmp.Or(err, json.Unmarshal(text, &known)); err != nil {
 		return nil, fmt.Errorf("audit record %d: %w", r.Number, err)
 	}
+
 	for name, value := range fields {
 		if !reflect.DeepEqual(value, known[name]) {
 			return nil, fmt.Errorf("audit record %d was modified: unexpected field or value %.40q", r.Number, name)

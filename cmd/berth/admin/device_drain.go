@@ -87,8 +87,10 @@ func drainDevices(ctx context.Context, a *cli.App, cl *client.Client, refs []str
 		}
 		return err
 	})
+
 	waitCtx, cancel := context.WithTimeout(ctx, f.waitTimeout())
 	defer cancel()
+
 	return errors.Join(refused, cli.ForEach(ctx, drained, func(d *gpu.Device) error {
 		now, runs, err := countRunsOn(ctx, cl, d)
 		if err == nil && f.wait {
@@ -124,16 +126,19 @@ func awaitEmptyGPU(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.De
 	tick := time.NewTicker(time.Second / 2)
 	defer p.Clear()
 	defer tick.Stop()
+
 	for runs > 0 {
 		if !d.IsDrained() {
 			return nil, 0, model.Errorf(model.CodeConflict, "drain of %s ended before its runs stopped", d.Name)
 		}
+
 		p.Show(d.Name + ": " + describeRunsLeft(d, runs))
 		select {
 		case <-ctx.Done():
 			return nil, 0, model.Errorf(model.CodeUnavailable, "timed out waiting for %s to drain: %s", d.Name, describeRunsLeft(d, runs))
 		case <-tick.C:
 		}
+
 		now, count, err := countRunsOn(ctx, cl, d)
 		if err == nil {
 			d = now

@@ -78,9 +78,11 @@ func (f *deviceRepairFlags) completeRequest(c *cobra.Command) error {
 			return err
 		}
 	}
+
 	if f.now || c.Flags().Changed("deadline") {
 		f.request.DeadlineSeconds = new(int64(f.deadline.Seconds()))
 	}
+
 	for i, name := range f.request.StopServices {
 		if name != gpu.AllServices {
 			f.request.StopServices[i] = strings.TrimSuffix(name, ".service") + ".service"
@@ -97,6 +99,7 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 			return err
 		}
 	}
+
 	d, err := cl.Devices.DoWith(ctx, ref, "repair", f.request)
 	if err != nil {
 		return err
@@ -107,9 +110,11 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	if f.detach {
 		return a.PrintResult(d, d.UUID, "repairing %s: %s", d.Name, d.RepairOrder.Message)
 	}
+
 	if d, err = followRepair(ctx, a, cl, d); err != nil {
 		return err
 	}
+
 	switch o := d.RepairOrder; {
 	case o.Step == gpu.RepairSucceeded:
 		return printOutcome(a, d, d.UUID, withRemainingProblem(d, d.Name+" repaired: "+o.Message))
@@ -143,6 +148,7 @@ func warnOfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref st
 func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device) (*gpu.Device, error) {
 	tick := time.NewTicker(time.Second / 2)
 	defer tick.Stop()
+
 	shown := ""
 	status := d.RepairOrder.Message
 	for d.RepairOrder.IsActive() {
@@ -150,12 +156,14 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 			a.PrintNote("%s: %s", d.Name, status)
 			shown = status
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, message.Errorf("interrupted: repair of %s continues in the background", d.Name).
 				Advise("To check on it: `berth admin device get %s`", d.Name)
 		case <-tick.C:
 		}
+
 		now, err := cl.Devices.Get(ctx, d.UUID)
 		switch {
 		case err != nil && slices.Contains([]model.Code{model.CodeNotFound, model.CodeUnauthorized, model.CodeDenied}, model.ErrorOf(err).Code):

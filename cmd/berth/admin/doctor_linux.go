@@ -89,10 +89,12 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 		return d, err
 	}
 	defer cl.Close()
+
 	s, err := cl.Status(ctx)
 	if err != nil {
 		return d, err
 	}
+
 	d.Version = s.Version
 	d.IsWorker = s.Role == model.NodeWorker
 	if d.IsWorker { // a worker doesn't have the cluster's state, so only its warnings describe it
@@ -108,6 +110,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 		}
 		return d, nil
 	}
+
 	node, err := cl.Nodes.Get(ctx, s.Server)
 	switch {
 	case model.CodeOf(err) == model.CodeNotFound:
@@ -115,6 +118,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	case err != nil:
 		return d, err
 	}
+
 	d.Node = node.Name
 	d.Ready = node.Ready
 	d.Reason = node.Reason
@@ -123,6 +127,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	if s.Nodes.Total > 1 { // the gangs of a single host use no interface
 		d.GangNetworkProblem = node.Facts.GangNetworkProblem()
 	}
+
 	shares, err := cli.ListAll(ctx, cl.Shares, client.ListOptions{Node: node.ID})
 	d.Shares = output.Map(shares, func(s model.ShareOnNode) model.Share { return s.Share })
 	return d, err
@@ -153,6 +158,7 @@ func showChecks(a *cli.App, checks []model.Check) error {
 	if err := output.PrintList(a.Printer, checkView(), checks); err != nil {
 		return err
 	}
+
 	counts := map[string]int{}
 	var failed []string
 	var advice [][]string
@@ -165,11 +171,13 @@ func showChecks(a *cli.App, checks []model.Check) error {
 			advice = append(advice, []string{c.Name, c.Fix})
 		}
 	}
+
 	if a.IsForPeople() {
 		a.PrintLine("")
 		a.WriteSections([]output.Section{{Label: "Suggested fixes", Rows: advice}})
 		a.PrintLine("%d checks: %s", len(checks), countsText(counts, []string{"ok", "warn", "fail"}))
 	}
+
 	if len(failed) > 0 {
 		return fmt.Errorf("%d of %d checks failed: %s", len(failed), len(checks), strings.Join(failed, ", "))
 	}

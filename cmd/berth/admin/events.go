@@ -120,6 +120,7 @@ func latestEvents(ctx context.Context, cl *client.Client, object string, last in
 func followEvents(ctx context.Context, a *cli.App, cl *client.Client, filter client.EventFilter, last int, timeout time.Duration) (err error) {
 	ctx, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var events []model.Event
 	if filter.After == "" {
 		events, err = latestEvents(ctx, cl, filter.Object, last)
@@ -127,6 +128,7 @@ func followEvents(ctx context.Context, a *cli.App, cl *client.Client, filter cli
 	if len(events) > 0 {
 		filter.After = events[len(events)-1].ID
 	}
+
 	t := a.NewTable()
 	if err == nil {
 		err = output.PrintChanges(a.Printer, t, eventView(cli.NewNameResolver(ctx, cl)), events)
@@ -134,6 +136,7 @@ func followEvents(ctx context.Context, a *cli.App, cl *client.Client, filter cli
 	if err != nil {
 		return err
 	}
+
 	for event, err := range cl.FollowEvents(ctx, filter) {
 		if ctx.Err() != nil {
 			return nil

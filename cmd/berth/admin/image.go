@@ -67,6 +67,7 @@ func imageRemoveCommand(a *cli.App) *cobra.Command {
 			})
 		}),
 	}
+
 	c.Flags().StringVar(&node, "node", "", "node to remove from (default: all nodes; for cluster-wide images, the node you're connected to)")
 	c.Flags().StringVar(&owner, "owner", "", "image owner (default: try your images, then the workspace's)")
 	return c

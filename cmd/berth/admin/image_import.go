@@ -70,6 +70,7 @@ func importToNodes(ctx context.Context, a *cli.App, cl *client.Client, file stri
 			return err
 		}
 	}
+
 	var done []importedImage
 	var errs []error
 	for _, node := range nodes {
@@ -83,6 +84,7 @@ func importToNodes(ctx context.Context, a *cli.App, cl *client.Client, file stri
 			done = append(done, importedImage{i, o.Node})
 		}
 	}
+
 	if len(done) > 0 {
 		errs = append(errs, printStored(a, done, "imported"))
 	}
@@ -94,14 +96,17 @@ func openArchive(a *cli.App, file string) (io.ReadCloser, int64, error) {
 	if file == "-" {
 		return io.NopCloser(a.Stdin), 0, nil
 	}
+
 	f, err := os.Open(a.Env.Path(file))
 	if err != nil {
 		return nil, 0, fmt.Errorf("read archive: %w", err)
 	}
+
 	info, err := f.Stat()
 	if err == nil && info.IsDir() {
 		err = message.Errorf("%s is a directory", file).Advise("Use an archive created by docker save or podman save")
 	}
+
 	if err != nil {
 		f.Close()
 		return nil, 0, err
@@ -115,11 +120,14 @@ func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string
 		return nil, err
 	}
 	defer archive.Close()
+
 	p := a.NewProgress()
 	defer p.Clear()
+
 	if !p.IsLive {
 		return cl.ImportImage(ctx, archive, o, nil)
 	}
+
 	next := int64(0) // number of sent bytes at which the display is updated again
 	return cl.ImportImage(ctx, archive, o, func(sent int64) {
 		switch {

@@ -49,6 +49,7 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullI
 		if progress[e.Node] = e; e.Image != nil {
 			done = append(done, importedImage{*e.Image, e.Node})
 		}
+
 		switch percent, detail := progress.describe(); {
 		case e.Progress == nil:
 		case p.IsLive:
@@ -58,10 +59,12 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullI
 			tenth = percent / 10
 		}
 	})
+
 	p.Clear()
 	if len(done) == 0 {
 		return err
 	}
+
 	slices.SortFunc(done, func(x, y importedImage) int { return strings.Compare(x.Node, y.Node) })
 	if !a.IsMachineReadable() { // the image is the same on all nodes
 		names := output.Map(done, func(i importedImage) string { return i.Node })
@@ -90,6 +93,7 @@ func (p pullProgress) describe() (percent int64, detail string) {
 			detail = fmt.Sprintf("%s of %s, %d of %d layers", words.Bytes(now.DoneBytes), words.Bytes(now.TotalBytes), now.LayersDone, now.Layers)
 		}
 	}
+
 	if len(p) > 1 {
 		detail = fmt.Sprintf("%d of %d nodes done", finished, len(p))
 	}

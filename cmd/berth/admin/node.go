@@ -27,6 +27,7 @@ func nodeListCommand(a *cli.App) *cobra.Command {
   berth admin node ls -o wide
   berth admin node ls --label pool=teaching -o name`,
 	}, cli.Nodes.All().Only(func(n *model.Node) bool { return selector.Matches(n.Name, n.Labels) }), nodeView)
+
 	c.Flags().FuncP("label", "l",
 		"filter by label `selector`, e.g. pool=teaching (repeatable)", func(more string) (err error) {
 			switch more {

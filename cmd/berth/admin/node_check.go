@@ -68,6 +68,7 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 			}
 		})
 	}
+
 	tests.Wait()
 	progress.Clear()
 	var gpus []model.DeviceHealthCheck
@@ -76,6 +77,7 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 			gpus = append(gpus, r.GPUs...)
 		}
 	}
+
 	if err := output.PrintList(a.Printer, healthCheckView(), gpus); err != nil {
 		return err
 	}
@@ -88,11 +90,13 @@ func healthCheckErrors(gpus []model.DeviceHealthCheck) (errs []error) {
 	for _, g := range gpus {
 		counts[healthCheckResult(g.Result)]++
 	}
+
 	checked := words.Count(len(gpus)-counts["skipped"], "GPU")
 	if failed := counts["failed"]; failed > 0 {
 		errs = append(errs, message.Errorf("%d of %s failed the health check", failed, checked).
 			Advise("Failed GPUs are unschedulable until they pass"))
 	}
+
 	if untested := counts["untested"]; untested > 0 {
 		errs = append(errs, fmt.Errorf("couldn't check %d of %s; scheduling isn't affected", untested, checked))
 	}
@@ -111,6 +115,7 @@ func healthCheckView() output.View[model.DeviceHealthCheck] {
 			},
 		}
 	}
+
 	return output.View[model.DeviceHealthCheck]{
 		Name: func(d *model.DeviceHealthCheck) string { return d.UUID },
 		Columns: []output.Column[model.DeviceHealthCheck]{
@@ -146,6 +151,7 @@ func healthCheckMessage(d *model.DeviceHealthCheck) string {
 	if v.Failure != "" {
 		return v.Failure
 	}
+
 	var parts []string
 	if v.LoadSeconds > 0 {
 		parts = append(parts, "under load for "+words.Seconds(int64(v.LoadSeconds)))

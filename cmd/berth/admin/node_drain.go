@@ -96,10 +96,13 @@ func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f
 	if err != nil || !f.wait {
 		return n, err
 	}
+
 	p := a.NewProgress()
 	defer p.Clear()
+
 	limited, cancel := cli.WithTimeout(ctx, f.timeout)
 	defer cancel()
+
 	n, err = cl.WaitDrained(ctx, n.ID, f.waitTimeout(), func(n *model.Node) { p.Show(n.Name + ": " + n.RunsMessage) })
 	if err == nil && n.DrainsVolumes {
 		n, err = waitForVolumes(limited, cl, n, p)

@@ -68,6 +68,7 @@ func orphansOf(node *string) cli.Fetcher[nodeOrphan] {
 		} else {
 			err = getErr
 		}
+
 		for _, n := range nodes {
 			for _, o := range n.Orphans {
 				found = append(found, nodeOrphan{Node: n.ID, NodeName: n.Name, Orphan: o})

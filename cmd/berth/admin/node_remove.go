@@ -57,16 +57,19 @@ func describeVolumesOn(ctx context.Context, cl *client.Client, ref string) (stri
 	if err != nil {
 		return "", err
 	}
+
 	all, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Workspace: "*"})
 	if err != nil {
 		return "", err
 	}
+
 	var lost []string
 	for _, v := range all {
 		if v.Node == node.ID && v.OnDisk {
 			lost = append(lost, fmt.Sprintf("%s (%s)", v.Name, words.Size(v.SizeMiB)))
 		}
 	}
+
 	if len(lost) == 0 {
 		return "", nil
 	}

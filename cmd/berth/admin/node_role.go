@@ -24,6 +24,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 	if err != nil || n.NextRole == "" {
 		return n, err
 	}
+
 	a.PrintNote("waiting for node %s to become a %s (its containers keep running)", n.Name, role)
 	deadline := time.Now().Add(roleTimeout)
 	tick := time.Tick(roleInterval)
@@ -35,6 +36,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 			return nil, ctx.Err()
 		case <-tick:
 		}
+
 		present, err := cl.Nodes.Get(ctx, n.ID)
 		switch {
 		case err != nil: // the leader changes, the node was removed, or the server of this client is the node itself
@@ -57,6 +59,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 			return present, nil
 		}
 	}
+
 	return nil, model.Errorf(model.CodeUnavailable,
 		"timed out after %s waiting for node %s to become a %s", words.Duration(roleTimeout), n.Name, role).
 		Advise("The change is still in progress. Check the node's berthd log and `berth admin cluster status`")

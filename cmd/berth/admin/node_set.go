@@ -78,6 +78,7 @@ func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *stri
 			if old, exists := (*labels)[key]; exists && old != value {
 				return fmt.Errorf("conflicting values for label %s: %s and %s", key, old, value)
 			}
+
 			if *labels == nil {
 				*labels = map[string]string{}
 			}
@@ -94,6 +95,7 @@ func describeNodeSettings(n *model.Node, change model.UpdateNodeRequest, showsRo
 	if showsRole {
 		parts = append(parts, "role "+n.Role)
 	}
+
 	if change.SetLabels != nil || change.RemoveLabels != nil {
 		text := "no labels"
 		if len(n.Labels) > 0 {
@@ -101,6 +103,7 @@ func describeNodeSettings(n *model.Node, change model.UpdateNodeRequest, showsRo
 		}
 		parts = append(parts, text)
 	}
+
 	if n.NoRuns {
 		parts = append(parts, "runs off")
 	} else if change.NoRuns != nil {

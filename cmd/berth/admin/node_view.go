@@ -57,6 +57,7 @@ func nodeStatus(w *model.Node) string {
 	case !w.Ready:
 		status = "not ready"
 	}
+
 	switch {
 	case w.IsLost:
 		status += ", lost"
@@ -74,6 +75,7 @@ func nodeStatus(w *model.Node) string {
 	case w.Cordoned:
 		status += ", cordoned"
 	}
+
 	if w.NoRuns {
 		status += ", runs off"
 	}
@@ -116,6 +118,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 	if len(devices) == 0 {
 		whyNoGPUs = cmp.Or(f.GPUMessage, "none")
 	}
+
 	return []output.Section{
 		{Label: "Name", Text: w.Name},
 		{Label: "ID", Text: w.ID},
@@ -187,9 +190,11 @@ func inventoryText(devices []gpu.Device) string {
 			counts[devices[i].Type]++
 		}
 	}
+
 	if len(counts) == 0 {
 		return "0"
 	}
+
 	return strings.Join(output.Map(slices.Sorted(maps.Keys(counts)), func(t string) string {
 		return fmt.Sprintf("%d×%s", counts[t], t)
 	}), ", ")

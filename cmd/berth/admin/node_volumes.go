@@ -23,12 +23,15 @@ func drainOutcome(n *model.Node) message.Text {
 	if len(n.Runs) == 0 {
 		text = nodeMessage(n, "drained")
 	}
+
 	names := output.Map(n.Volumes, func(v model.NodeVolume) string {
 		return fmt.Sprintf("%s (%s, %s)", v.Name, v.Owner, words.Size(v.DataMiB))
 	})
+
 	if more := len(names) - maxNamedVolumes; more > 0 {
 		names = append(names[:maxNamedVolumes], fmt.Sprintf("and %d more", more))
 	}
+
 	switch {
 	case len(names) == 0:
 		return text
@@ -51,17 +54,20 @@ func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p 
 				example = cmp.Or(example, " ("+v.Name+": "+v.Message+")")
 			}
 		}
+
 		if n.BackupsLeft > 0 {
 			example += ", " + words.Count(n.BackupsLeft, "backup") + " pending"
 		}
 		p.Show(n.Name + ": " + words.Count(len(n.Volumes), "volume") + " left" + example)
 	})
+
 	if ctx.Err() != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "node %s is still moving volumes or backups in the background", node.Name).
 			Advise("To check progress: `berth admin node get %s`", node.Name)
 	} else if err != nil {
 		return nil, err
 	}
+
 	return n, errors.Join(append(output.Map(n.Volumes, func(v model.NodeVolume) error {
 		return model.Errorf(model.CodeConflict, "can't move volume %s (owner %s) off node %s: %s", v.Name, v.Owner, n.Name, v.Message)
 	}), output.Map(n.Stuck, func(what string) error {

@@ -76,6 +76,7 @@ func readPassword(a *cli.App, host, user string, fromStdin bool) (string, error)
 	case !a.IsInteractive():
 		return "", cli.Usagef("password is required").Advise("Pass it on stdin with --password-stdin")
 	}
+
 	password, err := a.ReadSecret(fmt.Sprintf("Password for %s at %s: ", user, host), file)
 	if err == nil && password == "" {
 		err = cli.Usagef("password can't be empty")

@@ -43,6 +43,7 @@ func (f *periodFlags) parse(now, start time.Time) (from, until time.Time, second
 			return from, until, 0, cli.Usagef("--from: %v", err)
 		}
 	}
+
 	switch {
 	case f.until != "":
 		if until, err = quantity.ParseMoment(f.until, now, slices.MaxFunc([]time.Time{from, now}, time.Time.Compare)); err != nil {
@@ -139,10 +140,12 @@ func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool
 			return err
 		}
 	}
+
 	r, err := send(dryRun)
 	if err != nil {
 		return err
 	}
+
 	head := "reservation " + r.Name
 	if dryRun {
 		head = "dry run (nothing reserved)"
@@ -150,11 +153,13 @@ func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool
 	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil || !a.IsForPeople() {
 		return err
 	}
+
 	a.PrintLine("Starts: %s (%s)", localMoment(r.From), output.Remaining(r.From))
 	a.PrintLine("Ends:   %s (after %s)", localMoment(r.Until), words.Duration(r.Until.Sub(r.From)))
 	for _, line := range describeRunsInTheWay(n, r) {
 		a.PrintLine("%s", line)
 	}
+
 	if r.Note != "" {
 		a.PrintLine("%s", r.Note)
 	}

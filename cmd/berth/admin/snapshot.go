@@ -116,6 +116,7 @@ The exit code is 1 if the file is corrupt.`,
 				return err
 			}
 			defer f.Close()
+
 			head, err := snapshotfile.Verify(f)
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
@@ -142,6 +143,7 @@ func snapshotDetail(h *model.SnapshotHeader) []output.Section {
 	if len(h.Keys) > 0 {
 		keys = strings.Join(h.Keys, ", ") + " in secret.key"
 	}
+
 	return []output.Section{
 		{Label: "Integrity", Text: "ok (checksums match)"},
 		{Label: "Cluster", Text: fmt.Sprintf("%s (%s)", h.Name, h.Cluster)},

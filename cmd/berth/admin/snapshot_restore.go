@@ -78,15 +78,18 @@ func restorationText(r *model.RestoreResult) []string {
 	h := r.Snapshot
 	lines := []string{fmt.Sprintf("cluster %s will be restored to %s (index %d): %s", h.Name, words.ExactTime(h.TakenAt), h.Index, contentsText(&h.Contents)),
 		fmt.Sprintf("current state (index %d): %s", r.Index, contentsText(&r.Replaced))}
+
 	if r.Applied {
 		lines = []string{fmt.Sprintf("cluster %s restored to %s (index %d, incarnation %d): %s",
 			h.Name, words.ExactTime(h.TakenAt), h.Index, r.Incarnation, contentsText(&h.Contents))}
 	}
+
 	add := func(label string, names []string, what, more string) {
 		if len(names) > 0 {
 			lines = append(lines, fmt.Sprintf("%s %s%s: %s", words.Count(len(names), what), label, more, joinLimited(names)))
 		}
 	}
+
 	add("lost", r.LostWorkspaces, "workspace", "")
 	add("lost", r.LostInstances, "instance", "")
 	add("moved", r.LostVolumes, "volume", ` to new workspace "restored"`)
@@ -96,6 +99,7 @@ func restorationText(r *model.RestoreResult) []string {
 	for _, q := range r.Quarantined {
 		left = append(left, cmp.Or(q.Name, q.Run)+" on "+cmp.Or(q.NodeName, q.Node))
 	}
+
 	add("quarantined", left, "container", " (still running, GPUs unavailable)")
 	return lines
 }

@@ -114,16 +114,19 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 	if err != nil {
 		return err
 	}
+
 	devices, err := cli.ListAll(ctx, cl.Devices, client.ListOptions{})
 	if err != nil {
 		return err
 	}
+
 	n := cli.NewNameResolver(ctx, cl)
 	listsNodes := isAll || len(nodes) <= maxListedNodes
 	nodeCounts := ""
 	if !listsNodes {
 		nodeCounts = nodeCountsText(s.Nodes)
 	}
+
 	a.WriteSections([]output.Section{
 		{Label: "Cluster", Text: clusterText(s)},
 		{Label: "Leader", Text: cmp.Or(n.Node(s.Leader), "NONE (read-only until a leader is elected)")},
@@ -139,12 +142,14 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		{Label: "Workspaces", Text: fmt.Sprint(s.Workspaces)},
 		{Label: "Backups", Text: backupsText(s)},
 	})
+
 	a.PrintLine("")
 	if listsNodes {
 		if err := output.PrintList(a.Printer, nodeView(n), nodes); err != nil {
 			return err
 		}
 	}
+
 	for _, e := range s.EndingSoon {
 		ending := n.WithID(e.Run, output.Ending(e.EndsAt, e.Message))
 		a.PrintLine("ENDING SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, n.WithOwner(e.Owner, e.Name, ending)))
@@ -162,6 +167,7 @@ func backupsText(s *model.Overview) string {
 	case s.Nodes.Total == 1 && s.Cluster.Bucket == nil:
 		return "none (set backups.dir in berthd.toml, or add a second node or a bucket)"
 	}
+
 	text := fmt.Sprintf("%d of %s backed up", total-c.Missing, words.Count(total, "volume"))
 	if c.Changed > 0 {
 		text += ", oldest stale backup taken " + output.Ago(c.OldestAt)
@@ -205,6 +211,7 @@ func deviceCounts(devices []gpu.Device) string {
 		if hasSlices(devices, &devices[i]) {
 			continue
 		}
+
 		total++
 		counts[string(devices[i].State)]++
 		if devices[i].Missing || devices[i].Health == gpu.Unhealthy {
@@ -214,9 +221,11 @@ func deviceCounts(devices []gpu.Device) string {
 			simulated++
 		}
 	}
+
 	if total == 0 {
 		return "none"
 	}
+
 	text := fmt.Sprintf("%d (%s)", total, countsText(counts, []string{"free", "reserved", "held", "releasing", "stuck", "unavailable"}))
 	if bad > 0 {
 		text += fmt.Sprintf(", %d unhealthy or missing", bad)
@@ -240,10 +249,12 @@ const optionalRequestTimeout = 2 * time.Second
 func idleDevicesText(ctx context.Context, cl *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, optionalRequestTimeout)
 	defer cancel()
+
 	samples, err := cli.ListAll(ctx, cl.DeviceMetrics, client.ListOptions{})
 	if err != nil {
 		return ""
 	}
+
 	count := 0
 	rate := int64(0)
 	for i := range samples {
@@ -252,6 +263,7 @@ func idleDevicesText(ctx context.Context, cl *client.Client) string {
 			rate += samples[i].IdleRate
 		}
 	}
+
 	switch {
 	case count == 0:
 		return ""

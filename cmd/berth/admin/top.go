@@ -60,14 +60,17 @@ func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	list, err := cli.ListAll(ctx, cl.DeviceMetrics, client.ListOptions{})
 	if err != nil {
 		return nil, err
 	}
+
 	samples := map[string]gpu.Sample{}
 	for _, r := range list {
 		samples[r.UUID] = r
 	}
+
 	n := cli.NewNameResolver(ctx, cl)
 	return output.Map(devices, func(d gpu.Device) gpuLoad {
 		l := gpuLoad{Device: d, Values: samples[d.UUID].Values, IdleSince: samples[d.UUID].IdleSince}
@@ -133,14 +136,17 @@ func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, 
 	if err != nil {
 		return nil, err
 	}
+
 	samples, err := cl.RunMetrics(ctx, "")
 	if err != nil {
 		return nil, err
 	}
+
 	values := map[string]metrics{}
 	for _, r := range samples.Items {
 		values[r.Instance] = r.Values
 	}
+
 	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.HasParts() }) // tasks and ranks have their own rows
 	return output.Map(running, func(i model.Instance) instanceLoad {
 		return instanceLoad{i, values[i.ID]}

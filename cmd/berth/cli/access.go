@@ -57,6 +57,7 @@ func ParseAccess(text string) (Access, error) {
 	case what != AccessWeb || who == "":
 		return a, fmt.Errorf("invalid value %q (expected %s)", text, accessForms[what])
 	}
+
 	a.Who = WhoOwner
 	for name := range strings.SplitSeq(who, ",") {
 		if name = strings.TrimSpace(name); slices.Contains(accessGroups, name) {
@@ -75,6 +76,7 @@ func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsA
 	if web != model.WebOwner && web != WhoOwner {
 		grants = append(grants, AccessWeb+"="+string(web))
 	}
+
 	if names := slices.Clone(webUsers); len(names) > 0 {
 		for i, name := range names {
 			if slices.Contains(accessGroups, name) || strings.HasPrefix(name, userPrefix) {
@@ -83,9 +85,11 @@ func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsA
 		}
 		grants = append(grants, AccessWeb+"="+strings.Join(names, ","))
 	}
+
 	if results == model.ResultsMembers {
 		grants = append(grants, AccessResults+"="+WhoMembers)
 	}
+
 	for _, name := range publicPorts {
 		grants = append(grants, AccessPort+":"+name+"="+WhoPublic)
 	}

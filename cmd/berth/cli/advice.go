@@ -84,16 +84,19 @@ func rewriteCommands(root *cobra.Command, text string, program func(scope Scope,
 		if !strings.HasSuffix(text[:match[1]], "berth ") {
 			continue
 		}
+
 		start := match[1] - len("berth ")
 		rest := text[match[1]:]
 		after, hasWorkspace := strings.CutPrefix(rest, "-w ")
 		if hasWorkspace {
 			_, rest, _ = strings.Cut(after, " ")
 		}
+
 		c, _ := FindCommand(root, strings.Fields(commandWords.FindString(rest)))
 		if c == root || needsNoFlags.MatchString(rest) {
 			continue
 		}
+
 		out.WriteString(text[done:start] + program(ScopeOf(c), hasWorkspace) + " ")
 		done = match[1]
 	}
@@ -110,19 +113,23 @@ func (a *App) completeCommands(text string) string {
 			text = addOwner(owner, name, text)
 		}
 	}
+
 	return rewriteCommands(a.root, text, func(scope Scope, hasWorkspace bool) string {
 		if scope == ScopeHost {
 			return "berth"
 		}
+
 		words := []string{"berth"}
 		if program, _, _ := strings.Cut(a.Env.Get("SUDO_COMMAND"), " "); filepath.Base(program) == "berth" {
 			words = []string{"sudo", "berth"}
 		}
+
 		add := func(flag, value string) {
 			if value != "" {
 				words = append(words, flag, LocalQuote(value))
 			}
 		}
+
 		add("--socket", a.Socket)
 		add("--addr", a.Addr)
 		add("--context", a.context)
@@ -175,14 +182,17 @@ func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 	if workspaceID == "" || !strings.Contains(text, "berth ") {
 		return text
 	}
+
 	slug := n.Workspace(workspaceID)
 	if n.current == "" {
 		n.current, _ = WorkspaceRef(n.ctx, n.cl, nil) // error ignored: the commands then name the workspace
 	}
+
 	root, _ := n.ctx.Value(rootKey{}).(*cobra.Command)
 	if root == nil || n.current == slug || n.current == workspaceID {
 		return text
 	}
+
 	return rewriteCommands(root, text, func(scope Scope, hasWorkspace bool) string {
 		if scope != ScopeWorkspace || hasWorkspace {
 			return "berth"
@@ -211,6 +221,7 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 	if owner == "" || name == "" || !strings.Contains(text, "berth ") || !strings.Contains(text, name) {
 		return text
 	}
+
 	if n.user == "" {
 		me, err := n.cl.Identity(n.ctx)
 		if err != nil {
@@ -218,6 +229,7 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 		}
 		n.user = me.User
 	}
+
 	if n.user == owner {
 		return text
 	}

@@ -84,6 +84,7 @@ func (a *App) client() (*client.Client, error) {
 	if a.FixedOptions != nil {
 		return a.newClient(*a.FixedOptions)
 	}
+
 	o := client.Options{Socket: a.Socket, Addr: a.Addr}
 	if o.Socket == "" && o.Addr == "" && a.context == "" {
 		o.Socket, o.Addr = a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR")
@@ -91,6 +92,7 @@ func (a *App) client() (*client.Client, error) {
 	if o.Socket != "" && o.Addr != "" {
 		return nil, Usagef("both a socket (%s) and an address (%s) are set", o.Socket, o.Addr).Advise("Use either --socket or --addr")
 	}
+
 	if o.Socket == "" && o.Addr == "" {
 		known, err := loadLogins(a.Env)
 		if err != nil {
@@ -102,6 +104,7 @@ func (a *App) client() (*client.Client, error) {
 	} else if a.context != "" {
 		return nil, Usagef("--context can't be combined with --socket or --addr")
 	}
+
 	o.Token = cmp.Or(a.Env.Get("BERTH_TOKEN"), o.Token)
 	o.Workspace = cmp.Or(a.Env.Get("BERTH_WORKSPACE"), o.Workspace)
 	return a.newClient(o)
@@ -189,6 +192,7 @@ func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string
 	if named := cl.DefaultWorkspace(); named != "" {
 		return named, nil
 	}
+
 	switch me, err := cl.Identity(ctx); {
 	case err != nil:
 		return "", err

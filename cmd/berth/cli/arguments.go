@@ -26,6 +26,7 @@ func Args(names ...string) cobra.PositionalArgs {
 				maxArgs = len(args)
 			}
 		}
+
 		switch {
 		case len(args) < minArgs && c.Name() == "get" && listCommandOf(c.Parent()) != "":
 			return Usagef("%s requires %s", c.CommandPath(), names[0]).Advise("To see what exists: `%s`", listCommandOf(c.Parent()))
@@ -63,6 +64,7 @@ func (a *App) ReadRequest(file string, v any) error {
 	if file == "-" {
 		name, read = "standard input", func() ([]byte, error) { return io.ReadAll(a.Stdin) }
 	}
+
 	text, err := read()
 	if err != nil {
 		return fmt.Errorf("read request: %w", err)

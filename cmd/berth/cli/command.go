@@ -29,12 +29,14 @@ func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFun
 	for _, sub := range c.Commands() {
 		a.AddDefaults(sub, flags)
 	}
+
 	if c.Aliases == nil {
 		c.Aliases = usualAliases[c.Name()]
 	}
 	if c.Args == nil && !strings.Contains(c.Use, "COMMAND") {
 		c.Args = Args(argumentsOf(c)...)
 	}
+
 	addFlagAliases(c)
 	a.completeArguments(c, InstanceNames)
 	if a.isCompleting() {

@@ -29,8 +29,10 @@ func (a *App) Complete(names NameLister) cobra.CompletionFunc {
 			return nil, cobra.ShellCompDirectiveError
 		}
 		defer cl.Close()
+
 		ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 		defer cancel()
+
 		found, err := names(ctx, cl)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveError
@@ -59,6 +61,7 @@ func (a *App) completeArguments(c *cobra.Command, names NameLister) {
 	if c.ValidArgsFunction != nil || len(arguments) > 0 && slices.Contains([]string{"FILE", "[FILE]", "DIR"}, arguments[0]) {
 		return
 	}
+
 	isChoice := func(at int) bool { return at >= 0 && at < len(arguments) && strings.Contains(arguments[at], "|") }
 	c.ValidArgsFunction = func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		repeated := len(arguments) == 1 && strings.Contains(arguments[0], "...")

@@ -75,6 +75,7 @@ The built-in context "local" connects to berthd on this node.`,
 			if _, err := c.clientOptions(args[0]); err != nil {
 				return err
 			}
+
 			c.Current = args[0]
 			if c.Current == localContext {
 				c.Current = ""
@@ -82,6 +83,7 @@ The built-in context "local" connects to berthd on this node.`,
 			if err := c.save(); err != nil {
 				return err
 			}
+
 			a.PrintLine("Switched to context %s", args[0])
 			return nil
 		},

@@ -55,10 +55,12 @@ func exitCode(err error) int {
 	if _, ok := errors.AsType[*UsageError](err); ok {
 		return exitUsage
 	}
+
 	code := model.CodeOf(err)
 	if code.IsImpossible() || code.IsAdmission() {
 		return exitConflict
 	}
+
 	switch code {
 	case "":
 		return exitOK
@@ -88,14 +90,17 @@ func printError(w io.Writer, err error, request *input.Document) {
 	if _, ok := errors.AsType[*ProcessExitError](err); ok {
 		return
 	}
+
 	text := message.Of(err).Map(words.Sanitize)
 	if errors.Is(err, context.Canceled) {
 		text = message.Plain("interrupted")
 	}
+
 	fmt.Fprintf(w, "error: %s\n", text.Brief())
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		printFields(w, e, text.Message, request)
 	}
+
 	for _, line := range text.AdviceLines() {
 		fmt.Fprintln(w, line)
 	}

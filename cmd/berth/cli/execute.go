@@ -33,12 +33,14 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 		Printer: &output.Printer{Stdout: out, Env: env},
 		Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()},
 	}
+
 	a.Env = env
 	a.args = args
 	a.StdoutFile = stdout
 	if env.IsNotebookCell() && a.IsInteractive() {
 		a.Stdin = strings.NewReader("") // a prompt would wait forever
 	}
+
 	root := newRoot(a)
 	a.root = root
 	a.warned = map[string]bool{}
@@ -60,9 +62,11 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 	if err == nil {
 		err = explainOlderDaemon(root.ExecuteContextC(context.WithValue(ctx, rootKey{}, root)))
 	}
+
 	if err == nil && out.writeErr != nil {
 		err = fmt.Errorf("write output: %w", out.writeErr)
 	}
+
 	if err != nil {
 		var text strings.Builder
 		printError(&text, err, a.request)

@@ -36,6 +36,7 @@ func flagError(c *cobra.Command, err error) error {
 		}
 		hint = cmp.Or(dockerValueHint(name, invalid.GetValue()), slurmValueHint(c, name, invalid.GetValue()))
 	}
+
 	if hint == "" && text.Advice == "" {
 		return withUsage(c, &UsageError{text})
 	}

@@ -106,6 +106,7 @@ func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 	if has("wait") && (name == "d" || name == "detach") {
 		return "not needed; the command returns right away unless you pass --wait"
 	}
+
 	if has("restart") {
 		hint = cmp.Or(hint, ContainerFlags.find(name))
 	}
@@ -115,6 +116,7 @@ func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 	if !has("detach") {
 		return hint
 	}
+
 	const ofProgram = "to pass the flag to your own command, put -- before the command"
 	switch hint = cmp.Or(hint, LaunchFlags.find(name)); {
 	case hint == "" && c.Flags().NArg() > 0:
@@ -212,6 +214,7 @@ func checkWorkspaceFlag(c *cobra.Command) error {
 	if f == nil || !f.Changed || !strings.ContainsAny(f.Value.String(), `/\`) && f.Value.String() != "." {
 		return nil
 	}
+
 	const problem = "-w is short for --workspace, not a working directory"
 	switch {
 	case c.Flags().Lookup("workdir") != nil:

@@ -39,6 +39,7 @@ func addFlagAliases(c *cobra.Command) {
 		if at < 0 {
 			continue
 		}
+
 		original := names[at]
 		for _, name := range names {
 			if f.Lookup(name) == nil {

@@ -35,10 +35,12 @@ func ShowList[T any](ctx context.Context, a *App, cl *client.Client, w *WatchFla
 	if w.Enabled {
 		return watch(ctx, a, cl, w.timeout, fetch, view)
 	}
+
 	items, err := fetch(ctx, cl)
 	if err != nil {
 		return err
 	}
+
 	v := view(NewNameResolver(ctx, cl))
 	err = output.PrintList(a.Printer, v, items)
 	if v.Notes != nil && a.IsForPeople() {
@@ -84,10 +86,12 @@ func ShowObject[T any](ctx context.Context, a *App, cl *client.Client, w *WatchF
 			return []T{*item}, nil
 		}, view)
 	}
+
 	item, err := get(ctx, cl, ref)
 	if err != nil {
 		return err
 	}
+
 	v := view(NewNameResolver(ctx, cl))
 	return output.PrintObject(a.Printer, item, v.NameOf(item), v.Detail)
 }

@@ -82,6 +82,7 @@ func parseClusterAddress(typed string) (string, error) {
 	if !hasScheme {
 		typed = "https://" + typed
 	}
+
 	u, err := url.Parse(typed)
 	if err != nil || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" {
 		return "", Usagef("invalid cluster address %q (expected e.g. gpu.lab or 10.0.0.1:%s)", typed, apiPort)
@@ -90,6 +91,7 @@ func parseClusterAddress(typed string) (string, error) {
 		return "", Usagef("refusing to send your API key unencrypted to %s", typed).
 			Advise("Use https://, or omit the address if you're on a cluster node")
 	}
+
 	if u.Port() == "" && !hasScheme {
 		u.Host = net.JoinHostPort(u.Hostname(), apiPort)
 	}
@@ -102,28 +104,34 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	if err != nil {
 		return err
 	}
+
 	if login.CAFile != "" {
 		if login.CAFile, err = a.Env.Abs(login.CAFile); err != nil {
 			return err
 		}
 	}
+
 	status, err := authenticate(ctx, a, &login)
 	if err != nil {
 		return err
 	}
+
 	login.Workspace = a.workspace
 	name = cmp.Or(name, status.Cluster.Name)
 	if name == localContext {
 		return Usagef("context name %q is reserved for berthd on this node", localContext).Advise("Choose another with --name")
 	}
+
 	if known.Logins == nil {
 		known.Logins = map[string]savedLogin{}
 	}
+
 	known.Logins[name] = login
 	known.Current = name
 	if err := known.save(); err != nil {
 		return err
 	}
+
 	a.PrintLine("Logged in to cluster %s at %s (context %s)", status.Cluster.Name, login.endpoint(), name)
 	for _, variable := range []string{"BERTH_SOCKET", "BERTH_ADDR"} {
 		if a.Env.Get(variable) != "" {
@@ -144,21 +152,25 @@ func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overvi
 	if err != nil {
 		return nil, err
 	}
+
 	if hash != "" {
 		if err := confirmAuthority(a, login.Address, hash); err != nil {
 			return nil, err
 		}
 		login.CAHash, o.CAHash = hash, hash
 	}
+
 	if login.Token, err = readAPIKey(a, login.endpoint()); err != nil {
 		return nil, err
 	}
+
 	o.Token = login.Token
 	cl, err := client.New(o)
 	if err != nil {
 		return nil, err
 	}
 	defer cl.Close()
+
 	requestCtx, cancel = context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	return cl.Status(requestCtx)

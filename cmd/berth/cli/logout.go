@@ -48,6 +48,7 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 	if name != "" && a.context != "" && name != a.context {
 		return "", Usagef("two contexts specified: %s and %s", name, a.context)
 	}
+
 	name = cmp.Or(name, a.context)
 	addr := a.Addr
 	socket := a.Socket
@@ -57,6 +58,7 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 	if addr+socket == "" {
 		return cmp.Or(name, a.Env.Get("BERTH_CONTEXT"), known.Current, localContext), nil
 	}
+
 	fullAddr, _ := parseClusterAddress(addr) // errors ignored: an invalid address or path matches no login
 	fullSocket, _ := a.Env.Abs(socket)
 	var matches []string
@@ -66,6 +68,7 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 			matches = append(matches, other)
 		}
 	}
+
 	switch endpoint := cmp.Or(addr, socket); len(matches) {
 	case 0:
 		return "", model.Errorf(model.CodeNotFound, "no matching login for %s", endpoint).Advise("To list your logins: `berth context ls`")
@@ -85,6 +88,7 @@ func logOut(ctx context.Context, a *App, name string, revokes bool) error {
 	if name, err = a.chooseLogin(known, name); err != nil {
 		return err
 	}
+
 	login, ok := known.Logins[name]
 	switch {
 	case name == localContext:
@@ -93,12 +97,14 @@ func logOut(ctx context.Context, a *App, name string, revokes bool) error {
 	case !ok:
 		return Usagef("context %q not found", name).Advise("To list contexts: `berth context ls`")
 	}
+
 	id, _, _ := model.ParseKey(login.Token)
 	if revokes { // first, so that a failure leaves the key for another try
 		if err := revokeLogin(ctx, login, id); err != nil {
 			return message.Errorf("still logged in: can't revoke the API key: %w", err).Advise("To log out anyway, omit --revoke")
 		}
 	}
+
 	delete(known.Logins, name)
 	wasCurrent := known.Current == name
 	if wasCurrent {
@@ -107,6 +113,7 @@ func logOut(ctx context.Context, a *App, name string, revokes bool) error {
 	if err := known.save(); err != nil {
 		return err
 	}
+
 	a.PrintLine("Logged out of %s (context %s)", login.endpoint(), name)
 	if revokes {
 		a.PrintLine("API key %s revoked", id)
@@ -115,6 +122,7 @@ func logOut(ctx context.Context, a *App, name string, revokes bool) error {
 		a.Console.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to: berth key revoke %s",
 			cmp.Or(id, "ID"))
 	}
+
 	if _, err := os.Stat(a.Env.Path(client.DefaultSocket)); err == nil && wasCurrent {
 		a.PrintNote("Commands now connect to berthd on this node, using your Unix account.")
 	}

@@ -57,6 +57,7 @@ func (a *App) checkNoun(c *cobra.Command, args []string) error {
 	if len(args) == 0 || groupOfNoun(c.Root(), args[0]) == nil {
 		return nil
 	}
+
 	usage := argumentsOf(c)
 	isBeforeNames := len(args) > 1 && len(usage) == 1 && strings.Contains(usage[0], "...")
 	isListing := c.Name() == "get" && c.Parent() == c.Root() && strings.HasSuffix(args[0], "s")
@@ -75,6 +76,7 @@ func (a *App) isName(c *cobra.Command, word string) (exists bool, err error) {
 		names, _ := c.ValidArgsFunction(c, nil, word)
 		return slices.Contains(names, word), nil
 	}
+
 	err = a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 		_, err := cl.Instances.Get(c.Context(), word)
 		if model.CodeOf(err) == model.CodeNotFound && acceptsVolumes(c) {
@@ -82,6 +84,7 @@ func (a *App) isName(c *cobra.Command, word string) (exists bool, err error) {
 		}
 		return err
 	})(c, nil)
+
 	if model.CodeOf(err) == model.CodeNotFound {
 		return false, nil
 	}
@@ -105,6 +108,7 @@ func nounError(c *cobra.Command, args []string) error {
 	case len(rest) > 0:
 		return withUsage(group, err)
 	}
+
 	words := []string{meant.CommandPath()}
 	for _, name := range args[1:] {
 		words = append(words, LocalQuote(name))

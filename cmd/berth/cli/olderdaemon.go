@@ -20,6 +20,7 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 	if !ok {
 		return err
 	}
+
 	own := c.Root().Version
 	var flags []string
 	for _, field := range unknown.Fields {
@@ -27,6 +28,7 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 			flags = append(flags, flag)
 		}
 	}
+
 	what := strings.Join(flags, " and ")
 	switch {
 	case what != "": // this client has the flags, so they are no typing errors
@@ -38,6 +40,7 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 		unknown.Err.Message += fmt.Sprintf(" (berthd is version %s and this client is %s; you may need to upgrade berthd)", unknown.Version, own)
 		return err
 	}
+
 	return model.Errorf(model.CodeConflict, "berthd %s doesn't support %s", unknown.Version, what).
 		Advise("Upgrade berthd to %s to match this client", own)
 }

@@ -190,6 +190,7 @@ func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 			n.queue = append(n.queue, page.Items...)
 		}
 	}
+
 	for i := range n.queue {
 		e := &n.queue[i]
 		if job, _ := splitPartID(e.Instance); slices.Contains([]string{e.Instance, e.Gang, job}, instance) && e.Position > 0 {
@@ -224,11 +225,13 @@ func (n *NameResolver) HolderName(run string) string {
 	if name := n.Instance(run); name != run {
 		return name
 	}
+
 	name := run
 	if r, err := n.cl.Runs.Get(n.ctx, run); err == nil && r.Instance != "" { // run isn't the latest of its instance
 		name = n.Instance(r.Instance)
 		n.owners[run] = r.User
 	}
+
 	n.instances[run] = name
 	return name
 }

@@ -55,6 +55,7 @@ func loadLogins(env local.Env) (*savedLogins, error) {
 	if err != nil { // no home directory, so there is no file
 		return &savedLogins{}, nil //nolint:nilerr // save reports the missing directory
 	}
+
 	c := &savedLogins{path: filepath.Join(dir, "config.toml")}
 	info, err := os.Stat(env.Path(c.path))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -67,6 +68,7 @@ func loadLogins(env local.Env) (*savedLogins, error) {
 		return nil, Usagef("API keys in %s are readable by other users (%s)", c.path, open.Cause).
 			Advise("To fix it: %s. If you share this machine, also rotate the keys: `berth key rotate ID`", open.Remedy)
 	}
+
 	text, err := os.ReadFile(env.Path(c.path))
 	if err == nil {
 		err = toml.Unmarshal(text, c)

@@ -74,6 +74,7 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 	if err != nil {
 		return "", err
 	}
+
 	for _, endpoint := range access.Endpoints {
 		if page, err := url.Parse(endpoint.WebAppURL); err == nil && endpoint.WebAppURL != "" {
 			label, _, _ := strings.Cut(page.Hostname(), ".")
@@ -81,10 +82,12 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 			return "/ui/open?again=1&app=" + url.QueryEscape(label), nil
 		}
 	}
+
 	if access.Status != model.StatusRunning {
 		return "", model.Errorf(model.CodeConflict, "can't open %s: it isn't running (status: %s)",
 			access.Name, strings.ToLower(string(access.Status)))
 	}
+
 	return "", model.Errorf(model.CodeConflict, "%s has no web app URL", access.Name).
 		Advise("To see how to reach its ports: `berth get %s`", access.Name)
 }
@@ -101,13 +104,16 @@ func openBrowser(ctx context.Context, env local.Env, address string) error {
 	if err != nil {
 		return err
 	}
+
 	file := filepath.Join(dir, "berth", "ui.html")
 	text := fmt.Sprintf("<!doctype html><meta charset=utf-8><meta http-equiv=refresh content=\"0; url=%s\">\n", html.EscapeString(address))
 	if err := output.WritePrivate(file, []byte(text)); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
+
 	switch goruntime.GOOS {
 	case "darwin":
 		return env.Command(ctx, "open", file).Run()

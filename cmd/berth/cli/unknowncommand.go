@@ -163,13 +163,16 @@ func suggestCommand(group *cobra.Command, words []string) string {
 	if hint = cmp.Or(hint, CommandHints[strings.Join(typed[:len(path)+1], " ")]); !group.HasParent() {
 		hint = cmp.Or(hint, SlurmCommands[words[0]], findElsewhere(group, words[0]))
 	}
+
 	if hint != "" {
 		return "Use " + hint
 	}
+
 	group.SuggestionsMinimumDistance = 2
 	if near := group.SuggestionsFor(words[0]); len(near) > 0 {
 		return "Did you mean " + strings.Join(near, " or ") + "?"
 	}
+
 	var names []string
 	for _, sub := range group.Commands() {
 		if sub.IsAvailableCommand() {

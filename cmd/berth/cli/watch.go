@@ -43,10 +43,13 @@ const watchInterval = 2 * time.Second
 func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.Duration, fetch Fetcher[T], newView ViewFunc[T]) error {
 	ctx, cancel := WithTimeout(ctx, timeout)
 	defer cancel()
+
 	wake, stop := notifyOnEvents(ctx, cl)
 	defer stop()
+
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
+
 	shown := map[string][]byte{}
 	t := a.NewTable()
 	for {
@@ -57,6 +60,7 @@ func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.D
 		if err != nil {
 			return err
 		}
+
 		view := newView(NewNameResolver(ctx, cl))
 		changed, err := changedItems(shown, view, items)
 		if err != nil {
@@ -65,6 +69,7 @@ func watch[T any](ctx context.Context, a *App, cl *client.Client, timeout time.D
 		if err := output.PrintChanges(a.Printer, t, view, changed); err != nil {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -121,19 +126,24 @@ func ShowLive[T any](ctx context.Context, a *App, cl *client.Client, once bool, 
 		if err != nil {
 			return err
 		}
+
 		view := newView(NewNameResolver(ctx, cl))
 		if screen == nil {
 			return output.PrintList(a.Printer, view, items)
 		}
+
 		output.ShowList(screen, view, items)
 		return nil
 	}
+
 	screen := output.NewScreen(a.Printer)
 	if once || screen == nil {
 		return show(nil)
 	}
+
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
+
 	for {
 		if err := show(screen); err != nil && ctx.Err() == nil {
 			return err

@@ -41,6 +41,7 @@ func writeOverview(w io.Writer, root *cobra.Command, sections []section) {
 	for _, c := range sections[0].commands {
 		fmt.Fprintf(w, "  %-7s %s\n", c.Name(), c.Short)
 	}
+
 	fmt.Fprintln(w)
 	for _, s := range sections[1:] {
 		fmt.Fprintf(w, "%-9s", s.title+":")

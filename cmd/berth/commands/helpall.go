@@ -37,12 +37,14 @@ func addHelpAll(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		addHelpAll(sub)
 	}
+
 	count := 0
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden {
 			count++
 		}
 	})
+
 	if count > fewFlags {
 		c.Flags().BoolFunc(helpAll, "show the full help, with all flags", func(string) error {
 			c.InitDefaultHelpFlag()

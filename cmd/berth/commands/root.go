@@ -107,6 +107,7 @@ warning to stderr and still exits 0.`,
 			if a.IsMachineReadable() {
 				return a.WriteDocument(v)
 			}
+
 			a.PrintLine("berth %s", v.Client)
 			if v.Daemon != nil && a.Format != "name" {
 				a.PrintLine("berthd %s", v.Daemon.Version)

@@ -31,11 +31,13 @@ func kernelTimes(path string) (created, changed time.Time) {
 		return created, changed
 	}
 	defer f.Close()
+
 	var info struct { // FILE_BASIC_INFO
 		_       [3]int64
 		changed windows.Filetime
 		_       int64
 	}
+
 	buffer := (*byte)(unsafe.Pointer(&info)) // #nosec G103 -- the size is passed too
 	if windows.GetFileInformationByHandleEx(windows.Handle(f.Fd()), windows.FileBasicInfo, buffer, uint32(unsafe.Sizeof(info))) != nil {
 		return created, changed

@@ -60,11 +60,13 @@ func wasClonedHere(gitDir string) bool {
 	if err != nil || !info.Mode().IsRegular() || info.ModTime().Before(created) || info.ModTime().After(changed) {
 		return false
 	}
+
 	reflog := filepath.Join(logs, "HEAD")
 	entry := firstCheckout.FindStringSubmatch(readSmallFile(reflog))
 	if entry == nil || entry[2] == "commit" || resolveFrom(logs, "HEAD") != reflog {
 		return false
 	}
+
 	seconds, _ := strconv.ParseInt(entry[1], 10, 40) // too large a number is far from any file's time
 	isThen := func(t time.Time) bool { return t.Sub(time.Unix(seconds, 0)).Abs() < gitDelay }
 	created, changed = kernelTimes(logs)

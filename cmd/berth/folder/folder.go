@@ -45,10 +45,12 @@ func Find(env local.Env, dir string) (*Folder, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	state, err := stateDir(env)
 	if err != nil {
 		return nil, err
 	}
+
 	// The random seed makes the ids of each user unique. The seed isn't in the configuration directory, because many
 	// people copy that directory to their other machines.
 	seed, err := output.ReadOrCreate(filepath.Join(state, "folder_seed"), rand.Text)
@@ -76,9 +78,11 @@ func identify(env local.Env, seed, path string) (id, name string) {
 		identity = filepath.Join("~", below)
 		name = machine + ":" + identity
 	}
+
 	if ignoresCase(filepath.Dir(path)) { // a shell keeps the capitals that were typed after cd
 		identity = FoldName(identity)
 	}
+
 	sum := hmac.New(sha256.New, []byte(seed))
 	sum.Write([]byte(identity))
 	return encodeID(sum.Sum(nil)), name

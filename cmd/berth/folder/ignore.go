@@ -62,6 +62,7 @@ func newIgnoreRules(env local.Env, dir string) *ignoreRules {
 		}
 		dirs = slices.Insert(dirs, 0, parent)
 	}
+
 	r := readRules(env, dirs...)
 	if len(dirs) > 1 && (r.berthIgnore.MatchPath(r.key(dir), true) || r.isIgnoredByGit(r.repositories[dir], dir, true)) {
 		return readRules(env, dir) // the outer rules ignore dir itself, but the user has asked for dir
@@ -109,6 +110,7 @@ func (r *ignoreRules) mayBeTracked(file string) bool {
 		if !isRepository(dir) {
 			continue
 		}
+
 		repo := r.repositories[dir]
 		if repo == nil {
 			repo = r.openRepository(dir)
@@ -141,16 +143,19 @@ func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
 		return
 	}
+
 	text, err := os.ReadFile(file)
 	if slices.Contains(text, 0) { // > and >> of Windows PowerShell write UTF-16
 		err = fmt.Errorf("%s must be UTF-8 encoded", file)
 	}
+
 	if at := includesGit.FindIndex(text); at != nil && m == r.berthIgnore {
 		err = message.Errorf("%s:%d: can't upload .git, which may contain credentials and deleted secrets", file, 1+bytes.Count(text[:at[0]], []byte("\n"))).
 			Advise("Remove that line. Jobs get the commit in $BERTH_GIT_COMMIT")
 	} else if err != nil {
 		err = fmt.Errorf("can't tell which files to ignore: %w", err)
 	}
+
 	r.err = cmp.Or(r.err, err)
 	m.AddPatterns([]byte(r.fold(string(text))), r.key(scope))
 }
@@ -161,11 +166,13 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	if isDir {
 		name += "/"
 	}
+
 	own := r.berthIgnore.MatchDetail(name)
 	repo := r.repositories[filepath.Dir(file)]
 	if isGitName(filepath.Base(file)) || own.Ignored {
 		return true
 	}
+
 	included := own.Matched || repo.tracked[r.key(file)] // by a line with ! in a .berthignore, or by git's index
 	if !included && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
 		if repo.indexErr != nil && !repo.hasWarned {
@@ -176,11 +183,13 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 		}
 		return true
 	}
+
 	mayHaveCredentials := !isDir && credentialFile.MatchString(filepath.Base(file)) || r.isHomeDotfile(file)
 	if mayHaveCredentials && !repo.tracked[r.key(file)] && !r.localIgnore.MatchDetail(name).Negate {
 		r.credentials = append(r.credentials, file)
 		return true
 	}
+
 	if isDir {
 		r.enter(file)
 	}
@@ -235,6 +244,7 @@ func (r *ignoreRules) openRepository(root string) *repository {
 	if !isRepository(root) {
 		return repo
 	}
+
 	exclude := filepath.Join(".git", "info", "exclude")
 	if path, err := runGit(r.env, root, "rev-parse", "--git-path", "info/exclude"); err == nil { // is elsewhere for worktrees and submodules
 		exclude = strings.TrimSuffix(path, "\n")
@@ -242,6 +252,7 @@ func (r *ignoreRules) openRepository(root string) *repository {
 	if !filepath.IsAbs(exclude) {
 		exclude = filepath.Join(root, exclude)
 	}
+
 	r.addRules(repo.matcher, exclude, "")
 	var names string
 	names, repo.indexErr = runGit(r.env, root, "ls-files", "-z", "--cached")
@@ -262,11 +273,13 @@ const gitTimeout = time.Minute
 func runGit(env local.Env, dir string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), gitTimeout)
 	defer cancel()
+
 	git := env.Command(ctx, "git", append([]string{"--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=" + os.DevNull}, args...)...)
 	git.Dir = cmp.Or(dir, git.Dir)
 	git.Env = slices.DeleteFunc(git.Environ(), func(variable string) bool { // in a hook of git, these variables name another repository
 		return strings.HasPrefix(variable, "GIT_") && !strings.HasPrefix(variable, "GIT_CONFIG")
 	})
+
 	git.Env = append(git.Env, "GIT_ALLOW_PROTOCOL=", "GIT_NO_LAZY_FETCH=1", "GIT_OPTIONAL_LOCKS=0")
 	out, err := git.Output()
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {

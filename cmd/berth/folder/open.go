@@ -48,10 +48,12 @@ func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, e
 		return opened, err
 	}
 	defer root.Close()
+
 	below, err := filepath.Rel(f.Path, path)
 	if err != nil {
 		return opened, err
 	}
+
 	opened, err = open(root, below)
 	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return opened, err
@@ -84,11 +86,13 @@ func ReadOwnFile(env local.Env, file string) ([]byte, error) {
 	if err := checkOwner(env, file, func() (os.FileInfo, error) { return os.Lstat(file) }); err != nil { // a link has an owner too
 		return nil, err
 	}
+
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
+
 	if err := checkOwner(env, file, f.Stat); err != nil {
 		return nil, err
 	}

@@ -42,15 +42,18 @@ func LoadOrigin(env local.Env, instanceID string) *Origin {
 	if err != nil {
 		return nil
 	}
+
 	isReplaced := func(dir string) bool { // git pull can replace a directory with a link to ~/.ssh
 		resolved, err := platform.ResolveLinks(dir)
 		return err != nil || resolved != dir
 	}
+
 	o := &Origin{}
 	text, err := os.ReadFile(file)
 	if err != nil || json.Unmarshal(text, o) != nil || isReplaced(o.Dir) || o.Birth != (&Folder{Path: o.Dir}).birth() {
 		return nil
 	}
+
 	o.Followed = slices.DeleteFunc(o.Followed, isReplaced)
 	return o
 }

@@ -37,16 +37,19 @@ func (s *Selection) CompareWithGit() (Checkout, error) {
 	if readSmallFile(filepath.Join(commonGitDir(root), "HEAD")) == "" {
 		return Checkout{}, nil
 	}
+
 	for i, e := range s.Entries {
 		c.uploaded[filepath.Join(c.dir, e.Name)] = &s.Entries[i]
 		if !e.Info.IsDir() {
 			c.untracked++
 		}
 	}
+
 	commit, branch, err := c.compare(root, c.dir)
 	if err != nil {
 		return Checkout{}, err
 	}
+
 	c.Commit = commit
 	c.Branch = branch
 	c.IsDirty = commit != "" && (c.IsDirty || c.untracked > 0)
@@ -78,11 +81,13 @@ func (c *comparison) compare(root, dir string) (commit, branch string, err error
 	if err != nil {
 		return "", "", err
 	}
+
 	// git must not enter submodules, which have filters of their own.
 	status, err := git("status", "--porcelain=v2", "--branch", "--untracked-files=no", "--ignore-submodules=dirty", "--", dir)
 	if err != nil {
 		return "", "", err
 	}
+
 	for line := range strings.Lines(status) {
 		switch f := strings.Fields(line); {
 		case len(f) < 3 || f[2] == "(initial)" || f[2] == "(detached)":
@@ -105,6 +110,7 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 	if err != nil {
 		return err
 	}
+
 	var unwatched, hashes []string // git status skips files marked assume-unchanged or skip-worktree
 	for line := range strings.SplitSeq(index, "\x00") {
 		facts, name, _ := strings.Cut(line, "\t")
@@ -130,9 +136,11 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 			}
 		}
 	}
+
 	if c.IsDirty = c.IsDirty || len(unwatched) > maxUnwatchedFiles; c.IsDirty || len(unwatched) == 0 {
 		return nil
 	}
+
 	actual, err := git(append([]string{"hash-object", "--"}, unwatched...)...)
 	c.IsDirty = !slices.Equal(strings.Fields(actual), hashes)
 	return err
@@ -145,6 +153,7 @@ func (c *comparison) addMissing(file string, sparse bool) {
 		file = filepath.Dir(file)
 		slash = "/"
 	}
+
 	list := &c.Ignored
 	switch rule := c.rules.berthIgnore.MatchDetail(c.rules.key(file) + slash); {
 	case rule.Ignored && !strings.HasPrefix(rule.Pattern, "/"):
@@ -153,6 +162,7 @@ func (c *comparison) addMissing(file string, sparse bool) {
 	default: // deleted, or left out by its exact path
 		return
 	}
+
 	if name := filepath.ToSlash(file[len(c.dir)+1:]) + slash; len(*list) == 0 || (*list)[len(*list)-1] != name {
 		*list = append(*list, name)
 	}

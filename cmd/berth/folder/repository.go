@@ -42,6 +42,7 @@ func FindProject(env local.Env, dir string) *Folder {
 	if err != nil {
 		return nil
 	}
+
 	project := findAbove(dir, SettingsFile)
 	if project == "" {
 		dir = resolveFrom(dir, ".")
@@ -50,6 +51,7 @@ func FindProject(env local.Env, dir string) *Folder {
 			return nil
 		}
 	}
+
 	if f, err := Find(env, project); err == nil {
 		return f
 	}
@@ -63,7 +65,9 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 	if root == "" {
 		return folderID(project), folderID(project)
 	}
+
 	gitDir := commonGitDir(root)
+
 	// The outer repository chooses a submodule's URL and commit, and hosts serve a fork's commits at its parent's URL.
 	for outer := root; outer != "" && outer != filepath.Dir(outer); {
 		outer = findAbove(filepath.Dir(outer), ".git")
@@ -71,15 +75,18 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 			root, gitDir = outer, commonGitDir(outer)
 		}
 	}
+
 	below, _ := filepath.Rel(root, project) // both are absolute
 	if ignoresCase(root) {
 		below = FoldName(below)
 	}
+
 	origin := normalizeRemote(root, originURL(readSmallFile(filepath.Join(gitDir, "config"))))
 	idOf := func(source string) string {
 		sum := sha256.Sum256([]byte(source + "\x00" + filepath.ToSlash(below)))
 		return encodeID(sum[:])
 	}
+
 	scope = idOf(cmp.Or(origin, folderID(gitDir)))
 	switch {
 	case !isCheckoutOf(root, gitDir):
@@ -149,6 +156,7 @@ func normalizeRemote(root, remote string) string {
 	if m := scpRemote.FindStringSubmatch(remote); m != nil && !strings.Contains(remote, "://") {
 		remote = "ssh://" + m[1] + "/" + m[2]
 	}
+
 	u, err := url.Parse(remote)
 	switch {
 	case remote == "":

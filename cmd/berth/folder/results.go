@@ -15,6 +15,7 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 	if len(lists) == 0 {
 		return
 	}
+
 	type result struct{ file, version string }
 	listed := map[result]bool{}
 	hasSkipped := map[string]bool{}
@@ -29,6 +30,7 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 			root.Close()
 		}
 	}
+
 	var skipped []Entry
 	for _, e := range slices.Backward(s.Entries) { // children first
 		isResult := hasSkipped[e.File] || listed[result{e.File, archive.ResultVersion(e.Info)}]
@@ -40,6 +42,7 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 		skipped = append(skipped, e)
 		delete(s.archivePaths, e.File)
 	}
+
 	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return s.archivePaths[e.File] == "" })
 	for _, e := range slices.Backward(skipped) {
 		if path.Dir(e.Name) == "." || s.archivePaths[filepath.Dir(e.File)] != "" {
@@ -54,9 +57,11 @@ func (r *ignoreRules) isRequested(file string, isDir bool) bool {
 	if r.repositories[filepath.Dir(file)].tracked[name] {
 		return true
 	}
+
 	if isDir {
 		name += "/"
 	}
+
 	for ; r.repositories[filepath.Dir(file)] != nil && file != filepath.Dir(file); name = r.key(file) + "/" {
 		if r.berthIgnore.MatchDetail(name).Negate {
 			return true

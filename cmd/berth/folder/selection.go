@@ -64,6 +64,7 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 		}
 		return s.ignored[file]
 	})
+
 	for _, name := range setupcache.ProjectFiles() {
 		if file := filepath.Join(dir.Path, name); s.ignored[file] && !rules.berthIgnore.MatchPath(rules.key(file), false) &&
 			!slices.Contains(rules.credentials, file) {
@@ -71,10 +72,12 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 				fmt.Sprintf("warning: skipping %s, which git ignores. In .berthignore, add !%[1]s to upload it, or %[1]s to hide this warning", name))
 		}
 	}
+
 	for _, file := range rules.credentials {
 		name, _ := filepath.Rel(dir.Path, file) // never fails for a file below dir
 		s.Credentials = append(s.Credentials, filepath.ToSlash(name))
 	}
+
 	s.skipResults(resultLists, rules)
 	s.Warnings = rules.warnings
 	s.Err = rules.err
@@ -84,6 +87,7 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 			s.addLink(link, followed)
 		}
 	}
+
 	isReplacedLink := func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.archivePaths[e.File] == "" }
 	s.Entries = slices.DeleteFunc(s.Entries, isReplacedLink)
 	return s
@@ -123,6 +127,7 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 		file := filepath.Join(source.Path, below)
 		return s.archivePaths[file] != "" || isIgnored(file, isDir) // a followed directory may contain an earlier source
 	}
+
 	source.Scan(func(below string, entry fs.DirEntry, err error) { // Pack reports the files that can't be read
 		file := filepath.Join(source.Path, below)
 		name := path.Join(source.Name, below)
@@ -133,9 +138,11 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 			}
 		}
 	})
+
 	source.IsIgnored = func(below string, _ bool) bool {
 		return s.archivePaths[filepath.Join(source.Path, below)] != path.Join(source.Name, below)
 	}
+
 	source.LinkTargets = s.targets
 	s.Sources = append(s.Sources, source)
 }

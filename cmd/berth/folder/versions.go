@@ -26,6 +26,7 @@ func (s *Selection) VersionPlugins() (found []VersionPlugin) {
 		if name := path.Base(e.Name); name != "pyproject.toml" && name != "setup.py" || !e.Info.Mode().IsRegular() {
 			continue
 		}
+
 		text := readSmallFile(e.File)
 		for _, p := range versionPlugins {
 			known := slices.ContainsFunc(found, func(f VersionPlugin) bool { return f.Variable == p.variable })

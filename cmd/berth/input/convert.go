@@ -33,14 +33,17 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 	if n.Tag == "!!null" {
 		return nil, nil
 	}
+
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
+
 	if t.Kind() == reflect.Struct && reflect.PointerTo(t).Implements(decoderType) {
 		if value, ok := t.FieldByName("Value"); ok { // t is a model.Optional: convert its inner value
 			return d.convert(n, value.Type, field)
 		}
 	}
+
 	switch {
 	case t == anyJSONType || t.Kind() == reflect.Interface:
 		var value any
@@ -56,6 +59,7 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 	case t == variableList && n.Kind == yaml.MappingNode:
 		return d.variables(n, field)
 	}
+
 	switch t.Kind() {
 	case reflect.Struct:
 		return d.object(n, field, jsonFields(t), nil)
@@ -90,6 +94,7 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 	if n.Kind != yaml.MappingNode {
 		return nil, d.errorf(n, field, "expected a mapping (key: value), got %s", kindText(n))
 	}
+
 	result := map[string]any{}
 	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -101,14 +106,17 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 			}
 			continue
 		}
+
 		if fields != nil {
 			if t = fields[key.Value]; t == nil {
 				return nil, d.unknownKey(key, field, fields)
 			}
 		}
+
 		if line := seen[key.Value]; line != 0 {
 			return nil, d.errorf(key, field, "duplicate key %s (first set on line %d)", key.Value, line)
 		}
+
 		seen[key.Value] = key.Line
 		converted, err := d.convert(n.Content[i+1], t, strings.TrimPrefix(field+"."+key.Value, "."))
 		if err != nil {
@@ -129,10 +137,12 @@ func (d *Document) merge(result map[string]any, n *yaml.Node, field string, fiel
 	if len(result) > 0 || n.Kind != yaml.MappingNode {
 		return d.errorf(n, field, "<< must be the first key and refer to a mapping")
 	}
+
 	converted, err := d.object(n, field, fields, value)
 	if err != nil {
 		return err
 	}
+
 	maps.Copy(result, converted.(map[string]any))
 	return nil
 }
@@ -150,6 +160,7 @@ func (d *Document) list(n *yaml.Node, item reflect.Type, field string) (any, err
 	if n.Kind != yaml.SequenceNode {
 		return nil, d.errorf(n, field, "expected a list like [one, two], got %s", kindText(n))
 	}
+
 	items := []any{}
 	for i, c := range n.Content {
 		converted, err := d.convert(c, item, field+"["+strconv.Itoa(i)+"]")
@@ -167,6 +178,7 @@ func (d *Document) variables(n *yaml.Node, field string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	items := []any{}
 	left := values.(map[string]any)
 	for _, name := range keysOf(n) {

@@ -36,10 +36,12 @@ func Read(name string, text []byte, v any) (*Document, error) {
 	if err := d.parse(text); err != nil {
 		return nil, err
 	}
+
 	value, err := d.convert(d.root, reflect.TypeOf(v).Elem(), "")
 	if err != nil {
 		return nil, err
 	}
+
 	asJSON, err := json.Marshal(value)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -60,6 +62,7 @@ func (d *Document) parse(text []byte) error {
 	if err != nil {
 		return d.syntaxError(text, err)
 	}
+
 	d.root = document.Content[0]
 	switch err := decoder.Decode(&document); {
 	case err == nil:
@@ -80,15 +83,18 @@ func (d *Document) syntaxError(text []byte, err error) error {
 			return fmt.Errorf("%s:%d: YAML must be indented with spaces, not tabs", d.name, i+1)
 		}
 	}
+
 	m := syntaxMessage.FindStringSubmatch(err.Error())
 	if m == nil {
 		return fmt.Errorf("%s: invalid YAML: %w", d.name, err)
 	}
+
 	line := cmp.Or(m[1], "1") // the library doesn't name the first line, or that of an unknown alias
 	if alias := unknownAlias.FindStringSubmatch(m[2]); alias != nil {
 		before, _, _ := strings.Cut(string(text), "*"+alias[1])
 		line = strconv.Itoa(strings.Count(before, "\n") + 1)
 	}
+
 	return message.Errorf("%s:%s: invalid YAML: %s", d.name, line, m[2]).
 		Advise(`Check the indentation and brackets, start comments with #, and quote values that contain ": " or start with a symbol`)
 }
@@ -111,6 +117,7 @@ func (d *Document) Place(field string) string {
 	if d == nil {
 		return ""
 	}
+
 	line := 0
 	n := d.root
 	for name := range strings.SplitSeq(field, ".") {
@@ -121,6 +128,7 @@ func (d *Document) Place(field string) string {
 		n = found
 		line = found.Line
 	}
+
 	if line == 0 {
 		return ""
 	}
@@ -132,6 +140,7 @@ func child(n *yaml.Node, name string) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
+
 	if n.Kind == yaml.MappingNode {
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			if n.Content[i].Value == name {
@@ -140,6 +149,7 @@ func child(n *yaml.Node, name string) *yaml.Node {
 		}
 		return nil
 	}
+
 	for _, item := range n.Content {
 		if own := child(item, "name"); own != nil && own.Value == name {
 			return item

@@ -54,6 +54,7 @@ func ReadEnvFile(env local.Env, name string, file io.Reader) (*EnvFile, error) {
 	case !utf8.Valid(content):
 		return nil, fmt.Errorf("%s must be UTF-8 encoded", name)
 	}
+
 	logrus.SetOutput(io.Discard) // the parser logs unset variables without their places; the result has the places
 	lines := strings.Split(strings.ReplaceAll(strings.TrimPrefix(string(content), "\uFEFF"), "\r\n", "\n"), "\n")
 	p := &envParser{env: env, earlier: map[string]string{}}
@@ -97,10 +98,12 @@ func (p *envParser) readStatement(place string, lines []string) (count int, err 
 		case p.inserted > maxEnvFile:
 			return 0, fmt.Errorf("variable references expand to more than %s", words.Bytes(maxEnvFile))
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			p.earlier[name] = values[name]
 			p.Variables = append(p.Variables, EnvLine{process.EnvVar{Name: name, Value: values[name]}, place})
 		}
+
 		p.addWarnings(place, text, values)
 		return i + 1, nil
 	}
@@ -118,12 +121,14 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 	for _, match := range withDefault.FindAllStringSubmatch(text, -1) {
 		hasDefault[match[1]] = true
 	}
+
 	unset := slices.DeleteFunc(p.unset, func(name string) bool { return hasDefault[name] })
 	names := strings.Join(slices.Sorted(maps.Keys(values)), ", ")
 	result := strings.Join(slices.Collect(maps.Values(values)), " ")
 	warn := func(format string, args ...any) {
 		p.Warnings = append(p.Warnings, place+": "+fmt.Sprintf(format, args...))
 	}
+
 	switch {
 	case len(unset) > 0 && len(values) == 0:
 		warn("%s isn't set on this machine, so it won't be passed to the container", unset[0])
@@ -142,10 +147,12 @@ func (p *envParser) lookUp(name string) (value string, isSet bool) {
 	} else if !slices.Contains(p.OfHost, name) {
 		p.OfHost = append(p.OfHost, name)
 	}
+
 	if !isSet {
 		p.unset = append(p.unset, name)
 		return "", len(p.unset) > maxUnsetNames
 	}
+
 	p.inserted += len(value)
 	if p.inserted > maxEnvFile {
 		return "", true // readStatement returns an error

@@ -43,6 +43,7 @@ func (s Setting) Settings() ([]Setting, error) {
 	if !s.IsObject() {
 		return nil, s.in.errorf(s.value, s.Name, "expected a mapping of settings, e.g. gpus: 1")
 	}
+
 	var own, merged []Setting
 	for pair := range slices.Chunk(s.value.Content, 2) {
 		key := Setting{pair[0].Value, fmt.Sprintf("%s:%d", s.in.name, pair[0].Line), s.in, resolveAlias(pair[1])}
@@ -55,6 +56,7 @@ func (s Setting) Settings() ([]Setting, error) {
 		default:
 			own = append(own, key)
 		}
+
 		if err != nil {
 			return nil, err
 		}
@@ -144,6 +146,7 @@ func jsonText(n *yaml.Node) string {
 			items = append(items, strconv.Quote(n.Content[i-1].Value)+":"+jsonText(item))
 		}
 	}
+
 	switch {
 	case n.Kind == yaml.SequenceNode:
 		return "[" + strings.Join(items, ",") + "]"

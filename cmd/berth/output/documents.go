@@ -54,10 +54,12 @@ func marshalYAML(v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var doc yaml.Node // JSON is YAML in another style
 	if err := yaml.Unmarshal(escapeControls(text), &doc); err != nil {
 		return nil, fmt.Errorf("encode YAML: %w", err)
 	}
+
 	useBlockStyle(&doc)
 	var b bytes.Buffer
 	enc := yaml.NewEncoder(&b)
@@ -65,6 +67,7 @@ func marshalYAML(v any) ([]byte, error) {
 	if err := enc.Encode(&doc); err != nil {
 		return nil, fmt.Errorf("encode YAML: %w", err)
 	}
+
 	err = enc.Close()
 	return escapeControls(b.Bytes()), err
 }

@@ -40,6 +40,7 @@ func (s *LineSplitter) Write(p []byte) (int, error) {
 			}
 			break
 		}
+
 		s.pending = append(s.pending, rest[:end]...)
 		if err := s.flush(rest[end] == '\n'); err != nil {
 			return 0, err
@@ -60,12 +61,14 @@ func (s *LineSplitter) flush(endsLine bool) error {
 		s.line.Time, s.line.Text, _ = strings.Cut(s.line.Text, " ")
 		s.state = afterTimestamp
 	}
+
 	shown := s.line.Text != "" || endsLine && s.state == afterTimestamp
 	if endsLine {
 		s.state = atLineStart
 	} else if shown {
 		s.state = afterText
 	}
+
 	if !shown {
 		return nil
 	}

@@ -120,6 +120,7 @@ func printRows[T any](p *Printer, t *table, view View[T], items []T, isStream bo
 		}
 		return
 	}
+
 	columns := view.Columns
 	if p.Format != "wide" {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c Column[T]) bool {
@@ -169,6 +170,7 @@ func (p *Printer) WriteSections(sections []Section) {
 			widths = growWidths(widths, [][]string{{s.Label + ":", ""}})
 		}
 	}
+
 	paint := stateColorizer(p.Env, p.Stdout)
 	for _, s := range sections {
 		show := func(text string) string {
@@ -177,12 +179,14 @@ func (p *Printer) WriteSections(sections []Section) {
 			}
 			return cellText(text)
 		}
+
 		switch {
 		case s.Text != "":
 			writeAligned(p.Stdout, widths, [][]string{{s.Label + ":", show(s.Text)}}, paint)
 		case len(s.Rows) > 0:
 			fmt.Fprintf(p.Stdout, "%s:\n", s.Label)
 		}
+
 		rows := Map(s.Rows, func(cells []string) []string {
 			cells = Map(cells, show)
 			cells[0] = "  " + cells[0]

@@ -26,14 +26,17 @@ func ReadOrCreate(file string, text func() string) (string, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return string(old), err
 	}
+
 	draft := file + "." + rand.Text()
 	defer func() { _ = os.Remove(draft) }()
+
 	if err := WritePrivate(draft, []byte(text())); err != nil {
 		return "", err
 	}
 	if err := os.Link(draft, file); err != nil && !errors.Is(err, fs.ErrExist) {
 		return "", err
 	}
+
 	created, err := os.ReadFile(file)
 	return string(created), err
 }

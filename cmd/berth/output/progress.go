@@ -35,11 +35,13 @@ func (p *Progress) Show(line string) {
 	if line == p.last {
 		return
 	}
+
 	p.last = line
 	if !p.IsLive {
 		fmt.Fprintln(p.w, line)
 		return
 	}
+
 	if width, _ := TerminalSize(p.w); utf8.RuneCountInString(line) >= width {
 		line = string([]rune(line)[:max(width-2, 0)]) + "…"
 	}

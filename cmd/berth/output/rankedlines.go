@@ -51,6 +51,7 @@ func (r *RankedLines) Merge(ctx context.Context, sources []LineSource) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer cancel()
+
 	queues := make([]chan Line, len(sources))
 	errs := make([]error, len(sources))
 	for i, source := range sources {
@@ -60,15 +61,18 @@ func (r *RankedLines) Merge(ctx context.Context, sources []LineSource) error {
 			errs[i] = source.send(ctx, queues[i])
 		})
 	}
+
 	if err := r.printInOrder(queues); err != nil {
 		return err
 	}
+
 	var failures []error
 	for i, err := range errs {
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s %s: %w", r.Noun, sources[i].Part, err))
 		}
 	}
+
 	if len(failures) > 0 && len(failures) == len(sources) {
 		return failures[0]
 	}
@@ -97,6 +101,7 @@ func (r *RankedLines) printInOrder(queues []chan Line) error {
 	for i := range queues {
 		next[i], isOpen[i] = <-queues[i]
 	}
+
 	for {
 		first := -1
 		for i := range next {
@@ -104,6 +109,7 @@ func (r *RankedLines) printInOrder(queues []chan Line) error {
 				first = i
 			}
 		}
+
 		if first < 0 {
 			return nil
 		}

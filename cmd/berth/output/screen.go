@@ -36,10 +36,12 @@ func (s *Screen) Show(text string) {
 		hidden := len(lines) - most + 1
 		lines = append(lines[:most-1], fmt.Sprintf("%d more (enlarge the window or use --once)", hidden))
 	}
+
 	before := clearToEnd
 	if s.lines > 0 {
 		before = fmt.Sprintf(moveUpFormat, s.lines) + clearToEnd
 	}
+
 	s.lines = len(lines)
 	fmt.Fprint(s.p.Stdout, before+lineWrapOff+strings.Join(lines, "")+lineWrapOn+"\n")
 }

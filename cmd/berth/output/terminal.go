@@ -43,6 +43,7 @@ func stateColorizer(env local.Env, stream io.Writer) func(string) string {
 	if !hasColours(env, stream) {
 		return nil
 	}
+
 	return func(cell string) string {
 		switch cell {
 		case "RUNNING", "SUCCEEDED", "running", "ready", "free", "healthy", "ok":

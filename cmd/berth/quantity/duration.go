@@ -15,6 +15,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	if err := RejectPlus(text); err != nil {
 		return 0, err
 	}
+
 	days, rest, hasDays := strings.Cut(text, "d")
 	if !hasDays {
 		days = "0"
@@ -22,6 +23,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	} else if rest == "" {
 		rest = "0s"
 	}
+
 	n, daysErr := strconv.Atoi(days)
 	span, err := time.ParseDuration(rest)
 	total := time.Duration(n)*24*time.Hour + span

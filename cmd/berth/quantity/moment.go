@@ -23,31 +23,37 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 	if lower == "now" {
 		return now, nil
 	}
+
 	for _, prefix := range []string{"+", "now+", "in "} {
 		if span, ok := strings.CutPrefix(lower, prefix); ok {
 			d, err := ParseDuration(span)
 			return now.Add(d), err
 		}
 	}
+
 	if at, err := model.ParseTime("", text); err == nil {
 		return at, nil
 	}
 	if at, ok := words.ParseInZone(text, now.Location()); ok {
 		return at, nil
 	}
+
 	invalid := fmt.Errorf(`invalid time %q (expected e.g. now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00" or "2026-12-31 9:00")`, text)
 	m := momentText.FindStringSubmatch(lower)
 	if m == nil || m[1]+m[2]+m[3] == "" {
 		return time.Time{}, invalid
 	}
+
 	if m[7] != "" {
 		now = now.UTC()
 	}
+
 	clock, ok := parseClock(m[3], m[4], m[5], m[6])
 	days := findDays(m[1], m[2], now, after.In(now.Location()))
 	if !ok || len(days) == 0 {
 		return time.Time{}, invalid
 	}
+
 	wall := days[0].Add(clock)
 	if len(days) > 1 && !inZone(wall, now.Location()).After(after) {
 		wall = days[1].Add(clock)
@@ -70,6 +76,7 @@ func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool
 			h += 12
 		}
 	}
+
 	clock = time.Duration(h*3600+m*60+s) * time.Second
 	inRange := clock <= 24*time.Hour && m < 60 && s < 60
 	numberAlone := hour != "" && minute == "" && half == ""
@@ -83,6 +90,7 @@ func findDays(word, date string, now, after time.Time) []time.Time {
 	isNamed := func(day time.Time) bool {
 		return len(word) >= 3 && strings.HasPrefix(strings.ToLower(day.Weekday().String()), word)
 	}
+
 	switch day, err := time.Parse(time.DateOnly, date); {
 	case err == nil && (word == "" || isNamed(day)):
 		return []time.Time{day}
@@ -95,6 +103,7 @@ func findDays(word, date string, now, after time.Time) []time.Time {
 	case word == "":
 		return []time.Time{dayOf(after), dayOf(after).AddDate(0, 0, 1)}
 	}
+
 	for i := range 7 {
 		if day := dayOf(after).AddDate(0, 0, i); isNamed(day) {
 			return []time.Time{day, day.AddDate(0, 0, 7)}
@@ -117,6 +126,7 @@ func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 			matches++
 		}
 	}
+
 	if matches != 1 {
 		return at, fmt.Errorf("%s is ambiguous or doesn't exist because of a daylight saving time change (add a UTC offset, e.g. %s)",
 			wall.Format("2006-01-02 15:04"), at.Format(time.RFC3339))
@@ -132,6 +142,7 @@ func FormatMoment(at time.Time, zone *time.Location) string {
 	if at.Second() != 0 {
 		clock = time.TimeOnly
 	}
+
 	text := local.Format("Mon 2006-01-02 " + clock + " MST")
 	switch _, offset := local.Zone(); {
 	case offset == 0:

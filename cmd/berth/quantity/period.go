@@ -15,14 +15,17 @@ func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) 
 	if age, err := ParseDuration(text); err == nil {
 		return now.Add(-age), now.Add(-age), nil
 	}
+
 	if rest, ok := strings.CutPrefix(strings.ToLower(text), "yesterday"); ok {
 		text = now.AddDate(0, 0, -1).Format(time.DateOnly) + rest
 	}
+
 	m := momentText.FindStringSubmatch(strings.ToLower(text))
 	after := now.AddDate(0, 0, -1)
 	if m != nil && m[1] != "" { // a weekday
 		after = now.AddDate(0, 0, -7)
 	}
+
 	first, err = ParseMoment(text, now, after)
 	end := first.Add(time.Second)
 	switch {

@@ -38,6 +38,7 @@ func parseSize(text string) (mib int64, err error) {
 	if unitAt < 0 {
 		unitAt = len(text)
 	}
+
 	number, err := strconv.ParseFloat(text[:unitAt], 64)
 	per, known := mibPer[strings.ToUpper(strings.TrimSpace(text[unitAt:]))]
 	if err != nil || !known {
@@ -46,6 +47,7 @@ func parseSize(text string) (mib int64, err error) {
 	if unitAt == len(text) && number != 0 {
 		return 0, fmt.Errorf("size %s needs a unit, e.g. %[1]sGiB or %[1]sMiB", text)
 	}
+
 	size := math.Ceil(number * float64(per))
 	if size > model.MaxStorageMiB {
 		return 0, fmt.Errorf("%q exceeds the maximum of %s", text, words.Size(model.MaxStorageMiB))
@@ -64,11 +66,13 @@ func parseCores(text string) (milli int64, err error) {
 		}
 		return int64(n), nil
 	}
+
 	whole, part, _ := strings.Cut(text, ".")
 	cores, err := strconv.ParseUint(whole, 10, 31)
 	if len(part) > 3 || err != nil {
 		return 0, notCores(text)
 	}
+
 	thousandths, err := strconv.ParseUint((part + "000")[:3], 10, 16)
 	if err != nil {
 		return 0, notCores(text)

@@ -52,6 +52,7 @@ func allows(clauses string, minor int) bool {
 		case operator == "!=":
 			ok = minor != bound || patch != ".*"
 		}
+
 		if !ok {
 			return false
 		}

@@ -67,6 +67,7 @@ func Detect(dir fs.FS) (*File, error) {
 	if err := toml.Unmarshal(p.read("pyproject.toml"), &p.pyproject); err != nil {
 		return nil, fmt.Errorf("read pyproject.toml: %w", err)
 	}
+
 	f := &File{Image: "python:" + p.pythonVersion()}
 	conda := p.find("environment.yml", "environment.yaml", "conda.yml", "conda.yaml", "env.yml", "env.yaml")
 	requirements := p.find("requirements.txt", "requirements/requirements.txt", "requirements/base.txt", "requirements.in")
@@ -74,6 +75,7 @@ func Detect(dir fs.FS) (*File, error) {
 	if err := yaml.Unmarshal(p.read(conda), &environment); err != nil && strings.HasPrefix(conda, "environment") {
 		return nil, fmt.Errorf("read %s: %w", conda, err)
 	}
+
 	lock := p.find("uv.lock", "poetry.lock")
 	switch {
 	case lock == "" && len(environment.Dependencies) > 0:
@@ -100,6 +102,7 @@ func Detect(dir fs.FS) (*File, error) {
 			f.Tool = "pip"
 		}
 	}
+
 	if f.script = p.find("train.py", "scripts/train.py", "src/train.py", "tools/train.py", "main.py"); f.script != "" {
 		f.Task = strings.TrimSuffix(f.script[strings.LastIndex(f.script, "/")+1:], ".py")
 	}
@@ -116,12 +119,14 @@ func (p *project) hasPackage() bool {
 	if p.Project != nil {
 		names = append(names, p.Project.Name)
 	}
+
 	if poetry := p.Tool.Poetry; poetry != nil {
 		if len(poetry.Packages) > 0 {
 			return true
 		}
 		names = append(names, poetry.Name)
 	}
+
 	for _, name := range names {
 		module := strings.NewReplacer("-", "_", ".", "_").Replace(strings.ToLower(name))
 		for _, path := range []string{module, module + ".py", "src/" + module, "src/" + module + ".py"} {

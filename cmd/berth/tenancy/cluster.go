@@ -37,16 +37,20 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	if c.KillSwitch {
 		killSwitch = "ON (no runs can start)"
 	}
+
 	version := strconv.FormatUint(c.Version, 10)
 	if c.HoldsVersion {
 		version += " (held; to release: berth admin cluster set --hold-version=false)"
 	}
+
 	sections := []output.Section{{Label: "Name", Text: c.Name}, {Label: "ID", Text: c.ID},
 		{Label: "Cluster version", Text: version}, {Label: "Kill switch", Text: killSwitch},
 		{Label: "Auto-accept", Text: string(c.AutoAccept)}, {Label: "Server addresses", Text: strings.Join(c.ServerAddresses, ", ")}}
+
 	if c.RequiresLogin {
 		sections = append(sections, output.Section{Label: "Login", Text: "required for all web apps and ports"})
 	}
+
 	sections = append(sections, output.Section{Label: "Offline limit", Text: words.Duration(c.OfflineLimit())})
 	sections = append(sections, backupSections(&c.BackupSettings)...)
 	for _, l := range model.Limits {
@@ -54,9 +58,11 @@ func clusterDetail(c *model.Cluster) []output.Section {
 			sections = append(sections, output.Section{Label: l.Title, Text: l.Format(*model.LimitIn(&c.Limits, l))})
 		}
 	}
+
 	defaults := append([][]string{{"Plan", cmp.Or(string(c.Defaults.Plan), string(model.PlanScale))}}, limitRows(&c.Defaults.LimitTable)...)
 	sections = append(sections, output.Section{Label: "Created", Text: output.Time(c.CreatedAt)},
 		output.Section{Label: "Workspace defaults", Rows: defaults})
+
 	if ceilings := limitRows(&c.Defaults.Ceilings); len(ceilings) > 0 {
 		sections = append(sections, output.Section{Label: "Default ceilings", Rows: ceilings})
 	}
@@ -105,10 +111,12 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 			if err := cmp.Or(cli.RequireChange(c, change), completeBucket(a.Env, change.Bucket)); err != nil {
 				return err
 			}
+
 			cluster, err := cl.UpdateCluster(c.Context(), change, 0)
 			if err != nil {
 				return err
 			}
+
 			if change.Bucket != nil && cluster.Bucket != nil && !cluster.IsKeySaved {
 				a.PrintNote("WARNING: backups can't be restored without the cluster key")
 				a.PrintNote("Run berthd save-key FILE on a server and store the file outside the cluster")
@@ -116,17 +124,20 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 			return a.PrintResult(cluster, cluster.Name, "cluster %s updated", cluster.Name)
 		}),
 	}
+
 	f := c.Flags()
 	f.Var(quantity.TextFlag(&change.Name), "name", "new cluster name")
 	addLimitFlags(f, "", "cluster-wide: ", &change.LimitTable, func(l *model.Limit) bool { return l.IsForCluster })
 	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who can create workspaces: admin (cluster admins) or anyone")
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
 		"when to accept worker hardware automatically: never, joining or always")
+
 	f.Var(quantity.NumberFlag(&change.OfflineLimitSeconds, "seconds", ""), "offline-limit",
 		"how long prepaid jobs keep running on an unreachable node, 1h to 30d (default 24h)")
 	addBackupFlags(f, &change)
 	f.BoolVar(&requiresLogin, "require-login", false,
 		"disallow public web apps and published ports, including SSH ports")
+
 	f.BoolVar(&holdsVersion, "hold-version", false,
 		"keep new features off after an upgrade so you can roll back")
 	f.Func("server-addresses",
@@ -136,6 +147,7 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 			change.ServerAddresses = new(append(*cmp.Or(change.ServerAddresses, &[]string{}), addresses...))
 			return err
 		})
+
 	f.Var(quantity.TextFlag(&change.Defaults.Plan, planNames...), "default-plan", "plan for new workspaces")
 	addLimitFlags(f, "default-", "for new workspaces: ", &change.Defaults.LimitTable, func(l *model.Limit) bool { return !l.IsGrant })
 	addCeilingFlags(f, "default-ceiling-", "owners of new workspaces", &change.Defaults.Ceilings.LimitTable)

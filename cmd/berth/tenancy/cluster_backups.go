@@ -18,6 +18,7 @@ func backupSections(s *model.BackupSettings) []output.Section {
 	if s.Interval() > 0 {
 		interval = words.Duration(s.Interval())
 	}
+
 	label := "Bucket"
 	if s.Bucket != nil {
 		if s.Bucket.IsDirectory() {
@@ -28,6 +29,7 @@ func backupSections(s *model.BackupSettings) []output.Section {
 			store += " (read-only: owned by another copy of this cluster)"
 		}
 	}
+
 	if s.TrustsWorkerDisks {
 		trust = "trusted (can move to servers)"
 	}
@@ -60,6 +62,7 @@ func completeBucket(env local.Env, b *model.BucketRequest) error {
 	if _, _, _, err := model.ParseBucketURL(b.URL); err != nil {
 		return err
 	}
+
 	if b.AccessKey, b.SecretKey = env.Get("AWS_ACCESS_KEY_ID"), env.Get("AWS_SECRET_ACCESS_KEY"); b.AccessKey == "" || b.SecretKey == "" {
 		return cli.Usagef("--bucket requires AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to be set").
 			Advise("If you use sudo, add -E to preserve environment variables")

@@ -139,6 +139,7 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.
 	if err != nil {
 		return err
 	}
+
 	name := ""
 	if made.Kind == model.KeyWorkspace && workspace != "" {
 		name = " --name " + model.ShellWord(workspace)
@@ -147,6 +148,7 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.
 			name = " -w " + model.ShellWord(w.Slug)
 		}
 	}
+
 	remote := cli.RemoteLogin(status)
 	if cl.Address() == "" {
 		a.PrintLine("To log in as %s on this node:", made.User)
@@ -154,6 +156,7 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.
 	} else if remote == "" {
 		remote = "berth login " + cl.Address()
 	}
+
 	if remote != "" {
 		a.PrintLine("To log in as %s from another machine:", made.User)
 		a.PrintLine("  BERTH_TOKEN=%s %s%s", made.Secret, remote, name)
@@ -218,29 +221,34 @@ func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids [
 	if err != nil {
 		return err
 	}
+
 	var others []*model.Key // the key of the request stays valid, with the keys that it has issued
 	for i := range keys {
 		if keys[i].ID != cl.KeyID {
 			others = append(others, &keys[i])
 		}
 	}
+
 	var effects []string
 	for _, first := range keys {
 		if !slices.Contains(ids, first.ID) {
 			continue
 		}
+
 		var users []string
 		for _, k := range first.Family(slices.Values(others)) { // the key, and all keys that were issued through it
 			if k.User != first.User && k.Status(time.Now()) == "valid" && !slices.Contains(users, k.User) {
 				users = append(users, k.User)
 			}
 		}
+
 		slices.Sort(users)
 		if len(users) > 0 {
 			effects = append(effects, "API key "+first.ID+" issued keys for "+strings.Join(users, ", ")+". Those keys will also be revoked",
 				"To keep them: berth key revoke "+first.ID+" --keep-issued")
 		}
 	}
+
 	if len(effects) == 0 {
 		return nil
 	}

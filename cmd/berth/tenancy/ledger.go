@@ -89,6 +89,7 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 	if e.csv && e.headers {
 		table.Write(ledgerHeader)
 	}
+
 	for entry, err := range cl.Ledger(ctx, q) {
 		switch {
 		case err != nil:
@@ -98,9 +99,11 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 		default:
 			err = lines.Encode(&entry)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		e.rows++
 		e.amount += entry.Amount
 		if !entry.Final {
@@ -110,6 +113,7 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 			e.progress.Show(e.summary())
 		}
 	}
+
 	table.Flush()
 	return cmp.Or(table.Error(), out.Flush())
 }

@@ -122,6 +122,7 @@ func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, 
 	if !a.IsForPeople() {
 		return showKey(ctx, a, cl, made, workspace)
 	}
+
 	a.PrintLine("%s is a member of workspace %s.", user, workspace)
 	return printLogin(ctx, a, cl, made, workspace)
 }
@@ -133,6 +134,7 @@ func memberSetCommand(a *cli.App) *cobra.Command {
 		Long:    `Change a member's role. Pass owner, admin or member as ROLE or --role.`,
 		Example: `  berth member set anna --role admin -w vision`,
 	}
+
 	roleOf := addRoleFlag(c, "")
 	c.RunE = a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 		role, err := roleOf(args)

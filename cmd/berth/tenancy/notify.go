@@ -131,12 +131,15 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 					return err
 				}
 			}
+
 			for _, kind := range on {
 				request.On = append(request.On, model.NotificationKind(strings.TrimSpace(kind)))
 			}
+
 			if _, err := model.ChooseNotificationKinds(request.On, true); err != nil {
 				return err
 			}
+
 			t, err := cl.AddTarget(c.Context(), request)
 			if err != nil {
 				return err
@@ -144,6 +147,7 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 			return printAddedTarget(a, t, isArgument)
 		}),
 	}
+
 	c.Flags().StringSliceVar(&on, "on", nil, "comma-separated notification types (default: all available to you)")
 	c.Flags().StringVar(&request.Name, "name", "", "target name (default: the service name)")
 	return c
@@ -153,13 +157,16 @@ func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error 
 	if err := a.PrintResult(t, t.Name, "notification target %s (%s) subscribed to: %s", t.Name, t.Address, joinKinds(t.On)); err != nil {
 		return err
 	}
+
 	if t.Secret != "" && a.IsForPeople() {
 		a.PrintLine("Signing secret (shown only once): %s", t.Secret)
 	}
+
 	if wasArgument && t.Service != "mailto" {
 		a.PrintNote("WARNING: a URL on the command line is visible to other users and saved in your shell history")
 		a.PrintNote("Next time, omit the argument and enter the URL at the prompt")
 	}
+
 	a.PrintNote("To send a test message: berth notify test %s", t.Name)
 	return nil
 }
@@ -198,6 +205,7 @@ cluster leader, like a real one. The exit code is 1 if any delivery fails.`,
 					return err
 				}
 			}
+
 			return cli.ForEach(c.Context(), refs, func(ref string) error {
 				t, err := testTarget(c.Context(), cl, ref)
 				if err != nil {
@@ -215,12 +223,14 @@ func ownTargets(ctx context.Context, cl *client.Client) (ids []string, err error
 	if err != nil {
 		return nil, err
 	}
+
 	all, err := cli.Targets.All()(ctx, cl)
 	for i := range all {
 		if all[i].User == me.User {
 			ids = append(ids, all[i].ID)
 		}
 	}
+
 	if err == nil && len(ids) == 0 {
 		err = model.Errorf(model.CodeNotFound, "you have no notification targets").Advise("To add one: `berth notify add`")
 	}
@@ -241,6 +251,7 @@ func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.Noti
 			return nil, model.Errorf(model.CodeUnavailable, "timed out waiting for the test message to reach %s", t.Name).
 				Advise("To check the result later: `berth notify ls`")
 		}
+
 		select {
 		case <-time.After(testPollInterval):
 		case <-ctx.Done():
@@ -248,6 +259,7 @@ func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.Noti
 		}
 		t, err = cl.Targets.Get(ctx, t.ID)
 	}
+
 	if err == nil && t.LastError != "" {
 		return nil, fmt.Errorf("failed to deliver test message to %s (%s): %s", t.Name, t.Address, t.LastError)
 	}

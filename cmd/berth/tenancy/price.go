@@ -100,6 +100,7 @@ func parsePriceArgs(c *cobra.Command, args []string, more int) (p model.Price, r
 		p.GPUType = rest[0]
 		rest = rest[1:]
 	}
+
 	if len(rest) > more {
 		return p, nil, cli.Usagef("unexpected argument %q", rest[more]).Advise("Run `%s --help` for usage", c.CommandPath())
 	}
@@ -178,6 +179,7 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			p.Node = node
 			if err := cl.RemovePrice(c.Context(), p); err != nil {
 				return err
@@ -185,10 +187,12 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 			if _, err := readPriceBook(c.Context(), a, cl); err != nil {
 				return err
 			}
+
 			a.PrintLine("price for %s%s removed", priceName(&p), nodeSuffix(cli.NewNameResolver(c.Context(), cl), &p))
 			return nil
 		}),
 	}
+
 	addNodeFlag(c, &node)
 	return c
 }

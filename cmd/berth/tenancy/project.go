@@ -77,10 +77,12 @@ are older than the retention period (history.keep_days) aren't counted.`,
 		if err != nil {
 			return nil, err
 		}
+
 		p, err := cl.Projects(ref).Get(ctx, project)
 		if err != nil {
 			return nil, err
 		}
+
 		stats, err := cl.ProjectStats(ctx, ref, p.ID)
 		return &projectWithStats{p, stats}, err
 	}, func(n *cli.NameResolver) output.View[projectWithStats] {
@@ -91,6 +93,7 @@ are older than the retention period (history.keep_days) aren't counted.`,
 				Cell:  func(p *projectWithStats) string { return c.Cell(p.Project) },
 			}
 		})
+
 		return output.View[projectWithStats]{
 			Columns: columns,
 			Detail:  projectDetail,
@@ -135,6 +138,7 @@ To see costs per project: berth usage --by project`,
 			return a.PrintResult(p, p.Title, "project %s created", model.ShellWord(p.Title))
 		}),
 	}
+
 	addProjectFlags(c, &r.Description, &r.Icon, &r.Settings)
 	c.Flags().StringVar(&r.Status, "status", "", statusFlagHelp)
 	return c
@@ -158,6 +162,7 @@ func projectSetCommand(a *cli.App) *cobra.Command {
 			return a.PrintResult(p, p.Title, "project %s updated", model.ShellWord(p.Title))
 		}),
 	}
+
 	addProjectFlags(c, &change.Description, &change.Icon, &change.Settings)
 	c.Flags().Var(quantity.TextFlag(&change.Title), "title", "new title")
 	c.Flags().Var(quantity.TextFlag(&change.Status), "status", statusFlagHelp)

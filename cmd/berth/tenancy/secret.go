@@ -97,6 +97,7 @@ deleted secret can't start until you recreate it.`,
 			})
 		}),
 	}
+
 	c.Flags().BoolVar(&shared, "shared", false, sharedFlagHelp)
 	return c
 }

@@ -59,6 +59,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
 				}
 				return showFairShare(c.Context(), a, cl)
 			}
+
 			q := days.query(time.Now())
 			for _, d := range by {
 				if !slices.Contains(dimensions, d) {
@@ -66,10 +67,12 @@ func UsageCommand(a *cli.App) *cobra.Command {
 				}
 				q.By = append(q.By, strings.ReplaceAll(d, "-", "_"))
 			}
+
 			report, err := cl.Usage(c.Context(), q)
 			if err != nil {
 				return err
 			}
+
 			showsForecast := days.until == "" && a.IsForPeople() && !a.NoHeaders
 			if err := showUsage(c.Context(), a, cl, report); err != nil || !showsForecast {
 				return err
@@ -77,6 +80,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
 			return showForecast(c.Context(), a, cl)
 		}),
 	}
+
 	days.addTo(c)
 	c.Flags().StringSliceVar(&by, "by", nil, "group by "+strings.Join(dimensions, ", "))
 	c.Flags().BoolVar(&isFair, "fair", false, "show fair share standings: who's next in the queue and why")
@@ -92,6 +96,7 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 	case a.Format == "csv":
 		return writeUsageCSV(a, n, report)
 	}
+
 	columns := append(usageColumns(n, report.By), unusedColumns(&report.Total)...)
 	rows := slices.Clone(report.Items)
 	switch {
@@ -160,6 +165,7 @@ func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageR
 		if d == "hour" { // dimensionCells has the form for CSV
 			cell = func(_ *cli.NameResolver, r *model.UsageRow) string { return words.Time(r.Hour) }
 		}
+
 		if cell != nil {
 			columns = append(columns, output.Column[model.UsageRow]{
 				Title: strings.ToUpper(strings.ReplaceAll(d, "_", " ")),
@@ -167,6 +173,7 @@ func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageR
 			})
 		}
 	}
+
 	return append(columns,
 		output.Column[model.UsageRow]{
 			Title: "SPENT",
@@ -196,6 +203,7 @@ func unusedColumns(total *model.UsageRow) (columns []output.Column[model.UsageRo
 				Cell:  func(r *model.UsageRow) string { return words.Money(r.IdleSpent) },
 			})
 	}
+
 	if total.BrokenGPUMS > 0 {
 		columns = append(columns,
 			output.Column[model.UsageRow]{
@@ -214,10 +222,12 @@ func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) e
 		}
 		header = append(header, d)
 	}
+
 	w := output.NewCSVWriter(a.Stdout)
 	if !a.NoHeaders {
 		w.Write(append(header, "spent_usd", "spent_micro_usd", "charged_ms", "gpu_ms", "runs", "idle_gpu_ms", "idle_micro_usd", "broken_gpu_ms"))
 	}
+
 	for i := range report.Items {
 		r := &report.Items[i]
 		var cells []string
@@ -227,10 +237,12 @@ func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) e
 			}
 			cells = append(cells, dimensionCells[d](n, r))
 		}
+
 		w.Write(append(cells, words.DecimalMoney(r.Spent), strconv.FormatInt(r.Spent, 10), strconv.FormatInt(r.MS, 10),
 			strconv.FormatInt(r.GPUMS, 10), strconv.FormatInt(r.Runs, 10),
 			strconv.FormatInt(r.IdleGPUMS, 10), strconv.FormatInt(r.IdleSpent, 10), strconv.FormatInt(r.BrokenGPUMS, 10)))
 	}
+
 	w.Flush()
 	return w.Error()
 }

@@ -21,6 +21,7 @@ func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
 	if err != nil {
 		return err
 	}
+
 	n := cli.NewNameResolver(ctx, cl)
 	switch {
 	case a.IsMachineReadable():
@@ -28,11 +29,13 @@ func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
 	case a.Format == "csv":
 		return writeFairShareCSV(a, n, report)
 	}
+
 	if len(report.Items) > 0 {
 		if err := output.PrintList(a.Printer, output.View[model.FairShareUser]{Columns: fairShareColumns(n, report.Items)}, report.Items); err != nil {
 			return err
 		}
 	}
+
 	if !a.NoHeaders {
 		a.PrintLine("%s", report.Summary)
 		a.PrintNote("%s", report.Rule)
@@ -49,16 +52,19 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 			HasAdvice: title == "WHY",
 		})
 	}
+
 	add("POSITION", func(r *model.FairShareUser) string {
 		if r.Position == 0 {
 			return ""
 		}
 		return strconv.Itoa(r.Position)
 	})
+
 	add("USER", func(r *model.FairShareUser) string { return r.User })
 	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.Workspace != rows[0].Workspace }) {
 		add("WORKSPACE", func(r *model.FairShareUser) string { return n.Workspace(r.Workspace) })
 	}
+
 	add("RECENT GPU TIME", func(r *model.FairShareUser) string { return words.Hours(r.RecentGPUMS) })
 	add("GPUS IN USE", func(r *model.FairShareUser) string {
 		gpus := func(milli int64) string { return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64) }
@@ -67,10 +73,12 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 		}
 		return gpus(r.HeldGPUMilli)
 	})
+
 	add("SCORE", func(r *model.FairShareUser) string { return words.Hours(r.ScoreMS) })
 	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.GroupScoreMS > 0 }) {
 		add("GROUP SCORE", func(r *model.FairShareUser) string { return words.Hours(max(r.GroupScoreMS, r.ScoreMS)) })
 	}
+
 	add("QUEUED", func(r *model.FairShareUser) string { return strconv.Itoa(r.Waiting) })
 	add("NEXT", func(r *model.FairShareUser) string { return r.NextName })
 	start := func(r *model.FairShareUser) string {
@@ -79,9 +87,11 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 		}
 		return ""
 	}
+
 	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.Position > 0 && start(&r) != "" }) {
 		add("EXPECTED START", start)
 	}
+
 	add("WHY", func(r *model.FairShareUser) string { return r.Why })
 	return columns
 }
@@ -91,12 +101,14 @@ func writeFairShareCSV(a *cli.App, n *cli.NameResolver, report *model.FairShare)
 	if !a.NoHeaders {
 		w.Write([]string{"position", "user", "workspace", "recent_gpu_ms", "held_gpu_milli", "score_ms", "group_score_ms", "waiting", "next_name", "why"})
 	}
+
 	number := func(value int64) string { return strconv.FormatInt(value, 10) }
 	for i := range report.Items {
 		r := &report.Items[i]
 		w.Write([]string{strconv.Itoa(r.Position), r.User, n.Workspace(r.Workspace), number(r.RecentGPUMS), number(r.HeldGPUMilli),
 			number(r.ScoreMS), number(max(r.GroupScoreMS, r.ScoreMS)), strconv.Itoa(r.Waiting), r.NextName, r.Why})
 	}
+
 	w.Flush()
 	return w.Error()
 }

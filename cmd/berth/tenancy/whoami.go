@@ -34,6 +34,7 @@ func identityDetail(me *model.Identity) []output.Section {
 	if me.ReadOnly {
 		rights += ", read-only"
 	}
+
 	// Contents are data such as logs and files. Without this right, the caller reads only metadata.
 	if !me.ReadContents {
 		rights += ", metadata only"
@@ -41,6 +42,7 @@ func identityDetail(me *model.Identity) []output.Section {
 	if me.HasMore {
 		more = "run berth workspace ls to see all workspaces"
 	}
+
 	return []output.Section{
 		{Label: "User", Text: me.User},
 		{Label: "Permissions", Text: rights},

@@ -168,10 +168,12 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 			return printChange(c.Context(), a, cl, w, "updated", &change.WorkspaceLimitsChange)
 		}),
 	}
+
 	setName := func(name *string) error {
 		change.Name = model.Optional[string]{Set: true, Value: name}
 		return nil
 	}
+
 	f := c.Flags()
 	f.Func("name", "new `name`", func(text string) error { return setName(&text) })
 	f.BoolFunc("no-name", "remove the name", func(string) error { return setName(nil) })
@@ -183,11 +185,13 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 			change.SlugUnconfirmed = new(!confirmed)
 			return err
 		})
+
 	f.Var(quantity.TextFlag(&change.Description), "description", "new description")
 	cli.AllowEmpty(f, "description")
 	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", "workspace plan: "+strings.Join(planNames, ", "))
 	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds", model.NoLimit), "idle-default",
 		"default idle timeout for new instances and jobs with GPUs (0 to disable)")
+
 	f.Var(quantity.TextFlag(&change.OnFault, "node", "observe", "exclude", "evict"), "on-fault",
 		"default response to a GPU fault: observe, exclude, evict or node (use the node's setting)")
 	f.Func("access", "default access to new jobs' results, metrics and logs: `results=owner|members`", func(text string) error {
@@ -198,11 +202,13 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 		change.DefaultResultsAccess = &grant.Who
 		return nil
 	})
+
 	f.Func("pools", "node `pools` to assign to this workspace, or \"open\" (cluster admins)", func(text string) error {
 		pools, err := parsePools(text)
 		change.Pools = new(append(*cmp.Or(change.Pools, new([]string)), pools...))
 		return err
 	})
+
 	addWorkspaceFlags(c, &change.WorkspaceLimitsChange, &change.Retention, &change.IsDefault)
 	return c
 }

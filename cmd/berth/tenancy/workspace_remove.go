@@ -74,14 +74,17 @@ func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, ver
 	if a.Yes {
 		return nil
 	}
+
 	w, err := cl.Workspaces.Get(ctx, ref)
 	if err != nil {
 		return err
 	}
+
 	effects, err := describeEffects(ctx, cl, w.ID)
 	if err != nil {
 		return err
 	}
+
 	what := fmt.Sprintf("%s workspace %s permanently? This %s.", verb, w.Slug, effects)
 	if !a.IsInteractive() {
 		return cli.Usagef("confirmation required to permanently %s workspace %s: this %s", strings.ToLower(verb), w.Slug, effects).
@@ -96,11 +99,13 @@ func deletedWorkText(ctx context.Context, cl *client.Client, id string) (string,
 	if err != nil {
 		return "", err
 	}
+
 	volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Workspace: id})
 	volumes = slices.DeleteFunc(volumes, func(v model.Volume) bool { return !v.MayHaveData() || v.Purging })
 	if len(volumes) == 0 {
 		return runs, err
 	}
+
 	owners := output.Map(volumes, func(v model.Volume) string { return v.Owner })
 	slices.Sort(owners)
 	return fmt.Sprintf("%s. The files on %s (owned by %s) can't be restored afterward",
@@ -113,6 +118,7 @@ func affectedRunsText(ctx context.Context, cl *client.Client, id string) (string
 	if err != nil {
 		return "", err
 	}
+
 	var stopped, cancelled int
 	for i := range runs {
 		switch {
@@ -122,6 +128,7 @@ func affectedRunsText(ctx context.Context, cl *client.Client, id string) (string
 			stopped++
 		}
 	}
+
 	var parts []string
 	if stopped > 0 {
 		parts = append(parts, "stops "+words.Count(stopped, "run"))

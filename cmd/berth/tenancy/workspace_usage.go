@@ -54,6 +54,7 @@ func usageDetail(n *cli.NameResolver, u *model.WorkspaceUsage) []output.Section 
 	if u.KillSwitch != "" {
 		killSwitch = "ON for the " + u.KillSwitch + " (no runs can start)"
 	}
+
 	return []output.Section{
 		{Label: "Workspace", Text: u.Slug},
 		{Label: "Kill switch", Text: killSwitch},

@@ -56,6 +56,7 @@ func (f *arrayFlags) applyTo(old *model.ArraySpec) *model.ArraySpec {
 	if f.indexes == nil && f.sweep == nil {
 		return nil
 	}
+
 	old = cmp.Or(old, &model.ArraySpec{})
 	spec := &model.ArraySpec{Indexes: *cmp.Or(f.indexes, &old.Indexes), Sweep: slices.Clone(old.Sweep)}
 	for _, p := range f.sweep {
@@ -73,10 +74,12 @@ func checkArray(spec *model.ArraySpec) error {
 	if spec == nil {
 		return nil
 	}
+
 	spec, err := spec.WithoutRanges()
 	if err == nil {
 		_, err = spec.Layout()
 	}
+
 	if err != nil {
 		fieldsToFlags := strings.NewReplacer("job_array.indexes", "--array", "job_array.sweep", "--sweep", "job_array", "the array")
 		return &cli.UsageError{Text: message.Of(err).Map(fieldsToFlags.Replace)}
@@ -89,6 +92,7 @@ func arrayPriceText(i *model.Instance) string {
 	if i.JobArray == nil {
 		return ""
 	}
+
 	p, tasks := i.JobArray.Price, words.Count(i.JobArray.Counts.Total, "task")
 	switch {
 	case p == nil && i.Budget == nil:
@@ -98,12 +102,14 @@ func arrayPriceText(i *model.Instance) string {
 	case p == nil:
 		return "the budget has no effect because these resources have no price. To list prices: berth admin price ls"
 	}
+
 	text := fmt.Sprintf("%s at up to %s/h each: ", tasks, words.Money(p.TaskRate))
 	if p.MaxCost > 0 {
 		text += "at most " + words.Money(p.MaxCost) + " without restarts"
 	} else {
 		text += words.Money(p.HourOfAll) + " if each runs for an hour"
 	}
+
 	if i.Budget != nil {
 		return text + " (budget: " + words.ExactMoney(*i.Budget) + ")"
 	}
@@ -118,6 +124,7 @@ func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error
 		inst.Name, words.Count(inst.JobArray.Counts.Total, "task"), placementText(n, &p)); err != nil {
 		return err
 	}
+
 	if price := arrayPriceText(inst); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)
 	}
@@ -147,6 +154,7 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	if a == nil {
 		return []output.Section{{Label: "Values", IsVerbatim: true, Text: valuesText(i)}}
 	}
+
 	indexes, parallel, _ := strings.Cut(a.Indexes, "%")
 	return []output.Section{
 		{Label: "Tasks", Text: n.About(i, fmt.Sprintf("%d (to list them: berth ps -a --array %s)", a.Counts.Total, i.Name))},

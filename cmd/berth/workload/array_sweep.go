@@ -50,6 +50,7 @@ func (f *arrayFlags) readSweep(all input.Setting) error {
 		if s.IsObject() {
 			return s.Errorf("expected a list like [0.1, 0.01] or a range like 1..5")
 		}
+
 		p := model.SweepParameter{Name: s.Name}
 		if p.Values, err = s.Items(); err != nil {
 			return err
@@ -67,6 +68,7 @@ func noteUnusedValues(a *cli.App, r *model.CreateInstanceRequest, command []stri
 	if r.JobArray == nil || len(command) == 0 {
 		return
 	}
+
 	for _, p := range r.JobArray.Sweep {
 		uses := func(text string) bool {
 			return strings.Contains(text, "{"+p.Name+"}") && !strings.Contains(text, "${"+p.Name+"}") || strings.Contains(text, model.SweepVariable(p.Name))

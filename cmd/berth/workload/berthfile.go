@@ -57,10 +57,12 @@ func readBerthFile(env local.Env, typedPath string) (*berthFile, error) {
 	if path == "" || err != nil {
 		return nil, err
 	}
+
 	f := &berthFile{path: path}
 	if f.folder, err = folder.Find(env, filepath.Dir(path)); err != nil {
 		return nil, err
 	}
+
 	settings, err := input.ReadSettings(path, text)
 	isService := slices.ContainsFunc(settings, func(s input.Setting) bool { return s.Name == "serve" })
 	for i := 0; i < len(settings) && err == nil; i++ {
@@ -75,6 +77,7 @@ func readBerthFile(env local.Env, typedPath string) (*berthFile, error) {
 			f.shared.settings = append(f.shared.settings, s)
 		}
 	}
+
 	if err == nil {
 		err = f.apply(&f.shared, &requestFlags{})
 	}
@@ -91,6 +94,7 @@ func (f *berthFile) readTasks(all input.Setting) error {
 	} else if err != nil {
 		return err
 	}
+
 	for _, s := range settings {
 		if model.Slugify(s.Name) == "" {
 			return errors.New(s.Place + ": task name must contain a letter (a-z) or digit")
@@ -112,6 +116,7 @@ func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
 		if t.settings, err = s.Settings(); err != nil {
 			return nil, err
 		}
+
 		i := slices.IndexFunc(t.settings, func(s input.Setting) bool { return s.Name == commandKey || s.Name == commandsKey })
 		if i < 0 && at == setupLevel && slices.ContainsFunc(t.settings, func(s input.Setting) bool { return s.Name == rootKey }) {
 			return t, f.apply(t, &requestFlags{})
@@ -120,6 +125,7 @@ func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
 		}
 		command, t.settings = t.settings[i], slices.Delete(slices.Clone(t.settings), i, i+1)
 	}
+
 	if t.command, err = readCommand(command, at == taskLevel && command.Name != commandsKey); err != nil {
 		return nil, err
 	}
@@ -150,10 +156,12 @@ func findBerthFile(env local.Env, typedPath string) (path string, text []byte, e
 		text, err = os.ReadFile(env.Path(typedPath))
 		return typedPath, text, err
 	}
+
 	dir, err := env.Abs(".")
 	if err != nil {
 		return "", nil, nil // a deleted directory has no file
 	}
+
 	for at := dir; ; at = filepath.Dir(at) {
 		path = filepath.Join(at, berthFileName)
 		if _, err := os.Lstat(env.Path(path)); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
@@ -175,6 +183,7 @@ func readFound(env local.Env, file string, isAbove bool) ([]byte, error) {
 	if !isAbove {
 		return os.ReadFile(env.Path(file))
 	}
+
 	text, err := folder.ReadOwnFile(env, file)
 	if errors.Is(err, folder.ErrOtherOwner) {
 		return nil, cli.Usagef("can't use %s: %v", file, err).

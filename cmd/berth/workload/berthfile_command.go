@@ -23,6 +23,7 @@ func readCommand(s input.Setting, mayBeArguments bool) ([]string, error) {
 	} else if err != nil {
 		return nil, err
 	}
+
 	hasSpace := func(item string) bool { return strings.ContainsAny(item, " \n") }
 	isFlag := func(item string) bool { return strings.HasPrefix(item, "-") }
 	switch {
@@ -61,11 +62,13 @@ func appendArguments(of *task, typed []string) ([]string, error) {
 	if len(typed) == 0 || len(of.command) > 1 && !dropsArguments.MatchString(maskShell(shellLine(of.command))) {
 		return slices.Concat(of.command, typed), nil
 	}
+
 	script := shellLine(of.command)
 	arguments := strings.Join(output.Map(typed, cli.ShellQuote), " ")
 	if usesArguments(script) {
 		return []string{"set -- " + arguments + "\n" + script}, nil
 	}
+
 	code := outputFilters.ReplaceAllString(strings.TrimRight(maskShell(script), " \t\n;"), "$1")
 	last := strings.TrimSpace(lastCommand.FindString(code))
 	if dropsArguments.MatchString(last) || strings.Contains(code, "<<") || housekeeping.MatchString(last) && last != strings.TrimSpace(code) {

@@ -43,10 +43,12 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 	if n.file == nil {
 		return false, nil
 	}
+
 	t, err := cl.Templates.Get(ctx, n.request.Template.Name)
 	if err != nil {
 		return false, err
 	}
+
 	wanted := n.grantsOfFile(t)
 	granted := n.file.folder.Granted(image)
 	var fresh []grant
@@ -56,12 +58,14 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 			fresh = append(fresh, g)
 		}
 	}
+
 	if len(fresh) == 0 {
 		return false, nil
 	}
 	if err := n.showGrants(a, image, fresh, len(granted) > 0); err != nil {
 		return false, err
 	}
+
 	switch {
 	case n.trust:
 	case !a.IsInteractive():
@@ -72,6 +76,7 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 			return false, err
 		}
 	}
+
 	for _, g := range fresh {
 		granted = append(granted, output.Map(g.names, g.entry)...)
 	}
@@ -83,6 +88,7 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 	if isChange {
 		request = "now also requests the following"
 	}
+
 	a.PrintNote("%s %s for image %s:", filepath.Base(n.file.path), request, image)
 	for _, g := range fresh {
 		text := strings.Join(g.names, ", ")
@@ -131,21 +137,25 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 			grants = append(grants, grant{kind, names})
 		}
 	}
+
 	if n.file.setup != nil {
 		n.file.addSetupGrants(add)
 	}
 	if command := n.fromFile.command; command != nil {
 		add(grantOfTask, shellLine(command))
 	}
+
 	if n.uploadsWhatFileNames() {
 		dir, err := filepath.Rel(n.file.folder.Path, n.fromFile.upload.dir)
 		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
 	}
+
 	add("files symlinked from", n.upload.followedByFile...)
 	env := &n.fromFile.env
 	add(grantOfEnvFile, without(env.ofFiles, env.ofHost)...)
 	const ofHost = "local environment variables"
 	add(ofHost, env.ofHost...)
+
 	// A template variable without "=value" takes its value from the environment of this machine.
 	add(ofHost, slices.DeleteFunc(slices.Clone(n.fromFile.variables), func(text string) bool { return strings.Contains(text, "=") })...)
 	secretName := func(r model.SecretRef) string { return r.Name }
@@ -155,18 +165,22 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	if isSharedCache(file.Cache) && typed.Cache == "" {
 		add("cache shared with other repositories", file.Cache)
 	}
+
 	if typed.After == nil {
 		add("job results", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
 	}
+
 	choices, isOnlyTemplate := n.choicesOfProgram()
 	if n.givesTypedValuables() {
 		add("code that can read the secrets and data you passed", choices...)
 	}
+
 	// The file's program would get what was meant for the program of the template.
 	if n.file.setup != nil || n.fromFile.command != nil || !isOnlyTemplate {
 		add("secrets", output.Map(t.Secrets, secretName)...)
 		add("shares", output.Map(t.Shares, shareName)...)
 	}
+
 	n.addAccessAndTimes(t, add)
 	return grants
 }
@@ -183,10 +197,12 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 	if typed.API == "" {
 		add("API access in your name", map[string][]string{model.APIServices: {"call services"}, model.APIJobs: {"call services", "submit jobs"}}[file.API]...)
 	}
+
 	add("authorized SSH keys", publicKeys(t, file.Template.Variables)...)
 	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil { // only a cluster admin has this right, and the runs of others may stop
 		add("raised priority", strconv.Itoa(*p))
 	}
+
 	add("ports open to anyone on the network", n.openPorts(t)...)
 	if n.fromFile.lifetime != nil && n.lifetime == nil {
 		add("automatic deletion after", words.Seconds(int64(n.fromFile.lifetime.Seconds())))
@@ -206,6 +222,7 @@ func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool)
 			choices = append(choices, setting+" "+value)
 		}
 	}
+
 	add("image", file.Image, typed.Image != "")
 	before := len(choices)
 	add("template", file.Template.Name, typed.Template.Name != "")
@@ -214,6 +231,7 @@ func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool)
 	for _, text := range n.fromFile.variables {
 		add("var", variableName(text), false)
 	}
+
 	for _, text := range n.fromFile.env.variables {
 		add("env", variableName(text), false)
 	}
@@ -279,13 +297,16 @@ func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
 	if file.request.Ranks > 0 && typed.Ranks == 0 {
 		parts = append(parts, "a gang of "+strconv.Itoa(file.request.Ranks))
 	}
+
 	if file.array.applyTo(nil) != nil {
 		parts = append(parts, "an array of "+strconv.Itoa(planned.JobArray.Counts.Total))
 	}
+
 	if p := planned.RestartPolicy; file.request.RestartPolicy.Mode != "" && p.ShouldRestart(model.PhaseFailed) ||
 		planned.TimeoutRestarts > 0 && typed.TimeoutRestarts == nil {
 		parts = append(parts, "restart policy "+planned.DescribeRestart())
 	}
+
 	if len(parts) == 0 || a.Yes || !a.IsInteractive() {
 		return nil
 	}

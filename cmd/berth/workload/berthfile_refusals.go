@@ -31,6 +31,7 @@ func (n *createFlags) blame(err error, keys ...string) error {
 	if err == nil {
 		return nil
 	}
+
 	var places, names []string
 	flags := taskLevel.flags(&requestFlags{})
 	for _, s := range slices.Backward(n.fromFile.settings) {
@@ -39,9 +40,11 @@ func (n *createFlags) blame(err error, keys ...string) error {
 			places, names = slices.Insert(places, 0, s.Place), append(names, key) // a task adds to lists, and overrides the rest
 		}
 	}
+
 	if len(places) == 0 {
 		return err
 	}
+
 	located := message.Errorf("%s: %w", strings.Join(slices.Compact(places), ", "), err)
 	if slices.Sort(names); located.Advice == "" {
 		return located.Advise("Change or remove %s", strings.Join(slices.Compact(names), " or "))
@@ -76,6 +79,7 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 	if n.file == nil || !isAboutRequest(err) {
 		return err
 	}
+
 	try := func(r model.CreateInstanceRequest) error {
 		planned, err := planInstance(ctx, cl, r, false /* findsImage */)
 		if err != nil {
@@ -83,11 +87,13 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 		}
 		return refuseImpossible(planned)
 	}
+
 	if again := try(r); again == nil && n.typed.Image == "" { // only the registry objects
 		return n.blame(err, "image")
 	} else if again == nil || again.Error() != err.Error() {
 		return err
 	}
+
 	var cures, changes []string
 	for _, s := range n.fromFile.settings {
 		key := cli.FlagName(s.Name)
@@ -97,6 +103,7 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 			changes = append(changes, key)
 		}
 	}
+
 	if len(cures) == 0 {
 		cures = changes
 	}
@@ -124,20 +131,24 @@ func (n *createFlags) withoutSetting(r model.CreateInstanceRequest, key string) 
 		"env-file":    {&r.Env},
 		accessKey:     {&r.WebAccess, &r.WebUsers, &r.ResultsAccess},
 	}[key]
+
 	for _, o := range model.OptionsOf(&r) {
 		if o.Flag == key {
 			fields = append(fields, o.Value)
 		}
 	}
+
 	for _, field := range fields {
 		reflect.ValueOf(field).Elem().SetZero()
 	}
+
 	switch key {
 	case "name":
 		r.Name = "unnamed"
 	case "template":
 		r.Template = model.TemplateChoice{Name: shellTemplate}
 	}
+
 	typed := n.typed
 	typed.Volume = r.Volume // already resolved
 	model.Overlay(&r, &typed)

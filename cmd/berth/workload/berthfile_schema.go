@@ -20,6 +20,7 @@ func berthFileSchema() schema {
 			"additionalProperties": taskLevel.commandSchema("a shell command, or a list of commands that stops at the first failure"),
 		},
 	})
+
 	root["$schema"], root["title"] = "http://json-schema.org/draft-07/schema#", berthFileName
 	return root
 }

@@ -39,12 +39,14 @@ func (at level) flags(r *requestFlags) *pflag.FlagSet {
 		r.addJobFlags(c)
 		addAfterFlag(c, &r.request.After)
 	}
+
 	allowed := pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if at == sharedLevel || at == taskLevel && f.Name != "name" || slices.Contains(setupSettings, f.Name) {
 			allowed.AddFlag(f)
 		}
 	})
+
 	if at == setupLevel {
 		r.setup.addFlags(allowed)
 	}
@@ -59,6 +61,7 @@ func (f *berthFile) apply(t *task, r *requestFlags) error {
 		if flag == nil {
 			return message.Errorf("%s: unknown setting %q", s.Place, s.Name).Advise("%s", t.level.hintFor(s.Name))
 		}
+
 		if flag.Name == "sweep" && s.IsObject() {
 			if err := r.array.readSweep(s); err != nil {
 				return err
@@ -88,13 +91,16 @@ func (at level) hintFor(name string) string {
 	if dashed := strings.ReplaceAll(name, "_", "-"); at.flags(&requestFlags{}).Lookup(dashed) != nil {
 		return "Did you mean " + dashed + "?"
 	}
+
 	if hint := cli.SettingHint(name); hint != "" {
 		return "Hint: " + hint
 	}
+
 	names := []string{commandKey}
 	if at == sharedLevel {
 		names = []string{setupKey, tasksKey}
 	}
+
 	at.flags(&requestFlags{}).VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 	valid := "Valid settings: " + strings.Join(names, ", ")
 	if nearest := spelling.Nearest(name, names); nearest != "" && taskLevel.flags(&requestFlags{}).Lookup(name) == nil {
@@ -114,18 +120,22 @@ func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	case !isList(flag):
 		err = withHelp(s.Errorf("expected a single value, not a mapping"), flag)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	if slices.Contains([]string{"upload", "env-file", "follow-links"}, flag.Name) {
 		values = output.Map(values, func(path string) string { return absolutePath(f.folder.Path, path) })
 		if slices.ContainsFunc(values, f.folder.IsOnOtherDrive) {
 			return message.Errorf("%s: %s points to another drive or server", s.Place, s.Name).Advise("Use a path inside %s", f.folder.Path)
 		}
 	}
+
 	if !isList(flag) {
 		values = []string{strings.Join(values, ",")} // such as gpu-type: [A100, H100]
 	}
+
 	for _, value := range values {
 		if err := flag.Value.Set(value); err != nil {
 			return withHelp(s.Errorf("%w", err), flag)
@@ -140,6 +150,7 @@ func accessValues(access input.Setting) (values []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, g := range grants {
 		who, err := g.Values()
 		if err != nil {
@@ -173,14 +184,17 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 	if err := n.file.apply(&n.file.shared, from); err != nil {
 		return err
 	}
+
 	if kind == model.KindJob { // the lifetime of a notebook must not delete a long job
 		from.lifetime = nil
 	}
+
 	if r := &from.request; kind == model.KindJob && r.Serve != nil {
 		r.Serve = nil
 		r.Models = nil
 		r.IdleTimeout = nil
 	}
+
 	if of != nil {
 		var own requestFlags
 		if err := n.file.apply(of, &own); err != nil {
@@ -189,12 +203,15 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 		from.override(&own)
 		n.fromFile.settings = slices.Concat(n.fromFile.settings, of.settings)
 	}
+
 	if n.file.setup != nil || len(n.file.tasks) > 0 || n.file.shared.command != nil { // commands of the file need its code
 		from.upload.dir = cmp.Or(from.upload.dir, dir.Path)
 	}
+
 	// Drop the file's variables that the command line overrides, so that their values aren't looked up on this machine.
 	from.variables = withoutNames(from.variables, n.variables)
 	from.env.variables = withoutNames(from.env.variables, n.env.variables)
+
 	// The upload and the environment files that berth.yaml names must be inside its own folder.
 	from.env.confinedTo = dir
 	if err := from.complete(a); err != nil && from.lifetime != nil && *from.lifetime == 0 {
@@ -202,9 +219,11 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 	} else if err != nil {
 		return n.blame(err, "env-file", "var")
 	}
+
 	if n.upload.dir == "" {
 		n.upload.dir, n.upload.confinedTo = from.upload.dir, dir
 	}
+
 	n.upload.followedByFile, err = checkFollowed(a.Env, dir, from.upload.followed)
 	return n.blame(err, "follow-links")
 }
@@ -215,6 +234,7 @@ func (r *requestFlags) override(own *requestFlags) {
 		r.request.IdleTimeout = nil
 		r.request.Resources.GPUFraction = nil
 	}
+
 	model.Overlay(&r.request, &own.request)
 	r.variables = append(withoutNames(r.variables, own.variables), own.variables...)
 	r.env.variables = overrideEnv(r.env.variables, own.env.variables)

@@ -18,6 +18,7 @@ func namedValues(s input.Setting) (values []string, err error) {
 	if !s.IsObject() {
 		return s.Values()
 	}
+
 	entries, err := s.Settings()
 	for _, e := range entries {
 		if e.IsNull() {
@@ -42,6 +43,7 @@ func (e *envFlags) readSetting(s input.Setting) error {
 	if err != nil {
 		return err
 	}
+
 	entries, err := s.Entries()
 	for i, entry := range entries {
 		if err := model.ValidateEnvName(entry.Place+": env", variableName(values[i])); err != nil {
@@ -54,6 +56,7 @@ func (e *envFlags) readSetting(s input.Setting) error {
 			e.required = append(e.required, entry)
 		}
 	}
+
 	e.variables = append(e.variables, values...)
 	return err
 }

@@ -21,14 +21,17 @@ func setCommand(ctx context.Context, cl *client.Client, r *model.CreateInstanceR
 	if len(command) == 0 {
 		return nil
 	}
+
 	t, err := cl.Templates.Get(ctx, r.Template.Name)
 	if err != nil {
 		return err
 	}
+
 	hasVariable := slices.ContainsFunc(t.Variables, func(v model.Variable) bool { return v.Name == model.CommandVariable })
 	if r.Template.Variables[model.CommandVariable] != "" {
 		return cli.Usagef("command specified twice: after -- and in template variable %q", model.CommandVariable)
 	}
+
 	if hasVariable {
 		setVariable(r, model.CommandVariable, shellLine(command))
 	}
@@ -78,6 +81,7 @@ func commandText(s *model.RunSpec) string {
 	if last := len(s.Command) - 1; last >= 0 && len(s.Entrypoint) == 0 && slices.Equal(s.Command[:last], process.ShellCommand("-c")) {
 		return s.Command[last]
 	}
+
 	argv := slices.Concat(s.Entrypoint, s.Command)
 	if slices.Equal(s.Entrypoint, []string{""}) { // only clears the image's entrypoint
 		argv = s.Command

@@ -129,11 +129,13 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 			return nil, to, cli.Usagef("can't combine - (a tar archive) with multiple sources")
 		}
 	}
+
 	sources = paths[:len(paths)-1]
 	to = paths[len(paths)-1]
 	if namesBackup(to.instance) {
 		return nil, to, cli.Usagef("can't copy to %s: backups are read-only", to.instance)
 	}
+
 	for _, from := range sources {
 		switch {
 		case from.instance == "" && to.instance == "":
@@ -143,6 +145,7 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 			return nil, to, cli.Usagef("can't mix local and remote sources (%s and %s)", sources[0], from).Advise("Copy them separately")
 		}
 	}
+
 	if sources[0].instance == "" {
 		sources = expandWildcards(env, sources)
 	}
@@ -184,6 +187,7 @@ func expandWildcards(env local.Env, sources []copyPath) (expanded []copyPath) {
 		if len(files) == 0 {
 			files = []string{from.path}
 		}
+
 		for _, file := range files {
 			expanded = append(expanded, copyPath{path: file})
 		}
@@ -199,13 +203,16 @@ func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath
 			return p, err
 		}
 	}
+
 	if p.instance == "" || path.IsAbs(p.path) {
 		return p, nil
 	}
+
 	dir, err := findStartDir(ctx, cl, p.instance)
 	if err != nil {
 		return p, err
 	}
+
 	full := path.Join(dir, p.path)
 	if p.path == "" || strings.HasSuffix(p.path, "/") {
 		full = strings.TrimSuffix(full, "/") + "/" // a copy is placed inside
@@ -269,6 +276,7 @@ func localDestination(env local.Env, to, base string) (dir, name string, err err
 			return "", "", fmt.Errorf("copy to %s: %w", to, err)
 		}
 	}
+
 	dir, name = filepath.Split(filepath.Clean(to))
 	dir = cmp.Or(dir, ".")
 	if _, err := os.Stat(env.Path(dir)); err != nil {
@@ -282,6 +290,7 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 	if sources[0].path == "-" {
 		return cl.CopyTo(ctx, to.instance, path.Clean(to.path), a.Stdin)
 	}
+
 	var packed []archive.Source
 	for _, from := range sources {
 		full, err := a.Env.Abs(from.path)
@@ -293,15 +302,18 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 		}
 		packed = append(packed, archive.Source{Path: full, Name: from.name})
 	}
+
 	dir, name, err := remoteDestination(ctx, cl, to, packed[0].Name)
 	if err != nil {
 		return err
 	}
+
 	where := dir
 	if len(packed) == 1 {
 		packed[0].Name = name
 		where = path.Join(dir, name)
 	}
+
 	t := newTransfer(a)
 	err = pipe(func(w io.Writer) error { return t.pack(io.MultiWriter(w, t), packed...) },
 		func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) })
@@ -345,6 +357,7 @@ func remoteDestination(ctx context.Context, cl *client.Client, to copyPath, base
 	case strings.HasSuffix(to.path, "/"), code == model.CodeDenied, code == model.CodeConflict, code == model.CodeUnavailable:
 		return "", "", err
 	}
+
 	if _, missing := cl.Instances.Get(ctx, to.instance); missing != nil && volumeWithID(ctx, cl, to.instance) == nil {
 		return "", "", missing
 	}

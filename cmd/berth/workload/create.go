@@ -39,6 +39,7 @@ func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
 	n.requestFlags.addFlags(c)
 	addAfterFlag(c, &n.request.After)
 	f := c.Flags()
+
 	// berth.yaml can't have a volume: a file from somebody else could give its image the data of another instance.
 	f.StringVar(&n.request.Volume, "volume", "", "reuse a deleted instance's volume (name or ID) or a backup (NAME@WHEN)")
 	f.StringVarP(&n.typedFile, "file", "f", "", `settings file, or "`+noFile+`" (default: the nearest `+berthFileName+")")
@@ -115,14 +116,17 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 	if strings.Contains(n.request.Volume, ":/") { // docker run --volume
 		return cli.Usagef("--volume can't mount a directory").Advise("Instead, %s", cli.MountHint)
 	}
+
 	if namesBackup(n.request.Volume) {
 		if n.request.Volume, err = takeBackup(ctx, a, cl, n.request.Volume); err != nil {
 			return err
 		}
 	}
+
 	if err := n.variables.refuseSecrets(ctx, cl, n.request.Template.Name); err != nil {
 		return err
 	}
+
 	if n.fromFile.command == nil {
 		if err := n.useSubdirectory(a, command); err != nil {
 			return err
@@ -179,6 +183,7 @@ func printPlacementPlan(ctx context.Context, a *cli.App, cl *client.Client, inst
 	if p.Impossible {
 		return model.Errorf(model.CodeConflict, "%s can never be scheduled", inst.Name)
 	}
+
 	if !p.Fits {
 		return model.Errorf(model.CodeConflict, "%s can't be scheduled right now", inst.Name)
 	}

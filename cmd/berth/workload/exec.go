@@ -70,6 +70,7 @@ func splitInstanceAndCommand(c *cobra.Command, args []string) (instance string, 
 	if len(args) == 0 {
 		return "", nil, cli.Usagef("missing INSTANCE").Advise("Run `%s --help` for usage", c.CommandPath())
 	}
+
 	instance = args[0]
 	command = args[1:]
 	switch {
@@ -87,6 +88,7 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 	if err != nil {
 		return err
 	}
+
 	if len(command) == 0 {
 		command = process.ShellCommand()
 		if !e.sendStdin && !e.allocateTTY {
@@ -94,6 +96,7 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 			e.allocateTTY = e.sendStdin
 		}
 	}
+
 	spec := process.ExecSpec{
 		Command:  programArguments(command),
 		Env:      env,
@@ -101,16 +104,19 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 		User:     e.user,
 		Terminal: e.allocateTTY,
 	}
+
 	streams := process.ExecStreams{Stdout: a.Stdout, Stderr: a.Stderr}
 	if e.sendStdin {
 		streams.Stdin = a.Stdin
 	}
+
 	var code int
 	if e.allocateTTY {
 		code, err = execOnTerminal(ctx, a, cl, instance, spec, streams)
 	} else {
 		code, err = cl.Exec(ctx, instance, spec, streams)
 	}
+
 	if code > signalExitCode {
 		noteEndOfInstance(ctx, a, cl, instance)
 	}
@@ -139,17 +145,21 @@ func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance
 	if !a.IsInteractive() {
 		return 0, cli.Usagef("stdin isn't a terminal").Advise("In scripts, use `berth exec -i NAME -- COMMAND`")
 	}
+
 	keys, restore, err := prompt.MakeRaw(a.Stdin, a.Stdout)
 	if err != nil {
 		return 0, err
 	}
 	defer restore()
+
 	if streams.Stdin != nil {
 		streams.Stdin = keys
 	}
+
 	spec.Size = terminalSize(a)
 	sizes, stop := watchTerminalSize(a, spec.Size)
 	defer stop()
+
 	streams.Resize = sizes
 	spec.Env = append([]process.EnvVar{{Name: "TERM", Value: cmp.Or(a.Env.Get("TERM"), "xterm")}}, spec.Env...)
 	return cl.Exec(ctx, instance, spec, streams)
@@ -174,6 +184,7 @@ func watchTerminalSize(a *cli.App, last process.TerminalSize) (sizes <-chan proc
 			if size == last {
 				ifNew = nil
 			}
+
 			select {
 			case ifNew <- size:
 				last = size

@@ -23,6 +23,7 @@ func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 		if value == nil || slices.Contains(except, o.Flag) {
 			continue
 		}
+
 		f := c.Flags().VarPF(value, o.Flag, shorthands[o.Flag], o.Help)
 		if f.Value.Type() == "bool" {
 			f.NoOptDefVal = "true"

@@ -95,6 +95,7 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ports = slices.Clone(ports)
 	port.Publish = a.Who == cli.WhoPublic
 	at := slices.IndexFunc(ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == a.Port })
@@ -112,6 +113,7 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	default:
 		ports[at].Publish = port.Publish
 	}
+
 	if at >= 0 && !port.Publish && ports[at].Protocol == "SSH" {
 		return nil, cli.Usagef("can't make port %s private: SSH ports are always published and require a key", a.Port)
 	}

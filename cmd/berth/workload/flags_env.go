@@ -46,6 +46,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for _, v := range file.Variables {
 			if err := model.ValidateEnvName(v.Place, v.Name); err != nil {
 				return nil, err
@@ -55,15 +56,18 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		}
 		e.ofHost = append(e.ofHost, file.OfHost...)
 	}
+
 	for _, text := range e.variables {
 		name, value, hasValue := strings.Cut(text, "=")
 		if err := model.ValidateEnvName("--env", name); err != nil {
 			return nil, err
 		}
+
 		if value != "" && e.confinedTo == nil && redact.IsSecretVariable(text) {
 			a.PrintNote("warning: %s is on the command line, where other users of this machine can see it", name)
 			a.PrintNote("Use -e %s to read it from your environment, or store it as a secret: berth secret set %[1]s", name)
 		}
+
 		if !hasValue {
 			if value, hasValue = a.Env.Lookup(name); !hasValue {
 				if !slices.ContainsFunc(e.required, func(s input.Setting) bool { return s.Name == name }) { // see checkRequired
@@ -84,18 +88,22 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	if e.confinedTo != nil {
 		open = e.confinedTo.OpenFile
 	}
+
 	opened, err := open(a.Env.Path(name))
 	if err != nil {
 		return nil, fmt.Errorf("read --env-file: %w", err)
 	}
 	defer opened.Close()
+
 	file, err := input.ReadEnvFile(a.Env, name, opened)
 	if err != nil {
 		return nil, &cli.UsageError{Text: message.Of(err)}
 	}
+
 	for _, warning := range file.Warnings {
 		a.PrintNote("%s", warning)
 	}
+
 	if len(file.OfHost) > 0 && e.confinedTo == nil { // berth up shows the names when it asks for confirmation
 		a.PrintNote("%s uses local environment variables: %s", name, strings.Join(file.OfHost, ", "))
 	}

@@ -36,6 +36,7 @@ func parsePort(text string) (model.Port, error) {
 	if !hasName {
 		number = name
 	}
+
 	port := model.Port{Name: name, Number: number, Protocol: strings.ToUpper(cmp.Or(protocol, "http"))}
 	switch {
 	case hasName && isPortNumber(name):

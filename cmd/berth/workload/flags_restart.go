@@ -31,12 +31,14 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 				return fmt.Errorf("invalid policy %q: %s", part, advice)
 			}
 		}
+
 		if text == string(model.RestartNever) {
 			policies.TimeoutRestarts = new(0)
 		}
 		if policies.RestartPolicy.Mode == "" {
 			policies.RestartPolicy = earlier
 		}
+
 		implyFaultPolicy(spec, policies.RestartPolicy.Mode)
 		return nil
 	})

@@ -28,12 +28,14 @@ func (v *variableFlags) mergeInto(a *cli.App, r *model.CreateInstanceRequest) (e
 		if name == "" {
 			return cli.Usagef("invalid --var %q: expected NAME=VALUE or NAME", text)
 		}
+
 		if !hasValue {
 			value, hasValue = a.Env.Lookup(name)
 		}
 		if !hasValue && !a.IsInteractive() {
 			return cli.Usagef("--var %s has no value", name).Advise("Use --var %s=VALUE or, for a secret, set the environment variable %[1]s", name)
 		}
+
 		if !hasValue {
 			if value, err = a.ReadSecret("Value for "+name+": ", ""); err != nil {
 				return err
@@ -57,10 +59,12 @@ func (v *variableFlags) refuseSecrets(ctx context.Context, cl *client.Client, te
 	if !slices.ContainsFunc(*v, func(text string) bool { return strings.Contains(text, "=") }) {
 		return nil
 	}
+
 	t, err := cl.Templates.Get(ctx, template)
 	if err != nil {
 		return err
 	}
+
 	for _, text := range *v {
 		name, _, hasValue := strings.Cut(text, "=")
 		isSecret := func(variable model.Variable) bool { return variable.Name == name && variable.Type == model.VarSecret }

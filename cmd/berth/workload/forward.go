@@ -62,16 +62,19 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	if inst.Status != model.StatusRunning {
 		return model.Errorf(model.CodeConflict, "can't forward ports: %s", stateText(inst))
 	}
+
 	run, err := cl.Runs.Get(ctx, inst.Run)
 	if err != nil {
 		return err
 	}
+
 	var all []*portForward
 	defer func() {
 		for _, f := range all {
 			f.listener.Close()
 		}
 	}()
+
 	for _, port := range ports {
 		local, remote, err := parsePortMapping(port, run.Spec.Ports)
 		if err != nil {
@@ -83,12 +86,14 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		}
 		all = append(all, &portForward{instance: inst.ID, remote: remote, listener: l})
 	}
+
 	for _, f := range all {
 		a.PrintLine("Forwarding %s -> %s:%d", f.listener.Addr(), inst.Name, f.remote)
 		if webApp := localWebAppURL(ctx, cl, inst, run, f); webApp != "" {
 			a.PrintLine("  %s", webApp)
 		}
 	}
+
 	listeners, ctx := errgroup.WithContext(ctx)
 	for _, f := range all {
 		listeners.Go(func() error { return acceptConnections(ctx, a, cl, f) })
@@ -105,6 +110,7 @@ func parsePortMapping(text string, named []model.Port) (local, remote int, err e
 	if i := slices.IndexFunc(named, func(p model.Port) bool { return p.Name == there }); i >= 0 {
 		there = named[i].Number
 	}
+
 	remote, err = strconv.Atoi(there)
 	if err != nil || remote < 1 || remote > 65535 {
 		names := output.Map(named, func(p model.Port) string { return p.Name })
@@ -114,6 +120,7 @@ func parsePortMapping(text string, named []model.Port) (local, remote int, err e
 	if !both {
 		return remote, remote, nil
 	}
+
 	local, err = strconv.Atoi(here)
 	if err != nil || local < 0 || local > 65535 {
 		return 0, 0, cli.Usagef("invalid local port %q: expected a number from 1 to 65535, or 0 for any free port", here)
@@ -128,10 +135,12 @@ func localWebAppURL(ctx context.Context, cl *client.Client, inst *model.Instance
 	if i < 0 {
 		return ""
 	}
+
 	access, err := cl.InstanceAccess(ctx, inst.ID)
 	if err != nil {
 		return ""
 	}
+
 	for _, w := range access.Endpoints {
 		if w.Name == run.Spec.Ports[i].Name && (w.Protocol == "HTTP" || w.Protocol == "HTTPS") {
 			return strings.ToLower(w.Protocol) + "://" + localAddress(f.listener.Addr()) + w.Path
@@ -154,6 +163,7 @@ func acceptConnections(ctx context.Context, a *cli.App, cl *client.Client, f *po
 	var connections sync.WaitGroup
 	defer connections.Wait()
 	defer context.AfterFunc(ctx, func() { f.listener.Close() })()
+
 	for {
 		conn, err := f.listener.Accept()
 		if ctx.Err() != nil {
@@ -162,6 +172,7 @@ func acceptConnections(ctx context.Context, a *cli.App, cl *client.Client, f *po
 		if err != nil {
 			return fmt.Errorf("listen on %s: %w", f.listener.Addr(), err)
 		}
+
 		connections.Go(func() {
 			defer conn.Close() // after the error has been reported
 			if err := forwardConnection(ctx, cl, f, conn.(*net.TCPConn)); err != nil && ctx.Err() == nil {

@@ -48,6 +48,7 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 			rows = append(rows, orDashes(strconv.Itoa(m.Rank), m.Name, run.NodeName, string(run.Phase), words.Reason(m.Reason), exitText(run), cost))
 		}
 	}
+
 	sections := []output.Section{
 		{Label: "Ranks", Rows: rows},
 		{Label: "Attempt", Text: strconv.Itoa(gang.Attempts)},
@@ -55,10 +56,12 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 		{Label: "Rate", Text: priceText(gang.Price)},
 		{Label: "Cost", Text: totalCostText(gang)},
 	}
+
 	run, err := n.Run(gang.Run)
 	if err != nil {
 		return sections
 	}
+
 	return slices.Concat(sections, []output.Section{
 		{Label: "Image", Text: run.Spec.Image},
 		{Label: "Command", IsVerbatim: true, Text: commandText(&run.Spec)},
@@ -71,12 +74,14 @@ func networkSections(network *model.GangNetwork) []output.Section {
 	if network == nil {
 		return nil
 	}
+
 	sections := []output.Section{
 		{Label: "Network", Text: network.Summary},
 		{Label: "Addresses", Rows: output.Map(network.Ranks, func(m model.RankAddress) []string {
 			return []string{m.Name, m.NodeName, cmp.Or(m.Interface.String(), m.Address)}
 		})},
 	}
+
 	for _, text := range network.Warnings {
 		sections = append(sections, output.Section{Label: "Warning", Text: text})
 	}

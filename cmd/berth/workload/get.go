@@ -94,10 +94,12 @@ func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst 
 			a.PrintNote("warning: can't get %s for %s: %s", part, inst.Name, cli.ErrorText(err))
 		}
 	}
+
 	err := r.addEndpoints(ctx, cl, showSecrets)
 	if err != nil && showSecrets {
 		return nil, err
 	}
+
 	note("URLs", err)
 	if inst.Status == model.StatusPending || inst.Status == model.StatusRunning {
 		why, err := cl.ExplainInstance(ctx, inst.ID)
@@ -108,6 +110,7 @@ func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst 
 			r.Network = why.Network
 		}
 	}
+
 	if inst.JobArray == nil && (inst.Attempts > 1 || a.Format != "table") { // an array can have thousands
 		r.Runs, err = cli.ListAll(ctx, cl.InstanceRuns(inst.ID), client.ListOptions{})
 		note("runs", err)
@@ -122,10 +125,12 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 	} else if r.JobArray != nil { // an array has no container
 		return nil
 	}
+
 	access, err := get(ctx, r.ID)
 	if err != nil {
 		return err
 	}
+
 	r.Endpoints, r.forwardAdvice = access.Endpoints, portForwardAdvice(ctx, cl, access)
 	r.ServiceURLs = completeURLs(cl, access.Service)
 	if showSecrets {
@@ -159,13 +164,16 @@ func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section 
 			rows = append(rows, []string{e.Name, n.About(r.Instance, endpointText(e))})
 		}
 	}
+
 	if rows == nil { // a restricted key may still see the published ports
 		rows = output.Map(r.Access, func(i model.AccessInfo) []string { return []string{i.Name, accessURL(i)} })
 	}
+
 	secrets := output.Section{Label: "Secrets", IsVerbatim: true, Rows: variableRows(r.SecretValues)}
 	if len(r.hiddenSecrets) > 0 {
 		secrets.Text = strings.Join(r.hiddenSecrets, ", ") + " (add --show-secrets to see the values)"
 	}
+
 	return []output.Section{{Label: "Endpoints", Rows: rows}, {
 		Label: "Note",
 		Text:  n.About(r.Instance, r.forwardAdvice),
@@ -182,9 +190,11 @@ func (r *instanceReport) historySections(n *cli.NameResolver, isWide bool) []out
 	if len(shown) == 0 {
 		return nil
 	}
+
 	if !isWide && len(shown) > recentRuns {
 		shown, label = shown[len(shown)-recentRuns:], fmt.Sprintf("Runs (last %d of %d; -o wide shows all)", recentRuns, len(shown))
 	}
+
 	rows := [][]string{{"ATTEMPT", "PHASE", "REASON", "NODE", "EXIT", "COST", "AGE"}}
 	if r.IsGang() {
 		rows[0] = append(rows[0], "NAME")
@@ -192,10 +202,12 @@ func (r *instanceReport) historySections(n *cli.NameResolver, isWide bool) []out
 	if isWide {
 		rows[0] = append(rows[0], "ID")
 	}
+
 	for i := range shown {
 		run := &shown[i]
 		row := []string{strconv.Itoa(run.Attempt), string(run.Phase), words.Reason(run.Reason), n.Node(run.Node),
 			exitText(run.Summary()), costText(run), output.Age(run.Times.Created)}
+
 		if r.IsGang() {
 			row = append(row, n.Instance(run.Instance))
 		}

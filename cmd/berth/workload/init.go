@@ -22,6 +22,7 @@ directory. Detects uv, pip, conda and Poetry, and never overwrites an existing f
 		Example: `  berth init
   berth init --image pytorch/pytorch --print`,
 	}
+
 	image := c.Flags().String("image", "", "base image, which must have pip or conda (default: depends on the project)")
 	printOnly := c.Flags().Bool("print", false, "print the file instead of creating it")
 	c.RunE = func(*cobra.Command, []string) error {
@@ -29,6 +30,7 @@ directory. Detects uv, pip, conda and Poetry, and never overwrites an existing f
 		if err != nil {
 			return err
 		}
+
 		file.Image = cmp.Or(*image, file.Image)
 		if *printOnly {
 			_, err := a.Stdout.Write([]byte(file.String()))
@@ -46,20 +48,24 @@ func createBerthFile(a *cli.App, file *starter.File) error {
 	} else if err != nil {
 		return err
 	}
+
 	_, err = out.WriteString(file.String())
 	if err = errors.Join(err, out.Close()); err != nil {
 		return errors.Join(err, os.Remove(a.Env.Path(berthFileName)))
 	}
+
 	if file.Tool == "" {
 		a.PrintNote("Created %s. No Python dependencies found, so add your install commands under setup", berthFileName)
 	} else {
 		a.PrintNote("Created %s for a %s project", berthFileName, file.Tool)
 	}
+
 	if file.Task == "" {
 		a.PrintNote("To run a job: `berth run -- python SCRIPT`")
 	} else {
 		a.PrintNote("To run a job: `berth run %s`", file.Task)
 	}
+
 	a.PrintNote("To start a notebook: `berth up -t jupyter-notebook`")
 	return nil
 }

@@ -39,6 +39,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	case inst.Status != model.StatusRunning:
 		return nil
 	}
+
 	access, err := cl.InstanceAccess(ctx, inst.ID)
 	if err != nil {
 		return output.Map(inst.Access, func(i model.AccessInfo) string { return withName(i.Name, accessURL(i)) })
@@ -46,6 +47,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	if access.Service != nil {
 		return serviceLines(cl, inst, access)
 	}
+
 	webApps := webAppsOf(access)
 	lines = output.Map(webApps, func(w model.Endpoint) string { return withName(w.Name, w.WebAppURL) })
 	for _, w := range access.Endpoints {
@@ -53,6 +55,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 			lines = append(lines, withName(w.Name, endpointText(w)))
 		}
 	}
+
 	if len(webApps) > 0 {
 		lines = append(lines, "To open it in a browser: berth ui "+inst.Name)
 	}
@@ -86,12 +89,14 @@ func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.Ins
 	if local < 0 || !runsOnAnotherHost(ctx, cl, access.Instance) {
 		return ""
 	}
+
 	var names []string
 	for _, w := range access.Endpoints {
 		if w.Name != "" {
 			names = append(names, model.ShellWord(w.Name))
 		}
 	}
+
 	return fmt.Sprintf("This address only works on the instance's node. To connect from here: berth port-forward %s %s",
 		access.Name, cmp.Or(strings.Join(names, " "), "PORT"))
 }

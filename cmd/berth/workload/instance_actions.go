@@ -31,6 +31,7 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 			return err
 		}
 		defer noteActiveJobs(a, inst)
+
 		if w.enabled {
 			// Wait by id: the name of a deleted instance may belong to a new instance already.
 			last, err := waitForAction(ctx, a, cl, inst.ID, act.targetPhase, w.timeout)
@@ -44,6 +45,7 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 		}
 		return printState(ctx, a, cl, inst)
 	}
+
 	if act.targetPhase == "running" && len(refs) > 1 {
 		return startInOrder(ctx, cl, refs, apply)
 	}
@@ -58,6 +60,7 @@ func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cob
 				return err
 			}
 		}
+
 		if act.targetPhase == "running" {
 			if err := confirmReruns(c.Context(), a, cl, args); err != nil {
 				return err
@@ -65,6 +68,7 @@ func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cob
 		}
 		return applyAction(c.Context(), a, cl, args, act, w)
 	})
+
 	w.addFlags(&c, act.targetPhase)
 	if act.confirmVerb != "" {
 		a.WithYesFlag(&c)
@@ -113,6 +117,7 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 	if err != nil {
 		return err
 	}
+
 	for _, ref := range refs {
 		inst, err := cl.Instances.Get(ctx, ref)
 		if model.CodeOf(err) == model.CodeNotFound {
@@ -120,11 +125,13 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		} else if err != nil {
 			return err
 		}
+
 		isOwn := inst.Owner == me.User
 		losesWork := act.targetPhase == "deleted" && (inst.Status == model.StatusRunning || inst.JobArray != nil)
 		if isOwn && !losesWork {
 			continue
 		}
+
 		name := inst.Name
 		question := act.confirmVerb + " it?"
 		if inst.IsGang() {
@@ -136,6 +143,7 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		if !isOwn {
 			name += " belongs to " + inst.Owner + " and"
 		}
+
 		if err := a.Confirm("%s %s. %s", name, statusPhrase(inst), question); err != nil {
 			return err
 		}

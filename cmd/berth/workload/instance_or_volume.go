@@ -26,9 +26,11 @@ func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (f
 			return instanceOrVolume{volume: v}, volumeErr
 		}
 	}
+
 	if found.instance = inst; err != nil || inst.ID == model.CanonicalID(ref) {
 		return found, err
 	}
+
 	volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Workspace: inst.Workspace, Detached: true})
 	for i := range volumes {
 		v := &volumes[i]

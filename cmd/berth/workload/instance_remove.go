@@ -36,17 +36,21 @@ func deleteInstance(a *cli.App) actionFunc {
 		if err != nil {
 			return nil, err
 		}
+
 		// On a terminal, confirmAction has asked. Other deletions keep the files, so scripts need --yes only here.
 		if before.JobArray != nil && !a.Yes && !a.IsInteractive() {
 			return nil, a.ConfirmEffects([]string{"this deletes the results of all tasks in " + before.Name}, "Delete?")
 		}
+
 		inst, err := cl.DeleteInstance(ctx, ref)
 		if err != nil {
 			return inst, err
 		}
+
 		if inst.JobArray != nil {
 			a.PrintNote("Also deleting the results of all tasks in %s", inst.Name)
 		}
+
 		if before.IsGang() {
 			noteKeptFilesOfGang(ctx, a, cl, before)
 		} else if before.Volume != "" {

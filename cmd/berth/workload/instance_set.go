@@ -101,6 +101,7 @@ func (s *changeFlags) request(a *cli.App) (_ *model.UpdateInstanceRequest, err e
 	if err := s.access.applyToChange(&change); err != nil {
 		return nil, err
 	}
+
 	implyOneGPU(&change.Resources)
 	change.Env, err = s.env.read(a)
 	return &change, err
@@ -131,6 +132,7 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	if inst.IsGang() {
 		text += fmt.Sprintf(" (all %d ranks)", len(inst.GangRanks))
 	}
+
 	var details []string
 	if c.Flags().Changed("max-parallel") {
 		details = append(details, maxParallelText(inst.JobArray))
@@ -141,15 +143,19 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	if run != nil && run.Phase == model.PhasePending {
 		details = append(details, "the queued run uses the new settings and keeps its position")
 	}
+
 	if err := a.PrintResult(inst, inst.Ref(), "%s", text); err != nil || !a.IsForPeople() {
 		return err
 	}
+
 	for _, line := range details {
 		a.PrintLine("  %s", line)
 	}
+
 	if run == nil || !run.Phase.IsActive() {
 		return nil
 	}
+
 	var now []string
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
 		isLater := slices.ContainsFunc(inst.NextStart, func(later model.Change) bool { return later.Flag == flag.Name })
@@ -160,14 +166,17 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 			now = append(now, flag.Name+" "+value)
 		}
 	})
+
 	if len(now) > 0 && inst.MayBeRunningOn != "" {
 		a.PrintLine("  once node %s is back: %s", inst.MayBeRunningOn, strings.Join(now, ", "))
 	} else if len(now) > 0 {
 		a.PrintLine("  applied now: %s", strings.Join(now, ", "))
 	}
+
 	if later := nextStartText(inst); later != "" {
 		a.PrintLine("  at next start: %s", n.About(inst, later))
 	}
+
 	for _, change := range inst.NextStart {
 		if port, ok := change.ClosedPort(); ok {
 			a.PrintLine("%s", n.About(inst, fmt.Sprintf("Port %s stays public until you run: berth restart %s", port, inst.JobName())))
@@ -197,12 +206,14 @@ func changeText(c model.Change) string {
 	if c.Item != "" {
 		return c.Flag + " " + c.Item
 	}
+
 	unit := ""
 	for _, o := range model.OptionsOf(&model.CreateInstanceRequest{}) {
 		if o.Flag == c.Flag {
 			unit = o.Unit
 		}
 	}
+
 	text := func(value any) string {
 		switch n, isNumber := value.(float64); { // encoding/json decodes numbers as float64
 		case isNumber && n == 0 && unit == "seconds":
@@ -210,6 +221,7 @@ func changeText(c model.Change) string {
 		case isNumber:
 			return quantity.FormatNumber(int64(n), unit)
 		}
+
 		if span, err := time.ParseDuration(fmt.Sprint(value)); err == nil && c.Flag == "lifetime" {
 			return words.Seconds(int64(span.Seconds()))
 		}

@@ -16,6 +16,7 @@ func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.
 	if err := a.PrintResult(inst, inst.Ref(), "%s", n.About(inst, briefStateText(inst))); err != nil || !a.IsForPeople() {
 		return err
 	}
+
 	printAdvice(a, n, inst)
 	if inst.Desired == model.DesiredRunning {
 		printPrice(a, inst.Price)
@@ -23,6 +24,7 @@ func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.
 	if changes := nextStartText(inst); changes != "" && inst.Desired == model.DesiredRunning && inst.NextRun == "" {
 		a.PrintLine("  at next start: %s", n.About(inst, changes))
 	}
+
 	printQueueLines(ctx, a, cl, inst)
 	for _, line := range accessLines(ctx, cl, inst) {
 		a.PrintLine("  %s", n.About(inst, line))
@@ -61,14 +63,17 @@ func awaitScheduler(ctx context.Context, cl *client.Client, inst *model.Instance
 	if inst.Reason != model.ReasonWaitingForPlacement {
 		return inst
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	running, err := cl.Wait(ctx, inst.ID, "running", schedulerTimeout, func(next *model.Instance) {
 		inst = next
 		if next.Reason != model.ReasonWaitingForPlacement {
 			cancel()
 		}
 	})
+
 	if err == nil {
 		return running
 	}

@@ -53,10 +53,12 @@ func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref s
 		return model.Errorf(model.CodeConflict, "%s matches both an instance and a detached volume", ref).
 			Advise("Use an ID: %s for the instance, or %s for the volume", found.instance.ID, found.namesake.ID)
 	}
+
 	const question = "Transfer %s to %s, including its image, all files and any credentials they contain?"
 	if err := a.ConfirmOnTerminal(question, ref, r.To); err != nil {
 		return err
 	}
+
 	if found.volume != nil {
 		v, err := cl.Volumes.TransferOwnership(ctx, found.volume.ID, r)
 		if err != nil {
@@ -64,6 +66,7 @@ func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref s
 		}
 		return a.PrintResult(v, v.ID, "volume %s transferred to %s", v.Name, v.Owner)
 	}
+
 	inst, err := cl.Instances.TransferOwnership(ctx, found.instance.ID, r)
 	if err != nil {
 		return err

@@ -23,6 +23,7 @@ func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 	ofRun := func(show func(*model.RunSummary) string) func(*model.Instance) string {
 		return func(i *model.Instance) string { return latestRunText(i, show) }
 	}
+
 	return []output.Column[model.Instance]{
 		{Title: "ATTEMPT", Wide: true, Cell: attemptText},
 		{Title: "EXIT", Wide: l.Current, Cell: ofRun(exitText)},
@@ -48,6 +49,7 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 		own = append(own, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
 		own = append(own, l.metrics.columns()...)
 	}
+
 	waiting := &waitNotes{resolver: n, isOff: l.isCut}
 	return output.View[model.Instance]{
 		ID:   func(i *model.Instance) string { return i.ID },
@@ -91,6 +93,7 @@ func reasonText(i *model.Instance) string {
 	if run := i.LatestRun; run != nil && run.PullPercent != nil {
 		return fmt.Sprintf("%s %d%%", words.Reason(i.Reason), *run.PullPercent)
 	}
+
 	if jobs := awaitedJobsText(i); jobs != "" {
 		return words.Reason(i.Reason) + " " + jobs
 	}
@@ -184,6 +187,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "Gang", Text: n.About(i, gangText(i))},
 		{Label: "Depends on", Rows: dependencyRows(i.After)},
 	}
+
 	request := []output.Section{
 		{Label: "Image digest", Text: cmp.Or(i.PinnedImage, &model.PinnedImage{}).Digest},
 		{Label: "Template", Text: i.Template.Name},
@@ -197,15 +201,18 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "Priority", Text: priorityText(i)},
 		{Label: "Budget", Text: budgetText(i)},
 	}
+
 	lifetime := []output.Section{
 		{Label: "Expires", Text: output.Time(i.ToBeDeletedAt)},
 		{Label: "Retention", Text: jobRetentionText(i)},
 		{Label: "Created", Text: output.Time(i.CreatedAt)},
 	}
+
 	runs := runSections
 	if i.IsGang() {
 		runs = gangSections
 	}
+
 	warnings := warningSections(i.Warnings, func(text string) string { return n.About(i, text) })
 	return slices.Concat(state, warnings, r.explanationSections(n), r.endpointSections(n), arraySections(n, i), runs(n, i),
 		provenanceSections(i.Provenance, i.Kind), request, volumeSections(n, i), lifetime, r.historySections(n, isWide))
@@ -223,14 +230,17 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	if i.Run == "" {
 		return nil
 	}
+
 	run, err := n.Run(i.Run)
 	if err != nil {
 		return []output.Section{{Label: "Run", Text: i.Run}}
 	}
+
 	cost := costText(run)
 	if cost != "" && i.Attempts > 1 {
 		cost += fmt.Sprintf(" (%s across all %d attempts)", totalCostText(i), i.Attempts)
 	}
+
 	sections := []output.Section{
 		{Label: "Run", Text: run.ID + fmt.Sprintf(" (attempt %d, %s)", run.Attempt, run.Phase)},
 		{Label: "Image", Text: run.Spec.Image},
@@ -248,6 +258,7 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Queue deadline", Text: output.Time(run.ExpiresAt)},
 		{Label: "Max duration", Text: maxDurationText(run)},
 	}
+
 	if i.Kind == model.KindJob {
 		sections = append(sections, jobSections(i, run)...)
 	}
@@ -281,6 +292,7 @@ func resourcesText(r *model.Resources) string {
 	if r.GPUCount == 1 {
 		gpus = "GPU"
 	}
+
 	text := fmt.Sprintf("%s %s, %s, %s storage", gpusText(r), gpus, sizeText(r.Known()), words.Size(r.StorageMiB))
 	if r.GPUMemoryMiB > 0 {
 		text += ", at least " + words.Size(r.GPUMemoryMiB) + " GPU memory"

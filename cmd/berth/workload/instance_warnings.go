@@ -41,6 +41,7 @@ func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 			}
 		}
 	}
+
 	if i.InTheWay != "" {
 		notes = append(notes, n.About(i, i.InTheWay))
 	}
@@ -81,6 +82,7 @@ func runEndText(r *model.Run) string {
 			reason = w.Reason
 		}
 	}
+
 	switch {
 	case r.Phase.IsTerminal():
 		return ""

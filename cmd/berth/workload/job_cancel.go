@@ -42,9 +42,11 @@ func (j *jobCanceler) track(ctx context.Context, create func(context.Context) (*
 	} else if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+
 	patient, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { retry.Sleep(patient, cancelTimeout, nil); cancel() })()
+
 	job, err := create(patient)
 	if err != nil && patient.Err() != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "the server didn't confirm the job, so it may still start").Advise("To check: `berth ps --mine`")
@@ -59,21 +61,26 @@ func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.D
 	if !j.enabled {
 		return command(ctx)
 	}
+
 	signal.Ignore(syscall.SIGPIPE) // in "berth run | tee", tee gets the interrupt too and exits first
 	limited, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	err := command(limited)
 	if err == nil {
 		return nil
 	}
+
 	// The command's own advice would say that the job continues.
 	outcome := model.Errorf(model.CodeOf(err), "%s", message.Of(err).Brief())
 	if errors.Is(limited.Err(), context.DeadlineExceeded) {
 		outcome = model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(timeout))
 		err = outcome
 	}
+
 	cleanup, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer stop()
+
 	for _, job := range j.jobs {
 		if now, err := cl.Instances.Get(cleanup, job.ID); model.CodeOf(err) == model.CodeNotFound || err == nil && now.IsEndedJob() {
 			continue

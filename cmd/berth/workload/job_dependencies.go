@@ -21,6 +21,7 @@ func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 		} else if more, err = model.ParseDependencies(text); err != nil {
 			return nil, err
 		}
+
 		if hasNone && len(*after)+len(more) > 0 {
 			return nil, errors.New(`can't combine "` + model.NoDependencies + `" with job names`)
 		}
@@ -36,11 +37,13 @@ func dependencyRows(after []model.Dependency) [][]string {
 		if d.IsDeleted {
 			state += ", deleted"
 		}
+
 		if d.Input != "" {
 			state += ", results in $BERTH_INPUTS/" + d.Input
 		} else if d.IsClosed {
 			state += ", no access to its results"
 		}
+
 		if d.IsStale {
 			state += " (stale)"
 		}
@@ -60,12 +63,14 @@ func awaitedJobsText(i *model.Instance) string {
 	default:
 		return ""
 	}
+
 	var names []string
 	for _, d := range i.After {
 		if d.State == state {
 			names = append(names, d.Job)
 		}
 	}
+
 	switch len(names) {
 	case 0:
 		return ""

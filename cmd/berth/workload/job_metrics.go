@@ -81,15 +81,18 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 	if order == "" || len(names) == 0 {
 		return nil
 	}
+
 	name := order
 	sign := 1.0
 	if rest, descending := strings.CutPrefix(order, "-"); descending {
 		name = rest
 		sign = -1
 	}
+
 	if !slices.Contains(names, name) {
 		return cli.Usagef("--sort: unknown metric %q", name).Advise("Available metrics: %s", words.Sanitize(strings.Join(names, ", ")))
 	}
+
 	rank := func(r jobmetrics.Report) float64 {
 		for _, m := range r.Metrics {
 			if m.Name == name && m.Value != nil {
@@ -98,6 +101,7 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 		}
 		return math.Inf(1)
 	}
+
 	slices.SortStableFunc(reports, func(a, b jobmetrics.Report) int { return cmp.Compare(rank(a), rank(b)) })
 	return nil
 }
@@ -143,13 +147,16 @@ func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[m
 		if err != nil || l.Array == "" || l.Array == "*" {
 			return tasks, err
 		}
+
 		reports, err := readMetrics(ctx, cl, l.Array)
 		if model.CodeOf(err) == model.CodeDenied {
 			return tasks, nil
 		}
+
 		if l.metrics.summaries == nil {
 			l.metrics.names = jobmetrics.Names(reports)
 		}
+
 		l.metrics.summaries = jobmetrics.ByInstance(reports)
 		return tasks, err
 	}

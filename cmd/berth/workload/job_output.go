@@ -102,17 +102,21 @@ func (o *jobOutput) listRuns(ctx context.Context) ([]model.Run, error) {
 	if o.job.JobArray == nil {
 		return startedRuns(ctx, o.cl, o.job, client.ListOptions{})
 	}
+
 	array, err := o.cl.Instances.Get(ctx, o.job.ID) // first, so that no change falls between two lists
 	if err != nil {
 		return nil, err
 	}
+
 	runs, err := startedRuns(ctx, o.cl, o.job, o.changed)
 	if err != nil {
 		return nil, err
 	}
+
 	if o.firstAttempts == nil && o.firstAttempt > 0 {
 		o.firstAttempts = latestAttempts(array, runs)
 	}
+
 	o.changed.After = strconv.FormatUint(array.ModifyIndex, 10)
 	if array.JobArray.Counts.Running*max(1, array.Size) > maxLogStreams {
 		o.noteBacklog.Do(func() {
@@ -135,6 +139,7 @@ func (o *jobOutput) followNewRuns(ctx context.Context) {
 		o.warn(ctx, "logs", err)
 		return
 	}
+
 	for i := range runs {
 		r := &runs[i]
 		stop, followed := o.stopFollowing[r.ID]
@@ -153,10 +158,12 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		options.Tail = o.firstRange.Tail
 		options.Since = o.firstRange.Since
 	}
+
 	if !o.async {
 		o.warn(ctx, "logs", o.copyLogs(ctx, o.job.ID, options))
 		return
 	}
+
 	if o.job.JobArray != nil {
 		if r.Rank == 0 && r.Attempt > max(1, o.firstAttemptOf(r)) {
 			o.a.PrintNote("%s: starting attempt %d", model.TaskRef(o.job.Name, taskNumber(r)), r.Attempt)
@@ -165,6 +172,7 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		o.drain()
 		o.a.PrintNote("%s: starting attempt %d", o.job.Name, r.Attempt)
 	}
+
 	o.attempt = max(o.attempt, r.Attempt)
 	var warning sync.Once
 	options.ShouldRetry = func(err error) bool { // the node may come back
@@ -174,10 +182,12 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		warning.Do(func() { o.warn(ctx, "logs (retrying)", err) })
 		return true
 	}
+
 	if o.lines == nil {
 		o.followers.add(func() { o.warn(ctx, "logs", o.copyLogs(ctx, r.Instance, options)) })
 		return
 	}
+
 	options.Timestamps = true // a LineSplitter expects them
 	o.followers.add(func() {
 		w := output.NewLineSplitter(partNumber(o.job, r), o.lines.Print)

@@ -78,32 +78,40 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		}
 		return []model.Run{*run}, nil
 	}
+
 	instance, disk, err := findJobAndDisk(ctx, cl, job)
 	if err != nil {
 		return nil, err
 	}
+
 	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{Instance: instance})
 	if err != nil {
 		return nil, err
 	}
+
 	runs = slices.DeleteFunc(runs, func(r model.Run) bool {
 		return r.Times.Starting.IsZero() && r.Times.Running.IsZero() && r.ExitCode == nil
 	})
+
 	if len(runs) == 0 && disk != "" { // the job was given to another user, or its runs are deleted
 		runs = []model.Run{{ID: disk, Volume: disk}}
 	}
+
 	disks, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Instance: instance})
 	if err != nil {
 		return nil, err
 	}
+
 	for _, v := range slices.Backward(disks) {
 		if v.MayHaveData() && !v.Purging && !slices.ContainsFunc(runs, func(r model.Run) bool { return r.Volume == v.ID }) {
 			runs = append(runs, model.Run{ID: v.ID, Volume: v.ID, Array: v.Array})
 		}
 	}
+
 	if len(runs) == 0 {
 		return nil, model.Errorf(model.CodeConflict, "no results: job %s hasn't started yet", job)
 	}
+
 	slices.SortStableFunc(runs, func(a, b model.Run) int { return cmp.Compare(b.Attempt, a.Attempt) })
 	return slices.CompactFunc(runs, func(a, b model.Run) bool { return a.Volume == b.Volume }), nil
 }
@@ -131,13 +139,16 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 			a.PrintNote("To include them, download to a directory: berth job results %s", job)
 			continue
 		}
+
 		err := claimResultsDir(a, to, resultsSource(&runs[0]), func(list *archive.ResultList) error {
 			list.AddNested(folder)
 			return nil
 		})
+
 		if err == nil {
 			err = fetchResultsOfDisk(ctx, a, cl, &run, filepath.Join(to, folder), allFiles)
 		}
+
 		isEmptyDiskOfTask := run.Array != "" && model.CodeOf(err) == model.CodeNotFound // such a disk is deleted
 		if err == nil && model.CodeOf(latestErr) == model.CodeNotFound {
 			latestErr = nil // only an earlier disk has results

@@ -22,6 +22,7 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 		return cli.Usagef("can't write the results of %s to stdout: each task or rank has its own archive", array.Name).
 			Advise("Specify a directory, or pick a single task or rank from `berth ps -a --array %s`", array.Name)
 	}
+
 	jobs, reports, err := listContainers(ctx, cl, array)
 	if err != nil {
 		return err
@@ -29,6 +30,7 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 	if err := prepareResultsOfJobs(a, to, array, jobs, reports); err != nil {
 		return err
 	}
+
 	copied := 0
 	failed := 0
 	for i := 0; i < len(jobs) && ctx.Err() == nil; i++ {
@@ -41,10 +43,12 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 			copied++
 		}
 	}
+
 	noun := "task"
 	if array.Size > 0 {
 		noun = "rank"
 	}
+
 	a.PrintNote("Downloaded results for %d of %s to %s (summary in %s)", copied, words.Count(len(jobs), noun), to, model.TaskTableName)
 	a.PrintNote("Results are kept %s", jobRetentionText(array))
 	if failed > 0 {
@@ -63,6 +67,7 @@ func listContainers(ctx context.Context, cl *client.Client, job *model.Instance)
 		reports, err = readMetrics(ctx, cl, job.ID)
 		return parts, reports, err
 	}
+
 	for i := range parts {
 		ranks, ofRanks, err := listContainers(ctx, cl, &parts[i])
 		if err != nil {
@@ -77,14 +82,17 @@ func listContainers(ctx context.Context, cl *client.Client, job *model.Instance)
 // fetchJobResults copies the results of one task into its folder below to. A task without results is no error.
 func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string, allFiles bool) (hasResults bool, err error) {
 	run := m.LatestRun
+
 	// A lost run counts as started: its node may have started it and failed before it could report that.
 	unstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
 	hasNeverStarted := m.Attempts == 0 || m.Attempts == 1 && run != nil && unstarted
+
 	// A task that was given to another user has files without a run.
 	mayHaveFiles := m.Volume != "" || m.JobStatus() == model.JobSucceeded
 	if hasNeverStarted && !mayHaveFiles {
 		return false, nil
 	}
+
 	runs := []model.Run{{ID: m.Run, Volume: m.Volume}}
 	if m.Attempts > 1 || unstarted {
 		if runs, err = findRunsWithResults(ctx, cl, m.ID, ""); model.CodeOf(err) == model.CodeConflict { // no attempt has started
@@ -93,9 +101,11 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 			return false, err
 		}
 	}
+
 	copyResults := func() error {
 		return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.PartNumber()), allFiles)
 	}
+
 	err = copyResults()
 	// The disk of a task without files is deleted after the task's end, perhaps during the copy. So try once more.
 	if model.CodeOf(err) == model.CodeConflict {

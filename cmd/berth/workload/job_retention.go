@@ -26,6 +26,7 @@ func jobRetentionText(j *model.Instance) string {
 	case j.Keep || !j.EndedAt.IsZero():
 		return "until you delete the job"
 	}
+
 	if j.KeptUntil.After(time.Now()) {
 		return "at least until " + output.Time(j.KeptUntil)
 	}
@@ -77,36 +78,44 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 	if err != nil {
 		return err
 	}
+
 	for _, j := range jobs {
 		a.PrintLine("%s (%s): %s %s", j.Name, j.Owner, j.JobStatus(), output.Ago(j.EndedAt))
 	}
+
 	count := words.Count(len(jobs), "job")
 	effect := count + " would be deleted, including volumes, logs and results"
 	if len(jobs) == 0 {
 		effect = "No jobs to prune"
 	}
+
 	if f.dryRun || len(jobs) == 0 {
 		a.PrintNote("%s", effect)
 		return nil
 	}
+
 	if !a.Yes {
 		if err := a.ConfirmEffects([]string{effect}, "Delete %s?", count); err != nil {
 			return err
 		}
 	}
+
 	deleted := 0
 	for part := range slices.Chunk(jobs, model.MaxPrunedJobs) {
 		latest := slices.MaxFunc(part, func(a, b model.Instance) int { return a.EndedAt.Compare(b.EndedAt) })
+
 		// With EndedBy, the server refuses the request if a job has run again since it was listed.
 		request := model.PruneRequest{
 			Jobs:    output.Map(part, func(j model.Instance) string { return j.ID }),
 			EndedBy: latest.EndedAt,
 		}
+
 		if err := cl.PruneJobs(ctx, latest.Workspace, request); err != nil {
 			return fmt.Errorf("deleted only %d of %s: %w", deleted, count, err)
 		}
 		deleted += len(part)
 	}
+
 	a.PrintLine("%s deleted", count)
 	return nil
 }

@@ -21,19 +21,23 @@ func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err 
 	if id, loaded := g.ids[ref]; loaded || ref == "" {
 		return id, nil
 	}
+
 	inst, err := g.cl.Instances.Get(ctx, ref)
 	if err == nil && inst.IsPart() {
 		inst, err = g.cl.Instances.Get(ctx, inst.JobID())
 	}
+
 	if code := model.CodeOf(err); code == model.CodeNotFound || code == model.CodeConflict { // a deleted dependency, or a bad name that the start will report
 		return "", nil
 	} else if err != nil {
 		return "", err
 	}
+
 	id = inst.ID
 	if g.ids[ref] = id; g.upstream[id] != nil {
 		return id, nil
 	}
+
 	g.upstream[id] = map[string]bool{}
 	for _, d := range inst.After {
 		for _, job := range []string{d.ID, d.ReplacedBy} {

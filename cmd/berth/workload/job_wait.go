@@ -28,8 +28,10 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	const advice = "The job continues in the background. To keep waiting: `berth wait %s`"
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
+
 	out := newJobOutput(a, cl, job)
 	defer out.close()
+
 	p := a.NewProgress()
 	hasNotedPrice, hasNotedEnd := false, false // the price, and the time at which a budget ends the job, are printed once
 	show := followProgress(waiting, a, cl, p)
@@ -39,12 +41,14 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 			notePrice(a, i)
 			hasNotedPrice, hasNotedEnd = true, hasBudgetEnd(i)
 		}
+
 		show(i)
 		if w.logs && hasOutput(i) {
 			p.Clear()
 			out.show(waiting)
 		}
 	})
+
 	p.Clear()
 	switch {
 	case ctx.Err() != nil:
@@ -56,10 +60,12 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	case err != nil && model.CodeOf(err) != model.CodeConflict: // a conflict means that the job has failed, which printJobEnd reports
 		return err
 	}
+
 	j, err := cl.Instances.Get(ctx, job.ID)
 	if err != nil {
 		return err
 	}
+
 	if w.logs {
 		out.finish(ctx)
 	}
@@ -79,6 +85,7 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 		a.PrintNote("%s", stateText(j))
 		return end
 	}
+
 	if end != nil && !a.IsMachineReadable() {
 		printLastOutput(ctx, a, cl, j.ID)
 	}
@@ -102,6 +109,7 @@ func jobExitError(j *model.Instance) error {
 	case r == nil:
 		return model.Errorf(model.CodeConflict, "job %s was never started", j.Name).Advise("To start it: `berth start %s`", j.Name)
 	}
+
 	text := "job " + stateText(j)
 	switch {
 	case r.Phase == model.PhaseSucceeded:

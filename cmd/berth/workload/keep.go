@@ -67,6 +67,7 @@ func keep(ctx context.Context, a *cli.App, cl *client.Client, ref string, r mode
 	if err != nil {
 		return err
 	}
+
 	if found.volume != nil {
 		v, err := cl.Volumes.Keep(ctx, found.volume.ID, r)
 		if err != nil {
@@ -74,17 +75,21 @@ func keep(ctx context.Context, a *cli.App, cl *client.Client, ref string, r mode
 		}
 		return a.PrintResult(v, v.ID, "volume %s will be kept %s", v.Name, volumeRetentionText(v))
 	}
+
 	inst, err := cl.Instances.Keep(ctx, found.instance.ID, r)
 	if err != nil {
 		return err
 	}
+
 	if v := found.namesake; v != nil && !v.PurgeAt.IsZero() && !r.Undo {
 		a.PrintNote("note: a detached volume also named %s will be deleted %s", v.Name, output.Remaining(v.PurgeAt))
 		a.PrintNote("To keep it too: berth keep %s", v.ID)
 	}
+
 	if !a.IsForPeople() {
 		return a.PrintResult(inst, inst.Ref(), "")
 	}
+
 	n := cli.NewNameResolver(ctx, cl)
 	for _, line := range keptLines(n, inst, r) {
 		a.PrintLine("%s %s", inst.Name, n.About(inst, line))
@@ -98,12 +103,14 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 	if i.Run == "" || err != nil || run.Phase.IsTerminal() {
 		run = &model.Run{}
 	}
+
 	switch {
 	case run.KeptUntil.After(time.Now()):
 		lines = append(lines, "is exempt from the idle timeout until "+output.Time(run.KeptUntil))
 	case run.Spec.IdleTimeout > 0:
 		lines = append(lines, "will be stopped if it's idle for "+words.Seconds(run.Spec.IdleTimeout))
 	}
+
 	switch {
 	case i.IsPart(): // it's deleted with its job
 	case i.Kind == model.KindJob:
@@ -113,6 +120,7 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 	case len(lines) == 0 || r.Until.IsZero():
 		lines = append(lines, "will be kept until you delete it")
 	}
+
 	if end := run.LatestEnd(); !end.IsZero() && !r.Undo && (r.Until.IsZero() || end.Before(r.Until)) {
 		lines = append(lines, "will still reach its max duration "+output.Remaining(end)+" (to extend it: berth set "+i.JobName()+" --max-duration DURATION)")
 	}

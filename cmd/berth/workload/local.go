@@ -39,6 +39,7 @@ func listWithLocalView(c *cobra.Command, a *cli.App, cl *client.Client, w *cli.W
 	default:
 		a.PrintNote("note: showing only the runs on %s (%s)", view.Node, view.Why)
 	}
+
 	return cli.ShowList(c.Context(), a, cl, w, func(ctx context.Context, cl *client.Client) ([]model.LocalRun, error) {
 		current, err := cl.LocalView(ctx)
 		return current.Runs, err
@@ -92,6 +93,7 @@ func findLocalRun(view model.LocalView, ref string) (string, error) {
 		}
 		found = r
 	}
+
 	if found.Run == "" {
 		return "", model.Errorf(model.CodeNotFound, "%s not found on %s, and other nodes can't be searched: %s", ref, view.Node, view.Why).
 			Advise("To see this node's runs: `berth ps`")

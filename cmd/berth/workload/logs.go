@@ -67,10 +67,12 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 	if view.Why != "" && !view.HasClusterState {
 		return printLocalLogs(ctx, a, cl, view, ref, o)
 	}
+
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err != nil {
 		return err
 	}
+
 	// A node without a leader wouldn't hear of the job's end.
 	if o.Follow && !o.Previous && o.Run == "" && (view.Why == "" || inst.HasParts()) {
 		if job, err := cl.Instances.Get(ctx, cmp.Or(inst.Group, inst.ID)); err != nil {
@@ -79,6 +81,7 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 			return followLogs(ctx, a, cl, inst, job, o)
 		}
 	}
+
 	switch {
 	case inst.HasParts():
 		return printMergedLogs(ctx, a, cl, inst, o)
@@ -100,8 +103,10 @@ func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *m
 	if code := model.CodeOf(err); code == model.CodeDenied || code == model.CodeInvalid {
 		return err
 	}
+
 	out := newJobOutput(a, cl, inst)
 	defer out.close()
+
 	out.firstAttempt = inst.Attempts
 	out.firstRange = o
 	out.async = true
@@ -111,6 +116,7 @@ func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *m
 	if out.lines != nil {
 		out.lines.ShowsTimes = o.Timestamps
 	}
+
 	p := a.NewProgress()
 	show := followProgress(ctx, a, cl, p)
 	_, err = cl.Wait(ctx, job.ID, "stopped", maxJobWait, func(i *model.Instance) {
@@ -121,11 +127,13 @@ func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *m
 		}
 		out.show(ctx) // a short run may never be seen running
 	})
+
 	p.Clear()
 	failedOrDeleted := model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound
 	if err != nil && !failedOrDeleted {
 		return cmp.Or(ctx.Err(), err)
 	}
+
 	last, err := cl.Instances.Get(ctx, job.ID)
 	if model.CodeOf(err) == model.CodeNotFound {
 		a.PrintNote("%s was deleted", job.Name)
@@ -133,6 +141,7 @@ func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *m
 	} else if err != nil {
 		return err
 	}
+
 	out.finish(ctx)
 	a.PrintNote("%s", stateText(last))
 	return nil

@@ -49,6 +49,7 @@ func printMergedLogs(ctx context.Context, a *cli.App, cl *client.Client, job *mo
 	if err != nil {
 		return err
 	}
+
 	lines := newRankedLines(a, job)
 	lines.ShowsTimes = o.Timestamps
 	for batch := range slices.Chunk(runs, maxLogStreams-maxLogStreams%max(1, job.Size)) {
@@ -60,11 +61,13 @@ func printMergedLogs(ctx context.Context, a *cli.App, cl *client.Client, job *mo
 				Read: func(ctx context.Context, w io.Writer) error { return cl.Logs(ctx, r.Instance, options, w) },
 			})
 		}
+
 		if failure := lines.Merge(ctx, sources); err == nil {
 			err = failure
 		} else if failure != nil {
 			err = errors.Join(err, failure)
 		}
+
 		if code := model.CodeOf(err); ctx.Err() != nil || code == model.CodeDenied || code == model.CodeInvalid {
 			break
 		}
@@ -78,6 +81,7 @@ func selectRuns(ctx context.Context, cl *client.Client, job *model.Instance, o c
 	if err != nil {
 		return nil, err
 	}
+
 	attempts := latestAttempts(job, runs)
 	if o.Previous {
 		for task := range attempts {
@@ -89,6 +93,7 @@ func selectRuns(ctx context.Context, cl *client.Client, job *model.Instance, o c
 		return nil, model.Errorf(model.CodeNotFound, "run %q not found in %s %s, or it never started", o.Run, job.Shape(), job.Name).
 			Advise("To list runs: `berth get %s -o wide`", job.Name)
 	}
+
 	runs = slices.DeleteFunc(runs, func(r model.Run) bool { return r.Attempt != attempts[taskNumber(&r)] })
 	if len(runs) == 0 {
 		return nil, noOutputError(job, o.Previous)

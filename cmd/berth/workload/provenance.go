@@ -26,6 +26,7 @@ func addProvenance(a *cli.App, files *folder.Selection, compare func() (folder.C
 	if err != nil {
 		a.WarnOnce("can't record the git commit: "+err.Error(), "")
 	}
+
 	for _, gap := range []struct {
 		names           []string
 		problem, advice string
@@ -39,14 +40,17 @@ func addProvenance(a *cli.App, files *folder.Selection, compare func() (folder.C
 			a.WarnOnce(gap.problem+": "+summarizeNames(gap.names), gap.advice)
 		}
 	}
+
 	if c.Commit == "" {
 		return
 	}
+
 	r.Provenance = &model.Provenance{
 		Commit:  c.Commit,
 		Branch:  strings.ToValidUTF8(c.Branch[:min(len(c.Branch), model.MaxName)], ""),
 		IsDirty: c.IsDirty,
 	}
+
 	for _, p := range files.VersionPlugins() {
 		if !slices.ContainsFunc(r.Env, func(v process.EnvVar) bool { return strings.HasPrefix(v.Name, p.Variable) }) {
 			a.WarnOnce(p.File+" reads the package's version from .git, which isn't uploaded",
@@ -60,6 +64,7 @@ func provenanceSections(p *model.Provenance, kind model.RunKind) []output.Sectio
 	if p == nil {
 		return nil
 	}
+
 	commit := p.Commit
 	upload := p.Upload
 	if p.Branch != "" {
@@ -68,6 +73,7 @@ func provenanceSections(p *model.Provenance, kind model.RunKind) []output.Sectio
 	if p.IsDirty {
 		commit += " (dirty)"
 	}
+
 	for _, text := range []*string{&commit, &upload} {
 		if kind != model.KindJob && *text != "" {
 			*text += " (at creation; syncs don't update it)"

@@ -73,15 +73,18 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 	if !isQueued(i) {
 		return nil
 	}
+
 	why, err := cl.ExplainInstance(ctx, i.ID)
 	if err != nil || why.Queue == nil || why.Queue.Position == 0 {
 		return nil // error ignored: the lines are only an addition
 	}
+
 	e := why.Queue
 	when := expectedStartText(e)
 	if e.UnknownBecause != "" && e.UnknownBecause == i.Message { // the status above these lines already says why
 		when = startCell(e)
 	}
+
 	start := fmt.Sprintf("queue position %d, expected start %s", e.Position, when)
 	if e.MaxRate > 0 && e.Array == "" { // an array has its own line with the price
 		start += ", up to " + words.Money(e.MaxRate) + "/h"
@@ -108,10 +111,12 @@ func (w *waitNotes) next(i *model.Instance) []string {
 	if w.isOff || !mayWait || w.count > maxWaitNotes {
 		return nil
 	}
+
 	e := w.resolver.QueueEntry(i.ID)
 	if e == nil {
 		return nil
 	}
+
 	w.count++
 	if w.count > maxWaitNotes {
 		return []string{"To see all expected start times: berth queue"}

@@ -41,9 +41,11 @@ func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command
 			shown++
 		}
 	}
+
 	if err != nil || shown < tableRows {
 		return items, err
 	}
+
 	o.MaxWaiting = 0
 	o.Limit = 1
 	o.Kind = string(model.KindJob)
@@ -52,11 +54,13 @@ func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command
 	if err != nil {
 		return nil, err
 	}
+
 	l.isCut = waiting.Total > shown
 	advice := "To list them all: berth ps --status PENDING (add --mine for just yours)"
 	if l.Mine {
 		advice = "To list them all: berth ps --mine --status PENDING"
 	}
+
 	noteOmitted(a, c, waiting.Total-shown, "older pending job", advice)
 	return items, nil
 }

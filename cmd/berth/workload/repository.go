@@ -18,6 +18,7 @@ func (n *createFlags) addRepository(env local.Env) error {
 	if home == nil {
 		home = folder.FindProject(env, ".")
 	}
+
 	if n.upload.dir != "" && !n.upload.isFromFile() {
 		_, err := n.upload.nameOnDisk(env)
 		if err != nil {
@@ -26,10 +27,12 @@ func (n *createFlags) addRepository(env local.Env) error {
 		code, _ = folder.Find(env, n.upload.dir) // an upload also works without a home directory
 		home = cmp.Or(home, folder.FindProject(env, n.upload.dir))
 	}
+
 	f := &n.request.LocalFolder
 	if code != nil {
 		f.Repository = code.Repository
 	}
+
 	if home != nil {
 		f.Scope = home.Scope
 		f.Path = home.Name

@@ -71,11 +71,13 @@ func runCommand(a *cli.App) *cobra.Command {
 			if err := checkJobName(a.Env, names, command); err != nil {
 				return err
 			}
+
 			if len(names) > 0 && r.request.Name != "" && r.like != "" {
 				return nameTwiceError(names[0], r.request.Name)
 			} else if r.detach && r.canceler.enabled {
 				return cli.Usagef("can't combine --cancel-on-exit with --detach")
 			}
+
 			return r.canceler.run(c.Context(), cl, r.timeout, func(ctx context.Context) error {
 				if r.like != "" {
 					return r.runLike(ctx, a, c, cl, strings.Join(names, ""), command)
@@ -84,6 +86,7 @@ func runCommand(a *cli.App) *cobra.Command {
 			})
 		}),
 	}
+
 	r.addFlags(a, c)
 	r.addJobFlags(c)
 	r.canceler.addFlag(c)
@@ -106,11 +109,13 @@ func checkJobName(env local.Env, names, command []string) error {
 	if err := refuseScriptAsName(env, names, command); err != nil || len(names) == 0 {
 		return err
 	}
+
 	if slices.ContainsFunc(names, func(name string) bool {
 		return strings.HasPrefix(name, "afterok:") || strings.HasPrefix(name, "afterany:")
 	}) {
 		return cli.Usagef("-d means --detach, not --dependency").Advise("Hint: %s", cli.SlurmHint("--dependency"))
 	}
+
 	rest := strings.Join(output.Map(slices.Concat(names[1:], command), cli.LocalQuote), " ")
 	switch {
 	case strings.ContainsAny(names[0], ":/"):
@@ -126,6 +131,7 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	if err := r.readFile(a.Env); err != nil {
 		return err
 	}
+
 	of := r.file.findTask(name)
 	if of == nil && name != "" && r.typed.Name != "" {
 		return nameTwiceError(name, r.typed.Name)
@@ -136,13 +142,16 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	if err := r.inherit(ctx, a, cl); err != nil {
 		return err
 	}
+
 	if r.file != nil {
 		r.request.LocalFolder.ID = r.file.folder.ID
 		r.request.LocalFolder.Path = r.file.folder.Name
 	}
+
 	if r.file != nil && of == nil {
 		a.PrintNote("Using settings from %s (pass -f %s to ignore them)", r.file.path, noFile)
 	}
+
 	startDir := filepath.Join(r.upload.dir, r.upload.subdirectory(a.Env))
 	if of != nil {
 		name = model.Slugify(of.name)
@@ -155,10 +164,12 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 			return err
 		}
 	}
+
 	r.request.Name = cmp.Or(r.typed.Name, name, r.randomName())
 	if err := cmp.Or(r.chooseTemplate(name, command), r.mergeGroups()); err != nil {
 		return err
 	}
+
 	noteSlurmScripts(a, startDir, command, r.request.JobArray != nil)
 	noteForeignVariables(a, shellLine(command), r.request.Env)
 	noteUnusedValues(a, &r.request, command)
@@ -166,11 +177,13 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	if err := cmp.Or(r.blameTemplate(r.checkTemplate(ctx, cl, command)), r.checkAwaitedTasks(ctx, cl)); err != nil {
 		return err
 	}
+
 	if r.upload.isFromFile() {
 		if _, err := r.upload.nameOnDisk(a.Env); err != nil {
 			return r.blameUpload(err)
 		}
 	}
+
 	if err := r.completeRequest(ctx, a, cl, command); err != nil {
 		return err
 	}
@@ -238,6 +251,7 @@ func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) err
 		if r.file.findTask(d.Job) == nil {
 			continue
 		}
+
 		r.request.After[i].Job = model.Slugify(d.Job)
 		job, err := findOwn(client.WithScope(ctx, scope), cl, model.Slugify(d.Job))
 		if err != nil {
@@ -264,10 +278,12 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 		if err := refuseImpossible(planned); err != nil {
 			return r.explainRefusal(ctx, cl, r.request, err)
 		}
+
 		if _, err := r.obtainGrants(ctx, a, cl, planned.Plan.Spec.Image, "Start the job?", r.costsOfJob(a, planned)...); err != nil {
 			return err
 		}
 	}
+
 	if r.file != nil { // look up the image only after its approval, but before the upload
 		planned, err := r.tryRequest(ctx, cl, r.request, true /* findsImage */)
 		if err == nil {
@@ -277,9 +293,11 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 			return err
 		}
 	}
+
 	if err := r.upload.send(ctx, a, cl, &r.request); err != nil {
 		return err
 	}
+
 	job, err := r.canceler.create(ctx, cl, &r.request)
 	if err != nil {
 		return err
@@ -299,9 +317,11 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 			timeout: r.timeout,
 		})
 	}
+
 	if a.IsForPeople() && job.JobArray == nil { // only a placed run has a price
 		job = awaitScheduler(ctx, cl, job)
 	}
+
 	err := a.PrintResult(job, job.Ref(), "%s", briefStateText(job))
 	printAdvice(a, cli.NewNameResolver(ctx, cl), job)
 	if price := arrayPriceText(job); price != "" && a.IsForPeople() {
@@ -309,6 +329,7 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 	} else if a.IsForPeople() {
 		printPrice(a, job.Price)
 	}
+
 	printQueueLines(ctx, a, cl, job)
 	printGangLines(a, job)
 	return err

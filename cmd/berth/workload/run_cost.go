@@ -71,12 +71,14 @@ func moneySections(r *model.Run) []output.Section {
 		{Label: "Rate", Text: rateText(r)},
 		{Label: "Cost", Text: costText(r)},
 	}
+
 	if r.Rate > 0 {
 		sections = append(sections, output.Section{Label: "Charged time", Text: words.Millis(r.ChargedMS)})
 	}
 	if r.UnpaidMS > 0 {
 		sections = append(sections, output.Section{Label: "Unpaid time", Text: words.Millis(r.UnpaidMS)})
 	}
+
 	sections = append(sections, unusedSections(r)...)
 	if !r.PaidUntil.IsZero() && !r.Phase.IsTerminal() {
 		sections = append(sections, output.Section{
@@ -84,6 +86,7 @@ func moneySections(r *model.Run) []output.Section {
 			Text:  output.Time(r.PaidUntil) + ", renewed as long as the budget allows",
 		})
 	}
+
 	end := "Queue deadline"
 	// An external run runs outside of berth, and ends at ExpiresAt unless its client renews it.
 	if r.Kind == model.KindExternal {
@@ -103,10 +106,12 @@ func unusedSections(r *model.Run) (sections []output.Section) {
 			Text:  words.Millis(r.Unused.BrokenMS) + ": " + r.BrokenReason,
 		})
 	}
+
 	if r.Unused.StartupMS > 0 {
 		text := words.Millis(r.Unused.StartupMS) + " charged before the process started"
 		sections = append(sections, output.Section{Label: "Slow start", Text: text})
 	}
+
 	if r.Unused.IdleMS > 0 {
 		text := words.Millis(r.Unused.IdleMS)
 		if r.Rate > 0 {

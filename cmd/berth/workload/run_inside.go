@@ -19,21 +19,25 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 	if !cl.IsInside() {
 		return nil
 	}
+
 	me, err := cl.Identity(ctx)
 	if err != nil || me.Instance == nil {
 		return err
 	}
+
 	parent := me.Instance
 	request := &r.request
 	if r.typed.API == "" && request.API == model.APIJobs { // the file also describes the parent
 		request.API, r.fromFile.request.API = model.APIServices, model.APIServices
 	}
+
 	isOwnSetup := r.hasSetup() && setupcache.IsImage(parent.Image) // don't run a setup on top of its result
 	if request.Image == "" && request.Template.Variables["image"] == "" && request.Template.Name == "" && !isOwnSetup {
 		request.Image = parent.Image
 		a.PrintNote("Using the image of %s, without packages you installed since. To include them, run `berth image save %s NAME` and add --image NAME",
 			parent.Name, parent.Name)
 	}
+
 	// These count as typed, so berth.yaml needs approval to choose the code that gets them.
 	if len(request.Secrets) == 0 {
 		request.Secrets = slices.DeleteFunc(parent.Secrets, func(s model.SecretRef) bool {
@@ -41,9 +45,11 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 		})
 		r.typed.Secrets = request.Secrets
 	}
+
 	if len(request.Shares) == 0 {
 		request.Shares, r.typed.Shares = parent.Shares, parent.Shares
 	}
+
 	if dir, err := a.Env.Abs("."); r.upload.dir == "" && err == nil && dir != filepath.Dir(dir) {
 		r.upload.dir = "."
 		r.upload.confinedTo = nil
@@ -56,12 +62,15 @@ func (r *runFlags) noteMissingFiles(a *cli.App, cl *client.Client, command []str
 	if !cl.IsInside() || r.upload.dir == "" {
 		return
 	}
+
 	files, _, err := r.upload.selectFiles(a.Env)
 	if err != nil { // the upload reports it
 		return
 	}
+
 	source := files.Sources[0]
 	defer source.Root.Close()
+
 	if strings.Contains(shellLine(command), source.Path+"/") {
 		a.PrintNote("warning: the job gets a copy of %s at a different path. Use relative paths in the command", source.Path)
 	}

@@ -20,20 +20,24 @@ func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl
 	for _, o := range model.OptionsOf(&model.ResourceRequest{}) {
 		allowed = append(allowed, o.Flag)
 	}
+
 	var others []string
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, _ string) {
 		if !slices.Contains(allowed, flag.Name) {
 			others = append(others, "--"+flag.Name)
 		}
 	})
+
 	if len(others) > 0 {
 		return cli.Usagef("can't combine --like with %s", strings.Join(others, " or ")).
 			Advise("With --like, you can only change the command, resources and array or sweep settings")
 	}
+
 	old, err := findJob(ctx, cl, r.like)
 	if err != nil {
 		return err
 	}
+
 	implyOneGPU(&r.request.Resources)
 	request := model.AgainRequest{
 		Name:      cmp.Or(name, r.request.Name),
@@ -42,6 +46,7 @@ func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl
 		Budget:    r.array.budget,
 		DryRun:    r.dryRun,
 	}
+
 	spec := &cmp.Or(old.JobArray, &model.Array{}).ArraySpec
 	request.JobArray = r.array.applyTo(spec)
 	for _, p := range r.array.sweep {
@@ -50,9 +55,11 @@ func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl
 				old.Name, p.Name, model.SweepVariable(p.Name))
 		}
 	}
+
 	job, err := r.canceler.track(ctx, func(ctx context.Context) (*model.Instance, error) {
 		return cl.Instances.DoWith(ctx, old.ID, "again", request)
 	})
+
 	if err != nil {
 		return err
 	}

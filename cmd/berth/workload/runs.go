@@ -41,6 +41,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 	if r.Kind != model.KindExternal { // an external run has no resources in the cluster
 		resources = resourcesText(&r.Resources)
 	}
+
 	about := []output.Section{
 		{Label: "ID", Text: r.ID},
 		{Label: "Instance", Text: n.InstanceOfRun(r)},
@@ -64,9 +65,11 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Exit code", Text: exitText(r.Summary())},
 		{Label: "Replaces", Text: r.Replaces},
 	}
+
 	warnings := warningSections(r.Warnings, func(text string) string {
 		return n.InWorkspace(r.Workspace, n.WithOwner(r.User, n.InstanceOfRun(r), n.WithID(r.Instance, text)))
 	})
+
 	return slices.Concat(about, provenanceSections(r.Spec.Provenance, r.Kind), warnings, moneySections(r), logSections(r),
 		[]output.Section{{Label: "Timeline", Rows: timeRows(&r.Times)}})
 }

@@ -34,6 +34,7 @@ func noteSlurmScripts(a *cli.App, dir string, command []string, isArray bool) {
 		noteSbatchOptions(a, source, text)
 		noteSlurmVariables(a, source, text, isArray)
 	}
+
 	line := strings.Join(command, "\n")
 	note("the command", line)
 	words := strings.Fields(line)
@@ -82,9 +83,11 @@ func noteSbatchOptions(a *cli.App, source, text string) {
 			}
 		}
 	}
+
 	if len(options) > 0 {
 		a.PrintNote("warning: #SBATCH lines in %s are ignored; use flags instead", source)
 	}
+
 	for _, option := range options {
 		if hint := cli.SlurmHint(option); hint != "" {
 			a.PrintNote("  %s: %s", option, hint)

@@ -25,12 +25,14 @@ func strictScript(script string) string {
 	if err != nil {
 		return script // the shell reports it
 	}
+
 	e := &scriptEditor{script: script, inserts: make([]string, len(script)+1)}
 	syntax.Walk(file, e.visit)
 	var out strings.Builder
 	if e.needsPipefail {
 		out.WriteString(enablePipefail)
 	}
+
 	for i, text := range e.inserts {
 		out.WriteString(text + script[i:min(i+1, len(script))])
 	}
@@ -88,6 +90,7 @@ func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 		if !ok || list.Op != syntax.AndStmt || s.Background || e.isCondition(list.X) || jump.MatchString(e.text(list.Y)) {
 			continue
 		}
+
 		next := end
 		if i+1 < len(statements) {
 			next = statements[i+1].Pos()
@@ -95,6 +98,7 @@ func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 		if !next.IsValid() {
 			continue
 		}
+
 		if !s.Semicolon.IsValid() && s.End().Line() == next.Line() {
 			e.inserts[next.Offset()] += "; "
 		}

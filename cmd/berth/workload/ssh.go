@@ -120,11 +120,13 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 			if workspace != "" {
 				a.UseWorkspace(workspace)
 			}
+
 			return a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 				return connectSSH(c.Context(), a, cl, name, start)
 			})(c, args)
 		},
 	}
+
 	c.Flags().BoolVar(&start.enabled, "start", false, "start the instance if it's stopped")
 	c.Flags().BoolVar(&start.afterIdleStop, "after-idle-stop", false, "with --start, start it even right after an idle stop")
 	return c

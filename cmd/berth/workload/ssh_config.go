@@ -87,10 +87,12 @@ func sshOptions(a *cli.App, proxyFlags []string) ([]sshOption, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	known, err := writeKnownHosts(a.Env)
 	if err != nil {
 		return nil, err
 	}
+
 	proxy := append([]string{filepath.ToSlash(program)}, a.ConnectionArgs()...)
 	proxy = append(proxy, "ssh-proxy")
 	proxy = append(proxy, proxyFlags...)
@@ -133,14 +135,17 @@ func writeSSHConfig(env local.Env, part string) (file string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	file = filepath.Join(home, ".ssh", "config")
 	if target, err := platform.ResolveLinks(file); err == nil {
 		file = target // replace the target and keep the symbolic link
 	}
+
 	old, err := os.ReadFile(env.Path(file))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
+
 	rest := strings.ReplaceAll(strings.TrimPrefix(string(old), "\uFEFF"), "\r\n", "\n") // as editors on Windows may save the file
 	before, owned, found := strings.Cut(rest, sshConfigBegin+"\n")
 	if found {

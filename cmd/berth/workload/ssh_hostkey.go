@@ -22,11 +22,13 @@ func sshHostSeed(env local.Env) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("save SSH host key: %w", err)
 	}
+
 	text, err := output.ReadOrCreate(file, func() string {
 		seed := make([]byte, ed25519.SeedSize)
 		_, _ = rand.Read(seed) // never fails
 		return hex.EncodeToString(seed)
 	})
+
 	if err != nil {
 		return "", fmt.Errorf("create SSH host key: %w", err)
 	}
@@ -40,10 +42,12 @@ func writeKnownHosts(env local.Env) (file string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	seed, err := hex.DecodeString(text)
 	if err != nil || len(seed) != ed25519.SeedSize {
 		return "", message.Errorf("ssh_host_key in berth's config directory is corrupt").Advise("Delete the file and try again")
 	}
+
 	key, err := ssh.NewPublicKey(ed25519.NewKeyFromSeed(seed).Public())
 	if err != nil {
 		return "", err

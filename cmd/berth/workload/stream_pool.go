@@ -15,10 +15,12 @@ type streamPool struct {
 func (p *streamPool) add(stream func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.active == maxLogStreams {
 		p.backlog = append(p.backlog, stream)
 		return
 	}
+
 	p.active++
 	p.workers.Go(func() {
 		for ; stream != nil; stream = p.next() {

@@ -34,6 +34,7 @@ func (n *createFlags) useSubdirectory(a *cli.App, command []string) error {
 	if strings.Join(n.request.Entrypoint, "") != "" && n.typed.Entrypoint == nil { // like a task, it's written for the root
 		return n.upload.checkArguments(a.Env, command)
 	}
+
 	a.PrintNote("The command starts in subdirectory %s", dir)
 	n.request.CommandDir = dir
 	if results := n.typed.ResultsDir; path.Clean(results) != "." && !path.IsAbs(results) { // the server refuses the others
@@ -48,6 +49,7 @@ func (u *uploadFlags) checkArguments(env local.Env, arguments []string) error {
 	if dir == "" {
 		return nil
 	}
+
 	for _, argument := range arguments {
 		_, value, _ := strings.Cut(argument, "=")
 		for _, name := range []string{argument, value} {

@@ -54,21 +54,26 @@ func syncCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			if len(args) > 1 {
 				typed.dir = args[1]
 			}
+
 			policy := archive.KeepChanges
 			if force {
 				policy = archive.Force
 			}
+
 			done, err := typed.sync(c.Context(), a, cl, inst.ID, policy)
 			if err == nil && len(done.Updated)+len(done.Deleted)+len(done.Conflicts) == 0 {
 				a.PrintNote("No local changes to sync to %s", inst.Name)
 			}
+
 			ref := inst.Name
 			if len(args) > 0 { // may include the owner
 				ref = args[0]
 			}
+
 			noteStaleSetup(c.Context(), a, cl, inst, slices.Concat(done.Updated, done.Deleted))
 			if err == nil && force && len(done.Conflicts) > 0 {
 				return model.Errorf(model.CodeConflict, "can't sync %s: blocked by other files created in %s", summarizeNames(done.Conflicts), ref).
@@ -77,6 +82,7 @@ func syncCommand(a *cli.App) *cobra.Command {
 			return cmp.Or(err, conflictError(ref, done.Conflicts))
 		}),
 	}
+
 	c.Flags().BoolVar(&force, "force", false, "resolve conflicts by overwriting or deleting the instance's files")
 	c.Flags().BoolVar(&typed.allowsAnyName, "any-name", false, "accept a DIRECTORY with a different name, such as another clone")
 	c.Flags().StringArrayVar(&typed.followed, "follow-links", nil, "also follow symlinks into this directory (repeatable)")
@@ -88,15 +94,18 @@ func findInstanceToSync(ctx context.Context, env local.Env, cl *client.Client, a
 	if len(args) > 0 {
 		return cl.Instances.Get(ctx, args[0])
 	}
+
 	here, err := folder.Find(env, ".")
 	if err != nil {
 		return nil, err
 	}
+
 	own, err := ownInstances(ctx, cl)
 	own = slices.DeleteFunc(own, func(inst model.Instance) bool {
 		origin := folder.LoadOrigin(env, inst.ID)
 		return inst.LocalFolder.ID != here.ID && (origin == nil || !(&folder.Folder{Path: origin.Dir}).Contains(here.Path))
 	})
+
 	switch {
 	case err != nil:
 		return nil, err
@@ -116,10 +125,12 @@ func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, i
 	if err != nil {
 		return done, err
 	}
+
 	from := uploadFlags{followed: u.followed, name: path.Base(inst.StartDir), allowsAnyName: u.allowsAnyName}
 	if !u.isFromFile() {
 		from.dir = u.dir
 	}
+
 	if origin := folder.LoadOrigin(a.Env, id); origin != nil {
 		from.dir = cmp.Or(from.dir, origin.Dir)
 		from.followedByFile = origin.Followed
@@ -127,14 +138,17 @@ func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, i
 			from.allowsAnyName = true
 		}
 	}
+
 	if err := from.checkSync(ctx, a.Env, cl, inst); err != nil {
 		return done, err
 	}
+
 	files, followed, err := from.selectFiles(a.Env)
 	if err != nil {
 		return done, err
 	}
 	defer files.Sources[0].Root.Close()
+
 	slices.Sort(followed)
 	saveOrigin(a, inst, &folder.Origin{Dir: files.Sources[0].Path, Followed: slices.Compact(followed)})
 	t := newTransfer(a)
@@ -145,6 +159,7 @@ func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, i
 			a.PrintNote(format, words.Count(len(names), "file"), inst.Name, summarizeNames(names))
 		}
 	}
+
 	report("Synced %s to %s: %s", done.Updated)
 	report("Deleted %s from %s: %s", done.Deleted)
 	report("Kept %s created in %s: %s", done.Kept)
@@ -159,6 +174,7 @@ func (u *uploadFlags) checkSync(ctx context.Context, env local.Env, cl *client.C
 	if inst.Run != "" {
 		run, _ = cl.Runs.Get(ctx, inst.Run) // old runs are deleted
 	}
+
 	switch {
 	case inst.Kind == model.KindJob:
 		return cli.Usagef("can't sync to %s: a job keeps the code it was submitted with", inst.Name).Advise("Submit a new job instead")
@@ -169,6 +185,7 @@ func (u *uploadFlags) checkSync(ctx context.Context, env local.Env, cl *client.C
 	case u.dir == "":
 		return cli.Usagef("can't tell which local directory was uploaded to %s", inst.Name).Advise("To specify it: `berth sync %s DIRECTORY`", inst.Name)
 	}
+
 	// Syncing the wrong directory would delete the project's files.
 	dir, err := resolvePath(env, u.dir)
 	if err == nil && !u.allowsAnyName && filepath.Base(dir) != u.name {
@@ -185,29 +202,36 @@ func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Inst
 	if code := model.CodeOf(err); err != nil && code != model.CodeNotFound && code != model.CodeInvalid {
 		return done, err
 	}
+
 	var current archive.Manifest
 	err = pipe(func(w io.Writer) error { return t.packCode(w, nil, files) }, func(r io.Reader) (err error) {
 		current, err = archive.HashEntries(r)
 		return err
 	})
+
 	if err != nil {
 		return done, err
 	}
+
 	changes := archive.Diff(before, current, policy)
 	changes.Deleted = slices.DeleteFunc(changes.Deleted, files.IsExcluded)
 	if t.fileIncomplete { // an unreadable file looks like a deleted one
 		changes.Deleted = nil
 	}
+
 	t.noteResults(files)
 	if len(changes.Changed)+len(changes.Deleted) == 0 {
 		return done, nil
 	}
+
 	t.noteWarnings(files)
 	err = pipe(func(w io.Writer) error { return t.packCode(io.MultiWriter(w, t), changes, files) },
 		func(r io.Reader) error { return cl.CopyTo(ctx, inst.ID, path.Dir(inst.StartDir), r) })
+
 	if err != nil {
 		return done, err
 	}
+
 	after, err := readSyncBase(ctx, cl, inst)
 	if err != nil {
 		return done, err

@@ -108,9 +108,11 @@ func (t *transfer) printNotes() {
 	for _, note := range t.notes {
 		t.a.PrintNote("%s", note)
 	}
+
 	if t.noteCount > maxCopyNotes {
 		t.a.PrintNote("… and %d more", t.noteCount-maxCopyNotes)
 	}
+
 	if len(t.protected) > 0 {
 		slices.Sort(t.protected)
 		t.a.PrintNote("Skipped files that could run code or change what you upload: %s", summarizeNames(t.protected))
@@ -140,6 +142,7 @@ func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
 		sink.CloseWithError(err)
 		written <- err
 	}()
+
 	err := read(source)
 	source.CloseWithError(io.ErrClosedPipe) // unblocks write if read has ended early
 	if writeErr := <-written; writeErr != nil && !errors.Is(writeErr, io.ErrClosedPipe) {

@@ -23,6 +23,7 @@ func (u *upFlags) upLine(name string, flags ...string) string {
 			words = append(words, typed...)
 		}
 	}
+
 	if u.typedFile != "" {
 		words = append(words, "-f", u.typedFile)
 	}
@@ -39,6 +40,7 @@ func typedFlags(a *cli.App, c *cobra.Command) (flags [][]string) {
 		if flag.Name == "env" && redact.IsSecretVariable(value) {
 			value = variableName(value)
 		}
+
 		switch {
 		case slices.Contains([]string{"file", "from-file", "name", "recreate", "dry-run"}, flag.Name): // upLine and its callers choose these flags
 		case flag.NoOptDefVal == "":

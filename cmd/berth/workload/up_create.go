@@ -26,6 +26,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	if err := u.chooseKeptUpload(a, old); err != nil {
 		return err
 	}
+
 	if u.dryRun || u.file != nil || old != nil || u.upload.dir != "" {
 		planned, err := u.plan(ctx, a.Env, cl, old, u.dryRun)
 		if err != nil {
@@ -38,12 +39,14 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 			return err
 		}
 	}
+
 	if old != nil {
 		// Somebody may have deleted the instance since the user has confirmed. Its files are still in the volume.
 		if _, err := cl.DeleteInstance(ctx, old.ID); err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return err
 		}
 	}
+
 	inst, err := u.createWithFreeName(ctx, a, cl)
 	if err != nil && old != nil && u.request.Volume != "" {
 		failure := message.Errorf("%w", err).Advise("Your files are safe in volume %s. Fix the problem, then run `%s`",
@@ -56,6 +59,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	if err != nil {
 		return err
 	}
+
 	saveOrigin(a, inst, u.upload.origin)
 	return u.await(ctx, a, cl, inst)
 }
@@ -66,12 +70,15 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 		f := &u.request.LocalFolder
 		f.ID, f.Name, f.Path = u.file.folder.ID, u.name, u.file.folder.Name
 	}
+
 	if old == nil {
 		return nil
 	}
+
 	if old.LocalFolder.ID == u.request.LocalFolder.ID {
 		u.request.LocalFolder.Name = old.LocalFolder.Name
 	}
+
 	u.request.Name, u.request.Volume = old.Name, volumeToKeep(ctx, cl, old)
 	if old.StoragePolicy == "delete" {
 		return cli.Usagef(`can't recreate %s: its storage policy is "delete", so its files would be lost`, old.Name).
@@ -88,12 +95,14 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 	} else if err != nil && !u.noStart {
 		return u.explainRefusal(ctx, cl, u.request, err)
 	}
+
 	if _, err := u.keepVolumeSize(ctx, a, cl, u.request.Volume, plan.Changes); err != nil {
 		return err
 	}
 	if err := u.checkKeptPorts(plan); err != nil {
 		return err
 	}
+
 	u.noteKept(a)
 	if u.file != nil || old != nil {
 		a.PrintNote("%s: %s", u.request.Name, placementText(cli.NewNameResolver(ctx, cl), &plan.Placement))
@@ -101,6 +110,7 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 			return err
 		}
 	}
+
 	if old != nil { // the image must exist before old is deleted
 		if _, err := u.plan(ctx, a.Env, cl, old, true /* findsImage */); err != nil {
 			return err
@@ -110,6 +120,7 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 			return err
 		}
 	}
+
 	if err := u.useSetup(ctx, a, cl, &plan.Spec); err != nil {
 		return err
 	}
@@ -128,6 +139,7 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 			question = "Recreate %s? Uploaded files will overwrite those with the same name."
 		}
 	}
+
 	question = fmt.Sprintf(question, u.request.Name)
 	answered, err := u.obtainGrants(ctx, a, cl, image, question, others...)
 	if err != nil || answered {
@@ -142,6 +154,7 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 	if u.file == nil || u.request.Volume != "" {
 		return cl.Instances.Create(ctx, u.request)
 	}
+
 	for attempt := 0; ; attempt++ {
 		if inst, err := u.findInstance(ctx, cl); err != nil {
 			return nil, err
@@ -149,11 +162,13 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 			a.PrintNote("%s was just created for this directory by another command", inst.Name)
 			return inst, nil
 		}
+
 		if attempt > 0 {
 			if _, err := u.pickFreeName(ctx, a, cl); err != nil {
 				return nil, err
 			}
 		}
+
 		inst, err := cl.Instances.Create(ctx, u.request)
 		if model.CodeOf(err) != model.CodeExists || u.typed.Name != "" || attempt == maxNameAttempts {
 			return inst, err
@@ -186,9 +201,11 @@ func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Cli
 	if at < 0 || volume == "" {
 		return changes, nil
 	}
+
 	if c, err := cl.Backups.Get(ctx, volume); err == nil {
 		volume = c.Subject.ID
 	}
+
 	v, err := cl.Volumes.Get(ctx, volume)
 	if err != nil {
 		return nil, err
@@ -196,6 +213,7 @@ func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Cli
 	if wanted, _ := changes[at].Wants.(float64); int64(wanted) >= v.SizeMiB { // encoding/json decodes numbers as float64
 		return changes, nil
 	}
+
 	a.PrintNote("Keeping volume %s at %s because volumes can't shrink", v.Name, words.Size(v.SizeMiB))
 	u.request.Resources.StorageMiB = &v.SizeMiB
 	return slices.Delete(changes, at, at+1), nil

@@ -33,6 +33,7 @@ func (u *upFlags) setWantedName() error {
 	default:
 		u.name = u.folderName()
 	}
+
 	u.request.Name = u.name
 	return nil
 }
@@ -95,6 +96,7 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 	if err != nil || taken == nil && !isOfTask {
 		return nil, err
 	}
+
 	holder := "a job"
 	advice := ""
 	if taken != nil && taken.Kind == model.KindInteractive {
@@ -104,6 +106,7 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 		}
 		advice = "To recreate that instance for this directory and keep its files: " + u.upLine(taken.Name, "--recreate")
 	}
+
 	switch {
 	case u.typed.Name == "":
 	case taken.Kind != model.KindInteractive: // the server renames an ended job
@@ -115,6 +118,7 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 		return nil, model.Errorf(model.CodeExists, "name %s is taken by %s", taken.Name, holder).
 			Advise("Choose another name, or start it unchanged with `berth start %s`", taken.Name).Advise("%s", advice)
 	}
+
 	for n := 2; n == 2 || taken != nil; n++ {
 		suffix := "-" + strconv.Itoa(n)
 		u.request.Name = u.name[:min(len(u.name), model.MaxInstanceName-len(suffix))] + suffix
@@ -122,6 +126,7 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 			return nil, err
 		}
 	}
+
 	for _, line := range message.New("Using the name %s because %s is taken by %s", u.request.Name, u.name, holder).Advise("%s", advice).Lines() {
 		a.PrintNote("%s", line)
 	}

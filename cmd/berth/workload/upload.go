@@ -64,6 +64,7 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 	if u.dir == "" {
 		return nil
 	}
+
 	reusesChunks := true
 	sent := int64(0)
 	for attempt := 1; ; attempt++ {
@@ -78,6 +79,7 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 		if err == nil && t.sawEdit && attempt < maxUploadAttempts {
 			continue
 		}
+
 		if t.printNotes(); err == nil {
 			a.PrintNote("Uploaded %s from %s (%s, %s sent)", words.Count(t.done.Files, "file"), u.dir, words.Bytes(t.done.Bytes), words.Bytes(sent))
 		}
@@ -92,6 +94,7 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 		return err
 	}
 	defer source.Root.Close()
+
 	known := &model.UploadChunks{}
 	var query errgroup.Group // runs during the walk
 	if reusesChunks {
@@ -100,22 +103,27 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 			return err
 		})
 	}
+
 	files, followed, err := u.selectIn(t.a.Env, source)
 	if err != nil {
 		return err
 	}
+
 	finishProvenance := startProvenance(t.a, files, r)
 	defer finishProvenance()
 	defer t.progress.Clear()
+
 	t.noteResults(files)
 	t.noteWarnings(files)
 	if err := query.Wait(); err != nil {
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
+
 	var sync *archive.Sync
 	if u.synced {
 		sync = &archive.Sync{Policy: archive.Initial}
 	}
+
 	err = pipe(func(w io.Writer) error {
 		compressed := chunked.NewWriter(io.MultiWriter(w, t), chunked.SeriesOf(source.Name), known.Chunks)
 		return cmp.Or(t.packCode(compressed, sync, files), compressed.Close())
@@ -123,12 +131,14 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 		r.Upload, err = cl.Upload(ctx, archive)
 		return err
 	})
+
 	if err != nil {
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
 	if u.setup != nil && u.setup.Inputs.Digest(files.Tree()) != u.setup.Digest {
 		return model.Errorf(model.CodeConflict, "a file that the setup uses changed during the upload").Advise("Run the same command again")
 	}
+
 	r.WorkDir = source.Name
 	u.origin = &folder.Origin{Dir: source.Path, Followed: followed}
 	return nil
@@ -170,6 +180,7 @@ func checkFollowed(env local.Env, root *folder.Folder, dirs []string) (resolved 
 		} else if err != nil {
 			return nil, err
 		}
+
 		if !root.Contains(dir) {
 			return nil, cli.Usagef("%s can't follow links into %s, which is outside %s", berthFileName, dir, root.Path).
 				Advise("To upload those files anyway, pass --follow-links DIRECTORY")
@@ -200,10 +211,12 @@ func (u *uploadFlags) open(env local.Env) (*archive.Source, error) {
 	if dir == filepath.Dir(dir) {
 		return nil, cli.Usagef("can't upload the entire filesystem (%s)", u.dir)
 	}
+
 	open := os.OpenRoot
 	if u.confinedTo != nil {
 		open = func(string) (*os.Root, error) { return u.confinedTo.OpenDir(u.dir) }
 	}
+
 	root, err := open(dir)
 	if errors.Is(err, folder.ErrOutside) {
 		return nil, cli.Usagef("%s can only upload from its own directory: %v", berthFileName, err).

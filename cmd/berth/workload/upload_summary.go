@@ -26,8 +26,10 @@ func (u *uploadFlags) summarize(env local.Env) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	source := files.Sources[0]
 	defer source.Root.Close()
+
 	var done archive.Stats
 	var private, hidden, top []string
 	for _, e := range files.Entries {
@@ -35,6 +37,7 @@ func (u *uploadFlags) summarize(env local.Env) (string, error) {
 			done.Files++
 			done.Bytes += e.Info.Size()
 		}
+
 		switch name := path.Base(e.Name); {
 		case secretFileName.MatchString(name):
 			private = append(private, e.Name)
@@ -46,6 +49,7 @@ func (u *uploadFlags) summarize(env local.Env) (string, error) {
 			top = append(top, e.Name)
 		}
 	}
+
 	return fmt.Sprintf("%d (%s) from %s: %s", done.Files, words.Bytes(done.Bytes), source.Path,
 		summarizeNames(slices.Concat(private, hidden, top))), nil
 }
@@ -92,12 +96,14 @@ func mayHaveSecrets(env local.Env, place string) bool {
 	if resolved, err := platform.ResolveLinks(home); err == nil {
 		home = resolved
 	}
+
 	home, place = folder.FoldName(filepath.ToSlash(home)), folder.FoldName(filepath.ToSlash(place))
 	dir := strings.TrimSuffix(place, "/") + "/"
 	private := []string{
 		home + "/.", home + "/library/", home + "/appdata/", // macOS and Windows have keys and cookies in the last two
 		"/system/", "//", // below these, macOS and Windows have second paths of the home directory
 	}
+
 	isPrivate := slices.ContainsFunc(private, func(prefix string) bool { return strings.HasPrefix(dir, prefix) })
 	hasSecretName := path.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), secretFileName.MatchString)
 	return strings.HasPrefix(home+"/", dir) || isPrivate || hasSecretName

@@ -40,6 +40,7 @@ To run a single command, use berth exec. To connect an editor, see berth ssh-con
 			return runExec(c.Context(), a, cl, args[0], loginShell, e)
 		}),
 	}
+
 	e.addUserFlag(c)
 	return c
 }

@@ -108,6 +108,7 @@ func lastBackupText(v *model.Volume) string {
 	} else if !v.ResultsBackupAt.IsZero() {
 		text += "; results backed up " + output.Time(v.ResultsBackupAt)
 	}
+
 	switch {
 	case v.BackupProblem != "":
 		text += "; next backup is overdue: " + v.BackupProblem
@@ -130,10 +131,12 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	if i.Volume == "" {
 		return sections
 	}
+
 	v, err := n.Volume(i.Volume)
 	if err != nil || !v.MayHaveData() {
 		return sections
 	}
+
 	return append(sections, output.Section{
 		Label: "Volume state",
 		Text:  volumeState(v) + " (on " + n.Node(v.Node) + ")",
@@ -286,6 +289,7 @@ func volumeNames(volumes []model.Volume) []string {
 			detached[v.Name]++
 		}
 	}
+
 	return output.Map(volumes, func(v model.Volume) string {
 		if v.Detached && detached[v.Name] > 1 || v.ShowsBackup != "" {
 			return v.ID

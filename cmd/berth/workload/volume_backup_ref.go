@@ -79,14 +79,17 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	if err != nil {
 		return err
 	}
+
 	first, last, invalid := quantity.ParsePeriod(when, time.Now())
 	all = slices.DeleteFunc(all, func(c model.Backup) bool {
 		return c.ID != model.CanonicalID(when) && (invalid != nil || c.CreatedAt.Before(first) || c.CreatedAt.After(last))
 	})
+
 	if len(all) != 1 {
 		return cli.Usagef("%s must match exactly one backup (found %d)", ref, len(all)).
 			Advise("To list backups and their IDs: `berth volume backups %s -o wide`", name)
 	}
+
 	at := words.ExactTime(all[0].CreatedAt)
 	if err := a.ConfirmOnTerminal("Delete the backup of %s from %s?", name, at); err != nil {
 		return err
@@ -94,6 +97,7 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	if err := cl.Backups.Delete(ctx, all[0].ID); err != nil {
 		return err
 	}
+
 	a.PrintLine("Deleting the backup of %s from %s", name, at)
 	return nil
 }

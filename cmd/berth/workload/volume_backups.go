@@ -27,6 +27,7 @@ every stop.`,
 			if err != nil {
 				return err
 			}
+
 			a.PrintNote("Backing up %s to %s", args[0], storeText(cli.NewNameResolver(c.Context(), cl), made))
 			if made, err = cl.WaitForBackup(c.Context(), made); c.Context().Err() != nil {
 				return message.Errorf("interrupted").
@@ -34,6 +35,7 @@ every stop.`,
 			} else if err != nil {
 				return err
 			}
+
 			return a.PrintResult(made, made.ID, "Backed up %s as of %s (%s of new data)",
 				args[0], words.ExactTime(made.CreatedAt), words.Size(made.StoredMiB))
 		}),
@@ -145,15 +147,18 @@ func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref strin
 	if err != nil {
 		return nil, err
 	}
+
 	name, _, _ := cutWhen(ref)
 	instance := name
 	if v := volumeWithID(ctx, cl, name); v != nil {
 		instance = v.Instance
 	}
+
 	var inst *model.Instance
 	if err = confirmSecondCopy(ctx, a, cl, instance); err == nil {
 		inst, err = cl.RestoreVolume(ctx, instance, from.ID)
 	}
+
 	if model.CodeOf(err) == model.CodeNotFound {
 		err = model.Errorf(model.CodeNotFound, "can't restore %s: the instance was deleted", name).
 			Advise("To create a new one from the backup: `berth up NAME --template TEMPLATE --volume %s@%s`", name, from.ID)

@@ -47,6 +47,7 @@ berth start moves a volume automatically if the instance can start much sooner e
 func waitForVolume(ctx context.Context, a *cli.App, cl *client.Client, v *model.Volume) (*model.Volume, error) {
 	p := a.NewProgress()
 	defer p.Clear()
+
 	moved, err := cl.WaitMoved(ctx, v, func(v *model.Volume) {
 		bar := ""
 		if p.IsLive {
@@ -54,6 +55,7 @@ func waitForVolume(ctx context.Context, a *cli.App, cl *client.Client, v *model.
 		}
 		p.Show(v.Name + ": " + bar + v.Message)
 	})
+
 	if ctx.Err() != nil {
 		return nil, message.Errorf("interrupted").
 			Advise("The data is still being copied in the background. To check on it: `berth volume get %s`", v.ID)

@@ -13,6 +13,7 @@ func (h *Host) runCommand(c *container, args []string) (output string, code int)
 	if len(args) == 0 {
 		return "", 0
 	}
+
 	switch args[0] {
 	case "cat":
 		return h.runCat(c, pathArgument(c, args))

@@ -51,6 +51,7 @@ func (h *Host) reportIdleVolumes(ctx context.Context, changes []model.RunReport)
 			}
 		}
 	}
+
 	if len(r.Volumes) == 0 {
 		return nil
 	}

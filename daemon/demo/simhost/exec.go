@@ -22,6 +22,7 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 	case !ok:
 		return 0, model.Errorf(model.CodeConflict, "run %s has no container", run)
 	}
+
 	if streams.Stdin == nil {
 		streams.Stdin = strings.NewReader("")
 	}
@@ -31,14 +32,17 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 	if spec.IsKeptTerminal() {
 		return 0, h.runKeptTerminal(ctx, &c, spec, streams)
 	}
+
 	args, interactive := unwrapShell(spec.Command)
 	if interactive {
 		return 0, h.runShell(ctx, &c, spec.Size, streams)
 	}
+
 	output, code := h.runCommand(&c, args)
 	if spec.Terminal {
 		output = strings.ReplaceAll(output, "\n", "\r\n")
 	}
+
 	_, err = io.WriteString(streams.Stdout, output)
 	return code, err
 }

@@ -34,6 +34,7 @@ func (h *Host) filesOf(c *container) files {
 			"with open(os.environ[\"BERTH_RESULTS\"] + \"/metrics.json\", \"a\") as metrics:\n" +
 			"    print(json.dumps({\"step\": 0, \"val_loss\": 3.9}), file=metrics)\n",
 	}
+
 	if c.hasMetrics() {
 		all[runtime.ResultsPath+"/metrics.json"] = c.metricsAt(c.ageAt(h.Now()))
 	} else {
@@ -83,6 +84,7 @@ func (h *Host) ListFiles(_ context.Context, run, name string) (*listing.Listing,
 	if err != nil {
 		return nil, err
 	}
+
 	describe := func(name string) listing.File {
 		if text, isFile := all[name]; isFile {
 			return listing.File{
@@ -95,6 +97,7 @@ func (h *Host) ListFiles(_ context.Context, run, name string) (*listing.Listing,
 		}
 		return listing.File{Name: path.Base(name), Type: listing.TypeDirectory, Mode: "0755", ModifiedAt: c.started}
 	}
+
 	l := &listing.Listing{File: describe(name), Path: name}
 	for _, entry := range all.entries(name) {
 		l.Entries = append(l.Entries, describe(path.Join(name, entry)))
@@ -109,6 +112,7 @@ func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error 
 	if err != nil {
 		return err
 	}
+
 	archive := tar.NewWriter(w)
 	if _, isFile := all[name]; !isFile && name != "/" {
 		err = archive.WriteHeader(&tar.Header{
@@ -118,6 +122,7 @@ func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error 
 			ModTime:  c.started,
 		})
 	}
+
 	for _, p := range all.below(name) {
 		header := &tar.Header{
 			Name:    strings.TrimPrefix(p[len(path.Dir(name)):], "/"),

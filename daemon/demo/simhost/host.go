@@ -75,6 +75,7 @@ func Boot(ctx context.Context, c Config) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	h := &Host{
 		Config:     c,
 		model:      sim.Model,
@@ -82,13 +83,16 @@ func Boot(ctx context.Context, c Config) (*Host, error) {
 		cleared:    map[string]gpu.Epoch{},
 		containers: map[string]container{},
 	}
+
 	if h.inventory, err = simulated.New(c.ID, sim).Inventory(ctx); err != nil {
 		return nil, err
 	}
+
 	var images []model.NodeImage
 	for _, reference := range c.Images {
 		images = append(images, imageOf(reference))
 	}
+
 	const storageMiB = 28 << 20
 	return h, h.report(ctx, &model.Report{
 		Facts: &model.NodeFacts{
@@ -177,6 +181,7 @@ func (h *Host) Step(ctx context.Context) error {
 	if view.Node(h.ID) == nil {
 		return nil // the user of the demo has removed the host
 	}
+
 	r := h.followOrders(view)
 	beat := model.Heartbeat{Node: h.ID, Stamp: h.stamp()}
 	var idle []model.RunIdle
@@ -184,25 +189,30 @@ func (h *Host) Step(ctx context.Context) error {
 		if awaitsVolume(view, run) {
 			continue
 		}
+
 		c, hasStarted := h.container(run.ID)
 		if !hasStarted && run.Phase.IsActive() {
 			c = h.start(view, run, r)
 		}
+
 		if end := h.findEnd(view, run, &c); end != nil {
 			h.end(run, c, end, r)
 			continue
 		}
+
 		age := c.ageAt(h.Now())
 		lifetime := model.RunLifetime{Run: run.ID, LivedMS: age.Milliseconds(), Unused: c.unusedTime(age)}
 		if lease := view.Meter(run.ID).Lease; lease.IsDeadline {
 			lifetime.EndMS = lease.End.BoottimeMS
 		}
+
 		beat.Runs = append(beat.Runs, lifetime)
 		if isIdle := c.needsIdleWarning(run, age); isIdle != run.IsIdle() && len(idle) < model.MaxReportChanges {
 			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: isIdle})
 			r.Idle = &idle
 		}
 	}
+
 	h.Heartbeat(beat)
 	if len(r.Runs)+len(r.Released)+len(r.Volumes)+len(r.Expired)+len(r.Health)+len(idle) == 0 {
 		return nil
@@ -217,9 +227,11 @@ func (h *Host) followOrders(view state.View) *model.Report {
 	for _, id := range orders.PurgeVolumes {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: id, Deleted: true})
 	}
+
 	for _, trim := range orders.TrimVolumes {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: trim.Volume, TrimIndex: trim.Index, IdleMiB: 1})
 	}
+
 	r.Expired = orders.DeleteLogs
 	for uuid, epoch := range orders.ClearedDevices {
 		if h.cleared[uuid] != epoch {
@@ -227,6 +239,7 @@ func (h *Host) followOrders(view state.View) *model.Report {
 			r.Health = append(r.Health, model.DeviceHealth{Device: uuid, Health: gpu.Healthy})
 		}
 	}
+
 	for _, uuid := range slices.Sorted(maps.Keys(orders.RepairOrders)) {
 		order := orders.RepairOrders[uuid]
 		r.Health = append(r.Health, model.DeviceHealth{
@@ -263,6 +276,7 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 	if inst := view.Instance(run.Instance); inst != nil {
 		c.name = inst.Name
 	}
+
 	c.seed = seedOf(c.name)
 	r.Runs = append(r.Runs, model.RunReport{
 		Run:     run.ID,
@@ -278,11 +292,14 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 			Reason:  "running",
 			Message: model.MessageRunning,
 		})
+
 	if v := view.AssignedVolume(run); v != nil {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.ID, OnDisk: true})
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	maps.DeleteFunc(h.containers, func(id string, _ container) bool { return view.Run(id) == nil })
 	h.containers[run.ID] = c
 	return c
@@ -298,6 +315,7 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 		}
 		return &model.RunReport{Phase: phase, Reason: model.ReasonExited, ExitCode: &code, Message: text}
 	}
+
 	if run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
 		return &model.RunReport{
 			Phase:   model.PhaseStopped,
@@ -305,6 +323,7 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 			Message: cmp.Or(run.StopMessage, "stopped"),
 		}
 	}
+
 	switch lease := view.Meter(run.ID).Lease; {
 	case slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return view.Device(d.UUID).Problem().Severity.IsBroken() }):
 		c.finalLogLine = "RuntimeError: CUDA error: uncorrectable ECC error encountered"
@@ -345,6 +364,7 @@ func (h *Host) end(run *model.Run, c container, end *model.RunReport, r *model.R
 		h.containers[run.ID] = c
 		h.mu.Unlock()
 	}
+
 	for _, d := range run.Devices {
 		r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
 	}
@@ -365,6 +385,7 @@ func (h *Host) NextEvent() (next time.Time) {
 		for _, span := range c.Idle {
 			ages = append(ages, span.From+max(0, run.Spec.IdleWarningAfter()))
 		}
+
 		for _, age := range ages {
 			if at := c.started.Add(age); at.After(now) && (next.IsZero() || at.Before(next)) {
 				next = at

@@ -31,6 +31,7 @@ func (c *container) logAt(now time.Time) []logLine {
 	if c.Pattern != Interactive {
 		lines = append(lines, logLine{0, "$ " + strings.Join(c.run.Spec.Command, " ")})
 	}
+
 	age := c.ageAt(now)
 	interval := c.logInterval()
 	for at := interval; at <= age && c.Pattern != Command; at += interval {
@@ -38,6 +39,7 @@ func (c *container) logAt(now time.Time) []logLine {
 			lines = append(lines, logLine{at, c.logText(at, int(at/interval))})
 		}
 	}
+
 	if c.finalLogLine != "" {
 		lines = append(lines, logLine{age, c.finalLogLine})
 	}
@@ -49,12 +51,14 @@ func (c *container) logText(age time.Duration, number int) string {
 	if c.Pattern == Serving {
 		return fmt.Sprintf("INFO POST /v1/chat/completions 200 in %.1fs", 1+20*chance)
 	}
+
 	if !c.hasMetrics() {
 		if chance < 0.3 {
 			return "INFO Saving file at /analysis.ipynb"
 		}
 		return fmt.Sprintf("INFO Cell %d finished in %.1fs", number, 110*noise(c.seed, number))
 	}
+
 	progress := c.progressAt(age)
 	step := int(progress * trainingSteps)
 	switch {
@@ -63,6 +67,7 @@ func (c *container) logText(age time.Duration, number int) string {
 	case number%50 == 0:
 		return fmt.Sprintf("INFO step %d: saved checkpoints/%d.pt", step, step)
 	}
+
 	return fmt.Sprintf("INFO step %d/%d  loss %.4f  %.0f samples/s",
 		step, trainingSteps, c.lossAt(progress), 1900*c.loadAt(age, 0)*float64(max(1, len(c.run.Devices))))
 }
@@ -81,9 +86,11 @@ func (h *Host) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Wr
 			}
 			written = len(lines)
 		}
+
 		if r := h.Cluster.View().Run(run); !spec.Follow || !c.ended.IsZero() || !hasStarted && (r == nil || r.Phase.IsTerminal()) {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -100,6 +107,7 @@ func (c *container) formatLog(lines []logLine, first int, spec model.LogSpec) []
 		if i < first || at.Before(spec.Since) {
 			continue
 		}
+
 		if spec.LineNumbers {
 			fmt.Fprint(&text, i+1, " ")
 		}

@@ -75,6 +75,7 @@ func (p Program) WithParameters(values map[string]string) Program {
 	if !(rate > 0 && rate < 10 && decay >= 0 && decay < 10) {
 		return p
 	}
+
 	p.extraLoss = 0.01 + 0.52*math.Pow(math.Log10(rate/3.6e-4), 2) + 9*(decay-0.09)*(decay-0.09)
 	if rate >= 2e-3 && decay == 0 {
 		p.Length = p.Length / 4
@@ -129,6 +130,7 @@ func (c *container) loadAt(age time.Duration, index int) float64 {
 	if _, idle := c.idleSpanAt(age); idle {
 		return 0
 	}
+
 	jitter := wave(c.seed+uint64(index), age, 25*time.Second) // #nosec G115 -- not negative
 	switch c.Pattern {
 	case Training:

@@ -34,6 +34,7 @@ func (h *Host) measureGPU(containers []container, index int, at time.Time) gpu.S
 			r.IdleSince = c.started.Add(span.From)
 		}
 	}
+
 	r.Values = h.model.Values(r.UUID, load, memory)
 	return r
 }
@@ -82,6 +83,7 @@ func (h *Host) Record(history *gpuhistory.Store, from, until time.Time) {
 		}
 		history.AddLoad(load)
 	}
+
 	for _, c := range containers {
 		for _, index := range h.indexesOf(&c) {
 			for _, s := range c.Idle {
@@ -125,16 +127,19 @@ func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistor
 	if !isRun && index < 0 {
 		return history, nil
 	}
+
 	var indexes []int
 	if isRun {
 		indexes = h.indexesOf(&c)
 	}
+
 	for _, i := range indexes {
 		history.GPUs = append(history.GPUs, model.DeviceHistory{
 			UUID:   h.inventory.Devices[i].UUID,
 			Values: model.MetricSeries{},
 		})
 	}
+
 	for at := from; !at.After(now); at = at.Add(interval) {
 		switch {
 		case !isRun:
@@ -144,6 +149,7 @@ func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistor
 		default:
 			appendValues(history.Values, measureContainer(&c, at))
 		}
+
 		for n, i := range indexes {
 			appendValues(history.GPUs[n].Values, h.measureGPU(containers, i, at).Values)
 		}

@@ -47,12 +47,14 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 	if e.Code != nvlinkXid || capability != hopperCapability || details.LinkRegisters == [7]uint32{} {
 		return
 	}
+
 	var fabricReset, linkFault, other uint32
 	for i, register := range details.LinkRegisters {
 		fabricReset |= register & fabricResetBits[i]
 		linkFault |= register & linkFaultBits[i]
 		other |= register &^ harmlessLinkBits[i]
 	}
+
 	switch {
 	case fabricReset != 0:
 		e.Fault = xidFault{gpu.Broken, "NVLink fabric needs a reset", adviceReboot}.of(e.Code, index)

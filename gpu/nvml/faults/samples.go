@@ -118,11 +118,13 @@ func fabricFault(v values, index int) gpu.Fault {
 	} else if mask>>8&0xf > 1 { // bits 8 to 11 rate the configuration; 0: not supported, 1: correct
 		problem = "is misconfigured"
 	}
+
 	for _, p := range fabricProblems {
 		if problem == "" && mask>>p.shift&3 == 1 {
 			problem = p.text
 		}
 	}
+
 	if problem == "" {
 		return gpu.Fault{}
 	}
@@ -157,17 +159,21 @@ func noticesOf(v values, index int) (notices []gpu.Notice) {
 			notices = append(notices, gpu.Notice{Reason: reason, Text: newText(finding, do, index)})
 		}
 	}
+
 	width := v[gpu.PCIeWidth]
 	normal := v[gpu.PCIeMaxWidth]
 	add(width > 0 && width < normal, gpu.ReasonPCIeNarrow,
 		fmt.Sprintf("PCIe link is running at x%.0f instead of x%.0f, which slows GPU transfers", width, normal),
 		"Power off the node and reseat the card and its riser")
+
 	add(uint64(v[gpu.ThrottleReasons])&gpu.ThrottledByHeat != 0, gpu.ReasonTooHot, "GPU is thermally throttled", checkCooling)
 	add(v[gpu.ComputeMode] == gpu.ComputeExclusive, gpu.ReasonExclusiveProcess,
 		"compute mode is set to Exclusive Process, so runs can't share the GPU", adviceDefaultMode.text)
+
 	add(v[gpu.ECCUncorrected] > 0, gpu.ReasonMemoryErrors, "uncorrectable memory errors since the driver was loaded", adviceResetLater.text)
 	add(v[gpu.RetiredPagesUncorrected] > maxUncorrectedPages || v[gpu.RemappedRowsUncorrected] >= maxUncorrectedRows, gpu.ReasonMemoryWear,
 		"many memory pages or rows were retired after uncorrectable errors", "Ask your vendor to run field diagnostics")
+
 	// The advice doesn't name berth admin device repair: that command reboots only for a fault, and this is a notice.
 	add(v[gpu.RepairPending] == 1, "spare_pending", "memory channel or compute unit repair is pending",
 		"Drain and reboot the node when convenient")

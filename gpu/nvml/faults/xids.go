@@ -116,6 +116,7 @@ func JudgeEvent(e *gpu.Event, index int) {
 	if e.Kind != gpu.EventError {
 		return
 	}
+
 	e.HasNewAction, e.IfRepeated = e.Code == newActionXid, repetitionNotice(e.Code, index)
 	program := programErrors[e.Code]
 	if slices.Contains(rareProgramErrors, e.Code) {
@@ -124,11 +125,13 @@ func JudgeEvent(e *gpu.Event, index int) {
 	if program != "" {
 		e.ProgramError = gpu.Fault{Reason: xidReason(e.Code), Text: message.Plain(withXid(program, e.Code))}
 	}
+
 	fault, isFault := xidFaults[e.Code]
 	if isFault {
 		e.Fault = fault.of(e.Code, index)
 		e.MayBeOfGraphics = e.Code == contextSwitchXid
 	}
+
 	if notice, ok := xidNotices[e.Code]; ok {
 		e.Notice = notice.of(e.Code, index)
 	} else if program == "" && !isFault && !slices.Contains(harmlessXids, e.Code) {

@@ -48,11 +48,13 @@ func (l *Log) Read() (Batch, error) {
 	if batch.IsOld {
 		limit = maxFirstRecords
 	}
+
 	first := l.next
 	end := l.next
 	if first == endOfLog {
 		end = 0
 	}
+
 	for range limit {
 		r, ok, err := l.reader.next()
 		if err != nil {
@@ -61,10 +63,12 @@ func (l *Log) Read() (Batch, error) {
 		if !ok {
 			break
 		}
+
 		end = max(end, r.sequence+1)
 		if r.sequence < first {
 			continue
 		}
+
 		switch report := l.parser.parse(r.text); report.Kind {
 		case driverLoaded:
 			batch.Reports = nil
@@ -72,6 +76,7 @@ func (l *Log) Read() (Batch, error) {
 			batch.Reports = append(batch.Reports, report)
 		}
 	}
+
 	batch.HasGap = l.reader.hasGap
 	l.next = end
 	l.isRead = true

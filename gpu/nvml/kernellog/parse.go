@@ -64,6 +64,7 @@ func (p *parser) parse(text []byte) Report {
 	if !bytes.HasPrefix(text, []byte("NVRM: ")) && !bytes.HasPrefix(text, []byte("nvidia-nvswitch")) {
 		return Report{}
 	}
+
 	if m := xidPattern.FindSubmatch(text); m != nil {
 		r := Report{
 			Kind:            Xid,
@@ -72,11 +73,13 @@ func (p *parser) parse(text []byte) Report {
 			ComputeInstance: number(m[5]),
 			Code:            code(m[6]),
 		}
+
 		if faults.NeedsDetails(r.Code) {
 			r.Details = parseDetails(string(text))
 		}
 		return r
 	}
+
 	if m := sxidPattern.FindSubmatch(text); m != nil {
 		return Report{Kind: FatalSXid, Address: address(m), Code: code(m[4]), Port: number(m[5])}
 	}
@@ -93,6 +96,7 @@ func (p *parser) parseOffTheBus(text []byte) Report {
 	if !bytes.Contains(text, []byte("fallen off the bus")) {
 		return Report{}
 	}
+
 	records := p.unfinished
 	p.unfinished = nil
 	for first := len(records) - 1; first >= 0; first-- {

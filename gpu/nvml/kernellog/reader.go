@@ -48,6 +48,7 @@ func (r *reader) next() (_ record, ok bool, _ error) {
 			}
 			continue
 		}
+
 		kept := copy(r.buffer, r.unread) % bufferSize // a line that fills the buffer is dropped
 		n, err := r.read(r.fd, r.buffer[kept:])
 		r.unread = r.buffer[:kept+max(n, 0)]

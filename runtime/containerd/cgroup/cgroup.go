@@ -48,6 +48,7 @@ func (c FS) Dirs(path string) (dirs []string) {
 		}
 		return []string{dir}
 	}
+
 	// Controllers that are mounted together have several names. The duplicates are harmless.
 	controllers, _ := os.ReadDir(c.Root)
 	for _, controller := range controllers {
@@ -70,6 +71,7 @@ func (c FS) tree(path string) (dirs []string) {
 			dirs = append(dirs, dir)
 			continue
 		}
+
 		_ = filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
 			if err == nil && entry.IsDir() {
 				dirs = append(dirs, name)
@@ -92,6 +94,7 @@ func (c FS) Processes(path string) []int {
 			}
 		}
 	}
+
 	slices.Sort(pids)
 	return slices.Compact(pids)
 }
@@ -103,11 +106,13 @@ func (c FS) Kill(ctx context.Context, path string) error {
 	if err := checkNotRoot(path); err != nil {
 		return err
 	}
+
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
 		pids := c.Processes(path)
 		if len(pids) == 0 {
 			return nil
 		}
+
 		if !c.killWithFile(path) {
 			for _, pid := range pids {
 				_ = unix.Kill(pid, unix.SIGKILL)
@@ -115,6 +120,7 @@ func (c FS) Kill(ctx context.Context, path string) error {
 			// In cgroup v1, frozen processes receive no signal.
 			_ = c.Freeze(path, false)
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("cgroup %s isn't empty after SIGKILL (%d left, including PID %d): %w", path, len(pids), pids[0], context.Cause(ctx))

@@ -34,6 +34,7 @@ func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (
 	if both := all.Intersection(offered); !both.IsEmpty() {
 		all = both
 	}
+
 	if err == nil {
 		siblings, host := c.otherClaims(path, all)
 		chosen := chooseCores(milli, all, near, coreLoads(siblings), coreLoads(host))
@@ -41,6 +42,7 @@ func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (
 			return chosen, nil
 		}
 	}
+
 	if errors.Is(err, fs.ErrNotExist) {
 		return offered, nil
 	}
@@ -74,6 +76,7 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 		if err != nil || group == path { // err: the cgroup was removed, or neither it nor its children have the controller
 			return
 		}
+
 		if !cores.IsEmpty() && !all.IsSubsetOf(cores) {
 			if processes, _ := os.ReadFile(c.file("cpuset", group, "cgroup.procs")); len(processes) > 0 {
 				found := claim{cores, c.cpuLimit(group)}
@@ -83,6 +86,7 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 				}
 			}
 		}
+
 		entries, _ := os.ReadDir(c.file("cpuset", group, ""))
 		for _, entry := range entries {
 			if entry.IsDir() {
@@ -90,6 +94,7 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 			}
 		}
 	}
+
 	visit("/")
 	return siblings, host
 }
@@ -104,6 +109,7 @@ func coreLoads(claims []claim) map[int]int64 {
 			users[core]++
 		}
 	}
+
 	for _, c := range claims {
 		cores := c.cores.List()
 		left := c.milli
@@ -133,6 +139,7 @@ func chooseCores(milli int64, all, near cpuset.CPUSet, siblingLoads, hostLoads m
 			}
 			return 1
 		}
+
 		best := slices.MinFunc(free, func(a, b int) int {
 			return cmp.Or(
 				cmp.Compare(overload(siblingLoads[a]), overload(siblingLoads[b])),
@@ -141,6 +148,7 @@ func chooseCores(milli int64, all, near cpuset.CPUSet, siblingLoads, hostLoads m
 				cmp.Compare(hostLoads[b], hostLoads[a]),
 				a-b)
 		})
+
 		chosen = append(chosen, best)
 		free = slices.DeleteFunc(free, func(core int) bool { return core == best })
 	}

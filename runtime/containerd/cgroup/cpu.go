@@ -49,11 +49,13 @@ func (c FS) setCFS(path string, quota, period, burst int64) error {
 		burstFile = "cpu.cfs_burst_us"
 		limits = []setting{{"cpu.cfs_period_us", fmt.Sprint(period)}, {"cpu.cfs_quota_us", fmt.Sprint(quota)}}
 	}
+
 	for _, limit := range limits {
 		if err := writeExisting(c.file("cpu", path, limit.file), limit.value); err != nil {
 			return err
 		}
 	}
+
 	err := writeExisting(c.file("cpu", path, burstFile), fmt.Sprint(burst))
 	if errors.Is(err, fs.ErrNotExist) { // an older kernel
 		return nil
@@ -67,11 +69,13 @@ func (c FS) cpuLimit(path string) int64 {
 	if c.Unified {
 		names = []string{"cpu.max"}
 	}
+
 	var text string
 	for _, name := range names {
 		content, _ := os.ReadFile(c.file("cpu", path, name)) // a removed cgroup has no limit
 		text += " " + strings.TrimSpace(string(content))
 	}
+
 	var quota, period int64
 	if _, err := fmt.Sscan(text, &quota, &period); err != nil || quota <= 0 || period <= 0 {
 		return 0

@@ -21,6 +21,7 @@ func (c FS) Usage(path string) runtime.Usage {
 			Written: c.writtenBytes(path),
 		}
 	}
+
 	return runtime.Usage{
 		CPU:     time.Duration(readNumber(c.file("cpuacct", path, "cpuacct.usage"))),
 		Memory:  c.memoryInUse(path, "memory.usage_in_bytes", "total_active_file", "total_inactive_file"),

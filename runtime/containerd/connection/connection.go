@@ -40,12 +40,14 @@ func Open(address string, options ...client.Opt) (*Client, error) {
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", address)
 	}
+
 	c, err := client.New(address, append(options, client.WithExtraDialOpts([]grpc.DialOption{
 		grpc.WithContextDialer(dial),
 		grpc.WithChainUnaryInterceptor(interceptCall),
 		grpc.WithChainStreamInterceptor(interceptStream),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: connectTimeout}),
 	}))...)
+
 	if err != nil {
 		return nil, err
 	}
@@ -59,6 +61,7 @@ func (c *Client) WrapError(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
 	}
+
 	what := fmt.Sprintf(format, args...)
 	err = Native(err)
 	switch {

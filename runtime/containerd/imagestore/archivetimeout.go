@@ -22,6 +22,7 @@ func withIdleTimeout(stream io.Reader) (archive io.Reader, stop func()) {
 			timer := time.AfterFunc(archiveTimeout, func() {
 				in.CloseWithError(fmt.Errorf("no data received for %s", words.Duration(archiveTimeout)))
 			})
+
 			n, err := stream.Read(buffer)
 			timer.Stop()
 			_, failed := in.Write(buffer[:n])

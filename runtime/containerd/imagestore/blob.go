@@ -24,6 +24,7 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 	if err != nil {
 		return oci.BlobPart{}, s.client.WrapError(err, "look up blob %.80q", blob.Digest)
 	}
+
 	unfinished := s.findUnfinished(blob)
 	if found.Digest == "" && unfinished != nil {
 		found = unfinished.parts[digest.Digest(blob.Digest)]
@@ -31,6 +32,7 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 	if found.Digest == "" || offset < 0 || offset > found.Size {
 		return oci.BlobPart{}, missing
 	}
+
 	reader, err := s.client.ContentStore().ReaderAt(ctx, found)
 	switch {
 	case err != nil && unfinished != nil:
@@ -39,6 +41,7 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 		return oci.BlobPart{}, fmt.Errorf("%w: %w", missing, err)
 	}
 	defer reader.Close()
+
 	data := make([]byte, min(oci.MaxBlobPart, found.Size-offset))
 	if _, err := reader.ReadAt(data, offset); err != nil && !errors.Is(err, io.EOF) {
 		return oci.BlobPart{}, s.client.WrapError(err, "read blob %.80q", blob.Digest)

@@ -42,13 +42,16 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 			return err
 		}
 	}
+
 	if _, err := s.ReadConfig(ctx, image); err != nil {
 		return err
 	}
+
 	layers, err := s.readLayers(ctx, image)
 	if err != nil {
 		return err
 	}
+
 	needsRepair := false
 	for _, l := range layers {
 		damaged, err := s.isDamaged(ctx, l, depth)
@@ -60,9 +63,11 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 		}
 		needsRepair = needsRepair || damaged
 	}
+
 	if !needsRepair {
 		return nil
 	}
+
 	ctx, release, err := s.CreateLease(ctx)
 	if err != nil {
 		return err
@@ -80,18 +85,22 @@ func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
 		return err
 	}
 	defer reader.Close()
+
 	if reader.Size() != blob.Size { // a tiny archive must not make this node read huge blobs
 		return nil
 	}
+
 	verifier := blob.Digest.Verifier()
 	_, err = io.CopyBuffer(verifier, content.NewReader(reader), make([]byte, maxWrite))
 	if verifier.Verified() || err != nil && !isLostData(err) {
 		return err
 	}
+
 	s.cfg.Log.Warn("image blob is damaged; deleting it", "blob", blob.Digest)
 	if err := store.Delete(ctx, blob.Digest); err != nil {
 		return err
 	}
+
 	s.collectGarbage(ctx) // otherwise containerd would reuse the file
 	_, err = store.Info(ctx, blob.Digest)
 	return err
@@ -116,10 +125,12 @@ func (s *Store) readLayers(ctx context.Context, image images.Image) (layers []im
 	if err != nil {
 		return nil, err
 	}
+
 	config, err := s.decodeConfig(ctx, manifest.Config)
 	if err != nil {
 		return nil, err
 	}
+
 	chain := identity.ChainIDs(slices.Clone(config.RootFS.DiffIDs))
 	for i := range min(len(chain), len(manifest.Layers)) { // unpacking rejects a mismatch
 		layers = append(layers, imageLayer{manifest.Layers[i], config.RootFS.DiffIDs[i], chain[i].String()})
@@ -135,15 +146,18 @@ func (s *Store) isDamaged(ctx context.Context, l imageLayer, depth runtime.Check
 		return false, err
 	}
 	defer unlock()
+
 	info, dir, err := s.findLayer(ctx, l)
 	if dir == "" {
 		return false, err
 	}
+
 	if depth == runtime.CheckQuick {
 		if sums, err := sumLayer(ctx, dir, false); err == nil && sums[labelListingSum] == info.Labels[labelListingSum] {
 			return false, nil
 		}
 	}
+
 	sums, err := sumLayer(ctx, dir, true)
 	switch {
 	case err != nil && !isLostData(err):

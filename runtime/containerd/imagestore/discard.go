@@ -33,6 +33,7 @@ func (s *Store) DiscardLayers(ctx context.Context) error {
 func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 	s.namesMu.Lock() // an import sets the labels and the name of an image under this lock
 	defer s.namesMu.Unlock()
+
 	store := s.client.ContentStore()
 	found := map[digest.Digest]content.Info{}
 	const hasFirstLayer = `labels."` + layerLabel + `0"` // a filter of containerd
@@ -40,13 +41,16 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 		found[manifest.Digest] = manifest
 		return nil
 	}, hasFirstLayer)
+
 	if err != nil || len(found) == 0 {
 		return false, err
 	}
+
 	stored, err := s.client.ImageService().List(ctx)
 	if err != nil {
 		return false, err
 	}
+
 	inPulled, inImported := map[digest.Digest]bool{}, map[digest.Digest]bool{} // by manifest or index
 	for _, image := range stored {
 		for part := range localParts(ctx, store, image, images.IsIndexType) {
@@ -57,16 +61,19 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 			}
 		}
 	}
+
 	for name, manifest := range found {
 		if !inPulled[name] || inImported[name] {
 			continue
 		}
+
 		var labels []string
 		for label := range manifest.Labels {
 			if strings.HasPrefix(label, layerLabel) {
 				labels = append(labels, "labels."+label)
 			}
 		}
+
 		if _, err := store.Update(ctx, content.Info{Digest: name}, labels...); connection.IgnoreNotFound(err) != nil {
 			return changed, err
 		}

@@ -56,6 +56,7 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := &diskSpace{
 		max:         s.policy.Load().MaxImport,
 		archiveLeft: s.policy.Load().MaxImport,
@@ -64,11 +65,13 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 			return s.unpackedBy(ctx)
 		},
 	}
+
 	for _, path := range roots {
 		var stat unix.Statfs_t
 		if err := m.statfs(path, &stat); err != nil {
 			return nil, fmt.Errorf("check free space on %s: %w", path, err)
 		}
+
 		size := int64(stat.Blocks) * stat.Bsize
 		m.disks = append(m.disks, disk{
 			path:          path,
@@ -97,16 +100,19 @@ func (s *Store) unpackedBy(ctx context.Context) snapshots.Usage {
 	if !hasLease {
 		return unknown
 	}
+
 	resources, err := s.client.LeasesService().ListResources(ctx, leases.Lease{ID: lease})
 	if err != nil {
 		return unknown
 	}
+
 	service := s.client.SnapshotService(Snapshotter)
 	var sum snapshots.Usage
 	for _, resource := range resources {
 		if resource.Type != "snapshots/"+Snapshotter {
 			continue
 		}
+
 		usage, err := service.Usage(ctx, resource.ID)
 		switch {
 		case err == nil:
@@ -143,6 +149,7 @@ func (s *Store) ImageDisk(ctx context.Context) (runtime.DiskUse, error) {
 	if err != nil {
 		return runtime.DiskUse{}, err
 	}
+
 	var fullest runtime.DiskUse
 	for _, root := range roots {
 		var stat unix.Statfs_t
@@ -189,6 +196,7 @@ func (m *diskSpace) check(more int64) error {
 		if err := m.statfs(disk.path, &stat); err != nil {
 			return fmt.Errorf("check free space on %s: %w", disk.path, err)
 		}
+
 		now := freeBytes(&stat)
 		if now-more < disk.keepFree {
 			return message.Errorf("%w: %s has %s free (minimum %s)", runtime.ErrNoSpace, disk.path, words.Bytes(now), words.Bytes(disk.keepFree)).
@@ -211,10 +219,12 @@ func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 	if bytes <= m.max && files <= maxFiles {
 		return nil
 	}
+
 	used := snapshots.Usage{Size: bytes, Inodes: files}
 	if m.unpacked != nil {
 		used = m.unpacked()
 	}
+
 	switch {
 	case used.Size > m.max:
 		return m.newLimitError("unpacked image")
@@ -245,6 +255,7 @@ func (m *diskSpace) watch(ctx context.Context) (watched context.Context, stop fu
 			}
 		}
 	})
+
 	return watched, func() {
 		cancel(nil)
 		watching.Wait()

@@ -61,10 +61,12 @@ func checkedChildren(store content.Store) images.HandlerFunc {
 		if seen[descriptor.Digest] || !manifest && !images.IsIndexType(descriptor.MediaType) {
 			return nil, nil
 		}
+
 		seen[descriptor.Digest] = true
 		if err := checkDocument(ctx, store, descriptor); err != nil {
 			return nil, err
 		}
+
 		children, err := images.Children(ctx, store, descriptor)
 		if err != nil || !manifest {
 			return children, err
@@ -110,6 +112,7 @@ func checkDocument(ctx context.Context, store content.Store, descriptor ocispec.
 	if err := imagearchive.CheckSize("blob "+descriptor.Digest.String(), info.Size); err != nil {
 		return err
 	}
+
 	document, err := content.ReadBlob(ctx, store, descriptor)
 	if err != nil {
 		return err

@@ -39,10 +39,12 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 		if err := p.fetchDocument(ctx, target); err != nil {
 			return nil, err
 		}
+
 		children, err := images.Children(ctx, p.client.ContentStore(), target)
 		if err != nil {
 			return nil, fmt.Errorf("%w: can't parse %s %s: %w", runtime.ErrInvalid, target.MediaType, target.Digest, err)
 		}
+
 		for i := range children {
 			children[i] = registry.PlainDescriptor(children[i])
 			if err := children[i].Digest.Validate(); err != nil || children[i].Size <= 0 {
@@ -50,14 +52,17 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 					runtime.ErrInvalid, target.Digest, children[i].Digest, children[i].Size)
 			}
 		}
+
 		if images.IsManifestType(target.MediaType) {
 			found.children[target.Digest] = children
 			return found, p.checkManifest(ctx, found, children)
 		}
+
 		child, err := chooseManifest(children)
 		if err != nil {
 			return nil, err
 		}
+
 		found.children[target.Digest] = []ocispec.Descriptor{child}
 		target = child
 	}
@@ -81,6 +86,7 @@ func chooseManifest(children []ocispec.Descriptor) (ocispec.Descriptor, error) {
 			has = append(has, fmt.Sprintf("%.60s", platforms.Format(*child.Platform)))
 		}
 	}
+
 	if best == nil {
 		return ocispec.Descriptor{}, newPlatformError(strings.Join(has[:min(len(has), 16)], ", "))
 	}
@@ -107,6 +113,7 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 	if err := p.fetchDocument(ctx, config); err != nil {
 		return err
 	}
+
 	image, err := p.decodeConfig(ctx, config)
 	if err != nil {
 		return err
@@ -114,6 +121,7 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 	if image.Architecture != "" && !hostPlatform.Match(platforms.Normalize(image.Platform)) {
 		return newPlatformError(fmt.Sprintf("%.60s", platforms.Format(platforms.Normalize(image.Platform))))
 	}
+
 	chain := identity.ChainIDs(slices.Clone(image.RootFS.DiffIDs))
 	var size int64
 	for i, layer := range layers {
@@ -123,6 +131,7 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 		if i >= len(chain) {
 			return fmt.Errorf("%w: layer count mismatch: %d in the manifest, %d in the image config", runtime.ErrInvalid, len(layers), len(chain))
 		}
+
 		found.snapshots[layer.Digest] = chain[i].String()
 		if slices.ContainsFunc(found.layers, func(d ocispec.Descriptor) bool { return d.Digest == layer.Digest }) {
 			continue
@@ -130,6 +139,7 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 		if layer.Size > p.policy.Load().MaxImport-size {
 			return fmt.Errorf("%w: image exceeds the size limit (%s)", runtime.ErrInvalid, words.Bytes(p.policy.Load().MaxImport))
 		}
+
 		size += layer.Size
 		p.meter.addBlob(layer, true)
 		found.layers = append(found.layers, layer)
@@ -159,10 +169,13 @@ func (p *pull) fetchAndUnpack(ctx context.Context, image images.Image, found *im
 	if err := space.check(p.missingSize(ctx, found)); err != nil {
 		return err
 	}
+
 	watched, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	watched, stop := space.watch(watched)
 	defer stop()
+
 	var fetched atomic.Int64
 	applier := &limitedApplier{Applier: p.client.DiffService(), limit: p.UnpackTimeout, fail: fail}
 	err = p.unpackLayers(watched, image, applier, func(ctx context.Context, layer ocispec.Descriptor) error {
@@ -175,6 +188,7 @@ func (p *pull) fetchAndUnpack(ctx context.Context, image images.Image, found *im
 		}
 		return err
 	})
+
 	if err == nil {
 		for _, layer := range found.layers {
 			p.meter.setDone(layer.Digest, layer.Size) // also for layers that were unpacked already and not fetched

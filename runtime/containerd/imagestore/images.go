@@ -31,6 +31,7 @@ func (s *Store) Images(ctx context.Context) ([]runtime.Image, error) {
 	if err != nil {
 		return nil, s.client.WrapError(err, "list images")
 	}
+
 	list := make([]runtime.Image, 0, len(stored))
 	for _, image := range stored {
 		described, err := s.describeImage(ctx, image)

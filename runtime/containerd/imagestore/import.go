@@ -28,28 +28,35 @@ func (s *Store) Import(ctx context.Context, stream io.Reader, name string, neede
 			return s.readArchive(ctx, stream, name, space.reserve)
 		})
 	}
+
 	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
+
 	archive, stopReading := withIdleTimeout(stream)
 	defer stopReading()
+
 	ctx, release, err := s.CreateLease(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
+
 	space, err := s.newDiskSpace(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	watched, stop := space.watch(ctx)
 	defer stop()
+
 	found, err := s.readArchive(watched, archive, name, space.reserve)
 	if err != nil {
 		return nil, limitOrError(ctx, watched, err)
 	}
+
 	result, err := s.completeImages(watched, found)
 	if err == nil {
 		err = s.nameImages(watched, found)
@@ -137,6 +144,7 @@ func (s *Store) completeImage(ctx context.Context, image images.Image) (stored r
 	if err == nil {
 		stored, err = s.describeImage(ctx, image)
 	}
+
 	_, name := oci.CutScope(image.Name)
 	switch {
 	case err == nil:
@@ -146,6 +154,7 @@ func (s *Store) completeImage(ctx context.Context, image images.Image) (stored r
 	case errors.Is(err, runtime.ErrInvalid):
 		return runtime.Image{}, fmt.Errorf("image %s: %w", name, err)
 	}
+
 	return runtime.Image{}, fmt.Errorf("%w: image %s is incomplete or doesn't match this node's architecture: %w",
 		runtime.ErrInvalid, name, err)
 }

@@ -31,10 +31,12 @@ func (s replacingStore) Writer(ctx context.Context, options ...content.WriterOpt
 	if !errdefs.IsAlreadyExists(err) {
 		return w, err
 	}
+
 	var wanted content.WriterOpts
 	for _, apply := range options {
 		_ = apply(&wanted) // Writer has accepted the options
 	}
+
 	if connection.IsNotFound(s.images.checkBlob(ctx, wanted.Desc)) {
 		return s.Store.Writer(ctx, options...)
 	}

@@ -97,6 +97,7 @@ func sumLayer(ctx context.Context, dir string, readsContents bool) (map[string]s
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
+
 		fmt.Fprintf(both, "%s\x00%d\x00", path[len(dir):], info.Mode())
 		switch info.Mode().Type() {
 		case fs.ModeSymlink:
@@ -112,6 +113,7 @@ func sumLayer(ctx context.Context, dir string, readsContents bool) (map[string]s
 		}
 		return nil
 	})
+
 	return map[string]string{
 		labelListingSum:  fmt.Sprint(listing.Sum32()),
 		labelContentsSum: fmt.Sprint(contents.Sum32()),

@@ -31,11 +31,13 @@ func (s *Store) createPullLease(ctx context.Context, full string) (leased contex
 	if err != nil {
 		return nil, lease, s.client.WrapError(err, "list containerd leases")
 	}
+
 	lease, err = manager.Create(ctx, leases.WithRandomID(), leases.WithExpiration(pullLeaseDuration),
 		leases.WithLabels(map[string]string{labelPull: full}))
 	if err != nil {
 		return nil, lease, s.client.WrapError(err, "create containerd lease")
 	}
+
 	for _, before := range old {
 		if err := s.moveLease(ctx, before, lease); err != nil {
 			s.cfg.Log.Warn("failed to keep content from an earlier pull; it may be downloaded again", "image", full, "error", err)

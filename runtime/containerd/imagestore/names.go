@@ -21,6 +21,7 @@ import (
 func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
 	s.namesMu.Lock()
 	defer s.namesMu.Unlock()
+
 	for _, image := range found {
 		err := images.Walk(ctx, images.SetChildrenLabels(s.client.ContentStore(), s.storedParts()), image.Target)
 		if err == nil {
@@ -87,6 +88,7 @@ func (s *Store) putImage(ctx context.Context, image images.Image) error {
 func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime.Image, error) {
 	p.namesMu.Lock()
 	defer p.namesMu.Unlock()
+
 	old, err := p.client.ImageService().Get(ctx, image.Name)
 	wasImported := err == nil && !isPulled(old)
 	switch {
@@ -99,6 +101,7 @@ func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime
 	default:
 		err = p.keepPulled(ctx, image)
 	}
+
 	if err == nil {
 		err = p.putImage(ctx, image)
 	}

@@ -45,6 +45,7 @@ func (s *Store) reportProgress(fullName string, own *progressMeter, report func(
 			}
 		}
 	})
+
 	return func() {
 		close(stopping)
 		reporting.Wait()
@@ -55,6 +56,7 @@ func (s *Store) reportProgress(fullName string, own *progressMeter, report func(
 func (m *progressMeter) progress(reference string) oci.PullProgress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	p := oci.PullProgress{Reference: reference, Unpacking: m.unpacking}
 	for _, blob := range m.blobs {
 		p.TotalBytes += blob.size

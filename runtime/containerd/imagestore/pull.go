@@ -47,30 +47,37 @@ func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress f
 		return runtime.Image{}, err
 	}
 	defer remote.Close()
+
 	meter := &progressMeter{blobs: map[digest.Digest]*blobProgress{}}
 	if progress != nil {
 		defer s.reportProgress(remote.FullName, meter, func(m *progressMeter) { progress(m.progress(source.Reference)) })()
 	}
+
 	unlock, err := s.pullLocks.Lock(ctx, remote.FullName)
 	if err != nil {
 		return runtime.Image{}, fmt.Errorf("wait for concurrent pull of image %s: %w", source.Reference, err)
 	}
 	defer unlock()
+
 	s.pullMeters.Store(remote.FullName, meter)
 	defer s.pullMeters.Delete(remote.FullName)
+
 	target, err := remote.Resolve(ctx)
 	if err != nil {
 		return runtime.Image{}, err
 	}
+
 	leased, lease, err := s.createPullLease(ctx, remote.FullName)
 	if err != nil {
 		return runtime.Image{}, err
 	}
+
 	p := &pull{Store: s, source: source, remote: remote, meter: meter}
 	image, err := p.run(leased, target)
 	if err != nil {
 		err = p.explainError(leased, err)
 	}
+
 	switch {
 	case err == nil, errors.Is(err, runtime.ErrInvalid), errors.Is(err, runtime.ErrPlatform), errors.Is(err, runtime.ErrNoSpace):
 		// The image now protects the fetched content, or the content is useless. After other errors, the lease keeps
@@ -96,26 +103,31 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 	if err != nil {
 		return runtime.Image{}, err
 	}
+
 	image := images.Image{
 		Name:   p.remote.StoredName,
 		Target: target,
 		Labels: map[string]string{labelPulled: time.Now().UTC().Format(time.RFC3339)},
 	}
+
 	if p.source.StaysUntilUsed {
 		image.Labels[labelStays] = "true"
 	}
 	if err := p.labelChildren(ctx, image, found); err != nil {
 		return runtime.Image{}, err
 	}
+
 	// Other nodes can read the parts of the image from this node while the pull still runs.
 	done, err := p.addUnfinished(ctx, image, found)
 	if err != nil {
 		return runtime.Image{}, err
 	}
 	defer done()
+
 	if err := p.fetchAndUnpack(ctx, image, found); err != nil {
 		return runtime.Image{}, err
 	}
+
 	if workspace := oci.WorkspaceOf(image.Name); workspace != "" { // a copy of a tenant's imported image counts for the tenant's limits
 		need, err := p.spaceOf(ctx, image)
 		if err == nil {
@@ -126,6 +138,7 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 			return runtime.Image{}, err
 		}
 	}
+
 	stored, err := p.namePulledImage(ctx, image)
 	return stored, p.client.WrapError(err, "store image %s", p.source.Reference)
 }
@@ -136,6 +149,7 @@ func (p *pull) explainError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", what, context.Cause(ctx))
 	}
+
 	for _, class := range []error{
 		runtime.ErrInvalid, runtime.ErrPlatform, runtime.ErrNoSpace, runtime.ErrDenied, runtime.ErrRegistry,
 		runtime.ErrNotFound, runtime.ErrUnavailable,

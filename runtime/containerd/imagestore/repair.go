@@ -23,6 +23,7 @@ func (s *Store) repairLayers(ctx context.Context, image images.Image, applier di
 	if err != nil {
 		return err
 	}
+
 	for _, l := range layers {
 		damaged, err := s.isDamaged(ctx, l, runtime.CheckQuick)
 		if err != nil {
@@ -31,6 +32,7 @@ func (s *Store) repairLayers(ctx context.Context, image images.Image, applier di
 		if !damaged {
 			continue
 		}
+
 		s.cfg.Log.Warn("image layer is damaged; repairing it", "image", image.Name, "layer", l.blob.Digest)
 		if err := s.checkBlob(ctx, l.blob); connection.IgnoreNotFound(err) != nil {
 			return err
@@ -54,20 +56,24 @@ func (s *Store) replaceFiles(ctx context.Context, l imageLayer, applier diff.App
 		return err
 	}
 	defer unlock()
+
 	info, damaged, err := s.findLayer(ctx, l)
 	if err != nil {
 		return err
 	}
+
 	scratch := "repair-" + uuid.NewString()
 	mounts, err := s.snapshotter().Prepare(ctx, scratch, info.Parent)
 	if err != nil {
 		return err
 	}
+
 	if applied, err := applier.Apply(ctx, l.blob, mounts); err != nil {
 		return err
 	} else if applied.Digest != l.diffID { // an image can claim to have another image's layer
 		return fmt.Errorf("%w: layer doesn't match the image config", runtime.ErrInvalid)
 	}
+
 	fresh := writableDir(mounts[0])
 	sums, err := syncAndSum(ctx, fresh)
 	if err != nil {
@@ -76,9 +82,11 @@ func (s *Store) replaceFiles(ctx context.Context, l imageLayer, applier diff.App
 	if err := swapDirs(fresh, damaged); err != nil {
 		return err
 	}
+
 	s.cfg.Repaired()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseDeleteTimeout)
 	defer cancel()
+
 	if err := s.keepWhileMounted(ctx, scratch); err != nil {
 		return err
 	}

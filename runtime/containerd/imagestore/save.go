@@ -36,6 +36,7 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 		if err != nil {
 			return nil, s.client.WrapError(err, "read image %s", base.Name)
 		}
+
 		layer, diffID, err := s.storeLayer(ctx, space, write)
 		if err != nil {
 			return nil, err
@@ -46,13 +47,16 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 		if err := s.completeBase(ctx, parts, spec.Source, space); err != nil {
 			return nil, err
 		}
+
 		parts.config.Config.Env = append(parts.config.Config.Env, spec.Env...) // the last value of a name wins
 		image.Target, err = s.storeDocuments(ctx, parts, layer, diffID)
 		return []images.Image{image}, s.client.WrapError(err, "store manifest")
 	})
+
 	if err != nil {
 		return runtime.Saved{}, err
 	}
+
 	saved.Image = stored[0]
 	return saved, nil
 }
@@ -64,10 +68,12 @@ func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerW
 		return ocispec.Descriptor{}, "", s.client.WrapError(err, "store layer")
 	}
 	defer blob.Close()
+
 	limit := space.left
 	if space.disk.max < limit.Bytes {
 		limit = Limit{space.disk.max, space.disk.newLimitError("new layer")}
 	}
+
 	stored := &blobWriter{store: s, to: blob, space: space, hash: digest.SHA256.Digester()}
 	plain := digest.SHA256.Digester()
 	buffered := bufio.NewWriterSize(stored, maxWrite)
@@ -75,15 +81,18 @@ func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerW
 	if err != nil {
 		return ocispec.Descriptor{}, "", err
 	}
+
 	err = write(ctx, io.MultiWriter(compressed, plain.Hash()), limit)
 	if err := cmp.Or(err, compressed.Close(), buffered.Flush()); err != nil {
 		return ocispec.Descriptor{}, "", err
 	}
+
 	layer := ocispec.Descriptor{
 		MediaType: ocispec.MediaTypeImageLayerZstd,
 		Digest:    stored.hash.Digest(),
 		Size:      stored.size,
 	}
+
 	if err := blob.Commit(ctx, layer.Size, layer.Digest); err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
 		return layer, "", s.client.WrapError(err, "store layer")
 	}
@@ -120,10 +129,12 @@ func (s *Store) storeDocuments(ctx context.Context, base *baseImage, layer ocisp
 			Comment: "saved from an instance",
 		})
 	}
+
 	stored, err := s.storeDocument(ctx, ocispec.MediaTypeImageConfig, config)
 	if err != nil {
 		return stored, err
 	}
+
 	return s.storeDocument(ctx, ocispec.MediaTypeImageManifest, ocispec.Manifest{
 		Versioned: specs.Versioned{SchemaVersion: 2},
 		MediaType: ocispec.MediaTypeImageManifest,

@@ -34,10 +34,12 @@ func (s *Store) leaseBase(ctx context.Context, image images.Image) (*baseImage, 
 	if err != nil {
 		return nil, err
 	}
+
 	manifest, err := images.Manifest(ctx, s.client.ContentStore(), image.Target, hostPlatform)
 	if err != nil {
 		return nil, err
 	}
+
 	base := &baseImage{config: config}
 	for _, layer := range manifest.Layers {
 		base.layers = append(base.layers, registry.PlainDescriptor(layer))
@@ -45,6 +47,7 @@ func (s *Store) leaseBase(ctx context.Context, image images.Image) (*baseImage, 
 			return nil, err
 		}
 	}
+
 	base.files, err = s.client.SnapshotService(Snapshotter).View(ctx, "save-"+uuid.NewString(), identity.ChainID(config.RootFS.DiffIDs).String())
 	return base, err
 }
@@ -80,14 +83,17 @@ func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descrip
 			missing = append(missing, layer)
 		}
 	}
+
 	if len(missing) == 0 {
 		return nil
 	}
+
 	remote, err := s.policy.Load().Registries.Open(ctx, source)
 	if err != nil {
 		return err
 	}
 	defer remote.Close()
+
 	for _, layer := range missing {
 		if err := remote.Fetch(ctx, s.contentStore(), layer, func(int64) {}); err != nil {
 			return err
@@ -102,10 +108,12 @@ func (s *Store) flatten(ctx context.Context, base *baseImage) error {
 	if err != nil {
 		return err
 	}
+
 	info, err := s.client.ContentStore().Info(ctx, layer.Digest)
 	if err != nil {
 		return err
 	}
+
 	diffID, err := digest.Parse(info.Labels[labels.LabelUncompressed])
 	base.layers = []ocispec.Descriptor{registry.PlainDescriptor(layer)}
 	base.config.RootFS.DiffIDs = []digest.Digest{diffID}

@@ -36,12 +36,15 @@ func (s *Store) recordSecrets(ctx context.Context, config *ocispec.Image, layer 
 			return nil, err
 		}
 	}
+
 	if len(scanner.Findings()) == 0 {
 		return nil, nil
 	}
+
 	if config.Config.Labels == nil {
 		config.Config.Labels = map[string]string{}
 	}
+
 	label, err := json.Marshal(scanner.Findings())
 	config.Config.Labels[secretsLabel] = string(label)
 	return scanner.Findings(), err
@@ -53,18 +56,22 @@ func (s *Store) SearchImage(ctx context.Context, image images.Image, search secr
 	if err != nil {
 		return nil, err
 	}
+
 	scanner := newScanner(&config, search)
 	if search.IsEmpty() || len(scanner.Findings()) > 0 {
 		return scanner.Findings(), nil
 	}
+
 	manifest, err := images.Manifest(ctx, s.client.ContentStore(), image.Target, hostPlatform)
 	if err != nil {
 		return nil, err
 	}
+
 	document, err := content.ReadBlob(ctx, s.client.ContentStore(), manifest.Config)
 	if err == nil {
 		err = scanner.Scan(ctx, "the image's environment variables or history", bytes.NewReader(document))
 	}
+
 	for _, layer := range manifest.Layers {
 		if err == nil {
 			err = s.scanLayer(ctx, scanner, layer)

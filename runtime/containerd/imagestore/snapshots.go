@@ -21,13 +21,16 @@ func (s *Store) CreateSnapshot(ctx context.Context, image images.Image, parent s
 	if !connection.IsNotFound(err) {
 		return mounts, err
 	}
+
 	err = s.unpackWithLimits(ctx, image)
 	if errors.Is(err, runtime.ErrNotFound) && isPulled(image) {
 		return nil, errors.Join(err, s.client.ImageService().Delete(ctx, image.Name))
 	}
+
 	if err == nil {
 		err = s.checkLayerSize(ctx, parent) // earlier attempts may have unpacked some layers
 	}
+
 	if err != nil {
 		_ = s.client.SnapshotService(Snapshotter).Remove(ctx, parent) // so that the next use checks again; fails if the layer wasn't unpacked
 		return nil, err
@@ -53,6 +56,7 @@ func (s *Store) layerUsage(ctx context.Context, key string) (sum snapshots.Usage
 		if err != nil {
 			return sum, err
 		}
+
 		sum.Add(usage)
 		info, err := service.Stat(ctx, key)
 		if err != nil {

@@ -33,23 +33,28 @@ func (s *Store) addUnfinished(ctx context.Context, image images.Image, found *im
 	if err != nil {
 		return nil, err
 	}
+
 	pull := &unfinishedImage{
 		digest:    image.Target.Digest,
 		parts:     map[digest.Digest]ocispec.Descriptor{},
 		unpacked:  map[digest.Digest]bool{},
 		namespace: s.cfg.Namespace,
 	}
+
 	for _, root := range roots {
 		pull.ingests = append(pull.ingests, filepath.Join(root, "ingest"))
 	}
+
 	for _, children := range found.children {
 		for _, child := range children {
 			pull.parts[child.Digest] = child
 		}
 	}
+
 	for _, layer := range found.layers {
 		pull.unpacked[layer.Digest] = s.isUnpacked(ctx, found, layer)
 	}
+
 	s.unfinished.Store(pull, nil)
 	return func() { s.unfinished.Delete(pull) }, nil
 }
@@ -78,15 +83,18 @@ func (i *unfinishedImage) read(ctx context.Context, d ocispec.Descriptor, offset
 		return part, err
 	}
 	defer file.Close()
+
 	info, err := file.Stat()
 	if err != nil {
 		return part, fmt.Errorf("stat partial blob: %w", err)
 	}
+
 	part.Data = make([]byte, max(0, min(oci.MaxBlobPart, min(info.Size(), d.Size)-offset)))
 	read, err := file.ReadAt(part.Data, offset)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return part, fmt.Errorf("read partial blob: %w", err)
 	}
+
 	part.Data = part.Data[:read]
 	return part, nil
 }

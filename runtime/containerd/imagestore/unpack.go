@@ -35,15 +35,18 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 	if err := s.repairLayers(ctx, image, applier, fetch); err != nil {
 		return err
 	}
+
 	store := s.client.ContentStore()
 	manifest, err := images.Manifest(ctx, store, image.Target, hostPlatform)
 	if err != nil {
 		return err
 	}
+
 	capabilities, err := s.snapshotterCapabilities(ctx)
 	if err != nil {
 		return err
 	}
+
 	// Without the capability "rebase", which old versions of containerd lack, one layer is unpacked after another.
 	unpacks := min(MaxParallelUnpacks-1, max(2, goruntime.NumCPU())) // plus the largest layer
 	order := &layerOrder{
@@ -52,6 +55,7 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		layers:     manifest.Layers,
 		unpacks:    semaphore.NewWeighted(int64(unpacks)),
 	}
+
 	unpacker, err := unpack.NewUnpacker(ctx, store,
 		unpack.WithUnpackPlatform(unpack.Platform{
 			Platform:                hostPlatform,
@@ -61,9 +65,11 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 			Applier:                 order,
 		}),
 		unpack.WithLimiter(semaphore.NewWeighted(registry.ParallelFetches)), unpack.WithUnpackLimiter(semaphore.NewWeighted(math.MaxInt64)))
+
 	if err != nil {
 		return err
 	}
+
 	handler := images.HandlerFunc(func(ctx context.Context, d ocispec.Descriptor) ([]ocispec.Descriptor, error) {
 		switch {
 		case images.IsManifestType(d.MediaType):
@@ -73,11 +79,13 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		}
 		return nil, nil
 	})
+
 	start := ocispec.Descriptor{
 		MediaType: ocispec.MediaTypeImageManifest,
 		Digest:    image.Target.Digest,
 		Size:      image.Target.Size,
 	}
+
 	err = images.Dispatch(ctx, unpacker.Unpack(handler), nil, start)
 	_, unpackErr := unpacker.Wait()
 	order.wait()
@@ -135,12 +143,15 @@ func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error 
 		return err
 	}
 	defer leave()
+
 	space, err := s.newDiskSpace(ctx)
 	if err != nil {
 		return err
 	}
+
 	watched, stop := s.watchUnpacking(ctx, space)
 	defer stop()
+
 	if err := s.unpack(watched, image); err != nil {
 		return s.unpackError(ctx, watched, image, err)
 	}

@@ -57,28 +57,34 @@ func (s *Store) importForWorkspace(ctx context.Context, scope string, expected [
 		return nil, fmt.Errorf("wait for another import to finish: %w", err)
 	}
 	defer unlock()
+
 	leave, err := acquireSlot(ctx, s.workspaceSlots)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
+
 	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration,
 		fmt.Errorf("%w: import timed out after %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
 	defer cancel()
+
 	limit, err := s.importLimit(ctx, scope, expected, needed)
 	if err != nil {
 		return nil, err
 	}
+
 	space, err := s.newWorkspaceDiskSpace(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	space.unpacked = func() snapshots.Usage { return snapshots.Usage{} } // this phase unpacks nothing
 	ctx, release, err := s.CreateLease(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
+
 	found, err := receive(ctx, &importSpace{limit, space})
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
@@ -109,10 +115,12 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		return nil, err
 	}
 	defer leave()
+
 	kept, total, err := s.findNeededOldVersions(ctx, found, needed)
 	if err != nil {
 		return nil, err
 	}
+
 	limit, err := s.importLimit(ctx, scope, slices.Concat(found, kept), needed)
 	if err != nil {
 		return nil, err
@@ -120,31 +128,38 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		limit.Err = message.Errorf("%w", limit.Err).
 			Advise("The image's previous version counts toward the limit while jobs or instances still use it")
 	}
+
 	space, err := s.newWorkspaceDiskSpace(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	space.max = min(space.max, limit.Bytes)
 	watched, stop := s.watchUnpacking(ctx, space)
 	defer stop()
+
 	result, err := s.completeImages(watched, found)
 	if err != nil {
 		return nil, limitOrError(ctx, watched, err)
 	}
+
 	for i, image := range found {
 		need, err := s.spaceOf(ctx, image)
 		if err != nil {
 			return nil, s.client.WrapError(err, "get size of image %s", image.Name)
 		}
+
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
 		if image.Labels[labelPublisher] != "" { // the image of the publisher has the space already
 			found[i].Labels[labelPublisher] = scope
 			need = 0
 		}
+
 		if total += need; total > limit.Bytes {
 			return nil, limit.Err
 		}
 	}
+
 	if err := s.makeWorkspaceSpace(ctx, workspace, slices.Concat(found, kept), total); err != nil {
 		return nil, err
 	}

@@ -84,6 +84,7 @@ func (s *Store) workspaceLimit(workspace string, stored, added []images.Image) (
 	count, used := sumImages(stored, func(i images.Image) bool { return oci.WorkspaceOf(i.Name) == workspace })
 	errFull := message.Errorf("%w: workspace image storage limit reached (%s per node, set by images.workspace_gib)",
 		runtime.ErrNoSpace, words.Bytes(quota)).Advise("To remove an image: `berth image rm IMAGE`")
+
 	switch {
 	case quota == 0:
 		return Limit{}, message.Errorf("%w: image imports by members are disabled (images.workspace_gib is 0)", runtime.ErrNoSpace).
@@ -118,6 +119,7 @@ func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added 
 	if err != nil {
 		return err
 	}
+
 	pulled := slices.DeleteFunc(stored, func(i images.Image) bool { return !isPulled(i) })
 	slices.SortFunc(pulled, func(a, b images.Image) int { return a.UpdatedAt.Compare(b.UpdatedAt) })
 	for {
@@ -125,11 +127,13 @@ func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added 
 		if !errors.Is(err, runtime.ErrNoSpace) {
 			return err
 		}
+
 		nodeFull := errors.Is(err, errManyImages)
 		oldest := slices.IndexFunc(pulled, func(i images.Image) bool { return nodeFull || oci.WorkspaceOf(i.Name) == workspace })
 		if oldest < 0 {
 			return err
 		}
+
 		err = s.RemoveImage(ctx, pulled[oldest].Name)
 		if err != nil && !errors.Is(err, runtime.ErrInUse) && !errors.Is(err, runtime.ErrNotFound) {
 			return err

@@ -32,14 +32,17 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 		stored += d.Size // see checkedSizes
 		return nil, nil
 	})
+
 	children := images.FilterPlatforms(images.ChildrenHandler(s.client.ContentStore()), hostPlatform)
 	if err := images.Walk(ctx, images.Handlers(count, children), image.Target); err != nil {
 		return 0, err
 	}
+
 	layers, err := client.NewImageWithPlatform(s.client.Client, image, hostPlatform).RootFS(ctx)
 	if err != nil {
 		return 0, err
 	}
+
 	usage, err := s.layerUsage(ctx, identity.ChainID(layers).String())
 	return stored + max(usage.Size, usage.Inodes*bytesPerFile), err
 }

@@ -30,6 +30,7 @@ func isLogin(name, home string) bool {
 		dir == "/etc/ssh/" && strings.HasPrefix(base, "ssh_host_") {
 		return true
 	}
+
 	return slices.ContainsFunc(homeLogins, func(login string) bool {
 		dir, hasLogin := strings.CutSuffix(name, login)
 		if !hasLogin || !strings.HasSuffix(dir, "/") {

@@ -26,6 +26,7 @@ func removeFromLoaderCache(data []byte, isRemoved func(library string) bool) {
 	if begin < 0 || len(data)-begin < cacheHeaderSize {
 		return
 	}
+
 	cache := data[begin:]
 	countField := cache[len(cacheMagic):]
 	table := cache[cacheHeaderSize:]
@@ -34,6 +35,7 @@ func removeFromLoaderCache(data []byte, isRemoved func(library string) bool) {
 	if count > len(table)/cacheEntrySize {
 		return
 	}
+
 	for i := range count {
 		entry := table[i*cacheEntrySize:][:cacheEntrySize]
 		offset := min(int(binary.NativeEndian.Uint32(entry[cachePathField:])), len(cache))

@@ -41,12 +41,14 @@ func listSubdirs(dir string) (subdirs []string) {
 		return nil
 	}
 	defer file.Close()
+
 	entries, _ := file.ReadDir(maxSearchedNames)
 	for _, entry := range entries {
 		if entry.IsDir() {
 			subdirs = append(subdirs, path.Join(dir, entry.Name()))
 		}
 	}
+
 	slices.Sort(subdirs)
 	return subdirs
 }

@@ -50,8 +50,10 @@ func Write(ctx context.Context, helper string, request Request, maxSilence time.
 	argument, _ := json.Marshal(request) // texts and numbers can always be encoded
 	running, kill := context.WithCancel(ctx)
 	defer kill()
+
 	output := &watchedWriter{to: layer, maxSilence: maxSilence, timer: time.AfterFunc(maxSilence, kill)}
 	defer output.timer.Stop()
+
 	var stderr bytes.Buffer
 	err := runHelper(running, helper, []string{"layer", string(argument)}, nil, output, &stderr)
 	var report Report
@@ -104,10 +106,12 @@ func Run(argument string) error {
 	if err := limitMemory(); err != nil {
 		return err
 	}
+
 	upper, err := openTree(request.Upper)
 	if err != nil {
 		return err
 	}
+
 	output := bufio.NewWriterSize(os.Stdout, bufferSize)
 	w := newWalker(request, output)
 	if data, err := openTree(request.Data); err == nil && changeRoot(data) == nil {
@@ -116,6 +120,7 @@ func Run(argument string) error {
 	if err := changeRoot(upper); err != nil {
 		return err
 	}
+
 	if err := errors.Join(w.writeLayer(), output.Flush()); err != nil {
 		w.report.Error = fmt.Sprintf("%.300s", err)
 	}

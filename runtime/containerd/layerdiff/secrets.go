@@ -41,6 +41,7 @@ func RunFindSecrets(dir string) error {
 	if err := errors.Join(limitMemory(), json.NewDecoder(os.Stdin).Decode(&request)); err != nil {
 		return err
 	}
+
 	tree, err := openTree(dir)
 	if err != nil {
 		return err
@@ -48,6 +49,7 @@ func RunFindSecrets(dir string) error {
 	if err := changeRoot(tree); err != nil {
 		return err
 	}
+
 	s := treeScanner{secretscan.NewScanner(request.Search), map[[2]uint64]bool{}}
 	err = filepath.WalkDir("/", func(name string, entry fs.DirEntry, err error) error {
 		if skipped := slices.Contains(request.Skip, name); skipped && entry.IsDir() {
@@ -60,6 +62,7 @@ func RunFindSecrets(dir string) error {
 		}
 		return err
 	})
+
 	if err != nil {
 		return err
 	}
@@ -86,10 +89,12 @@ func (s treeScanner) scanFile(name string) error {
 		return err
 	}
 	defer file.Close()
+
 	info, err := file.Stat()
 	if err != nil {
 		return err
 	}
+
 	stat, _ := info.Sys().(*syscall.Stat_t)
 	inode := [2]uint64{stat.Dev, stat.Ino}
 	if s.seen[inode] || !info.Mode().IsRegular() {
@@ -97,15 +102,18 @@ func (s treeScanner) scanFile(name string) error {
 	} else if stat.Nlink > 1 {
 		s.seen[inode] = true
 	}
+
 	for start, end := int64(0), int64(0); ; {
 		if err := s.Scan(context.Background(), name, io.NewSectionReader(file, start, end-start)); err != nil {
 			return err
 		}
+
 		if start, err = file.Seek(end, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) {
 			return nil
 		} else if err != nil {
 			return err
 		}
+
 		if end, err = file.Seek(start, unix.SEEK_HOLE); err != nil {
 			return err
 		}

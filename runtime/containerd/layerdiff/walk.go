@@ -56,6 +56,7 @@ func (w *walker) writeLayer() error {
 		if err == nil {
 			info, err = os.Lstat(name)
 		}
+
 		switch {
 		case errors.Is(err, fs.ErrNotExist) || name == "/" && err == nil: // the container may have deleted the file
 			return nil
@@ -66,6 +67,7 @@ func (w *walker) writeLayer() error {
 		}
 		return w.visit(name, info)
 	})
+
 	if err != nil {
 		return err
 	}
@@ -91,6 +93,7 @@ func (w *walker) visit(name string, info fs.FileInfo) error {
 	default:
 		return w.add(name, info)
 	}
+
 	if info.IsDir() {
 		return filepath.SkipDir
 	}
@@ -102,11 +105,13 @@ func (w *walker) add(name string, info fs.FileInfo) (err error) {
 		w.report.TooLarge = name
 		return errors.New("layer is too large")
 	}
+
 	if name == loaderCache && info.Size() <= maxLoaderCache {
 		err = w.addLoaderCache(info)
 	} else {
 		err = w.changes.HandleChange(continuity.ChangeKindAdd, name, info, nil)
 	}
+
 	if err != nil && !errors.Is(err, tar.ErrWriteTooLong) { // a file that grows, such as a log, is saved with its earlier size
 		return fmt.Errorf("%s probably changed during the save (%w). Try again, or stop the instance first", name, err)
 	}

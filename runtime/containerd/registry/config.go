@@ -39,6 +39,7 @@ func New(configured []Config, allowed []string, denied runtime.DenyList) (*Clien
 		plainHTTP:  map[string]bool{},
 		roots:      map[string]*x509.CertPool{},
 	}
+
 	for _, host := range allowed {
 		name, err := oci.ParseRegistry(host)
 		if err != nil {
@@ -46,9 +47,11 @@ func New(configured []Config, allowed []string, denied runtime.DenyList) (*Clien
 		}
 		c.allowed = append(c.allowed, name)
 	}
+
 	for _, proxy := range proxies() {
 		c.configured[proxy] = true
 	}
+
 	for _, registry := range configured {
 		if err := c.add(registry); err != nil {
 			return nil, fmt.Errorf("registry %q: %w", registry.Host, err)
@@ -65,6 +68,7 @@ func (c *Client) add(registry Config) error {
 	if c.mirrors[name] != nil {
 		return errors.New("configured more than once")
 	}
+
 	addresses := []address{}
 	for _, text := range registry.Mirrors {
 		mirror, err := parseMirror(text)
@@ -73,6 +77,7 @@ func (c *Client) add(registry Config) error {
 		}
 		addresses = append(addresses, mirror)
 	}
+
 	c.mirrors[name] = addresses
 	var roots *x509.CertPool
 	if registry.CAFile != "" {
@@ -80,6 +85,7 @@ func (c *Client) add(registry Config) error {
 			return err
 		}
 	}
+
 	for _, a := range append(slices.Clone(addresses), registryAddress(name, registry.PlainHTTP)) {
 		key := a.hostPort()
 		c.configured[key] = true
@@ -98,6 +104,7 @@ func readRoots(file string) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read ca_file: %w", err)
 	}
+
 	roots, err := x509.SystemCertPool()
 	if err != nil {
 		return nil, fmt.Errorf("load system CA certificates: %w", err)

@@ -69,6 +69,7 @@ func (e *endpoint) newResolver(client *http.Client, authorizer docker.Authorizer
 		Path:         e.address.path,
 		Capabilities: docker.HostCapabilityPull | docker.HostCapabilityResolve,
 	}
+
 	return docker.NewResolver(docker.ResolverOptions{
 		Headers: http.Header{"User-Agent": {"berth"}},
 		Hosts:   func(string) ([]docker.RegistryHost, error) { return []docker.RegistryHost{host}, nil },

@@ -35,17 +35,20 @@ func (e *endpoint) explainError(err error) *runtime.PullError {
 	if errors.Is(err, runtime.ErrInvalid) {
 		return newContentError(err)
 	}
+
 	explained := e.classifyError(err)
 	text := explained.Reason
 	if e.password != "" {
 		text = strings.ReplaceAll(text, e.password, "…")
 	}
+
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
 		}
 		return ' '
 	}, text)
+
 	explained.Reason = fmt.Sprintf("%s %.*s", e.name(), maxErrorText, text)
 	return explained
 }
@@ -106,6 +109,7 @@ func (e *endpoint) explainDenial(message string) *runtime.PullError {
 			Advice: "Check the name, or update the credentials: " + login,
 		}
 	}
+
 	return &runtime.PullError{
 		Kind:   runtime.ErrDenied,
 		Reason: "has no such image, or the image is private" + message,
@@ -119,6 +123,7 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 	if words, ok := errors.AsType[docker.Errors](err); ok {
 		message = " (registry said: " + words.Error() + ")"
 	}
+
 	aboutContent := strings.Contains(status.RequestURL, "/manifests/") || strings.Contains(status.RequestURL, "/blobs/")
 	switch {
 	case status.StatusCode == http.StatusUnauthorized || status.StatusCode == http.StatusForbidden:
@@ -132,6 +137,7 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 			Advice: "Try again later, or log in for a higher limit: berth admin registry login " + e.registry + " -u USER",
 		}
 	}
+
 	return &runtime.PullError{
 		Kind:   runtime.ErrRegistry,
 		Reason: fmt.Sprintf("returned %.50s%s", status.Status, message),

@@ -33,6 +33,7 @@ func (m *Image) Fetch(ctx context.Context, store content.Store, d ocispec.Descri
 			}
 			progress(done)
 		}
+
 		retry, err := e.fetch(ctx, store, d, advance)
 		if retry {
 			_, err = e.fetch(ctx, store, d, advance)
@@ -54,12 +55,14 @@ func (e *endpoint) fetch(ctx context.Context, store content.Store, d ocispec.Des
 	if ctx.Err() != nil {
 		return false, err
 	}
+
 	tooShort := source.err == nil && errors.Is(err, io.ErrUnexpectedEOF) // although the answer was complete
 	isWrongContent := errdefs.IsFailedPrecondition(err) || errdefs.IsInvalidArgument(err) || tooShort
 	if isWrongContent || isRangeRefused(err) {
 		_ = store.Abort(ctx, remotes.MakeRefKey(ctx, d)) // fails if there is no partial blob
 		retry = source.resumed || !source.requested
 	}
+
 	switch {
 	case isWrongContent:
 		return retry, fmt.Errorf("%w: %s returned the wrong content for blob %s (%d bytes)", runtime.ErrInvalid, e.name(), d.Digest, d.Size)

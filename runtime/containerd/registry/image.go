@@ -44,6 +44,7 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", runtime.ErrInvalid, err)
 	}
+
 	registry := parsed.Registry()
 	hasPeers := source.Peers != nil && source.Digest != ""
 	// Hosts copy the image of a workspace whatever its name is. The name of a given image has no real registry.
@@ -54,6 +55,7 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 			Advice: "Use another registry, or add this one to images.allowed_registries in berthd.toml",
 		}
 	}
+
 	addresses := c.addresses(registry)
 	own := addresses[len(addresses)-1]
 	m := &Image{FullName: parsed.String(), StoredName: stored, name: source.Reference}
@@ -64,9 +66,11 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 			return nil, fmt.Errorf("%w: image %s: %w", runtime.ErrInvalid, source.Reference, err)
 		}
 	}
+
 	if !c.allows(registry) {
 		return m, nil
 	}
+
 	for i, address := range addresses {
 		e := &endpoint{
 			registry: registry,
@@ -74,14 +78,17 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 			isMirror: i < len(addresses)-1,
 			known:    named || registry == oci.DefaultRegistry,
 		}
+
 		login := source
 		if address.hostPort() != own.hostPort() { // a mirror doesn't get the login of the registry
 			login.Username = ""
 			login.Password = ""
 		}
+
 		if err := e.createClients(ctx, m.connections, m.FullName, login); err != nil {
 			return nil, fmt.Errorf("%w: image %s: %w", runtime.ErrInvalid, source.Reference, err)
 		}
+
 		m.endpoints = append(m.endpoints, e)
 		if m.peers != nil {
 			m.peers.speed.registry = append(m.peers.speed.registry, e)
@@ -98,10 +105,12 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 		if !e.isUsable() {
 			continue
 		}
+
 		err := try(e)
 		for e.isInterrupted(err) && e.progress.AwaitRetry(ctx) && !m.hasWorkingFallback(ctx, e) {
 			err = try(e)
 		}
+
 		if err == nil {
 			e.progress.Note()
 			return nil
@@ -112,6 +121,7 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 		if hasType[*storeError](err) {
 			return err
 		}
+
 		failure := e.explainError(err)
 		if !e.isMirror {
 			if len(notes) > 0 {
@@ -119,6 +129,7 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			}
 			return failure
 		}
+
 		e.broken.Store(!errors.Is(failure, runtime.ErrNotFound))
 		if e.address.host != peerHost || e.broken.Load() { // no note if other nodes just lack the image
 			notes = append(notes, failure.Reason)
@@ -168,15 +179,18 @@ func (m *Image) askForDescriptor(ctx context.Context) (ocispec.Descriptor, error
 		if err != nil {
 			return err
 		}
+
 		switch {
 		case target.MediaType == images.MediaTypeDockerSchema1Manifest:
 			return fmt.Errorf("%w: Docker schema 1 images aren't supported", runtime.ErrInvalid)
 		case !images.IsManifestType(target.MediaType) && !images.IsIndexType(target.MediaType):
 			return fmt.Errorf("response isn't an image (media type %.50q)", target.MediaType)
 		}
+
 		found = PlainDescriptor(target)
 		return imagearchive.CheckSize("manifest "+target.Digest.String(), target.Size)
 	})
+
 	if err != nil {
 		return ocispec.Descriptor{}, fmt.Errorf("image %s: %w", m.name, err)
 	}

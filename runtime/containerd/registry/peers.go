@@ -63,6 +63,7 @@ func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err erro
 		if e.fetcher, err = e.resolver.Fetcher(ctx, m.FullName); err != nil {
 			return err
 		}
+
 		if source == 0 {
 			m.peers = p
 		} else {
@@ -84,16 +85,19 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 			return nil, fmt.Errorf("range %.40q: %w", wanted, err)
 		}
 	}
+
 	isDocument := request.Method == http.MethodHead || strings.Contains(request.URL.Path, "/manifests/")
 	part, err := t.readPart(request.Context(), name, offset, isDocument)
 	if err == nil && isDocument && offset == 0 {
 		part.Size = int64(len(part.Data))
 		part.MediaType, err = checkPeerDocument(name, part.Data)
 	}
+
 	if err == nil && request.Method == http.MethodHead && part.NeedsRegistry && !t.registryDown.Load() {
 		t.needsRegistry.Store(true)
 		err = runtime.ErrNotFound
 	}
+
 	response := &http.Response{
 		StatusCode: http.StatusOK,
 		Proto:      "HTTP/1.1",
@@ -103,6 +107,7 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 		Body:       http.NoBody,
 		Request:    request,
 	}
+
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
 		response.StatusCode = http.StatusNotFound
@@ -121,10 +126,12 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 			needsRegistry: part.NeedsRegistry,
 		})
 	}
+
 	if offset > 0 {
 		response.StatusCode = http.StatusPartialContent
 		response.Header.Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", offset, part.Size-1, part.Size))
 	}
+
 	response.ContentLength = part.Size - offset
 	response.Header.Set("Content-Length", strconv.FormatInt(response.ContentLength, 10))
 	response.Header.Set("Content-Type", part.MediaType)
@@ -139,16 +146,19 @@ func checkPeerDocument(name string, text []byte) (mediaType string, err error) {
 	if err != nil || wanted.Algorithm().FromBytes(text) != wanted {
 		return "", fmt.Errorf("peer returned the wrong content for %.80q", name)
 	}
+
 	var document struct {
 		MediaType string            `json:"mediaType"`
 		Manifests []json.RawMessage `json:"manifests"`
 	}
+
 	if err := imagearchive.CheckElements(name, text); err != nil {
 		return "", err
 	}
 	if err := json.Unmarshal(text, &document); err != nil {
 		return "", fmt.Errorf("document %s: %w", name, err)
 	}
+
 	switch {
 	case document.MediaType != "":
 		return document.MediaType, nil
@@ -189,6 +199,7 @@ func (b *peerBody) next() ([]byte, error) {
 	if data, err := b.peers.speed.compare(b); err != nil || len(data) > 0 {
 		return data, err
 	}
+
 	part, err := b.peers.readPart(b.ctx, b.name, b.offset, false)
 	switch {
 	case errors.Is(err, runtime.ErrNotFound): // the host that had the blob is off; others may have the next blobs
@@ -198,6 +209,7 @@ func (b *peerBody) next() ([]byte, error) {
 	case len(part.Data) == 0 || len(part.Data) > oci.MaxBlobPart:
 		return nil, io.ErrUnexpectedEOF
 	}
+
 	b.received += int64(len(part.Data))
 	return part.Data, nil
 }
@@ -211,16 +223,19 @@ func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocum
 		if err != nil || len(part.Data) > 0 || atEnd {
 			return part, err
 		}
+
 		limit := maxImportSilence
 		if part.NeedsRegistry {
 			limit = maxPeerSilence
 		}
+
 		switch {
 		case isDocument && part.NeedsRegistry:
 			return part, runtime.ErrNotFound
 		case time.Since(began) >= limit:
 			return part, fmt.Errorf("no data received for %s", words.Duration(limit))
 		}
+
 		select {
 		case <-ctx.Done():
 			return part, ctx.Err()

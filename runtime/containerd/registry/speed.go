@@ -46,18 +46,22 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 		return nil, nil
 	}
 	defer s.mu.Unlock()
+
 	if s.slow {
 		return nil, errSlowPeers
 	}
+
 	passed := time.Since(b.began)
 	rate := float64(b.received) / passed.Seconds()
 	nearlyDone := float64(b.size-b.offset) < rate*speedTestTime.Seconds()
 	if passed < speedTestTime || time.Now().Before(s.next) || nearlyDone {
 		return nil, nil
 	}
+
 	s.pause = 2 * max(s.pause, speedTestTime)
 	s.next = time.Now().Add(s.pause)
 	defer func() { b.began, b.received = time.Now(), 0 }()
+
 	for _, e := range s.registry {
 		data, registryRate, err := measureSpeed(b.ctx, e.fetcher, b)
 		if err != nil && len(data) == 0 {
@@ -74,23 +78,28 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 func measureSpeed(ctx context.Context, fetcher remotes.Fetcher, b *peerBody) (data []byte, rate float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
+
 	body, err := fetcher.Fetch(ctx, ocispec.Descriptor{
 		MediaType: ocispec.MediaTypeImageLayer,
 		Digest:    digest.Digest(b.name),
 		Size:      b.size,
 	})
+
 	if err != nil {
 		return nil, 0, err
 	}
 	defer body.Close()
+
 	if _, err := seek(body, b.offset, io.SeekStart); err != nil {
 		return nil, 0, err
 	}
+
 	data = make([]byte, min(speedTestBytes, b.size-b.offset))
 	half := len(data) / 2
 	if n, err := io.ReadFull(body, data[:half]); err != nil {
 		return data[:n], 0, err
 	}
+
 	began := time.Now()
 	if n, err := io.ReadFull(body, data[half:]); err != nil {
 		return data[:half+n], 0, err

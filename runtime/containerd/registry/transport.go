@@ -84,6 +84,7 @@ func (c *connections) dial(ctx context.Context, network, target string) (net.Con
 		}
 		return nil
 	}}
+
 	conn, err := resume.DialExternal(ctx, dialer, network, target)
 	if err != nil {
 		return nil, err

@@ -26,16 +26,19 @@ func (b *builder) programs() map[string]asm.Instructions {
 		allow         = "allow"
 		readOnlyMount = 0x40 // MNT_READONLY of linux/mount.h
 	)
+
 	argument := func(to asm.Register, index int16) asm.Instruction { return asm.LoadMem(to, asm.R1, 8*index, asm.DWord) }
 	field := func(to, from asm.Register, path string, size asm.Size) asm.Instruction {
 		return asm.LoadMem(to, from, b.offset(path), size)
 	}
+
 	verdict := asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return(), asm.Mov.Imm(asm.R0, 1).WithSymbol(allow), asm.Return()}
 	sameNetwork := asm.Instructions{ // R2 and R3 point to a struct sock each
 		field(asm.R2, asm.R2, "sock.__sk_common.skc_net.net", asm.DWord),
 		field(asm.R3, asm.R3, "sock.__sk_common.skc_net.net", asm.DWord),
 		asm.JEq.Reg(asm.R2, asm.R3, allow),
 	}
+
 	return map[string]asm.Instructions{
 		// A Unix socket may connect and send only to a socket of the same network namespace.
 		"unix_stream_connect": slices.Concat(asm.Instructions{argument(asm.R2, 0), argument(asm.R3, 1)}, sameNetwork, verdict),
@@ -64,6 +67,7 @@ func (b *builder) offset(path string) int16 {
 		b.err = errors.Join(b.err, err)
 		return 0
 	}
+
 	current := btf.Member{Type: root}
 	for _, name := range names[1:] {
 		var ok bool

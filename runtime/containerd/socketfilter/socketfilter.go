@@ -56,10 +56,12 @@ func load() (*Filter, error) {
 	if err := checkModule(); err != nil {
 		return nil, err
 	}
+
 	types, err := btf.LoadSpec("/sys/kernel/btf/vmlinux")
 	if err != nil {
 		return nil, fmt.Errorf("can't read kernel BTF: %w", err)
 	}
+
 	b := &builder{types: types}
 	f := &Filter{}
 	for hook, instructions := range b.programs() {
@@ -69,6 +71,7 @@ func load() (*Filter, error) {
 		}
 		f.programs = append(f.programs, program)
 	}
+
 	if err := f.tryAttach(); err != nil {
 		return nil, err
 	}
@@ -104,18 +107,22 @@ func readModules() (string, error) {
 		return "", err
 	}
 	defer unix.Close(config)
+
 	if err := unix.FsconfigCreate(config); err != nil {
 		return "", err
 	}
+
 	root, err := unix.Fsmount(config, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_RDONLY)
 	if err != nil {
 		return "", err
 	}
 	defer unix.Close(root)
+
 	fd, err := unix.Openat(root, "lsm", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return "", err
 	}
+
 	file := os.NewFile(uintptr(fd), "lsm") // #nosec G115 -- a file descriptor isn't negative
 	defer file.Close()
 	text, err := io.ReadAll(file)
@@ -129,14 +136,17 @@ func (b *builder) load(hook string, instructions asm.Instructions) (*os.File, er
 	if err := errors.Join(b.err, b.types.TypeByName("bpf_lsm_"+hook, &target)); err != nil {
 		return nil, err
 	}
+
 	id, err := b.types.TypeID(target)
 	if err != nil {
 		return nil, err
 	}
+
 	var code bytes.Buffer
 	if err := instructions.Marshal(&code, binary.LittleEndian); err != nil {
 		return nil, err
 	}
+
 	license := []byte("Dual MIT/GPL\x00") // the kernel accepts only programs with a license that is compatible with its own
 	request := struct {                   // union bpf_attr for BPF_PROG_LOAD, on amd64 and arm64
 		programType, count uint32
@@ -154,6 +164,7 @@ func (b *builder) load(hook string, instructions asm.Instructions) (*os.File, er
 		code:        &code.Bytes()[0],
 		count:       uint32(code.Len() / asm.InstructionSize), // #nosec G115 -- a few instructions
 	}
+
 	copy(request.name[:], "berth_sockets")
 	for {
 		fd, err := call(unix.BPF_PROG_LOAD, &request)
@@ -174,6 +185,7 @@ func (f *Filter) Attach(dir string) error {
 		return err
 	}
 	defer target.Close()
+
 	for _, program := range f.programs {
 		// The request is a union bpf_attr for BPF_PROG_ATTACH. Without flags, the program replaces an earlier program.
 		request := struct{ cgroup, program, attachType uint32 }{uint32(target.Fd()), uint32(program.Fd()), unix.BPF_LSM_CGROUP} // #nosec G115 -- file descriptors

@@ -32,15 +32,18 @@ func openMount(path string) (*os.File, device, error) {
 	if err != nil {
 		return nil, device{}, err
 	}
+
 	var stat unix.Stat_t
 	if unix.Fstat(int(dir.Fd()), &stat) != nil || unix.Major(stat.Dev) != loopMajor {
 		return nil, device{}, errors.Join(errInterrupted, dir.Close())
 	}
+
 	d := device{minor: unix.Minor(stat.Dev)}
 	sectors, err := d.readSum("size", 0)
 	if err != nil {
 		return nil, d, errors.Join(err, dir.Close())
 	}
+
 	d.chunks = sectors / sectorsPerChunk
 	d.sequence, _ = d.readSum("diskseq", 0)
 	return dir, d, nil
@@ -53,6 +56,7 @@ func (d device) readSum(name string, columns ...int) (sum int64, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	fields := strings.Fields(string(text))
 	for _, column := range columns {
 		if column >= len(fields) {

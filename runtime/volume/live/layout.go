@@ -25,18 +25,22 @@ var kernel struct {
 func kernelLayout() (*layout, error) {
 	kernel.Lock()
 	defer kernel.Unlock()
+
 	if kernel.layout != nil {
 		return kernel.layout, nil
 	}
 	defer debug.FreeOSMemory() // the types need as much memory as a backup
+
 	types, err := btf.LoadSpec("/sys/kernel/btf/vmlinux")
 	if err != nil {
 		return nil, fmt.Errorf("can't read kernel BTF: %w", err)
 	}
+
 	var handler *btf.Typedef
 	if err := types.TypeByName("btf_trace_"+tracepoint, &handler); err != nil {
 		return nil, err
 	}
+
 	kernel.layout, err = layoutOf(handler)
 	return kernel.layout, err
 }
@@ -47,6 +51,7 @@ func layoutOf(handler btf.Type) (l *layout, err error) {
 	if !ok || len(function.Params) != 2 { // private data, and the request
 		return nil, fmt.Errorf("tracepoint %s has an unexpected signature (requires Linux 5.11 or later)", tracepoint)
 	}
+
 	request := function.Params[1].Type
 	find := func(names ...string) (p path) {
 		field := btf.Member{Type: request}
@@ -59,10 +64,12 @@ func layoutOf(handler btf.Type) (l *layout, err error) {
 		}
 		return p
 	}
+
 	disk := []string{"q", "disk"}
 	if _, isOld := btftypes.FindMember(btf.Member{Type: targetOf(request)}, "rq_disk"); isOld { // before Linux 5.17
 		disk = []string{"rq_disk"}
 	}
+
 	l = &layout{find("cmd_flags"), find("__sector"), find("__data_len"), find(append(disk, "major")...), find(append(disk, "first_minor")...)}
 	if err != nil {
 		return nil, err

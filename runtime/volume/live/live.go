@@ -76,7 +76,9 @@ func New(log *slog.Logger) *Copier {
 func (c *Copier) Send(ctx context.Context, disk Disk, base *chunks.List, to io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	h := c.takeOver(disk.ID, cancel)
+
 	// With the pipe, the work on the disk can end while a write to the network blocks.
 	out, in := io.Pipe()
 	context.AfterFunc(ctx, func() { in.CloseWithError(context.Cause(ctx)) })
@@ -86,6 +88,7 @@ func (c *Copier) Send(ctx context.Context, disk Disk, base *chunks.List, to io.W
 			in.CloseWithError(err)
 		}
 	}()
+
 	_, err := io.CopyBuffer(to, out, make([]byte, chunks.Size))
 	cancel(err)
 	<-h.done
@@ -118,6 +121,7 @@ func (c *Copier) takeOver(id string, cancel context.CancelCauseFunc) *history {
 	earlier := c.disks[id]
 	c.disks[id] = h
 	c.mu.Unlock()
+
 	if earlier != nil {
 		earlier.cancel(errInterrupted)
 		<-earlier.done

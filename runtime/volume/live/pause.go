@@ -99,9 +99,11 @@ func (t *transfer) holdDue(held *heldChunks) error {
 	for index := range held.data {
 		needed += 1 - int(t.due[index])
 	}
+
 	if needed > maxHeld {
 		return errNextRound
 	}
+
 	var reads errgroup.Group
 	reads.SetLimit(4)
 	for index := range t.due.all {
@@ -112,6 +114,7 @@ func (t *transfer) holdDue(held *heldChunks) error {
 		buffer := held.data[index]
 		reads.Go(func() error { return t.image.Read(index, buffer) })
 	}
+
 	clear(t.due)
 	return reads.Wait()
 }
@@ -129,19 +132,23 @@ func (t *transfer) whilePaused(ctx context.Context, limit time.Duration, work fu
 	began := time.Now()
 	freezing, cancel := context.WithTimeout(ctx, longPause)
 	defer cancel()
+
 	resume, err := t.disk.Pause(freezing)
 	if err != nil {
 		return fmt.Errorf("pause processes using the volume: %w", err)
 	}
+
 	pause, endPause := context.WithDeadlineCause(ctx, began.Add(limit), errNextRound)
 	resumed := make(chan time.Duration)
 	context.AfterFunc(pause, func() {
 		resume()
 		resumed <- time.Since(began)
 	})
+
 	if err = work(pause); pause.Err() != nil {
 		t.expiredPauses++
 	}
+
 	endPause()
 	t.longestPause = max(t.longestPause, <-resumed)
 	return err

@@ -27,10 +27,12 @@ func (l *layout) program(d device, array int) asm.Instructions {
 		}
 		return append(code, asm.LoadMem(to, asm.RFP, -wordSize, size))
 	}
+
 	findWord := asm.Instructions{ // from the index in R0 to the address in R0
 		asm.StoreMem(asm.RFP, -wordSize, asm.R0, asm.Word), asm.LoadMapPtr(asm.R1, array), asm.Mov.Reg(asm.R2, asm.RFP), asm.Add.Imm(asm.R2, -wordSize),
 		asm.FnMapLookupElem.Call(), asm.JEq.Imm(asm.R0, 0, end),
 	}
+
 	type code = asm.Instructions
 	return slices.Concat(
 		code{asm.LoadMem(request, asm.R1, 0, asm.DWord)},

@@ -226,6 +226,7 @@ func (t *transfer) sendStaged(selected func(index int64) bool) error {
 		if !selected(index) {
 			continue
 		}
+
 		sum, err := t.stage.read(index, buffer)
 		if err != nil {
 			return err

@@ -45,6 +45,7 @@ func (t *tracker) attach() error {
 	if err != nil {
 		return err
 	}
+
 	words := 1 + int(t.chunks+wordSize-1)/wordSize
 	array, err := ebpf.NewMap(&ebpf.MapSpec{
 		Type:       ebpf.Array,
@@ -53,26 +54,31 @@ func (t *tracker) attach() error {
 		MaxEntries: uint32(words),
 		Flags:      unix.BPF_F_MMAPABLE,
 	})
+
 	if err != nil {
 		return err
 	}
 	defer func() { _ = array.Close() }() // the link keeps the program, and the program keeps the array
+
 	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 		Name:         "berth_writes",
 		Type:         ebpf.RawTracepoint,
 		License:      "Dual MIT/GPL",
 		Instructions: l.program(t.device, array.FD()),
 	})
+
 	if err != nil {
 		return err
 	}
 	defer func() { _ = program.Close() }()
+
 	if t.link, err = link.AttachRawTracepoint(link.RawTracepointOptions{Name: tracepoint, Program: program}); err != nil {
 		return err
 	}
 	if t.memory, err = unix.Mmap(array.FD(), 0, words*wordSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err != nil {
 		return errors.Join(err, t.link.Close())
 	}
+
 	t.words = unsafe.Slice((*atomic.Uint64)(unsafe.Pointer(&t.memory[0])), words)
 	return nil
 }

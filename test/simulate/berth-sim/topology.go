@@ -100,6 +100,7 @@ func measureLinks(ctx context.Context, n simulate.Node, seeds []uint64, requests
 		PublishedTwo:  100 * published.Two,
 		PublishedFour: 100 * published.Four,
 	}
+
 	for _, seed := range seeds {
 		ours, rule, err := simulate.Topology(ctx, n, seed, requests)
 		if err != nil {

@@ -79,14 +79,17 @@ func (t *traceFlags) forEachTrace(simulateTrace func(trace string, nodes []simul
 	if !(t.load >= 0 && t.load <= maxLoad) {
 		return cli.Usagef("--load %v is outside 0…%d", t.load, maxLoad)
 	}
+
 	seeds, err := parseSeeds(t.seeds)
 	if err != nil {
 		return err
 	}
+
 	nodes, err := readFile(t.nodes, simulate.ReadNodes)
 	if err != nil {
 		return err
 	}
+
 	for _, file := range t.pods {
 		requests, err := readFile(file, simulate.ReadRequests)
 		if err != nil {
@@ -105,11 +108,13 @@ func parseSeeds(text string) (seeds []uint64, err error) {
 	if !isRange {
 		to = from
 	}
+
 	first, errFirst := strconv.ParseUint(from, 10, 32)
 	last, errLast := strconv.ParseUint(to, 10, 32)
 	if errFirst != nil || errLast != nil || last < first || last-first >= 10_000 {
 		return nil, cli.Usagef("--seeds %q isn't a number or a range such as 42-51", text)
 	}
+
 	for seed := first; seed <= last; seed++ {
 		seeds = append(seeds, seed)
 	}

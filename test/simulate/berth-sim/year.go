@@ -26,6 +26,7 @@ the first cases of each kind, and the JSON has all, with the figures of each wee
 		Args:              cli.Args(),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	c.Flags().IntVar(&config.Hosts, "hosts", lab.DefaultHosts, "number of hosts")
 	c.Flags().IntVar(&config.Days, "days", 365, "number of days on which people submit work")
 	c.Flags().Uint64Var(&config.Seed, "seed", 1, "seed of the random work")
@@ -42,18 +43,22 @@ the first cases of each kind, and the JSON has all, with the figures of each wee
 		if _, known := lab.ServiceModes[config.Services]; !known && config.Services != "" {
 			return cli.Usagef("--services must be awake, sleeping or priority")
 		}
+
 		r, err := lab.Run(c.Context(), config)
 		if err != nil {
 			return err
 		}
+
 		if file != "" {
 			if err := saveResult(file, r); err != nil {
 				return err
 			}
 		}
+
 		if a.IsMachineReadable() {
 			return a.WriteDocument(r)
 		}
+
 		_, err = fmt.Fprint(c.OutOrStdout(), r.Tables(2))
 		return err
 	}

@@ -43,6 +43,7 @@ func (l *lab) urgentJobAmongNotebooks() {
 		j.host = h.name
 		l.after(at, func() { l.openNotebook(j, true, false) })
 	}
+
 	j := &job{
 		kind:     "job with a priority",
 		owner:    l.memberOf(openWorkspace),
@@ -68,6 +69,7 @@ func (l *lab) ownersReturn() {
 		gpus:     gpusPerHost,
 		duration: 5 * time.Hour,
 	})
+
 	l.submit(&job{
 		kind:      "sweep",
 		owner:     l.memberOf(openWorkspace),
@@ -75,6 +77,7 @@ func (l *lab) ownersReturn() {
 		duration:  90 * time.Minute,
 		arraySize: gpusPerHost * l.Hosts,
 	})
+
 	j := &job{kind: "job with 2 or 4 GPUs", owner: l.memberOf(ownerWorkspace), gpus: 4, duration: 3 * time.Hour}
 	l.after(20*time.Minute, func() { l.submit(j) })
 }
@@ -106,6 +109,7 @@ func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 		From:      from,
 		Until:     from.Add(length),
 	}
+
 	if l.request("reservation", admin, cmd) == "" {
 		l.result.Seen["reservations"]++
 		l.at(from, func() {
@@ -140,6 +144,7 @@ func (l *lab) breakGPU() {
 	if at := slices.IndexFunc(h.containers, func(c *container) bool { return !c.task.job.isNotebook }); at >= 0 {
 		uuid = h.containers[at].run.Devices[0].UUID
 	}
+
 	l.setHealth(h, model.DeviceHealth{
 		Device:   uuid,
 		Health:   gpu.Unhealthy,
@@ -176,6 +181,7 @@ func (l *lab) replacePerson() {
 		l.must(admin, &state.RemoveUser{User: p.name})
 		l.after(time.Minute, func() { l.checkGone(p) })
 	})
+
 	l.after(2*week, func() {
 		for inst := range l.View().Instances(p.workspace.id, "") {
 			if j := l.jobs[inst.ID]; j != nil && j.owner == p && strings.HasPrefix(inst.Owner, model.FormerUserPrefix) {

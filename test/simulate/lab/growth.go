@@ -36,6 +36,7 @@ func (l *lab) measureSizes(w *Week) {
 			w.Sizes[diskSize] += d.mib
 		}
 	}
+
 	var snapshot bytes.Buffer
 	l.err = errors.Join(l.err, l.store.Snapshot().Write(&snapshot), countRows(snapshot.Bytes(), w.Sizes))
 	w.Sizes[snapshotSize] = int64(snapshot.Len() >> 10)
@@ -51,9 +52,11 @@ func countRows(snapshot []byte, sizes map[string]int64) error {
 			Table string `cbor:"1,keyasint"`
 			Rows  int64  `cbor:"2,keyasint"`
 		}
+
 		if err := decoder.Decode(&section); err != nil || section.Table == "" {
 			return err
 		}
+
 		sizes["rows of "+section.Table] = section.Rows
 		for range section.Rows {
 			if err := decoder.Skip(); err != nil {
@@ -71,12 +74,14 @@ func (l *lab) checkGrowth() {
 	if len(weeks) < 4*quarter {
 		return
 	}
+
 	mean := func(weeks []Week, name string) (sum int64) {
 		for _, w := range weeks {
 			sum += w.Sizes[name]
 		}
 		return sum / quarter
 	}
+
 	last := len(weeks) - quarter
 	for _, name := range slices.Sorted(maps.Keys(weeks[len(weeks)-1].Sizes)) {
 		before := mean(weeks[last-quarter:last], name)

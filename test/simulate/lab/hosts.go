@@ -55,9 +55,11 @@ func (l *lab) addHosts() {
 			disks:      map[string]*disk{},
 			logs:       map[string]*job{},
 		}
+
 		for g := range gpusPerHost {
 			h.gpus = append(h.gpus, fmt.Sprintf("%s-%d", h.name, g))
 		}
+
 		l.hosts = append(l.hosts, h)
 		l.boot(h)
 	}
@@ -94,6 +96,7 @@ func (l *lab) boot(h *host) {
 			MemoryMiB: 80_000,
 		})
 	}
+
 	facts := &model.NodeFacts{
 		Name:        h.name,
 		BootID:      l.stamp(h).BootID,
@@ -148,9 +151,11 @@ func (l *lab) syncHost(h *host) (hasReleased bool) {
 			h.runs = append(h.runs, run)
 			continue
 		}
+
 		for _, d := range run.Devices {
 			r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
 		}
+
 		if v := l.View().Volume(run.Volume); v != nil && h.disks[v.FileID()] != nil {
 			r.Volumes = append(r.Volumes, model.VolumeReport{
 				ID:      v.FileID(),
@@ -159,6 +164,7 @@ func (l *lab) syncHost(h *host) (hasReleased bool) {
 			})
 		}
 	}
+
 	if len(r.Runs)+len(r.Released) > 0 {
 		l.report(h, &r)
 	}
@@ -177,6 +183,7 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 		}
 		return false
 	}
+
 	if at < 0 {
 		lease := time.Duration(l.View().Meter(run.ID).GrantedMS) * time.Millisecond
 		untilMidnight := (model.DayOf(run.Times.Assigned) + 1).Start().Sub(run.Times.Assigned)
@@ -187,11 +194,13 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 		h.logs[run.ID] = h.containers[at].task.job
 		h.containers[at].task.reservedFrom = l.ownReservationStart(run)
 	}
+
 	c := h.containers[at]
 	isNew := c.run == nil
 	if c.run = run; isNew || !c.paidUntil.IsZero() {
 		l.readLease(h, c)
 	}
+
 	if end, phase, reason := c.plannedEnd(); !end.IsZero() && !end.After(l.now) {
 		report := model.RunReport{
 			Run:     run.ID,
@@ -201,15 +210,18 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 			Message: run.StopMessage,
 			LivedMS: c.age(l.now).Milliseconds(),
 		}
+
 		if reason == model.ReasonExited {
 			report.ExitCode = new(l.exit(c, phase))
 		} else {
 			l.checkWarned(run, reason)
 		}
+
 		r.Runs = append(r.Runs, report)
 		l.removeContainer(h, c, reason)
 		return false
 	}
+
 	if c.startedAt.IsZero() && run.Desired == model.RunDesiredRunning && !l.awaitsDisk(run) {
 		l.start(h, c, r)
 	}
@@ -254,6 +266,7 @@ func (c *container) plannedEnd() (end time.Time, phase model.Phase, reason strin
 	if c.startedAt.IsZero() {
 		return end, phase, reason
 	}
+
 	consider := func(t time.Time, p model.Phase, why string) {
 		if end.IsZero() || t.Before(end) {
 			end = t
@@ -261,6 +274,7 @@ func (c *container) plannedEnd() (end time.Time, phase model.Phase, reason strin
 			reason = why
 		}
 	}
+
 	if left, p := c.task.timeToExit(); left > 0 {
 		consider(c.startedAt.Add(left).Round(tick), p, model.ReasonExited)
 	}
@@ -305,6 +319,7 @@ func (l *lab) endMoves() {
 		if moveTime(v).After(l.now) {
 			continue
 		}
+
 		from := l.host(v.Node)
 		to := l.host(v.Incoming.Node)
 		cmd := &state.EndMove{Volume: v.ID, File: v.Incoming.File}
@@ -325,6 +340,7 @@ func (l *lab) followOrders() {
 		if h.down {
 			continue
 		}
+
 		orders := l.View().NodeOrders(h.name)
 		var volumes []model.VolumeReport
 		for _, run := range orders.DeleteLogs {
@@ -333,6 +349,7 @@ func (l *lab) followOrders() {
 			}
 			delete(h.logs, run)
 		}
+
 		for _, file := range orders.PurgeVolumes {
 			if d := h.disks[file]; d != nil && !d.hasMoved {
 				l.checkDeletion(d.job, "volume "+d.volume, d.volume)
@@ -340,12 +357,15 @@ func (l *lab) followOrders() {
 			delete(h.disks, file)
 			volumes = append(volumes, model.VolumeReport{ID: file, Deleted: true})
 		}
+
 		for _, trim := range orders.TrimVolumes {
 			volumes = append(volumes, model.VolumeReport{ID: trim.Volume, OnDisk: true, TrimIndex: trim.Index})
 		}
+
 		for batch := range slices.Chunk(volumes, model.MaxReportChanges) {
 			l.report(h, &model.Report{Volumes: batch})
 		}
+
 		for batch := range slices.Chunk(orders.DeleteLogs, model.MaxReportChanges) {
 			l.report(h, &model.Report{Expired: batch})
 		}

@@ -45,6 +45,7 @@ func (l *lab) watchIdleGPUs() {
 	if len(l.queue.runs) == 0 {
 		return
 	}
+
 	idle := l.findIdleRoom()
 	u := l.findUsage()
 	for _, w := range l.queue.runs {
@@ -58,6 +59,7 @@ func (l *lab) watchIdleGPUs() {
 			l.idle.gpus[cause] += w.gpus()
 			u.add(w.Run, w.gpus())
 		}
+
 		if firstCause != noPromise && firstCause != farReservation {
 			w.unservedSince = time.Time{}
 		} else if w.unservedSince = cmp.Or(w.unservedSince, l.now); l.now.Sub(w.unservedSince) > time.Minute {
@@ -74,9 +76,11 @@ func (l *lab) findIdleRoom() *idleRoom {
 		taken:    make(room, len(l.hosts)),
 		reserved: l.findRoom("", time.Time{}, nil),
 	}
+
 	for i := range idle.reserved {
 		idle.reserved[i] -= idle.free[i]
 	}
+
 	for _, w := range l.queue.runs {
 		if w.PlaceReserved {
 			idle.promised += w.gpus()
@@ -100,6 +104,7 @@ func (l *lab) takeIdleGPUs(idle *idleRoom, w *waitingRun) (cause string) {
 	case l.takeUnreserved(idle, w, 0):
 		cause = nearReservation
 	}
+
 	if cause = cmp.Or(l.findOtherWait(w), cause, l.findPromise(w, idle.promised > 0)); cause == reservedPlace {
 		idle.promised -= w.gpus()
 	}
@@ -113,10 +118,12 @@ func (l *lab) takeUnreserved(idle *idleRoom, w *waitingRun, within time.Duration
 	for i := range usable {
 		usable[i] = min(idle.free[i], usable[i]-idle.taken[i])
 	}
+
 	rest := slices.Clone(usable)
 	if !l.take(rest, w) {
 		return false
 	}
+
 	for i := range rest {
 		idle.free[i] -= usable[i] - rest[i]
 		idle.taken[i] += usable[i] - rest[i]
@@ -185,14 +192,17 @@ func (l *lab) countGPUHours(hours float64) {
 	for cause, gpus := range l.idle.gpus {
 		r.IdleGPUHours[cause] += float64(gpus) * hours
 	}
+
 	idle := 0
 	for _, gpus := range l.idle.gpus {
 		idle += gpus
 	}
+
 	w.IdleGPUHours += float64(idle) * hours
 	othersWait := slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
 		return !w.job.owner.isGreedy && !model.Code(w.Reason).IsAdmission()
 	})
+
 	for c := range l.containers() {
 		used := float64(c.task.job.gpus) * hours
 		w.UsedGPUHours += used

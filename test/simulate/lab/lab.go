@@ -128,6 +128,7 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 		promises: newPromiseWatch(),
 		result:   newResult(c),
 	}
+
 	l.store.OnEvents(l.readEvents)
 	l.leader = leader.New(leader.Config{
 		Log:        slog.New(slog.DiscardHandler),
@@ -136,9 +137,11 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 		Now:        func() time.Time { return l.now },
 		Boottime:   func() time.Duration { return l.now.Sub(firstDay) },
 	})
+
 	if l.stepper, err = l.leader.NewStepper(ctx, l, 1); err != nil {
 		return l, err
 	}
+
 	l.must(admin, &state.UpdateCluster{BackupIntervalSeconds: new(int64(0))})
 	l.addHosts()
 	l.addPeople()
@@ -146,9 +149,11 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 	for d := range c.Days {
 		l.at(firstDay.AddDate(0, 0, d), func() { l.planDay(d) })
 	}
+
 	for w := range l.result.Weeks {
 		l.at(firstDay.AddDate(0, 0, min(7*(w+1), c.Days)), func() { l.measureSizes(&l.result.Weeks[w]) })
 	}
+
 	l.every(time.Hour, l.followOrders)
 	l.every(time.Hour, l.reviewJobs)
 	l.every(3*tick, l.checkOverdueRuns)
@@ -172,26 +177,32 @@ func (l *lab) nextWakeUp() time.Time {
 			next = t
 		}
 	}
+
 	if !l.agenda[0].at.After(l.now) {
 		return l.now
 	}
+
 	consider(l.agenda[0].at)
 	consider(l.tickAt)
 	consider(state.NextReclaimEnd(l.View(), l.now))
 	if l.idle.needsRounds {
 		consider(l.now.Truncate(time.Minute).Add(time.Minute))
 	}
+
 	for _, w := range l.queue.runs {
 		consider(w.NotBefore)
 	}
+
 	for _, s := range l.services {
 		if at := l.idleAt(s); !s.hasRequestBy(at) {
 			consider(at)
 		}
 	}
+
 	for v := range l.View().IncomingVolumes() {
 		consider(moveTime(v))
 	}
+
 	for c := range l.containers() {
 		end, _, _ := c.plannedEnd()
 		consider(end)
@@ -224,12 +235,14 @@ func (l *lab) settle(ctx context.Context) error {
 		if err := l.stepper.Step(ctx); err != nil {
 			return err
 		}
+
 		hasNews, hasReleased := l.hasNews, l.syncHosts()
 		l.tickAt = l.View().NextTickAt()
 		if !hasReleased && (!hasNews || !l.hasRoomForWaitingRun()) && (l.tickAt.IsZero() || l.tickAt.After(l.now)) {
 			return nil
 		}
 	}
+
 	l.violate("the leader never rests", nil, "it still changes the state after %d steps", maxSteps)
 	return nil
 }

@@ -97,10 +97,12 @@ func (l *lab) addPeople() {
 		}
 		return model.Some(n)
 	}
+
 	for _, w := range workspaces {
 		if w != openWorkspace {
 			l.must(admin, &state.CreateWorkspace{ID: w.id, Slug: w.id})
 		}
+
 		l.must(admin, &state.UpdateWorkspace{
 			ID: w.id,
 			Limits: model.LimitChanges{
@@ -112,6 +114,7 @@ func (l *lab) addPeople() {
 				DailyBudget:       limit(w.dailyBudget * microUSD),
 			},
 		})
+
 		for range w.people {
 			l.people = append(l.people, l.join(w, len(l.people) < greedyPeople))
 		}
@@ -131,14 +134,17 @@ func (l *lab) submit(j *job) model.Code {
 	if !j.owner.removedAt.IsZero() || j.after != nil && j.after.id == "" {
 		return model.CodeDenied
 	}
+
 	c := l.describe(j)
 	by := j.owner.caller()
 	if j.priority > 0 {
 		by.Role = model.RoleClusterAdmin
 	}
+
 	for range j.gangSize {
 		c.Ranks = append(c.Ranks, l.newID())
 	}
+
 	code := l.request(j.kind, by, c)
 	if code == "" {
 		j.id = c.ID
@@ -181,18 +187,22 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 		},
 		Policies: model.Policies{Priority: j.priority, Preemptible: j.preemptible},
 	}
+
 	if j.dataMiB > 0 {
 		c.Spec.VolumePath = "/data"
 		c.Resources.StorageMiB = max(10<<10, 2*j.dataMiB)
 	}
+
 	if j.isService {
 		c.Spec.Serve = 8000
 		c.Spec.Ports = []model.Port{{Name: "api", Number: "8000", Protocol: "HTTP"}}
 		c.Spec.IdleTimeout = int64(ServiceModes[l.Services].idleTimeout.Seconds())
 	}
+
 	if j.retries > 0 {
 		c.RestartPolicy = model.RestartPolicy{Mode: model.RestartOnFailure, MaxRestarts: j.retries}
 	}
+
 	switch {
 	case j.isNotebook:
 		c.Kind = model.KindInteractive
@@ -216,6 +226,7 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 		old = p.notebooks[last]
 		p.notebooks = p.notebooks[:last]
 	}
+
 	var code model.Code
 	if old != nil && !wantsNew {
 		j = old
@@ -231,11 +242,13 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 		}
 		code = l.submit(j)
 	}
+
 	l.checkNotebookRefusal(p, code)
 	j.onStart = func() {
 		if restartsOnce {
 			l.after((duration / 2).Round(tick), func() { l.ask(j, "restart", &state.RestartInstance{ID: j.id, Run: l.newID()}) })
 		}
+
 		l.after(duration, func() {
 			l.ask(j, "stop", &state.StopInstance{ID: j.id})
 			if j.host == "" {
@@ -320,6 +333,7 @@ func (l *lab) noteEnd(c *container, reason string) {
 	} else if !t.job.isNotebook {
 		lost = float64(t.job.gpus) * c.age(l.now).Hours()
 	}
+
 	if reason != model.ReasonExited && c.run.StoppedBy == "" && !t.job.deleted {
 		stops := l.result.Stops[reason]
 		l.result.Stops[reason] = Stops{stops.Runs + 1, stops.LostGPUHours + lost}

@@ -51,6 +51,7 @@ func (l *lab) checkStart(h *host, c *container) {
 			l.violate("saved files are gone", c.run, "it had volume %s, and starts on %s with volume %q", t.volume, h.name, c.run.Volume)
 		}
 	}
+
 	t.volume = c.run.Volume
 	if t.failed > t.job.retries {
 		l.violate("too many retries", c.run, "it starts after %d failures, with %d retries", t.failed, t.job.retries)
@@ -78,11 +79,13 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 	if run.StoppedBy != "" || j.deleted || !j.owner.removedAt.IsZero() {
 		return
 	}
+
 	needsNoWarning := slices.Contains(unforeseeableStops, reason) || reason == model.ReasonPreempted && run.Preemptible ||
 		reason == model.ReasonIdle && j.isService
 	isWarning := func(e model.Event) bool {
 		return e.At.Before(l.now) && (e.Reason != model.ReasonMaxDuration || reason == model.ReasonMaxDuration)
 	}
+
 	if !l.wasTold(run.ID, "run.ends_soon", isWarning) && (!needsNoWarning || !l.wasTold(run.ID, "run.stop_requested", nil)) {
 		l.violate("stopped without a warning", run, "stopped for %s, placed at %s", reason, words.Time(run.Times.Assigned))
 	}
@@ -98,14 +101,17 @@ func (l *lab) checkQuickStop(c *container) {
 		t.loopStops = 0
 		return
 	}
+
 	if t.quickStops++; t.quickStops == 3 {
 		l.result.NearMisses[quickStops]++
 	}
+
 	for run := range l.View().PendingRuns() {
 		if run.Restarts > 0 && l.now.Sub(run.Times.Created) <= tick && (run.Priority > c.run.Priority || run.Guaranteed) {
 			return
 		}
 	}
+
 	if t.loopStops++; t.loopStops == 8 {
 		l.violate("placed and stopped again and again", c.run, "the eighth stop in a row soon after the placement on %s", c.run.Node)
 	}
@@ -152,11 +158,13 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 			others += int64(len(run.Devices))
 		}
 	}
+
 	for run := range l.View().PendingRuns() {
 		if run.User == p.name && l.jobOf(run).isNotebook {
 			others += int64(run.Resources.GPUCount)
 		}
 	}
+
 	if code == model.CodeConcurrency && sweeps > 0 && others < p.workspace.userGPUs {
 		l.violate("own sweep blocks a notebook", nil, "the notebook of %s is refused while her sweeps have %d GPUs", p.name, sweeps)
 	}
@@ -169,19 +177,23 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool {
 		return p.Suggestion.Kind != state.SuggestMakeRoom || p.Suggestion.Ground == model.GroundPreemption
 	})
+
 	if len(claims) != 1 || claims[0].Suggestion.Ground != model.GroundGuarantee {
 		return
 	}
+
 	view := l.View()
 	run := view.Run(claims[0].Run)
 	var victims []*model.Run
 	for _, id := range claims[0].Suggestion.Victims {
 		victims = append(victims, view.Run(id))
 	}
+
 	isWarned := func(r *model.Run) bool { return r.Warnings.Of(model.ReasonReclaimed) != nil }
 	if run.Attempt > 1 || len(victims) == 0 || slices.ContainsFunc(l.hosts, func(h *host) bool { return slices.ContainsFunc(h.runs, isWarned) }) {
 		return
 	}
+
 	isNearMiss := false
 	for i, h := range l.hosts {
 		isRival := func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }
@@ -195,6 +207,7 @@ func (l *lab) checkVictims(placements []state.Placement) {
 			return
 		}
 	}
+
 	if isNearMiss {
 		l.result.NearMisses[costlyVictims]++
 	}
@@ -212,6 +225,7 @@ func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, 
 				others = append(others, r)
 			}
 		}
+
 		if g, w := l.costOfStop(others); g < gpus && 2*w <= work &&
 			l.findRoom("", l.now.Add(2*week), func(r *model.Run) bool { return slices.Contains(others, r) })[host]-taken >= run.Resources.GPUCount {
 			return true

@@ -62,6 +62,7 @@ func (l *lab) watchQueue() {
 	for _, w := range q.runs {
 		w.seenAt = time.Time{}
 	}
+
 	for run := range l.View().PendingRuns() {
 		w := q.byID[run.ID]
 		if w == nil {
@@ -72,11 +73,13 @@ func (l *lab) watchQueue() {
 				submitted = w
 			}
 		}
+
 		w.Run = run
 		w.seenAt = l.now
 		if model.Code(w.Reason).IsOfBudget() {
 			w.heldAt = l.now
 		}
+
 		hasNoReason := w.Reason == "" || w.Message == "" || w.Reason == model.ReasonWaitingForPlacement
 		if hasNoReason && l.now.Sub(w.since) > time.Minute {
 			l.noteNearMissOnce(lateReason, w)
@@ -85,6 +88,7 @@ func (l *lab) watchQueue() {
 			l.violateOnce("a run waits without a reason", w, "since %s", words.Time(w.since))
 		}
 	}
+
 	q.runs = slices.DeleteFunc(q.runs, func(w *waitingRun) bool {
 		if w.seenAt.IsZero() {
 			delete(q.byID, w.ID)
@@ -92,9 +96,11 @@ func (l *lab) watchQueue() {
 		}
 		return w.seenAt.IsZero()
 	})
+
 	if len(q.runs) > 0 && l.now.Before(l.end) {
 		l.thisWeek().LongestWaitHours = max(l.thisWeek().LongestWaitHours, l.now.Sub(q.runs[0].since).Hours())
 	}
+
 	// A forecast is expensive, so a long simulation asks less often.
 	if submitted != nil && l.now.Sub(q.forecastAt) >= min(2*time.Hour, time.Duration(l.Days)*2*time.Minute) {
 		l.askForecast(submitted)
@@ -108,6 +114,7 @@ func (l *lab) noteStart(c *container) {
 	if w := l.queue.byID[c.run.ID]; w != nil {
 		since = w.since
 	}
+
 	kind := j.kind
 	switch {
 	case j.owner.isGreedy:
@@ -119,6 +126,7 @@ func (l *lab) noteStart(c *container) {
 	case j.arraySize > 0:
 		kind = "sweep, first task"
 	}
+
 	l.queue.waits[kind] = append(l.queue.waits[kind], l.now.Sub(since).Hours())
 	if !j.hasStarted && j.onStart != nil {
 		l.after(0, j.onStart)
@@ -135,11 +143,13 @@ func (l *lab) askForecast(w *waitingRun) {
 		}
 		return "", ""
 	}
+
 	for _, e := range model.QueueEntries(l.queue.planner.Queue(l.View(), l.now, nameOf)) {
 		if e.Run == w.ID {
 			w.expectedAt = e.StartsAt
 		}
 	}
+
 	if w.expectedAt.IsZero() {
 		l.result.Forecasts.Unknown++
 	}
@@ -167,12 +177,14 @@ func (l *lab) checkOverdueRuns() {
 			c.task.job.owner.lateRunAt = l.now.Add(3 * tick) // until the next check
 		}
 	}
+
 	u := l.findUsage()
 	hasFirst := map[string]bool{}
 	for _, w := range l.queue.runs {
 		if l.View().Run(w.ID).Phase != model.PhasePending {
 			continue
 		}
+
 		if !w.OverdueSince.IsZero() {
 			for _, other := range l.queue.runs {
 				if other.User == w.User && other.OverdueSince.IsZero() {
@@ -180,10 +192,12 @@ func (l *lab) checkOverdueRuns() {
 				}
 			}
 		}
+
 		if !hasFirst[w.User] {
 			hasFirst[w.User] = true
 			w.firstSince = cmp.Or(w.firstSince, l.now)
 		}
+
 		overdueAt := slices.MaxFunc([]time.Time{cmp.Or(w.firstSince, l.now), w.job.owner.lateRunAt}, time.Time.Compare).Add(overdueAfter)
 		isLater := func(run *model.Run) bool {
 			placedAt := run.Times.Assigned
@@ -195,6 +209,7 @@ func (l *lab) checkOverdueRuns() {
 			return !run.Guaranteed && !l.startedByReservation(run, w) && placedAt.After(w.heldAt) &&
 				(run.Priority <= w.Priority && placedAt.After(overdueAt) && !isSenior || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
 		}
+
 		l.noteFullLimits(w, isLater)
 		hasPassed := func(run *model.Run) bool { return isLater(run) && !w.startedOutsideFullLimit(run) }
 		l.judgeOvertaking(w, (w.Priority > 0 || l.now.After(overdueAt)) && !l.isHeld(w, u) && l.isOvertaken(w, hasPassed))
@@ -259,9 +274,11 @@ func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
 		w.wrongedSince = time.Time{}
 		return
 	}
+
 	if w.overtakenSince = cmp.Or(w.overtakenSince, l.now); l.now.Sub(w.overtakenSince) > overdueSlack {
 		l.noteNearMissOnce(overtakenInLine, w)
 	}
+
 	if l.hasOlderRightWaiting(w.Run) {
 		w.wrongedSince = time.Time{}
 	} else if w.wrongedSince = cmp.Or(w.wrongedSince, l.now); l.now.Sub(w.wrongedSince) > overdueSlack {

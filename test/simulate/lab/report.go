@@ -27,11 +27,13 @@ func (r *Result) Tables(examples int) string {
 		line("services (%s): %.0f GPU hours held, %.0f%% of them used; %d wakes; of %d requests, %d waited and %d were refused",
 			r.Services, u.HeldGPUHours, u.usedPercent(), u.Wakes, u.Requests, u.Waited, u.Refused)
 	}
+
 	line("at the end: snapshot %d MiB, heap %d MiB, disks %d GiB, %d logs", sizes[snapshotSize]>>10, sizes[heapSize]>>10, sizes[diskSize]>>10, sizes[logCount])
 	addTable(line, "IDLE FOR\tGPU HOURS\tOF ALL", r.IdleGPUHours, func(h float64) string { return fmt.Sprintf("%.0f\t%.2f%%", h, r.percentOfCluster(h)) })
 	addTable(line, "WAIT IN HOURS\tRUNS\tMEAN\tP95\tLONGEST", r.Waits, func(w Waits) string {
 		return fmt.Sprintf("%d\t%.1f\t%.1f\t%.1f", w.Runs, w.Mean, w.P95, w.Longest)
 	})
+
 	addTable(line, "STOPPED FOR\tRUNS\tLOST GPU HOURS", r.Stops, func(s Stops) string { return fmt.Sprintf("%d\t%.0f", s.Runs, s.LostGPUHours) })
 	count := func(n int) string { return fmt.Sprint(n) }
 	addTable(line, "REFUSED\tREQUESTS", r.Refusals, count)
@@ -44,10 +46,12 @@ func (r *Result) Tables(examples int) string {
 			first = append(first, v)
 		}
 	}
+
 	addTable(line, "VIOLATION\tCASES", kinds, count)
 	for _, v := range first {
 		line("%s", v)
 	}
+
 	_ = out.Flush() // a strings.Builder has no errors
 	return text.String()
 }
@@ -81,6 +85,7 @@ func Plot(before, after *Result) string {
 		for _, w := range slices.Concat(before.Weeks, after.Weeks) {
 			highest = max(highest, panel.value(w))
 		}
+
 		add(`<text x="%d" y="%d" font-weight="bold">%s</text>`, left, top-12, panel.title)
 		add(`<path d="M%d %dv%dh%d" fill="none" stroke="#888"/>`, left, top, height, width)
 		add(`<g text-anchor="end"><text x="%d" y="%d">%.0f</text><text x="%[1]d" y="%[4]d">0</text>`, left-5, top+8, highest, top+height)
@@ -96,6 +101,7 @@ func Plot(before, after *Result) string {
 			add(`<text x="%d" y="%d" fill="%s">%s</text>`, left+width-90+55*n, top-12, color, name)
 		}
 	}
+
 	add("</svg>")
 	return svg.String()
 }

@@ -133,10 +133,12 @@ func (l *lab) conclude() *Result {
 		}
 		r.Waits[kind] = w
 	}
+
 	for _, j := range l.open {
 		inst := l.View().Instance(j.id)
 		l.violate("a job never ends", nil, "%s %s of %s, submitted at %s: %s: %s", j.kind, inst.ID, j.owner.name, words.Time(j.submittedAt), inst.Reason, inst.Message)
 	}
+
 	l.checkGrowth()
 	return r
 }

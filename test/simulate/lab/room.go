@@ -23,17 +23,20 @@ func (l *lab) findRoom(user string, reservedBy time.Time, isGone func(*model.Run
 			reserved = append(reserved, r.Hosts[i].GPUs...)
 		}
 	}
+
 	free := make(room, len(l.hosts))
 	for i, h := range l.hosts {
 		if h.down || h.draining {
 			continue
 		}
+
 		isUsable := func(uuid string) bool { return !h.brokenGPUs[uuid] && !slices.Contains(reserved, uuid) }
 		for _, uuid := range h.gpus {
 			if isUsable(uuid) {
 				free[i]++
 			}
 		}
+
 		for _, run := range h.runs {
 			for _, d := range run.Devices {
 				if isUsable(d.UUID) && (isGone == nil || !isGone(run)) {
@@ -75,6 +78,7 @@ func (l *lab) take(free room, w *waitingRun) bool {
 	if slices.Max(free) < w.job.gpus {
 		return false
 	}
+
 	rest := slices.Clone(free)
 	for range max(1, w.Size) {
 		best := -1
@@ -83,11 +87,13 @@ func (l *lab) take(free room, w *waitingRun) bool {
 				best = i
 			}
 		}
+
 		if best < 0 {
 			return false
 		}
 		rest[best] -= w.job.gpus
 	}
+
 	copy(free, rest)
 	return true
 }
@@ -134,6 +140,7 @@ func (l *lab) isHeld(w *waitingRun, u usage) bool {
 	case !slices.ContainsFunc(l.hosts, func(h *host) bool { return h.down }):
 		return false
 	}
+
 	return slices.ContainsFunc(l.View().StartsWith(w.Run), func(run *model.Run) bool {
 		v := l.View().Volume(l.View().Instance(run.Instance).Volume)
 		return v != nil && l.host(v.Node).down

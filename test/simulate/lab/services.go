@@ -65,6 +65,7 @@ func (l *lab) addServices() {
 	if l.Services == "" {
 		return
 	}
+
 	plans := &lab{random: rand.New(rand.NewPCG(l.Seed, 1))} // #nosec G404 -- a second stream leaves the other work unchanged
 	for _, use := range serviceUses {
 		s := &service{job: newNotebook(l.join(openWorkspace, false), 0)}
@@ -79,6 +80,7 @@ func (l *lab) addServices() {
 				}
 			}
 		}
+
 		slices.SortFunc(s.requests, time.Time.Compare)
 		l.result.ServiceUse.Requests += len(s.requests)
 		l.services = append(l.services, s)
@@ -148,9 +150,11 @@ func (l *lab) serveRequests(until time.Time) {
 			} else if !servedAt.Before(until) {
 				break
 			}
+
 			if servedAt.After(sentAt) {
 				u.Waited++
 			}
+
 			end := servedAt.Add(requestInterval)
 			u.UsedGPUHours += end.Sub(latest(servedAt, s.usedUntil)).Hours()
 			s.usedUntil = end

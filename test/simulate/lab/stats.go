@@ -102,11 +102,13 @@ func Stats(results []*Result) string {
 	for _, r := range results {
 		add("\t%d", r.Seed)
 	}
+
 	add("\tMEAN\tSTDDEV\n")
 	rows := metrics
 	if slices.ContainsFunc(results, func(r *Result) bool { return r.Services != "" }) {
 		rows = slices.Concat(metrics, serviceMetrics)
 	}
+
 	for _, m := range rows {
 		add("%s", m.name)
 		for _, r := range results {
@@ -115,6 +117,7 @@ func Stats(results []*Result) string {
 		mean, deviation := m.summarize(results)
 		add("\t%.2f\t%.2f\n", mean, deviation)
 	}
+
 	_ = out.Flush() // a strings.Builder has no errors
 	return text.String()
 }

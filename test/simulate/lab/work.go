@@ -88,6 +88,7 @@ func (l *lab) drawJob(kind string, p *person, gpus int, duration time.Duration) 
 		hasCheckpoints: l.oneIn(2),
 		retries:        pick(l, 0, 0, 1, 2),
 	}
+
 	if limit := int(p.workspace.userGPUs); limit > 0 {
 		j.gpus = min(gpus, limit)
 	}
@@ -108,6 +109,7 @@ func (l *lab) planJob(p *person) func() {
 		4: "job with 2 or 4 GPUs",
 		8: "job with 8 GPUs",
 	}[j.gpus]
+
 	switch l.random.IntN(30) {
 	case 0, 1, 2:
 		j.kind = "job of days"

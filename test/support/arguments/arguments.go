@@ -23,11 +23,13 @@ func OfCommands(program *cobra.Command, harmless ...string) (found []string) {
 	if secretArgument.MatchString(arguments) {
 		found = append(found, program.CommandPath()+" "+arguments)
 	}
+
 	program.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if !slices.Contains(harmless, f.Name) && secretFlag.MatchString(f.Name) && f.Value.Type() != "bool" {
 			found = append(found, program.CommandPath()+" --"+f.Name)
 		}
 	})
+
 	for _, c := range program.Commands() {
 		found = append(found, OfCommands(c, harmless...)...)
 	}
@@ -56,6 +58,7 @@ func OfText(text string) (found []string) {
 		if !slices.ContainsFunc(leakWords, func(word string) bool { return strings.Contains(lower, word) }) {
 			continue
 		}
+
 		for _, leak := range leaks {
 			if leak.MatchString(line) {
 				found = append(found, strings.TrimSpace(line))

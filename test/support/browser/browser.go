@@ -72,26 +72,32 @@ func New(o Options) (*Browser, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	own, err := ownNetwork()
 	if err != nil {
 		return nil, err
 	}
+
 	if o.Width == 0 {
 		o.Width = 1280
 		o.Height = 860
 	}
+
 	flags := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(program), chromedp.DisableGPU, chromedp.WindowSize(o.Width, o.Height),
 		chromedp.ModifyCmdFunc(own.enter), chromedp.ProxyServer("socks5://"+own.proxy.Addr().String()), chromedp.Flag("proxy-bypass-list", "<-loopback>"),
 		chromedp.Flag("hide-scrollbars", false), // tests and pictures show what people see
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-sync", true))
+
 	if os.Geteuid() == 0 { // Chromium's sandbox doesn't work for root
 		flags = append(flags, chromedp.NoSandbox)
 	}
+
 	ctx, end := chromedp.NewExecAllocator(context.Background(), flags...)
 	b := &Browser{}
 	tab, closeTab := chromedp.NewContext(ctx, chromedp.WithListener(b.failures.listen))
 	b.tab, b.end = tab, func() { closeTab(); end() }
+
 	// Chromium ends with the context of the first call, so this context has no timeout.
 	if err := chromedp.Do(tab, chromedp.EmulateViewport(int64(o.Width), int64(o.Height))); err != nil {
 		b.Close()
@@ -189,9 +195,11 @@ func Drag(selector string, from, to float64) Step {
 		if err != nil {
 			return err
 		}
+
 		mouse := func(event input.DispatchMouseEventType, at float64) Step {
 			return chromedp.MouseEvent(event, box.X+at*box.Width, box.Y+box.Height/2, chromedp.ButtonLeft)
 		}
+
 		_, err = chromedp.Steps(mouse("mousePressed", from), mouse("mouseMoved", to), mouse("mouseReleased", to))(ctx, tab)
 		return err
 	})
@@ -250,6 +258,7 @@ func WaitFor(expression string) Step {
 		once := fmt.Sprintf("window.lastWait === %[1]q || ((%[2]s\n) === true && !!(window.lastWait = %[1]q))", rand.Text(), expression)
 		tick := time.NewTicker(50 * time.Millisecond)
 		defer tick.Stop()
+
 		for {
 			asking, cancel := context.WithTimeout(ctx, 5*time.Second)
 			holds, err := chromedp.Evaluate[bool](once)(asking, target)
@@ -257,6 +266,7 @@ func WaitFor(expression string) Step {
 			if holds {
 				return chromedp.Void{}, nil
 			}
+
 			select {
 			case <-ctx.Done():
 				return chromedp.Void{}, fmt.Errorf("%s: %w (%v)", expression, ctx.Err(), err)

@@ -33,14 +33,17 @@ var ownNetwork = sync.OnceValues(func() (n browserNetwork, err error) {
 		close(ready)
 		select {} // the end of the thread would kill the processes that the thread has started earlier with Pdeathsig
 	}()
+
 	<-ready
 	if err != nil {
 		return n, fmt.Errorf("make a network for browsers: %w", err)
 	}
+
 	server, err := socks5.New(&socks5.Config{Resolver: resolver{}})
 	if err != nil {
 		return n, err
 	}
+
 	go func() { _ = server.Serve(n.proxy) }()
 	return n, nil
 })

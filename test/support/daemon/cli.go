@@ -31,6 +31,7 @@ func (d *Daemon) RunWithInput(stdin string, args ...string) Result {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(d.T.Context(), Patience)
 	defer cancel()
+
 	cmd := d.BerthCommand(ctx, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdin = strings.NewReader(stdin)
@@ -42,6 +43,7 @@ func (d *Daemon) RunWithInput(stdin string, args ...string) Result {
 	if ctx.Err() != nil {
 		d.T.Fatalf("berth %q: %v\n%s%s", args, ctx.Err(), stdout.String(), stderr.String())
 	}
+
 	r := Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 	if r.Code != 0 {
 		d.failed.add(args, r)

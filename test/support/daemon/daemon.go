@@ -59,6 +59,7 @@ func New(t *testing.T, args ...string) *Daemon {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := claimSlot(t)
 	d := &Daemon{
 		T:        t,
@@ -73,6 +74,7 @@ func New(t *testing.T, args ...string) *Daemon {
 		gangPort: s.gangPort(),
 		failed:   &failedCommands{},
 	}
+
 	d.Before = d.Leftovers()
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -81,6 +83,7 @@ func New(t *testing.T, args ...string) *Daemon {
 				d.Log(), d.warnings(), d.failed, d.cleanUpErrors)
 		}
 	})
+
 	t.Cleanup(d.CleanUp) // runs first, and can end with Fatal
 	return d
 }
@@ -122,11 +125,13 @@ func (d *Daemon) Start(env ...string) {
 	if d.Client, err = client.New(client.Options{Socket: d.Socket()}); err != nil {
 		d.T.Fatal(err)
 	}
+
 	log, err := os.OpenFile(filepath.Join(d.Dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		d.T.Fatal(err)
 	}
 	defer log.Close()
+
 	d.Cmd = exec.Command(Binary("berthd"), d.CommandLine()...)
 	d.Cmd.Env = append(os.Environ(), env...)
 	d.Cmd.Stdout = log
@@ -137,6 +142,7 @@ func (d *Daemon) Start(env ...string) {
 	if err := d.Cmd.Start(); err != nil {
 		d.T.Fatal(err)
 	}
+
 	d.Ended = make(chan struct{})
 	go func(cmd *exec.Cmd, ended chan struct{}) {
 		_ = cmd.Wait()
@@ -172,17 +178,21 @@ func (d *Daemon) Eventually(what string, holds func(context.Context) error) {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
+
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+
 	var last error
 	for {
 		err := holds(ctx)
 		if err == nil {
 			return
 		}
+
 		if last == nil || ctx.Err() == nil { // after the timeout, the error only says that the time is over
 			last = err
 		}
+
 		select {
 		case <-ctx.Done():
 			d.T.Fatalf("%s: not within %s: %v", what, Patience, last)
@@ -219,13 +229,16 @@ func (d *Daemon) CleanUp() {
 	if d.Cmd == nil {
 		return
 	}
+
 	select {
 	case <-d.Ended:
 		d.Up()
 	default:
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
+
 	for inst, err := range client.All(ctx, d.Client.Instances, client.ListOptions{Workspace: "*"}) {
 		if err != nil {
 			d.cleanUpFailed(err)
@@ -235,12 +248,14 @@ func (d *Daemon) CleanUp() {
 			d.cleanUpFailed(err)
 		}
 	}
+
 	d.Eventually("all runs have ended", func(ctx context.Context) error {
 		for run, err := range client.All(ctx, d.Client.Runs, client.ListOptions{Workspace: "*"}) {
 			if err != nil || !run.Phase.IsTerminal() {
 				return fmt.Errorf("run %s is %s (%w)", run.ID, run.Phase, err)
 			}
 		}
+
 		for node, err := range client.All(ctx, d.Client.Nodes, client.ListOptions{}) {
 			if err != nil || len(node.Runs) > 0 {
 				return fmt.Errorf("a node hasn't released its runs: %+v (%w)", node, err)
@@ -248,6 +263,7 @@ func (d *Daemon) CleanUp() {
 		}
 		return nil
 	})
+
 	d.CheckClean()
 	d.Signal(syscall.SIGTERM)
 	d.Client.Close()
@@ -287,11 +303,13 @@ func (d *Daemon) Clear() {
 	if out, err := exec.Command("ip", "link", "show", d.Bridge).CombinedOutput(); err == nil {
 		d.T.Errorf("berthd clear left the bridge:\n%s", out)
 	}
+
 	for _, dir := range append(Paths(d.T, "/sys/fs/cgroup"+d.Cgroups()), Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups())...) {
 		if err := os.Remove(dir); err != nil {
 			d.T.Errorf("a cgroup is left: %v", err)
 		}
 	}
+
 	if left := d.Guards(); len(left) > 0 {
 		d.T.Errorf("berthd clear left the guard: %v", left)
 	}
@@ -313,6 +331,7 @@ func (d *Daemon) Template(name string, args ...string) {
 	if len(args) > 0 {
 		args = append([]string{"/bin/workload"}, args...)
 	}
+
 	if _, err := d.Client.PutTemplate(d.T.Context(), model.Template{
 		Name: name, Spec: model.Spec{
 			Image:     ImageName,

@@ -48,17 +48,21 @@ func Main(m *testing.M, suite string) int {
 	if err != nil {
 		panic(err)
 	}
+
 	host.dir, host.bin = dir, filepath.Join(dir, "bin")
 	defer clearDir(dir)
+
 	if err := setUp(); err != nil {
 		fmt.Fprintln(os.Stderr, suite+":", err)
 		return 1
 	}
+
 	// Tests mostly wait for containers. Therefore more tests than processors run in parallel,
 	// unless the command line sets the number.
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
+
 	flag.Parse() // again, because need.Containers has parsed the command line before this default was set
 	return m.Run()
 }
@@ -104,6 +108,7 @@ func clearDir(dir string) {
 		clearNetworks(ctx, dir),
 		hosts.UnmountBelow(dir),
 	)
+
 	if err == nil { // RemoveAll would also delete files on mounted file systems
 		err = os.RemoveAll(dir)
 	}
@@ -123,12 +128,14 @@ func clearNetworks(ctx context.Context, dir string) error {
 		if !isBridge || !strings.HasPrefix(records, dir+"/") {
 			continue
 		}
+
 		n, err := network.New(network.Config{
 			Dir:    records,
 			RunDir: filepath.Join(records, "../../run/net"),
 			Bridge: filepath.Base(filepath.Dir(file)),
 			Subnet: slot(0).subnet(),
 		})
+
 		if err == nil {
 			err = n.Clear(ctx)
 		}
@@ -141,19 +148,23 @@ func setUp() error {
 	if err := programs.Build(host.bin, programs.All); err != nil {
 		return err
 	}
+
 	if tier.IsRaceBuild() {
 		if err := programs.Build(host.bin, programs.All[:1], "-race"); err != nil {
 			return err
 		}
 	}
+
 	var err error
 	host.containerd, err = containerd.Spawn(context.Background(), containerd.SpawnConfig{
 		Dir: filepath.Join(host.dir, "c"),
 		Log: slog.New(slog.DiscardHandler),
 	})
+
 	if err != nil {
 		return err
 	}
+
 	var archive bytes.Buffer
 	err = ociarchive.Write(&archive, ociarchive.Options{Name: ImageName})
 	host.archive = archive.Bytes()

@@ -117,6 +117,7 @@ func (d *Daemon) Guards() []int {
 	if err != nil {
 		d.T.Fatal(err)
 	}
+
 	var pids []int
 	for _, path := range all {
 		raw, _ := os.ReadFile(path) // empty for a zombie

@@ -36,10 +36,12 @@ func (d *Daemon) Leftovers() Counts {
 	d.T.Helper()
 	client := d.dialContainerd()
 	defer client.Close()
+
 	running, err := client.TaskService().List(context.Background(), &tasks.ListTasksRequest{})
 	if err != nil {
 		d.T.Fatal(err)
 	}
+
 	return Counts{
 		containers: d.Containers(),
 		tasks:      len(running.Tasks),
@@ -103,12 +105,14 @@ func (d *Daemon) Snapshots() (n int) {
 	d.T.Helper()
 	client := d.dialContainerd()
 	defer client.Close()
+
 	err := client.SnapshotService(defaults.DefaultSnapshotter).Walk(context.Background(), func(_ context.Context, info snapshots.Info) error {
 		if info.Kind == snapshots.KindActive {
 			n++
 		}
 		return nil
 	})
+
 	if err != nil {
 		d.T.Fatal(err)
 	}

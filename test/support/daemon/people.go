@@ -32,6 +32,7 @@ func (d *Daemon) Key(user string, role model.Role) string {
 	} else if _, err := d.Client.Members("default").Create(d.T.Context(), model.AddMemberRequest{User: user, Role: role}); err != nil {
 		d.T.Fatal(err)
 	}
+
 	key, err := d.Client.CreateKey(d.T.Context(), ask)
 	if err != nil {
 		d.T.Fatal(err)

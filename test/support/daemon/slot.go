@@ -37,6 +37,7 @@ func claimSlot(t *testing.T) slot {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	next := os.Getpid() + int(daemons.Add(1)) // connections to the ports of the last daemon may be open for minutes
 	for i := range slots {
 		s := slot((next + i) % slots)
@@ -49,6 +50,7 @@ func claimSlot(t *testing.T) slot {
 			return s
 		}
 	}
+
 	t.Fatalf("all %d slots are in use or have bridges or cgroups left by killed tests", slots)
 	return 0
 }

@@ -14,10 +14,12 @@ func (d *Daemon) State() state.View {
 	if err := d.Client.SaveSnapshot(d.T.Context(), &file); err != nil {
 		d.T.Fatal(err)
 	}
+
 	content, err := snapshotfile.Open(&file)
 	if err != nil {
 		d.T.Fatal(err)
 	}
+
 	store := state.New()
 	if err := store.Restore(content); err != nil {
 		d.T.Fatal(err)

@@ -32,12 +32,14 @@ func runApt(ctx context.Context, dir, component string, command []string) ([]str
 		os.MkdirAll(filepath.Join(lists, "partial"), 0o755), os.MkdirAll(filepath.Join(debs, "partial"), 0o755)); err != nil {
 		return nil, err
 	}
+
 	flags := []string{"-qq"}
 	for _, option := range []string{"Dir::Etc::sourcelist=" + sources, "Dir::Etc::sourceparts=/dev/null", "Dir::State::lists=" + lists,
 		"Dir::State::status=/dev/null", "Dir::Cache=" + dir, "Dir::Cache::archives=" + debs,
 		"APT::Sandbox::User=root", "Acquire::Languages=none", "Acquire::Retries=3"} {
 		flags = append(flags, "-o", option)
 	}
+
 	for _, args := range [][]string{{"update", "--error-on=any"}, command} {
 		cmd := exec.CommandContext(ctx, "apt-get", slices.Concat(flags, args)...)
 		cmd.Dir = debs

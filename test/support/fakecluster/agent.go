@@ -46,6 +46,7 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 	if err != nil {
 		return err
 	}
+
 	r := model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: phase, Reason: reason, Message: message}
 	switch {
 	case phase == model.PhaseRunning:
@@ -64,6 +65,7 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 		code := map[model.Phase]int{model.PhaseFailed: 3}[phase]
 		r.ExitCode = &code
 	}
+
 	report := model.Report{Node: run.Node, Runs: []model.RunReport{r}}
 	volume := c.View().AssignedVolume(run)
 	if phase == model.PhaseRunning && volume != nil {
@@ -72,10 +74,12 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 	if err := c.report(report); err != nil || !phase.IsTerminal() {
 		return err
 	}
+
 	report = model.Report{Node: run.Node}
 	for _, d := range run.Devices {
 		report.Released = append(report.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
 	}
+
 	if volume != nil && volume.OnDisk {
 		report.Volumes = []model.VolumeReport{{ID: volume.ID, OnDisk: true, IdleMiB: volumeDataMiB}}
 	}
@@ -105,9 +109,11 @@ func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unu
 	if err != nil {
 		return err
 	}
+
 	report := model.Report{Runs: []model.RunReport{
 		{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "lived", Message: "said the node", LivedMS: ms, Unused: unused},
 	}}
+
 	if unused.BrokenMS > 0 {
 		report.Health = []model.DeviceHealth{{
 			Device:   run.Devices[0].UUID,

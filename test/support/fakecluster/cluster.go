@@ -64,9 +64,11 @@ func (c *cluster) bootstrap(conf Config) error {
 		Workspace: "01980000-0000-7000-8000-000000000002",
 		Templates: conf.Templates,
 	})
+
 	if err != nil {
 		return err
 	}
+
 	var images []model.NodeImage
 	if !conf.WithoutImage {
 		images = append(images, model.NodeImage{
@@ -75,6 +77,7 @@ func (c *cluster) bootstrap(conf Config) error {
 			Size:      3 << 20,
 		})
 	}
+
 	return c.report(model.Report{
 		Facts: &model.NodeFacts{
 			Name:         "host1",
@@ -258,9 +261,11 @@ func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string,
 	if len(text) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "the archive is empty: give an OCI archive, a tar file")
 	}
+
 	if name == "" || strings.HasSuffix(name, "=") { // a scope without a name
 		name += "docker.io/library/archived:latest"
 	}
+
 	image := model.NodeImage{Reference: name, Digest: digest(string(text)), Size: int64(len(text))}
 	images := append(c.images(name), image)
 	return []model.NodeImage{image}, c.report(model.Report{Images: &images})

@@ -89,6 +89,7 @@ func (c *cluster) PullImage(ctx context.Context, source model.ImageSource, progr
 	if err != nil {
 		return model.NodeImage{}, err
 	}
+
 	const size = 4 << 20
 	progress(oci.PullProgress{
 		Reference:  source.Reference,
@@ -97,6 +98,7 @@ func (c *cluster) PullImage(ctx context.Context, source model.ImageSource, progr
 		Layers:     2,
 		LayersDone: 1,
 	})
+
 	image := model.NodeImage{Reference: source.Reference, Digest: id, Size: size}
 	images := append(c.images(source.Reference), image)
 	return image, c.report(model.Report{Images: &images})
@@ -134,6 +136,7 @@ func (c *cluster) RunSamples(context.Context) ([]model.RunSample, error) {
 					model.RunGPUMemoryTotal: 80 << 30,
 				},
 			})
+
 			if strings.HasPrefix(c.View().Instance(run.Instance).Name, "cpu-only") {
 				samples[len(samples)-1].Idle = &model.IdleSample{
 					GPUsIdleSince: time.Now().Add(-3 * time.Hour),
@@ -164,15 +167,18 @@ func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, str
 	case spec.Dir != "" && !path.IsAbs(spec.Dir):
 		return 0, model.InvalidField("dir", "%q must be an absolute path", spec.Dir)
 	}
+
 	if spec.Command[0] == process.HelperPath { // "sh" follows
 		spec.Command = spec.Command[1:]
 	}
+
 	p := exec.CommandContext(ctx, spec.Command[0], spec.Command[1:]...)
 	p.Dir = spec.Dir
 	p.Env = os.Environ()
 	for _, e := range spec.Env {
 		p.Env = append(p.Env, e.Name+"="+e.Value)
 	}
+
 	// Setsid lets Cancel kill the whole process group.
 	p.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: spec.Terminal}
 	p.Cancel = func() error { return syscall.Kill(-p.Process.Pid, syscall.SIGKILL) }
@@ -183,6 +189,7 @@ func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, str
 	} else {
 		err = runOnPipes(p, streams)
 	}
+
 	var exit *exec.ExitError
 	switch {
 	case errors.As(err, &exit) && ctx.Err() == nil:
@@ -205,6 +212,7 @@ func runOnPipes(p *exec.Cmd, streams process.ExecStreams) error {
 	if err != nil {
 		return err
 	}
+
 	go func() {
 		_, _ = io.Copy(stdin, streams.Stdin) // ends with the process or the client
 		stdin.Close()
@@ -243,11 +251,13 @@ func (c *cluster) Logs(ctx context.Context, run string, spec model.LogSpec, w io
 	if spec.Timestamps {
 		w = lineTimes{w}
 	}
+
 	text, _ := c.logOf(run)
 	at := 0
 	if lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n"); spec.Tail >= 0 && spec.Tail < len(lines) {
 		at = len(strings.Join(lines[:len(lines)-spec.Tail], ""))
 	}
+
 	for {
 		v := c.View()
 		r := v.Run(run)
@@ -255,10 +265,12 @@ func (c *cluster) Logs(ctx context.Context, run string, spec model.LogSpec, w io
 		if _, err := io.WriteString(w, text[min(at, len(text)):]); err != nil {
 			return err
 		}
+
 		at = len(text)
 		if !spec.Follow || r == nil || r.Phase.IsTerminal() {
 			return nil
 		}
+
 		more, cancel := context.WithCancel(ctx)
 		go func() {
 			select {
@@ -267,6 +279,7 @@ func (c *cluster) Logs(ctx context.Context, run string, spec model.LogSpec, w io
 			case <-more.Done():
 			}
 		}()
+
 		_ = v.Wait(more, state.TopicRuns) // returns after a change of the run or of the log
 		cancel()
 		if ctx.Err() != nil {

@@ -64,6 +64,7 @@ func (d *disks) beginDueMoves() (err error) {
 func (d *disks) followCommand() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for c := range d.cluster.View().OpenBackups() {
 		err = errors.Join(err, d.cluster.propose(byLeader, &state.EndBackup{
 			ID:        c.ID,

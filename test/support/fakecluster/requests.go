@@ -32,6 +32,7 @@ func (c *requestTracker) wrap(next http.Handler) http.Handler {
 		case strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream"):
 			what = "events"
 		}
+
 		c.add(what, 1)
 		next.ServeHTTP(w, r)
 		c.add(what, -1)
@@ -62,9 +63,11 @@ func (c *requestTracker) waitUntil(ctx context.Context, ok func(open map[string]
 		done := ok(c.open)
 		changed := c.changed
 		c.mu.Unlock()
+
 		if done {
 			return nil
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

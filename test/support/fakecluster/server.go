@@ -56,6 +56,7 @@ func Start(socket, refused string, c Config) (*Server, error) {
 	if err := s.bootstrap(c); err != nil {
 		return nil, err
 	}
+
 	var err error
 	config := api.Config{
 		Cluster:      s.cluster,
@@ -69,13 +70,16 @@ func Start(socket, refused string, c Config) (*Server, error) {
 		Dialects:     dialects.All(),
 		Config:       access.Config{LocalURL: &url.URL{Scheme: "http", Host: "127.0.0.1:7180"}},
 	}
+
 	if c.API != nil {
 		c.API(&config)
 	}
+
 	s.api, err = server.New(config)
 	if err != nil {
 		return nil, err
 	}
+
 	admin := access.WithPrincipal(context.Background(), access.Principal{User: "root", Role: model.RoleClusterAdmin})
 	nobody := access.WithAuthError(context.Background(), model.Errorf(model.CodeDenied,
 		"user mallory isn't allowed to use this socket").Advise("%s", model.LoginAdvice("mallory")))

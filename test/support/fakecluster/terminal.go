@@ -18,6 +18,7 @@ func runOnTerminal(p *exec.Cmd, spec process.ExecSpec, streams process.ExecStrea
 	if err != nil {
 		return err
 	}
+
 	ended := make(chan struct{})
 	var sizes sync.WaitGroup
 	defer func() {
@@ -25,6 +26,7 @@ func runOnTerminal(p *exec.Cmd, spec process.ExecSpec, streams process.ExecStrea
 		sizes.Wait()
 		master.Close()
 	}()
+
 	resize(master, spec.Size)
 	p.Stdin = terminal
 	p.Stdout = terminal
@@ -34,6 +36,7 @@ func runOnTerminal(p *exec.Cmd, spec process.ExecSpec, streams process.ExecStrea
 	if err != nil {
 		return err
 	}
+
 	go func() { _, _ = io.Copy(master, streams.Stdin) }() // ends with the terminal or the client
 	sizes.Go(func() {
 		for {
@@ -45,6 +48,7 @@ func runOnTerminal(p *exec.Cmd, spec process.ExecSpec, streams process.ExecStrea
 			}
 		}
 	})
+
 	_, _ = io.Copy(streams.Stdout, master) // ends with EIO when the last process has closed the terminal
 	return p.Wait()
 }
@@ -58,14 +62,17 @@ func openTerminal() (master, terminal *os.File, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
 	if err == nil {
 		err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0)
 	}
+
 	if err != nil {
 		unix.Close(fd)
 		return nil, nil, err
 	}
+
 	master = os.NewFile(uintptr(fd), "/dev/ptmx")
 	terminal, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {

@@ -19,25 +19,30 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 	if err != nil {
 		return "", "", err
 	}
+
 	identity, err := issueIdentity(a, trust.Peer{Node: NodeID, Role: trust.Server})
 	if err != nil {
 		return "", "", err
 	}
+
 	s.port, err = link.Listen("127.0.0.1:0", link.Config{
 		Identity:       func() *trust.Identity { return identity },
 		Admit:          func(trust.Peer, string) error { return nil },
 		MaxConnections: s.maxConnections,
 		WebCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil },
 	})
+
 	if err != nil {
 		return "", "", err
 	}
+
 	s.mu.Lock()
 	s.address = s.port.Addr().String()
 	if certificate == nil {
 		s.authority = a.Hash()
 	}
 	s.mu.Unlock()
+
 	var ctx context.Context
 	ctx, s.closePort = context.WithCancel(context.Background())
 	server := s.api.Server(s.api.RemoteHandler())
@@ -48,6 +53,7 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 	s.served.Go(func() {
 		_ = s.port.Run(ctx, http.NotFoundHandler(), func(l *link.Session) { _ = l.Serve(ctx, nodes) }) // as above
 	})
+
 	s.authorityKeys = a
 	return s.port.Addr().String(), a.Hash(), nil
 }

@@ -23,12 +23,14 @@ func NewNode(t testing.TB) func(*gpu.Inventory) error {
 		Workspace: "01980000-0000-7000-8000-000000000002",
 	},
 		state.Caller{Role: model.RoleSystem, Principal: "leader"}, at)
+
 	return func(inventory *gpu.Inventory) error {
 		report := model.Report{
 			Node:    node,
 			Stamp:   model.BootTimestamp{BootID: "boot", BoottimeMS: 1},
 			Devices: inventory,
 		}
+
 		for uuid, f := range inventory.Faults {
 			report.Health = append(report.Health, model.DeviceHealth{
 				Device:   uuid,
@@ -39,6 +41,7 @@ func NewNode(t testing.TB) func(*gpu.Inventory) error {
 				Repair:   f.Repair,
 			})
 		}
+
 		report, _, _ = model.DivideReport(report)
 		_, err := store.Propose(&state.Report{Report: report}, statetest.Node(node), at)
 		return err

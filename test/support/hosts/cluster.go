@@ -24,6 +24,7 @@ func (r *Rack) FormCluster(ctx context.Context, servers int) error {
 	if err := r.Join(ctx, first, model.NodeServer, r.Hosts[1:servers], quiet); err != nil {
 		return err
 	}
+
 	if err := r.Join(ctx, first, model.NodeWorker, r.Hosts[servers:], quiet); err != nil {
 		return err
 	}
@@ -36,11 +37,13 @@ func (r *Rack) Join(ctx context.Context, of *Host, role string, hosts []*Host, t
 	if len(hosts) == 0 {
 		return nil
 	}
+
 	tell(of, fmt.Sprintf("berth admin cluster token create --role %s --uses %d", role, len(hosts)))
 	invitation, err := of.Client().CreateJoinToken(ctx, model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)})
 	if err != nil {
 		return err
 	}
+
 	for _, h := range hosts {
 		tell(h, "berthd join "+invitation.Address+" <token.txt")
 		if _, err := h.Join(ctx, invitation.Address, invitation.Token); err != nil {
@@ -50,9 +53,11 @@ func (r *Rack) Join(ctx context.Context, of *Host, role string, hosts []*Host, t
 			return err
 		}
 	}
+
 	if role != model.NodeWorker {
 		return nil
 	}
+
 	for _, h := range hosts {
 		tell(of, "berth admin node accept "+h.Name)
 		if err := Eventually(ctx, func(ctx context.Context) error { return of.acceptHardware(ctx, h) }); err != nil {
@@ -91,12 +96,14 @@ func checkVoters(ctx context.Context, c *client.Client, servers int) error {
 	if err != nil {
 		return err
 	}
+
 	voters := 0
 	for _, s := range all {
 		if s.Voter && s.Healthy {
 			voters++
 		}
 	}
+
 	if voters != servers {
 		return fmt.Errorf("%d of %d servers vote", voters, servers)
 	}
@@ -135,10 +142,12 @@ func (r *Rack) RunOf(ctx context.Context, instance string) (*model.Run, *Host, e
 	if err != nil {
 		return nil, nil, err
 	}
+
 	run, err := c.Runs.Get(ctx, inst.Run)
 	if err != nil || run.Node == "" {
 		return run, nil, err
 	}
+
 	node, err := c.Nodes.Get(ctx, run.Node)
 	if err != nil {
 		return nil, nil, err
@@ -157,6 +166,7 @@ const (
 func Eventually(ctx context.Context, holds func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, eventuallyTimeout)
 	defer cancel()
+
 	for {
 		asked, done := context.WithTimeout(ctx, attemptTimeout)
 		err := holds(asked)
@@ -164,6 +174,7 @@ func Eventually(ctx context.Context, holds func(context.Context) error) error {
 		if err == nil {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("not within %s: %w", eventuallyTimeout, err)

@@ -15,11 +15,13 @@ func (h *Host) FillDisk() error {
 	if !h.serverOnly {
 		return errors.New("the node has no disk of its own")
 	}
+
 	f, err := os.Create(h.filler())
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	for block := make([]byte, 64<<10); len(block) > 0; {
 		if _, err := f.Write(block); errors.Is(err, syscall.ENOSPC) {
 			block = block[:len(block)/2]

@@ -141,11 +141,13 @@ func (d *Driver) install(ctx context.Context) error {
 	if err := d.createDirs(); err != nil {
 		return err
 	}
+
 	for _, dir := range []string{"proc/nvidia", "lib"} {
 		if err := os.MkdirAll(filepath.Join(d.dir, dir), 0o755); err != nil {
 			return err
 		}
 	}
+
 	err := errors.Join(d.Control(), d.writeVersion(),
 		gputest.BuildNVML(ctx, filepath.Join(d.dir, "lib", "libnvidia-ml.so.1")), gputest.BuildCUDA(ctx, d.cuda(d.version), ""))
 	if err != nil {

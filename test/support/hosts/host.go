@@ -72,28 +72,33 @@ func (h *Host) create(ctx context.Context) error {
 	if err := os.MkdirAll(h.Data(), 0o700); err != nil {
 		return err
 	}
+
 	if h.serverOnly {
 		if err := syscall.Mount(h.rack.name("data"), h.Data(), "tmpfs", 0, "size=256m,mode=700"); err != nil {
 			return fmt.Errorf("mount a disk for %s: %w", h.Name, err)
 		}
 	}
+
 	if h.rack.config.OwnDisks {
 		if err := h.createDisk(ctx); err != nil {
 			return fmt.Errorf("create a disk for %s: %w", h.Name, err)
 		}
 	}
+
 	choice, err := json.Marshal(map[string]any{
 		"own":           !h.serverOnly,
 		"address":       filepath.Join(h.Data(), "containerd", "containerd.sock"),
 		"cgroup_parent": h.CgroupParent(),
 		"namespace":     h.namespace(), // all containerds of this machine share the state of runc
 	})
+
 	if err != nil {
 		return err
 	}
 	if err := durablefile.Write(filepath.Join(h.Data(), "containerd.json"), choice); err != nil {
 		return err
 	}
+
 	if h.hasDriver() {
 		if err := h.driver.install(ctx); err != nil {
 			return fmt.Errorf("install the driver of %s: %w", h.Name, err)
@@ -222,14 +227,17 @@ const serverNiceness = -10
 func (h *Host) Start() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.isRunning() {
 		return nil
 	}
+
 	log, err := os.OpenFile(h.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
+
 	cmd := h.command(context.Background(), "berthd", append([]string{"run"}, h.settings()...)...)
 	cmd.Stdout = log
 	cmd.Stderr = log
@@ -237,14 +245,17 @@ func (h *Host) Start() error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", h.Name, err)
 	}
+
 	if h.serverOnly { // a real server has its own processors; without the right to raise a priority, the server shares them
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, serverNiceness)
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		_ = cmd.Wait()
 		close(ended)
 	}()
+
 	h.cmd = cmd
 	h.ended = ended
 	return nil
@@ -394,14 +405,17 @@ func (h *Host) clear(ctx context.Context) error {
 	if h.policy != nil {
 		h.policy.Close()
 	}
+
 	errs = append(errs, KillProcesses(func(dir string) bool { // finds a berthd of another test process too
 		line, _ := os.ReadFile(filepath.Join(dir, "cmdline"))
 		return strings.Contains(string(line), "berthd\x00run\x00") && strings.Contains(string(line), h.Data()+"\x00")
 	}))
+
 	if !h.serverOnly {
 		_, err := h.run(h.command(ctx, "berthd", append([]string{"clear"}, h.settings()...)...))
 		errs = append(errs, err)
 	}
+
 	_ = os.Remove("/run/containerd/runc/" + h.namespace()) // fails if the host has never had a container
 	errs = append(errs, endNamespace(h.namespace()), UnmountBelow(h.dir))
 	for _, pattern := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/*" + h.CgroupParent()} {

@@ -54,22 +54,27 @@ func New(ctx context.Context, c Config, n int) (*Rack, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("network namespaces and containers need root")
 	}
+
 	bin, err := filepath.Abs(c.Bin)
 	if err != nil {
 		return nil, err
 	}
+
 	c.Bin = bin
 	if err := clearAbandoned(ctx, c); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}
+
 	dir, err := os.MkdirTemp("/tmp", fmt.Sprintf("%s%d-", namePrefix, os.Getpid()))
 	if err != nil {
 		return nil, err
 	}
+
 	r := &Rack{config: c, dir: dir}
 	if err := r.makeSwitch(ctx); err != nil {
 		return r, err
 	}
+
 	for i := range n {
 		h := r.host(i + 1)
 		r.Hosts = append(r.Hosts, h)
@@ -105,14 +110,17 @@ func (r *Rack) Clear(ctx context.Context) error {
 	for _, h := range r.Hosts {
 		h.Kill()
 	}
+
 	for _, h := range r.Hosts {
 		errs = append(errs, h.clear(ctx))
 	}
+
 	errs = append(errs, endNamespace(r.name("switch")), UnmountBelow(r.dir), os.RemoveAll(r.dir))
 	left := r.Leftovers()
 	for end := time.Now().Add(cleanupTimeout); len(left) > 0 && time.Now().Before(end); left = r.Leftovers() {
 		time.Sleep(retryInterval) // killed processes may still be there
 	}
+
 	if len(left) > 0 {
 		errs = append(errs, fmt.Errorf("left on this machine: %s", strings.Join(left, ", ")))
 	}
@@ -125,21 +133,25 @@ func clearAbandoned(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
+
 	for _, dir := range dirs {
 		owner, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(dir), namePrefix), "-")
 		pid, err := strconv.Atoi(owner)
 		if err != nil || syscall.Kill(pid, 0) == nil {
 			continue
 		}
+
 		old := &Rack{config: c, dir: dir}
 		hosts, err := filepath.Glob(filepath.Join(dir, "[1-9]*"))
 		if err != nil {
 			return err
 		}
+
 		for _, h := range hosts {
 			number, _ := strconv.Atoi(filepath.Base(h))
 			old.Hosts = append(old.Hosts, old.host(number))
 		}
+
 		if err := old.Clear(ctx); err != nil {
 			return fmt.Errorf("clear what process %d has left: %w", pid, err)
 		}
@@ -155,15 +167,18 @@ func (r *Rack) Leftovers() []string {
 		all, _ := filepath.Glob(pattern) // the pattern is valid
 		left = append(left, all...)
 	}
+
 	mounts, _ := os.ReadFile("/proc/self/mountinfo") // always exists
 	for line := range strings.Lines(string(mounts)) {
 		if fields := strings.Fields(line); strings.Contains(line, name) {
 			left = append(left, "mount "+fields[4])
 		}
 	}
+
 	for _, file := range LoopFiles(r.dir) {
 		left = append(left, "loop device of "+file)
 	}
+
 	for _, pid := range processes(func(dir string) bool {
 		line, _ := os.ReadFile(filepath.Join(dir, "cmdline"))
 		groups, _ := os.ReadFile(filepath.Join(dir, "cgroup"))
@@ -171,6 +186,7 @@ func (r *Rack) Leftovers() []string {
 	}) {
 		left = append(left, "process "+strconv.Itoa(pid))
 	}
+
 	slices.Sort(left)
 	return left
 }
@@ -197,6 +213,7 @@ func KillProcesses(wanted func(dir string) bool) error {
 		if time.Now().After(until) {
 			return fmt.Errorf("processes %v don't end", pids)
 		}
+
 		for _, pid := range pids {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just ended
 		}

@@ -36,6 +36,7 @@ func restartInNamespaces(flags uintptr) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Env = append(os.Environ(), namespaceDir+"="+dir)
 	cmd.Stdin = os.Stdin

@@ -39,12 +39,14 @@ func (h *Host) connect(ctx context.Context) error {
 	if _, err := runCommand(ctx, "", "ip", "netns", "add", name); err != nil {
 		return err
 	}
+
 	// MAC addresses survive a power cut. The switch uses the lowest of its ports.
 	add := fmt.Sprintf("link add %s address 02:78:00:00:00:%02x type veth peer name eth0 address 02:78:00:00:01:%02[2]x netns %s", port, h.number, name)
 	if _, err := runCommand(ctx, add+"\nlink set "+port+" master switch up\n",
 		"ip", "-n", h.rack.name("switch"), "-batch", "-"); err != nil {
 		return err
 	}
+
 	_, err := runCommand(ctx, "addr add "+h.Address()+"/24 dev eth0\nlink set eth0 up\nlink set lo up\nroute add default via "+gateway+"\n",
 		"ip", "-n", name, "-batch", "-")
 	return err
@@ -91,6 +93,7 @@ func (r *Rack) DropPackets(ctx context.Context, drops ...Drop) error {
 	for _, d := range drops {
 		pairs[d.Percent] = append(pairs[d.Percent], d.From.Address()+" . "+d.To.Address())
 	}
+
 	for percent, list := range pairs {
 		some := ""
 		if percent > 0 {

@@ -54,14 +54,17 @@ func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64)
 	if err != nil {
 		return nil, fmt.Errorf("listen on the switch: %w", err)
 	}
+
 	g := &Registry{
 		address: listener.Addr().String(),
 		rate:    rate,
 		store:   registry.New(registry.Logger(log.New(io.Discard, "", 0))),
 	}
+
 	if err := g.Push(archive); err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
+
 	server := &http.Server{Handler: g, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }()            // ends with server
 	context.AfterFunc(ctx, func() { _ = server.Close() }) // nothing is left to do after an error
@@ -75,19 +78,23 @@ func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64)
 func (r *Rack) Listen() (net.Listener, error) {
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
+
 	home, err := netns.Get()
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = home.Close() }()
+
 	inside, err := netns.GetFromName(r.name("switch"))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = inside.Close() }()
+
 	if err := netns.Set(inside); err != nil {
 		return nil, err
 	}
+
 	listener, err := net.Listen("tcp", gateway+":0")
 	return listener, errors.Join(err, netns.Set(home))
 }
@@ -101,6 +108,7 @@ func (g *Registry) Push(archive io.Reader) error {
 		if errors.Is(err, io.EOF) {
 			break
 		}
+
 		if err == nil {
 			files[path.Clean(header.Name)], err = io.ReadAll(in)
 		}
@@ -108,10 +116,12 @@ func (g *Registry) Push(archive io.Reader) error {
 			return fmt.Errorf("read the archive: %w", err)
 		}
 	}
+
 	var index ocispec.Index
 	if err := json.Unmarshal(files["index.json"], &index); err != nil || len(index.Manifests) != 1 {
 		return errors.Join(errors.New("the archive must have one image"), err)
 	}
+
 	image := index.Manifests[0]
 	for name, content := range files {
 		if path.Dir(name) != "blobs/sha256" || path.Base(name) == image.Digest.Encoded() {
@@ -122,6 +132,7 @@ func (g *Registry) Push(archive io.Reader) error {
 			return err
 		}
 	}
+
 	g.Reference = g.address + "/lab/train:1"
 	return g.send(http.MethodPut, repository+"/manifests/1", image.MediaType, files["blobs/sha256/"+image.Digest.Encoded()])
 }

@@ -24,20 +24,24 @@ const clockTick = 10 * time.Millisecond
 func (h *Host) Usage() Usage {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if !h.isRunning() {
 		return Usage{}
 	}
+
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.cmd.Process.Pid)) // empty if the process has just ended
 	_, after, _ := strings.Cut(string(stat), ") ")
 	fields := strings.Fields(after)
 	if len(fields) == 0 {
 		return Usage{}
 	}
+
 	// The numbers of the fields are those of proc_pid_stat(5).
 	field := func(number int) int {
 		value, _ := strconv.Atoi(fields[number-3]) // always a number
 		return value
 	}
+
 	return Usage{
 		PID:       h.cmd.Process.Pid,
 		CPU:       time.Duration(field(14)+field(15)) * clockTick,

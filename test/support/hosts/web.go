@@ -14,6 +14,7 @@ func (h *Host) ForwardWeb() (address string, end func() error, err error) {
 	if err != nil {
 		return "", nil, err
 	}
+
 	go func() {
 		for {
 			conn, err := l.Accept()
@@ -33,11 +34,13 @@ func forward(client net.Conn, socket string) {
 		_ = client.Close()
 		return
 	}
+
 	ended := make(chan struct{}, 2)
 	pass := func(to, from net.Conn) {
 		_, _ = io.Copy(to, from) // an error also ends the connection
 		ended <- struct{}{}
 	}
+
 	go pass(server, client)
 	go pass(client, server)
 	<-ended

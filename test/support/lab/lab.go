@@ -42,6 +42,7 @@ func Start(berthd *exec.Cmd) (*Lab, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	text := ""
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		text += lines.Text() + "\n"
@@ -93,6 +94,7 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 			}
 			s.path += inst.ID
 		}
+
 		path, query, _ := strings.Cut(s.path, "?")
 		address := &url.URL{Scheme: l.SignIn.Scheme, Host: l.SignIn.Host, Path: "/ui/" + path, RawQuery: query}
 		screens = append(screens, Screen{s.name, chromedp.Steps(browser.Open(address), browser.SeeText(s.text), browser.WaitFor(`!document.querySelector('.bone')`))})

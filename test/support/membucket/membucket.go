@@ -93,6 +93,7 @@ func (s *Server) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := s.awaitRelease(r); err != nil {
 		return nil, err
 	}
+
 	answer := httptest.NewRecorder()
 	s.ServeHTTP(answer, r)
 	return answer.Result(), nil

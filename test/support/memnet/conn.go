@@ -45,6 +45,7 @@ func (c *conn) send(data []byte) {
 func (c *conn) Write(p []byte) (int, error) {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
+
 	switch {
 	case c.closed:
 		return 0, net.ErrClosed
@@ -61,6 +62,7 @@ func (c *conn) Write(p []byte) (int, error) {
 func (c *conn) Read(p []byte) (int, error) {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
+
 	for {
 		switch now := time.Now(); {
 		case c.closed:
@@ -90,15 +92,19 @@ func (c *conn) wait(until time.Time) {
 	if c.changed == nil {
 		c.changed = make(chan struct{})
 	}
+
 	changed := c.changed
 	c.n.mu.Unlock()
+
 	defer c.n.mu.Lock()
 	if until.IsZero() {
 		<-changed
 		return
 	}
+
 	timer := time.NewTimer(time.Until(until))
 	defer timer.Stop()
+
 	select {
 	case <-changed:
 	case <-timer.C:

@@ -146,14 +146,17 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if at.Port() == 0 {
 		at = n.freePort(at.Addr())
 	}
 	if n.listeners[at] != nil {
 		return nil, callError("bind", syscall.EADDRINUSE)
 	}
+
 	n.listeners[at] = &listener{n: n, at: at, waiting: make(chan *conn, backlog)}
 	return n.listeners[at], nil
 }
@@ -164,6 +167,7 @@ func (n *Network) Dial(ctx context.Context, node, address string) (net.Conn, err
 	if err != nil {
 		return nil, err
 	}
+
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	for wait := 2 * latency; ; wait = time.Second {
 		select {
@@ -181,6 +185,7 @@ func (n *Network) Dial(ctx context.Context, node, address string) (net.Conn, err
 func (n *Network) connect(node string, to netip.AddrPort) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	from := cmp.Or(n.hosts[node], netip.AddrFrom4([4]byte{127, 0, 0, 1}))
 	l := n.listeners[to]
 	if n.states[from] == Up && (n.isCut(Path{from, to.Addr()}) || n.isCut(Path{to.Addr(), from})) {
@@ -190,6 +195,7 @@ func (n *Network) connect(node string, to netip.AddrPort) (net.Conn, error) {
 	if l == nil || n.states[from] != Up || n.states[to.Addr()] != Up || len(l.waiting) == backlog {
 		return nil, callError("connect", syscall.ECONNREFUSED)
 	}
+
 	near := &conn{n: n, local: n.freePort(from)}
 	near.peer = &conn{n: n, local: to, peer: near}
 	n.conns[near], n.conns[near.peer] = true, true

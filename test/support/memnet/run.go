@@ -25,6 +25,7 @@ func Run(t *testing.T, test func(*testing.T, *Network)) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))   // each collection reads the stacks of all hosts
 	defer func(old link.Network) { link.DefaultNetwork = old }(link.DefaultNetwork)
 	defer watchMutexes()()
+
 	synctest.Test(t, func(t *testing.T) {
 		n := New(chooseSeed())
 		link.DefaultNetwork = n

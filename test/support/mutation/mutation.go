@@ -26,16 +26,19 @@ func Build(t *testing.T, edits []Edit) (program string) {
 			t.Fatal(err)
 		}
 	}
+
 	for file, text := range apply(t, edits) {
 		source, err := filepath.Abs(file)
 		must(err)
 		overlay.Replace[source] = filepath.Join(temp, fmt.Sprint(len(overlay.Replace), ".go"))
 		must(os.WriteFile(overlay.Replace[source], []byte(text), 0o600))
 	}
+
 	list, err := json.Marshal(overlay)
 	must(err)
 	must(os.WriteFile(filepath.Join(temp, "overlay.json"), list, 0o600))
 	program = filepath.Join(temp, "planted.test")
+
 	// #nosec G204 -- our own files
 	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+filepath.Join(temp, "overlay.json"), "-o", program, ".")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -57,6 +60,7 @@ func apply(t *testing.T, edits []Edit) map[string]string {
 			sources[e.File] = string(text)
 			sources[filepath.Join(dir, "planted.go")] = "package " + filepath.Base(dir) + "\n\nimport \"os\"\n\nvar planted = os.Getenv(\"BERTH_BUG\")\n"
 		}
+
 		if n := strings.Count(sources[e.File], e.Old); n != 1 {
 			t.Fatalf("%s has the text %q %d times instead of once: change the planted edits", e.File, e.Old, n)
 		}

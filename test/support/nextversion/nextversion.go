@@ -73,6 +73,7 @@ func writeOverlay(module, dir string, changes []insertion) (string, error) {
 		}
 		replace[filepath.Join(module, folder, "nextversion.go")] = filepath.Join(module, "test", "support", "nextversion", "testdata", name)
 	}
+
 	for _, c := range changes {
 		file := filepath.Join(module, c.file)
 		text, err := os.ReadFile(cmp.Or(replace[file], file))
@@ -82,15 +83,18 @@ func writeOverlay(module, dir string, changes []insertion) (string, error) {
 		if n := strings.Count(string(text), c.anchor); n != 1 {
 			return "", fmt.Errorf("%s has the text %q %d times instead of once: change insertions in test/support/nextversion", c.file, c.anchor, n)
 		}
+
 		replace[file] = filepath.Join(dir, strings.ReplaceAll(c.file, "/", "-"))
 		if err := os.WriteFile(replace[file], []byte(strings.Replace(string(text), c.anchor, c.anchor+c.text, 1)), 0o600); err != nil {
 			return "", err
 		}
 	}
+
 	text, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		return "", err
 	}
+
 	overlay := filepath.Join(dir, "overlay.json")
 	return overlay, os.WriteFile(overlay, text, 0o600)
 }

@@ -42,6 +42,7 @@ func New(t *testing.T) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = l.Close() })
 	p := &Proxy{t: t, dir: t.TempDir(), listener: l, Secret: rand.Text() + rand.Text()}
 	p.URL = &url.URL{Scheme: "https", Host: fmt.Sprint("localhost:", l.Addr().(*net.TCPAddr).Port)}
@@ -61,15 +62,18 @@ func (p *Proxy) Start(socket string) {
 	p.check(err)
 	p.write("berth.conf", strings.NewReplacer("listen 443", "listen "+p.Address(), "gpu.example.com", "localhost", "/run/berth/api.sock", socket,
 		"/etc/ssl/berth", p.dir, "/etc/nginx", p.dir, "/var/log/nginx", p.dir).Replace(string(example)))
+
 	account, err := user.Current()
 	p.check(err)
 	main := "user " + account.Username + " nogroup; daemon off; pid nginx.pid; error_log error.log; events {}\nhttp { include berth.conf;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		main += kind + "_temp_path " + kind + ";\n"
 	}
+
 	inherited, err := p.listener.File()
 	p.check(err)
 	defer inherited.Close()
+
 	cmd := exec.Command("nginx", "-p", p.dir, "-e", "error.log", "-c", p.write("nginx.conf", main+"}\n"))
 	cmd.Env, cmd.ExtraFiles = []string{"NGINX=3;"}, []*os.File{inherited} // the variable names the inherited sockets
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
@@ -93,6 +97,7 @@ func (p *Proxy) writeCertificate() {
 		NotBefore: time.Now().Add(-time.Hour),
 		NotAfter:  time.Now().Add(24 * time.Hour),
 	}
+
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	p.check(err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)

@@ -72,10 +72,12 @@ func WriteDocker(w io.Writer, o Options) error {
 	if err != nil {
 		return err
 	}
+
 	tag, err := name.NewTag(o.Name)
 	if err != nil {
 		return err
 	}
+
 	compressed, err := zstd.NewWriter(w)
 	if err != nil {
 		return err
@@ -90,10 +92,12 @@ func writeImage(w io.Writer, name string, image v1.Image) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	path, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return fmt.Errorf("write the layout: %w", err)
 	}
+
 	named := layout.WithAnnotations(map[string]string{"org.opencontainers.image.ref.name": name})
 	if err := path.AppendImage(image, named); err != nil {
 		return fmt.Errorf("write the image: %w", err)
@@ -106,6 +110,7 @@ func build(o Options) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	config := v1.Config{
 		Entrypoint: []string{"/bin/workload"},
 		Cmd:        []string{"count"},
@@ -113,6 +118,7 @@ func build(o Options) (v1.Image, error) {
 		User:       o.User,
 		WorkingDir: "/tmp",
 	}
+
 	if o.Config != nil {
 		o.Config(&config)
 	}
@@ -125,14 +131,17 @@ func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	image := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	if image, err = mutate.AppendLayers(image, layer); err != nil {
 		return nil, err
 	}
+
 	config, err := image.ConfigFile()
 	if err != nil {
 		return nil, err
 	}
+
 	config.OS, config.Architecture = "linux", goruntime.GOARCH // the programs come from this machine
 	config.Config = c
 	return mutate.ConfigFile(image, config)
@@ -154,20 +163,24 @@ func rootfs(o Options) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("a static busybox is needed for the image (Debian's package busybox-static): %w", err)
 	}
+
 	applets, err := exec.Command(o.Busybox, "--list").Output()
 	if err != nil {
 		return nil, fmt.Errorf("%s --list: %w", o.Busybox, err)
 	}
+
 	var buffer bytes.Buffer
 	t := layerWriter{tar: tar.NewWriter(&buffer)}
 	for _, dir := range []string{"bin", "etc", "proc", "sys", "dev", "root"} {
 		t.add(tar.Header{Typeflag: tar.TypeDir, Name: dir + "/", Mode: 0o755}, nil)
 	}
+
 	t.add(tar.Header{Typeflag: tar.TypeDir, Name: "tmp/", Mode: 0o1777}, nil)
 	mode := int64(0o755)
 	if o.Setuid {
 		mode = 0o4755
 	}
+
 	t.add(tar.Header{Typeflag: tar.TypeReg, Name: "bin/busybox", Mode: mode, Size: int64(len(busybox))}, busybox)
 	t.file("bin/workload", workload)
 	t.file("etc/passwd", []byte("root:x:0:0:root:/root:/bin/sh\nberth:x:1000:1000:berth:/tmp:/bin/sh\n"))
@@ -177,12 +190,15 @@ func rootfs(o Options) ([]byte, error) {
 			t.add(tar.Header{Typeflag: tar.TypeSymlink, Name: "bin/" + applet, Linkname: "busybox"}, nil)
 		}
 	}
+
 	for name, content := range o.Files {
 		t.file(name, content)
 	}
+
 	for _, entry := range o.Entries {
 		t.add(entry, nil)
 	}
+
 	if t.err == nil {
 		t.err = t.tar.Close()
 	}
@@ -220,6 +236,7 @@ func pack(w io.Writer, tree fs.FS) error {
 		t.file(name, content)
 		return err
 	})
+
 	if err == nil {
 		err = t.err
 	}

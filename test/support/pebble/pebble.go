@@ -42,12 +42,14 @@ type Authority struct {
 // Start runs an authority until the end of the test. The authority sends HTTP challenges to the address port80.
 func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 	t.Helper()
+
 	// By default Pebble sleeps, refuses good nonces and skips challenges at random.
 	for name, value := range map[string]string{"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"} {
 		if err := os.Setenv(name, value); err != nil { // t.Setenv would forbid parallel tests
 			t.Fatal(err)
 		}
 	}
+
 	a := &Authority{Records: t.TempDir()}
 	names := Listen(t)
 	go func() { _ = dns.ActivateAndServe(names, nil, dns.HandlerFunc(a.answerDNS)) }()
@@ -56,6 +58,7 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 	if err := store.AddExternalAccountKeyByID(KeyID, MACKey); err != nil {
 		t.Fatal(err)
 	}
+
 	issuer := ca.New(quiet, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: uint64(validity.Seconds())}})
 	validator := va.New(quiet, int(netip.MustParseAddrPort(port80).Port()), 0, false, names.Addr().String(), store)
 	front := wfe.New(quiet, store, validator, issuer, []string{"pebble"}, false, true, 0, 0)
@@ -69,6 +72,7 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 		}
 		handler.ServeHTTP(w, r)
 	}))
+
 	server.Config.ErrorLog = quiet
 	server.StartTLS()
 	t.Cleanup(server.Close)

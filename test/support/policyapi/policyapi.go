@@ -59,26 +59,32 @@ func (c *Client) Send(ctx context.Context, method, path string, body map[string]
 	if err != nil {
 		return nil, err
 	}
+
 	req, err := http.NewRequestWithContext(ctx, method, c.url+path, bytes.NewReader(text))
 	if err != nil {
 		return nil, err
 	}
+
 	req.Header.Set("Content-Type", "application/json")
 	if c.key != "" {
 		req.Header.Set("Authorization", "Bearer "+c.key)
 	}
+
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
+
 	res, err := c.http.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close()
+
 	raw, err := io.ReadAll(res.Body)
 	if err != nil {
 		return nil, err
 	}
+
 	var r Response
 	if err := json.Unmarshal(raw, &r); err != nil {
 		return nil, fmt.Errorf("%s %s: %s: %w: %s", method, path, res.Status, err, raw)

@@ -19,6 +19,7 @@ func Reserve(t testing.TB) string {
 			t.Fatalf("reserve a port: %v", err)
 		}
 	}
+
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	check(err)
 	t.Cleanup(func() { _ = unix.Close(socket) })

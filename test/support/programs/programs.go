@@ -45,12 +45,14 @@ func BuildFrom(source, built, bin string, names []string, flags ...string) error
 		return err
 	}
 	defer unlock()
+
 	build := slices.Concat([]string{"build", "-buildvcs=false", "-ldflags=-s -w", "-tags=" + Tags, "-o", built + "/"}, flags)
 	install := []string{"-D", "-t", bin}
 	for _, name := range names {
 		build = append(build, "berth/cmd/"+name)
 		install = append(install, filepath.Join(built, name))
 	}
+
 	// A file that this process wrote itself could be busy for a moment, if another goroutine starts a program.
 	for _, cmd := range []*exec.Cmd{exec.Command("go", build...), exec.Command("install", install...)} {
 		cmd.Dir = source
@@ -66,6 +68,7 @@ func lock(dir string) (unlock func(), err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
+
 	file, err := os.Open(dir)
 	if err != nil {
 		return nil, err

@@ -40,6 +40,7 @@ func Start(t *testing.T, buildDir string) (url string, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address := ports.Reserve(t)
 	var log strings.Builder
 	cmd := exec.Command(filepath.Join(prefix, "bin/weed"), serverArguments(t, address)...)
@@ -50,9 +51,11 @@ func Start(t *testing.T, buildDir string) (url string, stop func()) {
 	if err := os.WriteFile(filepath.Join(cmd.Dir, "s3.json"), fmt.Appendf(nil, identities, AccessKey, SecretKey), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
 	t.Cleanup(stop)
 	if !retry.Poll(t.Context(), 200*time.Millisecond, 3*time.Minute, func() bool { err = createBucket(t, address); return err == nil }) {
@@ -82,9 +85,11 @@ func createBucket(t *testing.T, address string) error {
 		Creds:      credentials.NewStaticV4(AccessKey, SecretKey, ""),
 		MaxRetries: 1,
 	})
+
 	if err != nil {
 		return err
 	}
+
 	_ = client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{}) // an earlier attempt may have created it
 	if _, err := client.PutObject(t.Context(), bucket, "ready", strings.NewReader("x"), 1, minio.PutObjectOptions{}); err != nil {
 		return err

@@ -22,6 +22,7 @@ func unpackPackages(ctx context.Context, work, root string) error {
 	if err := os.Mkdir(root, 0o755); err != nil {
 		return err
 	}
+
 	debs = slices.DeleteFunc(debs, isUnused)
 	errs := make([]error, len(debs))
 	slots := make(chan struct{}, goruntime.NumCPU())
@@ -33,6 +34,7 @@ func unpackPackages(ctx context.Context, work, root string) error {
 			<-slots
 		})
 	}
+
 	all.Wait()
 	return errors.Join(errs...)
 }

@@ -71,6 +71,7 @@ func Archive(ctx context.Context, dir string) (string, error) {
 		text, _ := source.ReadFile(file.Name())
 		hash.Write(text)
 	}
+
 	archive, err := filepath.Abs(filepath.Join(dir, fmt.Sprintf("torch-%x.tar", hash.Sum(nil)[:6])))
 	if err != nil {
 		return "", err
@@ -88,11 +89,13 @@ func build(ctx context.Context, archive string) error {
 	if err := os.MkdirAll(filepath.Dir(archive), 0o755); err != nil {
 		return err
 	}
+
 	work, err := os.MkdirTemp("", "berth-torch-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(work)
+
 	unpacked := filepath.Join(work, "unpacked")
 	image := filepath.Join(work, "image")
 	layer := filepath.Join(work, "layer.tar")
@@ -105,9 +108,11 @@ func build(ctx context.Context, archive string) error {
 	if err := importModules(ctx, image); err != nil {
 		return err
 	}
+
 	if err := run(ctx, "tar", "--create", "--numeric-owner", "--file", layer, "--directory", image, "."); err != nil {
 		return err
 	}
+
 	file, err := os.Create(archive + ".new")
 	if err != nil {
 		return err
@@ -124,13 +129,16 @@ func assemble(unpacked, image string) error {
 	for link, target := range alternatives {
 		errs = append(errs, os.Symlink(target, filepath.Join(unpacked, link)))
 	}
+
 	errs = append(errs, patchTorchrun(unpacked), linkContents(unpacked, image))
 	for _, dir := range []string{"tmp", "var/tmp", "root", "run", "proc", "sys", "dev"} {
 		errs = append(errs, os.MkdirAll(filepath.Join(image, dir), 0o755))
 	}
+
 	for _, dir := range []string{"tmp", "var/tmp"} {
 		errs = append(errs, os.Chmod(filepath.Join(image, dir), 0o777|os.ModeSticky))
 	}
+
 	for name, text := range settings {
 		errs = append(errs, os.WriteFile(filepath.Join(image, name), []byte(text), 0o644))
 	}

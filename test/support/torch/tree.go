@@ -50,6 +50,7 @@ func (t tree) add(names ...string) error {
 		if err != nil {
 			return err
 		}
+
 		t.added[name] = true
 		needed, err := t.neededBy(name, info.Mode())
 		if err = errors.Join(err, t.link(name, info.IsDir()), t.add(needed...)); err != nil {
@@ -84,11 +85,13 @@ func (t tree) neededBy(name string, mode fs.FileMode) (needed []string, err erro
 		}
 		return []string{strings.TrimPrefix(target, "/")}, err
 	}
+
 	program, err := elf.Open(file)
 	if err != nil {
 		return nil, nil // most files are neither programs nor libraries
 	}
 	defer func() { _ = program.Close() }()
+
 	libraries, err := program.ImportedLibraries()
 	for _, library := range libraries {
 		for _, dir := range libraryDirs {

@@ -30,9 +30,11 @@ func (h *history) add(object string, client int, called int64, in, out any) {
 	returned := h.now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.operations == nil {
 		h.operations = map[string][]porcupine.Operation{}
 	}
+
 	h.operations[object] = append(h.operations[object], porcupine.Operation{
 		ClientId: client,
 		Call:     called,
@@ -122,11 +124,13 @@ func (h *history) check(t testing.TB) {
 		if object == "slots" {
 			model = semaphore
 		}
+
 		all := h.operations[object]
 		result, info := porcupine.CheckOperationsVerbose(model, all, checkTimeout)
 		if result == porcupine.Ok {
 			continue
 		}
+
 		t.Errorf("%s: there is no order in which its %d operations make sense: %s", object, len(all), result)
 		explain(t, all, info.PartialLinearizations()[0])
 	}
@@ -139,20 +143,24 @@ func explain(t testing.TB, all []porcupine.Operation, found [][]int) {
 	for _, i := range longest {
 		placed[i] = true
 	}
+
 	show := func(what string, i int) {
 		o := all[i]
 		t.Logf("%s: client %d from %d to %d ms: %s", what, o.ClientId, o.Call/1e6, o.Return/1e6, describe(o.Input, o.Output))
 	}
+
 	const most = 8
 	for _, i := range longest[max(0, len(longest)-most):] {
 		show("in order", i)
 	}
+
 	var left []int
 	for i := range all {
 		if !placed[i] {
 			left = append(left, i)
 		}
 	}
+
 	slices.SortFunc(left, func(a, b int) int { return cmp.Compare(all[a].Return, all[b].Return) })
 	for _, i := range left[:min(most, len(left))] {
 		show("left out", i)

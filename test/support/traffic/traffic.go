@@ -63,6 +63,7 @@ func createObjects(ctx context.Context, c *client.Client) error {
 		"slots": {MaxConcurrentRuns: model.Some(int64(slots))},
 		"money": {MaxConcurrentRuns: model.Some(int64(1000)), DailyBudget: model.Some(int64(budget))},
 	}
+
 	for _, slug := range append([]string{"probe", "slots", "money"}, registers...) {
 		request := model.CreateWorkspaceRequest{
 			Slug:                  slug,
@@ -72,6 +73,7 @@ func createObjects(ctx context.Context, c *client.Client) error {
 			return err
 		}
 	}
+
 	_, err := c.PutTemplate(ctx, model.Template{
 		Name: "demo",
 		Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))},
@@ -107,12 +109,14 @@ func (tr *Traffic) checkNothingLost() {
 			}
 			known[run.ID] = true
 		}
+
 		var lost []string
 		for _, id := range tr.history.runs {
 			if !known[id] {
 				lost = append(lost, id)
 			}
 		}
+
 		if slices.Sort(lost); len(lost) > 0 {
 			tr.t.Errorf("server %d lacks %d of %d acknowledged runs: %v", i+1, len(lost), len(tr.history.runs), lost[:min(len(lost), 5)])
 		}
@@ -124,6 +128,7 @@ func (tr *Traffic) WaitWrite() (time.Duration, error) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(tr.t.Context(), retryTimeout)
 	defer cancel()
+
 	done := make(chan struct{}, len(tr.servers))
 	for _, h := range tr.servers {
 		go func() {
@@ -135,6 +140,7 @@ func (tr *Traffic) WaitWrite() (time.Duration, error) {
 			}
 		}()
 	}
+
 	select {
 	case <-done:
 		return time.Since(began), nil
@@ -171,6 +177,7 @@ func (tr *Traffic) CreateSleeper(name string, kind model.RunKind, d time.Duratio
 			},
 		})
 	})
+
 	if err != nil {
 		return "", fmt.Errorf("create %s: %w", name, err)
 	}

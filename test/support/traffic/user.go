@@ -60,6 +60,7 @@ func (u *user) write() {
 	_, err := retry(u, func(ctx context.Context, h Server) (*model.Workspace, error) {
 		return h.Client().Workspaces.Update(ctx, name, model.UpdateWorkspaceRequest{Description: &text}, 0)
 	})
+
 	if err != nil {
 		u.t.Errorf("write %s: %v", name, err)
 		return
@@ -71,12 +72,14 @@ func (u *user) write() {
 func (u *user) read() {
 	ctx, cancel := context.WithTimeout(context.Background(), attempt)
 	defer cancel()
+
 	called := u.history.now()
 	page, err := u.anyServer().Client().Workspaces.List(ctx, client.ListOptions{Consistency: "consistent"})
 	if err != nil {
 		u.unexpected("read", err)
 		return
 	}
+
 	for _, w := range page.Items {
 		if slices.Contains(registers, w.Slug) {
 			u.history.add(w.Slug, u.number, called, nil, model.TextOf(w.Description))
@@ -100,6 +103,7 @@ func (u *user) useSlot() {
 		u.t.Errorf("take a slot: %s", denial)
 		return
 	}
+
 	u.history.add("slots", u.number, called, take, true)
 	time.Sleep(pause)
 	u.free(run)
@@ -117,17 +121,21 @@ func (u *user) settle() {
 	if len(u.doubtful) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), attempt)
 	defer cancel()
+
 	page, err := u.anyServer().Client().Runs.List(ctx, client.ListOptions{
 		Workspace:   "slots",
 		Phase:       string(model.PhaseRunning),
 		Consistency: "consistent",
 	})
+
 	if err != nil {
 		u.unexpected("list runs", err)
 		return
 	}
+
 	for _, run := range page.Items {
 		if called, ok := u.doubtful[run.User]; ok {
 			delete(u.doubtful, run.User)
@@ -136,6 +144,7 @@ func (u *user) settle() {
 			u.free(run.ID)
 		}
 	}
+
 	for name, called := range u.doubtful {
 		if u.history.now()-called > int64(retryTimeout) {
 			delete(u.doubtful, name)
@@ -151,13 +160,16 @@ func (u *user) spend() {
 	} else if denial != model.CodeWorkspaceBudget {
 		u.t.Errorf("start a run that spends money: %s", denial)
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), attempt)
 	defer cancel()
+
 	usage, err := u.anyServer().Client().WorkspaceUsage(ctx, "money")
 	if err != nil {
 		u.unexpected("read what was spent", err)
 		return
 	}
+
 	for _, b := range usage.Budgets {
 		if b.Limit != nil && b.Spent+b.Reserved > *b.Limit {
 			u.t.Errorf("budget %s: %d spent and %d reserved of %d", b.Budget, b.Spent, b.Reserved, *b.Limit)
@@ -171,6 +183,7 @@ func (u *user) start(workspace, name string) (run string, denial model.Code) {
 	r, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
 		return h.PolicyClient().StartRun(ctx, name, "Idempotency-Key", key, "X-Berth-Workspace", workspace)
 	})
+
 	if err != nil {
 		u.t.Errorf("start a run in %s: %v", workspace, err)
 		return "", model.CodeOf(err)
@@ -179,6 +192,7 @@ func (u *user) start(workspace, name string) (run string, denial model.Code) {
 		u.history.count(string(r.Decision.Reason))
 		return "", r.Decision.Reason
 	}
+
 	u.history.admitted(r.ID)
 	return r.ID, ""
 }
@@ -189,6 +203,7 @@ func (u *user) useStep(run string) {
 	step, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
 		return h.PolicyClient().StartStep(ctx, run, reserve, "Idempotency-Key", key)
 	})
+
 	switch {
 	case err != nil:
 		u.t.Errorf("start a step of run %s: %v", run, err)
@@ -197,6 +212,7 @@ func (u *user) useStep(run string) {
 		u.history.count(string(step.Decision.Reason))
 		return
 	}
+
 	time.Sleep(pause)
 	key = rand.Text()
 	if _, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
@@ -269,10 +285,12 @@ func (tr *Traffic) useGPUs(ctx context.Context) {
 				},
 			})
 		})
+
 		if err != nil {
 			tr.t.Errorf("create an instance: %v", err)
 			return
 		}
+
 		if live = append(live, made.ID); len(live) > 3 {
 			if _, err := retry(u, func(ctx context.Context, h Server) (*model.Instance, error) {
 				return h.Client().DeleteInstance(ctx, live[0])
@@ -281,6 +299,7 @@ func (tr *Traffic) useGPUs(ctx context.Context) {
 			}
 			live = live[1:]
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-time.After(20 * pause):

@@ -25,10 +25,12 @@ func (r *runner) build(b batch, packages []string) binaries {
 	if err == nil { // "go tool" would compile the standard library again, with its own flags
 		_, err = r.output("go", "build", "-ldflags=-s -w", "-o", built.test2json, "cmd/test2json")
 	}
+
 	if err != nil {
 		r.Failed = append(r.Failed, problem{Where: "build", Why: []string{err.Error()}})
 		return built
 	}
+
 	for i, group := range groupByDistinctName(packages) {
 		r.buildGroup(b, group, filepath.Join(dir, strconv.Itoa(i)), built.paths)
 	}
@@ -50,6 +52,7 @@ func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[st
 			broken = append(broken, pkg)
 		}
 	}
+
 	if len(broken) > 0 {
 		status = "FAIL"
 		fmt.Fprint(r.out, e.output)

@@ -37,14 +37,17 @@ func (r *runner) openCache() (*cache, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	toolchain, err := r.output("go", "env", "GOVERSION", "GOFLAGS", "GOEXPERIMENT", "CGO_ENABLED")
 	if err != nil {
 		return nil, err
 	}
+
 	sources, err := r.listSources()
 	if err != nil {
 		return nil, err
 	}
+
 	settings := fmt.Sprintln(toolchain, os.Geteuid(), describeEnv(minimalEnv(r.env)))
 	c := &cache{root: r.dir, settings: settings, tree: files, sources: sources}
 	return c, os.MkdirAll(filepath.Join(r.dir, cacheDir), 0o755)
@@ -81,6 +84,7 @@ func (c *cache) store(b batch, pkg string, found result, accessLog string) {
 	if c == nil {
 		return
 	}
+
 	_ = os.Remove(c.file(b, pkg))
 	accessed, err := readAccessLog(accessLog, c.root, pkg)
 	if err != nil || len(found.Failed) > 0 || len(found.LeftOut) > 0 {
@@ -89,6 +93,7 @@ func (c *cache) store(b batch, pkg string, found result, accessLog string) {
 	if c.tree.wasEdited(c.paths(pkg, accessed)) { // it's unknown which version the tests saw
 		return
 	}
+
 	if text, err := json.Marshal(cacheEntry{accessed, c.checksum(pkg, accessed), found.Passed}); err == nil {
 		_ = os.WriteFile(c.file(b, pkg), text, 0o644)
 	}

@@ -27,16 +27,19 @@ func readAccessLog(file, root, pkg string) (paths []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	lines, ok := strings.CutPrefix(string(text), "# test log\n")
 	if !ok {
 		return nil, errors.New("unknown test log format")
 	}
+
 	dir := filepath.Join(root, pkg)
 	for line := range strings.Lines(lines) {
 		call, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 		if call == "getenv" {
 			continue
 		}
+
 		if !filepath.IsAbs(name) {
 			name = filepath.Join(dir, name)
 		}
@@ -45,6 +48,7 @@ func readAccessLog(file, root, pkg string) (paths []string, err error) {
 		}
 		paths = appendIfInModule(paths, root, name)
 	}
+
 	slices.Sort(paths)
 	return slices.Compact(paths), nil
 }

@@ -42,6 +42,7 @@ func (r *runner) listSources() (sources, error) {
 	if err != nil {
 		return sources{}, err
 	}
+
 	all := sources{r.dir, map[string]listedPackage{}}
 	for decoder := json.NewDecoder(strings.NewReader(listing)); decoder.More(); {
 		var p listedPackage
@@ -84,6 +85,7 @@ func (s sources) withImports(dirs ...string) []string {
 			}
 		}
 	}
+
 	visit(dirs)
 	return slices.Collect(maps.Keys(isUsed))
 }
@@ -96,6 +98,7 @@ func (s sources) paths(pkg string) []string {
 	if runsScript.MatchString(code) {
 		return []string{"."}
 	}
+
 	paths := slices.Concat([]string{pkg}, sharedPaths, namedPaths(s.root, pkg, code))
 	if buildsProgram.MatchString(code) {
 		for dir, p := range s.packages {
@@ -104,6 +107,7 @@ func (s sources) paths(pkg string) []string {
 			}
 		}
 	}
+
 	for _, dir := range s.withImports(used...) {
 		p := s.packages[dir]
 		paths = append(paths, inDir(dir, p.GoFiles, p.CgoFiles, p.IgnoredGoFiles, p.CFiles, p.HFiles, p.SFiles, p.EmbedFiles)...)
@@ -119,6 +123,7 @@ func (s sources) readTestCode(pkg string, used []string) string {
 			files = append(files, inDir(dir, s.packages[dir].GoFiles)...)
 		}
 	}
+
 	var code strings.Builder
 	for _, file := range files {
 		source, _ := os.ReadFile(path.Join(s.root, file)) // the cache notices a missing file

@@ -35,13 +35,16 @@ func (t *tree) add(name string, parents []fs.FileInfo) error {
 	if info == nil || isGenerated(name) || slices.ContainsFunc(parents, func(p fs.FileInfo) bool { return os.SameFile(p, info) }) {
 		return nil
 	}
+
 	if info.Mode().IsRegular() {
 		content, _ := os.ReadFile(file) // a test can't read it either
 		t.files = append(t.files, treeFile{name, info, fmt.Sprintf("%x", sha256.Sum256(content))})
 	}
+
 	if !info.IsDir() {
 		return nil
 	}
+
 	entries, err := os.ReadDir(file)
 	for _, entry := range entries {
 		err = errors.Join(err, t.add(path.Join(name, entry.Name()), append(parents, info)))
@@ -68,6 +71,7 @@ func (t *tree) filesAt(paths []string) (found []treeFile) {
 	for _, p := range paths {
 		isWanted[p] = true
 	}
+
 	for _, f := range t.files {
 		name := f.name
 		for !isWanted[name] && name != "." {

@@ -44,10 +44,12 @@ func findTests(module fs.FS) (all []test, err error) {
 		case !strings.HasSuffix(name, "_test.go"):
 			return nil
 		}
+
 		found, err := readTests(module, name)
 		all = append(all, found...)
 		return err
 	})
+
 	isMain := func(t test) bool { return t.name == "TestMain" }
 	packageTiers := map[string]string{}
 	for _, t := range all {
@@ -55,6 +57,7 @@ func findTests(module fs.FS) (all []test, err error) {
 			packageTiers[t.pkg] = t.tier
 		}
 	}
+
 	for i, t := range all {
 		all[i].tier = cmp.Or(t.tier, packageTiers[t.pkg], unit)
 	}
@@ -72,11 +75,13 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	positions := token.NewFileSet()
 	file, err := parser.ParseFile(positions, name, source, parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
 	}
+
 	isRandom := bytes.Contains(source, []byte("rapid.")) || bytes.Contains(source, []byte("testing.Short()"))
 	for _, declaration := range file.Decls {
 		var body []ast.Stmt
@@ -85,10 +90,12 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 		if isTest {
 			body = function.Body.List
 		}
+
 		tier, err := readMark(declaration, body)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", positions.Position(declaration.Pos()), err)
 		}
+
 		if isTest {
 			found = append(found, test{path.Dir(name), function.Name.Name, tier, isRandom})
 		}
@@ -103,6 +110,7 @@ func readMark(declaration ast.Decl, body []ast.Stmt) (tier string, err error) {
 		if !ok {
 			continue
 		}
+
 		switch named, err := tierOfCall(statement.X); {
 		case err != nil:
 			return "", err
@@ -122,6 +130,7 @@ func tierOfCall(expression ast.Expr) (string, error) {
 	if !ok || len(call.Args) == 0 {
 		return "", nil
 	}
+
 	switch types.ExprString(call.Fun) {
 	case "tier.MainPath":
 		return mainPath, nil

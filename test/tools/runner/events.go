@@ -22,6 +22,7 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 		if json.Unmarshal([]byte(line), &event) != nil {
 			event.Output = line
 		}
+
 		switch earlier := byName[event.Test]; {
 		case earlier != nil && event.Action == "run" && earlier.end == "pass": // with -count, a test that passes counts once
 			*earlier = record{name: event.Test}
@@ -29,6 +30,7 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 			byName[event.Test] = &record{name: event.Test}
 			tests = append(tests, byName[event.Test])
 		}
+
 		switch r := byName[event.Test]; event.Action {
 		case "pass", "fail", "skip":
 			r.end = event.Action
@@ -64,10 +66,12 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 		if !t.hasStarted {
 			missing = append(missing, name)
 		}
+
 		found.Passed += t.passed
 		for _, reason := range t.leftOut {
 			found.LeftOut = append(found.LeftOut, problem{Where: pkg, Test: name, Why: []string{reason}})
 		}
+
 		if t.failedOutput != "" {
 			found.Failed = append(found.Failed,
 				problem{pkg, name, explainTest(module, pkg, t.failedOutput), !t.incomplete && !neverByChance.MatchString(t.failedOutput)})
@@ -75,6 +79,7 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 			hasCrashed = hasCrashed || t.incomplete
 		}
 	}
+
 	output := outside.output.String()
 	switch {
 	case e.err != nil && (len(found.Failed) == 0 || hasCrashed || crash.MatchString(output)):
@@ -104,6 +109,7 @@ func judgeTest(name string, records []*record) (v verdict) {
 		if top, _, _ := strings.Cut(r.name, "/"); top != name {
 			continue
 		}
+
 		v.hasStarted = true
 		switch r.end {
 		case "pass":

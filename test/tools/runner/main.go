@@ -23,14 +23,17 @@ func main() {
 	isolate()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+
 	r, err := newRunner(ctx, ".", os.Stdout)
 	if err == nil {
 		err = r.execute(os.Args[1:])
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "tests:", err)
 		os.Exit(2)
 	}
+
 	if len(r.Failed) > 0 {
 		os.Exit(1)
 	}
@@ -43,6 +46,7 @@ func (r *runner) execute(args []string) (err error) {
 	if len(args) == 0 {
 		return errUsage
 	}
+
 	switch command, args := args[0], args[1:]; {
 	case command == "list":
 		for _, t := range r.tests {
@@ -65,6 +69,7 @@ func (r *runner) execute(args []string) (err error) {
 	default:
 		return errUsage
 	}
+
 	if err == nil {
 		r.printSummary()
 	}

@@ -18,6 +18,7 @@ func gateBatch(tier string) batch {
 	if tier == gate {
 		timeout = "-test.timeout=15m"
 	}
+
 	return batch{
 		name:          tier,
 		selects:       inTiers(tier),
@@ -68,6 +69,7 @@ func (r *runner) runGate(testResult string) error {
 		}
 		r.CPU = 0 // "make test" has reported its own
 	}
+
 	for i := 0; r.passesGate() && i < len(gateSteps); i++ {
 		gateSteps[i](r)
 	}
@@ -220,11 +222,13 @@ func (r *runner) runArea(a area) {
 	for _, step := range slices.Concat(a.before, []step{tests(batch{name: a.name, selects: inTiers(a.name)})}, a.after) {
 		step(r)
 	}
+
 	r.refuseLeftOut()
 	verdict := "ok"
 	if len(r.Failed) > failed || r.ctx.Err() != nil {
 		verdict = "FAILED"
 	}
+
 	r.addNote("area %-10s commit %s  %-6s %5d passed, %d failed in %s",
 		a.name, strings.TrimSpace(string(commit)), verdict, r.Passed-passed, len(r.Failed)-failed, time.Since(began).Round(time.Second))
 }

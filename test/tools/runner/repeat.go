@@ -32,6 +32,7 @@ func (r *runner) repeatFailed() {
 		r.addNote("not repeated: more than %d tests have failed", maxByChance)
 		return
 	}
+
 	for len(r.Failed) > 0 && r.passesAgain(r.Failed[0]) {
 		r.ByChance = append(r.ByChance, r.Failed[0])
 		r.Failed = r.Failed[1:]
@@ -45,11 +46,13 @@ func (r *runner) passesAgain(p problem) bool {
 	if i < 0 {
 		return false
 	}
+
 	b := gateBatch(r.tests[i].tier)
 	b.name = "repeat-" + p.Test
 	fmt.Fprintf(r.out, "== repeating %s %s\n", p.Where, p.Test)
 	built := r.build(b, []string{p.Where})
 	defer os.RemoveAll(built.dir)
+
 	for _, names := range [][]string{{p.Test}, r.namesByPackage(b)[p.Where]} {
 		again := r.runPackage(b, built, p.Where, names)
 		if again.refuseLeftOut(); len(again.Failed) > 0 {
@@ -58,6 +61,7 @@ func (r *runner) passesAgain(p problem) bool {
 			return false
 		}
 	}
+
 	r.addNote("%s was repeated twice, and passed: find the cause, or move the test to make test-full", p.Test)
 	return true
 }

@@ -40,10 +40,12 @@ func newRunner(ctx context.Context, dir string, out io.Writer) (*runner, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	tests, err := findTests(os.DirFS(dir))
 	if err != nil {
 		return nil, err
 	}
+
 	r := &runner{ctx: ctx, dir: dir, env: os.Environ(), tests: tests, began: time.Now(), out: out}
 	return r, os.MkdirAll(filepath.Join(dir, logDir), 0o755)
 }
@@ -85,6 +87,7 @@ func (r *runner) runLogged(name string, cmd *exec.Cmd) execution {
 		return execution{err: err}
 	}
 	defer log.Close()
+
 	cmd.Stdout = log
 	cmd.Stderr = log
 	began := time.Now()
@@ -92,6 +95,7 @@ func (r *runner) runLogged(name string, cmd *exec.Cmd) execution {
 	if cmd.ProcessState != nil {
 		e.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	}
+
 	output, err := os.ReadFile(log.Name())
 	e.output, e.err = string(output), errors.Join(e.err, err)
 	return e
@@ -106,6 +110,7 @@ func (r *runner) runScript(line string) time.Duration {
 	if r.ctx.Err() != nil {
 		return 0
 	}
+
 	fmt.Fprintln(r.out, "==", line)
 	e := r.runLogged(line, r.command("bash", "-c", line))
 	status := "ok"
@@ -114,6 +119,7 @@ func (r *runner) runScript(line string) time.Duration {
 		fmt.Fprint(r.out, e.output)
 		r.Failed = append(r.Failed, problem{Where: line, Why: explainExit(e.output, e.err)})
 	}
+
 	r.printStatus(status, line, e)
 	return e.cpu
 }

@@ -19,10 +19,12 @@ func (r *runner) printSummary() {
 	if r.Cached > 0 {
 		r.addNote("%d results came from the cache (to run everything: rm -r %s)", r.Cached, cacheDir)
 	}
+
 	end := slices.Concat(describeLeftOut(r.LeftOut), r.Notes, []string{
 		fmt.Sprintf("time: %s; the tests used %.0f CPU-s; all output is in %s", time.Since(r.began).Round(time.Second), r.CPU.Seconds(), logDir),
 		fmt.Sprintf("%d passed, %d failed, %d skipped", r.Passed, len(r.Failed), len(r.LeftOut)),
 	})
+
 	blocks := slices.Concat(describe("FAILED", r.Failed), describe("BY CHANCE", r.ByChance))
 	fmt.Fprintln(r.out)
 	for _, line := range append(shorten(blocks, maxSummaryLines-len(end)), end...) {
@@ -49,10 +51,12 @@ func shorten(blocks [][]string, maxLines int) (lines []string) {
 	for _, block := range blocks[:shown] {
 		lines = append(lines, block[:min(len(block), max((maxLines-1)/shown, minBlockLines))]...)
 	}
+
 	var titles []string
 	for _, block := range blocks[shown:] {
 		titles = append(titles, block[0])
 	}
+
 	if len(titles) > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more: %s", len(titles), strings.Join(titles, ", ")))
 	}
@@ -68,6 +72,7 @@ func describeLeftOut(problems []problem) (lines []string) {
 		}
 		counts[p.Why[0]][p.Where]++
 	}
+
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
 		var packages []string
 		for _, pkg := range slices.Sorted(maps.Keys(counts[reason])) {
