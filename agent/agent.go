@@ -3,7 +3,7 @@
 // about it.
 //
 // The agent is level-triggered. The pure function step compares an assignment with its container and returns the next
-// action, which the run's worker goroutine executes. See DESIGN.md for the loops, locks and files.
+// action, which the run's runner goroutine executes. See DESIGN.md for the loops, locks and files.
 package agent
 
 import (
@@ -133,12 +133,12 @@ type Agent struct {
 	hubCaches           atomic.Pointer[[]string]        // see Config.HubCaches
 	refusesMemberImages atomic.Bool                     // this host stores no images that members of workspaces have imported
 
-	mu               sync.Mutex               // guards all fields below, and the fields of the workers that say so
+	mu               sync.Mutex               // guards all fields below, and the fields of the runners that say so
 	view             clusterView              // the latest assignments and orders
 	containersListed bool                     // since the agent's start or the cluster's last restore
 	containers       map[string]runtime.State // as the runtime listed them last
-	workers          map[string]*worker       // by run or container
-	synced           chan struct{}            // closed once every assignment and every container has a worker
+	runners          map[string]*runner       // by run or container
+	synced           chan struct{}            // closed once every assignment and every container has a runner
 	orphans          map[string]model.Orphan  // containers without an assignment, left running for an operator
 	stats            Stats
 }
@@ -179,7 +179,7 @@ func New(cfg Config) (*Agent, error) {
 		turns:        startTurns{maxStarts: max(2, goruntime.NumCPU())},
 		view:         clusterView{assignments: map[string]*model.Assignment{}},
 		containers:   map[string]runtime.State{},
-		workers:      map[string]*worker{},
+		runners:      map[string]*runner{},
 		orphans:      map[string]model.Orphan{},
 	}
 

@@ -104,13 +104,13 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		next[view.Upsert[i].Run] = &view.Upsert[i]
 	}
 
-	for run, w := range a.workers {
+	for run, r := range a.runners {
 		if slices.Contains(view.KillOrphans, run) && !slices.Contains(a.view.orphansToKill, run) {
-			retry.Notify(w.wake)
+			retry.Notify(r.wake)
 		}
 		if next[run] != a.view.assignments[run] {
-			w.ordersChanged = w.ordersChanged || ordersOf(next[run]) != ordersOf(a.view.assignments[run])
-			retry.Notify(w.wake)
+			r.ordersChanged = r.ordersChanged || ordersOf(next[run]) != ordersOf(a.view.assignments[run])
+			retry.Notify(r.wake)
 		}
 	}
 

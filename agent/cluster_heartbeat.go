@@ -64,19 +64,19 @@ func (a *Agent) newHeartbeat() model.Heartbeat {
 	defer a.mu.Unlock()
 
 	b := model.Heartbeat{Node: a.cfg.Node, Stamp: a.stamp()}
-	for _, run := range slices.Sorted(maps.Keys(a.workers)) {
+	for _, run := range slices.Sorted(maps.Keys(a.runners)) {
 		if assignment := a.view.assignments[run]; assignment == nil || assignment.Phase.IsTerminal() {
 			continue
 		}
 
-		w := a.workers[run]
-		lived := a.lifetimeAt(w, b.Stamp.BoottimeMS)
+		r := a.runners[run]
+		lived := a.lifetimeAt(r, b.Stamp.BoottimeMS)
 		b.Runs = append(b.Runs, model.RunLifetime{
 			Run:       run,
 			LivedMS:   lived,
-			EndMS:     w.process.leaseEndMS,
-			Unused:    w.process.unused,
-			PulledMiB: w.startup.pulledMiB,
+			EndMS:     r.process.leaseEndMS,
+			Unused:    r.process.unused,
+			PulledMiB: r.startup.pulledMiB,
 		})
 	}
 	return b

@@ -29,7 +29,7 @@ func TestFailingHeartbeats(t *testing.T) {
 	})
 }
 
-// A worker's first heartbeat fails because it isn't connected yet. If it waited a whole interval to try again, the
+// A runner's first heartbeat fails because it isn't connected yet. If it waited a whole interval to try again, the
 // leader could declare it unreachable right after it reported that it's ready.
 func TestHeartbeatFollowsFirstContact(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {

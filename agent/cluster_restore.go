@@ -48,6 +48,6 @@ func (a *Agent) reset() {
 	}
 
 	a.containers = map[string]runtime.State{}
-	a.workers = map[string]*worker{}
+	a.runners = map[string]*runner{}
 	a.orphans = map[string]model.Orphan{}
 }

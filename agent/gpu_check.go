@@ -27,34 +27,34 @@ func (in *input) needsDeviceCheck() bool {
 
 // checkDevices starts a task that checks whether the GPUs of the run can be used. If not, the run goes back to the
 // queue.
-func (w *worker) checkDevices(ctx context.Context, in input) {
-	a := w.agent
+func (r *runner) checkDevices(ctx context.Context, in input) {
+	a := r.agent
 	assignment := in.assignment
-	w.startTask(ctx, &w.prepareTask, deviceCheckTimeout, func(ctx context.Context) func(input) {
+	r.startTask(ctx, &r.prepareTask, deviceCheckTimeout, func(ctx context.Context) func(input) {
 		fault, err := a.devices.CheckBeforeStart(ctx, assignment)
 		if err != nil && ctx.Err() != nil {
 			err = errDriverSlow
 		}
-		return func(in input) { w.finishDeviceCheck(in, fault, err) }
+		return func(in input) { r.finishDeviceCheck(in, fault, err) }
 	})
 }
 
 // finishDeviceCheck stores the result of checkDevices.
-func (w *worker) finishDeviceCheck(in input, fault gpu.Fault, err error) {
+func (r *runner) finishDeviceCheck(in input, fault gpu.Fault, err error) {
 	// During the reset of one GPU, no GPU of the host can be read. The run waits for its end, whatever maxDeviceChecks
 	// says.
-	if errors.Is(err, gpu.ErrResetting) || err != nil && w.failures < maxDeviceChecks-1 {
-		w.retryLater("check GPUs", err)
+	if errors.Is(err, gpu.ErrResetting) || err != nil && r.failures < maxDeviceChecks-1 {
+		r.retryLater("check GPUs", err)
 		return
 	}
 
 	if err != nil {
-		w.logFailure("check GPUs (starting anyway)", err)
+		r.logFailure("check GPUs (starting anyway)", err)
 	}
 
-	w.failures = 0
-	w.progress.devicesCheckedAt = w.agent.cfg.Boottime()
+	r.failures = 0
+	r.progress.devicesCheckedAt = r.agent.cfg.Boottime()
 	if fault != (gpu.Fault{}) {
-		w.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonGPUNotReady, fault.Message)
+		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonGPUNotReady, fault.Message)
 	}
 }

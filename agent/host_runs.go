@@ -15,13 +15,13 @@ import (
 // interfaces Runs, so that these methods aren't in the API of Agent.
 type hostRuns struct{ agent *Agent }
 
-// IsManaged reports whether the agent has a worker (here: the goroutine that manages one run), an assignment or a
+// IsManaged reports whether the agent has a runner (here: the goroutine that manages one run), an assignment or a
 // container with this id.
 func (r hostRuns) IsManaged(id string) bool {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.workers[id] != nil || a.view.assignments[id] != nil || a.containers[id] != ""
+	return a.runners[id] != nil || a.view.assignments[id] != nil || a.containers[id] != ""
 }
 
 // HasContainer reports whether the run may still write output or results.
@@ -29,7 +29,7 @@ func (r hostRuns) HasContainer(run string) bool {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	w := a.workers[run]
+	w := a.runners[run]
 	assignment := a.view.assignments[run]
 	return a.containers[run] != "" || w != nil && w.containerState != "" || assignment != nil && !assignment.Phase.IsTerminal()
 }
@@ -88,7 +88,7 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 	assignment, known := a.view.assignments[run], a.containerState(run)
 	a.mu.Unlock()
 
-	if known == runtime.StateCreated { // the program already runs and prints while the worker waits for the answer to its start
+	if known == runtime.StateCreated { // the program already runs and prints while the runner waits for the answer to its start
 		if c, err := a.cfg.Runtime.Inspect(ctx, run); err == nil {
 			known = c.State
 		}
@@ -116,8 +116,8 @@ func (r hostRuns) Redact(run string, err error) error {
 	a := r.agent
 	a.mu.Lock()
 	var secrets map[string]model.Secret
-	if w := a.workers[run]; w != nil {
-		secrets = w.secrets
+	if r := a.runners[run]; r != nil {
+		secrets = r.secrets
 	}
 	a.mu.Unlock()
 	return redact.Error(err, secrets)
@@ -128,7 +128,7 @@ func (r hostRuns) HasEnded(run string) bool {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	assignment, w, known := a.view.assignments[run], a.workers[run], a.containerState(run)
+	assignment, w, known := a.view.assignments[run], a.runners[run], a.containerState(run)
 	return (known == "" || known == runtime.StateExited) && (assignment == nil || assignment.Phase.IsTerminal() || w == nil || w.hasRun)
 }
 
@@ -136,14 +136,14 @@ func (r hostRuns) HasEnded(run string) bool {
 func (r hostRuns) HasLogWriter(run string) bool {
 	r.agent.mu.Lock()
 	defer r.agent.mu.Unlock()
-	w := r.agent.workers[run]
+	w := r.agent.runners[run]
 	return r.agent.containerState(run) != "" && (w == nil || !w.logComplete)
 }
 
 // containerState returns the latest known state of a run's container; empty: no container. The caller holds mu.
 func (a *Agent) containerState(run string) runtime.State {
-	if w := a.workers[run]; w != nil {
-		return w.containerState
+	if r := a.runners[run]; r != nil {
+		return r.containerState
 	}
 	return a.containers[run]
 }
@@ -160,7 +160,7 @@ func (r hostRuns) OwnsCgroup(cgroup string) bool {
 		}
 	}
 
-	for id := range a.workers {
+	for id := range a.runners {
 		if strings.Contains(cgroup, id) {
 			return true
 		}
@@ -202,7 +202,7 @@ func (r hostRuns) TakeProgramError(run string) *model.Assignment {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	w, assignment, now := a.workers[run], a.view.assignments[run], a.cfg.Boottime()
+	w, assignment, now := a.runners[run], a.view.assignments[run], a.cfg.Boottime()
 	if w == nil || assignment == nil || !w.hasRun || assignment.Desired == model.RunDesiredStopped ||
 		w.programErrorAt != 0 && now-w.programErrorAt < model.ProgramErrorInterval {
 		return nil
@@ -216,9 +216,9 @@ func (a *Agent) runningContainers() map[string]bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	mustStop := map[string]bool{}
-	for id, w := range a.workers {
-		if w.containerState == runtime.StateRunning {
-			mustStop[id] = w.stopping
+	for id, r := range a.runners {
+		if r.containerState == runtime.StateRunning {
+			mustStop[id] = r.stopping
 		}
 	}
 	return mustStop

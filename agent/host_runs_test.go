@@ -14,9 +14,9 @@ func TestHasContainer(t *testing.T) {
 		state      runtime.State
 		want       bool
 	}{{nil, "", false}, {nil, runtime.StateExited, true}, {wanted(model.PhasePulling), "", true}, {wanted(model.PhaseFailed), "", false}} {
-		w := newIdleWorker(t, test.assignment)
-		w.containerState = test.state
-		if got := (hostRuns{w.agent}).HasContainer(w.run); got != test.want {
+		r := newIdleRunner(t, test.assignment)
+		r.containerState = test.state
+		if got := (hostRuns{r.agent}).HasContainer(r.run); got != test.want {
 			t.Errorf("%+v: %t", test, got)
 		}
 	}
@@ -25,7 +25,7 @@ func TestHasContainer(t *testing.T) {
 func TestImageOfAnAssignmentIsInUse(t *testing.T) {
 	a := wanted(model.PhasePulling)
 	a.Spec.ImageDigest = "1"
-	runs := hostRuns{newIdleWorker(t, a).agent}
+	runs := hostRuns{newIdleRunner(t, a).agent}
 	for image, want := range map[runtime.Image]bool{{Reference: "demo", Digest: "2"}: true,
 		{Reference: "x", Digest: "1"}: true, {Reference: "x", Digest: "2"}: false} {
 		if runs.UsesImage(image) != want {

@@ -36,7 +36,7 @@ func (a *Agent) StopForShutdown(ctx context.Context, limit time.Duration) error 
 			continue
 		}
 		stops.Go(func() {
-			if err := a.shutdownWorker(&c).stopForShutdown(ctx, limit); err != nil {
+			if err := a.shutdownRunner(&c).stopForShutdown(ctx, limit); err != nil {
 				errs[i] = fmt.Errorf("run %s: %w", c.ID, err)
 			}
 		})
@@ -45,70 +45,70 @@ func (a *Agent) StopForShutdown(ctx context.Context, limit time.Duration) error 
 	return errors.Join(errs...)
 }
 
-// shutdownWorker returns a worker without a loop that knows how far a container's stop has come.
-func (a *Agent) shutdownWorker(c *runtime.Container) *worker {
-	w := &worker{agent: a, run: c.ID, container: c}
-	w.progress.lifecycle = a.checkpoint.Lifecycle(c.ID, a.cfg.BootID)
+// shutdownRunner returns a runner without a loop that knows how far a container's stop has come.
+func (a *Agent) shutdownRunner(c *runtime.Container) *runner {
+	r := &runner{agent: a, run: c.ID, container: c}
+	r.progress.lifecycle = a.checkpoint.Lifecycle(c.ID, a.cfg.BootID)
 
 	// A run that was already stopping doesn't get a second grace period.
-	w.progress.stop.graceStart = a.checkpoint.GraceStart(c.ID, a.cfg.BootID)
-	if w.progress.stop.graceStart == 0 {
-		w.progress.stop.graceStart = a.cfg.Boottime()
+	r.progress.stop.graceStart = a.checkpoint.GraceStart(c.ID, a.cfg.BootID)
+	if r.progress.stop.graceStart == 0 {
+		r.progress.stop.graceStart = a.cfg.Boottime()
 	}
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if earlier := a.workers[c.ID]; earlier != nil {
-		w.progress.stop.termSent = earlier.progress.stop.termSent
+	if earlier := a.runners[c.ID]; earlier != nil {
+		r.progress.stop.termSent = earlier.progress.stop.termSent
 	}
-	return w
+	return r
 }
 
-func (w *worker) stopForShutdown(ctx context.Context, limit time.Duration) error {
-	a := w.agent
-	in := w.input()
+func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error {
+	a := r.agent
+	in := r.input()
 	in.killOrphan = true // a container without an assignment gets the grace period in its labels
 	killAt := min(in.killAt(), in.now+limit)
 	grace := max(0, killAt-in.now)
 
 	// This also cancels the SIGTERM that the guard would send when the lease runs out, which nobody renews any more. A
 	// second SIGTERM makes some programs abort.
-	sentByGuard := w.setGraceDeadline(ctx, in)
+	sentByGuard := r.setGraceDeadline(ctx, in)
 
 	waitCtx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
-	if !sentByGuard && !w.progress.stop.termSent {
-		w.writeShutdownNotice(in, killAt)
+	if !sentByGuard && !r.progress.stop.termSent {
+		r.writeShutdownNotice(in, killAt)
 		// The run keeps its grace period even if this fails, as in any other stop.
-		if err := a.cfg.Runtime.Signal(waitCtx, w.run, w.container.StopSignal); err != nil && !errors.Is(err, runtime.ErrNotRunning) {
-			a.warn("failed to send SIGTERM for node shutdown", err, "run", w.run)
+		if err := a.cfg.Runtime.Signal(waitCtx, r.run, r.container.StopSignal); err != nil && !errors.Is(err, runtime.ErrNotRunning) {
+			a.warn("failed to send SIGTERM for node shutdown", err, "run", r.run)
 		}
 	}
 
-	if _, err := a.cfg.Runtime.Wait(waitCtx, w.run); err != nil {
+	if _, err := a.cfg.Runtime.Wait(waitCtx, r.run); err != nil {
 		<-waitCtx.Done() // if the runtime has failed, the program may still be saving its work
-		a.cfg.Log.Warn("run didn't exit in time for node shutdown; sending SIGKILL", "run", w.run, "grace", words.Duration(grace))
+		a.cfg.Log.Warn("run didn't exit in time for node shutdown; sending SIGKILL", "run", r.run, "grace", words.Duration(grace))
 
 		killCtx, cancel := context.WithTimeout(ctx, killTimeout)
 		defer cancel()
-		if err := a.cfg.Runtime.Kill(killCtx, w.run); err != nil {
+		if err := a.cfg.Runtime.Kill(killCtx, r.run); err != nil {
 			return fmt.Errorf("kill: %w", err)
 		}
 	}
 
-	logwriter.Finish(ctx, a.LogPath(w.run))
+	logwriter.Finish(ctx, a.LogPath(r.run))
 	return nil
 }
 
 // writeShutdownNotice tells the container that its node is shutting down, and when it will be killed.
-func (w *worker) writeShutdownNotice(in input, killAt time.Duration) {
+func (r *runner) writeShutdownNotice(in input, killAt time.Duration) {
 	n := notice{Stopping: &stopNotice{
 		Reason:  model.ReasonNodeRebooted,
 		Message: "node is shutting down",
-		KillAt:  w.toWallClock(killAt),
+		KillAt:  r.toWallClock(killAt),
 	}}
 	if in.assignment != nil {
 		n.Warnings = in.assignment.Warnings
 	}
-	w.writeNotice(n.encode())
+	r.writeNotice(n.encode())
 }

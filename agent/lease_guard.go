@@ -12,7 +12,7 @@ import (
 	"berth/runtime"
 )
 
-// The worker of a run (the goroutine that manages it) stores the run's deadline twice: first with the guard, a separate
+// The runner of a run (the goroutine that manages it) stores the run's deadline twice: first with the guard, a separate
 // process, and then in the agent's checkpoint file. The deadline is the end of the lease (Lease: how long the run may
 // live without contact to the cluster) or of max_duration (Max), whichever is earlier. Term and Kill are its times for
 // SIGTERM and SIGKILL, in ms on the boot clock; Kill 0 means no deadline.
@@ -44,28 +44,28 @@ const graceSlack = time.Second
 
 // setDeadline stores the deadline of the run with the guard and then in the checkpoint. An error means that the
 // checkpoint can't be written.
-func (w *worker) setDeadline(ctx context.Context, in input) error {
+func (r *runner) setDeadline(ctx context.Context, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 
-	a := w.agent
-	p := &w.progress
+	a := r.agent
+	p := &r.progress
 	next := p.lifecycle
 	if next.StartedMS == 0 {
 		next.BootID = a.cfg.BootID
 	}
 
 	next.Lease, next.Max = in.wantedDeadlines()
-	err := w.sendDeadline(ctx, in, &next)
+	err := r.sendDeadline(ctx, in, &next)
 	if errors.Is(err, guard.ErrEarlier) { // the lease was extended before a restore or a crash of this agent
 		var entry *guard.Entry
-		if entry, err = a.guardEntry(ctx, w.run); entry != nil {
+		if entry, err = a.guardEntry(ctx, r.run); entry != nil {
 			next.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
 		}
 	}
 
 	if err != nil {
-		w.handleGuardError(in, err)
+		r.handleGuardError(in, err)
 		return nil
 	}
 
@@ -73,8 +73,8 @@ func (w *worker) setDeadline(ctx context.Context, in input) error {
 	a.cfg.Crash(crashAfterDeadlineSet)
 	p.guard.deadlineUnknown = false
 	p.guard.failures = 0
-	w.resetFailures()
-	if err := w.saveLifecycle(next); err != nil {
+	r.resetFailures()
+	if err := r.saveLifecycle(next); err != nil {
 		return err
 	}
 
@@ -83,21 +83,21 @@ func (w *worker) setDeadline(ctx context.Context, in input) error {
 }
 
 // sendDeadline sends the earlier deadline of next to the guard, or clears the guard's entry if next has no deadline.
-func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Lifecycle) error {
-	a := w.agent
+func (r *runner) sendDeadline(ctx context.Context, in input, next *checkpoint.Lifecycle) error {
+	a := r.agent
 	end, _ := next.Deadline()
 	if end.Kill == 0 {
-		return a.cfg.Guard.Clear(ctx, w.run)
+		return a.cfg.Guard.Clear(ctx, r.run)
 	}
 
-	d, err := w.newGuardDeadline(end)
+	d, err := r.newGuardDeadline(end)
 	if err != nil {
 		return err
 	}
 
 	shortened := in.assignment.Lease != nil && in.assignment.Lease.IsShortened
 	in.progress.lifecycle = *next
-	d.Notice, d.NoticeText = a.noticePath(w.run), w.expiryNotice(&in, end)
+	d.Notice, d.NoticeText = a.noticePath(r.run), r.expiryNotice(&in, end)
 	if end.Kill == next.Max.Kill || shortened { // Stop allows an earlier time: Max is only an estimate until the process starts
 		return a.cfg.Guard.Stop(ctx, d)
 	}
@@ -106,23 +106,23 @@ func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 
 // newGuardDeadline returns the guard's form of a deadline, with the cgroups of the
 // container.
-func (w *worker) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, error) {
+func (r *runner) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, error) {
 	d := guard.Deadline{
-		Run:    w.run,
-		BootID: w.agent.cfg.BootID,
+		Run:    r.run,
+		BootID: r.agent.cfg.BootID,
 		Term:   max(0, end.Term),
 		Kill:   max(1, end.Kill),
-		Pid:    w.container.Pid,
-		Signal: w.container.StopSignal,
+		Pid:    r.container.Pid,
+		Signal: r.container.StopSignal,
 	}
 
 	var err error
-	if d.Started, err = w.agent.cfg.ProcessStart(d.Pid); err == nil {
-		d.Cgroups, err = w.agent.cfg.CgroupsOf(d.Pid)
+	if d.Started, err = r.agent.cfg.ProcessStart(d.Pid); err == nil {
+		d.Cgroups, err = r.agent.cfg.CgroupsOf(d.Pid)
 	}
 
 	if err != nil { // the process has ended
-		w.containerStale = true
+		r.containerStale = true
 		return d, fmt.Errorf("read container cgroups: %w", err)
 	}
 	return d, nil
@@ -131,12 +131,12 @@ func (w *worker) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, erro
 // handleGuardError schedules another try. Before the start the run fails after
 // startTimeout. Later the agent tries without limit, while the old deadline stays
 // in force.
-func (w *worker) handleGuardError(in input, err error) {
-	a := w.agent
-	p := &w.progress
+func (r *runner) handleGuardError(in input, err error) {
+	a := r.agent
+	p := &r.progress
 	if in.container.State == runtime.StateCreated {
 		p.guard.killedBeforeStart = errors.Is(err, guard.ErrEnded)
-		w.failOrRetry(in, "register deadline", &failure{
+		r.failOrRetry(in, "register deadline", &failure{
 			reason:    reasonNoGuard,
 			err:       err,
 			permanent: errors.Is(err, guard.ErrInvalid),
@@ -148,28 +148,28 @@ func (w *worker) handleGuardError(in input, err error) {
 	if errors.Is(err, guard.ErrEnded) {
 		p.guard.queried = false
 	}
-	w.retryGuard(err)
+	r.retryGuard(err)
 }
 
-func (w *worker) retryGuard(err error) {
-	p := &w.progress
+func (r *runner) retryGuard(err error) {
+	p := &r.progress
 	p.guard.failures++
-	p.guard.retryAt = w.agent.cfg.Boottime() + retry.Backoff(p.guard.failures)
+	p.guard.retryAt = r.agent.cfg.Boottime() + retry.Backoff(p.guard.failures)
 	if p.guard.failures == 1 || p.guard.failures%100 == 0 {
-		w.agent.warn("berth-guard isn't responding; will retry", err, "run", w.run, "tries", p.guard.failures)
+		r.agent.warn("berth-guard isn't responding; will retry", err, "run", r.run, "tries", p.guard.failures)
 	}
 }
 
 // queryGuard reads the guard's entry of the run: its deadline, and whether the
 // guard has signalled the run.
-func (w *worker) queryGuard(ctx context.Context, in input) {
+func (r *runner) queryGuard(ctx context.Context, in input) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 
-	p := &w.progress
-	entry, err := w.agent.guardEntry(ctx, w.run)
+	p := &r.progress
+	entry, err := r.agent.guardEntry(ctx, r.run)
 	if err != nil {
-		w.retryGuard(err)
+		r.retryGuard(err)
 		if p.guard.failures >= maxGuardQueries && !in.isRunning() {
 			p.guard.queried, p.guard.entry = true, nil // the report of the end doesn't wait any longer
 		}
@@ -209,8 +209,8 @@ func (a *Agent) guardEntry(ctx context.Context, run string) (*guard.Entry, error
 
 // setGraceDeadline makes the guard kill the run at the end of its grace period, in case the agent dies earlier. termed
 // reports whether the guard has already sent SIGTERM: a second SIGTERM makes some programs abort.
-func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
-	a := w.agent
+func (r *runner) setGraceDeadline(ctx context.Context, in input) (termed bool) {
+	a := r.agent
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
@@ -220,7 +220,7 @@ func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 		kill = min(kill, stored.Kill)
 	}
 
-	d, err := w.newGuardDeadline(checkpoint.Deadline{Kill: kill})
+	d, err := r.newGuardDeadline(checkpoint.Deadline{Kill: kill})
 	if err == nil {
 		err = a.cfg.Guard.Stop(ctx, d)
 	}
@@ -230,22 +230,22 @@ func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 
 	var entry *guard.Entry
 	if err == nil {
-		entry, err = a.guardEntry(ctx, w.run)
+		entry, err = a.guardEntry(ctx, r.run)
 	}
 	if err != nil {
-		a.warn("failed to register grace period with berth-guard; it won't be enforced if berthd exits", err, "run", w.run)
+		a.warn("failed to register grace period with berth-guard; it won't be enforced if berthd exits", err, "run", r.run)
 	}
 	return entry != nil && entry.Termed != 0
 }
 
 // clearDeadline removes the guard's entry of a run without a container. After a
 // failure the garbage collection removes the entry.
-func (w *worker) clearDeadline(ctx context.Context) {
-	p := &w.progress
+func (r *runner) clearDeadline(ctx context.Context) {
+	p := &r.progress
 	if end, _ := p.lifecycle.Deadline(); end.Kill == 0 && p.stop.graceStart == 0 && p.guard.entry == nil && !p.guard.killedBeforeStart {
 		return
 	}
-	if err := w.agent.cfg.Guard.Clear(ctx, w.run); err != nil {
-		w.agent.warn("failed to clear run deadline; will retry", err, "run", w.run)
+	if err := r.agent.cfg.Guard.Clear(ctx, r.run); err != nil {
+		r.agent.warn("failed to clear run deadline; will retry", err, "run", r.run)
 	}
 }

@@ -75,8 +75,8 @@ func TestEndWithoutTheGuardsAnswer(t *testing.T) {
 	})
 }
 
-// newIdleWorker returns the worker of run-1 in an agent that doesn't run. The boot clock is at tableNow.
-func newIdleWorker(t *testing.T, assignment *model.Assignment) *worker {
+// newIdleRunner returns the runner of run-1 in an agent that doesn't run. The boot clock is at tableNow.
+func newIdleRunner(t *testing.T, assignment *model.Assignment) *runner {
 	t.Helper()
 	a, err := New(Config{
 		BootID: "boot-1", Dir: t.TempDir(), Runtime: runtimetest.New(), Log: slog.New(slog.DiscardHandler),
@@ -85,9 +85,9 @@ func newIdleWorker(t *testing.T, assignment *model.Assignment) *worker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &worker{agent: a, run: "run-1"}
-	a.workers[w.run], a.view.assignments[w.run] = w, assignment
-	return w
+	r := &runner{agent: a, run: "run-1"}
+	a.runners[r.run], a.view.assignments[r.run] = r, assignment
+	return r
 }
 
 // listingGuard has entries. entries nil: the guard doesn't answer.
@@ -117,11 +117,11 @@ func TestLeaseThatOnlyTheGuardKnows(t *testing.T) {
 		{"boot-0", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 101, 100, true},
 		{"boot-1", checkpoint.Lifecycle{Max: checkpoint.Deadline{Kill: 100}}, 101, 0, false},
 	} {
-		w := newIdleWorker(t, wanted(model.PhaseRunning))
-		w.agent.cfg.Guard = listingGuard{entries: []guard.Entry{{Deadline: guard.Deadline{Run: w.run, BootID: test.bootID, Kill: test.ofGuard}}}}
-		w.container, w.progress.lifecycle = containerIn(runtime.StateRunning), test.stored
-		w.queryGuard(t.Context(), w.input())
-		if p := &w.progress; p.lifecycle.Lease.Kill != test.wantKill || p.guard.deadlineUnknown != test.unknown {
+		r := newIdleRunner(t, wanted(model.PhaseRunning))
+		r.agent.cfg.Guard = listingGuard{entries: []guard.Entry{{Deadline: guard.Deadline{Run: r.run, BootID: test.bootID, Kill: test.ofGuard}}}}
+		r.container, r.progress.lifecycle = containerIn(runtime.StateRunning), test.stored
+		r.queryGuard(t.Context(), r.input())
+		if p := &r.progress; p.lifecycle.Lease.Kill != test.wantKill || p.guard.deadlineUnknown != test.unknown {
 			t.Errorf("%+v: lease %+v, guard %+v", test, p.lifecycle.Lease, p.guard)
 		}
 	}
@@ -130,11 +130,11 @@ func TestLeaseThatOnlyTheGuardKnows(t *testing.T) {
 // The end of a run waits for maxGuardQueries queries. For a running run the agent never gives up.
 func TestQueriesOfAGuardThatDoesNotAnswer(t *testing.T) {
 	for _, c := range []*runtime.Container{nil, containerIn(runtime.StateExited), containerIn(runtime.StateRunning)} {
-		w := newIdleWorker(t, wanted(model.PhaseRunning))
-		w.agent.cfg.Guard, w.container = listingGuard{}, c
+		r := newIdleRunner(t, wanted(model.PhaseRunning))
+		r.agent.cfg.Guard, r.container = listingGuard{}, c
 		for query := 1; query <= maxGuardQueries; query++ {
-			w.queryGuard(t.Context(), w.input())
-			if want := query == maxGuardQueries && (c == nil || c.Pid == 0); w.progress.guard.queried != want {
+			r.queryGuard(t.Context(), r.input())
+			if want := query == maxGuardQueries && (c == nil || c.Pid == 0); r.progress.guard.queried != want {
 				t.Errorf("container %+v, query %d: has given up: %t", c, query, !want)
 			}
 		}

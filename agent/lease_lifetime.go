@@ -8,7 +8,7 @@ import (
 )
 
 // The lifetime of a run is the time for which its process has run; the cluster charges for it. Two goroutines need it:
-// the worker of the run has it in progress.lifecycle, which is saved to disk, and the heartbeats have it in processInfo.
+// the runner of the run has it in progress.lifecycle, which is saved to disk, and the heartbeats have it in processInfo.
 
 // processInfo is the state of a run's process for the heartbeat. Guarded by
 // Agent.mu.
@@ -21,16 +21,16 @@ type processInfo struct {
 	startTicks uint64           // from /proc/PID/stat, so that a reused pid isn't mistaken for the process
 }
 
-// lifetimeAt returns how long a worker's process had lived at a time. Recent time in which the GPU driver hasn't answered
+// lifetimeAt returns how long a runner's process had lived at a time. Recent time in which the GPU driver hasn't answered
 // is reported later: a GPU may turn out to be broken, and the cluster never takes a charge back. lifetimeAt checks that
 // the process still exists, so that the lifetime is never too long. The caller holds Agent.mu.
-func (a *Agent) lifetimeAt(w *worker, at int64) int64 {
-	s := &w.process
+func (a *Agent) lifetimeAt(r *runner, at int64) int64 {
+	s := &r.process
 	if s.startedMS == 0 || s.pid == 0 {
 		return s.livedMS
 	}
 	if ticks, err := a.cfg.ProcessStart(s.pid); err == nil && ticks == s.startTicks {
-		use := a.gpuUseOf(w.run)
+		use := a.gpuUseOf(r.run)
 		s.addLifetime(use.decidedMS(at-s.startedMS), use)
 	}
 	return s.livedMS
@@ -38,33 +38,33 @@ func (a *Agent) lifetimeAt(w *worker, at int64) int64 {
 
 // publishProcess copies the state of the run's process to w.process, which the heartbeats read. In the other direction,
 // publishProcess copies the lifetime that the heartbeats have measured to the run's lifecycle.
-func (w *worker) publishProcess() {
-	a := w.agent
-	l := &w.progress.lifecycle
+func (r *runner) publishProcess() {
+	a := r.agent
+	l := &r.progress.lifecycle
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	l.LivedMS = max(l.LivedMS, w.process.livedMS)
-	next := processInfo{livedMS: l.LivedMS, unused: w.process.unused}
-	if l.BootID == a.cfg.BootID && !w.progress.guard.deadlineUnknown {
+	l.LivedMS = max(l.LivedMS, r.process.livedMS)
+	next := processInfo{livedMS: l.LivedMS, unused: r.process.unused}
+	if l.BootID == a.cfg.BootID && !r.progress.guard.deadlineUnknown {
 		next.leaseEndMS = l.Lease.Kill
 	}
 
 	if l.BootID == a.cfg.BootID && l.StartedMS != 0 {
 		next.startedMS = l.StartedMS
-		next.pid = w.process.pid
-		next.startTicks = w.process.startTicks
+		next.pid = r.process.pid
+		next.startTicks = r.process.startTicks
 		switch {
-		case w.container == nil || w.container.Pid == 0:
+		case r.container == nil || r.container.Pid == 0:
 			next.pid = 0
-			if w.progress.exitedMS != 0 { // the exact end is known
-				lived := max(0, w.progress.exitedMS-l.StartedMS)
-				next.addLifetime(lived, a.gpuUseOf(w.run))
+			if r.progress.exitedMS != 0 { // the exact end is known
+				lived := max(0, r.progress.exitedMS-l.StartedMS)
+				next.addLifetime(lived, a.gpuUseOf(r.run))
 				next.livedMS = lived
 			}
-		case w.container.Pid != w.process.pid:
-			ticks, err := a.cfg.ProcessStart(w.container.Pid)
-			next.pid = w.container.Pid
+		case r.container.Pid != r.process.pid:
+			ticks, err := a.cfg.ProcessStart(r.container.Pid)
+			next.pid = r.container.Pid
 			next.startTicks = ticks
 			if err != nil {
 				next.pid = 0
@@ -72,7 +72,7 @@ func (w *worker) publishProcess() {
 		}
 	}
 
-	w.process = next
+	r.process = next
 	l.Unused = next.unused
 }
 
@@ -85,17 +85,17 @@ func (a *Agent) saveLifetimes(runs []model.RunLifetime) {
 }
 
 // saveLifecycle updates the lifecycle in memory and on disk.
-func (w *worker) saveLifecycle(l checkpoint.Lifecycle) error {
-	w.progress.lifecycle = l
-	w.publishProcess()
-	return w.agent.checkpoint.SaveLifecycle(w.run, w.progress.lifecycle)
+func (r *runner) saveLifecycle(l checkpoint.Lifecycle) error {
+	r.progress.lifecycle = l
+	r.publishProcess()
+	return r.agent.checkpoint.SaveLifecycle(r.run, r.progress.lifecycle)
 }
 
 // recordStart stores when the run's process started. A zero time means now. An error means that the checkpoint can't be
 // written.
-func (w *worker) recordStart(at time.Time) error {
-	a := w.agent
-	l := w.progress.lifecycle
+func (r *runner) recordStart(at time.Time) error {
+	a := r.agent
+	l := r.progress.lifecycle
 	if l.StartedMS != 0 {
 		return nil
 	}
@@ -103,19 +103,19 @@ func (w *worker) recordStart(at time.Time) error {
 	l.BootID = a.cfg.BootID
 	start := a.cfg.Boottime()
 	if !at.IsZero() {
-		start = w.toBootClock(at)
+		start = r.toBootClock(at)
 	}
 
 	l.StartedMS = (start + time.Millisecond - 1).Milliseconds() // rounded up, so that a part of a millisecond isn't charged
 	l.StartedMS -= l.Restarts.EarlierMS
-	w.progress.exitedMS = 0
-	w.logStart()
-	return w.saveLifecycle(l)
+	r.progress.exitedMS = 0
+	r.logStart()
+	return r.saveLifecycle(l)
 }
 
 // toBootClock converts a time to the boot clock; a time in the future becomes now.
-func (w *worker) toBootClock(at time.Time) time.Duration {
-	now := w.agent.cfg.Boottime()
+func (r *runner) toBootClock(at time.Time) time.Duration {
+	now := r.agent.cfg.Boottime()
 	return min(now, now-time.Since(at))
 }
 

@@ -45,11 +45,11 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 		}
 	}
 
-	for run, w := range a.workers {
-		if s, assignment := &w.startup, a.view.assignments[run]; s.counting && assignment != nil {
+	for run, r := range a.runners {
+		if s, assignment := &r.startup, a.view.assignments[run]; s.counting && assignment != nil {
 			s.elapsed += elapsed
 			s.pulledMiB = max(s.pulledMiB, pulledMiB[images.OwnerOf(assignment)]+s.inputBytes.Load()>>20)
-			w.process.unused.StartupMS = max(0, s.elapsed-model.FreeStartupTime).Milliseconds()
+			r.process.unused.StartupMS = max(0, s.elapsed-model.FreeStartupTime).Milliseconds()
 		}
 	}
 }

@@ -17,14 +17,14 @@ func (a *Agent) stopEndedGangs() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	for run, w := range a.workers {
+	for run, r := range a.runners {
 		ended := a.view.assignments[run]
-		reason, message := gangStopReason(ended, w.reportedEnd)
+		reason, message := gangStopReason(ended, r.reportedEnd)
 		if reason == "" {
 			continue
 		}
 
-		for _, other := range a.workers {
+		for _, other := range a.runners {
 			if rank := a.view.assignments[other.run]; other.gangStop == nil && isSameGang(ended, rank) {
 				other.gangStop = newEndReport(rank, model.PhaseStopped, reason, message)
 				retry.Notify(other.wake)

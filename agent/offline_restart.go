@@ -62,22 +62,22 @@ func (in *input) isRestarting() bool {
 }
 
 // findLeader checks whether the leader answers.
-func (w *worker) findLeader(ctx context.Context) {
-	a := w.agent
+func (r *runner) findLeader(ctx context.Context) {
+	a := r.agent
 	ctx, cancel := context.WithTimeout(ctx, model.GoAheadWindow)
 	defer cancel()
-	if _, err := a.cfg.Cluster.GoAhead(ctx, w.run, a.stamp()); err != nil {
-		w.progress.leaderMissedAt = a.cfg.Boottime()
+	if _, err := a.cfg.Cluster.GoAhead(ctx, r.run, a.stamp()); err != nil {
+		r.progress.leaderMissedAt = a.cfg.Boottime()
 		return
 	}
-	w.progress.hasFoundLeader = true
+	r.progress.hasFoundLeader = true
 }
 
 // restart records a local restart. The next steps delete the old container and start a new one. An error means that the
 // checkpoint can't be written.
-func (w *worker) restart(end *model.RunReport, in input) error {
-	p := &w.progress
-	l := w.progress.lifecycle
+func (r *runner) restart(end *model.RunReport, in input) error {
+	p := &r.progress
+	l := r.progress.lifecycle
 	count, _ := in.nextRestart()
 	l.Restarts = model.LocalRestarts{
 		Total:     l.Restarts.Total + 1,
@@ -87,20 +87,20 @@ func (w *worker) restart(end *model.RunReport, in input) error {
 	}
 
 	l.FirstStartedMS, l.StartedMS, l.LivedMS = cmp.Or(l.FirstStartedMS, l.StartedMS), 0, in.livedMS()
-	if err := w.saveLifecycle(l); err != nil {
+	if err := r.saveLifecycle(l); err != nil {
 		return err
 	}
 
-	w.runLog().Info("restarting locally because the cluster is unreachable", "restart", count, "exit", end.Message)
+	r.runLog().Info("restarting locally because the cluster is unreachable", "restart", count, "exit", end.Message)
 	p.leaderMissedAt = 0
 	p.guard.entry = nil
-	w.createFailures = 0
-	w.agent.cfg.Crash(crashAfterRestartSaved)
+	r.createFailures = 0
+	r.agent.cfg.Crash(crashAfterRestartSaved)
 	return nil
 }
 
 // reportRestarted reports that a run is running again after a local restart.
-func (w *worker) reportRestarted(in input) {
-	restarts := words.Count(w.progress.lifecycle.Restarts.Total, "time")
-	w.queueReport(in.assignment, model.PhaseRunning, reasonRunning, model.MessageRunning+"; restarted "+restarts+" while the node was offline")
+func (r *runner) reportRestarted(in input) {
+	restarts := words.Count(r.progress.lifecycle.Restarts.Total, "time")
+	r.queueReport(in.assignment, model.PhaseRunning, reasonRunning, model.MessageRunning+"; restarted "+restarts+" while the node was offline")
 }

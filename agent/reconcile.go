@@ -10,7 +10,7 @@ import (
 	"berth/runtime"
 )
 
-// reconcile starts the missing workers: one for each assignment and each container. Here a worker is the goroutine that
+// reconcile starts the missing runners: one for each assignment and each container. Here a runner is the goroutine that
 // manages one run, and an assignment is a run that the cluster has placed on this node. Before both lists are known,
 // reconcile does nothing, because every run would look unstarted or every container orphaned.
 func (a *Agent) reconcile(ctx context.Context) {
@@ -24,12 +24,12 @@ func (a *Agent) reconcile(ctx context.Context) {
 	runs := slices.Concat(slices.Collect(maps.Keys(a.view.assignments)), slices.Collect(maps.Keys(a.containers)))
 	slices.Sort(runs)
 	for _, run := range slices.Compact(runs) {
-		if a.workers[run] != nil {
+		if a.runners[run] != nil {
 			continue
 		}
-		w := a.newWorker(run)
-		a.workers[run] = w
-		a.group.Go(func() error { return w.runLoop(ctx) })
+		r := a.newRunner(run)
+		a.runners[run] = r
+		a.group.Go(func() error { return r.runLoop(ctx) })
 	}
 
 	if !a.view.received {
@@ -45,10 +45,10 @@ func (a *Agent) reconcile(ctx context.Context) {
 	}
 }
 
-// newWorker returns a worker with the progress that the agent's checkpoint file has for the run. The caller holds mu.
-func (a *Agent) newWorker(run string) *worker {
+// newRunner returns a runner with the progress that the agent's checkpoint file has for the run. The caller holds mu.
+func (a *Agent) newRunner(run string) *runner {
 	state := a.containers[run]
-	w := &worker{
+	r := &runner{
 		agent:          a,
 		run:            run,
 		wake:           make(chan struct{}, 1),
@@ -59,28 +59,28 @@ func (a *Agent) newWorker(run string) *worker {
 	}
 
 	// An earlier agent may have left a network and a mounted volume.
-	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))
-	w.progress.end, w.progress.stop.graceStart = a.checkpoint.End(run), a.checkpoint.GraceStart(run, a.cfg.BootID)
-	w.progress.lifecycle = a.checkpoint.Lifecycle(run, a.cfg.BootID)
-	w.process.livedMS = w.progress.lifecycle.LivedMS
-	w.process.unused = w.progress.lifecycle.Unused
-	w.progress.guard.deadlineUnknown = true // until the guard, the process that enforces deadlines, is queried
-	return w
+	r.progress.networkAttached, r.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))
+	r.progress.end, r.progress.stop.graceStart = a.checkpoint.End(run), a.checkpoint.GraceStart(run, a.cfg.BootID)
+	r.progress.lifecycle = a.checkpoint.Lifecycle(run, a.cfg.BootID)
+	r.process.livedMS = r.progress.lifecycle.LivedMS
+	r.process.unused = r.progress.lifecycle.Unused
+	r.progress.guard.deadlineUnknown = true // until the guard, the process that enforces deadlines, is queried
+	return r
 }
 
-// retireWorker removes a worker that has neither assignment nor container.
-// retireWorker returns false when a new assignment has arrived meanwhile.
-func (a *Agent) retireWorker(w *worker) bool {
-	a.setOrphan(w.run, nil)
+// retireRunner removes a runner that has neither assignment nor container.
+// retireRunner returns false when a new assignment has arrived meanwhile.
+func (a *Agent) retireRunner(r *runner) bool {
+	a.setOrphan(r.run, nil)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.view.assignments[w.run] != nil {
+	if a.view.assignments[r.run] != nil {
 		return false
 	}
-	a.checkpoint.ReleaseDevices(w.run)
-	a.locks.Unlock(w.run)
-	delete(a.workers, w.run)
-	delete(a.containers, w.run)
+	a.checkpoint.ReleaseDevices(r.run)
+	a.locks.Unlock(r.run)
+	delete(a.runners, r.run)
+	delete(a.containers, r.run)
 	return true
 }
 
@@ -105,10 +105,10 @@ func (a *Agent) updateContainers(list []runtime.Container) {
 		a.containers[c.ID] = c.State
 	}
 
-	for run, w := range a.workers {
-		if w.containerState != a.containers[run] {
-			w.stateContradicted = true
-			retry.Notify(w.wake)
+	for run, r := range a.runners {
+		if r.containerState != a.containers[run] {
+			r.stateContradicted = true
+			retry.Notify(r.wake)
 		}
 	}
 }

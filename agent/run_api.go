@@ -9,28 +9,28 @@ import (
 
 // updateAPI serves berth's API in the run's network namespace for as long as it has a container. The port is open
 // before the process starts, and opens again when a restarted agent finds the container.
-func (w *worker) updateAPI(ctx context.Context, in *input) {
-	wanted := in.assignment != nil && in.assignment.Spec.API != "" && in.container != nil && w.agent.cfg.ServeAPI != nil
+func (r *runner) updateAPI(ctx context.Context, in *input) {
+	wanted := in.assignment != nil && in.assignment.Spec.API != "" && in.container != nil && r.agent.cfg.ServeAPI != nil
 	switch {
-	case wanted && w.stopAPI == nil:
-		w.stopAPI = w.startAPI(ctx, in.assignment.Owner)
-	case !wanted && w.stopAPI != nil:
-		w.stopAPI()
-		w.stopAPI = nil
+	case wanted && r.stopAPI == nil:
+		r.stopAPI = r.startAPI(ctx, in.assignment.Owner)
+	case !wanted && r.stopAPI != nil:
+		r.stopAPI()
+		r.stopAPI = nil
 	}
 }
 
-func (w *worker) startAPI(ctx context.Context, owner string) (stop func()) {
+func (r *runner) startAPI(ctx context.Context, owner string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	cfg := &w.agent.cfg
-	log := w.runLog()
+	cfg := &r.agent.cfg
+	log := r.runLog()
 	done := make(chan struct{})
-	listener, err := cfg.Networks.Listen(ctx, w.run, model.InsidePort)
-	w.agent.group.Go(func() error {
+	listener, err := cfg.Networks.Listen(ctx, r.run, model.InsidePort)
+	r.agent.group.Go(func() error {
 		defer close(done)
 		for failures := 1; ; failures++ {
 			if err == nil {
-				err = cfg.ServeAPI(ctx, w.run, owner, listener)
+				err = cfg.ServeAPI(ctx, r.run, owner, listener)
 			}
 			if !retry.Sleep(ctx, retry.Backoff(failures), nil) {
 				return nil
@@ -39,7 +39,7 @@ func (w *worker) startAPI(ctx context.Context, owner string) (stop func()) {
 			if failures == 1 { // a program may have taken the port while berthd was down
 				log.Warn("failed to serve the API in the container; will retry", "error", err)
 			}
-			listener, err = cfg.Networks.Listen(ctx, w.run, model.InsidePort)
+			listener, err = cfg.Networks.Listen(ctx, r.run, model.InsidePort)
 		}
 	})
 	return func() { cancel(); <-done }

@@ -56,16 +56,16 @@ func (p *preparer) mountCache(ctx context.Context, r *containerspec.Resources) {
 	}
 }
 
-func (w *worker) noteCacheProblem(created runtime.Created) {
-	problem := w.progress.resources.CacheProblem
-	if w.progress.resources.Cache != "" {
+func (r *runner) noteCacheProblem(created runtime.Created) {
+	problem := r.progress.resources.CacheProblem
+	if r.progress.resources.Cache != "" {
 		if problem != "" {
-			w.progress.runningNotes += "; " + problem
+			r.progress.runningNotes += "; " + problem
 		}
 		problem = created.CacheProblem
 	}
 	if problem != "" {
-		w.runLog().Info("starting without a cache", "reason", problem)
-		w.progress.runningNotes += "; ~/.cache won't be kept: " + problem
+		r.runLog().Info("starting without a cache", "reason", problem)
+		r.progress.runningNotes += "; ~/.cache won't be kept: " + problem
 	}
 }

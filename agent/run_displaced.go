@@ -35,7 +35,7 @@ func stepDisplaced(in input) action {
 }
 
 // releaseUnstarted releases the devices of a run that never used them.
-func (w *worker) releaseUnstarted(in input) {
-	w.progress.release.done = true
-	w.agent.reports.Add(model.Report{Released: releasesOf(w.run, in.assignment.Epoch, in.assignment.Devices)})
+func (r *runner) releaseUnstarted(in input) {
+	r.progress.release.done = true
+	r.agent.reports.Add(model.Report{Released: releasesOf(r.run, in.assignment.Epoch, in.assignment.Devices)})
 }

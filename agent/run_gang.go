@@ -47,48 +47,48 @@ func (in *input) gangReason() (reason, message string) {
 }
 
 // awaitGang executes an action of stepAwaitGang.
-func (w *worker) awaitGang(ctx context.Context, do verb, in input) {
+func (r *runner) awaitGang(ctx context.Context, do verb, in input) {
 	if do == doPingGang {
-		w.pingGang(ctx, in.assignment.Gang)
+		r.pingGang(ctx, in.assignment.Gang)
 		return
 	}
 	reason, message := in.gangReason()
-	w.reportDelay(in, reason, message)
+	r.reportDelay(in, reason, message)
 }
 
 // pingGang starts a task that pings the other ranks. If a rank doesn't answer full-size packets, the gang goes back
 // to the queue, because the job would hang at its first large transfer.
-func (w *worker) pingGang(ctx context.Context, gang *model.AssignedGang) {
+func (r *runner) pingGang(ctx context.Context, gang *model.AssignedGang) {
 	hostMTUs := map[int]int{}
 	for rank, peer := range gang.Ranks {
 		hostMTUs[rank] = peer.MTU
 	}
 
-	w.startTask(ctx, &w.prepareTask, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
-		unreachable, err := w.agent.cfg.Networks.PingGang(ctx, w.run, hostMTUs, pingTimeout)
-		return func(in input) { w.finishPing(in, unreachable, err) }
+	r.startTask(ctx, &r.prepareTask, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
+		unreachable, err := r.agent.cfg.Networks.PingGang(ctx, r.run, hostMTUs, pingTimeout)
+		return func(in input) { r.finishPing(in, unreachable, err) }
 	})
 }
 
-func (w *worker) finishPing(in input, unreachable []runtime.UnreachableRank, err error) {
+func (r *runner) finishPing(in input, unreachable []runtime.UnreachableRank, err error) {
 	switch {
 	case in.assignment.GangWait == "": // the gang has started: this node had reported the answers before a restart of berthd
 	case err != nil:
-		w.failOrRetry(in, "ping gang", &failure{
+		r.failOrRetry(in, "ping gang", &failure{
 			err:     err,
 			reason:  hostcheck.ReasonNetworkFailed,
-			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other ranks",
+			message: "node " + r.agent.cfg.Facts.Name + " can't ping the other ranks",
 		})
 	case len(unreachable) > 0:
 		ranks, droppedMTU := firstCause(unreachable)
 		end := newEndReport(in.assignment, model.PhaseStopped, model.ReasonGangUnreachable,
-			explainUnreachable(in.assignment.Gang, ranks, droppedMTU, w.agent.cfg.GangPort))
+			explainUnreachable(in.assignment.Gang, ranks, droppedMTU, r.agent.cfg.GangPort))
 		end.UnreachableRanks = ranks
 		end.DroppedMTU = droppedMTU
-		w.progress.end = end
+		r.progress.end = end
 	default:
-		w.resetFailures()
-		w.progress.hasReachedGang = true
+		r.resetFailures()
+		r.progress.hasReachedGang = true
 	}
 }
 

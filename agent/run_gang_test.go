@@ -78,7 +78,7 @@ func TestRanksAndTurns(t *testing.T) {
 		advance(time.Second)
 		for _, run := range runs {
 			c.wantWaiting(t, run, model.ReasonWaitingForGang)
-			d.turns.take(&worker{}, "", h.boottime()) // a slow start of another run
+			d.turns.take(&runner{}, "", h.boottime()) // a slow start of another run
 		}
 		c.setGangWait(runs[0], "")
 		if r := c.runState(runs[0]); r.Phase != model.PhaseRunning {

@@ -68,7 +68,7 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 }
 
 // noteSkippedInputs warns in a run's log, before its container exists, if the inputs in dir lack some of the results.
-func (w *worker) noteSkippedInputs(dir string) {
+func (r *runner) noteSkippedInputs(dir string) {
 	file, err := os.OpenInRoot(dir, archive.SkippedListName)
 	if err != nil { // nothing was skipped
 		return
@@ -81,7 +81,7 @@ func (w *worker) noteSkippedInputs(dir string) {
 	if others != "" {
 		first += " (and more; see $BERTH_INPUTS/" + archive.SkippedListName + ")"
 	}
-	logwriter.Note(w.agent.LogPath(w.run), "warning: $BERTH_INPUTS is missing "+words.Sanitize(first))
+	logwriter.Note(r.agent.LogPath(r.run), "warning: $BERTH_INPUTS is missing "+words.Sanitize(first))
 }
 
 // makeInputsDir returns an empty directory for the inputs on a disk, and its owner.

@@ -10,28 +10,28 @@ import (
 
 // runLog returns the logger for the lines that tell what happens to a run. Each line has all names of the run, so that
 // one grep finds all lines.
-func (w *worker) runLog() *slog.Logger {
-	log := w.agent.cfg.Log.With("run", w.run)
-	if a := w.lastAssignment; a != nil {
+func (r *runner) runLog() *slog.Logger {
+	log := r.agent.cfg.Log.With("run", r.run)
+	if a := r.lastAssignment; a != nil {
 		log = log.With("instance", a.Name, "user", a.User, "workspace", a.WorkspaceName)
 	}
-	return log.With("node", w.agent.cfg.Facts.Name)
+	return log.With("node", r.agent.cfg.Facts.Name)
 }
 
-func (w *worker) logStart() {
+func (r *runner) logStart() {
 	var image string
 	var gpus []string
-	if a := w.lastAssignment; a != nil {
+	if a := r.lastAssignment; a != nil {
 		image = a.Spec.Image
 		for _, d := range a.Devices {
 			gpus = append(gpus, d.UUID)
 		}
 	}
-	w.runLog().Info("run started", "image", image, "gpus", strings.Join(gpus, ","))
+	r.runLog().Info("run started", "image", image, "gpus", strings.Join(gpus, ","))
 }
 
-func (w *worker) logEnd(end *model.RunReport) {
-	log := w.runLog().With("phase", end.Phase, "reason", end.Reason)
+func (r *runner) logEnd(end *model.RunReport) {
+	log := r.runLog().With("phase", end.Phase, "reason", end.Reason)
 	if end.ExitCode != nil {
 		log = log.With("exit_code", *end.ExitCode)
 	}
@@ -40,7 +40,7 @@ func (w *worker) logEnd(end *model.RunReport) {
 
 // logEndByCluster logs the end of a run whose end this node doesn't report, because the cluster has ended the run
 // already, as after the node was cut off.
-func (w *worker) logEndByCluster(in input) {
+func (r *runner) logEndByCluster(in input) {
 	end := model.RunReport{
 		Phase:   model.PhaseLost,
 		Reason:  "ended_by_cluster",
@@ -54,5 +54,5 @@ func (w *worker) logEndByCluster(in input) {
 	if c := in.container; c != nil && c.State == runtime.StateExited && c.Exit.Known {
 		end.ExitCode = &c.Exit.Code
 	}
-	w.logEnd(&end)
+	r.logEnd(&end)
 }

@@ -64,12 +64,12 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 
 // reportMovedAddress reports the ports of a running run again if they have moved to another address of the host. It does
 // nothing if this agent has already reported the run (progress.phase is set), because that report had the new address.
-func (w *worker) reportMovedAddress(in *input) {
-	if in.assignment == nil || w.progress.phase != "" || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
+func (r *runner) reportMovedAddress(in *input) {
+	if in.assignment == nil || r.progress.phase != "" || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
 		return
 	}
-	if address := w.agent.checkpoint.MovedAddress(in.assignment); address != "" {
-		w.queueReport(in.assignment, model.PhaseRunning, reasonRunning,
+	if address := r.agent.checkpoint.MovedAddress(in.assignment); address != "" {
+		r.queueReport(in.assignment, model.PhaseRunning, reasonRunning,
 			model.MessageRunning+"; ports moved to the node's new address "+address)
 	}
 }

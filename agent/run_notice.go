@@ -44,11 +44,11 @@ func warningNotice(a *model.Assignment) string { return notice{Warnings: a.Warni
 
 // expiryNotice returns the notice for the time when the run reaches its deadline. The guard, a separate process that
 // enforces deadlines, writes this notice when it sends SIGTERM.
-func (w *worker) expiryNotice(in *input, end checkpoint.Deadline) string {
+func (r *runner) expiryNotice(in *input, end checkpoint.Deadline) string {
 	e := in.expiryReport()
 	n := notice{
 		Warnings: in.assignment.Warnings,
-		Stopping: &stopNotice{Reason: e.Reason, Message: e.Message, KillAt: w.toWallClock(milliseconds(end.Kill))},
+		Stopping: &stopNotice{Reason: e.Reason, Message: e.Message, KillAt: r.toWallClock(milliseconds(end.Kill))},
 	}
 	if text := n.encode(); len(text) <= guard.MaxNotice {
 		return text
@@ -58,8 +58,8 @@ func (w *worker) expiryNotice(in *input, end checkpoint.Deadline) string {
 }
 
 // toWallClock converts a time on the boot clock to the wall clock.
-func (w *worker) toWallClock(at time.Duration) time.Time {
-	return time.Now().Add(at - w.agent.cfg.Boottime()).UTC().Truncate(time.Second)
+func (r *runner) toWallClock(at time.Duration) time.Time {
+	return time.Now().Add(at - r.agent.cfg.Boottime()).UTC().Truncate(time.Second)
 }
 
 func (a *Agent) noticesDir() string { return filepath.Join(a.cfg.Dir, "notices") }
@@ -72,19 +72,19 @@ func (a *Agent) noticePath(run string) string {
 func keysText(a *model.Assignment) string { return strings.Join(a.AuthorizedKeys, "\n") + "\n" }
 
 // writeFiles writes the files that a running container can read: its notice and the SSH keys.
-func (w *worker) writeFiles(a *model.Assignment) {
-	w.writeNotice(warningNotice(a))
-	w.progress.keysText = keysText(a)
-	path := filepath.Join(filepath.Dir(w.agent.noticePath(w.run)), containerspec.AuthorizedKeysName)
-	if err := replaceNoticeFile(path, w.progress.keysText); err != nil {
-		w.agent.warn("failed to write SSH keys for run", err, "run", w.run)
+func (r *runner) writeFiles(a *model.Assignment) {
+	r.writeNotice(warningNotice(a))
+	r.progress.keysText = keysText(a)
+	path := filepath.Join(filepath.Dir(r.agent.noticePath(r.run)), containerspec.AuthorizedKeysName)
+	if err := replaceNoticeFile(path, r.progress.keysText); err != nil {
+		r.agent.warn("failed to write SSH keys for run", err, "run", r.run)
 	}
 }
 
 // writeGangFiles writes the files that list the hosts of a gang, for one of its members.
-func (w *worker) writeGangFiles(a *model.Assignment) error {
+func (r *runner) writeGangFiles(a *model.Assignment) error {
 	for name, text := range containerspec.GangFiles(a) {
-		if err := replaceNoticeFile(filepath.Join(filepath.Dir(w.agent.noticePath(w.run)), name), text); err != nil {
+		if err := replaceNoticeFile(filepath.Join(filepath.Dir(r.agent.noticePath(r.run)), name), text); err != nil {
 			return fmt.Errorf("write gang hostfile: %w", err)
 		}
 	}
@@ -92,10 +92,10 @@ func (w *worker) writeGangFiles(a *model.Assignment) error {
 }
 
 // writeNotice writes the notice of the run. A failure is only logged.
-func (w *worker) writeNotice(text string) {
-	w.progress.noticeText = text
-	if err := replaceNoticeFile(w.agent.noticePath(w.run), text); err != nil {
-		w.agent.warn("failed to write notice file to /run/berth in the container", err, "run", w.run)
+func (r *runner) writeNotice(text string) {
+	r.progress.noticeText = text
+	if err := replaceNoticeFile(r.agent.noticePath(r.run), text); err != nil {
+		r.agent.warn("failed to write notice file to /run/berth in the container", err, "run", r.run)
 	}
 }
 

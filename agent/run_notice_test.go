@@ -161,12 +161,12 @@ func TestNoticesThatACrashLeftAreRemoved(t *testing.T) {
 // The notice for the guard drops its warnings if it would be too long.
 func TestSizeOfTheNotice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &worker{agent: &Agent{cfg: Config{Boottime: func() time.Duration { return tableNow }}}}
+		r := &runner{agent: &Agent{cfg: Config{Boottime: func() time.Duration { return tableNow }}}}
 		encode := func(padding int) string {
 			a := limited(stampIn(60))
 			a.Warnings = []model.Warning{{Text: message.Plain(strings.Repeat("x", padding))}}
 			in := input{assignment: a, now: tableNow}
-			return w.expiryNotice(&in, checkpoint.Deadline{Kill: hourMS})
+			return r.expiryNotice(&in, checkpoint.Deadline{Kill: hourMS})
 		}
 		padding := guard.MaxNotice - len(encode(0))
 		if got := encode(padding); len(got) != guard.MaxNotice || !strings.Contains(got, "xxx") {

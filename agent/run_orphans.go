@@ -73,14 +73,14 @@ func (a *Agent) reportOrphans() {
 
 // reportOrphan quarantines a container without an assignment: the container is reported to the cluster, and keeps
 // running until an operator decides. An error means that the checkpoint can't be written.
-func (w *worker) reportOrphan(reason string) error {
-	w.progress.orphanReason = reason
-	placement, _ := containerspec.ParseLabels(w.container)
-	w.agent.cfg.Log.Warn("found orphaned container; it will keep running until an admin stops it",
-		"container", w.run, "reason", reason, "cluster", placement.Cluster)
+func (r *runner) reportOrphan(reason string) error {
+	r.progress.orphanReason = reason
+	placement, _ := containerspec.ParseLabels(r.container)
+	r.agent.cfg.Log.Warn("found orphaned container; it will keep running until an admin stops it",
+		"container", r.run, "reason", reason, "cluster", placement.Cluster)
 
 	o := model.Orphan{
-		Container: w.run,
+		Container: r.run,
 		Cluster:   placement.Cluster,
 		Epoch:     placement.Epoch,
 		Devices:   containerspec.UUIDs(placement.Devices),
@@ -93,14 +93,14 @@ func (w *worker) reportOrphan(reason string) error {
 		o.Milli = placement.Devices[0].Milli
 	}
 
-	if w.container.State == runtime.StateRunning { // the lifetime counts from here if the container is adopted later
-		if err := w.recordStart(w.container.StartedAt); err != nil {
+	if r.container.State == runtime.StateRunning { // the lifetime counts from here if the container is adopted later
+		if err := r.recordStart(r.container.StartedAt); err != nil {
 			return err
 		}
-		o.Started = model.BootTimestamp{BootID: w.agent.cfg.BootID, BoottimeMS: w.progress.lifecycle.StartedMS}
+		o.Started = model.BootTimestamp{BootID: r.agent.cfg.BootID, BoottimeMS: r.progress.lifecycle.StartedMS}
 	}
 
-	w.agent.setOrphan(w.run, &o)
+	r.agent.setOrphan(r.run, &o)
 	return nil
 }
 

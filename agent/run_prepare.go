@@ -18,8 +18,8 @@ import (
 	"berth/runtime"
 )
 
-// preparer mounts the volume and attaches the network of one run. The methods may run concurrently with the worker (the
-// goroutine that manages the run), so they don't use the state of the worker.
+// preparer mounts the volume and attaches the network of one run. The methods may run concurrently with the runner (the
+// goroutine that manages the run), so they don't use the state of the runner.
 type preparer struct {
 	agent      *Agent
 	run        string
@@ -31,33 +31,33 @@ type preparer struct {
 
 // prepareResources starts a task that mounts the volume and attaches the network in parallel. An error means that the
 // checkpoint (the agent's state file, which has the host ports) can't be written.
-func (w *worker) prepareResources(ctx context.Context, in input) error {
-	a := w.agent
+func (r *runner) prepareResources(ctx context.Context, in input) error {
+	a := r.agent
 	assignment := in.assignment
 	a.mu.Lock()
-	w.waitsForLock = true // set before TryLock, so that no unlock is missed
+	r.waitsForLock = true // set before TryLock, so that no unlock is missed
 	a.mu.Unlock()
 
 	// If a file container (which serves file copies of a stopped instance) holds the volume, end it.
-	other := a.locks.TryLock(w.run, locksOf(assignment)...)
+	other := a.locks.TryLock(r.run, locksOf(assignment)...)
 	if a.files.Close(other, errCopyDisplaced) {
-		w.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
+		r.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
 		return nil
 	}
 
 	if other != "" {
-		w.reportDelay(in, reasonInUse, fmt.Sprintf("waiting for %s to release the volume or ports", other))
-		w.retryLater("prepare", fmt.Errorf("in use by %s", other))
+		r.reportDelay(in, reasonInUse, fmt.Sprintf("waiting for %s to release the volume or ports", other))
+		r.retryLater("prepare", fmt.Errorf("in use by %s", other))
 		return nil
 	}
 
 	a.mu.Lock()
-	w.waitsForLock = false
+	r.waitsForLock = false
 	a.mu.Unlock()
 
 	p := &preparer{
 		agent:      a,
-		run:        w.run,
+		run:        r.run,
 		assignment: assignment,
 		isRestart:  in.isRestarting(),
 		address:    a.cfg.Publish.Address(),
@@ -65,7 +65,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 
 	ports, err := p.hostPorts(checkpoint.PortConflict{})
 	if errors.Is(err, checkpoint.ErrNoPorts) {
-		w.failOrRetry(in, "prepare", &failure{
+		r.failOrRetry(in, "prepare", &failure{
 			reason:  reasonNoPort,
 			message: "node " + a.cfg.Facts.Name + " is out of ports",
 			err:     err,
@@ -75,18 +75,18 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 		return err
 	}
 
-	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(w.run, containerspec.VolumeID(assignment))
-	image := w.progress.image
+	r.progress.networkAttached, r.progress.mountedDisk = true, containerspec.DiskID(r.run, containerspec.VolumeID(assignment))
+	image := r.progress.image
 	if upload := assignment.Spec.Upload; upload != nil {
-		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying uploaded files to the volume (%s compressed)", words.Bytes(upload.Size)))
+		r.reportDelay(in, reasonUpload, fmt.Sprintf("copying uploaded files to the volume (%s compressed)", words.Bytes(upload.Size)))
 	}
-	if assignment.InputsMiB > 0 && w.progress.reason != model.ReasonInputsFailed {
-		w.reportDelay(in, reasonInputs, "copying results from upstream jobs to the volume")
+	if assignment.InputsMiB > 0 && r.progress.reason != model.ReasonInputsFailed {
+		r.reportDelay(in, reasonInputs, "copying results from upstream jobs to the volume")
 	}
 
 	mib := assignment.InputsMiB + cmp.Or(assignment.Spec.Upload, &model.Upload{}).Size>>20
 	timeout := prepareTimeout + time.Duration(mib)*resume.MaxTimePerMiB
-	w.startTask(ctx, &w.prepareTask, timeout, func(ctx context.Context) func(input) {
+	r.startTask(ctx, &r.prepareTask, timeout, func(ctx context.Context) func(input) {
 		var resources containerspec.Resources
 		var volumeFailure *failure
 		var mounting sync.WaitGroup
@@ -95,7 +95,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 				volumeFailure = p.provideUpload(ctx, image, &resources)
 			}
 			if volumeFailure == nil {
-				volumeFailure = p.fetchInputs(ctx, image, &resources, &w.startup.inputBytes)
+				volumeFailure = p.fetchInputs(ctx, image, &resources, &r.startup.inputBytes)
 			}
 		})
 
@@ -103,58 +103,58 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 		shareFailure := p.findShares(&resources)
 		p.mountCache(ctx, &resources)
 		mounting.Wait()
-		return func(in input) { w.finishPreparing(in, &resources, moved, volumeFailure, networkFailure, shareFailure) }
+		return func(in input) { r.finishPreparing(in, &resources, moved, volumeFailure, networkFailure, shareFailure) }
 	})
 	return nil
 }
 
 // finishPreparing stores the result of prepareResources.
-func (w *worker) finishPreparing(in input, resources *containerspec.Resources, moved map[string]int, failures ...*failure) {
+func (r *runner) finishPreparing(in input, resources *containerspec.Resources, moved map[string]int, failures ...*failure) {
 	for name, port := range moved {
 		message := fmt.Sprintf("port %s moved to %d because another process on node %s is using the previous port",
-			name, port, w.agent.cfg.Facts.Name)
-		w.runLog().Warn("published port is in use by another process; assigned a new one", "port", name, "host_port", port)
-		w.reportDelay(in, reasonPortMoved, message)
-		w.progress.runningNotes += "; " + message // repeated when the run is running, where its user sees it
+			name, port, r.agent.cfg.Facts.Name)
+		r.runLog().Warn("published port is in use by another process; assigned a new one", "port", name, "host_port", port)
+		r.reportDelay(in, reasonPortMoved, message)
+		r.progress.runningNotes += "; " + message // repeated when the run is running, where its user sees it
 	}
 
 	failures = slices.DeleteFunc(failures, func(f *failure) bool { return f == nil })
 	if len(failures) > 0 {
 		permanent := slices.IndexFunc(failures, func(f *failure) bool { return f.permanent })
-		w.handlePrepareError(in, failures[max(0, permanent)])
+		r.handlePrepareError(in, failures[max(0, permanent)])
 		return
 	}
 
 	if resources.Inputs != "" && !in.isRestarting() {
-		w.noteSkippedInputs(resources.Inputs)
+		r.noteSkippedInputs(resources.Inputs)
 	}
 
-	w.resetFailures()
-	w.progress.resources = resources
+	r.resetFailures()
+	r.progress.resources = resources
 }
 
-func (w *worker) handlePrepareError(in input, f *failure) {
+func (r *runner) handlePrepareError(in input, f *failure) {
 	switch {
 	case errors.Is(f.err, errNoImageUser) && runtime.IsUnavailable(f.err):
-		w.retryRuntime(in, f.err)
+		r.retryRuntime(in, f.err)
 	case errors.Is(f.err, errNoImageUser) && errors.Is(f.err, runtime.ErrNotFound):
-		w.progress.image = "" // the image was removed: find or pull it again
-		w.failOrRetry(in, "read image user", f)
+		r.progress.image = "" // the image was removed: find or pull it again
+		r.failOrRetry(in, "read image user", f)
 	case f.reason == model.ReasonHostNotReady: // back to the queue; the scheduler gets fresh data about this host
-		w.agent.checkHardwareNow()
-		w.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
+		r.agent.checkHardwareNow()
+		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
 	case f.canHostBeCause():
-		if fault := w.agent.startTest.Fault(); fault != nil {
+		if fault := r.agent.startTest.Fault(); fault != nil {
 			// No container can start on this host. The run goes back to the queue, and uses up no restart.
-			w.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonHostNotReady, fault.Message)
+			r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonHostNotReady, fault.Message)
 			return
 		}
 		// Test whether any container can start on this host. A later try finds the result above.
-		w.agent.startTest.Require()
-		retry.Notify(w.agent.hostCheckNow)
-		w.failOrRetry(in, "prepare", f)
+		r.agent.startTest.Require()
+		retry.Notify(r.agent.hostCheckNow)
+		r.failOrRetry(in, "prepare", f)
 	default:
-		w.failOrRetry(in, "prepare", f)
+		r.failOrRetry(in, "prepare", f)
 	}
 }
 

@@ -490,16 +490,16 @@ func TestAResultForARunThatHasGone(t *testing.T) {
 		a := &model.Assignment{Run: "run-1", Phase: model.PhasePulling}
 		withEverything(a)
 		c := containerIn(runtime.StateRunning)
-		for name, begin := range map[string]func(w *worker, in input){
-			"pull":    func(w *worker, in input) { w.pullImage(t.Context(), in) },
-			"prepare": func(w *worker, in input) { _ = w.prepareResources(t.Context(), in) },
-			"probe":   func(w *worker, in input) { w.startProbe(t.Context(), in) },
+		for name, begin := range map[string]func(r *runner, in input){
+			"pull":    func(r *runner, in input) { r.pullImage(t.Context(), in) },
+			"prepare": func(r *runner, in input) { _ = r.prepareResources(t.Context(), in) },
+			"probe":   func(r *runner, in input) { r.startProbe(t.Context(), in) },
 		} {
 			h.volumes.FailNext("Mount", runtime.ErrCorrupt)
-			w := &worker{agent: d.Agent, run: "run-1", doneTasks: make(chan *task, 2)}
-			begin(w, input{assignment: a, container: c})
-			w.finishTask(<-w.doneTasks)
-			if p := &w.progress; p.end != nil || p.image != "" || p.resources != nil || w.failures != 0 {
+			r := &runner{agent: d.Agent, run: "run-1", doneTasks: make(chan *task, 2)}
+			begin(r, input{assignment: a, container: c})
+			r.finishTask(<-r.doneTasks)
+			if p := &r.progress; p.end != nil || p.image != "" || p.resources != nil || r.failures != 0 {
 				t.Errorf("%s: %+v", name, p)
 			}
 		}

@@ -45,28 +45,28 @@ func probeInterval(waited time.Duration) time.Duration {
 
 // startProbe starts a task that probes the container until it is ready or the
 // timeout of the probe is over.
-func (w *worker) startProbe(ctx context.Context, in input) {
-	a, assignment, p := w.agent, in.assignment, *in.assignment.Spec.Probe
+func (r *runner) startProbe(ctx context.Context, in input) {
+	a, assignment, p := r.agent, in.assignment, *in.assignment.Spec.Probe
 	timeout := time.Duration(cmp.Or(p.Timeout, model.DefaultProbeTimeout)) * time.Second
-	w.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
+	r.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
 		"container started; waiting for %s (timeout %s)", describeProbe(p), words.Duration(timeout)))
 
 	l := &in.progress.lifecycle
 	elapsed := max(0, a.cfg.Boottime()-milliseconds(l.StartedMS+l.Restarts.EarlierMS)) // the timeout counts from the start of the process
 	left := max(timeout-elapsed, 0)
-	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: assignment, secrets: w.secrets}
-	w.startTask(ctx, &w.probeTask, left+probeSlack, func(ctx context.Context) func(input) {
+	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: assignment, secrets: r.secrets}
+	r.startTask(ctx, &r.probeTask, left+probeSlack, func(ctx context.Context) func(input) {
 		last := probe.untilReady(ctx, a.cfg.Boottime()+left)
 		if last == nil {
 			a.cfg.Crash(crashAfterProbe)
 			return func(in input) {
-				w.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+w.progress.runningNotes)
+				r.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+r.progress.runningNotes)
 			}
 		}
 
 		return func(in input) {
-			w.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, redact.Text(fmt.Sprintf(
-				"timed out after %s waiting for %s (last error: %v)", words.Duration(timeout), describeProbe(p), last), w.secrets))
+			r.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, redact.Text(fmt.Sprintf(
+				"timed out after %s waiting for %s (last error: %v)", words.Duration(timeout), describeProbe(p), last), r.secrets))
 		}
 	})
 }

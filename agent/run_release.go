@@ -20,30 +20,30 @@ import (
 // succeeds, and meanwhile no other run gets the GPUs. cfg.Crash marks the points for crash tests.
 
 // detachNetwork detaches the network of a run without a container.
-func (w *worker) detachNetwork(ctx context.Context, in input) {
-	a := w.agent
+func (r *runner) detachNetwork(ctx context.Context, in input) {
+	a := r.agent
 	a.cfg.Crash(crashBeforeDetach)
-	if err := a.cfg.Networks.Detach(ctx, w.run); err != nil {
-		w.retryRelease(in, "detach network", fmt.Errorf("can't detach the network: %w", err), killTimeout)
+	if err := a.cfg.Networks.Detach(ctx, r.run); err != nil {
+		r.retryRelease(in, "detach network", fmt.Errorf("can't detach the network: %w", err), killTimeout)
 		return
 	}
 
 	a.cfg.Crash(crashAfterDetach)
-	w.failures = 0
-	w.progress.release.failedAt = 0
-	w.progress.networkAttached = false
-	w.progress.resources = nil
-	w.unlockIfUnused()
+	r.failures = 0
+	r.progress.release.failedAt = 0
+	r.progress.networkAttached = false
+	r.progress.resources = nil
+	r.unlockIfUnused()
 }
 
 // unmountDisk unmounts the volume of the run, unless another run already uses the
 // volume, or deletes the temporary disk of the run. The call may take long, because
 // unused blocks are returned to the host.
-func (w *worker) unmountDisk(ctx context.Context, in input) {
-	a := w.agent
-	id := w.progress.mountedDisk
+func (r *runner) unmountDisk(ctx context.Context, in input) {
+	a := r.agent
+	id := r.progress.mountedDisk
 	// TryLock returns the other owner of the lock, or "" on success.
-	if a.locks.TryLock(w.run, locks.Volume(id)) == "" {
+	if a.locks.TryLock(r.run, locks.Volume(id)) == "" {
 		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 		defer cancel()
 
@@ -53,11 +53,11 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 			release = a.cfg.Volumes.Remove
 		} else {
 			a.freeInputs(ctx, id)
-			w.packResults(ctx, id)
+			r.packResults(ctx, id)
 		}
 
 		if err := release(ctx, id); err != nil {
-			w.retryRelease(in, "unmount volume", fmt.Errorf("can't unmount volume %s: %w", id, err), killTimeout)
+			r.retryRelease(in, "unmount volume", fmt.Errorf("can't unmount volume %s: %w", id, err), killTimeout)
 			return
 		}
 
@@ -65,12 +65,12 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 		a.reportIdleVolume(ctx, id)
 	}
 
-	w.failures = 0
-	w.progress.release.failedAt = 0
-	w.progress.mountedDisk = ""
-	w.progress.resources = nil
-	a.results.Forget(w.run)
-	w.unlockIfUnused()
+	r.failures = 0
+	r.progress.release.failedAt = 0
+	r.progress.mountedDisk = ""
+	r.progress.resources = nil
+	a.results.Forget(r.run)
+	r.unlockIfUnused()
 }
 
 // reportIdleVolume reports the space that an unmounted volume occupies. The cluster can give the rest of the volume's
@@ -90,74 +90,74 @@ func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 
 // unlockIfUnused releases the locks of the run once its network and volume are
 // gone.
-func (w *worker) unlockIfUnused() {
-	if !w.progress.networkAttached && w.progress.mountedDisk == "" {
-		w.agent.unlock(w.run)
+func (r *runner) unlockIfUnused() {
+	if !r.progress.networkAttached && r.progress.mountedDisk == "" {
+		r.agent.unlock(r.run)
 	}
 }
 
 // releaseDevices releases the devices of a run without a container, after the
 // driver shows no process of the run on them.
-func (w *worker) releaseDevices(ctx context.Context, in input) {
-	a := w.agent
+func (r *runner) releaseDevices(ctx context.Context, in input) {
+	a := r.agent
 	a.cfg.Crash(crashBeforeRelease)
-	releases := w.heldDevices(in)
+	releases := r.heldDevices(in)
 
 	// If a process has run, the GPUs' memory must be free too. A container that belongs to no known run may have had one.
-	hasRun := in.assignment == nil || w.progress.lifecycle.StartedMS != 0 || in.isRestarting()
-	if err := a.devices.CheckUnused(ctx, w.run, releases, hasRun); errors.Is(err, gpu.ErrResetting) {
-		w.retryLater("release devices", err) // the devices aren't stuck
+	hasRun := in.assignment == nil || r.progress.lifecycle.StartedMS != 0 || in.isRestarting()
+	if err := a.devices.CheckUnused(ctx, r.run, releases, hasRun); errors.Is(err, gpu.ErrResetting) {
+		r.retryLater("release devices", err) // the devices aren't stuck
 		return
 	} else if err != nil {
-		w.retryRelease(in, "release devices", err, killTimeout)
+		r.retryRelease(in, "release devices", err, killTimeout)
 		return
 	}
 
-	w.failures = 0
-	a.checkpoint.ReleaseDevices(w.run)
-	w.progress.release.done = true
+	r.failures = 0
+	a.checkpoint.ReleaseDevices(r.run)
+	r.progress.release.done = true
 	if len(releases) > 0 {
 		a.reports.Add(model.Report{Released: releases})
 	}
 }
 
 // heldDevices returns the devices that the run has to release.
-func (w *worker) heldDevices(in input) []model.DeviceRelease {
+func (r *runner) heldDevices(in input) []model.DeviceRelease {
 	if in.assignment != nil {
-		return releasesOf(w.run, in.assignment.Epoch, in.assignment.Devices)
+		return releasesOf(r.run, in.assignment.Epoch, in.assignment.Devices)
 	}
-	return w.progress.release.orphanDevices
+	return r.progress.release.orphanDevices
 }
 
 // retryRelease schedules another try. After the timeout it reports the devices as
 // stuck, with err as the reason.
-func (w *worker) retryRelease(in input, action string, err error, timeout time.Duration) {
-	p := &w.progress
-	now := w.agent.cfg.Boottime()
+func (r *runner) retryRelease(in input, action string, err error, timeout time.Duration) {
+	p := &r.progress
+	now := r.agent.cfg.Boottime()
 	p.release.failedAt = cmp.Or(p.release.failedAt, now)
-	w.retryLater(action, err)
-	text := message.Plain(w.redact(err).Error())
+	r.retryLater(action, err)
+	text := message.Plain(r.redact(err).Error())
 	if fault, ok := errors.AsType[devices.FaultError](err); ok {
 		text = fault.Text
 	}
 
 	text = text.Advise("The node will keep trying to release the GPUs")
-	releases := w.heldDevices(in)
+	releases := r.heldDevices(in)
 	if now-p.release.failedAt < timeout || len(releases) == 0 || p.release.reported == text.Message {
 		return
 	}
 
 	p.release.reported = text.Message
-	w.reportStuckDevices(releases, text)
+	r.reportStuckDevices(releases, text)
 }
 
 // reportStuckDevices tells the cluster why devices can't be released.
-func (w *worker) reportStuckDevices(releases []model.DeviceRelease, text message.Text) {
+func (r *runner) reportStuckDevices(releases []model.DeviceRelease, text message.Text) {
 	for i := range releases {
 		releases[i].Stuck = true
 		releases[i].Text = text
 	}
-	w.agent.reports.Add(model.Report{Released: releases})
+	r.agent.reports.Add(model.Report{Released: releases})
 }
 
 // releasesOf returns the releases of a run's devices.

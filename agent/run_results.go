@@ -23,7 +23,7 @@ func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 	runOn := map[string]string{} // by volume
 	a.mu.Lock()
 	for _, run := range request.Runs {
-		if id := containerspec.VolumeID(a.view.assignments[run]); id != "" && a.workers[run] != nil && a.workers[run].hasRun {
+		if id := containerspec.VolumeID(a.view.assignments[run]); id != "" && a.runners[run] != nil && a.runners[run].hasRun {
 			runOn[id] = run
 		}
 	}
@@ -48,13 +48,13 @@ func resultsDir(volume string) string { return filepath.Join(volume, runtime.Dis
 // saveMetrics stores the summary of the results of a job whose processes have ended. A failure doesn't delay the end of
 // the run. job is nil for a run that was lost in a reboot of the host. Such a run may have been a job, so it is treated
 // as one.
-func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
-	a, id := w.agent, w.progress.mountedDisk
+func (r *runner) saveMetrics(ctx context.Context, job *model.Assignment) {
+	a, id := r.agent, r.progress.mountedDisk
 	mayHaveResults := id != "" && !containerspec.IsTemporary(id) && (job == nil || job.Kind == model.KindJob)
-	if !mayHaveResults || a.results.IsSaved(w.run) {
+	if !mayHaveResults || a.results.IsSaved(r.run) {
 		return
 	}
-	if other := a.locks.TryLock(w.run, locks.Volume(id)); other != "" {
+	if other := a.locks.TryLock(r.run, locks.Volume(id)); other != "" {
 		return
 	}
 	v, err := a.cfg.Volumes.Inspect(ctx, id)
@@ -65,10 +65,10 @@ func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 		_, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: v.SizeMiB, IsUnreserved: true})
 	}
 	if err == nil {
-		err = a.results.Save(w.run, resultsDir(v.Path))
+		err = a.results.Save(r.run, resultsDir(v.Path))
 	}
 	if err != nil {
-		a.warn("failed to save run metrics", err, "run", w.run)
+		a.warn("failed to save run metrics", err, "run", r.run)
 	}
 }
 
@@ -76,8 +76,8 @@ func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 const maxCheckedResults = 2000
 
 // noteOutsideLinks warns in a job's finished log about results that are only links to other files.
-func (w *worker) noteOutsideLinks(ctx context.Context) {
-	a, job, id := w.agent, w.lastAssignment, w.progress.mountedDisk
+func (r *runner) noteOutsideLinks(ctx context.Context) {
+	a, job, id := r.agent, r.lastAssignment, r.progress.mountedDisk
 	if job == nil || job.Kind != model.KindJob || id == "" || containerspec.IsTemporary(id) {
 		return
 	}
@@ -97,17 +97,17 @@ func (w *worker) noteOutsideLinks(ctx context.Context) {
 	if len(links) > 1 {
 		more = fmt.Sprintf(" (and %d more)", len(links)-1)
 	}
-	logwriter.Note(a.LogPath(w.run), fmt.Sprintf("warning: symlink %.200q%s points outside $BERTH_RESULTS, so its target "+
+	logwriter.Note(a.LogPath(r.run), fmt.Sprintf("warning: symlink %.200q%s points outside $BERTH_RESULTS, so its target "+
 		"isn't downloaded, backed up or passed to other jobs. Copy or move the file instead", links[0], more))
 }
 
 // packResults packs a job's small results, just before its volume is unmounted.
-func (w *worker) packResults(ctx context.Context, volume string) {
-	job := w.lastAssignment
+func (r *runner) packResults(ctx context.Context, volume string) {
+	job := r.lastAssignment
 	if job == nil || job.Kind != model.KindJob {
 		return
 	}
-	if err := w.agent.packs.Save(ctx, volume, job.Spec.DataDir()); err != nil {
-		w.agent.warn("failed to pack results; they'll be read from the volume", err, "run", w.run)
+	if err := r.agent.packs.Save(ctx, volume, job.Spec.DataDir()); err != nil {
+		r.agent.warn("failed to pack results; they'll be read from the volume", err, "run", r.run)
 	}
 }

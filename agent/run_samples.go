@@ -69,7 +69,7 @@ func (a *Agent) running() []samples.Running {
 	defer a.mu.Unlock()
 
 	var list []samples.Running
-	for run, w := range a.workers {
+	for run, w := range a.runners {
 		assignment := a.view.assignments[run]
 		if assignment == nil || w.containerState != runtime.StateRunning {
 			continue
@@ -88,10 +88,10 @@ func (a *Agent) running() []samples.Running {
 func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for run, w := range a.workers {
+	for run, r := range a.runners {
 		assignment := a.view.assignments[run]
 		if assignment != nil && assignment.Phase == model.PhaseRunning && assignment.Desired == model.RunDesiredRunning &&
-			w.containerState == runtime.StateRunning && !w.stopping {
+			r.containerState == runtime.StateRunning && !r.stopping {
 			list = append(list, assignment)
 		}
 	}

@@ -19,9 +19,9 @@ var drainTimeouts = map[string]time.Duration{
 
 const drainPollInterval = 50 * time.Millisecond
 
-func (w *worker) noteStopOrder(in *input) {
-	if in.assignment != nil && in.assignment.Desired == model.RunDesiredStopped && w.progress.stop.orderedAt == 0 {
-		w.progress.stop.orderedAt, in.progress.stop.orderedAt = in.now, in.now
+func (r *runner) noteStopOrder(in *input) {
+	if in.assignment != nil && in.assignment.Desired == model.RunDesiredStopped && r.progress.stop.orderedAt == 0 {
+		r.progress.stop.orderedAt, in.progress.stop.orderedAt = in.now, in.now
 	}
 }
 
@@ -32,13 +32,13 @@ func (in *input) isDraining() bool {
 		in.now < p.stop.orderedAt+drainTimeouts[in.assignment.StopReason]
 }
 
-// AdmitRequest implements runio.Runs. A worker reads the open requests under the same lock as its assignment, so a
+// AdmitRequest implements runio.Runs. A runner reads the open requests under the same lock as its assignment, so a
 // request is either refused here or waited for.
 func (r hostRuns) AdmitRequest(run string) error {
 	a := r.agent
 	a.mu.Lock()
 	assignment := a.view.assignments[run]
-	w := a.workers[run]
+	w := a.runners[run]
 	stopping := assignment == nil || w == nil || w.stopping || assignment.Desired == model.RunDesiredStopped
 	a.mu.Unlock()
 

@@ -22,23 +22,23 @@ type startTurns struct {
 	queue []turn
 }
 
-// turn is the queue entry of a run that has a turn or waits for a turn. A worker is the goroutine that manages one run.
+// turn is the queue entry of a run that has a turn or waits for a turn. A runner is the goroutine that manages one run.
 type turn struct {
-	worker *worker
+	runner *runner
 	user   string
 	began  time.Duration // on the boot clock; 0: the run waits
 }
 
-// take reports whether a run of a user may go on with its start. If not, the worker calls take again when leave wakes
-// the worker, or at the latest at askAgain (on the boot clock).
-func (s *startTurns) take(w *worker, user string, now time.Duration) (ok bool, askAgain time.Duration) {
+// take reports whether a run of a user may go on with its start. If not, the runner calls take again when leave wakes
+// the runner, or at the latest at askAgain (on the boot clock).
+func (s *startTurns) take(r *runner, user string, now time.Duration) (ok bool, askAgain time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	at := slices.IndexFunc(s.queue, func(t turn) bool { return t.worker == w })
+	at := slices.IndexFunc(s.queue, func(t turn) bool { return t.runner == r })
 	if at < 0 {
 		at = len(s.queue)
-		s.queue = append(s.queue, turn{worker: w, user: user})
+		s.queue = append(s.queue, turn{runner: r, user: user})
 	}
 
 	if s.queue[at].began != 0 {
@@ -55,7 +55,7 @@ func (s *startTurns) take(w *worker, user string, now time.Duration) (ok bool, a
 	}
 
 	if !s.isAmongNext(at, free, busy) {
-		// A run ahead in the queue may take a turn later. If that turn expires, nothing wakes this worker, so it asks
+		// A run ahead in the queue may take a turn later. If that turn expires, nothing wakes this runner, so it asks
 		// again after longestTurn at the latest.
 		return false, earliest(askAgain, now+longestTurn)
 	}
@@ -87,11 +87,11 @@ func (s *startTurns) isAmongNext(at, free int, busy map[string]int) bool {
 }
 
 // leave removes a run from the queue and wakes the runs that wait.
-func (s *startTurns) leave(w *worker) {
+func (s *startTurns) leave(r *runner) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	i := slices.IndexFunc(s.queue, func(t turn) bool { return t.worker == w })
+	i := slices.IndexFunc(s.queue, func(t turn) bool { return t.runner == r })
 	if i < 0 {
 		return
 	}
@@ -99,25 +99,25 @@ func (s *startTurns) leave(w *worker) {
 	s.queue = slices.Delete(s.queue, i, i+1)
 	for _, t := range s.queue {
 		if t.began == 0 {
-			retry.Notify(t.worker.wake)
+			retry.Notify(t.runner.wake)
 		}
 	}
 }
 
-// hasTurn reports whether the worker can execute an action now; see take. Only actions that load the host before the
+// hasTurn reports whether the runner can execute an action now; see take. Only actions that load the host before the
 // run is running need a turn.
-func (w *worker) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration) {
-	turns := &w.agent.turns
+func (r *runner) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration) {
+	turns := &r.agent.turns
 	switch next {
 	case doPrepare, doCreate:
-		return turns.take(w, in.assignment.Owner, in.now)
+		return turns.take(r, in.assignment.Owner, in.now)
 	case doCheckDevices, doAskGoAhead, doAnnounceStart, doSetDeadline, doStart: // these actions neither need a turn nor end it
 		return true, 0
 	}
 
 	// All other actions end the turn, unless the run's volume and network are still being prepared in the background.
 	if !in.preparing {
-		turns.leave(w)
+		turns.leave(r)
 	}
 	return true, 0
 }

@@ -9,15 +9,15 @@ import (
 
 func TestStartTurns(t *testing.T) {
 	turns := startTurns{maxStarts: 2}
-	var workers []*worker
+	var runners []*runner
 	for range 5 {
-		workers = append(workers, &worker{wake: make(chan struct{}, 1)})
+		runners = append(runners, &runner{wake: make(chan struct{}, 1)})
 	}
 	now := time.Second
 	want := func(allowed ...bool) {
 		t.Helper()
-		for i, w := range workers {
-			ok, askAgain := turns.take(w, "", now)
+		for i, r := range runners {
+			ok, askAgain := turns.take(r, "", now)
 			if ok != allowed[i] || ok != (askAgain == 0) {
 				t.Errorf("run %d: %t, ask again at %s, want %t", i, ok, askAgain, allowed[i])
 			}
@@ -25,14 +25,14 @@ func TestStartTurns(t *testing.T) {
 	}
 	want(true, true, false, false, false)
 	now += longestTurn / 2
-	turns.leave(workers[1])
-	if len(workers[2].wake) == 0 {
+	turns.leave(runners[1])
+	if len(runners[2].wake) == 0 {
 		t.Error("the next run isn't woken")
 	}
-	if ok, _ := turns.take(workers[4], "", now); ok {
+	if ok, _ := turns.take(runners[4], "", now); ok {
 		t.Error("the last run has overtaken the others")
 	}
-	workers[1] = workers[0] // has no place in the queue any more
+	runners[1] = runners[0] // has no place in the queue any more
 	want(true, true, true, false, false)
 	now += longestTurn / 2 // the turn of the first run doesn't count any more
 	want(true, true, true, true, false)
@@ -41,9 +41,9 @@ func TestStartTurns(t *testing.T) {
 // A run that asks before the next runs have taken their turns asks again later: those runs may be slow.
 func TestSlowTurns(t *testing.T) {
 	turns, now := startTurns{maxStarts: 1}, time.Second
-	slow, next, last := &worker{}, &worker{}, &worker{}
-	for _, w := range []*worker{slow, next, last} {
-		turns.take(w, "", now)
+	slow, next, last := &runner{}, &runner{}, &runner{}
+	for _, r := range []*runner{slow, next, last} {
+		turns.take(r, "", now)
 	}
 	now += longestTurn
 	if ok, askAgain := turns.take(last, "", now); ok || askAgain != now+longestTurn {
@@ -55,14 +55,14 @@ func TestSlowTurns(t *testing.T) {
 func TestStartTurnsOfUsers(t *testing.T) {
 	tier.Invariant(t)
 	turns, now := startTurns{maxStarts: 2}, time.Second
-	newWorker := func() *worker { return &worker{wake: make(chan struct{}, 1)} }
+	newRunner := func() *runner { return &runner{wake: make(chan struct{}, 1)} }
 	greedy, other := "mallory", "anna"
-	var many []*worker
+	var many []*runner
 	for range 100 {
-		many = append(many, newWorker())
+		many = append(many, newRunner())
 		turns.take(many[len(many)-1], greedy, now)
 	}
-	late := newWorker()
+	late := newRunner()
 	if ok, _ := turns.take(late, other, now); ok {
 		t.Fatal("three runs start at a time")
 	}

@@ -24,7 +24,7 @@ func (a *Agent) Stats() Stats {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	stats := a.stats
-	stats.Runs = max(len(a.workers), len(a.containers))
+	stats.Runs = max(len(a.runners), len(a.containers))
 	stats.Orphans = len(a.orphans)
 	return stats
 }

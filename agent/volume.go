@@ -21,8 +21,8 @@ var errNoImageUser = errors.New("can't determine the image's user")
 // host.
 var errVolumeLost = errors.New("disk file is missing")
 
-func (w *worker) reportVolumeIncoming(in input) {
-	w.reportDelay(in, model.ReasonVolumeIncoming, "moving the volume to node "+w.agent.cfg.Facts.Name)
+func (r *runner) reportVolumeIncoming(in input) {
+	r.reportDelay(in, model.ReasonVolumeIncoming, "moving the volume to node "+r.agent.cfg.Facts.Name)
 }
 
 // mountDisk mounts the volume of the run, and creates the volume if it is new. A run without a volume gets a temporary

@@ -50,8 +50,8 @@ func (a *Agent) pauseFor(volume string) runtime.Pause {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	for run, w := range a.workers {
-		if w.containerState == runtime.StateRunning && !w.stopping && containerspec.VolumeID(a.view.assignments[run]) == volume {
+	for run, r := range a.runners {
+		if r.containerState == runtime.StateRunning && !r.stopping && containerspec.VolumeID(a.view.assignments[run]) == volume {
 			return func(ctx context.Context) (func(), error) {
 				if err := a.scheduleThaw(ctx, run); err != nil {
 					a.warn("failed to notify berth-guard of container pause; the container will stay paused if berthd exits", err, "run", run)

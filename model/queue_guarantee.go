@@ -8,11 +8,11 @@ import (
 
 // A guarantee is a number of GPUs that a workspace owns (docs/internals/scheduling.md). GPUs that runs have beyond the guarantee
 // of their workspace are borrowed. A waiting run within a guarantee reclaims borrowed GPUs: the runs that have these GPUs get a
-// warning, and are stopped ReclaimWarningTime later. See Ground for the other cases in which runs make room.
+// warning, and are stopped PreemptWarningTime later. See Ground for the other cases in which runs make room.
 const (
-	ReclaimWarningTime = time.Minute
-	// ReasonReclaimed is the reason of the warning and of the stop of a run on borrowed GPUs.
-	ReasonReclaimed = "gpus_reclaimed"
+	PreemptWarningTime = time.Minute
+	// ReasonGPUsReclaimed is the reason of the warning and of the stop of a run on borrowed GPUs.
+	ReasonGPUsReclaimed = "gpus_reclaimed"
 	// ReasonWaitingForBorrowedGPUs is the reason of a pending run that reclaims GPUs.
 	ReasonWaitingForBorrowedGPUs = "waiting_for_borrowed_gpus"
 )
@@ -34,8 +34,8 @@ func (w *Workspace) GuaranteedMilli() int64 {
 // GPUMilli returns the thousandths of all GPUs of a run. A MIG slice counts as a whole GPU.
 func (r *Resources) GPUMilli() int64 { return int64(r.GPUCount) * int64(r.MilliPerGPU()) }
 
-// IsReclaimableBy reports whether a run within the guarantee of a workspace may stop this run to get its GPUs.
-func (r *Run) IsReclaimableBy(workspace string) bool {
+// MustYieldGPUsTo reports whether a run within the guarantee of a workspace may stop this run to get its GPUs.
+func (r *Run) MustYieldGPUsTo(workspace string) bool {
 	return r.Resources.GPUCount > 0 && r.yieldsToGuaranteeOf(workspace)
 }
 

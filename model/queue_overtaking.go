@@ -37,7 +37,7 @@ func (r *Run) isStoppableBy(workspace string) bool {
 	return r.Phase.IsActive() && r.Desired == RunDesiredRunning && (!r.Guaranteed || r.Workspace == workspace)
 }
 
-// IsReclaiming reports whether a pending run waits for runs that are warned or stopped to make room for it.
-func (r *Run) IsReclaiming() bool {
+// IsPreempting reports whether a pending run waits for runs that are warned or stopped to make room for it.
+func (r *Run) IsPreempting() bool {
 	return r.Phase == PhasePending && r.Reason == ReasonWaitingForBorrowedGPUs
 }

@@ -18,9 +18,9 @@ import (
 // time.
 func BenchmarkFleet(b *testing.B) {
 	for _, sizes := range []int{8, 150} {
-		for _, hosts := range []int{100, 1000, 10_000} {
-			b.Run(fmt.Sprintf("sizes=%d/hosts=%d", sizes, hosts), func(b *testing.B) {
-				c := newTurnover(hosts, sizes)
+		for _, nodes := range []int{100, 1000, 10_000} {
+			b.Run(fmt.Sprintf("sizes=%d/hosts=%d", sizes, nodes), func(b *testing.B) {
+				c := newTurnover(nodes, sizes)
 				c.next() // loads the mix
 				began := processorTime()
 				for b.Loop() {
@@ -54,7 +54,7 @@ type turnoverRun struct {
 	asked   model.Resources
 }
 
-// newTurnover fills the hosts with random runs, to about nine tenths.
+// newTurnover fills the nodes with random runs, to about nine tenths.
 func newTurnover(hosts, sizes int) *turnover {
 	c := &turnover{random: rand.New(rand.NewPCG(1, 1))}
 	for i := range sizes {
@@ -70,7 +70,7 @@ func newTurnover(hosts, sizes int) *turnover {
 		})
 		nodes[i] = &n
 		for range 12 {
-			h, r := newHost(&n), c.draw()
+			h, r := newNode(&n), c.draw()
 			d := newDemand(&r)
 			if f := d.candidateOn(&h); h.freeMilli > 1000 && firstFailedFilter(f) == nil {
 				c.start(&r, &n, slices.Clone(chooseDevices(f)))
@@ -104,7 +104,7 @@ func (c *turnover) next() {
 	over := c.runs[i]
 	c.runs[i], c.runs = c.runs[last], c.runs[:last]
 	for _, i := range over.devices {
-		over.node.Devices[i].Holders = slices.DeleteFunc(over.node.Devices[i].Holders, func(h gpu.Holder) bool { return h.Run == over.id })
+		over.node.Devices[i].Holders = slices.DeleteFunc(over.node.Devices[i].Holders, func(n gpu.Holder) bool { return n.Run == over.id })
 	}
 	over.node.Used.CPUMilli -= over.asked.CPUMilli
 	over.node.Used.MemoryMiB -= over.asked.MemoryMiB

@@ -10,7 +10,7 @@ import (
 )
 
 // A reservation (model.Reservation) keeps certain GPUs, with cores and memory, for a holder during a period. The holder
-// is a user or a workspace. The calendar of a host has its reservations and its runs, the occupants. [fit.Calendar] has
+// is a user or a workspace. The calendar of a node has its reservations and its runs, the occupants. [fit.Calendar] has
 // the rules; this file keeps the calendars up to date while a round (one pass over the queue) places runs.
 
 // calendarInput has the properties of a run that matter to reservations. The zero value means that the cluster has no
@@ -40,17 +40,17 @@ func calendarInputOf(view state.View, run *model.Run, now time.Time) (a calendar
 	return a
 }
 
-// hostCalendar is the calendar of a host at a time. The methods of hostCalendar never change the fit.Calendar, which
-// copies of the host share.
-type hostCalendar struct {
-	*fit.Calendar // nil: the host has no reservation
+// nodeCalendar is the calendar of a node at a time. The methods of nodeCalendar never change the fit.Calendar, which
+// copies of the node share.
+type nodeCalendar struct {
+	*fit.Calendar // nil: the node has no reservation
 	gpuPart       fit.GPUPart
 	now           time.Time
 	start         time.Time // of a new run in a forecast; zero: now
 }
 
 // occupant returns the entry that a new run would have in the calendar.
-func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
+func (c *nodeCalendar) occupant(d *demand) *fit.Occupant {
 	a := &d.request.calendarInput
 	r := d.grant(c.gpuPart)
 	return &fit.Occupant{
@@ -64,21 +64,21 @@ func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
 	}
 }
 
-func (c *hostCalendar) startOf(d *demand) time.Time {
+func (c *nodeCalendar) startOf(d *demand) time.Time {
 	return laterTime(c.now, c.start).Add(d.request.delay)
 }
 
-func (c *hostCalendar) neededUntil(d *demand) time.Time {
+func (c *nodeCalendar) neededUntil(d *demand) time.Time {
 	return laterTime(d.request.calendarInput.term.NeedsUntil(c.startOf(d)), d.request.calendarInput.unbrokenUntil)
 }
 
-// isClearFor reports whether all reservations begin too late to keep a run off the host. Most checks end here.
-func (c *hostCalendar) isClearFor(d *demand) bool {
+// isClearFor reports whether all reservations begin too late to keep a run off the node. Most checks end here.
+func (c *nodeCalendar) isClearFor(d *demand) bool {
 	return c.Calendar == nil || len(c.Bookings) == 0 || c.Bookings[0].From.After(laterTime(c.now, c.neededUntil(d)))
 }
 
 // allowsGPU reports whether the reservations let a run have a GPU.
-func (c *hostCalendar) allowsGPU(d *demand, uuid string) bool {
+func (c *nodeCalendar) allowsGPU(d *demand, uuid string) bool {
 	if d.request.calendarInput.confined && (c.Calendar == nil || c.preferenceFor(c.occupant(d), uuid) != preferOwnActive) {
 		return false
 	}
@@ -86,21 +86,21 @@ func (c *hostCalendar) allowsGPU(d *demand, uuid string) bool {
 }
 
 // check returns a problem if a run would take reserved cores or memory.
-func (c *hostCalendar) check(d *demand) fit.Problems {
+func (c *nodeCalendar) check(d *demand) fit.Problems {
 	if !c.isClearFor(d) && c.CheckCapacity(c.occupant(d), c.now) != nil {
 		return fit.CapacityReserved
 	}
 	return 0
 }
 
-func (c *hostCalendar) add(d *demand) {
+func (c *nodeCalendar) add(d *demand) {
 	if c.Calendar != nil {
 		c.setRuns(append(slices.Clip(c.Runs), *c.occupant(d)))
 	}
 }
 
 // restore adds a run of the original calendar again.
-func (c *hostCalendar) restore(original *fit.Calendar, run string) {
+func (c *nodeCalendar) restore(original *fit.Calendar, run string) {
 	if c.Calendar == nil {
 		return
 	}
@@ -109,19 +109,19 @@ func (c *hostCalendar) restore(original *fit.Calendar, run string) {
 	}
 }
 
-func (c *hostCalendar) setRuns(runs []fit.Occupant) {
+func (c *nodeCalendar) setRuns(runs []fit.Occupant) {
 	c.Calendar = &fit.Calendar{Total: c.Total, Bookings: c.Bookings, Runs: runs}
 }
 
 // remove removes the runs for which isGone returns true.
-func (c *hostCalendar) remove(isGone func(fit.Occupant) bool) {
+func (c *nodeCalendar) remove(isGone func(fit.Occupant) bool) {
 	if c.Calendar != nil {
 		c.setRuns(slices.DeleteFunc(slices.Clone(c.Runs), isGone))
 	}
 }
 
 // findStop returns when a reservation of somebody else needs a GPU of a run that is placed at a time; zero: never.
-func (c *hostCalendar) findStop(run *model.Run, placed time.Time) time.Time {
+func (c *nodeCalendar) findStop(run *model.Run, placed time.Time) time.Time {
 	if c.Calendar == nil {
 		return time.Time{}
 	}
@@ -136,14 +136,14 @@ func (c *hostCalendar) findStop(run *model.Run, placed time.Time) time.Time {
 
 // countReservedGPUs returns how many free GPUs of the requested kind the run could use without reservations.
 func (c candidate) countReservedGPUs() (n int) {
-	for i := range c.host.devices {
-		info := &c.host.node.Devices[i].Info
-		n += boolToInt(c.demand.matches(info) && c.host.hasRoom(i, c.demand.milli) && !c.host.calendar.allowsGPU(c.demand, info.UUID))
+	for i := range c.node.devices {
+		info := &c.node.info.Devices[i].Info
+		n += boolToInt(c.demand.matches(info) && c.node.hasRoom(i, c.demand.milli) && !c.node.calendar.allowsGPU(c.demand, info.UUID))
 	}
 	return n
 }
 
-// calendarFilter fails for hosts whose free cores or memory belong to a reservation.
+// calendarFilter fails for nodes whose free cores or memory belong to a reservation.
 var calendarFilter = &filter{
 	code:     CodeWaitingForReservation,
 	problems: fit.CapacityReserved,
@@ -152,20 +152,20 @@ var calendarFilter = &filter{
 
 // roundCalendar is what a round knows about reservations.
 type roundCalendar struct {
-	hosts   []int               // indexes of the hosts with reservations
+	nodes   []int               // indexes of the nodes with reservations
 	holders map[string]Decision // by run: the decisions of placeReservationHolders
 	reasons map[Request]*Reason // cache of explainReservation, by Request.fitKey
 }
 
-// initCalendar sets the time of the hosts with reservations.
+// initCalendar sets the time of the nodes with reservations.
 func (r *round) initCalendar() {
 	r.calendar = roundCalendar{holders: map[string]Decision{}, reasons: map[Request]*Reason{}}
 	for res := range state.Reservations(r.view) {
 		for _, reserved := range res.Hosts {
-			if i, ok := findHost(r.hosts, reserved.Node); ok && r.hosts[i].calendar.Calendar != nil && !slices.Contains(r.calendar.hosts, i) {
-				r.hosts[i].calendar.now = r.now
-				r.hosts[i].forecast = nil
-				r.calendar.hosts = append(r.calendar.hosts, i)
+			if i, ok := findNode(r.nodes, reserved.Node); ok && r.nodes[i].calendar.Calendar != nil && !slices.Contains(r.calendar.nodes, i) {
+				r.nodes[i].calendar.now = r.now
+				r.nodes[i].forecast = nil
+				r.calendar.nodes = append(r.calendar.nodes, i)
 			}
 		}
 	}

@@ -16,16 +16,16 @@ import (
 // waits if the period would cut it short. So the messages of waiting runs name the reservation, and suggest a max duration.
 
 // explainReservation says which reservation a run waits for; nil: the run waits for something else. There are two cases:
-// the run would start now without reservations, or reservations would keep it off all hosts even if these were idle.
+// the run would start now without reservations, or reservations would keep it off all nodes even if these were idle.
 func (r *round) explainReservation(d *demand) *Reason {
-	if h, res := r.findObstacle(d, (*host).clone); res != nil {
-		return describeObstacle(h, res, r.now.Add(d.request.delay), d.request.Gang == "")
+	if n, res := r.findObstacle(d, (*nodeState).clone); res != nil {
+		return describeObstacle(n, res, r.now.Add(d.request.delay), d.request.Gang == "")
 	}
-	h, res := r.findObstacle(d, func(h *host) host { return h.withoutRuns(d) })
-	if res == nil || slices.ContainsFunc(r.hosts, func(h host) bool { return h.node.Status == 0 && d.fitsOn(new(h.withoutRuns(d))) }) {
+	n, res := r.findObstacle(d, func(n *nodeState) nodeState { return n.withoutRuns(d) })
+	if res == nil || slices.ContainsFunc(r.nodes, func(n nodeState) bool { return n.info.Status == 0 && d.fitsOn(new(n.withoutRuns(d))) }) {
 		return nil
 	}
-	return describeObstacle(h, res, r.now.Add(d.request.delay), false)
+	return describeObstacle(n, res, r.now.Add(d.request.delay), false)
 }
 
 // explainOwnReservation says that a run waits for a future reservation of its own user or workspace; nil: the run would
@@ -33,11 +33,11 @@ func (r *round) explainReservation(d *demand) *Reason {
 func (r *round) explainOwnReservation(request *Request) *Reason {
 	d := newDemand(request)
 	first := (*model.Reservation)(nil)
-	for _, i := range r.calendar.hosts {
-		h := &r.hosts[i]
-		for _, b := range h.calendar.Bookings {
+	for _, i := range r.calendar.nodes {
+		n := &r.nodes[i]
+		for _, b := range n.calendar.Bookings {
 			switch {
-			case !b.IsHeldBy(h.calendar.occupant(d)) || d.count == 0 || d.count > len(b.Host.GPUs) || !h.isBlockedByRunsOnly(d):
+			case !b.IsHeldBy(n.calendar.occupant(d)) || d.count == 0 || d.count > len(b.Host.GPUs) || !n.isBlockedByRunsOnly(d):
 			case !b.From.After(r.now):
 				return nil
 			case first == nil || b.From.Before(first.From):
@@ -69,16 +69,16 @@ func withConfinement(request *Request, d Decision) Decision {
 	return d
 }
 
-// findObstacle returns a reservation that keeps a run off a host on which the run would fit otherwise. Of several
-// hosts, the result is the host whose reservation begins last. copyOf returns the host in the state to check: with or
+// findObstacle returns a reservation that keeps a run off a node on which the run would fit otherwise. Of several
+// nodes, the result is the node whose reservation begins last. copyOf returns the node in the state to check: with or
 // without its runs.
-func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obstacle *model.Reservation) {
-	for _, i := range r.calendar.hosts {
-		if r.hosts[i].calendar.isClearFor(d) {
+func (r *round) findObstacle(d *demand, copyOf func(*nodeState) nodeState) (on *nodeState, obstacle *model.Reservation) {
+	for _, i := range r.calendar.nodes {
+		if r.nodes[i].calendar.isClearFor(d) {
 			continue
 		}
 
-		h := copyOf(&r.hosts[i])
+		h := copyOf(&r.nodes[i])
 		all := *h.calendar.Calendar
 
 		// n is the smallest number of reservations with which the run doesn't fit.
@@ -88,17 +88,17 @@ func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obst
 		})
 
 		if n > 0 && n <= len(all.Bookings) && (obstacle == nil || all.Bookings[n-1].From.After(obstacle.From)) {
-			on = &r.hosts[i]
+			on = &r.nodes[i]
 			obstacle = all.Bookings[n-1].Reservation
 		}
 	}
 	return on, obstacle
 }
 
-// describeObstacle returns the reason of a run that a reservation keeps off a host. The reason doesn't name the holder,
+// describeObstacle returns the reason of a run that a reservation keeps off a node. The reason doesn't name the holder,
 // who may be in another workspace. free is true if the run would start now without the reservation.
-func describeObstacle(h *host, res *model.Reservation, now time.Time, free bool) *Reason {
-	blocked := fmt.Sprintf("blocked by reservation %s on %s", res.Name, h.node.Name)
+func describeObstacle(n *nodeState, res *model.Reservation, now time.Time, free bool) *Reason {
+	blocked := fmt.Sprintf("blocked by reservation %s on %s", res.Name, n.info.Name)
 	longest, _ := adviseDuration(res.From.Sub(now))
 	if longest == "" {
 		return &Reason{Code: CodeWaitingForReservation, Message: blocked + " until " + words.Time(res.Until)}

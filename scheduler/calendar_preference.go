@@ -14,15 +14,15 @@ import (
 // get them before other GPUs, so that the unreserved GPUs stay free for everybody else.
 
 // findUnbroken is findCheapest among the places where no reservation stops the run, or else a reservation stops it latest.
-func findUnbroken(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
-	best, chosen = findCheapest(hosts, scores, d)
+func findUnbroken(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeState, chosen []int) {
+	best, chosen = findCheapest(nodes, scores, d)
 	if best == nil || !d.request.calendarInput.hasReservations {
 		return best, chosen
 	}
 
 	var starts []time.Time
-	for i := range hosts {
-		if c := hosts[i].calendar.Calendar; c != nil {
+	for i := range nodes {
+		if c := nodes[i].calendar.Calendar; c != nil {
 			for _, b := range c.Bookings {
 				starts = append(starts, b.From)
 			}
@@ -35,11 +35,11 @@ func findUnbroken(hosts []host, scores *score.Scorer, d *demand) (best *host, ch
 	longer.request = &request
 	for _, start := range slices.CompactFunc(starts, time.Time.Equal) {
 		request.calendarInput.unbrokenUntil = start.Add(time.Nanosecond)
-		h, devices := findCheapest(hosts, scores, &longer)
-		if h == nil {
+		n, devices := findCheapest(nodes, scores, &longer)
+		if n == nil {
 			break
 		}
-		best = h
+		best = n
 		chosen = devices
 	}
 	return best, chosen
@@ -56,7 +56,7 @@ const (
 )
 
 // preferenceFor returns the preference of a run for a GPU that the run may use.
-func (c *hostCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference) {
+func (c *nodeCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference) {
 	for _, b := range c.Bookings {
 		switch {
 		case !slices.Contains(b.Host.GPUs, uuid):
@@ -71,20 +71,20 @@ func (c *hostCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference
 	return p
 }
 
-// findPreferred returns the host and the GPUs with the highest sum of preferences; nil: the run can get no GPU of a
+// findPreferred returns the node and the GPUs with the highest sum of preferences; nil: the run can get no GPU of a
 // reservation.
-func findPreferred(hosts []host, d *demand) (best *host, chosen []int, sum preference) {
+func findPreferred(nodes []nodeState, d *demand) (best *nodeState, chosen []int, sum preference) {
 	if !d.request.calendarInput.hasReservations || d.count <= 0 {
 		return nil, nil, preferNone
 	}
 
-	for i := range hosts {
-		h := &hosts[i]
-		if h.calendar.Calendar == nil || !d.fitsOn(h) {
+	for i := range nodes {
+		n := &nodes[i]
+		if n.calendar.Calendar == nil || !d.fitsOn(n) {
 			continue
 		}
-		if devices, p := choosePreferred(d.candidateOn(h)); p > sum || p == sum && best != nil && bestPossibleRank(h).before(bestPossibleRank(best)) {
-			best = h
+		if devices, p := choosePreferred(d.candidateOn(n)); p > sum || p == sum && best != nil && bestPossibleRank(n).before(bestPossibleRank(best)) {
+			best = n
 			chosen = devices
 			sum = p
 		}
@@ -92,20 +92,20 @@ func findPreferred(hosts []host, d *demand) (best *host, chosen []int, sum prefe
 	return best, chosen, sum
 }
 
-// choosePreferred is chooseDevices for a host with reservations.
+// choosePreferred is chooseDevices for a node with reservations.
 func choosePreferred(c candidate) (chosen []int, sum preference) {
 	var byPreference [preferOwnActive + 1][]int
-	o := c.host.calendar.occupant(c.demand)
+	o := c.node.calendar.occupant(c.demand)
 	rest := *c.demand
 	for _, i := range c.freeDevices {
-		p := c.host.calendar.preferenceFor(o, c.host.node.Devices[i].UUID)
+		p := c.node.calendar.preferenceFor(o, c.node.info.Devices[i].UUID)
 		byPreference[p] = append(byPreference[p], i)
 	}
 
 	for p, free := range slices.Backward(byPreference[:]) {
 		rest.count = min(len(free), c.demand.count-len(chosen))
 		if rest.count > 0 {
-			chosen = append(chosen, chooseDevices(candidate{host: c.host, demand: &rest, freeDevices: free})...)
+			chosen = append(chosen, chooseDevices(candidate{node: c.node, demand: &rest, freeDevices: free})...)
 			sum += preference(p * rest.count)
 		}
 	}
@@ -139,18 +139,18 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 // fitsOnOwnGPUs reports whether a run, with all ranks of its gang, fits now on the GPUs of its active reservations.
 func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 	ranks := r.view.StartsWith(run)
-	hosts := []host(nil)
-	for _, i := range r.calendar.hosts {
-		hosts = append(hosts, r.hosts[i].clone())
+	nodes := []nodeState(nil)
+	for _, i := range r.calendar.nodes {
+		nodes = append(nodes, r.nodes[i].clone())
 	}
 
 	for _, request := range r.rankRequests(ranks) {
 		d := newDemand(&request)
-		h, chosen, sum := findPreferred(hosts, d)
+		n, chosen, sum := findPreferred(nodes, d)
 		if sum != preferOwnActive*preference(d.count) {
 			return false
 		}
-		h.allocate(d, chosen)
+		n.allocate(d, chosen)
 	}
 	return true
 }

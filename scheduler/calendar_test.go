@@ -106,12 +106,12 @@ func (s *scene) describeDevices() string {
 	for d := range s.View().Devices() {
 		out.WriteString(d.UUID)
 		for r := range state.Reservations(s.View()) {
-			if slices.ContainsFunc(r.Hosts, func(h model.ReservedHost) bool { return slices.Contains(h.GPUs, d.UUID) }) {
+			if slices.ContainsFunc(r.Hosts, func(n model.ReservedHost) bool { return slices.Contains(n.GPUs, d.UUID) }) {
 				fmt.Fprintf(&out, " [%s]", r.Name)
 			}
 		}
-		for _, h := range d.Holders {
-			out.WriteString(" " + s.nameOf(s.View().Run(h.Run)))
+		for _, n := range d.Holders {
+			out.WriteString(" " + s.nameOf(s.View().Run(n.Run)))
 		}
 		out.WriteString("\n")
 	}

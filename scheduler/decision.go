@@ -18,9 +18,9 @@ type Decision struct {
 	IsBackfill       bool                 // uses resources kept for a waiting run, because it will end in time
 	Expected         *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
 	// Preparation is what a node must do before the run fits there: stop other runs. Zero: nothing.
-	Preparation state.Suggestion
-	Delay       time.Duration // expected time until the volumes of the run and its gang are at their places
-	Ground      model.Ground  // on which the run claims the resources of other runs; 0: none
+	Preparation   state.Suggestion
+	Delay         time.Duration       // expected time until the volumes of the run and its gang are at their places
+	PreemptReason model.PreemptReason // on which the run claims the resources of other runs; 0: none
 }
 
 // newSuggestion converts a decision into the form for the log entry.
@@ -43,13 +43,13 @@ func newSuggestion(d Decision) state.Suggestion {
 	return s
 }
 
-func newDecision(d *demand, on *host, chosen []int) Decision {
-	out := Decision{Run: d.request.Run, Node: on.node.ID}
-	if on.node.ID != d.request.Node || d.request.IsGangRank {
+func newDecision(d *demand, on *nodeState, chosen []int) Decision {
+	out := Decision{Run: d.request.Run, Node: on.info.ID}
+	if on.info.ID != d.request.Node || d.request.IsGangRank {
 		out.Delay = d.request.delay
 	}
 	for _, i := range chosen {
-		out.Devices = append(out.Devices, model.DeviceAllocation{UUID: on.node.Devices[i].UUID, Milli: d.milli})
+		out.Devices = append(out.Devices, model.DeviceAllocation{UUID: on.info.Devices[i].UUID, Milli: d.milli})
 	}
 	return out
 }

@@ -22,7 +22,7 @@ func TestFaultyGPUNeedsTheConsentOfNodeAndRun(t *testing.T) {
 		if n.OnFault = c.node; c.severity != "" {
 			n.Devices[0].Health, n.Devices[0].Severity = gpu.Unhealthy, c.severity
 		}
-		if got := newDemand(&Request{Resources: gpus(1, ""), OnFault: c.run}).fitsOn(&hostsOf(n)[0]); got != c.fits {
+		if got := newDemand(&Request{Resources: gpus(1, ""), OnFault: c.run}).fitsOn(&nodesOf(n)[0]); got != c.fits {
 			t.Errorf("%+v: fits %v", c, got)
 		}
 	}
@@ -39,7 +39,7 @@ func TestExclusiveGPUIsNotShared(t *testing.T) {
 		if c.held > 0 {
 			n.Devices[0].Holders = []gpu.Holder{{Run: "other", Milli: c.held}}
 		}
-		if got := newDemand(&Request{Resources: fraction}).fitsOn(&hostsOf(n)[0]); got != c.fits {
+		if got := newDemand(&Request{Resources: fraction}).fitsOn(&nodesOf(n)[0]); got != c.fits {
 			t.Errorf("%+v: fits %v", c, got)
 		}
 	}

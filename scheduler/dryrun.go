@@ -16,9 +16,9 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 	defer p.mu.Unlock()
 
 	p.cache.update(view, &p.scores)
-	p.updateMix(view) // the statistics of earlier requests, on which the scores of hosts depend
-	r := newRound(view, view.At(), p.cache.hosts, &p.scores)
-	defer p.resetHosts(r)
+	p.updateMix(view) // the statistics of earlier requests, on which the scores of nodes depend
+	r := newRound(view, view.At(), p.cache.nodes, &p.scores)
+	defer p.resetNodes(r)
 
 	r.holdKeptPlaces() // resources that are kept for restarts aren't free
 	run := &model.Run{
@@ -44,7 +44,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 // missing there.
 func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
 	// Runs that fit on the GPUs of their own reservation are placed first, whatever their position in the queue.
-	if len(r.calendar.hosts) > 0 {
+	if len(r.calendar.nodes) > 0 {
 		r.placeReservationHolders(queue.Sort(r.view, slices.Clone(eligible)))
 	}
 	for _, earlier := range queue.Ahead(r.view, eligible, run) {
@@ -71,10 +71,10 @@ func Explain(view state.View, run *model.Run) Decision {
 		return Decision{Run: run.ID, Reason: reason}
 	}
 
-	cache := hostCache{}
+	cache := nodeCache{}
 	scores := &score.Scorer{Mix: countRequests(view)}
 	cache.update(view, scores)
-	r := newRound(view, view.At(), cache.hosts, scores)
+	r := newRound(view, view.At(), cache.nodes, scores)
 	r.holdKeptPlaces()
 	r.placeRunsAhead(eligible, run)
 	request := RequestForRun(view, run)

@@ -14,10 +14,10 @@ import (
 	"berth/state"
 )
 
-// join adds hosts with a number of GPUs each.
-func (r *replica) join(hosts, devices int) {
+// join adds nodes with a number of GPUs each.
+func (r *replica) join(nodes, devices int) {
 	r.t.Helper()
-	for i := range hosts {
+	for i := range nodes {
 		name := fmt.Sprint("other-", i)
 		inv := &gpu.Inventory{Source: "simulated"}
 		for j := range devices {
@@ -91,11 +91,11 @@ func TestDryRunAgreesWithLoop(t *testing.T) {
 // The goal is 50 ms. The first dry run after a start, and after thousands of changes, reads all
 // nodes.
 func BenchmarkDryRun(b *testing.B) {
-	const hosts = 10_000
+	const nodes = 10_000
 	r := newReplica(b, 8)
-	r.join(hosts-1, 8)
+	r.join(nodes-1, 8)
 	if res := r.apply(model.RoleClusterAdmin, "root",
-		&state.UpdateWorkspace{ID: "ws", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(hosts))}}); res.Err != nil {
+		&state.UpdateWorkspace{ID: "ws", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(nodes))}}); res.Err != nil {
 		b.Fatal(res.Err)
 	}
 	for i := range 2000 {

@@ -10,38 +10,38 @@ import (
 	"berth/internal/words"
 )
 
-// explain returns why a run fits on no host.
-func explain(hosts []host, d *demand) *Reason {
-	if len(hosts) == 0 {
+// explain returns why a run fits on no node.
+func explain(nodes []nodeState, d *demand) *Reason {
+	if len(nodes) == 0 {
 		return &Reason{Code: CodeWaitingForNode, Message: "waiting for a node: none has joined the cluster yet"}
 	}
 
-	reason := explainOnAllowedHosts(hosts, d, explainImpossible)
+	reason := explainOnAllowedNodes(nodes, d, explainImpossible)
 	if reason == nil {
-		reason = explainVolume(hosts, d)
+		reason = explainVolume(nodes, d)
 	}
 	if reason == nil {
-		reason = explainBusy(hosts, d)
+		reason = explainBusy(nodes, d)
 	}
 
 	// Also say if the run could use new hardware that no cluster admin has accepted yet.
-	return withUnaccepted(reason, hosts, d)
+	return withUnaccepted(reason, nodes, d)
 }
 
-// explainBusy groups the hosts by the first filter that they fail. A filter is one condition, such as enough free memory.
-// The code of the result comes from the host that is closest to fitting: the host that gets furthest in the list of
+// explainBusy groups the nodes by the first filter that they fail. A filter is one condition, such as enough free memory.
+// The code of the result comes from the node that is closest to fitting: the node that gets furthest in the list of
 // filters.
-func explainBusy(hosts []host, d *demand) *Reason {
+func explainBusy(nodes []nodeState, d *demand) *Reason {
 	closest := schedulableFilter
 	reached := -1
 	filters := append(slices.Clone(filters), reservedFilter)
-	failing := make([]map[string][]string, len(filters)) // for each filter: description → names of the hosts
+	failing := make([]map[string][]string, len(filters)) // for each filter: description → names of the nodes
 	largest := make([]int64, len(filters))
-	roomiest := make([]candidate, len(filters)) // the host with the largest amount
-	for i := range hosts {
-		c := d.candidateOn(&hosts[i])
+	roomiest := make([]candidate, len(filters)) // the node with the largest amount
+	for i := range nodes {
+		c := d.candidateOn(&nodes[i])
 
-		// If a host passes all filters, its free resources must be reserved for other waiting runs.
+		// If a node passes all filters, its free resources must be reserved for other waiting runs.
 		f := cmp.Or(firstFailedFilter(c), reservedFilter)
 		at := slices.Index(filters, f)
 		label := ""
@@ -56,7 +56,7 @@ func explainBusy(hosts []host, d *demand) *Reason {
 			roomiest[at] = c
 		}
 
-		failing[at][label] = append(failing[at][label], c.host.node.Name)
+		failing[at][label] = append(failing[at][label], c.node.info.Name)
 		if at > reached && canEverFit(c) {
 			closest = f
 			reached = at
@@ -76,10 +76,10 @@ func explainBusy(hosts []host, d *demand) *Reason {
 
 	message := strings.Join(parts, "; ")
 	if closest == storageFilter {
-		message += detachedText(hosts)
+		message += detachedText(nodes)
 	}
 	if closest == gpuFilter {
-		message += describeDrainsInTheWay(hosts, d)
+		message += describeDrainsInTheWay(nodes, d)
 	}
 	return &Reason{Code: closest.code, Message: message, Summary: summaryOf(closest, d)}
 }
@@ -116,10 +116,10 @@ func summaryOf(f *filter, d *demand) string {
 }
 
 // detachedText says how much storage is used by volumes that belong to no instance any more; empty: none.
-func detachedText(hosts []host) string {
+func detachedText(nodes []nodeState) string {
 	sum := int64(0)
-	for i := range hosts {
-		sum += hosts[i].node.DetachedVolumesMiB
+	for i := range nodes {
+		sum += nodes[i].info.DetachedVolumesMiB
 	}
 	if sum == 0 {
 		return ""
@@ -127,7 +127,7 @@ func detachedText(hosts []host) string {
 	return fmt.Sprintf("; detached volumes use %s (delete them to free space)", words.Size(sum))
 }
 
-// sentenceAbout joins the name of one host, or the number of several hosts, with a description that begins with "has" or
+// sentenceAbout joins the name of one node, or the number of several nodes, with a description that begins with "has" or
 // "is".
 func sentenceAbout(names []string, description string) string {
 	if len(names) == 1 {
@@ -137,8 +137,8 @@ func sentenceAbout(names []string, description string) string {
 	return fmt.Sprintf("%d nodes %s %s", len(names), map[string]string{"has": "have", "is": "are"}[verb], rest)
 }
 
-// describeLack says that hosts have too little of a resource. It is for filters that have no text of their own
-// (f.describe is nil). free is the largest amount that one of the hosts has.
+// describeLack says that nodes have too little of a resource. It is for filters that have no text of their own
+// (f.describe is nil). free is the largest amount that one of the nodes has.
 func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 	d := c.demand
 	only := "only"
@@ -169,9 +169,9 @@ func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 	return "has no " + kind
 }
 
-// restText returns the words that follow an amount of the host if the amount is without the part of the GPUs.
+// restText returns the words that follow an amount of the node if the amount is without the part of the GPUs.
 func (c candidate) restText() string {
-	if c.host.withholdsFrom(c.demand) {
+	if c.node.withholdsFrom(c.demand) {
 		return " for CPU-only runs"
 	}
 	return ""

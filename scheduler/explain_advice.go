@@ -47,7 +47,7 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 		return time.Time{} // for example, GPUs that another workspace must give back come no sooner for a smaller run
 	}
 
-	for _, kind := range possibleChanges(o.queue[at], o.present.hosts) {
+	for _, kind := range possibleChanges(o.queue[at], o.present.nodes) {
 		smaller := kind[:len(kind)-1]
 		largest := kind[len(kind)-1]
 
@@ -88,7 +88,7 @@ const (
 )
 
 // possibleChanges returns a list for each kind of change, the smallest change first. No list is empty.
-func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
+func possibleChanges(run *model.Run, nodes []nodeState) (kinds [][]change) {
 	var durations, counts, fewerCores, lessMemory []change
 
 	// The message of a run that waits for a reservation already suggests a max duration (describeObstacle).
@@ -100,7 +100,7 @@ func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 		}
 	}
 
-	needs := largestGrant(run.Resources, hosts)
+	needs := largestGrant(run.Resources, nodes)
 	for n := min(needs.GPUCount-1, maxAdvisedGPUs); n > 0; n-- {
 		counts = append(counts, change{fmt.Sprint("--gpus ", n), func(r *model.Run) { r.Resources.GPUCount = n }})
 	}
@@ -119,23 +119,23 @@ func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 		kinds = append(kinds, []change{{"--on any", func(r *model.Run) { r.Resources.NodeSelector = "" }}})
 	}
 
-	for _, name := range otherTypes(needs, hosts) {
+	for _, name := range otherTypes(needs, nodes) {
 		kinds = append(kinds, []change{{"--gpu-type " + model.ShellWord(name), func(r *model.Run) { r.Resources.GPUType = name }}})
 	}
 	return slices.DeleteFunc(kinds, func(kind []change) bool { return len(kind) == 0 })
 }
 
 // otherTypes returns types of whole GPUs in the cluster that a request for certain types doesn't accept.
-func otherTypes(needs *model.Resources, hosts []host) (types []string) {
+func otherTypes(needs *model.Resources, nodes []nodeState) (types []string) {
 	if needs.GPUType == "" || needs.GPUCount == 0 {
 		return nil
 	}
 
 	d := newDemand(&Request{Resources: model.Resources{GPUCount: 1, GPUType: needs.GPUType}})
-	for i := range hosts {
-		for j := range hosts[i].devices {
-			info := &hosts[i].node.Devices[j].Info
-			if hosts[i].devices[j].isUsable() && !gpu.NamesMIG(info.Type) && !d.matches(info) && !slices.Contains(types, info.Type) {
+	for i := range nodes {
+		for j := range nodes[i].devices {
+			info := &nodes[i].info.Devices[j].Info
+			if nodes[i].devices[j].isUsable() && !gpu.NamesMIG(info.Type) && !d.matches(info) && !slices.Contains(types, info.Type) {
 				types = append(types, info.Type)
 			}
 		}
@@ -145,11 +145,11 @@ func otherTypes(needs *model.Resources, hosts []host) (types []string) {
 	return types[:min(len(types), maxAdvisedTypes)]
 }
 
-// largestGrant returns the resources of a run with the most cores and memory that the run would get on any host.
-func largestGrant(r model.Resources, hosts []host) *model.Resources {
+// largestGrant returns the resources of a run with the most cores and memory that the run would get on any node.
+func largestGrant(r model.Resources, nodes []nodeState) *model.Resources {
 	largest := r
-	for i := range hosts {
-		granted := hosts[i].node.GPUPart.Grant(r)
+	for i := range nodes {
+		granted := nodes[i].info.GPUPart.Grant(r)
 		largest.CPUMilli = max(largest.CPUMilli, granted.CPUMilli)
 		largest.MemoryMiB = max(largest.MemoryMiB, granted.MemoryMiB)
 	}

@@ -8,10 +8,10 @@ import (
 	"berth/state"
 )
 
-// A blocker is a run on a host that must end before a waiting run fits there. berth get lists the blockers, and
+// A blocker is a run on a node that must end before a waiting run fits there. berth get lists the blockers, and
 // their owners are told who waits. Nothing here stops a run. hold_gap.go says which runs are expected to end soon.
 
-// findBlockers returns the runs that must end before a request fits, on the host that is likely to get free first.
+// findBlockers returns the runs that must end before a request fits, on the node that is likely to get free first.
 // Resources that are only kept free for waiting runs count as free: lift removes these claims, and impose puts them
 // back. The result is empty if no run is in the way, or if the ends of runs wouldn't help.
 func (r *round) findBlockers(request *Request) []*allocation {
@@ -24,9 +24,9 @@ func (r *round) findBlockers(request *Request) []*allocation {
 
 	d := newDemand(r.decideMove(request))
 	var best *earliestStart
-	for i := range r.hosts {
-		if h := &r.hosts[i]; h.isBlockedByRunsOnly(d) {
-			if e := r.earliestStartOn(h, d); e != nil && (best == nil || r.isLikelySooner(e, best, request)) {
+	for i := range r.nodes {
+		if n := &r.nodes[i]; n.isBlockedByRunsOnly(d) {
+			if e := r.earliestStartOn(n, d); e != nil && (best == nil || r.isLikelySooner(e, best, request)) {
 				best = e
 			}
 		}

@@ -10,15 +10,15 @@ import (
 	"berth/state/fit"
 )
 
-// describeGPUs says how many GPUs of the requested type the run needs, and how many are free on the host.
+// describeGPUs says how many GPUs of the requested type the run needs, and how many are free on the node.
 func (c candidate) describeGPUs() string {
 	d := c.demand
-	h := c.host
+	n := c.node
 	broken := 0
 	tested := 0
 	overused := 0
-	for i := range h.devices {
-		info := &h.node.Devices[i]
+	for i := range n.devices {
+		info := &n.info.Devices[i]
 		switch {
 		case !c.competesForGPUs(i):
 		case info.IsBeingTested():
@@ -26,13 +26,13 @@ func (c candidate) describeGPUs() string {
 		case info.IsOverused():
 			overused++
 		case info.Unusable != "", info.Missing, info.Unaccepted, info.IsDrained(): // out of use, but not counted as broken
-		case h.devices[i].status&^fit.DeviceReleasing != 0:
+		case n.devices[i].status&^fit.DeviceReleasing != 0:
 			broken++
 		}
 	}
 
 	free := len(c.freeDevices)
-	text := fmt.Sprintf("waiting for GPUs: needs %s, but %s has %d of %d free", describeGPURequest(d), h.node.Name, free, c.matching)
+	text := fmt.Sprintf("waiting for GPUs: needs %s, but %s has %d of %d free", describeGPURequest(d), n.info.Name, free, c.matching)
 	var remarks []string
 	remark := func(n int, what string) {
 		if n > 0 {
@@ -61,21 +61,21 @@ func describeGPURequest(d *demand) string {
 	return text
 }
 
-// competesForGPUs reports whether a run on a device of the host may keep the requested GPUs busy. On a host
+// competesForGPUs reports whether a run on a device of the node may keep the requested GPUs busy. On a node
 // with MIG slices that is true for all devices, because a GPU and its slices can't be used at the same time.
 func (c candidate) competesForGPUs(device int) bool {
-	return c.host.hasSlices || c.demand.matches(&c.host.node.Devices[device].Info)
+	return c.node.hasSlices || c.demand.matches(&c.node.info.Devices[device].Info)
 }
 
-// describeDrainsInTheWay returns describeDrains of the first host on which the run would fit if the host were empty and
+// describeDrainsInTheWay returns describeDrains of the first node on which the run would fit if the node were empty and
 // none of its GPUs were drained.
-func describeDrainsInTheWay(hosts []host, d *demand) string {
-	for i := range hosts {
-		h := &hosts[i]
-		if !d.acceptsNode(h) || !slices.ContainsFunc(h.devices, func(o device) bool { return o.status&fit.DeviceDrained != 0 }) {
+func describeDrainsInTheWay(nodes []nodeState, d *demand) string {
+	for i := range nodes {
+		n := &nodes[i]
+		if !d.acceptsNode(n) || !slices.ContainsFunc(n.devices, func(o device) bool { return o.status&fit.DeviceDrained != 0 }) {
 			continue
 		}
-		if c := d.candidateOn(h); canEverFit(c) && c.describeDrains() != "" {
+		if c := d.candidateOn(n); canEverFit(c) && c.describeDrains() != "" {
 			return c.describeDrains()
 		}
 	}
@@ -84,9 +84,9 @@ func describeDrainsInTheWay(hosts []host, d *demand) string {
 
 // drainedGPUs returns the drained GPUs that the run could use otherwise.
 func (c candidate) drainedGPUs() (drained []*gpu.Device) {
-	for i := range c.host.devices {
-		info := &c.host.node.Devices[i]
-		isDrainedGPU := c.host.devices[i].status&fit.DeviceDrained != 0 && info.Parent == "" && !info.Missing
+	for i := range c.node.devices {
+		info := &c.node.info.Devices[i]
+		isDrainedGPU := c.node.devices[i].status&fit.DeviceDrained != 0 && info.Parent == "" && !info.Missing
 		if isDrainedGPU && c.competesForGPUs(i) {
 			drained = append(drained, info)
 		}
@@ -101,8 +101,8 @@ func (c candidate) describeDrains() string {
 	case 0:
 		return ""
 	case 1:
-		return fmt.Sprintf(" (%s/%d has been %s)", c.host.node.Name, drained[0].Index, drained[0].DescribeDrains())
+		return fmt.Sprintf(" (%s/%d has been %s)", c.node.info.Name, drained[0].Index, drained[0].DescribeDrains())
 	}
 	return fmt.Sprintf(" (%s/%d has been %s, plus %s)",
-		c.host.node.Name, drained[0].Index, drained[0].DescribeDrains(), words.Count(len(drained)-1, "more drained GPU"))
+		c.node.info.Name, drained[0].Index, drained[0].DescribeDrains(), words.Count(len(drained)-1, "more drained GPU"))
 }

@@ -24,20 +24,20 @@ const maxNamedHolders = 5
 
 // add adds an amount that a run uses.
 func (all *holders) add(run string, amount int64) {
-	if i := slices.IndexFunc(*all, func(h holder) bool { return h.run == run }); i >= 0 {
+	if i := slices.IndexFunc(*all, func(n holder) bool { return n.run == run }); i >= 0 {
 		(*all)[i].amount += amount
 		return
 	}
 	*all = append(*all, holder{run: run, amount: amount})
 }
 
-// findHolders returns the runs that use the resource that f checks (GPUs, cores or memory) on the host. For storage
+// findHolders returns the runs that use the resource that f checks (GPUs, cores or memory) on the node. For storage
 // there are none, because most storage belongs to volumes, which may have no run.
 func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 	if f == gpuFilter {
-		for i := range c.host.node.Devices {
-			if c.competesForGPUs(i) && !c.demand.hasMultiGPUFault(c.host, i) {
-				for _, holder := range c.host.node.Devices[i].Holders {
+		for i := range c.node.info.Devices {
+			if c.competesForGPUs(i) && !c.demand.hasMultiGPUFault(c.node, i) {
+				for _, holder := range c.node.info.Devices[i].Holders {
 					all.add(holder.Run, int64(holder.Milli))
 				}
 			}
@@ -45,7 +45,7 @@ func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 		return all
 	}
 
-	for r := range view.NodeRuns(c.host.node.ID) {
+	for r := range view.NodeRuns(c.node.info.ID) {
 		switch {
 		case !r.Phase.IsActive():
 		case f == cpuFilter:
@@ -78,15 +78,15 @@ func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) s
 	more := 0
 	hidden := 0
 	hiddenAmount := int64(0)
-	for _, h := range all {
+	for _, n := range all {
 		switch {
-		case h.name == "":
+		case n.name == "":
 			hidden = hidden + 1
-			hiddenAmount = hiddenAmount + h.amount
+			hiddenAmount = hiddenAmount + n.amount
 		case len(parts) == maxNamedHolders:
 			more++
 		default:
-			parts = append(parts, fmt.Sprintf("%s (%s, %s)", h.name, h.owner, format(h.amount)))
+			parts = append(parts, fmt.Sprintf("%s (%s, %s)", n.name, n.owner, format(n.amount)))
 		}
 	}
 

@@ -21,39 +21,39 @@ func (p *Planner) CheckPossible(view state.View, request Request, runs int) *mod
 	defer p.mu.Unlock()
 	p.cache.update(view, &p.scores)
 	request.volume.needsWorker = false // the run waits, and says what an admin can do
-	if reason := explainImpossibleRuns(p.cache.hosts, newDemand(&request), runs); reason != nil {
+	if reason := explainImpossibleRuns(p.cache.nodes, newDemand(&request), runs); reason != nil {
 		return model.Errorf(model.Code(reason.Code), "%s", reason.Message)
 	}
 	return nil
 }
 
 // explainImpossibleRuns returns why a number of equal runs could never run at the same time, even on idle
-// hosts; nil: they could.
-func explainImpossibleRuns(hosts []host, d *demand, runs int) *Reason {
+// nodes; nil: they could.
+func explainImpossibleRuns(nodes []nodeState, d *demand, runs int) *Reason {
 	possible := 0
-	for i := range hosts {
+	for i := range nodes {
 		// New hardware counts too, even if no cluster admin has accepted it yet.
-		possible += d.maxRunsOn(hosts[i].ifAccepted())
+		possible += d.maxRunsOn(nodes[i].ifAccepted())
 		if possible >= runs {
 			return nil
 		}
 	}
 
-	if len(hosts) == 0 {
+	if len(nodes) == 0 {
 		return nil
 	}
-	if reason := explainOnAllowedHosts(hosts, d, explainImpossible); reason != nil || runs == 1 {
+	if reason := explainOnAllowedNodes(nodes, d, explainImpossible); reason != nil || runs == 1 {
 		return reason
 	}
-	return gangTooLarge(hosts, d, runs)
+	return gangTooLarge(nodes, d, runs)
 }
 
-// explainImpossible returns why the run would fit on no host even if all hosts were idle and
-// took new runs; nil: the run would fit somewhere. Volumes don't count. name is what messages call the hosts.
-func explainImpossible(hosts []host, d *demand, name string) *Reason {
-	candidates := make([]candidate, len(hosts))
-	for i := range hosts {
-		candidates[i] = d.candidateOn(&hosts[i])
+// explainImpossible returns why the run would fit on no node even if all nodes were idle and
+// took new runs; nil: the run would fit somewhere. Volumes don't count. name is what messages call the nodes.
+func explainImpossible(nodes []nodeState, d *demand, name string) *Reason {
+	candidates := make([]candidate, len(nodes))
+	for i := range nodes {
+		candidates[i] = d.candidateOn(&nodes[i])
 	}
 
 	for _, f := range []*filter{shareFilter, kindFilter, gpuSharingFilter, cpuFilter, memoryFilter, storageFilter} {
@@ -61,7 +61,7 @@ func explainImpossible(hosts []host, d *demand, name string) *Reason {
 		case slices.ContainsFunc(candidates, f.canEverPass):
 			candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return !f.canEverPass(c) })
 		case f == shareFilter:
-			return explainMissingDirs(hosts, d)
+			return explainMissingDirs(nodes, d)
 		case f == gpuSharingFilter:
 			return &Reason{
 				Code: CodeSharingOff,
@@ -69,20 +69,20 @@ func explainImpossible(hosts []host, d *demand, name string) *Reason {
 					"GPU sharing is disabled on all nodes with %s. Request whole GPUs, or enable [gpu] sharing on a node", kindText(d, 0)),
 			}
 		default:
-			return explainCapacity(hosts, d, name, f, candidates)
+			return explainCapacity(nodes, d, name, f, candidates)
 		}
 	}
 	return nil
 }
 
 // explainCapacity returns the reason for a run that needs more of a filter's resource than any candidate has.
-func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates []candidate) *Reason {
+func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candidates []candidate) *Reason {
 	c := slices.MaxFunc(candidates, func(a, b candidate) int { return cmp.Compare(f.capacityOf(a), f.capacityOf(b)) })
 	largest := f.capacityOf(c)
 	switch {
 	case f == kindFilter && largest == 0:
-		text := fmt.Sprintf("no node has %s; %s", kindText(d, 0), inventory(hosts, name))
-		if needsMissingSlice(hosts, d) {
+		text := fmt.Sprintf("no node has %s; %s", kindText(d, 0), inventory(nodes, name))
+		if needsMissingSlice(nodes, d) {
 			text += ". Request another GPU type, or ask an admin to create a MIG slice with this profile"
 		}
 		return &Reason{Code: CodeKindAbsent, Message: text}
@@ -90,7 +90,7 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 		return &Reason{
 			Code: CodeCountImpossible,
 			Message: fmt.Sprintf("no node has %d %s (max %d per node); %s",
-				d.count, kindText(d, d.count), largest, inventory(hosts, name)),
+				d.count, kindText(d, d.count), largest, inventory(nodes, name)),
 		}
 	}
 
@@ -101,7 +101,7 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 
 	needs, most := formatPair(f, f.requested(c), largest)
 	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, c.restText(), most)
-	if c.host.withholdsFrom(d) {
+	if c.node.withholdsFrom(d) {
 		text += fmt.Sprintf("; the rest is set aside for GPU runs. Request less (%s), request a GPU, or ask an admin to lower [gpu] node_percent", f.flag)
 	} else {
 		text += fmt.Sprintf(". Request less (%s)", f.flag)
@@ -109,16 +109,16 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 	return &Reason{Code: CodeResourcesImpossible, Message: text}
 }
 
-// needsMissingSlice reports whether a run requests a MIG profile that no host has a slice of. A slice that exists but
+// needsMissingSlice reports whether a run requests a MIG profile that no node has a slice of. A slice that exists but
 // is unusable isn't missing, and the inventory says what's wrong with it.
-func needsMissingSlice(hosts []host, d *demand) bool {
+func needsMissingSlice(nodes []nodeState, d *demand) bool {
 	if !gpu.NamesMIG(d.request.Resources.GPUType) {
 		return false
 	}
 
-	for i := range hosts {
-		for j := range hosts[i].node.Devices {
-			if d.matches(&hosts[i].node.Devices[j].Info) {
+	for i := range nodes {
+		for j := range nodes[i].info.Devices {
+			if d.matches(&nodes[i].info.Devices[j].Info) {
 				return false
 			}
 		}
@@ -126,15 +126,15 @@ func needsMissingSlice(hosts []host, d *demand) bool {
 	return true
 }
 
-// inventory lists the devices of hosts by type.
-func inventory(hosts []host, subject string) string {
+// inventory lists the devices of nodes by type.
+func inventory(hosts []nodeState, subject string) string {
 	devices := map[string]int{}
 	nodes := map[string]int{}
 	unusable := map[string]int{}
 	for i := range hosts {
 		here := map[string]bool{}
-		for j := range hosts[i].node.Devices {
-			info := &hosts[i].node.Devices[j]
+		for j := range hosts[i].info.Devices {
+			info := &hosts[i].info.Devices[j]
 			switch {
 			case info.Missing, info.Unaccepted:
 			case info.Unusable != "":
@@ -165,12 +165,12 @@ func inventory(hosts []host, subject string) string {
 	return subject + " has " + strings.Join(parts, ", ")
 }
 
-// gangTooLarge says that only some ranks of a gang would fit on idle hosts; nil: all ranks would fit.
-func gangTooLarge(hosts []host, d *demand, size int) *Reason {
-	return explainOnAllowedHosts(hosts, d, func(hosts []host, d *demand, name string) *Reason {
+// gangTooLarge says that only some ranks of a gang would fit on idle nodes; nil: all ranks would fit.
+func gangTooLarge(nodes []nodeState, d *demand, size int) *Reason {
+	return explainOnAllowedNodes(nodes, d, func(nodes []nodeState, d *demand, name string) *Reason {
 		possible := 0
-		for i := range hosts {
-			possible = min(size, possible+d.maxRunsOn(&hosts[i]))
+		for i := range nodes {
+			possible = min(size, possible+d.maxRunsOn(&nodes[i]))
 		}
 
 		switch {
@@ -180,7 +180,7 @@ func gangTooLarge(hosts []host, d *demand, size int) *Reason {
 			return &Reason{
 				Code: CodeCountImpossible,
 				Message: fmt.Sprintf("a gang of %d with %d %s each can never fit (room for %s); %s",
-					size, d.count, kindText(d, d.count), words.Count(possible, "rank"), inventory(hosts, name)),
+					size, d.count, kindText(d, d.count), words.Count(possible, "rank"), inventory(nodes, name)),
 			}
 		}
 
@@ -192,10 +192,10 @@ func gangTooLarge(hosts []host, d *demand, size int) *Reason {
 	})
 }
 
-// maxRunsOn returns how many runs with this demand would fit on a host if the host were idle
+// maxRunsOn returns how many runs with this demand would fit on a node if the node were idle
 // and took new runs.
-func (d *demand) maxRunsOn(h *host) int {
-	c := d.candidateOn(h)
+func (d *demand) maxRunsOn(n *nodeState) int {
+	c := d.candidateOn(n)
 	if !canEverFit(c) {
 		return 0
 	}

@@ -11,9 +11,9 @@ import (
 
 // A start is refused only if the nodes are too small, and not because there are none, or because of a volume.
 func TestSingleRunIsNeverATooLargeGang(t *testing.T) {
-	for _, hosts := range [][]host{nil, hostsOf(newTestNode("a", t4, 1))} {
-		if reason := explainImpossibleRuns(hosts, newDemand(&Request{Resources: gpus(1, ""), Node: "gone"}), 1); reason != nil {
-			t.Errorf("%d hosts: %+v", len(hosts), reason)
+	for _, nodes := range [][]nodeState{nil, nodesOf(newTestNode("a", t4, 1))} {
+		if reason := explainImpossibleRuns(nodes, newDemand(&Request{Resources: gpus(1, ""), Node: "gone"}), 1); reason != nil {
+			t.Errorf("%d hosts: %+v", len(nodes), reason)
 		}
 	}
 }
@@ -35,7 +35,7 @@ func TestNumberOfPlacesInAMessage(t *testing.T) {
 
 // A gang can never start if the idle nodes have room for one rank too few.
 func TestGangAtTheSizeOfTheCluster(t *testing.T) {
-	hosts := newHosts(clusterInfo{Nodes: []NodeInfo{newTestNode("a", t4, 2)}})
+	nodes := newNodes(clusterInfo{Nodes: []NodeInfo{newTestNode("a", t4, 2)}})
 	for _, c := range []struct {
 		each model.Resources
 		runs int
@@ -44,7 +44,7 @@ func TestGangAtTheSizeOfTheCluster(t *testing.T) {
 		{gpus(1, ""), 2, ""}, {gpus(1, ""), 3, CodeCountImpossible},
 		{model.Resources{CPUMilli: 32_000}, 2, ""}, {model.Resources{CPUMilli: 32_000}, 3, CodeResourcesImpossible},
 	} {
-		reason := explainImpossibleRuns(hosts, newDemand(&Request{Resources: c.each}), c.runs)
+		reason := explainImpossibleRuns(nodes, newDemand(&Request{Resources: c.each}), c.runs)
 		if c.want == "" && reason != nil || c.want != "" && (reason == nil || reason.Code != c.want) {
 			t.Errorf("%d × %+v: %+v, want %q", c.runs, c.each, reason, c.want)
 		}

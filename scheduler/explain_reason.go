@@ -39,7 +39,7 @@ const (
 	CodeWaitingForTurn      Code = "waiting_for_turn" // runs earlier in the queue come first
 	// CodeWaitingForReservation: the run would overlap a reservation that an admin has made for somebody else.
 	CodeWaitingForReservation = Code(model.ReasonWaitingForReservation)
-	// CodeWaitingForOtherPlace: the previous run has just failed on the free host or GPU.
+	// CodeWaitingForOtherPlace: the previous run has just failed on the free node or GPU.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
 	// CodeWaitingForBorrowedGPUs: runs on borrowed GPUs are warned or stopped to make room for the run.
 	CodeWaitingForBorrowedGPUs = Code(model.ReasonWaitingForBorrowedGPUs)

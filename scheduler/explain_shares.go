@@ -9,13 +9,13 @@ import (
 	"berth/state/fit"
 )
 
-// shareFilter fails for hosts on which a shared directory of the run (a model.Share) is missing or unavailable.
+// shareFilter fails for nodes on which a shared directory of the run (a model.Share) is missing or unavailable.
 var shareFilter = &filter{
 	code:       CodeWaitingForShare,
 	problems:   fit.ShareMissing | fit.ShareUnavailable,
-	isPossible: func(c candidate) bool { return c.problems&fit.ShareMissing == 0 || !c.host.node.HasReportedDevices },
+	isPossible: func(c candidate) bool { return c.problems&fit.ShareMissing == 0 || !c.node.info.HasReportedDevices },
 	describe: func(c candidate) string {
-		problem, dir := c.demand.request.Shares.Check(c.host.node.Shares)
+		problem, dir := c.demand.request.Shares.Check(c.node.info.Shares)
 		if problem == fit.ShareMissing {
 			return "is missing share " + dir.Name
 		}
@@ -23,21 +23,21 @@ var shareFilter = &filter{
 	},
 }
 
-// explainMissingDirs returns the reason for a run whose shared directories aren't together on any host. The
-// message also says on which hosts the workspace can use which directories.
-func explainMissingDirs(hosts []host, d *demand) *Reason {
-	hostsByDir := map[string][]string{} // host names
-	for i := range hosts {
-		for _, s := range d.request.Shares.Allowed(hosts[i].node.Shares) {
-			hostsByDir[s.Name] = append(hostsByDir[s.Name], hosts[i].node.Name)
+// explainMissingDirs returns the reason for a run whose shared directories aren't together on any node. The
+// message also says on which nodes the workspace can use which directories.
+func explainMissingDirs(nodes []nodeState, d *demand) *Reason {
+	nodesByDir := map[string][]string{} // node names
+	for i := range nodes {
+		for _, s := range d.request.Shares.Allowed(nodes[i].info.Shares) {
+			nodesByDir[s.Name] = append(nodesByDir[s.Name], nodes[i].info.Name)
 		}
 	}
 
 	names := d.request.Shares.Names()
 	for _, name := range names {
-		if len(hostsByDir[name]) == 0 {
+		if len(nodesByDir[name]) == 0 {
 			message := fmt.Sprintf("share %s isn't available to this workspace on any node; %s",
-				name, sharesText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))
+				name, sharesText(slices.Sorted(maps.Keys(nodesByDir)), nodesByDir))
 
 			// A directory can allow a workspace by its slug (short name), but only after a cluster admin has confirmed
 			// the slug. The hint appears even if no directory allows this slug, so that it reveals nothing about others.
@@ -52,22 +52,22 @@ func explainMissingDirs(hosts []host, d *demand) *Reason {
 
 	return &Reason{
 		Code:    CodeShareAbsent,
-		Message: "no single node has all the requested shares; " + sharesText(names, hostsByDir),
+		Message: "no single node has all the requested shares; " + sharesText(names, nodesByDir),
 	}
 }
 
 // maxListedNames limits the number of shared directories, and of nodes with a directory, in a message.
 const maxListedNames = 8
 
-// sharesText lists the hosts of each named shared directory.
-func sharesText(names []string, hostsByDir map[string][]string) string {
+// sharesText lists the nodes of each named shared directory.
+func sharesText(names []string, nodesByDir map[string][]string) string {
 	if len(names) == 0 {
 		return "the workspace has no shares"
 	}
 
 	var parts []string
 	for _, name := range names[:min(len(names), maxListedNames)] {
-		on := hostsByDir[name]
+		on := nodesByDir[name]
 		slices.Sort(on)
 		text := strings.Join(on[:min(len(on), maxListedNames)], ", ")
 		if more := len(on) - maxListedNames; more > 0 {

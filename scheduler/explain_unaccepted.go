@@ -33,29 +33,29 @@ func infoIfAccepted(n *model.Node, devices []gpu.Device, used fit.Capacity) *Nod
 	return new(newNodeInfo(&node, devices, used))
 }
 
-// ifAccepted returns the host with its waiting hardware. The result is only for explanations: no run is placed there.
-func (h *host) ifAccepted() *host {
-	if h.node.IfAccepted == nil {
-		return h
+// ifAccepted returns the node with its waiting hardware. The result is only for explanations: no run is placed there.
+func (n *nodeState) ifAccepted() *nodeState {
+	if n.info.IfAccepted == nil {
+		return n
 	}
-	return new(newHost(h.node.IfAccepted))
+	return new(newNode(n.info.IfAccepted))
 }
 
 // describeUnaccepted returns a message about a node whose waiting hardware would help a run; empty: there is no such node.
-func describeUnaccepted(hosts []host, d *demand) string {
-	for i := range hosts {
-		if hosts[i].node.IfAccepted == nil {
+func describeUnaccepted(nodes []nodeState, d *demand) string {
+	for i := range nodes {
+		if nodes[i].info.IfAccepted == nil {
 			continue
 		}
 
-		now := &hosts[i]
-		accepted := hosts[i].ifAccepted()
+		now := &nodes[i]
+		accepted := nodes[i].ifAccepted()
 		becomesPossible := d.maxRunsOn(now) == 0 && d.maxRunsOn(accepted) > 0
 
-		// newHost leaves out the placements of the current pass over the queue, which the host accepted lacks too.
-		beginsToFit := d.fitsOn(accepted) && !d.fitsOn(new(newHost(now.node)))
+		// newNode leaves out the placements of the current pass over the queue, which the node accepted lacks too.
+		beginsToFit := d.fitsOn(accepted) && !d.fitsOn(new(newNode(now.info)))
 		if becomesPossible || beginsToFit {
-			return unacceptedText(now.node)
+			return unacceptedText(now.info)
 		}
 	}
 	return ""
@@ -67,14 +67,14 @@ func unacceptedText(n *NodeInfo) string {
 
 // explainUnacceptedGang returns the reason for a gang that fits only with waiting hardware; nil: the gang doesn't fit with
 // this hardware either. The gang must be too large for the accepted hardware.
-func explainUnacceptedGang(hosts []host, d *demand, size int) *Reason {
+func explainUnacceptedGang(nodes []nodeState, d *demand, size int) *Reason {
 	possible := 0
 	text := ""
-	for i := range hosts {
-		ranks := d.maxRunsOn(hosts[i].ifAccepted())
+	for i := range nodes {
+		ranks := d.maxRunsOn(nodes[i].ifAccepted())
 		possible = min(size, possible+ranks)
-		if ranks > d.maxRunsOn(&hosts[i]) {
-			text = unacceptedText(hosts[i].node)
+		if ranks > d.maxRunsOn(&nodes[i]) {
+			text = unacceptedText(nodes[i].info)
 		}
 	}
 
@@ -86,12 +86,12 @@ func explainUnacceptedGang(hosts []host, d *demand, size int) *Reason {
 
 // withUnaccepted extends the reason of a run if waiting hardware would help the run. If the run can fit only on that
 // hardware, the reason is replaced, so that the run waits and doesn't fail.
-func withUnaccepted(reason *Reason, hosts []host, d *demand) *Reason {
-	text := describeUnaccepted(hosts, d)
+func withUnaccepted(reason *Reason, nodes []nodeState, d *demand) *Reason {
+	text := describeUnaccepted(nodes, d)
 	switch {
 	case text == "":
 		return reason
-	case !slices.ContainsFunc(hosts, func(h host) bool { return d.maxRunsOn(&h) > 0 }):
+	case !slices.ContainsFunc(nodes, func(n nodeState) bool { return d.maxRunsOn(&n) > 0 }):
 		return &Reason{Code: CodeWaitingForAcceptance, Message: text}
 	}
 

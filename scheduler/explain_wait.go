@@ -31,12 +31,12 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 
 	request := RequestForRun(view, run)
 	d := newDemand(&request)
-	h := p.waits.closestHost(p.cache.hosts, d)
-	if h == nil || request.calendarInput.confined {
+	n := p.waits.closestNode(p.cache.nodes, d)
+	if n == nil || request.calendarInput.confined {
 		return ""
 	}
 
-	c := d.candidateOn(h)
+	c := d.candidateOn(n)
 	short := c.shortfalls()
 	if len(short) == 0 {
 		return ""
@@ -53,7 +53,7 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 		}
 	}
 
-	if describeUnaccepted(p.cache.hosts, d) != "" {
+	if describeUnaccepted(p.cache.nodes, d) != "" {
 		addIfRoom("; ", "new hardware needs admin approval")
 	}
 
@@ -67,40 +67,40 @@ var resourceWaits = append([]Code{CodeWaitingForTurn}, shortfallWaits...)
 // waitCache has results that DescribeWait needs for many runs. They are valid for one version of the state.
 type waitCache struct {
 	index   uint64
-	closest map[Request]int // index of the host that findClosest returned, by Request.fitKey
+	closest map[Request]int // index of the node that findClosest returned, by Request.fitKey
 }
 
-// maxDescribedHosts limits how many comparisons of a host with a request DescribeWait makes for one version of the
-// state. The limit is enough for 100 different requests on 1 000 hosts.
-const maxDescribedHosts = 100_000
+// maxDescribedNodes limits how many comparisons of a node with a request DescribeWait makes for one version of the
+// state. The limit is enough for 100 different requests on 1 000 nodes.
+const maxDescribedNodes = 100_000
 
-// closestHost returns the host on which the fewest resources are missing for a demand; nil: no host that
-// takes new runs could ever meet the demand, or maxDescribedHosts is reached.
-func (c *waitCache) closestHost(hosts []host, d *demand) *host {
+// closestNode returns the node on which the fewest resources are missing for a demand; nil: no node that
+// takes new runs could ever meet the demand, or maxDescribedNodes is reached.
+func (c *waitCache) closestNode(nodes []nodeState, d *demand) *nodeState {
 	key := d.request.fitKey()
 	at, known := c.closest[key]
 	if !known {
-		if (len(c.closest)+1)*len(hosts) > max(maxDescribedHosts, len(hosts)) {
+		if (len(c.closest)+1)*len(nodes) > max(maxDescribedNodes, len(nodes)) {
 			return nil
 		}
-		at = findClosest(hosts, d)
+		at = findClosest(nodes, d)
 		c.closest[key] = at
 	}
 
 	if at < 0 {
 		return nil
 	}
-	return &hosts[at]
+	return &nodes[at]
 }
 
-// findClosest returns the index of the host on which the fewest kinds of resources are missing, and among
-// equal hosts the host with the most free resources; -1: no host could run the demand if other runs ended.
-func findClosest(hosts []host, d *demand) int {
+// findClosest returns the index of the node on which the fewest kinds of resources are missing, and among
+// equal nodes the node with the most free resources; -1: no node could run the demand if other runs ended.
+func findClosest(nodes []nodeState, d *demand) int {
 	closest := -1
 	missing := math.MaxInt
 	free := freeResources{}
-	for i := range hosts {
-		h := &hosts[i]
+	for i := range nodes {
+		h := &nodes[i]
 		if !h.isBlockedByRunsOnly(d) {
 			continue
 		}
@@ -116,7 +116,7 @@ func findClosest(hosts []host, d *demand) int {
 	return closest
 }
 
-// shortfalls returns the filters of the resources of which the host has too little free.
+// shortfalls returns the filters of the resources of which the node has too little free.
 func (c candidate) shortfalls() (short []*filter) {
 	for _, f := range []*filter{gpuFilter, cpuFilter, memoryFilter, storageFilter} {
 		if !f.passes(c) {
@@ -126,7 +126,7 @@ func (c candidate) shortfalls() (short []*filter) {
 	return short
 }
 
-// describeShortfall says how much of a filter's resource is free on the host, and how much the run needs.
+// describeShortfall says how much of a filter's resource is free on the node, and how much the run needs.
 func (c candidate) describeShortfall(f *filter) string {
 	if f == gpuFilter {
 		return c.describeGPUs()
@@ -136,5 +136,5 @@ func (c candidate) describeShortfall(f *filter) string {
 	if free == 0 {
 		has = "none"
 	}
-	return fmt.Sprintf("waiting for %s: needs %s, but %s has %s free%s", f.noun, needs, c.host.node.Name, has, c.restText())
+	return fmt.Sprintf("waiting for %s: needs %s, but %s has %s free%s", f.noun, needs, c.node.info.Name, has, c.restText())
 }

@@ -6,15 +6,15 @@ import (
 	"berth/state/statetest"
 )
 
-func TestClosestHost(t *testing.T) {
+func TestClosestNode(t *testing.T) {
 	busy := func(id string, devices ...int) NodeInfo { return withHolder(newTestNode(id, t4, 2), 1000, devices...) }
-	hosts := hostsOf(busy("a", 0, 1), busy("b", 0), busy("c", 0), busy("d", 0, 1))
+	nodes := nodesOf(busy("a", 0, 1), busy("b", 0), busy("c", 0), busy("d", 0, 1))
 	cache := waitCache{closest: map[Request]int{}}
-	if h := cache.closestHost(hosts, newDemand(&Request{Resources: gpus(2, "")})); h != &hosts[1] {
-		t.Errorf("the closest host is %+v", h)
+	if n := cache.closestNode(nodes, newDemand(&Request{Resources: gpus(2, "")})); n != &nodes[1] {
+		t.Errorf("the closest host is %+v", n)
 	}
-	if h := cache.closestHost(hosts, newDemand(&Request{Resources: gpus(3, "")})); h != nil {
-		t.Errorf("%s is too small", h.node.Name)
+	if n := cache.closestNode(nodes, newDemand(&Request{Resources: gpus(3, "")})); n != nil {
+		t.Errorf("%s is too small", n.info.Name)
 	}
 }
 

@@ -22,7 +22,7 @@ func (r *timedCluster) ProposePlacements(ctx context.Context, p []state.Placemen
 	return r.replica.ProposePlacements(ctx, p)
 }
 
-// BenchmarkFill measures loop and state when 20 000 jobs may start at once, on a thousand hosts
+// BenchmarkFill measures loop and state when 20 000 jobs may start at once, on a thousand nodes
 // with 8 GPUs each.
 func BenchmarkFill(b *testing.B) {
 	r := newReplica(b, 0)

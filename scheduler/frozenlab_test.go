@@ -23,10 +23,10 @@ type lab struct {
 	lasts map[string]time.Duration // by instance id: how long a run computes; absent: for ever
 }
 
-func newLab(t *testing.T, hosts int) *lab {
+func newLab(t *testing.T, nodes int) *lab {
 	l := &lab{newScene(t), map[string]time.Duration{}}
 	l.workspace("lab", 1000)
-	for i := range hosts {
+	for i := range nodes {
 		l.node(fmt.Sprint("n", i+1), 8)
 	}
 	return l
@@ -144,7 +144,7 @@ func (l *lab) countWaiting(gpus int) (n int) {
 	return n
 }
 
-// One host has 8 GPUs, a notebook without an end holds one, and a job for 8 waits. The other 7 serve everybody.
+// One node has 8 GPUs, a notebook without an end holds one, and a job for 8 waits. The other 7 serve everybody.
 func TestFrozenLab(t *testing.T) {
 	l := newLab(t, 1)
 	l.start("anna/nb", 1, 1, notebook)
@@ -381,9 +381,9 @@ func TestHugeJobsFreezeNothing(t *testing.T) {
 func TestLargeJobAmongEndlessSmallJobs(t *testing.T) {
 	tier.Gate(t)
 	const longest = 3 * time.Hour
-	for _, c := range []struct{ hosts, ranks int }{{1, 1}, {3, 1}, {3, 2}, {3, 3}} {
+	for _, c := range []struct{ nodes, ranks int }{{1, 1}, {3, 1}, {3, 2}, {3, 3}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			l := newLab(t, c.hosts)
+			l := newLab(t, c.nodes)
 			l.stream(longest, longest, never)
 			l.start("bob/big", c.ranks, 8)
 			asked := l.now
@@ -476,7 +476,7 @@ func TestUsersWhoTakeTurnsFloodNobody(t *testing.T) {
 	}
 }
 
-// The expected place of a run is the result of a search on all hosts.
+// The expected place of a run is the result of a search on all nodes.
 func TestSearchesForPlacesAreLimited(t *testing.T) {
 	l := newLab(t, 1)
 	l.start("anna/nb", 1, 1, notebook)

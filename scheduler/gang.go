@@ -10,7 +10,7 @@ import (
 )
 
 // A gang is a group of runs, its ranks, that start together or not at all. A round (one pass over the queue) places the
-// ranks one after another on its copies of the hosts, and restores the hosts if a rank doesn't fit. A gang that must
+// ranks one after another on its copies of the nodes, and restores the nodes if a rank doesn't fit. A gang that must
 // wait can get reserved places: resources that are kept free for it.
 
 // placeRank returns the decision for a gang rank. The first request of a gang places all
@@ -45,12 +45,12 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	}
 
 	// To reclaim is to stop runs whose GPUs are only borrowed.
-	reclaiming := r.reclaimForGang(ranks, failure)
+	preempting := r.preemptForGang(ranks, failure)
 	switch {
-	case reclaiming != nil && !reclaiming[0].HasReservedPlace: // a limit or a crash loop prevents the start
-		return reclaiming
-	case reclaiming != nil:
-		decisions = reclaiming
+	case preempting != nil && !preempting[0].HasReservedPlace: // a limit or a crash loop prevents the start
+		return preempting
+	case preempting != nil:
+		decisions = preempting
 	case failure.reason != nil:
 		for i, m := range ranks {
 			decisions[i] = Decision{Run: m.ID, Reason: failure.reason}
@@ -95,8 +95,8 @@ func (r *round) checkGangLimits(m *model.Run) *Reason {
 	return r.checkLimits(&Request{Workspace: m.Workspace, User: m.User, Resources: m.Resources})
 }
 
-// placeGang writes the host and devices of each rank to decisions, or returns why the ranks don't fit. It caches
-// failures: during a round, hosts only fill up and limits don't change.
+// placeGang writes the node and devices of each rank to decisions, or returns why the ranks don't fit. It caches
+// failures: during a round, nodes only fill up and limits don't change.
 func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure {
 	if reason := r.checkVolumes(ranks); reason != nil {
 		return gangFailure{reason, len(ranks)}
@@ -143,32 +143,32 @@ func (r *round) gangShapes(ranks []*model.Run) (withOwner, shape gangShape) {
 }
 
 // placeRanks writes the places of all ranks to decisions. If a rank doesn't fit, or the
-// gang exceeds a limit, placeRanks undoes all changes of hosts and returns the reason.
+// gang exceeds a limit, placeRanks undoes all changes of nodes and returns the reason.
 func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure gangFailure) {
-	var saved []savedHost
+	var saved []savedNode
 	requests := r.rankRequests(ranks)
 	order := placementOrder(requests)
 	for len(order) > 0 {
 		i := order[0]
 		order = order[1:]
 		d := newDemand(&requests[i])
-		h, chosen := findBest(r.hosts, r.scores, d)
+		n, chosen := findBest(r.nodes, r.scores, d)
 
 		// The node with the rank's volume has no room. In a restart, a rank may leave its volume if another rank
 		// does.
-		if h == nil && requests[i].Node != "" && !requests[i].volume.hasFreeHost && state.MayFollowGang(r.view, ranks[i]) {
+		if n == nil && requests[i].Node != "" && !requests[i].volume.hasFreeNode && state.MayFollowGang(r.view, ranks[i]) {
 			requests[i] = requests[i].withFailover()
-			order = append(order, i) // try the rank again, on all hosts
+			order = append(order, i) // try the rank again, on all nodes
 			continue
 		}
-		if h == nil {
+		if n == nil {
 			failure.reason = r.refuse(&requests[i], r.explainGang(d, failure.fitting, len(ranks))).Reason
 			break
 		}
 
-		decisions[i] = newDecision(d, h, chosen)
-		saved = append(saved, r.saveHost(h))
-		r.allocate(h, d, chosen)
+		decisions[i] = newDecision(d, n, chosen)
+		saved = append(saved, r.saveNode(n))
+		r.allocate(n, d, chosen)
 		failure.fitting++
 	}
 
@@ -183,21 +183,21 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 		if s.reservedPlace != nil {
 			*s.reservedPlace = s.original
 		}
-		r.hosts[s.host.index] = s.host
-		r.scores.MarkChanged(s.host.index)
+		r.nodes[s.node.index] = s.node
+		r.scores.MarkChanged(s.node.index)
 	}
 	return failure
 }
 
-// savedHost is the state of a host and its reserved place before a gang rank was placed there, for a rollback.
-type savedHost struct {
-	host          host
-	reservedPlace *reservedPlace // nil: the host had none
+// savedNode is the state of a node and its reserved place before a gang rank was placed there, for a rollback.
+type savedNode struct {
+	node          nodeState
+	reservedPlace *reservedPlace // nil: the node had none
 	original      reservedPlace  // copy of the reserved place
 }
 
-func (r *round) saveHost(h *host) savedHost {
-	saved := savedHost{host: h.clone(), reservedPlace: r.reservedPlaceOn(h)}
+func (r *round) saveNode(n *nodeState) savedNode {
+	saved := savedNode{node: n.clone(), reservedPlace: r.reservedPlaceOn(n)}
 	if saved.reservedPlace != nil {
 		saved.original = *saved.reservedPlace
 		saved.original.unreserved = saved.reservedPlace.unreserved.clone()
@@ -227,8 +227,8 @@ func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
 // explainGang says why only some ranks of a gang fit.
 func (r *round) explainGang(d *demand, fitting, size int) *Reason {
 	possible := 0
-	for i := range r.hosts {
-		possible = min(size, possible+d.maxRunsOn(&r.hosts[i]))
+	for i := range r.nodes {
+		possible = min(size, possible+d.maxRunsOn(&r.nodes[i]))
 	}
 
 	reason := r.explain(d)
@@ -243,5 +243,5 @@ func (r *round) explainGang(d *demand, fitting, size int) *Reason {
 			Summary: fmt.Sprintf("gang of %d doesn't fit yet: %s", size, cmp.Or(reason.Summary, reason.Message)),
 		}
 	}
-	return cmp.Or(explainUnacceptedGang(r.hosts, d, size), gangTooLarge(r.hosts, d, size))
+	return cmp.Or(explainUnacceptedGang(r.nodes, d, size), gangTooLarge(r.nodes, d, size))
 }

@@ -5,13 +5,13 @@ import (
 	"berth/state/fit"
 )
 
-// The ranks of a gang talk to each other over the network. Two hosts are in conflict if they can't exchange these
-// packets, for example because one has no address. The searches for hosts don't know the network, so each search is
+// The ranks of a gang talk to each other over the network. Two nodes are in conflict if they can't exchange these
+// packets, for example because one has no address. The searches for nodes don't know the network, so each search is
 // wrapped in searchConnected.
 
 // searchConnected repeats a search until the nodes of the result can exchange the packets of a gang. After a conflict
-// between two hosts, the search runs without the first host, and then without the second. If no attempt succeeds,
-// searchConnected returns the first conflict, preferably of hosts with addresses, and the caller must ignore the
+// between two nodes, the search runs without the first node, and then without the second. If no attempt succeeds,
+// searchConnected returns the first conflict, preferably of nodes with addresses, and the caller must ignore the
 // result of the last attempt.
 func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) {
 	attempts := 0
@@ -28,8 +28,8 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 			unsolved = conflict
 		}
 
-		for _, avoided := range []*fit.GangHost{&conflict.A, &conflict.B} {
-			if attempts < maxPathAttempts && r.withoutHost(avoided, try) {
+		for _, avoided := range []*fit.GangNode{&conflict.A, &conflict.B} {
+			if attempts < maxPathAttempts && r.withoutNode(avoided, try) {
 				return true
 			}
 		}
@@ -42,42 +42,42 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 	return unsolved
 }
 
-// maxPathAttempts limits how often one search for the hosts of a gang is repeated because of conflicts between hosts.
+// maxPathAttempts limits how often one search for the nodes of a gang is repeated because of conflicts between nodes.
 const maxPathAttempts = 32
 
-// gangSearch looks for the hosts of a gang's ranks. nodes has the ids of the nodes that must reach each other.
+// gangSearch looks for the nodes of a gang's ranks. nodes has the ids of the nodes that must reach each other.
 type gangSearch func() (nodes []string, found bool)
 
 func (r *round) findConflict(nodes []string) *fit.GangConflict {
-	var hosts []fit.GangHost
+	var hosts []fit.GangNode
 	for _, node := range nodes {
-		if at, ok := findHost(r.hosts, node); ok {
-			hosts = append(hosts, r.hosts[at].node.Gang)
+		if at, ok := findNode(r.nodes, node); ok {
+			hosts = append(hosts, r.nodes[at].info.Gang)
 		}
 	}
 	return fit.FindGangConflict(hosts, r.now)
 }
 
-// withoutHost calls try while a host takes no runs. If the host has no address, all hosts without an address are
+// withoutNode calls try while a node takes no runs. If the node has no address, all nodes without an address are
 // excluded.
-func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
+func (r *round) withoutNode(avoided *fit.GangNode, try func() bool) bool {
 	var excluded []int
-	for i := range r.hosts {
-		if h := &r.hosts[i]; !h.excluded && (h.node.ID == avoided.ID || !avoided.HasAddress() && !h.node.Gang.HasAddress()) {
-			h.excluded = true
+	for i := range r.nodes {
+		if n := &r.nodes[i]; !n.excluded && (n.info.ID == avoided.ID || !avoided.HasAddress() && !n.info.Gang.HasAddress()) {
+			n.excluded = true
 			excluded = append(excluded, i)
 		}
 	}
 
 	defer func() {
 		for _, i := range excluded {
-			r.hosts[i].excluded = false
+			r.nodes[i].excluded = false
 		}
 	}()
 	return try()
 }
 
-// placeConnected is placeRanks on hosts with working network paths between all pairs.
+// placeConnected is placeRanks on nodes with working network paths between all pairs.
 func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failure gangFailure) {
 	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		failure = r.placeRanks(ranks, decisions)
@@ -89,19 +89,19 @@ func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failur
 		return nodes, failure.fitting == len(ranks)
 	})
 
-	if conflict != nil { // other hosts may become free, so places can be reserved
+	if conflict != nil { // other nodes may become free, so places can be reserved
 		return gangFailure{&Reason{Code: CodeGangUnreachable, Message: conflict.Message}, len(ranks) - 1}
 	}
 	return failure
 }
 
-// connectedSlots is slotsForRanks (the earliest future places for all ranks) on hosts with working network paths
+// connectedSlots is slotsForRanks (the earliest future places for all ranks) on nodes with working network paths
 // between all pairs.
-func (r *round) connectedSlots(ranks []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
+func (r *round) connectedSlots(ranks []*model.Run, startOn func(*nodeState, *demand) *earliestStart) (slots []gangSlot) {
 	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		slots = r.slotsForRanks(ranks, startOn)
 		for i := range slots {
-			nodes = append(nodes, r.hosts[slots[i].host].node.ID)
+			nodes = append(nodes, r.nodes[slots[i].node].info.ID)
 		}
 		return nodes, slots != nil
 	})
@@ -111,13 +111,13 @@ func (r *round) connectedSlots(ranks []*model.Run, startOn func(*host, *demand) 
 	return slots
 }
 
-// planConnectedReclaim is planReclaim (which runs to stop, to get borrowed GPUs back) on hosts with
+// planConnectedPreemption is planPreemption (which runs to stop, to get borrowed GPUs back) on nodes with
 // working network paths between all pairs.
-func (r *round) planConnectedReclaim(ranks []Request, c claim) (plans []*reclaimPlan) {
+func (r *round) planConnectedPreemption(ranks []Request, c claim) (plans []*preemptionPlan) {
 	conflict := r.searchConnected(func() (nodes []string, found bool) {
-		plans = r.planReclaim(ranks, c)
+		plans = r.planPreemption(ranks, c)
 		for _, p := range plans {
-			nodes = append(nodes, r.hosts[p.host].node.ID)
+			nodes = append(nodes, r.nodes[p.node].info.ID)
 		}
 		return nodes, plans != nil
 	})

@@ -12,8 +12,8 @@ import (
 )
 
 // The ranks of a gang start together. If only some ranks fit now, the round (one pass over the queue) keeps resources
-// free on several hosts until all fit. gang_slots.go finds a slot (a host and an earliest start) for each rank; the
-// slots of one host become one reserved place.
+// free on several nodes until all fit. gang_slots.go finds a slot (a node and an earliest start) for each rank; the
+// slots of one node become one reserved place.
 
 // reserveGang reserves resources for all ranks of a gang. fitting is the number of ranks that fit now. It returns false
 // if it reserves nothing. Only one gang has reserved places at a time. reserveGang updates the reasons in decisions: they
@@ -33,7 +33,7 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 	expected := make([]Decision, len(slots))
 	for i := range slots {
 		s := &slots[i]
-		expected[i] = s.expectedDecision(placeAt(reservedPlaces, s.host))
+		expected[i] = s.expectedDecision(placeAt(reservedPlaces, s.node))
 		expected[i].Run = ranks[s.rank].ID
 	}
 
@@ -67,14 +67,14 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 }
 
 // maxGangsChecked is the number of gangs for which a round tries to reserve places. On many
-// hosts that takes long.
+// nodes that takes long.
 const maxGangsChecked = 8
 
-// explainGangPlaces names the reserved hosts, and the latest start.
+// explainGangPlaces names the reserved nodes, and the latest start.
 func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, size, fitting int) *Reason {
 	var names []string
 	for _, res := range reservedPlaces {
-		names = append(names, res.unreserved.node.Name)
+		names = append(names, res.unreserved.info.Name)
 	}
 
 	const maxNames = 4
@@ -90,7 +90,7 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	return &Reason{Code: code, Message: fmt.Sprintf("%s%s; room for %d now", text, end, fitting), Summary: text + end}
 }
 
-// placesForSlots returns one reserved place for each host with slots. All these places get the latest start time of
+// placesForSlots returns one reserved place for each node with slots. All these places get the latest start time of
 // any slot.
 func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlace) {
 	start := time.Time{}
@@ -101,16 +101,16 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 		if s.earliest.start.After(start) {
 			start = s.earliest.start
 		}
-		if placeAt(reservedPlaces, s.host) != nil {
-			continue // the last slot of a host has the sum of all ranks there
+		if placeAt(reservedPlaces, s.node) != nil {
+			continue // the last slot of a node has the sum of all ranks there
 		}
 
-		e := *s.earliest // a copy, because the host has the original in a cache
+		e := *s.earliest // a copy, because the node has the original in a cache
 		s.earliest = &e
 		reservedPlaces = append(reservedPlaces, &reservedPlace{
 			request:    s.demand.request,
-			hostIndex:  s.host,
-			unreserved: r.hosts[s.host].clone(),
+			nodeIndex:  s.node,
+			unreserved: r.nodes[s.node].clone(),
 			earliest:   &e,
 			milli:      s.demand.milli,
 			spare:      e.remaining,
@@ -126,6 +126,6 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 		res.earliest.start = start
 	}
 
-	slices.SortFunc(reservedPlaces, func(a, b *reservedPlace) int { return cmp.Compare(a.hostIndex, b.hostIndex) })
+	slices.SortFunc(reservedPlaces, func(a, b *reservedPlace) int { return cmp.Compare(a.nodeIndex, b.nodeIndex) })
 	return reservedPlaces
 }

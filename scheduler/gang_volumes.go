@@ -37,7 +37,7 @@ func placementOrder(requests []Request) []int {
 	return order
 }
 
-// compareChoices puts the ranks first whose volumes allow fewer hosts, so that other ranks don't take these hosts.
+// compareChoices puts the ranks first whose volumes allow fewer nodes, so that other ranks don't take these nodes.
 func compareChoices(a, b *Request) int {
 	return cmp.Or(cmp.Compare(boolToInt(b.isBound()), boolToInt(a.isBound())),
 		cmp.Compare(boolToInt(b.volume.needsWorker), boolToInt(a.volume.needsWorker)), cmp.Compare(b.Node, a.Node))
@@ -50,7 +50,7 @@ func (r *round) hasFiles(run *model.Run) bool {
 }
 
 // slotsForRanks returns the earliest slots for all ranks, with or without moves of their volumes.
-func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*host, *demand) *earliestStart) []gangSlot {
+func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*nodeState, *demand) *earliestStart) []gangSlot {
 	moving := r.rankRequests(ranks)
 	staying := slices.Clone(moving)
 	slowest := Request{}
@@ -59,7 +59,7 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*host, *demand) *
 		if request.volume.mayMove && request.maxHomeWait() > slowest.maxHomeWait() {
 			slowest = request
 		}
-		if !request.volume.hasFreeHost && state.MayFollowGang(r.view, ranks[i]) {
+		if !request.volume.hasFreeNode && state.MayFollowGang(r.view, ranks[i]) {
 			moving[i] = request.withFailover()
 		} else if request.volume.mayMove {
 			moving[i] = request.withoutNode()

@@ -2,34 +2,34 @@ package scheduler
 
 import "slices"
 
-// A reserved place keeps resources of a host free for a waiting run. Backfill lets another run use these resources
+// A reserved place keeps resources of a node free for a waiting run. Backfill lets another run use these resources
 // meanwhile, if that run has a time limit. The round (one pass over the queue) lifts the reserved place (the resources
 // look free again), places the run as usual, and imposes the reserved place again (the resources look taken).
 
-// lift takes the reserved places for which isLifted is true off their hosts, and returns these places.
+// lift takes the reserved places for which isLifted is true off their nodes, and returns these places.
 func (r *round) lift(isLifted func(*reservedPlace) bool) (lifted []*reservedPlace) {
 	r.reservedPlaces = slices.DeleteFunc(r.reservedPlaces, func(res *reservedPlace) bool {
 		if !isLifted(res) {
 			return false
 		}
 
-		r.hosts[res.hostIndex] = res.unreserved.clone()
-		r.markChanged(&r.hosts[res.hostIndex])
+		r.nodes[res.nodeIndex] = res.unreserved.clone()
+		r.markChanged(&r.nodes[res.nodeIndex])
 		lifted = append(lifted, res)
 		return true
 	})
 	return lifted
 }
 
-// impose puts new or lifted reserved places on their hosts. A host has at most one reserved place.
+// impose puts new or lifted reserved places on their nodes. A node has at most one reserved place.
 func (r *round) impose(all ...*reservedPlace) {
 	for _, res := range all {
-		h := &r.hosts[res.hostIndex]
-		if r.reservedPlaceOn(h) != nil {
+		n := &r.nodes[res.nodeIndex]
+		if r.reservedPlaceOn(n) != nil {
 			continue
 		}
 
-		res.unreserved = h.clone()
+		res.unreserved = n.clone()
 		r.reservedPlaces = append(r.reservedPlaces, res)
 		r.applyReservedPlace(res)
 	}

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// A reserved place keeps resources of a host idle for a waiting run, until the runs in its way have ended. So a place is
+// A reserved place keeps resources of a node idle for a waiting run, until the runs in its way have ended. So a place is
 // reserved only while each run in the way is expected to end soon. The gap is the longest running time that counts as
 // soon. The scheduler expects an end soon of each run
 //
@@ -18,8 +18,8 @@ import (
 //
 // The gap is half of the time that the waiting run has waited: after 4 hours, a place is reserved behind jobs that have
 // run for less than 2 hours. A run that started before the wait began is always older than the gap (except during
-// minGap). So if this run never ends, no resources stay idle beside it. If jobs on the host end and others follow, the
-// gap grows until it is longer than each job. Then the place is reserved, and the host gets empty. The gap depends on no
+// minGap). So if this run never ends, no resources stay idle beside it. If jobs on the node end and others follow, the
+// gap grows until it is longer than each job. Then the place is reserved, and the node gets empty. The gap depends on no
 // stored state, so a run that is submitted again gains nothing.
 const (
 	maxKnownWait = 25 * time.Hour // a max duration of one day counts, with the time for the start

@@ -12,19 +12,19 @@ import (
 // that the ended run is still active.
 type keptPlace struct {
 	allocation
-	hostIndex int
+	nodeIndex int
 }
 
-// holdKeptPlaces counts the kept places as used, on the hosts and for the limits. It is called at the beginning of a
+// holdKeptPlaces counts the kept places as used, on the nodes and for the limits. It is called at the beginning of a
 // round (one pass over the queue).
 func (r *round) holdKeptPlaces() {
 	for _, ended := range r.view.KeptPlaces(r.now) {
-		i, known := findHost(r.hosts, ended.Node)
+		i, known := findNode(r.nodes, ended.Node)
 		if !known {
 			continue
 		}
 
-		a := newAllocation(r.view, &r.hosts[i], ended, ended.Devices, r.now, 0)
+		a := newAllocation(r.view, &r.nodes[i], ended, ended.Devices, r.now, 0)
 		if slices.ContainsFunc(a.devices, func(d heldDevice) bool { return d.index < 0 }) {
 			continue
 		}
@@ -36,7 +36,7 @@ func (r *round) holdKeptPlaces() {
 			a.usage.StorageMiB = v.SizeMiB - v.PromisedMiB()
 		}
 
-		r.changeHost(i, func(h *host) { h.occupy(&a) })
+		r.changeNode(i, func(n *nodeState) { n.occupy(&a) })
 		r.countPlaced(ended.Workspace, ended.User, &ended.Resources, 1)
 		r.keptPlaces = append(r.keptPlaces, &keptPlace{a, i})
 	}
@@ -83,14 +83,14 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 // fillKeptPlace gives a kept place to a run. If the run needs more cores, memory or storage than before, they must be
 // free. Resources that are reserved for a waiting run count as free only if the kept place is in that run's way anyway.
 func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
-	h := &r.hosts[k.hostIndex]
-	trial := h.clone() // becomes the host as this run sees it
+	n := &r.nodes[k.nodeIndex]
+	trial := n.clone() // becomes the node as this run sees it
 	isKept := func(a *allocation) bool { return a.run == k.run }
-	if res := r.reservedPlaceOn(h); res != nil {
+	if res := r.reservedPlaceOn(n); res != nil {
 		trial = res.unreserved.clone()
 		if !slices.ContainsFunc(res.earliest.blockers, isKept) {
-			trial.free = h.free
-			trial.freeRest = h.freeRest
+			trial.free = n.free
+			trial.freeRest = n.freeRest
 		}
 	}
 
@@ -99,7 +99,7 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	free := d.candidateOn(&trial).freeDevices
 	chosen := []int(nil)
 	for _, held := range k.devices {
-		if h.devices[held.index].status == fit.DeviceReleasing {
+		if n.devices[held.index].status == fit.DeviceReleasing {
 			return Decision{Reason: &Reason{
 				Code:    model.ReasonWaitingForKeptPlace,
 				Message: "restarting: waiting for its GPUs to be released",
@@ -117,7 +117,7 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 		}}
 	}
 
-	added := d.addsTo(h).Minus(k.usage).AtLeastZero()
-	r.changeHost(k.hostIndex, func(h *host) { h.take(added, fit.Capacity{}) })
-	return newDecision(d, h, chosen)
+	added := d.addsTo(n).Minus(k.usage).AtLeastZero()
+	r.changeNode(k.nodeIndex, func(n *nodeState) { n.take(added, fit.Capacity{}) })
+	return newDecision(d, n, chosen)
 }

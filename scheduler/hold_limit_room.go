@@ -27,7 +27,7 @@ type shortfallKey struct {
 	gangSize int
 }
 
-// maxRoomTries is the number of runs for which a round tries to keep room. Each try reads all hosts.
+// maxRoomTries is the number of runs for which a round tries to keep room. Each try reads all nodes.
 const maxRoomTries = 8
 
 // keptRoom is the room under a limit that a round keeps for a waiting run.
@@ -87,8 +87,8 @@ func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortfall *state
 // The user's own runs don't count. Otherwise a user could keep the whole limit idle at the price of one small run.
 func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUShortfall) []*allocation {
 	var all []*allocation
-	for i := range r.hosts {
-		for _, a := range r.allocationsOn(&r.hosts[i]) {
+	for i := range r.nodes {
+		for _, a := range r.allocationsOn(&r.nodes[i]) {
 			underLimit := a.run.Phase.IsActive() && a.run.Resources.GPUCount > 0 && (shortfall.Workspace == "" || a.run.Workspace == shortfall.Workspace)
 			if underLimit && a.run.User != request.User && a.endsSoon(request, r.now) {
 				all = append(all, &a)
@@ -110,7 +110,7 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUSho
 	return nil
 }
 
-// hasPlaceSoon reports whether the hosts are expected to have a place for a run and its gang soon, at a price that the
+// hasPlaceSoon reports whether the nodes are expected to have a place for a run and its gang soon, at a price that the
 // budgets allow.
 func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	ranks := r.view.StartsWith(run)
@@ -121,7 +121,7 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	if slots == nil {
 		return false
 	}
-	reason := r.admit(newDecision(slots[0].demand, &r.hosts[slots[0].host], slots[0].earliest.expected)).Reason
+	reason := r.admit(newDecision(slots[0].demand, &r.nodes[slots[0].node], slots[0].earliest.expected)).Reason
 	// The GPU limit itself still denies the run, with CodeConcurrency. That is expected here.
 	return reason == nil || model.Code(reason.Code) == model.CodeConcurrency
 }

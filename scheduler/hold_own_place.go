@@ -2,12 +2,12 @@ package scheduler
 
 import "slices"
 
-// A reserved place keeps resources of a host free for a waiting run. Usually the place blocks all later runs of the
+// A reserved place keeps resources of a node free for a waiting run. Usually the place blocks all later runs of the
 // round (one pass over the queue). An "own place" blocks only the runs of the same user: the round applies (imposes) it
 // before it places such a run, and removes (lifts) it afterwards.
 
 // markOwnPlace marks new reserved places as own places if the waiting run waits for a run of the same user. Otherwise a
-// user could start one small run, queue a large run behind it, and so keep the rest of the host idle. When the user's
+// user could start one small run, queue a large run behind it, and so keep the rest of the node idle. When the user's
 // runs have ended, the place blocks everybody.
 //
 // goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
@@ -36,12 +36,12 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 	return len(r.ownPlaces) == 1 && !reservedPlaces[0].replacesEqualRun()
 }
 
-// ignorePreemptibleOnOwnPlace returns a run's earliest start on a host without the runs that have started on its own place
+// ignorePreemptibleOnOwnPlace returns a run's earliest start on a node without the runs that have started on its own place
 // and that it can preempt. e is the start with them, which is the result if there are none.
 //
-// An own place lets other users' runs in. If a preemptible one made the place move to another host, the user's next small
+// An own place lets other users' runs in. If a preemptible one made the place move to another node, the user's next small
 // run would preempt it, the place would move back, and all this would repeat for each GPU that gets free.
-func (r *round) ignorePreemptibleOnOwnPlace(h *host, d *demand, e *earliestStart) *earliestStart {
+func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliestStart) *earliestStart {
 	request := d.request
 	isOwn := func(a *allocation) bool { return a.run.User == request.User && !isEnding(a.run) }
 	canPreempt := func(a *allocation) bool {
@@ -52,9 +52,9 @@ func (r *round) ignorePreemptibleOnOwnPlace(h *host, d *demand, e *earliestStart
 		return e
 	}
 
-	rest := h.clone()
+	rest := n.clone()
 	var remaining []allocation
-	for _, a := range r.forecastOf(h).allocations {
+	for _, a := range r.forecastOf(n).allocations {
 		if canPreempt(&a) {
 			rest.release(&a)
 		} else {
@@ -74,7 +74,7 @@ func (r *round) ignorePreemptibleOnOwnPlace(h *host, d *demand, e *earliestStart
 }
 
 // maxOwnPlaces is the number of users for whom a round keeps own places (see markOwnPlace). Each user costs a search on
-// all hosts.
+// all nodes.
 const maxOwnPlaces = 32
 
 // replacesEqualRun reports whether the waiting run needs only the end of one run with the same number of GPUs. Such a
@@ -94,7 +94,7 @@ func (r *round) imposeOwnPlaces(user string) (lift func()) {
 	}
 }
 
-// refusalKey returns the key of a request in the caches of refusals. Requests with equal keys fit on the same hosts.
+// refusalKey returns the key of a request in the caches of refusals. Requests with equal keys fit on the same nodes.
 func (r *round) refusalKey(request *Request) Request {
 	key := request.fitKey()
 	if _, hasOwnPlace := r.ownPlaces[request.User]; hasOwnPlace {

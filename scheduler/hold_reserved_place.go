@@ -11,18 +11,18 @@ import (
 	"berth/state/fit"
 )
 
-// reservedPlace keeps resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take
+// reservedPlace keeps resources of a node free for a run that fits nowhere now. Otherwise smaller runs would take
 // everything that becomes free, and the run would wait forever. While the place is in force ("imposed"), later runs of
-// the round (one pass over the queue) see the host without these resources. A place is reserved only if the runs in the
+// the round (one pass over the queue) see the node without these resources. A place is reserved only if the runs in the
 // way end soon. hold_backfill.go says which other runs may use the place. The model.Reservation of an admin is something else
 // (calendar.go).
 type reservedPlace struct {
-	request    *Request // of the waiting run
-	hostIndex  int      // in round.hosts
-	unreserved host     // the host without the reserved place
+	request    *Request  // of the waiting run
+	nodeIndex  int       // in round.nodes
+	unreserved nodeState // the node without the reserved place
 	earliest   *earliestStart
 	milli      int // thousandths of each reserved device
-	// spare is the capacity that runs without a known end may use: what will be free on the host after the waiting run
+	// spare is the capacity that runs without a known end may use: what will be free on the node after the waiting run
 	// has started.
 	spare  fit.Capacity
 	isOwn  bool // the place blocks only runs of the same user, because that user's runs are in the way
@@ -65,55 +65,55 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 		Expected:         expected,
 	}
 
-	if d.request.volume.hasFreeHost {
+	if d.request.volume.hasFreeNode {
 		waiting.Reason = reason
 	}
 	return waiting, true
 }
 
-// maxReservedPlaces returns how many runs may have a reserved place: one for each four hosts, at least 1 and at most 4.
-// While a host is reserved, on average half of it stays idle. With a reserved place for each waiting run, a long queue
+// maxReservedPlaces returns how many runs may have a reserved place: one for each four nodes, at least 1 and at most 4.
+// While a node is reserved, on average half of it stays idle. With a reserved place for each waiting run, a long queue
 // would stop the cluster.
-func maxReservedPlaces(hosts int) int { return min(4, max(1, hosts/4)) }
+func maxReservedPlaces(nodes int) int { return min(4, max(1, nodes/4)) }
 
-// maxFailedSearches limits how often a round searches all hosts for a place and then reserves nothing. If the active runs
+// maxFailedSearches limits how often a round searches all nodes for a place and then reserves nothing. If the active runs
 // have no known end, each different request in the queue would cause such a search.
 const maxFailedSearches = 64
 
 // findPlaceToReserve returns the best place to reserve for a run that fits nowhere now; nil: there is none, or too many
 // runs have a reserved place. The caller must check whether the runs in the way end soon.
 func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
-	if len(r.reservedPlaces) >= maxReservedPlaces(len(r.hosts)) || r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace {
+	if len(r.reservedPlaces) >= maxReservedPlaces(len(r.nodes)) || r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace {
 		return nil
 	}
 
-	var bestHost, homeHost int
+	var bestNode, homeNode int
 	var best, home *earliestStart
-	for i := range r.hosts {
-		h := &r.hosts[i]
-		if r.reservedPlaceOn(h) != nil || !h.isBlockedByRunsOnly(d) {
+	for i := range r.nodes {
+		n := &r.nodes[i]
+		if r.reservedPlaceOn(n) != nil || !n.isBlockedByRunsOnly(d) {
 			continue
 		}
 
-		e := r.earliestStartOn(h, d)
+		e := r.earliestStartOn(n, d)
 		if e == nil {
 			continue
 		}
 
-		e = r.ignorePreemptibleOnOwnPlace(h, d, e)
+		e = r.ignorePreemptibleOnOwnPlace(n, d, e)
 		if best == nil || r.isLikelySooner(e, best, d.request) {
-			bestHost = i
+			bestNode = i
 			best = e
 		}
 
-		if h.node.ID == d.request.Node {
-			homeHost = i
+		if n.info.ID == d.request.Node {
+			homeNode = i
 			home = e
 		}
 	}
 
 	if home != nil && r.isWorthStaying(home, best, d.request) {
-		bestHost = homeHost
+		bestNode = homeNode
 		best = home
 	}
 
@@ -123,44 +123,44 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 
 	return &reservedPlace{
 		request:    d.request,
-		hostIndex:  bestHost,
-		unreserved: r.hosts[bestHost].clone(),
+		nodeIndex:  bestNode,
+		unreserved: r.nodes[bestNode].clone(),
 		earliest:   best,
 		milli:      d.milli,
 		spare:      best.remaining,
 	}
 }
 
-// reservedPlaceOn returns the reserved place on a host, or nil.
-func (r *round) reservedPlaceOn(h *host) *reservedPlace {
-	return placeAt(r.reservedPlaces, h.index)
+// reservedPlaceOn returns the reserved place on a node, or nil.
+func (r *round) reservedPlaceOn(n *nodeState) *reservedPlace {
+	return placeAt(r.reservedPlaces, n.index)
 }
 
-func placeAt(reservedPlaces []*reservedPlace, host int) *reservedPlace {
+func placeAt(reservedPlaces []*reservedPlace, node int) *reservedPlace {
 	for _, res := range reservedPlaces {
-		if res.hostIndex == host {
+		if res.nodeIndex == node {
 			return res
 		}
 	}
 	return nil
 }
 
-// applyReservedPlace removes the reserved part from the host that other runs see.
+// applyReservedPlace removes the reserved part from the node that other runs see.
 func (r *round) applyReservedPlace(res *reservedPlace) {
-	h := res.unreserved.clone()
+	n := res.unreserved.clone()
 	for _, i := range res.earliest.reserved {
-		h.devices[i].heldMilli += res.milli
+		n.devices[i].heldMilli += res.milli
 	}
-	h.holdBack(res.earliest, res.spare)
-	h.updateTotals()
-	r.hosts[res.hostIndex] = h
-	r.markChanged(&r.hosts[res.hostIndex])
+	n.holdBack(res.earliest, res.spare)
+	n.updateTotals()
+	r.nodes[res.nodeIndex] = n
+	r.markChanged(&r.nodes[res.nodeIndex])
 }
 
-// findBlockingPlace returns a reserved place that alone keeps a run off a host; nil: no reserved place blocks the run.
+// findBlockingPlace returns a reserved place that alone keeps a run off a node; nil: no reserved place blocks the run.
 func (r *round) findBlockingPlace(d *demand) (blocking *reservedPlace) {
 	for _, res := range r.reservedPlaces {
-		if d.fitsOn(&res.unreserved) && (blocking == nil || res.hostIndex > blocking.hostIndex) {
+		if d.fitsOn(&res.unreserved) && (blocking == nil || res.nodeIndex > blocking.nodeIndex) {
 			blocking = res
 		}
 	}
@@ -177,7 +177,7 @@ func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 // reasonForOthers returns the reason of another run that the reserved place keeps waiting. The reason doesn't name the
 // run with the reserved place, which may be in another workspace. delay is Request.delay of the other run.
 func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *Reason {
-	text := fmt.Sprintf("waiting in line: %s is reserved for a run ahead in the queue", res.unreserved.node.Name)
+	text := fmt.Sprintf("waiting in line: %s is reserved for a run ahead in the queue", res.unreserved.info.Name)
 	reason := &Reason{Code: CodeWaitingForTurn, Message: text, Summary: text}
 	if start := res.earliest.start; start.IsZero() {
 		reason.Message += ". This run could start there now if you set --max-duration"
@@ -187,7 +187,7 @@ func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *R
 	return reason
 }
 
-// reason returns the message for the owner of the run: the reserved host, the missing resource, and the
+// reason returns the message for the owner of the run: the reserved node, the missing resource, and the
 // latest start.
 func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	code, needed, free := d.missing(res.earliest.needs, &res.earliest.free)
@@ -197,14 +197,14 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	}
 
 	var notes []string
-	if slices.ContainsFunc(res.earliest.expected, func(i int) bool { return res.unreserved.node.Devices[i].IsBeingTested() }) {
+	if slices.ContainsFunc(res.earliest.expected, func(i int) bool { return res.unreserved.info.Devices[i].IsBeingTested() }) {
 		notes = append(notes, "GPU health check in progress")
 	}
 	if start := res.earliest.start; start.After(now) {
 		notes = append(notes, "starts by "+words.Time(start))
 	}
 
-	text := fmt.Sprintf("waiting for %s on %s, which %s reserved for this run", needed, res.unreserved.node.Name, is)
+	text := fmt.Sprintf("waiting for %s on %s, which %s reserved for this run", needed, res.unreserved.info.Name, is)
 	if len(notes) == 0 {
 		return &Reason{Code: code, Message: text + free, Summary: text}
 	}
@@ -216,7 +216,7 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	}
 }
 
-// missing returns the first resource of which a host has too little free: the code, the needed amount,
+// missing returns the first resource of which a node has too little free: the code, the needed amount,
 // such as "2 GPUs", and the free amount, such as "; 1 free now".
 func (d *demand) missing(wanted fit.Capacity, free *freeResources) (code Code, needed, now string) {
 	switch {

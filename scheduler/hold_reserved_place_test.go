@@ -8,9 +8,9 @@ import (
 // These tests check each limit at the limit and one beyond.
 
 func TestNumberOfReservations(t *testing.T) {
-	for hosts, want := range map[int]int{1: 1, 7: 1, 8: 2, 15: 3, 16: 4, 17: 4, 100: 4} {
-		if got := maxReservedPlaces(hosts); got != want {
-			t.Errorf("%d hosts: %d runs with a reservation, want %d", hosts, got, want)
+	for nodes, want := range map[int]int{1: 1, 7: 1, 8: 2, 15: 3, 16: 4, 17: 4, 100: 4} {
+		if got := maxReservedPlaces(nodes); got != want {
+			t.Errorf("%d hosts: %d runs with a reservation, want %d", nodes, got, want)
 		}
 	}
 }

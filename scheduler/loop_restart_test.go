@@ -181,7 +181,7 @@ func TestLoopIsWokenByVolumes(t *testing.T) {
 }
 
 // The victim of a run within its guarantee is stopped at the end of the warning, without any other change.
-func TestLoopReclaimsInTime(t *testing.T) {
+func TestLoopPreemptsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, began := newScene(t), time.Now()
 		s.clock = func() time.Time { return s.now.Add(time.Since(began)) }
@@ -200,28 +200,28 @@ func TestLoopReclaimsInTime(t *testing.T) {
 			}
 		}()
 		index := s.View().Index()
-		time.Sleep(model.ReclaimWarningTime - lead - time.Millisecond)
+		time.Sleep(model.PreemptWarningTime - lead - time.Millisecond)
 		synctest.Wait()
 		if entries := s.View().Index() - index; entries > 0 {
 			t.Errorf("%d log entries during the warning", entries)
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if reason := s.runOf("lab/a").StopReason; reason != model.ReasonReclaimed {
+		if reason := s.runOf("lab/a").StopReason; reason != model.ReasonGPUsReclaimed {
 			t.Errorf("after the warning, the stop reason is %q", reason)
 		}
 	})
 }
 
 // An admin reserves the GPU after the scheduler has read the state. The run couldn't start there, so no run is stopped.
-func TestNoReclaimForReservedGPU(t *testing.T) {
+func TestNoPreemptionForReservedGPU(t *testing.T) {
 	s := newScene(t)
 	for _, line := range []string{"node n1 gpus=1", "workspace vision",
 		"workspace lab", "set vision guaranteed-gpus=1", "submit lab/a gpus=1", "submit vision/b gpus=1"} {
 		s.command(line)
 	}
 	read := s.View()
-	s.now = s.now.Add(model.ReclaimWarningTime + time.Second)
+	s.now = s.now.Add(model.PreemptWarningTime + time.Second)
 	s.admin(&state.CreateReservation{ID: "course", Workspace: "lab", GPUCount: 1, Seconds: 3600})
 	if proposed, err := s.loop.RunOnce(t.Context(), read, s.now); err != nil || len(proposed) != 1 || len(proposed[0].Suggestion.Victims) != 1 {
 		t.Fatalf("the round proposes %+v: %v", proposed, err)
@@ -231,7 +231,7 @@ func TestNoReclaimForReservedGPU(t *testing.T) {
 	}
 }
 
-// The cores and the memory of a host are enough for more tiny runs than its heartbeats and its network can hold.
+// The cores and the memory of a node are enough for more tiny runs than its heartbeats and its network can hold.
 func TestRunsOfANodeAreLimited(t *testing.T) {
 	tier.Invariant(t)
 	s := newScene(t)

@@ -71,7 +71,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			consider(timeUntilRetry(view.FailedPlaces(r), now))
 		case r.Reason == string(CodeWaitingForBorrowedGPUs):
 			consider(recheckInterval) // a run that was told to give the GPUs back may fail to stop
-			if end := state.NextReclaimEnd(view, now); !end.IsZero() {
+			if end := state.NextPreemptionEnd(view, now); !end.IsZero() {
 				consider(end.Sub(now))
 			}
 		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable),

@@ -25,7 +25,7 @@ type outlook struct {
 	rest    func() []*model.Run // returns the runs behind queue
 	future  *simulation         // goes on only as far as an entry needs it
 	mu      *sync.Mutex         // for future, which the copies of an outlook share
-	final   *round              // on the hosts of future; nil: not needed so far
+	final   *round              // on the nodes of future; nil: not needed so far
 	nameOf  RunNamer
 	causes  map[Request]string // cache of explainUnknownStart
 }
@@ -258,7 +258,7 @@ func (o *outlook) explainUnknownStart(run *model.Run) string {
 
 // describeEndlessDrain returns a message if a run waits for a GPU whose drain has no end; otherwise the result is empty.
 func (o *outlook) describeEndlessDrain(w *waitingRun) string {
-	if drains := describeDrainsInTheWay(o.future.hosts, newDemand(&w.request)); drains != "" && w.reason.Code == CodeWaitingForGPU {
+	if drains := describeDrainsInTheWay(o.future.nodes, newDemand(&w.request)); drains != "" && w.reason.Code == CodeWaitingForGPU {
 		return cmp.Or(w.reason.Summary, w.reason.Message) + drains
 	}
 	return ""
@@ -331,7 +331,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	defer liftOwnPlaces()
 
 	if res := r.findBlockingPlace(newDemand(&request)); res != nil && Code(o.queue[at].Reason) == CodeWaitingForTurn {
-		add(view.Run(res.request.Run), res.unreserved.node.Name, "reserved resources", time.Time{})
+		add(view.Run(res.request.Run), res.unreserved.info.Name, "reserved resources", time.Time{})
 	}
 	return list
 }

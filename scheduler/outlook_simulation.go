@@ -17,8 +17,8 @@ import (
 type simulation struct {
 	view   state.View
 	now    time.Time
-	hosts  []host
-	runs   [][]allocation                     // by index of the host; the inner slices are replaced, never changed
+	nodes  []nodeState
+	runs   [][]allocation                     // by index of the node; the inner slices are replaced, never changed
 	totals map[state.RunScope]state.RunTotals // the simulated active runs minus the active runs of the state
 
 	waiting   []*waitingRun // in the order of the queue
@@ -41,7 +41,7 @@ type waitingRun struct {
 	group   *equalRuns
 }
 
-// equalRuns are the waiting runs of a queue group (state.QueueGroupOf) that fit on the same hosts. When one of them is
+// equalRuns are the waiting runs of a queue group (state.QueueGroupOf) that fit on the same nodes. When one of them is
 // refused, the younger ones are refused too, until the round places or reserves something.
 type equalRuns struct {
 	refused *waitingRun
@@ -49,29 +49,29 @@ type equalRuns struct {
 	version int // of the simulation at the refusal
 }
 
-// maxWork limits the time of a simulation. The unit is one look at a waiting run, about a microsecond; hostWork is one
-// look at a host. The limit is enough for a queue of 400 equal runs on a few hosts.
+// maxWork limits the time of a simulation. The unit is one look at a waiting run, about a microsecond; nodeWork is one
+// look at a node. The limit is enough for a queue of 400 equal runs on a few nodes.
 const (
 	maxWork  = 120_000
-	hostWork = 4
+	nodeWork = 4
 )
 
 // newSimulation returns a simulation without waiting runs.
 func (p *Planner) newSimulation(view state.View, now time.Time) *simulation {
 	p.mu.Lock()
 	p.cache.update(view, &p.scores)
-	s := &simulation{view: view, now: now, hosts: cloneHosts(p.cache.hosts)}
+	s := &simulation{view: view, now: now, nodes: cloneNodes(p.cache.nodes)}
 	p.mu.Unlock()
-	for i := range s.hosts {
-		s.runs = append(s.runs, allocationsOn(view, &s.hosts[i], now))
+	for i := range s.nodes {
+		s.runs = append(s.runs, allocationsOn(view, &s.nodes[i], now))
 	}
 	return s
 }
 
-func cloneHosts(hosts []host) []host {
-	clones := make([]host, len(hosts))
-	for i := range hosts {
-		clones[i] = hosts[i].clone()
+func cloneNodes(nodes []nodeState) []nodeState {
+	clones := make([]nodeState, len(nodes))
+	for i := range nodes {
+		clones[i] = nodes[i].clone()
 	}
 	return clones
 }
@@ -81,7 +81,7 @@ func (s *simulation) withQueue(queue []*model.Run) *simulation {
 	c := &simulation{
 		view:      s.view,
 		now:       s.now,
-		hosts:     cloneHosts(s.hosts),
+		nodes:     cloneNodes(s.nodes),
 		runs:      slices.Clone(s.runs),
 		totals:    map[state.RunScope]state.RunTotals{},
 		starts:    map[string]time.Time{},
@@ -106,14 +106,14 @@ func (s *simulation) withQueue(queue []*model.Run) *simulation {
 	return c
 }
 
-// newRound returns a round on copies of the simulation's hosts.
+// newRound returns a round on copies of the simulation's nodes.
 func (s *simulation) newRound() *round {
-	r := newRound(s.view, s.now, cloneHosts(s.hosts), &score.Scorer{})
+	r := newRound(s.view, s.now, cloneNodes(s.nodes), &score.Scorer{})
 	r.simulated = true
-	r.allocationsOn = func(h *host) []allocation { return slices.Clone(s.runs[h.index]) }
+	r.allocationsOn = func(n *nodeState) []allocation { return slices.Clone(s.runs[n.index]) }
 	maps.Copy(r.placed, s.totals)
 	if s.last != nil {
-		maps.Copy(r.reclaims.left, s.last.reclaims.left)
+		maps.Copy(r.preemptions.left, s.last.preemptions.left)
 	}
 	return r
 }
@@ -136,8 +136,8 @@ func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
 		}
 
 		s.end(func(a *allocation) bool { return a.hasEnd() && !a.endsBy.After(s.next) || s.isOnReservedGPU(a.run) })
-		for i := range s.hosts {
-			s.hosts[i].endDrains(s.now)
+		for i := range s.nodes {
+			s.nodes[i].endDrains(s.now)
 		}
 		s.next = s.step()
 	}
@@ -145,11 +145,11 @@ func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
 }
 
 // drainEnds yields the devices that are drained in the simulation and whose drains end by themselves.
-func (s *simulation) drainEnds(yield func(h *host, device int) bool) {
-	for i := range s.hosts {
-		h := &s.hosts[i]
-		for j := range h.devices {
-			if h.devices[j].status&fit.DeviceDrained != 0 && !h.node.Devices[j].DrainEnd().IsZero() && !yield(h, j) {
+func (s *simulation) drainEnds(yield func(n *nodeState, device int) bool) {
+	for i := range s.nodes {
+		n := &s.nodes[i]
+		for j := range n.devices {
+			if n.devices[j].status&fit.DeviceDrained != 0 && !n.info.Devices[j].DrainEnd().IsZero() && !yield(n, j) {
 				return
 			}
 		}
@@ -159,8 +159,8 @@ func (s *simulation) drainEnds(yield func(h *host, device int) bool) {
 // isOnReservedGPU reports whether a run of the state holds a GPU that is reserved for somebody else now. Such a run is
 // stopped.
 func (s *simulation) isOnReservedGPU(run *model.Run) bool {
-	index, _ := findHost(s.hosts, run.Node)
-	stop := s.hosts[index].calendar.findStop(run, s.now)
+	index, _ := findNode(s.nodes, run.Node)
+	stop := s.nodes[index].calendar.findStop(run, s.now)
 	return !stop.IsZero() && !stop.After(s.now)
 }
 
@@ -175,7 +175,7 @@ func (s *simulation) waitingRuns() (runs []*model.Run) {
 func (s *simulation) step() (next time.Time) {
 	r := s.newRound()
 	decisions := s.decisions[:len(s.waiting)]
-	if len(r.calendar.hosts) > 0 {
+	if len(r.calendar.nodes) > 0 {
 		r.placeReservationHolders(s.waitingRuns())
 	}
 
@@ -191,11 +191,11 @@ func (s *simulation) step() (next time.Time) {
 	}
 
 	s.last = r
-	s.work += len(s.waiting) + hostWork*len(s.hosts)*(1+len(r.unplaceable)+len(r.gangFailures))
+	s.work += len(s.waiting) + nodeWork*len(s.nodes)*(1+len(r.unplaceable)+len(r.gangFailures))
 
 	// A waiting run reclaims borrowed GPUs by stopping the runs that have borrowed them.
-	hasReclaimed := s.end(func(a *allocation) bool { return r.reclaims.victims[a.run.ID] })
-	if hasReclaimed {
+	hasPreempted := s.end(func(a *allocation) bool { return r.preemptions.victims[a.run.ID] })
+	if hasPreempted {
 		next = s.now
 	}
 
@@ -230,7 +230,7 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 	switch {
 	case d.Node != "" || d.HasReservedPlace || d.Expected != nil || d.Preparation.Node != "":
 		s.version++
-	case slices.Contains(resourceWaits, d.Reason.Code) && !w.request.volume.mayMove && len(r.calendar.hosts) == 0:
+	case slices.Contains(resourceWaits, d.Reason.Code) && !w.request.volume.mayMove && len(r.calendar.nodes) == 0:
 		*w.group = equalRuns{w, d.Reason, s.version}
 	}
 	return d
@@ -239,10 +239,10 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 // nextChange returns when the next run ends, a reserved place is given up, a reservation begins or ends, or the drain of
 // a GPU ends; zero: never.
 func (s *simulation) nextChange() (next time.Time) {
-	next = s.last.reclaims.sparedUntil
-	for _, onHost := range s.runs {
-		for i := range onHost {
-			next = earlierTime(next, onHost[i].endsBy)
+	next = s.last.preemptions.sparedUntil
+	for _, onNode := range s.runs {
+		for i := range onNode {
+			next = earlierTime(next, onNode[i].endsBy)
 		}
 	}
 
@@ -254,8 +254,8 @@ func (s *simulation) nextChange() (next time.Time) {
 		}
 	}
 
-	for h, i := range s.drainEnds {
-		next = earlierTime(next, h.node.Devices[i].DrainEnd())
+	for n, i := range s.drainEnds {
+		next = earlierTime(next, n.info.Devices[i].DrainEnd())
 	}
 
 	for res := range state.Reservations(s.view) {
@@ -274,17 +274,17 @@ func (s *simulation) nextChange() (next time.Time) {
 
 // start makes a waiting run active at a place. The run holds the place from now on, also if it starts later.
 func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *Decision) {
-	index, _ := findHost(s.hosts, place.Node)
-	h := &s.hosts[index]
-	a := newAllocation(s.view, h, w.run, place.Devices, at, d.Delay)
+	index, _ := findNode(s.nodes, place.Node)
+	n := &s.nodes[index]
+	a := newAllocation(s.view, n, w.run, place.Devices, at, d.Delay)
 	var chosen []int
 	for _, held := range a.devices {
 		chosen = append(chosen, held.index)
 	}
 
-	h.calendar.now = s.now
+	n.calendar.now = s.now
 	w.request.delay = d.Delay
-	h.allocate(newDemand(&w.request), chosen)
+	n.allocate(newDemand(&w.request), chosen)
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
 	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = at
@@ -292,28 +292,28 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 		Place:    place,
 		endsBy:   a.endsBy,
 		delay:    d.Delay,
-		borrowed: d.Ground != 0,
+		borrowed: d.PreemptReason != 0,
 		after:    s.findPredecessor(place.Node, a.devices),
 	}
 }
 
 // end ends the active runs for which isOver returns true, and reports whether a run has ended.
 func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
-	for i, onHost := range s.runs {
+	for i, onNode := range s.runs {
 		first := 0
-		for first < len(onHost) && !isOver(&onHost[first]) {
+		for first < len(onNode) && !isOver(&onNode[first]) {
 			first++
 		}
 
-		s.runs[i] = slices.Clip(onHost[:first])
-		for j := first; j < len(onHost); j++ {
-			a := &onHost[j]
+		s.runs[i] = slices.Clip(onNode[:first])
+		for j := first; j < len(onNode); j++ {
+			a := &onNode[j]
 			if !isOver(a) {
 				s.runs[i] = append(s.runs[i], *a)
 				continue
 			}
 
-			s.hosts[i].release(a)
+			s.nodes[i].release(a)
 			s.ended = append(s.ended, endedRun{allocation: a, stopped: !a.hasEnd() || a.endsBy.After(s.now)})
 			hasEnded = true
 			if a.run.Phase.IsActive() {

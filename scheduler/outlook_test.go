@@ -137,9 +137,9 @@ func TestExpectedStartAfterPreemption(t *testing.T) {
 }
 
 func TestNoPreemptionDuringATestOfGPUs(t *testing.T) {
-	for _, hosts := range []int{1, 2} {
-		l := newLab(t, hosts)
-		l.start("anna/spare", 1, 4*hosts, func(c *state.CreateInstance) { c.Priority, c.Preemptible = -1, true })
+	for _, nodes := range []int{1, 2} {
+		l := newLab(t, nodes)
+		l.start("anna/spare", 1, 4*nodes, func(c *state.CreateInstance) { c.Priority, c.Preemptible = -1, true })
 		setFreeGPUs := func(health gpu.Health, reason string) {
 			for d := range l.View().Devices() {
 				if node, _, _ := strings.Cut(d.UUID, "-"); len(d.Holders) == 0 {
@@ -156,7 +156,7 @@ func TestNoPreemptionDuringATestOfGPUs(t *testing.T) {
 		}
 		setFreeGPUs(gpu.Healthy, "")
 		if l.expectRunning(true, "anna/spare", "bob/next"); l.runOf("anna/spare").StopReason != "" {
-			t.Errorf("%d hosts: a run was preempted", hosts)
+			t.Errorf("%d hosts: a run was preempted", nodes)
 		}
 	}
 }
@@ -167,7 +167,7 @@ func TestExpectedStartOnBorrowedGPUs(t *testing.T) {
 	l.setLimit("lab", "guaranteed-gpus=4")
 	l.start("anna/borrows", 1, 8, inWorkspace("other"))
 	l.start("bob/within", 1, 4)
-	if e := l.entry("bob/within"); !e.StartsAt.Equal(l.now.Add(model.ReclaimWarningTime)) || e.Advice != nil {
+	if e := l.entry("bob/within"); !e.StartsAt.Equal(l.now.Add(model.PreemptWarningTime)) || e.Advice != nil {
 		t.Errorf("%+v", e)
 	}
 }

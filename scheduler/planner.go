@@ -14,7 +14,7 @@ import (
 // Planner suggests a node and GPUs for each pending run. The state checks each suggestion again.
 type Planner struct {
 	mu       sync.Mutex
-	cache    hostCache
+	cache    nodeCache
 	scores   score.Scorer
 	mixIndex uint64 // log index at which scores.Mix (the statistics of requests) was computed
 	waits    waitCache
@@ -39,8 +39,8 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 
 		p.cache.update(view, &p.scores)
 		p.updateMix(view)
-		r := newRound(view, now, p.cache.hosts, &p.scores)
-		defer p.resetHosts(r)
+		r := newRound(view, now, p.cache.nodes, &p.scores)
+		defer p.resetNodes(r)
 
 		// A round is one pass over the queue. Two kinds of runs go before the queue: an instance that restarts keeps its
 		// node and GPUs, and users who have booked GPUs (a reservation) get these GPUs.
@@ -77,9 +77,9 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 	}
 }
 
-// resetHosts marks the hosts that a round has changed as stale, so that the next update of the cache drops the round's
+// resetNodes marks the nodes that a round has changed as stale, so that the next update of the cache drops the round's
 // placements and reserved places.
-func (p *Planner) resetHosts(r *round) {
+func (p *Planner) resetNodes(r *round) {
 	for _, node := range r.changedNodes {
 		p.cache.stale[node] = true
 	}
@@ -90,8 +90,8 @@ func (p *Planner) resetHosts(r *round) {
 func (p *Planner) updateMix(view state.View) {
 	index := view.Index()
 	recent := p.scores.Mix != nil && index >= p.mixIndex && index-p.mixIndex < uint64(score.MinRequests+p.scores.Mix.Total())
-	// The statistics help to choose between hosts, so a single host needs none.
-	if recent || len(p.cache.hosts) < 2 {
+	// The statistics help to choose between nodes, so a single node needs none.
+	if recent || len(p.cache.nodes) < 2 {
 		return
 	}
 	p.scores.Mix = countRequests(view)
@@ -99,7 +99,7 @@ func (p *Planner) updateMix(view state.View) {
 }
 
 // countRequests counts the resource requests of all active and pending runs. A long run is seen by more calls than a
-// short run, which matches their use of the hosts.
+// short run, which matches their use of the nodes.
 func countRequests(view state.View) *score.Mix {
 	m := &score.Mix{}
 	for n := range view.Nodes() {
@@ -144,9 +144,9 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	p.cache.update(view, &p.scores)
 	for request, count := range byRequest {
 		d := newDemand(&request)
-		for i := 0; i < len(p.cache.hosts) && count > 0; i++ {
-			if h := &p.cache.hosts[i]; h.node.Status == 0 && d.acceptsNode(h) {
-				idle := h.withoutRuns(d)
+		for i := 0; i < len(p.cache.nodes) && count > 0; i++ {
+			if n := &p.cache.nodes[i]; n.info.Status == 0 && d.acceptsNode(n) {
+				idle := n.withoutRuns(d)
 				count -= d.maxRunsOn(&idle)
 			}
 		}

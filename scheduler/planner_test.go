@@ -190,7 +190,7 @@ func TestLoopIsWokenByWhatGetsFree(t *testing.T) {
 	}
 }
 
-// A planner that updates its hosts suggests the same as a new planner, which reads all nodes.
+// A planner that updates its nodes suggests the same as a new planner, which reads all nodes.
 func TestPlannerFollowsTheState(t *testing.T) {
 	r := newReplica(t, 4)
 	old := scheduler.NewPlanner()

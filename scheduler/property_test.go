@@ -34,8 +34,8 @@ func fitsNaively(n *NodeInfo, r *Request, milli int, chosen []int) bool {
 			!d.HasMemory(r.Resources.GPUMemoryMiB) || !gpu.Matches(r.Resources.GPUType, &d.Info) {
 			return false
 		}
-		for _, h := range d.Holders {
-			if h.Releasing || h.Stuck {
+		for _, n := range d.Holders {
+			if n.Releasing || n.Stuck {
 				return false
 			}
 		}
@@ -175,7 +175,7 @@ func TestPlaceAgainstNaiveRules(t *testing.T) {
 		mix := drawMix(t, requests)
 		before := clone(nodes)
 		decisions := placeAll(clusterInfo{Nodes: nodes, Mix: mix}, requests)
-		if diff := cmp.Diff(before, nodes, cmp.AllowUnexported(NodeInfo{}, hostCalendar{})); diff != "" {
+		if diff := cmp.Diff(before, nodes, cmp.AllowUnexported(NodeInfo{}, nodeCalendar{})); diff != "" {
 			t.Fatalf("placeAll changed its view (-before +after):\n%s", diff)
 		}
 		if shuffled := placeAll(clusterInfo{Nodes: shuffle(t, nodes), Mix: mix}, requests); !cmp.Equal(decisions, shuffled) {

@@ -17,7 +17,7 @@ import (
 
 const oneDay = 24 * time.Hour
 
-// team is a scene with one host, in which people submit jobs themselves.
+// team is a scene with one node, in which people submit jobs themselves.
 type team struct{ *scene }
 
 // newTeam returns a team whose people a cluster admin has added to the workspace "lab".
@@ -247,7 +247,7 @@ func TestRunsWithoutGPUsAlternate(t *testing.T) {
 func TestCoresCountIfTheyAreTheLargerPart(t *testing.T) {
 	s := newTeam(t, 8, "anna")
 	wide := job(1)
-	wide.Resources.CPUMilli = 32_000 // half of the host
+	wide.Resources.CPUMilli = 32_000 // half of the node
 	s.enqueue("lab/anna", 1, wide)
 	s.settle()
 	if row := s.rowOf("anna"); row.HeldGPUMilli != 1000 || row.CountsAsMilli != 4000 || row.ScoreMS != 4*240*time.Hour.Milliseconds() {

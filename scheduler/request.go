@@ -27,11 +27,11 @@ type Request struct {
 	Nodes            fit.NodeRule // which nodes the run may use
 	Shares           fit.Shares   // shared directories that the run mounts
 	Image            importedImage
-	ImageDigest      string // of equally good hosts, one with this image is chosen
+	ImageDigest      string // of equally good nodes, one with this image is chosen
 	OnFault          model.FaultPolicy
 	Failed           *state.FailedPlaces // where earlier runs of the instance have failed; nil: nowhere
-	// HasRetry is true if the run is restarted after a failure. Such a run may use a host or GPU on which other runs
-	// have failed: its restart elsewhere shows whether that host or GPU is the cause.
+	// HasRetry is true if the run is restarted after a failure. Such a run may use a node or GPU on which other runs
+	// have failed: its restart elsewhere shows whether that node or GPU is the cause.
 	HasRetry      bool
 	calendarInput calendarInput
 	volume        volumeInput
@@ -89,7 +89,7 @@ func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Re
 }
 
 // fitKey returns the request without the fields that don't decide where it fits, as a key for caches. Requests with
-// equal keys fit on the same hosts.
+// equal keys fit on the same nodes.
 func (r *Request) fitKey() Request {
 	key := *r
 	key.Run = ""
@@ -103,7 +103,7 @@ func (r *Request) fitKey() Request {
 	key.HasReservedPlace = false
 	key.IsGuaranteed = false
 
-	// These fields choose only among the hosts on which the run fits.
+	// These fields choose only among the nodes on which the run fits.
 	key.ImageDigest = ""
 	key.Failed = nil
 	key.HasRetry = false

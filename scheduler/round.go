@@ -11,19 +11,19 @@ import (
 	"berth/state"
 )
 
-// round is one pass over the queue: it places requests one after another. A place is a host with the devices that a run
+// round is one pass over the queue: it places requests one after another. A place is a node with the devices that a run
 // gets there. For the first requests that don't fit, the round reserves a place. A round reads one snapshot of the
-// state, and changes only its working copies of the hosts.
+// state, and changes only its working copies of the nodes.
 //
 // A request goes through placeNext, placeWithinLimits, place and findPlace. Dry runs and explanations enter at place.
 type round struct {
 	view   state.View
 	now    time.Time
-	hosts  []host // with the placements and reserved places of the round so far
+	nodes  []nodeState // with the placements and reserved places of the round so far
 	scores *score.Scorer
-	// allocationsOn returns the runs that were on a host before the round. The caller may change the slice.
-	allocationsOn func(*host) []allocation
-	simulated     bool       // the hosts are in a future state, so the state can't check a place
+	// allocationsOn returns the runs that were on a node before the round. The caller may change the slice.
+	allocationsOn func(*nodeState) []allocation
+	simulated     bool       // the nodes are in a future state, so the state can't check a place
 	cachedRun     *model.Run // see runOf
 
 	calendar         roundCalendar       // reservations of GPUs for a period
@@ -36,16 +36,16 @@ type round struct {
 	placed          map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
 	started         map[string][]Decision              // by node: the runs with a place
 	runsAhead       []*Request                         // the first runs that wait for resources
-	changedNodes    []string                           // ids of the nodes of changed hosts
+	changedNodes    []string                           // ids of the nodes of changed nodes
 	gangDecisions   map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked    int                                // number of gangs for which the round tried to reserve places
 	keptOffPriority int                                // the highest priority of a run that only a reserved place keeps waiting
-	failedSearches  int                                // searches of all hosts that have reserved nothing
-	reclaims        reclaims                           // borrowed GPUs that waiting runs take back
+	failedSearches  int                                // searches of all nodes that have reserved nothing
+	preemptions     preemptions                        // borrowed GPUs that waiting runs take back
 	limitRooms      limitRooms                         // parts of GPU limits that are kept for large runs
 
-	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
-	unplaceable    map[Request]refusal   // by refusalKey: requests that fit on no host
+	// Caches of refusals. A refused request stays refused during a round, since nodes only fill up.
+	unplaceable    map[Request]refusal   // by refusalKey: requests that fit on no node
 	deniedRequests map[denialKey]*Reason // requests, with workspace and user, that fit but exceed a limit
 	limitReasons   map[limitKey]*Reason  // for runs that exceed a limit together with placed; nil: no limit
 	gangFailures   map[gangShape]gangFailure
@@ -53,7 +53,7 @@ type round struct {
 	blockedRequests map[Request]bool // requests for which the runs in the way are known
 }
 
-// refusal says why a request fits on no host. An equal request that has waited longer may still get a reserved place.
+// refusal says why a request fits on no node. An equal request that has waited longer may still get a reserved place.
 type refusal struct {
 	reason *Reason
 	waited time.Duration
@@ -73,16 +73,16 @@ type limitKey struct {
 	gpuMilli        int64
 }
 
-func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
+func newRound(view state.View, now time.Time, nodes []nodeState, scores *score.Scorer) *round {
 	r := &round{
 		view:             view,
 		now:              now,
-		hosts:            hosts,
+		nodes:            nodes,
 		scores:           scores,
-		reclaims:         newReclaims(),
+		preemptions:      newPreemptions(),
 		restartDecisions: map[string]Decision{},
 		keptOffPriority:  model.MinPriority,
-		allocationsOn:    func(h *host) []allocation { return allocationsOn(view, h, now) },
+		allocationsOn:    func(n *nodeState) []allocation { return allocationsOn(view, n, now) },
 		started:          map[string][]Decision{},
 		ownPlaces:        map[string][]*reservedPlace{},
 		blockedRequests:  map[Request]bool{},
@@ -130,7 +130,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	if reason := r.checkClaimedBudget(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
-	if decision, ok := r.reclaimUnderLimit(request); ok {
+	if decision, ok := r.preemptUnderLimit(request); ok {
 		return decision
 	}
 	if reason := r.limitRooms.waitForRoom(request); reason != nil {
@@ -181,7 +181,7 @@ func (r *round) place(request *Request) Decision {
 	request = r.decideOwnMove(request)
 	decision := r.findPlace(request)
 	r.addRunAhead(request, &decision)
-	if len(r.calendar.hosts) == 0 || decision.Reason == nil || decision.Preparation.Node != "" {
+	if len(r.calendar.nodes) == 0 || decision.Reason == nil || decision.Preparation.Node != "" {
 		return decision
 	}
 
@@ -201,7 +201,7 @@ func (r *round) place(request *Request) Decision {
 	return decision
 }
 
-// findPlace tries, in this order: free resources, reserved resources (backfill), stopping other runs (reclaim.go),
+// findPlace tries, in this order: free resources, reserved resources (backfill), stopping other runs (preempt.go),
 // and a new reserved place.
 func (r *round) findPlace(request *Request) Decision {
 	if reason := r.limitRooms.checkKept(request); reason != nil {
@@ -209,7 +209,7 @@ func (r *round) findPlace(request *Request) Decision {
 	}
 
 	waited := request.waited(r.now)
-	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited && !r.mayReclaim(request, 1) {
+	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited && !r.canPreempt(request, 1) {
 		return r.refuse(request, known.reason)
 	}
 
@@ -219,7 +219,7 @@ func (r *round) findPlace(request *Request) Decision {
 	d := newDemand(request)
 	if decision, ok := r.placeOnFree(d); ok {
 		if decision.Reason.isOfBudget() {
-			if decisions := r.reclaimBudget([]Request{*request}); decisions != nil {
+			if decisions := r.preemptionBudget([]Request{*request}); decisions != nil {
 				return decisions[0]
 			}
 		}
@@ -230,7 +230,7 @@ func (r *round) findPlace(request *Request) Decision {
 	if ok {
 		return decision
 	}
-	if decisions := r.reclaim([]Request{*request}, false); decisions != nil {
+	if decisions := r.preempt([]Request{*request}, false); decisions != nil {
 		return decisions[0]
 	}
 
@@ -254,19 +254,19 @@ func (r *round) findPlace(request *Request) Decision {
 	return decision
 }
 
-// placeOnFree places a run on resources that are neither used nor reserved. ok is false if the run fits on no host.
+// placeOnFree places a run on resources that are neither used nor reserved. ok is false if the run fits on no node.
 func (r *round) placeOnFree(d *demand) (decision Decision, ok bool) {
-	h, chosen := findBest(r.hosts, r.scores, d)
-	if h == nil {
+	n, chosen := findBest(r.nodes, r.scores, d)
+	if n == nil {
 		return decision, false
 	}
-	if reason := r.waitForOtherPlace(d, h, chosen); reason != nil {
+	if reason := r.waitForOtherPlace(d, n, chosen); reason != nil {
 		return r.refuse(d.request, reason), true
 	}
 
-	decision = r.admit(newDecision(d, h, chosen))
+	decision = r.admit(newDecision(d, n, chosen))
 	if decision.Reason == nil {
-		r.allocate(h, d, chosen)
+		r.allocate(n, d, chosen)
 	}
 	return decision, true
 }
@@ -319,56 +319,56 @@ func (r *round) refuse(request *Request, reason *Reason) Decision {
 	return Decision{Run: request.Run, Reason: reason}
 }
 
-// explain returns why a run fits on no host. Reserved places count as free: otherwise the reason for a run
+// explain returns why a run fits on no node. Reserved places count as free: otherwise the reason for a run
 // that waits for cores would be the GPUs that are reserved for other runs.
 func (r *round) explain(d *demand) *Reason {
 	swap := func() {
 		for _, res := range r.reservedPlaces {
-			r.hosts[res.hostIndex], res.unreserved = res.unreserved, r.hosts[res.hostIndex]
+			r.nodes[res.nodeIndex], res.unreserved = res.unreserved, r.nodes[res.nodeIndex]
 		}
 	}
 	swap()
 	defer swap()
-	return explain(r.hosts, d)
+	return explain(r.nodes, d)
 }
 
-// allocate gives devices of a host to a run.
-func (r *round) allocate(h *host, d *demand, chosen []int) {
-	h.allocate(d, chosen)
-	r.markChanged(h)
-	if res := r.reservedPlaceOn(h); res != nil {
+// allocate gives devices of a node to a run.
+func (r *round) allocate(n *nodeState, d *demand, chosen []int) {
+	n.allocate(d, chosen)
+	r.markChanged(n)
+	if res := r.reservedPlaceOn(n); res != nil {
 		res.unreserved.allocate(d, chosen)
-		res.spare = res.spare.Minus(d.addsTo(h))
+		res.spare = res.spare.Minus(d.addsTo(n))
 		if res.earliest.usesRestOnly {
-			res.spare = res.spare.Plus(d.ofGPUPart(h))
+			res.spare = res.spare.Plus(d.ofGPUPart(n))
 		}
 		r.applyReservedPlace(res)
 	}
 }
 
-// changeHost changes a host so that the change stays when the reserved place of the host is removed.
-func (r *round) changeHost(index int, change func(*host)) {
-	h := &r.hosts[index]
+// changeNode changes a node so that the change stays when the reserved place of the node is removed.
+func (r *round) changeNode(index int, change func(*nodeState)) {
+	n := &r.nodes[index]
 	res := placeAt(r.reservedPlaces, index)
 	if res != nil {
-		h = &res.unreserved
+		n = &res.unreserved
 	}
-	change(h)
-	h.updateTotals()
-	r.markChanged(h)
+	change(n)
+	n.updateTotals()
+	r.markChanged(n)
 	if res != nil {
 		r.applyReservedPlace(res)
 	}
 }
 
-// markChanged must be called after each change of a host.
-func (r *round) markChanged(h *host) {
-	h.forecast = nil
-	r.changedNodes = append(r.changedNodes, h.node.ID)
-	r.scores.MarkChanged(h.index)
+// markChanged must be called after each change of a node.
+func (r *round) markChanged(n *nodeState) {
+	n.forecast = nil
+	r.changedNodes = append(r.changedNodes, n.info.ID)
+	r.scores.MarkChanged(n.index)
 }
 
-// admit checks limits and budgets for the host and devices of a decision; the price of a run depends on them.
+// admit checks limits and budgets for the node and devices of a decision; the price of a run depends on them.
 // If the run would exceed a limit, admit returns a decision with only that reason. Otherwise it returns d.
 func (r *round) admit(d Decision) Decision {
 	run := r.view.Run(d.Run)

@@ -415,7 +415,7 @@ func (s *scene) describeChanges() string {
 			if state.IsBorrowed(s.View(), r) {
 				text += ", lent"
 			}
-			if w := r.Warnings.Of(model.ReasonReclaimed); w != nil {
+			if w := r.Warnings.Of(model.ReasonGPUsReclaimed); w != nil {
 				text += ", until " + w.EndsAt.Format(time.TimeOnly)
 			}
 			if w := r.Warnings.Of(model.ReasonReserved); w != nil {

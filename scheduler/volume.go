@@ -19,7 +19,7 @@ type volumeInput struct {
 	retryAt       time.Time     // a move has failed, and the next may begin at this time; zero: no failure prevents a move
 	whyBound      string        // sentence that ends the detailed message of a run that waits for Request.Node
 	whyNoServer   string        // see needsWorker; empty: state.ServerRefusesDisk
-	hasFreeHost   bool          // the run waits for Request.Node although it fits elsewhere, so no run is stopped for it
+	hasFreeNode   bool          // the run waits for Request.Node although it fits elsewhere, so no run is stopped for it
 }
 
 // The expected time of a transfer is that of a link with 1 Gbit/s, plus the check of the file system.
@@ -96,9 +96,9 @@ func (r Request) withFailover() Request {
 	return r.withoutNode()
 }
 
-// acceptsNode reports whether the run can have its volume on the host.
-func (d *demand) acceptsNode(h *host) bool {
-	return d.request.Node == h.node.ID || !d.request.isBound() && (h.node.IsWorker || !d.request.volume.needsWorker)
+// acceptsNode reports whether the run can have its volume on the node.
+func (d *demand) acceptsNode(n *nodeState) bool {
+	return d.request.Node == n.info.ID || !d.request.isBound() && (n.info.IsWorker || !d.request.volume.needsWorker)
 }
 
 // timeToMove returns the expected time of the transfer that a placed run waits for; 0: there is none.

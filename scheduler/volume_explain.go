@@ -11,17 +11,17 @@ import (
 
 // explainVolume returns why a run waits for the node with its volume; nil: the run only waits for resources, or may
 // use other nodes.
-func explainVolume(hosts []host, d *demand) *Reason {
+func explainVolume(nodes []nodeState, d *demand) *Reason {
 	request := d.request
-	isOtherChoice := func(h host) bool { return h.node.ID != request.Node && canEverFit(d.candidateOn(&h)) }
-	if request.Node == "" || request.volume.mayMove && slices.ContainsFunc(hosts, isOtherChoice) {
+	isOtherChoice := func(n nodeState) bool { return n.info.ID != request.Node && canEverFit(d.candidateOn(&n)) }
+	if request.Node == "" || request.volume.mayMove && slices.ContainsFunc(nodes, isOtherChoice) {
 		return nil
 	}
 
 	name := request.Node
 	problem := "is no longer in the cluster"
-	if i, found := findHost(hosts, request.Node); found {
-		name, problem = hosts[i].node.Name, d.candidateOn(&hosts[i]).describeHome()
+	if i, found := findNode(nodes, request.Node); found {
+		name, problem = nodes[i].info.Name, d.candidateOn(&nodes[i]).describeHome()
 	}
 	if problem == "" {
 		return nil
@@ -35,7 +35,7 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	}
 }
 
-// describeHome says why a run doesn't start on the host with its volume; empty: the host is only busy.
+// describeHome says why a run doesn't start on the node with its volume; empty: the node is only busy.
 func (c candidate) describeHome() string {
 	for _, f := range filters {
 		switch {
@@ -48,41 +48,41 @@ func (c candidate) describeHome() string {
 		}
 	}
 
-	if closed := statusText(cmp.Or(c.host.node.Status&fit.NodeUnreachable, c.host.node.Status)); closed != "" {
+	if closed := statusText(cmp.Or(c.node.info.Status&fit.NodeUnreachable, c.node.info.Status)); closed != "" {
 		return "is " + closed
 	}
-	if c.demand.request.volume.hasFreeHost {
+	if c.demand.request.volume.hasFreeNode {
 		return "is busy"
 	}
 	return ""
 }
 
-// describeMoveObstacle says what keeps the volume of a run off hosts that the run could use otherwise; empty: nothing.
-func describeMoveObstacle(hosts []host, request *Request) string {
+// describeMoveObstacle says what keeps the volume of a run off nodes that the run could use otherwise; empty: nothing.
+func describeMoveObstacle(nodes []nodeState, request *Request) string {
 	if !request.volume.retryAt.IsZero() {
 		return request.volume.whyBound
 	}
-	for i := 0; request.volume.needsWorker && i < len(hosts); i++ {
-		if h := &hosts[i]; !h.node.IsWorker && h.isBlockedByRunsOnly(newDemand(new(request.withFailover()))) {
-			return "Node " + h.node.Name + " " + cmp.Or(request.volume.whyNoServer, state.ServerRefusesDisk)
+	for i := 0; request.volume.needsWorker && i < len(nodes); i++ {
+		if n := &nodes[i]; !n.info.IsWorker && n.isBlockedByRunsOnly(newDemand(new(request.withFailover()))) {
+			return "Node " + n.info.Name + " " + cmp.Or(request.volume.whyNoServer, state.ServerRefusesDisk)
 		}
 	}
 	return ""
 }
 
-// hostWaits has the codes of runs that another host could help.
-var hostWaits = append([]Code{CodeWaitingForNode, CodeWaitingForVolume, CodeWaitingForReservation, CodeWaitingForShare, CodeWaitingForImage}, resourceWaits...)
+// nodeWaits has the codes of runs that another node could help.
+var nodeWaits = append([]Code{CodeWaitingForNode, CodeWaitingForVolume, CodeWaitingForReservation, CodeWaitingForShare, CodeWaitingForImage}, resourceWaits...)
 
 // withMoveObstacle adds describeMoveObstacle to the details of a decision's reason.
 func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
-	if d.Reason == nil || !slices.Contains(hostWaits, d.Reason.Code) {
+	if d.Reason == nil || !slices.Contains(nodeWaits, d.Reason.Code) {
 		return d
 	}
 	if d.Reason.Code == CodeWaitingForVolume && !request.volume.retryAt.IsZero() { // explainVolume has named the failed move
 		return d
 	}
 
-	if text := describeMoveObstacle(r.hosts, request); text != "" {
+	if text := describeMoveObstacle(r.nodes, request); text != "" {
 		summary := cmp.Or(d.Reason.Summary, d.Reason.Message)
 		if d.Reason.Code == CodeWaitingForNode { // waiting may never help, so the owner needs to see what would
 			summary += ". " + text

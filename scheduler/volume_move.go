@@ -9,8 +9,8 @@ import (
 	"berth/state/fit"
 )
 
-// The home of a run is the host with its volume. A run stays at home if it is expected to start there within twice the
-// time of a move. Otherwise it competes for all hosts like a new run, and its placement moves the volume. Each round
+// The home of a run is the node with its volume. A run stays at home if it is expected to start there within twice the
+// time of a move. Otherwise it competes for all nodes like a new run, and its placement moves the volume. Each round
 // (one pass over the queue) decides again.
 const (
 	waitPerMove = 2
@@ -41,12 +41,12 @@ func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 
 	moving := *request
 	moving.delay = request.volume.transferTime
-	at, hasHome := findHost(r.hosts, request.Node)
+	at, hasHome := findNode(r.nodes, request.Node)
 	if !hasHome {
 		return &moving
 	}
 
-	home := &r.hosts[at]
+	home := &r.nodes[at]
 	d := newDemand(new(request.boundToNode()))
 	ranks = slices.DeleteFunc(slices.Clone(ranks), func(m *Request) bool { return !m.isBound() || m.Node != request.Node })
 	switch {
@@ -54,29 +54,29 @@ func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 	case !r.isRestarting(home) && !r.fitsAtHomeBy(r.now.Add(request.maxHomeWait()), home, d, ranks):
 		return &moving
 	default:
-		if free := bestFit(r.hosts, newDemand(&moving)); free != nil && free != home {
-			d.request.volume = volumeInput{hasFreeHost: true, whyBound: r.adviseMove(request, free)}
+		if free := bestFit(r.nodes, newDemand(&moving)); free != nil && free != home {
+			d.request.volume = volumeInput{hasFreeNode: true, whyBound: r.adviseMove(request, free)}
 		}
 	}
 	return d.request
 }
 
-func (r *round) adviseMove(request *Request, to *host) string {
+func (r *round) adviseMove(request *Request, to *nodeState) string {
 	text := fmt.Sprintf("Moving the volume (%s) would take about %s", words.Size(request.ExistingVolumeMiB), describeTransfer(request.volume.transferTime))
 	if run := r.runOf(request); run != nil {
-		text += fmt.Sprintf(". To move it anyway: berth volume move %s %s", r.view.Instance(run.Instance).Name, to.node.Name)
+		text += fmt.Sprintf(". To move it anyway: berth volume move %s %s", r.view.Instance(run.Instance).Name, to.info.Name)
 	}
 	return text
 }
 
 func describeTransfer(d time.Duration) string { return words.Duration(d.Round(time.Minute)) }
 
-func (r *round) isRestarting(h *host) bool {
-	return h.node.Status == fit.NodeNotReady && r.now.Sub(r.view.Node(h.node.ID).Since) < restartTime
+func (r *round) isRestarting(n *nodeState) bool {
+	return n.info.Status == fit.NodeNotReady && r.now.Sub(r.view.Node(n.info.ID).Since) < restartTime
 }
 
 // fitsAtHome reports whether a bound run fits now, also by backfill.
-func (r *round) fitsAtHome(home *host, d *demand, ranks []*Request) bool {
+func (r *round) fitsAtHome(home *nodeState, d *demand, ranks []*Request) bool {
 	if res := r.reservedPlaceOn(home); res != nil && d.request.endsBefore(res.earliest.start, r.now) {
 		home = &res.unreserved
 	}
@@ -84,7 +84,7 @@ func (r *round) fitsAtHome(home *host, d *demand, ranks []*Request) bool {
 }
 
 // fitsAtHomeBy reports whether a bound run is known to fit at a time, although the runs before it in the queue go first.
-func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, ranks []*Request) bool {
+func (r *round) fitsAtHomeBy(end time.Time, home *nodeState, d *demand, ranks []*Request) bool {
 	allocations := r.forecastOf(home).allocations
 	if res := r.reservedPlaceOn(home); res != nil && !res.earliest.start.IsZero() && !res.earliest.start.After(end) {
 		home = &res.unreserved // the run with the reserved place is in runsAhead, and must not count twice
@@ -101,17 +101,17 @@ func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, ranks []*Requ
 	return d.fitsOn(&later) && d.fitsBehind(slices.Concat(r.runsAhead, ranks), &later)
 }
 
-// fitsBehind reports whether a run fits on a host after other runs have taken what they can get there.
-func (d *demand) fitsBehind(others []*Request, h *host) bool {
+// fitsBehind reports whether a run fits on a node after other runs have taken what they can get there.
+func (d *demand) fitsBehind(others []*Request, n *nodeState) bool {
 	if len(others) > 0 {
-		h = new(h.clone())
+		n = new(n.clone())
 	}
-	for i := 0; i < len(others) && d.fitsOn(h); i++ {
-		if c := newDemand(others[i]).candidateOn(h); firstFailedFilter(c) == nil {
-			h.allocate(c.demand, c.freeDevices[:c.demand.count])
+	for i := 0; i < len(others) && d.fitsOn(n); i++ {
+		if c := newDemand(others[i]).candidateOn(n); firstFailedFilter(c) == nil {
+			n.allocate(c.demand, c.freeDevices[:c.demand.count])
 		}
 	}
-	return d.fitsOn(h)
+	return d.fitsOn(n)
 }
 
 // addRunAhead notes a run that waits for resources, and will take them before the later runs of the queue.

@@ -80,8 +80,8 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 
 	n.KeptUntil = earliest(n.KeptUntil, t.at.Add(model.MaxIdleTimeout*time.Second))
 	n.UnusedSince = earliest(n.UnusedSince, t.at)
-	n.Warnings = n.Warnings.Without(model.ReasonIdle)      // the node reports the idle run again
-	n.Warnings = n.Warnings.Without(model.ReasonReclaimed) // the scheduler asks for the borrowed GPUs again
+	n.Warnings = n.Warnings.Without(model.ReasonIdle)          // the node reports the idle run again
+	n.Warnings = n.Warnings.Without(model.ReasonGPUsReclaimed) // the scheduler asks for the borrowed GPUs again
 	n.GPUMemoryTakenAt, n.Overuse.ReportedAt = earliest(n.GPUMemoryTakenAt, t.at), earliest(n.Overuse.ReportedAt, t.at)
 	if w := n.Warnings.OfOveruse(); w != nil {
 		n.Warnings = n.Warnings.With(model.Warning{

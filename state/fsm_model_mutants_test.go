@@ -57,8 +57,8 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"array.go", "u.volumes.returnToTask(m, run)", `if planted != "forget_volume" { u.volumes.returnToTask(m, run) }`},
 	{"reservation_calendar.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
 	{"gpu_eviction_limit.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
-	{"queue_reclaim.go", "added > GuaranteeLeft(t, run.Workspace)) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond") {`},
-	{"queue_reclaim.go", "s.Ground.Against(v, run) == 0:", `s.Ground.Against(v, run) == 0 && (planted != "stop_any_for_turn" || s.Ground != model.GroundTurn):`},
+	{"queue_preempt.go", "added > GuaranteeLeft(t, run.Workspace)) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond") {`},
+	{"queue_preempt.go", "s.Ground.Against(v, run) == 0:", `s.Ground.Against(v, run) == 0 && (planted != "stop_any_for_turn" || s.Ground != model.GroundTurn):`},
 	{"gpu_fault_restart.go", "t.addNextRuns(inst, ended, counts, notBefore",
 		`if planted == "count_gpu_failure" { counts.restarts++ }; t.addNextRuns(inst, ended, counts, notBefore`},
 	{"billing/ledger_totals.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day

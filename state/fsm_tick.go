@@ -68,7 +68,7 @@ func (t *entryTx) timers() []timer {
 		// fault.
 		newTimer(t, nextProof, t.runs.tickFailures),
 		{View.calendarDueAt, t.calendar.tick},
-		newTimer(t, firstDue(runs, "reclaimed", reclaimExpiresAt), t.runs.tickReclaim),
+		newTimer(t, firstDue(runs, "reclaimed", preemptionExpiresAt), t.runs.tickPreemption),
 		newTimer(t, nextFailover, t.runs.tickFailover),
 		newTimer(t, nextResume, t.volumes.resume),
 		newTimer(t, nextAbandonment, t.runs.tickAbandonment),

@@ -85,10 +85,10 @@ const vnisPerIncarnation = 1024
 // checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: no conflict between the
 // nodes is known.
 func (t placer) checkGangPaths(ranks []Placement) (reason string, why message.Text) {
-	var hosts []fit.GangHost
+	var hosts []fit.GangNode
 	for i := range ranks {
 		if node := nodes.Get(t, "id", ranks[i].Suggestion.Node); node != nil {
-			hosts = append(hosts, fit.GangHostOf(node))
+			hosts = append(hosts, fit.GangNodeOf(node))
 		}
 	}
 	if conflict := fit.FindGangConflict(hosts, t.at); conflict != nil {

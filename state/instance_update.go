@@ -404,13 +404,13 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	}
 
 	// The bound begins again. Otherwise the owner could stop the same runs again and again, and never start.
-	if !n.OverdueSince.IsZero() && (asksForMore || needsOtherPlace && old.IsReclaiming()) {
+	if !n.OverdueSince.IsZero() && (asksForMore || needsOtherPlace && old.IsPreempting()) {
 		n.OverdueSince = t.at.Add(model.OverdueAfter)
 	}
 
 	if needsOtherPlace { // the right to reclaim GPUs is checked again
 		n.Guaranteed = false
-		if n.IsReclaiming() {
+		if n.IsPreempting() {
 			n.Reason = model.ReasonWaitingForPlacement
 		}
 	}

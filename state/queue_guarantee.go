@@ -68,7 +68,7 @@ func isExposedTo(in memdb.Reader, run *model.Run, lenders []fit.NodeRule) bool {
 // IsBorrowed reports whether another workspace, or a waiting run that the run has passed, may reclaim the GPUs of a run.
 func IsBorrowed(in memdb.Reader, run *model.Run) bool {
 	const anyOtherWorkspace = ""
-	return run.IsReclaimableBy(anyOtherWorkspace) && isExposedTo(in, run, lendersOf(in, run.Workspace)) || isOvertaking(in, run)
+	return run.MustYieldGPUsTo(anyOtherWorkspace) && isExposedTo(in, run, lendersOf(in, run.Workspace)) || isOvertaking(in, run)
 }
 
 // GuaranteeUsageOf returns the guaranteed and the borrowed GPUs of a workspace's runs; nil: no workspace has a guarantee.
@@ -101,8 +101,8 @@ func (t *entryTx) noteGuaranteeChange(was, row any) {
 		stopped := old != nil && old.Desired != n.Desired
 		wasActive := old != nil && old.Phase.IsActive()
 		changesGPUUse := n.Resources.GPUCount > 0 && (stopped || n.Phase.IsActive() != wasActive)
-		wasReclaiming := old != nil && old.Guaranteed && !wasActive
-		if changesGPUUse || wasReclaiming {
+		wasPreempting := old != nil && old.Guaranteed && !wasActive
+		if changesGPUUse || wasPreempting {
 			workspace = n.Workspace
 		}
 	}
@@ -121,10 +121,10 @@ func (t runRules) applyGuarantees() {
 			needs := first.Resources.GPUMilli() * int64(len(gang))
 
 			// A pending run or gang stays within the guarantee only while all its runs wait for borrowed GPUs to come back.
-			isReclaiming := len(gang) == max(1, first.Size) &&
+			preempting := len(gang) == max(1, first.Size) &&
 				!slices.ContainsFunc(gang, func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForBorrowedGPUs })
 
-			fits := (first.Phase.IsActive() || isReclaiming) && needs <= left
+			fits := (first.Phase.IsActive() || preempting) && needs <= left
 			if fits {
 				left -= needs
 			}
@@ -181,8 +181,8 @@ func (t runRules) setGuaranteed(run *model.Run, is bool) {
 	}
 	n := *run
 	n.Guaranteed = is
-	if is && n.Warnings.Of(model.ReasonReclaimed) != nil {
-		t.withdrawWarning(&n, model.ReasonReclaimed, "preemption canceled: the run is now within the workspace's GPU guarantee")
+	if is && n.Warnings.Of(model.ReasonGPUsReclaimed) != nil {
+		t.withdrawWarning(&n, model.ReasonGPUsReclaimed, "preemption canceled: the run is now within the workspace's GPU guarantee")
 		return
 	}
 	t.put(&n)

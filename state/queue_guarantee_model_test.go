@@ -41,12 +41,12 @@ func (m *modelRun) guarantees(t *rapid.T) {
 		Spec: model.RunSpec{Image: "i", Stoppable: true}, Resources: victim.Resources, Policies: model.Policies{Priority: one(t, []int{0, 5}, "priority")}}
 	c.Name = c.ID
 	m.do(t, c, root)
-	s := Suggestion{Kind: SuggestMakeRoom, Ground: model.GroundGuarantee, Node: victim.Node, Devices: victim.Devices,
+	s := Suggestion{Kind: SuggestMakeRoom, PreemptReason: model.PreemptForGuarantee, Node: victim.Node, Devices: victim.Devices,
 		Victims: []string{victim.ID}, Message: "soon"}
 	if rarely(t, "any ground") {
-		s.Ground = one(t, []model.Ground{model.GroundTurn, model.GroundOwnArray, model.GroundPreemption, 0, 99}, "ground")
+		s.PreemptReason = one(t, []model.PreemptReason{model.PreemptOvertakers, model.PreemptOwnArray, model.PreemptForPriority, 0, 99}, "ground")
 	} else if victim.Preemptible && victim.Priority < c.Priority {
-		s.Ground = model.GroundPreemption
+		s.PreemptReason = model.PreemptForPriority
 	}
 	if rarely(t, "all runs") {
 		s.Victims = idsOf(slices.Collect(m.view().NodeRuns(victim.Node)))
@@ -55,7 +55,7 @@ func (m *modelRun) guarantees(t *rapid.T) {
 		m.do(t, &PlaceRuns{Placements: []Placement{placement(m.view(), c.Run, s)}}, Caller{Role: model.RoleSystem})
 		m.now += one(t, []int64{60e6, 59e6, 100e6}, "wait")
 	}
-	if reason := m.view().Run(victim.ID).StopReason; reason == model.ReasonReclaimed || reason == model.ReasonPreempted {
+	if reason := m.view().Run(victim.ID).StopReason; reason == model.ReasonGPUsReclaimed || reason == model.ReasonPreempted {
 		m.report(t, victim.Node, func(r *model.Report) {
 			r.Runs = []model.RunReport{{Run: victim.ID, Epoch: victim.Epoch, Phase: model.PhaseStopped, Reason: reason}}
 		})
@@ -92,7 +92,7 @@ func (m *modelRun) passWaitingRun(t *rapid.T, old *model.Run) {
 	overtaking := submit(old.Resources, one(t, []int{0, 0, 0, 5}, "priority"))
 	suggest(overtaking.Run, Suggestion{Node: old.Node, Devices: old.Devices})
 	for range 2 {
-		suggest(waiting.Run, Suggestion{Kind: SuggestMakeRoom, Ground: model.GroundTurn, Node: old.Node, Devices: old.Devices,
+		suggest(waiting.Run, Suggestion{Kind: SuggestMakeRoom, PreemptReason: model.PreemptOvertakers, Node: old.Node, Devices: old.Devices,
 			Victims: []string{overtaking.Run}})
 		m.now += 60e6
 	}
@@ -102,14 +102,14 @@ func (m *modelRun) passWaitingRun(t *rapid.T, old *model.Run) {
 func (p paths) noteGuarantee(before View, old, r *model.Run) {
 	if old == nil {
 		ended := before.Run(r.Replaces)
-		p.count(ended != nil && ended.StopReason == model.ReasonReclaimed, "waits anew after giving GPUs back")
+		p.count(ended != nil && ended.StopReason == model.ReasonGPUsReclaimed, "waits anew after giving GPUs back")
 		return
 	}
 	p.count(r.Guaranteed && !old.Guaranteed && old.Phase.IsActive(), "became guaranteed")
-	p.count(r.Warnings.Of(model.ReasonReclaimed) != nil && old.Warnings.Of(model.ReasonReclaimed) == nil, "warned about lent GPUs")
-	p.count(r.Warnings.Of(model.ReasonReclaimed) == nil && old.Warnings.Of(model.ReasonReclaimed) != nil, "keeps lent GPUs after a warning")
-	p.count(r.StopReason == model.ReasonReclaimed && old.StopReason == "", "gave GPUs back")
-	p.count(r.StopReason == model.ReasonReclaimed && old.StopReason == "" && !r.OvertookAt.IsZero(), "made room for a passed run")
+	p.count(r.Warnings.Of(model.ReasonGPUsReclaimed) != nil && old.Warnings.Of(model.ReasonGPUsReclaimed) == nil, "warned about lent GPUs")
+	p.count(r.Warnings.Of(model.ReasonGPUsReclaimed) == nil && old.Warnings.Of(model.ReasonGPUsReclaimed) != nil, "keeps lent GPUs after a warning")
+	p.count(r.StopReason == model.ReasonGPUsReclaimed && old.StopReason == "", "gave GPUs back")
+	p.count(r.StopReason == model.ReasonGPUsReclaimed && old.StopReason == "" && !r.OvertookAt.IsZero(), "made room for a passed run")
 }
 
 func gpuMilliOf(r *model.Run) int64 { return int64(r.Resources.GPUCount * r.Resources.MilliPerGPU()) }
@@ -126,9 +126,9 @@ func guaranteesHold(before, after View, _ Command) error {
 		switch {
 		case r.Phase.IsTerminal():
 		case r.Guaranteed:
-			if left[r.Workspace] -= gpuMilliOf(r); left[r.Workspace] < 0 || r.Warnings.Of(model.ReasonReclaimed) != nil && !mayYield(r) {
+			if left[r.Workspace] -= gpuMilliOf(r); left[r.Workspace] < 0 || r.Warnings.Of(model.ReasonGPUsReclaimed) != nil && !mayYield(r) {
 				return fmt.Errorf("I27: run %s is guaranteed with %d thousandths of GPUs left, and the warning %+v",
-					r.ID, left[r.Workspace], r.Warnings.Of(model.ReasonReclaimed))
+					r.ID, left[r.Workspace], r.Warnings.Of(model.ReasonGPUsReclaimed))
 			}
 		case old != nil && old.Guaranteed && old.Phase.IsActive() &&
 			after.Workspace(r.Workspace).GuaranteedMilli() >= before.Workspace(r.Workspace).GuaranteedMilli():
@@ -176,23 +176,23 @@ func reclaimsHold(before, after View, cmd Command) error {
 			continue
 		}
 		if old == nil {
-			if ended := after.Run(r.Replaces); ended != nil && ended.StopReason == model.ReasonReclaimed &&
+			if ended := after.Run(r.Replaces); ended != nil && ended.StopReason == model.ReasonGPUsReclaimed &&
 				ended.Phase == model.PhaseStopped && r.Group == "" && r.Restarts > ended.Restarts {
 				return fmt.Errorf("I28: run %s has used up a restart for lent GPUs", r.ID)
 			}
 			continue
 		}
-		stopped := r.StopReason == model.ReasonReclaimed && old.StopReason != r.StopReason
-		warned := r.Warnings.Of(model.ReasonReclaimed) != nil && (old.Warnings.Of(model.ReasonReclaimed) == nil ||
-			!old.Warnings.Of(model.ReasonReclaimed).EndsAt.Equal(r.Warnings.Of(model.ReasonReclaimed).EndsAt))
+		stopped := r.StopReason == model.ReasonGPUsReclaimed && old.StopReason != r.StopReason
+		warned := r.Warnings.Of(model.ReasonGPUsReclaimed) != nil && (old.Warnings.Of(model.ReasonGPUsReclaimed) == nil ||
+			!old.Warnings.Of(model.ReasonGPUsReclaimed).EndsAt.Equal(r.Warnings.Of(model.ReasonGPUsReclaimed).EndsAt))
 		switch {
 		case !stopped && !warned:
 		case c == nil || !slices.ContainsFunc(c.Placements, func(p Placement) bool { return isEntitled(before, &p, old) }):
 			return fmt.Errorf("I28: run %s (guaranteed: %v) loses its GPUs by %T", r.ID, old.Guaranteed, cmd)
-		case warned && r.Warnings.Of(model.ReasonReclaimed).EndsAt.Sub(after.At()) < time.Minute,
-			stopped && (old.Warnings.Of(model.ReasonReclaimed) == nil || old.Warnings.Of(model.ReasonReclaimed).EndsAt.After(after.At())):
+		case warned && r.Warnings.Of(model.ReasonGPUsReclaimed).EndsAt.Sub(after.At()) < time.Minute,
+			stopped && (old.Warnings.Of(model.ReasonGPUsReclaimed) == nil || old.Warnings.Of(model.ReasonGPUsReclaimed).EndsAt.After(after.At())):
 			return fmt.Errorf("I28: run %s loses its GPUs at %s without a full warning: %+v, %+v",
-				r.ID, after.At(), old.Warnings.Of(model.ReasonReclaimed), r.Warnings.Of(model.ReasonReclaimed))
+				r.ID, after.At(), old.Warnings.Of(model.ReasonGPUsReclaimed), r.Warnings.Of(model.ReasonGPUsReclaimed))
 		}
 	}
 	return nil
@@ -204,7 +204,7 @@ func isEntitled(v View, p *Placement, victim *model.Run) bool {
 	if run == nil || p.Suggestion.Kind != SuggestMakeRoom || run.Phase != model.PhasePending || victim.Guaranteed && run.Workspace != victim.Workspace {
 		return false
 	}
-	if p.Suggestion.Ground != model.GroundGuarantee {
+	if p.Suggestion.PreemptReason != model.PreemptForGuarantee {
 		hasOvertaken := !victim.OvertookAt.IsZero() && (run.Priority > max(0, victim.Priority) && !victim.Times.Assigned.Before(run.Since) ||
 			run.Priority >= victim.Priority && !run.OverdueSince.IsZero() && !victim.Times.Assigned.Before(run.OverdueSince))
 		return hasOvertaken || victim.Preemptible && victim.Priority < run.Priority ||

@@ -79,7 +79,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 		return "node " + node.Name + " doesn't have enough free CPU or memory for the new settings"
 	case fit.NodeStatus(node) != 0 || drainedGPUOf(t, run) != nil || len(faultyDevicesOf(t, run)) > 0:
 		return "its node or GPU isn't accepting new runs"
-	case run.Warnings.Of(model.ReasonReclaimed) != nil:
+	case run.Warnings.Of(model.ReasonGPUsReclaimed) != nil:
 		return "it's using borrowed GPUs that a queued run needs"
 	case run.FreeHoldMS-billing.Meters.Get(t, run.ID).ChargedMS > maxFreeHold.Milliseconds():
 		return "it was restarted too many times in quick succession"

@@ -9,7 +9,7 @@ import (
 )
 
 // The bound on being passed (model/queue_overtaking.go) has two marks. A waiting run gets Run.OverdueSince, and a run that is placed
-// while a larger run is overdue gets Run.OvertookAt. queue_reclaim.go warns and stops such runs.
+// while a larger run is overdue gets Run.OvertookAt. queue_preempt.go warns and stops such runs.
 
 // MayBecomeOverdue reports whether a pending run becomes overdue now.
 //
@@ -153,7 +153,7 @@ func IsInOwnReservation(in memdb.Reader, run *model.Run, now time.Time) bool {
 // isOvertaking reports whether an active run must make room for a run that still waits.
 func isOvertaking(in memdb.Reader, run *model.Run) bool {
 	return !run.OvertookAt.IsZero() && hasBoundRun(in, func(waiting *model.Run) bool {
-		return run.HasOvertaken(waiting) && (model.Code(waiting.Reason) == model.CodeConcurrency || run.Warnings.Of(model.ReasonReclaimed) != nil ||
+		return run.HasOvertaken(waiting) && (model.Code(waiting.Reason) == model.CodeConcurrency || run.Warnings.Of(model.ReasonGPUsReclaimed) != nil ||
 			isWithinReach(in, run, NodeRuleOf(in, waiting.Workspace, &waiting.Resources)))
 	})
 }

@@ -51,8 +51,8 @@ type Suggestion struct {
 	Stamp         *model.BootTimestamp `cbor:"6,keyasint,omitempty"`
 	PlaceReserved bool                 `cbor:"7,keyasint,omitempty"` // the run waits, and resources are kept free for it
 	// Victims has run IDs. It's empty if the runs in the way are already stopping.
-	Victims []string     `cbor:"8,keyasint,omitempty"`
-	Ground  model.Ground `cbor:"901,keyasint,omitempty"`
+	Victims       []string            `cbor:"8,keyasint,omitempty"`
+	PreemptReason model.PreemptReason `cbor:"901,keyasint,omitempty"`
 	// IsBackfill says that the run gets a place that is reserved for another run, because the run has a max duration.
 	IsBackfill bool `cbor:"210,keyasint,omitempty"`
 	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
@@ -75,8 +75,8 @@ func (t placer) applyNext(placements []Placement) (count int) {
 		t.markOverdue(run)
 		return 1
 	}
-	if n := t.leadingReclaimSize(placements); n > 0 {
-		t.reclaim(placements[:n])
+	if n := t.leadingPreemptionSize(placements); n > 0 {
+		t.preempt(placements[:n])
 		return n
 	}
 	if n := t.leadingGangSize(placements); n > 0 {

@@ -63,7 +63,7 @@ func isArrayIdle(in memdb.Reader, run *model.Run) bool {
 }
 
 // neutralStopReasons say nothing about the program, so a run with such a stop doesn't end a series of failures.
-var neutralStopReasons = []string{model.ReasonPreempted, model.ReasonReclaimed, model.ReasonNodeDrained,
+var neutralStopReasons = []string{model.ReasonPreempted, model.ReasonGPUsReclaimed, model.ReasonNodeDrained,
 	model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangRankEnded}
 
 // addSeries adds the places of a failed run, and of the failed runs before.

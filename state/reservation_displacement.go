@@ -45,7 +45,7 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 // or moves away from a broken GPU, waits for the shortest time of a warning.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
 	old := run.Warnings.Of(model.ReasonReserved)
-	soonest := t.at.Add(model.ReclaimWarningTime + stopGrace(run))
+	soonest := t.at.Add(model.PreemptWarningTime + stopGrace(run))
 	if old != nil {
 		soonest = earliest(soonest, old.EndsAt)
 	}

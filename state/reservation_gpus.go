@@ -155,14 +155,14 @@ func fillUp(uuids, further []string, count int) []string {
 }
 
 // findFreeHosts returns the GPUs that a reservation could get on a node, or on all nodes if node is empty.
-func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except []string) (hosts []fit.FreeHost) {
+func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except []string) (hosts []fit.FreeNode) {
 	except = slices.Concat(except, t.findTakenGPUs(r))
 	for n := range nodes.Scan(t, "id") {
 		if node != "" && n.ID != node {
 			continue
 		}
 
-		h := fit.FreeHost{IsAway: !absenceEnd(n).IsZero()}
+		h := fit.FreeNode{IsAway: !absenceEnd(n).IsZero()}
 		others := slices.DeleteFunc(bookingsOn(t, n.ID), func(b fit.Booking) bool { return b.ID == r.ID })
 		all := slices.Collect(devices.Scan(t, "node", n.ID))
 		slices.SortStableFunc(all, func(a, b *gpu.Device) int { return cmp.Compare(a.Index, b.Index) })
@@ -182,7 +182,7 @@ func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except [
 }
 
 // addStops notes what the stop of each run of a host would cost at the start of a reservation.
-func (t calendarRules) addStops(r *model.Reservation, h *fit.FreeHost) {
+func (t calendarRules) addStops(r *model.Reservation, h *fit.FreeNode) {
 	h.Stops = map[string]fit.Stop{}
 	for i := range h.Runs {
 		run := runs.Get(t, "id", h.Runs[i].Run)

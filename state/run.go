@@ -50,7 +50,7 @@ var runs = &memdb.Table[model.Run]{
 			return memdb.KeyIf(r.Guaranteed && !r.Phase.IsTerminal(), r.Workspace, r.ID)
 		}},
 		// reclaimed: by the time at which a Tick removes the warning that a waiting run needs the run's borrowed GPUs
-		{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(reclaimExpiresAt(r), r.ID) }},
+		{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(preemptionExpiresAt(r), r.ID) }},
 		// overdue: by user, the runs that are or were overdue
 		{Name: "overdue", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID) }},
 		// bound: the waiting runs that others pass only on borrowed GPUs
@@ -137,13 +137,13 @@ func (t runRules) start(inst *model.Instance, id string) error {
 // describeFirstWait returns the message of a new run that waits after a denial. If other runs will make room, the user
 // needs no advice.
 func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) message.Text {
-	if denial.Code == model.CodeConcurrency && HasGround(t, run, model.GroundOwnArray, true) {
+	if denial.Code == model.CodeConcurrency && HasPreemptReason(t, run, model.PreemptOwnArray, true) {
 		return message.Plain("concurrency limit reached; waiting for this user's array tasks to be preempted and requeued")
 	}
-	if denial.Code == model.CodeConcurrency && HasGround(t, run, model.GroundPreemption, true) {
+	if denial.Code == model.CodeConcurrency && HasPreemptReason(t, run, model.PreemptForPriority, true) {
 		return message.Plain("concurrency limit reached; checking whether lower-priority runs can be preempted")
 	}
-	if denial.Code == model.CodeConcurrency && HasGround(t, run, model.GroundGuarantee, true) && len(t.placer.fullClusterLimits(run)) > 0 {
+	if denial.Code == model.CodeConcurrency && HasPreemptReason(t, run, model.PreemptForGuarantee, true) && len(t.placer.fullClusterLimits(run)) > 0 {
 		return message.Plain("cluster limit reached; checking whether other runs can be preempted for the workspace's GPU guarantee")
 	}
 	return denial.Text
@@ -270,7 +270,7 @@ func (t runRules) updateStartTimeout(n *model.Run, before string) {
 func (t runRules) hasMadeRoom(run *model.Run) bool {
 	before := runs.Get(t, "id", run.Replaces)
 	return run.CountedForMonth && before != nil &&
-		slices.Contains([]string{model.ReasonReserved, model.ReasonReclaimed, model.ReasonPreempted}, before.StopReason)
+		slices.Contains([]string{model.ReasonReserved, model.ReasonGPUsReclaimed, model.ReasonPreempted}, before.StopReason)
 }
 
 // stop tells the node to stop a run. A run without a container ends at once.

@@ -53,7 +53,7 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		case model.ReasonPreempted:
 			t.requeue(inst, ended, "for a higher-priority run")
 			return
-		case model.ReasonReclaimed:
+		case model.ReasonGPUsReclaimed:
 			t.requeue(inst, ended, "to return borrowed GPUs")
 			return
 		}
@@ -162,7 +162,7 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 		}
 
 		switch ended.StopReason {
-		case model.ReasonReclaimed:
+		case model.ReasonGPUsReclaimed:
 			n.OvertookAt = ended.OvertookAt
 		case model.ReasonReserved:
 			n.OverdueSince = ended.OverdueSince

@@ -150,7 +150,7 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 // or if they are tasks of an array, and those of colleagues. It also waits for runs that it can preempt.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
-	guaranteed := HasGround(t, run, model.GroundGuarantee, true)
+	guaranteed := HasPreemptReason(t, run, model.PreemptForGuarantee, true)
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
 	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
 		held := CountRuns(t, s, RunsActive).RunTotals
@@ -161,7 +161,7 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 
 		for r := range runs.Scan(t, "node") {
 			awaited := r.Kind == model.KindJob && r.Phase.IsActive() && (!isOwnJob(r) || hasWaitingJobs || r.Array != "")
-			yields := guaranteed && model.GroundGuarantee.Against(r, run) != 0
+			yields := guaranteed && model.PreemptForGuarantee.Against(r, run) != 0
 			if s.includes(r) && (awaited || yields || r.IsPreemptibleBy(run.Workspace, run.Priority)) {
 				held.Add(&r.Resources, -1)
 			}

@@ -223,7 +223,7 @@ func waitsBounded(before, after View, cmd Command) error {
 		if r == nil || r.Kind == model.KindExternal {
 			continue
 		}
-		previous, forOthers := after.Run(r.Replaces), []string{model.ReasonReserved, model.ReasonReclaimed, model.ReasonPreempted}
+		previous, forOthers := after.Run(r.Replaces), []string{model.ReasonReserved, model.ReasonGPUsReclaimed, model.ReasonPreempted}
 		if previous != nil && slices.Contains(forOthers, previous.StopReason) && r.CountedForMonth && r.ExpiresAt.IsZero() {
 			continue
 		}
@@ -258,7 +258,7 @@ func preemptionsHold(before, after View, cmd Command) error {
 		if c == nil || !old.Preemptible || !old.Phase.IsActive() || !slices.ContainsFunc(c.Placements, func(p Placement) bool {
 			x := before.Run(p.Run)
 			return x != nil && x.Priority > old.Priority && (!old.Guaranteed || x.Workspace == old.Workspace) &&
-				x.Phase == model.PhasePending && p.Suggestion.Ground == model.GroundPreemption &&
+				x.Phase == model.PhasePending && p.Suggestion.PreemptReason == model.PreemptForPriority &&
 				slices.ContainsFunc(p.Suggestion.Victims, func(id string) bool { return before.Run(id) != nil && before.Run(id).IsOfSameJob(old) })
 		}) {
 			return fmt.Errorf("preemption: run %s (priority %d, preemptible: %v) was stopped by %T", r.ID, old.Priority, old.Preemptible, cmd)

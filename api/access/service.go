@@ -239,7 +239,7 @@ func (h *heldRequest) wake(ctx context.Context, v state.View, inst *model.Instan
 // checkQueue fails if a queued run isn't expected to start while the request can wait. The run stays queued.
 func (h *heldRequest) checkQueue(v state.View, inst *model.Instance, run *model.Run) error {
 	undecided := run.Reason == model.ReasonWaitingForPlacement || run.Reason == model.ReasonWaitingForKeptPlace
-	if run.Phase != model.PhasePending || undecided || run.IsReclaiming() || time.Now().Before(h.nextForecast) {
+	if run.Phase != model.PhasePending || undecided || run.IsPreempting() || time.Now().Before(h.nextForecast) {
 		return nil
 	}
 	g := h.gate

@@ -207,12 +207,12 @@ func TestLeadOfAPreemptingRunEndsWithItsPlace(t *testing.T) {
 	victim := r.create(eve, "spare", `,"priority":-1,"preemptible":true`).Run
 	r.Place(victim)
 	id := r.create(anna, "nb", "").Run
-	s := state.Suggestion{Kind: state.SuggestMakeRoom, Ground: model.GroundPreemption, Node: nodeID, Devices: r.View().Run(victim).Devices, Victims: []string{victim}}
+	s := state.Suggestion{Kind: state.SuggestMakeRoom, PreemptReason: model.PreemptForPriority, Node: nodeID, Devices: r.View().Run(victim).Devices, Victims: []string{victim}}
 	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Suggestion: s}}})
-	if r.View().Run(id).ClaimedGround() != model.GroundPreemption {
+	if r.View().Run(id).ActivePreemptReason() != model.PreemptForPriority {
 		t.Error("the run doesn't lead although it has stopped a run")
 	}
-	if r.requestAs(anna, "PATCH", "instances/nb", `{"resources":{"gpu_count":2}}`); r.View().Run(id).ClaimedGround() != 0 {
+	if r.requestAs(anna, "PATCH", "instances/nb", `{"resources":{"gpu_count":2}}`); r.View().Run(id).ActivePreemptReason() != 0 {
 		t.Error("the enlarged run leads in its new place")
 	}
 }

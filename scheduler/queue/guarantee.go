@@ -16,7 +16,7 @@ type guaranteeRank int
 
 const (
 	withinGuarantee guaranteeRank = iota + 1 // goes before the other runs of the same priority
-	reclaimsGPUs                             // goes before all priorities: otherwise another run would take the place for which runs were stopped
+	preemptsForGPUs                          // goes before all priorities: otherwise another run would take the place for which runs were stopped
 )
 
 // preferGuaranteed moves the runs within the guarantee of their workspace forward, and returns their ranks. Of the runs
@@ -29,9 +29,9 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 	ranks := rankByGuarantee(view, sorted)
 	slices.SortStableFunc(sorted, func(a, b *model.Run) int {
 		switch {
-		case ranks[a] == reclaimsGPUs && ranks[b] == reclaimsGPUs:
+		case ranks[a] == preemptsForGPUs && ranks[b] == preemptsForGPUs:
 			return cmp.Or(cmp.Compare(b.Resources.GPUMilli(), a.Resources.GPUMilli()), cmp.Compare(a.ID, b.ID))
-		case ranks[a] != reclaimsGPUs && ranks[b] != reclaimsGPUs && a.Priority != b.Priority:
+		case ranks[a] != preemptsForGPUs && ranks[b] != preemptsForGPUs && a.Priority != b.Priority:
 			return cmp.Compare(b.Priority, a.Priority)
 		}
 		return cmp.Compare(ranks[b], ranks[a])
@@ -42,7 +42,7 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 // stuckReasons are waits that the guarantee can't end, so such a run leaves the guarantee to the runs behind it.
 var stuckReasons = []string{"waiting_for_node", "waiting_for_volume", "waiting_for_share", "waiting_for_image", model.ReasonCrashLoop}
 
-func goesFirst(r *model.Run) bool { return r.IsReclaiming() && !r.Ground.Rule().FollowsQueue }
+func goesFirst(r *model.Run) bool { return r.IsPreempting() && !r.PreemptReason.Rule().FollowsQueue }
 
 // rankByGuarantee ranks the runs that reclaim GPUs, and the first runs of each workspace that fit into the rest of its
 // guarantee. The first rank of a gang stands for the whole gang.
@@ -52,7 +52,7 @@ func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaran
 	hasSeenGang := map[string]bool{}
 	for _, r := range sorted {
 		if goesFirst(r) {
-			ranks[r] = reclaimsGPUs
+			ranks[r] = preemptsForGPUs
 		}
 		if goesFirst(r) || r.Resources.GPUCount == 0 || hasSeenGang[r.Group] {
 			continue

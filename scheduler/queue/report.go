@@ -116,7 +116,7 @@ func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 	}
 
 	switch {
-	case x.run.IsReclaiming() && !x.run.Guaranteed:
+	case x.run.IsPreempting() && !x.run.Guaranteed:
 		return "preempting other runs", "behind a run that is preempting others"
 	case x.run.Guaranteed, x.run.Priority == y.run.Priority && f.ranks[x.run] > f.ranks[y.run]:
 		return "within the workspace's GPU guarantee", "behind a run with guaranteed GPUs"

@@ -86,7 +86,7 @@ func claimOf(run *model.Run) int {
 	switch {
 	case !run.PlaceReserved:
 		return 0
-	case run.IsReclaiming():
+	case run.IsPreempting():
 		return 2
 	}
 	return 1

@@ -106,7 +106,7 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 	return u
 }
 
-// requestedUse returns what a pending run will hold. If no host has enough GPUs beside its lasting runs (see
+// requestedUse returns what a pending run will hold. If no node has enough GPUs beside its lasting runs (see
 // lastingJobAge), the run may wait for days. It then counts only if the scheduler keeps resources free for it
 // (PlaceReserved). Otherwise it would push the user's other runs back in the queue for all that time.
 func (f *fairShare) requestedUse(run *model.Run) use {

@@ -12,30 +12,30 @@ import (
 	"berth/state/fit"
 )
 
-// fakeHosts are hosts for one request.
-type fakeHosts struct {
-	hosts   []fakeHost
+// fakeNodes are nodes for one request.
+type fakeNodes struct {
+	nodes   []fakeNode
 	request model.Resources
 }
 
-type fakeHost struct {
-	Host
+type fakeNode struct {
+	Node
 	closed, hasNoStorage bool
 }
 
-func (f *fakeHosts) Len() int           { return len(f.hosts) }
-func (f *fakeHosts) Less(a, b int) bool { return a < b }
-func (f *fakeHosts) Describe(host int) (Host, bool) {
-	return f.hosts[host].Host, !f.hosts[host].closed
+func (f *fakeNodes) Len() int           { return len(f.nodes) }
+func (f *fakeNodes) Less(a, b int) bool { return a < b }
+func (f *fakeNodes) Describe(node int) (Node, bool) {
+	return f.nodes[node].Node, !f.nodes[node].closed
 }
 
-func (f *fakeHosts) Fits(host int) bool {
-	h, r := &f.hosts[host], &f.request
-	if h.closed || h.hasNoStorage || r.CPUMilli > h.CPUMilli || r.MemoryMiB > h.MemoryMiB || r.IsShared() && !h.AllowsSharing {
+func (f *fakeNodes) Fits(node int) bool {
+	n, r := &f.nodes[node], &f.request
+	if n.closed || n.hasNoStorage || r.CPUMilli > n.CPUMilli || r.MemoryMiB > n.MemoryMiB || r.IsShared() && !n.AllowsSharing {
 		return false
 	}
 	free := 0
-	for _, d := range h.Devices {
+	for _, d := range n.Devices {
 		if d.HasRoom && d.HeldMilli+r.MilliPerGPU() <= gpu.MilliPerDevice && fit.CheckHardware(&d.Info.Info, r) == 0 {
 			free++
 		}
@@ -43,9 +43,9 @@ func (f *fakeHosts) Fits(host int) bool {
 	return free >= r.GPUCount
 }
 
-func drawHost(t *rapid.T) (h fakeHost) {
-	h.CPUMilli, h.MemoryMiB = 1000*rapid.Int64Range(0, 8).Draw(t, "cores"), 1024*rapid.Int64Range(0, 8).Draw(t, "memory")
-	h.AllowsSharing = rapid.IntRange(0, 4).Draw(t, "sharing") > 0
+func drawNode(t *rapid.T) (n fakeNode) {
+	n.CPUMilli, n.MemoryMiB = 1000*rapid.Int64Range(0, 8).Draw(t, "cores"), 1024*rapid.Int64Range(0, 8).Draw(t, "memory")
+	n.AllowsSharing = rapid.IntRange(0, 4).Draw(t, "sharing") > 0
 	kind := rapid.SampledFrom([]string{"A100", "T4"}).Draw(t, "type")
 	for i := range rapid.IntRange(0, maxPartlyFree+1).Draw(t, "GPUs") {
 		d := Device{Info: &gpu.Device{Info: gpu.Info{UUID: fmt.Sprint(i), Type: kind}}, IsUsable: true, HasRoom: true}
@@ -59,9 +59,9 @@ func drawHost(t *rapid.T) (h fakeHost) {
 		case 4:
 			d.Info.Type = "T4"
 		}
-		h.Devices = append(h.Devices, d)
+		n.Devices = append(n.Devices, d)
 	}
-	return h
+	return n
 }
 
 func drawRequest(t *rapid.T) model.Resources {
@@ -73,14 +73,14 @@ func drawRequest(t *rapid.T) model.Resources {
 	return r
 }
 
-// cheapestWithoutGroups computes the cost of each host by itself.
-func cheapestWithoutGroups(s *Scorer, hosts *fakeHosts) int {
-	wanted, best, lowest := s.shapeOf(&hosts.request), -1, math.Inf(1)
-	for i := range hosts.hosts {
-		if !hosts.Fits(i) {
+// cheapestWithoutGroups computes the cost of each node by itself.
+func cheapestWithoutGroups(s *Scorer, nodes *fakeNodes) int {
+	wanted, best, lowest := s.shapeOf(&nodes.request), -1, math.Inf(1)
+	for i := range nodes.nodes {
+		if !nodes.Fits(i) {
 			continue
 		}
-		alone := hostGroup{hostClass: hostClass{summary: s.summarize(&hosts.hosts[i].Host)}}
+		alone := nodeGroup{nodeClass: nodeClass{summary: s.summarize(&nodes.nodes[i].Node)}}
 		if cost := s.cost(&alone, &wanted); cost < lowest {
 			best, lowest = i, cost
 		}
@@ -89,14 +89,14 @@ func cheapestWithoutGroups(s *Scorer, hosts *fakeHosts) int {
 }
 
 // TestGroupsDontChangeTheChoice compares the choice by groups with the choice among single
-// hosts, while hosts change.
+// nodes, while nodes change.
 func TestGroupsDontChangeTheChoice(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		hosts := &fakeHosts{}
+		nodes := &fakeNodes{}
 		for range rapid.IntRange(1, 4).Draw(t, "kinds of node") {
-			h := drawHost(t)
+			n := drawNode(t)
 			for range rapid.IntRange(1, 3).Draw(t, "equal hosts") {
-				hosts.hosts = append(hosts.hosts, h)
+				nodes.nodes = append(nodes.nodes, n)
 			}
 		}
 		s := &Scorer{Mix: &Mix{}}
@@ -107,16 +107,16 @@ func TestGroupsDontChangeTheChoice(t *testing.T) {
 			}
 		}
 		for range 12 {
-			i := rapid.IntRange(0, len(hosts.hosts)-1).Draw(t, "changed host")
-			hosts.hosts[i] = drawHost(t)
-			hosts.hosts[i].closed, hosts.hosts[i].hasNoStorage = rapid.IntRange(0, 4).Draw(t, "closed") == 0, rapid.IntRange(0, 4).Draw(t, "full") == 0
+			i := rapid.IntRange(0, len(nodes.nodes)-1).Draw(t, "changed host")
+			nodes.nodes[i] = drawNode(t)
+			nodes.nodes[i].closed, nodes.nodes[i].hasNoStorage = rapid.IntRange(0, 4).Draw(t, "closed") == 0, rapid.IntRange(0, 4).Draw(t, "full") == 0
 			s.MarkChanged(i)
-			hosts.request = drawRequest(t)
-			if !s.Prepare(hosts) {
-				return // a single host
+			nodes.request = drawRequest(t)
+			if !s.Prepare(nodes) {
+				return // a single node
 			}
-			if want, got := cheapestWithoutGroups(s, hosts), s.Cheapest(hosts, &hosts.request); got != want {
-				t.Fatalf("%+v goes to host %d, want %d", hosts.request, got, want)
+			if want, got := cheapestWithoutGroups(s, nodes), s.Cheapest(nodes, &nodes.request); got != want {
+				t.Fatalf("%+v goes to host %d, want %d", nodes.request, got, want)
 			}
 		}
 	})

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// Mix counts the resource requests of runs. The best host for a run depends on the runs that will come
+// Mix counts the resource requests of runs. The best node for a run depends on the runs that will come
 // later, and a Mix predicts them from earlier requests. Old requests lose weight. Equal
 // sequences of requests give equal mixes. The zero value is an empty mix.
 type Mix struct {
@@ -40,7 +40,7 @@ func (m *Mix) Add(r model.Resources) {
 	}
 
 	r.StorageMiB = 0    // a lack of storage rarely leaves GPUs unused
-	r.NodeSelector = "" // the scoring of hosts ignores node labels
+	r.NodeSelector = "" // the scoring of nodes ignores node labels
 	m.counts[r]++
 	m.total++
 	if m.total == maxRequests {

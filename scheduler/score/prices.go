@@ -2,7 +2,7 @@ package score
 
 import "math"
 
-// A place is room on a host for one run of a shape (a kind of request). The price of a place is a score, not money: it
+// A place is room on a node for one run of a shape (a kind of request). The price of a place is a score, not money: it
 // says how bad the loss of the place is for future runs. The weights come from experiments (scheduler/experiments.md).
 const (
 	scarcity    = 10_000 // weight of the prices relative to unused GPU capacity (Scorer.waste)
@@ -22,7 +22,7 @@ func (s *Scorer) setPrices() {
 
 		places := int64(0)
 		for _, g := range s.groups.all {
-			places += int64(len(g.hosts)) * g.countPlaces(p)
+			places += int64(len(g.nodes)) * g.countPlaces(p)
 		}
 
 		// places is a fixed-point number, in which onePlace stands for 1.
@@ -38,7 +38,7 @@ func (s *Scorer) setExclusiveDemand() {
 	allDevices := 0.0
 	allDemand := 0.0
 	for _, g := range s.groups.all {
-		n := float64(len(g.hosts) * int(g.devices))
+		n := float64(len(g.nodes) * int(g.devices))
 		devices[g.kind] += n
 		allDevices += n
 	}

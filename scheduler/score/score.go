@@ -10,19 +10,19 @@ import (
 	"berth/state/fit"
 )
 
-// Hosts gives a Scorer the hosts of a cluster. A host is named by its position.
-type Hosts interface {
+// Nodes gives a Scorer the nodes of a cluster. A node is named by its position.
+type Nodes interface {
 	Len() int
-	// Describe returns the state of a host; ok is false while the host takes no new runs.
-	Describe(host int) (h Host, ok bool)
-	// Fits reports whether the run to be placed fits on a host.
-	Fits(host int) bool
-	// Less decides between hosts with equal costs: it reports whether a is preferred to b.
+	// Describe returns the state of a node; ok is false while the node takes no new runs.
+	Describe(node int) (n Node, ok bool)
+	// Fits reports whether the run to be placed fits on a node.
+	Fits(node int) bool
+	// Less decides between nodes with equal costs: it reports whether a is preferred to b.
 	Less(a, b int) bool
 }
 
-// Host is the state of a host that takes new runs.
-type Host struct {
+// Node is the state of a node that takes new runs.
+type Node struct {
 	CPUMilli, MemoryMiB int64 // free
 	AllowsSharing       bool
 	Devices             []Device
@@ -36,12 +36,12 @@ type Device struct {
 	HeldMilli int  // thousandths that runs hold
 }
 
-// Scorer chooses hosts. A Scorer belongs to one cluster, since it caches costs. It isn't
+// Scorer chooses nodes. A Scorer belongs to one cluster, since it caches costs. It isn't
 // safe for concurrent use.
 type Scorer struct {
 	Mix *Mix // statistics of earlier requests, which predict later ones; nil: unknown
 
-	groups hostGroups // similar hosts form a group, whose cost is computed once
+	groups nodeGroups // similar nodes form a group, whose cost is computed once
 
 	// These fields follow from the mix; loadMix sets them. A shape is a request, reduced to its cores, memory and GPUs.
 	entries    []mixEntry                            // of Mix, when shapes and arrivals were made
@@ -50,7 +50,7 @@ type Scorer struct {
 	moves      [sequenceCount][sequenceLength]uint16 // simulated sequences of future requests, as indexes of shapes
 	shapeKinds int                                   // len(kinds) when shapes was made
 
-	kinds   map[fit.Hardware]int16 // number of each kind of device that the hosts have had
+	kinds   map[fit.Hardware]int16 // number of each kind of device that the nodes have had
 	samples []gpu.Device           // one device of each kind
 
 	// Each placement changes the prices a little, but refresh computes them only after several placements.
@@ -66,26 +66,26 @@ type Scorer struct {
 	wastes      map[summary]float64
 }
 
-// pricedShape is a shape for several GPUs, which fits only on a host with enough free GPUs.
+// pricedShape is a shape for several GPUs, which fits only on a node with enough free GPUs.
 type pricedShape struct {
 	shape
 	price float64 // per unit of countPlaces, in thousandths of a GPU
 }
 
 const (
-	// waste fills a host with sequenceCount sequences of sequenceLength simulated requests.
+	// waste fills a node with sequenceCount sequences of sequenceLength simulated requests.
 	sequenceCount  = 16
 	sequenceLength = 64
-	// The prices are computed again after (number of hosts / hostsPerChoice) choices.
-	hostsPerChoice = 16
-	// maxSummaries is the largest number of host summaries in the cache of wastes.
+	// The prices are computed again after (number of nodes / nodesPerChoice) choices.
+	nodesPerChoice = 16
+	// maxSummaries is the largest number of node summaries in the cache of wastes.
 	maxSummaries = 1 << 16
 )
 
-// Prepare updates the Scorer after changes of hosts. It returns false if there is nothing
-// to score: the mix is unknown, or there is only one host.
-func (s *Scorer) Prepare(hosts Hosts) bool {
-	if s.Mix == nil || len(s.Mix.entries) == 0 || hosts.Len() < 2 {
+// Prepare updates the Scorer after changes of nodes. It returns false if there is nothing
+// to score: the mix is unknown, or there is only one node.
+func (s *Scorer) Prepare(nodes Nodes) bool {
+	if s.Mix == nil || len(s.Mix.entries) == 0 || nodes.Len() < 2 {
 		return false
 	}
 
@@ -93,10 +93,10 @@ func (s *Scorer) Prepare(hosts Hosts) bool {
 		s.kinds = map[fit.Hardware]int16{}
 	}
 
-	s.updateGroups(hosts)
+	s.updateGroups(nodes)
 	isNewMix := len(s.entries) == 0 || &s.entries[0] != &s.Mix.entries[0]
 	s.choices++
-	if isNewMix || s.choices > hosts.Len()/hostsPerChoice {
+	if isNewMix || s.choices > nodes.Len()/nodesPerChoice {
 		s.refresh(isNewMix)
 	}
 	return true
@@ -114,16 +114,16 @@ func (s *Scorer) refresh(isNewMix bool) {
 	s.priceRound++
 }
 
-// Cheapest returns the host with the lowest cost for a run (see Scorer.cost); -1: the run fits on no host. Prepare must
+// Cheapest returns the node with the lowest cost for a run (see Scorer.cost); -1: the run fits on no node. Prepare must
 // have returned true.
-func (s *Scorer) Cheapest(hosts Hosts, r *model.Resources) int {
+func (s *Scorer) Cheapest(nodes Nodes, r *model.Resources) int {
 	wanted := s.shapeOf(r)
 	id := s.shapeID(wanted)
 	best := -1
 	lowest := math.Inf(1)
 	for _, g := range s.groups.all {
-		// A unique host, such as one with mixed GPUs, is alone in its group. Its summary doesn't show whether a run fits.
-		if !g.mayFit(&wanted) || g.uniqueHost > 0 && g.firstFitting(hosts) < 0 {
+		// A unique node, such as one with mixed GPUs, is alone in its group. Its summary doesn't show whether a run fits.
+		if !g.mayFit(&wanted) || g.uniqueNode > 0 && g.firstFitting(nodes) < 0 {
 			continue
 		}
 
@@ -134,12 +134,12 @@ func (s *Scorer) Cheapest(hosts Hosts, r *model.Resources) int {
 		}
 
 		cost := cached.cost
-		if cost > lowest || cost == lowest && !hosts.Less(g.hosts[0], best) {
-			continue // by hosts.Less, no host of the group is better than the first
+		if cost > lowest || cost == lowest && !nodes.Less(g.nodes[0], best) {
+			continue // by nodes.Less, no node of the group is better than the first
 		}
 
-		if h := g.firstFitting(hosts); h >= 0 && (cost < lowest || hosts.Less(h, best)) {
-			best = h
+		if n := g.firstFitting(nodes); n >= 0 && (cost < lowest || nodes.Less(n, best)) {
+			best = n
 			lowest = cost
 		}
 	}
@@ -160,10 +160,10 @@ func (s *Scorer) shapeID(wanted shape) uint32 {
 	return id
 }
 
-// cost returns how much GPU capacity future runs lose, in thousandths, if a host of the group takes a run that fits
-// there. It is the sum of three parts: the additional waste of the host, the price of the lost room for runs with
+// cost returns how much GPU capacity future runs lose, in thousandths, if a node of the group takes a run that fits
+// there. It is the sum of three parts: the additional waste of the node, the price of the lost room for runs with
 // several GPUs, and the demand of runs that accept only this kind of device.
-func (s *Scorer) cost(g *hostGroup, wanted *shape) float64 {
+func (s *Scorer) cost(g *nodeGroup, wanted *shape) float64 {
 	if g.valueRound != s.priceRound {
 		g.value = s.value(g.summary)
 		g.valueRound = s.priceRound
@@ -173,44 +173,44 @@ func (s *Scorer) cost(g *hostGroup, wanted *shape) float64 {
 	return g.value - s.value(after) + s.exclusiveDemand[after.kind]*wanted.gpuMilli()
 }
 
-// value returns what a host is worth to later runs.
-func (s *Scorer) value(h summary) float64 {
-	if v, known := s.values[h]; known {
+// value returns what a node is worth to later runs.
+func (s *Scorer) value(n summary) float64 {
+	if v, known := s.values[n]; known {
 		return v
 	}
-	v := -s.waste(h)
+	v := -s.waste(n)
 	for i := range s.multiGPU {
-		v += s.multiGPU[i].price * float64(h.countPlaces(&s.multiGPU[i].shape))
+		v += s.multiGPU[i].price * float64(n.countPlaces(&s.multiGPU[i].shape))
 	}
-	s.values[h] = v
+	s.values[n] = v
 	return v
 }
 
-// waste returns how much GPU stays unused, in thousandths, when later runs fill a host: the
+// waste returns how much GPU stays unused, in thousandths, when later runs fill a node: the
 // mean over all arrivals.
-func (s *Scorer) waste(h summary) float64 {
-	if w, known := s.wastes[h]; known {
+func (s *Scorer) waste(n summary) float64 {
+	if w, known := s.wastes[n]; known {
 		return w
 	}
 	sum := 0
 	for i := range s.moves {
-		sum += s.unusedAfter(h, &s.moves[i])
+		sum += s.unusedAfter(n, &s.moves[i])
 	}
 	w := float64(sum) / sequenceCount
-	s.wastes[h] = w
+	s.wastes[n] = w
 	return w
 }
 
-func (s *Scorer) unusedAfter(h summary, moves *[sequenceLength]uint16) int {
+func (s *Scorer) unusedAfter(n summary, moves *[sequenceLength]uint16) int {
 	for _, i := range moves {
-		if h.cpu < s.smallest.cpu || h.memory < s.smallest.memory || h.idleDevices == 0 && h.partlyFree[0] < s.smallest.milli {
+		if n.cpu < s.smallest.cpu || n.memory < s.smallest.memory || n.idleDevices == 0 && n.partlyFree[0] < s.smallest.milli {
 			break // no shape with GPUs fits any more
 		}
-		if p := &s.shapes[i]; h.fits(p) {
-			h.allocate(p)
+		if p := &s.shapes[i]; n.fits(p) {
+			n.allocate(p)
 		}
 	}
-	return h.freeMilli()
+	return n.freeMilli()
 }
 
 // loadMix computes shapes and arrivals from the mix.

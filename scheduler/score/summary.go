@@ -7,7 +7,7 @@ import (
 	"berth/gpu"
 )
 
-// summary is the part of a host's state that costs depend on. Similar hosts have equal
+// summary is the part of a node's state that costs depend on. Similar nodes have equal
 // summaries, so their cost is computed once. All devices count as devices of the first device's kind.
 type summary struct {
 	cpu, memory int64 // free
@@ -38,14 +38,14 @@ func (p *shape) wantsWholeGPUs() bool { return p.milli == gpu.MilliPerDevice }
 
 func (p *shape) acceptsKind(kind int16) bool { return p.count == 0 || p.kinds>>kind&1 == 1 }
 
-func (s *Scorer) summarize(h *Host) summary {
-	out := summary{cpu: h.CPUMilli, memory: h.MemoryMiB}
-	if len(h.Devices) > 0 {
-		out.kind = s.kindOf(h.Devices[0].Info)
+func (s *Scorer) summarize(n *Node) summary {
+	out := summary{cpu: n.CPUMilli, memory: n.MemoryMiB}
+	if len(n.Devices) > 0 {
+		out.kind = s.kindOf(n.Devices[0].Info)
 	}
 
-	for i := range h.Devices {
-		d := &h.Devices[i]
+	for i := range n.Devices {
+		d := &n.Devices[i]
 		if d.IsUsable {
 			out.devices++
 		}
@@ -61,69 +61,69 @@ func (s *Scorer) summarize(h *Host) summary {
 	return out
 }
 
-func (h *summary) fits(p *shape) bool {
+func (n *summary) fits(p *shape) bool {
 	switch {
-	case h.cpu < p.cpu || h.memory < p.memory || !p.acceptsKind(h.kind):
+	case n.cpu < p.cpu || n.memory < p.memory || !p.acceptsKind(n.kind):
 		return false
 	case p.count == 0:
 		return true
-	case p.wantsWholeGPUs() || h.idleDevices >= p.count:
-		return h.idleDevices >= p.count
+	case p.wantsWholeGPUs() || n.idleDevices >= p.count:
+		return n.idleDevices >= p.count
 	default:
-		missing := p.count - h.idleDevices // so many shares must fit on partly used GPUs
-		return p.count <= maxPartlyFree && h.partlyFree[missing-1] >= p.milli
+		missing := p.count - n.idleDevices // so many shares must fit on partly used GPUs
+		return p.count <= maxPartlyFree && n.partlyFree[missing-1] >= p.milli
 	}
 }
 
 // allocate takes what a shape asks for. A GPU fraction comes from the device with the least left
 // that still has enough, as the scheduler chooses it.
-func (h *summary) allocate(p *shape) {
-	h.cpu -= p.cpu
-	h.memory -= p.memory
+func (n *summary) allocate(p *shape) {
+	n.cpu -= p.cpu
+	n.memory -= p.memory
 	if p.wantsWholeGPUs() {
-		h.idleDevices -= p.count
+		n.idleDevices -= p.count
 		return
 	}
 	for range p.count {
-		h.allocateGPUFraction(p.milli)
+		n.allocateGPUFraction(p.milli)
 	}
 }
 
-func (h *summary) allocateGPUFraction(milli int16) {
+func (n *summary) allocateGPUFraction(milli int16) {
 	i := 0
-	for i < maxPartlyFree && h.partlyFree[i] >= milli {
+	for i < maxPartlyFree && n.partlyFree[i] >= milli {
 		i++
 	}
 
 	if i == 0 {
-		if h.idleDevices > 0 { // otherwise the GPU fraction comes from a device beyond maxPartlyFree
-			h.idleDevices--
-			h.addPartlyFree(gpu.MilliPerDevice - milli)
+		if n.idleDevices > 0 { // otherwise the GPU fraction comes from a device beyond maxPartlyFree
+			n.idleDevices--
+			n.addPartlyFree(gpu.MilliPerDevice - milli)
 		}
 		return
 	}
 
-	left := h.partlyFree[i-1] - milli
-	copy(h.partlyFree[i-1:], h.partlyFree[i:])
-	h.partlyFree[maxPartlyFree-1] = 0
-	h.addPartlyFree(left)
+	left := n.partlyFree[i-1] - milli
+	copy(n.partlyFree[i-1:], n.partlyFree[i:])
+	n.partlyFree[maxPartlyFree-1] = 0
+	n.addPartlyFree(left)
 }
 
-func (h *summary) addPartlyFree(free int16) {
+func (n *summary) addPartlyFree(free int16) {
 	i := maxPartlyFree
-	for i > 0 && h.partlyFree[i-1] < free {
+	for i > 0 && n.partlyFree[i-1] < free {
 		i--
 	}
 	if i < maxPartlyFree {
-		copy(h.partlyFree[i+1:], h.partlyFree[i:])
-		h.partlyFree[i] = free
+		copy(n.partlyFree[i+1:], n.partlyFree[i:])
+		n.partlyFree[i] = free
 	}
 }
 
 // freeMilli returns the free thousandths of all devices.
-func (h *summary) freeMilli() int {
-	sum := int(h.idleDevices) * gpu.MilliPerDevice
-	for _, milli := range h.partlyFree {
+func (n *summary) freeMilli() int {
+	sum := int(n.idleDevices) * gpu.MilliPerDevice
+	for _, milli := range n.partlyFree {
 		sum += int(milli)
 	}
 	return sum
@@ -132,8 +132,8 @@ func (h *summary) freeMilli() int {
 // onePlace is the unit of countPlaces: room for one run.
 const onePlace = 1 << 10
 
-// countPlaces returns how many runs of a shape with several GPUs fit on the host at once, times onePlace. A host that
-// lacks n free GPUs for one run counts as 1/2ⁿ of a run, so that the score rewards letting a host become empty.
+// countPlaces returns how many runs of a shape with several GPUs fit on the node at once, times onePlace. A node that
+// lacks n free GPUs for one run counts as 1/2ⁿ of a run, so that the score rewards letting a node become empty.
 func (h *summary) countPlaces(p *shape) int64 {
 	if h.fits(p) {
 		n := int64(h.idleDevices) * int64(gpu.MilliPerDevice/p.milli)

@@ -5,16 +5,16 @@ import (
 	"slices"
 )
 
-// maxSmallHost is the largest number of devices of a small host. Its tables fit the stack.
-const maxSmallHost = 8
+// maxSmallNode is the largest number of devices of a small node. Its tables fit the stack.
+const maxSmallNode = 8
 
-// smallHost chooses GPUs by two scores: the links (NVLink, PCIe) between the chosen GPUs, and the links between the
+// smallNode chooses GPUs by two scores: the links (NVLink, PCIe) between the chosen GPUs, and the links between the
 // GPUs that remain for the next run. A set of devices is a bit mask.
-type smallHost struct {
+type smallNode struct {
 	free        uint
 	runs        []uint                 // devices of each run, which come free together
-	linkScore   [1 << maxSmallHost]int // of each set
-	futureScore [1 << maxSmallHost]int // of each set: the score of its best pair plus its best four
+	linkScore   [1 << maxSmallNode]int // of each set
+	futureScore [1 << maxSmallNode]int // of each set: the score of its best pair plus its best four
 }
 
 const (
@@ -24,7 +24,7 @@ const (
 	stillRunningOdds = 4
 )
 
-func newSmallHost(h *Host) (s smallHost) {
+func newSmallNode(h *Node) (s smallNode) {
 	all := make([]int, len(h.Devices))
 	for i := range all {
 		all[i] = i
@@ -55,8 +55,8 @@ func newSmallHost(h *Host) (s smallHost) {
 
 // fillTables computes each set from sets with one device less. pairScore has the scores of
 // n devices.
-func (s *smallHost) fillTables(pairScore []int, n int) {
-	var bestPair, bestFour [1 << maxSmallHost]int
+func (s *smallNode) fillTables(pairScore []int, n int) {
+	var bestPair, bestFour [1 << maxSmallNode]int
 	for set := uint(1); set < 1<<n; set++ {
 		first := bits.TrailingZeros(set)
 		rest := set & (set - 1) // without the first device
@@ -79,7 +79,7 @@ func (s *smallHost) fillTables(pairScore []int, n int) {
 
 // choose returns the n free devices with the highest weighted sum of link score and future score, in ascending order.
 // Of equal sets, choose prefers the set whose remaining free devices have the best links.
-func (s *smallHost) choose(n int) []int {
+func (s *smallNode) choose(n int) []int {
 	chosen := uint(0)
 	highest := 0
 	restScore := 0
@@ -111,7 +111,7 @@ func (s *smallHost) choose(n int) []int {
 
 // expectedFuture returns the expected future score when the next run arrives, over all combinations of runs that have
 // ended by then. To stay an integer, the result is scaled by (stillRunningOdds+1)^len(runs).
-func (s *smallHost) expectedFuture(free uint, runs []uint) int {
+func (s *smallNode) expectedFuture(free uint, runs []uint) int {
 	if len(runs) == 0 {
 		return s.futureScore[free]
 	}

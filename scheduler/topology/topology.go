@@ -10,8 +10,8 @@ import (
 	"berth/gpu"
 )
 
-// Host describes the GPUs of a host. All slices and results have indexes of Devices.
-type Host struct {
+// Node describes the GPUs of a node. All slices and results have indexes of Devices.
+type Node struct {
 	Devices []gpu.Device
 	Links   []gpu.Link
 	Free    []int // devices that the run can have, in ascending order
@@ -26,10 +26,10 @@ const maxExhaustiveDevices = 16
 
 // ChooseWhole returns the n free devices that a run for whole GPUs gets, in ascending
 // order. n must be less than len(h.Free).
-func (h *Host) ChooseWhole(n int) []int {
+func (h *Node) ChooseWhole(n int) []int {
 	// A device with a Parent is a MIG slice.
-	if len(h.Devices) <= maxSmallHost && !slices.ContainsFunc(h.Devices, func(d gpu.Device) bool { return d.Parent != "" }) {
-		small := newSmallHost(h)
+	if len(h.Devices) <= maxSmallNode && !slices.ContainsFunc(h.Devices, func(d gpu.Device) bool { return d.Parent != "" }) {
+		small := newSmallNode(h)
 		return small.choose(n)
 	}
 
@@ -46,7 +46,7 @@ func (h *Host) ChooseWhole(n int) []int {
 // ChooseForGPUFraction returns the n free devices that a run for a fraction of a GPU gets, in
 // ascending order: the devices with the least free capacity, then the devices with the worst
 // links.
-func (h *Host) ChooseForGPUFraction(n int) []int {
+func (h *Node) ChooseForGPUFraction(n int) []int {
 	l := newLinks(h, h.Free)
 	positions := make([]int, len(h.Free))
 	held := make([]int, len(h.Free))
@@ -60,7 +60,7 @@ func (h *Host) ChooseForGPUFraction(n int) []int {
 	return l.devicesAt(positions[:n])
 }
 
-// links has the link scores between some devices of a host. A position is an index into links.devices.
+// links has the link scores between some devices of a node. A position is an index into links.devices.
 type links struct {
 	devices     []int
 	pairScore   []int // of positions a and b at a*len(devices)+b, in 1/scoreUnit
@@ -68,10 +68,10 @@ type links struct {
 }
 
 // scoreUnit is the factor for [gpu.Link.Score]. The much smaller alignmentScore is added to the product, so it only
-// breaks ties between sets with equal links, as on hosts with an NVSwitch.
+// breaks ties between sets with equal links, as on nodes with an NVSwitch.
 const scoreUnit = 10_000
 
-func newLinks(h *Host, devices []int) *links {
+func newLinks(h *Node, devices []int) *links {
 	n := len(devices)
 	l := &links{devices: devices, pairScore: make([]int, n*n), deviceScore: make([]int, n)}
 	position := make(map[string]int, n)

@@ -98,7 +98,7 @@ func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
 		endBy(o.NeedsUntil)
 	}
 
-	earliestStop := now.Add(model.ReclaimWarningTime + o.StopGrace)
+	earliestStop := now.Add(model.PreemptWarningTime + o.StopGrace)
 	for _, b := range c.Bookings {
 		if b.Covers(now) && b.Covers(earliestStop) && b.IsHeldBy(o) {
 			endBy(b.Until)

@@ -63,16 +63,16 @@ func TestChoiceStopsLittleWork(t *testing.T) {
 		{"a a b c", 5, "defgh"},
 		{"a a b c", 7, "bcdefgh"}, // two shares use GPU a
 	} {
-		host := FreeHost{Stops: map[string]Stop{}}
+		node := FreeNode{Stops: map[string]Stop{}}
 		for _, uuid := range strings.Split("abcdefgh", "") {
-			host.GPUs = append(host.GPUs, FreeGPU{UUID: uuid})
+			node.GPUs = append(node.GPUs, FreeGPU{UUID: uuid})
 		}
 		for i, gpus := range strings.Fields(test.runs) {
 			run := strings.Repeat("r", i+1)
-			host.Runs = append(host.Runs, Occupant{Run: run, GPUs: strings.Split(gpus, "")})
-			host.Stops[run] = Stop{run, int64(len(gpus))}
+			node.Runs = append(node.Runs, Occupant{Run: run, GPUs: strings.Split(gpus, "")})
+			node.Stops[run] = Stop{run, int64(len(gpus))}
 		}
-		got := ChooseGPUs(booking("anna", 2, 4).Reservation, []FreeHost{host}, test.count, noon)
+		got := ChooseGPUs(booking("anna", 2, 4).Reservation, []FreeNode{node}, test.count, noon)
 		if slices.Sort(got); strings.Join(got, "") != test.want {
 			t.Errorf("%d GPUs beside the runs %s: %v, want %s", test.count, test.runs, got, test.want)
 		}
@@ -80,10 +80,10 @@ func TestChoiceStopsLittleWork(t *testing.T) {
 }
 
 func TestPreferredGPUsCountOnlyIfEnoughAreFree(t *testing.T) {
-	hosts := []FreeHost{{GPUs: []FreeGPU{{UUID: "a"}, {UUID: "b"}}}, {GPUs: []FreeGPU{{UUID: "c"}, {UUID: "d"}, {UUID: "e"}}}}
+	nodes := []FreeNode{{GPUs: []FreeGPU{{UUID: "a"}, {UUID: "b"}}}, {GPUs: []FreeGPU{{UUID: "c"}, {UUID: "d"}, {UUID: "e"}}}}
 	for count, want := range map[int]string{2: "de", 3: "abcde"} {
 		got := ""
-		for _, h := range PreferGPUs(hosts, []string{"e", "d", "d", "taken"}, count) {
+		for _, h := range PreferGPUs(nodes, []string{"e", "d", "d", "taken"}, count) {
 			for _, g := range h.GPUs {
 				got += g.UUID
 			}

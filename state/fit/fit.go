@@ -148,8 +148,8 @@ func DeviceStatus(d *gpu.Device) Problems {
 func IsMultiGPU(r *model.Resources, isGangRank bool) bool { return r.GPUCount > 1 || isGangRank }
 
 // IsKeptOff reports whether a fault with the severity [gpu.SingleGPUOnly] keeps a run off a device.
-func IsKeptOff(d *gpu.Device, run *model.Run, host model.FaultPolicy) bool {
-	return d.IsSingleGPUOnly() && IsMultiGPU(&run.Resources, run.Group != "") && !host.AcceptsFaults(run.Spec.OnFault)
+func IsKeptOff(d *gpu.Device, run *model.Run, node model.FaultPolicy) bool {
+	return d.IsSingleGPUOnly() && IsMultiGPU(&run.Resources, run.Group != "") && !node.AcceptsFaults(run.Spec.OnFault)
 }
 
 // Check returns the problems that keep a run from holding a share of the device. milli is the

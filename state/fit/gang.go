@@ -8,26 +8,26 @@ import (
 	"berth/model"
 )
 
-// GangHost has the properties of a node that decide whether the node can exchange the packets of gangs.
-type GangHost struct {
+// GangNode has the properties of a node that decide whether the node can exchange the packets of gangs.
+type GangNode struct {
 	ID, Name, Address string
 	FailedPaths       []model.FailedPath
 }
 
-// GangHostOf returns the GangHost of a node.
-func GangHostOf(n *model.Node) GangHost {
-	return GangHost{ID: n.ID, Name: n.Name, Address: n.Facts.GangAddress, FailedPaths: n.FailedPaths}
+// GangNodeOf returns the GangNode of a node.
+func GangNodeOf(n *model.Node) GangNode {
+	return GangNode{ID: n.ID, Name: n.Name, Address: n.Facts.GangAddress, FailedPaths: n.FailedPaths}
 }
 
 // HasAddress reports whether other nodes can send the packets of gangs to the host.
-func (h *GangHost) HasAddress() bool {
+func (h *GangNode) HasAddress() bool {
 	_, ok := model.ParseGangAddress(h.Address)
 	return ok
 }
 
 // failedPath returns the stored failure of the network path to a peer. The result is the zero value if no failure is
 // stored for the present address of the peer.
-func (h *GangHost) failedPath(peer *GangHost) model.FailedPath {
+func (h *GangNode) failedPath(peer *GangNode) model.FailedPath {
 	for _, p := range h.FailedPaths {
 		if p.Node == peer.ID && p.Address == peer.Address {
 			return p
@@ -39,16 +39,16 @@ func (h *GangHost) failedPath(peer *GangHost) model.FailedPath {
 // GangConflict is a pair of hosts that can't both have ranks of one gang. A is the more probable cause: the host
 // without an address, or else the host with more failed paths.
 type GangConflict struct {
-	A, B    GangHost
+	A, B    GangNode
 	Message string
 }
 
 // FindGangConflict returns the first conflict among the hosts of a gang's ranks; nil: there is none.
-func FindGangConflict(hosts []GangHost, now time.Time) *GangConflict {
-	for i := range hosts {
+func FindGangConflict(nodes []GangNode, now time.Time) *GangConflict {
+	for i := range nodes {
 		for j := range i {
-			a := &hosts[j]
-			b := &hosts[i]
+			a := &nodes[j]
+			b := &nodes[i]
 			if a.ID == b.ID {
 				continue
 			}
@@ -64,7 +64,7 @@ func FindGangConflict(hosts []GangHost, now time.Time) *GangConflict {
 	return nil
 }
 
-func checkGangPath(a, b *GangHost, now time.Time) string {
+func checkGangPath(a, b *GangNode, now time.Time) string {
 	path := a.failedPath(b)
 	avoided := path.Until.After(now) && b.failedPath(a).Until.After(now)
 

@@ -133,10 +133,10 @@ func (p GPUPart) UsedBy(granted *model.Resources) Capacity {
 	return p.defaults(granted).Min(CapacityOf(granted))
 }
 
-// MayReclaimFrom reports whether a run may stop all victims to get its guaranteed GPUs. A run that needs only the part of
+// CanPreemptFrom reports whether a run may stop all victims to get its guaranteed GPUs. A run that needs only the part of
 // its GPUs may stop all runs that have taken this part. For a larger run, the GPUs limit the number of victims: otherwise a
 // request for one GPU and all cores would empty a host.
-func (p GPUPart) MayReclaimFrom(r *model.Resources, victims []*model.Run) bool {
+func (p GPUPart) CanPreemptFrom(r *model.Resources, victims []*model.Run) bool {
 	granted := p.Grant(*r)
 	return p.GPUs > 0 && p.UsedBy(&granted) == CapacityOf(&granted) || r.MayStopAll(victims)
 }

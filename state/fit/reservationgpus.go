@@ -14,30 +14,30 @@ import (
 
 // ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. ChooseGPUs
 // takes as few hosts as possible, and then the GPUs with the lowest cost (choiceCost).
-func ChooseGPUs(r *model.Reservation, hosts []FreeHost, count int, now time.Time) (uuids []string) {
+func ChooseGPUs(r *model.Reservation, nodes []FreeNode, count int, now time.Time) (uuids []string) {
 	var stopped stops
-	for hosts = slices.Clone(hosts); len(uuids) < count && len(hosts) > 0; {
+	for nodes = slices.Clone(nodes); len(uuids) < count && len(nodes) > 0; {
 		best := 0
 		bestChoice := choice{}
-		for i := range hosts {
-			n := min(count-len(uuids), len(hosts[i].GPUs))
+		for i := range nodes {
+			n := min(count-len(uuids), len(nodes[i].GPUs))
 			if n < len(bestChoice.uuids) {
 				continue
 			}
-			if c := hosts[i].choose(r, n, stopped, now); n > len(bestChoice.uuids) || c.cost.compare(bestChoice.cost) < 0 {
+			if c := nodes[i].choose(r, n, stopped, now); n > len(bestChoice.uuids) || c.cost.compare(bestChoice.cost) < 0 {
 				best = i
 				bestChoice = c
 			}
 		}
-		uuids, stopped, hosts = append(uuids, bestChoice.uuids...), stopped.with(bestChoice.stops), slices.Delete(hosts, best, best+1)
+		uuids, stopped, nodes = append(uuids, bestChoice.uuids...), stopped.with(bestChoice.stops), slices.Delete(nodes, best, best+1)
 	}
 	return uuids
 }
 
 // PreferGPUs returns the hosts with only the preferred GPUs, or the unchanged hosts if fewer than count of these GPUs are free.
-func PreferGPUs(hosts []FreeHost, preferred []string, count int) []FreeHost {
-	var narrowed []FreeHost
-	for _, h := range hosts {
+func PreferGPUs(nodes []FreeNode, preferred []string, count int) []FreeNode {
+	var narrowed []FreeNode
+	for _, h := range nodes {
 		h.GPUs = slices.DeleteFunc(slices.Clone(h.GPUs), func(g FreeGPU) bool { return !slices.Contains(preferred, g.UUID) })
 		count -= len(h.GPUs)
 		if len(h.GPUs) > 0 {
@@ -46,13 +46,13 @@ func PreferGPUs(hosts []FreeHost, preferred []string, count int) []FreeHost {
 	}
 
 	if count > 0 {
-		return hosts
+		return nodes
 	}
 	return narrowed
 }
 
-// FreeHost is a node with GPUs that a reservation could get.
-type FreeHost struct {
+// FreeNode is a node with GPUs that a reservation could get.
+type FreeNode struct {
 	Calendar                 // without the reservation
 	GPUs     []FreeGPU       // usable, of the right type, and in no reservation at the same time
 	IsAway   bool            // the node has just become unreachable or not ready
@@ -120,7 +120,7 @@ type choice struct {
 }
 
 // choose returns n GPUs of the host. The stops that the GPUs of other hosts need already cost nothing more.
-func (h *FreeHost) choose(r *model.Reservation, n int, stopped stops, now time.Time) (c choice) {
+func (h *FreeNode) choose(r *model.Reservation, n int, stopped stops, now time.Time) (c choice) {
 	var options []gpuOption
 	for _, g := range h.GPUs {
 		options = append(options, h.newOption(r, g, now))
@@ -130,26 +130,26 @@ func (h *FreeHost) choose(r *model.Reservation, n int, stopped stops, now time.T
 		return cmp.Or(compareBools(len(a.inTheWay) > 0, len(b.inTheWay) > 0), a.cost.compare(b.cost))
 	})
 
-	host := &model.ReservedHost{}
+	node := &model.ReservedHost{}
 	for _, o := range freedBy(options, chooseStops(options, stopped, n))[:n] {
 		c.cost = c.cost.plus(o.cost)
-		host.GPUs = append(host.GPUs, o.UUID)
-		host.CPUMilli += o.Portion.CPUMilli
-		host.MemoryMiB += o.Portion.MemoryMiB
+		node.GPUs = append(node.GPUs, o.UUID)
+		node.CPUMilli += o.Portion.CPUMilli
+		node.MemoryMiB += o.Portion.MemoryMiB
 	}
 
 	with := h.Calendar
-	with.Bookings = append(slices.Clone(with.Bookings), Booking{r, host})
+	with.Bookings = append(slices.Clone(with.Bookings), Booking{r, node})
 	SortBookings(with.Bookings)
 
 	// The reserved cores and memory can need further stops.
-	c.uuids, c.stops = host.GPUs, h.stopsFor(&with, now).without(h.stopsFor(&h.Calendar, now)).without(stopped)
+	c.uuids, c.stops = node.GPUs, h.stopsFor(&with, now).without(h.stopsFor(&h.Calendar, now)).without(stopped)
 	c.cost.away, c.cost.lostWork = h.IsAway, c.stops.lostWork()
 	return c
 }
 
 // stopsFor returns the stops that the reservations of a calendar of the host need.
-func (h *FreeHost) stopsFor(c *Calendar, now time.Time) (all stops) {
+func (h *FreeNode) stopsFor(c *Calendar, now time.Time) (all stops) {
 	for _, d := range c.Displacements(now) {
 		all = all.with(stops{h.Stops[d.Run]})
 	}
@@ -161,7 +161,7 @@ func SortBookings(all []Booking) {
 	slices.SortStableFunc(all, func(a, b Booking) int { return a.From.Compare(b.From) })
 }
 
-func (h *FreeHost) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpuOption {
+func (h *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpuOption {
 	o := gpuOption{FreeGPU: g}
 	start := latest(r.From, now)
 	busyUntil := now
@@ -188,7 +188,7 @@ func (h *FreeHost) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 	}
 
 	o.cost.idle = max(0, start.Sub(busyUntil))
-	if !slices.ContainsFunc(r.Hosts, func(host model.ReservedHost) bool { return slices.Contains(host.GPUs, g.UUID) }) {
+	if !slices.ContainsFunc(r.Hosts, func(node model.ReservedHost) bool { return slices.Contains(node.GPUs, g.UUID) }) {
 		o.cost.added = 1
 	}
 	return o

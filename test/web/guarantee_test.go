@@ -30,7 +30,7 @@ func TestBorrowedGPUs(t *testing.T) {
 	p.do("the warning", browser.SeeText("another workspace's guarantee; files are kept"))
 	d.Kill()
 	d.Up()
-	stopped := d.WaitStatus("nb", model.StatusStopped, model.ReasonReclaimed)
+	stopped := d.WaitStatus("nb", model.StatusStopped, model.ReasonGPUsReclaimed)
 	if !strings.Contains(stopped.Message, "berth start nb") {
 		t.Errorf("the message of the notebook: %s", stopped.Message)
 	}

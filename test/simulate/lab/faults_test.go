@@ -16,7 +16,7 @@ var formerFaults = []struct{ name, violation, file, old, new string }{
 		"case r.IsOfSameJob(waiting) ||", `case planted == "no bound" || r.IsOfSameJob(waiting) ||`},
 	{"own sweep", "own sweep blocks a notebook", "state/workspace_limit_concurrency.go",
 		`(!isOwnJob(r) || hasWaitingJobs || r.Array != "")`, `(!isOwnJob(r) || planted != "own sweep" && (hasWaitingJobs || r.Array != ""))`},
-	{"fewest runs", "a guarantee takes too much", "scheduler/reclaim_victims.go",
+	{"fewest runs", "a guarantee takes too much", "scheduler/preempt_victims.go",
 		"c.work += work", `if planted == "fewest runs" { work = 1 }; c.work += work`},
 	{"no warning", "stopped without a warning", "state/run_warning.go",
 		`t.addEventOf("run.ends_soon", n, w.Reason, message)`, `if planted != "no warning" { t.addEventOf("run.ends_soon", n, w.Reason, message) }`},

@@ -18,7 +18,7 @@ const (
 	reservedPlace     = "reserved place"
 	ownLargerRun      = "place for a larger run of the same user"
 	roomUnderLimit    = "room under a GPU limit"
-	reclaim           = "reclaim of lent GPUs"
+	preempt           = "reclaim of lent GPUs"
 	keptPlace         = "kept place of a restart"
 	diskElsewhere     = "wait for the node with the disk"
 	failedPlace       = "retry avoids the place of its failure"
@@ -149,7 +149,7 @@ func (l *lab) findOtherWait(w *waitingRun) string {
 	case len(l.View().KeptPlaces(l.now)) > 0:
 		return keptPlace
 	case slices.ContainsFunc(l.queue.runs, func(o *waitingRun) bool { return o.Reason == model.ReasonWaitingForBorrowedGPUs }):
-		return reclaim
+		return preempt
 	}
 	return ""
 }

@@ -184,7 +184,7 @@ func (l *lab) nextWakeUp() time.Time {
 
 	consider(l.agenda[0].at)
 	consider(l.tickAt)
-	consider(state.NextReclaimEnd(l.View(), l.now))
+	consider(state.NextPreemptionEnd(l.View(), l.now))
 	if l.idle.needsRounds {
 		consider(l.now.Truncate(time.Minute).Add(time.Minute))
 	}

@@ -337,7 +337,7 @@ func (l *lab) noteEnd(c *container, reason string) {
 	if reason != model.ReasonExited && c.run.StoppedBy == "" && !t.job.deleted {
 		stops := l.result.Stops[reason]
 		l.result.Stops[reason] = Stops{stops.Runs + 1, stops.LostGPUHours + lost}
-		t.hasMadeRoom = t.hasMadeRoom || reason == model.ReasonReclaimed || reason == model.ReasonReserved
+		t.hasMadeRoom = t.hasMadeRoom || reason == model.ReasonGPUsReclaimed || reason == model.ReasonReserved
 		l.checkQuickStop(c)
 	}
 	delete(l.promises.told, c.run.ID)

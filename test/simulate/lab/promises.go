@@ -175,10 +175,10 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 // choice is only a near miss if a rival may need that host: a run with an older right, or one that the round places there.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool {
-		return p.Suggestion.Kind != state.SuggestMakeRoom || p.Suggestion.Ground == model.GroundPreemption
+		return p.Suggestion.Kind != state.SuggestMakeRoom || p.Suggestion.PreemptReason == model.PreemptForPriority
 	})
 
-	if len(claims) != 1 || claims[0].Suggestion.Ground != model.GroundGuarantee {
+	if len(claims) != 1 || claims[0].Suggestion.PreemptReason != model.PreemptForGuarantee {
 		return
 	}
 
@@ -189,7 +189,7 @@ func (l *lab) checkVictims(placements []state.Placement) {
 		victims = append(victims, view.Run(id))
 	}
 
-	isWarned := func(r *model.Run) bool { return r.Warnings.Of(model.ReasonReclaimed) != nil }
+	isWarned := func(r *model.Run) bool { return r.Warnings.Of(model.ReasonGPUsReclaimed) != nil }
 	if run.Attempt > 1 || len(victims) == 0 || slices.ContainsFunc(l.hosts, func(h *host) bool { return slices.ContainsFunc(h.runs, isWarned) }) {
 		return
 	}
@@ -217,7 +217,7 @@ func (l *lab) checkVictims(placements []state.Placement) {
 // is the number of GPUs there that still look free, but that the same round gives to other runs.
 func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, taken int) bool {
 	gpus, work := l.costOfStop(victims)
-	borrowed := slices.DeleteFunc(slices.Clone(l.hosts[host].runs), func(r *model.Run) bool { return !r.IsReclaimableBy(run.Workspace) })
+	borrowed := slices.DeleteFunc(slices.Clone(l.hosts[host].runs), func(r *model.Run) bool { return !r.MustYieldGPUsTo(run.Workspace) })
 	for set := 1; set < 1<<len(borrowed); set++ {
 		var others []*model.Run
 		for bit, r := range borrowed {

@@ -1,0 +1,121 @@
+package devices
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"berth/agent/samples"
+	"berth/gpu"
+	"berth/internal/message"
+	"berth/model"
+)
+
+// This file measures the runs whose GPU memory is limited, by a GPU fraction or by unified memory. See
+// model/gpu_memory_limit.go for the rules.
+
+// CheckOveruse measures the runs, and reports those that are over a limit or still have the cluster's warning.
+func (m *Manager) CheckOveruse(ctx context.Context) {
+	inventory := m.inventory.Load()
+	if inventory == nil || len(m.limitedRuns(inventory)) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, samples.Interval)
+	defer cancel()
+	if processes, err := m.cfg.GPU.Processes(ctx); err == nil { // FindForeignUse logs the errors of this call
+		m.reportOveruse(ctx, inventory, processes)
+	}
+}
+
+// limitedRuns returns the runs whose GPU memory is limited.
+func (m *Manager) limitedRuns(inventory *gpu.Inventory) []*model.Assignment {
+	return slices.DeleteFunc(m.host.Runs.WithGPUs(), func(a *model.Assignment) bool {
+		return !a.Resources.IsShared() && !firstGPUOf(inventory, a).UnifiedMemory
+	})
+}
+
+// firstGPUOf returns an empty description if the GPU is gone.
+func firstGPUOf(inventory *gpu.Inventory, a *model.Assignment) *gpu.Info {
+	if i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == a.Devices[0].UUID }); i >= 0 {
+		return &inventory.Devices[i]
+	}
+	return &gpu.Info{}
+}
+
+// reportOveruse is CheckOveruse for a list of processes. It returns the runs that are above their fraction.
+func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process) (overFraction []*model.Assignment) {
+	all := m.limitedRuns(inventory)
+	list := []model.RunGPUMemory{}
+	usedMiB, isIncomplete := m.sumMemoryByRun(all, processes)
+	for _, a := range all {
+		d := firstGPUOf(inventory, a)
+		used := model.RunGPUMemory{Run: a.Run, Epoch: a.Epoch, UsedMiB: usedMiB[a]}
+		if d.UnifiedMemory {
+			usage, err := m.host.Runtime.Usage(ctx, a.Run)
+			used.ContainerMiB = usage.Memory >> 20
+			isIncomplete[a] = isIncomplete[a] || err != nil
+		}
+
+		warning := used.Check(a.Name, a.Resources.MemoryMiB, a.Devices[0], d)
+		if warning == nil && isIncomplete[a] {
+			continue
+		}
+
+		used.OveruseMS = m.host.Runs.CountOveruse(a.Run, warning)
+		if warning != nil || model.Warnings(a.Warnings).OfOveruse() != nil {
+			list = append(list, used)
+		}
+		if warning != nil && warning.Reason == model.ReasonOverGPUFraction {
+			overFraction = append(overFraction, a)
+		}
+	}
+
+	if len(list) > 0 {
+		m.host.Reports.Add(model.Report{GPUMemory: &list})
+	}
+	return overFraction
+}
+
+// sumMemoryByRun returns the memory that the processes of runs use on their GPUs. A sum is incomplete if the driver
+// doesn't know the size of a process.
+func (m *Manager) sumMemoryByRun(all []*model.Assignment, processes []gpu.Process) (usedMiB map[*model.Assignment]int64, isIncomplete map[*model.Assignment]bool) {
+	usedMiB = map[*model.Assignment]int64{}
+	isIncomplete = map[*model.Assignment]bool{}
+	for _, p := range processes {
+		process, _ := m.cfg.ProcessOf(p.PID)
+		if a := findRunOf(process.Cgroup, all); a != nil && a.HasDevice(p.UUID) {
+			usedMiB[a] += p.UsedMiB
+			isIncomplete[a] = isIncomplete[a] || p.UsedMiB <= 0
+		}
+	}
+	return usedMiB, isIncomplete
+}
+
+// findRunOf returns the run whose id comes first in the path of a cgroup; nil: none. A later part of the path may be a
+// name that a program in the container has chosen.
+func findRunOf(cgroup string, all []*model.Assignment) (run *model.Assignment) {
+	for _, a := range all {
+		if before, _, found := strings.Cut(cgroup, a.Run); found {
+			run = a
+			cgroup = before
+		}
+	}
+	return run
+}
+
+// findTakenFraction returns a fault if another run on the GPU of a new run is above its fraction.
+func (m *Manager) findTakenFraction(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process, assignment *model.Assignment) gpu.Fault {
+	if !assignment.Resources.IsShared() || len(processes) == 0 {
+		return gpu.Fault{}
+	}
+
+	for _, a := range m.reportOveruse(ctx, inventory, processes) {
+		if a.Run != assignment.Run && assignment.HasDevice(a.Devices[0].UUID) {
+			return gpu.Fault{
+				Reason: model.ReasonGPUMemoryTaken,
+				Text:   message.New("another run on the same GPU is using more memory than its fraction allows"),
+			}
+		}
+	}
+	return gpu.Fault{}
+}

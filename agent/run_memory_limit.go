@@ -1,0 +1,54 @@
+package agent
+
+import (
+	"time"
+
+	"berth/internal/retry"
+	"berth/model"
+)
+
+// overuse is the node's own count of a run's time over a limit on GPU memory. With it, a node that is cut off warns and
+// stops the run just as the cluster would.
+type overuse struct {
+	model.Overuse
+	warning *model.Warning // nil: within the limits
+}
+
+// CountOveruse implements devices.Runs.
+func (r hostRuns) CountOveruse(run string, warning *model.Warning) (totalMS int64) {
+	r.agent.mu.Lock()
+	defer r.agent.mu.Unlock()
+
+	w := r.agent.runners[run]
+	if w == nil || warning == nil && w.overuse.warning == nil {
+		return 0
+	}
+
+	now := time.Now()
+	w.overuse = overuse{w.overuse.Advance(w.overuse.warning != nil, now), warning}
+	if warning != nil {
+		warning.EndsAt = now.Add(w.overuse.Left()).UTC().Truncate(time.Second)
+	}
+
+	retry.Notify(w.wake)
+	return w.overuse.TotalMS
+}
+
+// enforceOveruse adds the node's warning to the input, unless the cluster's has arrived, and ends a run whose time is up.
+// The caller holds Agent.mu.
+func (r *runner) enforceOveruse(in *input) {
+	warning := r.overuse.warning
+	if warning == nil || in.assignment == nil || !in.isRunning() {
+		return
+	}
+
+	if warnings := model.Warnings(in.assignment.Warnings); warnings.OfOveruse() == nil {
+		in.assignment = new(*in.assignment)
+		in.assignment.Warnings = warnings.With(*warning)
+	}
+
+	if r.overuse.Left() == 0 && !in.mustStop() {
+		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, warning.Reason, warning.Message)
+		in.progress.end = r.progress.end
+	}
+}

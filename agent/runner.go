@@ -1,0 +1,309 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"berth/internal/retry"
+	"berth/model"
+	"berth/model/redact"
+	"berth/runtime"
+)
+
+// runner manages one run, or one container without a run. Each runner has its own goroutine, so that a slow runtime call
+// delays no other run. It is a part of the agent, not a worker node.
+type runner struct {
+	agent       *Agent
+	run         string
+	wake        chan struct{}
+	exitResults chan exitResult
+	doneTasks   chan *task
+
+	// Guarded by Agent.mu.
+	ordersChanged     bool                    // new orders from the cluster, or a released lock: skip the back-off
+	stateContradicted bool                    // the runtime lists another state than containerState
+	containerState    runtime.State           // empty: no container
+	hasRun            bool                    // the container is or was running
+	logComplete       bool                    // the container has exited, and its log writer is done
+	waitsForLock      bool                    // another run or task holds a lock that this run needs
+	stopping          bool                    // the cluster or this agent has decided to stop the run
+	secrets           map[string]model.Secret // kept here because the assignment drops them once the run is running
+	reportedEnd       *model.RunReport
+	gangStop          *model.RunReport // set by stopEndedGangs
+	process           processInfo
+	startup           startup
+	overuse           overuse
+	programErrorAt    time.Duration // latest reported error of a program, on the boot clock; 0: none
+
+	// Used by the loop only.
+	container       *runtime.Container
+	lastAssignment  *model.Assignment // kept after the assignment is gone; may be nil
+	containerStale  bool              // the container must be inspected
+	progress        progress
+	failures        int // in a row
+	createFailures  int
+	inspectFailures int           // in a row
+	wasAdopted      bool          // this agent has started the container, or has found it running
+	inspectAt       time.Duration // end of the back-off of Inspect
+	pulledBytes     int64         // the furthest that a failed pull got
+	failingSince    time.Duration // first of the current failures before a start; 0: none
+	prepareTask     *task         // pulls the image, or prepares the resources
+	probeTask       *task
+	stopAPI         func() // nil: the container has no API
+}
+
+// exitResult is the result of the runtime's Wait.
+type exitResult struct {
+	exit runtime.Exit
+	err  error
+}
+
+// runLoop executes actions until the run is gone or ctx ends. Its error is fatal to
+// the agent.
+func (r *runner) runLoop(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx) // ends the goroutine of watchExit
+	defer cancel()
+	defer r.agent.turns.leave(r)
+
+	for ctx.Err() == nil {
+		in := r.observe(ctx)
+		next := step(in)
+		// Only a limited number of runs may start at the same time. The others wait for their turn.
+		if ok, askAgain := r.hasTurn(next.do, &in); !ok {
+			r.wait(ctx, askAgain)
+			continue
+		}
+
+		switch next.do {
+		case doNothing:
+			r.wait(ctx, next.until)
+		case doForget:
+			if r.agent.retireRunner(r) {
+				return nil
+			}
+		default:
+			if err := r.execute(ctx, next, in); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// observe inspects the container if necessary and returns the next input of step.
+func (r *runner) observe(ctx context.Context) input {
+	a := r.agent
+	a.mu.Lock()
+	assignment := a.view.assignments[r.run]
+	if r.ordersChanged {
+		r.progress.retryAt = 0
+		r.failures = 0
+	}
+
+	r.containerStale = r.containerStale || r.stateContradicted
+	r.ordersChanged = false
+	r.stateContradicted = false
+	if assignment != nil {
+		r.rememberSecrets(assignment)
+	}
+	if r.containerState == runtime.StateRunning {
+		r.progress.end = cmp.Or(r.progress.end, r.gangStop)
+	}
+	a.mu.Unlock()
+
+	if r.containerStale && a.cfg.Boottime() >= r.inspectAt {
+		r.inspect(ctx)
+	}
+
+	// An orphan is a container without a run in the cluster. With an assignment, the container is no orphan any more.
+	if assignment != nil && r.progress.orphanReason != "" {
+		r.progress.orphanReason = ""
+		a.setOrphan(r.run, nil)
+	}
+
+	r.publishProcess()
+	in := r.input()
+	r.lastAssignment = cmp.Or(in.assignment, r.lastAssignment)
+	r.noteStopOrder(&in)
+	r.abortTasks(&in)
+	r.updateAPI(ctx, &in)
+	r.reportMovedAddress(&in)
+
+	a.mu.Lock()
+	r.enforceOveruse(&in)
+	r.stopping = in.assignment != nil && in.mustStop()
+	r.startup.counting = in.isStartingUp()
+	a.mu.Unlock()
+
+	if in.isRunning() && (in.assignment == nil || in.mustStop()) {
+		a.transfers.EndBackup(r.progress.mountedDisk) // a paused container couldn't handle its SIGTERM
+	}
+	return in
+}
+
+// input returns the input of step from what is known now.
+func (r *runner) input() input {
+	a := r.agent
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return input{
+		assignment:     a.view.assignments[r.run],
+		container:      r.container,
+		clusterID:      a.view.clusterID,
+		killOrphan:     slices.Contains(a.view.orphansToKill, r.run),
+		bootID:         a.cfg.BootID,
+		containerStale: r.containerStale,
+		preparing:      r.prepareTask != nil,
+		probing:        r.probeTask != nil,
+		openRequests:   a.OpenRequests(r.run),
+		progress:       r.progress,
+		now:            a.cfg.Boottime(),
+	}
+}
+
+// rememberSecrets stores the secrets of an assignment for redact.
+func (r *runner) rememberSecrets(a *model.Assignment) {
+	if len(a.Secrets) == 0 && a.Login == nil {
+		return
+	}
+	secrets := map[string]model.Secret{}
+	maps.Copy(secrets, a.Secrets)
+	if a.Login != nil {
+		secrets["registry password"] = a.Login.Password // the space keeps this key apart from names of variables
+	}
+	r.secrets = secrets
+}
+
+// redact removes the secrets of the run from an error. Runtimes quote the
+// environment of a container that can't start, so every reported or logged runtime
+// error must be redacted.
+func (r *runner) redact(err error) error { return redact.Error(err, r.secrets) }
+
+// inspect reads the container from the runtime. After a failure the container stays
+// stale until the next try.
+func (r *runner) inspect(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+
+	c, err := r.agent.cfg.Runtime.Inspect(ctx, r.run)
+	switch {
+	case errors.Is(err, runtime.ErrNotFound):
+		r.setContainer(nil)
+	case err != nil:
+		r.inspectFailures++
+		r.inspectAt = r.agent.cfg.Boottime() + retry.Backoff(r.inspectFailures)
+		r.logFailure("inspect container", err)
+		return
+	default:
+		r.setContainer(&c)
+	}
+
+	r.containerStale = false
+	r.inspectFailures = 0
+	r.inspectAt = 0
+}
+
+// setContainer stores the state of the container. Without a container, the progress
+// that belongs to a container is reset.
+func (r *runner) setContainer(c *runtime.Container) {
+	p := &r.progress
+	if c == nil || c.State == runtime.StateExited && (r.container == nil || r.container.State != c.State) {
+		// The guard, a separate process that ends runs at their deadlines, may have ended this run: ask it again.
+		p.guard.queried = false
+	}
+
+	r.container = c
+	state := runtime.State("")
+	if c == nil {
+		p.devicesReserved = false
+		p.exitWatched = false
+		p.stop = stopProgress{}
+		p.guard.killedBeforeStart = false
+		p.hasReachedGang = false
+	} else {
+		state = c.State
+		if state == runtime.StateExited && c.Exit.Known {
+			p.exitedMS = r.toBootClock(c.Exit.At).Milliseconds()
+		}
+		p.networkAttached, p.mountedDisk = true, r.agent.adoptResources(c)
+	}
+
+	r.agent.mu.Lock()
+	r.containerState = state
+	r.logComplete = r.logComplete && state == runtime.StateExited
+	r.hasRun = r.hasRun || state == runtime.StateRunning || state == runtime.StateExited
+	r.agent.mu.Unlock()
+	r.agent.disk.Wake()
+}
+
+// wait returns when something has changed, when the container must be inspected, or
+// when the boot clock reaches until (0: never).
+func (r *runner) wait(ctx context.Context, until time.Duration) {
+	var due <-chan time.Time
+	if until = earliest(until, r.inspectAt); until != 0 {
+		due = time.After(until - r.agent.cfg.Boottime())
+	}
+
+	select {
+	case <-ctx.Done():
+	case <-r.wake:
+	case <-due:
+	case end := <-r.exitResults:
+		r.handleExit(end)
+	case done := <-r.doneTasks:
+		r.finishTask(done)
+	}
+}
+
+func (r *runner) handleExit(end exitResult) {
+	r.progress.exitWatched = false
+	if end.err != nil {
+		r.containerStale = true
+		return
+	}
+
+	if r.container != nil {
+		c := *r.container
+		c.State = runtime.StateExited
+		c.Pid = 0
+		c.Exit = end.exit
+		r.setContainer(&c)
+	}
+}
+
+// watchExit starts a goroutine that waits for the exit of the container's process.
+func (r *runner) watchExit(ctx context.Context) {
+	r.progress.exitWatched = true
+	r.agent.group.Go(func() error {
+		exit, err := r.agent.cfg.Runtime.Wait(ctx, r.run)
+		if err != nil { // avoids a busy loop while the runtime is down
+			retry.Sleep(ctx, retry.MinBackoff, nil)
+		}
+		select {
+		case <-ctx.Done():
+		case r.exitResults <- exitResult{exit, err}:
+		}
+		return nil
+	})
+}
+
+// retryLater starts a back-off after a failure.
+func (r *runner) retryLater(action string, err error) {
+	r.failures++
+	r.progress.retryAt = r.agent.cfg.Boottime() + retry.Backoff(r.failures)
+	r.logFailure(action, err)
+}
+
+// logFailure logs a failure. If the runtime is unavailable it also wakes
+// monitorHost, which reports the node as not ready.
+func (r *runner) logFailure(action string, err error) {
+	retry.Warn(r.runLog(), "run action failed; will retry", r.redact(err), "action", action)
+	if errors.Is(err, runtime.ErrUnavailable) {
+		retry.Notify(r.agent.hostCheckNow)
+	}
+}

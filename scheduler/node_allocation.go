@@ -1,0 +1,174 @@
+package scheduler
+
+import (
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/state"
+	"berth/state/fit"
+)
+
+// allocation has the resources that a run holds on a node, and the latest time at which the run ends.
+type allocation struct {
+	run       *model.Run
+	usage     fit.Capacity // released at the end of the run
+	ofGPUPart fit.Capacity // what the run uses of NodeInfo.GPUPart
+	endsBy    time.Time    // latest end; zero: unknown
+	devices   []heldDevice
+}
+
+func (a *allocation) hasEnd() bool { return !a.endsBy.IsZero() }
+
+// heldDevice is the index of a device, and the thousandths of the device that a run holds.
+type heldDevice struct{ index, milli int }
+
+// latestEnd returns the latest end of a run; zero: unknown. For a run that is stopping, or is
+// ended and not released yet, it returns a time in the past.
+func latestEnd(view state.View, r *model.Run) time.Time {
+	if isEnding(r) {
+		return r.Since
+	}
+
+	var displaced time.Time // when the run is stopped for a reservation; the owner can't postpone this
+	if w := r.Warnings.Of(model.ReasonReserved); w != nil {
+		displaced = w.EndsAt
+	}
+
+	// An owner who has extended the run once may do so again, so the run's own limits don't count.
+	if r.IsEndPostponed {
+		return displaced
+	}
+
+	end := r.LatestEnd()
+	if limit := timeLimit(&r.Spec); end.IsZero() && limit > 0 {
+		end = r.Times.Assigned.Add(timeToMove(view, r) + limit)
+	}
+	if w := r.Warnings.Of(model.ReasonAnyBudget); w != nil {
+		end = earlierTime(end, w.EndsAt)
+	}
+	if inst := view.Instance(r.Instance); inst != nil && !inst.ToBeDeletedAt.IsZero() {
+		end = earlierTime(end, inst.ToBeDeletedAt.Add(time.Duration(r.Spec.StopGrace)*time.Second))
+	}
+	return earlierTime(end, displaced)
+}
+
+// LatestEnd returns the latest end of an active run; zero: unknown. Unlike the function latestEnd, which predicts the
+// starts of waiting runs, it also trusts an end that the owner has postponed before.
+func (*Planner) LatestEnd(view state.View, run *model.Run) time.Time {
+	trusted := *run
+	trusted.IsEndPostponed = false
+	return latestEnd(view, &trusted)
+}
+
+func isEnding(r *model.Run) bool { return r.Phase.IsTerminal() || r.Desired == model.RunDesiredStopped }
+
+// timeLimit returns the longest time from the placement of a run to its end; 0: unlimited. The
+// lifetime of an instance doesn't count, since its owner can extend it.
+func timeLimit(s *model.RunSpec) time.Duration {
+	if s.MaxDuration == 0 {
+		return 0
+	}
+	return model.ExpectedStartupTime + time.Duration(s.MaxDuration)*time.Second
+}
+
+// earlierTime returns the earlier of two times. If one time is zero (unknown), it returns the other time.
+func earlierTime(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func laterTime(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// maxStopTime is the time after which a run that is still stopping, or still holds its GPUs, counts as stuck. It is
+// longer than the longest grace time.
+const maxStopTime = 15 * time.Minute
+
+// allocationsOn returns the runs of a node.
+func allocationsOn(view state.View, n *nodeState, now time.Time) []allocation {
+	var allocations []allocation
+	for r := range view.NodeRuns(n.info.ID) {
+		x := allocation{run: r, endsBy: latestEnd(view, r)}
+		if !r.Phase.CanBecome(model.PhaseStopping) && now.Sub(r.Since) > maxStopTime {
+			x.endsBy = time.Time{}
+		}
+
+		if r.Phase.IsActive() {
+			x.usage = fit.Capacity{CPUMilli: r.Resources.CPUMilli, MemoryMiB: r.Resources.MemoryMiB}
+			x.ofGPUPart = n.info.GPUPart.UsedBy(&r.Resources)
+			if r.Volume == "" { // a volume stays after the run
+				x.usage.StorageMiB = r.Resources.StorageMiB
+			}
+		}
+
+		for i := range n.info.Devices {
+			for _, holder := range n.info.Devices[i].Holders {
+				if holder.Run == r.ID {
+					x.devices = append(x.devices, heldDevice{i, holder.Milli})
+				}
+			}
+		}
+		allocations = append(allocations, x)
+	}
+	return allocations
+}
+
+// newAllocation returns the allocation of a pending run that is placed on a node at a time, and starts after a delay.
+func newAllocation(view state.View, n *nodeState, pending *model.Run, devices []model.DeviceAllocation, at time.Time, delay time.Duration) allocation {
+	run, needs := *pending, n.info.GPUPart.Grant(pending.Resources)
+	run.Resources = needs
+	run.Devices = devices
+	run.Phase = model.PhaseRunning
+	run.Node = n.info.ID
+	run.Times.Assigned = at
+	run.Times.Running = at.Add(delay)
+	a := allocation{
+		run:    &run,
+		usage:  fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB},
+		endsBy: latestEnd(view, &run),
+	}
+
+	a.ofGPUPart, a.endsBy = n.info.GPUPart.UsedBy(&needs), earlierTime(a.endsBy, n.calendar.findStop(&run, at))
+	if run.Spec.VolumePath == "" { // a volume stays after the run
+		a.usage.StorageMiB = needs.StorageMiB
+	}
+
+	for _, held := range devices {
+		a.devices = append(a.devices, heldDevice{slices.IndexFunc(n.info.Devices, func(d gpu.Device) bool { return d.UUID == held.UUID }), held.Milli})
+	}
+	return a
+}
+
+// release frees the resources of a run.
+func (n *nodeState) release(a *allocation) {
+	n.free, n.freeRest = n.free.Plus(a.usage), n.freeRest.Plus(a.usage).Minus(a.ofGPUPart)
+	n.runs -= boolToInt(a.run.Phase.IsActive())
+	n.calendar.remove(func(o fit.Occupant) bool { return o.Run == a.run.ID })
+	for _, held := range a.devices {
+		d := &n.devices[held.index]
+		d.heldMilli -= held.milli
+		if a.run.Phase.IsTerminal() {
+			d.status &^= fit.DeviceReleasing
+		}
+	}
+	n.updateTotals()
+}
+
+// occupy undoes release for an active run.
+func (n *nodeState) occupy(a *allocation) {
+	n.calendar.restore(n.info.calendar.Calendar, a.run.ID)
+	n.take(a.usage, a.ofGPUPart)
+	n.runs += boolToInt(a.run.Phase.IsActive())
+	for _, held := range a.devices {
+		n.devices[held.index].heldMilli += held.milli
+	}
+	n.updateTotals()
+}

@@ -1,0 +1,81 @@
+package scheduler
+
+import (
+	"cmp"
+
+	"berth/model"
+	"berth/state/fit"
+)
+
+// A part of each node belongs to its GPUs (fit.GPUPart). So the size of a run can depend on the node, and runs without GPUs
+// can use only "the rest": the capacity beside this part.
+
+// grant returns the resources that the run gets on a node whose GPUs have the given part.
+func (d *demand) grant(part fit.GPUPart) *model.Resources {
+	r := &d.request.Resources
+	if d.sizeFixed {
+		return r
+	}
+
+	if d.lastGrant == nil || part != d.lastPart { // most nodes are equal
+		ranks := 1 + d.request.addedRanks
+		sum := *r
+		each := part.Grant(model.Resources{
+			GPUCount:    r.GPUCount / ranks,
+			GPUFraction: r.GPUFraction,
+			GPUType:     r.GPUType,
+		})
+
+		sum.CPUMilli = cmp.Or(r.CPUMilli, int64(ranks)*each.CPUMilli)
+		sum.MemoryMiB = cmp.Or(r.MemoryMiB, int64(ranks)*each.MemoryMiB)
+		d.lastPart = part
+		d.lastGrant = &sum
+	}
+	return d.lastGrant
+}
+
+// needsOn returns the cores, the memory and the storage that the run gets on a node.
+func (d *demand) needsOn(n *nodeState) fit.Capacity { return fit.CapacityOf(d.grant(n.info.GPUPart)) }
+
+// ofGPUPart returns how much of the run's needs its GPUs bring on a node.
+func (d *demand) ofGPUPart(n *nodeState) fit.Capacity {
+	return n.info.GPUPart.UsedBy(d.grant(n.info.GPUPart))
+}
+
+// withholdsFrom reports whether the run may not use a part of the node, because the part belongs to the GPUs.
+func (n *nodeState) withholdsFrom(d *demand) bool { return d.count == 0 && n.info.GPUPart.GPUs > 0 }
+
+// freeFor returns the free capacity that the run may use.
+func (n *nodeState) freeFor(d *demand) fit.Capacity {
+	switch {
+	case n.withholdsFrom(d):
+		return n.free.Plus(n.heldBack).Min(n.freeRest)
+	case n.restReserved:
+		return n.free.Min(n.freeRest.AtLeastZero().Plus(d.ofGPUPart(n)))
+	}
+	return n.free
+}
+
+// totalFor returns the capacity that the run could use on the idle node.
+func (n *nodeState) totalFor(d *demand) fit.Capacity {
+	if n.withholdsFrom(d) {
+		return n.info.Total.Minus(n.info.GPUPart.Total)
+	}
+	return n.info.Total
+}
+
+// take subtracts an amount from the free capacity. ofGPUPart is how much of the amount the GPUs of the run bring.
+func (n *nodeState) take(amount, ofGPUPart fit.Capacity) {
+	n.free, n.freeRest = n.free.Minus(amount), n.freeRest.Minus(amount).Plus(ofGPUPart)
+}
+
+// holdBack keeps capacity free for a waiting run. spare is what other runs may still use.
+func (n *nodeState) holdBack(e *earliestStart, spare fit.Capacity) {
+	if e.usesRestOnly { // a run without GPUs keeps nothing from the GPUs while it waits either
+		n.take(n.free.Min(n.freeRest).Minus(spare.AtLeastZero()).AtLeastZero(), fit.Capacity{})
+		n.restReserved = true
+		return
+	}
+	n.heldBack = n.free.Minus(spare).AtLeastZero()
+	n.free, n.freeRest = n.free.Minus(n.heldBack), n.freeRest.Minus(e.needsOfRest)
+}

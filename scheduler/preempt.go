@@ -1,0 +1,322 @@
+package scheduler
+
+import (
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state"
+)
+
+// A run that fits nowhere, or that a limit holds back, may have a ground (model.Ground) to reclaim resources: the runs in
+// its way, the victims, are warned and then stopped. Each round (one pass of the scheduler over the queue) chooses the
+// victims again, and prefers the runs that are warned already.
+
+// claim is the right of a waiting run to stop other runs.
+type claim struct {
+	preemptReason model.PreemptReason
+	waiting       *model.Run
+	limited       bool            // a limit holds the run back
+	overBudget    bool            // the run fits, but a budget holds it back
+	among         map[string]bool // ids of the only runs that a search considers; nil: all
+}
+
+func (c claim) mayStop(run *model.Run) bool {
+	g := c.preemptReason.Against(run, c.waiting)
+	return g != 0 && (g != model.PreemptOwnArray || c.limited) && (c.among == nil || c.among[run.ID])
+}
+
+// claimantOf is runOf, but returns a stand-in without an ID for a dry run.
+func (r *round) claimantOf(request *Request) *model.Run {
+	if run := r.runOf(request); run != nil {
+		return run
+	}
+	return &model.Run{Workspace: request.Workspace, Priority: request.Priority}
+}
+
+// only returns the claim with no other victims than some runs.
+func (c claim) only(victims []*model.Run) claim {
+	c.among = map[string]bool{}
+	for _, v := range victims {
+		c.among[v.ID] = true
+	}
+	return c
+}
+
+// preemptions has what a round knows about borrowed GPUs.
+type preemptions struct {
+	left        map[string]int64            // by workspace: thousandths of GPUs that further runs may reclaim for the guarantee
+	victims     map[string]bool             // ids of the runs that the round has chosen, with their gangs
+	failed      map[claimShape]bool         // claims for which no victims exist
+	count       int                         // number of runs and gangs that reclaim GPUs
+	spared      map[claimShape][]*model.Run // victims that a run in a crash loop had to leave alone
+	sparedUntil time.Time                   // when the first such wait ends
+	ofBudget    []*model.Run                // runs that are waiting for their victims' money
+	needless    int                         // searches that found that no run has to be stopped
+}
+
+func newPreemptions() preemptions {
+	return preemptions{
+		left:    map[string]int64{},
+		victims: map[string]bool{},
+		failed:  map[claimShape]bool{},
+		spared:  map[claimShape][]*model.Run{},
+	}
+}
+
+// preempt finds victims for a run, or for all ranks of a gang, and keeps their places free; nil: the runs have no claim,
+// or stopping other runs doesn't help.
+func (r *round) preempt(ranks []Request, limited bool) []Decision {
+	for g := model.PreemptForGuarantee; g.IsValid(); g++ {
+		c := claim{preemptReason: g, waiting: r.claimantOf(&ranks[0]), limited: limited}
+		if !r.isWorthSearching(&ranks[0], len(ranks), c) || g == model.PreemptOvertakers && !limited && r.startsSoon(&ranks[0]) {
+			continue
+		}
+		if decisions := r.preemptFor(ranks, c); decisions != nil {
+			return decisions
+		}
+	}
+	return nil
+}
+
+// minTurnTime is how long a run must be able to stay before a reservation stops it, so that other runs are stopped for its
+// turn. A run that ends earlier needs only its own time.
+const minTurnTime = 4 * time.Hour
+
+// maxWaitWithoutPreemption is how long a run with a reserved place waits for a known start, rather than stop other runs.
+const maxWaitWithoutPreemption = time.Hour
+
+// startsSoon reports whether a run has a reserved place that gets free soon by itself.
+func (r *round) startsSoon(request *Request) bool {
+	if !request.HasReservedPlace || r.runOf(request).IsPreempting() {
+		return false
+	}
+	end := lastEnd(r.findBlockers(request))
+	return !end.IsZero() && end.Sub(r.now) <= maxWaitWithoutPreemption
+}
+
+// maxNeedlessSearches limits the searches of a round that only find runs that are ending anyway.
+const maxNeedlessSearches = 8
+
+// findPlans returns a plan for each rank; nil: the claim is of no use.
+func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
+	plans := r.planConnectedPreemption(ranks, c)
+	shape := r.shapeOf(&ranks[0], len(ranks), c)
+	if plans != nil && c.waiting.ID != "" && !ranks[0].calendarInput.confined {
+		plans = r.withLimitVictims(ranks, plans, c)
+	}
+
+	hasVictims := slices.ContainsFunc(plans, func(p *preemptionPlan) bool { return len(p.victims) > 0 })
+	if plans != nil && !hasVictims && c.preemptReason.Rule().FollowsQueue && !shape.claimed && !c.overBudget { // it waits its turn like any run
+		r.preemptions.needless++
+		r.preemptions.failed[shape] = r.preemptions.needless > maxNeedlessSearches
+		return nil
+	}
+
+	r.preemptions.failed[shape] = plans == nil
+	return plans
+}
+
+// spare returns the decisions to wait if a run's job has crashed too recently to stop victims, or else nil.
+func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions []Decision) {
+	until := state.SparedUntil(r.view, c.waiting, victims, r.now)
+	if until.IsZero() {
+		return nil
+	}
+
+	r.preemptions.sparedUntil = earlierTime(r.preemptions.sparedUntil, until)
+	reason := &Reason{
+		Code:    model.ReasonCrashLoop,
+		Message: "waiting for resources: the last run exited early, so newly started runs won't be preempted until " + words.Time(until),
+	}
+
+	for i := range ranks {
+		decisions = append(decisions, Decision{Run: ranks[i].Run, Reason: reason, PreemptReason: c.preemptReason})
+	}
+	return decisions
+}
+
+func (r *round) preemptFor(ranks []Request, c claim) []Decision {
+	shape := r.shapeOf(&ranks[0], len(ranks), c)
+	if waits := r.spare(ranks, c, r.preemptions.spared[shape]); waits != nil { // saves a search for each equal run
+		return waits
+	}
+
+	plans := r.findPlans(ranks, c)
+	if plans == nil {
+		return nil
+	}
+
+	decisions := make([]Decision, len(plans))
+	for i, p := range plans {
+		decisions[i] = newDecision(p.demand, &r.nodes[p.node], p.devices)
+	}
+
+	limit := r.checkPreemptionAdmission(decisions)
+	freesBudget := limit.isOfBudget() && c.preemptReason == model.PreemptForPriority && r.addBudgetVictims(plans, decisions, c)
+	if waits := r.spare(ranks, c, victimsOf(plans)); waits != nil {
+		r.preemptions.spared[shape] = victimsOf(plans)
+		return waits
+	}
+
+	switch {
+	case freesBudget:
+		r.preemptions.ofBudget = append(r.preemptions.ofBudget, c.waiting)
+	case c.overBudget:
+		return nil
+	case limit != nil && model.Code(limit.Code) != model.CodeConcurrency:
+		for i := range decisions {
+			decisions[i] = Decision{Run: decisions[i].Run, Reason: limit}
+		}
+		return decisions
+	}
+
+	for _, p := range plans {
+		r.allocate(&r.nodes[p.node], p.demand, p.devices)
+		r.nodes[p.node].updateTotals()                              // the devices may still be held
+		for _, v := range append(runsOf(p.victims), p.stopped...) { // stopped lacks the runs that a forecast has started
+			r.preemptions.victims[v.ID] = true
+		}
+	}
+
+	r.preemptions.count++
+	return r.awaitVictims(decisions, plans, c)
+}
+
+// preemptForGang is reclaim for a gang that placeGang couldn't place.
+func (r *round) preemptForGang(ranks []*model.Run, failure gangFailure) []Decision {
+	first := requestAt(r.view, ranks[0], r.now)
+	if failure.reason.isOfBudget() && r.canPreempt(&first, len(ranks)) {
+		return r.preemptionBudget(r.rankRequests(ranks))
+	}
+	// If all ranks fit, the obstacle isn't a lack of GPUs but, for example, a limit.
+	if failure.fitting == len(ranks) || failure.reason.Final() || !r.canPreempt(&first, len(ranks)) {
+		return nil
+	}
+	return r.preempt(r.rankRequests(ranks), false)
+}
+
+// maxPreemptions is how many runs or gangs reclaim GPUs at a time. Each run or gang needs a search on all nodes in each
+// round.
+const maxPreemptions = 64
+
+func (r *round) guaranteeLeft(workspace string) int64 {
+	left, known := r.preemptions.left[workspace]
+	if !known {
+		left = state.GuaranteeLeft(r.view, workspace)
+		r.preemptions.left[workspace] = left
+	}
+	return left
+}
+
+// useGuarantee subtracts the GPUs of a run that starts or reclaims GPUs from the rest of its workspace's guarantee. It
+// skips a run for which an earlier round has reclaimed GPUs (IsGuaranteed).
+func (r *round) useGuarantee(request *Request, d *Decision) {
+	if !request.IsGuaranteed && (d.Reason == nil || d.HasReservedPlace && d.PreemptReason == model.PreemptForGuarantee) {
+		r.preemptions.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
+	}
+}
+
+// canPreempt reports whether a run has any ground to stop others. size is the number of equal runs that start together.
+func (r *round) canPreempt(request *Request, size int) bool {
+	for g := model.PreemptForGuarantee; g.IsValid(); g++ {
+		if r.isWorthSearching(request, size, claim{preemptReason: g, waiting: r.claimantOf(request)}) {
+			return true
+		}
+	}
+	return false
+}
+
+// isWorthSearching reports whether a search for victims is allowed and could succeed.
+func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
+	var hasReason bool
+	if needs := request.Resources.GPUMilli() * int64(size); c.preemptReason == model.PreemptForGuarantee {
+		hasReason = (!c.limited || state.HasPreemptReason(r.view, c.waiting, c.preemptReason, true)) &&
+			needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace))
+	} else {
+		hasReason = state.HasPreemptReason(r.view, c.waiting, c.preemptReason, c.limited)
+	}
+	return hasReason && r.preemptions.count < maxPreemptions && !r.preemptions.failed[r.shapeOf(request, size, c)] &&
+		(!c.preemptReason.Rule().FollowsQueue || r.limitRooms.checkKept(request) == nil)
+}
+
+// claimShape is equal for claims with the same victims. Of a user's equal runs, an earlier run in the queue has the
+// older claim to its turn, so later runs have no further victims.
+type claimShape struct {
+	gangShape
+	preemptReason model.PreemptReason
+	claimed       bool // by an earlier round
+	overBudget    bool
+	budget        string // the job, if it has its own budget
+}
+
+func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
+	shape := claimShape{gangShape{r.refusalKey(request), size}, c.preemptReason, c.waiting.ActivePreemptReason() == c.preemptReason, c.overBudget, c.waiting.BudgetID()}
+	shape.rank.Workspace = request.Workspace
+	shape.rank.Priority = request.Priority
+	if c.limited || c.overBudget || size > 1 || c.preemptReason == model.PreemptOvertakers {
+		shape.rank.User = request.User
+	}
+	return shape
+}
+
+func (r *round) checkPreemptionAdmission(places []Decision) *Reason {
+	if len(places) > 1 {
+		return r.checkGangAdmission(places, true)
+	}
+	return r.admit(places[0]).Reason
+}
+
+// awaitVictims returns a decision for each reclaiming run: wait until the victims are gone. The decisions name the
+// victims only if the state must change: to warn the victims, to stop them, or to update the waiting run.
+func (r *round) awaitVictims(places []Decision, plans []*preemptionPlan, c claim) []Decision {
+	victims := victimsOf(plans)
+	end, areWarned := state.PreemptionEnd(c.preemptReason, victims, r.now)
+	changesState := !areWarned || len(victims) > 0 && !end.After(r.now)
+	startsBy := time.Time{}
+	for _, v := range victims {
+		if killed := end.Add(time.Duration(v.Spec.StopGrace) * time.Second); killed.After(startsBy) {
+			startsBy = killed
+		}
+	}
+
+	decisions := make([]Decision, len(places))
+	for i, p := range plans {
+		reason := p.reason(r.nodes[p.node].info.Name, c)
+		run := r.view.Run(places[i].Run)
+		changesState = changesState || run == nil || run.Message != reason.Message ||
+			run.ActivePreemptReason() != c.preemptReason || run.Guaranteed != (c.preemptReason == model.PreemptForGuarantee)
+
+		decisions[i] = Decision{
+			Run:              places[i].Run,
+			Reason:           reason,
+			HasReservedPlace: true,
+			Delay:            places[i].Delay,
+			PreemptReason:    c.preemptReason,
+			Expected: &model.ExpectedPlace{
+				Place:    model.Place{Node: places[i].Node, Devices: places[i].Devices},
+				StartsBy: startsBy,
+			},
+		}
+	}
+
+	if !changesState {
+		return decisions
+	}
+
+	for i := range plans {
+		s := state.Suggestion{
+			Kind:          state.SuggestMakeRoom,
+			PreemptReason: c.preemptReason,
+			Node:          places[i].Node,
+			Devices:       places[i].Devices,
+		}
+
+		for _, a := range plans[i].victims {
+			s.Victims = append(s.Victims, a.run.ID)
+		}
+		decisions[i].Preparation = s
+	}
+	return decisions
+}

@@ -1,0 +1,54 @@
+package scheduler
+
+import (
+	"slices"
+
+	"berth/model"
+	"berth/state"
+)
+
+// A run that a budget holds back can preempt the runs that the money is set aside for. The money only changes hands when
+// they've ended, so their commitments and leases hold until then.
+
+// isOfBudget reports whether a budget is the reason. r may be nil.
+func (r *Reason) isOfBudget() bool { return r != nil && model.Code(r.Code).IsOfBudget() }
+
+// preemptionBudget is reclaim for a run or gang that fits, but that a budget denies.
+func (r *round) preemptionBudget(ranks []Request) []Decision {
+	c := claim{preemptReason: model.PreemptForPriority, waiting: r.claimantOf(&ranks[0]), overBudget: true}
+	if !r.isWorthSearching(&ranks[0], len(ranks), c) {
+		return nil
+	}
+	decisions := r.preemptFor(ranks, c)
+	if decisions == nil {
+		r.preemptions.failed[r.shapeOf(&ranks[0], len(ranks), c)] = true
+	}
+	return decisions
+}
+
+// addBudgetVictims adds the victims whose money is needed to the first plan, and reports whether there are enough.
+func (r *round) addBudgetVictims(plans []*preemptionPlan, places []Decision, c claim) bool {
+	ranks := placementsOf(places)
+	isEnough := func(leaving []*allocation) bool { return r.view.IsAdmittedWithout(ranks, runsOf(leaving), r.now) }
+	return r.addVictims(plans, c, isEnough) && (len(victimsOf(plans)) > 0 || c.waiting.IsPreempting())
+}
+
+// checkClaimedBudget keeps preemptible work from taking back the first victims' money while others are still stopping.
+func (r *round) checkClaimedBudget(request *Request) *Reason {
+	isOutranked := func(waiting *model.Run) bool {
+		run := r.claimantOf(request)
+		return run.Preemptible && run.HoldingPriority() < waiting.Priority && r.view.Costs(r.now).HasBudget(run.Workspace, run.User)
+	}
+	if !slices.ContainsFunc(r.preemptions.ofBudget, isOutranked) {
+		return nil
+	}
+	return &Reason{Code: CodeWaitingForTurn, Message: "waiting for a higher-priority run to get its budget"}
+}
+
+func placementsOf(all []Decision) []state.Placement {
+	placements := make([]state.Placement, len(all))
+	for i, d := range all {
+		placements[i] = state.Placement{Run: d.Run, Suggestion: newSuggestion(d)}
+	}
+	return placements
+}
