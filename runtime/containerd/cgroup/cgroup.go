@@ -17,21 +17,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FS is the cgroup file system of the host. cgroup v2 has one unified hierarchy; cgroup v1
-// and the hybrid mode have a directory for each controller. The cgroups of containers are read as
-// files, because the files are available while containerd is down and also list the processes that
-// containerd doesn't know.
+// FS is the host's cgroup filesystem. cgroup v2 has one unified hierarchy, while cgroup v1 and hybrid mode have a
+// directory for each controller.
+//
+// FS uses the files directly instead of asking containerd. They stay available while containerd is down, and they
+// also list processes that containerd doesn't know about.
 type FS struct {
-	Root    string // directory where the file system is mounted
-	Unified bool   // cgroup v2
+	Root    string // mount point
+	Unified bool   // true for cgroup v2
 }
 
-// Host returns the cgroup file system of this host.
+// Host returns this host's cgroup filesystem.
 func Host() FS {
 	return FS{Root: "/sys/fs/cgroup", Unified: cgroups.Mode() == cgroups.Unified}
 }
 
-// file returns the path of a file of a cgroup. With cgroup v1, the file is below the directory of its controller.
+// file returns the full path of the named file in the cgroup at path. The controller only matters with cgroup v1.
 func (c FS) file(controller, path, name string) string {
 	if c.Unified {
 		return filepath.Join(c.Root, path, name)
@@ -39,7 +40,7 @@ func (c FS) file(controller, path, name string) string {
 	return filepath.Join(c.Root, controller, path, name)
 }
 
-// Dirs returns the existing directories of a cgroup.
+// Dirs returns the directories that exist for a cgroup: at most one with cgroup v2, and one per controller with v1.
 func (c FS) Dirs(path string) (dirs []string) {
 	if c.Unified {
 		dir := filepath.Join(c.Root, path)
@@ -49,8 +50,8 @@ func (c FS) Dirs(path string) (dirs []string) {
 		return []string{dir}
 	}
 
-	// Controllers that are mounted together have several names. The duplicates are harmless.
-	controllers, _ := os.ReadDir(c.Root)
+	// Controllers that are mounted together appear under several names. The duplicates are harmless.
+	controllers, _ := os.ReadDir(c.Root) // an unreadable root has no cgroups to list
 	for _, controller := range controllers {
 		if dir := filepath.Join(c.Root, controller.Name(), path); unix.Access(dir, unix.F_OK) == nil {
 			dirs = append(dirs, dir)
@@ -59,15 +60,16 @@ func (c FS) Dirs(path string) (dirs []string) {
 	return dirs
 }
 
-// UnifiedDir returns the directory of a cgroup in the hierarchy of cgroup v2, which the hybrid mode has too. With
-// cgroup v1 alone, the directory doesn't exist.
+// UnifiedDir returns a cgroup's directory in the cgroup v2 hierarchy, which also exists in hybrid mode. On a host
+// with only cgroup v1, the directory doesn't exist.
 func (c FS) UnifiedDir(path string) string { return c.file("unified", path, "") }
 
-// tree returns the directories of a cgroup and of its descendants, each parent before its children.
+// tree returns the directories of a cgroup and its descendants, with parents before their children.
 func (c FS) tree(path string) (dirs []string) {
 	for _, dir := range c.Dirs(path) {
+		// A directory with two links has no subdirectories, so there's no need to list its many files.
 		var stat unix.Stat_t
-		if unix.Lstat(dir, &stat) == nil && stat.Nlink == 2 { // no subdirectories, so there's no need to list its many files
+		if unix.Lstat(dir, &stat) == nil && stat.Nlink == 2 {
 			dirs = append(dirs, dir)
 			continue
 		}
@@ -76,7 +78,7 @@ func (c FS) tree(path string) (dirs []string) {
 			if err == nil && entry.IsDir() {
 				dirs = append(dirs, name)
 			}
-			return nil // the cgroup may have been removed meanwhile
+			return nil // ignore errors, since a cgroup can be removed during the walk
 		})
 	}
 	return dirs
@@ -88,7 +90,7 @@ func (c FS) Processes(path string) []int {
 	for _, dir := range c.tree(path) {
 		content, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs")) // a removed cgroup has no processes
 		for line := range strings.FieldsSeq(string(content)) {
-			// The PID 0 stands for a process that isn't visible in this PID namespace.
+			// The kernel lists a process as PID 0 if it isn't visible in this PID namespace.
 			if pid, err := strconv.Atoi(line); err == nil && pid > 0 {
 				pids = append(pids, pid)
 			}
@@ -99,9 +101,8 @@ func (c FS) Processes(path string) []int {
 	return slices.Compact(pids)
 }
 
-// Kill sends SIGKILL to all processes of the cgroup until no process is left or ctx ends. When
-// PID 1 of a container is dead, no other process of its PID namespace can fork. Therefore Kill
-// succeeds unless a process is stuck in the kernel.
+// Kill sends SIGKILL to every process in the cgroup until none are left or ctx is done. Once a container's PID 1 is
+// dead, nothing else in its PID namespace can fork, so Kill succeeds unless a process is stuck in the kernel.
 func (c FS) Kill(ctx context.Context, path string) error {
 	if err := checkNotRoot(path); err != nil {
 		return err
@@ -117,7 +118,7 @@ func (c FS) Kill(ctx context.Context, path string) error {
 			for _, pid := range pids {
 				_ = unix.Kill(pid, unix.SIGKILL)
 			}
-			// In cgroup v1, frozen processes receive no signal.
+			// With cgroup v1, frozen processes don't receive signals until they're thawed.
 			_ = c.Freeze(path, false)
 		}
 
@@ -129,8 +130,7 @@ func (c FS) Kill(ctx context.Context, path string) error {
 	}
 }
 
-// checkNotRoot returns an error for the root cgroup. Without this check, a wrong path could kill
-// all processes of the host.
+// checkNotRoot returns an error for the root cgroup, so that a bad path can't kill every process on the host.
 func checkNotRoot(path string) error {
 	if filepath.Join("/", path) == "/" {
 		return fmt.Errorf("%q is the root cgroup, not a container cgroup", path)
@@ -138,17 +138,18 @@ func checkNotRoot(path string) error {
 	return nil
 }
 
-// killWithFile kills all processes of the cgroup through the file cgroup.kill and reports whether
-// the kernel supports this file. cgroup v2 has the file since Linux 5.14.
+// killWithFile kills every process in the cgroup by writing to cgroup.kill, and reports whether that worked. The file
+// requires cgroup v2 and Linux 5.14.
 func (c FS) killWithFile(path string) bool {
 	return c.Unified && os.WriteFile(filepath.Join(c.Root, path, "cgroup.kill"), []byte("1"), 0) == nil
 }
 
-// Remove removes the cgroup and its descendants. The call fails while the cgroup has processes.
+// Remove removes the cgroup and its descendants. It fails if any of them still contains a process.
 func (c FS) Remove(path string) error {
 	if err := checkNotRoot(path); err != nil {
 		return err
 	}
+
 	var failures []error
 	for _, dir := range slices.Backward(c.tree(path)) {
 		if err := unix.Rmdir(dir); err != nil && !errors.Is(err, unix.ENOENT) {
@@ -161,12 +162,12 @@ func (c FS) Remove(path string) error {
 // RemoveEmpty removes the cgroup if it has neither processes nor children.
 func (c FS) RemoveEmpty(path string) {
 	for _, dir := range c.Dirs(path) {
-		_ = unix.Rmdir(dir)
+		_ = unix.Rmdir(dir) // fails if the cgroup isn't empty
 	}
 }
 
-// CanLimitSwap reports whether the kernel can limit swap. A kernel with cgroup v1 may not account
-// swap and then rejects a limit.
+// CanLimitSwap reports whether the kernel can limit swap. With cgroup v1, swap accounting may be off, in which case
+// the kernel rejects a limit.
 func (c FS) CanLimitSwap() bool {
 	if c.Unified {
 		return true
@@ -175,7 +176,7 @@ func (c FS) CanLimitSwap() bool {
 	return err == nil
 }
 
-// Freeze stops all processes of the cgroup, or lets them continue. A missing cgroup is not an error.
+// Freeze pauses every process in the cgroup, or resumes them if frozen is false. A missing cgroup is not an error.
 func (c FS) Freeze(path string, frozen bool) error {
 	if err := checkNotRoot(path); err != nil || len(c.Dirs(path)) == 0 {
 		return err
@@ -189,7 +190,7 @@ func (c FS) Freeze(path string, frozen bool) error {
 	return writeExisting(c.file("freezer", path, name), states[frozen])
 }
 
-// writeExisting replaces the content of a file. A missing file isn't created.
+// writeExisting replaces a file's contents. Unlike os.WriteFile, it fails if the file doesn't exist.
 func writeExisting(name, content string) error {
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0) // #nosec G304 -- a file of a cgroup
 	if err != nil {

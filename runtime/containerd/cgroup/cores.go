@@ -16,18 +16,18 @@ import (
 // wholeCore is the load of a fully used core, in thousandths of a core.
 const wholeCore = 1000
 
-// claim is the processor time that a container may use on its cores, in thousandths of a core.
+// claim is a container's cpuset and the CPU time it may use there.
 type claim struct {
 	cores cpuset.CPUSet
-	milli int64
+	milli int64 // in thousandths of a core
 }
 
 // AssignCores restricts a cgroup to enough cores for milli thousandths of a core, and returns the cores. The cores are
 // chosen from offered, and cores in near are preferred. On a host without the cpuset controller, AssignCores restricts
 // nothing and returns offered.
 //
-// Assignments are stored only in the kernel: a core is in use while another cgroup has the core in its cpuset, a limit
-// from LimitCPU, and processes. So calls of AssignCores must not overlap.
+// Assignments are stored only in the kernel. A core counts as in use while it's in the cpuset of another cgroup that
+// has processes and a limit from LimitCPU. Calls to AssignCores therefore must not overlap.
 func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (cpuset.CPUSet, error) {
 	all, err := c.cores(filepath.Dir(path))
 	// offered has the cores of berthd. If the operator has given berthd none of the containers' cores, offered is ignored.
@@ -49,7 +49,7 @@ func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (
 	return cpuset.New(), fmt.Errorf("assign CPUs to cgroup %s: %w", path, err)
 }
 
-// cores returns the cores on which the processes of a cgroup may run.
+// cores returns the cores that a cgroup's processes may run on.
 func (c FS) cores(path string) (cpuset.CPUSet, error) {
 	name := "cpuset.effective_cpus"
 	if c.Unified {
@@ -67,8 +67,8 @@ func ReadCores(file string) (cpuset.CPUSet, error) {
 	return cpuset.Parse(strings.TrimSpace(string(text)))
 }
 
-// otherClaims returns the claims of the sibling cgroups of path, and of all cgroups of the host except path. A cgroup
-// that may use all cores is left out, because its load is the same on each core.
+// otherClaims returns the claims of path's sibling cgroups, and those of every cgroup on the host except path. It
+// skips cgroups that may use all cores, because they load each core equally.
 func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim) {
 	var visit func(group string)
 	visit = func(group string) {
@@ -87,7 +87,7 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 			}
 		}
 
-		entries, _ := os.ReadDir(c.file("cpuset", group, ""))
+		entries, _ := os.ReadDir(c.file("cpuset", group, "")) // a removed cgroup has no children
 		for _, entry := range entries {
 			if entry.IsDir() {
 				visit(filepath.Join(group, entry.Name()))
@@ -99,8 +99,8 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 	return siblings, host
 }
 
-// coreLoads returns the load of each core in thousandths. For example, a claim of 2.5 cores on three cores loads two
-// cores fully. The remaining half counts for the core that is in the most claims.
+// coreLoads returns the load on each core, in thousandths. For example, a claim for 2.5 cores that's pinned to three
+// cores fills two of them. The remaining half goes to the core that appears in the most claims.
 func coreLoads(claims []claim) map[int]int64 {
 	users := map[int]int{}
 	loads := map[int]int64{}
@@ -123,9 +123,9 @@ func coreLoads(claims []claim) map[int]int64 {
 	return loads
 }
 
-// chooseCores returns the cores for milli thousandths of a core. The criteria, in this order:
+// chooseCores picks enough cores from all for milli thousandths of a core. In order of importance, it prefers:
 //  1. the least overload, counting only the sibling cgroups;
-//  2. the least overload, counting all cgroups of the host;
+//  2. the least overload, counting every cgroup on the host;
 //  3. a core in near;
 //  4. the highest load, so that fractions share a core and whole cores stay free;
 //  5. the lowest number, because Linux numbers one hardware thread of each physical core first.

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// Limits of the kernel's bandwidth control: in each period, the processes of a cgroup may use the processors for the
-// time of the quota.
+// The kernel's CFS bandwidth control gives a cgroup a quota of CPU time in each period.
 const (
-	minCFSPeriod = 100 * time.Millisecond // the default of the kernel
-	maxCFSPeriod = time.Second            // the maximum of the kernel
-	minCFSQuota  = time.Millisecond       // the minimum of the kernel
-	// startQuota is enough for the start of a small program. For a container with a small limit, cfsLimit lengthens the
-	// period until the quota reaches startQuota, and LimitCPU allows a burst of one quota. So the kernel seldom
-	// throttles a starting program.
+	minCFSPeriod = 100 * time.Millisecond // the kernel's default
+	maxCFSPeriod = time.Second            // the kernel's maximum
+	minCFSQuota  = time.Millisecond       // the kernel's minimum
+
+	// startQuota is enough CPU time to start a small program. For a container with a small limit, cfsLimit lengthens
+	// the period until the quota reaches startQuota, and LimitCPU allows a burst of one quota. That way, the kernel
+	// rarely throttles a process during startup.
 	startQuota = 10 * time.Millisecond
 )
 
@@ -27,8 +27,8 @@ func cfsLimit(milli int64) (quota, period time.Duration) {
 	return max(period*time.Duration(milli)/1000, minCFSQuota), period
 }
 
-// LimitCPU limits the processor time of a cgroup to milli thousandths of a core. The error is fs.ErrNotExist if there is no
-// such cgroup.
+// LimitCPU limits a cgroup's CPU time to milli thousandths of a core. It returns fs.ErrNotExist if the cgroup doesn't
+// exist.
 func (c FS) LimitCPU(path string, milli int64) error {
 	quota, period := cfsLimit(milli)
 	burst := time.Duration(0)
@@ -38,9 +38,9 @@ func (c FS) LimitCPU(path string, milli int64) error {
 	return c.setCFS(path, quota.Microseconds(), period.Microseconds(), burst.Microseconds())
 }
 
-// setCFS limits the processor time of a cgroup to quota in each period. Since Linux 5.14, a cgroup may save up
-// to burst of its unused quota. The kernel adds one quota to the available time at each write, so the first period
-// begins with quota and burst. All values are in µs.
+// setCFS limits a cgroup's CPU time to quota in each period. Since Linux 5.14, the cgroup can also save up to burst
+// of its unused quota. Each write adds one quota to the available time, so the first period starts with both quota
+// and burst. All values are in microseconds.
 func (c FS) setCFS(path string, quota, period, burst int64) error {
 	type setting struct{ file, value string }
 	burstFile := "cpu.max.burst"
@@ -57,13 +57,13 @@ func (c FS) setCFS(path string, quota, period, burst int64) error {
 	}
 
 	err := writeExisting(c.file("cpu", path, burstFile), fmt.Sprint(burst))
-	if errors.Is(err, fs.ErrNotExist) { // an older kernel
+	if errors.Is(err, fs.ErrNotExist) { // older kernels don't support bursts
 		return nil
 	}
 	return err
 }
 
-// cpuLimit returns the limit of LimitCPU in thousandths of a core; 0: none.
+// cpuLimit returns the limit that LimitCPU set, in thousandths of a core, or 0 if there is none.
 func (c FS) cpuLimit(path string) int64 {
 	names := []string{"cpu.cfs_quota_us", "cpu.cfs_period_us"}
 	if c.Unified {

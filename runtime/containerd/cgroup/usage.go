@@ -12,7 +12,7 @@ import (
 	"berth/runtime"
 )
 
-// Usage returns zero for quantities that can't be read, such as those of a missing cgroup.
+// Usage returns a cgroup's resource usage. Values that can't be read, for example because the cgroup is gone, are zero.
 func (c FS) Usage(path string) runtime.Usage {
 	if c.Unified {
 		return runtime.Usage{
@@ -29,18 +29,18 @@ func (c FS) Usage(path string) runtime.Usage {
 	}
 }
 
-// writtenBytes returns how much the processes of a cgroup, and the children that they have waited for, have written to
-// files. Sockets and pipes don't count. The cgroup's own I/O counters won't do, because they miss network filesystems.
+// writtenBytes returns how much a cgroup's processes have written to files, including children they have reaped.
+// Sockets and pipes don't count. The cgroup's own I/O counters won't do, because they miss network filesystems.
 func (c FS) writtenBytes(path string) (sum int64) {
-	pids, _ := os.ReadFile(c.file("pids", path, "cgroup.procs"))
+	pids, _ := os.ReadFile(c.file("pids", path, "cgroup.procs")) // a removed cgroup has no processes
 	for pid := range strings.FieldsSeq(string(pids)) {
 		sum += readCounter("/proc/"+pid+"/io", "write_bytes:")
 	}
 	return sum
 }
 
-// memoryInUse returns the memory of a cgroup without the page cache of files, which the kernel drops
-// when it needs memory. cacheKeys are the page cache's keys in memory.stat.
+// memoryInUse returns a cgroup's memory usage, not counting the page cache, which the kernel drops when it needs
+// memory. cacheKeys are the page cache's keys in memory.stat.
 func (c FS) memoryInUse(path, totalFile string, cacheKeys ...string) int64 {
 	cache, err := sumCounters(c.file("memory", path, "memory.stat"), cacheKeys...)
 	if err != nil {
@@ -49,8 +49,7 @@ func (c FS) memoryInUse(path, totalFile string, cacheKeys ...string) int64 {
 	return max(0, readNumber(c.file("memory", path, totalFile))-cache)
 }
 
-// OOMKills returns how many processes of the cgroup the kernel has killed because of a lack of
-// memory. The result is 0 if the cgroup doesn't exist.
+// OOMKills returns how many of the cgroup's processes the OOM killer has killed, or 0 if the cgroup doesn't exist.
 func (c FS) OOMKills(path string) int64 {
 	name := "memory.oom_control"
 	if c.Unified {
@@ -65,14 +64,15 @@ func (c FS) UnwrittenBytes(path string) (int64, error) {
 	if c.Unified {
 		keys = []string{"file_dirty", "file_writeback"}
 	}
+
 	sum, err := sumCounters(c.file("memory", path, "memory.stat"), keys...)
-	if errors.Is(err, fs.ErrNotExist) { // there was no container yet
+	if errors.Is(err, fs.ErrNotExist) { // no container has been created yet
 		return 0, nil
 	}
 	return sum, err
 }
 
-// sumCounters returns the sum of some numbers in a file of a cgroup with a key and a number in each line.
+// sumCounters adds up the values of the given keys in a file of "key value" lines.
 func sumCounters(file string, keys ...string) (sum int64, err error) {
 	content, err := os.ReadFile(file)
 	for line := range strings.Lines(string(content)) {
@@ -84,13 +84,13 @@ func sumCounters(file string, keys ...string) (sum int64, err error) {
 	return sum, err
 }
 
-// readCounter returns the number after key in a file of a cgroup, or 0.
+// readCounter returns the value of key in a file of "key value" lines, or 0 if it can't be read.
 func readCounter(file, key string) int64 {
 	count, _ := sumCounters(file, key)
 	return count
 }
 
-// readNumber returns the only number in a file, or 0.
+// readNumber reads a file that contains a single number. It returns 0 on any error.
 func readNumber(file string) int64 {
 	content, _ := os.ReadFile(file)
 	number, _ := strconv.ParseInt(strings.TrimSpace(string(content)), 10, 64)
