@@ -53,7 +53,8 @@ func (c FS) Dirs(path string) (dirs []string) {
 	// Controllers that are mounted together appear under several names. The duplicates are harmless.
 	controllers, _ := os.ReadDir(c.Root) // an unreadable root has no cgroups to list
 	for _, controller := range controllers {
-		if dir := filepath.Join(c.Root, controller.Name(), path); unix.Access(dir, unix.F_OK) == nil {
+		dir := filepath.Join(c.Root, controller.Name(), path)
+		if unix.Access(dir, unix.F_OK) == nil {
 			dirs = append(dirs, dir)
 		}
 	}
@@ -108,13 +109,16 @@ func (c FS) Kill(ctx context.Context, path string) error {
 		return err
 	}
 
-	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
+	const maxPause = 50 * time.Millisecond
+	for pause := time.Millisecond; ; pause = min(2*pause, maxPause) {
 		pids := c.Processes(path)
 		if len(pids) == 0 {
 			return nil
 		}
 
-		if !c.killWithFile(path) {
+		// Errors are ignored here, because the next iteration finds any survivors.
+		killed := c.killWithFile(path)
+		if !killed {
 			for _, pid := range pids {
 				_ = unix.Kill(pid, unix.SIGKILL)
 			}
@@ -124,7 +128,8 @@ func (c FS) Kill(ctx context.Context, path string) error {
 
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("cgroup %s isn't empty after SIGKILL (%d left, including PID %d): %w", path, len(pids), pids[0], context.Cause(ctx))
+			return fmt.Errorf("cgroup %s isn't empty after SIGKILL (%d left, including PID %d): %w",
+				path, len(pids), pids[0], context.Cause(ctx))
 		case <-time.After(pause):
 		}
 	}
@@ -141,7 +146,11 @@ func checkNotRoot(path string) error {
 // killWithFile kills every process in the cgroup by writing to cgroup.kill, and reports whether that worked. The file
 // requires cgroup v2 and Linux 5.14.
 func (c FS) killWithFile(path string) bool {
-	return c.Unified && os.WriteFile(filepath.Join(c.Root, path, "cgroup.kill"), []byte("1"), 0) == nil
+	if !c.Unified {
+		return false
+	}
+	err := os.WriteFile(filepath.Join(c.Root, path, "cgroup.kill"), []byte("1"), 0)
+	return err == nil
 }
 
 // Remove removes the cgroup and its descendants. It fails if any of them still contains a process.
@@ -178,16 +187,26 @@ func (c FS) CanLimitSwap() bool {
 
 // Freeze pauses every process in the cgroup, or resumes them if frozen is false. A missing cgroup is not an error.
 func (c FS) Freeze(path string, frozen bool) error {
-	if err := checkNotRoot(path); err != nil || len(c.Dirs(path)) == 0 {
+	if err := checkNotRoot(path); err != nil {
 		return err
 	}
-	name := "freezer.state"
-	states := map[bool]string{true: "FROZEN", false: "THAWED"}
-	if c.Unified {
-		name = "cgroup.freeze"
-		states = map[bool]string{true: "1", false: "0"}
+	if len(c.Dirs(path)) == 0 {
+		return nil
 	}
-	return writeExisting(c.file("freezer", path, name), states[frozen])
+
+	if c.Unified {
+		state := "0"
+		if frozen {
+			state = "1"
+		}
+		return writeExisting(c.file("freezer", path, "cgroup.freeze"), state)
+	}
+
+	state := "THAWED"
+	if frozen {
+		state = "FROZEN"
+	}
+	return writeExisting(c.file("freezer", path, "freezer.state"), state)
 }
 
 // writeExisting replaces a file's contents. Unlike os.WriteFile, it fails if the file doesn't exist.

@@ -29,24 +29,32 @@ type claim struct {
 // Assignments are stored only in the kernel. A core counts as in use while it's in the cpuset of another cgroup that
 // has processes and a limit from LimitCPU. Calls to AssignCores therefore must not overlap.
 func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (cpuset.CPUSet, error) {
+	chosen, err := c.assignCores(path, milli, offered, near)
+	if errors.Is(err, fs.ErrNotExist) { // no cpuset controller
+		return offered, nil
+	}
+	if err != nil {
+		return cpuset.New(), fmt.Errorf("assign CPUs to cgroup %s: %w", path, err)
+	}
+	return chosen, nil
+}
+
+// assignCores is like AssignCores, but fails with fs.ErrNotExist on a host without the cpuset controller.
+func (c FS) assignCores(path string, milli int64, offered, near cpuset.CPUSet) (cpuset.CPUSet, error) {
 	all, err := c.cores(filepath.Dir(path))
-	// offered has the cores of berthd. If the operator has given berthd none of the containers' cores, offered is ignored.
+	if err != nil {
+		return cpuset.New(), err
+	}
+
+	// The offered cores are the ones berthd itself runs on. Ignore them if the operator has put berthd and the
+	// containers on entirely different cores.
 	if both := all.Intersection(offered); !both.IsEmpty() {
 		all = both
 	}
 
-	if err == nil {
-		siblings, host := c.otherClaims(path, all)
-		chosen := chooseCores(milli, all, near, coreLoads(siblings), coreLoads(host))
-		if err = writeExisting(c.file("cpuset", path, "cpuset.cpus"), chosen.String()); err == nil {
-			return chosen, nil
-		}
-	}
-
-	if errors.Is(err, fs.ErrNotExist) {
-		return offered, nil
-	}
-	return cpuset.New(), fmt.Errorf("assign CPUs to cgroup %s: %w", path, err)
+	siblings, host := c.otherClaims(path, all)
+	chosen := chooseCores(milli, all, near, coreLoads(siblings), coreLoads(host))
+	return chosen, writeExisting(c.file("cpuset", path, "cpuset.cpus"), chosen.String())
 }
 
 // cores returns the cores that a cgroup's processes may run on.
@@ -73,13 +81,18 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 	var visit func(group string)
 	visit = func(group string) {
 		cores, err := c.cores(group)
-		if err != nil || group == path { // err: the cgroup was removed, or neither it nor its children have the controller
+		if err != nil {
+			return // the cgroup was removed, or the controller isn't enabled for it and its children
+		}
+		if group == path {
 			return
 		}
 
-		if !cores.IsEmpty() && !all.IsSubsetOf(cores) {
-			if processes, _ := os.ReadFile(c.file("cpuset", group, "cgroup.procs")); len(processes) > 0 {
-				found := claim{cores, c.cpuLimit(group)}
+		pinned := !cores.IsEmpty() && !all.IsSubsetOf(cores)
+		if pinned {
+			processes, _ := os.ReadFile(c.file("cpuset", group, "cgroup.procs")) // a removed cgroup has none
+			if len(processes) > 0 {
+				found := claim{cores: cores, milli: c.cpuLimit(group)}
 				host = append(host, found)
 				if filepath.Dir(group) == filepath.Dir(path) {
 					siblings = append(siblings, found)
@@ -102,14 +115,14 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 // coreLoads returns the load on each core, in thousandths. For example, a claim for 2.5 cores that's pinned to three
 // cores fills two of them. The remaining half goes to the core that appears in the most claims.
 func coreLoads(claims []claim) map[int]int64 {
-	users := map[int]int{}
-	loads := map[int]int64{}
+	users := map[int]int{} // number of claims on each core
 	for _, c := range claims {
 		for _, core := range c.cores.List() {
 			users[core]++
 		}
 	}
 
+	loads := map[int]int64{}
 	for _, c := range claims {
 		cores := c.cores.List()
 		left := c.milli
@@ -130,27 +143,33 @@ func coreLoads(claims []claim) map[int]int64 {
 //  4. the highest load, so that fractions share a core and whole cores stay free;
 //  5. the lowest number, because Linux numbers one hardware thread of each physical core first.
 func chooseCores(milli int64, all, near cpuset.CPUSet, siblingLoads, hostLoads map[int]int64) cpuset.CPUSet {
-	var chosen []int
-	for free := all.List(); milli > 0 && len(free) > 0; milli -= wholeCore {
-		overload := func(load int64) int64 { return max(0, load+min(milli, wholeCore)-wholeCore) }
-		distance := func(core int) int {
-			if near.Contains(core) {
-				return 0
-			}
-			return 1
+	distance := func(core int) int {
+		if near.Contains(core) {
+			return 0
 		}
+		return 1
+	}
+
+	var chosen []int
+	free := all.List()
+	for milli > 0 && len(free) > 0 {
+		// overload returns how far the next share would push a core's load past its capacity.
+		share := min(milli, wholeCore)
+		overload := func(load int64) int64 { return max(0, load+share-wholeCore) }
 
 		best := slices.MinFunc(free, func(a, b int) int {
 			return cmp.Or(
 				cmp.Compare(overload(siblingLoads[a]), overload(siblingLoads[b])),
 				cmp.Compare(overload(hostLoads[a]), overload(hostLoads[b])),
-				distance(a)-distance(b),
+				cmp.Compare(distance(a), distance(b)),
 				cmp.Compare(hostLoads[b], hostLoads[a]),
-				a-b)
+				cmp.Compare(a, b),
+			)
 		})
 
 		chosen = append(chosen, best)
 		free = slices.DeleteFunc(free, func(core int) bool { return core == best })
+		milli -= share
 	}
 	return cpuset.New(chosen...)
 }

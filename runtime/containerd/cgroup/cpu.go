@@ -23,8 +23,12 @@ const (
 
 // cfsLimit returns the quota and the period that limit a cgroup to milli thousandths of a core.
 func cfsLimit(milli int64) (quota, period time.Duration) {
-	period = min(max(startQuota*1000/time.Duration(milli), minCFSPeriod), maxCFSPeriod)
-	return max(period*time.Duration(milli)/1000, minCFSQuota), period
+	// Aim for the period in which the limit adds up to startQuota.
+	period = startQuota * wholeCore / time.Duration(milli)
+	period = min(max(period, minCFSPeriod), maxCFSPeriod)
+
+	quota = period * time.Duration(milli) / wholeCore
+	return max(quota, minCFSQuota), period
 }
 
 // LimitCPU limits a cgroup's CPU time to milli thousandths of a core. It returns fs.ErrNotExist if the cgroup doesn't
@@ -80,5 +84,5 @@ func (c FS) cpuLimit(path string) int64 {
 	if _, err := fmt.Sscan(text, &quota, &period); err != nil || quota <= 0 || period <= 0 {
 		return 0
 	}
-	return (quota*1000 + period/2) / period
+	return (quota*wholeCore + period/2) / period // rounded to the nearest thousandth
 }

@@ -23,7 +23,9 @@ func (c FS) LimitAllProcesses(parent, procSysDir string) error {
 		}
 		hostMax = min(hostMax, n)
 	}
-	return os.WriteFile(c.file("pids", parent, "pids.max"), []byte(strconv.FormatInt(hostMax*3/4, 10)), 0)
+
+	limit := strconv.FormatInt(hostMax*3/4, 10)
+	return os.WriteFile(c.file("pids", parent, "pids.max"), []byte(limit), 0)
 }
 
 // RefusedProcesses returns how many processes and threads the kernel refused to start because the cgroup was at its

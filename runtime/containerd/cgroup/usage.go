@@ -15,15 +15,17 @@ import (
 // Usage returns a cgroup's resource usage. Values that can't be read, for example because the cgroup is gone, are zero.
 func (c FS) Usage(path string) runtime.Usage {
 	if c.Unified {
+		cpuMicros := readCounter(c.file("cpu", path, "cpu.stat"), "usage_usec")
 		return runtime.Usage{
-			CPU:     time.Duration(readCounter(c.file("cpu", path, "cpu.stat"), "usage_usec")) * time.Microsecond,
+			CPU:     time.Duration(cpuMicros) * time.Microsecond,
 			Memory:  c.memoryInUse(path, "memory.current", "active_file", "inactive_file"),
 			Written: c.writtenBytes(path),
 		}
 	}
 
+	cpuNanos := readNumber(c.file("cpuacct", path, "cpuacct.usage"))
 	return runtime.Usage{
-		CPU:     time.Duration(readNumber(c.file("cpuacct", path, "cpuacct.usage"))),
+		CPU:     time.Duration(cpuNanos),
 		Memory:  c.memoryInUse(path, "memory.usage_in_bytes", "total_active_file", "total_inactive_file"),
 		Written: c.writtenBytes(path),
 	}
@@ -46,7 +48,8 @@ func (c FS) memoryInUse(path, totalFile string, cacheKeys ...string) int64 {
 	if err != nil {
 		return 0
 	}
-	return max(0, readNumber(c.file("memory", path, totalFile))-cache)
+	total := readNumber(c.file("memory", path, totalFile))
+	return max(0, total-cache)
 }
 
 // OOMKills returns how many of the cgroup's processes the OOM killer has killed, or 0 if the cgroup doesn't exist.
@@ -75,13 +78,18 @@ func (c FS) UnwrittenBytes(path string) (int64, error) {
 // sumCounters adds up the values of the given keys in a file of "key value" lines.
 func sumCounters(file string, keys ...string) (sum int64, err error) {
 	content, err := os.ReadFile(file)
+	if err != nil {
+		return 0, err
+	}
+
 	for line := range strings.Lines(string(content)) {
-		if key, value, _ := strings.Cut(strings.TrimSpace(line), " "); slices.Contains(keys, key) {
-			number, _ := strconv.ParseInt(value, 10, 64)
+		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if slices.Contains(keys, key) {
+			number, _ := strconv.ParseInt(value, 10, 64) // a malformed value counts as 0
 			sum += number
 		}
 	}
-	return sum, err
+	return sum, nil
 }
 
 // readCounter returns the value of key in a file of "key value" lines, or 0 if it can't be read.
