@@ -21,22 +21,22 @@ import (
 	"berth/runtime"
 )
 
-// connectTimeout limits an attempt to connect to containerd, and the pause between two attempts.
+// connectTimeout limits both an attempt to connect to containerd and the delay between attempts.
 const connectTimeout = time.Second
 
-// Client is a client of containerd.
+// Client is a containerd client that can translate containerd's errors.
 type Client struct {
 	*client.Client
-	address string // of the socket
+	address string // socket path
 }
 
-// Open returns a client that connects at its first call. The default dialer of containerd's
-// client waits until the socket exists and ignores the end of the context. The dialer here returns
-// an error at once.
+// Open returns a client for the containerd socket at address. The client connects on first use.
 func Open(address string, options ...client.Opt) (*Client, error) {
 	retry := backoff.DefaultConfig
 	retry.BaseDelay = 20 * time.Millisecond
 	retry.MaxDelay = connectTimeout
+
+	// containerd's default dialer waits for the socket to appear, and ignores cancellation. This one fails right away.
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", address)
 	}
@@ -54,9 +54,9 @@ func Open(address string, options ...client.Opt) (*Client, error) {
 	return &Client{Client: c, address: address}, nil
 }
 
-// WrapError adds a description to an error of containerd and wraps the corresponding error of
-// package runtime, if there is one. The end of the caller's context doesn't become
-// runtime.ErrUnavailable. If err is nil, the result is nil.
+// WrapError prefixes a containerd error with a description, and also wraps the matching error from package runtime,
+// if there is one. A canceled or expired context never becomes runtime.ErrUnavailable. WrapError returns nil if err
+// is nil.
 func (c *Client) WrapError(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
@@ -80,10 +80,10 @@ func (c *Client) WrapError(err error, format string, args ...any) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// IsNotFound reports whether an error means that containerd doesn't have an object.
+// IsNotFound reports whether err means that an object doesn't exist in containerd.
 func IsNotFound(err error) bool { return errdefs.IsNotFound(Native(err)) }
 
-// IgnoreNotFound returns nil if IsNotFound is true, and otherwise err.
+// IgnoreNotFound returns nil if err satisfies IsNotFound, and err otherwise.
 func IgnoreNotFound(err error) error {
 	if IsNotFound(err) {
 		return nil
@@ -91,8 +91,8 @@ func IgnoreNotFound(err error) error {
 	return err
 }
 
-// IsUnavailable reports whether an error means that containerd doesn't answer. The end of the
-// caller's context has another cause and doesn't count.
+// IsUnavailable reports whether err means that containerd isn't responding. A canceled or expired context doesn't
+// count, because containerd isn't the cause.
 func IsUnavailable(err error) bool {
 	err = Native(err)
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
@@ -101,8 +101,8 @@ func IsUnavailable(err error) bool {
 	return errdefs.IsUnavailable(err) || strings.Contains(err.Error(), "error reading from server: EOF")
 }
 
-// Native converts a gRPC status to the corresponding error of package errdefs. Parts of
-// containerd's client return converted errors; a second conversion would lose their class.
+// Native converts a gRPC status to the matching errdefs error, and returns other errors unchanged. Parts of
+// containerd's client return errors that are already converted, and converting them again would lose their class.
 func Native(err error) error {
 	if _, ok := status.FromError(err); ok {
 		return errgrpc.ToNative(err)
@@ -110,8 +110,8 @@ func Native(err error) error {
 	return err
 }
 
-// IsDiskFull reports whether the text of an error says that a disk or a quota is full. containerd
-// returns errors of the kernel as text.
+// IsDiskFull reports whether err means that a disk is full or a quota is exceeded. It matches on the message, because
+// containerd returns kernel errors as text.
 func IsDiskFull(err error) bool {
 	return strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error())
 }

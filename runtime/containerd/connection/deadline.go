@@ -9,10 +9,12 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// gRPC sends the deadline of a call to containerd, which may report the deadline before the timer of the caller's context
-// has fired. The interceptors in this file wait for that timer, so callers can ask ctx.Err() why a call has failed.
+// gRPC sends each call's deadline to containerd, which may report a timeout just before the caller's own context
+// expires. The interceptors in this file wait for the context, so that callers can rely on ctx.Err to tell why a call
+// failed.
 
-// awaitDeadline returns the error of ctx in place of an error that has arrived after the deadline of ctx.
+// awaitDeadline returns err unchanged, unless it arrived after ctx's deadline. In that case, it waits for ctx to
+// expire and returns the context's error instead.
 func awaitDeadline(ctx context.Context, err error) error {
 	if deadline, ok := ctx.Deadline(); err == nil || err == io.EOF || !ok || time.Now().Before(deadline) {
 		return err
@@ -35,6 +37,7 @@ func interceptStream(
 	return deadlineStream{stream, ctx}, nil
 }
 
+// deadlineStream applies awaitDeadline to a stream's receive errors.
 type deadlineStream struct {
 	grpc.ClientStream
 	ctx context.Context
