@@ -40,14 +40,15 @@ func Open(address string, options ...client.Opt) (*Client, error) {
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", address)
 	}
-
-	c, err := client.New(address, append(options, client.WithExtraDialOpts([]grpc.DialOption{
+	dialOptions := []grpc.DialOption{
 		grpc.WithContextDialer(dial),
 		grpc.WithChainUnaryInterceptor(interceptCall),
 		grpc.WithChainStreamInterceptor(interceptStream),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: connectTimeout}),
-	}))...)
+	}
+	options = append(options, client.WithExtraDialOpts(dialOptions))
 
+	c, err := client.New(address, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +75,8 @@ func (c *Client) WrapError(err error, format string, args ...any) error {
 	case IsDiskFull(err):
 		return fmt.Errorf("%s: %w: %w", what, runtime.ErrNoSpace, err)
 	case IsUnavailable(err):
-		return message.Errorf("%s: no response from containerd at %s: %w: %w", what, c.address, runtime.ErrUnavailable, err).
+		return message.Errorf("%s: no response from containerd at %s: %w: %w",
+			what, c.address, runtime.ErrUnavailable, err).
 			Advise("Check that containerd is running")
 	}
 	return fmt.Errorf("%s: %w", what, err)

@@ -16,19 +16,29 @@ import (
 // awaitDeadline returns err unchanged, unless it arrived after ctx's deadline. In that case, it waits for ctx to
 // expire and returns the context's error instead.
 func awaitDeadline(ctx context.Context, err error) error {
-	if deadline, ok := ctx.Deadline(); err == nil || err == io.EOF || !ok || time.Now().Before(deadline) {
+	if err == nil || err == io.EOF {
 		return err
 	}
+	deadline, ok := ctx.Deadline()
+	if !ok || time.Now().Before(deadline) {
+		return err
+	}
+
 	<-ctx.Done()
 	return status.FromContextError(ctx.Err()).Err()
 }
 
-func interceptCall(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
-	return awaitDeadline(ctx, invoke(ctx, method, in, out, conn, options...))
+func interceptCall(
+	ctx context.Context, method string, in, out any, conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	err := invoke(ctx, method, in, out, conn, options...)
+	return awaitDeadline(ctx, err)
 }
 
 func interceptStream(
-	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+	open grpc.Streamer, options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	stream, err := open(ctx, desc, conn, method, options...)
 	if err != nil {
@@ -43,4 +53,7 @@ type deadlineStream struct {
 	ctx context.Context
 }
 
-func (s deadlineStream) RecvMsg(m any) error { return awaitDeadline(s.ctx, s.ClientStream.RecvMsg(m)) }
+func (s deadlineStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	return awaitDeadline(s.ctx, err)
+}
