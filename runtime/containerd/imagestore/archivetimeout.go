@@ -8,12 +8,12 @@ import (
 	"berth/internal/words"
 )
 
-// archiveTimeout is how long the sender of an archive may pause. The import holds Store.importSlot meanwhile, so other
-// imports wait.
+// archiveTimeout is how long the sender of an archive may go without sending data. The import holds Store.importSlot
+// the whole time, so a stalled sender blocks other imports.
 const archiveTimeout = 2 * time.Minute
 
-// withIdleTimeout returns a reader of stream that fails when the sender pauses for archiveTimeout. The caller must
-// call stop at the end. A blocked Read can't be interrupted, so a goroutine may stay until stream is closed.
+// withIdleTimeout wraps stream in a reader that fails if no data arrives for archiveTimeout. The caller must call
+// stop when done. A blocked Read can't be interrupted, so a goroutine may linger until stream is closed.
 func withIdleTimeout(stream io.Reader) (archive io.Reader, stop func()) {
 	out, in := io.Pipe()
 	go func() {
@@ -22,7 +22,6 @@ func withIdleTimeout(stream io.Reader) (archive io.Reader, stop func()) {
 			timer := time.AfterFunc(archiveTimeout, func() {
 				in.CloseWithError(fmt.Errorf("no data received for %s", words.Duration(archiveTimeout)))
 			})
-
 			n, err := stream.Read(buffer)
 			timer.Stop()
 			_, failed := in.Write(buffer[:n])
@@ -30,7 +29,7 @@ func withIdleTimeout(stream io.Reader) (archive io.Reader, stop func()) {
 				return
 			}
 			if err != nil {
-				in.CloseWithError(err) // io.EOF ends the archive
+				in.CloseWithError(err) // io.EOF marks the end of the archive
 				return
 			}
 		}

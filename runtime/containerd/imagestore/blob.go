@@ -16,8 +16,8 @@ import (
 	"berth/runtime"
 )
 
-// ReadBlob implements runtime.Puller. Other hosts of the cluster copy images with it. The blob may belong to a stored
-// image, or to an unfinished image, which this host is still pulling.
+// ReadBlob implements runtime.Puller. Other nodes use it to copy images. The blob can belong to a stored image or to
+// one that this node is still pulling.
 func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	missing := fmt.Errorf("%w: blob %.80q of image %.80q", runtime.ErrNotFound, blob.Digest, blob.Image)
 	found, err := s.findBlob(ctx, blob)
@@ -49,12 +49,14 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 	return oci.BlobPart{MediaType: found.MediaType, Size: found.Size, Data: data}, nil
 }
 
-// findBlob returns the descriptor of a blob, or an empty descriptor if no local image with the digest has the blob.
+// findBlob returns a blob's descriptor. The descriptor is empty if the image blob.Image isn't stored or doesn't
+// contain the blob.
 func (s *Store) findBlob(ctx context.Context, blob oci.Blob) (found ocispec.Descriptor, err error) {
 	local, err := s.client.ImageService().List(ctx, fmt.Sprintf("target.digest==%q", blob.Image))
 	if err != nil || len(local) == 0 {
 		return found, err
 	}
+
 	for part := range localParts(ctx, s.client.ContentStore(), local[0], hasChildren) {
 		if part.Digest.String() == blob.Digest {
 			return part, nil
@@ -63,13 +65,14 @@ func (s *Store) findBlob(ctx context.Context, blob oci.Blob) (found ocispec.Desc
 	return found, nil
 }
 
+// hasChildren reports whether blobs of this media type refer to other blobs.
 func hasChildren(mediaType string) bool {
 	return images.IsIndexType(mediaType) || images.IsManifestType(mediaType)
 }
 
-// localParts yields the descriptors of an image breadth first, beginning with image.Target. If isRead is true for the
-// media type of a descriptor, localParts reads that index or manifest once and also yields its children. A manifest
-// that isn't stored, such as a manifest for another architecture, has no children.
+// localParts yields an image's descriptors in breadth-first order, starting with image.Target. It descends once into
+// each index or manifest whose media type satisfies descend. A manifest that isn't stored, such as one for another
+// architecture, has no children.
 func localParts(ctx context.Context, store content.Provider, image images.Image, isRead func(mediaType string) bool) iter.Seq[ocispec.Descriptor] {
 	return func(yield func(ocispec.Descriptor) bool) {
 		seen := map[digest.Digest]bool{}

@@ -31,7 +31,9 @@ func (s *Store) CheckImage(ctx context.Context, reference string, depth runtime.
 	return s.client.WrapError(err, "check image %s", reference)
 }
 
+// checkImage verifies an image's blobs and unpacked layers, and repairs the layers if any are damaged.
 func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtime.CheckDepth) error {
+	// Check the blobs. A missing one isn't an error yet, since the steps below fail if they need it.
 	seen := map[digest.Digest]bool{}
 	for part := range localParts(ctx, s.client.ContentStore(), image, hasChildren) {
 		if seen[part.Digest] || images.IsLayerType(part.MediaType) && depth == runtime.CheckQuick {
@@ -47,6 +49,7 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 		return err
 	}
 
+	// Check the unpacked layers.
 	layers, err := s.readLayers(ctx, image)
 	if err != nil {
 		return err
@@ -63,11 +66,11 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 		}
 		needsRepair = needsRepair || damaged
 	}
-
 	if !needsRepair {
 		return nil
 	}
 
+	// Unpacking the image again replaces its damaged layers.
 	ctx, release, err := s.CreateLease(ctx)
 	if err != nil {
 		return err
@@ -76,8 +79,8 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 	return s.unpackWithLimits(ctx, image)
 }
 
-// checkBlob deletes a blob that doesn't match its digest, so that it can be fetched again. The error for a deleted or
-// missing blob satisfies connection.IsNotFound.
+// checkBlob verifies a blob against its digest, and deletes it if it's damaged so that it can be fetched again. If the
+// blob is missing or was just deleted, the error satisfies connection.IsNotFound.
 func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
 	store := s.client.ContentStore()
 	reader, err := store.ReaderAt(ctx, blob)
@@ -86,7 +89,8 @@ func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
 	}
 	defer reader.Close()
 
-	if reader.Size() != blob.Size { // a tiny archive must not make this node read huge blobs
+	// Skip a blob whose size isn't the declared one. Otherwise, a tiny archive could make this node read huge blobs.
+	if reader.Size() != blob.Size {
 		return nil
 	}
 
@@ -102,11 +106,13 @@ func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
 	}
 
 	s.collectGarbage(ctx) // otherwise containerd would reuse the file
+
+	// Return containerd's own not-found error.
 	_, err = store.Info(ctx, blob.Digest)
 	return err
 }
 
-// isLostData tells missing and unreadable files from errors that may go away. containerd returns kernel errors as text.
+// isLostData reports whether err means that a file is missing or unreadable, as opposed to a temporary failure.
 func isLostData(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || connection.IsNotFound(err) ||
 		slices.ContainsFunc([]error{unix.EIO, unix.EUCLEAN, unix.EBADMSG}, func(e error) bool { return strings.HasSuffix(err.Error(), e.Error()) })
@@ -139,7 +145,7 @@ func (s *Store) readLayers(ctx context.Context, image images.Image) (layers []im
 }
 
 // isDamaged compares a layer's files with their checksums. A quick check reads the contents only if the listing has
-// changed. Layers that another program has unpacked have no checksums, and pass.
+// changed. Layers unpacked by other tools have no checksums, so they always pass.
 func (s *Store) isDamaged(ctx context.Context, l imageLayer, depth runtime.CheckDepth) (bool, error) {
 	unlock, err := s.layerLocks.Lock(ctx, l.snapshot)
 	if err != nil {
@@ -168,11 +174,12 @@ func (s *Store) isDamaged(ctx context.Context, l imageLayer, depth runtime.Check
 	return true, s.snapshotter().setLabels(ctx, l.snapshot, map[string]string{labelListingSum: "damaged"}) // for quick checks
 }
 
-// findLayer returns a layer's snapshot, and its directory if it has checksums.
+// findLayer returns a layer's snapshot and the directory with its files. dir is empty if the layer has no checksums.
 func (s *Store) findLayer(ctx context.Context, l imageLayer) (info snapshots.Info, dir string, err error) {
 	if info, err = s.snapshotter().Stat(ctx, l.snapshot); err != nil || info.Labels[labelDirectory] == "" {
 		return info, "", err
 	}
+
 	roots, err := s.pluginRoots(ctx, snapshotterPlugin)
 	if err != nil {
 		return info, "", err

@@ -11,12 +11,12 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// layerLabel is the prefix of the labels with which a manifest protects its layers from containerd's garbage collector.
+// layerLabel is the prefix of the manifest labels that protect layers from containerd's garbage collector.
 const layerLabel = "containerd.io/gc.ref.content.l."
 
-// DiscardLayers implements runtime.Puller. It frees disk space: containers need only the unpacked files, so the compressed
-// layers of pulled images are deleted. Images that were imported from a file keep their layers, because perhaps no
-// registry has them.
+// DiscardLayers implements runtime.Puller. It frees disk space by deleting the compressed layers of pulled images,
+// since containers need only the unpacked files. Imported images keep their layers, because they may not exist in any
+// registry.
 func (s *Store) DiscardLayers(ctx context.Context) error {
 	discarded, err := s.unprotectLayers(ctx)
 	if err != nil {
@@ -31,17 +31,17 @@ func (s *Store) DiscardLayers(ctx context.Context) error {
 // unprotectLayers removes the layer labels from the manifests of pulled images. A manifest that also belongs to an
 // imported image keeps its labels.
 func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
-	s.namesMu.Lock() // an import sets the labels and the name of an image under this lock
+	s.namesMu.Lock() // an import holds this lock while it labels and names an image
 	defer s.namesMu.Unlock()
 
+	// Find the manifests that still protect their layers.
 	store := s.client.ContentStore()
 	found := map[digest.Digest]content.Info{}
-	const hasFirstLayer = `labels."` + layerLabel + `0"` // a filter of containerd
+	const hasFirstLayer = `labels."` + layerLabel + `0"` // in containerd's filter syntax
 	err = store.Walk(ctx, func(manifest content.Info) error {
 		found[manifest.Digest] = manifest
 		return nil
 	}, hasFirstLayer)
-
 	if err != nil || len(found) == 0 {
 		return false, err
 	}
@@ -63,6 +63,7 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 	}
 
 	for name, manifest := range found {
+		// Only a pulled image's layers can be fetched again.
 		if !inPulled[name] || inImported[name] {
 			continue
 		}

@@ -18,39 +18,40 @@ import (
 )
 
 const (
-	mib               = 1 << 20  // bytes
-	defaultMaxImport  = 64 << 30 // bytes
-	maxKeepFree       = 4 << 30  // bytes
-	freeInodesDivisor = 20       // 1/freeInodesDivisor of the inodes must stay free
-	maxFiles          = 5e6      // unpacked files of an image
+	mib               = 1 << 20
+	defaultMaxImport  = 64 << 30 // in bytes
+	maxKeepFree       = 4 << 30  // in bytes
+	freeInodesDivisor = 20       // a twentieth of the inodes must stay free
+	maxFiles          = 5e6      // per unpacked image
 	diskCheckInterval = 100 * time.Millisecond
 )
 
-// diskSpace limits how much an import or a pull may take of containerd's disks. The unpacked size
-// of layers isn't known in advance, and containerd doesn't limit the size. Therefore the free space
-// is checked until all layers are unpacked.
+// diskSpace limits how much of containerd's disks an import or pull may use. A layer's unpacked size isn't known in
+// advance, and containerd doesn't limit it, so diskSpace keeps checking the free space until all layers are unpacked.
 type diskSpace struct {
-	max         int64 // Policy.MaxImport
-	archiveLeft int64 // part of max that remains for the files of the archive
+	max         int64 // size limit in bytes, from Policy.MaxImport
+	archiveLeft int64 // how much of max is left for the archive's files
 	disks       []disk
 	statfs      func(path string, stat *unix.Statfs_t) error
-	// unpacked returns the bytes and files of the layers that this import or pull has unpacked. The call is slow, so it
-	// is only made when the free space or the free inodes of a disk have dropped by more than the limit for one image.
-	// Containers and other pulls use the same disks and may have caused the drop. nil: nothing else uses the disks.
+
+	// unpacked returns the size and file count of the layers that this import or pull has unpacked. It's slow, so
+	// it's only called once a disk has lost more free space or inodes than one image may use. Containers and other
+	// pulls share the disks, and may be the real cause. If unpacked is nil, the whole loss counts against the image.
 	unpacked func() snapshots.Usage
 }
 
+// disk is a filesystem on which containerd stores images. Sizes are in bytes.
 type disk struct {
 	path          string
-	size          int64  // bytes
-	freeAtStart   int64  // free bytes
-	keepFree      int64  // bytes that must stay free
-	allInodes     uint64 // 0: the file system has no limit
-	inodesAtStart uint64 // free at the start
+	size          int64
+	freeAtStart   int64
+	keepFree      int64  // space that must stay free
+	allInodes     uint64 // zero if the filesystem doesn't limit inodes
+	inodesAtStart uint64 // inodes that were free at the start
 	keepInodes    uint64 // inodes that must stay free
 }
 
-// newDiskSpace returns the limits of an import or a pull that starts now. ctx has containerd's lease for its layers.
+// newDiskSpace returns the limits for an import or pull that starts now. ctx must carry the lease for its layers.
 func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	roots, err := s.imageRoots(ctx)
 	if err != nil {
@@ -86,14 +87,14 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	return m, m.check(0)
 }
 
-// keepFree returns how many bytes must stay free on a disk of this size when images are stored. The result lies between
-// two thresholds of the node agent:
-//   - It is above 2 GiB, or a tenth of a small disk. With less free space, the agent may refuse and freeze containers.
-//   - It is below 15 percent. The agent usually removes unused images only when less than 15 percent are free.
+// keepFree returns how many bytes images must leave free on a disk of the given size. The result lies between two of
+// the agent's thresholds:
+//   - It's more than 2 GiB, or a tenth of a small disk. Below that, the agent may refuse or freeze containers.
+//   - It's less than 15 percent, because the agent usually doesn't remove unused images until then.
 func keepFree(size int64) int64 { return min(maxKeepFree, size/8) }
 
-// unpackedBy returns the total size and number of files of the layers that were unpacked with the lease of ctx. If
-// the size can't be read, the result exceeds every limit.
+// unpackedBy returns the total size and file count of the layers unpacked under ctx's lease. If it can't tell, it
+// returns a result that exceeds every limit.
 func (s *Store) unpackedBy(ctx context.Context) snapshots.Usage {
 	unknown := snapshots.Usage{Size: math.MaxInt64, Inodes: math.MaxInt64}
 	lease, hasLease := leases.FromContext(ctx)
@@ -129,11 +130,13 @@ func (s *Store) imageRoots(ctx context.Context) ([]string, error) {
 	return s.pluginRoots(ctx, "type==io.containerd.content.v1", snapshotterPlugin)
 }
 
+// pluginRoots returns the root directories of the containerd plugins that match any of the filters.
 func (s *Store) pluginRoots(ctx context.Context, filters ...string) ([]string, error) {
 	response, err := s.client.IntrospectionService().Plugins(ctx, filters...)
 	if err != nil {
 		return nil, s.client.WrapError(err, "get containerd image directories")
 	}
+
 	var roots []string
 	for _, plugin := range response.Plugins {
 		if root := plugin.Exports["root"]; root != "" {
@@ -143,7 +146,7 @@ func (s *Store) pluginRoots(ctx context.Context, filters ...string) ([]string, e
 	return roots, nil
 }
 
-// ImageDisk implements runtime.Puller.
+// ImageDisk implements runtime.Puller. If containerd stores images on several disks, it reports the fullest.
 func (s *Store) ImageDisk(ctx context.Context) (runtime.DiskUse, error) {
 	roots, err := s.imageRoots(ctx)
 	if err != nil {
@@ -156,6 +159,7 @@ func (s *Store) ImageDisk(ctx context.Context) (runtime.DiskUse, error) {
 		if err := s.Statfs(root, &stat); err != nil {
 			return runtime.DiskUse{}, fmt.Errorf("read disk usage for %s: %w", root, err)
 		}
+
 		use := diskUse(&stat)
 		if fullest.Total == 0 || float64(use.Used)/float64(max(use.Total, 1)) > float64(fullest.Used)/float64(fullest.Total) {
 			fullest = use
@@ -178,8 +182,7 @@ func diskUse(stat *unix.Statfs_t) runtime.DiskUse {
 
 func freeBytes(stat *unix.Statfs_t) int64 { return int64(stat.Bavail) * stat.Bsize }
 
-// reserve subtracts the size of a file of the archive from the limit. reserve must be called before
-// the file is read.
+// reserve counts a file in the archive against the limit. Call it before reading the file.
 func (m *diskSpace) reserve(size int64) error {
 	if size > m.archiveLeft {
 		return m.newLimitError("archive")
@@ -188,8 +191,7 @@ func (m *diskSpace) reserve(size int64) error {
 	return m.check(size)
 }
 
-// check returns an error if a disk has too little free space for the given number of bytes, or if
-// the unpacked layers exceed a limit.
+// check returns an error if a disk doesn't have space for the incoming bytes, or if the unpacked layers exceed a limit.
 func (m *diskSpace) check(more int64) error {
 	for _, disk := range m.disks {
 		var stat unix.Statfs_t
@@ -214,7 +216,7 @@ func (m *diskSpace) check(more int64) error {
 }
 
 // checkUnpacked returns an error if the unpacked layers exceed a limit. bytes and files are the drop in a disk's free
-// bytes and free inodes since the import or pull began.
+// space and free inodes since the import or pull started.
 func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 	if bytes <= m.max && files <= maxFiles {
 		return nil
@@ -238,8 +240,8 @@ func (m *diskSpace) newLimitError(what string) error {
 	return fmt.Errorf("%w: %s exceeds the import size limit (%s)", runtime.ErrInvalid, what, words.Bytes(m.max))
 }
 
-// watch returns a context that is canceled when check fails. The cause of the context is the error
-// of check. stop must be called.
+// watch runs check periodically, and returns a context that's canceled when it fails. The context's cause is the
+// error from check. The caller must call stop.
 func (m *diskSpace) watch(ctx context.Context) (watched context.Context, stop func()) {
 	watched, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup

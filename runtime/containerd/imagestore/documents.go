@@ -16,17 +16,18 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// A document is a JSON file of an image: an index, a manifest or a configuration. Images are hostile input, so the size of
-// each document is checked before the document is decoded. The first child of a manifest is its configuration, the other
-// children are its layers.
+// A document is one of an image's JSON files: an index, a manifest or a config. Images are untrusted, so each
+// document's size is checked before it's decoded. A manifest's first child is its config, and the rest are its layers.
 
-// ReadConfig returns the configuration of an image for this host.
+// ReadConfig returns an image's config for this node's platform.
 func (s *Store) ReadConfig(ctx context.Context, image images.Image) (config ocispec.Image, err error) {
+	// Another tool may have stored the image without the checks that an import makes.
 	store := s.client.ContentStore()
 	// Another program may have stored the image, without the limits of an import.
 	if err := images.Walk(ctx, images.FilterPlatforms(checkedChildren(store), hostPlatform), image.Target); err != nil {
 		return config, err
 	}
+
 	descriptor, err := image.Config(ctx, store, hostPlatform)
 	if err != nil {
 		return config, err
@@ -34,7 +35,7 @@ func (s *Store) ReadConfig(ctx context.Context, image images.Image) (config ocis
 	return s.decodeConfig(ctx, descriptor)
 }
 
-// decodeConfig reads a stored configuration of an image. checkDocument must have checked the configuration.
+// decodeConfig reads and decodes a stored image config, which must already have passed checkDocument.
 func (s *Store) decodeConfig(ctx context.Context, descriptor ocispec.Descriptor) (config ocispec.Image, err error) {
 	blob, err := content.ReadBlob(ctx, s.client.ContentStore(), descriptor)
 	if err != nil {
@@ -46,14 +47,14 @@ func (s *Store) decodeConfig(ctx context.Context, descriptor ocispec.Descriptor)
 	return config, nil
 }
 
-// storedParts returns a handler that lists and checks the parts of an image that this host needs.
+// storedParts returns a handler that lists and checks the parts of an image that this node needs.
 func (s *Store) storedParts() images.HandlerFunc {
 	store := s.client.ContentStore()
 	return images.FilterPlatforms(checkedSizes(store, checkedChildren(store)), hostPlatform)
 }
 
-// checkedChildren returns a handler that lists the blobs to which an index or a manifest refers. Each document (index,
-// manifest or configuration) is checked once, before the document is decoded for the first time.
+// checkedChildren returns a handler that lists the blobs that an index or manifest refers to. It checks each document
+// once, before it's first decoded.
 func checkedChildren(store content.Store) images.HandlerFunc {
 	seen := map[digest.Digest]bool{}
 	return func(ctx context.Context, descriptor ocispec.Descriptor) ([]ocispec.Descriptor, error) {
@@ -75,8 +76,8 @@ func checkedChildren(store content.Store) images.HandlerFunc {
 	}
 }
 
-// checkedSizes returns a handler that checks the sizes that an archive gives for its blobs. Without this check, a
-// member of a workspace (a tenant) could declare small sizes and exceed the workspace's limit for images.
+// checkedSizes returns a handler that verifies the size an archive declares for each blob, and then calls next.
+// Otherwise, a member could get around their workspace's image quota by declaring small sizes.
 func checkedSizes(store content.Store, next images.HandlerFunc) images.HandlerFunc {
 	return func(ctx context.Context, descriptor ocispec.Descriptor) ([]ocispec.Descriptor, error) {
 		info, err := store.Info(ctx, descriptor.Digest)
@@ -91,8 +92,8 @@ func checkedSizes(store content.Store, next images.HandlerFunc) images.HandlerFu
 	}
 }
 
-// maxLayers limits the layers of an image. The kernel mounts at most 500 layers as one file system, and
-// Docker makes at most 127.
+// maxLayers is the most layers an image may have. The kernel can mount at most 500 as one filesystem, and Docker
+// builds at most 127.
 const maxLayers = 256
 
 func checkLayerCount(layers []ocispec.Descriptor) error {
@@ -103,7 +104,7 @@ func checkLayerCount(layers []ocispec.Descriptor) error {
 	return nil
 }
 
-// checkDocument returns an error if a stored document is too large to be decoded.
+// checkDocument returns an error if a stored document is too large to decode safely.
 func checkDocument(ctx context.Context, store content.Store, descriptor ocispec.Descriptor) error {
 	info, err := store.Info(ctx, descriptor.Digest)
 	if err != nil {

@@ -21,18 +21,24 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-const maxNesting = 4 // longest chain of indexes, including the manifest at its end
+// maxNesting limits the length of a chain of nested indexes, including the manifest at its end.
+const maxNesting = 4
 
-// imageParts lists the blobs of an image that this host needs.
+// imageParts lists the blobs of an image that this node needs.
 type imageParts struct {
-	// children has, by digest, the chosen entry of each index, and the configuration and the layers of the manifest.
-	children  map[digest.Digest][]ocispec.Descriptor
-	layers    []ocispec.Descriptor     // without duplicates
-	snapshots map[digest.Digest]string // by layer: the name of the topmost snapshot with the files of the layer
+	// children maps each index's digest to the entry chosen from it, and the manifest's digest to its config and
+	// layers.
+	children map[digest.Digest][]ocispec.Descriptor
+
+	// layers lists each layer once, even if the manifest repeats it.
+	layers []ocispec.Descriptor
+
+	// snapshots maps each layer's digest to the name of its snapshot. For a repeated layer, that's the topmost one.
+	snapshots map[digest.Digest]string
 }
 
-// fetchDocuments fetches the JSON documents of an image: the indexes, the manifest for this host and the configuration.
-// The manifest is the same that containerd chooses when it unpacks the image.
+// fetchDocuments fetches an image's JSON documents: the indexes, the manifest for this node's platform, and the
+// config. It picks the same manifest that containerd will pick when it unpacks the image.
 func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*imageParts, error) {
 	found := &imageParts{children: map[digest.Digest][]ocispec.Descriptor{}, snapshots: map[digest.Digest]string{}}
 	for range maxNesting {
@@ -58,19 +64,18 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 			return found, p.checkManifest(ctx, found, children)
 		}
 
+		// The target is an index, so follow its best entry.
 		child, err := chooseManifest(children)
 		if err != nil {
 			return nil, err
 		}
-
 		found.children[target.Digest] = []ocispec.Descriptor{child}
 		target = child
 	}
 	return nil, fmt.Errorf("%w: image indexes are nested too deeply (max %d)", runtime.ErrInvalid, maxNesting)
 }
 
-// chooseManifest returns the entry of an index that fits this host best. If several entries fit equally well, the first
-// entry wins.
+// chooseManifest returns the index entry that best matches this node's platform. Ties go to the first entry.
 func chooseManifest(children []ocispec.Descriptor) (ocispec.Descriptor, error) {
 	var best *ocispec.Descriptor
 	var has []string
@@ -102,8 +107,8 @@ func newPlatformError(has string) error {
 	}
 }
 
-// checkManifest fetches the configuration of an image, and checks the platform and the layers
-// before the layers are fetched. It adds the layers to found and to the progress meter.
+// checkManifest fetches an image's config, and checks the platform and the list of layers before any are downloaded.
+// parts are the manifest's children. It adds the layers to found and to the progress meter.
 func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []ocispec.Descriptor) error {
 	config := parts[0]
 	layers := parts[1:]
@@ -147,7 +152,7 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 	return nil
 }
 
-// fetchDocument fetches a document and checks it before it is decoded.
+// fetchDocument fetches a document and checks that it's safe to decode.
 func (p *pull) fetchDocument(ctx context.Context, d ocispec.Descriptor) error {
 	if err := imagearchive.CheckSize("blob "+d.Digest.String(), d.Size); err != nil {
 		return err
@@ -159,8 +164,8 @@ func (p *pull) fetchDocument(ctx context.Context, d ocispec.Descriptor) error {
 	return checkDocument(ctx, p.client.ContentStore(), d)
 }
 
-// fetchAndUnpack fetches the layers and unpacks them, and stops if a disk has too little free space or if the layers
-// exceed the limits of an image.
+// fetchAndUnpack fetches and unpacks an image's layers. It stops if a disk runs low on space or the layers exceed the
+// limits for one image.
 func (p *pull) fetchAndUnpack(ctx context.Context, image images.Image, found *imageParts) error {
 	space, err := p.newDiskSpace(ctx)
 	if err != nil {
@@ -170,9 +175,9 @@ func (p *pull) fetchAndUnpack(ctx context.Context, image images.Image, found *im
 		return err
 	}
 
+	// A failed fetch, the time limit and the disk limits all cancel watched, with their error as the cause.
 	watched, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-
 	watched, stop := space.watch(watched)
 	defer stop()
 
@@ -198,8 +203,8 @@ func (p *pull) fetchAndUnpack(ctx context.Context, image images.Image, found *im
 	return p.unpackError(ctx, watched, image, err)
 }
 
-// missingSize returns how many bytes of layers a pull fetches. An unpacked layer isn't fetched, even if DiscardLayers
-// has deleted its compressed blob.
+// missingSize returns the total size of the layers that the pull has to fetch. That excludes unpacked layers, even if
+// DiscardLayers has deleted their compressed blobs.
 func (p *pull) missingSize(ctx context.Context, found *imageParts) (size int64) {
 	for _, layer := range found.layers {
 		if _, err := p.client.ContentStore().Info(ctx, layer.Digest); err != nil && !p.isUnpacked(ctx, found, layer) {
@@ -209,7 +214,7 @@ func (p *pull) missingSize(ctx context.Context, found *imageParts) (size int64) 
 	return size
 }
 
-// isUnpacked reports whether the host has the files of a layer already, so that a pull doesn't fetch the layer.
+// isUnpacked reports whether this node already has a layer's files, in which case a pull doesn't fetch it.
 func (s *Store) isUnpacked(ctx context.Context, found *imageParts, layer ocispec.Descriptor) bool {
 	_, err := s.client.SnapshotService(Snapshotter).Stat(ctx, found.snapshots[layer.Digest])
 	return err == nil
@@ -224,8 +229,7 @@ func (p *pull) fetchBlob(ctx context.Context, d ocispec.Descriptor) error {
 	return p.client.WrapError(err, "store blob %s", d.Digest)
 }
 
-// labelChildren adds labels to the documents, so that containerd's garbage collector keeps their
-// parts.
+// labelChildren labels each index and manifest with its children, so that containerd's garbage collector keeps them.
 func (p *pull) labelChildren(ctx context.Context, image images.Image, found *imageParts) error {
 	chosen := images.HandlerFunc(func(_ context.Context, d ocispec.Descriptor) ([]ocispec.Descriptor, error) {
 		return found.children[d.Digest], nil

@@ -18,8 +18,8 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// DigestLabel is the container label that holds the digest of the container's image. The container's record has only the
-// image's name, which a later import can take.
+// DigestLabel is the container label that holds the digest of the container's image. containerd records only the
+// image's name, which a later import can take over.
 const DigestLabel = "berth.dev/image-digest"
 
 // hostPlatform matches the platform of this host. Images for other platforms are ignored.
@@ -35,7 +35,7 @@ func (s *Store) Images(ctx context.Context) ([]runtime.Image, error) {
 	list := make([]runtime.Image, 0, len(stored))
 	for _, image := range stored {
 		described, err := s.describeImage(ctx, image)
-		// An image that is damaged or being removed has no size, but must not hide the others.
+		// An image that's damaged or being removed is listed without a size, so that it doesn't hide the others.
 		if err != nil && (connection.IsUnavailable(err) || ctx.Err() != nil) {
 			return nil, s.client.WrapError(err, "get size of image %s", image.Name)
 		}
@@ -44,11 +44,11 @@ func (s *Store) Images(ctx context.Context) ([]runtime.Image, error) {
 	return list, nil
 }
 
-// describeImage returns the description of an image. If the size can't be read, the other fields
-// are set in addition to the error.
+// describeImage converts a containerd image to a runtime.Image. If the size can't be read, it returns the other
+// fields along with the error.
 func (s *Store) describeImage(ctx context.Context, image images.Image) (runtime.Image, error) {
 	size, err := image.Size(ctx, s.client.ContentStore(), hostPlatform)
-	// Error ignored: an imported image has no labelPulled and gets the zero time.
+	// An imported image has no labelPulled, so parsing fails and leaves the zero time.
 	pulled, _ := time.Parse(time.RFC3339, image.Labels[labelPulled])
 	return runtime.Image{
 		Reference:      image.Name,
@@ -59,8 +59,8 @@ func (s *Store) describeImage(ctx context.Context, image images.Image) (runtime.
 	}, err
 }
 
-// RemoveImage implements runtime.Runtime. When RemoveImage returns, the content that no other image
-// uses is deleted. To delete millions of files takes minutes, during which other containers can start.
+// RemoveImage implements runtime.Runtime. It returns once the content that no other image uses has been deleted.
+// Deleting millions of files takes minutes, but containers can start in the meantime.
 func (s *Store) RemoveImage(ctx context.Context, reference string, needed ...string) error {
 	if err := s.removeImageName(ctx, reference, needed); err != nil {
 		return err
@@ -69,8 +69,9 @@ func (s *Store) RemoveImage(ctx context.Context, reference string, needed ...str
 	return nil
 }
 
-// collectGarbage waits until containerd's garbage collector has deleted all content without references.
+// collectGarbage waits until containerd's garbage collector has deleted all unreferenced content. It only logs errors.
 func (s *Store) collectGarbage(ctx context.Context) {
+	// Deleting a lease synchronously triggers a collection, so create one just for that.
 	manager := s.client.LeasesService()
 	lease, err := manager.Create(ctx, leases.WithRandomID(), leases.WithExpiration(time.Minute))
 	if err == nil {
@@ -81,6 +82,8 @@ func (s *Store) collectGarbage(ctx context.Context) {
 	}
 }
 
+// removeImageName deletes an image's record, and leaves its content to the garbage collector. needed lists the digests
+// of images that must be kept.
 func (s *Store) removeImageName(ctx context.Context, reference string, needed []string) error {
 	s.removal.Lock()
 	defer s.removal.Unlock()
@@ -92,6 +95,7 @@ func (s *Store) removeImageName(ctx context.Context, reference string, needed []
 
 	digest := image.Target.Digest.String()
 	if slices.Contains(needed, digest) && !oci.IsReplaced(reference, digest) {
+		// The cluster still needs the image, so keep it under another name, as if an import had replaced it.
 		image.Name = oci.ReplacedName(reference, digest)
 		if err := s.putImage(ctx, image); err != nil {
 			return s.client.WrapError(err, "store image %s", image.Name)
@@ -103,8 +107,8 @@ func (s *Store) removeImageName(ctx context.Context, reference string, needed []
 	return s.client.WrapError(s.client.ImageService().Delete(ctx, reference), "remove image %s", reference)
 }
 
-// checkUnused returns runtime.ErrInUse if a container was created from an image. Containers of earlier images with the
-// same name don't count.
+// checkUnused returns runtime.ErrInUse if any container was created from the image. Containers created from an earlier
+// image with the same name don't count.
 func (s *Store) checkUnused(ctx context.Context, image images.Image) error {
 	users, err := s.client.ContainerService().List(ctx, fmt.Sprintf("image==%q", image.Name))
 	if err != nil {

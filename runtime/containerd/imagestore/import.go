@@ -19,9 +19,9 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// Import implements runtime.Runtime. The archive is read once, as a stream. The images get their
-// names when all their content is stored and unpacked. Only one import runs at a time, because
-// several imports together could exceed the limits for one import.
+// Import implements runtime.Runtime. It reads the archive once, as a stream, and names the images only after all their
+// content is stored and unpacked. Imports run one at a time, because several together could exceed the limits that
+// apply to each.
 func (s *Store) Import(ctx context.Context, stream io.Reader, name string, needed ...string) ([]runtime.Image, error) {
 	if scope, _ := oci.CutScope(name); scope != "" {
 		return s.importForWorkspace(ctx, scope, nil, needed, func(ctx context.Context, space *importSpace) ([]images.Image, error) {
@@ -67,8 +67,8 @@ func (s *Store) Import(ctx context.Context, stream io.Reader, name string, neede
 	return result, nil
 }
 
-// limitOrError returns the error of an exceeded limit if there is one, and otherwise err. The context "watched" is a
-// child of ctx that is canceled when a limit is exceeded.
+// limitOrError returns the error for an exceeded limit if there is one, and err otherwise. watched is a child of ctx
+// that's canceled when a limit is exceeded.
 func limitOrError(ctx, watched context.Context, err error) error {
 	if watched.Err() != nil && ctx.Err() == nil {
 		return context.Cause(watched)
@@ -76,7 +76,7 @@ func limitOrError(ctx, watched context.Context, err error) error {
 	return err
 }
 
-// readArchive stores the blobs of an archive and returns its images. name and reserve are as in imagearchive.Archive.
+// readArchive stores an archive's blobs and returns its images. See imagearchive.Archive for name and reserve.
 func (s *Store) readArchive(ctx context.Context, stream io.Reader, name string, reserve func(size int64) error) (found []images.Image, err error) {
 	archive := imagearchive.Archive{Reserve: reserve, StoreBlob: s.newBlobStore(ctx)}
 	all, err := archive.Read(stream, name)
@@ -86,7 +86,7 @@ func (s *Store) readArchive(ctx context.Context, stream io.Reader, name string, 
 	return found, err
 }
 
-// completeImages calls completeImage for each image of an archive.
+// completeImages calls completeImage for each image, and stops at the first error.
 func (s *Store) completeImages(ctx context.Context, found []images.Image) ([]runtime.Image, error) {
 	result := make([]runtime.Image, len(found))
 	for i, image := range found {
@@ -98,9 +98,8 @@ func (s *Store) completeImages(ctx context.Context, found []images.Image) ([]run
 	return result, nil
 }
 
-// newBlobStore returns the function that stores the blobs of an import in containerd. containerd
-// checks the digests that are known. The random name prevents an import from continuing a partial blob
-// of another import.
+// newBlobStore returns a function that stores one blob of an import in containerd. If the blob's digest is known,
+// containerd verifies it.
 func (s *Store) newBlobStore(ctx context.Context) func(digest.Digest, int64, io.Reader) error {
 	return func(name digest.Digest, size int64, reader io.Reader) error {
 		source := &errorRecorder{reader: reader}
@@ -119,8 +118,7 @@ func (s *Store) newBlobStore(ctx context.Context) func(digest.Digest, int64, io.
 	}
 }
 
-// errorRecorder stores the error of a reader, so that errors of reading and of writing can be
-// distinguished.
+// errorRecorder remembers a reader's error, so that the caller of a copy can tell read errors from write errors.
 type errorRecorder struct {
 	reader io.Reader
 	err    error
@@ -134,8 +132,8 @@ func (f *errorRecorder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// completeImage checks that all parts of an image are stored, and unpacks the image, so that Create
-// is fast.
+// completeImage checks that all parts of an image are stored. It then unpacks the image, so that creating a container
+// from it is fast.
 func (s *Store) completeImage(ctx context.Context, image images.Image) (stored runtime.Image, err error) {
 	err = images.WalkNotEmpty(ctx, s.storedParts(), image.Target)
 	if err == nil {

@@ -10,11 +10,11 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// maxWrite is how many bytes of a blob are sent to containerd at a time. For messages of 1 MiB and more, gRPC allocates
-// new memory, which takes more processor time than everything else about the transfer.
+// maxWrite is how many bytes of a blob are sent to containerd at a time. gRPC allocates new memory for each message of
+// 1 MiB or more, which costs more CPU time than the rest of the transfer combined.
 const maxWrite = 512 << 10
 
-// contentStore returns the content store of containerd for writing.
+// contentStore returns containerd's content store, wrapped for writing blobs.
 func (s *Store) contentStore() content.Store {
 	return replacingStore{splittingStore{s.client.ContentStore()}, s}
 }
@@ -34,7 +34,7 @@ func (s replacingStore) Writer(ctx context.Context, options ...content.WriterOpt
 
 	var wanted content.WriterOpts
 	for _, apply := range options {
-		_ = apply(&wanted) // Writer has accepted the options
+		_ = apply(&wanted) // the call above already accepted these options
 	}
 
 	if connection.IsNotFound(s.images.checkBlob(ctx, wanted.Desc)) {
@@ -43,7 +43,7 @@ func (s replacingStore) Writer(ctx context.Context, options ...content.WriterOpt
 	return nil, err
 }
 
-// splittingStore limits the size of the messages to containerd to maxWrite.
+// splittingStore splits writes to containerd into messages of at most maxWrite bytes.
 type splittingStore struct{ content.Store }
 
 // Writer implements content.Ingester.

@@ -20,11 +20,11 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// Labels of a layer's snapshot. The checksums detect accidents, not attacks: only root can change a layer.
+// Labels on a layer's snapshot. The checksums detect accidents rather than attacks, since only root can change a layer.
 const (
 	labelDirectory   = "berth.dev/directory"    // the N in the snapshotter's snapshots/N/fs
-	labelListingSum  = "berth.dev/listing-sum"  // of the files' names, modes, sizes and times
-	labelContentsSum = "berth.dev/contents-sum" // of their names, modes, sizes and contents
+	labelListingSum  = "berth.dev/listing-sum"  // covers file names, modes, sizes and modification times
+	labelContentsSum = "berth.dev/contents-sum" // covers file names, modes, sizes and contents
 )
 
 // durableSnapshotter commits a layer only after its files are on disk, and records their checksums.
@@ -34,8 +34,9 @@ func (s *Store) snapshotter() durableSnapshotter {
 	return durableSnapshotter{s.client.SnapshotService(Snapshotter)}
 }
 
-// Prepare tries twice. A power cut can leave a directory with the next snapshot's number, which containerd removes only
-// when it fails to create that snapshot.
+// Prepare implements snapshots.Snapshotter. It retries once if the snapshot's directory already exists. A power cut can
+// leave behind a directory with the next snapshot's number, and containerd removes it only after failing to create
+// that snapshot.
 func (s durableSnapshotter) Prepare(ctx context.Context, key, parent string, options ...snapshots.Opt) ([]mount.Mount, error) {
 	mounts, err := s.Snapshotter.Prepare(ctx, key, parent, options...)
 	if err != nil && strings.Contains(err.Error(), unix.EEXIST.Error()) {
@@ -50,6 +51,7 @@ func (s durableSnapshotter) Commit(ctx context.Context, name, key string, option
 	if err != nil {
 		return err
 	}
+
 	dir := writableDir(mounts[0])
 	labels, err := syncAndSum(ctx, dir)
 	if err != nil {
@@ -59,7 +61,7 @@ func (s durableSnapshotter) Commit(ctx context.Context, name, key string, option
 	return s.Snapshotter.Commit(ctx, name, key, append(slices.Clone(options), snapshots.WithLabels(labels))...)
 }
 
-// setLabels keeps a snapshot's other labels. A snapshot that no longer exists isn't an error.
+// setLabels sets labels on a snapshot, and leaves its other labels alone. It ignores a snapshot that no longer exists.
 func (s durableSnapshotter) setLabels(ctx context.Context, key string, labels map[string]string) error {
 	var fields []string
 	for name := range labels {
@@ -69,6 +71,7 @@ func (s durableSnapshotter) setLabels(ctx context.Context, key string, labels ma
 	return connection.IgnoreNotFound(err)
 }
 
+// writableDir returns the directory that holds an active snapshot's own files.
 func writableDir(m mount.Mount) string {
 	for _, option := range m.Options {
 		if dir, ok := strings.CutPrefix(option, "upperdir="); ok {
@@ -86,8 +89,8 @@ func syncAndSum(ctx context.Context, dir string) (map[string]string, error) {
 	return sums, errors.Join(err, <-synced)
 }
 
-// sumLayer returns a layer's checksum labels. labelContentsSum is only valid with readsContents. The files are
-// untrusted but never change, so it's enough to follow no links and to open only regular files.
+// sumLayer returns a layer's checksum labels. labelContentsSum is only valid if readContents is set. The files are
+// untrusted but never change, so it's safe as long as it doesn't follow symlinks and opens only regular files.
 func sumLayer(ctx context.Context, dir string, readsContents bool) (map[string]string, error) {
 	listing := crc32.NewIEEE()
 	contents := crc32.NewIEEE()
@@ -104,7 +107,7 @@ func sumLayer(ctx context.Context, dir string, readsContents bool) (map[string]s
 			target, err := os.Readlink(path)
 			fmt.Fprintf(both, "%s\x00", target)
 			return err
-		case 0:
+		case 0: // regular file
 			fmt.Fprintln(both, info.Size())
 			fmt.Fprintln(listing, info.ModTime().Unix())
 			if readsContents {
@@ -126,6 +129,8 @@ func copyFile(to io.Writer, path string, buffer []byte) error {
 		return err
 	}
 	defer file.Close()
-	_, err = io.CopyBuffer(to, struct{ io.Reader }{file}, buffer) // File.WriteTo would allocate its own buffer
+
+	// Hide the file's WriteTo method, which would allocate its own buffer.
+	_, err = io.CopyBuffer(to, struct{ io.Reader }{file}, buffer)
 	return err
 }

@@ -9,22 +9,24 @@ import (
 )
 
 const (
-	// leaseDuration is the lifetime of a lease. After a crash, containerd's garbage collector can
-	// delete the leftovers when the lease has expired.
+	// leaseDuration is the lifetime of a lease from CreateLease. If berthd crashes, containerd's garbage collector
+	// can delete the leftovers once the lease expires.
 	leaseDuration = time.Hour
-	// leaseDeleteTimeout limits the deletion of a lease, which continues after the end of the caller's context.
+
+	// leaseDeleteTimeout limits how long deleting a lease may take, since that ignores the caller's cancellation.
 	leaseDeleteTimeout = 30 * time.Second
-	// pullLeaseDuration is the lifetime of the lease of a pull. It limits the duration of a pull,
-	// and the time for which the content of an unfinished pull is kept.
+
+	// pullLeaseDuration is the lifetime of a pull's lease. It limits how long a pull can take, and how long an
+	// unfinished pull's content is kept.
 	pullLeaseDuration = 24 * time.Hour
-	// labelPull is the label of the lease of a pull. Its value is the full name of the image.
+
+	// labelPull marks a lease as belonging to a pull. It holds the image's full name.
 	labelPull = "berth.dev/pull"
 )
 
-// createPullLease returns a context with a new lease for a pull. The lease protects the content
-// that is fetched with this context from containerd's garbage collector, and also the content of
-// earlier, unfinished pulls of the same image. The lease exists until deleteLease is called or
-// until it expires.
+// createPullLease returns a context with a new lease for pulling an image. The lease protects everything fetched with
+// that context from containerd's garbage collector. It also takes over the content of earlier, unfinished pulls of
+// the same image. It lasts until deleteLease is called or it expires.
 func (s *Store) createPullLease(ctx context.Context, full string) (leased context.Context, lease leases.Lease, err error) {
 	manager := s.client.LeasesService()
 	old, err := manager.List(ctx, fmt.Sprintf("labels.%q==%q", labelPull, full))
@@ -46,6 +48,7 @@ func (s *Store) createPullLease(ctx context.Context, full string) (leased contex
 	return leases.WithLease(ctx, lease.ID), lease, nil
 }
 
+// moveLease adds all of one lease's resources to another, and then deletes the first.
 func (s *Store) moveLease(ctx context.Context, from, to leases.Lease) error {
 	manager := s.client.LeasesService()
 	resources, err := manager.ListResources(ctx, from)
@@ -74,9 +77,8 @@ func (s *Store) RemoveUnfinishedPulls(ctx context.Context) error {
 	return nil
 }
 
-// CreateLease returns a context with a new lease. Until release is called, containerd's garbage
-// collector keeps everything that is created with this context. release also deletes the objects to
-// which nothing refers at that time.
+// CreateLease returns a context with a new lease. containerd's garbage collector keeps everything created with that
+// context until release is called. release then deletes whatever is no longer referenced.
 func (s *Store) CreateLease(ctx context.Context) (leased context.Context, release func(), err error) {
 	lease, err := s.client.LeasesService().Create(ctx, leases.WithRandomID(), leases.WithExpiration(leaseDuration))
 	if err != nil {
@@ -85,10 +87,11 @@ func (s *Store) CreateLease(ctx context.Context) (leased context.Context, releas
 	return leases.WithLease(ctx, lease.ID), func() { s.deleteLease(ctx, lease) }, nil
 }
 
-// deleteLease deletes a lease, and the content to which nothing refers any more.
+// deleteLease deletes a lease, along with any content that's no longer referenced. It works even if ctx is canceled.
 func (s *Store) deleteLease(ctx context.Context, lease leases.Lease) {
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseDeleteTimeout)
 	defer cancel()
+
 	if err := s.client.LeasesService().Delete(bounded, lease, leases.SynchronousDelete); err != nil {
 		s.cfg.Log.Warn("failed to delete containerd lease; it will expire automatically", "error", err, "labels", lease.Labels)
 	}

@@ -12,12 +12,12 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// An image gets its name last, when all its content is stored. The image is either imported from an archive, or pulled
-// (labelPulled). An import replaces any image of the same name. A pull never replaces an imported image.
+// An image is named last, after all its content is stored. It's either imported from an archive or pulled, in which
+// case it has labelPulled. An import replaces any image with the same name, but a pull never replaces an import.
 
-// nameImages stores the names of imported images, which replace earlier images of the same names. Labels on each index
-// and manifest protect the blobs that it lists from containerd's garbage collector. Labels and name are set under one
-// lock, so that DiscardLayers can't remove the labels in between.
+// nameImages names imported images, replacing any earlier images with the same names. It first labels each index and
+// manifest, to protect the blobs they list from containerd's garbage collector. Both steps happen under one lock, so
+// that DiscardLayers can't remove the labels in between.
 func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
 	s.namesMu.Lock()
 	defer s.namesMu.Unlock()
@@ -47,7 +47,8 @@ func (s *Store) keepReplaced(ctx context.Context, next images.Image) error {
 	return s.putImage(ctx, old)
 }
 
-// findReplaced returns the imported image that a new image will replace, under its oci.ReplacedName; no name: there is none.
+// findReplaced returns the imported image that next is about to replace, with its name set to its oci.ReplacedName.
+// If there is no such image, the name is empty.
 func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Image, error) {
 	old, err := s.client.ImageService().Get(ctx, next.Name)
 	if err != nil || isPulled(old) || old.Target.Digest == next.Target.Digest {
@@ -57,8 +58,8 @@ func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Ima
 	return old, nil
 }
 
-// keepPulled names the pulled image that a new image will replace by its digest, because instances are pinned to it and
-// its registry may drop it. Copies of a workspace's images aren't kept: they count for its limits, and have an original.
+// keepPulled keeps the pulled image that next is about to replace, under the name NAME@DIGEST. Instances are pinned to
+// that image, and its registry may drop it.
 func (s *Store) keepPulled(ctx context.Context, next images.Image) error {
 	old, err := s.client.ImageService().Get(ctx, next.Name)
 	if err != nil || !isPulled(old) || old.Target.Digest == next.Target.Digest || oci.WorkspaceOf(old.Name) != "" {
@@ -73,18 +74,20 @@ func (s *Store) keepPulled(ctx context.Context, next images.Image) error {
 	return err
 }
 
+// putImage creates an image record, or updates the existing one with the same name.
 func (s *Store) putImage(ctx context.Context, image images.Image) error {
 	service := s.client.ImageService()
 	_, err := service.Create(ctx, image)
 	if errdefs.IsAlreadyExists(connection.Native(err)) {
-		_, err = service.Update(ctx, image, "target", "labels") // an import removes labelPulled
+		// Replace the labels too, so that importing over a pulled image clears labelPulled.
+		_, err = service.Update(ctx, image, "target", "labels")
 	}
 	return err
 }
 
-// namePulledImage stores the name of a pulled image. An image that was imported under the name stays, because a pull
-// must not replace the image that other users run. The pulled image then gets a name with its digest; berth finds the
-// image for a container by the digest.
+// namePulledImage names a pulled image. If an imported image already has the name, it keeps it, because a pull must
+// not replace an image that other users run. The pulled image is then named NAME@DIGEST instead. That works because
+// berth looks up a container's image by digest.
 func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime.Image, error) {
 	p.namesMu.Lock()
 	defer p.namesMu.Unlock()

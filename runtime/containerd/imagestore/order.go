@@ -18,21 +18,23 @@ type layerOrder struct {
 	diff.Applier
 	fetchLayer fetchFunc
 	layers     []ocispec.Descriptor
-	unpacks    *semaphore.Weighted
+	unpacks    *semaphore.Weighted // limits concurrent unpacking of all layers but the largest
 
+	// The first call to fetch picks the largest missing layer, and starts fetching it in the background.
 	first        sync.Once
-	largest      ocispec.Descriptor // of the missing layers; set by the first fetch
-	fetchLargest func() error
+	largest      ocispec.Descriptor
+	fetchLargest func() error // fetches only once, and returns the same result to every caller
 	background   sync.WaitGroup
 }
 
-// wait returns when the early fetch has ended. After a failure, the unpacker doesn't wait for its own calls of fetch.
+// wait blocks until the background fetch has finished. After a failure, containerd's unpacker doesn't wait for its own
+// calls to fetch, so wait also keeps a late call from starting the background fetch.
 func (o *layerOrder) wait() {
 	o.first.Do(func() { o.fetchLargest = func() error { return context.Canceled } })
 	o.background.Wait()
 }
 
-// fetch is called for each layer from the first missing one on.
+// fetch fetches a layer. The unpacker calls it for the first missing layer and for each one after that.
 func (o *layerOrder) fetch(ctx context.Context, layer ocispec.Descriptor) error {
 	o.first.Do(func() {
 		missing := o.layers[max(0, slices.IndexFunc(o.layers, func(d ocispec.Descriptor) bool { return d.Digest == layer.Digest })):]
@@ -40,6 +42,7 @@ func (o *layerOrder) fetch(ctx context.Context, layer ocispec.Descriptor) error 
 		o.fetchLargest = sync.OnceValue(func() error { return o.fetchLayer(ctx, o.largest) })
 		o.background.Go(func() { _ = o.fetchLargest() }) // its own call of fetch returns the error
 	})
+
 	if layer.Digest == o.largest.Digest {
 		return o.fetchLargest()
 	}

@@ -10,7 +10,7 @@ import (
 	"berth/model/oci"
 )
 
-// progressInterval is the time between two calls of a pull's progress function.
+// progressInterval is how often a pull reports its progress.
 const progressInterval = 250 * time.Millisecond
 
 // progressMeter measures the progress of a pull.
@@ -21,13 +21,13 @@ type progressMeter struct {
 }
 
 type blobProgress struct {
-	done, size int64 // bytes
+	done, size int64 // in bytes
 	isLayer    bool
 }
 
-// reportProgress calls report regularly with the meter of the running pull of an image. While the caller waits for
-// another pull of the same image, report gets the meter of that pull. stop calls report a last time, with the caller's
-// meter (the parameter own).
+// reportProgress periodically calls report with the meter of whichever pull of the image is running. While the caller
+// waits behind another pull of the same image, that's the other pull's meter. stop calls report one last time, with
+// the caller's own meter.
 func (s *Store) reportProgress(fullName string, own *progressMeter, report func(*progressMeter)) (stop func()) {
 	stopping := make(chan struct{})
 	ticks := time.Tick(progressInterval)
@@ -52,7 +52,7 @@ func (s *Store) reportProgress(fullName string, own *progressMeter, report func(
 	}
 }
 
-// progress returns the present progress. reference is the name of the image for the caller.
+// progress returns the current progress. reference is the image name that the caller asked for.
 func (m *progressMeter) progress(reference string) oci.PullProgress {
 	m.mu.Lock()
 	defer m.mu.Unlock()

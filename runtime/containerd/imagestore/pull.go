@@ -16,12 +16,12 @@ import (
 	"berth/runtime/containerd/registry"
 )
 
-// labelPulled is the label of images from a registry. Its value is the time of the pull.
+// labelPulled marks an image that was pulled rather than imported. It holds the time of the pull.
 const labelPulled = "berth.dev/pulled"
 
 func isPulled(image images.Image) bool { return image.Labels[labelPulled] != "" }
 
-// labelStays is the label of images that were pulled in advance, and are kept for their first run.
+// labelStays marks an image that was pulled in advance, and is kept until its first run.
 const labelStays = "berth.dev/stays-until-used"
 
 // Resolve implements runtime.Puller.
@@ -31,6 +31,7 @@ func (s *Store) Resolve(ctx context.Context, source runtime.ImageSource) (string
 		return "", err
 	}
 	defer remote.Close()
+
 	target, err := remote.Resolve(ctx)
 	if err != nil {
 		return "", err
@@ -38,9 +39,9 @@ func (s *Store) Resolve(ctx context.Context, source runtime.ImageSource) (string
 	return target.Digest.String(), nil
 }
 
-// Pull implements runtime.Puller. The image is stored under the reference in source, unless another image
-// was imported under this reference. Pulls of the same image run one after another, so that
-// the second pull finds the layers of the first. Pulls of different images share common layers.
+// Pull implements runtime.Puller. It stores the image under source's reference, unless an imported image already has
+// that name. Pulls of the same image run one at a time, so that the second reuses the first one's layers. Pulls of
+// different images share the layers they have in common.
 func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
 	remote, err := s.policy.Load().Registries.Open(ctx, source)
 	if err != nil {
@@ -87,7 +88,7 @@ func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress f
 	return image, err
 }
 
-// pull is a running pull of an image.
+// pull holds the state of one call to Pull.
 type pull struct {
 	*Store
 	source runtime.ImageSource
@@ -95,9 +96,8 @@ type pull struct {
 	meter  *progressMeter
 }
 
-// run fetches and unpacks an image. The indexes, the manifest and the configuration are fetched first, so that an
-// unsuitable image fails before its layers are fetched. Each layer is unpacked while others still arrive. The image
-// gets its name after its layers are unpacked.
+// run fetches and unpacks an image, and then names it. It fetches the indexes, manifest and config first, so that an
+// unsuitable image fails before any layers are downloaded. Layers are unpacked while others are still downloading.
 func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Image, error) {
 	found, err := p.fetchDocuments(ctx, target)
 	if err != nil {
@@ -109,15 +109,15 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 		Target: target,
 		Labels: map[string]string{labelPulled: time.Now().UTC().Format(time.RFC3339)},
 	}
-
 	if p.source.StaysUntilUsed {
 		image.Labels[labelStays] = "true"
 	}
+
 	if err := p.labelChildren(ctx, image, found); err != nil {
 		return runtime.Image{}, err
 	}
 
-	// Other nodes can read the parts of the image from this node while the pull still runs.
+	// Let other nodes read the image's blobs from this node while the pull is still running.
 	done, err := p.addUnfinished(ctx, image, found)
 	if err != nil {
 		return runtime.Image{}, err
@@ -128,7 +128,8 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 		return runtime.Image{}, err
 	}
 
-	if workspace := oci.WorkspaceOf(image.Name); workspace != "" { // a copy of a tenant's imported image counts for the tenant's limits
+	// A copy of a workspace's image counts toward that workspace's limits.
+	if workspace := oci.WorkspaceOf(image.Name); workspace != "" {
 		need, err := p.spaceOf(ctx, image)
 		if err == nil {
 			image.Labels[labelSpace] = strconv.FormatInt(need, 10)
@@ -143,7 +144,7 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 	return stored, p.client.WrapError(err, "store image %s", p.source.Reference)
 }
 
-// explainError returns an error that wraps the corresponding error of package runtime.
+// explainError translates a failed pull's error, so that it wraps the matching error from package runtime.
 func (p *pull) explainError(ctx context.Context, err error) error {
 	what := "pull image " + p.source.Reference
 	if ctx.Err() != nil {

@@ -17,7 +17,7 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// repairLayers unpacks an image's damaged layers again. ctx must have a lease.
+// repairLayers unpacks an image's damaged layers again. ctx must carry a lease.
 func (s *Store) repairLayers(ctx context.Context, image images.Image, applier diff.Applier, fetch fetchFunc) error {
 	layers, err := s.readLayers(ctx, image)
 	if err != nil {
@@ -84,6 +84,9 @@ func (s *Store) replaceFiles(ctx context.Context, l imageLayer, applier diff.App
 	}
 
 	s.cfg.Repaired()
+
+	// The swap has happened, so finish the bookkeeping even if ctx is canceled. The scratch snapshot now holds the old
+	// files.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseDeleteTimeout)
 	defer cancel()
 
@@ -93,6 +96,7 @@ func (s *Store) replaceFiles(ctx context.Context, l imageLayer, applier diff.App
 	return s.snapshotter().setLabels(ctx, l.snapshot, sums)
 }
 
+// swapDirs atomically and durably exchanges two directories. It creates damaged first if it's missing.
 func swapDirs(fresh, damaged string) error {
 	if err := os.MkdirAll(damaged, 0o700); err != nil {
 		return err
@@ -103,8 +107,8 @@ func swapDirs(fresh, damaged string) error {
 	return durablefile.SyncFolder(filepath.Dir(damaged))
 }
 
-// keepWhileMounted protects a snapshot from garbage collection until the existing containers are deleted, because their mounts
-// may still use its files.
+// keepWhileMounted protects a snapshot from garbage collection until all existing containers are deleted, because
+// their mounts may still use its files. It does so by adding a reference to every uncommitted snapshot.
 func (s *Store) keepWhileMounted(ctx context.Context, key string) error {
 	reference := map[string]string{"containerd.io/gc.ref.snapshot." + Snapshotter + "/" + key: key}
 	return s.snapshotter().Walk(ctx, func(ctx context.Context, info snapshots.Info) error {

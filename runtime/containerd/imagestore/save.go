@@ -26,8 +26,8 @@ import (
 // LayerWriter writes a layer as a tar archive of at most limit.Bytes.
 type LayerWriter func(ctx context.Context, layer io.Writer, limit Limit) error
 
-// AddLayer stores an image that consists of base and one more layer. The image has the limits of an import, and has all
-// its blobs, so that other hosts can copy it.
+// AddLayer stores a new image that consists of base plus one more layer. The same limits apply as for an import. All
+// of the new image's blobs are stored, so that other nodes can copy it.
 func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.SaveSpec, write LayerWriter) (saved runtime.Saved, _ error) {
 	scope, _ := oci.CutScope(spec.Name)
 	image := images.Image{Name: spec.Name}
@@ -44,11 +44,13 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 		if saved.Secrets, err = s.recordSecrets(ctx, &parts.config, layer, spec.Search); err != nil {
 			return nil, err
 		}
+
 		if err := s.completeBase(ctx, parts, spec.Source, space); err != nil {
 			return nil, err
 		}
 
-		parts.config.Config.Env = append(parts.config.Config.Env, spec.Env...) // the last value of a name wins
+		// If a variable is set twice, the last value wins.
+		parts.config.Config.Env = append(parts.config.Config.Env, spec.Env...)
 		image.Target, err = s.storeDocuments(ctx, parts, layer, diffID)
 		return []images.Image{image}, s.client.WrapError(err, "store manifest")
 	})
@@ -61,7 +63,7 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 	return saved, nil
 }
 
-// storeLayer compresses and stores a layer. diffID is the digest before the compression.
+// storeLayer compresses and stores the layer that write produces. diffID is the digest of the uncompressed layer.
 func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerWriter) (_ ocispec.Descriptor, diffID digest.Digest, _ error) {
 	blob, err := content.OpenWriter(ctx, s.contentStore(), content.WithRef("berth-save-"+uuid.NewString()))
 	if err != nil {
@@ -69,6 +71,7 @@ func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerW
 	}
 	defer blob.Close()
 
+	// Apply the quota or the import size limit, whichever is lower.
 	limit := space.left
 	if space.disk.max < limit.Bytes {
 		limit = Limit{space.disk.max, space.disk.newLimitError("new layer")}
@@ -99,7 +102,7 @@ func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerW
 	return layer, plain.Digest(), s.leaseBlob(ctx, layer)
 }
 
-// blobWriter stores a blob whose size isn't known in advance.
+// blobWriter stores a blob whose size isn't known in advance. It reserves space for each write as it comes.
 type blobWriter struct {
 	store *Store
 	to    io.Writer
@@ -117,8 +120,8 @@ func (w *blobWriter) Write(p []byte) (int, error) {
 	return n, w.store.client.WrapError(err, "store layer")
 }
 
-// storeDocuments stores the configuration and the manifest of the new image, and returns the manifest. The time in the
-// configuration gives each saved image a new digest.
+// storeDocuments stores the new image's config and manifest, and returns the manifest's descriptor. The creation time
+// in the config gives every saved image a new digest.
 func (s *Store) storeDocuments(ctx context.Context, base *baseImage, layer ocispec.Descriptor, diffID digest.Digest) (ocispec.Descriptor, error) {
 	config := base.config
 	config.Created = new(time.Now().UTC())
@@ -143,6 +146,7 @@ func (s *Store) storeDocuments(ctx context.Context, base *baseImage, layer ocisp
 	})
 }
 
+// storeDocument stores a value as a JSON blob.
 func (s *Store) storeDocument(ctx context.Context, mediaType string, document any) (ocispec.Descriptor, error) {
 	text, err := json.Marshal(document)
 	if err != nil {
@@ -152,9 +156,11 @@ func (s *Store) storeDocument(ctx context.Context, mediaType string, document an
 	return d, s.newBlobStore(ctx)(d.Digest, d.Size, bytes.NewReader(text))
 }
 
-// PublishImage implements runtime.Saver. If the image is a copy from another host, it may lack layers, and can't be given.
+// PublishImage implements runtime.Saver. An image that was copied from another node may be missing layers, so it
+// can't be published.
 func (s *Store) PublishImage(ctx context.Context, reference, name string, needed ...string) (runtime.Image, error) {
-	// An image for another member counts toward his quota, and one for the whole workspace toward its publisher's.
+	// An image given to another member counts toward that member's quota. One published to the whole workspace counts
+	// toward the publisher's.
 	given := images.Image{Name: name}
 	scope, _ := oci.CutScope(name)
 	if _, member := oci.SplitScope(scope); member == "" {

@@ -17,18 +17,19 @@ import (
 	"berth/runtime/containerd/registry"
 )
 
-// maxBaseLayers is the largest number of layers that a saved image takes over. Each save of a saved image adds a layer.
+// maxBaseLayers is the most layers that a saved image inherits from its base. Each save adds a layer, so a base with
+// more than this is flattened.
 const maxBaseLayers = 126
 
 // baseImage is the image to which a save adds a layer.
 type baseImage struct {
 	config ocispec.Image
 	layers []ocispec.Descriptor
-	files  []mount.Mount // of all layers
+	files  []mount.Mount // read-only view of all layers combined
 }
 
-// leaseBase reads an image, and protects its layers and their unpacked files with the lease of ctx. So the image may be
-// removed during the save.
+// leaseBase reads an image, and adds its layers and their unpacked files to ctx's lease. That makes it safe to remove
+// the image during the save.
 func (s *Store) leaseBase(ctx context.Context, image images.Image) (*baseImage, error) {
 	config, err := s.ReadConfig(ctx, image)
 	if err != nil {
@@ -52,18 +53,20 @@ func (s *Store) leaseBase(ctx context.Context, image images.Image) (*baseImage, 
 	return base, err
 }
 
-// leaseBlob adds a blob, which may be missing, to the lease of ctx.
+// leaseBlob adds a blob to ctx's lease. The blob doesn't have to exist yet.
 func (s *Store) leaseBlob(ctx context.Context, blob ocispec.Descriptor) error {
 	lease, _ := leases.FromContext(ctx)
 	err := s.client.LeasesService().AddResource(ctx, leases.Lease{ID: lease}, leases.Resource{ID: blob.Digest.String(), Type: "content"})
 	return s.client.WrapError(err, "protect blob %s", blob.Digest)
 }
 
-// completeBase makes sure that this host has the blobs of all layers of a base. It prefers the original layers, which
-// hosts share with other images. If the source doesn't have them any more, one new layer with all files replaces them.
+// completeBase makes sure that this node has a blob for each of the base's layers. It prefers the original layers,
+// because other images may share them. If the source no longer has them, or there are too many, it replaces them with
+// a single layer that contains all the files.
 func (s *Store) completeBase(ctx context.Context, base *baseImage, source runtime.ImageSource, space *importSpace) error {
 	watched, stop := space.disk.watch(ctx)
 	defer stop()
+
 	if len(base.layers) <= maxBaseLayers {
 		err := s.fetchMissingLayers(watched, base.layers, source)
 		if err == nil || watched.Err() != nil {
@@ -75,7 +78,7 @@ func (s *Store) completeBase(ctx context.Context, base *baseImage, source runtim
 	return limitOrError(ctx, watched, s.client.WrapError(s.flatten(watched, base), "flatten image"))
 }
 
-// fetchMissingLayers fetches the layers that DiscardLayers has deleted, that a pull has skipped, or that are damaged.
+// fetchMissingLayers fetches the layers that DiscardLayers deleted, that a pull skipped, or that are damaged.
 func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descriptor, source runtime.ImageSource) error {
 	var missing []ocispec.Descriptor
 	for _, layer := range layers {
@@ -83,7 +86,6 @@ func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descrip
 			missing = append(missing, layer)
 		}
 	}
-
 	if len(missing) == 0 {
 		return nil
 	}
@@ -102,7 +104,7 @@ func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descrip
 	return nil
 }
 
-// flatten replaces the layers of a base by the difference between an empty directory and the unpacked files.
+// flatten replaces the base's layers with a single one, by diffing its unpacked files against an empty directory.
 func (s *Store) flatten(ctx context.Context, base *baseImage) error {
 	layer, err := s.client.DiffService().Compare(ctx, nil, base.files, diff.WithMediaType(ocispec.MediaTypeImageLayerZstd))
 	if err != nil {

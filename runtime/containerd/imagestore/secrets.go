@@ -13,14 +13,16 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// secretsLabel, in the configuration of an image, has the findings of all saves that have led to the image. So they
-// outlive the secret and the instance, and stay after a later save has deleted the file: the lower layer still has it.
+// secretsLabel is the image config label that lists the secrets found by every save that led to the image. A finding
+// outlives both the secret and the instance. It even stays after a later save deletes the file, because the lower
+// layer still contains it.
 const secretsLabel = "berth.secrets"
 
-// newScanner returns a scanner that has the recorded findings of an image.
+// newScanner returns a scanner that starts out with the findings recorded in an image's config.
 func newScanner(config *ocispec.Image, search secretscan.Search) *secretscan.Scanner {
 	var recorded []secretscan.Finding
 	_ = json.Unmarshal([]byte(config.Config.Labels[secretsLabel]), &recorded) // most images have no such label
+
 	scanner := secretscan.NewScanner(search)
 	for _, finding := range recorded {
 		scanner.Add(finding)
@@ -28,7 +30,8 @@ func newScanner(config *ocispec.Image, search secretscan.Search) *secretscan.Sca
 	return scanner
 }
 
-// recordSecrets searches a new layer of an image, and returns all findings of the image.
+// recordSecrets scans an image's new layer, and adds what it finds to the config's secretsLabel. It returns all of the
+// image's findings, including earlier ones.
 func (s *Store) recordSecrets(ctx context.Context, config *ocispec.Image, layer ocispec.Descriptor, search secretscan.Search) ([]secretscan.Finding, error) {
 	scanner := newScanner(config, search)
 	if !search.IsEmpty() {
@@ -50,7 +53,8 @@ func (s *Store) recordSecrets(ctx context.Context, config *ocispec.Image, layer 
 	return scanner.Findings(), err
 }
 
-// SearchImage returns the recorded findings of an image, or else searches its configuration and all its layers.
+// SearchImage returns the findings recorded in an image. If there are none, it scans the image's config and all its
+// layers.
 func (s *Store) SearchImage(ctx context.Context, image images.Image, search secretscan.Search) ([]secretscan.Finding, error) {
 	config, err := s.ReadConfig(ctx, image)
 	if err != nil {
@@ -80,17 +84,19 @@ func (s *Store) SearchImage(ctx context.Context, image images.Image, search secr
 	return scanner.Findings(), err
 }
 
-// scanLayer reads a layer as a stream of bytes. No name in it is ever used as a path.
+// scanLayer scans a layer for secrets. It reads the layer as a stream, so its untrusted names are never used as paths.
 func (s *Store) scanLayer(ctx context.Context, scanner *secretscan.Scanner, layer ocispec.Descriptor) error {
 	blob, err := s.client.ContentStore().ReaderAt(ctx, layer)
 	if err != nil {
 		return s.client.WrapError(err, "read layer %s", layer.Digest)
 	}
 	defer blob.Close()
+
 	plain, closePlain, err := imagearchive.Decompress(content.NewReader(blob))
 	if err != nil {
 		return err
 	}
 	defer closePlain()
+
 	return scanner.ScanTar(ctx, plain)
 }

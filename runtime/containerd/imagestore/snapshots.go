@@ -12,9 +12,10 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// CreateSnapshot calls create, which must create a snapshot on top of the image's layers. parent is the key of their
-// snapshot. If the layers aren't unpacked, because another program has stored the image, CreateSnapshot unpacks them
-// first. If the layers are missing too, the error is ErrNotFound, and the record of a pulled image is deleted, so that
+// CreateSnapshot calls create, which must create a snapshot on top of parent, the snapshot of the image's top layer.
+//
+// If the layers aren't unpacked, because another tool stored the image, CreateSnapshot unpacks them first. If their
+// blobs are missing too, it returns runtime.ErrNotFound. For a pulled image, it then also deletes the record, so that
 // the next pull fetches the layers.
 func (s *Store) CreateSnapshot(ctx context.Context, image images.Image, parent string, create func() ([]mount.Mount, error)) ([]mount.Mount, error) {
 	mounts, err := create()
@@ -38,7 +39,7 @@ func (s *Store) CreateSnapshot(ctx context.Context, image images.Image, parent s
 	return create()
 }
 
-// checkLayerSize returns an error if a snapshot and its parents are larger than an image may be.
+// checkLayerSize returns an error if a snapshot and its parents together exceed the limits for one image.
 func (s *Store) checkLayerSize(ctx context.Context, key string) error {
 	sum, err := s.layerUsage(ctx, key)
 	if err != nil {

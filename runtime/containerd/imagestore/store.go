@@ -20,52 +20,60 @@ import (
 // Snapshotter is the containerd snapshotter for all images and containers.
 const Snapshotter = "overlayfs"
 
-const snapshotterPlugin = "type==io.containerd.snapshotter.v1,id==" + Snapshotter // a containerd filter
+// snapshotterPlugin is a containerd filter that selects the Snapshotter plugin.
+const snapshotterPlugin = "type==io.containerd.snapshotter.v1,id==" + Snapshotter
 
 // Config configures a Store.
 type Config struct {
 	Client    *connection.Client
 	Namespace string // containerd namespace
 	Policy    Policy
-	Repaired  func() // is called after a layer's files were replaced
+	Repaired  func() // called after a damaged layer's files have been replaced
 	Log       *slog.Logger
 }
 
 // Policy says where images come from, and how much space they get.
 type Policy struct {
 	Registries *registry.Client
-	// MaxImport limits the bytes of an imported archive, of the compressed layers of a pulled image, and of the unpacked
-	// layers of an image; 0: 64 GiB.
+
+	// MaxImport is the size limit, in bytes, for an imported archive, for a pulled image's compressed layers, and for
+	// any image's unpacked layers. Zero means 64 GiB.
 	MaxImport int64
-	// MaxWorkspaceBytes limits the bytes of all images of one workspace, stored and unpacked; 0: such images can't be
-	// imported.
+
+	// MaxWorkspaceBytes limits the total size of one workspace's images, counting both blobs and unpacked files. If
+	// it's zero, workspaces can't import images.
 	MaxWorkspaceBytes int64
-	// MaxMemberBytes is the same for the images that one member of a workspace has imported; 0: only MaxWorkspaceBytes
-	// applies.
+
+	// MaxMemberBytes is the same limit for the images that one member has imported. If it's zero, only
+	// MaxWorkspaceBytes applies.
 	MaxMemberBytes int64
 }
 
-// Store implements the methods of runtime.Runtime for images. The images themselves are stored in containerd.
+// Store implements the image methods of runtime.Runtime. The images themselves are stored in containerd.
 type Store struct {
 	// Only tests change these values.
 	Statfs                func(path string, stat *unix.Statfs_t) error
 	UnpackTimeout         time.Duration
-	MaxAllWorkspaceImages int // of all workspaces together
+	MaxAllWorkspaceImages int // across all workspaces
 
 	cfg    Config
 	client *connection.Client
 	policy atomic.Pointer[Policy]
 
-	removal sync.RWMutex // see KeepImages; locked for writing while an image is removed
-	namesMu sync.Mutex   // locked while an image gets its name
+	removal sync.RWMutex // held for writing while an image is removed, and for reading by KeepImages
+	namesMu sync.Mutex   // held while an image is named
 
-	importSlot     chan struct{} // semaphore: only one import or call of unpackWithLimits unpacks at a time
-	workspaceSlots chan struct{} // semaphore: at most maxWorkspaceImports imports for workspaces at a time
-	importLocks    keylock.Locks // by oci.Scope.String
-	pullLocks      keylock.Locks // by complete reference
-	layerLocks     keylock.Locks // by snapshot; held while its files are checked or replaced
-	pullMeters     sync.Map      // complete reference → *progressMeter of the pull that holds the lock
-	unfinished     sync.Map      // set of *unfinishedImage
+	// importSlot is a semaphore that lets only one import or call to unpackWithLimits unpack at a time.
+	importSlot chan struct{}
+	// workspaceSlots is a semaphore that limits concurrent imports for workspaces to maxWorkspaceImports.
+	workspaceSlots chan struct{}
+
+	importLocks keylock.Locks // keyed by oci.Scope.String
+	pullLocks   keylock.Locks // keyed by the image's full name
+	layerLocks  keylock.Locks // keyed by snapshot, and held while its files are checked or replaced
+
+	pullMeters sync.Map // maps an image's full name to the *progressMeter of its running pull
+	unfinished sync.Map // set of *unfinishedImage, one for each pull that's fetching layers
 }
 
 // New returns a Store.
@@ -83,20 +91,20 @@ func New(cfg Config) *Store {
 	return s
 }
 
-// SetImagePolicy replaces the policy. A pull that has begun keeps its registries.
+// SetImagePolicy replaces the policy. Pulls that have already started keep their registries.
 func (s *Store) SetImagePolicy(p Policy) {
 	p.MaxImport = cmp.Or(p.MaxImport, defaultMaxImport)
 	s.policy.Store(&p)
 }
 
-// KeepImages delays the removal of images until release is called. So no container is created from an image that is being
-// removed.
+// KeepImages blocks image removal until release is called, so that a container is never created from an image that's
+// being removed.
 func (s *Store) KeepImages() (release func()) {
 	s.removal.RLock()
 	return s.removal.RUnlock
 }
 
-// acquireSlot waits for a free slot and takes the slot until leave is called.
+// acquireSlot waits for a free slot in a semaphore, and holds it until leave is called.
 func acquireSlot(ctx context.Context, slots chan struct{}) (leave func(), err error) {
 	select {
 	case slots <- struct{}{}:

@@ -17,17 +17,17 @@ import (
 	"berth/model/oci"
 )
 
-// unfinishedImage is an image whose manifest and configuration are stored and whose layers are being fetched. Other
-// hosts can copy each layer while the layer arrives.
+// unfinishedImage is an image that's being pulled. Its manifest and config are stored, but its layers are still
+// downloading. Other nodes can copy each layer as it arrives.
 type unfinishedImage struct {
 	digest    digest.Digest
 	parts     map[digest.Digest]ocispec.Descriptor
-	unpacked  map[digest.Digest]bool // layers that the pull doesn't fetch
+	unpacked  map[digest.Digest]bool // layers that are already unpacked, which the pull skips
 	namespace string
-	ingests   []string // directories in which containerd stores unfinished blobs
+	ingests   []string // directories where containerd may keep partial blobs
 }
 
-// addUnfinished makes the parts of an image readable for ReadBlob until done is called.
+// addUnfinished makes an image's blobs available to ReadBlob until done is called.
 func (s *Store) addUnfinished(ctx context.Context, image images.Image, found *imageParts) (done func(), err error) {
 	roots, err := s.imageRoots(ctx)
 	if err != nil {
@@ -59,7 +59,7 @@ func (s *Store) addUnfinished(ctx context.Context, image images.Image, found *im
 	return func() { s.unfinished.Delete(pull) }, nil
 }
 
-// findUnfinished returns an image with this blob that is being pulled, or nil.
+// findUnfinished returns the unfinished image that contains blob, or nil if there is none.
 func (s *Store) findUnfinished(blob oci.Blob) *unfinishedImage {
 	for key := range s.unfinished.Range {
 		image := key.(*unfinishedImage)
@@ -70,8 +70,8 @@ func (s *Store) findUnfinished(blob oci.Blob) *unfinishedImage {
 	return nil
 }
 
-// read returns the bytes of a blob that containerd has received so far. The part is empty if there are none
-// after offset.
+// read returns the part of a blob that starts at offset, as far as containerd has received it. The part has no data if
+// nothing past offset has arrived yet.
 func (i *unfinishedImage) read(ctx context.Context, d ocispec.Descriptor, offset int64) (oci.BlobPart, error) {
 	part := oci.BlobPart{MediaType: d.MediaType, Size: d.Size}
 	file, err := i.open(remotes.MakeRefKey(ctx, d))
@@ -99,12 +99,13 @@ func (i *unfinishedImage) read(ctx context.Context, d ocispec.Descriptor, offset
 	return part, nil
 }
 
-// open opens the file to which containerd writes a blob. containerd has a directory for each unfinished
-// blob, with the files data and ref. ref contains the namespace, a number, and the key of the fetch.
+// open opens the file that containerd is writing a blob to. containerd keeps a directory for each partial blob, with
+// the files "data" and "ref". The latter contains the namespace, a number and the fetch's key, separated by slashes.
 func (i *unfinishedImage) open(key string) (*os.File, error) {
 	for _, ingests := range i.ingests {
-		directories, _ := os.ReadDir(ingests) // error ignored: only the content store has this directory
+		directories, _ := os.ReadDir(ingests) // only the content store's root has this directory
 		for _, directory := range directories {
+			// Reading the ref fails if the blob has just been completed, in which case it doesn't match.
 			path := filepath.Join(ingests, directory.Name())
 			reference, _ := os.ReadFile(filepath.Join(path, "ref")) // #nosec G304 -- a file of containerd; fails if the blob has just been completed
 			if strings.HasPrefix(string(reference), i.namespace+"/") && strings.HasSuffix(string(reference), "/"+key) {

@@ -23,14 +23,14 @@ import (
 	"berth/runtime/containerd/registry"
 )
 
-// MaxParallelUnpacks is the largest number of layers of an image that are unpacked at a time.
+// MaxParallelUnpacks is how many of an image's layers can be unpacked at once.
 const MaxParallelUnpacks = 8
 
 // fetchFunc makes sure that a layer's blob is stored.
 type fetchFunc func(context.Context, ocispec.Descriptor) error
 
-// unpackLayers unpacks the layers of an image into snapshots. unpackLayers calls fetch for each layer that has no
-// intact snapshot, several at a time, and unpacks a layer while others still arrive. applier writes the files of a layer.
+// unpackLayers unpacks an image's layers into snapshots, using applier to write their files. It calls fetch for each
+// layer that has no intact snapshot, several at a time, and unpacks layers while others are still downloading.
 func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier diff.Applier, fetch fetchFunc) error {
 	if err := s.repairLayers(ctx, image, applier, fetch); err != nil {
 		return err
@@ -42,13 +42,14 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		return err
 	}
 
+	// Old versions of containerd lack the "rebase" capability, so they unpack one layer at a time.
 	capabilities, err := s.snapshotterCapabilities(ctx)
 	if err != nil {
 		return err
 	}
 
-	// Without the capability "rebase", which old versions of containerd lack, one layer is unpacked after another.
-	unpacks := min(MaxParallelUnpacks-1, max(2, goruntime.NumCPU())) // plus the largest layer
+	// Allow one layer per CPU, and at least two. The largest layer is unpacked in addition to these.
+	unpacks := min(MaxParallelUnpacks-1, max(2, goruntime.NumCPU()))
 	order := &layerOrder{
 		Applier:    applier,
 		fetchLayer: fetch,
@@ -70,6 +71,7 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		return err
 	}
 
+	// The manifest is already chosen, so present the image to the unpacker as a manifest even if it's an index.
 	handler := images.HandlerFunc(func(ctx context.Context, d ocispec.Descriptor) ([]ocispec.Descriptor, error) {
 		switch {
 		case images.IsManifestType(d.MediaType):
@@ -79,25 +81,26 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		}
 		return nil, nil
 	})
-
 	start := ocispec.Descriptor{
 		MediaType: ocispec.MediaTypeImageManifest,
 		Digest:    image.Target.Digest,
 		Size:      image.Target.Size,
 	}
 
+	// Wait for the unpacker and the background fetch, even after an error.
 	err = images.Dispatch(ctx, unpacker.Unpack(handler), nil, start)
 	_, unpackErr := unpacker.Wait()
 	order.wait()
 	return errors.Join(err, unpackErr)
 }
 
-// snapshotterCapabilities returns what the snapshotter of containerd can do.
+// snapshotterCapabilities returns the optional features that containerd's snapshotter supports.
 func (s *Store) snapshotterCapabilities(ctx context.Context) ([]string, error) {
 	response, err := s.client.IntrospectionService().Plugins(ctx, snapshotterPlugin)
 	if err != nil {
 		return nil, s.client.WrapError(err, "get snapshotter capabilities")
 	}
+
 	var all []string
 	for _, plugin := range response.Plugins {
 		all = append(all, plugin.Capabilities...)
@@ -105,13 +108,13 @@ func (s *Store) snapshotterCapabilities(ctx context.Context) ([]string, error) {
 	return all, nil
 }
 
-// limitedApplier limits the time in which all layers of an image are unpacked, without the time in which layers are
-// fetched. The space limits aren't enough: a small layer can decompress to terabytes that take no disk space.
+// limitedApplier limits the total time spent unpacking an image's layers, not counting the time to fetch them. The
+// space limits aren't enough, because a small layer can decompress to terabytes that take no disk space.
 type limitedApplier struct {
 	diff.Applier
 	limit time.Duration
-	used  atomic.Int64 // ns, the sum over all layers
-	fail  context.CancelCauseFunc
+	used  atomic.Int64            // nanoseconds spent on all layers so far
+	fail  context.CancelCauseFunc // called when the time runs out
 }
 
 // Apply implements diff.Applier.
@@ -121,6 +124,7 @@ func (a *limitedApplier) Apply(ctx context.Context, layer ocispec.Descriptor, mo
 	tooSlow := newUnpackTimeoutError(a.limit)
 	ctx, cancel := context.WithTimeoutCause(ctx, a.limit-time.Duration(a.used.Load()), tooSlow)
 	defer cancel()
+
 	applied, err := a.Applier.Apply(ctx, layer, mounts, options...)
 	if err != nil && errors.Is(context.Cause(ctx), tooSlow) {
 		a.fail(tooSlow)
@@ -128,7 +132,7 @@ func (a *limitedApplier) Apply(ctx context.Context, layer ocispec.Descriptor, mo
 	return applied, err
 }
 
-// unpack unpacks an image whose layers are stored. The error is ErrNotFound if a layer is missing.
+// unpack unpacks an image whose layers are already stored. It returns runtime.ErrNotFound if a layer is missing.
 func (s *Store) unpack(ctx context.Context, image images.Image) error {
 	return s.unpackLayers(ctx, image, s.client.DiffService(), func(ctx context.Context, layer ocispec.Descriptor) error {
 		_, err := s.client.ContentStore().Info(ctx, layer.Digest)
@@ -136,7 +140,7 @@ func (s *Store) unpack(ctx context.Context, image images.Image) error {
 	})
 }
 
-// unpackWithLimits unpacks a stored image with the limits of an import, one image at a time.
+// unpackWithLimits unpacks a stored image under the same limits as an import. Calls run one at a time.
 func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error {
 	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
@@ -158,8 +162,8 @@ func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error 
 	return space.check(0)
 }
 
-// unpackError explains why an image couldn't be unpacked. watched is the context of the unpacking, derived from ctx:
-// its cause says which limit was exceeded.
+// unpackError explains why an image couldn't be unpacked. watched is the child of ctx that was used for unpacking. If
+// a limit was exceeded, its cause says which one.
 func (s *Store) unpackError(ctx, watched context.Context, image images.Image, err error) error {
 	switch {
 	case watched.Err() != nil && ctx.Err() == nil:
@@ -175,11 +179,11 @@ func (s *Store) unpackError(ctx, watched context.Context, image images.Image, er
 	return fmt.Errorf("%w: can't unpack layers: %w", runtime.ErrInvalid, err)
 }
 
-// unpackTimeout limits the unpacking of an image, for which other imports wait. The space limits aren't enough: a small
-// archive can decompress to terabytes that take no disk space.
+// unpackTimeout limits how long unpacking an image may take, since other imports wait for it. The space limits aren't
+// enough, because a small archive can decompress to terabytes that take no disk space.
 const unpackTimeout = 30 * time.Minute
 
-// watchUnpacking returns a context that ends when the unpacking takes too much disk space or too much time.
+// watchUnpacking returns a context that's canceled when unpacking takes too much disk space or time.
 func (s *Store) watchUnpacking(ctx context.Context, space *diskSpace) (watched context.Context, stop func()) {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.UnpackTimeout, newUnpackTimeoutError(s.UnpackTimeout))
 	watched, stopWatch := space.watch(ctx)

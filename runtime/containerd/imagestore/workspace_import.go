@@ -16,30 +16,30 @@ import (
 	"berth/runtime"
 )
 
-// Members of a workspace (a tenant) may import images that only the workspace, or only the member, can use. The name of
-// such an image begins with this scope (oci.Scope). The import has two phases, which both check the limits of
-// workspace_limits.go: receive the archive, then unpack and name its images.
+// Members can import images that are private to their workspace or to themselves. Such an image's name starts with
+// its scope (see oci.Scope). The import first receives the archive, and then unpacks and names its images. Both phases
+// check the limits in workspace_limits.go.
 
-// maxWorkspaceImports is how many archives are received at a time, at most one for each oci.Scope.
+// maxWorkspaceImports is how many archives can be received at once. Each scope is limited to one.
 const maxWorkspaceImports = 8
 
-// Images of workspaces leave 1/workspaceFreeDivisor of a disk and of its inodes free, so that members with many
-// workspaces can't stop the pulls of other users.
+// workspaceFreeDivisor makes workspace images leave a tenth of each disk's space and inodes free, so that a member of
+// many workspaces can't block other users' pulls.
 const workspaceFreeDivisor = 10
 
 // Limit is the space that is left for images.
 type Limit struct {
 	Bytes int64
-	Err   error // for an image that needs more
+	Err   error // returned for an image that needs more than Bytes
 }
 
-// importSpace is the space for the blobs of an import.
+// importSpace tracks the quota and the disk space that are left for an import's blobs.
 type importSpace struct {
 	left Limit
 	disk *diskSpace
 }
 
-// reserve must be called before bytes are stored.
+// reserve counts size bytes against the quota and the disk limits. Call it before storing them.
 func (m *importSpace) reserve(size int64) error {
 	if m.left.Bytes -= size; m.left.Bytes < 0 {
 		return m.left.Err
@@ -47,9 +47,10 @@ func (m *importSpace) reserve(size int64) error {
 	return m.disk.reserve(size)
 }
 
-// importForWorkspace stores images that count for the limits of a scope. receive stores their blobs. That may be slow, so
-// the import takes importSlot, which blocks other imports, only for the unpacking. expected has the images as far as they
-// are known in advance, and needed the digests of the images that are still in use.
+// importForWorkspace stores images that count toward a scope's limits. It calls receive to store their blobs. That can
+// be slow, so it takes importSlot, which blocks other imports, only for unpacking.
+//
+// expected lists the incoming images, if they're known in advance. needed lists the digests of images still in use.
 func (s *Store) importForWorkspace(ctx context.Context, scope string, expected []images.Image, needed []string,
 	receive func(context.Context, *importSpace) ([]images.Image, error)) ([]runtime.Image, error) {
 	unlock, err := s.importLocks.Lock(ctx, scope)
@@ -92,12 +93,13 @@ func (s *Store) importForWorkspace(ctx context.Context, scope string, expected [
 	return s.unpackForWorkspace(ctx, found, scope, needed)
 }
 
-// newWorkspaceDiskSpace returns the limits of newDiskSpace, with more space that must stay free.
+// newWorkspaceDiskSpace is like newDiskSpace, but keeps more of each disk free.
 func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 	space, err := s.newDiskSpace(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range space.disks {
 		disk := &space.disks[i]
 		disk.keepFree = max(disk.keepFree, disk.size/workspaceFreeDivisor)
@@ -106,8 +108,8 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 	return space, space.check(0)
 }
 
-// unpackForWorkspace unpacks and names images whose blobs are stored. Only one import does so at a time, so
-// the limits hold for all imports of the workspace together.
+// unpackForWorkspace unpacks and names images whose blobs are already stored. Only one import does this at a time, so
+// that concurrent imports can't together exceed the workspace's limits.
 func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, scope string, needed []string) ([]runtime.Image, error) {
 	workspace, _ := oci.SplitScope(scope)
 	leave, err := acquireSlot(ctx, s.importSlot)
@@ -116,6 +118,7 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	}
 	defer leave()
 
+	// Old versions that are still in use stay on the node, so they count along with the new images.
 	kept, total, err := s.findNeededOldVersions(ctx, found, needed)
 	if err != nil {
 		return nil, err
@@ -143,6 +146,7 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		return nil, limitOrError(ctx, watched, err)
 	}
 
+	// Now that the images are unpacked, record their real sizes and check the total against the limit.
 	for i, image := range found {
 		need, err := s.spaceOf(ctx, image)
 		if err != nil {
@@ -150,9 +154,9 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		}
 
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
-		if image.Labels[labelPublisher] != "" { // the image of the publisher has the space already
+		if image.Labels[labelPublisher] != "" {
 			found[i].Labels[labelPublisher] = scope
-			need = 0
+			need = 0 // the publisher's original already accounts for the space
 		}
 
 		if total += need; total > limit.Bytes {
@@ -169,7 +173,8 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	return result, nil
 }
 
-// findNeededOldVersions returns the images with needed digests that new images will replace, and their space in bytes.
+// findNeededOldVersions returns the images that found will replace but whose digests are in needed, along with their
+// total size in bytes.
 func (s *Store) findNeededOldVersions(ctx context.Context, found []images.Image, needed []string) (kept []images.Image, total int64, err error) {
 	for _, image := range found {
 		old, err := s.findReplaced(ctx, image)
@@ -177,7 +182,7 @@ func (s *Store) findNeededOldVersions(ctx context.Context, found []images.Image,
 			return nil, 0, s.client.WrapError(err, "look up image %s", image.Name)
 		}
 		if old.Name != "" && slices.Contains(needed, old.Target.Digest.String()) {
-			need, _ := strconv.ParseInt(old.Labels[labelSpace], 10, 64)
+			need, _ := strconv.ParseInt(old.Labels[labelSpace], 10, 64) // a missing label counts as 0
 			kept = append(kept, old)
 			total += need
 		}

@@ -19,8 +19,7 @@ import (
 // an import is first checked against the imported images alone (importLimit), and then evicts pulled images until
 // everything fits (makeWorkspaceSpace).
 //
-// An image counts toward a scope: a workspace, or one member of it. Limit.Err is what an import that exceeds
-// Limit.Bytes fails with.
+// An image counts toward a scope, which is either a workspace or one of its members.
 //
 // Throughout this file, added holds the incoming images, and stored holds the existing ones that they don't replace.
 
@@ -31,22 +30,24 @@ const (
 	maxAllWorkspaceImages = 400
 )
 
-// errManyImages reports that the limit for the images of all workspaces is reached.
+// errManyImages reports that the node has reached its image count limit across all workspaces.
 var errManyImages = errors.New("node limit for workspace images reached")
 
 // importLimit returns the space left for an import into a scope: the workspace's or the member's, whichever is less.
-// It fails if a limit is already reached. needed has the digests of the images that the scope still uses.
+// It fails if a limit is already reached. needed lists the digests of the images that the scope still uses.
 func (s *Store) importLimit(ctx context.Context, scope string, added []images.Image, needed []string) (Limit, error) {
 	stored, err := s.listUnreplaced(ctx, added)
 	if err != nil {
 		return Limit{}, err
 	}
 	imported := slices.DeleteFunc(stored, isPulled)
+
 	workspace, member := oci.SplitScope(scope)
 	shared, err := s.workspaceLimit(workspace, imported, added)
 	if err != nil {
 		return Limit{}, err
 	}
+
 	quota := s.policy.Load().MaxMemberBytes
 	if member == "" || quota == 0 {
 		return shared, nil
@@ -57,18 +58,21 @@ func (s *Store) importLimit(ctx context.Context, scope string, added []images.Im
 	if err != nil {
 		return Limit{}, err
 	}
+
 	if own.Bytes < shared.Bytes {
 		return own, nil
 	}
 	return shared, nil
 }
 
-// memberLimit returns what's left of a member's quota. It fails if that's nothing, or if there would be too many images.
+// memberLimit returns what's left of a member's quota. It fails if the quota is used up, or if the member would have
+// too many images.
 func memberLimit(scope string, quota int64, stored, added []images.Image) (Limit, error) {
 	count, used := sumImages(stored, func(i images.Image) bool { return chargedScope(i) == scope })
 	const advice = "Remove images with `berth image rm IMAGE`, or ask a workspace admin to import this one"
-	errFull := message.Errorf("%w: per-member limit reached (%s per node, set by images.member_gib)", runtime.ErrNoSpace, words.Bytes(quota)).
-		Advise(advice)
+	errFull := message.Errorf("%w: per-member limit reached (%s per node, set by images.member_gib)",
+		runtime.ErrNoSpace, words.Bytes(quota)).Advise(advice)
+
 	switch {
 	case used >= quota:
 		return Limit{}, errFull
@@ -87,8 +91,8 @@ func (s *Store) workspaceLimit(workspace string, stored, added []images.Image) (
 
 	switch {
 	case quota == 0:
-		return Limit{}, message.Errorf("%w: image imports by members are disabled (images.workspace_gib is 0)", runtime.ErrNoSpace).
-			Advise("Ask a cluster admin to import the image")
+		return Limit{}, message.Errorf("%w: image imports by members are disabled (images.workspace_gib is 0)",
+			runtime.ErrNoSpace).Advise("Ask a cluster admin to import the image")
 	case used >= quota:
 		return Limit{}, errFull
 	case count+len(added) > maxWorkspaceImages:
@@ -120,8 +124,10 @@ func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added 
 		return err
 	}
 
+	// Pulled images can be copied from another node again. An imported one may be the only copy, so it's never evicted.
 	pulled := slices.DeleteFunc(stored, func(i images.Image) bool { return !isPulled(i) })
 	slices.SortFunc(pulled, func(a, b images.Image) int { return a.UpdatedAt.Compare(b.UpdatedAt) })
+
 	for {
 		err := s.checkWorkspaceSpace(ctx, workspace, added, need)
 		if !errors.Is(err, runtime.ErrNoSpace) {
@@ -134,6 +140,7 @@ func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added 
 			return err
 		}
 
+		// If the image is in use or already gone, move on to the next one.
 		err = s.RemoveImage(ctx, pulled[oldest].Name)
 		if err != nil && !errors.Is(err, runtime.ErrInUse) && !errors.Is(err, runtime.ErrNotFound) {
 			return err
@@ -148,6 +155,7 @@ func (s *Store) checkWorkspaceSpace(ctx context.Context, workspace string, added
 	if err != nil {
 		return err
 	}
+
 	limit, err := s.workspaceLimit(workspace, stored, added)
 	if err == nil && need > limit.Bytes {
 		return limit.Err

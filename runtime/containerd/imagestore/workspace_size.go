@@ -24,12 +24,12 @@ const labelPublisher = "berth.dev/publisher"
 // bytesPerFile is the minimum charge per file, so that tiny files can't exhaust the inodes. ext4 has one per 16 KiB.
 const bytesPerFile = 16 << 10
 
-// spaceOf returns the space that an image needs, stored and unpacked. An OCI index can have several images for this
-// host: all are stored, and one is unpacked.
+// spaceOf returns the bytes that an image takes up, counting both its blobs and its unpacked files. An OCI index can
+// list several images for this node's platform. All of them are stored, but only one is unpacked.
 func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) {
 	var stored int64
 	count := images.HandlerFunc(func(_ context.Context, d ocispec.Descriptor) ([]ocispec.Descriptor, error) {
-		stored += d.Size // see checkedSizes
+		stored += d.Size // checkedSizes has verified the declared size
 		return nil, nil
 	})
 
@@ -58,7 +58,8 @@ func chargedSpace(image images.Image, stored []images.Image) int64 {
 	if publisher != "" && slices.ContainsFunc(stored, isOriginal) {
 		return 0
 	}
-	size, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64)
+
+	size, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64) // a missing label counts as 0
 	return size
 }
 
