@@ -24,9 +24,10 @@ func withIdleTimeout(stream io.Reader) (archive io.Reader, stop func()) {
 			})
 			n, err := stream.Read(buffer)
 			timer.Stop()
-			_, failed := in.Write(buffer[:n])
-			if failed != nil {
-				return
+
+			// Pass the data on before handling err, since Read can return both.
+			if _, err := in.Write(buffer[:n]); err != nil {
+				return // the timer fired, or the caller called stop
 			}
 			if err != nil {
 				in.CloseWithError(err) // io.EOF marks the end of the archive

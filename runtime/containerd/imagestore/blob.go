@@ -34,11 +34,11 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 	}
 
 	reader, err := s.client.ContentStore().ReaderAt(ctx, found)
-	switch {
-	case err != nil && unfinished != nil:
-		return unfinished.read(ctx, found, offset)
-	case err != nil: // the blob was deleted
-		return oci.BlobPart{}, fmt.Errorf("%w: %w", missing, err)
+	if err != nil {
+		if unfinished != nil { // the blob may still be downloading
+			return unfinished.read(ctx, found, offset)
+		}
+		return oci.BlobPart{}, fmt.Errorf("%w: %w", missing, err) // the blob was deleted
 	}
 	defer reader.Close()
 
@@ -51,10 +51,10 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 
 // findBlob returns a blob's descriptor. The descriptor is empty if the image blob.Image isn't stored or doesn't
 // contain the blob.
-func (s *Store) findBlob(ctx context.Context, blob oci.Blob) (found ocispec.Descriptor, err error) {
+func (s *Store) findBlob(ctx context.Context, blob oci.Blob) (ocispec.Descriptor, error) {
 	local, err := s.client.ImageService().List(ctx, fmt.Sprintf("target.digest==%q", blob.Image))
 	if err != nil || len(local) == 0 {
-		return found, err
+		return ocispec.Descriptor{}, err
 	}
 
 	for part := range localParts(ctx, s.client.ContentStore(), local[0], hasChildren) {
@@ -62,7 +62,7 @@ func (s *Store) findBlob(ctx context.Context, blob oci.Blob) (found ocispec.Desc
 			return part, nil
 		}
 	}
-	return found, nil
+	return ocispec.Descriptor{}, nil
 }
 
 // hasChildren reports whether blobs of this media type refer to other blobs.
@@ -73,17 +73,22 @@ func hasChildren(mediaType string) bool {
 // localParts yields an image's descriptors in breadth-first order, starting with image.Target. It descends once into
 // each index or manifest whose media type satisfies descend. A manifest that isn't stored, such as one for another
 // architecture, has no children.
-func localParts(ctx context.Context, store content.Provider, image images.Image, isRead func(mediaType string) bool) iter.Seq[ocispec.Descriptor] {
+func localParts(
+	ctx context.Context, store content.Provider, image images.Image, descend func(mediaType string) bool,
+) iter.Seq[ocispec.Descriptor] {
 	return func(yield func(ocispec.Descriptor) bool) {
 		seen := map[digest.Digest]bool{}
-		for queue := []ocispec.Descriptor{image.Target}; len(queue) > 0; queue = queue[1:] {
-			d := queue[0]
-			if !yield(d) {
+		queue := []ocispec.Descriptor{image.Target}
+		for len(queue) > 0 {
+			part := queue[0]
+			queue = queue[1:]
+			if !yield(part) {
 				return
 			}
-			if isRead(d.MediaType) && !seen[d.Digest] {
-				seen[d.Digest] = true
-				children, _ := images.Children(ctx, store, d)
+
+			if descend(part.MediaType) && !seen[part.Digest] {
+				seen[part.Digest] = true
+				children, _ := images.Children(ctx, store, part) // fails if the part isn't stored
 				queue = append(queue, children...)
 			}
 		}

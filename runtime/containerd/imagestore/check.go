@@ -25,9 +25,10 @@ import (
 // CheckImage implements runtime.Puller.
 func (s *Store) CheckImage(ctx context.Context, reference string, depth runtime.CheckDepth) error {
 	image, err := s.client.ImageService().Get(ctx, reference)
-	if err == nil {
-		err = s.checkImage(ctx, image, depth)
+	if err != nil {
+		return s.client.WrapError(err, "check image %s", reference)
 	}
+	err = s.checkImage(ctx, image, depth)
 	return s.client.WrapError(err, "check image %s", reference)
 }
 
@@ -36,9 +37,13 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 	// Check the blobs. A missing one isn't an error yet, since the steps below fail if they need it.
 	seen := map[digest.Digest]bool{}
 	for part := range localParts(ctx, s.client.ContentStore(), image, hasChildren) {
-		if seen[part.Digest] || images.IsLayerType(part.MediaType) && depth == runtime.CheckQuick {
+		if seen[part.Digest] {
 			continue
 		}
+		if depth == runtime.CheckQuick && images.IsLayerType(part.MediaType) {
+			continue
+		}
+
 		seen[part.Digest] = true
 		if err := s.checkBlob(ctx, part); connection.IgnoreNotFound(err) != nil {
 			return err
@@ -56,10 +61,11 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 	}
 
 	needsRepair := false
-	for _, l := range layers {
-		damaged, err := s.isDamaged(ctx, l, depth)
-		if connection.IsNotFound(err) { // CreateSnapshot will unpack the blob
-			err = s.checkBlob(ctx, l.blob)
+	for _, layer := range layers {
+		damaged, err := s.isDamaged(ctx, layer, depth)
+		if connection.IsNotFound(err) {
+			// The layer isn't unpacked, so check the blob that CreateSnapshot will unpack.
+			err = s.checkBlob(ctx, layer.blob)
 		}
 		if err != nil {
 			return err
@@ -96,8 +102,11 @@ func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
 
 	verifier := blob.Digest.Verifier()
 	_, err = io.CopyBuffer(verifier, content.NewReader(reader), make([]byte, maxWrite))
-	if verifier.Verified() || err != nil && !isLostData(err) {
+	if verifier.Verified() {
 		return err
+	}
+	if err != nil && !isLostData(err) {
+		return err // the error may be temporary, so keep the blob
 	}
 
 	s.cfg.Log.Warn("image blob is damaged; deleting it", "blob", blob.Digest)
@@ -114,8 +123,17 @@ func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
 
 // isLostData reports whether err means that a file is missing or unreadable, as opposed to a temporary failure.
 func isLostData(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || connection.IsNotFound(err) ||
-		slices.ContainsFunc([]error{unix.EIO, unix.EUCLEAN, unix.EBADMSG}, func(e error) bool { return strings.HasSuffix(err.Error(), e.Error()) })
+	if errors.Is(err, fs.ErrNotExist) || connection.IsNotFound(err) {
+		return true
+	}
+
+	// containerd returns kernel errors as text.
+	for _, errno := range []error{unix.EIO, unix.EUCLEAN, unix.EBADMSG} {
+		if strings.HasSuffix(err.Error(), errno.Error()) {
+			return true
+		}
+	}
+	return false
 }
 
 // imageLayer ties a compressed layer to its unpacked files.
@@ -138,45 +156,54 @@ func (s *Store) readLayers(ctx context.Context, image images.Image) (layers []im
 	}
 
 	chain := identity.ChainIDs(slices.Clone(config.RootFS.DiffIDs))
-	for i := range min(len(chain), len(manifest.Layers)) { // unpacking rejects a mismatch
-		layers = append(layers, imageLayer{manifest.Layers[i], config.RootFS.DiffIDs[i], chain[i].String()})
+	count := min(len(chain), len(manifest.Layers)) // if they differ, unpacking rejects the image
+	for i := range count {
+		layers = append(layers, imageLayer{
+			blob:     manifest.Layers[i],
+			diffID:   config.RootFS.DiffIDs[i],
+			snapshot: chain[i].String(),
+		})
 	}
 	return layers, nil
 }
 
 // isDamaged compares a layer's files with their checksums. A quick check reads the contents only if the listing has
 // changed. Layers unpacked by other tools have no checksums, so they always pass.
-func (s *Store) isDamaged(ctx context.Context, l imageLayer, depth runtime.CheckDepth) (bool, error) {
-	unlock, err := s.layerLocks.Lock(ctx, l.snapshot)
+func (s *Store) isDamaged(ctx context.Context, layer imageLayer, depth runtime.CheckDepth) (bool, error) {
+	unlock, err := s.layerLocks.Lock(ctx, layer.snapshot)
 	if err != nil {
 		return false, err
 	}
 	defer unlock()
 
-	info, dir, err := s.findLayer(ctx, l)
-	if dir == "" {
+	info, dir, err := s.findLayer(ctx, layer)
+	if err != nil || dir == "" {
 		return false, err
 	}
 
 	if depth == runtime.CheckQuick {
-		if sums, err := sumLayer(ctx, dir, false); err == nil && sums[labelListingSum] == info.Labels[labelListingSum] {
+		sums, err := sumLayer(ctx, dir, false)
+		if err == nil && sums[labelListingSum] == info.Labels[labelListingSum] {
 			return false, nil
 		}
 	}
 
 	sums, err := sumLayer(ctx, dir, true)
-	switch {
-	case err != nil && !isLostData(err):
+	if err != nil && !isLostData(err) {
 		return false, err
-	case err == nil && sums[labelContentsSum] == info.Labels[labelContentsSum]:
+	}
+	if err == nil && sums[labelContentsSum] == info.Labels[labelContentsSum] {
 		return false, nil
 	}
-	return true, s.snapshotter().setLabels(ctx, l.snapshot, map[string]string{labelListingSum: "damaged"}) // for quick checks
+
+	// Invalidate the listing checksum, so that later quick checks find the damage too.
+	return true, s.snapshotter().setLabels(ctx, layer.snapshot, map[string]string{labelListingSum: "damaged"})
 }
 
 // findLayer returns a layer's snapshot and the directory with its files. dir is empty if the layer has no checksums.
-func (s *Store) findLayer(ctx context.Context, l imageLayer) (info snapshots.Info, dir string, err error) {
-	if info, err = s.snapshotter().Stat(ctx, l.snapshot); err != nil || info.Labels[labelDirectory] == "" {
+func (s *Store) findLayer(ctx context.Context, layer imageLayer) (info snapshots.Info, dir string, err error) {
+	info, err = s.snapshotter().Stat(ctx, layer.snapshot)
+	if err != nil || info.Labels[labelDirectory] == "" {
 		return info, "", err
 	}
 

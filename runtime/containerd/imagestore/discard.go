@@ -51,7 +51,9 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 		return false, err
 	}
 
-	inPulled, inImported := map[digest.Digest]bool{}, map[digest.Digest]bool{} // by manifest or index
+	// Sort the indexes and manifests by the kind of image they belong to.
+	inPulled := map[digest.Digest]bool{}
+	inImported := map[digest.Digest]bool{}
 	for _, image := range stored {
 		for part := range localParts(ctx, store, image, images.IsIndexType) {
 			if isPulled(image) {
@@ -75,7 +77,9 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 			}
 		}
 
-		if _, err := store.Update(ctx, content.Info{Digest: name}, labels...); connection.IgnoreNotFound(err) != nil {
+		// Updating labels without giving them values removes them.
+		_, err := store.Update(ctx, content.Info{Digest: name}, labels...)
+		if connection.IgnoreNotFound(err) != nil {
 			return changed, err
 		}
 		changed = true

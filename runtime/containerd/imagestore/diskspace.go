@@ -58,7 +58,7 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 		return nil, err
 	}
 
-	m := &diskSpace{
+	space := &diskSpace{
 		max:         s.policy.Load().MaxImport,
 		archiveLeft: s.policy.Load().MaxImport,
 		statfs:      s.Statfs,
@@ -69,12 +69,12 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 
 	for _, path := range roots {
 		var stat unix.Statfs_t
-		if err := m.statfs(path, &stat); err != nil {
+		if err := space.statfs(path, &stat); err != nil {
 			return nil, fmt.Errorf("check free space on %s: %w", path, err)
 		}
 
 		size := int64(stat.Blocks) * stat.Bsize
-		m.disks = append(m.disks, disk{
+		space.disks = append(space.disks, disk{
 			path:          path,
 			size:          size,
 			freeAtStart:   freeBytes(&stat),
@@ -84,7 +84,7 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 			keepInodes:    stat.Files / freeInodesDivisor,
 		})
 	}
-	return m, m.check(0)
+	return space, space.check(0)
 }
 
 // keepFree returns how many bytes images must leave free on a disk of the given size. The result lies between two of
@@ -115,12 +115,13 @@ func (s *Store) unpackedBy(ctx context.Context) snapshots.Usage {
 		}
 
 		usage, err := service.Usage(ctx, resource.ID)
-		switch {
-		case err == nil:
-			sum.Add(usage)
-		case !connection.IsNotFound(err): // not found: the layer was committed under another name
+		if connection.IsNotFound(err) {
+			continue // the layer was committed under another name
+		}
+		if err != nil {
 			return unknown
 		}
+		sum.Add(usage)
 	}
 	return sum
 }
@@ -161,21 +162,25 @@ func (s *Store) ImageDisk(ctx context.Context) (runtime.DiskUse, error) {
 		}
 
 		use := diskUse(&stat)
-		if fullest.Total == 0 || float64(use.Used)/float64(max(use.Total, 1)) > float64(fullest.Used)/float64(fullest.Total) {
+		if fullest.Total == 0 || usedFraction(use) > usedFraction(fullest) {
 			fullest = use
 		}
 	}
 	return fullest, nil
 }
 
-// diskUse returns the used and the total bytes of a file system. If the file system has relatively fewer free inodes
-// than free bytes, Used is raised until Used/Total equals the fraction of used inodes: many small files fill a disk
-// too.
+func usedFraction(use runtime.DiskUse) float64 {
+	return float64(use.Used) / float64(max(use.Total, 1))
+}
+
+// diskUse returns a filesystem's used and total bytes. Many small files can fill a disk too, so if inodes are running
+// out faster than bytes, it raises Used until Used/Total equals the fraction of inodes in use.
 func diskUse(stat *unix.Statfs_t) runtime.DiskUse {
 	used := int64(stat.Blocks-stat.Bfree) * stat.Bsize
 	use := runtime.DiskUse{Used: used, Total: used + freeBytes(stat)}
 	if stat.Files > 0 {
-		use.Used = max(use.Used, int64(float64(stat.Files-stat.Ffree)/float64(stat.Files)*float64(use.Total)))
+		inodeFraction := float64(stat.Files-stat.Ffree) / float64(stat.Files)
+		use.Used = max(use.Used, int64(inodeFraction*float64(use.Total)))
 	}
 	return use
 }
@@ -192,23 +197,28 @@ func (m *diskSpace) reserve(size int64) error {
 }
 
 // check returns an error if a disk doesn't have space for the incoming bytes, or if the unpacked layers exceed a limit.
-func (m *diskSpace) check(more int64) error {
+func (m *diskSpace) check(incoming int64) error {
 	for _, disk := range m.disks {
 		var stat unix.Statfs_t
 		if err := m.statfs(disk.path, &stat); err != nil {
 			return fmt.Errorf("check free space on %s: %w", disk.path, err)
 		}
 
-		now := freeBytes(&stat)
-		if now-more < disk.keepFree {
-			return message.Errorf("%w: %s has %s free (minimum %s)", runtime.ErrNoSpace, disk.path, words.Bytes(now), words.Bytes(disk.keepFree)).
+		free := freeBytes(&stat)
+		if free-incoming < disk.keepFree {
+			return message.Errorf("%w: %s has %s free (minimum %s)",
+				runtime.ErrNoSpace, disk.path, words.Bytes(free), words.Bytes(disk.keepFree)).
 				Advise("Free up disk space, or remove images: `berth image rm IMAGE`")
 		}
 		if stat.Ffree < disk.keepInodes {
 			return message.Errorf("%w: %s has %d of %d inodes free (minimum %d)",
-				runtime.ErrNoSpace, disk.path, stat.Ffree, stat.Files, disk.keepInodes).Advise("Delete unneeded files, or remove images with many files")
+				runtime.ErrNoSpace, disk.path, stat.Ffree, stat.Files, disk.keepInodes).
+				Advise("Delete unneeded files, or remove images with many files")
 		}
-		if err := m.checkUnpacked(disk.freeAtStart-now, int64(disk.inodesAtStart)-int64(stat.Ffree)); err != nil {
+
+		newBytes := disk.freeAtStart - free
+		newFiles := int64(disk.inodesAtStart) - int64(stat.Ffree)
+		if err := m.checkUnpacked(newBytes, newFiles); err != nil {
 			return err
 		}
 	}
@@ -246,7 +256,8 @@ func (m *diskSpace) watch(ctx context.Context) (watched context.Context, stop fu
 	watched, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		for ticks := time.Tick(diskCheckInterval); ; {
+		ticks := time.Tick(diskCheckInterval)
+		for {
 			select {
 			case <-watched.Done():
 				return

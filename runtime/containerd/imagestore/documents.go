@@ -23,8 +23,8 @@ import (
 func (s *Store) ReadConfig(ctx context.Context, image images.Image) (config ocispec.Image, err error) {
 	// Another tool may have stored the image without the checks that an import makes.
 	store := s.client.ContentStore()
-	// Another program may have stored the image, without the limits of an import.
-	if err := images.Walk(ctx, images.FilterPlatforms(checkedChildren(store), hostPlatform), image.Target); err != nil {
+	checkDocuments := images.FilterPlatforms(checkedChildren(store), hostPlatform)
+	if err := images.Walk(ctx, checkDocuments, image.Target); err != nil {
 		return config, err
 	}
 
@@ -50,7 +50,8 @@ func (s *Store) decodeConfig(ctx context.Context, descriptor ocispec.Descriptor)
 // storedParts returns a handler that lists and checks the parts of an image that this node needs.
 func (s *Store) storedParts() images.HandlerFunc {
 	store := s.client.ContentStore()
-	return images.FilterPlatforms(checkedSizes(store, checkedChildren(store)), hostPlatform)
+	checked := checkedSizes(store, checkedChildren(store))
+	return images.FilterPlatforms(checked, hostPlatform)
 }
 
 // checkedChildren returns a handler that lists the blobs that an index or manifest refers to. It checks each document
@@ -58,8 +59,7 @@ func (s *Store) storedParts() images.HandlerFunc {
 func checkedChildren(store content.Store) images.HandlerFunc {
 	seen := map[digest.Digest]bool{}
 	return func(ctx context.Context, descriptor ocispec.Descriptor) ([]ocispec.Descriptor, error) {
-		manifest := images.IsManifestType(descriptor.MediaType)
-		if seen[descriptor.Digest] || !manifest && !images.IsIndexType(descriptor.MediaType) {
+		if seen[descriptor.Digest] || !hasChildren(descriptor.MediaType) {
 			return nil, nil
 		}
 
@@ -69,10 +69,14 @@ func checkedChildren(store content.Store) images.HandlerFunc {
 		}
 
 		children, err := images.Children(ctx, store, descriptor)
-		if err != nil || !manifest {
+		if err != nil || !images.IsManifestType(descriptor.MediaType) {
 			return children, err
 		}
-		return children, errors.Join(checkLayerCount(children[1:]), checkDocument(ctx, store, children[0]))
+
+		// Report problems with the layers and the config together.
+		config := children[0]
+		layers := children[1:]
+		return children, errors.Join(checkLayerCount(layers), checkDocument(ctx, store, config))
 	}
 }
 

@@ -40,7 +40,11 @@ type imageParts struct {
 // fetchDocuments fetches an image's JSON documents: the indexes, the manifest for this node's platform, and the
 // config. It picks the same manifest that containerd will pick when it unpacks the image.
 func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*imageParts, error) {
-	found := &imageParts{children: map[digest.Digest][]ocispec.Descriptor{}, snapshots: map[digest.Digest]string{}}
+	found := &imageParts{
+		children:  map[digest.Digest][]ocispec.Descriptor{},
+		snapshots: map[digest.Digest]string{},
+	}
+
 	for range maxNesting {
 		if err := p.fetchDocument(ctx, target); err != nil {
 			return nil, err
@@ -48,12 +52,13 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 
 		children, err := images.Children(ctx, p.client.ContentStore(), target)
 		if err != nil {
-			return nil, fmt.Errorf("%w: can't parse %s %s: %w", runtime.ErrInvalid, target.MediaType, target.Digest, err)
+			return nil, fmt.Errorf("%w: can't parse %s %s: %w",
+				runtime.ErrInvalid, target.MediaType, target.Digest, err)
 		}
 
 		for i := range children {
 			children[i] = registry.PlainDescriptor(children[i])
-			if err := children[i].Digest.Validate(); err != nil || children[i].Size <= 0 {
+			if children[i].Digest.Validate() != nil || children[i].Size <= 0 {
 				return nil, fmt.Errorf("%w: manifest %s has an entry with an invalid digest or size (%.100q, %d bytes)",
 					runtime.ErrInvalid, target.Digest, children[i].Digest, children[i].Size)
 			}
@@ -78,31 +83,35 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 // chooseManifest returns the index entry that best matches this node's platform. Ties go to the first entry.
 func chooseManifest(children []ocispec.Descriptor) (ocispec.Descriptor, error) {
 	var best *ocispec.Descriptor
-	var has []string
+	var others []string // platforms that don't match, for the error message
 	for _, child := range children {
 		switch {
-		case child.Platform == nil: // fits every host, but worse than an entry with a platform
-			best = cmp.Or(best, &child)
+		case child.Platform == nil: // matches every node, but loses to an entry that names a matching platform
+			if best == nil {
+				best = &child
+			}
 		case hostPlatform.Match(*child.Platform):
 			if best == nil || best.Platform == nil || hostPlatform.Less(*child.Platform, *best.Platform) {
 				best = &child
 			}
 		case child.Platform.OS != "unknown": // attestations have the OS "unknown"
-			has = append(has, fmt.Sprintf("%.60s", platforms.Format(*child.Platform)))
+			others = append(others, fmt.Sprintf("%.60s", platforms.Format(*child.Platform)))
 		}
 	}
 
 	if best == nil {
-		return ocispec.Descriptor{}, newPlatformError(strings.Join(has[:min(len(has), 16)], ", "))
+		const maxListed = 16
+		listed := others[:min(len(others), maxListed)]
+		return ocispec.Descriptor{}, newPlatformError(strings.Join(listed, ", "))
 	}
 	return *best, nil
 }
 
-func newPlatformError(has string) error {
+func newPlatformError(builtFor string) error {
 	own := platforms.Format(platforms.DefaultSpec())
 	return &runtime.PullError{
 		Kind:   runtime.ErrPlatform,
-		Reason: fmt.Sprintf("image is built for %s, but this node is %s", cmp.Or(has, "unknown"), own),
+		Reason: fmt.Sprintf("image is built for %s, but this node is %s", cmp.Or(builtFor, "unknown"), own),
 		Advice: "Use an image built for " + own + " (docker buildx build --platform " + own + ")",
 	}
 }
@@ -123,26 +132,34 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 	if err != nil {
 		return err
 	}
-	if image.Architecture != "" && !hostPlatform.Match(platforms.Normalize(image.Platform)) {
-		return newPlatformError(fmt.Sprintf("%.60s", platforms.Format(platforms.Normalize(image.Platform))))
+	platform := platforms.Normalize(image.Platform)
+	if image.Architecture != "" && !hostPlatform.Match(platform) {
+		return newPlatformError(fmt.Sprintf("%.60s", platforms.Format(platform)))
 	}
 
 	chain := identity.ChainIDs(slices.Clone(image.RootFS.DiffIDs))
 	var size int64
 	for i, layer := range layers {
 		if !images.IsLayerType(layer.MediaType) {
-			return fmt.Errorf("%w: layer %s has unsupported media type %.100q", runtime.ErrInvalid, layer.Digest, layer.MediaType)
+			return fmt.Errorf("%w: layer %s has unsupported media type %.100q",
+				runtime.ErrInvalid, layer.Digest, layer.MediaType)
 		}
 		if i >= len(chain) {
-			return fmt.Errorf("%w: layer count mismatch: %d in the manifest, %d in the image config", runtime.ErrInvalid, len(layers), len(chain))
+			return fmt.Errorf("%w: layer count mismatch: %d in the manifest, %d in the image config",
+				runtime.ErrInvalid, len(layers), len(chain))
 		}
 
 		found.snapshots[layer.Digest] = chain[i].String()
-		if slices.ContainsFunc(found.layers, func(d ocispec.Descriptor) bool { return d.Digest == layer.Digest }) {
+		repeated := slices.ContainsFunc(found.layers, func(d ocispec.Descriptor) bool {
+			return d.Digest == layer.Digest
+		})
+		if repeated {
 			continue
 		}
-		if layer.Size > p.policy.Load().MaxImport-size {
-			return fmt.Errorf("%w: image exceeds the size limit (%s)", runtime.ErrInvalid, words.Bytes(p.policy.Load().MaxImport))
+
+		limit := p.policy.Load().MaxImport
+		if layer.Size > limit-size {
+			return fmt.Errorf("%w: image exceeds the size limit (%s)", runtime.ErrInvalid, words.Bytes(limit))
 		}
 
 		size += layer.Size
@@ -182,32 +199,37 @@ func (p *pull) fetchAndUnpack(ctx context.Context, image images.Image, found *im
 	defer stop()
 
 	var fetched atomic.Int64
-	applier := &limitedApplier{Applier: p.client.DiffService(), limit: p.UnpackTimeout, fail: fail}
-	err = p.unpackLayers(watched, image, applier, func(ctx context.Context, layer ocispec.Descriptor) error {
+	fetch := func(ctx context.Context, layer ocispec.Descriptor) error {
 		err := p.fetchBlob(ctx, layer)
 		if err != nil && watched.Err() == nil {
 			fail(err)
 		}
-		if fetched.Add(1) == int64(len(found.layers)) {
+
+		count := fetched.Add(1)
+		if count == int64(len(found.layers)) {
 			p.meter.setUnpacking()
 		}
 		return err
-	})
-
-	if err == nil {
-		for _, layer := range found.layers {
-			p.meter.setDone(layer.Digest, layer.Size) // also for layers that were unpacked already and not fetched
-		}
-		return space.check(0)
 	}
-	return p.unpackError(ctx, watched, image, err)
+
+	applier := &limitedApplier{Applier: p.client.DiffService(), limit: p.UnpackTimeout, fail: fail}
+	if err := p.unpackLayers(watched, image, applier, fetch); err != nil {
+		return p.unpackError(ctx, watched, image, err)
+	}
+
+	// Layers that were already unpacked weren't fetched, but they count as done too.
+	for _, layer := range found.layers {
+		p.meter.setDone(layer.Digest, layer.Size)
+	}
+	return space.check(0)
 }
 
 // missingSize returns the total size of the layers that the pull has to fetch. That excludes unpacked layers, even if
 // DiscardLayers has deleted their compressed blobs.
 func (p *pull) missingSize(ctx context.Context, found *imageParts) (size int64) {
 	for _, layer := range found.layers {
-		if _, err := p.client.ContentStore().Info(ctx, layer.Digest); err != nil && !p.isUnpacked(ctx, found, layer) {
+		_, err := p.client.ContentStore().Info(ctx, layer.Digest)
+		if err != nil && !p.isUnpacked(ctx, found, layer) {
 			size += layer.Size
 		}
 	}
@@ -222,8 +244,12 @@ func (s *Store) isUnpacked(ctx context.Context, found *imageParts, layer ocispec
 
 // fetchBlob fetches a blob into containerd, which checks the digest.
 func (p *pull) fetchBlob(ctx context.Context, d ocispec.Descriptor) error {
-	err := p.remote.Fetch(ctx, p.contentStore(), d, func(done int64) { p.meter.setDone(d.Digest, done) })
-	if _, explained := errors.AsType[*runtime.PullError](err); explained || ctx.Err() != nil {
+	progress := func(done int64) { p.meter.setDone(d.Digest, done) }
+	err := p.remote.Fetch(ctx, p.contentStore(), d, progress)
+
+	// Only errors from containerd still need translating.
+	_, explained := errors.AsType[*runtime.PullError](err)
+	if explained || ctx.Err() != nil {
 		return err
 	}
 	return p.client.WrapError(err, "store blob %s", d.Digest)
@@ -234,5 +260,6 @@ func (p *pull) labelChildren(ctx context.Context, image images.Image, found *ima
 	chosen := images.HandlerFunc(func(_ context.Context, d ocispec.Descriptor) ([]ocispec.Descriptor, error) {
 		return found.children[d.Digest], nil
 	})
-	return images.Walk(ctx, images.SetChildrenLabels(p.client.ContentStore(), chosen), image.Target)
+	setLabels := images.SetChildrenLabels(p.client.ContentStore(), chosen)
+	return images.Walk(ctx, setLabels, image.Target)
 }

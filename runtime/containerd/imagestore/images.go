@@ -100,11 +100,15 @@ func (s *Store) removeImageName(ctx context.Context, reference string, needed []
 		if err := s.putImage(ctx, image); err != nil {
 			return s.client.WrapError(err, "store image %s", image.Name)
 		}
-	} else if err := s.checkUnused(ctx, image); err != nil {
-		return err
+	} else {
+		// The image is going away for good, so no container may depend on it.
+		if err := s.checkUnused(ctx, image); err != nil {
+			return err
+		}
 	}
 
-	return s.client.WrapError(s.client.ImageService().Delete(ctx, reference), "remove image %s", reference)
+	err = s.client.ImageService().Delete(ctx, reference)
+	return s.client.WrapError(err, "remove image %s", reference)
 }
 
 // checkUnused returns runtime.ErrInUse if any container was created from the image. Containers created from an earlier
@@ -121,7 +125,8 @@ func (s *Store) checkUnused(ctx context.Context, image images.Image) error {
 	})
 	if len(users) > 0 {
 		return message.Errorf("can't remove image %s: %w by %s (e.g. %s)",
-			image.Name, runtime.ErrInUse, words.Count(len(users), "container"), users[0].ID).Advise("Delete the containers first")
+			image.Name, runtime.ErrInUse, words.Count(len(users), "container"), users[0].ID).
+			Advise("Delete the containers first")
 	}
 	return nil
 }

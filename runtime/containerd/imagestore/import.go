@@ -24,9 +24,10 @@ import (
 // apply to each.
 func (s *Store) Import(ctx context.Context, stream io.Reader, name string, needed ...string) ([]runtime.Image, error) {
 	if scope, _ := oci.CutScope(name); scope != "" {
-		return s.importForWorkspace(ctx, scope, nil, needed, func(ctx context.Context, space *importSpace) ([]images.Image, error) {
+		receive := func(ctx context.Context, space *importSpace) ([]images.Image, error) {
 			return s.readArchive(ctx, stream, name, space.reserve)
-		})
+		}
+		return s.importForWorkspace(ctx, scope, nil, needed, receive)
 	}
 
 	leave, err := acquireSlot(ctx, s.importSlot)
@@ -58,10 +59,11 @@ func (s *Store) Import(ctx context.Context, stream io.Reader, name string, neede
 	}
 
 	result, err := s.completeImages(watched, found)
-	if err == nil {
-		err = s.nameImages(watched, found)
-	}
 	if err != nil {
+		return nil, limitOrError(ctx, watched, err)
+	}
+
+	if err := s.nameImages(watched, found); err != nil {
 		return nil, limitOrError(ctx, watched, err)
 	}
 	return result, nil
@@ -77,23 +79,30 @@ func limitOrError(ctx, watched context.Context, err error) error {
 }
 
 // readArchive stores an archive's blobs and returns its images. See imagearchive.Archive for name and reserve.
-func (s *Store) readArchive(ctx context.Context, stream io.Reader, name string, reserve func(size int64) error) (found []images.Image, err error) {
+func (s *Store) readArchive(
+	ctx context.Context, stream io.Reader, name string, reserve func(size int64) error,
+) (found []images.Image, err error) {
 	archive := imagearchive.Archive{Reserve: reserve, StoreBlob: s.newBlobStore(ctx)}
 	all, err := archive.Read(stream, name)
+	if err != nil {
+		return nil, err
+	}
+
 	for _, image := range all {
 		found = append(found, images.Image{Name: image.Name, Target: image.Target})
 	}
-	return found, err
+	return found, nil
 }
 
 // completeImages calls completeImage for each image, and stops at the first error.
 func (s *Store) completeImages(ctx context.Context, found []images.Image) ([]runtime.Image, error) {
 	result := make([]runtime.Image, len(found))
 	for i, image := range found {
-		var err error
-		if result[i], err = s.completeImage(ctx, image); err != nil {
+		stored, err := s.completeImage(ctx, image)
+		if err != nil {
 			return nil, err
 		}
+		result[i] = stored
 	}
 	return result, nil
 }
@@ -102,11 +111,16 @@ func (s *Store) completeImages(ctx context.Context, found []images.Image) ([]run
 // containerd verifies it.
 func (s *Store) newBlobStore(ctx context.Context) func(digest.Digest, int64, io.Reader) error {
 	return func(name digest.Digest, size int64, reader io.Reader) error {
+		// A random ref keeps this import from resuming another import's partial blob.
+		ref := "berth-import-" + uuid.NewString()
 		source := &errorRecorder{reader: reader}
-		err := content.WriteBlob(ctx, s.contentStore(), "berth-import-"+uuid.NewString(), source, ocispec.Descriptor{Digest: name, Size: size})
-		switch kind := connection.Native(err); {
-		case err == nil:
+		err := content.WriteBlob(ctx, s.contentStore(), ref, source, ocispec.Descriptor{Digest: name, Size: size})
+		if err == nil {
 			return nil
+		}
+
+		kind := connection.Native(err)
+		switch {
 		case ctx.Err() != nil:
 			return s.client.WrapError(err, "store archive")
 		case source.err != nil:
@@ -124,35 +138,41 @@ type errorRecorder struct {
 	err    error
 }
 
-func (f *errorRecorder) Read(p []byte) (int, error) {
-	n, err := f.reader.Read(p)
+func (r *errorRecorder) Read(p []byte) (int, error) {
+	n, err := r.reader.Read(p)
 	if err != nil && err != io.EOF {
-		f.err = err
+		r.err = err
 	}
 	return n, err
 }
 
 // completeImage checks that all parts of an image are stored. It then unpacks the image, so that creating a container
 // from it is fast.
-func (s *Store) completeImage(ctx context.Context, image images.Image) (stored runtime.Image, err error) {
-	err = images.WalkNotEmpty(ctx, s.storedParts(), image.Target)
-	if err == nil {
-		err = s.unpack(ctx, image)
+func (s *Store) completeImage(ctx context.Context, image images.Image) (runtime.Image, error) {
+	if err := images.WalkNotEmpty(ctx, s.storedParts(), image.Target); err != nil {
+		return runtime.Image{}, s.importError(ctx, image, err)
 	}
-	if err == nil {
-		stored, err = s.describeImage(ctx, image)
+	if err := s.unpack(ctx, image); err != nil {
+		return runtime.Image{}, s.importError(ctx, image, err)
 	}
 
+	stored, err := s.describeImage(ctx, image)
+	if err != nil {
+		return runtime.Image{}, s.importError(ctx, image, err)
+	}
+	return stored, nil
+}
+
+// importError explains why an imported image couldn't be checked or unpacked. It blames the image, unless the cause
+// is clearly elsewhere.
+func (s *Store) importError(ctx context.Context, image images.Image, err error) error {
 	_, name := oci.CutScope(image.Name)
 	switch {
-	case err == nil:
-		return stored, nil
 	case connection.IsUnavailable(err) || connection.IsDiskFull(err) || ctx.Err() != nil:
-		return runtime.Image{}, s.client.WrapError(err, "unpack image %s", name)
+		return s.client.WrapError(err, "unpack image %s", name)
 	case errors.Is(err, runtime.ErrInvalid):
-		return runtime.Image{}, fmt.Errorf("image %s: %w", name, err)
+		return fmt.Errorf("image %s: %w", name, err)
 	}
-
-	return runtime.Image{}, fmt.Errorf("%w: image %s is incomplete or doesn't match this node's architecture: %w",
+	return fmt.Errorf("%w: image %s is incomplete or doesn't match this node's architecture: %w",
 		runtime.ErrInvalid, name, err)
 }

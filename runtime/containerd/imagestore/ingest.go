@@ -16,7 +16,7 @@ const maxWrite = 512 << 10
 
 // contentStore returns containerd's content store, wrapped for writing blobs.
 func (s *Store) contentStore() content.Store {
-	return replacingStore{splittingStore{s.client.ContentStore()}, s}
+	return replacingStore{Store: splittingStore{s.client.ContentStore()}, images: s}
 }
 
 // replacingStore lets a write replace a damaged blob, which containerd would report as already stored.
@@ -37,10 +37,12 @@ func (s replacingStore) Writer(ctx context.Context, options ...content.WriterOpt
 		_ = apply(&wanted) // the call above already accepted these options
 	}
 
-	if connection.IsNotFound(s.images.checkBlob(ctx, wanted.Desc)) {
-		return s.Store.Writer(ctx, options...)
+	// checkBlob deletes the existing blob if it's damaged. Otherwise, the original error stands.
+	checkErr := s.images.checkBlob(ctx, wanted.Desc)
+	if !connection.IsNotFound(checkErr) {
+		return nil, err
 	}
-	return nil, err
+	return s.Store.Writer(ctx, options...)
 }
 
 // splittingStore splits writes to containerd into messages of at most maxWrite bytes.

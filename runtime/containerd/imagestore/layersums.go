@@ -37,7 +37,9 @@ func (s *Store) snapshotter() durableSnapshotter {
 // Prepare implements snapshots.Snapshotter. It retries once if the snapshot's directory already exists. A power cut can
 // leave behind a directory with the next snapshot's number, and containerd removes it only after failing to create
 // that snapshot.
-func (s durableSnapshotter) Prepare(ctx context.Context, key, parent string, options ...snapshots.Opt) ([]mount.Mount, error) {
+func (s durableSnapshotter) Prepare(
+	ctx context.Context, key, parent string, options ...snapshots.Opt,
+) ([]mount.Mount, error) {
 	mounts, err := s.Snapshotter.Prepare(ctx, key, parent, options...)
 	if err != nil && strings.Contains(err.Error(), unix.EEXIST.Error()) {
 		return s.Snapshotter.Prepare(ctx, key, parent, options...)
@@ -58,7 +60,9 @@ func (s durableSnapshotter) Commit(ctx context.Context, name, key string, option
 		return err
 	}
 	labels[labelDirectory] = filepath.Base(filepath.Dir(dir))
-	return s.Snapshotter.Commit(ctx, name, key, append(slices.Clone(options), snapshots.WithLabels(labels))...)
+
+	options = append(slices.Clone(options), snapshots.WithLabels(labels))
+	return s.Snapshotter.Commit(ctx, name, key, options...)
 }
 
 // setLabels sets labels on a snapshot, and leaves its other labels alone. It ignores a snapshot that no longer exists.
@@ -91,14 +95,15 @@ func syncAndSum(ctx context.Context, dir string) (map[string]string, error) {
 
 // sumLayer returns a layer's checksum labels. labelContentsSum is only valid if readContents is set. The files are
 // untrusted but never change, so it's safe as long as it doesn't follow symlinks and opens only regular files.
-func sumLayer(ctx context.Context, dir string, readsContents bool) (map[string]string, error) {
+func sumLayer(ctx context.Context, dir string, readContents bool) (map[string]string, error) {
 	listing := crc32.NewIEEE()
 	contents := crc32.NewIEEE()
-	buffer := make([]byte, maxWrite)
 	both := io.MultiWriter(listing, contents)
+	buffer := make([]byte, maxWrite)
+
 	err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
-		if err = errors.Join(err, ctx.Err()); err != nil {
-			return err
+		if err != nil || ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
 		}
 
 		fmt.Fprintf(both, "%s\x00%d\x00", path[len(dir):], info.Mode())
@@ -110,7 +115,7 @@ func sumLayer(ctx context.Context, dir string, readsContents bool) (map[string]s
 		case 0: // regular file
 			fmt.Fprintln(both, info.Size())
 			fmt.Fprintln(listing, info.ModTime().Unix())
-			if readsContents {
+			if readContents {
 				return copyFile(contents, path, buffer)
 			}
 		}

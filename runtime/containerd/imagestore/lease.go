@@ -27,22 +27,23 @@ const (
 // createPullLease returns a context with a new lease for pulling an image. The lease protects everything fetched with
 // that context from containerd's garbage collector. It also takes over the content of earlier, unfinished pulls of
 // the same image. It lasts until deleteLease is called or it expires.
-func (s *Store) createPullLease(ctx context.Context, full string) (leased context.Context, lease leases.Lease, err error) {
+func (s *Store) createPullLease(ctx context.Context, fullName string) (context.Context, leases.Lease, error) {
 	manager := s.client.LeasesService()
-	old, err := manager.List(ctx, fmt.Sprintf("labels.%q==%q", labelPull, full))
+	earlier, err := manager.List(ctx, fmt.Sprintf("labels.%q==%q", labelPull, fullName))
 	if err != nil {
-		return nil, lease, s.client.WrapError(err, "list containerd leases")
+		return nil, leases.Lease{}, s.client.WrapError(err, "list containerd leases")
 	}
 
-	lease, err = manager.Create(ctx, leases.WithRandomID(), leases.WithExpiration(pullLeaseDuration),
-		leases.WithLabels(map[string]string{labelPull: full}))
+	lease, err := manager.Create(ctx, leases.WithRandomID(), leases.WithExpiration(pullLeaseDuration),
+		leases.WithLabels(map[string]string{labelPull: fullName}))
 	if err != nil {
 		return nil, lease, s.client.WrapError(err, "create containerd lease")
 	}
 
-	for _, before := range old {
-		if err := s.moveLease(ctx, before, lease); err != nil {
-			s.cfg.Log.Warn("failed to keep content from an earlier pull; it may be downloaded again", "image", full, "error", err)
+	for _, old := range earlier {
+		if err := s.moveLease(ctx, old, lease); err != nil {
+			s.cfg.Log.Warn("failed to keep content from an earlier pull; it may be downloaded again",
+				"image", fullName, "error", err)
 		}
 	}
 	return leases.WithLease(ctx, lease.ID), lease, nil
@@ -93,6 +94,7 @@ func (s *Store) deleteLease(ctx context.Context, lease leases.Lease) {
 	defer cancel()
 
 	if err := s.client.LeasesService().Delete(bounded, lease, leases.SynchronousDelete); err != nil {
-		s.cfg.Log.Warn("failed to delete containerd lease; it will expire automatically", "error", err, "labels", lease.Labels)
+		s.cfg.Log.Warn("failed to delete containerd lease; it will expire automatically",
+			"error", err, "labels", lease.Labels)
 	}
 }

@@ -23,25 +23,32 @@ func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
 	defer s.namesMu.Unlock()
 
 	for _, image := range found {
-		err := images.Walk(ctx, images.SetChildrenLabels(s.client.ContentStore(), s.storedParts()), image.Target)
-		if err == nil {
-			err = errors.Join(s.keepReplaced(ctx, image), s.keepPulled(ctx, image))
-		}
-		if err == nil {
-			err = s.putImage(ctx, image)
-		}
-		if err != nil {
+		if err := s.nameImage(ctx, image); err != nil {
 			return s.client.WrapError(err, "store image %s", image.Name)
 		}
 	}
 	return nil
 }
 
-// keepReplaced gives a second name to the imported image that a new image will replace, because runs may wait for the old
-// image. The cluster orders its removal when no instance needs it.
+// nameImage labels and names one imported image. The caller must hold s.namesMu.
+func (s *Store) nameImage(ctx context.Context, image images.Image) error {
+	setLabels := images.SetChildrenLabels(s.client.ContentStore(), s.storedParts())
+	if err := images.Walk(ctx, setLabels, image.Target); err != nil {
+		return err
+	}
+
+	// Preserve the image that has the name now. It's either imported or pulled, so at most one of these calls acts.
+	if err := errors.Join(s.keepReplaced(ctx, image), s.keepPulled(ctx, image)); err != nil {
+		return err
+	}
+	return s.putImage(ctx, image)
+}
+
+// keepReplaced gives a second name to the imported image that next is about to replace, because runs may still be
+// waiting to use it. The cluster has it removed once no instance needs it.
 func (s *Store) keepReplaced(ctx context.Context, next images.Image) error {
 	old, err := s.findReplaced(ctx, next)
-	if old.Name == "" {
+	if err != nil || old.Name == "" {
 		return err
 	}
 	return s.putImage(ctx, old)
@@ -51,9 +58,13 @@ func (s *Store) keepReplaced(ctx context.Context, next images.Image) error {
 // If there is no such image, the name is empty.
 func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Image, error) {
 	old, err := s.client.ImageService().Get(ctx, next.Name)
-	if err != nil || isPulled(old) || old.Target.Digest == next.Target.Digest {
+	if err != nil {
 		return images.Image{}, connection.IgnoreNotFound(err)
 	}
+	if isPulled(old) || old.Target.Digest == next.Target.Digest {
+		return images.Image{}, nil
+	}
+
 	old.Name = oci.ReplacedName(old.Name, old.Target.Digest.String())
 	return old, nil
 }
@@ -62,13 +73,26 @@ func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Ima
 // that image, and its registry may drop it.
 func (s *Store) keepPulled(ctx context.Context, next images.Image) error {
 	old, err := s.client.ImageService().Get(ctx, next.Name)
-	if err != nil || !isPulled(old) || old.Target.Digest == next.Target.Digest || oci.WorkspaceOf(old.Name) != "" {
+	if err != nil {
 		return connection.IgnoreNotFound(err)
 	}
-	if old.Name, err = oci.DigestName(old.Name, old.Target.Digest.String()); err != nil {
+	if !isPulled(old) || old.Target.Digest == next.Target.Digest {
+		return nil
+	}
+
+	// A copy of a workspace's image isn't worth keeping. It would count toward the workspace's limits, and another
+	// node has the original.
+	if oci.WorkspaceOf(old.Name) != "" {
+		return nil
+	}
+
+	old.Name, err = oci.DigestName(old.Name, old.Target.Digest.String())
+	if err != nil {
 		return err
 	}
-	if _, err = s.client.ImageService().Create(ctx, old); errdefs.IsAlreadyExists(connection.Native(err)) {
+
+	_, err = s.client.ImageService().Create(ctx, old)
+	if errdefs.IsAlreadyExists(connection.Native(err)) {
 		return nil
 	}
 	return err
@@ -93,22 +117,25 @@ func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime
 	defer p.namesMu.Unlock()
 
 	old, err := p.client.ImageService().Get(ctx, image.Name)
-	wasImported := err == nil && !isPulled(old)
-	switch {
-	case connection.IgnoreNotFound(err) != nil:
+	if connection.IgnoreNotFound(err) != nil {
 		return runtime.Image{}, err
-	case wasImported && old.Target.Digest == image.Target.Digest:
-		return p.describeImage(ctx, old)
-	case wasImported:
-		image.Name, err = oci.DigestName(image.Name, image.Target.Digest.String())
-	default:
-		err = p.keepPulled(ctx, image)
 	}
 
-	if err == nil {
-		err = p.putImage(ctx, image)
+	wasImported := err == nil && !isPulled(old)
+	if wasImported && old.Target.Digest == image.Target.Digest {
+		return p.describeImage(ctx, old)
+	}
+
+	if wasImported {
+		image.Name, err = oci.DigestName(image.Name, image.Target.Digest.String())
+	} else {
+		err = p.keepPulled(ctx, image)
 	}
 	if err != nil {
+		return runtime.Image{}, err
+	}
+
+	if err := p.putImage(ctx, image); err != nil {
 		return runtime.Image{}, err
 	}
 	return p.describeImage(ctx, image)

@@ -30,17 +30,26 @@ type layerOrder struct {
 // wait blocks until the background fetch has finished. After a failure, containerd's unpacker doesn't wait for its own
 // calls to fetch, so wait also keeps a late call from starting the background fetch.
 func (o *layerOrder) wait() {
-	o.first.Do(func() { o.fetchLargest = func() error { return context.Canceled } })
+	o.first.Do(func() {
+		o.fetchLargest = func() error { return context.Canceled }
+	})
 	o.background.Wait()
 }
 
 // fetch fetches a layer. The unpacker calls it for the first missing layer and for each one after that.
 func (o *layerOrder) fetch(ctx context.Context, layer ocispec.Descriptor) error {
 	o.first.Do(func() {
-		missing := o.layers[max(0, slices.IndexFunc(o.layers, func(d ocispec.Descriptor) bool { return d.Digest == layer.Digest })):]
+		missing := o.layers
+		i := slices.IndexFunc(o.layers, func(d ocispec.Descriptor) bool { return d.Digest == layer.Digest })
+		if i >= 0 {
+			missing = o.layers[i:]
+		}
+
 		o.largest = slices.MaxFunc(missing, func(a, b ocispec.Descriptor) int { return cmp.Compare(a.Size, b.Size) })
 		o.fetchLargest = sync.OnceValue(func() error { return o.fetchLayer(ctx, o.largest) })
-		o.background.Go(func() { _ = o.fetchLargest() }) // its own call of fetch returns the error
+		o.background.Go(func() {
+			_ = o.fetchLargest() // fetch returns the error when the unpacker reaches this layer
+		})
 	})
 
 	if layer.Digest == o.largest.Digest {
@@ -50,7 +59,9 @@ func (o *layerOrder) fetch(ctx context.Context, layer ocispec.Descriptor) error 
 }
 
 // Apply implements diff.Applier. The layer must have been fetched.
-func (o *layerOrder) Apply(ctx context.Context, layer ocispec.Descriptor, mounts []mount.Mount, options ...diff.ApplyOpt) (ocispec.Descriptor, error) {
+func (o *layerOrder) Apply(
+	ctx context.Context, layer ocispec.Descriptor, mounts []mount.Mount, options ...diff.ApplyOpt,
+) (ocispec.Descriptor, error) {
 	if layer.Digest != o.largest.Digest {
 		if err := o.unpacks.Acquire(ctx, 1); err != nil {
 			return ocispec.Descriptor{}, err

@@ -42,7 +42,9 @@ func (s *Store) Resolve(ctx context.Context, source runtime.ImageSource) (string
 // Pull implements runtime.Puller. It stores the image under source's reference, unless an imported image already has
 // that name. Pulls of the same image run one at a time, so that the second reuses the first one's layers. Pulls of
 // different images share the layers they have in common.
-func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
+func (s *Store) Pull(
+	ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress),
+) (runtime.Image, error) {
 	remote, err := s.policy.Load().Registries.Open(ctx, source)
 	if err != nil {
 		return runtime.Image{}, err
@@ -51,7 +53,10 @@ func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress f
 
 	meter := &progressMeter{blobs: map[digest.Digest]*blobProgress{}}
 	if progress != nil {
-		defer s.reportProgress(remote.FullName, meter, func(m *progressMeter) { progress(m.progress(source.Reference)) })()
+		stopReporting := s.reportProgress(remote.FullName, meter, func(m *progressMeter) {
+			progress(m.progress(source.Reference))
+		})
+		defer stopReporting()
 	}
 
 	unlock, err := s.pullLocks.Lock(ctx, remote.FullName)
@@ -79,10 +84,12 @@ func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress f
 		err = p.explainError(leased, err)
 	}
 
-	switch {
-	case err == nil, errors.Is(err, runtime.ErrInvalid), errors.Is(err, runtime.ErrPlatform), errors.Is(err, runtime.ErrNoSpace):
-		// The image now protects the fetched content, or the content is useless. After other errors, the lease keeps
-		// the content for the next attempt.
+	// After a success, the image itself protects the fetched content. If the image is unusable or doesn't fit, the
+	// content is useless. After any other error, the lease keeps the content for the next attempt.
+	useless := errors.Is(err, runtime.ErrInvalid) ||
+		errors.Is(err, runtime.ErrPlatform) ||
+		errors.Is(err, runtime.ErrNoSpace)
+	if err == nil || useless {
 		s.deleteLease(ctx, lease)
 	}
 	return image, err
@@ -131,11 +138,12 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 	// A copy of a workspace's image counts toward that workspace's limits.
 	if workspace := oci.WorkspaceOf(image.Name); workspace != "" {
 		need, err := p.spaceOf(ctx, image)
-		if err == nil {
-			image.Labels[labelSpace] = strconv.FormatInt(need, 10)
-			err = p.makeWorkspaceSpace(ctx, workspace, []images.Image{image}, need)
-		}
 		if err != nil {
+			return runtime.Image{}, err
+		}
+
+		image.Labels[labelSpace] = strconv.FormatInt(need, 10)
+		if err := p.makeWorkspaceSpace(ctx, workspace, []images.Image{image}, need); err != nil {
 			return runtime.Image{}, err
 		}
 	}
@@ -151,10 +159,12 @@ func (p *pull) explainError(ctx context.Context, err error) error {
 		return fmt.Errorf("%s: %w", what, context.Cause(ctx))
 	}
 
-	for _, class := range []error{
+	// Errors in these classes have already been translated.
+	classes := []error{
 		runtime.ErrInvalid, runtime.ErrPlatform, runtime.ErrNoSpace, runtime.ErrDenied, runtime.ErrRegistry,
 		runtime.ErrNotFound, runtime.ErrUnavailable,
-	} {
+	}
+	for _, class := range classes {
 		if errors.Is(err, class) {
 			return err
 		}

@@ -24,8 +24,8 @@ func (s *Store) repairLayers(ctx context.Context, image images.Image, applier di
 		return err
 	}
 
-	for _, l := range layers {
-		damaged, err := s.isDamaged(ctx, l, runtime.CheckQuick)
+	for _, layer := range layers {
+		damaged, err := s.isDamaged(ctx, layer, runtime.CheckQuick)
 		if err != nil {
 			return connection.IgnoreNotFound(err) // the remaining layers aren't unpacked yet
 		}
@@ -33,31 +33,34 @@ func (s *Store) repairLayers(ctx context.Context, image images.Image, applier di
 			continue
 		}
 
-		s.cfg.Log.Warn("image layer is damaged; repairing it", "image", image.Name, "layer", l.blob.Digest)
-		if err := s.checkBlob(ctx, l.blob); connection.IgnoreNotFound(err) != nil {
+		s.cfg.Log.Warn("image layer is damaged; repairing it", "image", image.Name, "layer", layer.blob.Digest)
+
+		// The blob may be damaged too. If so, checkBlob deletes it, and fetch has to get it again.
+		if err := s.checkBlob(ctx, layer.blob); connection.IgnoreNotFound(err) != nil {
 			return err
 		}
-		if err := fetch(ctx, l.blob); err != nil {
+		if err := fetch(ctx, layer.blob); err != nil {
 			return err
 		}
-		if err := s.replaceFiles(ctx, l, applier); err != nil {
-			return fmt.Errorf("repair layer %s: %w", l.blob.Digest, err)
+
+		if err := s.replaceFiles(ctx, layer, applier); err != nil {
+			return fmt.Errorf("repair layer %s: %w", layer.blob.Digest, err)
 		}
-		s.cfg.Log.Info("repaired image layer", "image", image.Name, "layer", l.blob.Digest)
+		s.cfg.Log.Info("repaired image layer", "image", image.Name, "layer", layer.blob.Digest)
 	}
 	return nil
 }
 
 // replaceFiles unpacks a layer into a scratch snapshot, and swaps the two directories. Deleting the damaged snapshot
 // instead would mean deleting every layer and container on top of it.
-func (s *Store) replaceFiles(ctx context.Context, l imageLayer, applier diff.Applier) error {
-	unlock, err := s.layerLocks.Lock(ctx, l.snapshot)
+func (s *Store) replaceFiles(ctx context.Context, layer imageLayer, applier diff.Applier) error {
+	unlock, err := s.layerLocks.Lock(ctx, layer.snapshot)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 
-	info, damaged, err := s.findLayer(ctx, l)
+	info, damaged, err := s.findLayer(ctx, layer)
 	if err != nil {
 		return err
 	}
@@ -68,9 +71,11 @@ func (s *Store) replaceFiles(ctx context.Context, l imageLayer, applier diff.App
 		return err
 	}
 
-	if applied, err := applier.Apply(ctx, l.blob, mounts); err != nil {
+	applied, err := applier.Apply(ctx, layer.blob, mounts)
+	if err != nil {
 		return err
-	} else if applied.Digest != l.diffID { // an image can claim to have another image's layer
+	}
+	if applied.Digest != layer.diffID { // an image can falsely claim to contain another image's layer
 		return fmt.Errorf("%w: layer doesn't match the image config", runtime.ErrInvalid)
 	}
 
@@ -93,7 +98,7 @@ func (s *Store) replaceFiles(ctx context.Context, l imageLayer, applier diff.App
 	if err := s.keepWhileMounted(ctx, scratch); err != nil {
 		return err
 	}
-	return s.snapshotter().setLabels(ctx, l.snapshot, sums)
+	return s.snapshotter().setLabels(ctx, layer.snapshot, sums)
 }
 
 // swapDirs atomically and durably exchanges two directories. It creates damaged first if it's missing.

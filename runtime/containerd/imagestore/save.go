@@ -3,7 +3,6 @@ package imagestore
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -28,10 +27,12 @@ type LayerWriter func(ctx context.Context, layer io.Writer, limit Limit) error
 
 // AddLayer stores a new image that consists of base plus one more layer. The same limits apply as for an import. All
 // of the new image's blobs are stored, so that other nodes can copy it.
-func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.SaveSpec, write LayerWriter) (saved runtime.Saved, _ error) {
-	scope, _ := oci.CutScope(spec.Name)
+func (s *Store) AddLayer(
+	ctx context.Context, base images.Image, spec runtime.SaveSpec, write LayerWriter,
+) (runtime.Saved, error) {
+	var saved runtime.Saved
 	image := images.Image{Name: spec.Name}
-	stored, err := s.importForWorkspace(ctx, scope, []images.Image{image}, spec.Needed, func(ctx context.Context, space *importSpace) ([]images.Image, error) {
+	storeBlobs := func(ctx context.Context, space *importSpace) ([]images.Image, error) {
 		parts, err := s.leaseBase(ctx, base)
 		if err != nil {
 			return nil, s.client.WrapError(err, "read image %s", base.Name)
@@ -41,7 +42,9 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 		if err != nil {
 			return nil, err
 		}
-		if saved.Secrets, err = s.recordSecrets(ctx, &parts.config, layer, spec.Search); err != nil {
+
+		saved.Secrets, err = s.recordSecrets(ctx, &parts.config, layer, spec.Search)
+		if err != nil {
 			return nil, err
 		}
 
@@ -52,9 +55,14 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 		// If a variable is set twice, the last value wins.
 		parts.config.Config.Env = append(parts.config.Config.Env, spec.Env...)
 		image.Target, err = s.storeDocuments(ctx, parts, layer, diffID)
-		return []images.Image{image}, s.client.WrapError(err, "store manifest")
-	})
+		if err != nil {
+			return nil, s.client.WrapError(err, "store manifest")
+		}
+		return []images.Image{image}, nil
+	}
 
+	scope, _ := oci.CutScope(spec.Name)
+	stored, err := s.importForWorkspace(ctx, scope, []images.Image{image}, spec.Needed, storeBlobs)
 	if err != nil {
 		return runtime.Saved{}, err
 	}
@@ -64,7 +72,9 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 }
 
 // storeLayer compresses and stores the layer that write produces. diffID is the digest of the uncompressed layer.
-func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerWriter) (_ ocispec.Descriptor, diffID digest.Digest, _ error) {
+func (s *Store) storeLayer(
+	ctx context.Context, space *importSpace, write LayerWriter,
+) (layer ocispec.Descriptor, diffID digest.Digest, err error) {
 	blob, err := content.OpenWriter(ctx, s.contentStore(), content.WithRef("berth-save-"+uuid.NewString()))
 	if err != nil {
 		return ocispec.Descriptor{}, "", s.client.WrapError(err, "store layer")
@@ -74,7 +84,7 @@ func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerW
 	// Apply the quota or the import size limit, whichever is lower.
 	limit := space.left
 	if space.disk.max < limit.Bytes {
-		limit = Limit{space.disk.max, space.disk.newLimitError("new layer")}
+		limit = Limit{Bytes: space.disk.max, Err: space.disk.newLimitError("new layer")}
 	}
 
 	stored := &blobWriter{store: s, to: blob, space: space, hash: digest.SHA256.Digester()}
@@ -85,18 +95,27 @@ func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerW
 		return ocispec.Descriptor{}, "", err
 	}
 
-	err = write(ctx, io.MultiWriter(compressed, plain.Hash()), limit)
-	if err := cmp.Or(err, compressed.Close(), buffered.Flush()); err != nil {
-		return ocispec.Descriptor{}, "", err
+	// Close the encoder even if the write fails, so that its goroutines finish. The first error wins.
+	writeErr := write(ctx, io.MultiWriter(compressed, plain.Hash()), limit)
+	closeErr := compressed.Close()
+	flushErr := buffered.Flush()
+	if writeErr != nil {
+		return ocispec.Descriptor{}, "", writeErr
+	}
+	if closeErr != nil {
+		return ocispec.Descriptor{}, "", closeErr
+	}
+	if flushErr != nil {
+		return ocispec.Descriptor{}, "", flushErr
 	}
 
-	layer := ocispec.Descriptor{
+	layer = ocispec.Descriptor{
 		MediaType: ocispec.MediaTypeImageLayerZstd,
 		Digest:    stored.hash.Digest(),
 		Size:      stored.size,
 	}
-
-	if err := blob.Commit(ctx, layer.Size, layer.Digest); err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
+	err = blob.Commit(ctx, layer.Size, layer.Digest)
+	if err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
 		return layer, "", s.client.WrapError(err, "store layer")
 	}
 	return layer, plain.Digest(), s.leaseBlob(ctx, layer)
@@ -122,7 +141,9 @@ func (w *blobWriter) Write(p []byte) (int, error) {
 
 // storeDocuments stores the new image's config and manifest, and returns the manifest's descriptor. The creation time
 // in the config gives every saved image a new digest.
-func (s *Store) storeDocuments(ctx context.Context, base *baseImage, layer ocispec.Descriptor, diffID digest.Digest) (ocispec.Descriptor, error) {
+func (s *Store) storeDocuments(
+	ctx context.Context, base *baseImage, layer ocispec.Descriptor, diffID digest.Digest,
+) (ocispec.Descriptor, error) {
 	config := base.config
 	config.Created = new(time.Now().UTC())
 	config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, diffID)
@@ -148,12 +169,14 @@ func (s *Store) storeDocuments(ctx context.Context, base *baseImage, layer ocisp
 
 // storeDocument stores a value as a JSON blob.
 func (s *Store) storeDocument(ctx context.Context, mediaType string, document any) (ocispec.Descriptor, error) {
-	text, err := json.Marshal(document)
+	data, err := json.Marshal(document)
 	if err != nil {
 		return ocispec.Descriptor{}, err
 	}
-	d := ocispec.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(text), Size: int64(len(text))}
-	return d, s.newBlobStore(ctx)(d.Digest, d.Size, bytes.NewReader(text))
+
+	blob := ocispec.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(data), Size: int64(len(data))}
+	storeBlob := s.newBlobStore(ctx)
+	return blob, storeBlob(blob.Digest, blob.Size, bytes.NewReader(data))
 }
 
 // PublishImage implements runtime.Saver. An image that was copied from another node may be missing layers, so it
@@ -168,14 +191,17 @@ func (s *Store) PublishImage(ctx context.Context, reference, name string, needed
 		given.Labels = map[string]string{labelPublisher: scope}
 	}
 
-	stored, err := s.importForWorkspace(ctx, scope, []images.Image{given}, needed, func(ctx context.Context, _ *importSpace) ([]images.Image, error) {
+	// The blobs are already stored, so they only need a lease.
+	leaseOriginal := func(ctx context.Context, _ *importSpace) ([]images.Image, error) {
 		own, err := s.client.ImageService().Get(ctx, reference)
 		if err != nil {
 			return nil, s.client.WrapError(err, "image %s", reference)
 		}
 		given.Target = own.Target
 		return []images.Image{given}, s.leaseBlob(ctx, own.Target)
-	})
+	}
+
+	stored, err := s.importForWorkspace(ctx, scope, []images.Image{given}, needed, leaseOriginal)
 	if err != nil {
 		return runtime.Image{}, err
 	}

@@ -49,21 +49,25 @@ func (s *Store) leaseBase(ctx context.Context, image images.Image) (*baseImage, 
 		}
 	}
 
-	base.files, err = s.client.SnapshotService(Snapshotter).View(ctx, "save-"+uuid.NewString(), identity.ChainID(config.RootFS.DiffIDs).String())
+	parent := identity.ChainID(config.RootFS.DiffIDs).String()
+	base.files, err = s.client.SnapshotService(Snapshotter).View(ctx, "save-"+uuid.NewString(), parent)
 	return base, err
 }
 
 // leaseBlob adds a blob to ctx's lease. The blob doesn't have to exist yet.
 func (s *Store) leaseBlob(ctx context.Context, blob ocispec.Descriptor) error {
 	lease, _ := leases.FromContext(ctx)
-	err := s.client.LeasesService().AddResource(ctx, leases.Lease{ID: lease}, leases.Resource{ID: blob.Digest.String(), Type: "content"})
+	resource := leases.Resource{ID: blob.Digest.String(), Type: "content"}
+	err := s.client.LeasesService().AddResource(ctx, leases.Lease{ID: lease}, resource)
 	return s.client.WrapError(err, "protect blob %s", blob.Digest)
 }
 
 // completeBase makes sure that this node has a blob for each of the base's layers. It prefers the original layers,
 // because other images may share them. If the source no longer has them, or there are too many, it replaces them with
 // a single layer that contains all the files.
-func (s *Store) completeBase(ctx context.Context, base *baseImage, source runtime.ImageSource, space *importSpace) error {
+func (s *Store) completeBase(
+	ctx context.Context, base *baseImage, source runtime.ImageSource, space *importSpace,
+) error {
 	watched, stop := space.disk.watch(ctx)
 	defer stop()
 
@@ -75,14 +79,16 @@ func (s *Store) completeBase(ctx context.Context, base *baseImage, source runtim
 		s.cfg.Log.Warn("failed to refetch discarded layers; the saved image will use a flattened layer instead",
 			"image", source.Reference, "error", err)
 	}
-	return limitOrError(ctx, watched, s.client.WrapError(s.flatten(watched, base), "flatten image"))
+
+	err := s.flatten(watched, base)
+	return limitOrError(ctx, watched, s.client.WrapError(err, "flatten image"))
 }
 
 // fetchMissingLayers fetches the layers that DiscardLayers deleted, that a pull skipped, or that are damaged.
 func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descriptor, source runtime.ImageSource) error {
 	var missing []ocispec.Descriptor
 	for _, layer := range layers {
-		if s.checkBlob(ctx, layer) != nil {
+		if err := s.checkBlob(ctx, layer); err != nil {
 			missing = append(missing, layer)
 		}
 	}
@@ -106,7 +112,8 @@ func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descrip
 
 // flatten replaces the base's layers with a single one, by diffing its unpacked files against an empty directory.
 func (s *Store) flatten(ctx context.Context, base *baseImage) error {
-	layer, err := s.client.DiffService().Compare(ctx, nil, base.files, diff.WithMediaType(ocispec.MediaTypeImageLayerZstd))
+	mediaType := diff.WithMediaType(ocispec.MediaTypeImageLayerZstd)
+	layer, err := s.client.DiffService().Compare(ctx, nil, base.files, mediaType)
 	if err != nil {
 		return err
 	}
@@ -117,8 +124,12 @@ func (s *Store) flatten(ctx context.Context, base *baseImage) error {
 	}
 
 	diffID, err := digest.Parse(info.Labels[labels.LabelUncompressed])
+	if err != nil {
+		return err
+	}
+
 	base.layers = []ocispec.Descriptor{registry.PlainDescriptor(layer)}
 	base.config.RootFS.DiffIDs = []digest.Digest{diffID}
 	base.config.History = nil
-	return err
+	return nil
 }

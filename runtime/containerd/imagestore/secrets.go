@@ -32,7 +32,9 @@ func newScanner(config *ocispec.Image, search secretscan.Search) *secretscan.Sca
 
 // recordSecrets scans an image's new layer, and adds what it finds to the config's secretsLabel. It returns all of the
 // image's findings, including earlier ones.
-func (s *Store) recordSecrets(ctx context.Context, config *ocispec.Image, layer ocispec.Descriptor, search secretscan.Search) ([]secretscan.Finding, error) {
+func (s *Store) recordSecrets(
+	ctx context.Context, config *ocispec.Image, layer ocispec.Descriptor, search secretscan.Search,
+) ([]secretscan.Finding, error) {
 	scanner := newScanner(config, search)
 	if !search.IsEmpty() {
 		if err := s.scanLayer(ctx, scanner, layer); err != nil {
@@ -44,18 +46,23 @@ func (s *Store) recordSecrets(ctx context.Context, config *ocispec.Image, layer 
 		return nil, nil
 	}
 
+	label, err := json.Marshal(scanner.Findings())
+	if err != nil {
+		return nil, err
+	}
+
 	if config.Config.Labels == nil {
 		config.Config.Labels = map[string]string{}
 	}
-
-	label, err := json.Marshal(scanner.Findings())
 	config.Config.Labels[secretsLabel] = string(label)
-	return scanner.Findings(), err
+	return scanner.Findings(), nil
 }
 
 // SearchImage returns the findings recorded in an image. If there are none, it scans the image's config and all its
 // layers.
-func (s *Store) SearchImage(ctx context.Context, image images.Image, search secretscan.Search) ([]secretscan.Finding, error) {
+func (s *Store) SearchImage(
+	ctx context.Context, image images.Image, search secretscan.Search,
+) ([]secretscan.Finding, error) {
 	config, err := s.ReadConfig(ctx, image)
 	if err != nil {
 		return nil, err
@@ -72,16 +79,20 @@ func (s *Store) SearchImage(ctx context.Context, image images.Image, search secr
 	}
 
 	document, err := content.ReadBlob(ctx, s.client.ContentStore(), manifest.Config)
-	if err == nil {
-		err = scanner.Scan(ctx, "the image's environment variables or history", bytes.NewReader(document))
+	if err != nil {
+		return scanner.Findings(), err
+	}
+	err = scanner.Scan(ctx, "the image's environment variables or history", bytes.NewReader(document))
+	if err != nil {
+		return scanner.Findings(), err
 	}
 
 	for _, layer := range manifest.Layers {
-		if err == nil {
-			err = s.scanLayer(ctx, scanner, layer)
+		if err := s.scanLayer(ctx, scanner, layer); err != nil {
+			return scanner.Findings(), err
 		}
 	}
-	return scanner.Findings(), err
+	return scanner.Findings(), nil
 }
 
 // scanLayer scans a layer for secrets. It reads the layer as a stream, so its untrusted names are never used as paths.

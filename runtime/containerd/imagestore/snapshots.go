@@ -17,7 +17,9 @@ import (
 // If the layers aren't unpacked, because another tool stored the image, CreateSnapshot unpacks them first. If their
 // blobs are missing too, it returns runtime.ErrNotFound. For a pulled image, it then also deletes the record, so that
 // the next pull fetches the layers.
-func (s *Store) CreateSnapshot(ctx context.Context, image images.Image, parent string, create func() ([]mount.Mount, error)) ([]mount.Mount, error) {
+func (s *Store) CreateSnapshot(
+	ctx context.Context, image images.Image, parent string, create func() ([]mount.Mount, error),
+) ([]mount.Mount, error) {
 	mounts, err := create()
 	if !connection.IsNotFound(err) {
 		return mounts, err
@@ -25,17 +27,19 @@ func (s *Store) CreateSnapshot(ctx context.Context, image images.Image, parent s
 
 	err = s.unpackWithLimits(ctx, image)
 	if errors.Is(err, runtime.ErrNotFound) && isPulled(image) {
-		return nil, errors.Join(err, s.client.ImageService().Delete(ctx, image.Name))
+		deleteErr := s.client.ImageService().Delete(ctx, image.Name)
+		return nil, errors.Join(err, deleteErr)
 	}
-
 	if err == nil {
-		err = s.checkLayerSize(ctx, parent) // earlier attempts may have unpacked some layers
+		// Earlier attempts may have unpacked some of the layers, so check the total too.
+		err = s.checkLayerSize(ctx, parent)
 	}
-
 	if err != nil {
-		_ = s.client.SnapshotService(Snapshotter).Remove(ctx, parent) // so that the next use checks again; fails if the layer wasn't unpacked
+		// Remove the top layer, so that the next use checks the limits again. This fails if it was never unpacked.
+		_ = s.client.SnapshotService(Snapshotter).Remove(ctx, parent)
 		return nil, err
 	}
+
 	return create()
 }
 
@@ -57,8 +61,8 @@ func (s *Store) layerUsage(ctx context.Context, key string) (sum snapshots.Usage
 		if err != nil {
 			return sum, err
 		}
-
 		sum.Add(usage)
+
 		info, err := service.Stat(ctx, key)
 		if err != nil {
 			return sum, err

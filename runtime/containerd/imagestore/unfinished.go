@@ -63,7 +63,8 @@ func (s *Store) addUnfinished(ctx context.Context, image images.Image, found *im
 func (s *Store) findUnfinished(blob oci.Blob) *unfinishedImage {
 	for key := range s.unfinished.Range {
 		image := key.(*unfinishedImage)
-		if _, hasPart := image.parts[digest.Digest(blob.Digest)]; hasPart && image.digest.String() == blob.Image {
+		_, hasPart := image.parts[digest.Digest(blob.Digest)]
+		if hasPart && image.digest.String() == blob.Image {
 			return image
 		}
 	}
@@ -89,13 +90,15 @@ func (i *unfinishedImage) read(ctx context.Context, d ocispec.Descriptor, offset
 		return part, fmt.Errorf("stat partial blob: %w", err)
 	}
 
-	part.Data = make([]byte, max(0, min(oci.MaxBlobPart, min(info.Size(), d.Size)-offset)))
-	read, err := file.ReadAt(part.Data, offset)
+	received := min(info.Size(), d.Size)
+	available := max(0, received-offset)
+	part.Data = make([]byte, min(oci.MaxBlobPart, available))
+	n, err := file.ReadAt(part.Data, offset)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return part, fmt.Errorf("read partial blob: %w", err)
 	}
 
-	part.Data = part.Data[:read]
+	part.Data = part.Data[:n]
 	return part, nil
 }
 
@@ -107,8 +110,9 @@ func (i *unfinishedImage) open(key string) (*os.File, error) {
 		for _, directory := range directories {
 			// Reading the ref fails if the blob has just been completed, in which case it doesn't match.
 			path := filepath.Join(ingests, directory.Name())
-			reference, _ := os.ReadFile(filepath.Join(path, "ref")) // #nosec G304 -- a file of containerd; fails if the blob has just been completed
-			if strings.HasPrefix(string(reference), i.namespace+"/") && strings.HasSuffix(string(reference), "/"+key) {
+			content, _ := os.ReadFile(filepath.Join(path, "ref")) // #nosec G304 -- a file of containerd
+			ref := string(content)
+			if strings.HasPrefix(ref, i.namespace+"/") && strings.HasSuffix(ref, "/"+key) {
 				return os.Open(filepath.Join(path, "data")) // #nosec G304 -- a file of containerd
 			}
 		}

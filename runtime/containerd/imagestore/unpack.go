@@ -65,8 +65,9 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 			SnapshotterCapabilities: capabilities,
 			Applier:                 order,
 		}),
-		unpack.WithLimiter(semaphore.NewWeighted(registry.ParallelFetches)), unpack.WithUnpackLimiter(semaphore.NewWeighted(math.MaxInt64)))
-
+		unpack.WithLimiter(semaphore.NewWeighted(registry.ParallelFetches)),
+		unpack.WithUnpackLimiter(semaphore.NewWeighted(math.MaxInt64)), // order applies the real limit
+	)
 	if err != nil {
 		return err
 	}
@@ -118,11 +119,18 @@ type limitedApplier struct {
 }
 
 // Apply implements diff.Applier.
-func (a *limitedApplier) Apply(ctx context.Context, layer ocispec.Descriptor, mounts []mount.Mount, options ...diff.ApplyOpt) (ocispec.Descriptor, error) {
-	began := time.Now()
-	defer func() { a.used.Add(int64(time.Since(began))) }()
+func (a *limitedApplier) Apply(
+	ctx context.Context, layer ocispec.Descriptor, mounts []mount.Mount, options ...diff.ApplyOpt,
+) (ocispec.Descriptor, error) {
+	start := time.Now()
+	defer func() {
+		elapsed := time.Since(start)
+		a.used.Add(int64(elapsed))
+	}()
+
 	tooSlow := newUnpackTimeoutError(a.limit)
-	ctx, cancel := context.WithTimeoutCause(ctx, a.limit-time.Duration(a.used.Load()), tooSlow)
+	remaining := a.limit - time.Duration(a.used.Load())
+	ctx, cancel := context.WithTimeoutCause(ctx, remaining, tooSlow)
 	defer cancel()
 
 	applied, err := a.Applier.Apply(ctx, layer, mounts, options...)
@@ -134,10 +142,11 @@ func (a *limitedApplier) Apply(ctx context.Context, layer ocispec.Descriptor, mo
 
 // unpack unpacks an image whose layers are already stored. It returns runtime.ErrNotFound if a layer is missing.
 func (s *Store) unpack(ctx context.Context, image images.Image) error {
-	return s.unpackLayers(ctx, image, s.client.DiffService(), func(ctx context.Context, layer ocispec.Descriptor) error {
+	checkStored := func(ctx context.Context, layer ocispec.Descriptor) error {
 		_, err := s.client.ContentStore().Info(ctx, layer.Digest)
 		return s.client.WrapError(err, "layer %s of image %s", layer.Digest, image.Name)
-	})
+	}
+	return s.unpackLayers(ctx, image, s.client.DiffService(), checkStored)
 }
 
 // unpackWithLimits unpacks a stored image under the same limits as an import. Calls run one at a time.
@@ -165,15 +174,20 @@ func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error 
 // unpackError explains why an image couldn't be unpacked. watched is the child of ctx that was used for unpacking. If
 // a limit was exceeded, its cause says which one.
 func (s *Store) unpackError(ctx, watched context.Context, image images.Image, err error) error {
+	explained := errors.Is(err, runtime.ErrNoSpace) ||
+		errors.Is(err, runtime.ErrInvalid) ||
+		errors.Is(err, runtime.ErrNotFound)
+
 	switch {
 	case watched.Err() != nil && ctx.Err() == nil:
 		return context.Cause(watched)
-	case errors.Is(err, runtime.ErrNoSpace), errors.Is(err, runtime.ErrInvalid), errors.Is(err, runtime.ErrNotFound):
+	case explained:
 		return err
 	case ctx.Err() == nil && connection.IsDiskFull(err):
 		s.cfg.Log.Warn("failed to unpack image: disk is full", "image", image.Name, "error", err)
-		return message.Errorf("%w: image disk is full", runtime.ErrNoSpace).Advise("To remove an image: `berth image rm IMAGE`")
-	case ctx.Err() != nil, connection.IsUnavailable(err):
+		return message.Errorf("%w: image disk is full", runtime.ErrNoSpace).
+			Advise("To remove an image: `berth image rm IMAGE`")
+	case ctx.Err() != nil || connection.IsUnavailable(err):
 		return s.client.WrapError(err, "unpack image %s", image.Name)
 	}
 	return fmt.Errorf("%w: can't unpack layers: %w", runtime.ErrInvalid, err)

@@ -1,7 +1,6 @@
 package imagestore
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -41,7 +40,8 @@ type importSpace struct {
 
 // reserve counts size bytes against the quota and the disk limits. Call it before storing them.
 func (m *importSpace) reserve(size int64) error {
-	if m.left.Bytes -= size; m.left.Bytes < 0 {
+	m.left.Bytes -= size
+	if m.left.Bytes < 0 {
 		return m.left.Err
 	}
 	return m.disk.reserve(size)
@@ -51,8 +51,10 @@ func (m *importSpace) reserve(size int64) error {
 // be slow, so it takes importSlot, which blocks other imports, only for unpacking.
 //
 // expected lists the incoming images, if they're known in advance. needed lists the digests of images still in use.
-func (s *Store) importForWorkspace(ctx context.Context, scope string, expected []images.Image, needed []string,
-	receive func(context.Context, *importSpace) ([]images.Image, error)) ([]runtime.Image, error) {
+func (s *Store) importForWorkspace(
+	ctx context.Context, scope string, expected []images.Image, needed []string,
+	receive func(context.Context, *importSpace) ([]images.Image, error),
+) ([]runtime.Image, error) {
 	unlock, err := s.importLocks.Lock(ctx, scope)
 	if err != nil {
 		return nil, fmt.Errorf("wait for another import to finish: %w", err)
@@ -65,8 +67,9 @@ func (s *Store) importForWorkspace(ctx context.Context, scope string, expected [
 	}
 	defer leave()
 
-	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration,
-		fmt.Errorf("%w: import timed out after %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
+	// Give up when the lease expires, since containerd may then delete the blobs.
+	timedOut := fmt.Errorf("%w: import timed out after %s", runtime.ErrInvalid, words.Duration(leaseDuration))
+	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration, timedOut)
 	defer cancel()
 
 	limit, err := s.importLimit(ctx, scope, expected, needed)
@@ -78,17 +81,20 @@ func (s *Store) importForWorkspace(ctx context.Context, scope string, expected [
 	if err != nil {
 		return nil, err
 	}
-
 	space.unpacked = func() snapshots.Usage { return snapshots.Usage{} } // this phase unpacks nothing
+
 	ctx, release, err := s.CreateLease(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
 
-	found, err := receive(ctx, &importSpace{limit, space})
+	found, err := receive(ctx, &importSpace{left: limit, disk: space})
 	if err != nil {
-		return nil, cmp.Or(context.Cause(ctx), err)
+		if cause := context.Cause(ctx); cause != nil {
+			return nil, cause
+		}
+		return nil, err
 	}
 	return s.unpackForWorkspace(ctx, found, scope, needed)
 }
@@ -110,8 +116,9 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 
 // unpackForWorkspace unpacks and names images whose blobs are already stored. Only one import does this at a time, so
 // that concurrent imports can't together exceed the workspace's limits.
-func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, scope string, needed []string) ([]runtime.Image, error) {
-	workspace, _ := oci.SplitScope(scope)
+func (s *Store) unpackForWorkspace(
+	ctx context.Context, found []images.Image, scope string, needed []string,
+) ([]runtime.Image, error) {
 	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
@@ -127,7 +134,8 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	limit, err := s.importLimit(ctx, scope, slices.Concat(found, kept), needed)
 	if err != nil {
 		return nil, err
-	} else if len(kept) > 0 {
+	}
+	if len(kept) > 0 {
 		limit.Err = message.Errorf("%w", limit.Err).
 			Advise("The image's previous version counts toward the limit while jobs or instances still use it")
 	}
@@ -136,8 +144,8 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	if err != nil {
 		return nil, err
 	}
-
 	space.max = min(space.max, limit.Bytes)
+
 	watched, stop := s.watchUnpacking(ctx, space)
 	defer stop()
 
@@ -159,11 +167,13 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 			need = 0 // the publisher's original already accounts for the space
 		}
 
-		if total += need; total > limit.Bytes {
+		total += need
+		if total > limit.Bytes {
 			return nil, limit.Err
 		}
 	}
 
+	workspace, _ := oci.SplitScope(scope)
 	if err := s.makeWorkspaceSpace(ctx, workspace, slices.Concat(found, kept), total); err != nil {
 		return nil, err
 	}
@@ -175,7 +185,9 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 
 // findNeededOldVersions returns the images that found will replace but whose digests are in needed, along with their
 // total size in bytes.
-func (s *Store) findNeededOldVersions(ctx context.Context, found []images.Image, needed []string) (kept []images.Image, total int64, err error) {
+func (s *Store) findNeededOldVersions(
+	ctx context.Context, found []images.Image, needed []string,
+) (kept []images.Image, total int64, err error) {
 	for _, image := range found {
 		old, err := s.findReplaced(ctx, image)
 		if err != nil {

@@ -77,7 +77,8 @@ func memberLimit(scope string, quota int64, stored, added []images.Image) (Limit
 	case used >= quota:
 		return Limit{}, errFull
 	case count+len(added) > maxMemberImages:
-		return Limit{}, message.Errorf("%w: per-member limit reached (%d images per node)", runtime.ErrNoSpace, maxMemberImages).Advise(advice)
+		return Limit{}, message.Errorf("%w: per-member limit reached (%d images per node)",
+			runtime.ErrNoSpace, maxMemberImages).Advise(advice)
 	}
 	return Limit{Bytes: quota - used, Err: errFull}, nil
 }
@@ -97,7 +98,8 @@ func (s *Store) workspaceLimit(workspace string, stored, added []images.Image) (
 		return Limit{}, errFull
 	case count+len(added) > maxWorkspaceImages:
 		return Limit{}, message.Errorf("%w: workspace has %s on this node (max %d)",
-			runtime.ErrNoSpace, words.Count(count, "image"), maxWorkspaceImages).Advise("To remove one: `berth image rm IMAGE`")
+			runtime.ErrNoSpace, words.Count(count, "image"), maxWorkspaceImages).
+			Advise("To remove one: `berth image rm IMAGE`")
 	case len(stored)+len(added) > s.MaxAllWorkspaceImages:
 		return Limit{}, message.Errorf("%w: %w (%d)", runtime.ErrNoSpace, errManyImages, s.MaxAllWorkspaceImages).
 			Advise("To remove one: `berth image rm IMAGE`")
@@ -135,7 +137,9 @@ func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added 
 		}
 
 		nodeFull := errors.Is(err, errManyImages)
-		oldest := slices.IndexFunc(pulled, func(i images.Image) bool { return nodeFull || oci.WorkspaceOf(i.Name) == workspace })
+		oldest := slices.IndexFunc(pulled, func(i images.Image) bool {
+			return nodeFull || oci.WorkspaceOf(i.Name) == workspace
+		})
 		if oldest < 0 {
 			return err
 		}
@@ -157,10 +161,13 @@ func (s *Store) checkWorkspaceSpace(ctx context.Context, workspace string, added
 	}
 
 	limit, err := s.workspaceLimit(workspace, stored, added)
-	if err == nil && need > limit.Bytes {
+	if err != nil {
+		return err
+	}
+	if need > limit.Bytes {
 		return limit.Err
 	}
-	return err
+	return nil
 }
 
 // listUnreplaced returns the images of all workspaces, except those that added replaces.

@@ -44,7 +44,10 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 	}
 
 	usage, err := s.layerUsage(ctx, identity.ChainID(layers).String())
-	return stored + max(usage.Size, usage.Inodes*bytesPerFile), err
+	if err != nil {
+		return 0, err
+	}
+	return stored + max(usage.Size, usage.Inodes*bytesPerFile), nil
 }
 
 // chargedSpace returns the bytes that an image counts toward quotas. A published image is free while the publisher's
