@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// homeLogins are the files and directories of a home directory in which well-known programs keep logins or typed commands.
+// homeLogins lists the paths in a home directory where well-known tools keep credentials or command history.
 var homeLogins = []string{
 	".ssh", ".gnupg", ".netrc", ".git-credentials", ".config/git/credentials", ".config/gh", ".pgpass", ".pypirc", ".npmrc",
 	".aws", ".azure", ".config/gcloud", ".boto", ".s3cfg", ".config/rclone", ".kube", ".docker/config.json",
@@ -22,7 +22,8 @@ var homeLogins = []string{
 	".ipython/profile_default/history.sqlite",
 }
 
-// isLogin reports whether a path is known for logins. home is the home directory of the container's user.
+// isLogin reports whether a path is known to hold credentials or command history. home is the home directory of the
+// container's user.
 func isLogin(name, home string) bool {
 	name = strings.TrimPrefix(name, setupcache.BuiltDir)
 	dir, base := path.Split(name)
@@ -31,6 +32,7 @@ func isLogin(name, home string) bool {
 		return true
 	}
 
+	// The remaining paths only count inside a home directory.
 	return slices.ContainsFunc(homeLogins, func(login string) bool {
 		dir, hasLogin := strings.CutSuffix(name, login)
 		if !hasLogin || !strings.HasSuffix(dir, "/") {
@@ -41,13 +43,15 @@ func isLogin(name, home string) bool {
 	})
 }
 
-// berthDir is the directory in each container with berth's mounts, such as the GPU driver.
+// berthDir is the directory in each container that holds berth's mounts, such as the GPU driver.
 const berthDir = "/.berth"
 
-// berthFiles are the paths that berth-helper writes in a container: for SSH between the ranks of a gang, and with ldconfig.
+// berthFiles lists the paths that berth-helper writes in a container, when it sets up SSH between a gang's ranks or
+// runs ldconfig.
 var berthFiles = []string{berthDir, "/etc/ssh/berth", "/etc/ssh/ssh_config.d/00-berth.conf", "/var/cache/ldconfig/aux-cache"}
 
-// isOfBerth reports whether berth has written a file, except for the mount points that MarkMountPoint has marked.
+// isOfBerth reports whether berth, rather than the user, created a file. It doesn't cover mount points, which
+// MarkMountPoint marks instead.
 func isOfBerth(name string, info fs.FileInfo) bool {
 	switch {
 	case info.Mode()&fs.ModeSymlink != 0:
@@ -57,9 +61,12 @@ func isOfBerth(name string, info fs.FileInfo) bool {
 	case name == "/etc/ssh/ssh_config" && info.Mode().IsRegular(): // in a gang: the file of the image after a section of berth
 		return beginsWith(name, "# berth:")
 	}
-	return slices.Contains(berthFiles, name) || info.Name() == "host_ed25519" // the key of `berth-helper sshd`
+
+	// host_ed25519 is the host key of `berth-helper sshd`.
+	return slices.Contains(berthFiles, name) || info.Name() == "host_ed25519"
 }
 
+// beginsWith reports whether the named file's contents start with prefix.
 func beginsWith(name, prefix string) bool {
 	file, err := os.Open(name) // #nosec G304 -- below the root directory of this process
 	if err != nil {
@@ -70,7 +77,7 @@ func beginsWith(name, prefix string) bool {
 	return string(begin) == prefix
 }
 
-// isDriverLibrary reports whether a path is a library of the GPU driver, or berth's link to such a library.
+// isDriverLibrary reports whether a path is one of the GPU driver's libraries, or berth's symlink to one.
 func isDriverLibrary(name string) bool {
 	target, err := os.Readlink(name)
 	if err != nil { // /lib may be a link to /usr/lib in the image
@@ -79,12 +86,12 @@ func isDriverLibrary(name string) bool {
 	return strings.HasPrefix(name, berthDir+"/") || strings.HasPrefix(target, berthDir+"/")
 }
 
-// mountPointAttribute marks files and directories that only exist as mount points. Containers can neither read nor change
-// attributes of the class "trusted".
+// mountPointAttribute marks files and directories that exist only as mount points. Containers can't read or change
+// extended attributes in the "trusted" namespace.
 const mountPointAttribute = "trusted.berth.mountpoint"
 
-// MarkMountPoint keeps a file or directory of an upper directory out of layers for as long as it is empty. The
-// path must have no links.
+// MarkMountPoint marks a file or directory in an overlay's upper directory, so that it's left out of saved layers as
+// long as it's empty. The path must not contain symlinks.
 func MarkMountPoint(name string) error {
 	return unix.Lsetxattr(name, mountPointAttribute, []byte("y"), 0)
 }

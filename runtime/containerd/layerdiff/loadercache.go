@@ -7,20 +7,20 @@ import (
 
 const (
 	loaderCache    = "/etc/ld.so.cache"
-	maxLoaderCache = 16 << 20 // bytes
+	maxLoaderCache = 16 << 20 // in bytes
 )
 
-// The cache of glibc's dynamic loader has a header, a sorted table with an entry for each library, and texts. Old versions
-// of glibc put a table in an older format before the header, which they don't read themselves.
+// glibc's dynamic loader cache consists of a header, a sorted table with one entry per library, and strings. Old
+// versions of glibc also write a table in a legacy format before the header, but don't read it themselves.
 const (
 	cacheMagic      = "glibc-ld.so.cache1.1"
 	cacheHeaderSize = 48
 	cacheEntrySize  = 24
-	cachePathField  = 8 // position in an entry of the offset of the library's path, which counts from the header
+	cachePathField  = 8 // where an entry stores the offset of its library's path, relative to the header
 )
 
-// removeFromLoaderCache removes entries from the table of the cache that data contains. All texts keep their places.
-// Data in another format stays as it is.
+// removeFromLoaderCache edits the loader cache in data in place, dropping the table entries for which remove returns
+// true. The strings don't move. If data doesn't contain a cache in this format, it's left unchanged.
 func removeFromLoaderCache(data []byte, isRemoved func(library string) bool) {
 	begin := bytes.Index(data, []byte(cacheMagic))
 	if begin < 0 || len(data)-begin < cacheHeaderSize {

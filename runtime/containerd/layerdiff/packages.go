@@ -9,14 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The search for packages is short, because a data directory can have millions of files.
+// The search for packages is kept short, because a data directory can contain millions of files.
 const (
-	maxSearchDepth   = 3 // as in .conda/envs/NAME
+	maxSearchDepth   = 3 // deep enough for .conda/envs/NAME
 	maxSearchedDirs  = 2000
-	maxSearchedNames = 1000 // of one directory
+	maxSearchedNames = 1000 // per directory
 )
 
-// findPackages returns the directories below the root directory into which pip, uv or conda have installed packages.
+// findPackages searches the working directory, breadth first, for places where pip, uv or conda has installed packages.
 func findPackages() (found []string) {
 	queue := []string{"."}
 	for i := 0; i < len(queue) && len(found) < maxReported; i++ {

@@ -22,30 +22,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Request says what to read.
+// Request describes the layer to build.
 type Request struct {
-	Upper    string // upper directory of the container's overlay, with the ids that the container sees
-	Data     string // data directory on the host; may be missing
+	Upper    string // upper directory of the container's overlay, with file owners as the container sees them
+	Data     string // data directory on the host, which doesn't have to exist
 	Home     string // home directory in the container
-	MaxBytes int64  // of the layer
+	MaxBytes int64  // size limit for the layer
 }
 
-// Report describes a layer. The lists have at most maxReported paths.
+// Report is the outcome of building a layer. Each list holds at most maxReported paths. If TooLarge or Error is set,
+// the layer is incomplete.
 type Report struct {
-	Logins   []string // paths that were left out because they may have logins
+	Logins   []string // paths that were left out because they may contain credentials
 	Packages []string // directories with installed packages, relative to Request.Data
-	TooLarge string   // if set, the layer is incomplete, because this file exceeds Request.MaxBytes
-	Error    string   // if set, the layer is incomplete
+	TooLarge string   // the file that would have pushed the layer past Request.MaxBytes
+	Error    string   // why the layer couldn't be finished
 }
 
 const (
 	maxReported = 20
-	maxMemory   = 2 << 30 // bytes
+	maxMemory   = 2 << 30 // the helper process's memory limit, in bytes
 	bufferSize  = 256 << 10
 )
 
-// Write writes the layer as a tar archive, with the program helper. Write kills the process if ctx ends, or if the layer
-// doesn't grow for maxSilence. Problems with the files are in the report.
+// Write runs the berth-helper binary at the path helper to write a layer as a tar archive. It kills the process if ctx
+// is done, or if the layer doesn't grow for maxSilence. Problems with the container's files are returned in the
+// Report, not as an error.
 func Write(ctx context.Context, helper string, request Request, maxSilence time.Duration, layer io.Writer) (Report, error) {
 	argument, _ := json.Marshal(request) // texts and numbers can always be encoded
 	running, kill := context.WithCancel(ctx)
@@ -70,6 +72,7 @@ func Write(ctx context.Context, helper string, request Request, maxSilence time.
 	return report, json.Unmarshal(stderr.Bytes(), &report)
 }
 
+// runHelper runs berth-helper and waits for it to exit. The kernel kills the process if berthd dies first.
 func runHelper(ctx context.Context, helper string, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
 	cmd := exec.CommandContext(ctx, helper, args...) // #nosec G204 -- berth's own program
 	cmd.Stdin = stdin
@@ -77,12 +80,15 @@ func runHelper(ctx context.Context, helper string, args []string, stdin io.Reade
 	cmd.Stderr = stderr
 	cmd.Env = []string{"GOTRACEBACK=none", "GOMAXPROCS=2"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	goruntime.LockOSThread() // the process gets Pdeathsig when this thread ends
+
+	// The kernel sends Pdeathsig when the parent thread exits, so hold on to this one.
+	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
 	return cmd.Run()
 }
 
-// watchedWriter lets a timer run only between writes, and records the error of a write.
+// watchedWriter restarts a timer after each write, and records the write's error. The timer is stopped during the
+// write, so that a slow destination doesn't count as a stall.
 type watchedWriter struct {
 	to         io.Writer
 	timer      *time.Timer
@@ -97,7 +103,7 @@ func (w *watchedWriter) Write(p []byte) (n int, err error) {
 	return n, w.err
 }
 
-// Run is `berth-helper layer`. It writes the layer to standard output, and the Report to standard error.
+// Run implements `berth-helper layer`. It writes the layer to standard output, and the Report to standard error.
 func Run(argument string) error {
 	var request Request
 	if err := json.Unmarshal([]byte(argument), &request); err != nil {
@@ -117,6 +123,7 @@ func Run(argument string) error {
 	if data, err := openTree(request.Data); err == nil && changeRoot(data) == nil {
 		w.report.Packages = findPackages()
 	}
+
 	if err := changeRoot(upper); err != nil {
 		return err
 	}
@@ -131,8 +138,8 @@ func limitMemory() error {
 	return os.NewSyscallError("set memory limit", unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: maxMemory, Max: maxMemory}))
 }
 
-// openTree returns a private mount of a directory. Unlike with chroot alone, ".." never leads out of such a mount, not
-// even from a subdirectory that overlayfs has just moved to its work directory.
+// openTree returns a file descriptor for a private mount of dir. Unlike with chroot alone, ".." never leads out of such
+// a mount, not even from a subdirectory that overlayfs has just moved to its work directory.
 func openTree(dir string) (fd int, err error) {
 	if fd, err = unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return 0, fmt.Errorf("mount %s: %w", dir, err)
@@ -140,6 +147,7 @@ func openTree(dir string) (fd int, err error) {
 	return fd, nil
 }
 
+// changeRoot makes a mount from openTree this process's root and working directory.
 func changeRoot(tree int) error {
 	if err := unix.Fchdir(tree); err != nil {
 		return fmt.Errorf("enter container filesystem: %w", err)

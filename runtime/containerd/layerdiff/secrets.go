@@ -19,12 +19,14 @@ import (
 	"berth/internal/secretscan"
 )
 
+// searchRequest is the input to `berth-helper find-secrets`.
 type searchRequest struct {
 	Search secretscan.Search
 	Skip   []string
 }
 
-// FindSecrets searches all files below dir, with the program helper. Paths in skip and in the findings treat dir as the root.
+// FindSecrets scans all files under dir, using the berth-helper binary at the path helper. Paths in skip and in the
+// findings treat dir as the root.
 func FindSecrets(ctx context.Context, helper, dir string, search secretscan.Search, skip ...string) (findings []secretscan.Finding, err error) {
 	request, _ := json.Marshal(searchRequest{search, skip}) // not an argument, which all users of the node could read
 	var stdout, stderr bytes.Buffer
@@ -34,8 +36,8 @@ func FindSecrets(ctx context.Context, helper, dir string, search secretscan.Sear
 	return findings, json.Unmarshal(stdout.Bytes(), &findings)
 }
 
-// RunFindSecrets is `berth-helper find-secrets`. It reads the search from standard input, and writes the findings to
-// standard output.
+// RunFindSecrets implements `berth-helper find-secrets`. It reads the request from standard input, and writes the
+// findings to standard output.
 func RunFindSecrets(dir string) error {
 	var request searchRequest
 	if err := errors.Join(limitMemory(), json.NewDecoder(os.Stdin).Decode(&request)); err != nil {
@@ -69,20 +71,22 @@ func RunFindSecrets(dir string) error {
 	return json.NewEncoder(os.Stdout).Encode(s.Findings())
 }
 
+// treeScanner scans the files in a directory tree for secrets.
 type treeScanner struct {
 	*secretscan.Scanner
-	seen map[[2]uint64]bool // inodes with several names
+	seen map[[2]uint64]bool // hard-linked files that were already scanned, keyed by device and inode number
 }
 
+// scanEntry scans an entry's name, along with a regular file's contents or a symlink's target.
 func (s treeScanner) scanEntry(name string, entry fs.DirEntry) error {
 	if entry.Type().IsRegular() {
 		return s.scanFile(name)
 	}
-	target, _ := os.Readlink(name) // empty for other types
+	target, _ := os.Readlink(name) // empty unless it's a symlink
 	return s.Scan(context.Background(), name, strings.NewReader(target))
 }
 
-// scanFile reads no block twice and skips holes, so the size of the disk limits the work.
+// scanFile scans a regular file. It skips holes and never reads a block twice, so the disk's size bounds the work.
 func (s treeScanner) scanFile(name string) error {
 	file, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_NOATIME, 0) // #nosec G304 -- below the root directory of this process
 	if err != nil {

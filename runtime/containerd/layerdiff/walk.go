@@ -18,15 +18,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// whiteoutPrefix begins the names with which a layer deletes files. The deletion of opaqueName hides all files that lower
-// layers have in a directory.
+// A layer deletes a file by including its name with whiteoutPrefix in front. Deleting opaqueName hides everything
+// that lower layers have in that directory.
 const (
 	whiteoutPrefix = ".wh."
 	opaqueName     = whiteoutPrefix + ".opq"
 )
 
-// walker passes the files of the root directory, which is the upper directory of an overlay, to containerd's writer of
-// layers. That writer adds the parents of each file.
+// walker walks this process's root directory, which is an overlay's upper directory, and passes the files to
+// containerd's layer writer. That writer adds each file's parent directories by itself.
 type walker struct {
 	home    string
 	output  *layerOutput
@@ -34,10 +34,10 @@ type walker struct {
 	report  Report
 }
 
-// layerOutput counts the bytes of a layer.
+// layerOutput counts the bytes written to a layer against its size limit.
 type layerOutput struct {
 	io.Writer
-	left int64
+	left int64 // bytes until the limit is reached
 }
 
 func (o *layerOutput) Write(p []byte) (int, error) {
@@ -67,7 +67,6 @@ func (w *walker) writeLayer() error {
 		}
 		return w.visit(name, info)
 	})
-
 	if err != nil {
 		return err
 	}
@@ -80,14 +79,17 @@ func (w *walker) visit(name string, info fs.FileInfo) error {
 	case strings.HasPrefix(info.Name(), whiteoutPrefix): // a layer can't have such a file
 	case isWhiteout(info):
 		return w.changes.HandleChange(continuity.ChangeKindDelete, name, nil, nil)
+
 	case isLogin(name, w.home):
+		// Others may use the image, so keep credentials out of it, and tell the user.
 		if len(w.report.Logins) < maxReported {
 			w.report.Logins = append(w.report.Logins, name)
 		}
 	case isOfBerth(name, info), path.Dir(name) == "/tmp", info.Mode()&fs.ModeDevice != 0:
 	case info.IsDir() && hasAttribute(name, "trusted.overlay.opaque"):
-		// The writer adds the directory itself as the parent.
+		// The directory replaces the one in the lower layers. The writer adds it as the parent of this marker.
 		return w.changes.HandleChange(continuity.ChangeKindDelete, path.Join(name, opaqueName), nil, nil)
+
 	case hasAttribute(name, mountPointAttribute) && (info.IsDir() || info.Size() == 0):
 		return nil // the writer adds such a directory only as the parent of other files
 	default:
@@ -100,8 +102,10 @@ func (w *walker) visit(name string, info fs.FileInfo) error {
 	return nil
 }
 
+// add writes a file to the layer, and fails if it doesn't fit.
 func (w *walker) add(name string, info fs.FileInfo) (err error) {
-	if info.Size() > w.output.left { // also for a sparse file, whose holes the layer would have as zeros
+	// A sparse file counts with its full size, because the layer stores its holes as zeros.
+	if info.Size() > w.output.left {
 		w.report.TooLarge = name
 		return errors.New("layer is too large")
 	}
@@ -112,26 +116,28 @@ func (w *walker) add(name string, info fs.FileInfo) (err error) {
 		err = w.changes.HandleChange(continuity.ChangeKindAdd, name, info, nil)
 	}
 
-	if err != nil && !errors.Is(err, tar.ErrWriteTooLong) { // a file that grows, such as a log, is saved with its earlier size
+	// ErrWriteTooLong means that the file has grown, as logs do. It's saved with its earlier size.
+	if err != nil && !errors.Is(err, tar.ErrWriteTooLong) {
 		return fmt.Errorf("%s probably changed during the save (%w). Try again, or stop the instance first", name, err)
 	}
 	return nil
 }
 
-// addLoaderCache adds the cache of the dynamic loader without the GPU driver. The change keeps the size of the file, so
-// addLoaderCache makes the change in the output of the writer.
+// addLoaderCache adds the dynamic loader's cache without the GPU driver's entries. Removing them doesn't change the
+// file's size, so it can capture the writer's output and edit that before passing it on.
 func (w *walker) addLoaderCache(info fs.FileInfo) error {
 	var entry bytes.Buffer
 	layer := w.output.Writer
 	w.output.Writer = &entry
 	err := w.changes.HandleChange(continuity.ChangeKindAdd, loaderCache, info, nil)
 	w.output.Writer = layer
+
 	removeFromLoaderCache(entry.Bytes(), isDriverLibrary)
 	_, writeErr := entry.WriteTo(layer)
 	return errors.Join(err, writeErr)
 }
 
-// isWhiteout reports whether a file is the mark of overlayfs for a deleted file.
+// isWhiteout reports whether a file is overlayfs's marker for a deleted file.
 func isWhiteout(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return ok && info.Mode()&fs.ModeCharDevice != 0 && stat.Rdev == 0
