@@ -15,7 +15,8 @@ import (
 
 // homeLogins lists the paths in a home directory where well-known tools keep credentials or command history.
 var homeLogins = []string{
-	".ssh", ".gnupg", ".netrc", ".git-credentials", ".config/git/credentials", ".config/gh", ".pgpass", ".pypirc", ".npmrc",
+	".ssh", ".gnupg", ".netrc", ".git-credentials", ".config/git/credentials", ".config/gh",
+	".pgpass", ".pypirc", ".npmrc",
 	".aws", ".azure", ".config/gcloud", ".boto", ".s3cfg", ".config/rclone", ".kube", ".docker/config.json",
 	".kaggle", ".config/kaggle", ".comet.config", ".databrickscfg", ".config/berth", ".local/share/jupyter/runtime",
 	".bash_history", ".zsh_history", ".ash_history", ".python_history", ".local/share/fish/fish_history",
@@ -27,8 +28,10 @@ var homeLogins = []string{
 func isLogin(name, home string) bool {
 	name = strings.TrimPrefix(name, setupcache.BuiltDir)
 	dir, base := path.Split(name)
-	if strings.HasSuffix(dir, "huggingface/") && (base == "token" || base == "stored_tokens") ||
-		dir == "/etc/ssh/" && strings.HasPrefix(base, "ssh_host_") {
+
+	huggingFaceToken := strings.HasSuffix(dir, "huggingface/") && (base == "token" || base == "stored_tokens")
+	sshHostKey := dir == "/etc/ssh/" && strings.HasPrefix(base, "ssh_host_")
+	if huggingFaceToken || sshHostKey {
 		return true
 	}
 
@@ -48,17 +51,28 @@ const berthDir = "/.berth"
 
 // berthFiles lists the paths that berth-helper writes in a container, when it sets up SSH between a gang's ranks or
 // runs ldconfig.
-var berthFiles = []string{berthDir, "/etc/ssh/berth", "/etc/ssh/ssh_config.d/00-berth.conf", "/var/cache/ldconfig/aux-cache"}
+var berthFiles = []string{
+	berthDir,
+	"/etc/ssh/berth",
+	"/etc/ssh/ssh_config.d/00-berth.conf",
+	"/var/cache/ldconfig/aux-cache",
+}
 
 // isOfBerth reports whether berth, rather than the user, created a file. It doesn't cover mount points, which
 // MarkMountPoint marks instead.
 func isOfBerth(name string, info fs.FileInfo) bool {
-	switch {
-	case info.Mode()&fs.ModeSymlink != 0:
-		target, _ := os.Readlink(name)
-		isSharedModel := path.Base(path.Dir(name)) == "blobs" && path.IsAbs(target) && strings.HasSuffix(target, "/blobs/"+info.Name())
-		return isSharedModel || strings.HasPrefix(target, berthDir+"/") || strings.HasPrefix(target, "/run/berth/")
-	case name == "/etc/ssh/ssh_config" && info.Mode().IsRegular(): // in a gang: the file of the image after a section of berth
+	if info.Mode()&fs.ModeSymlink != 0 {
+		target, _ := os.Readlink(name) // an unreadable link matches nothing below
+
+		// Package hubcache links the blobs of shared models into the container's own cache.
+		sharedModel := path.Base(path.Dir(name)) == "blobs" &&
+			path.IsAbs(target) &&
+			strings.HasSuffix(target, "/blobs/"+info.Name())
+		return sharedModel || strings.HasPrefix(target, berthDir+"/") || strings.HasPrefix(target, "/run/berth/")
+	}
+
+	// In a gang, berth prepends its own section to the image's ssh_config.
+	if name == "/etc/ssh/ssh_config" && info.Mode().IsRegular() {
 		return beginsWith(name, "# berth:")
 	}
 
@@ -73,8 +87,9 @@ func beginsWith(name, prefix string) bool {
 		return false
 	}
 	defer file.Close()
-	begin, _ := io.ReadAll(io.LimitReader(file, int64(len(prefix))))
-	return string(begin) == prefix
+
+	head, _ := io.ReadAll(io.LimitReader(file, int64(len(prefix)))) // a short read doesn't match
+	return string(head) == prefix
 }
 
 // isDriverLibrary reports whether a path is one of the GPU driver's libraries, or berth's symlink to one.

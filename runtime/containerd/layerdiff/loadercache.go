@@ -21,28 +21,33 @@ const (
 
 // removeFromLoaderCache edits the loader cache in data in place, dropping the table entries for which remove returns
 // true. The strings don't move. If data doesn't contain a cache in this format, it's left unchanged.
-func removeFromLoaderCache(data []byte, isRemoved func(library string) bool) {
-	begin := bytes.Index(data, []byte(cacheMagic))
-	if begin < 0 || len(data)-begin < cacheHeaderSize {
+func removeFromLoaderCache(data []byte, remove func(library string) bool) {
+	start := bytes.Index(data, []byte(cacheMagic))
+	if start < 0 || len(data)-start < cacheHeaderSize {
 		return
 	}
 
-	cache := data[begin:]
+	cache := data[start:]
 	countField := cache[len(cacheMagic):]
 	table := cache[cacheHeaderSize:]
 	count := int(binary.NativeEndian.Uint32(countField))
-	remaining := 0
 	if count > len(table)/cacheEntrySize {
 		return
 	}
 
+	// Move the entries that stay to the front of the table.
+	remaining := 0
 	for i := range count {
 		entry := table[i*cacheEntrySize:][:cacheEntrySize]
-		offset := min(int(binary.NativeEndian.Uint32(entry[cachePathField:])), len(cache))
-		if library, _, _ := bytes.Cut(cache[offset:], []byte{0}); !isRemoved(string(library)) {
-			copy(table[remaining*cacheEntrySize:], entry)
-			remaining++
+		offset := int(binary.NativeEndian.Uint32(entry[cachePathField:]))
+		offset = min(offset, len(cache)) // the file is untrusted
+		library, _, _ := bytes.Cut(cache[offset:], []byte{0})
+		if remove(string(library)) {
+			continue
 		}
+
+		copy(table[remaining*cacheEntrySize:], entry)
+		remaining++
 	}
 	binary.NativeEndian.PutUint32(countField, uint32(remaining)) // #nosec G115 -- at most count
 }

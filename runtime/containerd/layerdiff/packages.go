@@ -22,21 +22,38 @@ func findPackages() (found []string) {
 	for i := 0; i < len(queue) && len(found) < maxReported; i++ {
 		dir := queue[i]
 		subdirs := listSubdirs(dir)
-		_, err := os.Lstat(path.Join(dir, "pyvenv.cfg"))
-		isOfUser := dir == ".local/lib" && slices.ContainsFunc(subdirs, func(sub string) bool { return strings.HasPrefix(path.Base(sub), "python") })
-		switch {
-		case err == nil || isOfUser || slices.Contains(subdirs, path.Join(dir, "conda-meta")):
+		if hasPackages(dir, subdirs) {
 			found = append(found, dir)
-		case dir != ".cache" && strings.Count(dir, "/")+1 < maxSearchDepth:
-			queue = append(queue, subdirs[:min(len(subdirs), maxSearchedDirs-len(queue))]...)
+			continue
+		}
+
+		depth := strings.Count(dir, "/") + 1
+		if dir != ".cache" && depth < maxSearchDepth {
+			n := min(len(subdirs), maxSearchedDirs-len(queue))
+			queue = append(queue, subdirs[:n]...)
 		}
 	}
 	return found
 }
 
-// listSubdirs returns the sorted paths of some subdirectories. Errors are ignored, because the search is only for a hint.
+// hasPackages reports whether dir is a virtual environment, a conda environment, or the target of `pip install --user`.
+func hasPackages(dir string, subdirs []string) bool {
+	if _, err := os.Lstat(path.Join(dir, "pyvenv.cfg")); err == nil {
+		return true
+	}
+	if slices.Contains(subdirs, path.Join(dir, "conda-meta")) {
+		return true
+	}
+	return dir == ".local/lib" && slices.ContainsFunc(subdirs, func(sub string) bool {
+		return strings.HasPrefix(path.Base(sub), "python")
+	})
+}
+
+// listSubdirs returns the sorted paths of the subdirectories among dir's first maxSearchedNames entries. It ignores
+// errors, because the search only produces a hint.
 func listSubdirs(dir string) (subdirs []string) {
-	file, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY, 0) // #nosec G304 -- below the root directory of this process
+	const flags = os.O_RDONLY | unix.O_DIRECTORY
+	file, err := os.OpenFile(dir, flags, 0) // #nosec G304 -- below the root directory of this process
 	if err != nil {
 		return nil
 	}

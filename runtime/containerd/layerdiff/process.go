@@ -48,8 +48,10 @@ const (
 // Write runs the berth-helper binary at the path helper to write a layer as a tar archive. It kills the process if ctx
 // is done, or if the layer doesn't grow for maxSilence. Problems with the container's files are returned in the
 // Report, not as an error.
-func Write(ctx context.Context, helper string, request Request, maxSilence time.Duration, layer io.Writer) (Report, error) {
-	argument, _ := json.Marshal(request) // texts and numbers can always be encoded
+func Write(
+	ctx context.Context, helper string, request Request, maxSilence time.Duration, layer io.Writer,
+) (Report, error) {
+	argument, _ := json.Marshal(request) // can't fail for strings and numbers
 	running, kill := context.WithCancel(ctx)
 	defer kill()
 
@@ -58,18 +60,22 @@ func Write(ctx context.Context, helper string, request Request, maxSilence time.
 
 	var stderr bytes.Buffer
 	err := runHelper(running, helper, []string{"layer", string(argument)}, nil, output, &stderr)
-	var report Report
+
+	// Cancellation, a failed write and a stall all make the helper fail too, so check for those first.
 	switch {
 	case ctx.Err() != nil:
-		return report, context.Cause(ctx)
+		return Report{}, context.Cause(ctx)
 	case output.err != nil:
-		return report, output.err
+		return Report{}, output.err
 	case running.Err() != nil:
 		return Report{Error: "read stalled"}, nil
 	case err != nil:
-		return report, fmt.Errorf("%s layer: %w: %.200s", helper, err, stderr.String())
+		return Report{}, fmt.Errorf("%s layer: %w: %.200s", helper, err, stderr.String())
 	}
-	return report, json.Unmarshal(stderr.Bytes(), &report)
+
+	var report Report
+	err = json.Unmarshal(stderr.Bytes(), &report)
+	return report, err
 }
 
 // runHelper runs berth-helper and waits for it to exit. The kernel kills the process if berthd dies first.
@@ -120,28 +126,36 @@ func Run(argument string) error {
 
 	output := bufio.NewWriterSize(os.Stdout, bufferSize)
 	w := newWalker(request, output)
-	if data, err := openTree(request.Data); err == nil && changeRoot(data) == nil {
-		w.report.Packages = findPackages()
+
+	// Look for packages in the data directory. They're only a hint, so skip this step on any error.
+	if data, err := openTree(request.Data); err == nil {
+		if err := changeRoot(data); err == nil {
+			w.report.Packages = findPackages()
+		}
 	}
 
 	if err := changeRoot(upper); err != nil {
 		return err
 	}
 
-	if err := errors.Join(w.writeLayer(), output.Flush()); err != nil {
+	writeErr := w.writeLayer()
+	flushErr := output.Flush()
+	if err := errors.Join(writeErr, flushErr); err != nil {
 		w.report.Error = fmt.Sprintf("%.300s", err)
 	}
 	return json.NewEncoder(os.Stderr).Encode(w.report)
 }
 
 func limitMemory() error {
-	return os.NewSyscallError("set memory limit", unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: maxMemory, Max: maxMemory}))
+	err := unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: maxMemory, Max: maxMemory})
+	return os.NewSyscallError("set memory limit", err)
 }
 
 // openTree returns a file descriptor for a private mount of dir. Unlike with chroot alone, ".." never leads out of such
 // a mount, not even from a subdirectory that overlayfs has just moved to its work directory.
 func openTree(dir string) (fd int, err error) {
-	if fd, err = unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	fd, err = unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.AT_SYMLINK_NOFOLLOW)
+	if err != nil {
 		return 0, fmt.Errorf("mount %s: %w", dir, err)
 	}
 	return fd, nil

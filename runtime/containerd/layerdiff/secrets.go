@@ -27,20 +27,31 @@ type searchRequest struct {
 
 // FindSecrets scans all files under dir, using the berth-helper binary at the path helper. Paths in skip and in the
 // findings treat dir as the root.
-func FindSecrets(ctx context.Context, helper, dir string, search secretscan.Search, skip ...string) (findings []secretscan.Finding, err error) {
-	request, _ := json.Marshal(searchRequest{search, skip}) // not an argument, which all users of the node could read
+func FindSecrets(
+	ctx context.Context, helper, dir string, search secretscan.Search, skip ...string,
+) (findings []secretscan.Finding, err error) {
+	// The request goes to standard input, because every user on the host can read a process's arguments.
+	request, _ := json.Marshal(searchRequest{Search: search, Skip: skip}) // can't fail for this type
 	var stdout, stderr bytes.Buffer
-	if err := runHelper(ctx, helper, []string{"find-secrets", dir}, bytes.NewReader(request), &stdout, &stderr); err != nil {
-		return nil, errors.Join(context.Cause(ctx), fmt.Errorf("%w: %.200s", err, stderr.String()))
+	err = runHelper(ctx, helper, []string{"find-secrets", dir}, bytes.NewReader(request), &stdout, &stderr)
+	if err != nil {
+		err = fmt.Errorf("%w: %.200s", err, stderr.String())
+		return nil, errors.Join(context.Cause(ctx), err)
 	}
-	return findings, json.Unmarshal(stdout.Bytes(), &findings)
+
+	err = json.Unmarshal(stdout.Bytes(), &findings)
+	return findings, err
 }
 
 // RunFindSecrets implements `berth-helper find-secrets`. It reads the request from standard input, and writes the
 // findings to standard output.
 func RunFindSecrets(dir string) error {
+	if err := limitMemory(); err != nil {
+		return err
+	}
+
 	var request searchRequest
-	if err := errors.Join(limitMemory(), json.NewDecoder(os.Stdin).Decode(&request)); err != nil {
+	if err := json.NewDecoder(os.Stdin).Decode(&request); err != nil {
 		return err
 	}
 
@@ -52,23 +63,25 @@ func RunFindSecrets(dir string) error {
 		return err
 	}
 
-	s := treeScanner{secretscan.NewScanner(request.Search), map[[2]uint64]bool{}}
+	scanner := treeScanner{Scanner: secretscan.NewScanner(request.Search), seen: map[[2]uint64]bool{}}
 	err = filepath.WalkDir("/", func(name string, entry fs.DirEntry, err error) error {
-		if skipped := slices.Contains(request.Skip, name); skipped && entry.IsDir() {
+		skipped := slices.Contains(request.Skip, name)
+		if skipped && entry.IsDir() {
 			return fs.SkipDir
-		} else if err == nil && !skipped {
-			err = s.scanEntry(name, entry)
 		}
-		if failed, ok := errors.AsType[*fs.PathError](err); ok { // the path may contain a secret
-			return failed.Err
+		if err != nil || skipped {
+			return err
 		}
-		return err
+		return scanner.scanEntry(name, entry)
 	})
-
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		return pathErr.Err // leave out the path, which may contain a secret
+	}
 	if err != nil {
 		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(s.Findings())
+
+	return json.NewEncoder(os.Stdout).Encode(scanner.Findings())
 }
 
 // treeScanner scans the files in a directory tree for secrets.
@@ -88,7 +101,8 @@ func (s treeScanner) scanEntry(name string, entry fs.DirEntry) error {
 
 // scanFile scans a regular file. It skips holes and never reads a block twice, so the disk's size bounds the work.
 func (s treeScanner) scanFile(name string) error {
-	file, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_NOATIME, 0) // #nosec G304 -- below the root directory of this process
+	const flags = os.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_NOATIME
+	file, err := os.OpenFile(name, flags, 0) // #nosec G304 -- below the root directory of this process
 	if err != nil {
 		return err
 	}
@@ -102,23 +116,29 @@ func (s treeScanner) scanFile(name string) error {
 	stat, _ := info.Sys().(*syscall.Stat_t)
 	inode := [2]uint64{stat.Dev, stat.Ino}
 	if s.seen[inode] || !info.Mode().IsRegular() {
-		return s.Scan(context.Background(), name, strings.NewReader(""))
-	} else if stat.Nlink > 1 {
+		return s.Scan(context.Background(), name, strings.NewReader("")) // scan only the name
+	}
+	if stat.Nlink > 1 {
 		s.seen[inode] = true
 	}
 
-	for start, end := int64(0), int64(0); ; {
+	// Scan each range of data between the holes. The first range is empty, so that the name is always scanned.
+	var start, end int64
+	for {
 		if err := s.Scan(context.Background(), name, io.NewSectionReader(file, start, end-start)); err != nil {
 			return err
 		}
 
-		if start, err = file.Seek(end, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) {
-			return nil
-		} else if err != nil {
+		start, err = file.Seek(end, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) {
+			return nil // no more data
+		}
+		if err != nil {
 			return err
 		}
 
-		if end, err = file.Seek(start, unix.SEEK_HOLE); err != nil {
+		end, err = file.Seek(start, unix.SEEK_HOLE)
+		if err != nil {
 			return err
 		}
 	}

@@ -46,7 +46,7 @@ func (o *layerOutput) Write(p []byte) (int, error) {
 }
 
 func newWalker(request Request, layer io.Writer) *walker {
-	output := &layerOutput{layer, request.MaxBytes}
+	output := &layerOutput{Writer: layer, left: request.MaxBytes}
 	return &walker{home: request.Home, output: output, changes: archive.NewChangeWriter(output, "/")}
 }
 
@@ -58,12 +58,14 @@ func (w *walker) writeLayer() error {
 		}
 
 		switch {
-		case errors.Is(err, fs.ErrNotExist) || name == "/" && err == nil: // the container may have deleted the file
-			return nil
+		case errors.Is(err, fs.ErrNotExist):
+			return nil // the container has deleted the file in the meantime
 		case errors.Is(err, unix.ENAMETOOLONG):
 			return fmt.Errorf("directories in %.100s are nested too deeply. Delete them and try again", name)
 		case err != nil:
 			return err
+		case name == "/":
+			return nil
 		}
 		return w.visit(name, info)
 	})
@@ -76,7 +78,10 @@ func (w *walker) writeLayer() error {
 // visit adds a file to the layer, or leaves it out.
 func (w *walker) visit(name string, info fs.FileInfo) error {
 	switch {
-	case strings.HasPrefix(info.Name(), whiteoutPrefix): // a layer can't have such a file
+	case strings.HasPrefix(info.Name(), whiteoutPrefix):
+		// In a layer, this name would mean a deletion.
+		return leaveOut(info)
+
 	case isWhiteout(info):
 		return w.changes.HandleChange(continuity.ChangeKindDelete, name, nil, nil)
 
@@ -85,17 +90,26 @@ func (w *walker) visit(name string, info fs.FileInfo) error {
 		if len(w.report.Logins) < maxReported {
 			w.report.Logins = append(w.report.Logins, name)
 		}
-	case isOfBerth(name, info), path.Dir(name) == "/tmp", info.Mode()&fs.ModeDevice != 0:
+		return leaveOut(info)
+
+	case isOfBerth(name, info) || path.Dir(name) == "/tmp" || info.Mode()&fs.ModeDevice != 0:
+		// berth's own files, temporary files and device nodes belong to this container, not to the image.
+		return leaveOut(info)
+
 	case info.IsDir() && hasAttribute(name, "trusted.overlay.opaque"):
 		// The directory replaces the one in the lower layers. The writer adds it as the parent of this marker.
 		return w.changes.HandleChange(continuity.ChangeKindDelete, path.Join(name, opaqueName), nil, nil)
 
 	case hasAttribute(name, mountPointAttribute) && (info.IsDir() || info.Size() == 0):
-		return nil // the writer adds such a directory only as the parent of other files
-	default:
-		return w.add(name, info)
+		// Leave out the mount point, but keep walking. If the user has put files in it, the writer adds it as their
+		// parent.
+		return nil
 	}
+	return w.add(name, info)
+}
 
+// leaveOut returns the value that makes filepath.WalkDir skip a file, or a directory and everything in it.
+func leaveOut(info fs.FileInfo) error {
 	if info.IsDir() {
 		return filepath.SkipDir
 	}
