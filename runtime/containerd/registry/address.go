@@ -15,10 +15,10 @@ type address struct {
 	scheme, host, path string
 }
 
-// hostPort returns the host and port of the address, which is the key of several maps in
-// Client.
+// hostPort returns the address as "host:port", the form that Client's maps use as their key.
 func (a address) hostPort() string { return hostPort(a.scheme, a.host) }
 
+// hostPort lowercases host, and adds the scheme's default port if it has none.
 func hostPort(scheme, host string) string {
 	host = strings.ToLower(host)
 	if parsed := (&url.URL{Host: host}); parsed.Port() == "" {
@@ -31,11 +31,13 @@ func hostPort(scheme, host string) string {
 	return host
 }
 
+// parseMirror parses a mirror's URL. It appends /v2, the root of the registry API, unless the path starts with it.
 func parseMirror(text string) (address, error) {
 	parsed, err := url.Parse(text)
 	if err != nil || parsed.Scheme != "http" && parsed.Scheme != "https" || parsed.Host == "" || parsed.User != nil || parsed.RawQuery != "" {
 		return address{}, errors.New("mirror must be a URL without credentials, e.g. https://mirror.lab:5000")
 	}
+
 	root := path.Clean("/" + parsed.Path)
 	if root != "/v2" && !strings.HasPrefix(root, "/v2/") {
 		root = path.Join(root, "v2")

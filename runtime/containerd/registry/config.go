@@ -12,25 +12,33 @@ import (
 	"berth/runtime"
 )
 
-// Config is the configuration of a registry.
+// Config holds the operator's settings for one registry.
 type Config struct {
-	Host      string   // as in references, such as docker.io or registry.lab:5000
-	Mirrors   []string // URLs that are tried before the registry, in this order
-	PlainHTTP bool     // the registry doesn't use TLS
-	CAFile    string   // PEM; additional certificate authorities of the registry and its mirrors
+	Host      string   // as it appears in image references, such as docker.io or registry.lab:5000
+	Mirrors   []string // URLs to try, in order, before the registry
+	PlainHTTP bool     // whether the registry is reached without TLS
+	CAFile    string   // PEM file with extra certificate authorities for the registry and its mirrors
 }
 
 // Client opens images in registries. Its configuration never changes.
 type Client struct {
-	allowed    []string                  // registries as in oci.Reference; empty: all
-	denied     runtime.DenyList          // addresses that a registry must not have if only a user has named it
-	mirrors    map[string][]address      // by registry
-	configured map[string]bool           // host:port of registries, mirrors and proxies; may have any IP address
-	plainHTTP  map[string]bool           // host:port that may be used without TLS
-	roots      map[string]*x509.CertPool // by host:port, for registries with a CAFile
+	// allowed lists the registries that images may come from, spelled as in oci.Reference. If it's empty, all are
+	// allowed.
+	allowed []string
+
+	// denied holds the addresses that are off limits for registries that the operator hasn't set up.
+	denied runtime.DenyList
+
+	// mirrors has a non-nil entry for each configured registry, even one without mirrors.
+	mirrors map[string][]address
+
+	// The remaining maps are keyed by host:port.
+	configured map[string]bool           // registries, mirrors and proxies, which may have any IP address
+	plainHTTP  map[string]bool           // servers that may be used without TLS
+	roots      map[string]*x509.CertPool // trusted certificate authorities of servers with a CAFile
 }
 
-// New checks the configuration and reads the files of certificate authorities.
+// New validates the configuration, reads its CA files, and returns a Client.
 func New(configured []Config, allowed []string, denied runtime.DenyList) (*Client, error) {
 	c := &Client{
 		denied:     denied,
@@ -60,6 +68,7 @@ func New(configured []Config, allowed []string, denied runtime.DenyList) (*Clien
 	return c, nil
 }
 
+// add records the settings for one registry and its mirrors.
 func (c *Client) add(registry Config) error {
 	name, err := oci.ParseRegistry(registry.Host)
 	if err != nil {
@@ -99,6 +108,7 @@ func (c *Client) add(registry Config) error {
 	return nil
 }
 
+// readRoots returns the system's certificate authorities plus those in a PEM file.
 func readRoots(file string) (*x509.CertPool, error) {
 	content, err := os.ReadFile(file) // #nosec G304 -- the operator names it
 	if err != nil {
@@ -115,18 +125,18 @@ func readRoots(file string) (*x509.CertPool, error) {
 	return roots, nil
 }
 
-// addresses returns the addresses of the mirrors of a registry and, last, of the registry itself.
+// addresses returns the addresses of a registry's mirrors, followed by the registry's own.
 func (c *Client) addresses(name string) []address {
 	plain := c.plainHTTP[registryAddress(name, true).hostPort()]
 	return append(slices.Clone(c.mirrors[name]), registryAddress(name, plain))
 }
 
-// allows reports whether images of a registry may be pulled.
+// allows reports whether images may be pulled from a registry.
 func (c *Client) allows(name string) bool {
 	return len(c.allowed) == 0 || slices.Contains(c.allowed, name)
 }
 
-// isNamed reports whether the configuration names a registry.
+// isNamed reports whether the operator has configured a registry or listed it as allowed.
 func (c *Client) isNamed(name string) bool {
 	return c.mirrors[name] != nil || slices.Contains(c.allowed, name)
 }

@@ -12,28 +12,33 @@ import (
 	"berth/runtime"
 )
 
-// endpoint is a source from which one pull can fetch its image: the registry, a mirror, or other hosts of the cluster, which
-// count as a mirror. A pull tries its endpoints in order, the registry last.
+// endpoint is one place a pull can get its image from: the registry, a mirror, or other nodes, which count as a
+// mirror. A pull tries its endpoints in order, with the registry last.
 type endpoint struct {
-	registry string // as in references, such as docker.io
+	registry string // as it appears in image references, such as docker.io
 	address  address
 	isMirror bool
-	// known is true for Docker Hub, and for a registry with a configuration or a login. Only then may an error say
-	// that the host name doesn't exist: users must not explore the network of the host.
-	known    bool
-	password string // removed from all errors
+
+	// known is true for Docker Hub, and for registries that are configured or have saved credentials. Only then may an
+	// error reveal that the host name doesn't exist. Otherwise, users could probe the node's network.
+	known bool
+
+	password string // redacted from all errors
 	resolver remotes.Resolver
 	fetcher  remotes.Fetcher
 	progress resume.Progress
-	broken   atomic.Bool // a mirror has failed and isn't used again
-	after    *endpoint   // the endpoint is used only after the failure of this mirror; nil: always
+	broken   atomic.Bool // set when a mirror fails, so that it isn't used again
+
+	// after, if not nil, is a mirror that must fail before this endpoint is used.
+	after *endpoint
 }
 
-// isUsable reports whether a pull may use the endpoint at this time.
+// isUsable reports whether a pull may use the endpoint right now.
 func (e *endpoint) isUsable() bool {
 	return !e.broken.Load() && (e.after == nil || e.after.broken.Load())
 }
 
+// name describes the endpoint for error messages.
 func (e *endpoint) name() string {
 	if e.address.host == peerHost {
 		return "another node"
@@ -44,22 +49,23 @@ func (e *endpoint) name() string {
 	return "registry " + e.registry
 }
 
-// createClients creates the clients of the endpoint. No request is sent.
+// createClients sets up the endpoint's resolver and fetcher. It doesn't send any requests.
 func (e *endpoint) createClients(ctx context.Context, c *connections, full string, login runtime.ImageSource) error {
 	e.password = login.Password
 	authorizer := docker.NewDockerAuthorizer(docker.WithAuthClient(c.tokenClient()), docker.WithAuthCreds(func(host string) (string, string, error) {
 		if host != e.address.host {
-			return "", "", nil
+			return "", "", nil // never send the credentials to another host
 		}
 		return login.Username, login.Password, nil
 	}))
 	e.resolver = e.newResolver(c.documentClient(), authorizer)
+
 	var err error
 	e.fetcher, err = e.newResolver(c.blobClient(), authorizer).Fetcher(ctx, full)
 	return err
 }
 
-// newResolver returns a client of containerd's library that sends all requests to the endpoint. authorizer may be nil.
+// newResolver returns a containerd resolver that sends all requests to the endpoint. authorizer may be nil.
 func (e *endpoint) newResolver(client *http.Client, authorizer docker.Authorizer) remotes.Resolver {
 	host := docker.RegistryHost{
 		Client:       client,

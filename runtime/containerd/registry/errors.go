@@ -19,18 +19,17 @@ import (
 	"berth/runtime"
 )
 
-// maxErrorText limits the text of an error in characters, because the text may contain a message of
-// the registry.
+// maxErrorText limits an error's length in characters, because it may quote a message from the registry.
 const maxErrorText = 300
 
-// Advice for errors of registries.
+// Pieces of advice that several errors share.
 const (
 	adviceImport   = "import the image from a file: berth image import FILE"
 	adviceSettings = " in the matching [[registry]] section of berthd.toml"
 )
 
-// explainError returns the cause of a failed request to the endpoint. The text of the libraries isn't
-// used: it contains complete URLs, and a URL may contain a secret signature.
+// explainError turns a failed request to the endpoint into an error for users. It avoids the libraries' own messages,
+// because they contain full URLs, which may include a secret signature.
 func (e *endpoint) explainError(err error) *runtime.PullError {
 	if errors.Is(err, runtime.ErrInvalid) {
 		return newContentError(err)
@@ -42,6 +41,7 @@ func (e *endpoint) explainError(err error) *runtime.PullError {
 		text = strings.ReplaceAll(text, e.password, "…")
 	}
 
+	// The registry controls part of the text, so replace unprintable characters.
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
@@ -53,7 +53,8 @@ func (e *endpoint) explainError(err error) *runtime.PullError {
 	return explained
 }
 
-// classifyError returns the cause of an error without the name of the endpoint.
+// classifyError returns the kind of an error, with a reason and advice. The reason reads as a sentence once the
+// endpoint's name is put in front.
 func (e *endpoint) classifyError(err error) *runtime.PullError {
 	var status remoteerrors.ErrUnexpectedStatus
 	switch {
@@ -79,7 +80,7 @@ func (e *endpoint) classifyError(err error) *runtime.PullError {
 	return e.explainConnection(err)
 }
 
-// newContentError returns the error for an image whose content can't be used. err must wrap ErrInvalid.
+// newContentError returns the error for an image whose content is unusable. err must wrap runtime.ErrInvalid.
 func newContentError(err error) *runtime.PullError {
 	return &runtime.PullError{
 		Kind:   runtime.ErrInvalid,
@@ -88,8 +89,8 @@ func newContentError(err error) *runtime.PullError {
 	}
 }
 
-// newMissingError returns the error for an image that a registry doesn't have. message quotes the registry
-// and is appended to the reason; it may be empty.
+// newMissingError returns the error for an image that a registry doesn't have. message is an optional quote from the
+// registry, which is appended to the reason.
 func newMissingError(message string) *runtime.PullError {
 	return &runtime.PullError{
 		Kind:   runtime.ErrNotFound,
@@ -98,8 +99,8 @@ func newMissingError(message string) *runtime.PullError {
 	}
 }
 
-// explainDenial describes a refused access. Registries give the same answer for an image that doesn't
-// exist and for a private image. message is as for newMissingError.
+// explainDenial returns the error for denied access. Registries respond the same way for a private image and for one
+// that doesn't exist. message is an optional quote from the registry.
 func (e *endpoint) explainDenial(message string) *runtime.PullError {
 	login := "berth admin registry login " + e.registry + " -u USER"
 	if e.password != "" {
@@ -117,7 +118,7 @@ func (e *endpoint) explainDenial(message string) *runtime.PullError {
 	}
 }
 
-// explainStatus describes an answer with an unexpected HTTP status.
+// explainStatus returns the error for a response with an unexpected HTTP status.
 func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err error) *runtime.PullError {
 	message := ""
 	if words, ok := errors.AsType[docker.Errors](err); ok {
@@ -145,9 +146,9 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 	}
 }
 
-// explainConnection describes a failed connection. Users must not explore the private network of the host, so a missing
-// DNS name and a name with a forbidden address get the same text. The exception is e.known: Docker Hub, a configured
-// registry, or a registry with a saved login.
+// explainConnection returns the error for a failed connection. A name that doesn't resolve and a name with a forbidden
+// address get the same message, so that users can't probe the node's private network. The exception is a known
+// endpoint: Docker Hub, a configured registry, or one with saved credentials.
 func (e *endpoint) explainConnection(err error) *runtime.PullError {
 	var invalid x509.CertificateInvalidError
 	var timeout net.Error
@@ -189,7 +190,7 @@ func (e *endpoint) explainConnection(err error) *runtime.PullError {
 	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "is unreachable: " + reason, Advice: advice}
 }
 
-// withoutURL returns the cause of an error of the HTTP client without the URL of the request.
+// withoutURL unwraps an HTTP client error to its cause, which leaves out the request's URL.
 func withoutURL(err error) error {
 	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err
@@ -200,7 +201,7 @@ func withoutURL(err error) error {
 	return err
 }
 
-// hasType reports whether err is or wraps an error of the type E.
+// hasType reports whether err is or wraps an error of type E.
 func hasType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok

@@ -16,15 +16,15 @@ import (
 	"berth/runtime"
 )
 
-// ParallelFetches is how many calls of Image.Fetch should run at a time. The same number of idle connections per host
-// stays open for later calls.
+// ParallelFetches is how many calls to Image.Fetch should run at once. The same number of idle connections per host
+// is kept open for later calls.
 const ParallelFetches = 4
 
-// Fetch fetches a blob into the content store of this host, which checks the digest. Fetch calls progress with the number
-// of stored bytes. The error is a *runtime.PullError, an error of the store, or the cause of the end of ctx.
+// Fetch downloads a blob into this node's content store, which verifies the digest. It calls progress with the number
+// of bytes stored so far. The error is a *runtime.PullError, an error from the store, or ctx's cause if ctx is done.
 func (m *Image) Fetch(ctx context.Context, store content.Store, d ocispec.Descriptor, progress func(done int64)) error {
 	d = PlainDescriptor(d)
-	var furthest int64 // starting over isn't progress
+	var furthest int64 // the highest offset reached, so that starting over doesn't count as progress
 	return m.tryEndpoints(ctx, func(e *endpoint) error {
 		advance := func(done int64) {
 			if done > furthest {
@@ -42,9 +42,9 @@ func (m *Image) Fetch(ctx context.Context, store content.Store, d ocispec.Descri
 	})
 }
 
-// fetch fetches a blob, or the missing rest of a blob, from the endpoint. Wrong content is deleted. retry reports that a
-// second call, which starts at the first byte, may succeed: the existing part may have been wrong, or the endpoint may be
-// unable to send only the rest.
+// fetch downloads a blob from the endpoint, resuming a partial download if there is one. It deletes content that turns
+// out to be wrong. retry reports whether a second call, which starts from the first byte, might succeed. That's the
+// case if the partial download may have been corrupt, or the endpoint can't resume it.
 func (e *endpoint) fetch(ctx context.Context, store content.Store, d ocispec.Descriptor, progress func(done int64)) (retry bool, err error) {
 	source := &progressFetcher{fetcher: e.fetcher, progress: progress}
 	err = remotes.Fetch(ctx, store, source, d)
@@ -77,17 +77,17 @@ func isRangeRefused(err error) bool {
 	return ok && status.StatusCode == http.StatusRequestedRangeNotSatisfiable
 }
 
-// progressFetcher fetches one blob and reports the progress. progressFetcher also stores errors of the endpoint, to
-// distinguish these errors from errors of the content store.
+// progressFetcher fetches one blob and reports its progress. It also records the endpoint's errors, so that they can
+// be told apart from the content store's.
 type progressFetcher struct {
-	io.ReadCloser       // the body of the blob, after Fetch
-	offset        int64 // in the blob
+	io.ReadCloser       // the blob's body, set by Fetch
+	offset        int64 // current position in the blob
 
 	fetcher   remotes.Fetcher
 	progress  func(done int64)
-	requested bool  // false: the store had all bytes already
-	resumed   bool  // the fetch began after the first byte
-	err       error // of the endpoint
+	requested bool  // whether Fetch was called, which it isn't if the store already has every byte
+	resumed   bool  // whether the download started partway through the blob
+	err       error // the last error from the endpoint
 }
 
 // Fetch implements remotes.Fetcher.
@@ -109,7 +109,7 @@ func (f *progressFetcher) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Seek is called before the rest of a partial blob is read.
+// Seek implements io.Seeker. containerd calls it to resume a partial download.
 func (f *progressFetcher) Seek(offset int64, whence int) (int64, error) {
 	at, err := seek(f.ReadCloser, offset, whence)
 	f.offset = at
@@ -117,7 +117,7 @@ func (f *progressFetcher) Seek(offset int64, whence int) (int64, error) {
 	return at, err
 }
 
-// seek sets the position in the body of a blob, if the fetcher supports that.
+// seek sets the position in a blob's body, or returns errors.ErrUnsupported if the body can't seek.
 func seek(body io.Reader, offset int64, whence int) (int64, error) {
 	if seeker, ok := body.(io.Seeker); ok {
 		return seeker.Seek(offset, whence)

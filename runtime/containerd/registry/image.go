@@ -17,21 +17,21 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// Image is an image in a registry, in the mirrors of the registry, and on other hosts of the cluster.
+// Image is a remote image, which can be fetched from its registry, the registry's mirrors, or other nodes.
 type Image struct {
-	FullName   string // the complete reference, with registry, and tag or digest
-	StoredName string // the name under which the image is stored on this host
+	FullName   string // the full reference, including the registry and a tag or digest
+	StoredName string // the name to store the image under on this node
 
-	name        string // the requested reference
+	name        string // the reference as it was requested
 	endpoints   []*endpoint
 	connections *connections
-	peers       *peers // nil: there are none
+	peers       *peers // nil if the image can't be copied from other nodes
 }
 
 // Close closes the connections to the endpoints.
 func (m *Image) Close() { m.connections.close() }
 
-// Open returns an image with its endpoints. No request is sent. Close must be called.
+// Open returns the image that source describes, without sending any requests. The caller must close it.
 func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, error) {
 	parsed, err := oci.ParseReference(source.Reference)
 	stored := source.Reference
@@ -61,16 +61,18 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	m := &Image{FullName: parsed.String(), StoredName: stored, name: source.Reference}
 	named := source.Username != "" || c.isNamed(registry)
 	m.connections = c.connect(own.hostPort(), named)
+
+	// Other nodes come first. If the registry isn't allowed, they're the only endpoints.
 	if hasPeers {
 		if err := m.addPeers(ctx, source.Peers); err != nil {
 			return nil, fmt.Errorf("%w: image %s: %w", runtime.ErrInvalid, source.Reference, err)
 		}
 	}
-
 	if !c.allows(registry) {
 		return m, nil
 	}
 
+	// The mirrors come next, and the registry last.
 	for i, address := range addresses {
 		e := &endpoint{
 			registry: registry,
@@ -80,7 +82,7 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 		}
 
 		login := source
-		if address.hostPort() != own.hostPort() { // a mirror doesn't get the login of the registry
+		if address.hostPort() != own.hostPort() { // mirrors don't get the registry's credentials
 			login.Username = ""
 			login.Password = ""
 		}
@@ -97,8 +99,8 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	return m, nil
 }
 
-// tryEndpoints calls try for each mirror and then for the registry, until a call succeeds. If all
-// calls fail, the result is the error of the registry.
+// tryEndpoints calls try for each mirror and then for the registry, until a call succeeds. If they all fail, it
+// returns the registry's error, with the mirrors' failures appended.
 func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) error {
 	var notes []string
 	for _, e := range m.endpoints {
@@ -106,6 +108,7 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			continue
 		}
 
+		// After a network error, keep retrying this endpoint, unless a later one is reachable.
 		err := try(e)
 		for e.isInterrupted(err) && e.progress.AwaitRetry(ctx) && !m.hasWorkingFallback(ctx, e) {
 			err = try(e)
@@ -130,15 +133,18 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			return failure
 		}
 
+		// A mirror that lacks this blob may still have others, but any other failure rules it out. It's normal for
+		// other nodes to lack an image, so that isn't worth a note.
 		e.broken.Store(!errors.Is(failure, runtime.ErrNotFound))
-		if e.address.host != peerHost || e.broken.Load() { // no note if other nodes just lack the image
+		if e.address.host != peerHost || e.broken.Load() {
 			notes = append(notes, failure.Reason)
 		}
 	}
 	return fmt.Errorf("%w: no other node can provide the image, and its registry isn't allowed on this node", runtime.ErrRegistry)
 }
 
-// isInterrupted reports whether the network has caused an error. Transfers between nodes resume by themselves.
+// isInterrupted reports whether err is a network error that's worth retrying. Transfers between nodes never count,
+// because they resume by themselves.
 func (e *endpoint) isInterrupted(err error) bool {
 	if e.address.host == peerHost || hasType[*storeError](err) || errors.Is(err, errForbidden) {
 		return false
@@ -147,7 +153,8 @@ func (e *endpoint) isInterrupted(err error) bool {
 	return ok && timeout.Timeout() || hasType[*net.OpError](err) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)
 }
 
-// hasWorkingFallback tells a mirror that's down from a link that's down.
+// hasWorkingFallback reports whether an endpoint after the failed one can resolve the image. That distinguishes a
+// mirror outage from an outage of this node's network.
 func (m *Image) hasWorkingFallback(ctx context.Context, failed *endpoint) bool {
 	return slices.ContainsFunc(m.endpoints[slices.Index(m.endpoints, failed)+1:], func(e *endpoint) bool {
 		_, _, err := e.resolver.Resolve(ctx, m.FullName)
@@ -155,14 +162,14 @@ func (m *Image) hasWorkingFallback(ctx context.Context, failed *endpoint) bool {
 	})
 }
 
-// storeError is an error of the content store of this host. Another endpoint can't help.
+// storeError wraps an error from this node's content store. Trying another endpoint won't help.
 type storeError struct{ error }
 
 func (e *storeError) Unwrap() error { return e.error }
 
-// Resolve returns the descriptor to which the reference of the image refers now. For an image that came from a
-// registry, Resolve accepts the answer of other hosts only while the registry is unavailable. Otherwise users without a
-// login could copy private images from these hosts.
+// Resolve returns the descriptor that the image's reference currently points to. For an image that came from a
+// registry, it accepts an answer from other nodes only while the registry is unavailable. Otherwise, users without
+// credentials could copy private images from those nodes.
 func (m *Image) Resolve(ctx context.Context) (ocispec.Descriptor, error) {
 	found, err := m.askForDescriptor(ctx)
 	if errors.Is(err, runtime.ErrRegistry) && m.peers != nil && m.peers.needsRegistry.Load() {
@@ -172,6 +179,7 @@ func (m *Image) Resolve(ctx context.Context) (ocispec.Descriptor, error) {
 	return found, err
 }
 
+// askForDescriptor resolves the image's reference at the first endpoint that returns a supported image.
 func (m *Image) askForDescriptor(ctx context.Context) (ocispec.Descriptor, error) {
 	var found ocispec.Descriptor
 	err := m.tryEndpoints(ctx, func(e *endpoint) error {
@@ -190,15 +198,14 @@ func (m *Image) askForDescriptor(ctx context.Context) (ocispec.Descriptor, error
 		found = PlainDescriptor(target)
 		return imagearchive.CheckSize("manifest "+target.Digest.String(), target.Size)
 	})
-
 	if err != nil {
 		return ocispec.Descriptor{}, fmt.Errorf("image %s: %w", m.name, err)
 	}
 	return found, nil
 }
 
-// PlainDescriptor returns the descriptor without URLs, embedded content and annotations. So an image can't
-// make this host read content from elsewhere.
+// PlainDescriptor returns d without its URLs, embedded content and annotations, so that an image can't make this node
+// read content from somewhere else.
 func PlainDescriptor(d ocispec.Descriptor) ocispec.Descriptor {
 	return ocispec.Descriptor{MediaType: d.MediaType, Digest: d.Digest, Size: d.Size, Platform: d.Platform}
 }

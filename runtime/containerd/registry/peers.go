@@ -25,36 +25,46 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// peerHost is the host in the URLs of blobs on other hosts of the cluster. peers.RoundTrip answers all requests for
-// this name inside this process.
+// peerHost is the placeholder host name in URLs for blobs on other nodes. It's never looked up, because
+// peers.RoundTrip answers those requests in process.
 const peerHost = "peers.invalid"
 
 const (
-	peerPollInterval = 200 * time.Millisecond // between two requests for bytes that another host doesn't have yet
-	// A pull asks the registry when the other hosts have sent nothing for maxPeerSilence. An imported image often has
-	// no registry, so its pull waits longer, for maxImportSilence.
+	// peerPollInterval is how often a pull asks for data that another node hasn't received yet.
+	peerPollInterval = 200 * time.Millisecond
+
+	// A pull falls back to the registry when the other nodes have sent nothing for maxPeerSilence. An imported image
+	// often isn't in any registry, so its pull waits for the longer maxImportSilence.
 	maxPeerSilence   = 10 * time.Second
 	maxImportSilence = resume.MaxOutage
-	// partTimeout allows for an outage, and for parallel parts at the lowest bandwidth limit.
+
+	// partTimeout limits one request to another node. It allows for an outage, and for parallel requests at the
+	// lowest bandwidth limit.
 	partTimeout = 5 * time.Minute
 )
 
-// peers is an http.RoundTripper that makes the other hosts of the cluster look like one registry, so that containerd's
-// client can fetch from them. If they have pulled the image from a registry, their answers have NeedsRegistry set: the
-// image may be private, so the registry must confirm that this pull has access.
+// peers is an http.RoundTripper that makes the other nodes look like one registry, so that containerd's client can
+// fetch from them. If they pulled the image from a registry, their responses have NeedsRegistry set. Such an image may
+// be private, so the registry must confirm that this pull has access to it.
 type peers struct {
-	read   runtime.BlobReader
-	source int // as in runtime.BlobReader: selects one host; 0: any host
-	// registryDown is set when the registry is unavailable and can't check the access to the image. Then the other
-	// hosts serve the image without this check.
-	registryDown  atomic.Bool
-	needsRegistry atomic.Bool // the other hosts have the image, but the registry must permit the use
-	speed         speedTest
+	read runtime.BlobReader
+
+	// source is passed to read to select a single node. Zero means any node.
+	source int
+
+	// registryDown is set when the registry is unavailable and can't check access to the image. The other nodes then
+	// serve the image without that check.
+	registryDown atomic.Bool
+
+	// needsRegistry is set when the other nodes have the image, but the registry must confirm access to it.
+	needsRegistry atomic.Bool
+
+	speed speedTest
 }
 
-// addPeers adds the other hosts of the cluster as the first endpoints, like mirrors. The first endpoint stands
-// for all hosts. After a failure, each of the next endpoints asks a single host. So a host that sends wrong content
-// can't prevent the copy of an image that no registry has.
+// addPeers adds the other nodes as the first endpoints, like mirrors. The first endpoint reads from any node. If it
+// fails, each of the following ones asks a single node. That way, one node that sends corrupt data can't block copying
+// an image that no registry has.
 func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err error) {
 	for source := range 1 + oci.MaxBlobSources {
 		p := &peers{read: read, source: source}
@@ -74,9 +84,8 @@ func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err erro
 	return nil
 }
 
-// RoundTrip implements http.RoundTripper: it answers requests for the blobs and manifests of an image, as a registry
-// does. If the registry must check the access to the image, RoundTrip answers the request for the descriptor (HEAD)
-// with 404, so that Resolve asks the registry.
+// RoundTrip implements http.RoundTripper. It answers requests for an image's blobs and manifests the way a registry
+// would.
 func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 	name := path.Base(request.URL.Path)
 	offset := int64(0)
@@ -139,8 +148,8 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-// checkPeerDocument checks the digest of an index or a manifest and returns its media type. The size and the type that
-// another host reports aren't trusted: with wrong values in the descriptor, the fetch would fail from every host.
+// checkPeerDocument verifies the digest of an index or manifest, and returns its media type. The size and type that
+// another node reports can't be trusted. If wrong values got into the descriptor, the fetch would fail from every node.
 func checkPeerDocument(name string, text []byte) (mediaType string, err error) {
 	wanted, err := digest.Parse(name)
 	if err != nil || wanted.Algorithm().FromBytes(text) != wanted {
@@ -168,18 +177,21 @@ func checkPeerDocument(name string, text []byte) (mediaType string, err error) {
 	return ocispec.MediaTypeImageManifest, nil
 }
 
-// peerBody reads a blob part by part.
+// peerBody is a response body that reads a blob from other nodes, one part at a time.
 type peerBody struct {
-	ctx      context.Context
-	peers    *peers
-	name     string
-	offset   int64 // after data
-	size     int64
-	data     *bytes.Reader
-	began    time.Time
-	received int64 // bytes from other hosts since began
+	ctx    context.Context
+	peers  *peers
+	name   string        // the blob's digest
+	offset int64         // where the next part starts
+	size   int64         // size of the whole blob
+	data   *bytes.Reader // the unread rest of the current part
 
-	needsRegistry bool // false: the image was imported, and may not exist in any registry
+	// The speed test uses these to calculate how fast the other nodes are.
+	began    time.Time
+	received int64 // bytes received from them since began
+
+	// needsRegistry is false if the image was imported, in which case it may not exist in any registry.
+	needsRegistry bool
 }
 
 func (b *peerBody) Read(p []byte) (int, error) {
@@ -194,7 +206,8 @@ func (b *peerBody) Read(p []byte) (int, error) {
 	return b.data.Read(p)
 }
 
-// next returns the next bytes, from another host or, for a comparison of the speed, from the registry.
+// next returns the blob's next part. It normally comes from another node, but during a speed test it comes from the
+// registry.
 func (b *peerBody) next() ([]byte, error) {
 	if data, err := b.peers.speed.compare(b); err != nil || len(data) > 0 {
 		return data, err
@@ -202,7 +215,8 @@ func (b *peerBody) next() ([]byte, error) {
 
 	part, err := b.peers.readPart(b.ctx, b.name, b.offset, false)
 	switch {
-	case errors.Is(err, runtime.ErrNotFound): // the host that had the blob is off; others may have the next blobs
+	case errors.Is(err, runtime.ErrNotFound):
+		// The node that had this blob is down. Other nodes may still have the remaining blobs.
 		return nil, fmt.Errorf("%w: %w", errdefs.ErrNotFound, err)
 	case err != nil:
 		return nil, err
@@ -214,8 +228,8 @@ func (b *peerBody) next() ([]byte, error) {
 	return part.Data, nil
 }
 
-// readPart reads a part of a blob, and waits while the other hosts are getting the part themselves. For a
-// document of an image that the registry has, readPart doesn't wait: the document is small.
+// readPart reads part of a blob, waiting if the other nodes are still downloading it themselves. It doesn't wait for
+// a document that the registry has, because documents are small enough to get from there.
 func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocument bool) (oci.BlobPart, error) {
 	for began := time.Now(); ; {
 		part, err := t.readOnce(ctx, name, offset)

@@ -13,36 +13,37 @@ import (
 )
 
 const (
-	speedTestTime  = 5 * time.Second // how long the speed of the other hosts is measured before a test
-	speedTestBytes = 8 << 20
-	// A pull changes to the registry if the registry is this many times as fast as the other hosts. Hosts that share a
-	// slow uplink to the registry measure only their part of its bandwidth, so they keep copying from each other.
+	speedTestTime  = 5 * time.Second // how long to measure the other nodes' speed before a test
+	speedTestBytes = 8 << 20         // how much a test reads from the registry
+
+	// speedFactor is how many times faster than the other nodes the registry must be for a pull to switch to it.
+	// Nodes that share a slow uplink each measure only their share of it, so they keep copying from each other.
 	speedFactor = 2
 )
 
 var errSlowPeers = errors.New("peer download is slower than the registry")
 
-// speedTest keeps a slow host from delaying the pulls of others. While a pull copies a blob from other hosts of the
-// cluster (a peerBody), speedTest sometimes reads the next bytes from the registry instead, and compares the speeds. If the
-// registry is much faster, the copy fails with errSlowPeers, and the pull continues with its next source. The zero value
-// never compares.
+// speedTest keeps a slow node from delaying other nodes' pulls. While a pull copies a blob from other nodes, speedTest
+// occasionally reads the next part from the registry instead, and compares the speeds. If the registry is much faster,
+// the copy fails with errSlowPeers, and the pull moves on to its next endpoint. The zero value never finds the other
+// nodes slow.
 type speedTest struct {
-	// registry has the mirrors and the registry of the image, in the order of their use.
+	// registry lists the image's mirrors and registry, in the order they're tried.
 	registry []*endpoint
 
-	mu    sync.Mutex    // locked during a test
+	mu    sync.Mutex    // held during a test
 	next  time.Time     // earliest time of the next test
-	pause time.Duration // between two tests; doubles with each test
-	slow  bool
+	pause time.Duration // time between tests, which doubles after each one
+	slow  bool          // whether a test has found the other nodes too slow
 }
 
-// compare returns the next bytes of a blob from the registry if a test is due, and errSlowPeers if the
-// last test found the registry faster. Otherwise the result is empty.
+// compare runs a test if one is due, and returns the part of the blob that it read from the registry. Otherwise, it
+// returns no data. It fails with errSlowPeers if an earlier test found the registry faster.
 func (s *speedTest) compare(b *peerBody) ([]byte, error) {
-	if !b.needsRegistry || b.peers.registryDown.Load() { // an imported image has no registry
+	if !b.needsRegistry || b.peers.registryDown.Load() { // there's no registry to compare with
 		return nil, nil
 	}
-	if !s.mu.TryLock() { // the copy of another blob is testing
+	if !s.mu.TryLock() { // another blob's download is running a test
 		return nil, nil
 	}
 	defer s.mu.Unlock()
@@ -73,8 +74,8 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 	return nil, nil
 }
 
-// measureSpeed reads the next bytes of a blob from a registry. rate is in bytes per second, and is measured only on the
-// second half of data, because of TCP slow start. After an error, data has what has arrived.
+// measureSpeed reads a blob's next part from a registry. rate is in bytes per second, and covers only the second half
+// of the data, to exclude TCP slow start. After an error, data holds whatever has arrived.
 func measureSpeed(ctx context.Context, fetcher remotes.Fetcher, b *peerBody) (data []byte, rate float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
@@ -84,7 +85,6 @@ func measureSpeed(ctx context.Context, fetcher remotes.Fetcher, b *peerBody) (da
 		Digest:    digest.Digest(b.name),
 		Size:      b.size,
 	})
-
 	if err != nil {
 		return nil, 0, err
 	}

@@ -21,11 +21,11 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// Limits for registries that don't answer.
+// Limits for unresponsive or misbehaving registries.
 const (
 	dialTimeout   = 10 * time.Second
 	headerTimeout = 30 * time.Second
-	stallTimeout  = time.Minute // longest pause within an answer
+	stallTimeout  = time.Minute // longest pause in the middle of a response
 	maxRedirects  = 10
 )
 
@@ -34,17 +34,17 @@ var (
 	errRedirect = errors.New("too many redirects, or a redirect that would send credentials to another host")
 )
 
-// connections has the connections of one pull, and decides which addresses the pull may reach.
+// connections holds one pull's HTTP connections, and decides which addresses the pull may reach.
 type connections struct {
 	*Client
 	registry string // host:port of the image's registry
-	named    bool   // the configuration names the registry, or the pull has a login for it
-	// transports has a transport for each host:port with a CAFile, and one with the key "" for all other hosts.
+	named    bool   // whether the registry appears in the configuration, or the pull has credentials for it
+
+	// transports holds a transport for each host:port with a CAFile, and one under the key "" for all other hosts.
 	transports map[string]*http.Transport
 }
 
-// connect returns the connections for a pull from a registry. No request is sent. close must be
-// called.
+// connect returns the connections for a pull from a registry, without sending any requests. The caller must call close.
 func (c *Client) connect(registry string, named bool) *connections {
 	n := &connections{Client: c, registry: registry, named: named, transports: map[string]*http.Transport{}}
 	n.transports[""] = n.newTransport(nil)
@@ -60,8 +60,8 @@ func (c *connections) close() {
 	}
 }
 
-// newTransport returns a transport that trusts the given certificate authorities; nil: those of the
-// host. The transport uses HTTP/1.1, because each layer should have its own connection.
+// newTransport returns a transport that trusts the given certificate authorities, or the system's if roots is nil. It
+// uses HTTP/1.1, so that each layer gets its own connection.
 func (c *connections) newTransport(roots *x509.CertPool) *http.Transport {
 	return &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
@@ -74,8 +74,8 @@ func (c *connections) newTransport(roots *x509.CertPool) *http.Transport {
 	}
 }
 
-// dial connects to a host. The check uses the resolved address of the connection, so that no answer
-// of DNS can bypass the check.
+// dial connects to target if mayReach allows it. It checks the address after DNS resolution, so that no DNS response
+// can bypass the check.
 func (c *connections) dial(ctx context.Context, network, target string) (net.Conn, error) {
 	dialer := net.Dialer{Control: func(_, address string, _ syscall.RawConn) error {
 		resolved, err := netip.ParseAddrPort(address)
@@ -92,10 +92,10 @@ func (c *connections) dial(ctx context.Context, network, target string) (net.Con
 	return &timeoutConn{Conn: conn}, nil
 }
 
-// mayReach reports whether the pull may connect to an address of a host. target is the host:port of the request. If
-// c.isNamed is set, the registry may have any address, and may redirect to private addresses, for example to its
-// storage. Other pulls reach only public addresses and configured hosts; otherwise users could probe the networks of
-// the host.
+// mayReach reports whether the pull may connect to an IP address. target is the host:port that the request named.
+//
+// If c.named is set, the registry can have any address, and can redirect to private ones, such as its storage backend.
+// Other pulls can only reach public addresses and configured hosts, so that users can't probe the node's networks.
 func (c *connections) mayReach(target string, address netip.Addr) bool {
 	switch {
 	case c.configured[target], c.named && target == c.registry:
@@ -106,7 +106,7 @@ func (c *connections) mayReach(target string, address netip.Addr) bool {
 	return c.named || !isPrivate(address) && !c.denied.Has(address)
 }
 
-// timeoutConn is a connection whose Read fails if no data comes for stallTimeout.
+// timeoutConn is a connection whose Read fails if no data arrives for stallTimeout.
 type timeoutConn struct {
 	net.Conn
 }
@@ -118,8 +118,8 @@ func (c *timeoutConn) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
-// proxies returns the host and port of each proxy in the environment. A proxy resolves names
-// itself. Therefore only literal IP addresses can be checked for requests through a proxy.
+// proxies returns the host:port of each proxy set in the environment. A proxy resolves names itself, so for requests
+// that go through one, only literal IP addresses can be checked.
 func proxies() []string {
 	var found []string
 	for _, scheme := range []string{"http", "https"} {
@@ -131,8 +131,8 @@ func proxies() []string {
 	return found
 }
 
-// RoundTrip implements http.RoundTripper. RoundTrip checks each request, also after a redirect, and
-// uses the transport for the host of the request.
+// RoundTrip implements http.RoundTripper. It checks every request, including redirects, and sends it over the
+// transport for its host.
 func (c *connections) RoundTrip(request *http.Request) (*http.Response, error) {
 	key := hostPort(request.URL.Scheme, request.URL.Host)
 	if err := c.check(request.URL, key); err != nil {
@@ -144,8 +144,8 @@ func (c *connections) RoundTrip(request *http.Request) (*http.Response, error) {
 	return cmp.Or(c.transports[key], c.transports[""]).RoundTrip(request)
 }
 
-// check returns an error if a URL isn't allowed. The address in the URL is checked here too, because a
-// proxy may connect to the address.
+// check returns an error if a URL isn't allowed. It checks literal IP addresses too, because dial never sees them if
+// the request goes through a proxy.
 func (c *connections) check(target *url.URL, key string) error {
 	if target.Scheme != "https" && !c.plainHTTP[key] {
 		return fmt.Errorf("%s %w", target.Host, errNoTLS)
@@ -156,18 +156,18 @@ func (c *connections) check(target *url.URL, key string) error {
 	return nil
 }
 
-// documentClient returns a client for small answers that are read into memory.
+// documentClient returns a client for small responses that are read into memory.
 func (c *connections) documentClient() *http.Client {
 	return &http.Client{Transport: limitedTransport{c}, CheckRedirect: dropLogin}
 }
 
-// blobClient returns a client for blobs. The reader of a blob limits its size.
+// blobClient returns a client for blobs. It doesn't limit response sizes, because the blob's reader does.
 func (c *connections) blobClient() *http.Client {
 	return &http.Client{Transport: c, CheckRedirect: dropLogin}
 }
 
-// tokenClient returns a client for requests that log in. The requests contain the password;
-// therefore redirects to other hosts are errors.
+// tokenClient returns a client for authentication requests. They contain the password, so it refuses redirects to
+// other hosts.
 func (c *connections) tokenClient() *http.Client {
 	return &http.Client{
 		Transport: limitedTransport{c},
@@ -180,8 +180,8 @@ func (c *connections) tokenClient() *http.Client {
 	}
 }
 
-// dropLogin follows redirects. Requests to another host, such as the storage of a registry, don't
-// get the credentials of the first host.
+// dropLogin is a redirect policy that removes the credentials from requests to another host, such as a registry's
+// storage backend.
 func dropLogin(request *http.Request, via []*http.Request) error {
 	if len(via) >= maxRedirects {
 		return errRedirect
@@ -194,7 +194,7 @@ func dropLogin(request *http.Request, via []*http.Request) error {
 
 func isSameServer(a, b *url.URL) bool { return a.Scheme == b.Scheme && a.Host == b.Host }
 
-// limitedTransport limits the size of answers.
+// limitedTransport limits response bodies to imagearchive.MaxDocument bytes.
 type limitedTransport struct {
 	http.RoundTripper
 }
@@ -207,11 +207,11 @@ func (s limitedTransport) RoundTrip(request *http.Request) (*http.Response, erro
 	return response, err
 }
 
-// errForbidden reports that a pull may not connect to an address. The error doesn't contain the address, and users get
-// the same message as for a failed DNS lookup, so that a user can't learn what exists in the networks of this host.
+// errForbidden reports that a pull isn't allowed to connect to an address. It doesn't include the address, and users
+// see the same message as for a failed DNS lookup, so that they can't learn what exists on the node's networks.
 var errForbidden = errors.New("address not allowed for this pull")
 
-// isPrivate reports whether an address isn't public, or belongs to a network of this host.
+// isPrivate reports whether an address isn't public, or is on one of this host's own networks.
 func isPrivate(ip netip.Addr) bool {
 	ip = runtime.PlainAddress(ip)
 	contains := func(network netip.Prefix) bool { return network.Contains(ip) }
@@ -222,8 +222,10 @@ func isPrivate(ip netip.Addr) bool {
 func hostNetworks() []netip.Prefix {
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
-		return []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")} // without the list, no address is known to be public
+		// Without the list, no address is known to be safe, so treat them all as local.
+		return []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 	}
+
 	var networks []netip.Prefix
 	for _, address := range addresses {
 		if network, err := netip.ParsePrefix(address.String()); err == nil {
