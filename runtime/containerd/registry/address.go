@@ -21,20 +21,22 @@ func (a address) hostPort() string { return hostPort(a.scheme, a.host) }
 // hostPort lowercases host, and adds the scheme's default port if it has none.
 func hostPort(scheme, host string) string {
 	host = strings.ToLower(host)
-	if parsed := (&url.URL{Host: host}); parsed.Port() == "" {
-		port := "443"
-		if scheme == "http" {
-			port = "80"
-		}
-		return net.JoinHostPort(parsed.Hostname(), port)
+	parsed := &url.URL{Host: host}
+	if parsed.Port() != "" {
+		return host
 	}
-	return host
+
+	port := "443"
+	if scheme == "http" {
+		port = "80"
+	}
+	return net.JoinHostPort(parsed.Hostname(), port)
 }
 
 // parseMirror parses a mirror's URL. It appends /v2, the root of the registry API, unless the path starts with it.
 func parseMirror(text string) (address, error) {
 	parsed, err := url.Parse(text)
-	if err != nil || parsed.Scheme != "http" && parsed.Scheme != "https" || parsed.Host == "" || parsed.User != nil || parsed.RawQuery != "" {
+	if err != nil || !isMirrorURL(parsed) {
 		return address{}, errors.New("mirror must be a URL without credentials, e.g. https://mirror.lab:5000")
 	}
 
@@ -45,8 +47,16 @@ func parseMirror(text string) (address, error) {
 	return address{scheme: parsed.Scheme, host: parsed.Host, path: root}, nil
 }
 
-// registryAddress returns the address of a registry, as opposed to its mirrors. name is the registry's
-// name in references.
+// isMirrorURL reports whether u is an HTTP or HTTPS URL with a host, and without credentials or a query.
+func isMirrorURL(u *url.URL) bool {
+	if u.Scheme != "http" && u.Scheme != "https" {
+		return false
+	}
+	return u.Host != "" && u.User == nil && u.RawQuery == ""
+}
+
+// registryAddress returns the address of a registry itself, as opposed to its mirrors. name is the registry as it
+// appears in image references. If plain is set, the address uses HTTP instead of HTTPS.
 func registryAddress(name string, plain bool) address {
 	host, _ := docker.DefaultHost(name) // never fails
 	if plain {

@@ -86,16 +86,18 @@ func (c *Client) add(registry Config) error {
 		}
 		addresses = append(addresses, mirror)
 	}
-
 	c.mirrors[name] = addresses
+
 	var roots *x509.CertPool
 	if registry.CAFile != "" {
-		if roots, err = readRoots(registry.CAFile); err != nil {
+		roots, err = readRoots(registry.CAFile)
+		if err != nil {
 			return err
 		}
 	}
 
-	for _, a := range append(slices.Clone(addresses), registryAddress(name, registry.PlainHTTP)) {
+	servers := append(slices.Clone(addresses), registryAddress(name, registry.PlainHTTP))
+	for _, a := range servers {
 		key := a.hostPort()
 		c.configured[key] = true
 		if a.scheme == "http" {

@@ -50,18 +50,22 @@ func (e *endpoint) name() string {
 }
 
 // createClients sets up the endpoint's resolver and fetcher. It doesn't send any requests.
-func (e *endpoint) createClients(ctx context.Context, c *connections, full string, login runtime.ImageSource) error {
+func (e *endpoint) createClients(
+	ctx context.Context, c *connections, fullName string, login runtime.ImageSource,
+) error {
 	e.password = login.Password
-	authorizer := docker.NewDockerAuthorizer(docker.WithAuthClient(c.tokenClient()), docker.WithAuthCreds(func(host string) (string, string, error) {
+	credentials := func(host string) (username, password string, err error) {
 		if host != e.address.host {
 			return "", "", nil // never send the credentials to another host
 		}
 		return login.Username, login.Password, nil
-	}))
+	}
+	authorizer := docker.NewDockerAuthorizer(docker.WithAuthClient(c.tokenClient()), docker.WithAuthCreds(credentials))
+
 	e.resolver = e.newResolver(c.documentClient(), authorizer)
 
 	var err error
-	e.fetcher, err = e.newResolver(c.blobClient(), authorizer).Fetcher(ctx, full)
+	e.fetcher, err = e.newResolver(c.blobClient(), authorizer).Fetcher(ctx, fullName)
 	return err
 }
 

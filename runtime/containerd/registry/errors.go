@@ -121,8 +121,8 @@ func (e *endpoint) explainDenial(message string) *runtime.PullError {
 // explainStatus returns the error for a response with an unexpected HTTP status.
 func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err error) *runtime.PullError {
 	message := ""
-	if words, ok := errors.AsType[docker.Errors](err); ok {
-		message = " (registry said: " + words.Error() + ")"
+	if details, ok := errors.AsType[docker.Errors](err); ok {
+		message = " (registry said: " + details.Error() + ")"
 	}
 
 	aboutContent := strings.Contains(status.RequestURL, "/manifests/") || strings.Contains(status.RequestURL, "/blobs/")
@@ -152,13 +152,12 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 func (e *endpoint) explainConnection(err error) *runtime.PullError {
 	var invalid x509.CertificateInvalidError
 	var timeout net.Error
-	reason := ""
-	advice := ""
+	var reason, advice string
 	switch {
 	case hasType[*net.DNSError](err) && e.known:
 		reason = "DNS lookup failed"
 		advice = "Check the node's network and DNS, or " + adviceImport
-	case hasType[*net.DNSError](err), errors.Is(err, errForbidden):
+	case hasType[*net.DNSError](err) || errors.Is(err, errForbidden):
 		reason = "no public address found"
 		advice = "Check the name and the node's DNS. For a registry on a private network, log in " +
 			"(berth admin registry login HOST -u USER) or add a [[registry]] section with its host and port to berthd.toml"
@@ -174,7 +173,7 @@ func (e *endpoint) explainConnection(err error) *runtime.PullError {
 	case errors.As(err, &invalid):
 		reason = "invalid certificate: " + invalid.Error()
 		advice = "Check the registry's certificate and this node's clock"
-	case hasType[tls.RecordHeaderError](err), strings.Contains(err.Error(), "HTTP response to HTTPS client"):
+	case hasType[tls.RecordHeaderError](err) || strings.Contains(err.Error(), "HTTP response to HTTPS client"):
 		reason = "server doesn't support TLS"
 		advice = "If that's expected, set plain_http" + adviceSettings
 	case errors.Is(err, errRedirect):

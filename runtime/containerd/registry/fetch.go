@@ -45,7 +45,9 @@ func (m *Image) Fetch(ctx context.Context, store content.Store, d ocispec.Descri
 // fetch downloads a blob from the endpoint, resuming a partial download if there is one. It deletes content that turns
 // out to be wrong. retry reports whether a second call, which starts from the first byte, might succeed. That's the
 // case if the partial download may have been corrupt, or the endpoint can't resume it.
-func (e *endpoint) fetch(ctx context.Context, store content.Store, d ocispec.Descriptor, progress func(done int64)) (retry bool, err error) {
+func (e *endpoint) fetch(
+	ctx context.Context, store content.Store, d ocispec.Descriptor, progress func(done int64),
+) (retry bool, err error) {
 	source := &progressFetcher{fetcher: e.fetcher, progress: progress}
 	err = remotes.Fetch(ctx, store, source, d)
 	if err == nil || errdefs.IsAlreadyExists(err) {
@@ -56,16 +58,18 @@ func (e *endpoint) fetch(ctx context.Context, store content.Store, d ocispec.Des
 		return false, err
 	}
 
-	tooShort := source.err == nil && errors.Is(err, io.ErrUnexpectedEOF) // although the answer was complete
-	isWrongContent := errdefs.IsFailedPrecondition(err) || errdefs.IsInvalidArgument(err) || tooShort
-	if isWrongContent || isRangeRefused(err) {
+	// An unexpected EOF without a transfer error means that the endpoint's blob is shorter than it should be.
+	tooShort := source.err == nil && errors.Is(err, io.ErrUnexpectedEOF)
+	wrongContent := errdefs.IsFailedPrecondition(err) || errdefs.IsInvalidArgument(err) || tooShort
+	if wrongContent || isRangeRefused(err) {
 		_ = store.Abort(ctx, remotes.MakeRefKey(ctx, d)) // fails if there is no partial blob
 		retry = source.resumed || !source.requested
 	}
 
 	switch {
-	case isWrongContent:
-		return retry, fmt.Errorf("%w: %s returned the wrong content for blob %s (%d bytes)", runtime.ErrInvalid, e.name(), d.Digest, d.Size)
+	case wrongContent:
+		return retry, fmt.Errorf("%w: %s returned the wrong content for blob %s (%d bytes)",
+			runtime.ErrInvalid, e.name(), d.Digest, d.Size)
 	case source.err != nil:
 		return retry, source.err
 	}
@@ -93,7 +97,8 @@ type progressFetcher struct {
 // Fetch implements remotes.Fetcher.
 func (f *progressFetcher) Fetch(ctx context.Context, d ocispec.Descriptor) (io.ReadCloser, error) {
 	f.requested = true
-	if f.ReadCloser, f.err = f.fetcher.Fetch(ctx, d); f.err != nil {
+	f.ReadCloser, f.err = f.fetcher.Fetch(ctx, d)
+	if f.err != nil {
 		return nil, f.err
 	}
 	return f, nil

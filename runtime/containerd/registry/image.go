@@ -34,21 +34,29 @@ func (m *Image) Close() { m.connections.close() }
 // Open returns the image that source describes, without sending any requests. The caller must close it.
 func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, error) {
 	parsed, err := oci.ParseReference(source.Reference)
-	stored := source.Reference
-	if source.Scope != (oci.Scope{}) {
-		stored = source.Scope.StoredName(parsed.String())
-	}
-	if err == nil && source.Digest != "" {
-		parsed, err = parsed.WithDigest(source.Digest)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", runtime.ErrInvalid, err)
 	}
 
+	scoped := source.Scope != (oci.Scope{})
+	stored := source.Reference
+	if scoped {
+		stored = source.Scope.StoredName(parsed.String())
+	}
+
+	if source.Digest != "" {
+		parsed, err = parsed.WithDigest(source.Digest)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", runtime.ErrInvalid, err)
+		}
+	}
+
+	// A workspace's image can be copied from other nodes whatever its name is. If another member published it, the
+	// name doesn't even refer to a real registry.
 	registry := parsed.Registry()
 	hasPeers := source.Peers != nil && source.Digest != ""
-	// Hosts copy the image of a workspace whatever its name is. The name of a given image has no real registry.
-	if !c.allows(registry) && (!hasPeers || source.Scope == oci.Scope{}) {
+	workspaceCopy := hasPeers && scoped
+	if !c.allows(registry) && !workspaceCopy {
 		return nil, &runtime.PullError{
 			Kind:   runtime.ErrDenied,
 			Reason: "registry " + registry + " isn't allowed on this node",
@@ -140,7 +148,9 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			notes = append(notes, failure.Reason)
 		}
 	}
-	return fmt.Errorf("%w: no other node can provide the image, and its registry isn't allowed on this node", runtime.ErrRegistry)
+
+	return fmt.Errorf("%w: no other node can provide the image, and its registry isn't allowed on this node",
+		runtime.ErrRegistry)
 }
 
 // isInterrupted reports whether err is a network error that's worth retrying. Transfers between nodes never count,
@@ -149,14 +159,18 @@ func (e *endpoint) isInterrupted(err error) bool {
 	if e.address.host == peerHost || hasType[*storeError](err) || errors.Is(err, errForbidden) {
 		return false
 	}
-	timeout, ok := errors.AsType[net.Error](err)
-	return ok && timeout.Timeout() || hasType[*net.OpError](err) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)
+
+	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
+		return true
+	}
+	return hasType[*net.OpError](err) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)
 }
 
 // hasWorkingFallback reports whether an endpoint after the failed one can resolve the image. That distinguishes a
 // mirror outage from an outage of this node's network.
 func (m *Image) hasWorkingFallback(ctx context.Context, failed *endpoint) bool {
-	return slices.ContainsFunc(m.endpoints[slices.Index(m.endpoints, failed)+1:], func(e *endpoint) bool {
+	later := m.endpoints[slices.Index(m.endpoints, failed)+1:]
+	return slices.ContainsFunc(later, func(e *endpoint) bool {
 		_, _, err := e.resolver.Resolve(ctx, m.FullName)
 		return err == nil && e.isUsable()
 	})

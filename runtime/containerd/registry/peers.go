@@ -70,7 +70,8 @@ func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err erro
 		p := &peers{read: read, source: source}
 		e := &endpoint{address: address{scheme: "https", host: peerHost, path: "/v2"}, isMirror: true, known: true}
 		e.resolver = e.newResolver(&http.Client{Transport: p}, nil)
-		if e.fetcher, err = e.resolver.Fetcher(ctx, m.FullName); err != nil {
+		e.fetcher, err = e.resolver.Fetcher(ctx, m.FullName)
+		if err != nil {
 			return err
 		}
 
@@ -95,18 +96,6 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 		}
 	}
 
-	isDocument := request.Method == http.MethodHead || strings.Contains(request.URL.Path, "/manifests/")
-	part, err := t.readPart(request.Context(), name, offset, isDocument)
-	if err == nil && isDocument && offset == 0 {
-		part.Size = int64(len(part.Data))
-		part.MediaType, err = checkPeerDocument(name, part.Data)
-	}
-
-	if err == nil && request.Method == http.MethodHead && part.NeedsRegistry && !t.registryDown.Load() {
-		t.needsRegistry.Store(true)
-		err = runtime.ErrNotFound
-	}
-
 	response := &http.Response{
 		StatusCode: http.StatusOK,
 		Proto:      "HTTP/1.1",
@@ -117,13 +106,34 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 		Request:    request,
 	}
 
-	switch {
-	case errors.Is(err, runtime.ErrNotFound):
+	head := request.Method == http.MethodHead
+	isDocument := head || strings.Contains(request.URL.Path, "/manifests/")
+	part, err := t.readPart(request.Context(), name, offset, isDocument)
+	if errors.Is(err, runtime.ErrNotFound) {
 		response.StatusCode = http.StatusNotFound
 		return response, nil
-	case err != nil:
+	}
+	if err != nil {
 		return nil, err
-	case request.Method != http.MethodHead:
+	}
+
+	if isDocument && offset == 0 {
+		part.Size = int64(len(part.Data))
+		part.MediaType, err = checkPeerDocument(name, part.Data)
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	// Resolve sends a HEAD request. If the registry has to check access to the image, answer 404, so that Resolve
+	// moves on to the registry.
+	if head && part.NeedsRegistry && !t.registryDown.Load() {
+		t.needsRegistry.Store(true)
+		response.StatusCode = http.StatusNotFound
+		return response, nil
+	}
+
+	if !head {
 		response.Body = io.NopCloser(&peerBody{
 			ctx:           request.Context(),
 			peers:         t,
@@ -156,13 +166,13 @@ func checkPeerDocument(name string, text []byte) (mediaType string, err error) {
 		return "", fmt.Errorf("peer returned the wrong content for %.80q", name)
 	}
 
+	if err := imagearchive.CheckElements(name, text); err != nil {
+		return "", err
+	}
+
 	var document struct {
 		MediaType string            `json:"mediaType"`
 		Manifests []json.RawMessage `json:"manifests"`
-	}
-
-	if err := imagearchive.CheckElements(name, text); err != nil {
-		return "", err
 	}
 	if err := json.Unmarshal(text, &document); err != nil {
 		return "", fmt.Errorf("document %s: %w", name, err)
@@ -209,7 +219,8 @@ func (b *peerBody) Read(p []byte) (int, error) {
 // next returns the blob's next part. It normally comes from another node, but during a speed test it comes from the
 // registry.
 func (b *peerBody) next() ([]byte, error) {
-	if data, err := b.peers.speed.compare(b); err != nil || len(data) > 0 {
+	data, err := b.peers.speed.compare(b)
+	if err != nil || len(data) > 0 {
 		return data, err
 	}
 
@@ -231,22 +242,23 @@ func (b *peerBody) next() ([]byte, error) {
 // readPart reads part of a blob, waiting if the other nodes are still downloading it themselves. It doesn't wait for
 // a document that the registry has, because documents are small enough to get from there.
 func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocument bool) (oci.BlobPart, error) {
-	for began := time.Now(); ; {
+	start := time.Now()
+	for {
 		part, err := t.readOnce(ctx, name, offset)
 		atEnd := part.Size > 0 && offset == part.Size
 		if err != nil || len(part.Data) > 0 || atEnd {
 			return part, err
 		}
 
+		if isDocument && part.NeedsRegistry {
+			return part, runtime.ErrNotFound
+		}
+
 		limit := maxImportSilence
 		if part.NeedsRegistry {
 			limit = maxPeerSilence
 		}
-
-		switch {
-		case isDocument && part.NeedsRegistry:
-			return part, runtime.ErrNotFound
-		case time.Since(began) >= limit:
+		if time.Since(start) >= limit {
 			return part, fmt.Errorf("no data received for %s", words.Duration(limit))
 		}
 

@@ -52,23 +52,30 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 		return nil, errSlowPeers
 	}
 
-	passed := time.Since(b.began)
-	rate := float64(b.received) / passed.Seconds()
-	nearlyDone := float64(b.size-b.offset) < rate*speedTestTime.Seconds()
-	if passed < speedTestTime || time.Now().Before(s.next) || nearlyDone {
+	elapsed := time.Since(b.began)
+	peerRate := float64(b.received) / elapsed.Seconds()
+	tooEarly := elapsed < speedTestTime || time.Now().Before(s.next)
+	nearlyDone := float64(b.size-b.offset) < peerRate*speedTestTime.Seconds()
+	if tooEarly || nearlyDone {
 		return nil, nil
 	}
 
 	s.pause = 2 * max(s.pause, speedTestTime)
 	s.next = time.Now().Add(s.pause)
-	defer func() { b.began, b.received = time.Now(), 0 }()
 
+	// Measure the other nodes afresh after the test, so that its duration doesn't count against them.
+	defer func() {
+		b.began = time.Now()
+		b.received = 0
+	}()
+
+	// Test the first endpoint that sends any data.
 	for _, e := range s.registry {
 		data, registryRate, err := measureSpeed(b.ctx, e.fetcher, b)
 		if err != nil && len(data) == 0 {
 			continue
 		}
-		s.slow = registryRate > speedFactor*rate
+		s.slow = registryRate > speedFactor*peerRate
 		return data, nil
 	}
 	return nil, nil
@@ -100,9 +107,9 @@ func measureSpeed(ctx context.Context, fetcher remotes.Fetcher, b *peerBody) (da
 		return data[:n], 0, err
 	}
 
-	began := time.Now()
+	start := time.Now()
 	if n, err := io.ReadFull(body, data[half:]); err != nil {
 		return data[:half+n], 0, err
 	}
-	return data, float64(len(data)-half) / time.Since(began).Seconds(), nil
+	return data, float64(len(data)-half) / time.Since(start).Seconds(), nil
 }

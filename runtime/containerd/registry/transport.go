@@ -1,7 +1,6 @@
 package registry
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -46,12 +45,12 @@ type connections struct {
 
 // connect returns the connections for a pull from a registry, without sending any requests. The caller must call close.
 func (c *Client) connect(registry string, named bool) *connections {
-	n := &connections{Client: c, registry: registry, named: named, transports: map[string]*http.Transport{}}
-	n.transports[""] = n.newTransport(nil)
+	conns := &connections{Client: c, registry: registry, named: named, transports: map[string]*http.Transport{}}
+	conns.transports[""] = conns.newTransport(nil)
 	for key, roots := range c.roots {
-		n.transports[key] = n.newTransport(roots)
+		conns.transports[key] = conns.newTransport(roots)
 	}
-	return n
+	return conns
 }
 
 func (c *connections) close() {
@@ -97,13 +96,13 @@ func (c *connections) dial(ctx context.Context, network, target string) (net.Con
 // If c.named is set, the registry can have any address, and can redirect to private ones, such as its storage backend.
 // Other pulls can only reach public addresses and configured hosts, so that users can't probe the node's networks.
 func (c *connections) mayReach(target string, address netip.Addr) bool {
-	switch {
-	case c.configured[target], c.named && target == c.registry:
+	if c.configured[target] {
 		return true
-	case runtime.IsReserved(address):
-		return false
 	}
-	return c.named || !isPrivate(address) && !c.denied.Has(address)
+	if c.named {
+		return target == c.registry || !runtime.IsReserved(address)
+	}
+	return !runtime.IsReserved(address) && !isPrivate(address) && !c.denied.Has(address)
 }
 
 // timeoutConn is a connection whose Read fails if no data arrives for stallTimeout.
@@ -141,7 +140,12 @@ func (c *connections) RoundTrip(request *http.Request) (*http.Response, error) {
 		}
 		return nil, err
 	}
-	return cmp.Or(c.transports[key], c.transports[""]).RoundTrip(request)
+
+	transport := c.transports[key]
+	if transport == nil {
+		transport = c.transports[""]
+	}
+	return transport.RoundTrip(request)
 }
 
 // check returns an error if a URL isn't allowed. It checks literal IP addresses too, because dial never sees them if
@@ -199,12 +203,13 @@ type limitedTransport struct {
 	http.RoundTripper
 }
 
-func (s limitedTransport) RoundTrip(request *http.Request) (*http.Response, error) {
-	response, err := s.RoundTripper.RoundTrip(request)
-	if err == nil {
-		response.Body = http.MaxBytesReader(nil, response.Body, imagearchive.MaxDocument)
+func (t limitedTransport) RoundTrip(request *http.Request) (*http.Response, error) {
+	response, err := t.RoundTripper.RoundTrip(request)
+	if err != nil {
+		return nil, err
 	}
-	return response, err
+	response.Body = http.MaxBytesReader(nil, response.Body, imagearchive.MaxDocument)
+	return response, nil
 }
 
 // errForbidden reports that a pull isn't allowed to connect to an address. It doesn't include the address, and users
