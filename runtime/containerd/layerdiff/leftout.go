@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// homeLogins lists the paths in a home directory where well-known tools keep credentials or command history.
-var homeLogins = []string{
+// homeCredentials lists the paths in a home directory where well-known tools keep credentials or command history.
+var homeCredentials = []string{
 	".ssh", ".gnupg", ".netrc", ".git-credentials", ".config/git/credentials", ".config/gh",
 	".pgpass", ".pypirc", ".npmrc",
 	".aws", ".azure", ".config/gcloud", ".boto", ".s3cfg", ".config/rclone", ".kube", ".docker/config.json",
@@ -23,9 +23,9 @@ var homeLogins = []string{
 	".ipython/profile_default/history.sqlite",
 }
 
-// isLogin reports whether a path is known to hold credentials or command history. home is the home directory of the
-// container's user.
-func isLogin(name, home string) bool {
+// holdsCredentials reports whether a path is known to hold credentials or command history. home is the home
+// directory of the container's user.
+func holdsCredentials(name, home string) bool {
 	name = strings.TrimPrefix(name, setupcache.BuiltDir)
 	dir, base := path.Split(name)
 
@@ -36,7 +36,7 @@ func isLogin(name, home string) bool {
 	}
 
 	// The remaining paths only count inside a home directory.
-	return slices.ContainsFunc(homeLogins, func(login string) bool {
+	return slices.ContainsFunc(homeCredentials, func(login string) bool {
 		dir, hasLogin := strings.CutSuffix(name, login)
 		if !hasLogin || !strings.HasSuffix(dir, "/") {
 			return false
@@ -58,9 +58,9 @@ var berthFiles = []string{
 	"/var/cache/ldconfig/aux-cache",
 }
 
-// isOfBerth reports whether berth, rather than the user, created a file. It doesn't cover mount points, which
+// createdByBerth reports whether berth, rather than the user, created a file. It doesn't cover mount points, which
 // MarkMountPoint marks instead.
-func isOfBerth(name string, info fs.FileInfo) bool {
+func createdByBerth(name string, info fs.FileInfo) bool {
 	if info.Mode()&fs.ModeSymlink != 0 {
 		target, _ := os.Readlink(name) // an unreadable link matches nothing below
 
@@ -73,15 +73,15 @@ func isOfBerth(name string, info fs.FileInfo) bool {
 
 	// In a gang, berth prepends its own section to the image's ssh_config.
 	if name == "/etc/ssh/ssh_config" && info.Mode().IsRegular() {
-		return beginsWith(name, "# berth:")
+		return fileHasPrefix(name, "# berth:")
 	}
 
 	// host_ed25519 is the host key of `berth-helper sshd`.
 	return slices.Contains(berthFiles, name) || info.Name() == "host_ed25519"
 }
 
-// beginsWith reports whether the named file's contents start with prefix.
-func beginsWith(name, prefix string) bool {
+// fileHasPrefix reports whether the named file's contents start with prefix.
+func fileHasPrefix(name, prefix string) bool {
 	file, err := os.Open(name) // #nosec G304 -- below the root directory of this process
 	if err != nil {
 		return false

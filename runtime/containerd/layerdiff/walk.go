@@ -85,14 +85,14 @@ func (w *walker) visit(name string, info fs.FileInfo) error {
 	case isWhiteout(info):
 		return w.changes.HandleChange(continuity.ChangeKindDelete, name, nil, nil)
 
-	case isLogin(name, w.home):
+	case holdsCredentials(name, w.home):
 		// Others may use the image, so keep credentials out of it, and tell the user.
 		if len(w.report.Logins) < maxReported {
 			w.report.Logins = append(w.report.Logins, name)
 		}
 		return leaveOut(info)
 
-	case isOfBerth(name, info) || path.Dir(name) == "/tmp" || info.Mode()&fs.ModeDevice != 0:
+	case createdByBerth(name, info) || path.Dir(name) == "/tmp" || info.Mode()&fs.ModeDevice != 0:
 		// berth's own files, temporary files and device nodes belong to this container, not to the image.
 		return leaveOut(info)
 

@@ -11,8 +11,8 @@ import (
 	"berth/runtime"
 )
 
-// TestMayReach checks which addresses a pull may reach, depending on who has named the registry.
-func TestMayReach(t *testing.T) {
+// TestCanReach checks which addresses a pull may reach, depending on who has named the registry.
+func TestCanReach(t *testing.T) {
 	c, err := New([]Config{{Host: "registry.lab:5000"}}, nil, runtime.DenyList{Deny: []netip.Prefix{netip.MustParsePrefix("9.9.9.0/24")}})
 	if err != nil {
 		t.Fatal(err)
@@ -31,14 +31,14 @@ func TestMayReach(t *testing.T) {
 	} {
 		address := netip.MustParseAddr(text)
 		byUser, byOperator := c.connect("evil.io:443", false), c.connect("good.io:443", true)
-		if got := byUser.mayReach("other.io:443", address); got != (want == always) {
+		if got := byUser.canReach("other.io:443", address); got != (want == always) {
 			t.Errorf("a registry that a user has named may lead to %s: %v", text, got)
 		}
-		if got := byOperator.mayReach("other.io:443", address); got != (want >= named) {
+		if got := byOperator.canReach("other.io:443", address); got != (want >= named) {
 			t.Errorf("a registry that an operator has named may lead to %s: %v", text, got)
 		}
-		if byUser.mayReach("evil.io:443", address) != (want == always) ||
-			!byOperator.mayReach("good.io:443", address) || !byUser.mayReach("registry.lab:5000", address) {
+		if byUser.canReach("evil.io:443", address) != (want == always) ||
+			!byOperator.canReach("good.io:443", address) || !byUser.canReach("registry.lab:5000", address) {
 			t.Errorf("the wrong registries may have the address %s", text)
 		}
 	}
@@ -47,7 +47,7 @@ func TestMayReach(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, own := range addresses {
-		if address := netip.MustParsePrefix(own.String()).Addr(); c.connect("evil.io:443", false).mayReach("evil.io:443", address) {
+		if address := netip.MustParsePrefix(own.String()).Addr(); c.connect("evil.io:443", false).canReach("evil.io:443", address) {
 			t.Errorf("a user may reach this host at %s", address)
 		}
 	}

@@ -141,7 +141,7 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 			offset:        offset + int64(len(part.Data)),
 			size:          part.Size,
 			data:          bytes.NewReader(part.Data),
-			began:         time.Now(),
+			start:         time.Now(),
 			needsRegistry: part.NeedsRegistry,
 		})
 	}
@@ -197,8 +197,8 @@ type peerBody struct {
 	data   *bytes.Reader // the unread rest of the current part
 
 	// The speed test uses these to calculate how fast the other nodes are.
-	began    time.Time
-	received int64 // bytes received from them since began
+	start    time.Time
+	received int64 // bytes received from them since start
 
 	// needsRegistry is false if the image was imported, in which case it may not exist in any registry.
 	needsRegistry bool

@@ -52,7 +52,7 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 		return nil, errSlowPeers
 	}
 
-	elapsed := time.Since(b.began)
+	elapsed := time.Since(b.start)
 	peerRate := float64(b.received) / elapsed.Seconds()
 	tooEarly := elapsed < speedTestTime || time.Now().Before(s.next)
 	nearlyDone := float64(b.size-b.offset) < peerRate*speedTestTime.Seconds()
@@ -65,7 +65,7 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 
 	// Measure the other nodes afresh after the test, so that its duration doesn't count against them.
 	defer func() {
-		b.began = time.Now()
+		b.start = time.Now()
 		b.received = 0
 	}()
 

@@ -73,12 +73,12 @@ func (c *connections) newTransport(roots *x509.CertPool) *http.Transport {
 	}
 }
 
-// dial connects to target if mayReach allows it. It checks the address after DNS resolution, so that no DNS response
+// dial connects to target if canReach allows it. It checks the address after DNS resolution, so that no DNS response
 // can bypass the check.
 func (c *connections) dial(ctx context.Context, network, target string) (net.Conn, error) {
 	dialer := net.Dialer{Control: func(_, address string, _ syscall.RawConn) error {
 		resolved, err := netip.ParseAddrPort(address)
-		if err != nil || !c.mayReach(strings.ToLower(target), resolved.Addr()) {
+		if err != nil || !c.canReach(strings.ToLower(target), resolved.Addr()) {
 			return errForbidden
 		}
 		return nil
@@ -91,11 +91,11 @@ func (c *connections) dial(ctx context.Context, network, target string) (net.Con
 	return &timeoutConn{Conn: conn}, nil
 }
 
-// mayReach reports whether the pull may connect to an IP address. target is the host:port that the request named.
+// canReach reports whether the pull may connect to an IP address. target is the host:port that the request named.
 //
 // If c.named is set, the registry can have any address, and can redirect to private ones, such as its storage backend.
 // Other pulls can only reach public addresses and configured hosts, so that users can't probe the node's networks.
-func (c *connections) mayReach(target string, address netip.Addr) bool {
+func (c *connections) canReach(target string, address netip.Addr) bool {
 	if c.configured[target] {
 		return true
 	}
@@ -154,7 +154,7 @@ func (c *connections) check(target *url.URL, key string) error {
 	if target.Scheme != "https" && !c.plainHTTP[key] {
 		return fmt.Errorf("%s %w", target.Host, errNoTLS)
 	}
-	if ip, err := netip.ParseAddr(target.Hostname()); err == nil && !c.mayReach(key, ip) {
+	if ip, err := netip.ParseAddr(target.Hostname()); err == nil && !c.canReach(key, ip) {
 		return errForbidden
 	}
 	return nil
@@ -162,12 +162,12 @@ func (c *connections) check(target *url.URL, key string) error {
 
 // documentClient returns a client for small responses that are read into memory.
 func (c *connections) documentClient() *http.Client {
-	return &http.Client{Transport: limitedTransport{c}, CheckRedirect: dropLogin}
+	return &http.Client{Transport: limitedTransport{c}, CheckRedirect: dropCredentials}
 }
 
 // blobClient returns a client for blobs. It doesn't limit response sizes, because the blob's reader does.
 func (c *connections) blobClient() *http.Client {
-	return &http.Client{Transport: c, CheckRedirect: dropLogin}
+	return &http.Client{Transport: c, CheckRedirect: dropCredentials}
 }
 
 // tokenClient returns a client for authentication requests. They contain the password, so it refuses redirects to
@@ -184,9 +184,9 @@ func (c *connections) tokenClient() *http.Client {
 	}
 }
 
-// dropLogin is a redirect policy that removes the credentials from requests to another host, such as a registry's
+// dropCredentials is a redirect policy that removes the credentials from requests to another host, such as a registry's
 // storage backend.
-func dropLogin(request *http.Request, via []*http.Request) error {
+func dropCredentials(request *http.Request, via []*http.Request) error {
 	if len(via) >= maxRedirects {
 		return errRedirect
 	}

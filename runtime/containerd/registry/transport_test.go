@@ -29,7 +29,7 @@ func TestLoginAfterRedirect(t *testing.T) {
 		if err := new(connections).tokenClient().CheckRedirect(request, via); (err == nil) != (c.same && c.followed) {
 			t.Errorf("%+v: the request for a token: %v", c, err)
 		}
-		if err := dropLogin(request, via); (err == nil) != c.followed || (request.Header.Get("Authorization") != "") != c.same {
+		if err := dropCredentials(request, via); (err == nil) != c.followed || (request.Header.Get("Authorization") != "") != c.same {
 			t.Errorf("%+v: %v, headers %v", c, err, request.Header)
 		}
 	}
