@@ -6,21 +6,18 @@ import (
 	"time"
 )
 
-// MaxClockSkew is the largest difference between the leader's clock and the median of the
-// servers' clocks. The leader's clock gives log entries their times, and so decides when the
-// day of a budget ends.
+// MaxClockSkew is how far the leader's clock may be from the median of the servers' clocks. The leader's clock
+// timestamps log entries, so it decides when a daily budget rolls over.
 const MaxClockSkew = time.Second
 
-// FindBetterLeader returns the voter with the median clock if the leader's clock differs
-// from that clock by more than MaxClockSkew. Fewer than three clocks don't tell which clock
-// is wrong. The voter must be healthy: otherwise the voter may need minutes to catch up, and Raft accepts no
-// entries while it hands leadership over. A voter that is to become a worker would hand leadership back, so the present
-// leader first removes that voter.
+// FindBetterLeader returns the voter with the median clock, if the leader's clock is more than MaxClockSkew away
+// from it and that voter can take over.
 func FindBetterLeader(all []Server) (better Server, found bool) {
 	voters := slices.DeleteFunc(slices.Clone(all), func(s Server) bool { return !s.IsLeader && (!s.IsVoter || s.SilentFor > 0) })
 	if len(voters) < 3 {
-		return Server{}, false
+		return Server{}, false // it takes three clocks to tell which one is wrong
 	}
+
 	slices.SortStableFunc(voters, func(a, b Server) int { return cmp.Compare(a.ClockOffset, b.ClockOffset) })
 	median := voters[len(voters)/2]
 	return median, median.ClockOffset.Abs() > MaxClockSkew && median.HealthyFor > 0 && !median.IsLeaving

@@ -12,40 +12,52 @@ import (
 	"berth/internal/words"
 )
 
-// MaxVoters is the largest number of voters: each write waits for more than half of them.
-// Further servers are spares.
+// MaxVoters limits the number of voters, because every write waits for a majority of them.
+// Any additional servers are on standby.
 const MaxVoters = 5
 
 // deadAfter is how long a voter must be silent before it can lose its vote to a healthy server.
 const deadAfter = time.Minute
 
-// Server is what the leader knows of a server.
+// Server is what the leader knows about a server.
 type Server struct {
-	ID             string // in Raft
-	Address        string // from the replicated state; empty: the server was removed from the cluster
-	RaftAddress    string // from Raft's configuration; empty: not in the configuration
-	IsVoter        bool
-	IsLeader       bool
-	IsLeaving      bool          // a cluster admin has ordered that the server becomes a worker
-	IsReplaced     bool          // the server has lost its log and continues under another id; this id never answers again
-	HealthyFor     time.Duration // how long the server has answered and kept up; 0: not healthy
-	SilentFor      time.Duration // time since the last answer; 0: the server answers
-	ClockOffset    time.Duration // difference to the leader's clock
-	MissingEntries uint64        // log entries on the leader and not on the server
-	DivergedAt     uint64        // index at which the server had a wrong state and stopped; 0: none
+	// ID is the server's Raft ID.
+	ID string
+	// Address is the address in the replicated state, or empty if the server was removed from the cluster.
+	Address string
+	// RaftAddress is the address in the Raft configuration, or empty if the server isn't in it.
+	RaftAddress string
+
+	IsVoter  bool
+	IsLeader bool
+	// IsLeaving is set if a cluster admin has asked for the server to become a worker.
+	IsLeaving bool
+	// IsReplaced is set if the server lost its log and rejoined under a new ID. This ID will never answer again.
+	IsReplaced bool
+
+	// HealthyFor is how long the server has been answering and keeping up, or zero if it isn't healthy.
+	HealthyFor time.Duration
+	// SilentFor is the time since the server last answered, or zero if it's answering now.
+	SilentFor time.Duration
+	// ClockOffset is how far the server's clock is from the leader's.
+	ClockOffset time.Duration
+	// MissingEntries is how many log entries the server is behind the leader.
+	MissingEntries uint64
+	// DivergedAt is the log index at which the server stopped because its state was wrong, or zero if it hasn't.
+	DivergedAt uint64
 }
 
 func (s *Server) isInCluster() bool { return s.Address != "" }
 func (s *Server) isInRaft() bool    { return s.RaftAddress != "" }
 
-// Change is one step towards the right voters. The zero value changes nothing.
+// Change is a single change to the Raft configuration or leadership. The zero value changes nothing.
 type Change struct {
 	Kind    ChangeKind
-	ID      string // of the server
-	Address string // of the server, for Raft's configuration
+	ID      string // the server's Raft ID
+	Address string // the server's address in the Raft configuration
 }
 
-// ChangeKind is the kind of a Change, as text for the log.
+// ChangeKind says what a Change does. Its value appears in log messages.
 type ChangeKind string
 
 // The kinds of changes.
@@ -59,10 +71,11 @@ const (
 	HandOver      ChangeKind = "transfer leadership"
 )
 
-// NextChange returns the next step towards an odd number of healthy voters, at most MaxVoters. After each step a
-// majority of the voters answers. A server gets a vote after being healthy for stabilizationTime. A dead voter loses its
-// vote only if the cluster then tolerates more failures. Otherwise it stays, because fewer voters would mean fewer
-// copies of each new entry.
+// NextChange returns the next step toward an odd number of healthy voters, up to MaxVoters. Every step leaves a
+// majority of the voters reachable. A server gets a vote once it has been healthy for stabilizationTime.
+//
+// A dead voter is demoted only if that lets the cluster tolerate more failures. Otherwise it stays, because fewer
+// voters would mean fewer copies of each new entry.
 func NextChange(all []Server, stabilizationTime time.Duration) Change {
 	if faultTolerance(all, isVoter) < 0 {
 		return Change{} // no change can be committed
@@ -71,7 +84,7 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 	all = slices.Clone(all)
 	slices.SortFunc(all, compareRank)
 
-	// Handle replaced ids first. The server's new id needs the same address, and Raft allows each address only once.
+	// Handle replaced IDs first. The server's new ID needs the same address, and Raft allows each address only once.
 	for _, s := range all {
 		switch {
 		case s.IsReplaced && !s.IsVoter:
@@ -81,6 +94,7 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 		}
 	}
 
+	// Make the members and addresses in the Raft configuration match the replicated state.
 	for _, s := range all {
 		address := uniqueAddress(all, &s)
 		mustLeaveRaft := s.isInRaft() && (!s.isInCluster() || s.IsLeaving)
@@ -111,14 +125,14 @@ func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration
 	return Change{}
 }
 
-// mayVoteSoon reports whether a server without a vote stays in the cluster and isn't dead.
+// mayVoteSoon reports whether s is a non-voter that's staying in the cluster and isn't dead.
 func mayVoteSoon(s Server) bool {
 	return !s.IsVoter && !s.IsLeaving && s.isInCluster() && s.SilentFor < deadAfter
 }
 
-// uniqueAddress returns the address of a server for Raft's configuration. Raft allows no duplicates, but servers can swap
-// their addresses, or take the address of a lost server. While another server has the address in the configuration,
-// the address gets the id as a prefix.
+// uniqueAddress returns the address to use for s in the Raft configuration. Raft rejects duplicates, but servers can
+// swap addresses or take over that of a lost server. So while another server holds the address in the configuration,
+// it's prefixed with the ID of s.
 func uniqueAddress(all []Server, s *Server) string {
 	if slices.ContainsFunc(all, func(other Server) bool { return other.ID != s.ID && other.RaftAddress == s.Address }) {
 		return s.ID + "@" + s.Address
@@ -126,11 +140,11 @@ func uniqueAddress(all []Server, s *Server) string {
 	return s.Address
 }
 
-// HostPort returns an address from Raft's configuration without the prefix of uniqueAddress.
+// HostPort strips the "ID@" prefix, if any, from an address in the Raft configuration.
 func HostPort(raftAddress string) string { return raftAddress[strings.LastIndex(raftAddress, "@")+1:] }
 
-// replaceLeavingLeader returns the next step towards another leader if the leader is to become a worker. The next
-// leader then removes the server. ranked is sorted by compareRank.
+// replaceLeavingLeader returns the next step toward a new leader, if the current one is becoming a worker. The new
+// leader then removes the old one. ranked must be sorted by compareRank.
 func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Change {
 	if !slices.ContainsFunc(ranked, func(s Server) bool { return s.IsLeader && s.IsLeaving }) {
 		return Change{}
@@ -148,7 +162,7 @@ func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Chan
 	return Change{}
 }
 
-// balanceVotes returns the next step towards the voters of chooseVoters. all is sorted by compareRank.
+// balanceVotes returns the next step toward the voters that chooseVoters picks. ranked must be sorted by compareRank.
 func balanceVotes(all []Server, stabilizationTime time.Duration) Change {
 	chosen := chooseVoters(all, stabilizationTime)
 	isChosen := func(s *Server) bool { return chosen[s.ID] }
@@ -178,8 +192,8 @@ func balanceVotes(all []Server, stabilizationTime time.Duration) Change {
 	return Change{}
 }
 
-// compareRank sorts servers by priority for a vote: the leader, live voters, nonvoters, dead
-// voters. Within a group, the longest healthy server comes first.
+// compareRank orders servers by their priority for a vote: the leader, live voters, non-voters, and then dead
+// voters. Within each group, the server that has been healthy the longest comes first.
 func compareRank(a, b Server) int {
 	rank := func(s Server) int {
 		switch {
@@ -195,7 +209,7 @@ func compareRank(a, b Server) int {
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(b.HealthyFor, a.HealthyFor), cmp.Compare(a.ID, b.ID))
 }
 
-// chooseVoters returns the ids of the future voters. ranked is sorted by compareRank.
+// chooseVoters returns the IDs of the servers that should vote. ranked must be sorted by compareRank.
 func chooseVoters(ranked []Server, stabilizationTime time.Duration) map[string]bool {
 	var candidates []string
 	for _, s := range ranked {
@@ -227,8 +241,8 @@ func countVoters(all []Server) (n int) {
 	return n
 }
 
-// faultTolerance returns how many more voters may fail; negative: there is no quorum. votes
-// selects the voters.
+// faultTolerance returns how many more voters can fail before the quorum is lost, or a negative number if it's
+// already lost. The voters are the servers for which votes returns true.
 func faultTolerance(all []Server, votes func(*Server) bool) int {
 	voters := 0
 	answering := 0
@@ -243,12 +257,12 @@ func faultTolerance(all []Server, votes func(*Server) bool) int {
 	return answering - (voters/2 + 1)
 }
 
-// hasQuorumWithout reports whether the remaining voters have a quorum without a server.
+// hasQuorumWithout reports whether the other voters would have a quorum if the server with this ID were removed.
 func hasQuorumWithout(all []Server, id string) bool {
 	return faultTolerance(all, func(s *Server) bool { return s.IsVoter && s.ID != id }) >= 0
 }
 
-// WhyNoVote tells an operator why a server has no vote; empty: the server votes.
+// WhyNoVote explains to an operator why s isn't a voter. It returns "" if s is one.
 func WhyNoVote(s *Server, all []Server, stabilizationTime time.Duration) string {
 	switch {
 	case s.IsVoter:
