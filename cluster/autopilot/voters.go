@@ -99,7 +99,7 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 		address := uniqueAddress(all, &s)
 		mustLeaveRaft := s.isInRaft() && (!s.isInCluster() || s.IsLeaving)
 		switch {
-		case mustLeaveRaft && !s.IsLeader && (!s.IsVoter || hasQuorumWithout(all, s.ID)):
+		case mustLeaveRaft && canRemove(all, &s):
 			if change := removeOrReplace(all, &s, stabilizationTime); change.Kind != NoChange {
 				return change
 			}
@@ -109,18 +109,33 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 			return Change{UpdateAddress, s.ID, address}
 		}
 	}
-	return cmp.Or(replaceLeavingLeader(all, stabilizationTime), balanceVotes(all, stabilizationTime))
+
+	if change := replaceLeavingLeader(all, stabilizationTime); change.Kind != NoChange {
+		return change
+	}
+	return balanceVotes(all, stabilizationTime)
 }
 
-// removeOrReplace returns the next step for a server that leaves. A working voter stays until its successor votes, so
-// that the cluster tolerates as many failures as before at each moment. ranked is sorted by compareRank.
+// canRemove reports whether the cluster would keep its leader and its quorum without s.
+func canRemove(all []Server, s *Server) bool {
+	if s.IsLeader {
+		return false
+	}
+	return !s.IsVoter || hasQuorumWithout(all, s.ID)
+}
+
+// removeOrReplace returns the next step for a server that's leaving. A working voter stays until its successor has
+// been promoted, so that fault tolerance never drops. ranked must be sorted by compareRank.
 func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration) Change {
 	i := slices.IndexFunc(ranked, mayVoteSoon)
-	switch {
-	case i < 0 || !s.IsVoter || !s.isInCluster() || s.SilentFor > 0 || countVoters(ranked)%2 == 0:
+	workingVoter := s.IsVoter && s.isInCluster() && s.SilentFor <= 0
+	if i < 0 || !workingVoter || countVoters(ranked)%2 == 0 {
 		return Change{Remove, s.ID, s.RaftAddress}
-	case ranked[i].isInRaft() && ranked[i].HealthyFor >= stabilizationTime:
-		return Change{Promote, ranked[i].ID, ranked[i].RaftAddress}
+	}
+
+	successor := ranked[i]
+	if successor.isInRaft() && successor.HealthyFor >= stabilizationTime {
+		return Change{Promote, successor.ID, successor.RaftAddress}
 	}
 	return Change{}
 }
@@ -134,14 +149,21 @@ func mayVoteSoon(s Server) bool {
 // swap addresses or take over that of a lost server. So while another server holds the address in the configuration,
 // it's prefixed with the ID of s.
 func uniqueAddress(all []Server, s *Server) string {
-	if slices.ContainsFunc(all, func(other Server) bool { return other.ID != s.ID && other.RaftAddress == s.Address }) {
-		return s.ID + "@" + s.Address
+	for _, other := range all {
+		if other.ID != s.ID && other.RaftAddress == s.Address {
+			return s.ID + "@" + s.Address
+		}
 	}
 	return s.Address
 }
 
 // HostPort strips the "ID@" prefix, if any, from an address in the Raft configuration.
-func HostPort(raftAddress string) string { return raftAddress[strings.LastIndex(raftAddress, "@")+1:] }
+func HostPort(raftAddress string) string {
+	if i := strings.LastIndex(raftAddress, "@"); i >= 0 {
+		return raftAddress[i+1:]
+	}
+	return raftAddress
+}
 
 // replaceLeavingLeader returns the next step toward a new leader, if the current one is becoming a worker. The new
 // leader then removes the old one. ranked must be sorted by compareRank.
@@ -151,11 +173,13 @@ func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Chan
 	}
 
 	for _, s := range ranked {
-		switch {
-		case s.IsLeaving || !s.isInCluster() || !s.isInRaft() || s.HealthyFor == 0:
-		case s.IsVoter:
+		if s.IsLeaving || !s.isInCluster() || !s.isInRaft() || s.HealthyFor == 0 {
+			continue
+		}
+		if s.IsVoter {
 			return Change{HandOver, s.ID, s.RaftAddress}
-		case s.HealthyFor >= stabilizationTime:
+		}
+		if s.HealthyFor >= stabilizationTime {
 			return Change{Promote, s.ID, s.RaftAddress}
 		}
 	}
@@ -163,30 +187,38 @@ func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Chan
 }
 
 // balanceVotes returns the next step toward the voters that chooseVoters picks. ranked must be sorted by compareRank.
-func balanceVotes(all []Server, stabilizationTime time.Duration) Change {
-	chosen := chooseVoters(all, stabilizationTime)
+func balanceVotes(ranked []Server, stabilizationTime time.Duration) Change {
+	chosen := chooseVoters(ranked, stabilizationTime)
 	isChosen := func(s *Server) bool { return chosen[s.ID] }
-	if faultTolerance(all, isChosen) <= faultTolerance(all, isVoter) && countVoters(all)%2 == 1 {
+	improves := faultTolerance(ranked, isChosen) > faultTolerance(ranked, isVoter)
+	if !improves && countVoters(ranked)%2 == 1 {
 		return Change{}
 	}
 
-	// First silent voters lose their votes, then new servers get votes, then answering voters
-	// lose votes.
-	for _, silent := range []bool{true, false} {
-		if !silent && countVoters(all) == 2 && slices.ContainsFunc(all, mayVoteSoon) {
-			break // with one voter, new entries would have only one copy until the third server votes
-		}
+	canDemote := func(s *Server) bool {
+		return s.IsVoter && !chosen[s.ID] && canRemove(ranked, s)
+	}
 
-		for _, s := range all {
-			if s.IsVoter && !chosen[s.ID] && !s.IsLeader && (s.SilentFor > 0) == silent && hasQuorumWithout(all, s.ID) {
-				return Change{Demote, s.ID, s.RaftAddress}
-			}
+	// Demote silent voters first, then promote the new voters, and only then demote voters that are answering.
+	for _, s := range ranked {
+		if s.SilentFor > 0 && canDemote(&s) {
+			return Change{Demote, s.ID, s.RaftAddress}
 		}
+	}
 
-		for _, s := range all {
-			if !s.IsVoter && chosen[s.ID] {
-				return Change{Promote, s.ID, s.RaftAddress}
-			}
+	for _, s := range ranked {
+		if !s.IsVoter && chosen[s.ID] {
+			return Change{Promote, s.ID, s.RaftAddress}
+		}
+	}
+
+	if countVoters(ranked) == 2 && slices.ContainsFunc(ranked, mayVoteSoon) {
+		// Wait for the third server. With a single voter, new entries would have only one copy until then.
+		return Change{}
+	}
+	for _, s := range ranked {
+		if s.SilentFor <= 0 && canDemote(&s) {
+			return Change{Demote, s.ID, s.RaftAddress}
 		}
 	}
 	return Change{}
@@ -206,14 +238,20 @@ func compareRank(a, b Server) int {
 		}
 		return 3
 	}
-	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(b.HealthyFor, a.HealthyFor), cmp.Compare(a.ID, b.ID))
+	return cmp.Or(
+		cmp.Compare(rank(a), rank(b)),
+		cmp.Compare(b.HealthyFor, a.HealthyFor),
+		cmp.Compare(a.ID, b.ID),
+	)
 }
 
 // chooseVoters returns the IDs of the servers that should vote. ranked must be sorted by compareRank.
 func chooseVoters(ranked []Server, stabilizationTime time.Duration) map[string]bool {
 	var candidates []string
 	for _, s := range ranked {
-		if s.isInCluster() && s.isInRaft() && (s.IsVoter && s.SilentFor < deadAfter || s.HealthyFor >= stabilizationTime) {
+		liveVoter := s.IsVoter && s.SilentFor < deadAfter
+		stable := s.HealthyFor >= stabilizationTime
+		if s.isInCluster() && s.isInRaft() && (liveVoter || stable) {
 			candidates = append(candidates, s.ID)
 		}
 	}
@@ -254,7 +292,9 @@ func faultTolerance(all []Server, votes func(*Server) bool) int {
 			}
 		}
 	}
-	return answering - (voters/2 + 1)
+
+	quorum := voters/2 + 1
+	return answering - quorum
 }
 
 // hasQuorumWithout reports whether the other voters would have a quorum if the server with this ID were removed.
@@ -274,7 +314,8 @@ func WhyNoVote(s *Server, all []Server, stabilizationTime time.Duration) string 
 	case s.HealthyFor == 0:
 		return fmt.Sprintf("catching up (log lag: %d)", s.MissingEntries)
 	case s.HealthyFor < stabilizationTime:
-		return fmt.Sprintf("healthy for %s; can become a voter after %s", words.Duration(s.HealthyFor), words.Duration(stabilizationTime))
+		return fmt.Sprintf("healthy for %s; can become a voter after %s",
+			words.Duration(s.HealthyFor), words.Duration(stabilizationTime))
 	case countVoters(all) >= MaxVoters:
 		return fmt.Sprintf("standby (the cluster already has %d voters)", MaxVoters)
 	}
