@@ -18,21 +18,22 @@ import (
 	"berth/state"
 )
 
-// Digest is the SHA-256 of a server's state after the entry with an index.
+// Digest is the SHA-256 of a server's state after it applied the log entry at Index.
 type Digest struct {
 	Index uint64 `json:"index"`
 	Sum   string `json:"sum"`
 }
 
 const (
-	maxDigests  = 16 // kept by a Digester
-	timeDivisor = 64 // computing digests takes at most 1/64 of the time
+	maxDigests  = 16 // how many recent digests a Digester keeps
+	timeDivisor = 64 // at most 1/64 of the time is spent computing digests
 )
 
-// Digester computes the digests of one server. It computes a digest after the first entry in
-// each interval, by the times in the entries, so that all servers choose the same entries. If computing is slow, the
-// interval is doubled as often as needed. The longer interval is a multiple of the shorter one, so slow and fast
-// servers still have digests of some common entries.
+// Digester computes one server's digests, one after the first log entry in each interval. Intervals go by the
+// entries' timestamps, so all servers choose the same entries.
+//
+// If computing a digest is slow, the interval doubles as often as needed. Longer intervals are multiples of shorter
+// ones, so slow and fast servers still have some digests in common.
 type Digester struct {
 	minInterval time.Duration
 	log         *slog.Logger
@@ -40,15 +41,15 @@ type Digester struct {
 	stopped     atomic.Bool
 	enabled     atomic.Bool
 
-	lastEntry int64 // time of the latest entry in ns; used only by IsDue
+	lastEntry int64 // timestamp of the latest entry in Unix nanoseconds; only IsDue uses it
 
 	mu       sync.Mutex
 	interval time.Duration // minInterval times a power of two
 	busy     bool
-	digests  []Digest // the newest last
+	digests  []Digest // oldest first
 }
 
-// NewDigester returns a disabled Digester: a single server has no state to compare with.
+// NewDigester returns a Digester that starts out disabled, because a single server has nothing to compare with.
 func NewDigester(minInterval time.Duration, log *slog.Logger) *Digester {
 	return &Digester{minInterval: minInterval, interval: minInterval, log: log}
 }
@@ -56,33 +57,36 @@ func NewDigester(minInterval time.Duration, log *slog.Logger) *Digester {
 // Enable makes the Digester compute digests from the next entry on.
 func (d *Digester) Enable() { d.enabled.Store(true) }
 
-// Stop cancels the present digest. No entry may be applied any more.
+// Stop cancels the digest in progress and waits for it. No entries may be applied afterward.
 func (d *Digester) Stop() {
 	d.stopped.Store(true)
 	d.Wait()
 }
 
-// Wait returns when no digest is being computed.
+// Wait blocks until no digest is being computed.
 func (d *Digester) Wait() { d.tasks.Wait() }
 
-// IsDue reports whether Start has to be called after the entry with this time. The
-// goroutine that applies entries calls IsDue for each entry.
+// IsDue reports whether to call Start after applying the entry with this timestamp. The goroutine that applies
+// entries must call it for each one.
 func (d *Digester) IsDue(entryTime time.Time) bool {
 	if !d.enabled.Load() {
 		return false
 	}
+
 	before := d.lastEntry
 	now := entryTime.UnixNano()
 	d.lastEntry = now
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return !d.busy && before/int64(d.interval) != now/int64(d.interval)
 }
 
-// Start computes a digest of the present state in the background.
+// Start computes a digest of the current state in the background.
 func (d *Digester) Start(s *state.Store) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.busy = true
 	snapshot := s.Snapshot()
 	index := s.View().Index()
@@ -109,7 +113,7 @@ func (d *Digester) compute(snapshot *state.Snapshot, index uint64) {
 	}
 }
 
-// intervalFor doubles an interval until a digest takes at most 1/timeDivisor of the interval.
+// intervalFor doubles interval until took is at most 1/timeDivisor of it.
 func intervalFor(interval, took time.Duration) time.Duration {
 	for interval < took*timeDivisor {
 		interval *= 2
@@ -117,7 +121,7 @@ func intervalFor(interval, took time.Duration) time.Duration {
 	return interval
 }
 
-// Latest returns the latest digests, the newest last.
+// Latest returns the most recent digests, oldest first.
 func (d *Digester) Latest() []Digest {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -139,19 +143,19 @@ func (w stoppableWriter) Write(p []byte) (int, error) {
 	return w.Writer.Write(p)
 }
 
-// Difference is an index with different states on the servers. The zero value means that all
-// states are equal.
+// Difference describes a log index at which the servers' states differ. The zero value means that they all agree.
 type Difference struct {
-	Index    uint64
-	Majority string   // sum on more than half of all servers; empty: there is none
-	Servers  []string // ids of the servers with a different sum; with a majority, their state is wrong
+	Index uint64
+	// Majority is the checksum that more than half of all servers share, or empty if there is none.
+	Majority string
+	// Servers lists the IDs of the servers with any other checksum. If there is a majority, their state is wrong.
+	Servers []string
 }
 
-// FindDifference compares the digests of servers by server id. servers is the number of all
-// servers in the cluster. Of several differences, FindDifference prefers a difference with a
-// majority, and then the newest.
+// FindDifference compares the servers' digests, which are keyed by server ID. servers is the total number of servers
+// in the cluster. If there are several differences, it prefers one with a majority, and then the newest.
 func FindDifference(digests map[string][]Digest, servers int) (found Difference) {
-	sums := map[uint64]map[string][]string{} // server ids by index and sum
+	sums := map[uint64]map[string][]string{} // server IDs, keyed by log index and then by checksum
 	for _, id := range slices.Sorted(maps.Keys(digests)) {
 		for _, d := range digests[id] {
 			if sums[d.Index] == nil {
