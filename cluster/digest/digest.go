@@ -107,9 +107,13 @@ func (d *Digester) compute(snapshot *state.Snapshot, index uint64) {
 
 	d.busy = false
 	d.interval = intervalFor(d.minInterval, took)
-	if err == nil {
-		d.digests = append(d.digests, Digest{index, hex.EncodeToString(sum.Sum(nil))})
-		d.digests = d.digests[max(0, len(d.digests)-maxDigests):]
+	if err != nil {
+		return
+	}
+
+	d.digests = append(d.digests, Digest{index, hex.EncodeToString(sum.Sum(nil))})
+	if extra := len(d.digests) - maxDigests; extra > 0 {
+		d.digests = d.digests[extra:]
 	}
 }
 
