@@ -18,32 +18,37 @@ import (
 	"berth/model"
 )
 
-// FileName is the name of the history in the data directory.
+// FileName is the name of the history file in the data directory.
 const FileName = "gpu-history"
 
 const (
 	// minGrowth is how many bytes may be appended to a small file before Save rewrites the file.
 	minGrowth = 1 << 20
-	// maxLine is more than the length of any record. A longer line is the result of damage.
+	// maxLine exceeds the length of any record, so a longer line must be corrupt.
 	maxLine = 1 << 20
 )
 
-// file has a line for each record: a checksum, a blank, and JSON. So damage costs only the damaged lines.
+// file is the history on disk. Each line is one record: a checksum, a space and JSON. Corruption therefore loses only
+// the lines that it touches.
 type file struct {
 	path string
 
-	mu   sync.Mutex
-	room int // bytes that may be appended; below 0, the next Save writes the whole file again
+	mu sync.Mutex
+	// room is how many more bytes may be appended. Once it's negative, the next Save rewrites the whole file.
+	room int
 }
 
-// Open reads the history in a data directory. Open never fails: unreadable parts are logged and skipped.
+// Open reads the history from a data directory. It never fails: unreadable parts are logged and skipped.
 func Open(dir string, log *slog.Logger) *Store {
 	s := New()
 	s.file = &file{path: filepath.Join(dir, FileName), room: -1}
-	leftovers, _ := filepath.Glob(s.file.path + ".new-*") // of a crash during a Save
+
+	// Clean up after a crash during Save. Errors are ignored, because the next start tries again.
+	leftovers, _ := filepath.Glob(s.file.path + ".new-*")
 	for _, path := range leftovers {
-		_ = os.Remove(path) // the next start tries again
+		_ = os.Remove(path)
 	}
+
 	damaged, err := readRecords(s.file.path, func(r record) { s.merge(r) })
 	if damaged > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("failed to read some GPU history; the timeline may have gaps", "file", s.file.path, "damaged_lines", damaged, "error", err)
@@ -51,6 +56,7 @@ func Open(dir string, log *slog.Logger) *Store {
 	return s
 }
 
+// readRecords calls add for each intact record in the file at path, and counts the damaged lines.
 func readRecords(path string, add func(record)) (damaged int, err error) {
 	f, err := os.Open(path) // #nosec G304 -- below the operator's data_dir
 	if err != nil {
@@ -92,8 +98,8 @@ func writeRecords(to io.Writer, records []record) (size int, err error) {
 	return size, w.Flush()
 }
 
-// Save appends the changes to the file. Save rewrites the whole file when the file has doubled, after a start, and after
-// an error. So the size of the file is bounded, and no line is appended to a half-written line.
+// Save appends the unsaved changes to the file. It rewrites the whole file instead after startup, after an error, and
+// once the file has doubled in size. That bounds the file's size, and never appends to a half-written line.
 func (s *Store) Save() (err error) {
 	f := s.file
 	f.mu.Lock()
@@ -112,7 +118,6 @@ func (s *Store) Save() (err error) {
 	} else if len(records) > 0 {
 		err = f.append(records)
 	}
-
 	if err != nil {
 		f.room = -1
 		return fmt.Errorf("save GPU history: %w", err)
@@ -128,12 +133,13 @@ func (f *file) replace(records []record) error {
 	})
 }
 
-// append doesn't wait for the disk: a power failure may cost the last lines.
+// append adds records to the file without syncing it, so a power failure may lose the last lines.
 func (f *file) append(records []record) error {
 	out, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		return err
 	}
+
 	size, err := writeRecords(out, records)
 	f.room -= size
 	return errors.Join(err, out.Close())

@@ -9,19 +9,22 @@ import (
 	"berth/state"
 )
 
-// A lane is the row of one GPU in the timeline, named by its node and an index. A replacement continues the lane of the
-// old GPU, and a MIG slice is on the lane of its parent GPU.
+// A lane is one GPU's row in the timeline, identified by its node and an index. A replacement GPU continues the old
+// GPU's lane, and a MIG slice shares its parent GPU's lane.
 
-// lanes has the GPUs of a node, without MIG slices, by the index of their lane.
+// lanes maps lane indexes to a node's GPUs. It doesn't include MIG slices.
 type lanes map[int]*gpu.Device
 
-// lanesOf gives each GPU the lane with its index. If a GPU is missing after a boot, the driver may give its index to
-// another GPU. The missing GPU then gets the first free lane. A worker may report any index, so a GPU with an index out
-// of range gets a free lane too.
+// lanesOf assigns each of a node's GPUs to a lane, normally the one that matches the GPU's index.
+//
+// Two kinds of GPU get the first free lane instead: one that went missing on a reboot and whose index the driver gave
+// to another GPU, and one whose index is out of range, since a worker can report anything.
 func lanesOf(view state.View, node string) lanes {
 	all := lanes{}
 	rest := []*gpu.Device{}
 	devices := slices.Collect(view.NodeDevices(node))
+
+	// GPUs that are present get their index before missing ones do.
 	for _, missing := range []bool{false, true} {
 		for _, d := range devices {
 			switch {
@@ -56,11 +59,12 @@ func (l lanes) indexOf(d *gpu.Device) (index int, ok bool) {
 	return 0, false
 }
 
-// portionOf returns the thousandths of its GPU that a MIG slice has, by memory.
+// portionOf returns a MIG slice's share of the memory of the GPU in lane index, in thousandths.
 func (l lanes) portionOf(slice *gpu.Device, index int) int {
 	return int(min(gpu.MilliPerDevice, gpu.MilliPerDevice*slice.MemoryMiB/max(1, l[index].MemoryMiB)))
 }
 
+// laneCache computes each node's lanes at most once for a view.
 type laneCache struct {
 	view   state.View
 	byNode map[string]lanes

@@ -8,8 +8,8 @@ import (
 	"berth/model/timeline"
 )
 
-// The load of a GPU on a UTC day is a list of cells: a cell for each minute, or for each quarter of an hour after the
-// whole day is older than fineRetention.
+// A GPU's load on a UTC day is stored as a list of cells, one per minute. Once the whole day is older than
+// fineRetention, it's downsampled to one cell per 15 minutes.
 const (
 	minutesPerDay = 24 * 60
 	coarseMinutes = 15
@@ -17,18 +17,19 @@ const (
 	fineRetention = 48 * time.Hour
 )
 
-// Load has the utilization of a GPU in consecutive minutes.
+// Load is a GPU's utilization over consecutive minutes.
 type Load struct {
 	Node     string    `json:"node"`
 	GPU      int       `json:"gpu"`
 	From     time.Time `json:"from"`
-	IsCoarse bool      `json:"thin,omitempty"` // each value is for a quarter of an hour
+	IsCoarse bool      `json:"thin,omitempty"` // each value covers 15 minutes instead of one
 	Percent  []byte    `json:"percent"`        // the mean, or timeline.UnknownLoad
-	Min      []byte    `json:"min,omitempty"`  // where missing, the mean
+	Min      []byte    `json:"min,omitempty"`  // defaults to the mean, as does Max
 	Max      []byte    `json:"max,omitempty"`
 }
 
-// cell is the utilization in a span of time, in percent. It keeps the extremes, because a mean hides a burst or a stall.
+// cell is the utilization over a span of time, in percent. It keeps the extremes too, because a mean hides bursts
+// and stalls.
 type cell struct{ mean, low, high byte }
 
 var unknownCell = cellOf(timeline.UnknownLoad)
@@ -76,13 +77,13 @@ func (l *Load) minutes() (cells []cell) {
 	return cells
 }
 
-// laneKey names a GPU by its index, so that a replaced GPU continues its row (lane) in the timeline.
+// laneKey identifies a GPU by its index, so that a replacement GPU continues the same timeline row (lane).
 type laneKey struct {
 	node string
 	gpu  int
 }
 
-// mergeLoad fills the unknown cells.
+// mergeLoad copies l into the cells that are still unknown, and reports whether it filled any.
 func (s *Store) mergeLoad(l *Load) (changed bool) {
 	minutes := l.minutes()
 	for from := l.From; len(minutes) > 0; from = (model.DayOf(from) + 1).Start() {
@@ -106,7 +107,8 @@ func (s *Store) mergeLoad(l *Load) (changed bool) {
 	return changed
 }
 
-// cellsOf returns the cells of a day. If the day has no cells yet, isCoarse selects the resolution.
+// cellsOf returns a lane's cells for a day. If there are none yet, it creates them, at 15-minute resolution if
+// coarse is set.
 func (s *Store) cellsOf(lane laneKey, day model.Day, isCoarse bool) []cell {
 	if s.loads[lane] == nil {
 		s.loads[lane] = map[model.Day][]cell{}
@@ -121,7 +123,7 @@ func (s *Store) cellsOf(lane laneKey, day model.Day, isCoarse bool) []cell {
 	return s.loads[lane][day]
 }
 
-// downsample returns a cell for each quarter of an hour. first is the minute of the day that the first value is for.
+// downsample combines one-minute cells into 15-minute cells. first is the minute of the day that minutes[0] covers.
 func downsample(minutes []cell, first int) []cell {
 	offset := first % coarseMinutes
 	summaries := make([]summary, (offset+len(minutes)+coarseMinutes-1)/coarseMinutes)
@@ -148,9 +150,9 @@ func (s *Store) pruneLoads(now time.Time) {
 	}
 }
 
-// loadOf returns the load of a lane in each step of a window, without unknown steps at the end.
+// loadOf returns a lane's load for each step of w, leaving out any unknown steps at the end.
 func (s *Store) loadOf(lane laneKey, w *window) []cell {
-	// All times are minutes since 1970. A cell counts for a step with the minutes that both have in common.
+	// All times here are in minutes since the Unix epoch.
 	first := w.from.Unix() / 60
 	step := w.stepSeconds / 60
 	end := (earlier(w.to, w.now).Unix() + 59) / 60
@@ -174,7 +176,7 @@ func (s *Store) loadOf(lane laneKey, w *window) []cell {
 	return toCells(summaries)
 }
 
-// summary combines known cells into one: their weighted mean, and their extremes.
+// summary accumulates the weighted mean and the extremes of cells. It ignores unknown cells.
 type summary struct {
 	sum, weight int64
 	low, high   byte
@@ -184,6 +186,7 @@ func (s *summary) add(c cell, weight int64) {
 	if c == unknownCell {
 		return
 	}
+
 	if s.weight == 0 {
 		s.low = c.low
 	}

@@ -10,7 +10,7 @@ import (
 	"berth/state"
 )
 
-// Observe records the runs and the outages in a view of the state. Only a view newer than all earlier views has an effect.
+// Observe records the runs and outages in a view of the state. It ignores a view that's no newer than the last one.
 func (s *Store) Observe(view state.View, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,12 +41,14 @@ func (s *Store) Observe(view state.View, now time.Time) {
 
 	s.endForgottenRuns(view, now)
 	s.observeOutages(view, lanes, now)
+
 	s.observed = view
 	s.observedAt = epoch
 }
 
-// endForgottenRuns ends the runs that the state doesn't have any more: after a restore of an older backup, or after this
-// server was off or cut off for longer than the state keeps an ended run. The end is a guess.
+// endForgottenRuns marks active runs as lost if they're no longer active in the state. That happens when an older
+// backup is restored, or when this server was down or partitioned for longer than the state keeps finished runs.
+// The end time is a guess.
 func (s *Store) endForgottenRuns(view state.View, now time.Time) {
 	for id, r := range s.runs {
 		if !r.Until.IsZero() {
@@ -61,7 +63,7 @@ func (s *Store) endForgottenRuns(view state.View, now time.Time) {
 	}
 }
 
-// describeRun converts a run of the state for the history, which names GPUs by their rows (lanes) in the timeline.
+// describeRun converts a run from the state to its history form, which identifies GPUs by timeline row (lane).
 func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 	r := &Run{
 		Node: run.Node,
@@ -92,8 +94,9 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 		r.GPUs = append(r.GPUs, index)
 		r.GPUType = lanes[index].Type
 		r.Slice = d.Profile
-		r.FractionMilli = held.Milli % gpu.MilliPerDevice // 0: the whole GPU
-		if d.Parent != "" {                               // a MIG slice
+		r.FractionMilli = held.Milli % gpu.MilliPerDevice // a whole GPU is stored as 0
+		if d.Parent != "" {
+			// The run holds a MIG slice, or part of one, which is itself only part of the GPU.
 			r.FractionMilli = max(1, lanes.portionOf(d, index)*held.Milli/gpu.MilliPerDevice)
 		}
 	}
@@ -104,6 +107,7 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 	return r
 }
 
+// addNames fills in the display names that the state still knows.
 func (r *Run) addNames(view state.View, run *model.Run) {
 	if inst := state.InstanceOrTask(view, run.Instance); inst != nil {
 		r.Name = inst.Name
@@ -121,7 +125,6 @@ func (r *Run) addNames(view state.View, run *model.Run) {
 	if w := view.Workspace(run.Workspace); w != nil {
 		r.WorkspaceSlug = w.Slug
 	}
-
 	if n := view.Node(run.Node); n != nil {
 		r.NodeName = n.Name
 	}

@@ -14,10 +14,10 @@ import (
 	"berth/state/billing"
 )
 
-// An outage is a time in which a host or a GPU takes no runs. The state has only the present condition, so the Store
-// compares each view with the outages that go on (Store.current). GPUs are named by their row (lane) in the timeline.
+// An outage is a period in which a node or a GPU accepts no runs. The state only knows the current condition, so the
+// Store compares each view with the ongoing outages in Store.current. GPUs are identified by timeline row (lane).
 
-// observeOutages begins the outages that the view shows, and ends all other outages.
+// observeOutages starts or updates the outages that the view shows, and ends all the others.
 func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) {
 	// The first loop removes the outages that go on, so the ended outages remain.
 	over := maps.Clone(s.current)
@@ -38,20 +38,20 @@ func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) 
 		} else if d != nil && o.Kind == timeline.Broken && d.Since.After(o.From) {
 			end = d.Since
 		}
+
 		o.Until = later(o.From, earlier(end, now)).UTC()
 		s.add(record{Outage: &o})
 	}
 }
 
-// outagesOf returns the present outages of a node. An outage of the whole node replaces the outages of its GPUs that
-// have the same kind.
+// outagesOf returns a node's current outages. An outage of the whole node hides GPU outages of the same kind.
 func outagesOf(view state.View, n *model.Node, lanes lanes) (all []Outage) {
 	add := func(o timeline.Outage, indexes ...int) {
 		outage := Outage{Outage: o, Node: n.ID}
 		outage.GPUs = indexes
 		outage.From = o.From.UTC()
 		for _, index := range indexes {
-			price, _ := billing.FindGPUPrice(view, lanes[index])
+			price, _ := billing.FindGPUPrice(view, lanes[index]) // a GPU without a price adds nothing
 			outage.Rate += price
 		}
 		all = append(all, outage)
@@ -71,7 +71,7 @@ func outagesOf(view state.View, n *model.Node, lanes lanes) (all []Outage) {
 	return all
 }
 
-// outageOfNode returns an outage without a kind if the node takes runs.
+// outageOfNode returns the node's current outage. Its Kind is empty if the node accepts runs.
 func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 	switch {
 	case !n.Reachable:
@@ -88,8 +88,8 @@ func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 			Cause:  shortCause(n.Text, "node not ready"),
 			Advice: n.Message,
 		}
-	// berth itself has closed the node because runs fail there, so this isn't maintenance.
 	case n.CordonReason != "":
+		// berth cordoned the node itself because runs keep failing there, so this isn't maintenance.
 		return timeline.Outage{Kind: timeline.Down, From: view.At(), Cause: gpu.RunsFailCause, Advice: n.CordonReason}
 	case n.NoRuns:
 		return timeline.Outage{
@@ -109,7 +109,7 @@ func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 	return timeline.Outage{}
 }
 
-// outageOfGPU returns an outage without a kind if the GPU, or its MIG slices, take runs.
+// outageOfGPU returns the GPU's current outage. Its Kind is empty if the GPU or its MIG slices accept runs.
 func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	problem := d.Problem()
 	// A test of the GPU is a normal wait. A GPU in MIG mode is "unusable" as a whole, but its slices take runs.
@@ -143,10 +143,10 @@ func isSliced(view state.View, d *gpu.Device) bool {
 	return false
 }
 
-// maxCause is the length in bytes of the longest cause.
+// maxCause is the maximum length of an outage's cause, in bytes.
 const maxCause = 100
 
-// shortCause returns the cause of a message, or fallback if the cause is empty or exceeds maxCause.
+// shortCause returns the brief form of text, or fallback if that's empty or longer than maxCause.
 func shortCause(text message.Text, fallback string) string {
 	if cause := text.Brief(); cause != "" && len(cause) <= maxCause {
 		return cause

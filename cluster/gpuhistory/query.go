@@ -14,15 +14,15 @@ import (
 	"berth/state/billing"
 )
 
-// The timeline shows who had which GPU when. It has a row, called a lane, for each GPU of each host, with the runs,
-// outages and reservations of the GPU, and with its load in each step of time.
+// The timeline shows who used which GPU and when. Each GPU gets a row, called a lane, with its runs, outages and
+// reservations, and its load in each time step.
 
-// Bounds of an answer.
+// Defaults and limits for a timeline.
 const (
 	defaultPeriod = 24 * time.Hour
 	defaultSteps  = 200
 	maxSteps      = 1500
-	maxLoadCells  = 1 << 20 // of all lanes together
+	maxLoadCells  = 1 << 20 // across all lanes
 	maxRuns       = 10_000
 	maxIdleSpans  = 10_000
 )
@@ -30,17 +30,17 @@ const (
 // Reader says what the caller of a query may see.
 type Reader struct {
 	CanSee func(workspaceID string) bool
-	// LatestEnd returns the latest end of an active run; zero: unknown.
+	// LatestEnd returns the time by which an active run will have ended, or the zero time if that's unknown.
 	LatestEnd func(*model.Run) time.Time
 }
 
-// window is the period of an answer.
+// window is the period that a timeline covers.
 type window struct {
 	from, to, now time.Time
 	stepSeconds   int64
 }
 
-// newWindow applies the defaults and the bounds. The arithmetic uses seconds, because a time.Duration ends at 292 years.
+// newWindow returns the window for q, with defaults and limits applied. lanes is the number of lanes to show.
 func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	to, toErr := model.StoredTime("to", cmp.Or(q.To, now))
 	from, fromErr := model.StoredTime("from", cmp.Or(q.From, to.Add(-defaultPeriod)))
@@ -55,6 +55,7 @@ func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 		return nil, model.InvalidField("to", "must be after 1970 (got %s)", words.Time(to))
 	}
 
+	// Work in seconds, because a time.Duration overflows at 292 years.
 	first := max(0, from.Unix())
 	seconds := to.Unix() - first
 	steps := int64(max(1, min(maxSteps, maxLoadCells/max(1, lanes))))
@@ -63,12 +64,12 @@ func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	return &window{from: time.Unix(first-first%step, 0).UTC(), to: to, now: now.UTC(), stepSeconds: step}, nil
 }
 
-// overlaps reports whether a span has a time in the window. A span without an end goes on forever.
+// overlaps reports whether a span overlaps the window. A span whose until is zero never ends.
 func (w *window) overlaps(from, until time.Time) bool {
 	return from.Before(w.to) && (until.IsZero() || until.After(w.from))
 }
 
-// query builds one answer.
+// query builds one timeline.
 type query struct {
 	timeline.Query
 	Reader
@@ -76,12 +77,14 @@ type query struct {
 	store *Store
 	view  state.View
 	lanes laneCache
-	hosts map[string]*timeline.NodeLanes // by id
+	hosts map[string]*timeline.NodeLanes // keyed by node ID
 }
 
-// Timeline answers a query from memory. q.Node and q.Instance are ids. The error for a bad period has CodeInvalid.
+// Timeline answers a query from memory. q.Node and q.Instance must be IDs. An invalid period is an error with
+// CodeInvalid.
 func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reader Reader) (*timeline.Timeline, error) {
 	s.Observe(view, now)
+
 	b := &query{
 		Query:  q,
 		Reader: reader,
@@ -127,8 +130,8 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 	return answer, nil
 }
 
-// addLanes adds a host and its missing lanes to the answer. name and gpuType are shown if the state doesn't have the node
-// or the GPU any more.
+// addLanes adds a node and the given lanes to the timeline, unless they're already there. name and gpuType are
+// fallbacks for a node or GPU that's no longer in the state.
 func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.NodeLanes {
 	h := b.hosts[node]
 	if h == nil {
@@ -152,7 +155,7 @@ func findLane(h *timeline.NodeLanes, index int) (at int, found bool) {
 	return slices.BinarySearchFunc(h.Lanes, index, func(l timeline.Lane, index int) int { return cmp.Compare(l.Index, index) })
 }
 
-// onLanes returns the indexes for which the host has a lane in the answer. h may be nil.
+// onLanes returns those of indexes that are among the node's lanes in the timeline. h may be nil.
 func onLanes(h *timeline.NodeLanes, indexes []int) (shown []int) {
 	if h == nil {
 		return nil
@@ -165,6 +168,7 @@ func onLanes(h *timeline.NodeLanes, indexes []int) (shown []int) {
 	return shown
 }
 
+// completeLanes fills in the load of each of a node's lanes, and the current details of their GPUs.
 func (b *query) completeLanes(h *timeline.NodeLanes) {
 	latest, n := b.store.samples[h.ID], b.view.Node(h.ID)
 	for i := range h.Lanes {
@@ -216,7 +220,6 @@ func (b *query) addReservations() {
 				From:  r.From,
 				Until: r.Until,
 			}
-
 			if b.CanSee(r.Workspace) {
 				shown.User = r.User
 				shown.Workspace = r.Workspace

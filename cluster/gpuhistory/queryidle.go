@@ -10,10 +10,11 @@ import (
 	"berth/model/timeline"
 )
 
-// An idle span is a time in which a run has paid for GPUs without using them. The spans come from this server's
-// samples, while the run's total idle cost comes from the ledger. Costs are in micro-USD; a zero Until means until now.
+// An idle span is a period in which a run paid for GPUs without using them. The spans come from this server's
+// samples, while the run's total idle cost comes from the ledger. Costs are in micro-USD, and a span with a zero Until
+// is still going on.
 
-// withIdleSpans returns a copy of a run with its present cost, and with the priced idle spans in the window.
+// withIdleSpans returns a copy of a run with its current cost and the priced idle spans that overlap the window.
 func (b *query) withIdleSpans(stored *Run) *Run {
 	r := *stored
 	r.Idle = b.idleSpansOf(stored)
@@ -36,7 +37,7 @@ func (b *query) withIdleSpans(stored *Run) *Run {
 	return &r
 }
 
-// idleSpansOf returns all idle spans of a run. GPUs that were idle at the same time have one span.
+// idleSpansOf returns all of a run's idle spans. GPUs that were idle at the same time share a span.
 func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 	latest := b.store.samples[r.Node]
 	end := cmp.Or(r.Until, b.now)
@@ -48,7 +49,6 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 			until = b.now
 			shown = time.Time{}
 		}
-
 		if !until.After(idle.From) {
 			continue
 		}
@@ -63,23 +63,25 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 		slices.Sort(span.GPUs)
 		span.Rate += rate
 
-		// As in the ledger, the first minute (ShortestIdleTime) counts as a normal pause, and not as idle cost.
+		// As in the ledger, the first minute (ShortestIdleTime) counts as a normal pause rather than idle cost.
 		span.Cost += model.Cost(rate, (until.Sub(idle.From) - gpu.ShortestIdleTime).Milliseconds())
 	}
 	return spans
 }
 
-// isSameTime reports whether two times can belong to one measurement.
+// isSameTime reports whether two times are close enough to come from the same sample.
 func isSameTime(a, b time.Time) bool { return a.Sub(b).Abs() < sampleInterval }
 
-// spreadDifference spreads a difference between the ledger and the sum of the spans over the spans. The node counts idle time
-// more exactly than a server can sample the time. A difference beyond the tolerance has another cause, such as a gap in
-// the history, and stays.
+// spreadDifference adds difference to the spans' costs in equal parts, so that they add up to the ledger's figure. The
+// two differ because a node measures idle time more precisely than a server can sample it. A difference beyond the
+// tolerance has some other cause, such as a gap in the history, and is left alone.
 func spreadDifference(spans []timeline.IdleSpan, difference, tolerance int64) {
 	if max(difference, -difference) > tolerance {
 		return
 	}
-	for range 2 { // the second pass spreads the rest, because no span may cost less than 0
+
+	// No span's cost may drop below zero, so a second pass spreads whatever the first one couldn't.
+	for range 2 {
 		for i := range spans {
 			part := max(-spans[i].Cost, difference/int64(len(spans)-i))
 			spans[i].Cost += part

@@ -8,13 +8,13 @@ import (
 	"berth/model/timeline"
 )
 
-// The timeline draws each run as a bar on the rows (lanes) of its GPUs. To bound the size of an answer, runs below its
-// resolution (a step) are joined, and only the longest runs and idle spans are kept.
+// The timeline draws each run as a bar on the rows (lanes) of its GPUs. To limit the size of a response, runs shorter
+// than one time step are merged, and only the longest runs and idle spans are kept.
 
-// namelessRun is the name of a run whose instance was deleted before any server has recorded the run.
+// namelessRun is shown for a run whose instance was deleted before any server recorded its name.
 const namelessRun = "deleted instance"
 
-// addRuns adds the runs in the window, and returns the number of runs that exceed maxRuns.
+// addRuns adds the runs in the window, and returns how many it left out to stay within maxRuns.
 func (b *query) addRuns() (omitted int) {
 	var selected []*Run
 	for _, r := range b.store.runs {
@@ -62,13 +62,13 @@ func limitIdleSpans(runs []*Run) {
 	}
 }
 
-// closePeriod gives a period without an end the length Retention, so that keepLongest prefers it.
+// closePeriod treats a period with no end as lasting for Retention, so that keepLongest prefers it.
 func closePeriod(from, until time.Time) (start, end time.Time) {
 	return from, cmp.Or(until, from.Add(Retention))
 }
 
-// joinShortRuns returns copies of the runs with their idle spans. Consecutive runs of one owner on the same GPUs become
-// one run if each run and each gap is shorter than a step.
+// joinShortRuns returns copies of the runs with their idle spans. It merges one owner's consecutive runs on the same
+// GPUs if each run, and each gap between them, is shorter than a step.
 func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 	isShort := func(from, until time.Time) bool { return !until.IsZero() && until.Unix()-from.Unix() < b.stepSeconds }
 	open := map[laneKey]*Run{} // the latest short run, by its first lane
@@ -93,7 +93,7 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 	return joined
 }
 
-// isSameWork reports whether two runs are so similar that the timeline can draw them as one bar.
+// isSameWork reports whether two runs are similar enough to draw as one bar.
 func isSameWork(a, b *Run) bool {
 	if a.Array == "" && a.Name != b.Name { // only an array's tasks may differ in name
 		return false
@@ -104,9 +104,10 @@ func isSameWork(a, b *Run) bool {
 	return hasSameOwner && hasSameArray && hasSameGPUs
 }
 
+// join merges next into r.
 func (r *Run) join(next *Run) {
-	r.Count = max(1, r.Count) + 1
-	r.Run = "" // several runs have no id
+	r.Count = max(1, r.Count) + 1 // Count is zero until the first merge
+	r.Run = ""                    // a merged run has no ID
 	r.Until = later(r.Until, next.Until)
 	r.Phase = next.Phase
 	r.Cost += next.Cost
@@ -118,7 +119,7 @@ func (r *Run) join(next *Run) {
 	}
 }
 
-// redact removes the fields that the reader may not see, and the ids of deleted instances.
+// redact removes the fields that the reader isn't allowed to see, and the IDs of deleted instances.
 func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
 	if r.Workspace == "" || !b.CanSee(r.Workspace) {
 		for i := range r.Idle {

@@ -13,11 +13,10 @@ import (
 	"berth/state"
 )
 
-// Intervals of the recorder.
 const (
-	observePause   = time.Second // between two reads of a state that keeps changing
+	observePause   = time.Second // minimum time between reads of a state that keeps changing
 	pruneInterval  = 10 * time.Minute
-	backupInterval = 15 * time.Minute
+	backupInterval = 15 * time.Minute // how often to copy history from each other server
 	copyTimeout    = 5 * time.Minute
 )
 
@@ -30,17 +29,17 @@ type Cluster interface {
 	GPUHistoryOf(ctx context.Context, server string, day model.Day) (json.RawMessage, error)
 }
 
-// Recorder fills the Store of a server. All fields are required, and the Store needs a file.
+// Recorder fills a server's Store. All fields are required, and the Store must come from Open.
 type Recorder struct {
 	Store   *Store
 	Cluster Cluster
-	NodeID  string // of this server
+	NodeID  string // this server's node ID
 	Now     func() time.Time
 	Log     *slog.Logger
 }
 
-// Run records until ctx ends, and then saves the history. Run always returns nil, because no failure of the history is
-// a reason to end the daemon.
+// Run records until ctx is done, and then saves the history. It always returns nil, because a problem with the
+// history is never a reason to stop the daemon.
 func (r *Recorder) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() { r.observeState(ctx) })
@@ -49,6 +48,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 	loops.Go(func() { r.saveRegularly(ctx) })
 	loops.Wait()
 
+	// Include the last, incomplete minute in the final save.
 	r.Store.mu.Lock()
 	for node, last := range r.Store.samples {
 		r.Store.closeMinute(node, last)
@@ -61,7 +61,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 	return nil
 }
 
-// repeat calls step at once and after each pause, until ctx ends.
+// repeat calls step immediately and then after every pause, until ctx is done.
 func repeat(ctx context.Context, pause time.Duration, step func()) {
 	for ctx.Err() == nil {
 		step()
@@ -73,15 +73,18 @@ func (r *Recorder) observeState(ctx context.Context) {
 	repeat(ctx, observePause, func() {
 		view := r.Cluster.View()
 		r.Store.Observe(view, r.Now())
-		_ = view.Wait(ctx, state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices) // fails only when ctx ends
+
+		// Wait fails only when ctx is done, which also stops repeat.
+		_ = view.Wait(ctx, state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices)
 		r.Store.Observe(r.Cluster.View(), r.Now())
 	})
 }
 
-// measureNodes asks all nodes for their samples. A node that hangs delays no other node.
+// measureNodes polls the nodes with GPUs for samples. It polls concurrently, so a hung node doesn't delay the others.
 func (r *Recorder) measureNodes(ctx context.Context) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
+
 	repeat(ctx, sampleInterval, func() {
 		view := r.Cluster.View()
 		for n := range view.Nodes() {
@@ -96,17 +99,18 @@ func (r *Recorder) measureNodes(ctx context.Context) {
 func (r *Recorder) measure(ctx context.Context, node string) {
 	ctx, cancel := context.WithTimeout(ctx, sampleInterval)
 	defer cancel()
+
 	agent, err := r.Cluster.Node(node)
 	if err != nil {
-		return // the load stays unknown
+		return
 	}
 	if samples, err := agent.Samples(ctx); err == nil {
 		r.Store.AddSamples(r.Cluster.View(), node, samples, r.Now())
 	}
 }
 
-// saveRegularly saves the changes. After an error, the next attempt waits until the next pruning, because each attempt
-// writes the whole file.
+// saveRegularly saves changes and prunes old history. After a failed save, it waits until the next pruning to try
+// again, because each retry rewrites the whole file.
 func (r *Recorder) saveRegularly(ctx context.Context) {
 	var prunedAt time.Time
 	var err error
@@ -128,10 +132,10 @@ func (r *Recorder) saveRegularly(ctx context.Context) {
 	})
 }
 
-// copyFromServers fills the gaps from the times in which this server was off, cut off, or not yet a member. After a start,
-// all days are copied from each other server; later only the days since the previous copy.
+// copyFromServers fills the gaps left while this server was down, partitioned, or not yet a member. At startup it
+// copies every day from each other server, and after that only the days since the previous copy.
 func (r *Recorder) copyFromServers(ctx context.Context) {
-	copied := map[string]time.Time{} // by server
+	copied := map[string]time.Time{} // time of the last copy, keyed by node ID
 	repeat(ctx, sampleInterval, func() {
 		for n := range r.Cluster.View().Nodes() {
 			now := r.Now()
@@ -147,6 +151,7 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 	})
 }
 
+// backupDays copies a server's history for the days between from and until, newest first.
 func (r *Recorder) backupDays(ctx context.Context, server string, from, until time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
@@ -156,6 +161,7 @@ func (r *Recorder) backupDays(ctx context.Context, server string, from, until ti
 		if err != nil {
 			return err
 		}
+
 		var records []record
 		if err := json.Unmarshal(text, &records); err != nil {
 			return fmt.Errorf("read history for %s: %w", day, err)
@@ -165,7 +171,7 @@ func (r *Recorder) backupDays(ctx context.Context, server string, from, until ti
 	return nil
 }
 
-// Export returns, for another server, the load of a day and everything that has ended on that day.
+// Export returns a day's history for another server to copy: its load, and everything that ended on that day.
 func (s *Store) Export(day model.Day) (json.RawMessage, error) {
 	s.mu.RLock()
 	records := s.records(func(d model.Day) bool { return d == day })

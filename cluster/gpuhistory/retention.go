@@ -7,22 +7,22 @@ import (
 	"time"
 )
 
-// limits are the largest numbers of periods (ended runs, idle times, outages) in a Store. Beyond a limit, the shortest
-// periods are deleted: a timeline hardly shows them, and a flood of short runs can't push out the long runs of other
-// users.
+// limits caps how many finished runs, idle spans and outages a Store keeps. Beyond a limit, the shortest are deleted
+// first: they barely show on a timeline, and that way a flood of short runs can't push out other users' long ones.
 type limits struct{ runs, idle, outages int }
 
 var defaultLimits = limits{runs: 100_000, idle: 100_000, outages: 10_000}
 
-// prune deletes the items that are older than Retention or exceed the limits, and lowers the resolution of old
-// measurements of GPU load.
+// prune deletes whatever is older than Retention or exceeds the limits, and downsamples old GPU load.
 func (s *Store) prune(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.pruneLoads(now)
 	maps.DeleteFunc(s.samples, func(_ string, x *sample) bool { return !x.isFresh(now) })
 	oldest := now.Add(-Retention)
 
+	// Take out the finished runs, and put back those to keep. Active runs always stay.
 	var ended []*Run
 	for id, r := range s.runs {
 		if !r.Until.IsZero() {

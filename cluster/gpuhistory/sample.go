@@ -9,22 +9,22 @@ import (
 	"berth/state"
 )
 
-// A lane is the row of one GPU in the timeline, named by its node and an index. The samples of a minute are combined
-// into one value of the lane's load, a cell.
+// A lane is one GPU's row in the timeline, identified by its node and an index. Each minute's samples are combined
+// into a single load value for the lane, called a cell.
 
-// sampleInterval is the time between two measurements of a node.
+// sampleInterval is how often each node is sampled.
 const sampleInterval = 10 * time.Second
 
-// maxClockError is the largest difference between the time of a sample and the server's clock at which the times of the
-// reading are used unchanged.
+// maxClockError is how far a sample's timestamp may be from the server's clock. Beyond that, the sample's times are
+// shifted to the server's clock.
 const maxClockError = 3 * sampleInterval
 
 // sample is the latest measurement of a node.
 type sample struct {
 	at      time.Time
-	percent map[int]byte     // by lane
-	minute  map[int]*summary // of all measurements in the minute of at, by lane
-	isIdle  map[runLane]bool // GPUs that are idle now
+	percent map[int]byte     // utilization, keyed by lane
+	minute  map[int]*summary // all samples so far in the current minute, keyed by lane
+	isIdle  map[runLane]bool // the GPUs that are idle now
 }
 
 type runLane struct {
@@ -32,16 +32,17 @@ type runLane struct {
 	gpu int
 }
 
-// isFresh reports whether the sample describes the present. x may be nil.
+// isFresh reports whether the sample is recent enough to count as current. x may be nil.
 func (x *sample) isFresh(now time.Time) bool { return x != nil && now.Sub(x.at) < 4*sampleInterval }
 
-// AddSamples records the load and the idle times that a node has measured. Samples of other nodes' GPUs are ignored.
+// AddSamples records the load and idle time that a node measured. It ignores samples for other nodes' GPUs.
 func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, now time.Time) {
-	s.Observe(view, now) // record new runs first: the idle spans below refer to them
+	s.Observe(view, now) // record new runs first, because the idle spans below refer to them
+
 	lanes := lanesOf(view, node)
 	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*summary{}, isIdle: map[runLane]bool{}}
-	whole := map[int]float64{}
-	sliced := map[int]float64{}
+	whole := map[int]float64{}  // utilization reported for each whole GPU, keyed by lane
+	sliced := map[int]float64{} // utilization added up from each GPU's MIG slices, keyed by lane
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +99,7 @@ func (s *Store) addSample(node string, next *sample) {
 	}
 }
 
-// closeMinute keeps the load of the minute of a sample for the next Save.
+// closeMinute queues the load for the minute of a node's last sample, so that the next Save writes it.
 func (s *Store) closeMinute(node string, x *sample) {
 	for index, m := range x.minute {
 		if s.file != nil {
@@ -107,8 +108,8 @@ func (s *Store) closeMinute(node string, x *sample) {
 	}
 }
 
-// idleSpansOf returns a span, without the lane, for each run that pays for an idle device. As in billing, a sample
-// counts until the next sample, and a run with a broken GPU isn't idle.
+// idleSpansOf returns an idle span for each run that's paying for d, if d is idle. The caller fills in the lane. As in
+// billing, a sample counts until the next one, and a run with a broken GPU is never idle.
 func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Sample, now time.Time) (spans []Idle) {
 	if !r.IsIdle(r.At) {
 		return nil
@@ -128,7 +129,7 @@ func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Sample, now time.Time) (
 		from := later(at.Add(-r.At.Sub(r.IdleSince)), run.Times.Assigned)
 		for _, held := range run.Devices {
 			if other := view.Device(held.UUID); other != nil {
-				from = later(from, other.Since) // the end of a fault
+				from = later(from, other.Since)
 			}
 		}
 

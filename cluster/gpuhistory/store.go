@@ -16,19 +16,19 @@ import (
 	"berth/state"
 )
 
-// Retention is the age at which items of the history are deleted.
+// Retention is how long history is kept.
 const Retention = 35 * 24 * time.Hour
 
-// Run is a run with GPUs. The fields of LaneRun that depend on the query or on the caller are empty.
+// Run is a run that used GPUs. The LaneRun fields that depend on the query or the caller are left empty.
 type Run struct {
 	timeline.LaneRun
 	Node     string `json:"node"`
-	NodeName string `json:"node_name,omitempty"` // for the time after the removal of the node
+	NodeName string `json:"node_name,omitempty"` // shown once the node has been removed
 	GPUType  string `json:"gpu_type,omitempty"`
 }
 
-// Idle is a time in which a run didn't use one of its GPUs. Until is never zero: the recorder extends the span with
-// each measurement.
+// Idle is a period in which a run didn't use one of its GPUs. Until is never zero: the recorder extends the span with
+// each sample.
 type Idle struct {
 	Run   string    `json:"run"`
 	GPU   int       `json:"gpu"`
@@ -40,14 +40,14 @@ type Idle struct {
 type Outage struct {
 	timeline.Outage
 	Node string `json:"node"`
-	Rate int64  `json:"rate,omitempty"` // price of all GPUs of the outage, in micro-USD an hour
+	Rate int64  `json:"rate,omitempty"` // combined price of the affected GPUs, in micro-USD per hour
 }
 
-// outageKey is the same for outages that can't overlap.
+// outageKey identifies a series of outages that can't overlap each other.
 type outageKey struct {
 	node string
 	kind timeline.OutageKind
-	gpu  int // -1: all GPUs of the node
+	gpu  int // a lane index, or allGPUs
 }
 
 func (o *Outage) key() outageKey {
@@ -65,22 +65,22 @@ type record struct {
 	Load   *Load   `json:"load,omitempty"`
 }
 
-// Store has the history. All methods are safe for concurrent use, and only Save waits for the disk. Adding the same
-// item twice changes nothing.
+// Store holds the history. All methods are safe for concurrent use, and only Save waits for the disk. Adding the same
+// item twice has no effect.
 type Store struct {
 	limits limits
-	file   *file // nil: the history is only in memory
+	file   *file // nil if the history is kept only in memory
 
 	mu         sync.RWMutex
-	runs       map[string]*Run                  // by id; the values never change
-	idle       map[string][]Idle                // by run, in order of start
-	outages    map[outageKey][]Outage           // ended outages
-	current    map[outageKey]Outage             // outages that go on
-	loads      map[laneKey]map[model.Day][]cell // see Load
-	samples    map[string]*sample               // latest measurement, by node
+	runs       map[string]*Run                  // keyed by run ID; a stored Run is never modified
+	idle       map[string][]Idle                // keyed by run ID and sorted by start time
+	outages    map[outageKey][]Outage           // outages that have ended
+	current    map[outageKey]Outage             // ongoing outages
+	loads      map[laneKey]map[model.Day][]cell // each GPU's utilization, day by day
+	samples    map[string]*sample               // the latest sample, keyed by node ID
 	observed   state.View                       // the latest view that Observe has read
-	observedAt gpu.Epoch                        // of observed
-	unsaved    []record                         // changes that the file doesn't have yet
+	observedAt gpu.Epoch                        // the epoch of that view
+	unsaved    []record                         // changes not yet written to the file
 }
 
 // New returns an empty Store without a file.
@@ -96,7 +96,7 @@ func New() *Store {
 	}
 }
 
-// AddRun adds or replaces a run. Observe adds the runs of the state by itself.
+// AddRun adds or replaces a run. Runs in the state don't need it, because Observe adds those.
 func (s *Store) AddRun(r Run) { s.addAll(record{Run: &r}) }
 
 // AddIdle adds idle time to a run.
@@ -116,14 +116,15 @@ func (s *Store) addAll(records ...record) {
 	}
 }
 
-// add merges a record into the history, and keeps a change for the next Save. The caller holds s.mu.
+// add merges a record into the history and, if that changed anything, queues it for the next Save. The caller must
+// hold s.mu.
 func (s *Store) add(r record) {
 	if s.merge(r) && s.file != nil {
 		s.unsaved = append(s.unsaved, r)
 	}
 }
 
-// merge reports whether the record has changed the history.
+// merge applies a record to the history, and reports whether that changed anything.
 func (s *Store) merge(r record) bool {
 	switch {
 	case r.Run != nil:
@@ -138,12 +139,13 @@ func (s *Store) merge(r record) bool {
 	return false
 }
 
-// mergeRun stores a run. The state forgets the name of a deleted instance and the GPU of a destroyed MIG slice, so these
-// fields come from the earlier version of the run.
+// mergeRun stores a run. The state forgets a deleted instance's name and a destroyed MIG slice's GPU, so those fields
+// are carried over from the stored version of the run.
 func (s *Store) mergeRun(r *Run) bool {
 	old := s.runs[r.Run]
 	if old != nil {
-		if r.Phase == model.PhaseLost && !old.Until.IsZero() && r.Until.After(old.Until) { // another server has guessed the end
+		// The end of a lost run may be another server's guess, so an earlier end that's already stored wins.
+		if r.Phase == model.PhaseLost && !old.Until.IsZero() && r.Until.After(old.Until) {
 			return false
 		}
 
@@ -169,17 +171,17 @@ func (s *Store) mergeRun(r *Run) bool {
 	return true
 }
 
-// mergeIdle joins a span with the spans of the same run and GPU that the span overlaps.
+// mergeIdle stores a span, merging it with any overlapping spans for the same run and GPU.
 func (s *Store) mergeIdle(span Idle) bool {
 	spans := s.idle[span.Run]
 	covered := slices.ContainsFunc(spans, func(old Idle) bool {
 		return old.GPU == span.GPU && !old.From.After(span.From) && !old.Until.Before(span.Until)
 	})
-
 	if covered || !span.Until.After(span.From) {
 		return false
 	}
 
+	// Remove the spans that overlap, and widen the new span to cover them.
 	spans = slices.DeleteFunc(spans, func(old Idle) bool {
 		if old.GPU != span.GPU || !old.From.Before(span.Until) || !span.From.Before(old.Until) {
 			return false
@@ -193,11 +195,11 @@ func (s *Store) mergeIdle(span Idle) bool {
 	return true
 }
 
-// shortestDowntime is the shortest time for which a host is remembered as down. A restart of berthd takes less.
+// shortestDowntime is how long a node must be down for the outage to be kept. Restarting berthd takes less.
 const shortestDowntime = time.Minute
 
-// mergeOutage stores an outage. Of two ended outages that overlap, the earlier start and the earlier end are right,
-// because a server that was off notices both too late.
+// mergeOutage stores an outage. If two finished outages overlap, the earlier start and the earlier end win, because a
+// server that was down notices both too late.
 func (s *Store) mergeOutage(o Outage) bool {
 	key := o.key()
 	current, hasCurrent := s.current[key]
@@ -226,8 +228,8 @@ func (s *Store) mergeOutage(o Outage) bool {
 	return true
 }
 
-// records returns copies of the items whose day is selected. The day of a span is the day of its end; spans that go on
-// have the day 0. The caller holds s.mu.
+// records returns copies of the items on the selected days. A span belongs to the day on which it ended, and an
+// ongoing span to day 0. The caller must hold s.mu.
 func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
 	endsOnDay := func(until time.Time) bool { return isSelected(max(0, model.DayOf(until))) }
 	for _, r := range s.runs {
@@ -260,7 +262,7 @@ func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
 	return all
 }
 
-// allOutages returns the ended outages, and then the outages that go on.
+// allOutages returns the finished outages, followed by the ongoing ones.
 func (s *Store) allOutages() []Outage {
 	return slices.AppendSeq(slices.Concat(slices.Collect(maps.Values(s.outages))...), maps.Values(s.current))
 }
