@@ -50,8 +50,10 @@ func Open(dir string, log *slog.Logger) *Store {
 	}
 
 	damaged, err := readRecords(s.file.path, func(r record) { s.merge(r) })
-	if damaged > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("failed to read some GPU history; the timeline may have gaps", "file", s.file.path, "damaged_lines", damaged, "error", err)
+	readFailed := err != nil && !errors.Is(err, fs.ErrNotExist)
+	if damaged > 0 || readFailed {
+		log.Warn("failed to read some GPU history; the timeline may have gaps",
+			"file", s.file.path, "damaged_lines", damaged, "error", err)
 	}
 	return s
 }
@@ -65,22 +67,35 @@ func readRecords(path string, add func(record)) (damaged int, err error) {
 	defer f.Close()
 
 	lines := bufio.NewReaderSize(f, maxLine)
-	for err == nil || errors.Is(err, bufio.ErrBufferFull) {
-		var line []byte
-		line, err = lines.ReadSlice('\n')
-		sum, text, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte(" "))
-		var r record
-		if string(sum) == checksum(text) && json.Unmarshal(text, &r) == nil {
+	for {
+		// ReadSlice returns what it has read even on an error, such as a last line without a newline.
+		line, err := lines.ReadSlice('\n')
+		if r, ok := parseRecord(line); ok {
 			add(r)
 		} else if len(line) > 0 {
 			damaged++
 		}
-	}
 
-	if errors.Is(err, io.EOF) {
-		err = nil
+		if errors.Is(err, io.EOF) {
+			return damaged, nil
+		}
+		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
+			return damaged, err
+		}
 	}
-	return damaged, err
+}
+
+// parseRecord decodes a line of the file, and reports whether it's intact.
+func parseRecord(line []byte) (r record, ok bool) {
+	line = bytes.TrimSuffix(line, []byte("\n"))
+	sum, text, _ := bytes.Cut(line, []byte(" "))
+	if string(sum) != checksum(text) {
+		return record{}, false
+	}
+	if err := json.Unmarshal(text, &r); err != nil {
+		return record{}, false
+	}
+	return r, true
 }
 
 func checksum(text []byte) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE(text)) }

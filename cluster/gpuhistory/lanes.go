@@ -21,17 +21,20 @@ type lanes map[int]*gpu.Device
 // to another GPU, and one whose index is out of range, since a worker can report anything.
 func lanesOf(view state.View, node string) lanes {
 	all := lanes{}
-	rest := []*gpu.Device{}
+	var rest []*gpu.Device
 	devices := slices.Collect(view.NodeDevices(node))
 
 	// GPUs that are present get their index before missing ones do.
 	for _, missing := range []bool{false, true} {
 		for _, d := range devices {
-			switch {
-			case d.Parent != "" || d.Missing != missing || d.ReplacedBy != "":
-			case all[d.Index] == nil && d.Index >= 0 && d.Index < model.MaxNodeDevices:
+			if d.Parent != "" || d.Missing != missing || d.ReplacedBy != "" {
+				continue
+			}
+
+			inRange := d.Index >= 0 && d.Index < model.MaxNodeDevices
+			if inRange && all[d.Index] == nil {
 				all[d.Index] = d
-			default:
+			} else {
 				rest = append(rest, d)
 			}
 		}
@@ -51,8 +54,10 @@ func (l lanes) indexOf(d *gpu.Device) (index int, ok bool) {
 	if d == nil {
 		return 0, false
 	}
+
+	uuid := cmp.Or(d.Parent, d.ReplacedBy, d.UUID)
 	for index, candidate := range l {
-		if candidate.UUID == cmp.Or(d.Parent, d.ReplacedBy, d.UUID) {
+		if candidate.UUID == uuid {
 			return index, true
 		}
 	}
@@ -61,7 +66,9 @@ func (l lanes) indexOf(d *gpu.Device) (index int, ok bool) {
 
 // portionOf returns a MIG slice's share of the memory of the GPU in lane index, in thousandths.
 func (l lanes) portionOf(slice *gpu.Device, index int) int {
-	return int(min(gpu.MilliPerDevice, gpu.MilliPerDevice*slice.MemoryMiB/max(1, l[index].MemoryMiB)))
+	totalMiB := max(1, l[index].MemoryMiB) // avoid dividing by zero
+	milli := gpu.MilliPerDevice * slice.MemoryMiB / totalMiB
+	return int(min(milli, gpu.MilliPerDevice))
 }
 
 // laneCache computes each node's lanes at most once for a view.

@@ -86,15 +86,19 @@ type laneKey struct {
 // mergeLoad copies l into the cells that are still unknown, and reports whether it filled any.
 func (s *Store) mergeLoad(l *Load) (changed bool) {
 	minutes := l.minutes()
-	for from := l.From; len(minutes) > 0; from = (model.DayOf(from) + 1).Start() {
+	from := l.From
+	for len(minutes) > 0 {
+		// Take one day's worth of minutes at a time.
 		day := model.DayOf(from)
 		first := int(from.Sub(day.Start()) / time.Minute)
 		part := minutes[:min(len(minutes), minutesPerDay-first)]
 		minutes = minutes[len(part):]
+		from = (day + 1).Start()
+
 		cells := s.cellsOf(laneKey{l.Node, l.GPU}, day, l.IsCoarse)
 		if len(cells) == coarseCells {
 			part = downsample(part, first)
-			first = first / coarseMinutes
+			first /= coarseMinutes
 		}
 
 		for i, value := range part {
@@ -109,13 +113,13 @@ func (s *Store) mergeLoad(l *Load) (changed bool) {
 
 // cellsOf returns a lane's cells for a day. If there are none yet, it creates them, at 15-minute resolution if
 // coarse is set.
-func (s *Store) cellsOf(lane laneKey, day model.Day, isCoarse bool) []cell {
+func (s *Store) cellsOf(lane laneKey, day model.Day, coarse bool) []cell {
 	if s.loads[lane] == nil {
 		s.loads[lane] = map[model.Day][]cell{}
 	}
 	if s.loads[lane][day] == nil {
 		count := minutesPerDay
-		if isCoarse {
+		if coarse {
 			count = coarseCells
 		}
 		s.loads[lane][day] = slices.Repeat([]cell{unknownCell}, count)
@@ -126,18 +130,25 @@ func (s *Store) cellsOf(lane laneKey, day model.Day, isCoarse bool) []cell {
 // downsample combines one-minute cells into 15-minute cells. first is the minute of the day that minutes[0] covers.
 func downsample(minutes []cell, first int) []cell {
 	offset := first % coarseMinutes
-	summaries := make([]summary, (offset+len(minutes)+coarseMinutes-1)/coarseMinutes)
+	summaries := make([]summary, ceilDiv(offset+len(minutes), coarseMinutes))
 	for i, value := range minutes {
 		summaries[(offset+i)/coarseMinutes].add(value, 1)
 	}
 	return toCells(summaries)
 }
 
+// ceilDiv returns a/b rounded up, for a >= 0 and b > 0.
+func ceilDiv[T int | int64](a, b T) T {
+	return (a + b - 1) / b
+}
+
+// pruneLoads deletes the days that are older than Retention, and downsamples those older than fineRetention.
 func (s *Store) pruneLoads(now time.Time) {
 	for lane, days := range s.loads {
 		for day, cells := range days {
-			switch age := now.Sub((day + 1).Start()); {
-			case age > Retention || age < -Retention: // a wrong clock may have written days of the future
+			age := now.Sub((day + 1).Start())
+			switch {
+			case age > Retention || age < -Retention: // a wrong clock may have recorded days in the future
 				delete(days, day)
 			case age > fineRetention && len(cells) != coarseCells:
 				days[day] = downsample(cells, 0)
@@ -155,17 +166,25 @@ func (s *Store) loadOf(lane laneKey, w *window) []cell {
 	// All times here are in minutes since the Unix epoch.
 	first := w.from.Unix() / 60
 	step := w.stepSeconds / 60
-	end := (earlier(w.to, w.now).Unix() + 59) / 60
-	summaries := make([]summary, max(0, (end-first+step-1)/step))
-	end = first + int64(len(summaries))*step
+	end := ceilDiv(earlier(w.to, w.now).Unix(), 60)
+	steps := max(0, ceilDiv(end-first, step)) // the window may be in the future
+	end = first + steps*step
+
+	// Add each cell to the steps that it overlaps, weighted by the minutes of overlap.
+	summaries := make([]summary, steps)
 	for day, cells := range s.loads[lane] {
-		start := int64(day) * minutesPerDay
-		width := int64(minutesPerDay / len(cells))
-		for at, last := max(first, start), min(end, start+minutesPerDay); at < last; {
-			cell := (at - start) / width
-			i := (at - first) / step
-			next := min(start+(cell+1)*width, first+(i+1)*step)
-			summaries[i].add(cells[cell], next-at)
+		dayStart := int64(day) * minutesPerDay
+		cellWidth := int64(minutesPerDay / len(cells))
+		at := max(first, dayStart)
+		stop := min(end, dayStart+minutesPerDay)
+		for at < stop {
+			cellIndex := (at - dayStart) / cellWidth
+			stepIndex := (at - first) / step
+			cellEnd := dayStart + (cellIndex+1)*cellWidth
+			stepEnd := first + (stepIndex+1)*step
+			next := min(cellEnd, stepEnd)
+
+			summaries[stepIndex].add(cells[cellIndex], next-at)
 			at = next
 		}
 	}
@@ -190,8 +209,8 @@ func (s *summary) add(c cell, weight int64) {
 	if s.weight == 0 {
 		s.low = c.low
 	}
-	s.sum = s.sum + int64(c.mean)*weight
-	s.weight = s.weight + weight
+	s.sum += int64(c.mean) * weight
+	s.weight += weight
 	s.low = min(s.low, c.low)
 	s.high = max(s.high, c.high)
 }
@@ -200,7 +219,8 @@ func (s *summary) cell() cell {
 	if s.weight == 0 {
 		return unknownCell
 	}
-	return cell{byte((s.sum + s.weight/2) / s.weight), s.low, s.high} // #nosec G115 -- a mean of bytes
+	mean := byte((s.sum + s.weight/2) / s.weight) // #nosec G115 -- a mean of bytes
+	return cell{mean, s.low, s.high}
 }
 
 func toCells(summaries []summary) []cell {

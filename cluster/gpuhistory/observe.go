@@ -81,7 +81,9 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 	}
 
 	if run.Phase.IsTerminal() {
-		r.Until, r.Cost, r.IdleCost = run.Times.Ended.UTC(), run.Cost, model.Cost(run.Rate, run.Unused.IdleMS)
+		r.Until = run.Times.Ended.UTC()
+		r.Cost = run.Cost
+		r.IdleCost = model.Cost(run.Rate, run.Unused.IdleMS)
 	}
 
 	for _, held := range run.Devices {

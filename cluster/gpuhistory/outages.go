@@ -19,24 +19,28 @@ import (
 
 // observeOutages starts or updates the outages that the view shows, and ends all the others.
 func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) {
-	// The first loop removes the outages that go on, so the ended outages remain.
-	over := maps.Clone(s.current)
+	// Start with all ongoing outages, and cross off those that the view still shows.
+	ended := maps.Clone(s.current)
 	for n := range view.Nodes() {
 		for _, o := range outagesOf(view, n, lanes.of(n.ID)) {
-			if current, ok := over[o.key()]; ok {
+			if current, ok := ended[o.key()]; ok {
 				o.From = current.From
 			}
-			delete(over, o.key())
+			delete(ended, o.key())
 			s.add(record{Outage: &o})
 		}
 	}
 
-	for key, o := range over {
+	for key, o := range ended {
+		// Prefer the time at which the node or GPU recovered to the time of the view.
 		end := view.At()
-		if n, d := view.Node(key.node), lanes.of(key.node)[key.gpu]; n != nil && o.Kind == timeline.Down {
-			end = n.Since
-		} else if d != nil && o.Kind == timeline.Broken && d.Since.After(o.From) {
-			end = d.Since
+		node := view.Node(key.node)
+		device := lanes.of(key.node)[key.gpu]
+		switch {
+		case o.Kind == timeline.Down && node != nil:
+			end = node.Since
+		case o.Kind == timeline.Broken && device != nil && device.Since.After(o.From):
+			end = device.Since
 		}
 
 		o.Until = later(o.From, earlier(end, now)).UTC()
@@ -112,8 +116,12 @@ func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 // outageOfGPU returns the GPU's current outage. Its Kind is empty if the GPU or its MIG slices accept runs.
 func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	problem := d.Problem()
-	// A test of the GPU is a normal wait. A GPU in MIG mode is "unusable" as a whole, but its slices take runs.
-	if problem.Reason == "" || problem.Reason == gpu.ReasonChecking || problem.Reason == gpu.ReasonUnusable && isSliced(view, d) {
+	// Waiting for a health check is routine.
+	if problem.Reason == "" || problem.Reason == gpu.ReasonChecking {
+		return timeline.Outage{}
+	}
+	// A GPU in MIG mode is "unusable" as a whole, but its slices accept runs.
+	if problem.Reason == gpu.ReasonUnusable && isSliced(view, d) {
 		return timeline.Outage{}
 	}
 
@@ -126,7 +134,9 @@ func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	}
 
 	if problem.Reason == gpu.ReasonDrained {
-		o.From, o.Cause = d.Drains[0].Since, "drained by "+d.Drains[0].Owner()
+		drain := d.Drains[0]
+		o.From = drain.Since
+		o.Cause = "drained by " + drain.Owner()
 	}
 	if problem.IsIntended() || problem.Reason == gpu.ReasonHeldByOther {
 		o.Kind = timeline.Maintenance

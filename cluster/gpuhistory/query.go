@@ -42,15 +42,22 @@ type window struct {
 
 // newWindow returns the window for q, with defaults and limits applied. lanes is the number of lanes to show.
 func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
-	to, toErr := model.StoredTime("to", cmp.Or(q.To, now))
-	from, fromErr := model.StoredTime("from", cmp.Or(q.From, to.Add(-defaultPeriod)))
-	switch err := cmp.Or(toErr, fromErr); {
-	case err != nil:
+	to, err := model.StoredTime("to", cmp.Or(q.To, now))
+	if err != nil {
 		return nil, err
+	}
+	from, err := model.StoredTime("from", cmp.Or(q.From, to.Add(-defaultPeriod)))
+	if err != nil {
+		return nil, err
+	}
+
+	switch {
 	case q.To.IsZero() && !from.Before(to):
-		return nil, model.InvalidField("from", "must be in the past unless you also set an end time (got %s)", words.Time(from))
+		return nil, model.InvalidField("from", "must be in the past unless you also set an end time (got %s)",
+			words.Time(from))
 	case !from.Before(to):
-		return nil, model.InvalidField("to", "end time (%s) must be after start time (%s)", words.ExactTime(to), words.ExactTime(from))
+		return nil, model.InvalidField("to", "end time (%s) must be after start time (%s)",
+			words.ExactTime(to), words.ExactTime(from))
 	case to.Unix() <= 0:
 		return nil, model.InvalidField("to", "must be after 1970 (got %s)", words.Time(to))
 	}
@@ -58,10 +65,17 @@ func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	// Work in seconds, because a time.Duration overflows at 292 years.
 	first := max(0, from.Unix())
 	seconds := to.Unix() - first
-	steps := int64(max(1, min(maxSteps, maxLoadCells/max(1, lanes))))
-	step := max(1, cmp.Or(q.StepSeconds, seconds/defaultSteps), (seconds+steps-1)/steps)
-	step = (step + 59) / 60 * 60 // whole minutes
-	return &window{from: time.Unix(first-first%step, 0).UTC(), to: to, now: now.UTC(), stepSeconds: step}, nil
+
+	// Use the requested step, unless that would make the response too large.
+	cellsPerLane := maxLoadCells / max(1, lanes)
+	stepLimit := max(1, min(maxSteps, cellsPerLane))
+	shortestStep := ceilDiv(seconds, int64(stepLimit))
+	requestedStep := cmp.Or(q.StepSeconds, seconds/defaultSteps)
+	step := max(1, requestedStep, shortestStep)
+	step = ceilDiv(step, 60) * 60 // round up to whole minutes
+
+	first -= first % step
+	return &window{from: time.Unix(first, 0).UTC(), to: to, now: now.UTC(), stepSeconds: step}, nil
 }
 
 // overlaps reports whether a span overlaps the window. A span whose until is zero never ends.
@@ -94,39 +108,47 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 		hosts:  map[string]*timeline.NodeLanes{},
 	}
 
-	count := 0
-	for n := range view.Nodes() {
-		// A query for one instance gets only the lanes of its runs, which addRuns adds.
-		if q.Instance == "" && (q.Node == "" || q.Node == n.ID) && len(b.lanes.of(n.ID)) > 0 {
-			count += len(b.lanes.of(n.ID))
-			b.addLanes(n.ID, n.Name, "", slices.Collect(maps.Keys(b.lanes.of(n.ID))))
+	// A query for one instance shows only the lanes of its runs, which addRuns adds below.
+	laneCount := 0
+	if q.Instance == "" {
+		for n := range view.Nodes() {
+			if q.Node != "" && q.Node != n.ID {
+				continue
+			}
+			if lanes := b.lanes.of(n.ID); len(lanes) > 0 {
+				laneCount += len(lanes)
+				b.addLanes(n.ID, n.Name, "", slices.Collect(maps.Keys(lanes)))
+			}
 		}
 	}
 
-	var err error
-	if b.window, err = newWindow(q, now, count); err != nil {
+	w, err := newWindow(q, now, laneCount)
+	if err != nil {
 		return nil, err
 	}
+	b.window = w
 
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
+	omitted := b.addRuns()
+	b.addOutages()
+	b.addReservations()
 
 	answer := &timeline.Timeline{
 		From:        b.from,
 		To:          b.to,
 		Now:         b.now,
 		StepSeconds: b.stepSeconds,
-		OmittedRuns: b.addRuns(),
+		OmittedRuns: omitted,
 	}
-
-	b.addOutages()
-	b.addReservations()
 	for _, h := range b.hosts {
 		b.completeLanes(h)
 		answer.Hosts = append(answer.Hosts, *h)
 	}
-
-	slices.SortFunc(answer.Hosts, func(x, y timeline.NodeLanes) int { return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.ID, y.ID)) })
+	slices.SortFunc(answer.Hosts, func(x, y timeline.NodeLanes) int {
+		return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.ID, y.ID))
+	})
 	return answer, nil
 }
 
@@ -152,7 +174,9 @@ func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.No
 }
 
 func findLane(h *timeline.NodeLanes, index int) (at int, found bool) {
-	return slices.BinarySearchFunc(h.Lanes, index, func(l timeline.Lane, index int) int { return cmp.Compare(l.Index, index) })
+	return slices.BinarySearchFunc(h.Lanes, index, func(l timeline.Lane, index int) int {
+		return cmp.Compare(l.Index, index)
+	})
 }
 
 // onLanes returns those of indexes that are among the node's lanes in the timeline. h may be nil.
@@ -170,10 +194,12 @@ func onLanes(h *timeline.NodeLanes, indexes []int) (shown []int) {
 
 // completeLanes fills in the load of each of a node's lanes, and the current details of their GPUs.
 func (b *query) completeLanes(h *timeline.NodeLanes) {
-	latest, n := b.store.samples[h.ID], b.view.Node(h.ID)
+	latest := b.store.samples[h.ID]
+	n := b.view.Node(h.ID)
 	for i := range h.Lanes {
 		lane := &h.Lanes[i]
-		lane.Load, lane.LoadMin, lane.LoadMax = splitCells(b.store.loadOf(laneKey{h.ID, lane.Index}, b.window))
+		cells := b.store.loadOf(laneKey{h.ID, lane.Index}, b.window)
+		lane.Load, lane.LoadMin, lane.LoadMax = splitCells(cells)
 		if latest.isFresh(b.now) {
 			if percent, ok := latest.percent[lane.Index]; ok {
 				lane.LoadNow = new(int(percent))
@@ -183,22 +209,32 @@ func (b *query) completeLanes(h *timeline.NodeLanes) {
 		if d := b.lanes.of(h.ID)[lane.Index]; d != nil && n != nil {
 			lane.UUID = d.UUID
 			lane.Type = d.Type
-			lane.Rate, _ = billing.FindGPUPrice(b.view, d)
-			lane.IsFree = outageOfNode(b.view, n).Kind == "" && state.WithReservation(b.view, d).State == gpu.Free
+			lane.Rate, _ = billing.FindGPUPrice(b.view, d) // zero if the GPU has no price
+			nodeAcceptsRuns := outageOfNode(b.view, n).Kind == ""
+			lane.IsFree = nodeAcceptsRuns && state.WithReservation(b.view, d).State == gpu.Free
 		}
 	}
 }
 
 func (b *query) addOutages() {
 	all := b.store.allOutages()
-	slices.SortFunc(all, func(x, y Outage) int { return cmp.Or(x.From.Compare(y.From), slices.Compare(x.GPUs, y.GPUs)) })
+	slices.SortFunc(all, func(x, y Outage) int {
+		return cmp.Or(x.From.Compare(y.From), slices.Compare(x.GPUs, y.GPUs))
+	})
+
 	for _, o := range all {
-		if shown := onLanes(b.hosts[o.Node], o.GPUs); shown != nil && b.overlaps(o.From, o.Until) {
-			// o.Rate is the price of all GPUs of the outage. The cost counts only the GPUs that the answer shows.
-			o.Cost = model.Cost(o.Rate*int64(len(shown))/int64(len(o.GPUs)), cmp.Or(o.Until, b.now).Sub(o.From).Milliseconds())
-			o.GPUs = shown
-			b.hosts[o.Node].Outages = append(b.hosts[o.Node].Outages, o.Outage)
+		h := b.hosts[o.Node]
+		shown := onLanes(h, o.GPUs)
+		if shown == nil || !b.overlaps(o.From, o.Until) {
+			continue
 		}
+
+		// o.Rate covers all of the outage's GPUs, but the cost counts only those that the timeline shows.
+		rate := o.Rate * int64(len(shown)) / int64(len(o.GPUs))
+		until := cmp.Or(o.Until, b.now)
+		o.Cost = model.Cost(rate, until.Sub(o.From).Milliseconds())
+		o.GPUs = shown
+		h.Outages = append(h.Outages, o.Outage)
 	}
 }
 
@@ -207,16 +243,19 @@ func (b *query) addReservations() {
 		for _, part := range r.Hosts {
 			var indexes []int
 			for _, uuid := range part.GPUs {
-				if index, ok := b.lanes.of(part.Node).indexOf(b.view.Device(uuid)); ok {
+				device := b.view.Device(uuid)
+				if index, ok := b.lanes.of(part.Node).indexOf(device); ok {
 					indexes = append(indexes, index)
 				}
 			}
-
 			slices.Sort(indexes)
+			indexes = slices.Compact(indexes)
+
+			h := b.hosts[part.Node]
 			shown := timeline.LaneReservation{
 				ID:    r.ID,
 				Name:  r.Name,
-				GPUs:  onLanes(b.hosts[part.Node], slices.Compact(indexes)),
+				GPUs:  onLanes(h, indexes),
 				From:  r.From,
 				Until: r.Until,
 			}
@@ -225,7 +264,7 @@ func (b *query) addReservations() {
 				shown.Workspace = r.Workspace
 			}
 
-			if h := b.hosts[part.Node]; shown.GPUs != nil {
+			if shown.GPUs != nil {
 				h.Reservations = append(h.Reservations, shown)
 			}
 		}

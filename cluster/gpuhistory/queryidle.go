@@ -24,10 +24,13 @@ func (b *query) withIdleSpans(stored *Run) *Run {
 	}
 
 	if !r.Until.IsZero() {
-		spreadDifference(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, int64(len(r.Idle))*maxClockError.Milliseconds()))
+		// The run has finished, so make its spans add up to the idle cost in the ledger.
+		toleranceMS := int64(len(r.Idle)) * maxClockError.Milliseconds()
+		spreadDifference(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, toleranceMS))
 	} else if run := b.view.Run(r.Run); run != nil {
 		metered := b.view.WithMeter(run, b.now)
-		r.Cost, r.IdleCost = metered.Cost, max(sum, model.Cost(r.Rate, metered.Unused.IdleMS))
+		r.Cost = metered.Cost
+		r.IdleCost = max(sum, model.Cost(r.Rate, metered.Unused.IdleMS))
 		if end := b.LatestEnd(run); !end.IsZero() {
 			r.EndsBy = later(end, b.now).UTC()
 		}
@@ -43,18 +46,21 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 	end := cmp.Or(r.Until, b.now)
 	for _, idle := range b.store.idle[r.Run] {
 		until := earlier(idle.Until, end)
-		shown := until
-		isGPUIdleNow := r.Until.IsZero() && latest.isFresh(b.now) && latest.isIdle[runLane{r.Run, idle.GPU}]
-		if isGPUIdleNow && idle.Until.After(latest.at.Add(-maxClockError)) { // this span goes on
+		shownUntil := until
+		idleNow := r.Until.IsZero() && latest.isFresh(b.now) && latest.isIdle[runLane{r.Run, idle.GPU}]
+		if idleNow && idle.Until.After(latest.at.Add(-maxClockError)) {
+			// The span is still going on.
 			until = b.now
-			shown = time.Time{}
+			shownUntil = time.Time{}
 		}
 		if !until.After(idle.From) {
 			continue
 		}
 
-		if len(spans) == 0 || !isSameTime(spans[len(spans)-1].From, idle.From) || !isSameTime(spans[len(spans)-1].Until, shown) {
-			spans = append(spans, timeline.IdleSpan{From: idle.From, Until: shown})
+		last := len(spans) - 1
+		matchesLast := last >= 0 && isSameTime(spans[last].From, idle.From) && isSameTime(spans[last].Until, shownUntil)
+		if !matchesLast {
+			spans = append(spans, timeline.IdleSpan{From: idle.From, Until: shownUntil})
 		}
 
 		span := &spans[len(spans)-1]
@@ -64,7 +70,8 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 		span.Rate += rate
 
 		// As in the ledger, the first minute (ShortestIdleTime) counts as a normal pause rather than idle cost.
-		span.Cost += model.Cost(rate, (until.Sub(idle.From) - gpu.ShortestIdleTime).Milliseconds())
+		billed := until.Sub(idle.From) - gpu.ShortestIdleTime
+		span.Cost += model.Cost(rate, billed.Milliseconds())
 	}
 	return spans
 }
@@ -76,14 +83,15 @@ func isSameTime(a, b time.Time) bool { return a.Sub(b).Abs() < sampleInterval }
 // two differ because a node measures idle time more precisely than a server can sample it. A difference beyond the
 // tolerance has some other cause, such as a gap in the history, and is left alone.
 func spreadDifference(spans []timeline.IdleSpan, difference, tolerance int64) {
-	if max(difference, -difference) > tolerance {
+	if difference > tolerance || difference < -tolerance {
 		return
 	}
 
 	// No span's cost may drop below zero, so a second pass spreads whatever the first one couldn't.
 	for range 2 {
 		for i := range spans {
-			part := max(-spans[i].Cost, difference/int64(len(spans)-i))
+			remaining := int64(len(spans) - i)
+			part := max(difference/remaining, -spans[i].Cost)
 			spans[i].Cost += part
 			difference -= part
 		}

@@ -18,25 +18,39 @@ const namelessRun = "deleted instance"
 func (b *query) addRuns() (omitted int) {
 	var selected []*Run
 	for _, r := range b.store.runs {
-		if b.overlaps(r.From, r.Until) && (b.Node == "" || r.Node == b.Node) && (b.Instance == "" || r.Instance == b.Instance || r.ArrayID == b.Instance) {
+		if b.matches(r) {
 			selected = append(selected, r)
 		}
 	}
+	slices.SortFunc(selected, func(x, y *Run) int {
+		return cmp.Or(x.From.Compare(y.From), cmp.Compare(x.Run, y.Run))
+	})
 
-	slices.SortFunc(selected, func(x, y *Run) int { return cmp.Or(x.From.Compare(y.From), cmp.Compare(x.Run, y.Run)) })
 	periodOf := func(r *Run) (from, until time.Time) { return closePeriod(r.From, r.Until) }
 	runs := keepLongest(b.joinShortRuns(selected), maxRuns, time.Time{}, periodOf)
-	omitted = len(selected)
 	limitIdleSpans(runs)
+
+	shown := 0
 	for _, r := range runs {
-		omitted -= max(1, r.Count)
+		shown += max(1, r.Count) // Count is set only on merged runs
 		h := b.addLanes(r.Node, r.NodeName, r.GPUType, r.GPUs)
 		h.Runs = append(h.Runs, b.redact(r.LaneRun))
 	}
-	return omitted
+	return len(selected) - shown
 }
 
-// limitIdleSpans removes the shortest idle spans, so that all runs together have at most maxIdleSpans.
+// matches reports whether a run overlaps the window and passes the query's node and instance filters.
+func (b *query) matches(r *Run) bool {
+	if !b.overlaps(r.From, r.Until) {
+		return false
+	}
+	if b.Node != "" && r.Node != b.Node {
+		return false
+	}
+	return b.Instance == "" || r.Instance == b.Instance || r.ArrayID == b.Instance
+}
+
+// limitIdleSpans drops the shortest idle spans until the runs have at most maxIdleSpans in total.
 func limitIdleSpans(runs []*Run) {
 	var spans []*timeline.IdleSpan
 	for _, r := range runs {
@@ -46,15 +60,15 @@ func limitIdleSpans(runs []*Run) {
 	}
 
 	periodOf := func(s *timeline.IdleSpan) (from, until time.Time) { return closePeriod(s.From, s.Until) }
-	isKept := map[*timeline.IdleSpan]bool{}
+	kept := map[*timeline.IdleSpan]bool{}
 	for _, span := range keepLongest(spans, maxIdleSpans, time.Time{}, periodOf) {
-		isKept[span] = true
+		kept[span] = true
 	}
 
 	for _, r := range runs {
 		var idle []timeline.IdleSpan
 		for i := range r.Idle {
-			if isKept[&r.Idle[i]] {
+			if kept[&r.Idle[i]] {
 				idle = append(idle, r.Idle[i])
 			}
 		}
@@ -70,8 +84,11 @@ func closePeriod(from, until time.Time) (start, end time.Time) {
 // joinShortRuns returns copies of the runs with their idle spans. It merges one owner's consecutive runs on the same
 // GPUs if each run, and each gap between them, is shorter than a step.
 func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
-	isShort := func(from, until time.Time) bool { return !until.IsZero() && until.Unix()-from.Unix() < b.stepSeconds }
-	open := map[laneKey]*Run{} // the latest short run, by its first lane
+	isShort := func(from, until time.Time) bool {
+		return !until.IsZero() && until.Unix()-from.Unix() < b.stepSeconds
+	}
+
+	open := map[laneKey]*Run{} // short runs that the next run can still merge into, keyed by their first lane
 	for _, stored := range runs {
 		r := b.withIdleSpans(stored)
 		lane := laneKey{stored.Node, stored.GPUs[0]}
@@ -98,10 +115,11 @@ func isSameWork(a, b *Run) bool {
 	if a.Array == "" && a.Name != b.Name { // only an array's tasks may differ in name
 		return false
 	}
-	hasSameOwner := a.Workspace == b.Workspace && a.Owner == b.Owner
-	hasSameArray := a.ArrayID == b.ArrayID && a.Array == b.Array
-	hasSameGPUs := a.FractionMilli == b.FractionMilli && slices.Equal(a.GPUs, b.GPUs)
-	return hasSameOwner && hasSameArray && hasSameGPUs
+
+	sameOwner := a.Workspace == b.Workspace && a.Owner == b.Owner
+	sameArray := a.ArrayID == b.ArrayID && a.Array == b.Array
+	sameGPUs := a.FractionMilli == b.FractionMilli && slices.Equal(a.GPUs, b.GPUs)
+	return sameOwner && sameArray && sameGPUs
 }
 
 // join merges next into r.
@@ -140,7 +158,9 @@ func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
 		}
 	}
 
-	if b.view.Instance(cmp.Or(r.ArrayID, r.Instance)) == nil { // tasks of an array exist as long as the array
+	// An array's tasks exist for as long as the array does.
+	instanceID := cmp.Or(r.ArrayID, r.Instance)
+	if b.view.Instance(instanceID) == nil {
 		r.Instance = ""
 		r.ArrayID = ""
 	}

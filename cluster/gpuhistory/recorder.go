@@ -88,14 +88,21 @@ func (r *Recorder) measureNodes(ctx context.Context) {
 	repeat(ctx, sampleInterval, func() {
 		view := r.Cluster.View()
 		for n := range view.Nodes() {
-			for range view.NodeDevices(n.ID) { // once, if the node has a GPU
+			if hasGPUs(view, n.ID) {
 				requests.Go(func() { r.measure(ctx, n.ID) })
-				break
 			}
 		}
 	})
 }
 
+func hasGPUs(view state.View, node string) bool {
+	for range view.NodeDevices(node) {
+		return true
+	}
+	return false
+}
+
+// measure records a node's samples. If the node doesn't answer, its load simply stays unknown.
 func (r *Recorder) measure(ctx context.Context, node string) {
 	ctx, cancel := context.WithTimeout(ctx, sampleInterval)
 	defer cancel()
@@ -104,30 +111,33 @@ func (r *Recorder) measure(ctx context.Context, node string) {
 	if err != nil {
 		return
 	}
-	if samples, err := agent.Samples(ctx); err == nil {
-		r.Store.AddSamples(r.Cluster.View(), node, samples, r.Now())
+	samples, err := agent.Samples(ctx)
+	if err != nil {
+		return
 	}
+	r.Store.AddSamples(r.Cluster.View(), node, samples, r.Now())
 }
 
 // saveRegularly saves changes and prunes old history. After a failed save, it waits until the next pruning to try
 // again, because each retry rewrites the whole file.
 func (r *Recorder) saveRegularly(ctx context.Context) {
 	var prunedAt time.Time
-	var err error
+	saveFailed := false
 	repeat(ctx, sampleInterval, func() {
-		if now := r.Now(); now.Sub(prunedAt).Abs() >= pruneInterval {
+		now := r.Now()
+		if now.Sub(prunedAt).Abs() >= pruneInterval {
 			r.Store.Observe(r.Cluster.View(), now)
 			r.Store.prune(now)
 			prunedAt = now
-			err = nil
+			saveFailed = false
 		}
 
-		if err != nil {
+		if saveFailed {
 			return
 		}
-
-		if err = r.Store.Save(); err != nil {
+		if err := r.Store.Save(); err != nil {
 			r.Log.Warn("failed to save GPU history; keeping it in memory", "error", err)
+			saveFailed = true
 		}
 	})
 }
@@ -139,10 +149,14 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 	repeat(ctx, sampleInterval, func() {
 		for n := range r.Cluster.View().Nodes() {
 			now := r.Now()
-			if n.Role != model.NodeServer || n.ID == r.NodeID || !n.Reachable || now.Sub(copied[n.ID]).Abs() < backupInterval {
+			peer := n.Role == model.NodeServer && n.ID != r.NodeID
+			due := now.Sub(copied[n.ID]).Abs() >= backupInterval
+			if !peer || !n.Reachable || !due {
 				continue
 			}
-			if err := r.backupDays(ctx, n.ID, later(copied[n.ID].Add(-time.Minute), now.Add(-Retention)), now); err != nil {
+
+			from := later(copied[n.ID].Add(-time.Minute), now.Add(-Retention))
+			if err := r.backupDays(ctx, n.ID, from, now); err != nil {
 				r.Log.Debug("failed to fetch GPU history from peer", "server", n.Name, "error", err)
 				continue
 			}

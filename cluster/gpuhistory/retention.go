@@ -30,26 +30,41 @@ func (s *Store) prune(now time.Time) {
 			delete(s.runs, id)
 		}
 	}
-	for _, r := range keepLongest(ended, s.limits.runs, oldest, func(r *Run) (_, _ time.Time) { return r.From, r.Until }) {
+	runPeriod := func(r *Run) (from, until time.Time) { return r.From, r.Until }
+	for _, r := range keepLongest(ended, s.limits.runs, oldest, runPeriod) {
 		s.runs[r.Run] = r
 	}
 
-	idle := slices.DeleteFunc(slices.Concat(slices.Collect(maps.Values(s.idle))...), func(i Idle) bool { return s.runs[i.Run] == nil })
+	// An idle span is only shown as part of its run, so it goes when the run does.
+	idle := concatValues(s.idle)
+	idle = slices.DeleteFunc(idle, func(i Idle) bool { return s.runs[i.Run] == nil })
 	clear(s.idle)
-	for _, i := range keepLongest(idle, s.limits.idle, oldest, func(i Idle) (_, _ time.Time) { return i.From, i.Until }) {
+	idlePeriod := func(i Idle) (from, until time.Time) { return i.From, i.Until }
+	for _, i := range keepLongest(idle, s.limits.idle, oldest, idlePeriod) {
 		s.idle[i.Run] = append(s.idle[i.Run], i)
 	}
 
-	outages := slices.Concat(slices.Collect(maps.Values(s.outages))...)
+	outages := concatValues(s.outages)
 	clear(s.outages)
-	for _, o := range keepLongest(outages, s.limits.outages, oldest, func(o Outage) (_, _ time.Time) { return o.From, o.Until }) {
+	outagePeriod := func(o Outage) (from, until time.Time) { return o.From, o.Until }
+	for _, o := range keepLongest(outages, s.limits.outages, oldest, outagePeriod) {
 		s.outages[o.key()] = append(s.outages[o.key()], o)
 	}
 }
 
-// keepLongest removes the items that end before oldest, and then the shortest items beyond a limit. The order stays.
+// concatValues returns a new slice with the elements of all the slices in m.
+func concatValues[K comparable, V any](m map[K][]V) []V {
+	lists := slices.Collect(maps.Values(m))
+	return slices.Concat(lists...)
+}
+
+// keepLongest drops the items that ended before oldest, and then the shortest ones until at most limit remain. It
+// modifies items in place and preserves their order.
 func keepLongest[T any](items []T, limit int, oldest time.Time, period func(T) (from, until time.Time)) []T {
-	items = slices.DeleteFunc(items, func(x T) bool { _, until := period(x); return until.Before(oldest) })
+	items = slices.DeleteFunc(items, func(x T) bool {
+		_, until := period(x)
+		return until.Before(oldest)
+	})
 	if len(items) <= limit {
 		return items
 	}
@@ -62,9 +77,13 @@ func keepLongest[T any](items []T, limit int, oldest time.Time, period func(T) (
 		order[i] = i
 	}
 
-	slices.SortFunc(order, func(a, b int) int { return cmp.Or(cmp.Compare(lengths[b], lengths[a]), cmp.Compare(a, b)) })
-	slices.Sort(order[:limit])
-	for to, from := range order[:limit] {
+	// Find the indexes of the longest items, and move those items to the front in their original order.
+	slices.SortFunc(order, func(a, b int) int {
+		return cmp.Or(cmp.Compare(lengths[b], lengths[a]), cmp.Compare(a, b))
+	})
+	longest := order[:limit]
+	slices.Sort(longest)
+	for to, from := range longest {
 		items[to] = items[from]
 	}
 	return items[:limit]

@@ -47,10 +47,10 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, r := range samples {
-		d := view.Device(r.UUID)
+	for _, reading := range samples {
+		d := view.Device(reading.UUID)
 		index, ok := lanes.indexOf(d)
-		utilization, known := r.Values[gpu.Utilization]
+		utilization, known := reading.Values[gpu.Utilization]
 		if !ok || !known || math.IsNaN(utilization) {
 			continue
 		}
@@ -61,38 +61,51 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 			sliced[index] += utilization * float64(lanes.portionOf(d, index)) / gpu.MilliPerDevice
 		}
 
-		for _, span := range idleSpansOf(view, d, &r, now) {
+		for _, span := range idleSpansOf(view, d, &reading, now) {
 			span.GPU = index
 			next.isIdle[runLane{span.Run, index}] = true
 			s.add(record{Idle: &span})
 		}
 	}
 
-	for _, utilizations := range []map[int]float64{sliced, whole} {
-		for index, utilization := range utilizations {
-			next.percent[index] = byte(math.Round(100 * min(1, max(0, utilization))))
-		}
+	// If a GPU reports both, its own figure wins over the sum of its slices.
+	for index, utilization := range sliced {
+		next.percent[index] = toPercent(utilization)
+	}
+	for index, utilization := range whole {
+		next.percent[index] = toPercent(utilization)
 	}
 	s.addSample(node, next)
 }
 
-// addSample replaces the latest sample of a node, and updates the cell of the present minute.
+// toPercent converts a fraction to a whole percentage between 0 and 100.
+func toPercent(fraction float64) byte {
+	fraction = min(1, max(0, fraction))
+	return byte(math.Round(100 * fraction))
+}
+
+// addSample replaces a node's latest sample, and updates the cells for the current minute.
 func (s *Store) addSample(node string, next *sample) {
 	minute := next.at.Truncate(time.Minute)
-	day := model.DayOf(next.at)
-	if last := s.samples[node]; last != nil && last.at.Truncate(time.Minute).Equal(minute) {
-		next.minute = last.minute
-	} else if last != nil {
-		s.closeMinute(node, last)
+	if last := s.samples[node]; last != nil {
+		if last.at.Truncate(time.Minute).Equal(minute) {
+			next.minute = last.minute
+		} else {
+			s.closeMinute(node, last)
+		}
 	}
-
 	s.samples[node] = next
+
+	day := model.DayOf(next.at)
+	minuteOfDay := int(minute.Sub(day.Start()) / time.Minute)
 	for index, percent := range next.percent {
 		cells := s.cellsOf(laneKey{node, index}, day, false)
-		cell := &cells[int(minute.Sub(day.Start())/time.Minute)*len(cells)/minutesPerDay]
+		cell := &cells[minuteOfDay*len(cells)/minutesPerDay]
 		if next.minute[index] == nil {
+			// The cell may already hold a load from before a restart. Weight it by the samples it stands for.
+			earlierSamples := 1 + int64(next.at.Sub(minute)/sampleInterval)
 			next.minute[index] = &summary{}
-			next.minute[index].add(*cell, 1+int64(next.at.Sub(minute)/sampleInterval)) // keeps a load from before a restart
+			next.minute[index].add(*cell, earlierSamples)
 		}
 		next.minute[index].add(cellOf(percent), 1)
 		*cell = next.minute[index].cell()
@@ -100,33 +113,40 @@ func (s *Store) addSample(node string, next *sample) {
 }
 
 // closeMinute queues the load for the minute of a node's last sample, so that the next Save writes it.
-func (s *Store) closeMinute(node string, x *sample) {
-	for index, m := range x.minute {
-		if s.file != nil {
-			s.unsaved = append(s.unsaved, record{Load: newLoad(laneKey{node, index}, x.at.Truncate(time.Minute).UTC(), []cell{m.cell()})})
-		}
+func (s *Store) closeMinute(node string, last *sample) {
+	if s.file == nil {
+		return
+	}
+
+	minute := last.at.Truncate(time.Minute).UTC()
+	for index, m := range last.minute {
+		load := newLoad(laneKey{node, index}, minute, []cell{m.cell()})
+		s.unsaved = append(s.unsaved, record{Load: load})
 	}
 }
 
 // idleSpansOf returns an idle span for each run that's paying for d, if d is idle. The caller fills in the lane. As in
 // billing, a sample counts until the next one, and a run with a broken GPU is never idle.
-func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Sample, now time.Time) (spans []Idle) {
-	if !r.IsIdle(r.At) {
+func idleSpansOf(view state.View, d *gpu.Device, reading *gpu.Sample, now time.Time) (spans []Idle) {
+	if !reading.IsIdle(reading.At) {
 		return nil
 	}
 
-	at := r.At
+	at := reading.At
 	if now.Sub(at).Abs() > maxClockError {
 		at = now
 	}
 
 	for _, holder := range d.Holders {
 		run := view.Run(holder.Run)
-		if run == nil || run.Times.Running.IsZero() || run.Phase.IsTerminal() || view.UnchargedGPU(run) != nil {
+		running := run != nil && !run.Times.Running.IsZero() && !run.Phase.IsTerminal()
+		if !running || view.UnchargedGPU(run) != nil {
 			continue
 		}
 
-		from := later(at.Add(-r.At.Sub(r.IdleSince)), run.Times.Assigned)
+		// The span can't start before the run did, or before one of its GPUs recovered from a fault.
+		idleFor := reading.At.Sub(reading.IdleSince)
+		from := later(at.Add(-idleFor), run.Times.Assigned)
 		for _, held := range run.Devices {
 			if other := view.Device(held.UUID); other != nil {
 				from = later(from, other.Since)

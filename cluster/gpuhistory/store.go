@@ -50,11 +50,14 @@ type outageKey struct {
 	gpu  int // a lane index, or allGPUs
 }
 
+// allGPUs is the outageKey.gpu for an outage of a whole node.
+const allGPUs = -1
+
 func (o *Outage) key() outageKey {
 	if len(o.GPUs) == 1 {
 		return outageKey{o.Node, o.Kind, o.GPUs[0]}
 	}
-	return outageKey{o.Node, o.Kind, -1}
+	return outageKey{o.Node, o.Kind, allGPUs}
 }
 
 // record is a line of the file, and the unit in which servers copy history. Exactly one field is set.
@@ -119,7 +122,8 @@ func (s *Store) addAll(records ...record) {
 // add merges a record into the history and, if that changed anything, queues it for the next Save. The caller must
 // hold s.mu.
 func (s *Store) add(r record) {
-	if s.merge(r) && s.file != nil {
+	changed := s.merge(r)
+	if changed && s.file != nil {
 		s.unsaved = append(s.unsaved, r)
 	}
 }
@@ -154,7 +158,10 @@ func (s *Store) mergeRun(r *Run) bool {
 		r.Slice = old.Slice
 		r.GPUType = old.GPUType
 		r.NodeName = cmp.Or(r.NodeName, old.NodeName)
-		if old.Name != "" && (r.Name == "" || !old.Until.IsZero()) { // an ended run keeps its name and owner
+
+		// A finished run keeps its name and owner, and so does a run whose name the state has forgotten.
+		keepNames := r.Name == "" || !old.Until.IsZero()
+		if keepNames && old.Name != "" {
 			r.Name = old.Name
 			r.Owner = old.Owner
 			r.Array = old.Array
@@ -183,14 +190,17 @@ func (s *Store) mergeIdle(span Idle) bool {
 
 	// Remove the spans that overlap, and widen the new span to cover them.
 	spans = slices.DeleteFunc(spans, func(old Idle) bool {
-		if old.GPU != span.GPU || !old.From.Before(span.Until) || !span.From.Before(old.Until) {
-			return false
+		overlaps := old.GPU == span.GPU && old.From.Before(span.Until) && span.From.Before(old.Until)
+		if overlaps {
+			span.From = earlier(span.From, old.From)
+			span.Until = later(span.Until, old.Until)
 		}
-		span.From, span.Until = earlier(span.From, old.From), later(span.Until, old.Until)
-		return true
+		return overlaps
 	})
 
-	at, _ := slices.BinarySearchFunc(spans, span, func(a, b Idle) int { return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.GPU, b.GPU)) })
+	at, _ := slices.BinarySearchFunc(spans, span, func(a, b Idle) int {
+		return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.GPU, b.GPU))
+	})
 	s.idle[span.Run] = slices.Insert(spans, at, span)
 	return true
 }
@@ -212,14 +222,18 @@ func (s *Store) mergeOutage(o Outage) bool {
 	if endsCurrent {
 		delete(s.current, key)
 	}
-	if !o.Until.After(o.From) || o.Kind == timeline.Down && o.Until.Sub(o.From) < shortestDowntime {
+
+	briefDowntime := o.Kind == timeline.Down && o.Until.Sub(o.From) < shortestDowntime
+	if briefDowntime || !o.Until.After(o.From) {
 		return endsCurrent
 	}
 
 	for i := range s.outages[key] {
-		if old := &s.outages[key][i]; old.From.Before(o.Until) && o.From.Before(old.Until) {
+		old := &s.outages[key][i]
+		if old.From.Before(o.Until) && o.From.Before(old.Until) {
 			changed := endsCurrent || o.From.Before(old.From) || o.Until.Before(old.Until)
-			old.From, old.Until = earlier(old.From, o.From), earlier(old.Until, o.Until)
+			old.From = earlier(old.From, o.From)
+			old.Until = earlier(old.Until, o.Until)
 			return changed
 		}
 	}
@@ -231,14 +245,18 @@ func (s *Store) mergeOutage(o Outage) bool {
 // records returns copies of the items on the selected days. A span belongs to the day on which it ended, and an
 // ongoing span to day 0. The caller must hold s.mu.
 func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
-	endsOnDay := func(until time.Time) bool { return isSelected(max(0, model.DayOf(until))) }
+	endsOnDay := func(until time.Time) bool {
+		day := max(0, model.DayOf(until)) // the zero time is before day 0
+		return isSelected(day)
+	}
+
 	for _, r := range s.runs {
 		if endsOnDay(r.Until) {
 			all = append(all, record{Run: r})
 		}
 	}
 
-	for spans := range maps.Values(s.idle) {
+	for _, spans := range s.idle {
 		for _, i := range spans {
 			if endsOnDay(i.Until) {
 				all = append(all, record{Idle: &i})
@@ -264,7 +282,8 @@ func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
 
 // allOutages returns the finished outages, followed by the ongoing ones.
 func (s *Store) allOutages() []Outage {
-	return slices.AppendSeq(slices.Concat(slices.Collect(maps.Values(s.outages))...), maps.Values(s.current))
+	finished := concatValues(s.outages)
+	return slices.AppendSeq(finished, maps.Values(s.current))
 }
 
 func earlier(a, b time.Time) time.Time {
