@@ -19,15 +19,15 @@ import (
 	"berth/model"
 )
 
-// Keyring holds the keys of a server. A Keyring is immutable.
+// Keyring holds a server's keys. It's immutable.
 type Keyring struct {
 	path      string
-	content   []byte // of the file at path
+	content   []byte // the raw key file
 	authority *trust.Authority
 	keys      keyset.Set
 }
 
-// keyFile is the content of the file. The keys are oldest first, as in keyset.Set.
+// keyFile is the JSON format of the key file. Keys are listed oldest first, as in keyset.Set.
 type keyFile struct {
 	Keys      []sealingKey `json:"keys"`
 	Authority string       `json:"authority"` // output of trust.Authority.PEM
@@ -41,8 +41,8 @@ type sealingKey struct {
 // nonceLen is the length of model.SealedSecret.Nonce.
 const nonceLen = 12
 
-// Open reads the file with the keys. If there is no file, Open creates a new key and a new
-// authority. Only the owner may have access to the file.
+// Open reads the key file at path, which must be accessible only to its owner. If the file doesn't exist, Open
+// creates it with a new key and a new certificate authority.
 func Open(path string) (*Keyring, error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		if err := create(path); err != nil {
@@ -55,6 +55,7 @@ func Open(path string) (*Keyring, error) {
 		return nil, fmt.Errorf("open keyring: %w", err)
 	}
 
+	// Don't show Unmarshal's error, because it could quote the keys.
 	var file keyFile
 	// The error of Unmarshal isn't shown, because it may quote the keys.
 	if json.Unmarshal(content, &file) != nil || len(file.Keys) == 0 {
@@ -83,6 +84,7 @@ func (k *Keyring) addKey(key keyset.Key) error {
 	case len(key.Secret) != keyset.SecretLen:
 		return fmt.Errorf("key %s is %d bytes, expected %d", key.ID, len(key.Secret), keyset.SecretLen)
 	}
+
 	k.keys = append(k.keys, key)
 	return nil
 }
@@ -109,7 +111,7 @@ func create(path string) error {
 // Authority returns the cluster's certificate authority.
 func (k *Keyring) Authority() *trust.Authority { return k.authority }
 
-// FileContent returns the content of the file, for a joining server.
+// FileContent returns the raw key file, to send to a server that's joining.
 func (k *Keyring) FileContent() []byte { return k.content }
 
 // Seal encrypts a secret with AES-256-GCM.
@@ -119,7 +121,7 @@ func (k *Keyring) Seal(s model.Secret) (model.SealedSecret, error) {
 	return model.SealedSecret{KeyID: key.ID, Nonce: sealed[:nonceLen:nonceLen], Ciphertext: sealed[nonceLen:]}, nil
 }
 
-// Open decrypts a secret. An error names the key and its file, never the secret.
+// Open decrypts a secret. Errors name the key and its file, but never include the secret.
 func (k *Keyring) Open(s model.SealedSecret) (model.Secret, error) {
 	key, err := k.keys.Find(s.KeyID)
 	if err != nil {
@@ -137,11 +139,10 @@ func (k *Keyring) Open(s model.SealedSecret) (model.Secret, error) {
 	return model.NewSecret(string(text)), nil
 }
 
-// DeriveKeys implements keyset.Source. The keys of the file never leave this package.
+// DeriveKeys implements keyset.Source. Callers get only derived keys, never the ones in the key file.
 func (k *Keyring) DeriveKeys(purpose string) keyset.Set { return k.keys.DeriveKeys(purpose) }
 
-// Missing returns which of the key ids this server lacks, and the path of the file with the
-// keys.
+// Missing returns the key IDs among ids that this server doesn't have, along with the path of the key file.
 func (k *Keyring) Missing(ids []string) (missing []string, file string) {
 	for _, id := range ids {
 		if _, err := k.keys.Find(id); err != nil {
