@@ -57,8 +57,7 @@ func Open(path string) (*Keyring, error) {
 
 	// Don't show Unmarshal's error, because it could quote the keys.
 	var file keyFile
-	// The error of Unmarshal isn't shown, because it may quote the keys.
-	if json.Unmarshal(content, &file) != nil || len(file.Keys) == 0 {
+	if err := json.Unmarshal(content, &file); err != nil || len(file.Keys) == 0 {
 		return nil, message.Errorf("no keys found in %s", path).Advise("Restore the file from a backup")
 	}
 
@@ -69,19 +68,21 @@ func Open(path string) (*Keyring, error) {
 		}
 	}
 
-	if k.authority, err = trust.ParseAuthority([]byte(file.Authority)); err != nil {
+	k.authority, err = trust.ParseAuthority([]byte(file.Authority))
+	if err != nil {
 		return nil, message.Errorf("%s: %w", path, err).Advise("Restore the file from a backup")
 	}
 	return k, nil
 }
 
 func (k *Keyring) addKey(key keyset.Key) error {
-	switch _, err := k.keys.Find(key.ID); {
-	case !keyset.IsValidID(key.ID):
+	if !keyset.IsValidID(key.ID) {
 		return errors.New("invalid key ID: must be 1 to 32 letters and digits")
-	case err == nil:
+	}
+	if _, err := k.keys.Find(key.ID); err == nil {
 		return fmt.Errorf("duplicate key ID %s", key.ID)
-	case len(key.Secret) != keyset.SecretLen:
+	}
+	if len(key.Secret) != keyset.SecretLen {
 		return fmt.Errorf("key %s is %d bytes, expected %d", key.ID, len(key.Secret), keyset.SecretLen)
 	}
 
@@ -97,11 +98,12 @@ func create(path string) error {
 
 	key := make([]byte, keyset.SecretLen)
 	rand.Read(key) // never fails, as documented
-	text, err := json.MarshalIndent(keyFile{
+	file := keyFile{
 		Keys:      []sealingKey{{ID: rand.Text()[:8], Secret: key}},
 		Authority: string(authority.PEM()),
-	}, "", "  ")
+	}
 
+	text, err := json.MarshalIndent(file, "", "  ")
 	if err != nil {
 		return fmt.Errorf("create encryption key: %w", err)
 	}
@@ -129,12 +131,14 @@ func (k *Keyring) Open(s model.SealedSecret) (model.Secret, error) {
 			Advise("Restore the file from a backup")
 	}
 	if len(s.Nonce) != nonceLen {
-		return model.Secret{}, fmt.Errorf("secret encrypted with key %q is corrupt: invalid nonce length %d", s.KeyID, len(s.Nonce))
+		return model.Secret{}, fmt.Errorf("secret encrypted with key %q is corrupt: invalid nonce length %d",
+			s.KeyID, len(s.Nonce))
 	}
 
 	text, err := key.AEAD().Open(nil, nil, slices.Concat(s.Nonce, s.Ciphertext), nil)
 	if err != nil {
-		return model.Secret{}, fmt.Errorf("can't decrypt secret with key %q from %s: the secret or the key is corrupt", s.KeyID, k.path)
+		return model.Secret{}, fmt.Errorf("can't decrypt secret with key %q from %s: the secret or the key is corrupt",
+			s.KeyID, k.path)
 	}
 	return model.NewSecret(string(text)), nil
 }
