@@ -11,11 +11,11 @@ import (
 	"berth/state"
 )
 
-// Each heartbeat of a node says how long its runs have lived. To charge a run is to write that time to the replicated
-// state, which books the cost.
+// A node's heartbeats say how long each of its runs has been alive. Charging a run writes that time to the replicated
+// state, which records the cost.
 
-// chargeInterval is the time between two charges of all runs. Only the leader knows the heartbeats, so a host that
-// fails together with the leader leaves at most this time unpaid.
+// chargeInterval is how often all runs are charged. Only the leader sees heartbeats, so this is the most time that
+// goes unbilled if a node and the leader fail together.
 const chargeInterval = time.Minute
 
 const maxChargesPerEntry = 1024
@@ -29,7 +29,7 @@ func (m *leaseManager) chargeAll(ctx context.Context, now time.Duration) error {
 	return m.charge(ctx, slices.DeleteFunc(slices.Collect(m.cluster.View().Nodes()), func(n *model.Node) bool { return !n.Reachable })...)
 }
 
-// charge charges the runs of some nodes up to the latest heartbeats.
+// charge charges the runs on the given nodes, up to each node's latest heartbeat.
 func (m *leaseManager) charge(ctx context.Context, nodes ...*model.Node) error {
 	var all []model.RunLifetime
 	for _, node := range nodes {

@@ -11,8 +11,8 @@ import (
 	"berth/state"
 )
 
-// evictionRetry is the wait after proposed evictions. If the state ignores an eviction, no change wakes the evictor, so
-// the evictor checks again after this time.
+// evictionRetry is how soon the evictor checks again after proposing evictions. If the state ignores an eviction,
+// nothing changes, so nothing else would wake the evictor.
 const evictionRetry = time.Second
 
 // evictor moves runs from broken GPUs to other GPUs.
@@ -21,7 +21,7 @@ type evictor struct {
 	canMove func(state.View, *model.Run) bool // reports whether other GPUs could hold a run
 }
 
-// Run works until ctx ends, which is no error. Changes of devices, nodes and runs wake the evictor.
+// Run evicts runs until ctx is done, and then returns nil. It wakes whenever devices, nodes or runs change.
 func (e *evictor) Run(ctx context.Context) error {
 	return repeat(ctx, func() error {
 		view := e.cluster.View()
@@ -35,8 +35,8 @@ func (e *evictor) Run(ctx context.Context) error {
 	})
 }
 
-// RunOnce proposes the evictions that are due in the view, and returns the time until more are due; noTimeout: none
-// becomes due unless the state changes.
+// RunOnce proposes the evictions that are due in view. It returns the time until more are due, or noTimeout if that
+// won't happen unless the state changes.
 func (e *evictor) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
 	now := e.cluster.Now()
 	plan := view.PlanEvictions(now, func(run *model.Run) bool { return e.canMove(view, run) })
@@ -46,6 +46,7 @@ func (e *evictor) RunOnce(ctx context.Context, view state.View) (next time.Durat
 		}
 		return evictionRetry, nil
 	}
+
 	if plan.Waiting == 0 {
 		return noTimeout, nil
 	}

@@ -10,35 +10,36 @@ import (
 	"berth/state"
 )
 
-// killMargin is the fixed time that the leader waits beyond the end of a lease. It covers the time from SIGKILL to the
-// end of the last process, and a round trip to the node.
+// killMargin is how much longer the leader waits after a lease has ended. It covers the time from SIGKILL until the
+// last process exits, plus a round trip to the node.
 const killMargin = 15 * time.Second
 
-// The duration of a lease divided by driftDivisor is the largest drift between two clocks during the lease: the node's
-// clock may be slow and the leader's clock fast, each by 500 ppm.
+// driftDivisor bounds clock drift: over a lease, two clocks drift apart by at most its duration divided by
+// driftDivisor. The node's clock may be slow and the leader's fast, each by 500 ppm.
 const driftDivisor = 1_000_000 / (2 * 500)
 
 const maxExpiriesPerEntry = 256
 
-// expiryWait returns how long the leader waits, from when it has first seen a grant, until it declares the run lost. A
-// lease is the time that a run may live without contact to the cluster, and a grant is the first lease of a run or a
-// renewal. After the wait, no process of the run can live on a node that has received no later grant. The wait is the
-// granted time, which began before the grant was applied, plus killMargin, plus the drift of both clocks. Clocks must
-// be within 500 ppm, and the host must not have been suspended.
+// expiryWait returns how long after first seeing a grant the leader waits before it declares the run lost. (A lease is
+// the time that a run may continue without contacting the cluster. A grant is its first lease or a renewal.)
+//
+// The wait is the granted time, which started before the grant was applied, plus killMargin and the drift of both
+// clocks. After that, none of the run's processes can be alive unless the node received a later grant. This assumes
+// that the clocks are accurate to 500 ppm and that the host wasn't suspended.
 func expiryWait(lease *model.Lease) time.Duration {
 	granted := time.Duration(lease.GrantedMS) * time.Millisecond
 	return granted + killMargin + granted/driftDivisor
 }
 
-// grant is the latest grant of a run's lease that the leader has seen in this term. Only leases whose end the node has
-// promised to enforce ("confirmed") can expire: any other run may still be alive.
+// grant is the latest grant of a run's lease that the leader has seen in this term. A lease can expire only if the
+// node has confirmed that it will enforce the deadline, because any other run might still be alive.
 type grant struct {
 	number    uint64
-	expiresAt time.Duration // by this server's boot clock
+	expiresAt time.Duration // on this server's boot clock
 }
 
-// observeGrants reads the leases with confirmed deadlines of a node. The wait for a lease's
-// expiry begins when the lease is first seen, which is after its entry was applied.
+// observeGrants updates and returns the grants of a node's expirable leases, keyed by run ID. The wait for a grant to
+// expire starts when it's first seen here, which is always after its entry was applied.
 func (m *leaseManager) observeGrants(view state.View, node string, now time.Duration) map[string]grant {
 	old := m.grants[node]
 	grants := map[string]grant{}
@@ -47,6 +48,7 @@ func (m *leaseManager) observeGrants(view state.View, node string, now time.Dura
 		if lease == nil {
 			continue
 		}
+
 		g, ok := old[run.ID]
 		if !ok || g.number != lease.GrantNumber {
 			g = grant{number: lease.GrantNumber, expiresAt: now + m.expiryWait(lease)}
@@ -58,29 +60,30 @@ func (m *leaseManager) observeGrants(view state.View, node string, now time.Dura
 	return grants
 }
 
-// expireLeases ends the runs of unreachable nodes whose leases have expired. If the proposed command doesn't end a run,
-// the expiry of that run is proposed again after unreachableAfter.
+// expireLeases stops the runs on unreachable nodes whose leases have expired, and returns the time until it should be
+// called again. If a run survives the proposed command, its expiry is proposed again after unreachableAfter.
 func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (next time.Duration, err error) {
 	next = noTimeout
 	view := m.cluster.View()
 	cmd := &state.ExpireLeases{Term: m.term}
 	for node := range view.Nodes() {
 		if node.Reachable {
-			if m.grants[node.ID] == nil { // count from the start of the term: the node may have failed together with the last leader
+			// Start the wait at the beginning of the term, since the node may have failed along with the last leader.
+			if m.grants[node.ID] == nil {
 				m.observeGrants(view, node.ID, now)
 			}
 			continue
 		}
 
 		grants := m.observeGrants(view, node.ID, now)
-		for run := range view.NodeRuns(node.ID) { // in the order of the state
+		for run := range view.NodeRuns(node.ID) { // unlike ranging over grants, this has a fixed order
 			g, ok := grants[run.ID]
 			switch {
 			case !ok:
 			case g.expiresAt > now:
 				next = min(next, g.expiresAt-now)
 			case len(cmd.Runs) == maxExpiriesPerEntry:
-				next = 0
+				next = 0 // the entry is full, so come back for the rest right away
 			default:
 				cmd.Runs = append(cmd.Runs, state.ExpiredLease{Run: run.ID, Grant: g.number})
 				grants[run.ID] = grant{number: g.number, expiresAt: now + unreachableAfter}

@@ -9,33 +9,32 @@ import (
 	"berth/model"
 )
 
-// unreachableAfter is the time without a heartbeat after which a node counts as
-// unreachable: five intervals.
+// unreachableAfter is how long a node can go without a heartbeat before it counts as unreachable.
 const unreachableAfter = 5 * model.HeartbeatInterval
 
-// maxHeartbeatAge is the age up to which a heartbeat's timestamp may begin a run's first lease (the time that the run
-// may live without contact to the cluster). A lease begins at the timestamp, so the run loses the time between the
-// timestamp and the placement.
+// maxHeartbeatAge is how old a heartbeat may be and still start a run's first lease (the time that the run may
+// continue without contacting the cluster). The lease starts at the heartbeat's timestamp, so the run loses the time
+// between that and its placement.
 const maxHeartbeatAge = 2 * model.HeartbeatInterval
 
-// maxBootsPerNode is the number of boots of one node whose latest heartbeats are
-// stored. Heartbeats can arrive out of order, so only Node.PastBoots in the state tells which boots have ended.
+// maxBootsPerNode is how many of a node's boots the table keeps a heartbeat for. Heartbeats can arrive out of order,
+// so only Node.PastBoots in the state says which boots are over.
 const maxBootsPerNode = 4
 
-// heartbeatTable has the latest heartbeats of each node. All methods are safe for
-// concurrent use.
+// heartbeatTable holds each node's latest heartbeats. All methods are safe for concurrent use.
 type heartbeatTable struct {
-	boottime func() time.Duration // CLOCK_BOOTTIME of this server
+	boottime func() time.Duration // reads this server's CLOCK_BOOTTIME
 	received chan struct{}        // signals a new heartbeat
 
-	mu    sync.Mutex
-	beats map[string][]receivedBeat // by node: the latest heartbeat of each boot, the newest last
+	mu sync.Mutex
+	// beats maps a node ID to the latest heartbeat from each of the node's boots, in order of arrival.
+	beats map[string][]receivedBeat
 }
 
 // receivedBeat is a heartbeat with the time at which this server received it.
 type receivedBeat struct {
 	beat       model.Heartbeat
-	receivedAt time.Duration // by this server's boot clock
+	receivedAt time.Duration // on this server's boot clock
 	unanswered bool          // the leader hasn't yet checked whether to renew leases for this heartbeat
 }
 
@@ -43,8 +42,8 @@ func newHeartbeatTable(boottime func() time.Duration) *heartbeatTable {
 	return &heartbeatTable{boottime: boottime, received: make(chan struct{}, 1), beats: map[string][]receivedBeat{}}
 }
 
-// record stores a node's heartbeat. A heartbeat that is no newer than the stored one
-// of the same boot was delivered late and is ignored.
+// record stores a node's heartbeat. It ignores one that was delivered late, meaning that it's no newer than the
+// stored heartbeat from the same boot.
 func (h *heartbeatTable) record(beat model.Heartbeat) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -62,8 +61,8 @@ func (h *heartbeatTable) record(beat model.Heartbeat) {
 	retry.Notify(h.received)
 }
 
-// recentStamp returns the timestamp of a node's latest heartbeat, for a lease that
-// begins now; nil: the latest heartbeat is older than maxHeartbeatAge.
+// recentStamp returns the timestamp of a node's latest heartbeat, to start a new lease from. It returns nil if there
+// has been no heartbeat within maxHeartbeatAge.
 func (h *heartbeatTable) recentStamp(node *model.Node) *model.BootTimestamp {
 	latest, ok := h.latest(node)
 	if !ok || h.boottime()-latest.receivedAt > maxHeartbeatAge {
@@ -72,8 +71,8 @@ func (h *heartbeatTable) recentStamp(node *model.Node) *model.BootTimestamp {
 	return &latest.beat.Stamp
 }
 
-// latest returns the latest heartbeat of a node's present boot. Heartbeats of earlier
-// boots were delivered late and are removed.
+// latest returns the latest heartbeat from a node's current boot. It discards any from earlier boots, which must have
+// been delivered late.
 func (h *heartbeatTable) latest(node *model.Node) (latest receivedBeat, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -91,6 +90,7 @@ func (h *heartbeatTable) latest(node *model.Node) (latest receivedBeat, ok bool)
 	return beats[len(beats)-1], true
 }
 
+// markAnswered records that the leader has checked whether to renew leases for beat.
 func (h *heartbeatTable) markAnswered(beat model.Heartbeat) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

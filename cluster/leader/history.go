@@ -23,37 +23,42 @@ import (
 
 const (
 	maxRunsPerEntry   = 500
-	maxAuditsPerEntry = 4 * maxRunsPerEntry // a run has a few audit records
-	// maxAudits is the largest number of audit records in the state. A record takes about half a KiB.
+	maxAuditsPerEntry = 4 * maxRunsPerEntry // each run has a few audit records
+	// maxAudits is the most audit records that the state keeps. Each takes about 0.5 KiB.
 	maxAudits = 500_000
-	// checkInterval is the longest pause between two calls of RunOnce.
+	// checkInterval is the longest wait between calls to RunOnce.
 	checkInterval = time.Hour
-	// exportRetry is the pause after a failed export.
+	// exportRetry is how long to wait after a failed export.
 	exportRetry = 10 * time.Minute
 )
 
-// HistoryConfig says how long the state has ended runs and audit records, and where
-// they are exported to before their deletion. An empty path: no export.
+// HistoryConfig says how long the state keeps finished runs and audit records, and where to export them before
+// they're deleted. An empty path disables that export.
 type HistoryConfig struct {
 	Retention    time.Duration
 	LedgerExport string // file for the ledger entries of deleted runs, as JSON lines
 	AuditExport  string // file for deleted audit records, as JSON lines
 }
 
-// history deletes old runs and audit records from the state. While the export fails, nothing is deleted.
+// history prunes old runs and audit records from the state. It deletes nothing while exports are failing, because the
+// export is the only copy that remains.
 type history struct {
 	HistoryConfig
-	log       *slog.Logger
-	exportErr atomic.Pointer[error] // of the last export in this term; nil: the export worked
-	changed   chan HistoryConfig    // has the latest configuration that Run hasn't read yet
+	log *slog.Logger
+	// exportErr is the error from the last export in this term, or nil if it succeeded.
+	exportErr atomic.Pointer[error]
+	// changed holds the latest configuration until Run picks it up.
+	changed chan HistoryConfig
 }
 
-// Run works until ctx ends, which is no error.
+// Run prunes history until ctx is done, and then returns nil.
 func (h *history) Run(ctx context.Context, cluster proposer) error {
-	defer h.exportErr.Store(nil) // from now on the next leader reports its exports
+	defer h.exportErr.Store(nil) // reporting export errors is now up to the next leader
+
 	return repeat(ctx, func() error {
+		// The configuration may have changed while this server wasn't the leader.
 		select {
-		case h.HistoryConfig = <-h.changed: // while this server didn't lead
+		case h.HistoryConfig = <-h.changed:
 		default:
 		}
 
@@ -71,9 +76,11 @@ func (h *history) Run(ctx context.Context, cluster proposer) error {
 	})
 }
 
-// RunOnce exports and deletes what is older than the retention or exceeds a limit, and returns the time
-// until the next call. The export is on the disk before the deletion is proposed: after
-// a crash in between, the same rows are exported again.
+// RunOnce exports and then deletes whatever is past the retention period or over a limit. It returns the time until
+// it should be called again.
+//
+// The export reaches the disk before the deletion is proposed, so a crash in between loses nothing. The same rows are
+// just exported again.
 func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Duration, err error) {
 	view := cluster.View()
 	now := cluster.Now()
@@ -109,19 +116,21 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 
 	h.log.Info("pruned old history", "runs", len(runs), "excess_runs", len(excess), "rows", len(rows), "audit_records", len(audits), "before", before)
 	if len(runs) == maxRunsPerEntry || len(excess) == maxRunsPerEntry || len(audits) == maxAuditsPerEntry {
-		next = 0
+		next = 0 // the entry was full, so there may be more to delete
 	}
 	return next, nil
 }
 
-// expiredRuns returns the runs that the next entry deletes, and the time before which
-// all of them ended. If the time of the latest log entry is earlier than now, the retention counts back from that time.
-// Otherwise the state could refuse to delete runs that are already exported.
+// expiredRuns returns the next batch of runs that are past the retention period, and the cutoff time before which
+// they all ended.
 func (h *history) expiredRuns(view state.View, now time.Time) (runs []string, before time.Time) {
+	// Count back from the latest log entry if that's earlier than now. Otherwise, the state could refuse to delete
+	// runs that have already been exported.
 	if at := view.At(); at.Before(now) {
 		now = at
 	}
 	before = now.Add(-h.Retention).Truncate(time.Microsecond)
+
 	for r := range view.FoldableRuns(before) {
 		if runs = append(runs, r.ID); len(runs) == maxRunsPerEntry {
 			break
@@ -130,12 +139,12 @@ func (h *history) expiredRuns(view state.View, now time.Time) (runs []string, be
 	return runs, before
 }
 
-// excessRuns returns the runs that the next entry deletes before the retention is over, because their workspace or user
-// has too many runs in the state (see View.ExcessRuns).
+// excessRuns returns the next batch of runs to delete before their retention period is up, because their workspace or
+// user has too many runs in the state. View.ExcessRuns picks them.
 func excessRuns(view state.View, before time.Time) (excess []string) {
 	for r := range view.ExcessRuns() {
 		if r.Times.Ended.Before(before) {
-			continue // one of expiredRuns
+			continue // expiredRuns covers this one
 		}
 		if excess = append(excess, r.ID); len(excess) == maxRunsPerEntry {
 			break
@@ -144,8 +153,8 @@ func excessRuns(view state.View, before time.Time) (excess []string) {
 	return excess
 }
 
-// expiredAudits returns the audit records that the next entry deletes: the records from before a time, and the oldest
-// records if the state has more than maxRecords. The state keeps the latest record, whatever its age.
+// expiredAudits returns the next batch of audit records to delete: those older than before, and the oldest ones if
+// the state has more than maxRecords. The state always keeps the latest record, however old it is.
 func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expired []*model.AuditRecord) {
 	excess := uint64(0) // records up to this number exceed maxRecords
 	for last := range view.AuditsBefore(math.MaxUint64) {
@@ -153,13 +162,14 @@ func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expire
 		break
 	}
 
-	// A record is added only when the next record is seen, so the latest record is never added.
+	// Each record is added only once the next one is seen, so the latest record is never added.
 	var previous *model.AuditRecord
 	for r := range view.Audits(0) {
 		if previous != nil {
 			expired = append(expired, previous)
 		}
 		previous = r
+
 		kept := !r.At.Before(before) && r.Number > excess
 		if kept || len(expired) == maxAuditsPerEntry {
 			break
@@ -168,7 +178,7 @@ func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expire
 	return expired
 }
 
-// appendRows appends rows as JSON lines to the file that a configuration key names.
+// appendRows appends rows to the file at path as JSON lines. key is the file's configuration key, for error messages.
 func appendRows[T any](key, path string, rows []T) error {
 	if path == "" || len(rows) == 0 {
 		return nil
@@ -188,8 +198,7 @@ func appendRows[T any](key, path string, rows []T) error {
 	return nil
 }
 
-// appendLines returns once the lines are on the disk. After an error the file has its
-// old length. An unfinished line, left by a crash, gets a line break and stays.
+// appendLines appends text to a file and syncs it. If writing fails, it truncates the file back to its old length.
 func appendLines(path string, text []byte) (err error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600) // #nosec G304 -- the operator names the file
 	if err != nil {

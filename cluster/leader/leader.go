@@ -20,42 +20,45 @@ import (
 	"berth/state"
 )
 
-// Cluster is the replicated log with the state that results from the log.
+// Cluster is the replicated log and the state built from it.
 type Cluster interface {
 	View() state.View
-	// Propose returns once the command is applied. A refusal by the state is a *model.Error.
+	// Propose returns once the command has been applied. If the state rejects it, the error is a *model.Error.
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
-	// ProposeAsync returns once the command has its place in the log. applied waits
-	// until the state has the command's effects.
+	// ProposeAsync returns once the command's position in the log is fixed. Call applied to wait until it has been
+	// applied.
 	ProposeAsync(ctx context.Context, cmd state.Command, by state.Caller) (applied func() error, err error)
 }
 
-// Config has the settings of a Leader. All fields except Templates, Notify and OnPanic are required.
+// Config configures a Leader. All fields are required except Templates, Notify and OnPanic.
 type Config struct {
-	Log        *slog.Logger
-	NewCluster state.InitCluster // the first entry of a new cluster; empty ids are generated
-	Templates  fs.FS             // built-in templates, one JSON file each; nil: none
-	History    HistoryConfig
-	Now        func() time.Time     // the wall clock
-	Boottime   func() time.Duration // CLOCK_BOOTTIME of this server
-	// Notify delivers notifications until its context ends; nil: none are delivered.
+	Log *slog.Logger
+	// NewCluster is the first log entry of a new cluster. Any IDs left empty are generated.
+	NewCluster state.InitCluster
+	// Templates holds the built-in templates, one JSON file each.
+	Templates fs.FS
+	History   HistoryConfig
+	Now       func() time.Time     // reads the wall clock
+	Boottime  func() time.Duration // reads this server's CLOCK_BOOTTIME
+	// Notify delivers notifications until its context is done. If it's nil, none are delivered.
 	Notify func(context.Context)
-	// OnPanic gets the panics of the loops, which call rules of the state and of the scheduler.
+	// OnPanic is told about panics in the leader's loops, which call into the state and the scheduler.
 	OnPanic state.PanicHandler
 }
 
-// Leader does the work of the cluster's leader, in each term in which this server is the
-// leader. A server has one Leader for its whole life: it also records the heartbeats that
-// arrive between its terms. All methods are safe for concurrent use.
+// Leader performs the leader's duties during each Raft term in which this server leads. A server keeps one Leader for
+// its whole lifetime, so that it also records heartbeats that arrive between terms. All methods are safe for
+// concurrent use.
 type Leader struct {
 	Config
 	log, leaseLog *slog.Logger
 	heartbeats    *heartbeatTable
 	history       *history
-	planner       *scheduler.Planner // for Prepare; separate from the scheduler's, so that commands don't wait for it
+	// planner is used by Prepare. It's separate from the scheduler's, so that commands don't wait for scheduling.
+	planner *scheduler.Planner
 }
 
-// New makes a Leader that has no heartbeats yet.
+// New returns a Leader that hasn't seen any heartbeats yet.
 func New(c Config) *Leader {
 	return &Leader{
 		Config:     c,
@@ -71,11 +74,12 @@ func New(c Config) *Leader {
 	}
 }
 
-// RecordHeartbeat stores a node's heartbeat. Run later renews the due leases of the node's runs.
+// RecordHeartbeat stores a node's heartbeat. Run responds by renewing any of the node's leases that are due.
 func (l *Leader) RecordHeartbeat(beat model.Heartbeat) { l.heartbeats.record(beat) }
 
-// SetHistory replaces Config.History. Only one goroutine may call SetHistory.
+// SetHistory replaces Config.History. Only one goroutine may call it.
 func (l *Leader) SetHistory(c HistoryConfig) {
+	// Discard any update that hasn't been picked up yet, so that the send can't block.
 	select {
 	case <-l.history.changed:
 	default:
@@ -83,8 +87,8 @@ func (l *Leader) SetHistory(c HistoryConfig) {
 	l.history.changed <- c
 }
 
-// HistoryError returns why the last export of history in this server's term failed;
-// nil: the export worked, or this server doesn't lead.
+// HistoryError returns the error from the last history export in this term. It returns nil if the export succeeded or
+// this server isn't the leader.
 func (l *Leader) HistoryError() error {
 	if err := l.history.exportErr.Load(); err != nil {
 		return *err
@@ -92,12 +96,14 @@ func (l *Leader) HistoryError() error {
 	return nil
 }
 
-// errRestart ends all loops of a term, to start them again in the same term.
+// errRestart stops all the loops so that Run can restart them within the same term.
 var errRestart = errors.New("state was restored or the cluster clock was set back")
 
-// Run does the leader's work of one Raft term until ctx ends, which is no error. number is the
-// number of the term. After a restore of the state, and after the state's clock was set back,
-// all loops start again: their cached data is from the replaced state, or has times that are now in the future.
+// Run performs the leader's duties for the Raft term with the given number, until ctx is done. Cancellation isn't an
+// error.
+//
+// It restarts all loops after the state is restored or its clock is set back, because their cached data then comes
+// from the old state or has timestamps in the future.
 func (l *Leader) Run(ctx context.Context, cluster Cluster, number uint64) error {
 	for {
 		err := l.runLoops(ctx, cluster, number)
@@ -138,8 +144,8 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 	return loops.Wait()
 }
 
-// prepareState creates the cluster if there is none, updates the built-in templates,
-// and removes the uploaded snapshot parts of a restore that a change of leaders has interrupted.
+// prepareState creates the cluster if it doesn't exist, updates the built-in templates, and discards the snapshot
+// parts left over from a restore that was interrupted by a leader change.
 func (l *Leader) prepareState(ctx context.Context, t *term) error {
 	if t.View().Cluster() == nil {
 		first := l.NewCluster
@@ -151,14 +157,14 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 		}
 	}
 
-	// A panic in the state's code (hasRuleFailed) must not end the term: the next leader would have the same bug.
+	// A panic in the state's code must not end the term, because the next leader would hit the same bug.
 	if err := installTemplates(ctx, t, l.Templates); err != nil && !hasRuleFailed(err) {
 		return err
 	}
+
 	if !t.View().HasSnapshotParts() {
 		return nil
 	}
-
 	// An empty LoadSnapshot deletes the uploaded parts.
 	if err := t.Propose(ctx, &state.LoadSnapshot{}); err != nil && !hasRuleFailed(err) {
 		return fmt.Errorf("clean up interrupted restore: %w", err)
@@ -166,8 +172,7 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 	return nil
 }
 
-// waitForRestart returns errRestart once the loops have to start again, and nil when
-// ctx ends.
+// waitForRestart returns errRestart once the state is restored or its clock is reset, or nil when ctx is done.
 func waitForRestart(ctx context.Context, view func() state.View) error {
 	type era struct{ incarnation, clockResets uint64 }
 	eraOf := func(v state.View) era { return era{v.Cluster().Incarnation, v.ClockResets()} }

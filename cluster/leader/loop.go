@@ -8,7 +8,7 @@ import (
 	"berth/state"
 )
 
-// repeat calls step until step returns an error or ctx ends, which is no error.
+// repeat calls step until it fails or ctx is done. It returns nil if ctx is done, even if step then failed.
 func repeat(ctx context.Context, step func() error) error {
 	for ctx.Err() == nil {
 		if err := step(); err != nil && ctx.Err() == nil {
@@ -18,13 +18,12 @@ func repeat(ctx context.Context, step func() error) error {
 	return nil
 }
 
-// noTimeout means that only a change ends the wait.
+// noTimeout is a timeout that never passes, so only a change ends the wait.
 const noTimeout = time.Duration(math.MaxInt64)
 
-// waitForChange waits for a change of a topic (a table of the state) since the view was taken, but no longer than the
-// timeout.
+// waitForChange blocks until one of the topics (tables in the state) has changed since view, or the timeout passes.
 func waitForChange(ctx context.Context, view state.View, timeout time.Duration, topics ...state.Topic) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_ = view.Wait(ctx, topics...) // the next pass finds out what has changed
+	_ = view.Wait(ctx, topics...) // whatever ended the wait, the next pass rereads the state
 }

@@ -10,17 +10,18 @@ import (
 	"berth/state"
 )
 
-// A bug in a rule (code that applies a command to the state, or code of the scheduler) must not stop the cluster. Its
-// panic is recovered, and becomes an error with model.CodeRuleFailed. The leader then does as much of the remaining work
-// as possible.
+// A bug in a rule (the code that applies a command to the state, or the scheduler's code) must not stop the cluster.
+// The panic is recovered and becomes an error with model.CodeRuleFailed. The leader then does as much of the remaining
+// work as it can.
 
-// failedRulePause is the time after which a loop starts again when a rule has panicked.
+// failedRulePause is how long to wait before restarting a loop after a rule panicked.
 const failedRulePause = 5 * time.Second
 
+// hasRuleFailed reports whether err comes from a recovered panic in a rule.
 func hasRuleFailed(err error) bool { return model.CodeOf(err) == model.CodeRuleFailed }
 
-// keepRunning runs a loop again after a panic in the loop or in one of its commands. The other loops go on, and this
-// server stays the leader, because the next leader would have the same bug.
+// keepRunning runs a loop, and restarts it if it or one of its commands panics. The other loops keep going and this
+// server stays the leader, because the next leader would hit the same bug.
 func (l *Leader) keepRunning(ctx context.Context, name string, loop func(context.Context) error) error {
 	return repeat(ctx, func() error {
 		err := l.OnPanic.Guard(name, func() error { return loop(ctx) })
@@ -32,13 +33,14 @@ func (l *Leader) keepRunning(ctx context.Context, name string, loop func(context
 	})
 }
 
-// retryInParts proposes the parts of a command one by one if err says that a rule has panicked. So if one run triggers a
-// bug, the other runs are still placed, and their leases (their permitted running time) are still renewed. The result is
-// err, unless a part has another error.
+// retryInParts splits up cmd and proposes each part separately, if err says that cmd made a rule panic. That way, when
+// one run triggers a bug, the other runs are still placed and their leases are still renewed. It returns err, unless a
+// part fails for some other reason.
 func (t *term) retryInParts(ctx context.Context, cmd state.Command, err error) error {
 	if !hasRuleFailed(err) {
 		return err
 	}
+
 	for _, part := range divideCommand(t.View(), cmd) {
 		if partErr := t.Propose(ctx, part); partErr != nil && !hasRuleFailed(partErr) {
 			return partErr
@@ -47,7 +49,7 @@ func (t *term) retryInParts(ctx context.Context, cmd state.Command, err error) e
 	return err
 }
 
-// divideCommand returns smaller commands that together do the work of a command; nil: there are none.
+// divideCommand returns smaller commands that together do the work of cmd, or nil if cmd can't be divided.
 func divideCommand(view state.View, cmd state.Command) (parts []state.Command) {
 	switch c := cmd.(type) {
 	case *state.RenewLeases:
@@ -78,6 +80,7 @@ func divideCommand(view state.View, cmd state.Command) (parts []state.Command) {
 	return parts
 }
 
+// splitInHalves returns the two halves of all, or nil if it's too short to split.
 func splitInHalves[T any](all []T) [][]T {
 	if len(all) < 2 {
 		return nil
@@ -85,7 +88,8 @@ func splitInHalves[T any](all []T) [][]T {
 	return [][]T{all[:len(all)/2], all[len(all)/2:]}
 }
 
-// groupByGang returns one group for each gang (runs that must be placed together) and for each other run.
+// groupByGang groups the placements of each gang (runs that must be placed together). Any other run gets a group of
+// its own.
 func groupByGang(view state.View, placements []state.Placement) (groups [][]state.Placement) {
 	lastGang := ""
 	for _, p := range placements {
@@ -93,6 +97,7 @@ func groupByGang(view state.View, placements []state.Placement) (groups [][]stat
 		if run == nil {
 			continue
 		}
+
 		if run.Group == "" || run.Group != lastGang {
 			groups = append(groups, nil)
 		}

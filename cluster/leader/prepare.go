@@ -8,9 +8,9 @@ import (
 	"berth/state"
 )
 
-// Prepare fills in fields of a command just before the command enters the log: random ids, the reason why no node could
-// ever run a new instance, and the timestamp at which the first lease of a placed run begins. A lease is the time that
-// a run may live without contact to the cluster.
+// Prepare fills in what the state can't know, just before a command enters the log: random IDs, the reason why no node
+// could ever run a new instance, and the timestamp at which a placed run's first lease starts. A lease is the time
+// that a run may continue without contacting the cluster.
 func (l *Leader) Prepare(view state.View, cmd state.Command) {
 	switch c := cmd.(type) {
 	case *state.CreateWorkspace:
@@ -54,16 +54,16 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 	}
 }
 
-// checkPossible sets c.Impossible to the reason if the nodes could never run the instance, or all ranks of its gang at
-// the same time.
+// checkPossible sets c.Impossible if the cluster's nodes could never run the instance, or never run all the ranks of
+// its gang at once.
 func (l *Leader) checkPossible(view state.View, c *state.CreateInstance) {
 	if c.Start && c.Resources.Validate() == nil { // the state refuses invalid resources
 		c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForNewInstance(view, c), max(1, len(c.Ranks)))
 	}
 }
 
-// recentStamp returns the timestamp (CLOCK_BOOTTIME of the node) of a node's latest heartbeat; nil: the node sent no
-// heartbeat recently, and a run that needs a lease waits for the next heartbeat.
+// recentStamp returns the timestamp of a node's latest heartbeat, on the node's CLOCK_BOOTTIME. It returns nil if
+// there's no recent heartbeat, in which case a run that needs a lease waits for the next one.
 func (l *Leader) recentStamp(view state.View, id string) *model.BootTimestamp {
 	if node := view.Node(id); node != nil {
 		return l.heartbeats.recentStamp(node)

@@ -11,7 +11,7 @@ import (
 	"berth/state"
 )
 
-// installTemplates replaces the cluster's built-in templates that differ from the files.
+// installTemplates brings the cluster's built-in templates up to date with files, which may be nil.
 func installTemplates(ctx context.Context, cluster proposer, files fs.FS) error {
 	if files == nil {
 		return nil
@@ -53,8 +53,8 @@ func readTemplates(files fs.FS) ([]model.Template, error) {
 	return templates, nil
 }
 
-// outdatedTemplates returns the templates that the cluster doesn't have, has in another
-// version, or has under the same name as a template that isn't built in.
+// outdatedTemplates returns the templates that need installing: those that are missing from the cluster, differ from
+// its copy, or share a name with a template that isn't built in.
 func outdatedTemplates(view state.View, templates []model.Template) (outdated []model.Template) {
 	for i := range templates {
 		if old := view.Template(templates[i].Name); old == nil || !old.BuiltIn || !state.SameTemplate(old, &templates[i]) {

@@ -17,17 +17,17 @@ type term struct {
 	onPanic state.PanicHandler
 }
 
-// proposer reads the state and proposes commands in the name of the cluster itself.
+// proposer reads the state and proposes commands on behalf of the cluster itself.
 type proposer interface {
 	View() state.View
-	// Now returns about the time that the next entry gets. No jump of the wall clock changes Now within a term.
+	// Now returns roughly the timestamp that the next entry will get. It ignores wall clock jumps within a term.
 	Now() time.Time
-	// Propose returns once the command is applied. A refusal by the state is a *model.Error.
+	// Propose returns once the command has been applied. If the state rejects it, the error is a *model.Error.
 	Propose(ctx context.Context, cmd state.Command) error
 }
 
-// monotonicClock returns a clock that starts at the wall clock's time and that ignores later jumps of the wall clock.
-// The log stamps a leader's entries in the same way.
+// monotonicClock returns a clock that starts at the current wall clock time and ignores any later jumps. The log
+// timestamps a leader's entries the same way.
 func monotonicClock(now func() time.Time) func() time.Time {
 	start := now()
 	return func() time.Time { return start.Add(now().Sub(start)) }

@@ -8,16 +8,16 @@ import (
 	"berth/state"
 )
 
-// tickRetry is the wait after a Tick, the command that does all work that is due at the time of its log entry. The
-// time of log entries can be behind the leader's clock; then the Tick does nothing and must be repeated.
+// tickRetry is how soon the ticker checks again after proposing a Tick. A Tick does the work that's due at the
+// timestamp of its log entry. That can lag behind the leader's clock, in which case the Tick does nothing and has to
+// be repeated.
 const tickRetry = time.Second
 
-// ticker proposes a Tick when something in the state has become due: a lifetime's
-// end, a warning, the deletion of a volume or of a run's result files.
+// ticker proposes a Tick whenever something in the state comes due, such as the end of a lifetime, a warning, or the
+// deletion of a volume or a run's results.
 type ticker struct{ cluster proposer }
 
-// Run works until ctx ends, which is no error. Changes of the state and due times wake
-// the ticker.
+// Run proposes ticks until ctx is done, and then returns nil. It wakes when the state changes or something comes due.
 func (s *ticker) Run(ctx context.Context) error {
 	return repeat(ctx, func() error {
 		view := s.cluster.View()
@@ -30,8 +30,8 @@ func (s *ticker) Run(ctx context.Context) error {
 	})
 }
 
-// RunOnce proposes a Tick if something in the view is due, and returns the time until more is due;
-// noTimeout: nothing becomes due unless the state changes.
+// RunOnce proposes a Tick if anything in view is due. It returns the time until more is due, or noTimeout if that
+// won't happen unless the state changes.
 func (s *ticker) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
 	due := view.NextTickAt()
 	now := s.cluster.Now()
@@ -41,6 +41,7 @@ func (s *ticker) RunOnce(ctx context.Context, view state.View) (next time.Durati
 	if due.After(now) {
 		return due.Sub(now), nil
 	}
+
 	if err := s.cluster.Propose(ctx, &state.Tick{}); err != nil {
 		return 0, fmt.Errorf("process timers due at %s: %w", due.Format(time.RFC3339), err)
 	}
