@@ -26,7 +26,14 @@ func (m *leaseManager) chargeAll(ctx context.Context, now time.Duration) error {
 		return nil
 	}
 	m.chargedAt = now
-	return m.charge(ctx, slices.DeleteFunc(slices.Collect(m.cluster.View().Nodes()), func(n *model.Node) bool { return !n.Reachable })...)
+
+	var reachable []*model.Node
+	for node := range m.cluster.View().Nodes() {
+		if node.Reachable {
+			reachable = append(reachable, node)
+		}
+	}
+	return m.charge(ctx, reachable...)
 }
 
 // charge charges the runs on the given nodes, up to each node's latest heartbeat.
@@ -34,7 +41,8 @@ func (m *leaseManager) charge(ctx context.Context, nodes ...*model.Node) error {
 	var all []model.RunLifetime
 	for _, node := range nodes {
 		if latest, ok := m.heartbeats.latest(node); ok {
-			all = append(all, m.cluster.View().UnchargedRuns(latest.beat)...)
+			uncharged := m.cluster.View().UnchargedRuns(latest.beat)
+			all = append(all, uncharged...)
 		}
 	}
 

@@ -27,11 +27,16 @@ func (e *evictor) Run(ctx context.Context) error {
 		view := e.cluster.View()
 		started := time.Now()
 		next, err := e.RunOnce(ctx, view)
-		if err == nil {
-			retry.Sleep(ctx, min(10*time.Since(started), evictionRetry), nil) // frequent changes must not keep a core busy
-			waitForChange(ctx, view, next, state.TopicDevices, state.TopicNodes, state.TopicRuns)
+		if err != nil {
+			return err
 		}
-		return err
+
+		// Rest for ten times as long as the pass took, so that frequent changes can't keep a core busy.
+		pause := min(10*time.Since(started), evictionRetry)
+		retry.Sleep(ctx, pause, nil)
+
+		waitForChange(ctx, view, next, state.TopicDevices, state.TopicNodes, state.TopicRuns)
+		return nil
 	})
 }
 

@@ -78,8 +78,11 @@ func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (nex
 		grants := m.observeGrants(view, node.ID, now)
 		for run := range view.NodeRuns(node.ID) { // unlike ranging over grants, this has a fixed order
 			g, ok := grants[run.ID]
+			if !ok {
+				continue
+			}
+
 			switch {
-			case !ok:
 			case g.expiresAt > now:
 				next = min(next, g.expiresAt-now)
 			case len(cmd.Runs) == maxExpiriesPerEntry:

@@ -49,7 +49,8 @@ func (h *heartbeatTable) record(beat model.Heartbeat) {
 	defer h.mu.Unlock()
 
 	beats := h.beats[beat.Node]
-	if i := slices.IndexFunc(beats, func(r receivedBeat) bool { return r.beat.Stamp.BootID == beat.Stamp.BootID }); i >= 0 {
+	sameBoot := func(r receivedBeat) bool { return r.beat.Stamp.BootID == beat.Stamp.BootID }
+	if i := slices.IndexFunc(beats, sameBoot); i >= 0 {
 		if beats[i].beat.Stamp.BoottimeMS >= beat.Stamp.BoottimeMS {
 			return
 		}
@@ -57,7 +58,10 @@ func (h *heartbeatTable) record(beat model.Heartbeat) {
 	}
 
 	beats = append(beats, receivedBeat{beat: beat, receivedAt: h.boottime(), unanswered: true})
-	h.beats[beat.Node] = beats[max(0, len(beats)-maxBootsPerNode):]
+	if extra := len(beats) - maxBootsPerNode; extra > 0 {
+		beats = beats[extra:]
+	}
+	h.beats[beat.Node] = beats
 	retry.Notify(h.received)
 }
 

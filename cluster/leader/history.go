@@ -84,7 +84,9 @@ func (h *history) Run(ctx context.Context, cluster proposer) error {
 func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Duration, err error) {
 	view := cluster.View()
 	now := cluster.Now()
-	next = min((model.DayOf(now) + 1).Start().Sub(now), checkInterval)
+	midnight := (model.DayOf(now) + 1).Start()
+	next = min(midnight.Sub(now), checkInterval)
+
 	runs, before := h.expiredRuns(view, now)
 	excess := excessRuns(view, before)
 	audits := expiredAudits(view, before, maxAudits)
@@ -95,17 +97,21 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 
 	var rows []*model.LedgerEntry
 	for _, run := range slices.Concat(runs, excess) {
-		rows = slices.AppendSeq(rows, view.Costs(view.At()).RunLedger(run))
+		ledger := view.Costs(view.At()).RunLedger(run)
+		rows = slices.AppendSeq(rows, ledger)
 	}
 
-	if err := errors.Join(appendRows("history.export", h.LedgerExport, rows), appendRows("history.audit_export", h.AuditExport, audits)); err != nil {
+	// Try both exports, so that the error covers both files.
+	ledgerErr := appendRows("history.export", h.LedgerExport, rows)
+	auditErr := appendRows("history.audit_export", h.AuditExport, audits)
+	if err := errors.Join(ledgerErr, auditErr); err != nil {
 		h.exportErr.Store(&err)
 		h.log.Error("failed to export history; pruning is paused until an export succeeds",
 			"runs", len(runs)+len(excess), "audit_records", len(audits), "error", err)
 		return exportRetry, nil
 	}
-
 	h.exportErr.Store(nil)
+
 	fold := &state.FoldHistory{Before: before.UnixMicro(), Runs: runs, Excess: excess}
 	if len(audits) > 0 {
 		fold.Audits = audits[len(audits)-1].Number
@@ -114,7 +120,9 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 		return 0, fmt.Errorf("prune runs that finished before %s: %w", before.Format(time.RFC3339), err)
 	}
 
-	h.log.Info("pruned old history", "runs", len(runs), "excess_runs", len(excess), "rows", len(rows), "audit_records", len(audits), "before", before)
+	h.log.Info("pruned old history",
+		"runs", len(runs), "excess_runs", len(excess), "rows", len(rows), "audit_records", len(audits),
+		"before", before)
 	if len(runs) == maxRunsPerEntry || len(excess) == maxRunsPerEntry || len(audits) == maxAuditsPerEntry {
 		next = 0 // the entry was full, so there may be more to delete
 	}
@@ -132,7 +140,8 @@ func (h *history) expiredRuns(view state.View, now time.Time) (runs []string, be
 	before = now.Add(-h.Retention).Truncate(time.Microsecond)
 
 	for r := range view.FoldableRuns(before) {
-		if runs = append(runs, r.ID); len(runs) == maxRunsPerEntry {
+		runs = append(runs, r.ID)
+		if len(runs) == maxRunsPerEntry {
 			break
 		}
 	}
@@ -146,7 +155,8 @@ func excessRuns(view state.View, before time.Time) (excess []string) {
 		if r.Times.Ended.Before(before) {
 			continue // expiredRuns covers this one
 		}
-		if excess = append(excess, r.ID); len(excess) == maxRunsPerEntry {
+		excess = append(excess, r.ID)
+		if len(excess) == maxRunsPerEntry {
 			break
 		}
 	}
@@ -156,9 +166,12 @@ func excessRuns(view state.View, before time.Time) (excess []string) {
 // expiredAudits returns the next batch of audit records to delete: those older than before, and the oldest ones if
 // the state has more than maxRecords. The state always keeps the latest record, however old it is.
 func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expired []*model.AuditRecord) {
-	excess := uint64(0) // records up to this number exceed maxRecords
-	for last := range view.AuditsBefore(math.MaxUint64) {
-		excess = max(last.Number, maxRecords) - maxRecords
+	// Records numbered up to excess are over the limit. The loop reads only the latest record.
+	var excess uint64
+	for latest := range view.AuditsBefore(math.MaxUint64) {
+		if latest.Number > maxRecords {
+			excess = latest.Number - maxRecords
+		}
 		break
 	}
 
@@ -211,22 +224,21 @@ func appendLines(path string, text []byte) (err error) {
 		return err
 	}
 
-	last := []byte{'\n'}
+	// If a crash left an unfinished line, keep it and start on a new one.
 	if size > 0 {
+		last := make([]byte, 1)
 		if _, err := file.ReadAt(last, size-1); err != nil {
 			return err
 		}
+		if last[0] != '\n' {
+			text = slices.Insert(text, 0, '\n')
+		}
 	}
 
-	if last[0] != '\n' {
-		text = slices.Insert(text, 0, '\n')
+	if _, err := file.Write(text); err != nil {
+		return errors.Join(err, file.Truncate(size))
 	}
-
-	_, err = file.Write(text)
-	if err == nil {
-		err = file.Sync()
-	}
-	if err != nil {
+	if err := file.Sync(); err != nil {
 		return errors.Join(err, file.Truncate(size))
 	}
 	return durablefile.SyncFolder(filepath.Dir(path))

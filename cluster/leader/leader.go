@@ -131,13 +131,18 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 		loops.Go(func() error { return l.keepRunning(ctx, name, run) })
 	}
 
+	ticks := &ticker{t}
+	evictions := &evictor{t, loop.Planner.CanMove}
 	start("lease renewal", t.leases.Run)
 	start("scheduling", loop.Run)
-	start("timer processing", (&ticker{t}).Run)
-	start("run eviction", (&evictor{t, loop.Planner.CanMove}).Run)
+	start("timer processing", ticks.Run)
+	start("run eviction", evictions.Run)
 	start("history pruning", func(ctx context.Context) error { return l.history.Run(ctx, t) })
 	if l.Notify != nil {
-		loops.Go(func() error { l.Notify(ctx); return nil })
+		loops.Go(func() error {
+			l.Notify(ctx)
+			return nil
+		})
 	}
 
 	loops.Go(func() error { return waitForRestart(ctx, t.View) })
@@ -174,13 +179,18 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 
 // waitForRestart returns errRestart once the state is restored or its clock is reset, or nil when ctx is done.
 func waitForRestart(ctx context.Context, view func() state.View) error {
-	type era struct{ incarnation, clockResets uint64 }
-	eraOf := func(v state.View) era { return era{v.Cluster().Incarnation, v.ClockResets()} }
 	current := view()
-	for first := eraOf(current); eraOf(current) == first; current = view() {
-		if current.Wait(ctx, state.TopicCluster) != nil {
-			return nil // ctx has ended
+	incarnation := current.Cluster().Incarnation
+	clockResets := current.ClockResets()
+
+	for {
+		if err := current.Wait(ctx, state.TopicCluster); err != nil {
+			return nil // ctx is done
+		}
+
+		current = view()
+		if current.Cluster().Incarnation != incarnation || current.ClockResets() != clockResets {
+			return errRestart
 		}
 	}
-	return errRestart
 }

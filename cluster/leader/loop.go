@@ -11,7 +11,8 @@ import (
 // repeat calls step until it fails or ctx is done. It returns nil if ctx is done, even if step then failed.
 func repeat(ctx context.Context, step func() error) error {
 	for ctx.Err() == nil {
-		if err := step(); err != nil && ctx.Err() == nil {
+		err := step()
+		if err != nil && ctx.Err() == nil {
 			return err
 		}
 	}

@@ -69,11 +69,15 @@ func divideCommand(view state.View, cmd state.Command) (parts []state.Command) {
 			parts = append(parts, &state.EvictRuns{Runs: runs})
 		}
 	case *state.PlaceRuns:
-		for _, groups := range splitInHalves(groupByGang(view, c.Placements)) {
+		gangs := groupByGang(view, c.Placements)
+		for _, groups := range splitInHalves(gangs) {
 			parts = append(parts, &state.PlaceRuns{Placements: slices.Concat(groups...)})
 		}
 	case *state.Tick:
-		for part := 1; c.Part == 0 && part <= state.TickParts(); part++ {
+		if c.Part != 0 {
+			return nil // already divided
+		}
+		for part := 1; part <= state.TickParts(); part++ {
 			parts = append(parts, &state.Tick{Part: part})
 		}
 	}
@@ -85,7 +89,8 @@ func splitInHalves[T any](all []T) [][]T {
 	if len(all) < 2 {
 		return nil
 	}
-	return [][]T{all[:len(all)/2], all[len(all)/2:]}
+	middle := len(all) / 2
+	return [][]T{all[:middle], all[middle:]}
 }
 
 // groupByGang groups the placements of each gang (runs that must be placed together). Any other run gets a group of
@@ -101,7 +106,8 @@ func groupByGang(view state.View, placements []state.Placement) (groups [][]stat
 		if run.Group == "" || run.Group != lastGang {
 			groups = append(groups, nil)
 		}
-		groups[len(groups)-1] = append(groups[len(groups)-1], p)
+		last := len(groups) - 1
+		groups[last] = append(groups[last], p)
 		lastGang = run.Group
 	}
 	return groups

@@ -32,7 +32,9 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 		l.checkPossible(view, c)
 	case *state.UpdateInstance:
 		if run := c.NextRequest(view); run != nil {
-			c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForRun(view, run), max(1, view.Instance(c.ID).Size))
+			request := scheduler.RequestForRun(view, run)
+			ranks := max(1, view.Instance(c.ID).Size)
+			c.Impossible = l.planner.CheckPossible(view, request, ranks)
 		}
 	case *state.TransferInstance:
 		ensureID(&c.NewID)
@@ -57,9 +59,16 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 // checkPossible sets c.Impossible if the cluster's nodes could never run the instance, or never run all the ranks of
 // its gang at once.
 func (l *Leader) checkPossible(view state.View, c *state.CreateInstance) {
-	if c.Start && c.Resources.Validate() == nil { // the state refuses invalid resources
-		c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForNewInstance(view, c), max(1, len(c.Ranks)))
+	if !c.Start {
+		return
 	}
+	if err := c.Resources.Validate(); err != nil {
+		return // the state will reject the command
+	}
+
+	request := scheduler.RequestForNewInstance(view, c)
+	ranks := max(1, len(c.Ranks))
+	c.Impossible = l.planner.CheckPossible(view, request, ranks)
 }
 
 // recentStamp returns the timestamp of a node's latest heartbeat, on the node's CLOCK_BOOTTIME. It returns nil if

@@ -17,19 +17,23 @@ type Stepper struct {
 // NewStepper starts the Raft term with the given number, and creates the cluster if it doesn't exist.
 func (l *Leader) NewStepper(ctx context.Context, cluster Cluster, number uint64) (*Stepper, error) {
 	t, loop := l.newTerm(cluster, number)
-	return &Stepper{l, t, loop}, l.prepareState(ctx, t)
+	err := l.prepareState(ctx, t)
+	return &Stepper{leader: l, term: t, loop: loop}, err
 }
 
 // Step runs one pass of each of the leader's loops.
 func (s *Stepper) Step(ctx context.Context) error {
 	t := s.term
+	ticks := &ticker{t}
+	evictions := &evictor{t, s.loop.Planner.CanMove}
+
 	if _, err := t.leases.RunOnce(ctx, s.leader.Boottime()); err != nil {
 		return err
 	}
-	if _, err := (&ticker{t}).RunOnce(ctx, t.View()); err != nil {
+	if _, err := ticks.RunOnce(ctx, t.View()); err != nil {
 		return err
 	}
-	if _, err := (&evictor{t, s.loop.Planner.CanMove}).RunOnce(ctx, t.View()); err != nil {
+	if _, err := evictions.RunOnce(ctx, t.View()); err != nil {
 		return err
 	}
 	if _, err := s.leader.history.RunOnce(ctx, t); err != nil {

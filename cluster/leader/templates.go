@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -40,9 +39,13 @@ func readTemplates(files fs.FS) ([]model.Template, error) {
 
 	var templates []model.Template
 	for _, name := range names {
-		var t model.Template
 		text, err := fs.ReadFile(files, name)
-		if err = cmp.Or(err, json.Unmarshal(text, &t)); err != nil {
+		if err != nil {
+			return nil, fmt.Errorf("read built-in template %s: %w", name, err)
+		}
+
+		var t model.Template
+		if err := json.Unmarshal(text, &t); err != nil {
 			return nil, fmt.Errorf("read built-in template %s: %w", name, err)
 		}
 		if err := t.Validate(); err != nil {
@@ -56,9 +59,10 @@ func readTemplates(files fs.FS) ([]model.Template, error) {
 // outdatedTemplates returns the templates that need installing: those that are missing from the cluster, differ from
 // its copy, or share a name with a template that isn't built in.
 func outdatedTemplates(view state.View, templates []model.Template) (outdated []model.Template) {
-	for i := range templates {
-		if old := view.Template(templates[i].Name); old == nil || !old.BuiltIn || !state.SameTemplate(old, &templates[i]) {
-			outdated = append(outdated, templates[i])
+	for _, t := range templates {
+		old := view.Template(t.Name)
+		if old == nil || !old.BuiltIn || !state.SameTemplate(old, &t) {
+			outdated = append(outdated, t)
 		}
 	}
 	return outdated

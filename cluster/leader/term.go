@@ -30,7 +30,10 @@ type proposer interface {
 // timestamps a leader's entries the same way.
 func monotonicClock(now func() time.Time) func() time.Time {
 	start := now()
-	return func() time.Time { return start.Add(now().Sub(start)) }
+	return func() time.Time {
+		elapsed := now().Sub(start) // Sub uses the monotonic clock
+		return start.Add(elapsed)
+	}
 }
 
 func (t *term) View() state.View { return t.cluster.View() }
@@ -52,5 +55,10 @@ func (t *term) ProposePlacements(ctx context.Context, placements []state.Placeme
 	if err != nil {
 		return nil, err
 	}
-	return func() error { return t.retryInParts(ctx, cmd, wait()) }, nil
+
+	applied = func() error {
+		err := wait()
+		return t.retryInParts(ctx, cmd, err)
+	}
+	return applied, nil
 }

@@ -22,11 +22,14 @@ func (s *ticker) Run(ctx context.Context) error {
 	return repeat(ctx, func() error {
 		view := s.cluster.View()
 		next, err := s.RunOnce(ctx, view)
-		if err == nil {
-			waitForChange(ctx, view, next, state.TopicVolumes, state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicReservations,
-				state.TopicImageNames, state.TopicWorkspaces)
+		if err != nil {
+			return err
 		}
-		return err
+
+		waitForChange(ctx, view, next,
+			state.TopicVolumes, state.TopicRuns, state.TopicInstances, state.TopicNodes,
+			state.TopicDevices, state.TopicReservations, state.TopicImageNames, state.TopicWorkspaces)
+		return nil
 	})
 }
 
