@@ -18,15 +18,15 @@ import (
 	"berth/model/stream"
 )
 
-// Agent returns the agent of the node at the other end of a session. The node must answer with
-// ServeAgent. Errors of the connection are as with Call.
+// Agent returns a client for the agent at the other end of a session, which must be running ServeAgent. Connection
+// errors are the same as for Call.
 func Agent(s *Session, t *Transfers) model.NodeService {
 	return &agent{s.Client(), t.Client(), s.Done()}
 }
 
 type agent struct {
-	http        *http.Client // for questions and interactive streams, which fail with their session
-	bulk        *http.Client // for all steps of a transfer
+	http        *http.Client // for small requests and interactive streams, which fail when their session ends
+	bulk        *http.Client // for every step of a transfer, which can continue in the next session
 	sessionDone <-chan struct{}
 }
 
@@ -52,16 +52,17 @@ func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 	return a.upload(ctx, pathCopyTo, url.Values{"run": {run}, "dir": {dir}}, r, &empty{})
 }
 
-// upload sends bytes as the reader returns them. After upload has returned, no further Read
-// begins; upload doesn't wait for a Read that has begun.
+// upload streams the contents of from to the agent, and decodes the response into out. No new Read of from starts
+// after upload returns, but upload doesn't wait for one that's in progress.
 func (a *agent) upload(ctx context.Context, path string, query url.Values, from io.Reader, out any) error {
 	return a.postBytes(ctx, path, query, from, func(res *http.Response) error { return readAnswer(ctx, res, path, maxAgentBytes, out) })
 }
 
-// postBytes is upload with a function that reads the answer.
+// postBytes is like upload, but calls read to handle the response.
 func (a *agent) postBytes(ctx context.Context, path string, query url.Values, from io.Reader, read func(*http.Response) error) error {
 	body := &errorRecorder{from: from}
 	defer body.closed.Store(true)
+
 	res, err := post(ctx, a.bulk, path+"?"+query.Encode(), bytesType, body)
 	if failed := body.err.Load(); failed != nil && err != nil && ctx.Err() == nil {
 		return *failed
@@ -73,18 +74,18 @@ func (a *agent) postBytes(ctx context.Context, path string, query url.Values, fr
 	return read(res)
 }
 
-// ask is CallNode with the answer as its result.
+// ask is like CallNode, but returns the decoded response.
 func ask[Out any](ctx context.Context, a *agent, path string, in any) (out Out, err error) {
 	err = CallNode(ctx, a.http, path, in, &out)
 	return out, err
 }
 
-// errorRecorder stores the first error of a reader except io.EOF, so that errors of reading and of writing can
-// be distinguished.
+// errorRecorder remembers a reader's first error other than io.EOF, so that a failure to read the request body can be
+// told apart from a failure to send it.
 type errorRecorder struct {
 	from   io.Reader
 	err    atomic.Pointer[error]
-	closed atomic.Bool // no further Read
+	closed atomic.Bool // once set, every Read fails
 }
 
 func (r *errorRecorder) Read(p []byte) (int, error) {
@@ -104,6 +105,7 @@ func (a *agent) PullImage(ctx context.Context, image model.ImageSource, progress
 		return model.NodeImage{}, err
 	}
 	defer res.Body.Close()
+
 	pulled, err := stream.ReadPull(res, progress)
 	if err != nil {
 		return model.NodeImage{}, streamError(ctx, err, "pull "+image.Reference)
@@ -111,7 +113,8 @@ func (a *agent) PullImage(ctx context.Context, image model.ImageSource, progress
 	return *pulled, nil
 }
 
-// streamError converts the error of a broken or canceled stream into ErrBroken. what names the request.
+// streamError converts the error from a broken or canceled stream to ErrBroken, and returns any other error as is.
+// what describes the request.
 func streamError(ctx context.Context, err error, what string) error {
 	if err == nil || ctx.Err() == nil && !errors.Is(err, stream.ErrBroken) {
 		return err
@@ -127,7 +130,7 @@ func (a *agent) RemoveImage(ctx context.Context, reference string, needed ...str
 	return CallNode(ctx, a.http, pathRemove, removeRequest{reference, needed}, nil)
 }
 
-// pullingTimeout limits a request whose answer is only shown to people.
+// pullingTimeout is short because pull progress is only for display.
 const pullingTimeout = 2 * time.Second
 
 func (a *agent) Pulling(run string) (oci.PullProgress, bool) {
@@ -206,7 +209,7 @@ func (a *agent) download(ctx context.Context, path string, in any, w io.Writer) 
 	return Download(ctx, a.bulk, path, in, w)
 }
 
-// Download is Call for a path of HandleDownload: it writes the bytes of the answer to w.
+// Download is like Call, but for a path served by HandleDownload. It copies the response body to w.
 func Download(ctx context.Context, c *http.Client, path string, in any, w io.Writer) error {
 	res, err := postJSON(ctx, c, path, in)
 	if err != nil {

@@ -5,9 +5,10 @@ import (
 	"berth/model/oci"
 )
 
-// Servers call the agent of another node by HTTP. Agent (the client) and ServeAgent share these paths and bodies.
+// Servers call other nodes' agents over HTTP. This file has the paths and message types shared by the client (Agent)
+// and the server (ServeAgent).
 
-// Paths of an agent.
+// Paths that an agent serves.
 const (
 	pathImport      = "/agent/import"
 	pathSave        = "/agent/save-image"
@@ -45,15 +46,15 @@ const (
 	pathSyncObjects   = "/agent/backups/sync"
 )
 
-// Login is a model.RegistryLogin with the password in plain text: the connection is encrypted, and the peer is a node of
-// this cluster.
+// Login is a model.RegistryLogin with the password in plain text. That's safe to send, because the connection is
+// encrypted and the peer is a node in this cluster.
 type Login struct {
 	Host     string `json:"host"`
 	Username string `json:"username"`
 	Password string `json:"password"`
 }
 
-// NewLogin converts a login for sending to another node; nil stays nil.
+// NewLogin converts a login for sending to another node. It returns nil if l is nil.
 func NewLogin(l *model.RegistryLogin) *Login {
 	if l == nil {
 		return nil
@@ -61,7 +62,7 @@ func NewLogin(l *model.RegistryLogin) *Login {
 	return &Login{l.Host, l.Username, l.Password.Reveal()}
 }
 
-// Registry converts a received login to a model.RegistryLogin; nil stays nil.
+// Registry converts a received login to a model.RegistryLogin. It returns nil if l is nil.
 func (l *Login) Registry() *model.RegistryLogin {
 	if l == nil {
 		return nil
@@ -69,6 +70,7 @@ func (l *Login) Registry() *model.RegistryLogin {
 	return &model.RegistryLogin{Host: l.Host, Username: l.Username, Password: model.NewSecret(l.Password)}
 }
 
+// imageSource is the wire form of a model.ImageSource, which includes the registry password.
 type imageSource struct {
 	model.ImageSource
 	Login *Login `json:"login,omitempty"`
@@ -81,7 +83,7 @@ func (w imageSource) source() model.ImageSource {
 	return w.ImageSource
 }
 
-// Requests and answers with more than one value.
+// Request and response bodies that carry more than one value.
 type (
 	logsRequest struct {
 		Run string `json:"run"`
@@ -124,5 +126,5 @@ type chunksRequest struct {
 	Name     string `json:"name"`
 }
 
-// maxChunksAnswer has room for chunked.MaxIndexed hashes.
+// maxChunksAnswer is a response size limit that's large enough for chunked.MaxIndexed hashes.
 const maxChunksAnswer = 4 << 20

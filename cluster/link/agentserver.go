@@ -18,8 +18,8 @@ import (
 	"berth/model/stream"
 )
 
-// ServeAgent answers the requests of Agent on paths below /agent/. The caller must make sure
-// that only servers can send requests.
+// ServeAgent returns a handler that serves Agent's requests, under /agent/. The caller must ensure that only servers
+// can reach it.
 func ServeAgent(agent model.NodeService) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(pathHealthCheck, Handle(func(ctx context.Context, in model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
@@ -110,18 +110,19 @@ func serveImages(mux *http.ServeMux, agent model.NodeService) {
 	}))
 }
 
-// handleUpload is Handle for a request with its arguments in the URL, and with bytes as its body.
+// handleUpload is like Handle, but for a request with its arguments in the URL and raw bytes in its body.
 func handleUpload[Out any](f func(context.Context, url.Values, io.Reader) (Out, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		// Without full duplex, a refusal would wait for the rest of the body. HTTP/1 always
-		// supports full duplex.
+		// Without full duplex, an early error response would wait for the rest of the body. This can't fail, because
+		// HTTP/1 always supports full duplex.
 		_ = http.NewResponseController(w).EnableFullDuplex()
+
 		out, err := f(r.Context(), r.URL.Query(), r.Body)
 		writeAnswer(w, r, out, err)
 	}
 }
 
-// HandleDownload is Handle for an answer with the bytes that f writes.
+// HandleDownload is like Handle, but the response is whatever f writes.
 func HandleDownload[In any](f func(context.Context, In, io.Writer) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var in In
@@ -133,7 +134,7 @@ func HandleDownload[In any](f func(context.Context, In, io.Writer) error) http.H
 	}
 }
 
-// writeStream answers with the bytes that write writes, and with its error.
+// writeStream streams the output of write as the response, followed by its error, if any.
 func writeStream(w http.ResponseWriter, r *http.Request, write func(io.Writer) error) {
 	answer := &stream.Response{Writer: w, ContentType: bytesType}
 	// A write may be blocked when the reader is gone. SetWriteDeadline fails if the connection is closed.
@@ -143,11 +144,11 @@ func writeStream(w http.ResponseWriter, r *http.Request, write func(io.Writer) e
 	}
 }
 
-// pull pulls an image, and writes the events for stream.ReadPull.
+// pull pulls an image, and writes its progress and result in the format that stream.ReadPull reads.
 func pull(ctx context.Context, agent model.NodeService, source model.ImageSource, w io.Writer) error {
 	lines := json.NewEncoder(w)
 	image, err := agent.PullImage(ctx, source, func(p oci.PullProgress) {
-		_ = lines.Encode(model.PullEvent{Progress: &p}) // if the client is gone, the request ends
+		_ = lines.Encode(model.PullEvent{Progress: &p}) // if the client is gone, ctx cancels the pull
 	})
 	if err != nil {
 		return err
@@ -155,7 +156,7 @@ func pull(ctx context.Context, agent model.NodeService, source model.ImageSource
 	return lines.Encode(model.PullEvent{Image: &image})
 }
 
-// serveStream answers the requests of Exec, Dial and ServeStream.
+// serveStream serves the requests made by Exec, Dial and ServeStream.
 func serveStream(w http.ResponseWriter, r *http.Request, agent model.NodeService) {
 	q := r.URL.Query()
 	port, err := strconv.Atoi(q.Get("port"))

@@ -16,8 +16,8 @@ import (
 	"berth/model/stream"
 )
 
-// Processes and forwarded ports in a container on another node use a websocket to that node's agent. With Exec and
-// Dial, this server is the websocket's client. With ServeStream, it is a proxy for the client of a user.
+// Processes and forwarded ports in another node's containers are reached through a WebSocket to that node's agent.
+// For Exec and Dial, this server is the WebSocket client. For ServeStream, it's a proxy for the user's client.
 
 func (a *agent) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	ws, err := a.openStream(ctx, stream.Target{Run: run})
@@ -52,8 +52,8 @@ func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Co
 	return ws, nil
 }
 
-// webSocketHeaders are the only headers that ServeStream passes on in both directions. Other headers from a hostile
-// node could change what a browser does.
+// webSocketHeaders are the only headers that ServeStream forwards, in either direction. A compromised node could use
+// other headers to change what a browser does.
 var webSocketHeaders = []string{"Connection", "Upgrade", "Sec-Websocket-Key", "Sec-Websocket-Version", "Sec-Websocket-Accept"}
 
 func copyWebSocketHeaders(to, from http.Header) {
@@ -73,6 +73,7 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 		return fmt.Errorf("call %s: %w", pathStream, err)
 	}
 
+	// Forward the client's upgrade request to the node.
 	copyWebSocketHeaders(request.Header, r.Header)
 	res, err := a.http.Transport.RoundTrip(request)
 	if err != nil {
@@ -85,6 +86,7 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 		return peerError(ctx, readError(res, pathStream), pathStream)
 	}
 
+	// The node agreed, so take over the client's connection and complete its upgrade too.
 	client, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return model.Errorf(model.CodeMalformed, "can't upgrade to WebSocket: %v", err)

@@ -7,18 +7,18 @@ import (
 	"berth/internal/resume"
 )
 
-// pathAPI is the prefix for API requests in a session. A worker has no API and passes the
-// requests of its users on to a server.
+// pathAPI is the path prefix for API requests within a session. A worker doesn't serve the API itself, so it forwards
+// its users' requests to a server.
 const pathAPI = "/api"
 
-// ServeAPI answers the requests that come through an APITransport. Each request must have the
-// credentials of its user: the node between user and server has no rights of its own.
+// ServeAPI serves the requests that arrive through an APITransport. Each must carry the user's own credentials,
+// because the node that forwards it has no API permissions.
 func ServeAPI(mux *http.ServeMux, api http.Handler) {
 	mux.Handle(pathAPI+"/", http.StripPrefix(pathAPI, api))
 }
 
-// APITransport sends API requests to the server at the other end of a session, whatever host
-// their URLs name. Uploads and downloads use bulk.
+// APITransport returns a transport that sends API requests to the server at the other end of a session, regardless of
+// the host in their URLs. Uploads and downloads go through bulk, and everything else through c.
 func APITransport(c, bulk *http.Client) http.RoundTripper {
 	return apiTransport{c.Transport, bulk.Transport}
 }
@@ -32,6 +32,7 @@ func (w apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		to.RawPath = pathAPI + r.URL.RawPath
 	}
 	r.URL = &to
+
 	if r.Header.Get(resume.BulkHeader) != "" {
 		return w.bulk.RoundTrip(r)
 	}

@@ -17,10 +17,10 @@ import (
 	"berth/model/stream"
 )
 
-// The answer to pathListObjects has a line "NAME BYTES" for each object.
+// The response to pathListObjects has one "NAME BYTES" line per object.
 const (
-	maxObjectLine  = 512
-	maxObjectLines = 1 << 25 // 32 TiB in one folder
+	maxObjectLine  = 512     // in bytes
+	maxObjectLines = 1 << 25 // enough for 32 TiB in one directory
 )
 
 // backupStore implements model.ObjectStore.
@@ -28,7 +28,7 @@ type backupStore struct{ node *agent }
 
 func (a *agent) BackupStore() model.ObjectStore { return backupStore{a} }
 
-// RawBytes is an answer that isn't encoded.
+// RawBytes is a response that's sent as is, rather than as JSON.
 type RawBytes []byte
 
 // MarshalBinary implements encoding.BinaryMarshaler.
@@ -41,7 +41,7 @@ func (b *RawBytes) UnmarshalBinary(data []byte) error {
 }
 
 func (k backupStore) Put(ctx context.Context, name string, data []byte) error {
-	// After an early answer the transport may still read, while the caller uses its buffer for other data.
+	// Copy data, because after an early response the transport may still be reading while the caller reuses its buffer.
 	body := bytes.NewReader(bytes.Clone(data))
 	return k.node.upload(ctx, pathPutObject, url.Values{"name": {name}, "bytes": {strconv.Itoa(len(data))}}, body, nil)
 }
@@ -89,7 +89,7 @@ func (k backupStore) Sync(ctx context.Context) error {
 
 func serveBackupStore(mux *http.ServeMux, agent model.NodeService) {
 	mux.Handle(pathPutObject, handleUpload(func(ctx context.Context, q url.Values, body io.Reader) (empty, error) {
-		size, _ := strconv.ParseInt(q.Get("bytes"), 10, 64) // only saves allocations
+		size, _ := strconv.ParseInt(q.Get("bytes"), 10, 64) // just a hint for the buffer size
 		data, err := readAll(body, model.MaxObjectBytes, size)
 		if err != nil {
 			return empty{}, bodyError(err)

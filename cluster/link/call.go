@@ -21,18 +21,20 @@ const (
 	peerURL   = "http://peer"
 	jsonType  = "application/json"
 	bytesType = "application/octet-stream"
-	errorType = "application/vnd.berth.error+json" // a model.Error, and never the answer of another program
+	errorType = "application/vnd.berth.error+json" // marks a model.Error; no other server would send this type
 )
 
-// Call sends in as JSON to a path of the peer and decodes the answer into out, which may be nil. See Handle
-// for answers that aren't JSON. A *model.Error from the peer's Handle comes back unchanged. A broken
-// connection gives CodeUnavailable, and either ErrNotSent or ErrBroken.
+// Call posts in as JSON to a path on the peer, and decodes the response into out, which may be nil. If out implements
+// encoding.BinaryUnmarshaler, that's used instead of JSON.
+//
+// A *model.Error from the peer's handler is returned unchanged. If the connection fails, the error has CodeUnavailable
+// and wraps either ErrNotSent or ErrBroken.
 func Call(ctx context.Context, c *http.Client, path string, in, out any) error {
 	return call(ctx, c, path, maxJSONBytes, in, out)
 }
 
-// CallNode is Call with a smaller limit for the size of the answer, for peers that may be workers. Workers are trusted
-// less than servers.
+// CallNode is like Call, but with a lower limit on the response size. Use it when the peer may be a worker, since
+// workers are less trusted than servers.
 func CallNode(ctx context.Context, c *http.Client, path string, in, out any) error {
 	return call(ctx, c, path, maxAgentBytes, in, out)
 }
@@ -57,7 +59,6 @@ func readAnswer(ctx context.Context, res *http.Response, path string, maxBytes i
 	} else if out != nil {
 		err = json.Unmarshal(text, out)
 	}
-
 	if err != nil {
 		return fmt.Errorf("read response from %s: %w", path, err)
 	}
@@ -72,7 +73,7 @@ func postJSON(ctx context.Context, c *http.Client, path string, in any) (*http.R
 	return post(ctx, c, path, jsonType, bytes.NewReader(body))
 }
 
-// post sends a request. It returns a response only after a success.
+// post sends a request, and returns the response if it succeeded. Any other response becomes an error.
 func post(ctx context.Context, c *http.Client, path, kind string, body io.Reader) (*http.Response, error) {
 	traced, unanswered := traceConn(ctx)
 	r, err := http.NewRequestWithContext(traced, http.MethodPost, peerURL+path, body)
@@ -92,8 +93,8 @@ func post(ctx context.Context, c *http.Client, path, kind string, body io.Reader
 	return res, nil
 }
 
-// peerError returns an error from the peer. If ctx has ended, the peer's error only says so,
-// and the outcome of the request is unknown.
+// peerError returns err, an error that the peer sent, unless ctx is done. In that case, the peer is only reporting the
+// cancellation, and the request's outcome is unknown.
 func peerError(ctx context.Context, err error, path string) error {
 	if ctx.Err() != nil {
 		return newUnavailable(ErrBroken, ctx.Err(), "call "+path)
@@ -101,8 +102,8 @@ func peerError(ctx context.Context, err error, path string) error {
 	return err
 }
 
-// traceConn returns a context for one request. If the request gets no answer, unanswered
-// returns ErrBroken or ErrNotSent.
+// traceConn returns a context for a single request. If the request gets no response, unanswered says how far it got:
+// ErrBroken if it had a connection, and ErrNotSent if it didn't.
 func traceConn(ctx context.Context) (traced context.Context, unanswered func() error) {
 	var connected atomic.Bool
 	traced = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
@@ -114,8 +115,8 @@ func traceConn(ctx context.Context) (traced context.Context, unanswered func() e
 	}
 }
 
-// rootCause removes the URL from an error of http.Client: the URL isn't real. If ctx has ended,
-// rootCause returns the error of ctx.
+// rootCause strips the URL from an http.Client error, because the URL is a placeholder. If ctx is done, it returns
+// ctx's error instead.
 func rootCause(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -126,9 +127,7 @@ func rootCause(ctx context.Context, err error) error {
 	return err
 }
 
-// readAll reads at most maxBytes. size is the announced number of bytes, or -1 if unknown. Up to oci.MaxBlobAnswer,
-// readAll allocates size at once, so that a part of an image isn't copied. Beyond that, readAll allocates memory only
-// while the bytes arrive, because a worker can announce any size.
+// readAll reads r to the end, and fails if it's longer than maxBytes. size is the announced length, or -1 if unknown.
 func readAll(r io.Reader, maxBytes, size int64) ([]byte, error) {
 	buffer := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), maxBytes, oci.MaxBlobAnswer)+bytes.MinRead))
 	_, err := buffer.ReadFrom(io.LimitReader(r, maxBytes+1))
@@ -138,12 +137,14 @@ func readAll(r io.Reader, maxBytes, size int64) ([]byte, error) {
 	return buffer.Bytes(), err
 }
 
+// readError returns the *model.Error in a failed response. If there isn't one, it explains the HTTP status instead.
 func readError(res *http.Response, path string) error {
 	text, err := readAll(res.Body, maxErrorBytes, -1)
 	e := &model.Error{}
 	if err == nil && res.Header.Get("Content-Type") == errorType && json.Unmarshal(text, e) == nil && e.Code != "" {
 		return e
 	}
+
 	if res.StatusCode == http.StatusNotFound {
 		return model.Errorf(model.CodeInternal, "remote node doesn't support %s", path).Advise("Upgrade berthd on that node")
 	}

@@ -14,13 +14,12 @@ type ConnQueue struct {
 	once   sync.Once
 }
 
-// NewConnQueue returns an empty queue with the address for Addr.
+// NewConnQueue returns an empty queue that reports addr as its address.
 func NewConnQueue(addr net.Addr) *ConnQueue {
 	return &ConnQueue{addr: addr, conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-// put gives a connection to the caller of Accept. It returns false if nobody calls Accept in
-// time.
+// put hands a connection to Accept. It returns false if the queue is closed or nobody calls Accept in time.
 func (q *ConnQueue) put(c net.Conn) bool {
 	select {
 	case q.conns <- c:
@@ -41,11 +40,11 @@ func (q *ConnQueue) Accept() (net.Conn, error) {
 	}
 }
 
-// Close makes the port refuse the connections for this queue. The port stays open for other protocols.
+// Close makes the port refuse connections meant for this queue. The port stays open for other protocols.
 func (q *ConnQueue) Close() error {
 	q.once.Do(func() { close(q.closed) })
 	return nil
 }
 
-// Addr returns the address from NewConnQueue.
+// Addr returns the address passed to NewConnQueue.
 func (q *ConnQueue) Addr() net.Addr { return q.addr }

@@ -11,8 +11,8 @@ import (
 	"berth/model/stream"
 )
 
-// disks implements model.DiskService. Lists and streams aren't held in memory. The caller must limit their length,
-// because only the caller knows the size of the volume.
+// disks implements model.DiskService. Lists and disk contents are streamed rather than held in memory. The caller must
+// limit their length, because only it knows the size of the volume.
 type disks struct{ node *agent }
 
 func (a *agent) Disks() model.DiskService { return disks{a} }
@@ -55,7 +55,8 @@ func serveDisks(mux *http.ServeMux, agent model.NodeService) {
 	}))
 }
 
-// allowLateReads is for handlers that leave behind a goroutine which reads the body. http.Server forbids such a read.
+// allowLateReads wraps a handler that may return while one of its goroutines is still reading the request body, which
+// http.Server forbids. Such reads fail safely instead.
 func allowLateReads(handle http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		conn := http.NewResponseController(w)
@@ -65,15 +66,17 @@ func allowLateReads(handle http.HandlerFunc) http.HandlerFunc {
 		r = r.WithContext(r.Context())
 		r.Body = body
 		handle(w, r)
-		_ = conn.SetReadDeadline(time.Now()) // ends a blocked read; fails if the connection is closed
+
+		// Interrupt any blocked read, wait for it to return, and lock out later ones.
+		_ = conn.SetReadDeadline(time.Now()) // fails if the connection is already closed
 		body.inUse <- struct{}{}
 	}
 }
 
-// guardedBody is the body of a request that can be taken away from its only reader.
+// guardedBody is a request body that can be taken away from its reader. It supports only one reader.
 type guardedBody struct {
 	io.ReadCloser
-	inUse chan struct{} // full during a read, and for good after the handler
+	inUse chan struct{} // a lock, held during each read and forever once the handler returns
 }
 
 func (b *guardedBody) Read(p []byte) (int, error) {

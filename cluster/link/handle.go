@@ -13,8 +13,10 @@ import (
 	"berth/model"
 )
 
-// Handle answers Call with a function. The context ends when the caller is gone. An answer that implements
-// encoding.BinaryMarshaler isn't sent as JSON, which needs a third more bytes and much time for large data.
+// Handle returns a handler that serves Call with f. The context is canceled when the caller goes away.
+//
+// A result that implements encoding.BinaryMarshaler is sent as raw bytes. For large data, JSON would be a third
+// bigger and much slower.
 func Handle[In, Out any](f func(ctx context.Context, in In) (Out, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var in In
@@ -55,6 +57,7 @@ func readRequest(w http.ResponseWriter, r *http.Request, in any) error {
 	if r.Method != http.MethodPost {
 		return model.Errorf(model.CodeMalformed, "%s requires POST (got %s)", r.URL.Path, r.Method)
 	}
+
 	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxJSONBytes))
 	if err != nil {
 		return bodyError(err)
@@ -72,10 +75,9 @@ func bodyError(err error) error {
 	return model.Errorf(model.CodeMalformed, "incomplete request: %v", err)
 }
 
-// writeError answers with an error. The HTTP status is the same for all errors; the code in the
-// body tells the kind.
+// writeError sends an error response. All errors have the same HTTP status, and the code in the body tells them apart.
 func writeError(w http.ResponseWriter, err error) {
-	text, _ := json.Marshal(model.ErrorOf(err)) // strings only
+	text, _ := json.Marshal(model.ErrorOf(err)) // can't fail, because it holds only strings
 	w.Header().Set("Content-Type", errorType)
 	w.WriteHeader(http.StatusUnprocessableEntity)
 	_, _ = w.Write(text) // an error means that the client is gone

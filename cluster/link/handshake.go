@@ -18,16 +18,17 @@ import (
 	"berth/model"
 )
 
-// peerInfo is what the certificate of a peer says.
+// peerInfo is what a peer's certificate says about it.
 type peerInfo struct {
 	peer    trust.Peer
 	key     crypto.PublicKey
 	keyHash string
-	dateErr error // see trust.NeedsRenewal; nil: the certificate is valid now
+	// dateErr is set if the certificate has expired or isn't valid yet.
+	dateErr error
 }
 
-// authenticate returns the owner of the certificates, if the owner is a member. It accepts a
-// certificate that needs renewal: the protocol decides whether such a peer may do anything.
+// authenticate identifies the peer that presented the certificates, and checks that it's a cluster member. It accepts
+// a certificate that needs renewal, and leaves it to each protocol to decide what such a peer may do.
 func (c Config) authenticate(certificates []*x509.Certificate, own *trust.Identity) (peerInfo, error) {
 	if len(certificates) == 0 {
 		return peerInfo{}, fmt.Errorf("%w: no certificate presented", trust.ErrUnknownAuthority)
@@ -53,6 +54,7 @@ func (c Config) checkRaftGroup(peer trust.Peer, certificate *x509.Certificate) e
 	if c.CheckRaftGroup == nil {
 		return nil
 	}
+
 	group, err := trust.RaftGroupOf(certificate)
 	if err == nil {
 		err = c.CheckRaftGroup(peer, group)
@@ -71,8 +73,8 @@ func certificateOf(i *trust.Identity) tls.Certificate {
 	}
 }
 
-// serverTLS returns the TLS configuration of the port. It accepts any client certificate; Port
-// checks the certificate after the handshake, so that a refused node can get a readable reason.
+// serverTLS returns the port's TLS configuration. It accepts any client certificate. Port checks the certificate after
+// the handshake instead, so that it can tell a refused node why.
 func (c Config) serverTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
@@ -88,8 +90,8 @@ func (c Config) serverTLS() *tls.Config {
 				return nil, fmt.Errorf("client must offer exactly one berth protocol (got %q)", hello.SupportedProtos)
 			}
 
-			// With its certificate, a client proves in each handshake that it has the private key.
-			// So nobody else can repeat a recorded request.
+			// Session tickets are off, so the client proves in every handshake that it holds its certificate's private
+			// key. Nobody else can replay a recorded request.
 			return &tls.Config{
 				MinVersion:             tls.VersionTLS13,
 				Certificates:           []tls.Certificate{certificateOf(own)},
@@ -105,8 +107,8 @@ func isNodeProtocol(protocol string) bool {
 	return slices.Contains([]string{protocolJoin, protocolRaft, protocolNode}, protocol)
 }
 
-// webConfig returns the TLS configuration for an HTTPS client (an API client or a browser). Such a client has no client
-// certificate; its requests have credentials.
+// webConfig returns the TLS configuration for an HTTPS client, such as an API client or a browser. These clients
+// authenticate with credentials in their requests rather than a certificate.
 func (c Config) webConfig(hello *tls.ClientHelloInfo, own *trust.Identity) (*tls.Config, error) {
 	certificate, err := c.WebCertificate(hello)
 	if err != nil {
@@ -120,11 +122,14 @@ func (c Config) webConfig(hello *tls.ClientHelloInfo, own *trust.Identity) (*tls
 	}, nil
 }
 
-// A greeting is the first message of the port to a node: a length (uint16, big endian), and
-// then so many bytes with the reason of a refusal, a model.Error as JSON. Length 0 means that
-// the node is accepted. TLS alone would give a refused client only an alert without a reason.
+// The greeting is the first message that the port sends to a node. It exists because TLS alone would give a refused
+// client only an alert, with no reason. It's a big-endian uint16 length followed by that many bytes: the reason for
+// refusal, as a model.Error in JSON. A length of 0 means that the node is accepted.
+
+// maxGreeting is the maximum length of the reason in a greeting, in bytes.
 const maxGreeting = 4 << 10
 
+// writeGreeting tells a node why it's refused, or that it's accepted if refusal is nil.
 func writeGreeting(conn net.Conn, refusal *model.Error) error {
 	var text []byte
 	if refusal != nil {
@@ -137,6 +142,7 @@ func writeGreeting(conn net.Conn, refusal *model.Error) error {
 	return err
 }
 
+// readGreeting returns nil if the server accepts this node. If it refuses, the error wraps ErrRefused.
 func readGreeting(conn net.Conn) error {
 	var length [2]byte
 	if _, err := io.ReadFull(conn, length[:]); err != nil {
@@ -162,7 +168,7 @@ func readGreeting(conn net.Conn) error {
 	return fmt.Errorf("%w: %w", ErrRefused, refusal)
 }
 
-// toRefusal converts the reason of a refusal into the form for the refused node.
+// toRefusal converts the reason for refusing a node to the error to send it.
 func toRefusal(err error) *model.Error {
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		return e

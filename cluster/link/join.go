@@ -18,13 +18,13 @@ import (
 	"berth/internal/connlimit"
 )
 
-// A host that isn't a member yet can't open a session. It sends single HTTP requests with the ALPN protocol
-// protocolJoin, and recognizes the cluster by the hash of its certificate authority, which the join token contains.
+// A machine that isn't a member yet can't open a session. Instead, it sends single HTTP requests with the ALPN protocol
+// protocolJoin. It recognizes the cluster by the hash of its certificate authority, which is in the join token.
 
-// JoinClient returns a client for the request to join the cluster of the server at an address;
-// the host in a URL is ignored. The client sends nothing until the server has proved with its
-// certificate that it belongs to the authority with this hash. Then the client proves that it
-// has the private key of own, whose certificate may be from any authority.
+// JoinClient returns a client for sending a join request to the server at address. The host in request URLs is ignored.
+//
+// The client sends nothing until the server has proved that its certificate was issued by the authority with
+// authorityHash. The client then proves that it holds the private key of own, whose certificate can have any issuer.
 func JoinClient(address, authorityHash string, own *trust.Identity) *http.Client {
 	config := joinTLS(authorityHash, own)
 	return &http.Client{Transport: &http.Transport{
@@ -35,8 +35,8 @@ func JoinClient(address, authorityHash string, own *trust.Identity) *http.Client
 	}}
 }
 
-// Identify returns the node id of the server at an address, if the server belongs to the cluster of own. Identify only
-// makes a TLS handshake, so it also works without a leader and with an expired certificate.
+// Identify returns the node ID of the server at address, provided that it's in the same cluster as own. It only does a
+// TLS handshake, so it works even without a leader or with an expired certificate.
 func Identify(ctx context.Context, address string, own *trust.Identity) (node string, err error) {
 	conn, err := dialTLS(ctx, own, address, joinTLS(trust.AuthorityHash(own.Authority()), own), func(net.Conn) error { return nil })
 	if err != nil {
@@ -59,12 +59,14 @@ func joinTLS(authorityHash string, own *trust.Identity) *tls.Config {
 	}
 }
 
+// checkJoinServer checks that a certificate chain belongs to a server and comes from the authority with authorityHash.
 func checkJoinServer(certificates []*x509.Certificate, authorityHash string, now time.Time) error {
 	i := slices.IndexFunc(certificates, func(c *x509.Certificate) bool { return trust.AuthorityHash(c) == authorityHash })
 	// The first certificate is the server's own, so the authority's must come later.
 	if i < 1 {
 		return fmt.Errorf("%w: the token is for a different cluster", trust.ErrUnknownAuthority)
 	}
+
 	peer, err := trust.VerifyCertificate(certificates[0], certificates[i], now)
 	if err == nil && peer.Role != trust.Server {
 		return fmt.Errorf("%w (%s)", ErrWrongNode, peer)
@@ -72,11 +74,11 @@ func checkJoinServer(certificates []*x509.Certificate, authorityHash string, now
 	return err
 }
 
-// joinConn hides the protocol of a connection from http.Server, which only knows protocols of HTTP.
+// joinConn hides a connection's ALPN protocol from http.Server, which only understands HTTP's own protocols.
 type joinConn struct{ *tls.Conn }
 
-// joinServer answers one request per connection. The connection counts toward the port's limit on anonymous connections
-// until the complete request has arrived.
+// joinServer returns the HTTP server for join requests, which serves one request per connection. A connection counts
+// toward the port's limit on anonymous connections until its whole request has arrived.
 func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 	server := &http.Server{
 		BaseContext:    func(net.Listener) context.Context { return ctx },
@@ -90,6 +92,7 @@ func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 				return
 			}
 			r.Body = io.NopCloser(bytes.NewReader(body))
+
 			connlimit.FromContext(r.Context()).StopCounting()
 			join.ServeHTTP(w, r)
 		}),
@@ -97,6 +100,8 @@ func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 
 	connlimit.Watch(server)
 	server.SetKeepAlivesEnabled(false)
+
+	// Put the connection in the request context, for JoiningHost.
 	next := server.ConnContext
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		return context.WithValue(next(ctx, conn), joiningHost{}, conn)
@@ -104,10 +109,11 @@ func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 	return server
 }
 
+// joiningHost is the context key for a join request's connection.
 type joiningHost struct{}
 
-// JoiningHost returns the certificate and the IP address of the host that has sent a request to join. Any authority may
-// have issued the certificate; the host has proved in the handshake that it has the private key.
+// JoiningHost returns the certificate and IP address of the machine that sent a join request. The certificate can have
+// any issuer, but the machine has proved in the handshake that it holds the private key.
 func JoiningHost(ctx context.Context) (certificate *x509.Certificate, address string) {
 	conn := ctx.Value(joiningHost{}).(*joinConn)
 	if from, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil {

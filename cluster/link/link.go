@@ -14,9 +14,9 @@ import (
 	"berth/model"
 )
 
-// Protocols (ALPN) of the port.
+// ALPN protocols that the port supports.
 const (
-	protocolJoin = "berth-join" // for hosts with a join token: one HTTP request
+	protocolJoin = "berth-join" // for machines with a join token: one HTTP request
 	protocolRaft = "berth-raft" // for servers: Raft's own protocol
 	protocolNode = "berth-node" // for nodes: a session
 )
@@ -25,42 +25,47 @@ const (
 // may also offer no protocol.
 var webProtocols = []string{"h2", "http/1.1"}
 
-// Limits for a peer.
+// Limits on what a peer may do.
 const (
-	handshakeTimeout   = 10 * time.Second // from the first byte until the peer is known
-	maxJoinBytes       = 64 << 10         // of a request to join
-	maxJSONBytes       = 64 << 20         // of any other request or answer
-	maxAgentBytes      = 4 << 20          // of an answer of an agent, which may be a worker's
-	maxErrorBytes      = 64 << 10         // of an error
-	defaultPeerTimeout = 5 * time.Second  // see Config.PeerTimeout
+	handshakeTimeout   = 10 * time.Second // from the first byte until the peer is identified
+	maxJoinBytes       = 64 << 10         // limits a join request
+	maxJSONBytes       = 64 << 20         // limits any other request or response
+	maxAgentBytes      = 4 << 20          // limits a response from an agent, which may be on a worker
+	maxErrorBytes      = 64 << 10         // limits an error response
+	defaultPeerTimeout = 5 * time.Second  // used if Config.PeerTimeout is zero
 )
 
-// Config configures connections, both for the node that dials and for the node that listens. Identity and
-// Admit are required.
+// Config configures connections, for both the dialing and the listening node. Identity and Admit are required.
 type Config struct {
-	// Identity returns the present identity of this node for each handshake.
+	// Identity returns this node's current identity. It's called for each handshake.
 	Identity func() *trust.Identity
-	// Admit returns nil if the peer with this key is a member now. Both nodes of a connection
-	// call Admit. A refused peer gets a *model.Error unchanged, and any other error as
-	// CodeDenied.
+
+	// Admit returns nil if the peer with this key is currently a member. Both ends of a connection call it. If it
+	// returns a *model.Error, the peer receives that unchanged. Any other error is sent as CodeDenied.
 	Admit func(p trust.Peer, keyHash string) error
-	// Raft gets the connections to Raft from other servers. Default: they are refused.
+
+	// Raft receives Raft connections from other servers. If it's nil, they're refused.
 	Raft *ConnQueue
-	// RaftID is the id of this server in Raft. The port refuses connections to Raft with another id.
+
+	// RaftID is this server's Raft ID. The port refuses Raft connections meant for any other ID.
 	RaftID string
-	// CheckRaftGroup returns an error if the peer belongs to another Raft group (the servers that share one log; berthd
-	// recover begins a new group). The connection is then refused. Both nodes of a connection call it, before Admit.
-	// Nil: the groups aren't compared.
+
+	// CheckRaftGroup refuses a connection by returning an error if the peer belongs to another Raft group. (A group is
+	// the servers that share one log, and berthd recover starts a new one.) Both ends of a connection call it, before
+	// Admit. If it's nil, groups aren't compared.
 	CheckRaftGroup func(p trust.Peer, group model.RaftGroup) error
-	// WebCertificate returns the certificate for HTTPS clients; nil: the
-	// certificate of this node. If the function itself is nil, such clients are refused.
+
+	// WebCertificate returns the certificate for HTTPS clients, or nil to use this node's own. If the function itself
+	// is nil, HTTPS clients are refused.
 	WebCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
-	// MaxConnections limits the connections of HTTPS clients that have sent valid credentials; 0: no
-	// limit.
+
+	// MaxConnections limits the connections from HTTPS clients that have sent valid credentials. Zero means no limit.
 	MaxConnections int
-	Log            *slog.Logger
-	// PeerTimeout is how long a peer may send nothing before its session ends; zero is 5 s. A
-	// node sends a ping after a quarter of its own PeerTimeout.
+
+	Log *slog.Logger
+
+	// PeerTimeout is how long a peer can be silent before its session is closed. Zero means 5 seconds. A node sends a
+	// ping every quarter of its own PeerTimeout.
 	PeerTimeout time.Duration
 }
 
@@ -70,29 +75,28 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Errors of a connection attempt. The package trust has the errors about certificates.
+// Errors from connection attempts. Certificate errors are in package trust.
 var (
-	// ErrRefused says that the peer refuses this node. The *model.Error in the chain has the
-	// reason; CodeDenied means that this node is no member.
+	// ErrRefused means that the peer refused this node. The wrapped *model.Error gives the reason, where CodeDenied
+	// means that this node isn't a member.
 	ErrRefused = errors.New("server rejected this node")
-	// ErrNotInCluster says that Admit has refused the peer.
+	// ErrNotInCluster means that Admit refused the peer.
 	ErrNotInCluster = errors.New("peer isn't part of this cluster")
-	// ErrOtherGroup says that CheckRaftGroup has refused the peer.
+	// ErrOtherGroup means that CheckRaftGroup refused the peer.
 	ErrOtherGroup = errors.New("peer belongs to a different Raft group")
-	// ErrWrongNode says that an unexpected node, or a node with the wrong role, listens at the
-	// address.
+	// ErrWrongNode means that the node at the address isn't the expected one, or has the wrong role.
 	ErrWrongNode = errors.New("address belongs to a different node")
 )
 
-// Errors of a request over a broken connection.
+// Errors from requests whose connection failed.
 var (
-	// ErrBroken says that the peer may have carried out the request or not.
+	// ErrBroken means that the peer may or may not have carried out the request.
 	ErrBroken = errors.New("no response (outcome unknown)")
-	// ErrNotSent says that the request has never left this node.
+	// ErrNotSent means that the request never left this node.
 	ErrNotSent = errors.New("not connected (request not sent)")
 )
 
-// unavailableError is a *model.Error with CodeUnavailable. Its kind is ErrBroken or ErrNotSent.
+// unavailableError is the error for a request whose connection failed. It wraps all three of its fields.
 type unavailableError struct {
 	public      *model.Error
 	kind, cause error

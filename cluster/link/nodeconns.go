@@ -9,7 +9,7 @@ import (
 	"berth/cluster/trust"
 )
 
-// nodeConns has the open connections of nodes to a port.
+// nodeConns tracks the open connections from nodes to a port.
 type nodeConns struct {
 	mu     sync.Mutex
 	open   map[*nodeConn]bool
@@ -20,16 +20,16 @@ type nodeConn struct {
 	net.Conn
 	peer peerInfo
 	all  *nodeConns
-	// streamSlots has an element for each open stream of a worker, in all its connections together; nil:
-	// the number of streams isn't limited.
+	// streamSlots is a semaphore that limits a worker's open streams, shared by all of that worker's connections.
+	// It's nil for a server, whose streams aren't limited.
 	streamSlots chan struct{}
 }
 
-// Limits for one worker. Each stream can fill 256 KiB of this server's memory, and more if its flow-control window grows
-// (see maxGrownWindows).
+// Limits for each worker. Every stream can take up 256 KiB of this server's memory, or more if its flow control window
+// grows. maxGrownWindows limits that growth.
 const (
-	maxWorkerConns   = 4    // a worker needs one, and lost connections stay for some seconds
-	maxWorkerStreams = 1024 // requests at a time; further requests wait
+	maxWorkerConns   = 4    // a worker needs only one, but dead connections linger for a few seconds
+	maxWorkerStreams = 1024 // concurrent requests; any more have to wait
 )
 
 // add registers a connection until the returned nodeConn is closed. It returns nil if the port
@@ -58,12 +58,11 @@ func (n *nodeConns) add(c net.Conn, info peerInfo) *nodeConn {
 	if n.open == nil {
 		n.open = map[*nodeConn]bool{}
 	}
-
 	n.open[conn] = true
 	return conn
 }
 
-// connsOf returns the connections from a node. The caller holds mu.
+// connsOf returns the connections from a node. The caller must hold n.mu.
 func (n *nodeConns) connsOf(peer trust.Peer) (conns []*nodeConn) {
 	for conn := range n.open {
 		if conn.peer.peer == peer {
@@ -85,6 +84,7 @@ func (n *nodeConns) closeUnless(mayStay func(peerInfo) bool) {
 	n.mu.Lock()
 	open := slices.Collect(maps.Keys(n.open))
 	n.mu.Unlock()
+
 	for _, conn := range open {
 		if !mayStay(conn.peer) {
 			_ = conn.Close() // may be closed already

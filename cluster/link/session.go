@@ -18,8 +18,8 @@ import (
 	"berth/internal/connlimit"
 )
 
-// Session is a connection to another node. Both nodes can send any number of requests at a
-// time. All methods are safe for concurrent use.
+// Session is a connection to another node, over which both sides can send any number of concurrent requests. All
+// methods are safe for concurrent use.
 type Session struct {
 	peerInfo
 	conn        *timeoutConn
@@ -27,24 +27,24 @@ type Session struct {
 	transport   *http.Transport
 	log         *slog.Logger
 	pings       sync.WaitGroup
-	streamSlots chan struct{} // limits the open streams of a worker, see nodeConn.streamSlots
+	streamSlots chan struct{} // semaphore that limits a worker's open streams, or nil for no limit
 }
 
-// Limits for the streams of a session; each request uses a stream.
+// Limits for a session's streams. Each request uses one stream.
 const (
-	streamWriteTimeout = 30 * time.Second // for sending the bytes of a write
+	streamWriteTimeout = 30 * time.Second // how long sending a single write may take
 	streamIdleTimeout  = 30 * time.Second // how long an unused stream waits for the next request
 	maxIdleStreams     = 16
-	continueTimeout    = 2 * time.Second // how long an upload waits for the answer "100 Continue"
-	maxHeaderBytes     = 128 << 10       // of a request; the API accepts 64 KiB from users
+	continueTimeout    = 2 * time.Second // how long an upload waits for "100 Continue"
+	maxHeaderBytes     = 128 << 10       // per request; the API accepts 64 KiB from users
 )
 
-// newSession makes a session of a connection. dials is true on the node that has dialled.
+// newSession starts a session on conn. dials is true on the node that opened the connection.
 func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, error) {
 	config := yamux.DefaultConfig()
 	config.EnableKeepAlive = false // runPings replaces the keep-alive
 	config.ConnectionWriteTimeout = streamWriteTimeout
-	config.MaxIncomingStreams = math.MaxUint32 // streamListener limits the streams of a worker
+	config.MaxIncomingStreams = math.MaxUint32 // streamListener limits a worker's streams instead
 	config.MaxStreamWindowSize = maxStreamWindow
 	config.MaxMessageSize = maxMessage
 	config.ReadBufSize = maxMessage
@@ -66,7 +66,8 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 	s.pings.Go(func() {
 		defer s.transport.CloseIdleConnections()
 		runPings(s.Done(), c.PeerTimeout/4, func() {
-			s.pings.Go(func() { _, _ = s.mux.Ping() }) // timeoutConn.Read notices a missing answer
+			// Don't wait for the reply. If the peer has gone silent, timeoutConn.Read notices.
+			s.pings.Go(func() { _, _ = s.mux.Ping() })
 		})
 	})
 	return s, nil
@@ -90,10 +91,10 @@ func (s *Session) open(ctx context.Context) (net.Conn, error) {
 	return &closingStream{Stream: stream}, nil
 }
 
-// timeoutConn is the connection of a session. It fails when no byte has come for the timeout.
-// An answer to a ping isn't required: on a slow line the answer waits behind other data.
+// timeoutConn is a session's underlying connection. It fails if no bytes arrive within the timeout. Any data counts,
+// not just the reply to a ping, because on a slow link that reply queues behind other data.
 //
-// Only Read returns errors, so that the session ends with the first error.
+// Only Read returns errors, so that the session always ends with the first error.
 type timeoutConn struct {
 	net.Conn
 	timeout time.Duration
@@ -114,7 +115,7 @@ func (w *timeoutConn) Read(p []byte) (int, error) {
 
 func (w *timeoutConn) Write(p []byte) (int, error) {
 	if _, err := w.Conn.Write(p); err != nil {
-		_ = w.closeWith(err)
+		_ = w.closeWith(err) // Read reports the error
 	}
 	return len(p), nil
 }
@@ -124,7 +125,7 @@ func (w *timeoutConn) Close() error {
 	return nil
 }
 
-// closeWith closes the connection and returns the error of the first call.
+// closeWith closes the connection, and returns the reason given to the first call.
 func (w *timeoutConn) closeWith(reason error) error {
 	w.once.Do(func() {
 		w.err = reason
@@ -133,7 +134,7 @@ func (w *timeoutConn) closeWith(reason error) error {
 	return w.err
 }
 
-// runPings sends pings until done is closed, so that the peer's timeoutConn doesn't fail.
+// runPings calls ping at every interval until done is closed, so that the peer's timeoutConn doesn't time out.
 func runPings(done <-chan struct{}, interval time.Duration, ping func()) {
 	for tick := time.Tick(interval); ; {
 		select {
@@ -148,14 +149,14 @@ func runPings(done <-chan struct{}, interval time.Duration, ping func()) {
 // Peer returns the node at the other end.
 func (s *Session) Peer() trust.Peer { return s.peer }
 
-// RemoteAddr returns the address from which the peer has connected, or at which this node has reached it.
+// RemoteAddr returns the address that the peer connected from, or that this node dialed.
 func (s *Session) RemoteAddr() net.Addr { return s.conn.RemoteAddr() }
 
 // PublicKey returns the peer's public key. The peer's next certificate has the same key.
 func (s *Session) PublicKey() crypto.PublicKey { return s.key }
 
-// Expired reports whether the peer's certificate has expired or isn't valid yet. Such a peer may only ask for its
-// next certificate.
+// Expired reports whether the peer's certificate has expired or isn't valid yet. Such a peer may only request a new
+// certificate.
 func (s *Session) Expired() bool { return s.dateErr != nil }
 
 // Client returns a client for requests to the peer. The base URL is http://peer.
@@ -178,9 +179,11 @@ var (
 	errRenewed      = errors.New("session started with an expired certificate; reconnecting with the renewed one")
 )
 
-// Serve answers the peer's requests. It returns nil after ctx has ended, and an error after the
-// session has ended. Serve cancels the contexts of all requests and waits for their handlers. A
-// peer with an expired certificate must get a new certificate within Config.PeerTimeout; then its session ends.
+// Serve serves the peer's requests. It returns nil when ctx is done, or an error if the session ends first. Before
+// returning, it cancels all requests and waits for their handlers.
+//
+// If the peer's certificate has expired, the session ends after Config.PeerTimeout. The peer must get a new
+// certificate by then.
 func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 	requests, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -192,6 +195,7 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 	running := &handlerGroup{next: h}
 	server := s.newServer(running)
 	server.BaseContext = func(net.Listener) context.Context { return requests }
+
 	err := server.Serve(&streamListener{s: s, ctx: requests, streamSlots: s.streamSlots})
 	if ctx.Err() != nil {
 		err = nil
@@ -206,7 +210,8 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 	return err
 }
 
-// newServer sets no timeouts: the peer is a node of the cluster, and closing an idle stream could break a request on its way.
+// newServer returns an HTTP server for the peer's requests. It has no timeouts, because the peer is a cluster node,
+// and closing an idle stream could break a request that's already in flight.
 func (s *Session) newServer(h http.Handler) *http.Server {
 	return &http.Server{
 		Handler:        h,
@@ -215,7 +220,7 @@ func (s *Session) newServer(h http.Handler) *http.Server {
 	}
 }
 
-// handlerGroup waits for running handlers. http.Server doesn't wait for handlers whose
+// handlerGroup tracks running handlers so that close can wait for them. http.Server doesn't wait for handlers whose
 // connections were closed or hijacked.
 type handlerGroup struct {
 	next  http.Handler
@@ -235,6 +240,7 @@ func (h *handlerGroup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	defer h.tasks.Done()
+
 	connlimit.LimitUnreadBody(h.next).ServeHTTP(w, r)
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/libp2p/go-yamux/v5"
 )
 
-// grownWindows is the sum of the bytes by which the receive windows of all yamux streams have grown. yamux asks a
-// MemoryManager before it enlarges a window. Refusals at maxGrownWindows bound the memory of this process.
+// grownWindows is the total number of bytes by which the receive windows of all yamux streams have grown. yamux asks a
+// MemoryManager before it grows a window, so refusing at maxGrownWindows bounds this process's memory use.
 var grownWindows atomic.Int64
 
 var errManyWindows = errors.New("stream window memory limit reached")
@@ -25,8 +25,8 @@ type streamMemory struct {
 
 func newStreamMemory() (yamux.MemoryManager, error) { return &streamMemory{}, nil }
 
-// ReserveMemory is called with the highest priority for the first window of the stream, which is always allowed, and
-// then each time the window shall grow.
+// ReserveMemory decides whether the stream's window may grow by size. yamux also calls it for the initial window, with
+// the highest priority, and that's always allowed.
 func (m *streamMemory) ReserveMemory(size int, priority uint8) error {
 	if priority == math.MaxUint8 {
 		return nil
@@ -50,7 +50,7 @@ func (m *streamMemory) ReserveMemory(size int, priority uint8) error {
 // ReleaseMemory does nothing, because windows don't shrink.
 func (m *streamMemory) ReleaseMemory(int) {}
 
-// Done is called at the end of the stream.
+// Done releases the stream's reservations. yamux calls it when the stream ends.
 func (m *streamMemory) Done() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

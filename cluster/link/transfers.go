@@ -22,8 +22,8 @@ const (
 	maxWorkerTransfers, maxServerTransfers = 32, 256
 )
 
-// Transfers carries bulk requests to and from one process on another node. They count toward the bandwidth limit, and
-// continue in the next session if theirs ends. All methods are safe for concurrent use.
+// Transfers carries bulk requests to and from one process on another node. The requests count toward the bandwidth
+// limit, and continue in the next session if theirs ends. All methods are safe for concurrent use.
 type Transfers struct {
 	canFailOver func() bool
 	ctx         context.Context
@@ -33,16 +33,16 @@ type Transfers struct {
 	handlers    handlerGroup
 
 	mu       sync.Mutex
-	sessions []*Session // the newest last
-	lostAt   time.Time  // when the latest session ended
+	sessions []*Session // oldest first
+	lostAt   time.Time  // when a session last ended
 }
 
-// FailoverTime is how long transfers wait for their peer if another one could take over. When a whole link goes down or
-// comes back, its sessions follow within this time of each other.
+// FailoverTime is how long transfers wait for their peer when another peer could take over. When a whole network link
+// goes down or comes back, all of its sessions do so within this time of each other.
 const FailoverTime = 5 * time.Second
 
-// NewTransfers returns Transfers without a session. handler answers the peer's requests. canFailOver reports whether
-// another peer could answer this node's.
+// NewTransfers returns a Transfers with no session yet. handler serves the peer's requests. canFailOver reports
+// whether another peer could serve this node's requests.
 func NewTransfers(peer trust.Peer, limit *bandwidth.Limit, handler http.Handler, canFailOver func() bool) *Transfers {
 	most := maxWorkerTransfers
 	if peer.Role == trust.Server {
@@ -69,6 +69,7 @@ func (t *Transfers) Use(s *Session) (release func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.sessions = append(t.sessions, s)
+
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -77,7 +78,8 @@ func (t *Transfers) Use(s *Session) (release func()) {
 	}
 }
 
-// session returns ErrNotSent during an outage, and resume.ErrGone once waiting is pointless.
+// session returns the newest session. If there is none, it returns ErrNotSent while the peer is still worth waiting
+// for, and resume.ErrGone after that.
 func (t *Transfers) session() (*Session, error) {
 	t.mu.Lock()
 	sessions := slices.Clone(t.sessions)
@@ -105,7 +107,8 @@ func (t sessionTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return s.transport.RoundTrip(r)
 }
 
-// dial waits for the end of an outage.
+// dial opens a resumable connection, retrying until an outage is over. If the peer refuses, it opens a plain stream
+// instead.
 func (t *Transfers) dial(ctx context.Context) (net.Conn, error) {
 	dialer := &resume.Dialer{Config: t.server.Config, Transport: sessionTransport{t}, URL: peerURL + pathTransfer}
 	ctx, cancel := context.WithTimeout(ctx, resume.MaxOutage)
@@ -124,6 +127,7 @@ func (t *Transfers) dial(ctx context.Context) (net.Conn, error) {
 	}
 }
 
+// dialPlain opens a stream that counts toward the bandwidth limit, but can't be resumed.
 func (t *Transfers) dialPlain(ctx context.Context) (net.Conn, error) {
 	s, err := t.session()
 	if err != nil {
@@ -136,10 +140,10 @@ func (t *Transfers) dialPlain(ctx context.Context) (net.Conn, error) {
 	return t.server.Limit.Wrap(conn), nil
 }
 
-// Client is like Session.Client.
+// Client returns a client for bulk requests to the peer. The base URL is http://peer.
 func (t *Transfers) Client() *http.Client { return &http.Client{Transport: t.transport} }
 
-// Handler accepts the peer's transfers in a session, and passes other requests to next.
+// Handler returns a handler that accepts the peer's transfers in session s, and passes other requests to next.
 func (t *Transfers) Handler(s *Session, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != pathTransfer {
@@ -157,8 +161,8 @@ func (t *Transfers) Close() {
 	t.handlers.close()
 }
 
-// FailFast returns a context for transfers from a node that ends with the node's current session. It's for callers that
-// can get the data elsewhere.
+// FailFast returns a context that's canceled when the node's current session ends, so that a transfer from it fails
+// instead of resuming. It's for callers that can get the data elsewhere.
 func FailFast(ctx context.Context, node model.NodeService) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	if remote, ok := node.(*agent); ok {
