@@ -21,7 +21,7 @@ import (
 // Agent returns a client for the agent at the other end of a session, which must be running ServeAgent. Connection
 // errors are the same as for Call.
 func Agent(s *Session, t *Transfers) model.NodeService {
-	return &agent{s.Client(), t.Client(), s.Done()}
+	return &agent{http: s.Client(), bulk: t.Client(), sessionDone: s.Done()}
 }
 
 type agent struct {
@@ -30,7 +30,9 @@ type agent struct {
 	sessionDone <-chan struct{}
 }
 
-func (a *agent) ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) (images []model.NodeImage, err error) {
+func (a *agent) ImportImage(
+	ctx context.Context, archive io.Reader, name string, needed ...string,
+) (images []model.NodeImage, err error) {
 	err = a.upload(ctx, pathImport, url.Values{"name": {name}, "needed": needed}, archive, &images)
 	return images, err
 }
@@ -55,19 +57,24 @@ func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 // upload streams the contents of from to the agent, and decodes the response into out. No new Read of from starts
 // after upload returns, but upload doesn't wait for one that's in progress.
 func (a *agent) upload(ctx context.Context, path string, query url.Values, from io.Reader, out any) error {
-	return a.postBytes(ctx, path, query, from, func(res *http.Response) error { return readAnswer(ctx, res, path, maxAgentBytes, out) })
+	return a.postBytes(ctx, path, query, from, func(res *http.Response) error {
+		return readAnswer(ctx, res, path, maxAgentBytes, out)
+	})
 }
 
 // postBytes is like upload, but calls read to handle the response.
-func (a *agent) postBytes(ctx context.Context, path string, query url.Values, from io.Reader, read func(*http.Response) error) error {
+func (a *agent) postBytes(
+	ctx context.Context, path string, query url.Values, from io.Reader, read func(*http.Response) error,
+) error {
 	body := &errorRecorder{from: from}
 	defer body.closed.Store(true)
 
 	res, err := post(ctx, a.bulk, path+"?"+query.Encode(), bytesType, body)
-	if failed := body.err.Load(); failed != nil && err != nil && ctx.Err() == nil {
-		return *failed
-	}
 	if err != nil {
+		// If the caller's reader failed, report that rather than the broken request that it caused.
+		if readErr := body.err.Load(); readErr != nil && ctx.Err() == nil {
+			return *readErr
+		}
 		return err
 	}
 	defer res.Body.Close()
@@ -99,7 +106,9 @@ func (r *errorRecorder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (a *agent) PullImage(ctx context.Context, image model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {
+func (a *agent) PullImage(
+	ctx context.Context, image model.ImageSource, progress func(oci.PullProgress),
+) (model.NodeImage, error) {
 	res, err := postJSON(ctx, a.bulk, pathPull, toWire(image))
 	if err != nil {
 		return model.NodeImage{}, err
@@ -116,10 +125,13 @@ func (a *agent) PullImage(ctx context.Context, image model.ImageSource, progress
 // streamError converts the error from a broken or canceled stream to ErrBroken, and returns any other error as is.
 // what describes the request.
 func streamError(ctx context.Context, err error, what string) error {
-	if err == nil || ctx.Err() == nil && !errors.Is(err, stream.ErrBroken) {
-		return err
+	if err == nil {
+		return nil
 	}
-	return newUnavailable(ErrBroken, rootCause(ctx, err), what)
+	if ctx.Err() != nil || errors.Is(err, stream.ErrBroken) {
+		return newUnavailable(ErrBroken, rootCause(ctx, err), what)
+	}
+	return err
 }
 
 func (a *agent) ResolveImage(ctx context.Context, image model.ImageSource) (string, error) {
@@ -140,7 +152,9 @@ func (a *agent) Pulling(run string) (oci.PullProgress, bool) {
 	return answer.Progress, answer.Pulling && err == nil
 }
 
-func (a *agent) CheckGPUHealth(ctx context.Context, request model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
+func (a *agent) CheckGPUHealth(
+	ctx context.Context, request model.HealthCheckRequest,
+) ([]model.DeviceHealthCheck, error) {
 	return ask[[]model.DeviceHealthCheck](ctx, a, pathHealthCheck, request)
 }
 
@@ -216,5 +230,7 @@ func Download(ctx context.Context, c *http.Client, path string, in any, w io.Wri
 		return err
 	}
 	defer res.Body.Close()
-	return streamError(ctx, stream.CopyBody(w, res), "read response from "+path)
+
+	err = stream.CopyBody(w, res)
+	return streamError(ctx, err, "read response from "+path)
 }

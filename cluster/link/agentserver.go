@@ -22,13 +22,23 @@ import (
 // can reach it.
 func ServeAgent(agent model.NodeService) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle(pathHealthCheck, Handle(func(ctx context.Context, in model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
-		return agent.CheckGPUHealth(ctx, in)
+	mux.Handle(pathHealthCheck, Handle(
+		func(ctx context.Context, in model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
+			return agent.CheckGPUHealth(ctx, in)
+		}))
+
+	mux.Handle(pathWarnings, Handle(func(ctx context.Context, _ empty) ([]model.StatusWarning, error) {
+		return agent.Warnings(ctx)
 	}))
 
-	mux.Handle(pathWarnings, Handle(func(ctx context.Context, _ empty) ([]model.StatusWarning, error) { return agent.Warnings(ctx) }))
-	mux.Handle(pathSamples, Handle(func(ctx context.Context, _ empty) ([]gpu.Sample, error) { return agent.Samples(ctx) }))
-	mux.Handle(pathRunSamples, Handle(func(ctx context.Context, _ empty) ([]model.RunSample, error) { return agent.RunSamples(ctx) }))
+	mux.Handle(pathSamples, Handle(func(ctx context.Context, _ empty) ([]gpu.Sample, error) {
+		return agent.Samples(ctx)
+	}))
+
+	mux.Handle(pathRunSamples, Handle(func(ctx context.Context, _ empty) ([]model.RunSample, error) {
+		return agent.RunSamples(ctx)
+	}))
+
 	mux.Handle(pathHistory, Handle(func(ctx context.Context, id string) (model.MetricsHistory, error) {
 		return agent.MetricsHistory(ctx, id)
 	}))
@@ -41,9 +51,10 @@ func ServeAgent(agent model.NodeService) http.Handler {
 		return agent.OpenDisk(ctx, disk)
 	}))
 
-	mux.Handle(pathStoreUpload, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (model.Upload, error) {
-		return agent.StoreUpload(ctx, q.Get("prefix"), archive)
-	}))
+	mux.Handle(pathStoreUpload, handleUpload(
+		func(ctx context.Context, q url.Values, archive io.Reader) (model.Upload, error) {
+			return agent.StoreUpload(ctx, q.Get("prefix"), archive)
+		}))
 
 	mux.Handle(pathListChunks, Handle(func(ctx context.Context, in chunksRequest) ([]string, error) {
 		return agent.ListUploadChunks(ctx, in.Uploader, in.Name)
@@ -57,7 +68,10 @@ func ServeAgent(agent model.NodeService) http.Handler {
 		return agent.ReadBlob(ctx, in.Blob, in.Offset)
 	}))
 
-	mux.HandleFunc(pathStream, func(w http.ResponseWriter, r *http.Request) { serveStream(w, r, agent) })
+	mux.HandleFunc(pathStream, func(w http.ResponseWriter, r *http.Request) {
+		serveStream(w, r, agent)
+	})
+
 	mux.Handle(pathLogs, HandleDownload(func(ctx context.Context, in logsRequest, w io.Writer) error {
 		return agent.Logs(ctx, in.Run, in.LogSpec, w)
 	}))
@@ -81,12 +95,19 @@ func ServeAgent(agent model.NodeService) http.Handler {
 }
 
 func serveImages(mux *http.ServeMux, agent model.NodeService) {
-	mux.Handle(pathImport, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) ([]model.NodeImage, error) {
-		return agent.ImportImage(ctx, archive, q.Get("name"), q["needed"]...)
+	mux.Handle(pathImport, handleUpload(
+		func(ctx context.Context, q url.Values, archive io.Reader) ([]model.NodeImage, error) {
+			return agent.ImportImage(ctx, archive, q.Get("name"), q["needed"]...)
+		}))
+
+	mux.Handle(pathPull, HandleDownload(func(ctx context.Context, in imageSource, w io.Writer) error {
+		return pull(ctx, agent, in.source(), w)
 	}))
 
-	mux.Handle(pathPull, HandleDownload(func(ctx context.Context, in imageSource, w io.Writer) error { return pull(ctx, agent, in.source(), w) }))
-	mux.Handle(pathResolve, Handle(func(ctx context.Context, in imageSource) (string, error) { return agent.ResolveImage(ctx, in.source()) }))
+	mux.Handle(pathResolve, Handle(func(ctx context.Context, in imageSource) (string, error) {
+		return agent.ResolveImage(ctx, in.source())
+	}))
+
 	mux.Handle(pathRemove, Handle(func(ctx context.Context, in removeRequest) (empty, error) {
 		return empty{}, agent.RemoveImage(ctx, in.Reference, in.Needed...)
 	}))
@@ -136,10 +157,17 @@ func HandleDownload[In any](f func(context.Context, In, io.Writer) error) http.H
 
 // writeStream streams the output of write as the response, followed by its error, if any.
 func writeStream(w http.ResponseWriter, r *http.Request, write func(io.Writer) error) {
-	answer := &stream.Response{Writer: w, ContentType: bytesType}
-	// A write may be blocked when the reader is gone. SetWriteDeadline fails if the connection is closed.
-	defer context.AfterFunc(r.Context(), func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) })()
-	if err := write(answer); !answer.End(model.ErrorOf(err)) {
+	// Interrupt a blocked write if the client goes away.
+	stop := context.AfterFunc(r.Context(), func() {
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now()) // fails if the connection is already closed
+	})
+	defer stop()
+
+	response := &stream.Response{Writer: w, ContentType: bytesType}
+	err := write(response)
+	sent := response.End(model.ErrorOf(err))
+	if !sent {
+		// The stream never started, so the error can be an ordinary response.
 		writeError(w, err)
 	}
 }
@@ -161,17 +189,17 @@ func serveStream(w http.ResponseWriter, r *http.Request, agent model.NodeService
 	q := r.URL.Query()
 	port, err := strconv.Atoi(q.Get("port"))
 	if err != nil {
-		err = model.Errorf(model.CodeMalformed, "invalid port %q", q.Get("port"))
-	} else {
-		err = stream.Serve(w, r, agent, stream.Target{
-			Run:      q.Get("run"),
-			Port:     port,
-			Use:      model.PortUse(q.Get("use")),
-			Terminal: q.Get("terminal"),
-		})
+		writeError(w, model.Errorf(model.CodeMalformed, "invalid port %q", q.Get("port")))
+		return
 	}
 
-	if err != nil {
+	target := stream.Target{
+		Run:      q.Get("run"),
+		Port:     port,
+		Use:      model.PortUse(q.Get("use")),
+		Terminal: q.Get("terminal"),
+	}
+	if err := stream.Serve(w, r, agent, target); err != nil {
 		writeError(w, err)
 	}
 }

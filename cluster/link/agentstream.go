@@ -2,7 +2,6 @@ package link
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -37,16 +36,23 @@ func (a *agent) Dial(ctx context.Context, run string, port int, use model.PortUs
 }
 
 func streamURL(to stream.Target) string {
-	return peerURL + pathStream + "?" + url.Values{"run": {to.Run}, "port": {strconv.Itoa(to.Port)}, "use": {string(to.Use)}, "terminal": {to.Terminal}}.Encode()
+	query := url.Values{
+		"run":      {to.Run},
+		"port":     {strconv.Itoa(to.Port)},
+		"use":      {string(to.Use)},
+		"terminal": {to.Terminal},
+	}
+	return peerURL + pathStream + "?" + query.Encode()
 }
 
 func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Conn, error) {
 	traced, unanswered := traceConn(ctx)
-	ws, refusal, err := stream.Dial(traced, a.http.Transport, streamURL(to), nil, func(res *http.Response) error { return readError(res, pathStream) })
-	switch {
-	case refusal != nil:
+	readRefusal := func(res *http.Response) error { return readError(res, pathStream) }
+	ws, refusal, err := stream.Dial(traced, a.http.Transport, streamURL(to), nil, readRefusal)
+	if refusal != nil {
 		return nil, refusal
-	case err != nil:
+	}
+	if err != nil {
 		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "call "+pathStream)
 	}
 	return ws, nil
@@ -54,7 +60,13 @@ func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Co
 
 // webSocketHeaders are the only headers that ServeStream forwards, in either direction. A compromised node could use
 // other headers to change what a browser does.
-var webSocketHeaders = []string{"Connection", "Upgrade", "Sec-Websocket-Key", "Sec-Websocket-Version", "Sec-Websocket-Accept"}
+var webSocketHeaders = []string{
+	"Connection",
+	"Upgrade",
+	"Sec-Websocket-Key",
+	"Sec-Websocket-Version",
+	"Sec-Websocket-Accept",
+}
 
 func copyWebSocketHeaders(to, from http.Header) {
 	for _, name := range webSocketHeaders {
@@ -81,8 +93,8 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 	}
 	defer res.Body.Close()
 
-	node, open := res.Body.(io.ReadWriteCloser)
-	if !open || res.StatusCode != http.StatusSwitchingProtocols {
+	node, writable := res.Body.(io.ReadWriteCloser)
+	if !writable || res.StatusCode != http.StatusSwitchingProtocols {
 		return peerError(ctx, readError(res, pathStream), pathStream)
 	}
 
@@ -93,9 +105,13 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 	}
 
 	copyWebSocketHeaders(w.Header(), res.Header)
-	answer := http.Response{StatusCode: res.StatusCode, ProtoMajor: 1, ProtoMinor: 1, Header: w.Header()}
-	if errors.Join(answer.Write(buffered), buffered.Flush()) != nil {
-		_ = client.Close() // the client is gone
+	upgrade := http.Response{StatusCode: res.StatusCode, ProtoMajor: 1, ProtoMinor: 1, Header: w.Header()}
+	err = upgrade.Write(buffered)
+	if err == nil {
+		err = buffered.Flush()
+	}
+	if err != nil {
+		_ = client.Close() // the client is gone, so there's nobody to report the error to
 		return nil
 	}
 

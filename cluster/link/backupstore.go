@@ -3,7 +3,6 @@ package link
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +42,8 @@ func (b *RawBytes) UnmarshalBinary(data []byte) error {
 func (k backupStore) Put(ctx context.Context, name string, data []byte) error {
 	// Copy data, because after an early response the transport may still be reading while the caller reuses its buffer.
 	body := bytes.NewReader(bytes.Clone(data))
-	return k.node.upload(ctx, pathPutObject, url.Values{"name": {name}, "bytes": {strconv.Itoa(len(data))}}, body, nil)
+	query := url.Values{"name": {name}, "bytes": {strconv.Itoa(len(data))}}
+	return k.node.upload(ctx, pathPutObject, query, body, nil)
 }
 
 func (k backupStore) Get(ctx context.Context, name string) (data []byte, err error) {
@@ -63,11 +63,13 @@ func (k backupStore) List(ctx context.Context, folder string, visit func(name st
 		line, err := lines.ReadSlice('\n')
 		if errors.Is(err, io.EOF) && len(line) == 0 {
 			return stream.EndError(res)
-		} else if err != nil {
+		}
+		if err != nil {
 			return newUnavailable(ErrBroken, rootCause(ctx, err), "read response from "+pathListObjects)
 		}
 
-		name, number, _ := strings.Cut(string(line[:len(line)-1]), " ")
+		text := strings.TrimSuffix(string(line), "\n")
+		name, number, _ := strings.Cut(text, " ")
 		size, err := strconv.ParseInt(number, 10, 64)
 		if err != nil || size < 0 || !strings.HasPrefix(name, folder) {
 			return fmt.Errorf("list directory %s: invalid line %.80q", folder, line)
@@ -97,18 +99,30 @@ func serveBackupStore(mux *http.ServeMux, agent model.NodeService) {
 		return empty{}, agent.BackupStore().Put(ctx, q.Get("name"), data)
 	}))
 
-	mux.Handle(pathGetObject, Handle(func(ctx context.Context, name string) (RawBytes, error) { return agent.BackupStore().Get(ctx, name) }))
+	mux.Handle(pathGetObject, Handle(func(ctx context.Context, name string) (RawBytes, error) {
+		return agent.BackupStore().Get(ctx, name)
+	}))
+
 	mux.Handle(pathListObjects, HandleDownload(func(ctx context.Context, folder string, w io.Writer) error {
 		lines := bufio.NewWriter(w)
 		err := agent.BackupStore().List(ctx, folder, func(name string, size int64) error {
 			_, err := fmt.Fprintln(lines, name, size)
 			return err
 		})
-		return cmp.Or(err, lines.Flush())
+
+		// Send the lines listed so far, even if the listing failed partway.
+		flushErr := lines.Flush()
+		if err != nil {
+			return err
+		}
+		return flushErr
 	}))
 
 	mux.Handle(pathDeleteObjects, Handle(func(ctx context.Context, names []string) (empty, error) {
 		return empty{}, agent.BackupStore().Delete(ctx, names...)
 	}))
-	mux.Handle(pathSyncObjects, Handle(func(ctx context.Context, _ empty) (empty, error) { return empty{}, agent.BackupStore().Sync(ctx) }))
+
+	mux.Handle(pathSyncObjects, Handle(func(ctx context.Context, _ empty) (empty, error) {
+		return empty{}, agent.BackupStore().Sync(ctx)
+	}))
 }

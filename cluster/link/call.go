@@ -74,14 +74,14 @@ func postJSON(ctx context.Context, c *http.Client, path string, in any) (*http.R
 }
 
 // post sends a request, and returns the response if it succeeded. Any other response becomes an error.
-func post(ctx context.Context, c *http.Client, path, kind string, body io.Reader) (*http.Response, error) {
+func post(ctx context.Context, c *http.Client, path, contentType string, body io.Reader) (*http.Response, error) {
 	traced, unanswered := traceConn(ctx)
 	r, err := http.NewRequestWithContext(traced, http.MethodPost, peerURL+path, body)
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", path, err)
 	}
+	r.Header.Set("Content-Type", contentType)
 
-	r.Header.Set("Content-Type", kind)
 	res, err := c.Do(r)
 	if err != nil {
 		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "call "+path)
@@ -106,13 +106,17 @@ func peerError(ctx context.Context, err error, path string) error {
 // ErrBroken if it had a connection, and ErrNotSent if it didn't.
 func traceConn(ctx context.Context) (traced context.Context, unanswered func() error) {
 	var connected atomic.Bool
-	traced = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
-	return traced, func() error {
+	traced = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
+
+	unanswered = func() error {
 		if connected.Load() {
 			return ErrBroken
 		}
 		return ErrNotSent
 	}
+	return traced, unanswered
 }
 
 // rootCause strips the URL from an http.Client error, because the URL is a placeholder. If ctx is done, it returns
@@ -129,7 +133,11 @@ func rootCause(ctx context.Context, err error) error {
 
 // readAll reads r to the end, and fails if it's longer than maxBytes. size is the announced length, or -1 if unknown.
 func readAll(r io.Reader, maxBytes, size int64) ([]byte, error) {
-	buffer := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), maxBytes, oci.MaxBlobAnswer)+bytes.MinRead))
+	// Allocate the announced size up front, so that image blobs aren't copied as the buffer grows. But a worker can
+	// announce any size, so beyond oci.MaxBlobAnswer, allocate only as the bytes arrive.
+	expected := min(max(size, 0), maxBytes, oci.MaxBlobAnswer)
+	buffer := bytes.NewBuffer(make([]byte, 0, expected+bytes.MinRead))
+
 	_, err := buffer.ReadFrom(io.LimitReader(r, maxBytes+1))
 	if err == nil && int64(buffer.Len()) > maxBytes {
 		err = fmt.Errorf("body exceeds %d bytes", maxBytes)
@@ -140,13 +148,17 @@ func readAll(r io.Reader, maxBytes, size int64) ([]byte, error) {
 // readError returns the *model.Error in a failed response. If there isn't one, it explains the HTTP status instead.
 func readError(res *http.Response, path string) error {
 	text, err := readAll(res.Body, maxErrorBytes, -1)
-	e := &model.Error{}
-	if err == nil && res.Header.Get("Content-Type") == errorType && json.Unmarshal(text, e) == nil && e.Code != "" {
-		return e
+	if err == nil && res.Header.Get("Content-Type") == errorType {
+		remote := &model.Error{}
+		if err := json.Unmarshal(text, remote); err == nil && remote.Code != "" {
+			return remote
+		}
 	}
 
 	if res.StatusCode == http.StatusNotFound {
-		return model.Errorf(model.CodeInternal, "remote node doesn't support %s", path).Advise("Upgrade berthd on that node")
+		return model.Errorf(model.CodeInternal, "remote node doesn't support %s", path).
+			Advise("Upgrade berthd on that node")
 	}
-	return model.Errorf(model.CodeInternal, "unexpected response from %s (%s): the remote end isn't berthd", path, res.Status)
+	return model.Errorf(model.CodeInternal, "unexpected response from %s (%s): the remote end isn't berthd",
+		path, res.Status)
 }

@@ -19,7 +19,8 @@ func (a *agent) Disks() model.DiskService { return disks{a} }
 
 func (d disks) SendDisk(ctx context.Context, order string, base io.Reader, w io.Writer) error {
 	return d.node.postBytes(ctx, pathSendDisk, url.Values{"order": {order}}, base, func(res *http.Response) error {
-		return streamError(ctx, stream.CopyBody(w, res), "read response from "+pathSendDisk)
+		err := stream.CopyBody(w, res)
+		return streamError(ctx, err, "read response from "+pathSendDisk)
 	})
 }
 
@@ -46,9 +47,10 @@ func serveDisks(mux *http.ServeMux, agent model.NodeService) {
 		return agent.Disks().ListReceived(ctx, file, list)
 	}))
 
-	mux.Handle(pathReceiveDisk, allowLateReads(handleUpload(func(ctx context.Context, q url.Values, r io.Reader) (empty, error) {
+	receive := handleUpload(func(ctx context.Context, q url.Values, r io.Reader) (empty, error) {
 		return empty{}, agent.Disks().ReceiveDisk(ctx, q.Get("file"), r)
-	})))
+	})
+	mux.Handle(pathReceiveDisk, allowLateReads(receive))
 
 	mux.Handle(pathReceiveStatus, Handle(func(ctx context.Context, file string) (model.ReceiveStatus, error) {
 		return agent.Disks().ReceiveStatus(ctx, file)
@@ -60,10 +62,11 @@ func serveDisks(mux *http.ServeMux, agent model.NodeService) {
 func allowLateReads(handle http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		conn := http.NewResponseController(w)
-		body := &guardedBody{r.Body, make(chan struct{}, 1)}
 		_ = conn.EnableFullDuplex()           // HTTP/1 always supports full duplex
-		w.Header().Set("Connection", "close") // the rest of the body must not be taken for the next request
-		r = r.WithContext(r.Context())
+		w.Header().Set("Connection", "close") // unread body bytes must not be parsed as the next request
+
+		body := &guardedBody{ReadCloser: r.Body, inUse: make(chan struct{}, 1)}
+		r = r.WithContext(r.Context()) // copy the request, to leave the server's own Body alone
 		r.Body = body
 		handle(w, r)
 

@@ -35,20 +35,21 @@ func writeAnswer(w http.ResponseWriter, r *http.Request, out any, err error) {
 		return
 	}
 
-	kind := jsonType
-	encode := func() ([]byte, error) { return json.Marshal(out) }
+	var contentType string
+	var text []byte
 	if binary, ok := out.(encoding.BinaryMarshaler); ok {
-		kind = bytesType
-		encode = binary.MarshalBinary
+		contentType = bytesType
+		text, err = binary.MarshalBinary()
+	} else {
+		contentType = jsonType
+		text, err = json.Marshal(out)
 	}
-
-	text, err := encode()
 	if err != nil {
 		writeError(w, fmt.Errorf("encode response for %s: %w", r.URL.Path, err))
 		return
 	}
 
-	w.Header().Set("Content-Type", kind)
+	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	_, _ = w.Write(text) // an error means that the client is gone
 }

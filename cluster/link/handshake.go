@@ -1,7 +1,6 @@
 package link
 
 import (
-	"cmp"
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
@@ -56,10 +55,10 @@ func (c Config) checkRaftGroup(peer trust.Peer, certificate *x509.Certificate) e
 	}
 
 	group, err := trust.RaftGroupOf(certificate)
-	if err == nil {
-		err = c.CheckRaftGroup(peer, group)
-	}
 	if err != nil {
+		return fmt.Errorf("%w: %w", ErrOtherGroup, err)
+	}
+	if err := c.CheckRaftGroup(peer, group); err != nil {
 		return fmt.Errorf("%w: %w", ErrOtherGroup, err)
 	}
 	return nil
@@ -114,7 +113,10 @@ func (c Config) webConfig(hello *tls.ClientHelloInfo, own *trust.Identity) (*tls
 	if err != nil {
 		return nil, fmt.Errorf("load API certificate: %w", err)
 	}
-	certificate = cmp.Or(certificate, new(certificateOf(own)))
+	if certificate == nil {
+		certificate = new(certificateOf(own))
+	}
+
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{*certificate},
@@ -134,11 +136,16 @@ func writeGreeting(conn net.Conn, refusal *model.Error) error {
 	var text []byte
 	if refusal != nil {
 		var err error
-		if text, err = json.Marshal(refusal); err != nil || len(text) > maxGreeting {
-			text, _ = json.Marshal(model.Errorf(refusal.Code, "error message too long to send")) // strings only
+		text, err = json.Marshal(refusal)
+		if err != nil || len(text) > maxGreeting {
+			short := model.Errorf(refusal.Code, "error message too long to send")
+			text, _ = json.Marshal(short) // can't fail, because it holds only strings
 		}
 	}
-	_, err := conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(text))), text...))
+
+	greeting := binary.BigEndian.AppendUint16(nil, uint16(len(text)))
+	greeting = append(greeting, text...)
+	_, err := conn.Write(greeting)
 	return err
 }
 

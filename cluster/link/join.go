@@ -38,12 +38,15 @@ func JoinClient(address, authorityHash string, own *trust.Identity) *http.Client
 // Identify returns the node ID of the server at address, provided that it's in the same cluster as own. It only does a
 // TLS handshake, so it works even without a leader or with an expired certificate.
 func Identify(ctx context.Context, address string, own *trust.Identity) (node string, err error) {
-	conn, err := dialTLS(ctx, own, address, joinTLS(trust.AuthorityHash(own.Authority()), own), func(net.Conn) error { return nil })
+	config := joinTLS(trust.AuthorityHash(own.Authority()), own)
+	conn, err := dialTLS(ctx, own, address, config, func(net.Conn) error { return nil })
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
-	peer, err := trust.VerifyCertificate(conn.(*tls.Conn).ConnectionState().PeerCertificates[0], own.Authority(), time.Now())
+
+	leaf := conn.(*tls.Conn).ConnectionState().PeerCertificates[0]
+	peer, err := trust.VerifyCertificate(leaf, own.Authority(), time.Now())
 	return peer.Node, err
 }
 
@@ -61,17 +64,21 @@ func joinTLS(authorityHash string, own *trust.Identity) *tls.Config {
 
 // checkJoinServer checks that a certificate chain belongs to a server and comes from the authority with authorityHash.
 func checkJoinServer(certificates []*x509.Certificate, authorityHash string, now time.Time) error {
-	i := slices.IndexFunc(certificates, func(c *x509.Certificate) bool { return trust.AuthorityHash(c) == authorityHash })
+	isAuthority := func(c *x509.Certificate) bool { return trust.AuthorityHash(c) == authorityHash }
+	i := slices.IndexFunc(certificates, isAuthority)
 	// The first certificate is the server's own, so the authority's must come later.
 	if i < 1 {
 		return fmt.Errorf("%w: the token is for a different cluster", trust.ErrUnknownAuthority)
 	}
 
 	peer, err := trust.VerifyCertificate(certificates[0], certificates[i], now)
-	if err == nil && peer.Role != trust.Server {
+	if err != nil {
+		return err
+	}
+	if peer.Role != trust.Server {
 		return fmt.Errorf("%w (%s)", ErrWrongNode, peer)
 	}
-	return err
+	return nil
 }
 
 // joinConn hides a connection's ALPN protocol from http.Server, which only understands HTTP's own protocols.

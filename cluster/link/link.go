@@ -98,13 +98,18 @@ var (
 
 // unavailableError is the error for a request whose connection failed. It wraps all three of its fields.
 type unavailableError struct {
-	public      *model.Error
-	kind, cause error
+	public *model.Error // has CodeUnavailable
+	kind   error        // ErrBroken or ErrNotSent
+	cause  error
 }
 
 func (u *unavailableError) Error() string   { return u.public.Error() }
 func (u *unavailableError) Unwrap() []error { return []error{u.public, u.kind, u.cause} }
 
 func newUnavailable(kind, cause error, what string) error {
-	return &unavailableError{model.Errorf(model.CodeUnavailable, "%s: %v: %v", what, kind, cause), kind, cause}
+	return &unavailableError{
+		public: model.Errorf(model.CodeUnavailable, "%s: %v: %v", what, kind, cause),
+		kind:   kind,
+		cause:  cause,
+	}
 }

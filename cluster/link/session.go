@@ -48,20 +48,23 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 	config.MaxStreamWindowSize = maxStreamWindow
 	config.MaxMessageSize = maxMessage
 	config.ReadBufSize = maxMessage
-	config.LogOutput = slog.NewLogLogger(c.Log.With("peer", info.peer.Node).Handler(), slog.LevelDebug).Writer() // Serve returns the error of a session
+
+	// Serve returns the error that ends a session, so yamux's own messages are only for debugging.
+	log := c.Log.With("peer", info.peer.Node)
+	config.LogOutput = slog.NewLogLogger(log.Handler(), slog.LevelDebug).Writer()
+
 	start := yamux.Server
 	if dials {
 		start = yamux.Client
 	}
-
-	w := &timeoutConn{Conn: conn, timeout: c.PeerTimeout}
-	mux, err := start(w, config, newStreamMemory)
+	timed := &timeoutConn{Conn: conn, timeout: c.PeerTimeout}
+	mux, err := start(timed, config, newStreamMemory)
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("start session: %w", err)
 	}
 
-	s := &Session{peerInfo: info, conn: w, mux: mux, log: c.Log}
+	s := &Session{peerInfo: info, conn: timed, mux: mux, log: c.Log}
 	s.transport = newTransport(s.open)
 	s.pings.Go(func() {
 		defer s.transport.CloseIdleConnections()
@@ -136,7 +139,8 @@ func (w *timeoutConn) closeWith(reason error) error {
 
 // runPings calls ping at every interval until done is closed, so that the peer's timeoutConn doesn't time out.
 func runPings(done <-chan struct{}, interval time.Duration, ping func()) {
-	for tick := time.Tick(interval); ; {
+	tick := time.Tick(interval)
+	for {
 		select {
 		case <-done:
 			return
@@ -189,7 +193,8 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 	defer cancel(nil)
 
 	if s.Expired() {
-		defer time.AfterFunc(s.conn.timeout, func() { _ = s.conn.closeWith(errRenewed) }).Stop()
+		timer := time.AfterFunc(s.conn.timeout, func() { _ = s.conn.closeWith(errRenewed) })
+		defer timer.Stop()
 	}
 
 	running := &handlerGroup{next: h}
@@ -230,13 +235,7 @@ type handlerGroup struct {
 }
 
 func (h *handlerGroup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h.mu.Lock()
-	ended := h.ended
-	if !ended {
-		h.tasks.Add(1)
-	}
-	h.mu.Unlock()
-	if ended {
+	if !h.start() {
 		panic(http.ErrAbortHandler)
 	}
 	defer h.tasks.Done()
@@ -244,6 +243,18 @@ func (h *handlerGroup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	connlimit.LimitUnreadBody(h.next).ServeHTTP(w, r)
 }
 
+// start registers a running handler. It returns false if the group is already closed.
+func (h *handlerGroup) start() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ended {
+		return false
+	}
+	h.tasks.Add(1)
+	return true
+}
+
+// close rejects new requests, and waits for the running handlers to return.
 func (h *handlerGroup) close() {
 	h.mu.Lock()
 	h.ended = true

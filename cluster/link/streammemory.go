@@ -38,7 +38,9 @@ func (m *streamMemory) ReserveMemory(size int, priority uint8) error {
 	if m.ended {
 		return net.ErrClosed
 	}
-	if grownWindows.Add(int64(size)) > maxGrownWindows {
+
+	total := grownWindows.Add(int64(size))
+	if total > maxGrownWindows {
 		grownWindows.Add(int64(-size))
 		return errManyWindows
 	}

@@ -16,10 +16,12 @@ import (
 	"berth/model"
 )
 
+const pathTransfer = "/peer/transfer"
+
+// Limits on the resumable connections that a peer may open. Any further requests use plain streams.
 const (
-	pathTransfer = "/peer/transfer"
-	// Resumable connections that a peer may open. Further requests use plain streams.
-	maxWorkerTransfers, maxServerTransfers = 32, 256
+	maxWorkerTransfers = 32
+	maxServerTransfers = 256
 )
 
 // Transfers carries bulk requests to and from one process on another node. The requests count toward the bandwidth
@@ -44,9 +46,9 @@ const FailoverTime = 5 * time.Second
 // NewTransfers returns a Transfers with no session yet. handler serves the peer's requests. canFailOver reports
 // whether another peer could serve this node's requests.
 func NewTransfers(peer trust.Peer, limit *bandwidth.Limit, handler http.Handler, canFailOver func() bool) *Transfers {
-	most := maxWorkerTransfers
+	maxConns := maxWorkerTransfers
 	if peer.Role == trust.Server {
-		most = maxServerTransfers
+		maxConns = maxServerTransfers
 	}
 
 	t := &Transfers{
@@ -54,8 +56,8 @@ func NewTransfers(peer trust.Peer, limit *bandwidth.Limit, handler http.Handler,
 		handlers:    handlerGroup{next: handler},
 		server: resume.Server{
 			Config:           resume.Config{Limit: limit, PeerLimit: &bandwidth.Limit{}},
-			MaxConns:         most,
-			MaxConnsPerOwner: most,
+			MaxConns:         maxConns,
+			MaxConnsPerOwner: maxConns,
 		},
 	}
 
@@ -86,11 +88,18 @@ func (t *Transfers) session() (*Session, error) {
 	outage := time.Since(t.lostAt)
 	t.mu.Unlock()
 
-	switch {
-	case t.ctx.Err() != nil:
-	case len(sessions) > 0:
+	if t.ctx.Err() != nil {
+		return nil, resume.ErrGone
+	}
+	if len(sessions) > 0 {
 		return sessions[len(sessions)-1], nil
-	case outage < FailoverTime, outage < resume.MaxOutage && !t.canFailOver():
+	}
+
+	// Always wait out a brief outage, but a longer one only if no other peer can take over.
+	if outage < FailoverTime {
+		return nil, ErrNotSent
+	}
+	if outage < resume.MaxOutage && !t.canFailOver() {
 		return nil, ErrNotSent
 	}
 	return nil, resume.ErrGone
@@ -110,18 +119,24 @@ func (t sessionTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // dial opens a resumable connection, retrying until an outage is over. If the peer refuses, it opens a plain stream
 // instead.
 func (t *Transfers) dial(ctx context.Context) (net.Conn, error) {
-	dialer := &resume.Dialer{Config: t.server.Config, Transport: sessionTransport{t}, URL: peerURL + pathTransfer}
 	ctx, cancel := context.WithTimeout(ctx, resume.MaxOutage)
 	defer cancel()
-	defer context.AfterFunc(t.ctx, cancel)()
+	stop := context.AfterFunc(t.ctx, cancel)
+	defer stop()
 
+	dialer := &resume.Dialer{Config: t.server.Config, Transport: sessionTransport{t}, URL: peerURL + pathTransfer}
 	for {
-		switch conn, err := dialer.Dial(ctx, t.ctx); {
+		conn, err := dialer.Dial(ctx, t.ctx)
+		switch {
 		case err == nil:
 			return conn, nil
 		case errors.Is(err, resume.ErrRefused):
 			return t.dialPlain(ctx)
-		case errors.Is(err, resume.ErrGone) || !retry.Sleep(ctx, resume.RedialPause, nil):
+		case errors.Is(err, resume.ErrGone):
+			return nil, err
+		}
+
+		if !retry.Sleep(ctx, resume.RedialPause, nil) {
 			return nil, err
 		}
 	}
@@ -148,7 +163,11 @@ func (t *Transfers) Handler(s *Session, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != pathTransfer {
 			next.ServeHTTP(w, r)
-		} else if conn := t.server.Accept(t.ctx, w, r, ""); conn != nil {
+			return
+		}
+
+		conn := t.server.Accept(t.ctx, w, r, "")
+		if conn != nil {
 			go conn.Serve(s.newServer(&t.handlers))
 		}
 	})
