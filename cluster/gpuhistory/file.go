@@ -34,14 +34,14 @@ type file struct {
 	path string
 
 	mu sync.Mutex
-	// room is how many more bytes may be appended. Once it's negative, the next Save rewrites the whole file.
-	room int
+	// appendBudget is how many more bytes may be appended. Once it's negative, the next Save rewrites the whole file.
+	appendBudget int
 }
 
 // Open reads the history from a data directory. It never fails: unreadable parts are logged and skipped.
 func Open(dir string, log *slog.Logger) *Store {
 	s := New()
-	s.file = &file{path: filepath.Join(dir, FileName), room: -1}
+	s.file = &file{path: filepath.Join(dir, FileName), appendBudget: -1}
 
 	// Clean up after a crash during Save. Errors are ignored, because the next start tries again.
 	leftovers, _ := filepath.Glob(s.file.path + ".new-*")
@@ -123,18 +123,18 @@ func (s *Store) Save() (err error) {
 	s.mu.Lock()
 	records := s.unsaved
 	s.unsaved = nil
-	if f.room < 0 {
+	if f.appendBudget < 0 {
 		records = s.records(func(model.Day) bool { return true })
 	}
 	s.mu.Unlock()
 
-	if f.room < 0 {
+	if f.appendBudget < 0 {
 		err = f.replace(records)
 	} else if len(records) > 0 {
 		err = f.append(records)
 	}
 	if err != nil {
-		f.room = -1
+		f.appendBudget = -1
 		return fmt.Errorf("save GPU history: %w", err)
 	}
 	return nil
@@ -143,7 +143,7 @@ func (s *Store) Save() (err error) {
 func (f *file) replace(records []record) error {
 	return durablefile.WriteFrom(f.path, func(w io.Writer) error {
 		size, err := writeRecords(w, records)
-		f.room = max(size, minGrowth)
+		f.appendBudget = max(size, minGrowth)
 		return err
 	})
 }
@@ -156,6 +156,6 @@ func (f *file) append(records []record) error {
 	}
 
 	size, err := writeRecords(out, records)
-	f.room -= size
+	f.appendBudget -= size
 	return errors.Join(err, out.Close())
 }

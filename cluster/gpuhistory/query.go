@@ -91,7 +91,7 @@ type query struct {
 	store *Store
 	view  state.View
 	lanes laneCache
-	hosts map[string]*timeline.NodeLanes // keyed by node ID
+	nodes map[string]*timeline.NodeLanes // keyed by node ID
 }
 
 // Timeline answers a query from memory. q.Node and q.Instance must be IDs. An invalid period is an error with
@@ -105,7 +105,7 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 		store:  s,
 		view:   view,
 		lanes:  laneCache{view, map[string]lanes{}},
-		hosts:  map[string]*timeline.NodeLanes{},
+		nodes:  map[string]*timeline.NodeLanes{},
 	}
 
 	// A query for one instance shows only the lanes of its runs, which addRuns adds below.
@@ -135,34 +135,34 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 	b.addOutages()
 	b.addReservations()
 
-	answer := &timeline.Timeline{
+	result := &timeline.Timeline{
 		From:        b.from,
 		To:          b.to,
 		Now:         b.now,
 		StepSeconds: b.stepSeconds,
 		OmittedRuns: omitted,
 	}
-	for _, h := range b.hosts {
+	for _, h := range b.nodes {
 		b.completeLanes(h)
-		answer.Hosts = append(answer.Hosts, *h)
+		result.Hosts = append(result.Hosts, *h)
 	}
-	slices.SortFunc(answer.Hosts, func(x, y timeline.NodeLanes) int {
+	slices.SortFunc(result.Hosts, func(x, y timeline.NodeLanes) int {
 		return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.ID, y.ID))
 	})
-	return answer, nil
+	return result, nil
 }
 
 // addLanes adds a node and the given lanes to the timeline, unless they're already there. name and gpuType are
 // fallbacks for a node or GPU that's no longer in the state.
 func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.NodeLanes {
-	h := b.hosts[node]
+	h := b.nodes[node]
 	if h == nil {
 		h = &timeline.NodeLanes{ID: node, Name: name, IsRemoved: true}
 		if n := b.view.Node(node); n != nil {
 			h.Name = n.Name
 			h.IsRemoved = false
 		}
-		b.hosts[node] = h
+		b.nodes[node] = h
 	}
 
 	for _, index := range indexes {
@@ -223,7 +223,7 @@ func (b *query) addOutages() {
 	})
 
 	for _, o := range all {
-		h := b.hosts[o.Node]
+		h := b.nodes[o.Node]
 		shown := onLanes(h, o.GPUs)
 		if shown == nil || !b.overlaps(o.From, o.Until) {
 			continue
@@ -251,7 +251,7 @@ func (b *query) addReservations() {
 			slices.Sort(indexes)
 			indexes = slices.Compact(indexes)
 
-			h := b.hosts[part.Node]
+			h := b.nodes[part.Node]
 			shown := timeline.LaneReservation{
 				ID:    r.ID,
 				Name:  r.Name,

@@ -47,7 +47,7 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 	for _, idle := range b.store.idle[r.Run] {
 		until := earlier(idle.Until, end)
 		shownUntil := until
-		idleNow := r.Until.IsZero() && latest.isFresh(b.now) && latest.isIdle[runLane{r.Run, idle.GPU}]
+		idleNow := r.Until.IsZero() && latest.isFresh(b.now) && latest.idle[runLane{r.Run, idle.GPU}]
 		if idleNow && idle.Until.After(latest.at.Add(-maxClockError)) {
 			// The span is still going on.
 			until = b.now

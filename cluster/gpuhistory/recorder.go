@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	observePause   = time.Second // minimum time between reads of a state that keeps changing
-	pruneInterval  = 10 * time.Minute
-	backupInterval = 15 * time.Minute // how often to copy history from each other server
-	copyTimeout    = 5 * time.Minute
+	observePause  = time.Second // minimum time between reads of a state that keeps changing
+	pruneInterval = 10 * time.Minute
+	copyInterval  = 15 * time.Minute // how often to copy history from each other server
+	copyTimeout   = 5 * time.Minute
 )
 
 // Cluster is the part of a server that a Recorder needs.
@@ -150,13 +150,13 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 		for n := range r.Cluster.View().Nodes() {
 			now := r.Now()
 			peer := n.Role == model.NodeServer && n.ID != r.NodeID
-			due := now.Sub(copied[n.ID]).Abs() >= backupInterval
+			due := now.Sub(copied[n.ID]).Abs() >= copyInterval
 			if !peer || !n.Reachable || !due {
 				continue
 			}
 
 			from := later(copied[n.ID].Add(-time.Minute), now.Add(-Retention))
-			if err := r.backupDays(ctx, n.ID, from, now); err != nil {
+			if err := r.copyDays(ctx, n.ID, from, now); err != nil {
 				r.Log.Debug("failed to fetch GPU history from peer", "server", n.Name, "error", err)
 				continue
 			}
@@ -165,8 +165,8 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 	})
 }
 
-// backupDays copies a server's history for the days between from and until, newest first.
-func (r *Recorder) backupDays(ctx context.Context, server string, from, until time.Time) error {
+// copyDays copies a server's history for the days between from and until, newest first.
+func (r *Recorder) copyDays(ctx context.Context, server string, from, until time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
 

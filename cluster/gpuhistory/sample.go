@@ -24,7 +24,7 @@ type sample struct {
 	at      time.Time
 	percent map[int]byte     // utilization, keyed by lane
 	minute  map[int]*summary // all samples so far in the current minute, keyed by lane
-	isIdle  map[runLane]bool // the GPUs that are idle now
+	idle    map[runLane]bool // the GPUs that are idle now
 }
 
 type runLane struct {
@@ -40,7 +40,7 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 	s.Observe(view, now) // record new runs first, because the idle spans below refer to them
 
 	lanes := lanesOf(view, node)
-	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*summary{}, isIdle: map[runLane]bool{}}
+	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*summary{}, idle: map[runLane]bool{}}
 	whole := map[int]float64{}  // utilization reported for each whole GPU, keyed by lane
 	sliced := map[int]float64{} // utilization added up from each GPU's MIG slices, keyed by lane
 
@@ -63,7 +63,7 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 
 		for _, span := range idleSpansOf(view, d, &reading, now) {
 			span.GPU = index
-			next.isIdle[runLane{span.Run, index}] = true
+			next.idle[runLane{span.Run, index}] = true
 			s.add(record{Idle: &span})
 		}
 	}

@@ -43,7 +43,7 @@ func TestThinning(t *testing.T) {
 	loadAt := func(now time.Time) []byte {
 		l.now = now
 		l.history.prune(now)
-		l.history.file.room = -1
+		l.history.file.appendBudget = -1
 		l.restart()
 		return l.ask(timeline.Query{From: midnight.Add(-3 * time.Minute), To: midnight.Add(3 * time.Minute), StepSeconds: 60}).Hosts[0].Lanes[0].Load
 	}

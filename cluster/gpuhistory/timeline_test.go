@@ -132,7 +132,7 @@ func TestLoadKeepsExtremes(t *testing.T) {
 	check()
 	l.now = start.Add(7 * 24 * time.Hour)
 	l.history.prune(l.now)
-	l.history.file.room = -1
+	l.history.file.appendBudget = -1
 	check()
 }
 
