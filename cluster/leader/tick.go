@@ -18,10 +18,10 @@ const tickRetry = time.Second
 type ticker struct{ cluster proposer }
 
 // Run proposes ticks until ctx is done, and then returns nil. It wakes when the state changes or something comes due.
-func (s *ticker) Run(ctx context.Context) error {
+func (t *ticker) Run(ctx context.Context) error {
 	return repeat(ctx, func() error {
-		view := s.cluster.View()
-		next, err := s.RunOnce(ctx, view)
+		view := t.cluster.View()
+		next, err := t.RunOnce(ctx, view)
 		if err != nil {
 			return err
 		}
@@ -35,9 +35,9 @@ func (s *ticker) Run(ctx context.Context) error {
 
 // RunOnce proposes a Tick if anything in view is due. It returns the time until more is due, or noTimeout if that
 // won't happen unless the state changes.
-func (s *ticker) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
+func (t *ticker) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
 	due := view.NextTickAt()
-	now := s.cluster.Now()
+	now := t.cluster.Now()
 	if due.IsZero() {
 		return noTimeout, nil
 	}
@@ -45,7 +45,7 @@ func (s *ticker) RunOnce(ctx context.Context, view state.View) (next time.Durati
 		return due.Sub(now), nil
 	}
 
-	if err := s.cluster.Propose(ctx, &state.Tick{}); err != nil {
+	if err := t.cluster.Propose(ctx, &state.Tick{}); err != nil {
 		return 0, fmt.Errorf("process timers due at %s: %w", due.Format(time.RFC3339), err)
 	}
 	return tickRetry, nil
