@@ -58,7 +58,7 @@ func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 // after upload returns, but upload doesn't wait for one that's in progress.
 func (a *agent) upload(ctx context.Context, path string, query url.Values, from io.Reader, out any) error {
 	return a.postBytes(ctx, path, query, from, func(res *http.Response) error {
-		return readAnswer(ctx, res, path, maxAgentBytes, out)
+		return readResponse(ctx, res, path, maxAgentBytes, out)
 	})
 }
 
@@ -148,7 +148,7 @@ const pullingTimeout = 2 * time.Second
 func (a *agent) Pulling(run string) (oci.PullProgress, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), pullingTimeout)
 	defer cancel()
-	answer, err := ask[pullingAnswer](ctx, a, pathPulling, run)
+	answer, err := ask[pullingResponse](ctx, a, pathPulling, run)
 	return answer.Progress, answer.Pulling && err == nil
 }
 
@@ -196,7 +196,7 @@ func (a *agent) StoreUpload(ctx context.Context, uploader string, archive io.Rea
 }
 
 func (a *agent) ListUploadChunks(ctx context.Context, uploader, name string) (chunks []string, err error) {
-	err = call(ctx, a.bulk, pathListChunks, maxChunksAnswer, chunksRequest{uploader, name}, &chunks)
+	err = call(ctx, a.bulk, pathListChunks, maxChunksResponse, chunksRequest{uploader, name}, &chunks)
 	return chunks, err
 }
 

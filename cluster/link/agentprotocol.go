@@ -114,7 +114,7 @@ type (
 		ID     string `json:"id"`
 		Offset int64  `json:"offset"`
 	}
-	pullingAnswer struct {
+	pullingResponse struct {
 		Progress oci.PullProgress `json:"progress"`
 		Pulling  bool             `json:"pulling"`
 	}
@@ -126,5 +126,5 @@ type chunksRequest struct {
 	Name     string `json:"name"`
 }
 
-// maxChunksAnswer is a response size limit that's large enough for chunked.MaxIndexed hashes.
-const maxChunksAnswer = 4 << 20
+// maxChunksResponse is a response size limit that's large enough for chunked.MaxIndexed hashes.
+const maxChunksResponse = 4 << 20

@@ -112,9 +112,9 @@ func serveImages(mux *http.ServeMux, agent model.NodeService) {
 		return empty{}, agent.RemoveImage(ctx, in.Reference, in.Needed...)
 	}))
 
-	mux.Handle(pathPulling, Handle(func(_ context.Context, run string) (pullingAnswer, error) {
+	mux.Handle(pathPulling, Handle(func(_ context.Context, run string) (pullingResponse, error) {
 		progress, pulling := agent.Pulling(run)
-		return pullingAnswer{progress, pulling}, nil
+		return pullingResponse{progress, pulling}, nil
 	}))
 
 	mux.Handle(pathSave, Handle(func(ctx context.Context, in saveRequest) (model.SavedImage, error) {
@@ -139,7 +139,7 @@ func handleUpload[Out any](f func(context.Context, url.Values, io.Reader) (Out, 
 		_ = http.NewResponseController(w).EnableFullDuplex()
 
 		out, err := f(r.Context(), r.URL.Query(), r.Body)
-		writeAnswer(w, r, out, err)
+		writeResponse(w, r, out, err)
 	}
 }
 

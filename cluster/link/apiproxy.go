@@ -25,7 +25,7 @@ func APITransport(c, bulk *http.Client) http.RoundTripper {
 
 type apiTransport struct{ next, bulk http.RoundTripper }
 
-func (w apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	to := url.URL{Scheme: "http", Host: "peer", Path: pathAPI + r.URL.Path, RawQuery: r.URL.RawQuery}
 	if r.URL.RawPath != "" {
@@ -34,7 +34,7 @@ func (w apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r.URL = &to
 
 	if r.Header.Get(resume.BulkHeader) != "" {
-		return w.bulk.RoundTrip(r)
+		return t.bulk.RoundTrip(r)
 	}
-	return w.next.RoundTrip(r)
+	return t.next.RoundTrip(r)
 }

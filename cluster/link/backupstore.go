@@ -39,20 +39,20 @@ func (b *RawBytes) UnmarshalBinary(data []byte) error {
 	return nil
 }
 
-func (k backupStore) Put(ctx context.Context, name string, data []byte) error {
+func (s backupStore) Put(ctx context.Context, name string, data []byte) error {
 	// Copy data, because after an early response the transport may still be reading while the caller reuses its buffer.
 	body := bytes.NewReader(bytes.Clone(data))
 	query := url.Values{"name": {name}, "bytes": {strconv.Itoa(len(data))}}
-	return k.node.upload(ctx, pathPutObject, query, body, nil)
+	return s.node.upload(ctx, pathPutObject, query, body, nil)
 }
 
-func (k backupStore) Get(ctx context.Context, name string) (data []byte, err error) {
-	err = call(ctx, k.node.bulk, pathGetObject, model.MaxObjectBytes, name, (*RawBytes)(&data))
+func (s backupStore) Get(ctx context.Context, name string) (data []byte, err error) {
+	err = call(ctx, s.node.bulk, pathGetObject, model.MaxObjectBytes, name, (*RawBytes)(&data))
 	return data, err
 }
 
-func (k backupStore) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
-	res, err := postJSON(ctx, k.node.bulk, pathListObjects, folder)
+func (s backupStore) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
+	res, err := postJSON(ctx, s.node.bulk, pathListObjects, folder)
 	if err != nil {
 		return err
 	}
@@ -81,12 +81,12 @@ func (k backupStore) List(ctx context.Context, folder string, visit func(name st
 	return fmt.Errorf("directory %s has too many objects (%d or more)", folder, maxObjectLines)
 }
 
-func (k backupStore) Delete(ctx context.Context, names ...string) error {
-	return CallNode(ctx, k.node.bulk, pathDeleteObjects, names, nil)
+func (s backupStore) Delete(ctx context.Context, names ...string) error {
+	return CallNode(ctx, s.node.bulk, pathDeleteObjects, names, nil)
 }
 
-func (k backupStore) Sync(ctx context.Context) error {
-	return CallNode(ctx, k.node.bulk, pathSyncObjects, empty{}, nil)
+func (s backupStore) Sync(ctx context.Context) error {
+	return CallNode(ctx, s.node.bulk, pathSyncObjects, empty{}, nil)
 }
 
 func serveBackupStore(mux *http.ServeMux, agent model.NodeService) {

@@ -45,10 +45,10 @@ func call(ctx context.Context, c *http.Client, path string, maxBytes int64, in, 
 		return err
 	}
 	defer res.Body.Close()
-	return readAnswer(ctx, res, path, maxBytes, out)
+	return readResponse(ctx, res, path, maxBytes, out)
 }
 
-func readAnswer(ctx context.Context, res *http.Response, path string, maxBytes int64, out any) error {
+func readResponse(ctx context.Context, res *http.Response, path string, maxBytes int64, out any) error {
 	text, err := readAll(res.Body, maxBytes, res.ContentLength)
 	if err != nil {
 		return newUnavailable(ErrBroken, rootCause(ctx, err), "read response from "+path)

@@ -25,11 +25,11 @@ func Handle[In, Out any](f func(ctx context.Context, in In) (Out, error)) http.H
 			return
 		}
 		out, err := f(r.Context(), in)
-		writeAnswer(w, r, out, err)
+		writeResponse(w, r, out, err)
 	})
 }
 
-func writeAnswer(w http.ResponseWriter, r *http.Request, out any, err error) {
+func writeResponse(w http.ResponseWriter, r *http.Request, out any, err error) {
 	if err != nil {
 		writeError(w, err)
 		return

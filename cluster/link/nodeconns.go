@@ -79,14 +79,14 @@ func (c *nodeConn) Close() error {
 	return c.Conn.Close()
 }
 
-// closeUnless closes the connections of all peers for which mayStay returns false.
-func (n *nodeConns) closeUnless(mayStay func(peerInfo) bool) {
+// closeUnless closes the connections of all peers for which keep returns false.
+func (n *nodeConns) closeUnless(keep func(peerInfo) bool) {
 	n.mu.Lock()
 	open := slices.Collect(maps.Keys(n.open))
 	n.mu.Unlock()
 
 	for _, conn := range open {
-		if !mayStay(conn.peer) {
+		if !keep(conn.peer) {
 			_ = conn.Close() // may be closed already
 		}
 	}
