@@ -19,20 +19,19 @@ import (
 // passes the same Fake to the new daemon, because containers survive a restart. All methods may
 // be called concurrently.
 //
-// A container runs until a signal arrives. The containers know the commands of the suite's test
-// image (see Host.Archive): "/bin/workload" with "exit N", "ignore-term", "children" or
-// "count".
+// A container runs until it gets a signal. Containers simulate the commands of the suite's test
+// image (see Host.Archive): "/bin/workload" with "exit N", "ignore-term", "children" or "count".
 type Fake struct {
 	mu         sync.Mutex
-	images     map[string]runtime.Image
-	remotes    map[string]remote
-	blobs      blobs    // of all images that the Fake has ever had
-	allowed    []string // allowed registries; empty: all
+	images     map[string]runtime.Image // keyed by reference
+	remotes    map[string]remote        // images in the simulated registries, keyed by reference
+	blobs      blobs                    // never deleted, even when their image is
+	allowed    []string                 // registries to pull from, or empty to allow all
 	disk       runtime.DiskUse
 	shares     map[string]func() (runtime.ShareInfo, error)
 	devices    map[string]bool
 	containers map[string]*container
-	lifetimes  map[string]time.Duration // lifetimes of deleted containers
+	lifetimes  map[string]time.Duration // how long each deleted container ran
 	faults
 	programs map[string]Program
 	nextPid  int
@@ -48,17 +47,18 @@ type container struct {
 	frozen   bool
 	pressure runtime.ResourcePressure
 	load     cpuLoad
-	written  int64         // bytes
-	ended    chan struct{} // closed when the container has ended
+	written  int64         // in bytes
+	ended    chan struct{} // closed when the container exits
 
-	imageDigest string // of the image that had the name at the time of Create
+	// imageDigest is the digest that the image's name pointed to when the container was created.
+	imageDigest string
 }
 
-// cpuLoad is the use of cores by a container from a time on. The zero value is half a core from the start on.
+// cpuLoad is a container's simulated CPU load. The zero value means half a core since the container started.
 type cpuLoad struct {
 	cores  float64
-	since  time.Time
-	before time.Duration // processor time until since
+	since  time.Time     // when cores was last changed
+	before time.Duration // CPU time used before that change
 }
 
 func (c *container) usedCPU() time.Duration {
@@ -68,7 +68,7 @@ func (c *container) usedCPU() time.Duration {
 	return c.load.before + time.Duration(c.load.cores*float64(time.Since(c.load.since)))
 }
 
-// New returns a Fake that has images with the given references.
+// New returns a Fake that contains an empty image for each reference.
 func New(references ...string) *Fake {
 	f := &Fake{
 		images:     map[string]runtime.Image{},
@@ -97,19 +97,19 @@ func (f *Fake) AddImage(reference string) runtime.Image {
 	return image
 }
 
-// Exit ends a running container with an exit code. Exit panics if the container isn't running,
-// because the test is then wrong.
+// Exit makes a running container exit with the given code. It panics if the container isn't
+// running, because that's a bug in the test.
 func (f *Fake) Exit(id string, code int) { f.end(id, runtime.Exit{Known: true, Code: code}) }
 
-// OOMKill ends a running container as the kernel does when the container is out of memory.
+// OOMKill kills a running container as the kernel does when the container runs out of memory.
 func (f *Fake) OOMKill(id string) {
 	f.end(id, runtime.Exit{Known: true, Code: 128 + int(unix.SIGKILL), OOM: true})
 }
 
-// Vanish ends a running container with an unknown exit code.
+// Vanish makes a running container exit with an unknown exit code.
 func (f *Fake) Vanish(id string) { f.end(id, runtime.Exit{}) }
 
-// VanishAll ends all containers with an unknown exit code, as a reboot does.
+// VanishAll makes all containers exit with an unknown exit code, as a reboot does.
 func (f *Fake) VanishAll() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -120,7 +120,7 @@ func (f *Fake) VanishAll() {
 	}
 }
 
-// Running returns the sorted ids of the running containers. FailNext and Block have no effect on Running.
+// Running returns the sorted IDs of the running containers. FailNext and Block don't affect it.
 func (f *Fake) Running() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -134,9 +134,8 @@ func (f *Fake) Stick(id string, stuck bool) {
 	f.mustHave(id).stuck = stuck
 }
 
-// OfProcess returns the container of a process and whether the container is impossible to kill.
-// Without such a container, OfProcess returns an empty Container. FailNext and Block have no
-// effect on OfProcess.
+// OfProcess returns the container that runs pid, and whether Stick has made it impossible to kill.
+// It returns the zero Container if there is none. FailNext and Block don't affect it.
 func (f *Fake) OfProcess(pid int) (c runtime.Container, stuck bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,11 +147,11 @@ func (f *Fake) OfProcess(pid int) (c runtime.Container, stuck bool) {
 	return runtime.Container{}, false
 }
 
-// KillProcess ends the container of a process, unless the container has already ended. FailNext
-// and Block have no effect on KillProcess.
+// KillProcess kills the container that runs pid, unless it has already exited. FailNext and Block
+// don't affect it.
 func (f *Fake) KillProcess(pid int) { f.ExitProcess(pid, 128+int(unix.SIGKILL)) }
 
-// ExitProcess is KillProcess with another exit code.
+// ExitProcess is like KillProcess, but the container exits with the given code.
 func (f *Fake) ExitProcess(pid, code int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -212,6 +211,7 @@ func (f *Fake) SetDevices(ctx context.Context, devices []gpu.ContainerDevice) er
 	if err := f.enter(ctx, "SetDevices"); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	clear(f.devices)

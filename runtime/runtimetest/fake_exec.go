@@ -16,8 +16,7 @@ import (
 	"berth/runtime"
 )
 
-// ExecCall has the arguments of an Exec for the command of a fake container. The streams are
-// never nil.
+// ExecCall holds the arguments that Exec passes to a Program. The streams are never nil.
 type ExecCall struct {
 	ID             string
 	Spec           process.ExecSpec
@@ -26,22 +25,22 @@ type ExecCall struct {
 	Resize         <-chan process.TerminalSize // nil without a terminal
 }
 
-// Program implements a command of a fake container. ctx ends when the command is killed; the
-// returned code is then ignored.
+// Program implements a command in a fake container. If the command is killed, ctx is canceled and
+// the returned code is ignored.
 type Program func(ctx context.Context, call ExecCall) (code int)
 
-// errNoCommand is the error for a command that the image doesn't have.
+// errNoCommand means that the command doesn't exist in the image.
 var errNoCommand = errors.New("executable file not found in $PATH")
 
-// OnExec adds a command to all containers. Without OnExec, the containers have only the
-// commands of the suite.
+// OnExec adds a command to all containers. By default, they know only the commands that the suite
+// runs.
 func (f *Fake) OnExec(command string, program Program) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.programs[command] = program
 }
 
-// Exec implements runtime.Executor. A signal or a kill of the container ends the command.
+// Exec implements runtime.Executor. The command is killed if its container exits.
 func (f *Fake) Exec(ctx context.Context, id string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if err := f.enter(ctx, "Exec"); err != nil {
 		return 0, err
@@ -73,6 +72,7 @@ func (f *Fake) Exec(ctx context.Context, id string, spec process.ExecSpec, strea
 	}
 }
 
+// program looks up the Program that implements spec. The ended channel is closed when the container exits.
 func (f *Fake) program(id string, spec process.ExecSpec) (program Program, ended <-chan struct{}, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -99,8 +99,8 @@ func (f *Fake) program(id string, spec process.ExecSpec) (program Program, ended
 	return program, c.ended, nil
 }
 
-// newCall connects the streams of an Exec to the command. After closeOutput has returned, the
-// command can't write to the streams.
+// newCall connects the streams of an Exec to the command, and calls fail if one of them breaks. Once
+// closeOutput has returned, the command can no longer write to them.
 func newCall(id string, spec process.ExecSpec, streams process.ExecStreams, fail func(error)) (call ExecCall, closeOutput func()) {
 	call = ExecCall{ID: id, Spec: spec, Stdin: streams.Stdin, Resize: streams.Resize}
 	if call.Stdin == nil {
@@ -172,7 +172,7 @@ func (o *output) close() {
 // real container.
 var suitePrograms = map[string]Program{
 	"cat": func(_ context.Context, call ExecCall) int {
-		_, _ = io.Copy(call.Stdout, call.Stdin)
+		_, _ = io.Copy(call.Stdout, call.Stdin) // the streams report their own errors
 		return 0
 	},
 	"sh -c " + scriptStreams: func(_ context.Context, call ExecCall) int {
@@ -203,7 +203,7 @@ var suitePrograms = map[string]Program{
 
 		fmt.Fprint(call.Stdout, "resized\r\n")
 		fmt.Fprint(call.Stderr, "same\r\n")
-		line, _ := bufio.NewReader(call.Stdin).ReadString('\n')
+		line, _ := bufio.NewReader(call.Stdin).ReadString('\n') // the stream reports its own errors
 		fmt.Fprintf(call.Stdout, "read %s\r\n", strings.TrimSpace(line))
 		return 0
 	},

@@ -51,7 +51,8 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...s
 	return images, nil
 }
 
-// putImported stores an image, and keeps the imported image that it replaces. The caller holds mu.
+// putImported stores an image. If that replaces a different imported image, the old one is kept under
+// another name. The caller must hold f.mu.
 func (f *Fake) putImported(image runtime.Image) {
 	if old, exists := f.images[image.Reference]; exists && old.Pulled.IsZero() && old.Digest != image.Digest {
 		old.Reference = oci.ReplacedName(old.Reference, old.Digest)
@@ -60,7 +61,8 @@ func (f *Fake) putImported(image runtime.Image) {
 	f.putImage(image)
 }
 
-// putImage stores an image, and keeps the pulled image that it replaces. The caller holds mu.
+// putImage stores an image. If that replaces a different pulled image that belongs to no workspace, the
+// old one is kept under its digest. The caller must hold f.mu.
 func (f *Fake) putImage(image runtime.Image) {
 	if old := f.images[image.Reference]; !old.Pulled.IsZero() && old.Digest != image.Digest && oci.WorkspaceOf(old.Reference) == "" {
 		old.Reference, _ = oci.DigestName(old.Reference, old.Digest) // it was pulled, so the name is valid
@@ -69,7 +71,7 @@ func (f *Fake) putImage(image runtime.Image) {
 	f.images[image.Reference] = image
 }
 
-// Save implements runtime.Saver. Each call adds a layer with random content to the blobs of the base.
+// Save implements runtime.Saver. The saved image is the base image plus one layer of random content.
 func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, error) {
 	if err := f.enter(ctx, "Save"); err != nil {
 		return runtime.Saved{}, err
@@ -87,8 +89,10 @@ func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, 
 		return runtime.Saved{}, fmt.Errorf("container %s: %w", spec.Container, runtime.ErrNotRunning)
 	}
 
+	// Images from a simulated registry have no manifest, so for those we start from an empty one.
 	var manifest ocispec.Manifest
-	_ = json.Unmarshal(f.blobs[digest.Digest(base.Digest)], &manifest) // an image of a simulated registry has no blobs
+	_ = json.Unmarshal(f.blobs[digest.Digest(base.Digest)], &manifest)
+
 	manifest.Config = f.blobs.add([]byte("{}"))
 	manifest.Layers = append(manifest.Layers, f.blobs.add([]byte(uuid.NewString())))
 	text, err := json.Marshal(manifest)
@@ -101,12 +105,12 @@ func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, 
 	return runtime.Saved{Image: image}, nil
 }
 
-// FindSecretsInImage implements runtime.Saver. The images have no files.
+// FindSecretsInImage implements runtime.Saver. It finds nothing, because fake images contain no files.
 func (f *Fake) FindSecretsInImage(ctx context.Context, _, _ string, _ secretscan.Search) ([]secretscan.Finding, error) {
 	return nil, f.enter(ctx, "FindSecretsInImage")
 }
 
-// FindSecretsOnDisk implements runtime.Saver. The containers write no files.
+// FindSecretsOnDisk implements runtime.Saver. It finds nothing, because fake containers write no files.
 func (f *Fake) FindSecretsOnDisk(ctx context.Context, _ string, _ secretscan.Search) ([]secretscan.Finding, error) {
 	return nil, f.enter(ctx, "FindSecretsOnDisk")
 }
@@ -135,8 +139,10 @@ func (f *Fake) Images(ctx context.Context) ([]runtime.Image, error) {
 	if err := f.enter(ctx, "Images"); err != nil {
 		return nil, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	list := make([]runtime.Image, 0, len(f.images))
 	for _, reference := range slices.Sorted(maps.Keys(f.images)) {
 		list = append(list, f.images[reference])
@@ -149,6 +155,7 @@ func (f *Fake) RemoveImage(ctx context.Context, reference string, needed ...stri
 	if err := f.enter(ctx, "RemoveImage"); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -156,6 +163,8 @@ func (f *Fake) RemoveImage(ctx context.Context, reference string, needed ...stri
 	if !ok {
 		return fmt.Errorf("image %s: %w", reference, runtime.ErrNotFound)
 	}
+
+	// An image that's still needed only loses its name.
 	if slices.Contains(needed, image.Digest) && !oci.IsReplaced(reference, image.Digest) {
 		image.Reference = oci.ReplacedName(reference, image.Digest)
 		f.images[image.Reference] = image
@@ -168,22 +177,26 @@ func (f *Fake) RemoveImage(ctx context.Context, reference string, needed ...stri
 			return fmt.Errorf("image %s: container %s: %w", reference, id, runtime.ErrInUse)
 		}
 	}
+
 	delete(f.images, reference)
 	return nil
 }
 
-// blobs has the blobs of an archive by digest.
+// blobs holds the content of blobs, keyed by digest.
 type blobs map[digest.Digest][]byte
 
+// store adds a blob, and verifies its digest unless known is empty.
 func (b blobs) store(known digest.Digest, _ int64, content io.Reader) error {
 	blob, err := io.ReadAll(content)
 	if err != nil {
 		return fmt.Errorf("%w: %w", runtime.ErrInvalid, err)
 	}
+
 	found := digest.FromBytes(blob)
 	if known != "" && known != found {
 		return fmt.Errorf("%w: archive blob %s is corrupt", runtime.ErrInvalid, known)
 	}
+
 	b[found] = blob
 	return nil
 }
@@ -194,7 +207,8 @@ func (b blobs) add(content []byte) ocispec.Descriptor {
 	return d
 }
 
-// partsOf returns the digests of a manifest, and of its configuration and layers if the manifest is stored.
+// partsOf returns the digest of a manifest, followed by the digests of its layers and config if the
+// manifest is in b.
 func (b blobs) partsOf(name digest.Digest) []digest.Digest {
 	var manifest ocispec.Manifest
 	parts := []digest.Digest{name}
@@ -206,7 +220,7 @@ func (b blobs) partsOf(name digest.Digest) []digest.Digest {
 	return parts
 }
 
-// sizeOf returns the total size of a manifest and all blobs in the manifest.
+// sizeOf returns the total size of a manifest and the blobs that it references.
 func (b blobs) sizeOf(name digest.Digest) (int64, error) {
 	var manifest ocispec.Manifest
 	if err := json.Unmarshal(b[name], &manifest); err != nil {

@@ -93,13 +93,14 @@ func (f *Fake) Start(ctx context.Context, id string) (runtime.Process, error) {
 	return process, c.begin()
 }
 
-// begin starts the simulated command: "exit N" ends the container at once, and every command
-// writes "ready" to the log.
+// begin starts the simulated command. Every command writes "ready" to the log, and "exit N" exits
+// immediately.
 func (c *container) begin() error {
 	if behaviour, argument := c.behaviour(); behaviour == "exit" {
 		code, _ := strconv.Atoi(argument)
 		c.finish(runtime.Exit{Known: true, Code: code})
 	}
+
 	if c.log == "" {
 		return nil
 	}
@@ -107,6 +108,8 @@ func (c *container) begin() error {
 	return os.WriteFile(c.log, crilog.Append(earlier, time.Now(), crilog.Stdout, []byte("ready\n")), 0o640)
 }
 
+// behaviour returns the subcommand of /bin/workload that the container runs and its argument, or empty
+// strings if it runs something else.
 func (c *container) behaviour() (name, argument string) {
 	if len(c.args) < 2 || c.args[0] != workload {
 		return "", ""
@@ -148,6 +151,7 @@ func (f *Fake) Signal(ctx context.Context, id string, signal int) error {
 	case unix.SIGTERM, unix.SIGINT:
 		switch behaviour {
 		case "ignore-term", "children":
+			// These ignore the signal.
 		case "count":
 			c.finish(runtime.Exit{Known: true})
 		default:
@@ -157,8 +161,8 @@ func (f *Fake) Signal(ctx context.Context, id string, signal int) error {
 	return nil
 }
 
-// Kill implements runtime.Runtime. For a container that Stick made impossible to kill, Kill
-// blocks until ctx ends.
+// Kill implements runtime.Runtime. If Stick has made the container impossible to kill, Kill blocks
+// until ctx is done.
 func (f *Fake) Kill(ctx context.Context, id string) error {
 	if err := f.enter(ctx, "Kill"); err != nil {
 		return err
@@ -182,11 +186,12 @@ func (f *Fake) Kill(ctx context.Context, id string) error {
 	return fmt.Errorf("container %s is still running after SIGKILL: %w", id, context.Cause(ctx))
 }
 
-// Freeze implements runtime.Runtime. IsFrozen returns the result.
+// Freeze implements runtime.Runtime. It only sets the flag that IsFrozen reports.
 func (f *Fake) Freeze(ctx context.Context, id string, frozen bool) error {
 	if err := f.enter(ctx, "Freeze"); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if c := f.containers[id]; c != nil {
@@ -202,13 +207,16 @@ func (f *Fake) IsFrozen(id string) bool {
 	return f.mustHave(id).frozen
 }
 
-// Usage implements runtime.Runtime. Each running container uses half a core (see SetCores) and 64 MiB of memory.
+// Usage implements runtime.Runtime. A running container uses 64 MiB of memory, and half a core unless
+// SetCores has changed that.
 func (f *Fake) Usage(ctx context.Context, id string) (runtime.Usage, error) {
 	if err := f.enter(ctx, "Usage"); err != nil {
 		return runtime.Usage{}, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	c := f.containers[id]
 	if c == nil || c.State != runtime.StateRunning {
 		return runtime.Usage{}, nil
@@ -216,7 +224,7 @@ func (f *Fake) Usage(ctx context.Context, id string) (runtime.Usage, error) {
 	return runtime.Usage{CPU: c.usedCPU(), Memory: 64 << 20, Written: c.written}, nil
 }
 
-// AddWritten makes a running container write some bytes to its files.
+// AddWritten increases the number of bytes that Usage reports as written by a running container.
 func (f *Fake) AddWritten(id string, bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -307,8 +315,10 @@ func (f *Fake) List(ctx context.Context) ([]runtime.Container, error) {
 	if err := f.enter(ctx, "List"); err != nil {
 		return nil, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	list := make([]runtime.Container, 0, len(f.containers))
 	for _, id := range slices.Sorted(maps.Keys(f.containers)) {
 		list = append(list, f.containers[id].view())
@@ -321,8 +331,10 @@ func (f *Fake) Inspect(ctx context.Context, id string) (runtime.Container, error
 	if err := f.enter(ctx, "Inspect"); err != nil {
 		return runtime.Container{}, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	c := f.containers[id]
 	if c == nil {
 		return runtime.Container{}, fmt.Errorf("container %s: %w", id, runtime.ErrNotFound)
@@ -330,7 +342,7 @@ func (f *Fake) Inspect(ctx context.Context, id string) (runtime.Container, error
 	return c.view(), nil
 }
 
-// view returns a copy of the container's data for the caller.
+// view returns a copy of the container's state that the caller may modify.
 func (c *container) view() runtime.Container {
 	view := c.Container
 	view.Labels = maps.Clone(view.Labels)

@@ -9,7 +9,7 @@ import (
 	"berth/runtime"
 )
 
-// Listen implements runtime.Networks. Dial connects to the listener.
+// Listen implements runtime.Networks. Use Dial to connect to the listener.
 func (f *FakeNetworks) Listen(_ context.Context, id string, port int) (net.Listener, error) {
 	if _, ok := f.Attached(id); !ok {
 		return nil, fmt.Errorf("network %s: %w", id, runtime.ErrNotFound)

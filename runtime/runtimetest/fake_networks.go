@@ -16,20 +16,19 @@ import (
 	"berth/runtime"
 )
 
-// FakeNetworks implements runtime.Networks without real networks. FakeNetworks assigns
-// addresses and writes files, but connects nothing. A test that restarts a daemon passes the
-// same FakeNetworks to the new daemon, because attachments survive a restart. All methods may
-// be called concurrently.
+// FakeNetworks implements runtime.Networks without real networks. It assigns addresses and writes
+// files, but connects nothing. A test that restarts a daemon passes the same FakeNetworks to the
+// new daemon, because attachments survive a restart. All methods may be called concurrently.
 type FakeNetworks struct {
 	dir    string
 	subnet netip.Prefix
 	faults
 
 	mu       sync.Mutex
-	attached map[string]fakeAttachment
-	taken    map[int]bool
-	missing  []string
-	silent   []int
+	attached map[string]fakeAttachment // keyed by network ID
+	taken    map[int]bool              // host ports that other processes listen on
+	missing  []string                  // rules that the next Repair reports
+	silent   []int                     // ranks that don't answer PingGang
 	pathMTU  int
 	dial     func(ctx context.Context, id string, port int) (net.Conn, error)
 	served   map[fakePort]func(net.Conn)
@@ -47,7 +46,7 @@ type fakePort struct {
 	port int
 }
 
-// NewFakeNetworks returns a FakeNetworks with the subnet 10.89.0.0/16 and files below dir.
+// NewFakeNetworks returns a FakeNetworks that uses the subnet 10.89.0.0/16 and writes its files under dir.
 func NewFakeNetworks(dir string) *FakeNetworks {
 	return &FakeNetworks{
 		dir:      dir,
@@ -66,7 +65,7 @@ func (f *FakeNetworks) SetSubnet(subnet netip.Prefix) {
 	f.subnet = subnet
 }
 
-// SetPortTaken sets whether another program on the host listens on the port.
+// SetPortTaken sets whether another process on the host listens on the port.
 func (f *FakeNetworks) SetPortTaken(port int, taken bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,14 +86,15 @@ func (f *FakeNetworks) SetUnreachable(ranks ...int) {
 	f.silent = slices.Sorted(slices.Values(ranks))
 }
 
-// SetPathMTU makes PingGang fail for the ranks whose hosts have a larger MTU. With 0, packets of all sizes arrive.
+// SetPathMTU makes PingGang report a rank as unreachable if the hosts at both ends have an MTU larger than mtu.
+// If mtu is 0, packets of any size get through.
 func (f *FakeNetworks) SetPathMTU(mtu int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.pathMTU = mtu
 }
 
-// SetDial replaces the function with which Dial connects to attached containers.
+// SetDial replaces the function that Dial uses to connect to attached containers.
 func (f *FakeNetworks) SetDial(dial func(ctx context.Context, id string, port int) (net.Conn, error)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -102,8 +102,8 @@ func (f *FakeNetworks) SetDial(dial func(ctx context.Context, id string, port in
 }
 
 // Serve starts a simulated server on a port inside an attachment. For each Dial, handle runs in
-// a new goroutine with one end of a net.Pipe, and Dial returns the other end. stop ends the
-// server.
+// a new goroutine with one end of a net.Pipe, and Dial returns the other end. Call stop to shut
+// the server down.
 func (f *FakeNetworks) Serve(id string, port int, handle func(net.Conn)) (stop func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -159,6 +159,7 @@ func (f *FakeNetworks) Attach(ctx context.Context, spec runtime.NetworkSpec) (ru
 	return attachment, nil
 }
 
+// check validates spec, and makes sure that its host ports are free.
 func (f *FakeNetworks) check(spec runtime.NetworkSpec) error {
 	if spec.ID == "" || len(spec.ID) > 76 || strings.Trim(spec.ID, ".") == "" || strings.ContainsAny(spec.ID, "/ \n") {
 		return fmt.Errorf("network ID %q: %w", spec.ID, runtime.ErrInvalid)
@@ -170,10 +171,10 @@ func (f *FakeNetworks) check(spec runtime.NetworkSpec) error {
 		if err != nil || !address.Is4() || !validPort(port.HostPort) || !validPort(port.Container) || twice {
 			return fmt.Errorf("port %+v of network %s: %w", port, spec.ID, runtime.ErrInvalid)
 		}
+
 		if f.taken[port.HostPort] {
 			return fmt.Errorf("port %d: %w", port.HostPort, runtime.ErrPortTaken)
 		}
-
 		for id, other := range f.attached {
 			if id != spec.ID && slices.ContainsFunc(other.spec.Ports, func(p runtime.PublishedPort) bool { return p.HostPort == port.HostPort }) {
 				return fmt.Errorf("port %d is already published for %s: %w", port.HostPort, id, runtime.ErrPortTaken)
@@ -200,6 +201,7 @@ func (f *FakeNetworks) freeAddress() (string, error) {
 	return "", fmt.Errorf("network %s: %w", f.subnet, runtime.ErrNoAddress)
 }
 
+// write creates the files of an attachment.
 func (f *FakeNetworks) write(spec runtime.NetworkSpec, address string) (runtime.Attachment, error) {
 	dir := filepath.Join(f.dir, spec.ID)
 	a := runtime.Attachment{
@@ -230,8 +232,10 @@ func (f *FakeNetworks) Detach(ctx context.Context, id string) error {
 	if err := f.enter(ctx, "Detach"); err != nil {
 		return err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if _, ok := f.attached[id]; !ok {
 		return nil
 	}
@@ -244,13 +248,14 @@ func (f *FakeNetworks) List(ctx context.Context) ([]string, error) {
 	if err := f.enter(ctx, "List"); err != nil {
 		return nil, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Sorted(maps.Keys(f.attached)), nil
 }
 
-// Dial implements runtime.Networks with the function from SetDial, or else with the servers
-// from Serve.
+// Dial implements runtime.Networks. It calls the function passed to SetDial if there is one, and
+// otherwise connects to a server started with Serve.
 func (f *FakeNetworks) Dial(ctx context.Context, id string, port int) (net.Conn, error) {
 	if err := f.enter(ctx, "Dial"); err != nil {
 		return nil, err
@@ -276,13 +281,16 @@ func (f *FakeNetworks) Dial(ctx context.Context, id string, port int) (net.Conn,
 	return ours, nil
 }
 
-// PingGang implements runtime.Networks. PingGang returns at once, and obeys SetUnreachable and SetPathMTU.
+// PingGang implements runtime.Networks. It returns immediately, with the failures configured by
+// SetUnreachable and SetPathMTU.
 func (f *FakeNetworks) PingGang(ctx context.Context, id string, hostMTUs map[int]int, _ time.Duration) ([]runtime.UnreachableRank, error) {
 	if err := f.enter(ctx, "PingGang"); err != nil {
 		return nil, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	gang := f.attached[id].spec.Gang
 	if gang == nil {
 		return nil, fmt.Errorf("look up gang for network %s: %w", id, runtime.ErrNotFound)
@@ -307,8 +315,10 @@ func (f *FakeNetworks) Repair(ctx context.Context) ([]string, error) {
 	if err := f.enter(ctx, "Repair"); err != nil {
 		return nil, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	missing := f.missing
 	f.missing = nil
 	return missing, nil

@@ -22,15 +22,21 @@ import (
 
 // Remote is an image in a registry.
 type Remote struct {
-	Reference          string
-	Username, Password string // login that the registry requires; empty for no login
-	Build              string // the same Reference and Build give the same digest on all hosts; default: a new one
-	Architecture       string // default: the architecture of this host
-	Version            string // images with different versions have different digests
-	Damaged            bool   // the content of a layer doesn't match its digest
+	Reference string
+	// Username and Password are the login that the registry requires. They're empty if it requires none.
+	Username, Password string
+	// Build makes the digest reproducible: the same Reference and Build give the same digest on every node.
+	// If it's empty, the image gets a new digest.
+	Build string
+	// Architecture is the architecture that the image is built for, or empty for the host's own.
+	Architecture string
+	// Version distinguishes images with the same Reference. Different versions have different digests.
+	Version string
+	// Damaged gives the image a layer whose content doesn't match its digest.
+	Damaged bool
 }
 
-// remote is an image in a simulated registry of the Fake.
+// remote is an image in one of the Fake's simulated registries.
 type remote struct {
 	Remote
 	digest string
@@ -84,9 +90,9 @@ func (f *Fake) Resolve(ctx context.Context, source runtime.ImageSource) (string,
 	return found.digest, err
 }
 
-// Pull implements runtime.Puller. After the first of two layers, Pull checks the orders for
-// "Unpack": Block("Unpack") stops the pull there, and FailNext("Unpack", err) makes the pull
-// fail there.
+// Pull implements runtime.Puller. Faults can also be injected under the name "Unpack", which comes
+// after the first of the image's two layers: Block("Unpack") stalls the pull there, and
+// FailNext("Unpack", err) makes it fail there.
 func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
 	if progress == nil {
 		progress = func(oci.PullProgress) {}
@@ -149,7 +155,7 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 	return image, nil
 }
 
-// find returns the image of other hosts, or else that of a registry.
+// find tries to fetch the image from the node's peers. If that fails, it looks the image up in the registry.
 func (f *Fake) find(ctx context.Context, source runtime.ImageSource) (remote, error) {
 	if source.Peers != nil && source.Digest != "" {
 		if fetched, err := fetchFromPeers(ctx, source); err == nil {
@@ -159,15 +165,18 @@ func (f *Fake) find(ctx context.Context, source runtime.ImageSource) (remote, er
 			return remote{digest: source.Digest}, nil
 		}
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.ask(source)
 }
 
-// fetchFromPeers reads all blobs of an image, and checks their digests.
+// fetchFromPeers downloads all blobs of an image and verifies their digests.
 func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, error) {
 	fetched := blobs{}
 	image := digest.Digest(source.Digest)
+
+	// At first, partsOf knows only the manifest. The list grows once that has been fetched.
 	for i := 0; i < len(fetched.partsOf(image)); i++ {
 		name := fetched.partsOf(image)[i]
 		content := []byte(nil)
@@ -187,7 +196,7 @@ func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, err
 	return fetched, nil
 }
 
-// ask returns the simulated answer of a registry.
+// ask looks an image up in the simulated registries. The caller must hold f.mu.
 func (f *Fake) ask(source runtime.ImageSource) (remote, error) {
 	name, pinned, _ := strings.Cut(source.Reference, "@")
 	if source.Digest != "" {
@@ -231,7 +240,8 @@ func (f *Fake) allows(host string) bool {
 	return len(f.allowed) == 0
 }
 
-// ReadBlob implements runtime.Puller. An image of a simulated registry has one blob, whose digest is that of the image.
+// ReadBlob implements runtime.Puller. An image from a simulated registry consists of a single blob, which has the
+// same digest as the image.
 func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	if err := f.enter(ctx, "ReadBlob"); err != nil {
 		return oci.BlobPart{}, err
@@ -254,7 +264,7 @@ func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.B
 	return oci.BlobPart{}, fmt.Errorf("%w: blob %s of image %s", runtime.ErrNotFound, blob.Digest, blob.Image)
 }
 
-// ImageUser returns the user of the test for all images, who can own files without being root.
+// ImageUser returns the user running the test, whatever the image, so that tests can chown files without root.
 func (f *Fake) ImageUser(ctx context.Context, _, _ string) (runtime.User, error) {
 	if err := f.enter(ctx, "ImageUser"); err != nil {
 		return runtime.User{}, err
@@ -262,17 +272,17 @@ func (f *Fake) ImageUser(ctx context.Context, _, _ string) (runtime.User, error)
 	return runtime.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}, nil // #nosec G115 -- ids aren't negative
 }
 
-// RemoveUnfinishedPulls implements runtime.Puller. A failed pull of the Fake leaves nothing.
+// RemoveUnfinishedPulls implements runtime.Puller. It does nothing, because fake pulls leave nothing behind.
 func (f *Fake) RemoveUnfinishedPulls(ctx context.Context) error {
 	return f.enter(ctx, "RemoveUnfinishedPulls")
 }
 
-// DiscardLayers implements runtime.Puller. The images of the Fake have no layers.
+// DiscardLayers implements runtime.Puller. It does nothing, because fake images have no layers to discard.
 func (f *Fake) DiscardLayers(ctx context.Context) error {
 	return f.enter(ctx, "DiscardLayers")
 }
 
-// CheckImage implements runtime.Puller. Only an injected fault damages an image of the Fake.
+// CheckImage implements runtime.Puller. It fails only if a fault has been injected.
 func (f *Fake) CheckImage(ctx context.Context, _ string, depth runtime.CheckDepth) error {
 	if depth == runtime.CheckFull {
 		return f.enter(ctx, "CheckImage full")

@@ -6,7 +6,7 @@ import (
 	"berth/runtime"
 )
 
-// SetShare sets what CheckShare returns for a directory. Without a call, the directory doesn't exist.
+// SetShare sets what CheckShare returns for a directory. By default, CheckShare says that it doesn't exist.
 func (f *Fake) SetShare(dir string, check func() (runtime.ShareInfo, error)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -21,6 +21,7 @@ func (f *Fake) CheckShare(dir string, _ bool) (runtime.ShareInfo, error) {
 	f.mu.Lock()
 	check := f.shares[dir]
 	f.mu.Unlock()
+
 	if check == nil {
 		return runtime.ShareInfo{}, errors.New("directory doesn't exist")
 	}

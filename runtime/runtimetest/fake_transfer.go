@@ -16,9 +16,9 @@ import (
 	"berth/runtime"
 )
 
-// The image of a fake volume is a tar archive of its files, followed by zeros.
+// The disk image of a fake volume is a tar archive of its files, padded with zeros.
 
-// Send implements runtime.Volumes. With Block("Pause"), the pause for a mounted volume lasts.
+// Send implements runtime.Volumes. When a mounted volume is sent, Block("Pause") holds Send inside the pause.
 func (f *FakeVolumes) Send(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause) error {
 	if err := f.enter(ctx, "Send"); err != nil {
 		return err
@@ -58,6 +58,7 @@ func (f *FakeVolumes) pauseBriefly(ctx context.Context, pause runtime.Pause) err
 	return f.enter(ctx, "Pause")
 }
 
+// checkUnused returns ErrInUse if the volume has been used or removed since its counter was at uses.
 func (f *FakeVolumes) checkUnused(id string, uses int) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -67,7 +68,7 @@ func (f *FakeVolumes) checkUnused(id string, uses int) error {
 	return nil
 }
 
-// pack returns the chunks with the archive of a volume, and the state of the volume.
+// pack returns a volume's disk image, padded to a whole number of chunks, and a copy of the volume's state.
 func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -83,6 +84,7 @@ func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error)
 	}
 
 	v.uses++
+
 	var image bytes.Buffer
 	err := tar.NewWriter(&image).AddFS(os.DirFS(dir))
 	return append(image.Bytes(), make([]byte, chunks.Size-image.Len()%chunks.Size)...), *v, err
@@ -97,6 +99,7 @@ func (f *FakeVolumes) ListReceived(ctx context.Context, id string, to io.Writer)
 	return list.Encode(to)
 }
 
+// listPart lists the chunks of a volume that have arrived so far, and reports whether the volume is complete.
 func (f *FakeVolumes) listPart(id string) (list *chunks.List, complete bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -107,7 +110,7 @@ func (f *FakeVolumes) listPart(id string) (list *chunks.List, complete bool) {
 	return list, f.volumes[id] != nil
 }
 
-// Receive implements runtime.Volumes. The name "Finish" lets FailNext and Block act after the last chunk.
+// Receive implements runtime.Volumes. To inject a fault after the last chunk, pass "Finish" to FailNext or Block.
 func (f *FakeVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64)) error {
 	if err := f.enter(ctx, "Receive"); err != nil {
 		return err
@@ -129,12 +132,14 @@ func (f *FakeVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stre
 	if !errors.Is(err, io.EOF) {
 		return err
 	}
+
 	if err := f.enter(ctx, "Finish"); err != nil {
 		return err
 	}
 	return f.finishPart(runtime.VolumeSpec{ID: spec.ID, SizeMiB: reader.Chunks})
 }
 
+// putChunk stores a chunk of an incomplete volume, and returns how much of the volume has arrived.
 func (f *FakeVolumes) putChunk(id string, index int64, data []byte) (mib int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -145,6 +150,7 @@ func (f *FakeVolumes) putChunk(id string, index int64, data []byte) (mib int64) 
 	return int64(len(f.parts[id]))
 }
 
+// finishPart unpacks the chunks that have arrived into a new, unmounted volume.
 func (f *FakeVolumes) finishPart(spec runtime.VolumeSpec) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -152,6 +158,7 @@ func (f *FakeVolumes) finishPart(spec runtime.VolumeSpec) error {
 	if err := cmp.Or(f.create(spec), unpackImage(image, f.hidden(spec.ID))); err != nil {
 		return errors.Join(fmt.Errorf("volume %s: %w: %w", spec.ID, err, runtime.ErrCorrupt), os.RemoveAll(f.hidden(spec.ID)))
 	}
+
 	delete(f.parts, spec.ID)
 	f.volumes[spec.ID] = &fakeVolume{sizeMiB: spec.SizeMiB}
 	return nil

@@ -16,10 +16,10 @@ import (
 	"berth/runtime"
 )
 
-// FakeVolumes implements runtime.Volumes with plain directories. A mounted volume is below
-// mounts/; the files of an unmounted volume are in another directory. The size of a volume
-// isn't limited. A test that restarts a daemon passes the same FakeVolumes to the new daemon,
-// because volumes survive a restart. All methods may be called concurrently.
+// FakeVolumes implements runtime.Volumes with plain directories. Mounting a volume moves its
+// directory from unmounted/ to mounts/. Volume sizes aren't enforced. A test that restarts a
+// daemon passes the same FakeVolumes to the new daemon, because volumes survive a restart. All
+// methods may be called concurrently.
 type FakeVolumes struct {
 	dir string
 
@@ -35,8 +35,10 @@ type fakeVolume struct {
 	reserved bool
 	sizeMiB  int64
 	mounted  bool
-	holders  int
-	uses     int // rises with each call that ends a Send
+	holders  int // number of Hold calls that haven't been released
+
+	// uses counts the calls that make a Send in progress fail, such as Mount and Unmount.
+	uses int
 }
 
 // NewFakeVolumes returns a FakeVolumes without volumes. The directory dir must not be used
@@ -119,7 +121,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 	return f.path(spec.ID), nil
 }
 
-// IsReserved reports whether the latest mount of a volume has reserved its space.
+// IsReserved reports whether the volume's disk space was reserved when it was last mounted.
 func (f *FakeVolumes) IsReserved(id string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -182,6 +184,7 @@ func (f *FakeVolumes) Remove(ctx context.Context, id string) error {
 	return os.RemoveAll(f.hidden(id))
 }
 
+// detach unmounts a volume if it's mounted. The caller must hold f.mu.
 func (f *FakeVolumes) detach(id string, v *fakeVolume) error {
 	v.uses++
 	if !v.mounted {
@@ -250,7 +253,10 @@ func (f *FakeVolumes) list(ctx context.Context, method string, isWanted func(id 
 	return list, nil
 }
 
-func (f *FakeVolumes) path(id string) string   { return filepath.Join(f.dir, "mounts", id) }
+// path returns the directory that holds a volume's files while it's mounted.
+func (f *FakeVolumes) path(id string) string { return filepath.Join(f.dir, "mounts", id) }
+
+// hidden returns the directory that holds a volume's files while it's unmounted.
 func (f *FakeVolumes) hidden(id string) string { return filepath.Join(f.dir, "unmounted", id) }
 
 var volumeID = regexp.MustCompile(`^[A-Za-z0-9-]{1,64}$`)
@@ -266,6 +272,7 @@ func mebibytes(dir string) (int64, error) {
 			return err
 		}
 
+		// Info, too, fails if the file has just been removed.
 		if info, err := entry.Info(); err == nil {
 			size += info.Size()
 		}

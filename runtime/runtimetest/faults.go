@@ -5,15 +5,15 @@ import (
 	"sync"
 )
 
-// faults makes methods of a fake fail or wait. The zero value changes no method.
+// faults makes a fake's methods fail or block. The zero value injects no faults.
 type faults struct {
 	mu       sync.Mutex
-	failures map[string][]error
-	gates    map[string]chan struct{}
+	failures map[string][]error       // errors to return next, keyed by method name
+	gates    map[string]chan struct{} // keyed by method name, and closed to unblock the method
 }
 
-// FailNext makes the next call of a method, such as "Create", return err without an effect.
-// After two calls of FailNext, the next two calls of the method fail.
+// FailNext makes the next call to a method, such as "Create", return err without doing anything.
+// Failures queue up, so calling FailNext twice makes the next two calls fail.
 func (f *faults) FailNext(method string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -23,8 +23,8 @@ func (f *faults) FailNext(method string, err error) {
 	f.failures[method] = append(f.failures[method], err)
 }
 
-// Block makes calls of a method wait before any effect, until release is called or the context
-// of the call ends.
+// Block makes calls to a method wait before doing anything, until release is called or their
+// context is done.
 func (f *faults) Block(method string) (release func()) {
 	gate := make(chan struct{})
 	f.mu.Lock()
@@ -43,8 +43,8 @@ func (f *faults) Block(method string) (release func()) {
 	})
 }
 
-// enter must be called first in every method of a fake. enter waits while the method is
-// blocked, and returns the error that FailNext has set.
+// enter applies the faults injected for a method: it waits while the method is blocked, and then
+// returns the next error from FailNext, if any. Every method of a fake must call it first.
 func (f *faults) enter(ctx context.Context, method string) error {
 	f.mu.Lock()
 	gate := f.gates[method]

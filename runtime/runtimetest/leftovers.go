@@ -11,7 +11,7 @@ import (
 func leavesNothing[L any](t *testing.T, leftovers func(*testing.T) L) {
 	t.Helper()
 	before := leftovers(t)
-	t.Cleanup(func() { // runs after the cleanup functions of the test
+	t.Cleanup(func() { // registered first, so it runs after the test's own cleanups
 		if diff := cmp.Diff(before, leftovers(t)); diff != "" {
 			t.Errorf("left on the host (-before +after):\n%s", diff)
 		}

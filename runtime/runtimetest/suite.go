@@ -15,33 +15,31 @@ import (
 	"berth/runtime"
 )
 
-// Host has an implementation of runtime.Runtime, and the functions that the suite needs to test
-// the implementation.
+// Host bundles an implementation of runtime.Runtime with the hooks that the suite needs to test it.
 type Host struct {
 	Runtime runtime.Runtime
 	// Reopen returns another Runtime for the same containers, as after a restart of the daemon.
 	// The suite closes the returned Runtime.
 	Reopen func(t *testing.T) runtime.Runtime
-	// Archive returns an OCI archive with one image of the given name. The image has the
-	// program /bin/workload with these behaviours: "count" runs until SIGTERM and exits with 0,
-	// "exit N" exits with N, "ignore-term" ignores SIGTERM, and "children" starts child
-	// processes that ignore SIGTERM. Each behaviour except "exit" prints a line when the
-	// program is ready for signals.
+	// Archive returns an OCI archive that contains one image with the given name. The image
+	// must include /bin/workload, with these subcommands: "count" runs until SIGTERM and exits
+	// with 0, "exit N" exits with N, "ignore-term" ignores SIGTERM, and "children" starts child
+	// processes that ignore SIGTERM. All but "exit" print a line once they're ready for signals.
 	Archive func(t *testing.T, name string) []byte
-	// Offer adds an image to a registry from which the Runtime may pull, and returns the
-	// complete reference. An existing image with the same reference is replaced. If Offer is
-	// nil, the suite skips the tests of pulls.
+	// Offer adds an image to a registry that the Runtime can pull from, and returns the full
+	// reference. It replaces any image with the same reference. If Offer is nil, the suite
+	// skips the pull tests.
 	Offer func(t *testing.T, remote Remote) (reference string)
 	// Leftovers lists the resources of containers on the host, such as processes, cgroups,
-	// snapshots and mounts. The suite also calls Leftovers during cleanup, when t's context has
-	// ended.
+	// snapshots and mounts. It's also called during cleanup, after t's context has been
+	// canceled.
 	Leftovers func(t *testing.T) []string
 }
 
 const (
 	workload   = "/bin/workload"
 	suiteImage = "suite:latest"
-	patience   = 2 * time.Minute
+	patience   = 2 * time.Minute // how long the suites wait for anything
 )
 
 // Suite runs the conformance tests for runtime.Runtime. Each test removes the resources that it
@@ -50,6 +48,7 @@ func Suite(t *testing.T, host Host) {
 	s := &suite{Host: host}
 	s.images(t)
 	s.pulls(t)
+
 	s.mustImport(t, suiteImage)
 	for _, test := range []struct {
 		name string
@@ -102,7 +101,8 @@ type suite struct {
 	Host
 }
 
-// spec returns the spec of a container with the name of the test.
+// spec returns the spec of a container that runs /bin/workload with args. Its ID consists of the
+// letters in the test's name.
 func (s *suite) spec(t *testing.T, behaviour ...string) runtime.Spec {
 	id := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
@@ -146,8 +146,9 @@ func (s *suite) mustRun(t *testing.T, spec runtime.Spec) runtime.Process {
 	if err != nil {
 		t.Fatalf("Start: %v", err)
 	}
+
 	Eventually(t, "the command is ready", func() bool {
-		log, _ := os.ReadFile(spec.LogPath)
+		log, _ := os.ReadFile(spec.LogPath) // the log may not exist yet
 		return bytes.Contains(log, []byte("\n"))
 	})
 	return process
@@ -186,6 +187,7 @@ func (s *suite) remove(t *testing.T, id string) {
 	}
 }
 
+// wantError fails the test unless err matches class. A nil class expects success.
 func wantError(t *testing.T, what string, err, class error) {
 	t.Helper()
 	if !errors.Is(err, class) {
@@ -193,7 +195,8 @@ func wantError(t *testing.T, what string, err, class error) {
 	}
 }
 
-// Eventually waits until a condition holds that another process changes.
+// Eventually polls until holds returns true, and fails the test if that takes too long. Use it for
+// conditions that depend on another process.
 func Eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); !holds(); time.Sleep(5 * time.Millisecond) {

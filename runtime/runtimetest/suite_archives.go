@@ -26,7 +26,6 @@ func rewrite(t *testing.T, archive []byte, keep func(*tar.Header) bool) []byte {
 		if err == io.EOF {
 			break
 		}
-
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,13 +59,14 @@ func extended(t *testing.T, archive []byte, name string, content []byte) []byte 
 		t.Fatal(err)
 	}
 
-	if err := out.Flush(); err != nil { // Flush writes no end marker, because the original entries follow
+	// Unlike Close, Flush writes no end marker, so the original entries can follow.
+	if err := out.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	return append(changed.Bytes(), archive...)
 }
 
-// linked returns a copy of a tar archive with an additional link.
+// linked returns a copy of a tar archive with a symlink added.
 func linked(t *testing.T, archive []byte) []byte {
 	t.Helper()
 	var changed bytes.Buffer
@@ -77,8 +77,8 @@ func linked(t *testing.T, archive []byte) []byte {
 	return append(changed.Bytes(), archive...)
 }
 
-// replaced returns a copy of a tar archive in which change has edited the files whose names
-// begin with prefix.
+// replaced returns a copy of a tar archive, with change applied to every file whose name starts
+// with prefix.
 func replaced(t *testing.T, archive []byte, prefix string, change func([]byte) []byte) []byte {
 	t.Helper()
 	var changed bytes.Buffer
@@ -88,7 +88,6 @@ func replaced(t *testing.T, archive []byte, prefix string, change func([]byte) [
 		if err == io.EOF {
 			break
 		}
-
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -134,10 +133,13 @@ func withoutUniqueNames(t *testing.T, index []byte) []byte {
 	return content
 }
 
-// dockerArchive returns the image twice, as good:1 and second:1, in the format of "docker save" before
-// Docker 25: layers aren't compressed, and a link stands for the layer of the second image.
+// dockerArchive converts an OCI archive to the format that "docker save" wrote before Docker 25, which has
+// uncompressed layers. The result contains the image twice, as good:1 and second:1, and the second image's
+// layer is a symlink to the first one's.
 func dockerArchive(t *testing.T, archive []byte) []byte {
 	t.Helper()
+
+	// Extract the image's manifest and its only layer.
 	stored := blobs{}
 	found, err := (&imagearchive.Archive{StoreBlob: stored.store}).Read(bytes.NewReader(archive), "")
 	if err != nil {
@@ -159,6 +161,7 @@ func dockerArchive(t *testing.T, archive []byte) []byte {
 		t.Fatal(err)
 	}
 
+	// Write them out in Docker's layout.
 	first := strings.Repeat("1", 64)
 	second := strings.Repeat("2", 64)
 	config := manifest.Config.Digest.Encoded() + ".json"

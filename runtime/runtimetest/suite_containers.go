@@ -39,6 +39,7 @@ func (s *suite) createDoesNotStart(t *testing.T) {
 func (s *suite) exitCode(t *testing.T) {
 	spec := s.spec(t, "exit", "7")
 	s.mustCreate(t, spec)
+
 	before := time.Now().Add(-time.Second)
 	process, err := s.Runtime.Start(t.Context(), spec.ID)
 	if err != nil || process.Pid == 0 || process.StartedAt.Before(before) {
@@ -56,7 +57,7 @@ func (s *suite) exitCode(t *testing.T) {
 		t.Errorf("after its end the container is %+v", c)
 	}
 
-	for range 2 { // the call is idempotent
+	for range 2 { // Delete is idempotent
 		if err := s.Runtime.Delete(t.Context(), spec.ID); err != nil {
 			t.Errorf("Delete: %v", err)
 		}
@@ -91,16 +92,17 @@ func (s *suite) term(t *testing.T) {
 func (s *suite) signals(t *testing.T) {
 	spec := s.spec(t, "ignore-term")
 	s.mustRun(t, spec)
+
 	if err := s.Runtime.Signal(t.Context(), spec.ID, int(unix.SIGTERM)); err != nil {
 		t.Errorf("TERM: %v", err)
 	}
 	if c := s.mustInspect(t, spec.ID); c.State != runtime.StateRunning {
 		t.Errorf("after an ignored SIGTERM the container is %s", c.State)
 	}
+
 	if err := s.Runtime.Signal(t.Context(), spec.ID, int(unix.SIGKILL)); err != nil {
 		t.Errorf("KILL: %v", err)
 	}
-
 	if exit := s.mustWait(t, spec.ID); exit.Code != 137 {
 		t.Errorf("exit is %+v, want code 137", exit)
 	}
@@ -117,6 +119,7 @@ func (s *suite) kill(t *testing.T) {
 			t.Fatalf("Kill: %v", err)
 		}
 	}
+
 	if exit := s.mustWait(t, spec.ID); !exit.Known || exit.Code != 137 || exit.OOM {
 		t.Errorf("exit is %+v, want code 137", exit)
 	}
@@ -125,6 +128,7 @@ func (s *suite) kill(t *testing.T) {
 func (s *suite) killFrozen(t *testing.T) {
 	spec := s.spec(t, "count")
 	s.mustRun(t, spec)
+
 	for _, frozen := range []bool{true, false, true} {
 		if err := s.Runtime.Freeze(t.Context(), spec.ID, frozen); err != nil {
 			t.Fatalf("Freeze: %v", err)
@@ -134,6 +138,7 @@ func (s *suite) killFrozen(t *testing.T) {
 	if c := s.mustInspect(t, spec.ID); c.State != runtime.StateRunning {
 		t.Errorf("a frozen container is %s", c.State)
 	}
+
 	if err := s.Runtime.Kill(t.Context(), spec.ID); err != nil {
 		t.Fatalf("Kill: %v", err)
 	}
@@ -163,9 +168,9 @@ func (s *suite) killChildren(t *testing.T) {
 	if err := s.Runtime.Kill(t.Context(), spec.ID); err != nil {
 		t.Fatalf("Kill: %v", err)
 	}
-	// The test doesn't call Wait first, because Delete must work before the runtime has noticed
-	// the end of the process. The check of leftovers finds child processes that are still
-	// running.
+
+	// Don't call Wait first: Delete must work even before the runtime has noticed that the process
+	// exited. Any child that survives is caught by the check for leftovers.
 	if err := s.Runtime.Delete(t.Context(), spec.ID); err != nil {
 		t.Errorf("Delete: %v", err)
 	}
@@ -191,6 +196,7 @@ func (s *suite) deleteCreated(t *testing.T) {
 func (s *suite) createTwice(t *testing.T) {
 	spec := s.spec(t, "count")
 	created := s.mustCreate(t, spec)
+
 	_, err := s.Runtime.Create(t.Context(), spec)
 	wantError(t, "second Create", err, runtime.ErrExists)
 	if c := s.mustInspect(t, spec.ID); c.Pid != created.Pid {
@@ -198,7 +204,7 @@ func (s *suite) createTwice(t *testing.T) {
 	}
 }
 
-// refused checks that Create fails with the given error and leaves no resources.
+// refused checks that Create fails with the given error and leaves no container behind.
 func (s *suite) refused(t *testing.T, spec runtime.Spec, class error) {
 	t.Helper()
 	_, err := s.Runtime.Create(t.Context(), spec)
@@ -228,6 +234,7 @@ func (s *suite) createUnknownDevice(t *testing.T) {
 	if err := s.Runtime.SetDevices(t.Context(), []gpu.ContainerDevice{device}); err != nil {
 		t.Fatalf("SetDevices: %v", err)
 	}
+
 	spec := s.spec(t, "count")
 	spec.Devices = []string{"GPU-1", "GPU-2"}
 	s.refused(t, spec, runtime.ErrInvalid)
@@ -303,6 +310,7 @@ func (s *suite) reopenRunning(t *testing.T) {
 	if c, err := again.Inspect(t.Context(), spec.ID); err != nil || c.State != runtime.StateRunning || c.Pid != process.Pid {
 		t.Errorf("another client sees %+v, %v; want pid %d running", c, err, process.Pid)
 	}
+
 	if err := again.Signal(t.Context(), spec.ID, int(unix.SIGTERM)); err != nil {
 		t.Errorf("another client's Signal: %v", err)
 	}
@@ -314,6 +322,7 @@ func (s *suite) reopenRunning(t *testing.T) {
 func (s *suite) reopenEnded(t *testing.T) {
 	spec := s.spec(t, "exit", "4")
 	s.mustCreate(t, spec)
+
 	if _, err := s.Runtime.Start(t.Context(), spec.ID); err != nil {
 		t.Fatal(err)
 	}
@@ -331,6 +340,7 @@ func (s *suite) reopenEnded(t *testing.T) {
 func (s *suite) waitGivesUp(t *testing.T) {
 	spec := s.spec(t, "count")
 	s.mustRun(t, spec)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	waited := make(chan error)
 	go func() {

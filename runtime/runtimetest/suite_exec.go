@@ -16,8 +16,8 @@ import (
 	"berth/runtime"
 )
 
-// Shell commands of the Exec tests. The Fake recognizes the commands by their text (see
-// suitePrograms).
+// These are the shell commands that the Exec tests run. The Fake has no shell, so it looks them up
+// by their text in suitePrograms.
 const (
 	scriptStreams  = "echo to stdout; echo to stderr >&2; exit 7"
 	scriptPlace    = `echo "$(pwd) $MINE"`
@@ -30,6 +30,7 @@ const (
 	noDir       = "/no/such/directory"
 )
 
+// resized is the terminal size that scriptTerminal waits for.
 var resized = process.TerminalSize{Columns: 120, Rows: 50}
 
 func script(text string) process.ExecSpec {
@@ -98,8 +99,7 @@ type failingReader struct{}
 
 func (failingReader) Read([]byte) (int, error) { return 0, errBroken }
 
-// execLarge checks that Exec returns a large output completely, and that Exec returns the error
-// of a failing writer.
+// execLarge checks that Exec delivers all of a large output, and that it fails if the writer does.
 func (s *suite) execLarge(t *testing.T) {
 	id := s.runForExec(t)
 	spec := process.ExecSpec{Command: []string{"head", "-c", strconv.Itoa(largeOutput), "/dev/zero"}}
@@ -107,6 +107,7 @@ func (s *suite) execLarge(t *testing.T) {
 	if code != 0 || len(stdout) != largeOutput {
 		t.Errorf("code %d, %d bytes of output, want %d", code, len(stdout), largeOutput)
 	}
+
 	_, err := s.Runtime.Exec(t.Context(), id, spec, process.ExecStreams{Stdout: failingWriter{}})
 	wantError(t, "Exec with a writer that fails", err, errBroken)
 }
@@ -115,8 +116,7 @@ type failingWriter struct{}
 
 func (failingWriter) Write([]byte) (int, error) { return 0, errBroken }
 
-// screen collects the output of a terminal. Tests can read the text while the command is
-// running.
+// screen collects the output of a terminal. It's safe to read while the command is running.
 type screen struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -139,6 +139,7 @@ func (s *suite) execTerminal(t *testing.T) {
 	spec := script(scriptTerminal)
 	spec.Terminal = true
 	spec.Size = process.TerminalSize{Columns: 100, Rows: 40}
+
 	var shown screen
 	typed, typing := io.Pipe()
 	defer func() { _ = typing.Close() }()
@@ -154,8 +155,10 @@ func (s *suite) execTerminal(t *testing.T) {
 	}()
 
 	Eventually(t, "the first size is shown", func() bool { return shown.has("40 100\r\n") })
+
 	sizes <- resized
 	Eventually(t, "the new size is seen, and stderr shown", func() bool { return shown.has("resized\r\nsame\r\n") })
+
 	if _, err := typing.Write([]byte("typed\n")); err != nil {
 		t.Fatal(err)
 	}
@@ -164,13 +167,14 @@ func (s *suite) execTerminal(t *testing.T) {
 	}
 }
 
-// execGivesUp checks that the process is killed when the caller's context ends.
+// execGivesUp checks that the process is killed when the caller's context is canceled.
 func (s *suite) execGivesUp(t *testing.T) {
 	id := s.runForExec(t)
 	for _, terminal := range []bool{false, true} {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		spec := script(scriptForever)
 		spec.Terminal = terminal
+
 		var shown screen
 		ended := make(chan error, 1)
 		go func() {
@@ -196,10 +200,12 @@ func (s *suite) execGivesUp(t *testing.T) {
 func (s *suite) execRefused(t *testing.T) {
 	_, err := s.Runtime.Exec(t.Context(), "nobody", script(scriptStreams), process.ExecStreams{})
 	wantError(t, "Exec in no container", err, runtime.ErrNotFound)
+
 	spec := s.spec(t, "count")
 	s.mustCreate(t, spec)
 	_, err = s.Runtime.Exec(t.Context(), spec.ID, script(scriptStreams), process.ExecStreams{})
 	wantError(t, "Exec in a created container", err, runtime.ErrNotRunning)
+
 	if _, err := s.Runtime.Start(t.Context(), spec.ID); err != nil {
 		t.Fatal(err)
 	}
@@ -216,16 +222,16 @@ func (s *suite) execRefused(t *testing.T) {
 	lost.Dir = noDir
 	_, err = s.Runtime.Exec(t.Context(), spec.ID, lost, process.ExecStreams{})
 	wantError(t, "Exec in no directory", err, runtime.ErrInvalid)
+
 	if err := s.Runtime.Kill(t.Context(), spec.ID); err != nil {
 		t.Fatal(err)
 	}
-
 	s.mustWait(t, spec.ID)
 	_, err = s.Runtime.Exec(t.Context(), spec.ID, script(scriptStreams), process.ExecStreams{})
 	wantError(t, "Exec in an ended container", err, runtime.ErrNotRunning)
 }
 
-// execKilled checks the result of an Exec whose container ends during the command.
+// execKilled checks what Exec returns if the container is killed while the command is running.
 func (s *suite) execKilled(t *testing.T) {
 	id := s.runForExec(t)
 	var shown screen

@@ -11,7 +11,7 @@ import (
 	"berth/runtime"
 )
 
-// images tests the methods for images. The tests start and end without images.
+// images tests importing and removing images. Each test expects an empty image store, and leaves it empty.
 func (s *suite) images(t *testing.T) {
 	t.Run("import", func(t *testing.T) {
 		image := s.mustImport(t, "good:1")
@@ -106,21 +106,25 @@ func (s *suite) removeInUse(t *testing.T) {
 	wantError(t, "RemoveImage", s.Runtime.RemoveImage(t.Context(), suiteImage), runtime.ErrInUse)
 }
 
-// saveAndPublish saves a container, and then a container of the saved image under the same name.
+// saveAndPublish saves a container as an image, runs that image, and saves it again under the same name.
+// Then it publishes the result to the workspace.
 func (s *suite) saveAndPublish(t *testing.T) {
 	name := oci.Scope{Workspace: "w1", Owner: "anna"}.StoredName("docker.io/library/env:latest")
 	given := oci.Scope{Workspace: "w1"}.StoredName("anna.berth/env:latest")
 	spec := s.spec(t, "count")
+
 	var saved [2]runtime.Saved
 	for i := range saved {
 		spec.ID, spec.Disk, spec.LogPath = spec.ID+"x", t.TempDir(), spec.LogPath+"x"
 		save := runtime.SaveSpec{Container: spec.ID, Base: spec.Image, Name: name}
 		_, err := s.Runtime.Save(t.Context(), save)
 		wantError(t, "Save of a missing container", err, runtime.ErrNotFound)
+
 		s.mustRun(t, spec)
 		if saved[i], err = s.Runtime.Save(t.Context(), save); err != nil || saved[i].Reference != name || !saved[i].Pulled.IsZero() {
 			t.Fatalf("Save: %+v, %v", saved[i], err)
 		}
+
 		if err := s.Runtime.Kill(t.Context(), spec.ID); err != nil {
 			t.Fatal(err)
 		}
@@ -129,6 +133,7 @@ func (s *suite) saveAndPublish(t *testing.T) {
 		}
 		_, err = s.Runtime.Save(t.Context(), save)
 		wantError(t, "Save of an ended container", err, runtime.ErrNotRunning)
+
 		s.remove(t, spec.ID)
 		spec.Image = name
 		spec.Digest = saved[i].Digest

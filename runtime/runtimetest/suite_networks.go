@@ -16,25 +16,25 @@ import (
 	"berth/runtime"
 )
 
-// NetworkHost has an implementation of runtime.Networks, and the functions that the suite needs
-// to test the implementation.
+// NetworkHost bundles an implementation of runtime.Networks with the hooks that the suite needs to
+// test it.
 type NetworkHost struct {
 	Networks runtime.Networks
 	// Reopen returns another Networks for the same attachments, as after a restart of the
 	// daemon.
 	Reopen func(t *testing.T) runtime.Networks
-	// Serve starts a server on 127.0.0.1:port inside the attachment until the test ends. The
-	// server answers each connection with the id and closes the connection.
+	// Serve runs a server on 127.0.0.1:port inside the attachment for the rest of the test. The
+	// server writes id to each connection and then closes it.
 	Serve func(t *testing.T, id string, a runtime.Attachment, port int)
-	// TakePort starts another listener on 127.0.0.1 of the host and returns its port. free
-	// closes the listener.
+	// TakePort listens on an unused port on the host's 127.0.0.1, and returns the port. Calling
+	// free closes the listener.
 	TakePort func(t *testing.T) (port int, free func())
-	// Break removes packet filter rules, as the reload of a firewall does.
+	// Break removes packet filter rules, as reloading a firewall does.
 	Break func(t *testing.T)
 	// Room is the maximum number of attachments in the subnet.
 	Room int
-	// Leftovers lists the resources of attachments on the host. The suite also calls Leftovers
-	// during cleanup, when t's context has ended.
+	// Leftovers lists the resources of attachments on the host. It's also called during cleanup,
+	// after t's context has been canceled.
 	Leftovers func(t *testing.T) []string
 }
 
@@ -74,7 +74,7 @@ type networkSuite struct {
 	NetworkHost
 }
 
-// attach creates an attachment and removes the attachment at the end of the test.
+// attach creates an attachment that's removed at the end of the test.
 func (s *networkSuite) attach(t *testing.T, id string, ports ...runtime.PublishedPort) runtime.Attachment {
 	t.Helper()
 	t.Cleanup(func() {
@@ -82,6 +82,7 @@ func (s *networkSuite) attach(t *testing.T, id string, ports ...runtime.Publishe
 			t.Errorf("Detach %s: %v", id, err)
 		}
 	})
+
 	a, err := s.Networks.Attach(t.Context(), runtime.NetworkSpec{ID: id, Hostname: "host-" + id, Ports: ports})
 	if err != nil {
 		t.Fatalf("Attach %s: %v", id, err)
@@ -89,7 +90,7 @@ func (s *networkSuite) attach(t *testing.T, id string, ports ...runtime.Publishe
 	return a
 }
 
-// refused checks that Attach fails with the given error and leaves no resources.
+// refused checks that Attach fails with the given error and leaves no attachment behind.
 func (s *networkSuite) refused(t *testing.T, spec runtime.NetworkSpec, want error) {
 	t.Helper()
 	_, err := s.Networks.Attach(t.Context(), spec)
@@ -111,6 +112,7 @@ func (s *networkSuite) list(t *testing.T) []string {
 	return ids
 }
 
+// local returns a port that's published on 127.0.0.1.
 func local(hostPort, container int) runtime.PublishedPort {
 	return runtime.PublishedPort{HostIP: "127.0.0.1", HostPort: hostPort, Container: container}
 }
@@ -127,7 +129,7 @@ func (s *networkSuite) attachDetach(t *testing.T) {
 		a.Hosts:      {"localhost", "host-one", a.Address},
 	} {
 		raw, err := os.ReadFile(path)
-		if err != nil && path != a.NetNS { // the kernel defines the content of the namespace file
+		if err != nil && path != a.NetNS { // a real namespace file may not be readable
 			t.Error(err)
 		}
 		if _, err := os.Stat(path); err != nil {
@@ -144,13 +146,13 @@ func (s *networkSuite) attachDetach(t *testing.T) {
 	if diff := cmp.Diff([]string{"one"}, s.list(t)); diff != "" {
 		t.Errorf("List (-want +got):\n%s", diff)
 	}
+
 	if err := s.Networks.Detach(t.Context(), "one"); err != nil {
 		t.Fatal(err)
 	}
 	if list := s.list(t); len(list) != 0 {
 		t.Errorf("List after Detach: %v", list)
 	}
-
 	if _, err := os.Stat(a.NetNS); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the namespace still exists after Detach: %v", err)
 	}
@@ -198,6 +200,7 @@ func (s *networkSuite) portTaken(t *testing.T) {
 		ID:    "one",
 		Ports: []runtime.PublishedPort{local(31001, 80), local(port, 81)},
 	}, runtime.ErrPortTaken)
+
 	free()
 	s.attach(t, "one", local(31001, 80), local(port, 81))
 }
@@ -205,6 +208,7 @@ func (s *networkSuite) portTaken(t *testing.T) {
 func (s *networkSuite) portOfAnother(t *testing.T) {
 	s.attach(t, "one", local(31001, 80))
 	s.refused(t, runtime.NetworkSpec{ID: "two", Ports: []runtime.PublishedPort{local(31001, 80)}}, runtime.ErrPortTaken)
+
 	if err := s.Networks.Detach(t.Context(), "one"); err != nil {
 		t.Fatal(err)
 	}
@@ -216,12 +220,12 @@ func (s *networkSuite) noAddress(t *testing.T) {
 	for i := range s.Room {
 		addresses[s.attach(t, fmt.Sprintf("n%d", i)).Address] = true
 	}
-
 	if len(addresses) != s.Room {
 		t.Errorf("%d attachments have %d addresses", s.Room, len(addresses))
 	}
 
 	s.refused(t, runtime.NetworkSpec{ID: "more"}, runtime.ErrNoAddress)
+
 	if err := s.Networks.Detach(t.Context(), "n3"); err != nil {
 		t.Fatal(err)
 	}
@@ -248,6 +252,7 @@ func (s *networkSuite) dial(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		said, err := io.ReadAll(conn)
 		if string(said) != id || err != nil {
 			t.Errorf("Dial %s reaches %q, %v", id, said, err)
@@ -275,6 +280,7 @@ func (s *networkSuite) repair(t *testing.T) {
 	s.repairs(t, false)
 }
 
+// repairs calls Repair, and checks whether it found any rules missing.
 func (s *networkSuite) repairs(t *testing.T, want bool) {
 	t.Helper()
 	missing, err := s.Networks.Repair(t.Context())
@@ -353,6 +359,7 @@ func (s *networkSuite) listen(t *testing.T) {
 	}
 	defer l.Close()
 
+	// The listener must be reachable only from inside its own attachment.
 	for _, id := range []string{"one", "two"} {
 		conn, err := s.Networks.Dial(t.Context(), id, 7180)
 		if (err == nil) != (id == "one") {

@@ -12,8 +12,8 @@ import (
 	"berth/runtime"
 )
 
-// pulls tests the methods for registries. The tests start and end without images, and are
-// skipped if Host.Offer is nil.
+// pulls tests pulling from registries, unless Host.Offer is nil. Each test expects an empty image
+// store, and leaves it empty.
 func (s *suite) pulls(t *testing.T) {
 	if s.Offer == nil {
 		return
@@ -92,6 +92,7 @@ func (s *suite) pullAgain(t *testing.T) {
 	if again.Reference != first.Reference || again.Digest != first.Digest {
 		t.Errorf("pulled again: %+v, was %+v", again, first)
 	}
+
 	s.wantImages(t, again)
 	s.mustRemove(t, reference)
 }
@@ -99,10 +100,14 @@ func (s *suite) pullAgain(t *testing.T) {
 func (s *suite) pullMovedTag(t *testing.T) {
 	reference := s.Offer(t, Remote{Reference: "lab/moved:1"})
 	old := s.mustPull(t, runtime.ImageSource{Reference: reference}, nil)
+
 	s.Offer(t, Remote{Reference: "lab/moved:1", Version: "2"})
 	rebuilt := s.mustPull(t, runtime.ImageSource{Reference: reference}, nil)
+
+	// The old image must still be there, under its digest.
 	old.Reference = strings.TrimSuffix(reference, ":1") + "@" + old.Digest
 	s.wantImages(t, rebuilt, old)
+
 	s.mustRemove(t, reference)
 	s.mustRemove(t, old.Reference)
 }
@@ -183,6 +188,7 @@ func (s *suite) pullTwice(t *testing.T) {
 			}
 		})
 	}
+
 	group.Wait()
 	s.mustRemove(t, reference)
 }

@@ -11,9 +11,10 @@ import (
 	"berth/runtime"
 )
 
+// largeText doesn't fit in a single chunk.
 var largeText = strings.Repeat("x", chunks.Size+1)
 
-// makeSource creates the unmounted volume vol-1, from which vol-2 is received.
+// makeSource creates vol-1 and leaves it unmounted. The transfer tests send it, and receive it as vol-2.
 func (s *volumesSuite) makeSource(t *testing.T) (path string) {
 	path = s.mustMount(t, spec("vol-1"))
 	write(t, filepath.Join(path, "file"), largeText)
@@ -21,6 +22,7 @@ func (s *volumesSuite) makeSource(t *testing.T) (path string) {
 	return path
 }
 
+// listTarget returns the chunks of vol-2 that have been received so far.
 func (s *volumesSuite) listTarget(t *testing.T) *chunks.List {
 	t.Helper()
 	var encoded bytes.Buffer
@@ -32,6 +34,7 @@ func (s *volumesSuite) listTarget(t *testing.T) *chunks.List {
 	return list
 }
 
+// sendMissing returns a stream of the chunks of vol-1 that vol-2 is still missing.
 func (s *volumesSuite) sendMissing(t *testing.T) []byte {
 	t.Helper()
 	var stream bytes.Buffer
@@ -39,6 +42,7 @@ func (s *volumesSuite) sendMissing(t *testing.T) []byte {
 	return stream.Bytes()
 }
 
+// receive receives stream as vol-2.
 func (s *volumesSuite) receive(t *testing.T, maxMiB int64, stream []byte) error {
 	return s.Volumes.Receive(t.Context(), runtime.VolumeSpec{ID: "vol-2", SizeMiB: maxMiB}, bytes.NewReader(stream), func(int64) {})
 }
@@ -47,10 +51,12 @@ func (s *volumesSuite) transfer(t *testing.T) {
 	path := s.makeSource(t)
 	whole := s.sendMissing(t)
 	wantError(t, "Receive of a too large volume", s.receive(t, 15, whole), chunks.ErrInvalid)
-	whole[len(whole)-100]++
+
+	whole[len(whole)-100]++ // corrupt the last chunk
 	wantError(t, "Receive of a changed last chunk", s.receive(t, 16, whole), chunks.ErrInvalid)
 	s.want(t, runtime.Volume{ID: "vol-1", SizeMiB: 16, Path: path})
 
+	// After a restart, the transfer resumes where it failed.
 	again := &volumesSuite{VolumesHost: s.VolumesHost}
 	again.Volumes = s.Reopen(t)
 	rest := again.sendMissing(t)
@@ -78,7 +84,7 @@ func (s *volumesSuite) incomplete(t *testing.T) {
 	}
 }
 
-// onWrite is a stream that calls a function in each write.
+// onWrite is an io.Writer that calls the function on every write, and discards the data.
 type onWrite func()
 
 func (do onWrite) Write(p []byte) (int, error) {

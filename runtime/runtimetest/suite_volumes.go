@@ -16,18 +16,18 @@ import (
 	"berth/runtime"
 )
 
-// VolumesHost has an implementation of runtime.Volumes without any volume, and the functions
-// that the suite needs to test the implementation. The suite needs root.
+// VolumesHost bundles an implementation of runtime.Volumes with the hooks that the suite needs to
+// test it. The implementation must start out with no volumes. The suite needs root.
 type VolumesHost struct {
 	Volumes runtime.Volumes
 	// Reopen returns another Volumes for the same volumes, as after a restart of the daemon.
 	Reopen func(t *testing.T) runtime.Volumes
-	// Reboot unmounts every volume without a call to the implementation.
+	// Reboot unmounts every volume behind the implementation's back.
 	Reboot func(t *testing.T)
 	// Hold keeps a mounted volume in use until release is called. release may be called twice.
 	Hold func(t *testing.T, volume runtime.Volume) (release func())
 	// Leftovers lists the resources of volumes on the host, such as images, mounts and loop
-	// devices. The suite also calls Leftovers during cleanup, when t's context has ended.
+	// devices. It's also called during cleanup, after t's context has been canceled.
 	Leftovers func(t *testing.T) []string
 }
 
@@ -81,7 +81,7 @@ func (s *volumesSuite) mount(t *testing.T) {
 	if err := unix.Stat(path, &stat); err != nil {
 		t.Fatal(err)
 	}
-	if int(stat.Uid) != os.Geteuid() || int(stat.Gid) != os.Getegid() { // root, for real volumes
+	if int(stat.Uid) != os.Geteuid() || int(stat.Gid) != os.Getegid() { // for real volumes, that's root
 		t.Errorf("the root directory is of %d:%d, want %d:%d", stat.Uid, stat.Gid, os.Geteuid(), os.Getegid())
 	}
 	s.want(t, runtime.Volume{ID: "vol-1", SizeMiB: 16, Mounted: true, Path: path})
@@ -99,11 +99,13 @@ func (s *volumesSuite) mountTwice(t *testing.T) {
 func (s *volumesSuite) filesStay(t *testing.T) {
 	path := s.mustMount(t, spec("vol-1"))
 	write(t, filepath.Join(path, "file"), "kept")
+
 	s.mustUnmount(t, "vol-1")
 	if _, err := os.Stat(filepath.Join(path, "file")); err == nil {
 		t.Error("a file of an unmounted volume is still there")
 	}
 	s.want(t, runtime.Volume{ID: "vol-1", SizeMiB: 16, Path: path})
+
 	s.mustMount(t, spec("vol-1"))
 	wantFile(t, filepath.Join(path, "file"), "kept")
 }
@@ -117,6 +119,7 @@ func (s *volumesSuite) grow(t *testing.T) {
 
 	path := s.mustMount(t, size(16))
 	write(t, filepath.Join(path, "file"), "kept")
+
 	for _, step := range []struct {
 		ask, want int64
 		unmount   bool
@@ -152,9 +155,11 @@ func (s *volumesSuite) badSpecs(t *testing.T) {
 func (s *volumesSuite) absent(t *testing.T) {
 	s.mustUnmount(t, "vol-1")
 	s.mustRemove(t, "vol-1")
+
 	s.mustMount(t, spec("vol-1"))
 	s.mustUnmount(t, "vol-1")
 	s.mustUnmount(t, "vol-1")
+
 	s.mustRemove(t, "vol-1")
 	s.mustRemove(t, "vol-1")
 	s.want(t)
@@ -170,10 +175,12 @@ func (s *volumesSuite) inUse(t *testing.T) {
 	s.mustUnmount(t, "vol-1")
 	s.mustMount(t, spec("vol-1")) // while the volume is in use
 	wantFile(t, filepath.Join(path, "file"), "kept")
+
 	wantError(t, "Remove", s.Volumes.Remove(t.Context(), "vol-1"), runtime.ErrInUse)
 	s.mustMount(t, spec("vol-1"))
 	s.want(t, volume)
 	wantFile(t, filepath.Join(path, "file"), "kept")
+
 	release()
 	s.mustRemove(t, "vol-1")
 }
@@ -181,6 +188,7 @@ func (s *volumesSuite) inUse(t *testing.T) {
 func (s *volumesSuite) remove(t *testing.T) {
 	path := s.mustMount(t, spec("vol-1"))
 	write(t, filepath.Join(path, "file"), "gone")
+
 	s.mustRemove(t, "vol-1")
 	s.want(t)
 	if _, err := os.Stat(path); err == nil {
@@ -232,19 +240,23 @@ func (s *volumesSuite) list(t *testing.T) {
 func (s *volumesSuite) reopen(t *testing.T) {
 	path := s.mustMount(t, spec("vol-1"))
 	write(t, filepath.Join(path, "file"), "kept")
+
 	again := &volumesSuite{VolumesHost: s.VolumesHost}
 	again.Volumes = s.Reopen(t)
 	again.want(t, runtime.Volume{ID: "vol-1", SizeMiB: 16, Mounted: true, Path: path})
 	again.mustMount(t, spec("vol-1"))
 	wantFile(t, filepath.Join(path, "file"), "kept")
+
 	again.mustRemove(t, "vol-1")
 }
 
 func (s *volumesSuite) reboot(t *testing.T) {
 	path := s.mustMount(t, spec("vol-1"))
 	write(t, filepath.Join(path, "file"), "kept")
+
 	s.Reboot(t)
 	s.want(t, runtime.Volume{ID: "vol-1", SizeMiB: 16, Path: path})
+
 	s.mustMount(t, spec("vol-1"))
 	wantFile(t, filepath.Join(path, "file"), "kept")
 }
@@ -316,7 +328,7 @@ func (s *volumesSuite) mustUnmount(t *testing.T, id string) {
 	}
 }
 
-// mustRemove removes a volume. The call also works during cleanup, when t's context has ended.
+// mustRemove removes a volume. It also works during cleanup, after t's context has been canceled.
 func (s *volumesSuite) mustRemove(t *testing.T, id string) {
 	t.Helper()
 	ctx := context.WithoutCancel(t.Context())
@@ -325,9 +337,9 @@ func (s *volumesSuite) mustRemove(t *testing.T, id string) {
 	}
 }
 
-// WhileInUse repeats a call while the call returns ErrInUse. A new container of a parallel
-// test, like every new mount namespace, holds copies of all mounts of the host for a short
-// time.
+// WhileInUse retries call for as long as it returns ErrInUse, up to a timeout. That's needed because
+// a new mount namespace, such as that of a container in a parallel test, briefly holds a copy of
+// every mount on the host.
 func WhileInUse(call func() error) error {
 	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
 		err := call()
@@ -337,7 +349,7 @@ func WhileInUse(call func() error) error {
 	}
 }
 
-// want compares the result of List with the expected volumes, except for the used disk space.
+// want checks that List returns the given volumes, ignoring their disk usage.
 func (s *volumesSuite) want(t *testing.T, want ...runtime.Volume) {
 	t.Helper()
 	got, err := s.Volumes.List(t.Context())
