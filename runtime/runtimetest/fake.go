@@ -39,6 +39,9 @@ type Fake struct {
 
 var _ runtime.Runtime = (*Fake)(nil)
 
+// exitKilled is the exit code of a process that was killed with SIGKILL.
+const exitKilled = 128 + int(unix.SIGKILL)
+
 type container struct {
 	runtime.Container
 	args     []string
@@ -65,7 +68,8 @@ func (c *container) usedCPU() time.Duration {
 	if c.load.since.IsZero() {
 		return time.Since(c.StartedAt)/2 + time.Millisecond
 	}
-	return c.load.before + time.Duration(c.load.cores*float64(time.Since(c.load.since)))
+	elapsed := time.Since(c.load.since)
+	return c.load.before + time.Duration(c.load.cores*float64(elapsed))
 }
 
 // New returns a Fake that contains an empty image for each reference.
@@ -103,7 +107,7 @@ func (f *Fake) Exit(id string, code int) { f.end(id, runtime.Exit{Known: true, C
 
 // OOMKill kills a running container as the kernel does when the container runs out of memory.
 func (f *Fake) OOMKill(id string) {
-	f.end(id, runtime.Exit{Known: true, Code: 128 + int(unix.SIGKILL), OOM: true})
+	f.end(id, runtime.Exit{Known: true, Code: exitKilled, OOM: true})
 }
 
 // Vanish makes a running container exit with an unknown exit code.
@@ -124,7 +128,11 @@ func (f *Fake) VanishAll() {
 func (f *Fake) Running() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.containers)), func(id string) bool { return f.containers[id].State != runtime.StateRunning })
+
+	all := slices.Sorted(maps.Keys(f.containers))
+	return slices.DeleteFunc(all, func(id string) bool {
+		return f.containers[id].State != runtime.StateRunning
+	})
 }
 
 // Stick sets whether a container is impossible to kill, like a process that hangs in a driver.
@@ -149,7 +157,7 @@ func (f *Fake) OfProcess(pid int) (c runtime.Container, stuck bool) {
 
 // KillProcess kills the container that runs pid, unless it has already exited. FailNext and Block
 // don't affect it.
-func (f *Fake) KillProcess(pid int) { f.ExitProcess(pid, 128+int(unix.SIGKILL)) }
+func (f *Fake) KillProcess(pid int) { f.ExitProcess(pid, exitKilled) }
 
 // ExitProcess is like KillProcess, but the container exits with the given code.
 func (f *Fake) ExitProcess(pid, code int) {

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"sync"
 
-	"golang.org/x/sys/unix"
-
 	"berth/model/process"
 	"berth/runtime"
 )
@@ -57,16 +55,17 @@ func (f *Fake) Exec(ctx context.Context, id string, spec process.ExecSpec, strea
 	call, closeOutput := newCall(id, spec, streams, cancel)
 	defer closeOutput()
 
-	code := make(chan int, 1)
-	go func() { code <- program(ctx, call) }()
+	exitCode := make(chan int, 1)
+	go func() { exitCode <- program(ctx, call) }()
+
 	select {
-	case code := <-code:
+	case code := <-exitCode:
 		if err := context.Cause(ctx); err != nil {
 			return 0, fmt.Errorf("exec in container %s: %w", id, err)
 		}
 		return code, nil
 	case <-ended:
-		return 128 + int(unix.SIGKILL), nil
+		return exitKilled, nil
 	case <-ctx.Done():
 		return 0, fmt.Errorf("exec in container %s: %w", id, context.Cause(ctx))
 	}
@@ -87,7 +86,8 @@ func (f *Fake) program(id string, spec process.ExecSpec) (program Program, ended
 		return nil, nil, runtime.ErrNotRunning
 	}
 
-	if program = f.programs[spec.Command[0]]; program == nil {
+	program = f.programs[spec.Command[0]]
+	if program == nil {
 		program = suitePrograms[strings.Join(spec.Command, " ")]
 	}
 	if program == nil {
@@ -101,13 +101,15 @@ func (f *Fake) program(id string, spec process.ExecSpec) (program Program, ended
 
 // newCall connects the streams of an Exec to the command, and calls fail if one of them breaks. Once
 // closeOutput has returned, the command can no longer write to them.
-func newCall(id string, spec process.ExecSpec, streams process.ExecStreams, fail func(error)) (call ExecCall, closeOutput func()) {
+func newCall(
+	id string, spec process.ExecSpec, streams process.ExecStreams, fail func(error),
+) (call ExecCall, closeOutput func()) {
 	call = ExecCall{ID: id, Spec: spec, Stdin: streams.Stdin, Resize: streams.Resize}
 	if call.Stdin == nil {
 		call.Stdin = strings.NewReader("")
 	}
-
 	call.Stdin = &input{Reader: call.Stdin, fail: fail}
+
 	stdout := &output{w: streams.Stdout, fail: fail}
 	stderr := &output{w: streams.Stderr, fail: fail}
 	call.Stdout = stdout
@@ -184,7 +186,7 @@ var suitePrograms = map[string]Program{
 		fmt.Fprintf(call.Stdout, "%s %s\n", call.Spec.Dir, call.Spec.Env[0].Value)
 		return 0
 	},
-	"sh -c " + scriptKilled: func(context.Context, ExecCall) int { return 128 + int(unix.SIGKILL) },
+	"sh -c " + scriptKilled: func(context.Context, ExecCall) int { return exitKilled },
 	"sh -c " + scriptForever: func(ctx context.Context, call ExecCall) int {
 		fmt.Fprintln(call.Stdout, "started")
 		<-ctx.Done()

@@ -35,10 +35,11 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...s
 
 	images := make([]runtime.Image, len(found))
 	for i, image := range found {
-		images[i] = runtime.Image{Reference: image.Name, Digest: image.Target.Digest.String()}
-		if images[i].Size, err = stored.sizeOf(image.Target.Digest); err != nil {
+		size, err := stored.sizeOf(image.Target.Digest)
+		if err != nil {
 			return nil, fmt.Errorf("%w: %w", runtime.ErrInvalid, err)
 		}
+		images[i] = runtime.Image{Reference: image.Name, Digest: image.Target.Digest.String(), Size: size}
 	}
 
 	f.mu.Lock()
@@ -54,7 +55,9 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...s
 // putImported stores an image. If that replaces a different imported image, the old one is kept under
 // another name. The caller must hold f.mu.
 func (f *Fake) putImported(image runtime.Image) {
-	if old, exists := f.images[image.Reference]; exists && old.Pulled.IsZero() && old.Digest != image.Digest {
+	old, exists := f.images[image.Reference]
+	wasImported := exists && old.Pulled.IsZero()
+	if wasImported && old.Digest != image.Digest {
 		old.Reference = oci.ReplacedName(old.Reference, old.Digest)
 		f.images[old.Reference] = old
 	}
@@ -64,7 +67,9 @@ func (f *Fake) putImported(image runtime.Image) {
 // putImage stores an image. If that replaces a different pulled image that belongs to no workspace, the
 // old one is kept under its digest. The caller must hold f.mu.
 func (f *Fake) putImage(image runtime.Image) {
-	if old := f.images[image.Reference]; !old.Pulled.IsZero() && old.Digest != image.Digest && oci.WorkspaceOf(old.Reference) == "" {
+	old := f.images[image.Reference]
+	wasPulled := !old.Pulled.IsZero()
+	if wasPulled && old.Digest != image.Digest && oci.WorkspaceOf(old.Reference) == "" {
 		old.Reference, _ = oci.DigestName(old.Reference, old.Digest) // it was pulled, so the name is valid
 		f.images[old.Reference] = old
 	}
@@ -84,7 +89,8 @@ func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, 
 	base, hasBase := f.images[spec.Base]
 	switch {
 	case c == nil || !hasBase:
-		return runtime.Saved{}, fmt.Errorf("container %s with image %s: %w", spec.Container, spec.Base, runtime.ErrNotFound)
+		return runtime.Saved{}, fmt.Errorf("container %s with image %s: %w",
+			spec.Container, spec.Base, runtime.ErrNotFound)
 	case c.State != runtime.StateRunning:
 		return runtime.Saved{}, fmt.Errorf("container %s: %w", spec.Container, runtime.ErrNotRunning)
 	}
@@ -94,13 +100,15 @@ func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, 
 	_ = json.Unmarshal(f.blobs[digest.Digest(base.Digest)], &manifest)
 
 	manifest.Config = f.blobs.add([]byte("{}"))
-	manifest.Layers = append(manifest.Layers, f.blobs.add([]byte(uuid.NewString())))
-	text, err := json.Marshal(manifest)
+	layer := f.blobs.add([]byte(uuid.NewString()))
+	manifest.Layers = append(manifest.Layers, layer)
+	encoded, err := json.Marshal(manifest)
 	if err != nil {
 		return runtime.Saved{}, err
 	}
+	target := f.blobs.add(encoded)
 
-	image := runtime.Image{Reference: spec.Name, Digest: f.blobs.add(text).Digest.String(), Size: base.Size + 1}
+	image := runtime.Image{Reference: spec.Name, Digest: target.Digest.String(), Size: base.Size + 1}
 	f.putImported(image)
 	return runtime.Saved{Image: image}, nil
 }
@@ -124,12 +132,12 @@ func (f *Fake) PublishImage(ctx context.Context, reference, name string, _ ...st
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	own, exists := f.images[reference]
+	source, exists := f.images[reference]
 	if !exists {
 		return runtime.Image{}, fmt.Errorf("image %s: %w", reference, runtime.ErrNotFound)
 	}
 
-	image := runtime.Image{Reference: name, Digest: own.Digest, Size: own.Size}
+	image := runtime.Image{Reference: name, Digest: source.Digest, Size: source.Size}
 	f.putImported(image)
 	return image, nil
 }
@@ -212,10 +220,12 @@ func (b blobs) add(content []byte) ocispec.Descriptor {
 func (b blobs) partsOf(name digest.Digest) []digest.Digest {
 	var manifest ocispec.Manifest
 	parts := []digest.Digest{name}
-	if json.Unmarshal(b[name], &manifest) == nil {
-		for _, part := range append(manifest.Layers, manifest.Config) {
-			parts = append(parts, part.Digest)
-		}
+	if err := json.Unmarshal(b[name], &manifest); err != nil {
+		return parts
+	}
+
+	for _, part := range append(manifest.Layers, manifest.Config) {
+		parts = append(parts, part.Digest)
 	}
 	return parts
 }

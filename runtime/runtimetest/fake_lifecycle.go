@@ -90,14 +90,16 @@ func (f *Fake) Start(ctx context.Context, id string) (runtime.Process, error) {
 	c.State = runtime.StateRunning
 	process := runtime.Process{Pid: c.Pid, StartedAt: time.Now().UTC()}
 	c.StartedAt = process.StartedAt
-	return process, c.begin()
+	err := c.begin()
+	return process, err
 }
 
 // begin starts the simulated command. Every command writes "ready" to the log, and "exit N" exits
 // immediately.
 func (c *container) begin() error {
-	if behaviour, argument := c.behaviour(); behaviour == "exit" {
-		code, _ := strconv.Atoi(argument)
+	behavior, argument := c.behaviour()
+	if behavior == "exit" {
+		code, _ := strconv.Atoi(argument) // a missing or malformed code counts as 0
 		c.finish(runtime.Exit{Known: true, Code: code})
 	}
 
@@ -105,7 +107,8 @@ func (c *container) begin() error {
 		return nil
 	}
 	earlier, _ := os.ReadFile(c.log) // the log may not exist yet
-	return os.WriteFile(c.log, crilog.Append(earlier, time.Now(), crilog.Stdout, []byte("ready\n")), 0o640)
+	log := crilog.Append(earlier, time.Now(), crilog.Stdout, []byte("ready\n"))
+	return os.WriteFile(c.log, log, 0o640)
 }
 
 // behaviour returns the subcommand of /bin/workload that the container runs and its argument, or empty
@@ -144,12 +147,12 @@ func (f *Fake) Signal(ctx context.Context, id string, signal int) error {
 		return nil
 	}
 
-	behaviour, _ := c.behaviour()
+	behavior, _ := c.behaviour()
 	switch unix.Signal(signal) {
 	case unix.SIGKILL:
 		c.finish(runtime.Exit{Known: true, Code: 128 + signal})
 	case unix.SIGTERM, unix.SIGINT:
-		switch behaviour {
+		switch behavior {
 		case "ignore-term", "children":
 			// These ignore the signal.
 		case "count":
@@ -176,7 +179,7 @@ func (f *Fake) Kill(ctx context.Context, id string) error {
 	}
 
 	if !c.stuck {
-		c.finish(runtime.Exit{Known: true, Code: 128 + int(unix.SIGKILL)})
+		c.finish(runtime.Exit{Known: true, Code: exitKilled})
 		f.mu.Unlock()
 		return nil
 	}
@@ -236,14 +239,14 @@ func (f *Fake) SetCores(id string, cores float64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := f.containers[id]
-	c.load = cpuLoad{cores, time.Now(), c.usedCPU()}
+	c.load = cpuLoad{cores: cores, since: time.Now(), before: c.usedCPU()}
 }
 
 // SetPressure sets the result of ResourcePressure for a container.
-func (f *Fake) SetPressure(id string, s runtime.ResourcePressure) {
+func (f *Fake) SetPressure(id string, pressure runtime.ResourcePressure) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mustHave(id).pressure = s
+	f.mustHave(id).pressure = pressure
 }
 
 // ResourcePressure implements runtime.Runtime.
@@ -299,7 +302,7 @@ func (f *Fake) Delete(ctx context.Context, id string) error {
 	case runtime.StateRunning:
 		return fmt.Errorf("can't delete running container %s: %w", id, runtime.ErrInUse)
 	case runtime.StateCreated:
-		c.finish(runtime.Exit{Known: true, Code: 128 + int(unix.SIGKILL)}) // ends pending calls of Wait
+		c.finish(runtime.Exit{Known: true, Code: exitKilled}) // unblocks pending Wait calls
 	}
 
 	if !c.StartedAt.IsZero() {

@@ -24,7 +24,10 @@ func (f *FakeNetworks) Listen(_ context.Context, id string, port int) (net.Liste
 		}
 	})
 
-	l.close = sync.OnceFunc(func() { stop(); close(l.closed) })
+	l.close = sync.OnceFunc(func() {
+		stop()
+		close(l.closed)
+	})
 	return l, nil
 }
 
@@ -49,4 +52,6 @@ func (l *fakeListener) Close() error {
 	return nil
 }
 
-func (l *fakeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: l.port} }
+func (l *fakeListener) Addr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: l.port}
+}

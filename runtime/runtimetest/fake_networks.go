@@ -144,7 +144,8 @@ func (f *FakeNetworks) Attach(ctx context.Context, spec runtime.NetworkSpec) (ru
 	address := old.Address
 	if address == "" {
 		var err error
-		if address, err = f.freeAddress(); err != nil {
+		address, err = f.freeAddress()
+		if err != nil {
 			return runtime.Attachment{}, err
 		}
 	}
@@ -161,14 +162,17 @@ func (f *FakeNetworks) Attach(ctx context.Context, spec runtime.NetworkSpec) (ru
 
 // check validates spec, and makes sure that its host ports are free.
 func (f *FakeNetworks) check(spec runtime.NetworkSpec) error {
-	if spec.ID == "" || len(spec.ID) > 76 || strings.Trim(spec.ID, ".") == "" || strings.ContainsAny(spec.ID, "/ \n") {
+	if !validNetworkID(spec.ID) {
 		return fmt.Errorf("network ID %q: %w", spec.ID, runtime.ErrInvalid)
 	}
 
 	for i, port := range spec.Ports {
+		sameHostPort := func(other runtime.PublishedPort) bool { return other.HostPort == port.HostPort }
+
 		address, err := netip.ParseAddr(port.HostIP)
-		twice := slices.ContainsFunc(spec.Ports[:i], func(other runtime.PublishedPort) bool { return other.HostPort == port.HostPort })
-		if err != nil || !address.Is4() || !validPort(port.HostPort) || !validPort(port.Container) || twice {
+		valid := err == nil && address.Is4() && validPort(port.HostPort) && validPort(port.Container)
+		duplicate := slices.ContainsFunc(spec.Ports[:i], sameHostPort)
+		if !valid || duplicate {
 			return fmt.Errorf("port %+v of network %s: %w", port, spec.ID, runtime.ErrInvalid)
 		}
 
@@ -176,12 +180,23 @@ func (f *FakeNetworks) check(spec runtime.NetworkSpec) error {
 			return fmt.Errorf("port %d: %w", port.HostPort, runtime.ErrPortTaken)
 		}
 		for id, other := range f.attached {
-			if id != spec.ID && slices.ContainsFunc(other.spec.Ports, func(p runtime.PublishedPort) bool { return p.HostPort == port.HostPort }) {
+			if id != spec.ID && slices.ContainsFunc(other.spec.Ports, sameHostPort) {
 				return fmt.Errorf("port %d is already published for %s: %w", port.HostPort, id, runtime.ErrPortTaken)
 			}
 		}
 	}
 	return nil
+}
+
+// maxNetworkID is the length of the longest network ID that Attach accepts.
+const maxNetworkID = 76
+
+func validNetworkID(id string) bool {
+	if id == "" || len(id) > maxNetworkID {
+		return false
+	}
+	onlyDots := strings.Trim(id, ".") == ""
+	return !onlyDots && !strings.ContainsAny(id, "/ \n")
 }
 
 func validPort(port int) bool { return port >= 1 && port <= 65535 }
@@ -193,7 +208,9 @@ func (f *FakeNetworks) freeAddress() (string, error) {
 	for _, a := range f.attached {
 		used[a.Address] = true
 	}
-	for address := f.subnet.Masked().Addr().Next().Next(); f.subnet.Contains(address.Next()); address = address.Next() {
+
+	hostAddress := f.subnet.Masked().Addr().Next()
+	for address := hostAddress.Next(); f.subnet.Contains(address.Next()); address = address.Next() {
 		if !used[address.String()] {
 			return address.String(), nil
 		}
@@ -215,11 +232,12 @@ func (f *FakeNetworks) write(spec runtime.NetworkSpec, address string) (runtime.
 		return runtime.Attachment{}, err
 	}
 
-	for path, text := range map[string]string{
+	files := map[string]string{
 		a.NetNS:      "",
 		a.ResolvConf: "nameserver 192.0.2.53\n",
 		a.Hosts:      "127.0.0.1\tlocalhost\n" + address + "\t" + spec.Hostname + "\n",
-	} {
+	}
+	for path, text := range files {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil { // #nosec G306 -- mounted into containers
 			return runtime.Attachment{}, err
 		}
@@ -283,7 +301,9 @@ func (f *FakeNetworks) Dial(ctx context.Context, id string, port int) (net.Conn,
 
 // PingGang implements runtime.Networks. It returns immediately, with the failures configured by
 // SetUnreachable and SetPathMTU.
-func (f *FakeNetworks) PingGang(ctx context.Context, id string, hostMTUs map[int]int, _ time.Duration) ([]runtime.UnreachableRank, error) {
+func (f *FakeNetworks) PingGang(
+	ctx context.Context, id string, hostMTUs map[int]int, _ time.Duration,
+) ([]runtime.UnreachableRank, error) {
 	if err := f.enter(ctx, "PingGang"); err != nil {
 		return nil, err
 	}
@@ -298,9 +318,12 @@ func (f *FakeNetworks) PingGang(ctx context.Context, id string, hostMTUs map[int
 
 	var unreachable []runtime.UnreachableRank
 	for rank := range gang.Ranks {
+		if rank == gang.Rank {
+			continue
+		}
+
 		mtu := min(hostMTUs[gang.Rank], hostMTUs[rank])
 		switch {
-		case rank == gang.Rank:
 		case slices.Contains(f.silent, rank):
 			unreachable = append(unreachable, runtime.UnreachableRank{Rank: rank})
 		case f.pathMTU > 0 && mtu > f.pathMTU:

@@ -50,7 +50,10 @@ const remoteSize = 1000
 func (f *Fake) Offer(offered Remote) (digest string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	digest = f.blobs.add([]byte(offered.Reference + cmp.Or(offered.Build, uuid.NewString()))).Digest.String()
+
+	build := cmp.Or(offered.Build, uuid.NewString())
+	blob := f.blobs.add([]byte(offered.Reference + build))
+	digest = blob.Digest.String()
 	f.remotes[offered.Reference] = remote{Remote: offered, digest: digest}
 	return digest
 }
@@ -93,7 +96,9 @@ func (f *Fake) Resolve(ctx context.Context, source runtime.ImageSource) (string,
 // Pull implements runtime.Puller. Faults can also be injected under the name "Unpack", which comes
 // after the first of the image's two layers: Block("Unpack") stalls the pull there, and
 // FailNext("Unpack", err) makes it fail there.
-func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress)) (runtime.Image, error) {
+func (f *Fake) Pull(
+	ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress),
+) (runtime.Image, error) {
 	if progress == nil {
 		progress = func(oci.PullProgress) {}
 	}
@@ -102,29 +107,32 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 	}
 
 	found, err := f.find(ctx, source)
-	if err == nil && found.Architecture != "" {
-		err = fmt.Errorf("%w: image %s is built for %s", runtime.ErrPlatform, source.Reference, found.Architecture)
-	}
 	if err != nil {
 		return runtime.Image{}, err
 	}
+	if found.Architecture != "" {
+		return runtime.Image{}, fmt.Errorf("%w: image %s is built for %s",
+			runtime.ErrPlatform, source.Reference, found.Architecture)
+	}
 
-	reached := oci.PullProgress{
+	halfway := oci.PullProgress{
 		Reference:  source.Reference,
 		DoneBytes:  remoteSize / 2,
 		TotalBytes: remoteSize,
 		Layers:     2,
 		LayersDone: 1,
 	}
+	progress(halfway)
 
-	progress(reached)
-	if err = f.enter(ctx, "Unpack"); err == nil && found.Damaged {
-		err = fmt.Errorf("%w: image %s: layer doesn't match its digest", runtime.ErrInvalid, source.Reference)
-	}
-
-	if err != nil {
-		progress(reached)
+	// A pull that fails reports its progress one last time.
+	if err := f.enter(ctx, "Unpack"); err != nil {
+		progress(halfway)
 		return runtime.Image{}, err
+	}
+	if found.Damaged {
+		progress(halfway)
+		return runtime.Image{}, fmt.Errorf("%w: image %s: layer doesn't match its digest",
+			runtime.ErrInvalid, source.Reference)
 	}
 
 	progress(oci.PullProgress{
@@ -147,7 +155,8 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 		StaysUntilUsed: source.StaysUntilUsed,
 	}
 
-	if reference, err := oci.ParseReference(source.Reference); err == nil && source.Scope != (oci.Scope{}) {
+	reference, err := oci.ParseReference(source.Reference)
+	if err == nil && source.Scope != (oci.Scope{}) {
 		image.Reference = source.Scope.StoredName(reference.String())
 	}
 
@@ -179,14 +188,21 @@ func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, err
 	// At first, partsOf knows only the manifest. The list grows once that has been fetched.
 	for i := 0; i < len(fetched.partsOf(image)); i++ {
 		name := fetched.partsOf(image)[i]
-		content := []byte(nil)
-		for size := int64(1); int64(len(content)) < size; {
+
+		var content []byte
+		for {
 			part, err := source.Peers(ctx, name.String(), int64(len(content)), 0)
-			if err != nil || len(part.Data) == 0 {
-				return nil, cmp.Or(err, io.ErrUnexpectedEOF)
+			if err != nil {
+				return nil, err
 			}
+			if len(part.Data) == 0 {
+				return nil, io.ErrUnexpectedEOF
+			}
+
 			content = append(content, part.Data...)
-			size = part.Size
+			if int64(len(content)) >= part.Size {
+				break
+			}
 		}
 
 		if err := fetched.store(name, 0, bytes.NewReader(content)); err != nil {
@@ -211,33 +227,32 @@ func (f *Fake) ask(source runtime.ImageSource) (remote, error) {
 		return remote{}, fmt.Errorf("%w: registry %s isn't allowed", runtime.ErrDenied, host)
 	}
 
-	known := false
+	reachable := false
 	for reference, offered := range f.remotes {
-		known = known || strings.HasPrefix(reference, host+"/")
-		if reference != name && (pinned == "" || offered.digest != pinned) {
+		if strings.HasPrefix(reference, host+"/") {
+			reachable = true
+		}
+
+		sameDigest := pinned != "" && offered.digest == pinned
+		if reference != name && !sameDigest {
 			continue
 		}
 		if offered.Username != source.Username || offered.Password != source.Password {
 			return remote{}, fmt.Errorf("%w: registry %s rejected the credentials", runtime.ErrDenied, host)
 		}
-		if pinned == "" || pinned == offered.digest {
+		if pinned == "" || sameDigest {
 			return offered, nil
 		}
 	}
 
-	if !known {
+	if !reachable {
 		return remote{}, fmt.Errorf("%w: %s is unreachable", runtime.ErrRegistry, host)
 	}
 	return remote{}, fmt.Errorf("%w: registry %s has no image %s", runtime.ErrNotFound, host, source.Reference)
 }
 
 func (f *Fake) allows(host string) bool {
-	for _, allowed := range f.allowed {
-		if allowed == host {
-			return true
-		}
-	}
-	return len(f.allowed) == 0
+	return len(f.allowed) == 0 || slices.Contains(f.allowed, host)
 }
 
 // ReadBlob implements runtime.Puller. An image from a simulated registry consists of a single blob, which has the
@@ -250,10 +265,17 @@ func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.B
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
+	wanted := digest.Digest(blob.Digest)
+	content, exists := f.blobs[wanted]
+	size := int64(len(content))
+
 	for _, image := range f.images {
-		content, exists := f.blobs[digest.Digest(blob.Digest)]
-		size := int64(len(content))
-		if exists && image.Digest == blob.Image && slices.Contains(f.blobs.partsOf(digest.Digest(blob.Image)), digest.Digest(blob.Digest)) && offset <= size {
+		if image.Digest != blob.Image {
+			continue
+		}
+
+		parts := f.blobs.partsOf(digest.Digest(blob.Image))
+		if exists && slices.Contains(parts, wanted) && offset <= size {
 			return oci.BlobPart{
 				MediaType: ocispec.MediaTypeImageManifest,
 				Size:      size,

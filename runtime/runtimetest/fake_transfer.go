@@ -3,14 +3,12 @@ package runtimetest
 import (
 	"archive/tar"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
-	"slices"
 
 	"berth/internal/chunks"
 	"berth/runtime"
@@ -19,31 +17,46 @@ import (
 // The disk image of a fake volume is a tar archive of its files, padded with zeros.
 
 // Send implements runtime.Volumes. When a mounted volume is sent, Block("Pause") holds Send inside the pause.
-func (f *FakeVolumes) Send(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause) error {
+func (f *FakeVolumes) Send(
+	ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause,
+) error {
 	if err := f.enter(ctx, "Send"); err != nil {
 		return err
 	}
 
 	image, before, err := f.pack(id, pause != nil)
-	if err == nil && before.mounted {
-		err = f.pauseBriefly(ctx, pause)
+	if err != nil {
+		return err
 	}
+	if before.mounted {
+		if err := f.pauseBriefly(ctx, pause); err != nil {
+			return err
+		}
+	}
+
+	w, err := chunks.NewWriter(stream, base, before.sizeMiB)
 	if err != nil {
 		return err
 	}
 
-	w, err := chunks.NewWriter(stream, base, before.sizeMiB)
+	// If the receiver has chunks beyond the end of the archive, they must be overwritten with zeros.
 	end := int64(len(image) / chunks.Size)
 	for index := range base.All() {
 		end = max(end, index+1)
 	}
 
-	for index := int64(0); index < end && err == nil; index++ {
+	for index := range end {
 		data := image[:min(len(image), chunks.Size)]
-		image, err = image[len(data):], cmp.Or(w.Put(index, chunks.SumOf(data), data), context.Cause(ctx))
+		image = image[len(data):]
+		if err := w.Put(index, chunks.SumOf(data), data); err != nil {
+			return err
+		}
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
 	}
 
-	if err = cmp.Or(err, f.checkUnused(id, before.uses)); err != nil {
+	if err := f.checkUnused(id, before.uses); err != nil {
 		return err
 	}
 	return w.Finish()
@@ -73,7 +86,8 @@ func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	v, dir := f.volumes[id], f.hidden(id)
+	v := f.volumes[id]
+	dir := f.hidden(id)
 	switch {
 	case v == nil:
 		return nil, fakeVolume{}, fmt.Errorf("volume %s: %w", id, runtime.ErrNotFound)
@@ -86,8 +100,11 @@ func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error)
 	v.uses++
 
 	var image bytes.Buffer
-	err := tar.NewWriter(&image).AddFS(os.DirFS(dir))
-	return append(image.Bytes(), make([]byte, chunks.Size-image.Len()%chunks.Size)...), *v, err
+	if err := tar.NewWriter(&image).AddFS(os.DirFS(dir)); err != nil {
+		return nil, *v, err
+	}
+	padding := make([]byte, chunks.Size-image.Len()%chunks.Size)
+	return append(image.Bytes(), padding...), *v, nil
 }
 
 // ListReceived implements runtime.Volumes.
@@ -111,7 +128,9 @@ func (f *FakeVolumes) listPart(id string) (list *chunks.List, complete bool) {
 }
 
 // Receive implements runtime.Volumes. To inject a fault after the last chunk, pass "Finish" to FailNext or Block.
-func (f *FakeVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64)) error {
+func (f *FakeVolumes) Receive(
+	ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64),
+) error {
 	if err := f.enter(ctx, "Receive"); err != nil {
 		return err
 	}
@@ -122,15 +141,22 @@ func (f *FakeVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stre
 	}
 
 	reader, err := chunks.NewReader(stream, base, spec.SizeMiB)
-	for buffer := make([]byte, chunks.Size); err == nil; clear(buffer) {
-		var index int64
-		if index, _, err = reader.Next(buffer); err == nil {
-			progress(f.putChunk(spec.ID, index, slices.Clone(buffer)))
-		}
+	if err != nil {
+		return err
 	}
 
-	if !errors.Is(err, io.EOF) {
-		return err
+	for {
+		buffer := make([]byte, chunks.Size)
+		index, _, err := reader.Next(buffer)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+
+		receivedMiB := f.putChunk(spec.ID, index, buffer)
+		progress(receivedMiB)
 	}
 
 	if err := f.enter(ctx, "Finish"); err != nil {
@@ -154,9 +180,19 @@ func (f *FakeVolumes) putChunk(id string, index int64, data []byte) (mib int64) 
 func (f *FakeVolumes) finishPart(spec runtime.VolumeSpec) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
+	dir := f.hidden(spec.ID)
+	discard := func(cause error) error {
+		err := fmt.Errorf("volume %s: %w: %w", spec.ID, cause, runtime.ErrCorrupt)
+		return errors.Join(err, os.RemoveAll(dir))
+	}
+
+	if err := f.create(spec); err != nil {
+		return discard(err)
+	}
 	image := tar.NewReader(&partReader{part: f.parts[spec.ID]})
-	if err := cmp.Or(f.create(spec), unpackImage(image, f.hidden(spec.ID))); err != nil {
-		return errors.Join(fmt.Errorf("volume %s: %w: %w", spec.ID, err, runtime.ErrCorrupt), os.RemoveAll(f.hidden(spec.ID)))
+	if err := unpackImage(image, dir); err != nil {
+		return discard(err)
 	}
 
 	delete(f.parts, spec.ID)
@@ -188,22 +224,33 @@ func unpackImage(image *tar.Reader, dir string) error {
 	}
 	defer root.Close()
 
-	for err == nil {
-		var file *tar.Header
-		switch file, err = image.Next(); {
-		case errors.Is(err, io.EOF):
+	for {
+		header, err := image.Next()
+		if errors.Is(err, io.EOF) {
 			return nil
-		case err != nil:
-		case file.Typeflag == tar.TypeDir:
-			err = root.Mkdir(file.Name, 0o755)
-		case file.Typeflag == tar.TypeSymlink:
-			err = root.Symlink(file.Linkname, file.Name)
-		default:
-			data, readErr := io.ReadAll(image)
-			err = cmp.Or(readErr, root.WriteFile(file.Name, data, file.FileInfo().Mode().Perm()))
+		}
+		if err != nil {
+			return err
+		}
+		if err := unpackEntry(root, header, image); err != nil {
+			return err
 		}
 	}
-	return err
+}
+
+func unpackEntry(root *os.Root, header *tar.Header, content io.Reader) error {
+	switch header.Typeflag {
+	case tar.TypeDir:
+		return root.Mkdir(header.Name, 0o755)
+	case tar.TypeSymlink:
+		return root.Symlink(header.Linkname, header.Name)
+	}
+
+	data, err := io.ReadAll(content)
+	if err != nil {
+		return err
+	}
+	return root.WriteFile(header.Name, data, header.FileInfo().Mode().Perm())
 }
 
 // RemoveIncomplete implements runtime.Volumes.

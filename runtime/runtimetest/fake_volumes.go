@@ -1,7 +1,6 @@
 package runtimetest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,8 +40,11 @@ type fakeVolume struct {
 	uses int
 }
 
-// NewFakeVolumes returns a FakeVolumes without volumes. The directory dir must not be used
-// otherwise, and may not exist yet.
+// minVolumeMiB is the size of the smallest volume that Mount accepts.
+const minVolumeMiB = 8
+
+// NewFakeVolumes returns a FakeVolumes with no volumes. It keeps its files in dir, which doesn't
+// have to exist yet, and must not be used for anything else.
 func NewFakeVolumes(dir string) *FakeVolumes {
 	return &FakeVolumes{
 		dir:     dir,
@@ -94,7 +96,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if !volumeID.MatchString(spec.ID) || spec.SizeMiB < 8 {
+	if !volumeID.MatchString(spec.ID) || spec.SizeMiB < minVolumeMiB {
 		return "", fmt.Errorf("volume %q of %d MiB: %w", spec.ID, spec.SizeMiB, runtime.ErrInvalid)
 	}
 
@@ -109,7 +111,11 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 
 	v.uses++
 	v.sizeMiB = max(v.sizeMiB, spec.SizeMiB)
-	v.reserved = v.mounted && v.reserved || !spec.IsUnreserved
+
+	// A volume keeps its reservation for as long as it stays mounted.
+	alreadyReserved := v.mounted && v.reserved
+	v.reserved = alreadyReserved || !spec.IsUnreserved
+
 	if v.mounted {
 		return f.path(spec.ID), nil
 	}
@@ -200,8 +206,11 @@ func (f *FakeVolumes) Sync(ctx context.Context, _ string) error { return f.enter
 // Inspect implements runtime.Volumes.
 func (f *FakeVolumes) Inspect(ctx context.Context, id string) (runtime.Volume, error) {
 	list, err := f.list(ctx, "Inspect", func(other string) bool { return other == id })
+	if err != nil {
+		return runtime.Volume{}, err
+	}
 	if len(list) == 0 {
-		return runtime.Volume{}, cmp.Or(err, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound))
+		return runtime.Volume{}, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound)
 	}
 	return list[0], nil
 }
@@ -216,7 +225,8 @@ func (f *FakeVolumes) List(ctx context.Context) ([]runtime.Volume, error) {
 	return f.list(ctx, "List", func(string) bool { return true })
 }
 
-func (f *FakeVolumes) list(ctx context.Context, method string, isWanted func(id string) bool) ([]runtime.Volume, error) {
+// list returns the volumes that match, sorted by ID. It applies the faults that were injected for method.
+func (f *FakeVolumes) list(ctx context.Context, method string, match func(id string) bool) ([]runtime.Volume, error) {
 	if err := f.enter(ctx, method); err != nil {
 		return nil, err
 	}
@@ -226,16 +236,16 @@ func (f *FakeVolumes) list(ctx context.Context, method string, isWanted func(id 
 
 	var list []runtime.Volume
 	for id, v := range f.volumes {
-		if !isWanted(id) {
+		if !match(id) {
 			continue
 		}
 
-		at := f.hidden(id)
+		dir := f.hidden(id)
 		if v.mounted {
-			at = f.path(id)
+			dir = f.path(id)
 		}
 
-		size, err := mebibytes(at)
+		size, err := mebibytes(dir)
 		if err != nil {
 			return nil, err
 		}
@@ -268,8 +278,11 @@ func mebibytes(dir string) (int64, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil // the file was removed in the meantime
 		}
-		if err != nil || !entry.Type().IsRegular() {
+		if err != nil {
 			return err
+		}
+		if !entry.Type().IsRegular() {
+			return nil
 		}
 
 		// Info, too, fails if the file has just been removed.
@@ -278,5 +291,7 @@ func mebibytes(dir string) (int64, error) {
 		}
 		return nil
 	})
-	return (size + 1<<20 - 1) >> 20, err
+
+	const mib = 1 << 20
+	return (size + mib - 1) / mib, err
 }

@@ -103,9 +103,9 @@ type suite struct {
 
 // spec returns the spec of a container that runs /bin/workload with args. Its ID consists of the
 // letters in the test's name.
-func (s *suite) spec(t *testing.T, behaviour ...string) runtime.Spec {
+func (s *suite) spec(t *testing.T, args ...string) runtime.Spec {
 	id := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
+		if ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') {
 			return r
 		}
 		return -1
@@ -114,7 +114,7 @@ func (s *suite) spec(t *testing.T, behaviour ...string) runtime.Spec {
 	return runtime.Spec{
 		ID:      id,
 		Image:   suiteImage,
-		Args:    append([]string{workload}, behaviour...),
+		Args:    append([]string{workload}, args...),
 		LogPath: filepath.Join(t.TempDir(), "log"),
 	}
 }
@@ -199,10 +199,12 @@ func wantError(t *testing.T, what string, err, class error) {
 // conditions that depend on another process.
 func Eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !holds(); time.Sleep(5 * time.Millisecond) {
+	deadline := time.Now().Add(patience)
+	for !holds() {
 		if time.Now().After(deadline) {
 			t.Fatalf("not within %s: %s", patience, what)
 		}
+		time.Sleep(5 * time.Millisecond)
 	}
 }
 

@@ -21,7 +21,8 @@ func rewrite(t *testing.T, archive []byte, keep func(*tar.Header) bool) []byte {
 	t.Helper()
 	var changed bytes.Buffer
 	out := tar.NewWriter(&changed)
-	for in := tar.NewReader(bytes.NewReader(archive)); ; {
+	in := tar.NewReader(bytes.NewReader(archive))
+	for {
 		header, err := in.Next()
 		if err == io.EOF {
 			break
@@ -71,7 +72,8 @@ func linked(t *testing.T, archive []byte) []byte {
 	t.Helper()
 	var changed bytes.Buffer
 	out := tar.NewWriter(&changed)
-	if err := out.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: "blobs/link", Linkname: "sha256"}); err != nil {
+	link := &tar.Header{Typeflag: tar.TypeSymlink, Name: "blobs/link", Linkname: "sha256"}
+	if err := out.WriteHeader(link); err != nil {
 		t.Fatal(err)
 	}
 	return append(changed.Bytes(), archive...)
@@ -83,7 +85,8 @@ func replaced(t *testing.T, archive []byte, prefix string, change func([]byte) [
 	t.Helper()
 	var changed bytes.Buffer
 	out := tar.NewWriter(&changed)
-	for in := tar.NewReader(bytes.NewReader(archive)); ; {
+	in := tar.NewReader(bytes.NewReader(archive))
+	for {
 		header, err := in.Next()
 		if err == io.EOF {
 			break
@@ -141,7 +144,8 @@ func dockerArchive(t *testing.T, archive []byte) []byte {
 
 	// Extract the image's manifest and its only layer.
 	stored := blobs{}
-	found, err := (&imagearchive.Archive{StoreBlob: stored.store}).Read(bytes.NewReader(archive), "")
+	source := imagearchive.Archive{StoreBlob: stored.store}
+	found, err := source.Read(bytes.NewReader(archive), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +169,8 @@ func dockerArchive(t *testing.T, archive []byte) []byte {
 	first := strings.Repeat("1", 64)
 	second := strings.Repeat("2", 64)
 	config := manifest.Config.Digest.Encoded() + ".json"
-	images := fmt.Sprintf(`[{"Config":%q,"RepoTags":["good:1"],"Layers":["%s/layer.tar"]},{"Config":%[1]q,"RepoTags":["second:1"],"Layers":["%[3]s/layer.tar"]}]`,
+	images := fmt.Sprintf(
+		`[{"Config":%q,"RepoTags":["good:1"],"Layers":["%s/layer.tar"]},{"Config":%[1]q,"RepoTags":["second:1"],"Layers":["%[3]s/layer.tar"]}]`,
 		config, first, second)
 
 	var saved bytes.Buffer

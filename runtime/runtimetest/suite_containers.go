@@ -30,9 +30,10 @@ func (s *suite) createDoesNotStart(t *testing.T) {
 	if created.Pid == 0 || created.CgroupPath == "" {
 		t.Errorf("Created is %+v, want a pid and a cgroup", created)
 	}
-	container := s.mustInspect(t, spec.ID)
-	if container.State != runtime.StateCreated || container.Pid != created.Pid || container.CgroupPath != created.CgroupPath {
-		t.Errorf("after Create the container is %+v", container)
+
+	c := s.mustInspect(t, spec.ID)
+	if c.State != runtime.StateCreated || c.Pid != created.Pid || c.CgroupPath != created.CgroupPath {
+		t.Errorf("after Create the container is %+v", c)
 	}
 }
 
@@ -154,11 +155,17 @@ func (s *suite) killFrozen(t *testing.T) {
 func (s *suite) usage(t *testing.T) {
 	spec := s.spec(t, "count")
 	s.mustRun(t, spec)
-	if u, err := s.Runtime.Usage(t.Context(), spec.ID); err != nil || u.CPU <= 0 || u.CPU > time.Minute || u.Memory <= 0 || u.Memory > 1<<30 {
-		t.Errorf("usage of a running container: %+v, %v", u, err)
+
+	usage, err := s.Runtime.Usage(t.Context(), spec.ID)
+	plausibleCPU := usage.CPU > 0 && usage.CPU <= time.Minute
+	plausibleMemory := usage.Memory > 0 && usage.Memory <= 1<<30
+	if err != nil || !plausibleCPU || !plausibleMemory {
+		t.Errorf("usage of a running container: %+v, %v", usage, err)
 	}
-	if u, err := s.Runtime.Usage(t.Context(), "nobody"); err != nil || u != (runtime.Usage{}) {
-		t.Errorf("usage of a missing container: %+v, %v", u, err)
+
+	usage, err = s.Runtime.Usage(t.Context(), "nobody")
+	if err != nil || usage != (runtime.Usage{}) {
+		t.Errorf("usage of a missing container: %+v, %v", usage, err)
 	}
 }
 
@@ -261,8 +268,8 @@ func (s *suite) createBadID(t *testing.T) {
 
 func (s *suite) list(t *testing.T) {
 	var specs []runtime.Spec
-	for i, behaviour := range [][]string{{"count"}, {"count"}, {"exit", "3"}} {
-		spec := s.spec(t, behaviour...)
+	for i, args := range [][]string{{"count"}, {"count"}, {"exit", "3"}} {
+		spec := s.spec(t, args...)
 		spec.ID = fmt.Sprintf("list-%d", i)
 		spec.Labels = map[string]string{"berth.dev/run": spec.ID, "other": "x y=z"}
 		specs = append(specs, spec)
@@ -274,8 +281,8 @@ func (s *suite) list(t *testing.T) {
 			t.Fatalf("Start: %v", err)
 		}
 	}
-
 	s.mustWait(t, specs[2].ID)
+
 	list, err := s.Runtime.List(t.Context())
 	if err != nil {
 		t.Fatalf("List: %v", err)
@@ -289,7 +296,9 @@ func (s *suite) list(t *testing.T) {
 		}
 
 		c := list[at]
-		if c.State != want[i] || c.Image != suiteImage || c.CreatedAt.IsZero() || (c.Pid == 0) != (want[i] == runtime.StateExited) {
+		hasPid := c.Pid != 0
+		wantPid := want[i] != runtime.StateExited
+		if c.State != want[i] || c.Image != suiteImage || c.CreatedAt.IsZero() || hasPid != wantPid {
 			t.Errorf("List gives %+v, want state %s", c, want[i])
 		}
 		if diff := cmp.Diff(spec.Labels, c.Labels); diff != "" {
@@ -307,7 +316,8 @@ func (s *suite) reopenRunning(t *testing.T) {
 	again := s.Reopen(t)
 	defer again.Close()
 
-	if c, err := again.Inspect(t.Context(), spec.ID); err != nil || c.State != runtime.StateRunning || c.Pid != process.Pid {
+	c, err := again.Inspect(t.Context(), spec.ID)
+	if err != nil || c.State != runtime.StateRunning || c.Pid != process.Pid {
 		t.Errorf("another client sees %+v, %v; want pid %d running", c, err, process.Pid)
 	}
 
@@ -326,8 +336,8 @@ func (s *suite) reopenEnded(t *testing.T) {
 	if _, err := s.Runtime.Start(t.Context(), spec.ID); err != nil {
 		t.Fatal(err)
 	}
-
 	s.mustWait(t, spec.ID)
+
 	again := s.Reopen(t)
 	defer again.Close()
 

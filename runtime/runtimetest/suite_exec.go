@@ -10,8 +10,6 @@ import (
 	"sync"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"berth/model/process"
 	"berth/runtime"
 )
@@ -45,16 +43,19 @@ func (s *suite) runForExec(t *testing.T) (id string) {
 	return spec.ID
 }
 
-func (s *suite) mustExec(t *testing.T, id string, spec process.ExecSpec, stdin io.Reader) (code int, stdout, stderr string) {
+func (s *suite) mustExec(
+	t *testing.T, id string, spec process.ExecSpec, stdin io.Reader,
+) (code int, stdout, stderr string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	var out, err bytes.Buffer
-	code, failure := s.Runtime.Exec(ctx, id, spec, process.ExecStreams{Stdin: stdin, Stdout: &out, Stderr: &err})
-	if failure != nil {
-		t.Fatalf("Exec of %q: %v", spec.Command, failure)
+
+	var outBuf, errBuf bytes.Buffer
+	code, err := s.Runtime.Exec(ctx, id, spec, process.ExecStreams{Stdin: stdin, Stdout: &outBuf, Stderr: &errBuf})
+	if err != nil {
+		t.Fatalf("Exec of %q: %v", spec.Command, err)
 	}
-	return code, out.String(), err.String()
+	return code, outBuf.String(), errBuf.String()
 }
 
 func (s *suite) exec(t *testing.T) {
@@ -70,7 +71,8 @@ func (s *suite) exec(t *testing.T) {
 	if code, stdout, _ := s.mustExec(t, id, place, nil); code != 0 || stdout != "/etc a=b c\n" {
 		t.Errorf("code %d, stdout %q; want the directory and the variable of the spec", code, stdout)
 	}
-	if code, _, _ := s.mustExec(t, id, script(scriptKilled), nil); code != 128+int(unix.SIGKILL) {
+
+	if code, _, _ := s.mustExec(t, id, script(scriptKilled), nil); code != exitKilled {
 		t.Errorf("the code of a killed command is %d", code)
 	}
 }
@@ -147,7 +149,8 @@ func (s *suite) execTerminal(t *testing.T) {
 	sizes := make(chan process.TerminalSize)
 	ended := make(chan error, 1)
 	go func() {
-		code, err := s.Runtime.Exec(t.Context(), id, spec, process.ExecStreams{Stdin: typed, Stdout: &shown, Resize: sizes})
+		streams := process.ExecStreams{Stdin: typed, Stdout: &shown, Resize: sizes}
+		code, err := s.Runtime.Exec(t.Context(), id, spec, streams)
 		if err == nil && code != 0 {
 			err = errors.New("code " + strconv.Itoa(code))
 		}
@@ -191,9 +194,9 @@ func (s *suite) execGivesUp(t *testing.T) {
 		t.Errorf("the container is %s", c.State)
 	}
 
-	cancelled, cancel := context.WithCancel(t.Context())
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := s.Runtime.Exec(cancelled, id, script(scriptStreams), process.ExecStreams{})
+	_, err := s.Runtime.Exec(canceled, id, script(scriptStreams), process.ExecStreams{})
 	wantError(t, "Exec with a cancelled context", err, context.Canceled)
 }
 
@@ -218,9 +221,9 @@ func (s *suite) execRefused(t *testing.T) {
 		}
 	}
 
-	lost := script(scriptStreams)
-	lost.Dir = noDir
-	_, err = s.Runtime.Exec(t.Context(), spec.ID, lost, process.ExecStreams{})
+	inMissingDir := script(scriptStreams)
+	inMissingDir.Dir = noDir
+	_, err = s.Runtime.Exec(t.Context(), spec.ID, inMissingDir, process.ExecStreams{})
 	wantError(t, "Exec in no directory", err, runtime.ErrInvalid)
 
 	if err := s.Runtime.Kill(t.Context(), spec.ID); err != nil {
@@ -234,23 +237,23 @@ func (s *suite) execRefused(t *testing.T) {
 // execKilled checks what Exec returns if the container is killed while the command is running.
 func (s *suite) execKilled(t *testing.T) {
 	id := s.runForExec(t)
-	var shown screen
-	type end struct {
+
+	type result struct {
 		code int
 		err  error
 	}
-
-	ended := make(chan end, 1)
+	var shown screen
+	ended := make(chan result, 1)
 	go func() {
 		code, err := s.Runtime.Exec(t.Context(), id, script(scriptForever), process.ExecStreams{Stdout: &shown})
-		ended <- end{code, err}
+		ended <- result{code, err}
 	}()
 
 	Eventually(t, "it has started", func() bool { return shown.has("started") })
 	if err := s.Runtime.Kill(t.Context(), id); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-ended; got.err != nil || got.code != 128+int(unix.SIGKILL) {
+	if got := <-ended; got.err != nil || got.code != exitKilled {
 		t.Errorf("Exec returned code %d, %v; want the code of a killed process", got.code, got.err)
 	}
 }

@@ -21,14 +21,15 @@ func (s *suite) images(t *testing.T) {
 		if again := s.mustImport(t, "good:1"); again != image {
 			t.Errorf("imported again: %+v, was %+v", again, image)
 		}
-
 		s.wantImages(t, image)
-		named, err := s.Runtime.Import(t.Context(), bytes.NewReader(zipped(t, s.Archive(t, "good:1"))), "another:2")
+
+		compressed := zipped(t, s.Archive(t, "good:1"))
+		named, err := s.Runtime.Import(t.Context(), bytes.NewReader(compressed), "another:2")
 		if err != nil || len(named) != 1 || named[0].Reference != "another:2" || named[0].Digest != image.Digest {
 			t.Fatalf("a compressed archive under another name: %+v, %v", named, err)
 		}
-
 		s.wantImages(t, named[0], image)
+
 		for _, reference := range []string{"good:1", "another:2"} {
 			if err := s.Runtime.RemoveImage(t.Context(), reference); err != nil {
 				t.Errorf("RemoveImage: %v", err)
@@ -41,7 +42,13 @@ func (s *suite) images(t *testing.T) {
 
 	good := s.Archive(t, "good:1")
 	s.importDockerArchives(t, good)
-	for name, archive := range map[string][]byte{
+
+	// Import must reject each of these archives, and store nothing from it.
+	listTwice := func(index []byte) []byte { return withoutUniqueNames(t, index) }
+	pad := func(index []byte) []byte { return append(index, bytes.Repeat([]byte(" "), 2<<20)...) }
+	damage := func(blob []byte) []byte { return append([]byte("?"), blob[1:]...) }
+	notFirstLayer := func(h *tar.Header) bool { return !strings.HasPrefix(h.Name, "1") }
+	invalid := map[string][]byte{
 		"not a tar":        []byte("this is no archive"),
 		"empty":            {},
 		"not OCI":          rewrite(t, good, func(h *tar.Header) bool { return h.Name != "oci-layout" }),
@@ -52,12 +59,13 @@ func (s *suite) images(t *testing.T) {
 		"leads out":        extended(t, good, "../evil", []byte("x")),
 		"another file":     extended(t, good, "etc/passwd", []byte("x")),
 		"a link":           linked(t, good),
-		"a name twice":     replaced(t, good, "index.json", func(index []byte) []byte { return withoutUniqueNames(t, index) }),
-		"a large index":    replaced(t, good, "index.json", func(index []byte) []byte { return append(index, bytes.Repeat([]byte(" "), 2<<20)...) }),
-		"damaged blobs":    replaced(t, good, "blobs/", func(blob []byte) []byte { return append([]byte("?"), blob[1:]...) }),
-		"no link's target": rewrite(t, dockerArchive(t, good), func(h *tar.Header) bool { return !strings.HasPrefix(h.Name, "1") }),
+		"a name twice":     replaced(t, good, "index.json", listTwice),
+		"a large index":    replaced(t, good, "index.json", pad),
+		"damaged blobs":    replaced(t, good, "blobs/", damage),
+		"no link's target": rewrite(t, dockerArchive(t, good), notFirstLayer),
 		"damaged gzip":     zipped(t, good)[:len(good)/3],
-	} {
+	}
+	for name, archive := range invalid {
 		t.Run("import of an archive: "+name, func(t *testing.T) {
 			_, err := s.Runtime.Import(t.Context(), bytes.NewReader(archive), "")
 			wantError(t, "Import", err, runtime.ErrInvalid)
@@ -68,7 +76,8 @@ func (s *suite) images(t *testing.T) {
 
 func (s *suite) importDockerArchives(t *testing.T, good []byte) {
 	t.Run("import of what docker save writes", func(t *testing.T) {
-		saved := extended(t, extended(t, good, "manifest.json", []byte("[]")), "repositories", []byte("{}"))
+		saved := extended(t, good, "manifest.json", []byte("[]"))
+		saved = extended(t, saved, "repositories", []byte("{}"))
 		if _, err := s.Runtime.Import(t.Context(), bytes.NewReader(saved), ""); err != nil {
 			t.Fatalf("Import: %v", err)
 		}
@@ -78,10 +87,16 @@ func (s *suite) importDockerArchives(t *testing.T, good []byte) {
 	})
 
 	t.Run("import of what old versions of docker save write", func(t *testing.T) {
-		images, err := s.Runtime.Import(t.Context(), bytes.NewReader(dockerArchive(t, good)), "")
-		if err != nil || len(images) != 2 || images[0].Reference != "good:1" || images[1].Reference != "second:1" || images[0].Digest != images[1].Digest {
+		saved := dockerArchive(t, good)
+		images, err := s.Runtime.Import(t.Context(), bytes.NewReader(saved), "")
+		if err != nil || len(images) != 2 {
 			t.Fatalf("Import: %+v, %v", images, err)
 		}
+		named := images[0].Reference == "good:1" && images[1].Reference == "second:1"
+		if !named || images[0].Digest != images[1].Digest {
+			t.Fatalf("Import: %+v, %v", images, err)
+		}
+
 		s.wantImages(t, images...)
 		s.mustRemove(t, "good:1")
 		s.mustRemove(t, "second:1")
@@ -109,19 +124,23 @@ func (s *suite) removeInUse(t *testing.T) {
 // saveAndPublish saves a container as an image, runs that image, and saves it again under the same name.
 // Then it publishes the result to the workspace.
 func (s *suite) saveAndPublish(t *testing.T) {
-	name := oci.Scope{Workspace: "w1", Owner: "anna"}.StoredName("docker.io/library/env:latest")
-	given := oci.Scope{Workspace: "w1"}.StoredName("anna.berth/env:latest")
+	private := oci.Scope{Workspace: "w1", Owner: "anna"}.StoredName("docker.io/library/env:latest")
+	published := oci.Scope{Workspace: "w1"}.StoredName("anna.berth/env:latest")
 	spec := s.spec(t, "count")
 
 	var saved [2]runtime.Saved
 	for i := range saved {
-		spec.ID, spec.Disk, spec.LogPath = spec.ID+"x", t.TempDir(), spec.LogPath+"x"
-		save := runtime.SaveSpec{Container: spec.ID, Base: spec.Image, Name: name}
+		spec.ID += "x"
+		spec.Disk = t.TempDir()
+		spec.LogPath += "x"
+		save := runtime.SaveSpec{Container: spec.ID, Base: spec.Image, Name: private}
+
 		_, err := s.Runtime.Save(t.Context(), save)
 		wantError(t, "Save of a missing container", err, runtime.ErrNotFound)
 
 		s.mustRun(t, spec)
-		if saved[i], err = s.Runtime.Save(t.Context(), save); err != nil || saved[i].Reference != name || !saved[i].Pulled.IsZero() {
+		saved[i], err = s.Runtime.Save(t.Context(), save)
+		if err != nil || saved[i].Reference != private || !saved[i].Pulled.IsZero() {
 			t.Fatalf("Save: %+v, %v", saved[i], err)
 		}
 
@@ -135,31 +154,34 @@ func (s *suite) saveAndPublish(t *testing.T) {
 		wantError(t, "Save of an ended container", err, runtime.ErrNotRunning)
 
 		s.remove(t, spec.ID)
-		spec.Image = name
+		spec.Image = private
 		spec.Digest = saved[i].Digest
 	}
-	if image, err := s.Runtime.PublishImage(t.Context(), name, given); err != nil || image.Reference != given || image.Digest != saved[1].Digest {
+
+	image, err := s.Runtime.PublishImage(t.Context(), private, published)
+	if err != nil || image.Reference != published || image.Digest != saved[1].Digest {
 		t.Errorf("PublishImage: %+v, %v", image, err)
 	}
 
-	// A needed image only loses its name, so a container doesn't prevent that.
-	spec.Image = given
+	// Removing an image that's still needed only takes its name away, so it works even while a container uses it.
+	spec.Image = published
 	s.mustCreate(t, spec)
-	if err := s.Runtime.RemoveImage(t.Context(), given, saved[1].Digest); err != nil {
+	if err := s.Runtime.RemoveImage(t.Context(), published, saved[1].Digest); err != nil {
 		t.Errorf("RemoveImage of a needed image: %v", err)
 	}
-	wantError(t, "second RemoveImage", s.Runtime.RemoveImage(t.Context(), given), runtime.ErrNotFound)
+	wantError(t, "second RemoveImage", s.Runtime.RemoveImage(t.Context(), published), runtime.ErrNotFound)
 
-	// Nor does the container hold on to another image that gets the name.
-	if _, err := s.Runtime.PublishImage(t.Context(), oci.ReplacedName(name, saved[0].Digest), given); err != nil {
+	// If another image takes over the name, the container doesn't keep that one from being removed either.
+	firstSave := oci.ReplacedName(private, saved[0].Digest)
+	if _, err := s.Runtime.PublishImage(t.Context(), firstSave, published); err != nil {
 		t.Errorf("PublishImage: %v", err)
 	}
-	s.mustRemove(t, given)
+	s.mustRemove(t, published)
 	s.remove(t, spec.ID)
 
-	for _, reference := range []string{name, oci.ReplacedName(given, saved[1].Digest), oci.ReplacedName(name, saved[0].Digest)} {
-		s.mustRemove(t, reference)
-	}
-	_, err := s.Runtime.PublishImage(t.Context(), name, given)
+	s.mustRemove(t, private)
+	s.mustRemove(t, oci.ReplacedName(published, saved[1].Digest))
+	s.mustRemove(t, firstSave)
+	_, err = s.Runtime.PublishImage(t.Context(), private, published)
 	wantError(t, "PublishImage of a missing image", err, runtime.ErrNotFound)
 }

@@ -123,11 +123,12 @@ func (s *networkSuite) attachDetach(t *testing.T) {
 		t.Errorf("address %q", a.Address)
 	}
 
-	for path, words := range map[string][]string{
+	wantWords := map[string][]string{
 		a.NetNS:      nil,
 		a.ResolvConf: nil,
 		a.Hosts:      {"localhost", "host-one", a.Address},
-	} {
+	}
+	for path, words := range wantWords {
 		raw, err := os.ReadFile(path)
 		if err != nil && path != a.NetNS { // a real namespace file may not be readable
 			t.Error(err)
@@ -173,10 +174,11 @@ func (s *networkSuite) otherPorts(t *testing.T) {
 }
 
 func (s *networkSuite) badIDs(t *testing.T) {
-	for _, id := range []string{"", ".", "..", "a/b", "../a", "a b", "a\nb", strings.Repeat("a", 77)} {
+	tooLong := strings.Repeat("a", maxNetworkID+1)
+	for _, id := range []string{"", ".", "..", "a/b", "../a", "a b", "a\nb", tooLong} {
 		s.refused(t, runtime.NetworkSpec{ID: id}, runtime.ErrInvalid)
 	}
-	s.attach(t, strings.Repeat("a", 76))
+	s.attach(t, strings.Repeat("a", maxNetworkID))
 }
 
 func (s *networkSuite) badPorts(t *testing.T) {
@@ -218,7 +220,8 @@ func (s *networkSuite) portOfAnother(t *testing.T) {
 func (s *networkSuite) noAddress(t *testing.T) {
 	addresses := map[string]bool{}
 	for i := range s.Room {
-		addresses[s.attach(t, fmt.Sprintf("n%d", i)).Address] = true
+		a := s.attach(t, fmt.Sprintf("n%d", i))
+		addresses[a.Address] = true
 	}
 	if len(addresses) != s.Room {
 		t.Errorf("%d attachments have %d addresses", s.Room, len(addresses))
@@ -244,7 +247,8 @@ func (s *networkSuite) detachNothing(t *testing.T) {
 
 func (s *networkSuite) dial(t *testing.T) {
 	for _, id := range []string{"one", "two"} {
-		s.Serve(t, id, s.attach(t, id), 8080)
+		a := s.attach(t, id)
+		s.Serve(t, id, a, 8080)
 	}
 
 	for _, id := range []string{"one", "two", "one"} {
@@ -284,7 +288,8 @@ func (s *networkSuite) repair(t *testing.T) {
 func (s *networkSuite) repairs(t *testing.T, want bool) {
 	t.Helper()
 	missing, err := s.Networks.Repair(t.Context())
-	if err != nil || (len(missing) > 0) != want {
+	repaired := len(missing) > 0
+	if err != nil || repaired != want {
 		t.Errorf("Repair: %q, %v, want missing rules: %v", missing, err, want)
 	}
 }
@@ -298,7 +303,8 @@ func (s *networkSuite) reopen(t *testing.T) {
 	}
 
 	again.repairs(t, false)
-	if diff := cmp.Diff(first, again.attach(t, "one", local(31001, 80))); diff != "" {
+	reattached := again.attach(t, "one", local(31001, 80))
+	if diff := cmp.Diff(first, reattached); diff != "" {
 		t.Errorf("Attach after a restart (-before +after):\n%s", diff)
 	}
 	if second := again.attach(t, "two"); second.Address == first.Address {
@@ -314,7 +320,9 @@ func (s *networkSuite) reopen(t *testing.T) {
 func (s *networkSuite) ended(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := s.Networks.Attach(ctx, runtime.NetworkSpec{ID: "one", Ports: []runtime.PublishedPort{local(31001, 80)}}); !errors.Is(err, context.Canceled) {
+
+	spec := runtime.NetworkSpec{ID: "one", Ports: []runtime.PublishedPort{local(31001, 80)}}
+	if _, err := s.Networks.Attach(ctx, spec); !errors.Is(err, context.Canceled) {
 		t.Errorf("Attach: %v, want %v", err, context.Canceled)
 	}
 	if list := s.list(t); len(list) != 0 {
@@ -323,9 +331,9 @@ func (s *networkSuite) ended(t *testing.T) {
 }
 
 func (s *networkSuite) several(t *testing.T) {
-	const each = 6
-	results := make(chan error, each)
-	for i := range each {
+	const attachments = 6
+	results := make(chan error, attachments)
+	for i := range attachments {
 		go func() {
 			id := fmt.Sprintf("n%d", i)
 			_, err := s.Networks.Attach(t.Context(), runtime.NetworkSpec{
@@ -339,7 +347,7 @@ func (s *networkSuite) several(t *testing.T) {
 		}()
 	}
 
-	for range each {
+	for range attachments {
 		if err := <-results; err != nil {
 			t.Error(err)
 		}
@@ -362,9 +370,11 @@ func (s *networkSuite) listen(t *testing.T) {
 	// The listener must be reachable only from inside its own attachment.
 	for _, id := range []string{"one", "two"} {
 		conn, err := s.Networks.Dial(t.Context(), id, 7180)
-		if (err == nil) != (id == "one") {
+		connected := err == nil
+		wantConnected := id == "one"
+		if connected != wantConnected {
 			t.Errorf("dial in %s: %v", id, err)
-		} else if err == nil {
+		} else if connected {
 			conn.Close()
 		}
 	}

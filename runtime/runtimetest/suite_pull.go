@@ -63,8 +63,8 @@ func (s *suite) pull(t *testing.T) {
 	if err != nil || !strings.HasPrefix(digest, "sha256:") {
 		t.Fatalf("Resolve gives %q, %v", digest, err)
 	}
+	s.wantImages(t) // Resolve must not pull the image
 
-	s.wantImages(t) // Resolve pulls no image
 	var last oci.PullProgress
 	before := time.Now().UTC().Truncate(time.Second)
 	image := s.mustPull(t, source, func(p oci.PullProgress) {
@@ -74,10 +74,12 @@ func (s *suite) pull(t *testing.T) {
 		last = p
 	})
 
-	if image.Reference != reference || image.Digest != digest || image.Size <= 0 || image.Pulled.Before(before) || image.Pulled.After(time.Now()) {
+	pulledNow := !image.Pulled.Before(before) && !image.Pulled.After(time.Now())
+	if image.Reference != reference || image.Digest != digest || image.Size <= 0 || !pulledNow {
 		t.Errorf("pulled %+v, want %s with digest %s and the current time", image, reference, digest)
 	}
-	if last.Reference != reference || last.DoneBytes != last.TotalBytes || last.LayersDone != last.Layers || last.Layers == 0 || !last.Unpacking {
+	downloaded := last.DoneBytes == last.TotalBytes && last.LayersDone == last.Layers
+	if last.Reference != reference || !downloaded || last.Layers == 0 || !last.Unpacking {
 		t.Errorf("at the end progress is %+v", last)
 	}
 
@@ -115,19 +117,24 @@ func (s *suite) pullMovedTag(t *testing.T) {
 func (s *suite) pullDigest(t *testing.T) {
 	reference := s.Offer(t, Remote{Reference: "lab/pinned:1"})
 	absent := "sha256:" + strings.Repeat("0", 64)
-	for _, source := range []runtime.ImageSource{{Reference: reference, Digest: absent}, {Reference: reference + "@" + absent}} {
+	sources := []runtime.ImageSource{
+		{Reference: reference, Digest: absent},
+		{Reference: reference + "@" + absent},
+	}
+	for _, source := range sources {
 		_, err := s.Runtime.Resolve(t.Context(), source)
 		wantError(t, "Resolve of an absent digest", err, runtime.ErrNotFound)
 		_, err = s.Runtime.Pull(t.Context(), source, nil)
 		wantError(t, "Pull of an absent digest", err, runtime.ErrNotFound)
 	}
 
-	now, err := s.Runtime.Resolve(t.Context(), runtime.ImageSource{Reference: reference})
+	digest, err := s.Runtime.Resolve(t.Context(), runtime.ImageSource{Reference: reference})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if image := s.mustPull(t, runtime.ImageSource{Reference: reference, Digest: now}, nil); image.Digest != now || image.Reference != reference {
-		t.Errorf("pulled %+v, want digest %s", image, now)
+	image := s.mustPull(t, runtime.ImageSource{Reference: reference, Digest: digest}, nil)
+	if image.Digest != digest || image.Reference != reference {
+		t.Errorf("pulled %+v, want digest %s", image, digest)
 	}
 	s.mustRemove(t, reference)
 }
@@ -154,6 +161,9 @@ func (s *suite) pullLogin(t *testing.T) {
 
 func (s *suite) pullRefused(t *testing.T) {
 	offered := s.Offer(t, Remote{Reference: "lab/other:1"})
+	arm := s.Offer(t, Remote{Reference: "lab/arm:1", Architecture: "arm64"})
+	damaged := s.Offer(t, Remote{Reference: "lab/damaged:1", Damaged: true})
+
 	for _, test := range []struct {
 		name      string
 		reference string
@@ -163,12 +173,12 @@ func (s *suite) pullRefused(t *testing.T) {
 		{"empty", "", runtime.ErrInvalid},
 		{"absent tag", offered + "0", runtime.ErrNotFound},
 		{"nothing listens", "127.0.0.1:1/lab/train:1", runtime.ErrRegistry},
-		{"another architecture", s.Offer(t, Remote{Reference: "lab/arm:1", Architecture: "arm64"}), runtime.ErrPlatform},
-		{"damaged", s.Offer(t, Remote{Reference: "lab/damaged:1", Damaged: true}), runtime.ErrInvalid},
+		{"another architecture", arm, runtime.ErrPlatform},
+		{"damaged", damaged, runtime.ErrInvalid},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			calls := 0
-			image, err := s.Runtime.Pull(t.Context(), runtime.ImageSource{Reference: test.reference}, func(oci.PullProgress) { calls++ })
+			source := runtime.ImageSource{Reference: test.reference}
+			image, err := s.Runtime.Pull(t.Context(), source, func(oci.PullProgress) {})
 			wantError(t, "Pull", err, test.want)
 			if image != (runtime.Image{}) {
 				t.Errorf("Pull returned an error and also %+v", image)
@@ -197,10 +207,12 @@ func (s *suite) pullGivesUp(t *testing.T) {
 	reference := s.Offer(t, Remote{Reference: "lab/cancelled:1"})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := s.Runtime.Pull(ctx, runtime.ImageSource{Reference: reference}, nil); !errors.Is(err, context.Canceled) {
+
+	source := runtime.ImageSource{Reference: reference}
+	if _, err := s.Runtime.Pull(ctx, source, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("Pull with a cancelled context: %v", err)
 	}
-	if _, err := s.Runtime.Resolve(ctx, runtime.ImageSource{Reference: reference}); !errors.Is(err, context.Canceled) {
+	if _, err := s.Runtime.Resolve(ctx, source); !errors.Is(err, context.Canceled) {
 		t.Errorf("Resolve with a cancelled context: %v", err)
 	}
 }

@@ -38,13 +38,15 @@ func (s *volumesSuite) listTarget(t *testing.T) *chunks.List {
 func (s *volumesSuite) sendMissing(t *testing.T) []byte {
 	t.Helper()
 	var stream bytes.Buffer
-	wantError(t, "Send", s.Volumes.Send(t.Context(), "vol-1", s.listTarget(t), &stream, nil), nil)
+	err := s.Volumes.Send(t.Context(), "vol-1", s.listTarget(t), &stream, nil)
+	wantError(t, "Send", err, nil)
 	return stream.Bytes()
 }
 
 // receive receives stream as vol-2.
 func (s *volumesSuite) receive(t *testing.T, maxMiB int64, stream []byte) error {
-	return s.Volumes.Receive(t.Context(), runtime.VolumeSpec{ID: "vol-2", SizeMiB: maxMiB}, bytes.NewReader(stream), func(int64) {})
+	target := runtime.VolumeSpec{ID: "vol-2", SizeMiB: maxMiB}
+	return s.Volumes.Receive(t.Context(), target, bytes.NewReader(stream), func(int64) {})
 }
 
 func (s *volumesSuite) transfer(t *testing.T) {
@@ -65,21 +67,31 @@ func (s *volumesSuite) transfer(t *testing.T) {
 	}
 	wantError(t, "Receive", again.receive(t, 16, rest), nil)
 	wantError(t, "Receive of a complete volume", again.receive(t, 16, nil), nil)
-	wantError(t, "RemoveIncomplete", s.Volumes.RemoveIncomplete(t.Context(), func(string) bool { return false }), nil)
-	wantFile(t, filepath.Join(s.mustMount(t, spec("vol-2")), "file"), largeText)
+
+	// A complete volume survives RemoveIncomplete, even if it isn't wanted.
+	err := s.Volumes.RemoveIncomplete(t.Context(), func(string) bool { return false })
+	wantError(t, "RemoveIncomplete", err, nil)
+	received := s.mustMount(t, spec("vol-2"))
+	wantFile(t, filepath.Join(received, "file"), largeText)
 }
 
 func (s *volumesSuite) incomplete(t *testing.T) {
 	s.makeSource(t)
-	cut := s.sendMissing(t)[:chunks.Size+100]
+	truncated := s.sendMissing(t)[:chunks.Size+100]
+
 	for _, how := range []string{"wanted", "unwanted", "removed"} {
-		wantError(t, "Receive", s.receive(t, 16, cut), io.ErrUnexpectedEOF)
-		wantError(t, "RemoveIncomplete", s.Volumes.RemoveIncomplete(t.Context(), func(string) bool { return how != "unwanted" }), nil)
+		wantError(t, "Receive", s.receive(t, 16, truncated), io.ErrUnexpectedEOF)
+
+		err := s.Volumes.RemoveIncomplete(t.Context(), func(string) bool { return how != "unwanted" })
+		wantError(t, "RemoveIncomplete", err, nil)
 		if how == "removed" {
 			s.mustRemove(t, "vol-2")
 		}
-		if isLeft := s.listTarget(t).Get(0) != (chunks.Sum{}); isLeft != (how == "wanted") {
-			t.Errorf("%s: the first chunk is left: %t", how, isLeft)
+
+		kept := s.listTarget(t).Get(0) != (chunks.Sum{})
+		wantKept := how == "wanted"
+		if kept != wantKept {
+			t.Errorf("%s: the first chunk is left: %t", how, kept)
 		}
 	}
 }
@@ -94,9 +106,17 @@ func (do onWrite) Write(p []byte) (int, error) {
 
 func (s *volumesSuite) sendAndUse(t *testing.T) {
 	s.makeSource(t)
-	send := func(use onWrite) error { return s.Volumes.Send(t.Context(), "vol-1", &chunks.List{}, use, nil) }
-	wantError(t, "Send during a Mount", send(func() { s.mustMount(t, spec("vol-1")) }), runtime.ErrInUse)
+	sendWhile := func(use onWrite) error {
+		return s.Volumes.Send(t.Context(), "vol-1", &chunks.List{}, use, nil)
+	}
+
+	err := sendWhile(func() { s.mustMount(t, spec("vol-1")) })
+	wantError(t, "Send during a Mount", err, runtime.ErrInUse)
+
 	s.mustUnmount(t, "vol-1")
-	wantError(t, "Send during a Remove", send(func() { s.mustRemove(t, "vol-1") }), runtime.ErrInUse)
-	wantError(t, "Send of a missing volume", send(func() {}), runtime.ErrNotFound)
+	err = sendWhile(func() { s.mustRemove(t, "vol-1") })
+	wantError(t, "Send during a Remove", err, runtime.ErrInUse)
+
+	err = sendWhile(func() {})
+	wantError(t, "Send of a missing volume", err, runtime.ErrNotFound)
 }

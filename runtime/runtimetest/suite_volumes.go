@@ -112,9 +112,9 @@ func (s *volumesSuite) filesStay(t *testing.T) {
 
 func (s *volumesSuite) grow(t *testing.T) {
 	size := func(mib int64) runtime.VolumeSpec {
-		larger := spec("vol-1")
-		larger.SizeMiB = mib
-		return larger
+		sized := spec("vol-1")
+		sized.SizeMiB = mib
+		return sized
 	}
 
 	path := s.mustMount(t, size(16))
@@ -124,7 +124,10 @@ func (s *volumesSuite) grow(t *testing.T) {
 		ask, want int64
 		unmount   bool
 	}{
-		{32, 32, false}, {16, 32, false}, {64, 64, true}, {8, 64, true},
+		{ask: 32, want: 32},
+		{ask: 16, want: 32},
+		{ask: 64, want: 64, unmount: true},
+		{ask: 8, want: 64, unmount: true},
 	} {
 		if step.unmount {
 			s.mustUnmount(t, "vol-1")
@@ -341,11 +344,13 @@ func (s *volumesSuite) mustRemove(t *testing.T, id string) {
 // a new mount namespace, such as that of a container in a parallel test, briefly holds a copy of
 // every mount on the host.
 func WhileInUse(call func() error) error {
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
+	deadline := time.Now().Add(patience)
+	for {
 		err := call()
 		if !errors.Is(err, runtime.ErrInUse) || time.Now().After(deadline) {
 			return err
 		}
+		time.Sleep(5 * time.Millisecond)
 	}
 }
 
