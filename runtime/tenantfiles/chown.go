@@ -9,20 +9,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxChownDepth limits the open files and the memory of Chown, because a container can nest directories without end.
+// maxChownDepth limits the file descriptors and memory that Chown uses, because a container can nest directories
+// arbitrarily deep.
 const maxChownDepth = 100
 
-// Chown gives a directory tree to a user and a group. Files that belong to the user already keep their group, and files
-// that are more than maxChownDepth levels deep keep their owner. Chown follows no symbolic links.
+// Chown changes the owner and group of a directory tree, over several calls if necessary. It skips files that the user
+// already owns, so those keep their group, and files that are more than maxChownDepth levels deep. It never follows
+// symlinks.
 type Chown struct {
 	UID, GID uint32
 
-	finished [maxChownDepth + 1]int // number of finished entries in each directory on the path to the current file
+	// finished records how far earlier calls got. For each directory on the path to the current file, indexed by
+	// depth, it holds the number of entries that are done.
+	finished [maxChownDepth + 1]int
 }
 
-// Continue changes the owner of the entry name of a directory, and of all files below the entry. The error is
-// ErrIncomplete if the deadline of ctx comes first. The next call then skips the finished files, so the files must not
-// change until the last call has returned.
+// Continue changes the owner of name in the directory parent, and of everything under it. It returns ErrIncomplete if
+// ctx's deadline passes first. The next call then resumes where this one stopped, so the tree must not change until
+// the last call has returned.
 func (c *Chown) Continue(ctx context.Context, parent *os.File, name string) error {
 	err := c.changeTree(ctx, parent, name, 0)
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -59,7 +63,7 @@ func (c *Chown) changeTree(ctx context.Context, parent *os.File, name string, de
 	count := 0
 	return forEachName(ctx, dir, func(entry string) error {
 		count++
-		if count <= c.finished[depth] { // an earlier call has finished the entry
+		if count <= c.finished[depth] { // done by an earlier call
 			return nil
 		}
 		if err := c.changeTree(ctx, dir, entry, depth+1); err != nil {
@@ -67,7 +71,7 @@ func (c *Chown) changeTree(ctx context.Context, parent *os.File, name string, de
 		}
 
 		c.finished[depth] = count
-		c.finished[depth+1] = 0 // for the next subdirectory
+		c.finished[depth+1] = 0 // the next subdirectory starts from its first entry
 		return nil
 	})
 }

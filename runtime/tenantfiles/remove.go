@@ -12,28 +12,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// namesPerRead is the number of directory entries that are in memory at the same time.
+// namesPerRead limits how many entries of a directory are held in memory at once.
 const namesPerRead = 1024
 
-// maxDuration limits a call of RemoveAll. The deletion of millions of files takes minutes, and the caller shouldn't be
-// blocked that long.
+// maxDuration limits how long one call to RemoveAll takes. Deleting millions of files takes minutes, and the caller
+// shouldn't be blocked for that long.
 const maxDuration = 10 * time.Second
 
-// ErrIncomplete reports that RemoveAll or Chown.Continue has reached its time limit before the last file. The next call
-// continues.
+// ErrIncomplete means that RemoveAll or Chown.Continue ran out of time. Call it again to continue.
 var ErrIncomplete = errors.New("still in progress (large number of files)")
 
-// RemoveAll deletes the entry name of a directory, with all files below it. A missing entry is not an
-// error. RemoveAll needs the same memory and the same number of open files for every tree, and follows
-// no symbolic links. After an error, the next call continues.
+// RemoveAll deletes name from the directory parent, along with everything under it. It's not an error if
+// name doesn't exist. RemoveAll never follows symlinks, and uses a fixed amount of memory and file
+// descriptors whatever the size of the tree. After an error, call it again to continue.
 //
-// A container can nest directories so deep that no path reaches the lowest one, and that a recursion
-// exceeds the limit of open files. Therefore RemoveAll never goes deeper than two levels: directories
-// that aren't empty are moved to the top of the tree.
+// A container can nest directories so deeply that no path reaches the bottom, and recursing would run
+// out of file descriptors. So RemoveAll never descends more than two levels. Instead, it moves non-empty
+// directories up to the top of the tree, and deletes them from there.
 func RemoveAll(ctx context.Context, parent *os.File, name string) error {
 	return removeFor(ctx, maxDuration, parent, name)
 }
 
+// removeFor is RemoveAll with a custom time limit.
 func removeFor(ctx context.Context, limit time.Duration, parent *os.File, name string) error {
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -43,7 +43,7 @@ func removeFor(ctx context.Context, limit time.Duration, parent *os.File, name s
 		if errors.Is(err, unix.ENOTEMPTY) {
 			err = emptyTree(bounded, parent, name)
 			if err == nil {
-				continue
+				continue // now try to remove the directory itself again
 			}
 		}
 
@@ -57,7 +57,7 @@ func removeFor(ctx context.Context, limit time.Duration, parent *os.File, name s
 	}
 }
 
-// emptyTree deletes the entries of a directory in a single pass. Entries that are created meanwhile may stay.
+// emptyTree deletes the contents of a directory in a single pass. It may miss entries that are created meanwhile.
 func emptyTree(ctx context.Context, parent *os.File, name string) error {
 	top, err := openDir(parent, name)
 	if err != nil {
@@ -74,14 +74,15 @@ func emptyTree(ctx context.Context, parent *os.File, name string) error {
 	})
 }
 
-// tree is a directory tree during its deletion. Moved directories have increasing numbers as names, so
-// that their names need no memory.
+// tree is a directory tree that's being deleted. Directories that are moved to the top are renamed to
+// consecutive numbers, so that we don't have to remember their names.
 type tree struct {
 	top     *os.File
-	moved   uint64 // number of the next directory that is moved to top
-	removed uint64 // all moved directories with a smaller number are deleted
+	moved   uint64 // the number to give to the next directory that's moved
+	removed uint64 // the number of the next moved directory to delete
 }
 
+// removeMoved deletes the directories that have been moved to the top, including any that it moves itself.
 func (t *tree) removeMoved(ctx context.Context) error {
 	for ; t.removed < t.moved; t.removed++ {
 		if err := t.removeShallow(ctx, strconv.FormatUint(t.removed, 10)); err != nil {
@@ -91,8 +92,8 @@ func (t *tree) removeMoved(ctx context.Context) error {
 	return nil
 }
 
-// removeShallow deletes an entry of the top directory. If the entry has directories that aren't empty,
-// removeShallow moves them to the top directory.
+// removeShallow deletes an entry of the top directory. Any non-empty directories in it are moved to the
+// top first, and left for removeMoved.
 func (t *tree) removeShallow(ctx context.Context, name string) error {
 	for {
 		err := removeEmpty(t.top, name)
@@ -112,7 +113,6 @@ func (t *tree) removeShallow(ctx context.Context, name string) error {
 			}
 			return err
 		})
-
 		dir.Close()
 		if err != nil {
 			return err
@@ -120,8 +120,8 @@ func (t *tree) removeShallow(ctx context.Context, name string) error {
 	}
 }
 
-// move moves an entry of dir to the top directory. The top directory may already have entries whose
-// names are numbers: entries of the container, or of an interrupted deletion.
+// move moves an entry of dir to the top directory. It skips numbers that are already taken, whether by the
+// container's own files or by an earlier deletion that was interrupted.
 func (t *tree) move(dir *os.File, name string) error {
 	for {
 		number := strconv.FormatUint(t.moved, 10)
@@ -133,8 +133,8 @@ func (t *tree) move(dir *os.File, name string) error {
 	}
 }
 
-// removeEmpty deletes a file or an empty directory. The error is unix.ENOTEMPTY if the directory has
-// entries. A missing entry is not an error.
+// removeEmpty deletes a file or an empty directory. It returns unix.ENOTEMPTY if the directory isn't
+// empty, and nil if name doesn't exist.
 func removeEmpty(dir *os.File, name string) error {
 	err := unix.Unlinkat(int(dir.Fd()), name, 0)
 	if errors.Is(err, unix.EISDIR) {
@@ -154,10 +154,11 @@ func openDir(parent *os.File, name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// forEachName calls do for the names of a directory's entries, until ctx ends or do returns an error.
+// forEachName calls do with the name of each entry in dir. It stops early if ctx is done or do fails.
 func forEachName(ctx context.Context, dir *os.File, do func(name string) error) error {
 	for {
-		if err := ctx.Err(); err != nil { // also if a damaged directory is never empty
+		// Check here too, because a damaged directory may never become empty, yet list no names.
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 

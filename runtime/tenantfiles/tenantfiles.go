@@ -16,13 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Resolve returns the path without symbolic links that a process with the root directory root would
-// reach by name. The result begins with "/" and is relative to root. Missing parts of the path are
-// kept, as runc does when it creates mount points. The files below root must not change during the
-// call and during the use of the result.
+// Resolve resolves the symlinks in name as they'd be resolved for a process chrooted to root. The
+// result starts with "/" and is relative to root. Path components that don't exist are kept, as runc
+// does when it creates mount points. The files under root must not change until the caller is done
+// with the result.
 //
-// mounts lists the paths, relative to root, at which the process sees other files than those below
-// root. If name leads to or through one of them, the error is a MountError.
+// mounts lists the process's mount points, relative to root. If name leads to or through one of them,
+// Resolve returns a MountError.
 func Resolve(root, name string, mounts ...string) (string, error) {
 	path, err := securejoin.SecureJoinVFS(root, name, mountedFiles{root: filepath.Clean(root), mounts: mounts})
 	if err != nil {
@@ -31,13 +31,13 @@ func Resolve(root, name string, mounts ...string) (string, error) {
 	return filepath.Join("/", strings.TrimPrefix(path, filepath.Clean(root))), nil
 }
 
-// MountError says that a path leads to or through a mount.
+// MountError reports that a path leads to or through a mount point.
 type MountError struct{ Mount string }
 
 func (e *MountError) Error() string { return "path resolves to " + e.Mount }
 
-// mountedFiles is a securejoin.VFS for the files below root that returns a MountError at each mount point. The
-// container sees the mounted files there, so the hidden files below root would resolve a path wrongly.
+// mountedFiles is a securejoin.VFS for the files under root that returns a MountError at each mount point. The
+// container doesn't see the files that a mount hides, so following them would give the wrong path.
 type mountedFiles struct {
 	root   string
 	mounts []string
@@ -55,9 +55,9 @@ func (f mountedFiles) Lstat(name string) (os.FileInfo, error) {
 // Readlink implements securejoin.VFS.
 func (mountedFiles) Readlink(name string) (string, error) { return os.Readlink(name) }
 
-// Open opens a regular file for reading. Symbolic links lead to files below root, as for a process in the container.
-// If the file doesn't exist, the error is fs.ErrNotExist. A tenant who changes the files during the call can't
-// make Open block or leave root.
+// Open opens a regular file for reading. Symlinks are resolved inside root, as they would be in the container. If the
+// file doesn't exist, the error is fs.ErrNotExist. A tenant can't make Open block or escape from root, even by
+// changing files during the call.
 func Open(root, name string) (*os.File, os.FileInfo, error) {
 	path, err := Resolve(root, name)
 	if err != nil {
@@ -70,6 +70,7 @@ func Open(root, name string) (*os.File, os.FileInfo, error) {
 	}
 	defer func() { _ = dir.Close() }()
 
+	// Check the type before opening the file, because merely opening a device can have side effects.
 	path = "." + path
 	if info, err := dir.Lstat(path); err != nil {
 		return nil, nil, err
@@ -89,7 +90,7 @@ func Open(root, name string) (*os.File, os.FileInfo, error) {
 	return file, info, nil
 }
 
-// ReadFile returns the content of a file that Open accepts and that has at most limit bytes.
+// ReadFile opens a file as Open does, and returns its content. It fails if the file is larger than limit bytes.
 func ReadFile(root, name string, limit int64) ([]byte, error) {
 	file, _, err := Open(root, name)
 	if err != nil {
