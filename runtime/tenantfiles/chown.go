@@ -50,7 +50,8 @@ func (c *Chown) changeTree(ctx context.Context, parent *os.File, name string, de
 		}
 	}
 
-	if stat.Mode&unix.S_IFMT != unix.S_IFDIR || depth == maxChownDepth {
+	isDir := stat.Mode&unix.S_IFMT == unix.S_IFDIR
+	if !isDir || depth == maxChownDepth {
 		return nil
 	}
 

@@ -46,11 +46,12 @@ func removeFor(ctx context.Context, limit time.Duration, parent *os.File, name s
 				continue // now try to remove the directory itself again
 			}
 		}
-
-		switch {
-		case err == nil:
+		if err == nil {
 			return nil
-		case ctx.Err() == nil && bounded.Err() != nil:
+		}
+
+		// Reaching our own time limit isn't a failure, unlike the caller giving up.
+		if ctx.Err() == nil && bounded.Err() != nil {
 			err = ErrIncomplete
 		}
 		return fmt.Errorf("delete %s/%s: %w", parent.Name(), name, err)

@@ -28,7 +28,8 @@ func Resolve(root, name string, mounts ...string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return filepath.Join("/", strings.TrimPrefix(path, filepath.Clean(root))), nil
+	relative := strings.TrimPrefix(path, filepath.Clean(root))
+	return filepath.Join("/", relative), nil
 }
 
 // MountError reports that a path leads to or through a mount point.
@@ -45,7 +46,8 @@ type mountedFiles struct {
 
 // Lstat implements securejoin.VFS.
 func (f mountedFiles) Lstat(name string) (os.FileInfo, error) {
-	path := filepath.Join("/", strings.TrimPrefix(filepath.Clean(name), f.root))
+	relative := strings.TrimPrefix(filepath.Clean(name), f.root)
+	path := filepath.Join("/", relative)
 	if slices.Contains(f.mounts, path) {
 		return nil, &MountError{Mount: path}
 	}
@@ -72,9 +74,11 @@ func Open(root, name string) (*os.File, os.FileInfo, error) {
 
 	// Check the type before opening the file, because merely opening a device can have side effects.
 	path = "." + path
-	if info, err := dir.Lstat(path); err != nil {
+	info, err := dir.Lstat(path)
+	if err != nil {
 		return nil, nil, err
-	} else if !info.Mode().IsRegular() { // opening a device can change the device
+	}
+	if !info.Mode().IsRegular() {
 		return nil, nil, errNotRegular(name)
 	}
 
@@ -83,7 +87,8 @@ func Open(root, name string) (*os.File, os.FileInfo, error) {
 		return nil, nil, err
 	}
 
-	info, err := file.Stat()
+	// Check again, because the tenant may have replaced the file in the meantime.
+	info, err = file.Stat()
 	if err != nil || !info.Mode().IsRegular() {
 		return nil, nil, errors.Join(errNotRegular(name), err, file.Close())
 	}
