@@ -17,7 +17,7 @@ import (
 // the image, reserveSpace reserves size bytes, so that the image can grow. If the host's file system can't reserve
 // space, the image stays sparse and reserveSpace logs a warning.
 func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
-	// With thin provisioning, the host offers more storage than it has, so nothing is reserved.
+	// With thin provisioning, the node offers more storage than it has, so nothing is reserved.
 	if v.thin {
 		return nil
 	}
@@ -56,7 +56,8 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	return nil
 }
 
-// reserveAgain takes back the space that the trim of a mounted volume has given up, however little stays free on the host.
+// reserveAgain takes back the space that trimming a mounted volume released. Unlike reserveSpace, it doesn't care how
+// little free space that leaves on the host.
 func (v *Volumes) reserveAgain(image *os.File) error {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(image.Fd()), &stat); err != nil || v.thin || stat.Blocks*sectorSize >= stat.Size {
@@ -65,8 +66,8 @@ func (v *Volumes) reserveAgain(image *os.File) error {
 	return ignoreHoleErrors(unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, stat.Size))
 }
 
-// deallocateUnwritten frees the blocks of an image file that are reserved but hold no data. The file system in the
-// image must not be active: a write at the same time could be lost.
+// deallocateUnwritten frees the blocks of an image file that are reserved but hold no data. The filesystem in the
+// image must not be active, because a concurrent write could be lost.
 func deallocateUnwritten(image *os.File) error {
 	for fd, end := int(image.Fd()), int64(0); ; {
 		start, err := unix.Seek(fd, end, unix.SEEK_HOLE) // also finds reserved space without data
@@ -87,8 +88,8 @@ func deallocateUnwritten(image *os.File) error {
 	}
 }
 
-// ignoreHoleErrors returns nil for two expected errors: ENXIO means that the position is at the end
-// of the file, and EOPNOTSUPP that the host's file system can't punch holes.
+// ignoreHoleErrors returns nil for two expected errors: ENXIO, which means that the offset is at the
+// end of the file, and EOPNOTSUPP, which means that the host's filesystem can't punch holes.
 func ignoreHoleErrors(err error) error {
 	if errors.Is(err, unix.ENXIO) || errors.Is(err, unix.EOPNOTSUPP) {
 		return nil

@@ -16,35 +16,38 @@ import (
 	"time"
 )
 
-// newToolID returns a random UID and GID for one run of a tool, because processes with the same UID can open each other's
-// images through /proc. The IDs are in the last, incomplete block of 65,536, far above those of accounts and containers.
+// newToolID returns a random ID to use as the UID and GID for one run of a tool. Tools can't share a UID, because they
+// could then open each other's images through /proc. The IDs come from the last, incomplete block of 65,536, far above
+// those of accounts and containers.
 func newToolID() uint32 {
 	const first, count = 1<<32 - 1<<16, 65_000
 	return first + rand.Uint32N(count) // #nosec G404 -- math/rand/v2 is seeded by the OS, and the ID isn't a secret
 }
 
-// The paths at which a tool finds the image and its other file.
+// A tool inherits the image and its optional input as file descriptors, and opens them by these paths.
 const (
 	toolImage = "/proc/self/fd/3"
 	toolInput = "/proc/self/fd/4"
 )
 
-// tool is a call of a program of e2fsprogs.
+// tool describes an invocation of one of the e2fsprogs programs.
 type tool struct {
 	name           string
-	options        []string // the image follows them
-	input          *os.File // optional
-	maxSuccessCode int
+	options        []string // arguments that come before the image
+	input          *os.File // optional, passed to the tool as toolInput
+	maxSuccessCode int      // the highest exit code that means success
 }
 
-// run runs the tool on an image, and is the only way in which this package starts a program. A hostile image may take the
-// tool over, so the tool has its own UID, no privileges and no network, and any processes it leaves are killed.
+// run runs the tool on an image. It's the only place where this package starts a process. A hostile image could take
+// over the tool, so the tool gets its own UID, no privileges and no network, and anything it leaves running is killed.
 func (t tool) run(ctx context.Context, image *os.File) (err error) {
 	path, err := findTool(t.name)
 	if err != nil {
 		return err
 	}
 
+	// Let the tool's group use the image while the tool runs. The group can't enter the images directory, so only a
+	// process that has the descriptor can open the image.
 	id := newToolID()
 	defer func() { err = errors.Join(err, image.Chmod(0o600), image.Chown(0, 0)) }()
 	// The group can't enter the directory of the images, so only a process with the descriptor can open the image.
@@ -67,7 +70,7 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 		Credential: &syscall.Credential{Uid: id, Gid: id},
 		Cloneflags: syscall.CLONE_NEWNET,
 		Setsid:     true,
-		Pdeathsig:  syscall.SIGKILL, // the next daemon must be the only writer of the image
+		Pdeathsig:  syscall.SIGKILL, // after a restart, the new daemon must be the image's only writer
 	}
 
 	err = runWatched(command)
@@ -82,7 +85,8 @@ func runWatched(command *exec.Cmd) error {
 		return err
 	}
 
-	goruntime.LockOSThread() // the end of this thread would send Pdeathsig
+	// Pdeathsig fires when the thread that started the process exits, so keep that thread alive.
+	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
 
 	if err := command.Start(); err != nil {
@@ -101,8 +105,8 @@ func runWatched(command *exec.Cmd) error {
 	return cmp.Or(err, command.Wait())
 }
 
-// killAllIn kills the processes in a tool's network namespace, and closes it. A PID namespace would do that by itself, but
-// berthd.service allows none.
+// killAllIn kills every process in a tool's network namespace, and closes the namespace file. A PID namespace would
+// clean up by itself, but berthd.service doesn't allow creating one.
 func killAllIn(network *os.File) {
 	defer network.Close()
 	own, err := network.Stat()

@@ -27,6 +27,7 @@ func (v *Volumes) createVolume(ctx context.Context, spec runtime.VolumeSpec) err
 	if err := v.buildImage(ctx, work, image, spec); err != nil {
 		return markNoSpace(err)
 	}
+
 	if err := v.images.Rename(image, spec.ID+imageSuffix); err != nil {
 		return err
 	}
@@ -63,14 +64,14 @@ func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runti
 	return file.Sync()
 }
 
-// mkfs creates the ext4 file system of an image. The file system contains the files of the
-// directory content. The options have these reasons:
-//   - -b 4096: a disk with sectors of 4 KiB can't mount a file system with smaller blocks, which
-//     mkfs would choose for small volumes.
-//   - -I, -O: other hosts accept only these values, whatever the defaults of this host are.
+// mkfs creates an ext4 filesystem in an image, and populates it from the directory content. The
+// less obvious options are:
+//   - -b 4096: mkfs would choose smaller blocks for small volumes, and those can't be mounted on a
+//     disk with 4 KiB sectors.
+//   - -I, -O: other nodes accept only these values, regardless of this host's defaults.
 //   - -m 0: no blocks are reserved for root.
-//   - discard: mkfs knows that the image is empty. Then neither mkfs nor the kernel writes zeros
-//     to the inode tables, and the image stays sparse.
+//   - discard: this tells mkfs that the image is empty, so neither mkfs nor the kernel zeroes the
+//     inode tables, and the image stays sparse.
 func (v *Volumes) mkfs(ctx context.Context, content string, image *os.File) error {
 	dir, err := v.images.Open(content)
 	if err != nil {

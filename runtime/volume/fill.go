@@ -16,18 +16,24 @@ import (
 )
 
 const (
-	queuedChunks  = 6   // between the network and the disk
-	chunksPerSync = 256 // limits the unwritten data, behind which a sync of the Raft log would wait
-	// A part leaves 2 GiB free, or a tenth of a small disk. With less, a node may refuse runs (agent/hostcheck).
+	// queuedChunks is the number of chunks that are buffered between the network and the disk.
+	queuedChunks = 6
+
+	// chunksPerSync limits the amount of dirty data, because a sync of the Raft log would have to wait behind it.
+	chunksPerSync = 256
+
+	// maxFillReserve is the space that a transfer leaves free, except on a small disk, where it leaves a tenth.
+	// With less than that, a node may refuse runs (see agent/hostcheck).
 	maxFillReserve = 2 << 30
 )
 
 type chunk struct {
 	index int64
-	data  []byte // nil: zeros
+	data  []byte // nil if the chunk is all zeros
 }
 
-// fillPart applies a stream to the part whose list is base. It reads and checks chunks while it writes earlier chunks.
+// fillPart writes the chunks in a stream to a volume's part. base lists the chunks that the part already has. Reading
+// and verifying chunks overlaps with writing earlier ones.
 func (v *Volumes) fillPart(ctx context.Context, spec runtime.VolumeSpec, base *chunks.List, stream io.Reader, progress func(int64)) error {
 	reader, err := chunks.NewReader(stream, base, spec.SizeMiB)
 	if err != nil {
@@ -40,7 +46,9 @@ func (v *Volumes) fillPart(ctx context.Context, spec runtime.VolumeSpec, base *c
 	}
 	defer part.Close()
 
-	_, _ = unix.FcntlInt(part.Fd(), unix.F_SETFL, unix.O_DIRECT) // spares the page cache, if the file system can
+	// Bypass the page cache if the filesystem allows it.
+	_, _ = unix.FcntlInt(part.Fd(), unix.F_SETFL, unix.O_DIRECT)
+
 	if err := part.Truncate(reader.Chunks * chunks.Size); err != nil {
 		return err
 	}
@@ -52,10 +60,14 @@ func (v *Volumes) fillPart(ctx context.Context, spec runtime.VolumeSpec, base *c
 	return group.Wait()
 }
 
+// readChunks feeds the chunks of a stream into queue, and closes it when it's done.
 func readChunks(ctx context.Context, reader *chunks.Reader, queue chan<- chunk) error {
 	defer close(queue)
-	const buffers = queuedChunks + 2 // one is being read, and one is being written
+
+	// Buffers are reused in rotation. Besides the queued ones, one is being read and one is being written.
+	const buffers = queuedChunks + 2
 	ring := make([]byte, buffers*chunks.Size)
+
 	for n := 0; ctx.Err() == nil; n++ {
 		data := ring[n%buffers*chunks.Size:][:chunks.Size]
 		index, sum, err := reader.Next(data)
@@ -76,6 +88,7 @@ func readChunks(ctx context.Context, reader *chunks.Reader, queue chan<- chunk) 
 	return context.Cause(ctx)
 }
 
+// writeChunks writes the chunks from queue to a part. It reports the part's disk usage, in MiB, as its progress.
 func (v *Volumes) writeChunks(part *os.File, queue <-chan chunk, progress func(int64)) error {
 	for n := 1; ; n++ {
 		var stat unix.Stat_t
@@ -99,6 +112,7 @@ func (v *Volumes) writeChunks(part *os.File, queue <-chan chunk, progress func(i
 }
 
 func (v *Volumes) writeChunk(part *os.File, c chunk) error {
+	// A chunk of zeros becomes a hole, if the filesystem supports that.
 	if c.data == nil {
 		err := unix.Fallocate(int(part.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, c.index*chunks.Size, chunks.Size)
 		if !errors.Is(err, unix.EOPNOTSUPP) {
@@ -107,6 +121,7 @@ func (v *Volumes) writeChunk(part *os.File, c chunk) error {
 		c.data = make([]byte, chunks.Size)
 	}
 
+	// If the disk is full, take the space that backups use for staging. They're retried later.
 	err := v.checkSpaceForChunk()
 	if errors.Is(err, runtime.ErrNoSpace) {
 		v.live.EvictStaged()
@@ -115,6 +130,7 @@ func (v *Volumes) writeChunk(part *os.File, c chunk) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = part.WriteAt(c.data, c.index*chunks.Size)
 	return err
 }
@@ -130,7 +146,7 @@ func (v *Volumes) checkSpaceForChunk() error {
 	return nil
 }
 
-// fillReserve returns the bytes that a transfer leaves free on a disk of this many bytes.
+// fillReserve returns how many bytes a transfer must leave free on a disk whose size is total bytes.
 func (v *Volumes) fillReserve(total int64) int64 {
 	return max(v.reserveMiB*mebibyte, min(maxFillReserve, total/10))
 }

@@ -15,33 +15,37 @@ import (
 	"berth/runtime"
 )
 
-// A foreign image comes from another host, where an attacker may have chosen each byte. The kernel trusts the file systems
-// that root mounts, so it gets only a consistent file system of the kind that mkfs makes here.
+// A foreign image is one that came from another node, where an attacker may have chosen every byte of it. The kernel
+// trusts the filesystems that root mounts, so we only let it see one that's consistent and looks like what our own
+// mkfs creates.
 
+// mkfsFeatures is the exact set of ext4 features that every volume is created with.
 const mkfsFeatures = "none,has_journal,ext_attr,resize_inode,dir_index,filetype,extent,64bit,flex_bg," +
 	"sparse_super,large_file,huge_file,dir_nlink,extra_isize,metadata_csum"
 
-// superblockRules has the allowed values of the fields of a superblock, in words of 32 bits.
+// superblockRules lists the values that the fields of a foreign superblock must have.
 var superblockRules = []struct {
 	name          string
 	offset, words int
 	want, ignored uint32
 }{
-	{"features", 0x5c, 1, 0x2c, 0x10},  // a large growth removes resize_inode,
-	{"features", 0x60, 1, 0x2c2, 0x14}, // and adds meta_bg; a backup of a running disk has needs_recovery
+	// Growing a filesystem by a lot removes the resize_inode feature and adds meta_bg. A backup of a mounted
+	// volume has needs_recovery set.
+	{"features", 0x5c, 1, 0x2c, 0x10},
+	{"features", 0x60, 1, 0x2c2, 0x14},
 	{"features", 0x64, 1, 0x46b, 0},
 	{"block size", 0x18, 2, 2, 0},
 	{"group size", 0x20, 2, 32768, 0},
-	{"error behavior", 0x3c, 1, 2, 0}, // not a panic of the host
+	{"error behavior", 0x3c, 1, 2, 0}, // an error must not panic the host
 	{"operating system", 0x48, 1, 0, 0},
 	{"revision", 0x4c, 1, 1, 0},
 	{"first inode", 0x54, 1, 11, 0},
 	{"inode size", 0x58, 1, 256, 0xffff0000},
-	{"label", 0x78, 4, 0, 0},   // the host may find its own disks by label
-	{"journal", 0xd0, 4, 0, 0}, // an external journal would be a device of the host
+	{"label", 0x78, 4, 0, 0},   // the host may look up its own disks by label
+	{"journal", 0xd0, 4, 0, 0}, // an external journal would be one of the host's devices
 	{"journal", 0xe0, 1, 8, 0},
 	{"journal", 0xe4, 1, 0, 0},
-	{"mount options", 0x100, 1, 0, 0xc}, // acl and user_xattr
+	{"mount options", 0x100, 1, 0, 0xc}, // only acl and user_xattr are allowed
 	{"mount options", 0x200, 16, 0, 0},
 	{"quota files", 0x240, 2, 0, 0},
 	{"quota files", 0x26c, 1, 0, 0},
@@ -50,7 +54,7 @@ var superblockRules = []struct {
 // uuidLinks is the directory in which udev links the UUID of each file system to its device.
 var uuidLinks = "/dev/disk/by-uuid"
 
-// checkForeignImage replays the journal of an image, and returns ErrCorrupt unless the kernel may mount the result.
+// checkForeignImage replays an image's journal, and returns ErrCorrupt unless the result is safe to mount.
 func checkForeignImage(ctx context.Context, image *os.File) error {
 	err := checkSuperblock(image)
 	if err == nil {
@@ -82,6 +86,8 @@ func checkAfter(ctx context.Context, image *os.File, options ...string) error {
 	return err
 }
 
+// checkSuperblock checks that an image follows superblockRules, doesn't have the UUID of one of the host's disks, and
+// is large enough for its filesystem.
 func checkSuperblock(image *os.File) error {
 	super, err := readSuperblock(image)
 	if err != nil {
@@ -109,7 +115,7 @@ func checkSuperblock(image *os.File) error {
 	return err
 }
 
-// setID checks the layout of a foreign image, and makes it the volume with this id.
+// setID briefly mounts a foreign image to check its layout and write id to its marker file.
 func setID(image *os.File, id string) error {
 	device, err := attachLoop(image)
 	if err != nil {
@@ -130,7 +136,8 @@ func setID(image *os.File, id string) error {
 	return cmp.Or(rewriteMarker(path, id), checkMarker(path, id))
 }
 
-// mountDetached returns the descriptor of a mount without a mount point, which not even a killed process leaves behind.
+// mountDetached mounts a device without a mount point, and returns a file descriptor for the mount. The mount goes
+// away with the descriptor, so it isn't left behind even if the process is killed.
 func mountDetached(device *loopDevice) (int, error) {
 	config, err := unix.Fsopen("ext4", unix.FSOPEN_CLOEXEC)
 	if err != nil {

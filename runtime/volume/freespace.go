@@ -13,8 +13,8 @@ import (
 	"berth/runtime"
 )
 
-// copyOnWriteTypes are the file systems that need more space when a file is overwritten, although the space
-// of the file was reserved.
+// copyOnWriteTypes are the filesystems that need new space to overwrite a file, even if the file was
+// preallocated.
 var copyOnWriteTypes = []int64{unix.BTRFS_SUPER_MAGIC, 0x2fc12fc1 /* ZFS */, 0xca451a4e /* bcachefs */}
 
 // ReservesSpace reports whether writes to mounted volumes succeed even if other files fill the host's
@@ -30,6 +30,7 @@ func (v *Volumes) ReservesSpace() (bool, error) {
 		return false, nil
 	}
 
+	// Try preallocating a scratch file. All that matters is whether the filesystem supports it.
 	const name = unfinishedPrefix + "space" // removeLeftovers deletes the file after a crash
 	file, err := v.images.Create(name)
 	if err != nil {
@@ -46,7 +47,7 @@ func (v *Volumes) ReservesSpace() (bool, error) {
 // FreeSpace returns the free space and the size of the host's disk in bytes.
 func (v *Volumes) FreeSpace() (free, total int64, err error) { return diskSpace(v.dir) }
 
-// diskSpace returns the free space and the size of the disk of a directory in bytes.
+// diskSpace returns the free space and the size, in bytes, of the disk that holds dir.
 func diskSpace(dir string) (free, total int64, err error) {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dir, &disk); err != nil {
@@ -71,7 +72,7 @@ func (v *Volumes) checkFreeSpace(sizeMiB int64) error {
 	return nil
 }
 
-// markNoSpace adds runtime.ErrNoSpace to an error of the kernel or of e2fsprogs that a too small disk has caused.
+// markNoSpace adds runtime.ErrNoSpace to an error from the kernel or e2fsprogs if it means that the disk is too small.
 func markNoSpace(err error) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EFBIG) || toolFailedWith(err, "No space left on device") {
 		return fmt.Errorf("%w: %w", err, runtime.ErrNoSpace)
@@ -79,18 +80,20 @@ func markNoSpace(err error) error {
 	return err
 }
 
-// AvailableMiB returns the space for all volumes of a directory together: the free space of the host's disk, and the
-// space that the existing volumes occupy. AvailableMiB may be called before the function New.
+// AvailableMiB returns the total space for the volumes in dir: the disk's free space plus what the existing volumes
+// occupy. It can be called before New.
 func AvailableMiB(dir string) (int64, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return 0, err
 	}
+
 	free, _, err := diskSpace(dir)
 	return free/mebibyte + OccupiedMiB(dir), err
 }
 
-// OccupiedMiB returns the disk space that the volumes take, including incomplete ones and StagedMiB. It measures
-// only those that are mounted or were used since the last call.
+// OccupiedMiB returns the disk space that the volumes use, including incomplete volumes and StagedMiB. It only
+// remeasures the volumes that are mounted or have been used since the last call. If it can't list the mounted ones,
+// it uses their last known sizes, and returns the total along with the error.
 func (v *Volumes) OccupiedMiB() (int64, error) {
 	mounted, err := v.mountedIDs()
 	for _, id := range mounted {
@@ -99,12 +102,13 @@ func (v *Volumes) OccupiedMiB() (int64, error) {
 	return v.occupied.Bytes()/mebibyte + v.StagedMiB(), err
 }
 
+// imagesIn returns the paths of the complete and incomplete images in a volumes directory.
 func imagesIn(dir string) []string {
 	images, _ := filepath.Glob(filepath.Join(dir, imagesDir, "*.*")) // fails only for a malformed pattern
 	return images
 }
 
-// OccupiedMiB is like the method, for a directory that doesn't have to be open. It measures all volumes.
+// OccupiedMiB is like Volumes.OccupiedMiB, but works on a directory that isn't open, and measures every volume.
 func OccupiedMiB(dir string) int64 {
 	occupied := int64(0)
 	for _, image := range imagesIn(dir) {

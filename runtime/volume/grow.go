@@ -13,17 +13,16 @@ import (
 	"berth/runtime"
 )
 
-// maxUnusedTail is the largest part of an image, in bytes, that a fully grown file system may leave
-// unused: ext4 adds no last block group that would be too small.
+// maxUnusedTail is how many bytes at the end of an image a fully grown filesystem may leave unused.
+// ext4 omits the last block group if it would be too small.
 const maxUnusedTail = 8 * mebibyte
 
-// errResizeDenied reports that the kernel doesn't allow this process to resize a mounted file
-// system.
+// errResizeDenied means that the kernel doesn't allow this process to resize a mounted filesystem.
 var errResizeDenied = errors.New("no permission to resize a mounted filesystem")
 
-// grow enlarges a mounted volume to the size in spec: first the image file, then the loop device, then the file system.
-// grow also completes a growth that a crash has interrupted. A power failure does no damage, because the kernel grows a
-// mounted file system through the journal. The error is errResizeDenied if only growUnmounted can grow the file system.
+// grow enlarges a mounted volume to the size in spec: first the image file, then the loop device, then the filesystem.
+// It also finishes a resize that a crash interrupted. A power failure does no damage, because the kernel journals an
+// online resize. If grow returns errResizeDenied, the caller must fall back to growUnmounted.
 func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevice) error {
 	info, err := image.Stat()
 	if err != nil {
@@ -45,6 +44,7 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 	if want == size && want-super.bytes < maxUnusedTail {
 		return nil
 	}
+
 	if err := device.updateCapacity(); err != nil {
 		return err
 	}
@@ -57,14 +57,14 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 	return nil
 }
 
-// growUnmounted unmounts a volume and grows the file system to the size of the image, which grow
-// has already enlarged. growUnmounted is for processes without CAP_SYS_RESOURCE, as in many
-// containers: the kernel lets only processes with CAP_SYS_RESOURCE resize a mounted file system.
+// growUnmounted unmounts a volume and grows the filesystem to fill the image, which grow has
+// already enlarged. It's the fallback for a process that can't resize a mounted filesystem because
+// it lacks CAP_SYS_RESOURCE, as is common in containers.
 func (v *Volumes) growUnmounted(ctx context.Context, id string, image *os.File) error {
 	if err := v.unmount(ctx, id); err != nil {
 		return fmt.Errorf("unmount volume for resize: %w", err)
 	}
-	if err := runE2fsck(image); err != nil { // resize2fs requires a check before
+	if err := runE2fsck(image); err != nil { // resize2fs insists on a check first
 		return err
 	}
 
@@ -77,10 +77,10 @@ func (v *Volumes) growUnmounted(ctx context.Context, id string, image *os.File) 
 	return nil
 }
 
-// enlargeImage enlarges an image, but not the file system in the image. The result is the new
-// size in bytes.
+// enlargeImage enlarges an image file, but not the filesystem in it, and returns the new size in
+// bytes.
 func (v *Volumes) enlargeImage(id string, image *os.File, sizeMiB int64) (size int64, err error) {
-	if _, err := findTool("resize2fs"); err != nil { // fail before the image has changed
+	if _, err := findTool("resize2fs"); err != nil { // fail before changing the image
 		return 0, err
 	}
 	if err := v.checkFreeSpace(sizeMiB); err != nil {
@@ -94,7 +94,7 @@ func (v *Volumes) enlargeImage(id string, image *os.File, sizeMiB int64) (size i
 	if err := image.Truncate(size); err != nil {
 		return 0, markNoSpace(err)
 	}
-	return size, image.Sync() // the file system must not grow before the size is stored
+	return size, image.Sync() // the new size must be durable before the filesystem grows into it
 }
 
 // resizeMounted asks the kernel to grow a mounted file system to a size in bytes. resize2fs makes the same call, but it

@@ -11,10 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// findDeviceInUse returns the loop device of a volume's image file if the file system in the image is active, or else
-// nil. A file system can be active although it isn't mounted in this mount namespace: because of a mount in another
-// namespace, or because a process still has files open after a lazy unmount. A second loop device for the same image
-// would destroy the data, because two file systems would write to the image.
+// findDeviceInUse returns the loop device on which an image's filesystem is active, or nil if it isn't active.
+//
+// A filesystem can be active without being mounted in this mount namespace: it may be mounted in another one, or a
+// process may still have files open after a lazy unmount. Mounting the image through a second loop device would then
+// destroy the data, because two filesystems would be writing to it.
 func findDeviceInUse(image *os.File) (*loopDevice, error) {
 	disks, err := os.ReadDir("/sys/block")
 	if err != nil {
@@ -42,7 +43,6 @@ func findDeviceInUse(image *os.File) (*loopDevice, error) {
 		if found && err == nil {
 			return device, nil
 		}
-
 		device.Close()
 		if err != nil {
 			return nil, err
@@ -66,6 +66,7 @@ func (d *loopDevice) describeUser() string {
 		if !strings.Contains(string(mounts), number) && !hasOpenFile(process, stat.Rdev) {
 			continue
 		}
+
 		name, _ := os.ReadFile(filepath.Join(process, "comm"))
 		return fmt.Sprintf("process %s (%s) is still using the filesystem", filepath.Base(process), strings.TrimSpace(string(name)))
 	}
@@ -73,7 +74,7 @@ func (d *loopDevice) describeUser() string {
 }
 
 // hasOpenFile reports whether a process has an open file or its working directory on a device. The
-// argument process is a directory such as /proc/1.
+// process is given by its directory in /proc, such as /proc/1.
 func hasOpenFile(process string, device uint64) bool {
 	files, _ := filepath.Glob(filepath.Join(process, "fd", "*"))
 	for _, file := range append(files, filepath.Join(process, "cwd")) {
@@ -85,8 +86,8 @@ func hasOpenFile(process string, device uint64) bool {
 	return false
 }
 
-// isMounted reports whether the file system of the device is active, whether in this mount
-// namespace, in another one, or after a lazy unmount. The kernel refuses to open such a device
+// isMounted reports whether the device's filesystem is active, whether in this mount namespace, in
+// another one, or after a lazy unmount. It relies on the kernel refusing to open such a device
 // exclusively.
 func (d *loopDevice) isMounted() (bool, error) {
 	exclusive, err := os.OpenFile(d.Name(), os.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC, 0)

@@ -13,13 +13,14 @@ import (
 	"berth/runtime"
 )
 
-// berthd, containerd and runc use the entries of two directories of a disk by path, as root: of the top directory, and of
-// runtime.DiskRoot. No container reaches these directories, but another host can. All deeper files belong to the tenant
-// (package tenantfiles).
+// berthd, containerd and runc run as root, and access the entries of two directories in a volume by path: the top
+// directory and runtime.DiskRoot. Containers can't reach those directories, but a volume that came from another node
+// could have anything in them, so this file checks them. Everything deeper belongs to the tenant, and is accessed
+// through package tenantfiles.
 
 const (
-	maxLayoutEntries   = 1000
-	maxLayoutFileBytes = 4096
+	maxLayoutEntries   = 1000 // per checked directory
+	maxLayoutFileBytes = 4096 // for each of layoutFiles
 )
 
 var (
@@ -37,8 +38,9 @@ func checkContent(top, id string) error {
 	return checkMarker(top, id)
 }
 
-// checkLayout returns ErrCorrupt if an entry could lead root out of the disk, block it, or be changed by a container. Entries
-// with unknown names are checked too, so that a new use of the disk is safe without a change here.
+// checkLayout returns ErrCorrupt if an entry could lead root outside the volume or make it block, or if a container
+// could modify the entry. It also checks entries with unknown names, so that new uses of the volume are safe without
+// a change here.
 func checkLayout(top string) error {
 	err := checkEntries(top, slices.Concat([]string{"."}, layoutDirs, layoutFiles, []string{runtime.DiskUpload}))
 	for _, dir := range []string{".", runtime.DiskRoot} {
@@ -52,6 +54,7 @@ func checkLayout(top string) error {
 	return nil
 }
 
+// checkDir checks every entry of a directory, if the directory exists.
 func checkDir(top, name string) error {
 	dir, err := os.Open(path.Join(top, name))
 	if err != nil {
@@ -78,7 +81,8 @@ func checkDir(top, name string) error {
 	return checkEntries(top, names)
 }
 
-// checkEntries needs each directory in names before the entries of that directory.
+// checkEntries checks the type and attributes of each path in names that exists. A directory must be listed before
+// its entries, so that no path is resolved through a directory that hasn't been checked.
 func checkEntries(top string, names []string) error {
 	for _, name := range names {
 		var stat unix.Statx_t

@@ -15,13 +15,14 @@ import (
 	"berth/runtime"
 )
 
-// Inspect implements runtime.Volumes. Like the lists, it doesn't wait for other calls: if another call changes the
-// volume at the same time, Inspect returns the state before or after the change.
+// Inspect implements runtime.Volumes. Like List and ListMounted, it doesn't wait for other calls. If the volume is
+// being changed concurrently, it returns the state from either before or after the change.
 func (v *Volumes) Inspect(ctx context.Context, id string) (runtime.Volume, error) {
 	mounted, err := v.isMounted(id)
 	if err != nil {
 		return runtime.Volume{}, err
 	}
+
 	list, err := v.describe(ctx, []string{id}, func(string) bool { return mounted })
 	if len(list) == 0 {
 		return runtime.Volume{}, cmp.Or(err, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound))
@@ -61,7 +62,7 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 	return v.describe(ctx, ids, func(id string) bool { return slices.Contains(mounted, id) })
 }
 
-// describe returns those of the volumes that exist.
+// describe returns the volumes with the given IDs, skipping those that don't exist.
 func (v *Volumes) describe(ctx context.Context, ids []string, isMounted func(id string) bool) ([]runtime.Volume, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -87,7 +88,7 @@ func (v *Volumes) describe(ctx context.Context, ids []string, isMounted func(id 
 			Path:    v.mountPath(id),
 			Mounted: isMounted(id),
 			SizeMiB: stat.Size / mebibyte,
-			DiskMiB: (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte,
+			DiskMiB: (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte, // rounded up
 		})
 	}
 	return list, nil

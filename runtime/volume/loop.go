@@ -12,15 +12,15 @@ import (
 	"berth/internal/message"
 )
 
-// Device numbers of Linux; see Documentation/admin-guide/devices.txt of the kernel.
+// These device numbers come from the Linux kernel's Documentation/admin-guide/devices.txt.
 const (
 	loopMajor        = 7
 	miscMajor        = 10
 	loopControlMinor = 237
 )
 
-// loopDevice is an open loop device. The kernel detaches the backing file from the device when the
-// device is neither open nor mounted any more.
+// loopDevice is an open loop device. The kernel detaches its backing file once the device is no
+// longer open or mounted.
 type loopDevice struct {
 	*os.File
 }
@@ -50,15 +50,14 @@ func attachLoop(image *os.File) (*loopDevice, error) {
 		}
 
 		device.Close()
-		if !errors.Is(err, unix.EBUSY) { // EBUSY: another process has attached a file to the device
+		if !errors.Is(err, unix.EBUSY) {
 			return nil, fmt.Errorf("attach %s to %s: %w", image.Name(), device.Name(), err)
 		}
 	}
 	return nil, fmt.Errorf("attach %s: other processes claimed every free loop device", image.Name())
 }
 
-// configureLoop attaches an image to a free device and sets the options of the device. Kernels
-// before 5.8 need configureLoopLegacy.
+// configureLoop attaches an image to a free device and sets the device's options.
 func configureLoop(device *loopDevice, image *os.File) error {
 	fd := int(device.Fd())
 	// With direct I/O, the page cache has each page of the volume once, and not a second time as a
@@ -73,8 +72,8 @@ func configureLoop(device *loopDevice, image *os.File) error {
 	return configureLoopLegacy(fd, int(image.Fd()), config.Info)
 }
 
-// configureLoopLegacy attaches an image to a free device and then sets the options in a second
-// step.
+// configureLoopLegacy is the fallback for kernels before 5.8, where attaching an image and setting
+// the options are separate steps.
 func configureLoopLegacy(fd, image int, info unix.LoopInfo64) error {
 	if err := unix.IoctlSetInt(fd, unix.LOOP_SET_FD, image); err != nil {
 		return err
@@ -85,7 +84,6 @@ func configureLoopLegacy(fd, image int, info unix.LoopInfo64) error {
 	for i := 0; i < 16 && errors.Is(err, unix.EAGAIN); i++ { // the kernel still writes pages of the device
 		err = unix.IoctlLoopSetStatus64(fd, &info)
 	}
-
 	if err != nil {
 		return errors.Join(err, unix.IoctlSetInt(fd, unix.LOOP_CLR_FD, 0))
 	}
@@ -94,8 +92,8 @@ func configureLoopLegacy(fd, image int, info unix.LoopInfo64) error {
 	return nil
 }
 
-// isBackedBy reports whether the image is the backing file of the device. The names of the files
-// don't matter, because the image may have been replaced by another file.
+// isBackedBy reports whether image is the device's backing file. It compares inodes rather than
+// names, because the image may have been replaced by another file with the same name.
 func (d *loopDevice) isBackedBy(image *os.File) (bool, error) {
 	status, err := unix.IoctlLoopGetStatus64(int(d.Fd()))
 	if errors.Is(err, unix.ENXIO) {
@@ -120,9 +118,8 @@ func (d *loopDevice) updateCapacity() error {
 	return nil
 }
 
-// openLoop opens the device /dev/loop<number>. openLoop reads the device number from sysfs,
-// because the minor number isn't always the number in the name: the module parameter max_part
-// changes the minor numbers.
+// openLoop opens /dev/loop<number>. It prefers the device number in sysfs, because the module
+// parameter max_part can make the minor number differ from the number in the name.
 func openLoop(number int) (*loopDevice, error) {
 	name := fmt.Sprintf("loop%d", number)
 	device := unix.Mkdev(loopMajor, uint32(number))
@@ -140,13 +137,14 @@ func openLoop(number int) (*loopDevice, error) {
 	return &loopDevice{file}, nil
 }
 
-// openDeviceNode opens a device, and first creates a missing device node. Device nodes can be
+// openDeviceNode opens a device, creating its device node if necessary. Device nodes can be
 // missing in containers, where the kernel doesn't manage /dev.
 func openDeviceNode(path string, kind uint32, device uint64) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC, 0)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return file, err
 	}
+
 	if err := unix.Mknod(path, kind|0o600, int(device)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return nil, fmt.Errorf("create device node %s: %w", path, err)
 	}

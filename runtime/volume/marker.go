@@ -13,14 +13,14 @@ import (
 	"berth/runtime"
 )
 
-// markerName is the name of the marker file in the root directory of each volume. The marker file
-// contains the id of the volume. Containers can't reach the root directory, so a missing or different
-// marker file means that the mounted file system isn't the volume.
+// markerName is the file in the root directory of each volume that contains the volume's ID. Containers
+// can't reach that directory, so if the marker is missing or different, the mounted filesystem isn't
+// the volume.
 const markerName = ".berth-volume"
 
-// checkMarker returns ErrCorrupt if the file system mounted at path isn't the volume with this id.
+// checkMarker returns ErrCorrupt if the filesystem mounted at path isn't the volume id.
 func checkMarker(path, id string) error {
-	// The flags are for a wrong marker, which may be a symbolic link or a named pipe.
+	// In the wrong filesystem, the marker could be a symlink or a named pipe, so don't follow it or block on it.
 	marker, err := os.OpenFile(filepath.Join(path, markerName), os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return fmt.Errorf("filesystem at %s isn't a berth volume: %w: %w", path, err, runtime.ErrCorrupt)
@@ -45,13 +45,14 @@ func checkMarker(path, id string) error {
 	return nil
 }
 
-// rewriteMarker gives a new id to a file system that has passed checkLayout. The file keeps its block, because the file
-// system may be full.
+// rewriteMarker changes the ID of a filesystem that has passed checkLayout.
 func rewriteMarker(path, id string) error {
 	marker, err := os.OpenFile(filepath.Join(path, markerName), os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return fmt.Errorf("filesystem isn't a berth volume: %w: %w", err, runtime.ErrCorrupt)
 	}
+
+	// Overwrite the old ID before truncating, so that the file keeps its block. The filesystem may be full.
 	n, err := marker.WriteString(id + "\n")
 	return errors.Join(err, marker.Truncate(int64(n)), marker.Sync(), marker.Close())
 }

@@ -22,8 +22,8 @@ func (v *Volumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (string, e
 	return v.mountPath(spec.ID), nil
 }
 
-// mount creates, mounts and grows a volume as necessary. A volume is an ext4 file system in a file, its image. After an
-// error, a volume that wasn't mounted before is unmounted again, and a new image is deleted.
+// mount creates, mounts and grows a volume as necessary. If that fails, it unmounts the volume again unless it was
+// already mounted, and deletes the image if it has just created it.
 func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	if spec.SizeMiB < minSizeMiB {
 		return fmt.Errorf("size %s is below the minimum of %s: %w", words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)
@@ -87,7 +87,7 @@ func (v *Volumes) mountImage(ctx context.Context, spec runtime.VolumeSpec, image
 	return err
 }
 
-// openImage opens the image of a volume. If there is no image, openImage creates a new volume.
+// openImage opens a volume's image, and creates the volume first if there is none.
 func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image *os.File, isNew bool, err error) {
 	name := spec.ID + imageSuffix
 	image, err = v.images.OpenFile(name, os.O_RDWR, 0)
@@ -95,6 +95,8 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 		return image, false, err
 	}
 
+	// If the volume is mounted without an image, the mount holds the only copy of its files. Don't replace it with an
+	// empty volume.
 	mounted, err := v.findMount(spec.ID)
 	if err != nil {
 		return nil, false, err
@@ -103,6 +105,7 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 		return nil, false, message.Errorf("image file was deleted while the volume was mounted: %w", runtime.ErrCorrupt).
 			Advise("Copy any files you need from %s, then delete the volume", v.mountPath(spec.ID))
 	}
+
 	if err := v.createVolume(ctx, spec); err != nil {
 		return nil, false, fmt.Errorf("create: %w", err)
 	}
@@ -112,11 +115,12 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 	return image, true, err
 }
 
-// reuseMount returns the loop device of a volume that this process or an earlier process has
-// mounted, or nil if the volume isn't mounted. If the kernel has made the file system read-only
-// after an error, reuseMount unmounts the volume and returns nil, so that the caller repairs and
-// mounts the volume. The error is ErrCorrupt if another file system is mounted at the path of the
-// volume.
+// reuseMount returns the loop device of a volume that's already mounted, by this process or an
+// earlier one, or nil if the volume isn't mounted. It returns ErrCorrupt if some other filesystem is
+// mounted at the volume's path.
+//
+// If the kernel has made the filesystem read-only after an error, reuseMount unmounts it and returns
+// nil, so that the caller repairs it and mounts it again.
 func (v *Volumes) reuseMount(ctx context.Context, id string, image *os.File) (*loopDevice, error) {
 	mounted, err := v.findMount(id)
 	if mounted == nil || err != nil {
@@ -157,12 +161,13 @@ func (v *Volumes) attachAndMount(id string, image *os.File) (*loopDevice, error)
 	return v.mountDevice(id, device)
 }
 
-// mountDevice mounts a device and returns the same device. After an error, the device is closed.
+// mountDevice mounts a device at the volume's path, and returns the device. If that fails, it closes the device.
 func (v *Volumes) mountDevice(id string, device *loopDevice) (*loopDevice, error) {
 	err := unix.Mount(device.Name(), v.mountPath(id), "ext4", unix.MS_NOSUID|unix.MS_NODEV, "errors=remount-ro")
 	if err == nil {
 		return device, nil
 	}
+
 	device.Close()
 	if errors.Is(err, unix.ENODEV) {
 		return nil, message.Errorf("kernel doesn't support ext4").Advise("Load the ext4 kernel module")
@@ -170,9 +175,8 @@ func (v *Volumes) mountDevice(id string, device *loopDevice) (*loopDevice, error
 	return nil, &os.PathError{Op: "mount", Path: device.Name() + " on " + v.mountPath(id), Err: err}
 }
 
-// makeMountPoint creates the mount point of a volume. The mount point has no permissions and must
-// be empty, because the mount would hide files in the mount point. The error is ErrCorrupt if there
-// are files.
+// makeMountPoint creates a volume's mount point, with no permissions. It returns ErrCorrupt if the
+// directory already contains files, because the mount would hide them.
 func (v *Volumes) makeMountPoint(id string) error {
 	if err := v.mounts.Mkdir(id, 0); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err

@@ -29,7 +29,8 @@ func (v *Volumes) findMount(id string) (*mountinfo.Info, error) {
 	return mounts[len(mounts)-1], nil
 }
 
-// mountedIDs returns the sorted IDs of the mounted volumes. Unmounted ones have no mount point, except after a crash.
+// mountedIDs returns the sorted IDs of the mounted volumes. It checks each mount point, because a crash can leave one
+// behind for a volume that isn't mounted.
 func (v *Volumes) mountedIDs() (ids []string, err error) {
 	entries, err := os.ReadDir(v.mounts.Name())
 	if err != nil {
@@ -46,7 +47,8 @@ func (v *Volumes) mountedIDs() (ids []string, err error) {
 	return ids, nil
 }
 
-// isMounted is much cheaper than reading the mount table, which grows with the number of containers.
+// isMounted reports whether anything is mounted at a volume's path. That's much cheaper than reading the mount table,
+// which grows with the number of containers.
 func (v *Volumes) isMounted(id string) (bool, error) {
 	mounted, err := mountinfo.Mounted(v.mountPath(id))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -55,8 +57,8 @@ func (v *Volumes) isMounted(id string) (bool, error) {
 	return mounted, err
 }
 
-// openMountedDevice opens the loop device of a mount. The result is nil if the mounted device
-// isn't a loop device.
+// openMountedDevice opens the loop device behind a mount. It returns nil if the mount's device isn't
+// a loop device.
 func openMountedDevice(mounted *mountinfo.Info) (*loopDevice, error) {
 	if mounted.Major != loopMajor {
 		return nil, nil

@@ -15,12 +15,12 @@ import (
 	"berth/runtime"
 )
 
-// A "part" is the incomplete image of a volume that arrives from another host. Nothing but the part records the progress:
-// after an interruption at any point, its list says what is missing.
+// A "part" is the incomplete image of a volume that's being received from another node. The part itself is the only
+// record of progress: wherever a transfer is interrupted, listing the part's chunks shows what's still missing.
 
 // ListReceived implements runtime.Volumes.
 func (v *Volumes) ListReceived(ctx context.Context, id string, to io.Writer) error {
-	// The encoding has its own copy of the list, so that no lock is held during a write to the network.
+	// Encode into a buffer first, so that the lock isn't held while writing to the network.
 	var encoded bytes.Buffer
 	err := v.withPart(ctx, id, func() error {
 		list, err := v.listPart(ctx, id)
@@ -37,6 +37,7 @@ func (v *Volumes) ListReceived(ctx context.Context, id string, to io.Writer) err
 	return err
 }
 
+// listPart lists the chunks in a volume's part. The list is empty if there is no part.
 func (v *Volumes) listPart(ctx context.Context, id string) (*chunks.List, error) {
 	part, err := v.images.Open(id + partSuffix)
 	if err != nil {
@@ -78,7 +79,7 @@ func (v *Volumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream i
 	})
 }
 
-// finishPart checks a complete part, and makes it a volume.
+// finishPart checks a part whose chunks have all arrived, and turns it into a volume.
 func (v *Volumes) finishPart(ctx context.Context, id string) error {
 	part, err := v.images.OpenFile(id+partSuffix, os.O_RDWR, 0)
 	if err != nil {

@@ -13,9 +13,9 @@ import (
 	"berth/runtime"
 )
 
-// mountWithRepair mounts the image file of a volume at the volume's path, where nothing is mounted yet. A damaged file
-// system is repaired once: before the mount if the superblock shows an error, or else after a failed mount. An unfinished
-// journal after a power failure is no damage, because the kernel replays the journal.
+// mountWithRepair mounts a volume's image at the volume's path, where nothing may be mounted yet. It makes one attempt
+// to repair a damaged filesystem: before mounting if the superblock shows an error, and otherwise after the mount has
+// failed. An unfinished journal from a power failure doesn't count as damage, because the kernel replays it.
 func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error) {
 	if err := v.makeMountPoint(id); err != nil {
 		return nil, err
@@ -26,7 +26,8 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 		return nil, err
 	}
 
-	if device != nil { // an active file system can't be repaired
+	// If the filesystem is still active, we have to reuse its device, and can't repair it.
+	if device != nil {
 		if super, err := readSuperblock(device); err == nil && super.hasErrors {
 			defer device.Close()
 			return nil, fmt.Errorf("repair needed, but %s: %w", device.describeUser(), runtime.ErrInUse)
@@ -34,6 +35,7 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 		return v.mountDevice(id, device)
 	}
 
+	// If the superblock looks healthy, try mounting without a repair.
 	if super, err := readSuperblock(image); err == nil && !super.hasErrors {
 		device, err := v.attachAndMount(id, image)
 		if !isDamageError(err) {
@@ -54,16 +56,16 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 	return device, err
 }
 
-// isDamageError reports whether mountDevice has failed because the file system is damaged. Errors of
-// attachLoop can have the same codes, and don't count.
+// isDamageError reports whether mountDevice failed because the filesystem is damaged. Errors from
+// attachLoop don't count, even though they can have the same codes.
 func isDamageError(err error) bool {
 	failed, ok := errors.AsType[*os.PathError](err)
 	return ok && failed.Op == "mount" && slices.Contains([]error{unix.EUCLEAN, unix.EBADMSG, unix.EINVAL, unix.EIO}, failed.Err)
 }
 
-// runE2fsck checks a file system and repairs all damage that e2fsck can repair safely without an
-// operator. The error is ErrCorrupt if other damage remains. runE2fsck takes no context, because an
-// interrupted repair could damage the file system further.
+// runE2fsck checks a filesystem, and repairs whatever e2fsck can safely repair without an operator.
+// It returns ErrCorrupt if other damage remains. It takes no context, because interrupting a repair
+// could make the damage worse.
 func runE2fsck(image *os.File) error {
 	err := e2fsck("-p", "-f").run(context.Background(), image)
 	if err != nil && !errors.Is(err, errNoTool) {

@@ -15,16 +15,19 @@ import (
 	"berth/runtime/volume/live"
 )
 
+// sendPollInterval is how often Send checks whether a volume is still in use.
 const sendPollInterval = 250 * time.Millisecond
 
 var errSendEnded = fmt.Errorf("read interrupted by another operation on the volume: %w", runtime.ErrInUse)
 
-// Send implements runtime.Volumes. It holds the lock of the volume neither while it waits nor while it reads.
+// Send implements runtime.Volumes. It doesn't hold the volume's lock while it waits or reads. Instead, operations that
+// would change the image cancel it.
 func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer v.sends.CompareAndDelete(id, &cancel)
 
+	// Wait until the volume can be sent, and then replace any earlier Send of it.
 	var mounted bool
 	retry.Poll(ctx, sendPollInterval, v.inUseTimeout, func() bool {
 		err = v.withVolume(ctx, id, func() (err error) {
@@ -36,7 +39,6 @@ func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream
 		})
 		return !errors.Is(err, runtime.ErrInUse)
 	})
-
 	if err != nil {
 		return err
 	}
@@ -53,7 +55,8 @@ func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream
 	return err
 }
 
-// checkSendable returns ErrInUse if the image can change unnoticed, such as after a lazy unmount.
+// checkSendable reports whether a volume must be sent as a mounted one. It returns ErrInUse if the image could change
+// without us noticing, such as after a lazy unmount.
 func (v *Volumes) checkSendable(ctx context.Context, id string, canPause bool) (mounted bool, err error) {
 	image, err := v.images.Open(id + imageSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -96,7 +99,8 @@ func (v *Volumes) sendMounted(ctx context.Context, id string, base *chunks.List,
 	return v.live.Send(ctx, disk, base, stream)
 }
 
-// endSend must precede each mount, growth and unmount. It doesn't wait for the network.
+// endSend cancels any Send of a volume, and stops tracking its writes. It must be called before every mount, resize
+// and unmount. It doesn't wait for the network.
 func (v *Volumes) endSend(id string) {
 	v.cancelSend(id)
 	v.live.Forget(id)
@@ -108,7 +112,8 @@ func (v *Volumes) cancelSend(id string) {
 	}
 }
 
-// contextWriter writes nothing after the end of ctx. So a stream never gets its last entry if the image may have changed.
+// contextWriter refuses to write once ctx is done. That keeps a stream from getting its final entry, and looking
+// complete, if the image may have changed.
 type contextWriter struct {
 	ctx context.Context
 	to  io.Writer

@@ -14,7 +14,7 @@ var toolDirs = []string{"/usr/sbin", "/sbin"}
 
 var errNoTool = errors.New("isn't installed on this node (install the e2fsprogs package)")
 
-// findTool returns the path of a program of e2fsprogs.
+// findTool returns the path of one of the e2fsprogs programs.
 func findTool(name string) (string, error) {
 	for _, dir := range append([]string{""}, toolDirs...) { // without a directory, LookPath searches PATH
 		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
@@ -24,7 +24,7 @@ func findTool(name string) (string, error) {
 	return "", fmt.Errorf("%s %w", name, errNoTool)
 }
 
-// explain turns the end of a tool into an error with the tool's output, or into nil after a success.
+// explain adds the tool's name and output to the error from running it. It returns nil if the tool succeeded.
 func (t tool) explain(err error, output toolOutput) error {
 	if exit, ok := errors.AsType[*exec.ExitError](err); err == nil || ok && exit.Exited() && exit.ExitCode() <= t.maxSuccessCode {
 		return nil
@@ -35,10 +35,11 @@ func (t tool) explain(err error, output toolOutput) error {
 	return fmt.Errorf("%s: %w", t.name, err)
 }
 
-// e2fsck returns a call of e2fsck, whose exit codes 1 and 2 mean that all errors were corrected.
+// e2fsck returns a tool that runs e2fsck. Its exit codes 1 and 2 mean that all errors were corrected.
 func e2fsck(options ...string) tool { return tool{name: "e2fsck", options: options, maxSuccessCode: 2} }
 
-// toolOutput keeps the beginning of an output, because e2fsck may print gigabytes about a hostile image.
+// toolOutput is a writer that keeps only the start of a tool's output, because e2fsck can print gigabytes about a
+// hostile image.
 type toolOutput []byte
 
 func (o *toolOutput) Write(p []byte) (int, error) {
@@ -47,8 +48,8 @@ func (o *toolOutput) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// toolFailedWith reports whether a program of e2fsprogs has failed with this message. The exit
-// codes of the programs don't tell the reason.
+// toolFailedWith reports whether a tool failed with the given message. We have to match the text,
+// because e2fsprogs' exit codes don't give the reason.
 func toolFailedWith(err error, message string) bool {
 	return err != nil && strings.Contains(err.Error(), message)
 }

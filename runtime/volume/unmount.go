@@ -17,10 +17,11 @@ import (
 )
 
 const (
-	// defaultInUseTimeout limits how long an unmount waits until no process uses the volume. The kernel may need a
-	// moment to let go of a container's mounts.
+	// defaultInUseTimeout limits how long an unmount waits for processes to stop using the volume. The kernel may need
+	// a moment to let go of a container's mounts.
 	defaultInUseTimeout = 2 * time.Second
-	pollInterval        = 5 * time.Millisecond
+
+	pollInterval = 5 * time.Millisecond
 )
 
 // Sync implements runtime.Volumes.
@@ -46,9 +47,8 @@ func (v *Volumes) Remove(ctx context.Context, id string) error {
 	return v.withVolume(ctx, id, func() error { return v.remove(ctx, id) })
 }
 
-// UnmountAll unmounts all volumes, also a volume whose image (the file with its file system) was deleted. Unlike Unmount,
-// UnmountAll returns ErrInUse for each file system that is still active after timeout; the message names a process that
-// uses the volume.
+// UnmountAll unmounts all volumes, including any whose image file was deleted. Unlike Unmount, it returns ErrInUse for
+// each filesystem that's still active after timeout, with a message that names a process that's using it.
 func (v *Volumes) UnmountAll(ctx context.Context, timeout time.Duration) error {
 	mountPoints, err := fs.ReadDir(v.mounts.FS(), ".")
 	volumes, listErr := v.List(ctx)
@@ -66,6 +66,8 @@ func (v *Volumes) UnmountAll(ctx context.Context, timeout time.Duration) error {
 	return errors.Join(errs...)
 }
 
+// remove deletes a volume's image and mount point. If a process is still using the volume, it returns ErrInUse and
+// keeps the image.
 func (v *Volumes) remove(ctx context.Context, id string) error {
 	if err := v.unmount(ctx, id); err != nil {
 		return err
@@ -79,21 +81,20 @@ func (v *Volumes) remove(ctx context.Context, id string) error {
 		v.log.Info("deleted volume", "volume", id)
 		err = durablefile.SyncFolder(v.images.Name())
 	}
-
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 
-	// Never use RemoveAll here: files that were written to the mount point while the volume wasn't
-	// mounted must stay.
+	// Never use RemoveAll here. Any files in the mount point were written while the volume wasn't
+	// mounted, so they aren't part of it, and aren't ours to delete.
 	if err := v.mounts.Remove(id); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// unmount unmounts a volume and returns its unused space to the host's disk. If a process still uses the volume after
-// a short wait, the volume is unmounted too, but keeps reserved space, and the error is ErrInUse.
+// unmount unmounts a volume and returns its unused space to the host's disk. If a process is still using the volume
+// after a short wait, it returns ErrInUse. The volume is unmounted even then, but keeps its reserved space.
 func (v *Volumes) unmount(ctx context.Context, id string) error {
 	if err := v.detach(ctx, id); err != nil {
 		return err
@@ -109,16 +110,17 @@ func ignoreInUse(err error) error {
 	return err
 }
 
-// detach removes all mounts of a volume from this mount namespace, also while files are open. The
-// file system stays active until no process uses the volume any more; a Mount before that finds the
-// active file system.
+// detach lazily unmounts a volume from this mount namespace, even if files are open. The filesystem
+// stays active until no process is using it, and a Mount in the meantime reuses it.
 func (v *Volumes) detach(ctx context.Context, id string) error {
 	v.endSend(id)
 	v.trimFreeBlocks(id)
+
 	for ctx.Err() == nil { // there may be several mounts on top of each other
 		err := unix.Unmount(v.mountPath(id), unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
 		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) { // not mounted
-			// This also removes the copies of the mount that starting containers hold. A mount point with files stays.
+			// Removing the mount point also removes the copies of the mount held by containers that are starting.
+			// It fails if the directory contains files, and we want to keep those.
 			_ = v.mounts.Remove(id)
 			return nil
 		}
@@ -129,8 +131,8 @@ func (v *Volumes) detach(ctx context.Context, id string) error {
 	return ctx.Err()
 }
 
-// freeWhenUnused waits until no process uses the file system of an unmounted volume, and then frees the reserved space
-// that holds no data. The errors are those of waitUnused.
+// freeWhenUnused waits until no process is using an unmounted volume, and then frees the reserved space that holds no
+// data. Like waitUnused, it returns ErrInUse after the deadline.
 func (v *Volumes) freeWhenUnused(ctx context.Context, id string, deadline time.Time) error {
 	image, err := v.images.OpenFile(id+imageSuffix, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -147,8 +149,8 @@ func (v *Volumes) freeWhenUnused(ctx context.Context, id string, deadline time.T
 	return deallocateUnwritten(image)
 }
 
-// waitUnused waits until no process uses the file system in an image. After the deadline, waitUnused returns ErrInUse;
-// the message names a process that uses the file system.
+// waitUnused waits until no process is using the filesystem in an image. After the deadline, it returns ErrInUse, with
+// a message that names such a process.
 func waitUnused(ctx context.Context, image *os.File, deadline time.Time) error {
 	for {
 		device, err := findDeviceInUse(image)
@@ -169,8 +171,8 @@ func waitUnused(ctx context.Context, image *os.File, deadline time.Time) error {
 	}
 }
 
-// trimFreeBlocks returns the free blocks of a mounted file system to the host's disk. A failure is
-// harmless: the volume then occupies more space on the disk than necessary.
+// trimFreeBlocks returns the free blocks of a mounted filesystem to the host's disk. Failures are
+// harmless: the volume just takes up more disk space than it needs to.
 func (v *Volumes) trimFreeBlocks(id string) {
 	// The range is a struct fstrim_range of linux/fs.h, and fitrim is the ioctl FITRIM.
 	blocks := struct{ start, length, smallest uint64 }{length: math.MaxUint64}

@@ -45,56 +45,61 @@ const (
 	maxIDLength       = 64
 	defaultReserveMiB = 64
 	imageSuffix       = ".img"
-	partSuffix        = ".part" // of an image that Receive hasn't completed
-	unfinishedPrefix  = ".new-" // directory name of an incomplete volume, followed by the id
+	partSuffix        = ".part" // marks an image that's still being received
+	unfinishedPrefix  = ".new-" // marks the directory in which a new volume is being built
 	mebibyte          = 1 << 20
 	sectorSize        = 512 // unit of unix.Stat_t.Blocks
 
-	imagesDir = "images" // directory of the images, below Config.Dir
-	mountsDir = "mounts" // directory of the mount points, below Config.Dir
+	// These are the subdirectories of Config.Dir.
+	imagesDir = "images"
+	mountsDir = "mounts"
 )
 
 // Config configures Volumes. Only Dir is required.
 type Config struct {
-	// Dir contains all volumes of this host. Only one process at a time may use Dir. New creates
+	// Dir holds all of this node's volumes. Only one process may use it at a time. New creates
 	// the directory if it doesn't exist.
 	Dir string
-	// ReserveMiB is the space on the host's disk that Mount leaves free: Mount returns ErrNoSpace
-	// if less space would stay free. 0 means 64 MiB. The total size of all volumes isn't limited
-	// here, but by the scheduler.
+	// ReserveMiB is the disk space that Mount must leave free. If less would remain, Mount returns
+	// ErrNoSpace. The default is 64 MiB. Limiting the total size of all volumes is up to the
+	// scheduler.
 	ReserveMiB int64
-	// HostReserveMiB is the space that the operator keeps for the host. Backups don't stage their data in it.
+	// HostReserveMiB is the disk space that the operator sets aside for the host. Backups never use it for staging.
 	HostReserveMiB int64
-	// Thin mounts volumes without reserving their space on the disk, for hosts that offer more
-	// storage than they have. A write to a volume then fails when the disk is full.
+	// Thin mounts volumes without reserving their disk space, for nodes that offer more storage
+	// than they have. Writes to a volume then fail when the disk is full.
 	Thin bool
 	// Log receives messages for operators. If Log is nil, the messages are discarded.
 	Log *slog.Logger
 }
 
-// Volumes implements runtime.Volumes with ext4 images on loop devices. Volumes requires root.
+// Volumes implements runtime.Volumes with ext4 images on loop devices. It requires root.
 type Volumes struct {
-	dir            string   // absolute and without symbolic links, as in the mount table
-	images         *os.Root // contains <id>.img, <id>.part, and .new-<id>/ during the creation of a volume
+	dir            string   // absolute and with symlinks resolved, as in the mount table
+	images         *os.Root // contains <id>.img, <id>.part, and .new-<id>/ while a volume is being created
 	mounts         *os.Root // contains the mount points <id>/
 	reserveMiB     int64
 	hostReserveMiB int64
 	thin           bool
-	inUseTimeout   time.Duration // see defaultInUseTimeout
+	inUseTimeout   time.Duration // defaultInUseTimeout, except in tests
 	log            *slog.Logger
-	locks          keylock.Locks   // by id, and for an incomplete image by the name of its file
-	occupied       disktally.Tally // of the images
+	locks          keylock.Locks   // keyed by volume ID, or by file name for a part
+	occupied       disktally.Tally // disk space used by the images
 	live           *live.Copier
-	sends          sync.Map // id → *context.CancelCauseFunc of the call of Send
-	listed         sync.Map // id → *chunks.List of an incomplete image, from ListReceived for the next Receive
+
+	// sends maps a volume's ID to the *context.CancelCauseFunc of its Send in progress.
+	sends sync.Map
+	// listed maps a volume's ID to the *chunks.List of its part. ListReceived saves the list here, so that the next
+	// Receive doesn't have to read the part again.
+	listed sync.Map
 }
 
 var _ runtime.Volumes = (*Volumes)(nil)
 
 var validID = regexp.MustCompile(fmt.Sprintf("^[a-zA-Z0-9-]{1,%d}$", maxIDLength))
 
-// New opens the volumes in a directory. New deletes the leftovers of a process that was killed
-// while it created or removed a volume. New mounts no volume.
+// New opens the volumes in cfg.Dir, without mounting any. It cleans up after an earlier process
+// that was killed while creating or removing a volume.
 func New(cfg Config) (*Volumes, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("volumes: Dir must be set")
@@ -153,7 +158,8 @@ func (v *Volumes) openDirs(dir string) error {
 	return nil
 }
 
-// removeLeftovers deletes images whose creation was interrupted, and mount points of volumes without an image.
+// removeLeftovers deletes images whose creation was interrupted, and empty mount points that have no image. Neither
+// holds user data, because an image can't be mounted until it's complete.
 func (v *Volumes) removeLeftovers() error {
 	images, err := fs.ReadDir(v.images.FS(), ".")
 	if err != nil {
@@ -179,7 +185,8 @@ func (v *Volumes) removeLeftovers() error {
 		if _, err := v.images.Lstat(entry.Name() + imageSuffix); !errors.Is(err, fs.ErrNotExist) || !entry.IsDir() {
 			continue
 		}
-		// Remove fails if the directory has files or is a mount point in use.
+
+		// Remove fails if the directory contains files or is still mounted, so it can't delete anyone's data.
 		if err := v.mounts.Remove(entry.Name()); err != nil {
 			v.log.Warn("failed to remove orphaned mount point; check its contents and delete it manually",
 				"path", v.mountPath(entry.Name()), "error", err)
@@ -193,12 +200,13 @@ func (v *Volumes) mountPath(id string) string { return filepath.Join(v.dir, moun
 
 func (v *Volumes) imagePath(name string) string { return filepath.Join(v.images.Name(), name) }
 
-// withVolume checks an id, waits until no other call works on the same volume, and calls work.
+// withVolume validates id, and calls work while holding the volume's lock.
 func (v *Volumes) withVolume(ctx context.Context, id string, work func() error) error {
 	return v.withLock(ctx, id, id, work)
 }
 
-// withPart is withVolume for an incomplete image. It has its own lock, so that no Unmount waits for a transfer.
+// withPart is like withVolume, but locks the volume's part. That's a separate lock, so that Unmount never has to wait
+// for a transfer.
 func (v *Volumes) withPart(ctx context.Context, id string, work func() error) error {
 	return v.withLock(ctx, id, id+partSuffix, work)
 }

@@ -2,7 +2,7 @@ package live
 
 import "bytes"
 
-// chunkSet has a byte for each chunk of a disk: 1 for a member, else 0.
+// chunkSet is a set of a disk's chunks. It holds one byte per chunk: 1 if the chunk is in the set, and 0 if not.
 type chunkSet []byte
 
 func (s chunkSet) count() int { return bytes.Count(s, []byte{1}) }

@@ -19,14 +19,17 @@ const (
 	sectorsPerChunk = chunks.Size / sectorSize
 )
 
-// device identifies a loop device with one image of one size.
+// device identifies a loop device together with its image and size, so that a change to either can be detected.
 type device struct {
-	minor    uint32
-	chunks   int64
-	sequence int64 // changes when the device gets another image; 0 before Linux 5.15
+	minor  uint32
+	chunks int64
+
+	// sequence changes whenever another image is attached to the device. It's always 0 before Linux 5.15.
+	sequence int64
 }
 
-// openMount opens the top directory of a mounted disk.
+// openMount opens the top directory of a mounted disk, and identifies its device. It returns errInterrupted if no loop
+// device is mounted there.
 func openMount(path string) (*os.File, device, error) {
 	dir, err := os.Open(path)
 	if err != nil {
@@ -45,11 +48,11 @@ func openMount(path string) (*os.File, device, error) {
 	}
 
 	d.chunks = sectors / sectorsPerChunk
-	d.sequence, _ = d.readSum("diskseq", 0)
+	d.sequence, _ = d.readSum("diskseq", 0) // older kernels don't have this file
 	return dir, d, nil
 }
 
-// readSum returns the sum of some columns of a file in sysfs.
+// readSum reads one of the device's files in sysfs, and returns the sum of the given zero-based columns.
 func (d device) readSum(name string, columns ...int) (sum int64, err error) {
 	path := fmt.Sprintf("/sys/dev/block/%d:%d/%s", loopMajor, d.minor, name)
 	text, err := os.ReadFile(path)
@@ -71,8 +74,8 @@ func (d device) readSum(name string, columns ...int) (sum int64, err error) {
 	return sum, nil
 }
 
-// withMount calls f with the top directory of a mount, if the mount still has this device. The directory is open only
-// during the call, so that the backup doesn't keep the mount busy.
+// withMount calls f with a descriptor for the top directory of a mount, or returns errInterrupted if d is no longer
+// mounted there. The directory is open only during the call, so that the backup doesn't keep the mount busy.
 func (d device) withMount(path string, f func(dir int) error) error {
 	dir, present, err := openMount(path)
 	if err != nil {
@@ -85,7 +88,8 @@ func (d device) withMount(path string, f func(dir int) error) error {
 	return f(int(dir.Fd()))
 }
 
-// trimChunks discards the free space in a range of chunks. Small gaps stay: their chunks would have to be sent again.
+// trimChunks discards the free space in a range of chunks. It leaves gaps smaller than a chunk alone, because
+// discarding them would mean sending their chunks again.
 func trimChunks(dir int, first, count int64) error {
 	const fitrim = 0xc0185879 // the ioctl FITRIM, whose argument is a struct fstrim_range of linux/fs.h
 	bytes := struct{ start, length, smallest int64 }{first * chunks.Size, count * chunks.Size, chunks.Size}

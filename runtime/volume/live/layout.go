@@ -10,18 +10,20 @@ import (
 	"berth/runtime/btftypes"
 )
 
-// path leads from a struct request of the kernel to a field. It has the offsets of the pointers on the way, and then of the field.
+// path locates a field, starting from the kernel's struct request. It holds the offset of each pointer to follow, and
+// then the offset of the field itself.
 type path []int32
 
-// layout has the fields that the BPF program reads. Their places differ between kernels.
+// layout locates the fields of a request that the BPF program reads. Their offsets differ between kernels.
 type layout struct{ flags, sector, bytes, major, minor path }
 
+// kernel caches the result of kernelLayout.
 var kernel struct {
 	sync.Mutex
 	layout *layout
 }
 
-// kernelLayout returns the layout of the running kernel. Only a success is remembered.
+// kernelLayout returns the layout for the running kernel. It caches the result, but not a failure.
 func kernelLayout() (*layout, error) {
 	kernel.Lock()
 	defer kernel.Unlock()
@@ -29,7 +31,9 @@ func kernelLayout() (*layout, error) {
 	if kernel.layout != nil {
 		return kernel.layout, nil
 	}
-	defer debug.FreeOSMemory() // the types need as much memory as a backup
+
+	// The kernel's types take as much memory as a whole backup, so give it back right away.
+	defer debug.FreeOSMemory()
 
 	types, err := btf.LoadSpec("/sys/kernel/btf/vmlinux")
 	if err != nil {
@@ -45,10 +49,10 @@ func kernelLayout() (*layout, error) {
 	return kernel.layout, err
 }
 
-// layoutOf finds the fields, given the type of the tracepoint's handlers.
+// layoutOf computes the layout from the type of the tracepoint's handler.
 func layoutOf(handler btf.Type) (l *layout, err error) {
 	function, ok := targetOf(handler).(*btf.FuncProto)
-	if !ok || len(function.Params) != 2 { // private data, and the request
+	if !ok || len(function.Params) != 2 {
 		return nil, fmt.Errorf("tracepoint %s has an unexpected signature (requires Linux 5.11 or later)", tracepoint)
 	}
 
@@ -65,6 +69,7 @@ func layoutOf(handler btf.Type) (l *layout, err error) {
 		return p
 	}
 
+	// Before Linux 5.17, a request pointed directly to its disk.
 	disk := []string{"q", "disk"}
 	if _, isOld := btftypes.FindMember(btf.Member{Type: targetOf(request)}, "rq_disk"); isOld { // before Linux 5.17
 		disk = []string{"rq_disk"}

@@ -16,7 +16,7 @@ import (
 	"berth/runtime"
 )
 
-// maxSends limits the memory for reading. Further calls of Send wait.
+// maxSends is the number of disks that are read at once, which limits memory use. Further calls to Send wait.
 const maxSends = 3
 
 var (
@@ -33,32 +33,38 @@ type Disk struct {
 	ID    string
 	Image string // path of the image file
 	Mount string // path at which the loop device of the image is mounted
-	// Pause freezes all containers that use the disk. After an error they must run. resume is called once, from any goroutine.
+	// Pause freezes all containers that use the disk. If it fails, it must leave them running. resume is called
+	// exactly once, from any goroutine.
 	Pause func(ctx context.Context) (resume func(), err error)
-	// Reserve reserves the space of the image again, after each piece of a trim. It must not wait for a caller of Forget.
+	// Reserve reserves the image's disk space again after each piece of a trim has released some. It must not wait
+	// for anything that calls Forget.
 	Reserve func() error
-	// SpareMiB returns the free space next to the image that nothing else has been promised.
+	// SpareMiB returns the free space on the image's filesystem that hasn't been promised to anything else.
 	SpareMiB func() int64
 }
 
 // Copier remembers which chunks of each disk were written since its last backup. It is safe for concurrent use.
 type Copier struct {
 	log     *slog.Logger
-	sends   *semaphore.Weighted
-	memory  *semaphore.Weighted // for heldChunks, which only one Send may have
+	sends   *semaphore.Weighted // enforces maxSends
+	memory  *semaphore.Weighted // lets only one Send at a time allocate heldChunks
 	staging stagingArea
 
 	mu    sync.Mutex
-	disks map[string]*history
+	disks map[string]*history // keyed by Disk.ID
 }
 
-// history is what the latest Send of a disk leaves for the next one.
+// history is the state that one Send of a disk hands on to the next.
 type history struct {
+	// cancel interrupts the Send that owns the history. Until done is closed, only that Send may use the fields below.
 	cancel context.CancelCauseFunc
-	done   chan struct{} // until it is closed, only that Send uses the fields below
+	done   chan struct{}
 
-	tracker *tracker   // may be nil
-	sum     chunks.Sum // of the list since which the tracker has all marks; zero: there is no such list
+	tracker *tracker // nil if writes aren't being tracked
+
+	// sum identifies the chunk list of the last completed backup. The tracker has marked every write since then.
+	// It's zero if there is no such backup, in which case every chunk must be read.
+	sum chunks.Sum
 }
 
 // New returns a Copier, which uses no resources before the first Send.
@@ -71,8 +77,9 @@ func New(log *slog.Logger) *Copier {
 	}
 }
 
-// Send writes a whole stream, which changes base into the list of the disk at one moment. Send ends an earlier Send of the
-// same disk. The error is runtime.ErrUnavailable if Forget, EvictStaged or a newer Send has ended the call.
+// Send writes a stream that brings a receiver from the chunks in base to a point-in-time copy of the disk. It
+// interrupts any earlier Send of the same disk. It returns runtime.ErrUnavailable if it's itself interrupted by Forget,
+// EvictStaged or a newer Send.
 func (c *Copier) Send(ctx context.Context, disk Disk, base *chunks.List, to io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -95,12 +102,14 @@ func (c *Copier) Send(ctx context.Context, disk Disk, base *chunks.List, to io.W
 	return err
 }
 
-// Forget must precede each unmount and each growth of a disk. When Forget returns, the Copier doesn't use the disk, and its
-// containers run. A Send that is blocked in a write returns after that write.
+// Forget interrupts any Send of a disk, and stops tracking its writes. It must be called before every unmount or
+// resize. Once it returns, the Copier is no longer using the disk or pausing its containers. A Send that's blocked in
+// a write returns when that write does.
 func (c *Copier) Forget(id string) {
 	h := c.takeOver(id, func(error) {})
 	defer close(h.done)
 	h.dropTracker()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.disks[id] == h {
@@ -108,13 +117,15 @@ func (c *Copier) Forget(id string) {
 	}
 }
 
-// StagedMiB returns the disk space that backups in progress hold. EvictStaged frees it.
+// StagedMiB returns the disk space used by backups in progress. EvictStaged frees it.
 func (c *Copier) StagedMiB() int64 { return c.staging.mib.Load() }
 
-// EvictStaged frees all of StagedMiB before it returns. The calls of Send that held some end with runtime.ErrUnavailable.
+// EvictStaged frees all staging space before it returns. Every Send that was using some fails with
+// runtime.ErrUnavailable.
 func (c *Copier) EvictStaged() { c.staging.evict() }
 
-// takeOver ends the present use of a disk, and returns its history. The caller must close history.done.
+// takeOver interrupts whatever is using a disk, waits for it to stop, and returns the disk's history. The caller must
+// close the history's done channel when it's finished.
 func (c *Copier) takeOver(id string, cancel context.CancelCauseFunc) *history {
 	h := &history{cancel: cancel, done: make(chan struct{})}
 	c.mu.Lock()
@@ -131,7 +142,7 @@ func (c *Copier) takeOver(id string, cancel context.CancelCauseFunc) *history {
 	return h
 }
 
-// track makes sure that the tracker watches the device of a mount.
+// track makes sure that h has a tracker for the device that's currently mounted at mount.
 func (h *history) track(mount string) error {
 	dir, device, err := openMount(mount)
 	if err != nil {

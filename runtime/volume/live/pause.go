@@ -13,28 +13,34 @@ import (
 )
 
 const (
-	maxHeld           = 128 // chunks in memory
-	maxDueBeforePause = 96  // leaves room for the writes until the pause
+	// maxHeld is the number of chunks that can be buffered in memory.
+	maxHeld = 128
+	// maxDueBeforePause is how few chunks must be left before we try to finish with a pause. It's less than maxHeld
+	// to allow for writes that happen before the pause starts.
+	maxDueBeforePause = 96
 
-	// A timer ends each pause after shortPause. A host that was too slow for that maxShortPauses times gets longPause.
+	// A pause normally times out after shortPause. Once that has happened maxShortPauses times in one backup, the
+	// limit rises to longPause, so that slow hosts can finish too.
 	shortPause     = 400 * time.Millisecond
 	longPause      = 5 * time.Second
 	maxShortPauses = 5
 )
 
-// heldChunks are read and not sent yet.
+// heldChunks buffers chunks in memory that have been read, but not yet staged or sent.
 type heldChunks struct {
-	data map[int64][]byte
-	free []byte
+	data map[int64][]byte // keyed by chunk index
+	free []byte           // the unused rest of the buffer
 }
 
-// readRest reads the last chunks into memory, with a pause, and stages or sends them afterwards.
+// readRest pauses the containers to read the remaining chunks into memory, and stages or sends them once the
+// containers have resumed. It returns errNextRound if it runs out of time or memory.
 func (t *transfer) readRest(ctx context.Context) error {
 	if err := t.withKeepAlive(func() error { return t.memory.Acquire(ctx, 1) }); err != nil {
 		return err
 	}
 	defer t.memory.Release(1)
-	// On Go's heap, this memory would allow as much garbage again.
+
+	// Keep the buffer off the Go heap, where it would let the same amount of garbage pile up between collections.
 	memory, err := unix.Mmap(-1, 0, maxHeld*chunks.Size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
 		return fmt.Errorf("allocate backup buffer: %w", err)
@@ -57,6 +63,8 @@ func (t *transfer) readRest(ctx context.Context) error {
 	if err != nil && !errors.Is(err, errNextRound) {
 		return err
 	}
+
+	// The held chunks are no longer due, so pass them on even if another round follows.
 	for index, data := range held.data {
 		if err := t.stageOrSend(index, chunks.SumOf(data), data); err != nil {
 			return err
@@ -65,24 +73,28 @@ func (t *transfer) readRest(ctx context.Context) error {
 	return err
 }
 
-// stageRestWhilePaused is the last resort against a writer that is faster than the copy to the local disk.
+// stageRestWhilePaused stages all remaining chunks during one long pause. It's the last resort against a workload that
+// writes faster than we can copy to the local disk.
 func (t *transfer) stageRestWhilePaused(ctx context.Context) error {
 	stageDue := func(ctx context.Context) error { return t.readDue(ctx, t.stageChunk) }
 	stageRest := func(ctx context.Context) error { return t.readUntilUnchanged(ctx, stageDue) }
 
 	return t.withKeepAlive(func() error {
-		if err := t.sync(); err != nil { // leaves less for the pause
+		// Sync first, so that there's less to do during the pause.
+		if err := t.sync(); err != nil {
 			return err
 		}
 		return t.whilePaused(ctx, longPause, stageRest)
 	})
 }
 
-// readUntilUnchanged repeats its reads until no write has come in between: the kernel also writes during a pause.
+// readUntilUnchanged calls readDue until no new writes have come in. Once isn't enough, because the kernel keeps
+// writing even while the containers are paused.
 func (t *transfer) readUntilUnchanged(ctx context.Context, readDue func(context.Context) error) error {
 	if err := t.sync(); err != nil {
 		return err
 	}
+
 	for {
 		if err := t.collect(ctx); err != nil || t.due.count() == 0 {
 			return err
@@ -93,13 +105,13 @@ func (t *transfer) readUntilUnchanged(ctx context.Context, readDue func(context.
 	}
 }
 
-// holdDue reads all due chunks, or none if they don't fit.
+// holdDue reads all due chunks into held. If they don't fit, it reads none and returns errNextRound.
 func (t *transfer) holdDue(held *heldChunks) error {
+	// A chunk that's both held and due reuses its buffer, so it counts only once.
 	needed := t.due.count()
 	for index := range held.data {
 		needed += 1 - int(t.due[index])
 	}
-
 	if needed > maxHeld {
 		return errNextRound
 	}
@@ -126,8 +138,8 @@ func (t *transfer) pauseLimit() time.Duration {
 	return shortPause
 }
 
-// whilePaused runs work while the containers are frozen. When the context of the work ends, they go on at once, also if
-// the work hangs in the kernel.
+// whilePaused runs work while the containers are frozen. When limit expires, it cancels the work's context with
+// errNextRound. The containers resume as soon as that context is done, even if the work is stuck in the kernel.
 func (t *transfer) whilePaused(ctx context.Context, limit time.Duration, work func(context.Context) error) error {
 	began := time.Now()
 	freezing, cancel := context.WithTimeout(ctx, longPause)
@@ -149,6 +161,7 @@ func (t *transfer) whilePaused(ctx context.Context, limit time.Duration, work fu
 		t.expiredPauses++
 	}
 
+	// Don't return until the containers have resumed.
 	endPause()
 	t.longestPause = max(t.longestPause, <-resumed)
 	return err

@@ -7,16 +7,21 @@ import (
 )
 
 const (
-	// tracepoint comes before the device handles a request. At block_rq_complete, the kernel sometimes skips a program.
+	// tracepoint fires just before the device handles a request. We don't use block_rq_complete, because the kernel
+	// sometimes skips programs there.
 	tracepoint = "block_rq_issue"
-	// maxRequestChunks bounds the loop of the program. The largest request of ext4 discards 128 chunks. A larger request
-	// isn't counted, so the tracker notices it as missed.
+
+	// maxRequestChunks bounds the program's loop. The largest request that ext4 makes is a discard of 128 chunks.
+	// Requests over the limit aren't counted, so the tracker detects them as missed writes.
 	maxRequestChunks = 256
-	wordSize         = 8
+
+	// wordSize is the size of an element of the BPF array, in bytes.
+	wordSize = 8
 )
 
-// program returns the BPF program that records the writes and discards of a device in an array of words. The first word
-// counts the sectors. The other words have a byte for each chunk: its mark.
+// program returns the BPF program that records a device's writes and discards. array is the file descriptor of a BPF
+// array of words. The first word counts the sectors written. The rest hold one byte per chunk, its mark, which the
+// program sets to 1 when the chunk is written.
 func (l *layout) program(d device, array int) asm.Instructions {
 	const request, chunk, last, count, end, next = asm.R6, asm.R7, asm.R8, asm.R9, "end", "next"
 	read := func(to asm.Register, field path, size asm.Size) asm.Instructions {

@@ -13,6 +13,7 @@ import (
 )
 
 const (
+	// maxRounds is the number of rounds after which a backup gives up on catching up with the writer.
 	maxRounds = 10
 	trimPiece = 1024                   // chunks whose space is without a reservation at one time
 	quietWait = 250 * time.Millisecond // for a moment without writes, before a pause makes one
@@ -20,6 +21,7 @@ const (
 	// firstRoundStagingMiB limits what the first round stages. Most data of a large volume doesn't change during a
 	// backup, and isn't worth a second write to the local disk.
 	firstRoundStagingMiB = 1024
+
 	// roundsBeforeLongPause is the number of rounds after which the writer counts as faster than the local disk.
 	roundsBeforeLongPause = 5
 )
@@ -34,23 +36,25 @@ type transfer struct {
 	tracker   *tracker
 	image     *chunks.Image
 	stream    *chunks.Writer
-	received  *chunks.List // what the receiver has; stream keeps it up to date
-	stage     *stage       // what the receiver still lacks of the chunks that were read
+	received  *chunks.List // the receiver's chunks, kept up to date by stream
+	stage     *stage       // chunks that have been read but not yet sent
 	keepAlive <-chan time.Time
 
 	round         int      // starts at 1
-	due           chunkSet // the chunks that must still be read
-	overflowed    bool     // the latest copy of the due chunks didn't fit into the stage
-	sentMiB       int64
-	hasMissed     bool
-	expiredPauses int
+	due           chunkSet // chunks that still have to be read
+	overflowed    bool     // whether the last pass over the due chunks ran out of staging space
+	sentMiB       int64    // not counting chunks of zeros
+	hasMissed     bool     // whether the tracker has missed writes during this Send
+	expiredPauses int      // number of pauses that hit their time limit
 	longestPause  time.Duration
 }
 
+// send does the work of Send, once that has taken over the disk's history.
 func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.List, to io.Writer) error {
 	if err := h.track(disk.Mount); err != nil {
 		return err
 	}
+
 	image, err := chunks.OpenImage(disk.Image)
 	if err != nil {
 		return err
@@ -61,6 +65,7 @@ func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.L
 	if err != nil {
 		return err
 	}
+
 	stage := c.staging.newStage(filepath.Dir(disk.Image), disk.SpareMiB, h.cancel)
 	defer stage.close()
 
@@ -75,31 +80,39 @@ func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.L
 		keepAlive: time.Tick(chunks.KeepAliveInterval),
 		due:       make(chunkSet, image.Chunks),
 	}
+
 	if err := t.withKeepAlive(func() error { return c.sends.Acquire(ctx, 1) }); err != nil {
 		return err
 	}
 	defer c.sends.Release(1)
 
+	// The tracker's marks are only useful if the receiver has exactly the last completed backup.
 	if base.Sum() != h.sum {
 		t.due.addAll()
 	}
-	h.sum = chunks.Sum{} // a failure loses the marks that were taken
+
+	// Reading consumes the marks, so if this backup fails, the next one must read everything.
+	h.sum = chunks.Sum{}
 	if err := t.readRounds(ctx); err != nil {
 		return err
 	}
+
+	// The disk has been captured. All that's left is to send what was staged.
 	if err := t.stream.Captured(); err != nil {
 		return err
 	}
 	if err := t.sendStaged(func(int64) bool { return true }); err != nil {
 		return err
 	}
+
 	h.sum = base.Sum()
 	return t.stream.Finish()
 }
 
-// readRounds reads the disk until the receiver and the stage together have it at one moment.
+// readRounds reads the disk in rounds, until the received and staged chunks add up to a point-in-time copy.
 func (t *transfer) readRounds(ctx context.Context) error {
 	t.tryTrim(ctx)
+
 	for t.round = 1; t.round <= maxRounds && ctx.Err() == nil; t.round++ {
 		err := t.readRound(ctx)
 		if err == nil {
@@ -129,7 +142,7 @@ func (t *transfer) readRound(ctx context.Context) error {
 		return t.readRest(ctx)
 	}
 
-	// A job that rotates its checkpoints has deleted the ones that earlier rounds have read.
+	// Trim again, because a job that rotates its checkpoints may have deleted the ones that earlier rounds read.
 	if t.round > 1 {
 		t.tryTrim(ctx)
 		if err := t.withKeepAlive(collect); err != nil {
@@ -153,8 +166,8 @@ func (t *transfer) readRound(ctx context.Context) error {
 	return errNextRound
 }
 
-// freeStage sends the staged chunks that have stopped changing, to make space for those that haven't. It gives up
-// instead if another round over the network could bring the traffic above three times the volume's data.
+// freeStage sends the staged chunks that have stopped changing, to make space for those that haven't. It returns
+// errNoStaging instead if another round over the network could bring the traffic above three times the volume's data.
 func (t *transfer) freeStage() error {
 	dataMiB := t.stage.usedMiB()
 	for range t.received.All() {
@@ -163,13 +176,14 @@ func (t *transfer) freeStage() error {
 	if t.sentMiB >= 2*dataMiB && t.sentMiB > 0 {
 		return errNoStaging
 	}
+
 	return t.sendStaged(func(index int64) bool { return t.due[index] == 0 })
 }
 
 // readDue passes the due chunks to put. A chunk stays due unless put succeeds.
 func (t *transfer) readDue(ctx context.Context, put func(index int64, sum chunks.Sum, data []byte) error) error {
-	// A chunk that was written again is left to the next round, which has to read it anyway. Otherwise a slow round
-	// would follow the writer through the whole disk.
+	// Leave chunks that have been written again to the next round, which has to read them anyway. Otherwise, a slow
+	// round would chase the writer through the whole disk.
 	unchanged := func(yield func(int64) bool) {
 		for index := range t.due.all {
 			if !t.tracker.isMarked(index) && !yield(index) {
@@ -187,7 +201,8 @@ func (t *transfer) readDue(ctx context.Context, put func(index int64, sum chunks
 	})
 }
 
-// stageChunk keeps a chunk for sendStaged, unless the receiver has it. It returns errNextRound if the stage is full.
+// stageChunk saves a chunk for sendStaged, unless the receiver already has it. It returns errNextRound if the stage is
+// full.
 func (t *transfer) stageChunk(index int64, sum chunks.Sum, data []byte) error {
 	t.stage.remove(index)
 	if t.received.Get(index) == sum {
@@ -199,11 +214,13 @@ func (t *transfer) stageChunk(index int64, sum chunks.Sum, data []byte) error {
 			return err
 		}
 	}
+
 	t.overflowed = true
 	return errNextRound
 }
 
-// stageOrSend stages a chunk, or sends it if the stage is full. It must not be called during a pause.
+// stageOrSend stages a chunk, or sends it if the stage is full. It can block on the network, so it must not be called
+// during a pause.
 func (t *transfer) stageOrSend(index int64, sum chunks.Sum, data []byte) error {
 	select {
 	case <-t.keepAlive:
@@ -246,6 +263,8 @@ func (t *transfer) sendChunk(index int64, sum chunks.Sum, data []byte) error {
 	return t.stream.Put(index, sum, data)
 }
 
+// syncAndCollect flushes the filesystem and calls collect. If the workload writes nonstop, it pauses the containers so
+// that collect can finish.
 func (t *transfer) syncAndCollect(ctx context.Context) error {
 	if err := t.sync(); err != nil {
 		return err
@@ -258,7 +277,8 @@ func (t *transfer) syncAndCollect(ctx context.Context) error {
 	return t.whilePaused(ctx, t.pauseLimit(), t.collect)
 }
 
-// collect makes the marked chunks due, waits until their writes are in the image, and checks that no write was missed.
+// collect adds the marked chunks to t.due, and waits until their writes have reached the image. If the tracker has
+// missed a write, every chunk becomes due. If that happens twice, collect returns errMissed.
 func (t *transfer) collect(ctx context.Context) error {
 	t.tracker.takeMarks(t.due)
 	missed, err := t.tracker.waitForWrites(ctx)
@@ -275,7 +295,7 @@ func (t *transfer) collect(ctx context.Context) error {
 
 func (t *transfer) sync() error { return t.tracker.withMount(t.disk.Mount, unix.Syncfs) }
 
-// tryTrim only logs a failure, which makes the backup larger but not wrong.
+// tryTrim calls trim, and only logs a failure. An untrimmed backup is larger, but still correct.
 func (t *transfer) tryTrim(ctx context.Context) {
 	err := t.withKeepAlive(func() error { return t.trim(ctx) })
 	if err != nil && ctx.Err() == nil {
@@ -283,7 +303,7 @@ func (t *transfer) tryTrim(ctx context.Context) {
 	}
 }
 
-// trim keeps deleted files out of the backup.
+// trim discards the filesystem's free space, to keep deleted files out of the backup.
 func (t *transfer) trim(ctx context.Context) error {
 	err := t.sync() // frees the blocks of files that were just deleted
 	for first := int64(0); first < t.tracker.chunks && err == nil; first += trimPiece {
@@ -294,7 +314,8 @@ func (t *transfer) trim(ctx context.Context) error {
 	return err
 }
 
-// withKeepAlive runs work that doesn't write to the stream. The work never waits for the network.
+// withKeepAlive sends keepalives on the stream while work runs. work runs in its own goroutine, so it never waits for
+// the network. It must not write to the stream.
 func (t *transfer) withKeepAlive(work func() error) error {
 	result := make(chan error, 1)
 	go func() { result <- work() }()
@@ -303,7 +324,7 @@ func (t *transfer) withKeepAlive(work func() error) error {
 		case err := <-result:
 			return err
 		case <-t.keepAlive:
-			_ = t.stream.KeepAlive() // a broken stream ends the context of the work
+			_ = t.stream.KeepAlive() // a broken stream cancels the work's context
 		}
 	}
 }

@@ -15,17 +15,17 @@ import (
 	"berth/internal/chunks"
 )
 
-// stageGrowthMiB is how much disk space a stage takes at a time.
+// stageGrowthMiB is how much disk space a stage allocates at a time.
 const stageGrowthMiB = 64
 
 var errStageFull = errors.New("no spare disk space for staging")
 
-// stagingArea is the disk space of all stages of a Copier. Its zero value is empty.
+// stagingArea tracks the disk space used by all of a Copier's stages. The zero value is ready to use.
 type stagingArea struct {
-	mib atomic.Int64 // changes only while mu is held
+	mib atomic.Int64 // total size of the stages; changes only while mu is held
 
 	mu     sync.Mutex
-	stages map[*stage]bool // those that have a file
+	stages map[*stage]bool // the stages that have a file
 }
 
 // stage keeps the newest version of some chunks in a file on the local disk. The file has no name, so it disappears
@@ -34,26 +34,26 @@ type stage struct {
 	area     *stagingArea
 	dir      string
 	spareMiB func() int64
-	cancel   context.CancelCauseFunc // ends the Send that owns the stage
+	cancel   context.CancelCauseFunc // interrupts the Send that owns the stage
 
-	chunks    map[int64]stagedChunk // by index in the image
+	chunks    map[int64]stagedChunk // keyed by chunk index
 	freeSlots []int64
 	slots     int64 // size of the file in chunks; changes only while area.mu is held
 
-	file   *os.File // nil until the first chunk with data
+	file   *os.File // nil until the first nonzero chunk is staged
 	closed bool     // guarded by area.mu
 }
 
 type stagedChunk struct {
 	sum  chunks.Sum
-	slot int64 // position in the file, in chunks; a chunk of zeros has none
+	slot int64 // position in the file, in chunks; unused for a chunk of zeros
 }
 
 func (a *stagingArea) newStage(dir string, spareMiB func() int64, cancel context.CancelCauseFunc) *stage {
 	return &stage{area: a, dir: dir, spareMiB: spareMiB, cancel: cancel, chunks: map[int64]stagedChunk{}}
 }
 
-// evict frees the space of all stages, and ends their backups. It waits for neither the network nor a volume.
+// evict frees the space of all stages, and interrupts their backups. It never waits for the network or for a volume.
 func (a *stagingArea) evict() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -66,10 +66,10 @@ func (a *stagingArea) evict() {
 // usedMiB returns the size of the staged chunks.
 func (s *stage) usedMiB() int64 { return s.slots - int64(len(s.freeSlots)) }
 
-// indexes returns the staged chunks in ascending order.
+// indexes returns the indexes of the staged chunks in ascending order.
 func (s *stage) indexes() []int64 { return slices.Sorted(maps.Keys(s.chunks)) }
 
-// put adds a chunk that isn't staged yet, or returns errStageFull. data must begin at a page of memory.
+// put adds a chunk that isn't staged yet, or returns errStageFull. data must be page-aligned, for direct I/O.
 func (s *stage) put(index int64, sum chunks.Sum, data []byte) error {
 	if sum == (chunks.Sum{}) {
 		s.chunks[index] = stagedChunk{}
@@ -88,8 +88,8 @@ func (s *stage) put(index int64, sum chunks.Sum, data []byte) error {
 	return nil
 }
 
-// read returns the sum that a chunk had when it was staged, so the receiver notices if the file was damaged since.
-// For a chunk of zeros, buffer stays unchanged.
+// read reads a staged chunk into buffer. It returns the sum that the chunk had when it was staged, so the receiver
+// will notice if the file has been damaged since. For a chunk of zeros, it leaves buffer unchanged.
 func (s *stage) read(index int64, buffer []byte) (chunks.Sum, error) {
 	chunk := s.chunks[index]
 	if chunk.sum == (chunks.Sum{}) {
@@ -101,7 +101,7 @@ func (s *stage) read(index int64, buffer []byte) (chunks.Sum, error) {
 	return chunk.sum, nil
 }
 
-// remove does nothing if the chunk isn't staged.
+// remove drops a chunk from the stage and frees its slot. It does nothing if the chunk isn't staged.
 func (s *stage) remove(index int64) {
 	if chunk := s.chunks[index]; chunk.sum != (chunks.Sum{}) {
 		s.freeSlots = append(s.freeSlots, chunk.slot)
@@ -109,8 +109,8 @@ func (s *stage) remove(index int64) {
 	delete(s.chunks, index)
 }
 
-// grow adds free slots, and reports whether it could. All stages together take at most half of the space that would be
-// spare without them, which leaves the rest to images, logs and the backups of other nodes.
+// grow adds free slots, and reports whether it could. Together, the stages take at most half of the space that would
+// be spare without them. The rest is left for images, logs and other nodes' backups.
 func (s *stage) grow() bool {
 	area := s.area
 	area.mu.Lock()
@@ -124,11 +124,11 @@ func (s *stage) grow() bool {
 	if s.file == nil && s.createFile() != nil {
 		return false
 	}
-
 	err := unix.Fallocate(int(s.file.Fd()), 0, s.slots*chunks.Size, stageGrowthMiB*chunks.Size)
 	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
 		return false
 	}
+
 	for range stageGrowthMiB {
 		s.freeSlots = append(s.freeSlots, s.slots)
 		s.slots++
@@ -137,12 +137,13 @@ func (s *stage) grow() bool {
 	return true
 }
 
-// createFile needs area.mu.
+// createFile creates the stage's unnamed file. The caller must hold s.area.mu.
 func (s *stage) createFile() error {
 	file, err := os.OpenFile(s.dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
 	if err != nil {
 		return err
 	}
+
 	// If the filesystem allows it, bypass the page cache. A sync of the Raft log would wait behind the dirty pages.
 	_, _ = unix.FcntlInt(file.Fd(), unix.F_SETFL, unix.O_DIRECT)
 
@@ -169,7 +170,8 @@ func (s *stage) closeLocked() {
 		return
 	}
 
-	// Closing alone would free the space only after a read in progress, or on XFS in the background.
+	// Truncate to free the space right away. Closing alone would free it only after any read in progress, and on XFS
+	// only in the background. Errors don't matter, because the file is being thrown away.
 	_ = s.file.Truncate(0)
 	_ = s.file.Close()
 	s.area.mib.Add(-s.slots)

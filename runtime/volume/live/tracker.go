@@ -15,20 +15,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A new difference between the counters is believed after so much time, and so many equal readings in a row. For an
-// instant, a request can be issued without being in flight or complete.
+// A change in the difference between the device's and the program's sector counts is only believed once it has held
+// for confirmTime, and for confirmReadings readings in a row. The counts can disagree for an instant, when a request
+// has been issued but is neither in flight nor complete.
 const (
 	confirmTime     = 100 * time.Millisecond
 	confirmReadings = 20
 )
 
-// tracker marks the chunks of a device for which writes or discards are issued.
+// tracker uses a BPF program to mark the chunks of a device that are written or discarded.
 type tracker struct {
 	device
-	link   io.Closer
-	memory []byte
-	words  []atomic.Uint64 // the same memory; see layout.program
-	// unseen is the number of sectors that the device has counted and the program hasn't; nil: not known yet.
+	link   io.Closer       // keeps the program attached
+	memory []byte          // the program's array, mapped into this process
+	words  []atomic.Uint64 // the same memory as words, in the format that layout.program describes
+
+	// unseen is the number of sectors that the device has counted but the program hasn't. It stays the same as long
+	// as the program sees every write. It's nil until waitForWrites has first measured it.
 	unseen *int64
 }
 
@@ -40,6 +43,7 @@ func newTracker(d device) (*tracker, error) {
 	return t, nil
 }
 
+// attach loads the BPF program, attaches it to the tracepoint, and maps its array into memory.
 func (t *tracker) attach() error {
 	l, err := kernelLayout()
 	if err != nil {
@@ -54,11 +58,10 @@ func (t *tracker) attach() error {
 		MaxEntries: uint32(words),
 		Flags:      unix.BPF_F_MMAPABLE,
 	})
-
 	if err != nil {
 		return err
 	}
-	defer func() { _ = array.Close() }() // the link keeps the program, and the program keeps the array
+	defer func() { _ = array.Close() }() // the link keeps the program alive, and the program keeps the array alive
 
 	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 		Name:         "berth_writes",
@@ -66,7 +69,6 @@ func (t *tracker) attach() error {
 		License:      "Dual MIT/GPL",
 		Instructions: l.program(t.device, array.FD()),
 	})
-
 	if err != nil {
 		return err
 	}
@@ -85,10 +87,10 @@ func (t *tracker) attach() error {
 
 func (t *tracker) close() {
 	t.link.Close()
-	_ = unix.Munmap(t.memory) // fails only for a wrong address
+	_ = unix.Munmap(t.memory) // fails only for a bad address
 }
 
-// takeMarks moves the marks into a set. The chunks may be read only after waitForWrites.
+// takeMarks adds the marked chunks to a set, and clears their marks. Call waitForWrites before reading those chunks.
 func (t *tracker) takeMarks(into chunkSet) {
 	marks := t.words[1:]
 	for i := range marks {
@@ -110,8 +112,8 @@ func (t *tracker) isMarked(index int64) bool {
 	return marks[index%wordSize] != 0
 }
 
-// waitForWrites waits for a moment at which all issued writes are in the image. missed reports that the device has
-// counted other writes than the program since the last such moment, so that the marks are worthless.
+// waitForWrites waits for a moment when every issued write has reached the image. It reports missed if the device and
+// the program have counted different writes since the last such moment, in which case the marks can't be trusted.
 func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
 	var candidate, readings int64
 	for since := time.Now(); ctx.Err() == nil; time.Sleep(time.Millisecond) {
@@ -119,6 +121,7 @@ func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
 		case err != nil:
 			return false, err
 		case writing:
+			// The counts can't be compared yet.
 		case t.unseen != nil && unseen == *t.unseen:
 			return false, nil
 		case readings == 0 || unseen != candidate:
@@ -128,6 +131,7 @@ func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
 		case readings < confirmReadings || time.Since(since) < confirmTime:
 			readings++
 		default:
+			// The new value is confirmed. Unless it's our first measurement, the program has missed something.
 			missed = t.unseen != nil
 			t.unseen = &unseen
 			return missed, nil
@@ -136,7 +140,8 @@ func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
 	return false, context.Cause(ctx)
 }
 
-// readCounters returns the sectors that the device has completed minus those that the program has counted.
+// readCounters returns the number of sectors that the device has completed minus the number that the program has
+// counted, and whether any write is still under way.
 func (t *tracker) readCounters() (unseen int64, writing bool, err error) {
 	issued := t.words[0].Load()
 	inFlight, err := t.readSum("inflight", 1)
