@@ -12,10 +12,12 @@ import (
 	"berth/runtime"
 )
 
-// reserveSpace reserves space on the host's disk for the whole image file of a volume, so that writes to a mounted
-// volume don't fail when other files fill the disk. Unmount returns the unused space. If size (in bytes) is larger than
-// the image, reserveSpace reserves size bytes, so that the image can grow. If the host's file system can't reserve
-// space, the image stays sparse and reserveSpace logs a warning.
+// punchHole is the fallocate mode that frees a range of a file without changing the file's size.
+const punchHole = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
+
+// reserveSpace preallocates a volume's entire image file, so that writes to the mounted volume don't fail when other
+// files fill the host's disk. Unmount gives the unused space back. To make room for the image to grow, pass its new
+// size in bytes. If the host's filesystem can't preallocate, reserveSpace logs a warning and leaves the image sparse.
 func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	// With thin provisioning, the node offers more storage than it has, so nothing is reserved.
 	if v.thin {
@@ -28,28 +30,30 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	}
 
 	size = max(size, stat.Size)
-	missing := (size - stat.Blocks*sectorSize) / mebibyte
-	if missing <= 0 {
+	missingMiB := (size - stat.Blocks*sectorSize) / mebibyte
+	if missingMiB <= 0 {
 		return nil
 	}
 
-	v.evictStagedFor(missing)
+	v.evictStagedFor(missingMiB)
 	free, _, err := diskSpace(v.dir)
 	if err != nil {
 		return err
 	}
-	if free/mebibyte-missing < v.reserveMiB {
+	if free/mebibyte-missingMiB < v.reserveMiB {
 		return fmt.Errorf("volume needs %s more, but %s has only %s free (%s reserved): %w",
-			words.Size(missing), v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
+			words.Size(missingMiB), v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
 	}
 
 	err = unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
 	switch {
 	case errors.Is(err, unix.EOPNOTSUPP):
-		v.log.Warn("filesystem can't preallocate volume space; containers will be frozen if the disk fills up", "volume", id)
+		v.log.Warn("filesystem can't preallocate volume space; containers will be frozen if the disk fills up",
+			"volume", id)
 	case errors.Is(err, unix.ENOSPC):
-		err = fmt.Errorf("reserve %s: %w: %w", words.Size(missing), err, runtime.ErrNoSpace)
-		return errors.Join(err, image.Truncate(stat.Size)) // frees the space after the end of the image
+		err = fmt.Errorf("reserve %s: %w: %w", words.Size(missingMiB), err, runtime.ErrNoSpace)
+		// Truncating to the current size loses no data, and frees whatever was allocated past the end.
+		return errors.Join(err, image.Truncate(stat.Size))
 	case err != nil:
 		return fmt.Errorf("reserve space for %s: %w", image.Name(), err)
 	}
@@ -60,31 +64,46 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 // little free space that leaves on the host.
 func (v *Volumes) reserveAgain(image *os.File) error {
 	var stat unix.Stat_t
-	if err := unix.Fstat(int(image.Fd()), &stat); err != nil || v.thin || stat.Blocks*sectorSize >= stat.Size {
+	if err := unix.Fstat(int(image.Fd()), &stat); err != nil {
 		return err
 	}
-	return ignoreHoleErrors(unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, stat.Size))
+
+	fullyAllocated := stat.Blocks*sectorSize >= stat.Size
+	if v.thin || fullyAllocated {
+		return nil
+	}
+
+	err := unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, stat.Size)
+	return ignoreHoleErrors(err)
 }
 
 // deallocateUnwritten frees the blocks of an image file that are reserved but hold no data. The filesystem in the
 // image must not be active, because a concurrent write could be lost.
 func deallocateUnwritten(image *os.File) error {
-	for fd, end := int(image.Fd()), int64(0); ; {
-		start, err := unix.Seek(fd, end, unix.SEEK_HOLE) // also finds reserved space without data
+	fd := int(image.Fd())
+	var offset int64
+	for {
+		// SEEK_HOLE also finds space that's reserved but was never written.
+		start, err := unix.Seek(fd, offset, unix.SEEK_HOLE)
 		if err != nil {
 			return ignoreHoleErrors(err)
 		}
 
-		end, err = unix.Seek(fd, start, unix.SEEK_DATA)
-		if errors.Is(err, unix.ENXIO) { // no data until the end of the file
+		end, err := unix.Seek(fd, start, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) { // the hole extends to the end of the file
 			end, err = unix.Seek(fd, 0, io.SeekEnd)
 		}
-		if err != nil || end == start {
+		if err != nil {
 			return err
 		}
-		if err := unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, start, end-start); err != nil {
+		if end == start {
+			return nil
+		}
+
+		if err := unix.Fallocate(fd, punchHole, start, end-start); err != nil {
 			return ignoreHoleErrors(err)
 		}
+		offset = end
 	}
 }
 

@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +19,10 @@ import (
 // could then open each other's images through /proc. The IDs come from the last, incomplete block of 65,536, far above
 // those of accounts and containers.
 func newToolID() uint32 {
-	const first, count = 1<<32 - 1<<16, 65_000
+	const (
+		first = 1<<32 - 1<<16
+		count = 65_000
+	)
 	return first + rand.Uint32N(count) // #nosec G404 -- math/rand/v2 is seeded by the OS, and the ID isn't a secret
 }
 
@@ -49,17 +51,23 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 	// Let the tool's group use the image while the tool runs. The group can't enter the images directory, so only a
 	// process that has the descriptor can open the image.
 	id := newToolID()
-	defer func() { err = errors.Join(err, image.Chmod(0o600), image.Chown(0, 0)) }()
-	// The group can't enter the directory of the images, so only a process with the descriptor can open the image.
-	if err := errors.Join(image.Chown(0, int(id)), image.Chmod(0o660)); err != nil {
+	defer func() {
+		err = errors.Join(err, image.Chmod(0o600), image.Chown(0, 0))
+	}()
+	if err := image.Chown(0, int(id)); err != nil {
+		return err
+	}
+	if err := image.Chmod(0o660); err != nil {
 		return err
 	}
 
-	var output toolOutput
-
 	// The shell waits for a line of input, so the tool can't fork or exit before runWatched has found its namespace.
-	shell := []string{"-c", `read -r line || exit 125; exec "$0" "$@"`, path} // e2fsck uses 1 and 2 for success
-	command := exec.CommandContext(ctx, "/bin/sh", slices.Concat(shell, t.options, []string{toolImage})...)
+	// Without that line it exits with 125, because e2fsck's exit codes 1 and 2 count as success.
+	shell := []string{"-c", `read -r line || exit 125; exec "$0" "$@"`, path}
+	args := slices.Concat(shell, t.options, []string{toolImage})
+
+	var output toolOutput
+	command := exec.CommandContext(ctx, "/bin/sh", args...)
 	command.Stdout = &output
 	command.Stderr = &output
 	command.WaitDelay = time.Second
@@ -93,40 +101,61 @@ func runWatched(command *exec.Cmd) error {
 		return err
 	}
 
-	process := fmt.Sprintf("/proc/%d", command.Process.Pid)
-	_ = os.WriteFile(process+"/oom_score_adj", []byte("1000"), 0) // it inherited the daemon's protection from the OOM killer
-	network, err := os.Open(process + "/ns/net")
+	// The process inherited the daemon's protection from the OOM killer. Try to take that away.
+	procDir := fmt.Sprintf("/proc/%d", command.Process.Pid)
+	_ = os.WriteFile(procDir+"/oom_score_adj", []byte("1000"), 0)
+
+	network, err := os.Open(procDir + "/ns/net")
 	if err == nil {
 		defer killAllIn(network)
 		_, err = stdin.Write([]byte("\n"))
 	}
 
-	_ = stdin.Close() // without the line, the shell exits instead of running the tool
-	return cmp.Or(err, command.Wait())
+	// The process must be reaped even after an error. If it didn't get its line, closing stdin makes the shell exit
+	// without running the tool.
+	_ = stdin.Close()
+	waitErr := command.Wait()
+	if err != nil {
+		return err
+	}
+	return waitErr
 }
 
 // killAllIn kills every process in a tool's network namespace, and closes the namespace file. A PID namespace would
 // clean up by itself, but berthd.service doesn't allow creating one.
 func killAllIn(network *os.File) {
 	defer network.Close()
-	own, err := network.Stat()
-	if host, hostErr := os.Stat("/proc/self/ns/net"); err != nil || hostErr != nil || os.SameFile(own, host) {
+
+	// Kill nothing unless we're sure that this isn't the daemon's own namespace.
+	toolNS, err := network.Stat()
+	if err != nil {
+		return
+	}
+	hostNS, err := os.Stat("/proc/self/ns/net")
+	if err != nil || os.SameFile(toolNS, hostNS) {
 		return
 	}
 
-	const maxPasses = 100 // they may fork meanwhile
-	for pass, found := 0, true; found && pass < maxPasses; pass++ {
-		found = false
+	// The processes may fork while we're killing them, so repeat until a pass finds none.
+	const maxPasses = 100
+	for range maxPasses {
+		killed := false
 		processes, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
 		for _, dir := range processes {
-			if other, err := os.Stat(dir + "/ns/net"); err == nil && os.SameFile(own, other) {
-				pid, _ := strconv.Atoi(filepath.Base(dir))
-				found = syscall.Kill(pid, syscall.SIGKILL) == nil || found
+			ns, err := os.Stat(dir + "/ns/net")
+			if err != nil || !os.SameFile(toolNS, ns) {
+				continue
+			}
+
+			pid, _ := strconv.Atoi(filepath.Base(dir)) // in /proc, only PIDs start with a digit
+			if err := syscall.Kill(pid, syscall.SIGKILL); err == nil {
+				killed = true
 			}
 		}
 
-		if found {
-			time.Sleep(10 * time.Millisecond)
+		if !killed {
+			return
 		}
+		time.Sleep(10 * time.Millisecond)
 	}
 }

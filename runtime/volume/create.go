@@ -2,7 +2,6 @@ package volume
 
 import (
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
 
@@ -17,14 +16,14 @@ func (v *Volumes) createVolume(ctx context.Context, spec runtime.VolumeSpec) err
 		return err
 	}
 
-	work := unfinishedPrefix + spec.ID
-	if err := v.images.RemoveAll(work); err != nil {
+	workDir := unfinishedPrefix + spec.ID
+	if err := v.images.RemoveAll(workDir); err != nil {
 		return err
 	}
-	defer func() { _ = v.images.RemoveAll(work) }() // removeLeftovers tries again after a failure
+	defer func() { _ = v.images.RemoveAll(workDir) }() // if this fails, removeLeftovers tries again
 
-	image := filepath.Join(work, "image")
-	if err := v.buildImage(ctx, work, image, spec); err != nil {
+	image := filepath.Join(workDir, "image")
+	if err := v.buildImage(ctx, workDir, image, spec); err != nil {
 		return markNoSpace(err)
 	}
 
@@ -34,8 +33,9 @@ func (v *Volumes) createVolume(ctx context.Context, spec runtime.VolumeSpec) err
 	return durablefile.SyncFolder(v.images.Name())
 }
 
-func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runtime.VolumeSpec) error {
-	content := filepath.Join(work, "root")
+// buildImage writes an image that contains only the marker file. Both paths are relative to the images directory.
+func (v *Volumes) buildImage(ctx context.Context, workDir, image string, spec runtime.VolumeSpec) error {
+	content := filepath.Join(workDir, "root")
 	if err := v.images.MkdirAll(content, 0o755); err != nil {
 		return err
 	}
@@ -45,7 +45,12 @@ func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runti
 	if err := v.images.WriteFile(marker, []byte(spec.ID+"\n"), 0o444); err != nil {
 		return err
 	}
-	if err := errors.Join(v.images.Chmod(content, 0o755), v.images.Chmod(marker, 0o444)); err != nil { // independent of the umask
+
+	// Set the modes explicitly, so that they don't depend on the umask.
+	if err := v.images.Chmod(content, 0o755); err != nil {
+		return err
+	}
+	if err := v.images.Chmod(marker, 0o444); err != nil {
 		return err
 	}
 
@@ -79,12 +84,13 @@ func (v *Volumes) mkfs(ctx context.Context, content string, image *os.File) erro
 	}
 	defer dir.Close()
 
-	return tool{
+	mkfs := tool{
 		name:  "mkfs.ext4",
 		input: dir,
 		options: []string{
 			"-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro", "-I", "256", "-O", mkfsFeatures,
 			"-E", "root_owner=0:0,discard,lazy_itable_init=1,lazy_journal_init=1", "-d", toolInput,
 		},
-	}.run(ctx, image)
+	}
+	return mkfs.run(ctx, image)
 }

@@ -34,7 +34,9 @@ type chunk struct {
 
 // fillPart writes the chunks in a stream to a volume's part. base lists the chunks that the part already has. Reading
 // and verifying chunks overlaps with writing earlier ones.
-func (v *Volumes) fillPart(ctx context.Context, spec runtime.VolumeSpec, base *chunks.List, stream io.Reader, progress func(int64)) error {
+func (v *Volumes) fillPart(
+	ctx context.Context, spec runtime.VolumeSpec, base *chunks.List, stream io.Reader, progress func(int64),
+) error {
 	reader, err := chunks.NewReader(stream, base, spec.SizeMiB)
 	if err != nil {
 		return err
@@ -69,14 +71,17 @@ func readChunks(ctx context.Context, reader *chunks.Reader, queue chan<- chunk) 
 	ring := make([]byte, buffers*chunks.Size)
 
 	for n := 0; ctx.Err() == nil; n++ {
-		data := ring[n%buffers*chunks.Size:][:chunks.Size]
+		start := (n % buffers) * chunks.Size
+		data := ring[start : start+chunks.Size]
+
 		index, sum, err := reader.Next(data)
-		switch {
-		case errors.Is(err, io.EOF):
+		if errors.Is(err, io.EOF) {
 			return nil
-		case err != nil:
+		}
+		if err != nil {
 			return err
-		case sum == chunks.Sum{}:
+		}
+		if sum == (chunks.Sum{}) {
 			data = nil
 		}
 
@@ -92,7 +97,7 @@ func readChunks(ctx context.Context, reader *chunks.Reader, queue chan<- chunk) 
 func (v *Volumes) writeChunks(part *os.File, queue <-chan chunk, progress func(int64)) error {
 	for n := 1; ; n++ {
 		var stat unix.Stat_t
-		if unix.Fstat(int(part.Fd()), &stat) == nil {
+		if err := unix.Fstat(int(part.Fd()), &stat); err == nil {
 			progress(stat.Blocks * sectorSize / mebibyte)
 		}
 
@@ -101,12 +106,13 @@ func (v *Volumes) writeChunks(part *os.File, queue <-chan chunk, progress func(i
 			return part.Sync()
 		}
 
-		err := v.writeChunk(part, next)
-		if err == nil && n%chunksPerSync == 0 {
-			err = part.Sync()
-		}
-		if err != nil {
+		if err := v.writeChunk(part, next); err != nil {
 			return err
+		}
+		if n%chunksPerSync == 0 {
+			if err := part.Sync(); err != nil {
+				return err
+			}
 		}
 	}
 }
@@ -114,7 +120,7 @@ func (v *Volumes) writeChunks(part *os.File, queue <-chan chunk, progress func(i
 func (v *Volumes) writeChunk(part *os.File, c chunk) error {
 	// A chunk of zeros becomes a hole, if the filesystem supports that.
 	if c.data == nil {
-		err := unix.Fallocate(int(part.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, c.index*chunks.Size, chunks.Size)
+		err := unix.Fallocate(int(part.Fd()), punchHole, c.index*chunks.Size, chunks.Size)
 		if !errors.Is(err, unix.EOPNOTSUPP) {
 			return err
 		}
@@ -140,7 +146,9 @@ func (v *Volumes) checkSpaceForChunk() error {
 	if err != nil {
 		return err
 	}
-	if reserve := v.fillReserve(total); free-chunks.Size < reserve {
+
+	reserve := v.fillReserve(total)
+	if free-chunks.Size < reserve {
 		return fmt.Errorf("%s is full (%s must stay free): %w", v.dir, words.Bytes(reserve), runtime.ErrNoSpace)
 	}
 	return nil

@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -25,9 +24,11 @@ const mkfsFeatures = "none,has_journal,ext_attr,resize_inode,dir_index,filetype,
 
 // superblockRules lists the values that the fields of a foreign superblock must have.
 var superblockRules = []struct {
-	name          string
-	offset, words int
-	want, ignored uint32
+	name    string
+	offset  int    // in bytes from the start of the superblock
+	words   int    // length of the field in 32-bit words
+	want    uint32 // value of each word
+	ignored uint32 // bits that may have any value
 }{
 	// Growing a filesystem by a lot removes the resize_inode feature and adds meta_bg. A backup of a mounted
 	// volume has needs_recovery set.
@@ -56,34 +57,68 @@ var uuidLinks = "/dev/disk/by-uuid"
 
 // checkForeignImage replays an image's journal, and returns ErrCorrupt unless the result is safe to mount.
 func checkForeignImage(ctx context.Context, image *os.File) error {
-	err := checkSuperblock(image)
-	if err == nil {
-		// The repair is for damage that the next mount on the old host would have repaired too.
-		if err = checkAfter(ctx, image, "-E", "journal_only"); err != nil && checkSuperblock(image) == nil {
-			err = checkAfter(ctx, image, "-f")
-		}
+	err := recoverForeignImage(ctx, image)
+
+	// Neither a cancellation nor a missing e2fsck says anything about the image.
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
 	}
-	if err == nil || ctx.Err() != nil || errors.Is(err, errNoTool) {
-		return cmp.Or(context.Cause(ctx), err)
+	if errors.Is(err, errNoTool) {
+		return err
 	}
-	return fmt.Errorf("rejected incoming filesystem: %w: %w", err, runtime.ErrCorrupt)
+	if err != nil {
+		return fmt.Errorf("rejected incoming filesystem: %w: %w", err, runtime.ErrCorrupt)
+	}
+	return nil
 }
 
-// checkAfter lets e2fsck change an image, and then checks all of the result: a journal can replace even the superblock.
-func checkAfter(ctx context.Context, image *os.File, options ...string) error {
-	if err := e2fsck(append(options, "-p")...).run(ctx, image); err != nil {
-		return err
-	}
-	if err := cmp.Or(e2fsck("-f", "-n").run(ctx, image), checkSuperblock(image)); err != nil {
+// recoverForeignImage makes an image consistent by replaying its journal, or by repairing it if that isn't enough.
+func recoverForeignImage(ctx context.Context, image *os.File) error {
+	if err := checkSuperblock(image); err != nil {
 		return err
 	}
 
-	const features, needsRecovery = 0x60, 0x4
+	err := checkAfter(ctx, image, "-E", "journal_only")
+	if err == nil {
+		return nil
+	}
+
+	// Repair the damage that the next mount on the old node would have repaired too, unless the journal has left the
+	// superblock unacceptable.
+	if checkSuperblock(image) != nil {
+		return err
+	}
+	return checkAfter(ctx, image, "-f")
+}
+
+// checkAfter lets e2fsck modify an image with the given options, and then checks the whole image again. That includes
+// the superblock, because replaying a journal can overwrite it.
+func checkAfter(ctx context.Context, image *os.File, options ...string) error {
+	fix := e2fsck(append(options, "-p")...)
+	if err := fix.run(ctx, image); err != nil {
+		return err
+	}
+
+	verify := e2fsck("-f", "-n")
+	if err := verify.run(ctx, image); err != nil {
+		return err
+	}
+	if err := checkSuperblock(image); err != nil {
+		return err
+	}
+
+	const (
+		incompatOffset = 0x60
+		needsRecovery  = 0x4
+	)
 	super, err := readSuperblock(image)
-	if err == nil && (super.hasErrors || super.raw[features]&needsRecovery != 0) {
+	if err != nil {
+		return err
+	}
+	if super.hasErrors || super.raw[incompatOffset]&needsRecovery != 0 {
 		return errors.New("filesystem has errors or needs journal recovery")
 	}
-	return err
+	return nil
 }
 
 // checkSuperblock checks that an image follows superblockRules, doesn't have the UUID of one of the host's disks, and
@@ -96,23 +131,29 @@ func checkSuperblock(image *os.File) error {
 
 	for _, rule := range superblockRules {
 		for i := range rule.words {
-			if got := binary.LittleEndian.Uint32(super.raw[rule.offset+4*i:]); got&^rule.ignored != rule.want {
+			got := binary.LittleEndian.Uint32(super.raw[rule.offset+4*i:])
+			if got&^rule.ignored != rule.want {
 				return fmt.Errorf("unexpected %s in superblock (got %#x, expected %#x)", rule.name, got, rule.want)
 			}
 		}
 	}
 
-	id := super.raw[0x68:]
-	device, err := os.Readlink(fmt.Sprintf("%s/%x-%x-%x-%x-%x", uuidLinks, id[:4], id[4:6], id[6:8], id[8:10], id[10:16]))
+	const uuidOffset = 0x68
+	id := super.raw[uuidOffset:]
+	link := fmt.Sprintf("%s/%x-%x-%x-%x-%x", uuidLinks, id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
+	device, err := os.Readlink(link)
 	if err == nil && !strings.HasPrefix(filepath.Base(device), "loop") {
 		return errors.New("filesystem UUID conflicts with a disk on this node")
 	}
 
 	info, err := image.Stat()
-	if err == nil && (super.bytes <= 0 || super.bytes > info.Size()) {
+	if err != nil {
+		return err
+	}
+	if super.bytes <= 0 || super.bytes > info.Size() {
 		return errors.New("filesystem is larger than its image file")
 	}
-	return err
+	return nil
 }
 
 // setID briefly mounts a foreign image to check its layout and write id to its marker file.
@@ -133,7 +174,10 @@ func setID(image *os.File, id string) error {
 	if err := checkLayout(path); err != nil {
 		return err
 	}
-	return cmp.Or(rewriteMarker(path, id), checkMarker(path, id))
+	if err := rewriteMarker(path, id); err != nil {
+		return err
+	}
+	return checkMarker(path, id)
 }
 
 // mountDetached mounts a device without a mount point, and returns a file descriptor for the mount. The mount goes
@@ -144,8 +188,14 @@ func mountDetached(device *loopDevice) (int, error) {
 		return 0, err
 	}
 	defer unix.Close(config)
-	if err := cmp.Or(unix.FsconfigSetString(config, "source", device.Name()), unix.FsconfigCreate(config)); err != nil {
+
+	if err := unix.FsconfigSetString(config, "source", device.Name()); err != nil {
 		return 0, err
 	}
-	return unix.Fsmount(config, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC)
+	if err := unix.FsconfigCreate(config); err != nil {
+		return 0, err
+	}
+
+	const attributes = unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC
+	return unix.Fsmount(config, unix.FSMOUNT_CLOEXEC, attributes)
 }

@@ -15,7 +15,11 @@ import (
 
 // copyOnWriteTypes are the filesystems that need new space to overwrite a file, even if the file was
 // preallocated.
-var copyOnWriteTypes = []int64{unix.BTRFS_SUPER_MAGIC, 0x2fc12fc1 /* ZFS */, 0xca451a4e /* bcachefs */}
+var copyOnWriteTypes = []int64{
+	unix.BTRFS_SUPER_MAGIC,
+	0x2fc12fc1, // ZFS
+	0xca451a4e, // bcachefs
+}
 
 // ReservesSpace reports whether writes to mounted volumes succeed even if other files fill the host's
 // disk.
@@ -26,7 +30,8 @@ func (v *Volumes) ReservesSpace() (bool, error) {
 	}
 
 	// Thin volumes are sparse files, for which no space is reserved.
-	if v.thin || slices.Contains(copyOnWriteTypes, int64(disk.Type)) { //nolint:unconvert // the type depends on the architecture
+	fsType := int64(disk.Type) //nolint:unconvert // the type depends on the architecture
+	if v.thin || slices.Contains(copyOnWriteTypes, fsType) {
 		return false, nil
 	}
 
@@ -38,10 +43,12 @@ func (v *Volumes) ReservesSpace() (bool, error) {
 	}
 
 	err = unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, 1)
-	if closing := errors.Join(file.Close(), v.images.Remove(name)); closing != nil {
-		return false, closing
+	supported := !errors.Is(err, unix.EOPNOTSUPP)
+
+	if err := errors.Join(file.Close(), v.images.Remove(name)); err != nil {
+		return false, err
 	}
-	return !errors.Is(err, unix.EOPNOTSUPP), nil
+	return supported, nil
 }
 
 // FreeSpace returns the free space and the size of the host's disk in bytes.
@@ -61,13 +68,17 @@ func diskSpace(dir string) (free, total int64, err error) {
 func (v *Volumes) checkFreeSpace(sizeMiB int64) error {
 	v.evictStagedFor(0)
 	free, total, err := diskSpace(v.dir)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case sizeMiB > total/mebibyte:
-		return fmt.Errorf("volume needs %s, but the disk at %s is only %s: %w", words.Size(sizeMiB), v.dir, words.Bytes(total), runtime.ErrNoSpace)
-	case free/mebibyte < v.reserveMiB:
-		return fmt.Errorf("%s has only %s free (minimum %s): %w", v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
+	}
+
+	if sizeMiB > total/mebibyte {
+		return fmt.Errorf("volume needs %s, but the disk at %s is only %s: %w",
+			words.Size(sizeMiB), v.dir, words.Bytes(total), runtime.ErrNoSpace)
+	}
+	if free/mebibyte < v.reserveMiB {
+		return fmt.Errorf("%s has only %s free (minimum %s): %w",
+			v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
 	}
 	return nil
 }
@@ -88,7 +99,10 @@ func AvailableMiB(dir string) (int64, error) {
 	}
 
 	free, _, err := diskSpace(dir)
-	return free/mebibyte + OccupiedMiB(dir), err
+	if err != nil {
+		return 0, err
+	}
+	return free/mebibyte + OccupiedMiB(dir), nil
 }
 
 // OccupiedMiB returns the disk space that the volumes use, including incomplete volumes and StagedMiB. It only
@@ -110,10 +124,10 @@ func imagesIn(dir string) []string {
 
 // OccupiedMiB is like Volumes.OccupiedMiB, but works on a directory that isn't open, and measures every volume.
 func OccupiedMiB(dir string) int64 {
-	occupied := int64(0)
+	var occupied int64
 	for _, image := range imagesIn(dir) {
 		var stat unix.Stat_t
-		if unix.Stat(image, &stat) == nil { // the volume may have been removed in the meantime
+		if err := unix.Stat(image, &stat); err == nil { // the volume may have been removed in the meantime
 			occupied += stat.Blocks * sectorSize
 		}
 	}

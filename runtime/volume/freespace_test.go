@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"errors"
 	"testing"
 
@@ -12,7 +11,10 @@ import (
 func TestLargestVolume(t *testing.T) {
 	v := &Volumes{live: live.New(nil), dir: t.TempDir()}
 	_, total, err := v.FreeSpace()
-	if err := cmp.Or(err, v.checkFreeSpace(total/mebibyte)); err != nil {
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := v.checkFreeSpace(total / mebibyte); err != nil {
 		t.Errorf("as large as the disk: %v", err)
 	}
 	if err := v.checkFreeSpace(total/mebibyte + 1); !errors.Is(err, runtime.ErrNoSpace) {

@@ -29,10 +29,11 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 		return err
 	}
 
-	size := info.Size()
-	want := info.Size()
-	if spec.SizeMiB > size/mebibyte {
-		if want, err = v.enlargeImage(spec.ID, image, spec.SizeMiB); err != nil {
+	oldSize := info.Size()
+	newSize := oldSize
+	if spec.SizeMiB > oldSize/mebibyte {
+		newSize, err = v.enlargeImage(spec.ID, image, spec.SizeMiB)
+		if err != nil {
 			return fmt.Errorf("grow to %s: %w", words.Size(spec.SizeMiB), err)
 		}
 	}
@@ -41,19 +42,19 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", device.Name(), err, runtime.ErrCorrupt)
 	}
-	if want == size && want-super.bytes < maxUnusedTail {
+	fillsImage := newSize-super.bytes < maxUnusedTail
+	if newSize == oldSize && fillsImage {
 		return nil
 	}
 
 	if err := device.updateCapacity(); err != nil {
 		return err
 	}
-
-	if err := resizeMounted(v.mountPath(spec.ID), want); err != nil {
-		return fmt.Errorf("grow to %s: %w", words.Bytes(want), err)
+	if err := resizeMounted(v.mountPath(spec.ID), newSize); err != nil {
+		return fmt.Errorf("grow to %s: %w", words.Bytes(newSize), err)
 	}
 
-	v.log.Info("expanded volume", "volume", spec.ID, "size_mib", want/mebibyte)
+	v.log.Info("expanded volume", "volume", spec.ID, "size_mib", newSize/mebibyte)
 	return nil
 }
 
@@ -68,8 +69,9 @@ func (v *Volumes) growUnmounted(ctx context.Context, id string, image *os.File) 
 		return err
 	}
 
-	// The end of ctx must not interrupt resize2fs, because that could damage the file system.
-	if err := (tool{name: "resize2fs"}).run(context.Background(), image); err != nil {
+	// Don't let ctx interrupt resize2fs, because that could damage the filesystem.
+	resize := tool{name: "resize2fs"}
+	if err := resize.run(context.Background(), image); err != nil {
 		return fmt.Errorf("grow: %w", markNoSpace(err))
 	}
 
@@ -112,7 +114,9 @@ func resizeMounted(mountPoint string, size int64) error {
 	defer dir.Close()
 
 	blocks := uint64(size / blockSize)
-	switch _, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), resizeFS, uintptr(unsafe.Pointer(&blocks))); errno { // #nosec G103 -- the kernel reads one number
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), resizeFS,
+		uintptr(unsafe.Pointer(&blocks))) // #nosec G103 -- the kernel reads one number
+	switch errno {
 	case 0:
 		return nil
 	case unix.EPERM:

@@ -24,8 +24,11 @@ func findDeviceInUse(image *os.File) (*loopDevice, error) {
 
 	for _, disk := range disks {
 		number, err := strconv.Atoi(strings.TrimPrefix(disk.Name(), "loop"))
-		if err != nil || unix.Access("/sys/block/"+disk.Name()+"/loop", unix.F_OK) != nil { // not attached
-			continue
+		if err != nil {
+			continue // not a loop device
+		}
+		if err := unix.Access("/sys/block/"+disk.Name()+"/loop", unix.F_OK); err != nil {
+			continue // no file is attached
 		}
 
 		device, err := openLoop(number)
@@ -36,23 +39,30 @@ func findDeviceInUse(image *os.File) (*loopDevice, error) {
 			return nil, err
 		}
 
-		found, err := device.isBackedBy(image)
-		if found && err == nil {
-			found, err = device.isMounted()
+		active, err := device.hasMounted(image)
+		if err != nil {
+			device.Close()
+			return nil, err
 		}
-		if found && err == nil {
+		if active {
 			return device, nil
 		}
 		device.Close()
-		if err != nil {
-			return nil, err
-		}
 	}
 	return nil, nil
 }
 
-// describeUser returns a part of an error message that names a process which uses the file system
-// of the device.
+// hasMounted reports whether the device is backed by image and its filesystem is active.
+func (d *loopDevice) hasMounted(image *os.File) (bool, error) {
+	backed, err := d.isBackedBy(image)
+	if err != nil || !backed {
+		return false, err
+	}
+	return d.isMounted()
+}
+
+// describeUser returns a phrase for an error message that names a process that's using the device's
+// filesystem. It's best effort, and skips processes that it can't inspect.
 func (d *loopDevice) describeUser() string {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(d.Fd()), &stat); err != nil {
@@ -68,7 +78,8 @@ func (d *loopDevice) describeUser() string {
 		}
 
 		name, _ := os.ReadFile(filepath.Join(process, "comm"))
-		return fmt.Sprintf("process %s (%s) is still using the filesystem", filepath.Base(process), strings.TrimSpace(string(name)))
+		return fmt.Sprintf("process %s (%s) is still using the filesystem",
+			filepath.Base(process), strings.TrimSpace(string(name)))
 	}
 	return "another process is still using the filesystem"
 }
@@ -76,10 +87,12 @@ func (d *loopDevice) describeUser() string {
 // hasOpenFile reports whether a process has an open file or its working directory on a device. The
 // process is given by its directory in /proc, such as /proc/1.
 func hasOpenFile(process string, device uint64) bool {
-	files, _ := filepath.Glob(filepath.Join(process, "fd", "*"))
-	for _, file := range append(files, filepath.Join(process, "cwd")) {
+	files, _ := filepath.Glob(filepath.Join(process, "fd", "*")) // the pattern is valid
+	files = append(files, filepath.Join(process, "cwd"))
+
+	for _, file := range files {
 		var stat unix.Stat_t
-		if unix.Stat(file, &stat) == nil && stat.Dev == device {
+		if err := unix.Stat(file, &stat); err == nil && stat.Dev == device {
 			return true
 		}
 	}

@@ -23,14 +23,28 @@ const (
 	maxLayoutFileBytes = 4096 // for each of layoutFiles
 )
 
-var (
-	layoutDirs = []string{runtime.DiskData, runtime.DiskDataWork, runtime.DiskResults, runtime.DiskInputs, runtime.DiskPrevious, runtime.DiskRoot,
-		path.Join(runtime.DiskRoot, runtime.LayerUpper), path.Join(runtime.DiskRoot, runtime.LayerWork),
-		runtime.DiskOldRoot, path.Join(runtime.DiskOldRoot, runtime.LayerUpper)}
-	layoutFiles = []string{markerName, runtime.DiskUploadMark, path.Join(runtime.DiskRoot, runtime.LayerImage)}
-)
+// layoutDirs are the paths that must be directories, if they exist.
+var layoutDirs = []string{
+	runtime.DiskData,
+	runtime.DiskDataWork,
+	runtime.DiskResults,
+	runtime.DiskInputs,
+	runtime.DiskPrevious,
+	runtime.DiskRoot,
+	path.Join(runtime.DiskRoot, runtime.LayerUpper),
+	path.Join(runtime.DiskRoot, runtime.LayerWork),
+	runtime.DiskOldRoot,
+	path.Join(runtime.DiskOldRoot, runtime.LayerUpper),
+}
 
-// checkContent returns ErrCorrupt unless the file system that is mounted at top may be used as the volume with this id.
+// layoutFiles are the paths that must be small regular files, if they exist.
+var layoutFiles = []string{
+	markerName,
+	runtime.DiskUploadMark,
+	path.Join(runtime.DiskRoot, runtime.LayerImage),
+}
+
+// checkContent returns ErrCorrupt unless the filesystem mounted at top has a safe layout and is the volume id.
 func checkContent(top, id string) error {
 	if err := checkLayout(top); err != nil {
 		return err
@@ -42,14 +56,19 @@ func checkContent(top, id string) error {
 // could modify the entry. It also checks entries with unknown names, so that new uses of the volume are safe without
 // a change here.
 func checkLayout(top string) error {
-	err := checkEntries(top, slices.Concat([]string{"."}, layoutDirs, layoutFiles, []string{runtime.DiskUpload}))
-	for _, dir := range []string{".", runtime.DiskRoot} {
-		if err == nil {
-			err = checkDir(top, dir)
-		}
-	}
-	if err != nil {
+	corrupt := func(err error) error {
 		return fmt.Errorf("unexpected files in volume: %w: %w", err, runtime.ErrCorrupt)
+	}
+
+	known := slices.Concat([]string{"."}, layoutDirs, layoutFiles, []string{runtime.DiskUpload})
+	if err := checkEntries(top, known); err != nil {
+		return corrupt(err)
+	}
+
+	for _, dir := range []string{".", runtime.DiskRoot} {
+		if err := checkDir(top, dir); err != nil {
+			return corrupt(err)
+		}
 	}
 	return nil
 }
@@ -70,8 +89,9 @@ func checkDir(top, name string) error {
 		return fmt.Errorf("%q has more than %d entries", name, maxLayoutEntries)
 	}
 
-	// The kernel could find one entry now and the other one later.
-	if len(slices.Compact(slices.Sorted(slices.Values(names)))) < len(names) {
+	// If two entries had the same name, the kernel could give us one now and the other one later.
+	sorted := slices.Sorted(slices.Values(names))
+	if unique := slices.Compact(sorted); len(unique) < len(names) {
 		return fmt.Errorf("%q has duplicate entries", name)
 	}
 
@@ -84,20 +104,29 @@ func checkDir(top, name string) error {
 // checkEntries checks the type and attributes of each path in names that exists. A directory must be listed before
 // its entries, so that no path is resolved through a directory that hasn't been checked.
 func checkEntries(top string, names []string) error {
+	const writeProtected = unix.STATX_ATTR_IMMUTABLE | unix.STATX_ATTR_APPEND |
+		unix.STATX_ATTR_ENCRYPTED | unix.STATX_ATTR_VERITY
+
 	for _, name := range names {
 		var stat unix.Statx_t
 		err := unix.Statx(unix.AT_FDCWD, top+"/"+name, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BASIC_STATS, &stat)
-		switch isDir := stat.Mode&unix.S_IFMT == unix.S_IFDIR; {
-		case errors.Is(err, unix.ENOENT):
-		case err != nil:
+		if errors.Is(err, unix.ENOENT) {
+			continue
+		}
+		if err != nil {
 			return fmt.Errorf("%q: %w", name, err)
+		}
+
+		isDir := stat.Mode&unix.S_IFMT == unix.S_IFDIR
+		plainFile := stat.Mode&unix.S_IFMT == unix.S_IFREG && stat.Nlink == 1
+		switch {
 		case !isDir && slices.Contains(layoutDirs, name):
 			return fmt.Errorf("%q isn't a directory", name)
-		case !isDir && (stat.Mode&unix.S_IFMT != unix.S_IFREG || stat.Nlink != 1):
+		case !isDir && !plainFile:
 			return fmt.Errorf("%q is a link, pipe or device", name)
 		case slices.Contains(layoutFiles, name) && (isDir || stat.Size > maxLayoutFileBytes):
 			return fmt.Errorf("%q is too large or isn't a file", name)
-		case stat.Attributes&(unix.STATX_ATTR_IMMUTABLE|unix.STATX_ATTR_APPEND|unix.STATX_ATTR_ENCRYPTED|unix.STATX_ATTR_VERITY) != 0:
+		case stat.Attributes&writeProtected != 0:
 			return fmt.Errorf("%q is immutable or otherwise write-protected", name)
 		}
 	}

@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,8 +23,11 @@ func (v *Volumes) Inspect(ctx context.Context, id string) (runtime.Volume, error
 	}
 
 	list, err := v.describe(ctx, []string{id}, func(string) bool { return mounted })
+	if err != nil {
+		return runtime.Volume{}, err
+	}
 	if len(list) == 0 {
-		return runtime.Volume{}, cmp.Or(err, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound))
+		return runtime.Volume{}, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound)
 	}
 	return list[0], nil
 }
@@ -63,7 +65,9 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 }
 
 // describe returns the volumes with the given IDs, skipping those that don't exist.
-func (v *Volumes) describe(ctx context.Context, ids []string, isMounted func(id string) bool) ([]runtime.Volume, error) {
+func (v *Volumes) describe(
+	ctx context.Context, ids []string, isMounted func(id string) bool,
+) ([]runtime.Volume, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}

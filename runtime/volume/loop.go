@@ -29,11 +29,14 @@ type loopDevice struct {
 func attachLoop(image *os.File) (*loopDevice, error) {
 	control, err := openDeviceNode("/dev/loop-control", unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))
 	if err != nil {
-		return nil, message.Errorf("can't use loop devices: %w", err).Advise("Load the loop kernel module and run berthd as root")
+		return nil, message.Errorf("can't use loop devices: %w", err).
+			Advise("Load the loop kernel module and run berthd as root")
 	}
 	defer control.Close()
 
-	for range 64 {
+	// Another process can claim a free device before we do, which shows up as EBUSY.
+	const maxAttempts = 64
+	for range maxAttempts {
 		number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
 			return nil, fmt.Errorf("find free loop device: %w", err)
@@ -59,17 +62,21 @@ func attachLoop(image *os.File) (*loopDevice, error) {
 
 // configureLoop attaches an image to a free device and sets the device's options.
 func configureLoop(device *loopDevice, image *os.File) error {
-	fd := int(device.Fd())
-	// With direct I/O, the page cache has each page of the volume once, and not a second time as a
-	// page of the image. The kernel ignores the flag if the disk doesn't support direct I/O.
+	// Without direct I/O, each page of the volume would be cached a second time as a page of the
+	// image. The kernel ignores the flag if the disk doesn't support it.
 	config := unix.LoopConfig{Fd: uint32(image.Fd())}
 	config.Info.Flags = unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO
-	copy(config.Info.File_name[:len(config.Info.File_name)-1], image.Name()) // shown by losetup
+
+	// The name is what losetup shows. Leave space for its terminating NUL.
+	name := config.Info.File_name[:]
+	copy(name[:len(name)-1], image.Name())
+
+	fd := int(device.Fd())
 	err := unix.IoctlLoopConfigure(fd, &config)
-	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOTTY) {
-		return err
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOTTY) {
+		return configureLoopLegacy(fd, int(image.Fd()), config.Info)
 	}
-	return configureLoopLegacy(fd, int(image.Fd()), config.Info)
+	return err
 }
 
 // configureLoopLegacy is the fallback for kernels before 5.8, where attaching an image and setting
@@ -79,9 +86,11 @@ func configureLoopLegacy(fd, image int, info unix.LoopInfo64) error {
 		return err
 	}
 
+	// EAGAIN means that the kernel is still writing out the device's pages.
+	const maxRetries = 16
 	info.Flags = unix.LO_FLAGS_AUTOCLEAR
 	err := unix.IoctlLoopSetStatus64(fd, &info)
-	for i := 0; i < 16 && errors.Is(err, unix.EAGAIN); i++ { // the kernel still writes pages of the device
+	for i := 0; i < maxRetries && errors.Is(err, unix.EAGAIN); i++ {
 		err = unix.IoctlLoopSetStatus64(fd, &info)
 	}
 	if err != nil {

@@ -35,7 +35,8 @@ func checkMarker(path, id string) error {
 		return fmt.Errorf("%s isn't a regular file owned by root: %w", marker.Name(), runtime.ErrCorrupt)
 	}
 
-	raw, err := io.ReadAll(io.LimitReader(marker, maxIDLength+2))
+	const limit = maxIDLength + 2 // the newline, plus one byte to notice an ID that's too long
+	raw, err := io.ReadAll(io.LimitReader(marker, limit))
 	if err != nil {
 		return fmt.Errorf("read %s: %w: %w", marker.Name(), err, runtime.ErrCorrupt)
 	}
@@ -54,5 +55,11 @@ func rewriteMarker(path, id string) error {
 
 	// Overwrite the old ID before truncating, so that the file keeps its block. The filesystem may be full.
 	n, err := marker.WriteString(id + "\n")
-	return errors.Join(err, marker.Truncate(int64(n)), marker.Sync(), marker.Close())
+	if err != nil {
+		return errors.Join(err, marker.Close())
+	}
+	if err := marker.Truncate(int64(n)); err != nil {
+		return errors.Join(err, marker.Close())
+	}
+	return errors.Join(marker.Sync(), marker.Close())
 }

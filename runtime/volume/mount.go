@@ -26,11 +26,12 @@ func (v *Volumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (string, e
 // already mounted, and deletes the image if it has just created it.
 func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	if spec.SizeMiB < minSizeMiB {
-		return fmt.Errorf("size %s is below the minimum of %s: %w", words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)
+		return fmt.Errorf("size %s is below the minimum of %s: %w",
+			words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)
 	}
 
 	v.endSend(spec.ID)
-	image, isNew, err := v.openImage(ctx, spec)
+	image, created, err := v.openImage(ctx, spec)
 	if err != nil {
 		return err
 	}
@@ -41,54 +42,78 @@ func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 		return err
 	}
 
-	err = v.mountImage(ctx, spec, image)
-	if errors.Is(err, errResizeDenied) {
-		if err = v.growUnmounted(ctx, spec.ID, image); err == nil {
-			err = v.mountImage(ctx, spec, image)
-		}
+	err = v.mountAndReserve(ctx, spec, image)
+	if err == nil {
+		return nil
+	}
+	if earlier != nil {
+		return err // a container may be using the earlier mount
 	}
 
-	if err == nil && !spec.IsUnreserved {
-		err = v.reserveSpace(spec.ID, image, 0)
-	}
-	if err == nil || earlier != nil {
-		return err
-	}
-
-	err = errors.Join(err, ignoreInUse(v.unmount(ctx, spec.ID)))
-	if isNew {
+	// Roll back. An image that we've just created can be deleted, because it holds no user data yet.
+	unmountErr := v.unmount(ctx, spec.ID)
+	err = errors.Join(err, ignoreInUse(unmountErr))
+	if created {
 		err = errors.Join(err, v.images.Remove(spec.ID+imageSuffix))
 	}
 	return err
 }
 
-// mountImage mounts the image file of a volume if the image isn't mounted, checks that the file system is the volume,
-// and grows the file system if necessary. After an error, mountImage removes its own mount, but not an earlier mount.
+// mountAndReserve mounts an image at the size in spec, and reserves its disk space unless spec opts out.
+func (v *Volumes) mountAndReserve(ctx context.Context, spec runtime.VolumeSpec, image *os.File) error {
+	err := v.mountImage(ctx, spec, image)
+	if errors.Is(err, errResizeDenied) {
+		if err := v.growUnmounted(ctx, spec.ID, image); err != nil {
+			return err
+		}
+		err = v.mountImage(ctx, spec, image)
+	}
+	if err != nil {
+		return err
+	}
+
+	if spec.IsUnreserved {
+		return nil
+	}
+	return v.reserveSpace(spec.ID, image, 0)
+}
+
+// mountImage mounts a volume's image unless it's already mounted, checks that the filesystem really is the volume, and
+// grows it if necessary. If that fails, it undoes its own mount, but leaves an earlier one in place.
 func (v *Volumes) mountImage(ctx context.Context, spec runtime.VolumeSpec, image *os.File) error {
 	device, err := v.reuseMount(ctx, spec.ID, image)
 	if err != nil {
 		return err
 	}
 
-	isNewMount := device == nil
-	if isNewMount {
-		if device, err = v.mountWithRepair(spec.ID, image); err != nil {
+	newMount := device == nil
+	if newMount {
+		device, err = v.mountWithRepair(spec.ID, image)
+		if err != nil {
 			return err
 		}
 	}
 	defer device.Close()
 
-	if err = checkContent(v.mountPath(spec.ID), spec.ID); err == nil {
-		err = v.grow(spec, image, device)
+	path := v.mountPath(spec.ID)
+	undo := func(err error) error {
+		if !newMount {
+			return err
+		}
+		return errors.Join(err, unix.Unmount(path, unix.UMOUNT_NOFOLLOW))
 	}
-	if err != nil && isNewMount {
-		return errors.Join(err, unix.Unmount(v.mountPath(spec.ID), unix.UMOUNT_NOFOLLOW))
+
+	if err := checkContent(path, spec.ID); err != nil {
+		return undo(err)
 	}
-	return err
+	if err := v.grow(spec, image, device); err != nil {
+		return undo(err)
+	}
+	return nil
 }
 
 // openImage opens a volume's image, and creates the volume first if there is none.
-func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image *os.File, isNew bool, err error) {
+func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image *os.File, created bool, err error) {
 	name := spec.ID + imageSuffix
 	image, err = v.images.OpenFile(name, os.O_RDWR, 0)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -102,15 +127,16 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 		return nil, false, err
 	}
 	if mounted != nil {
-		return nil, false, message.Errorf("image file was deleted while the volume was mounted: %w", runtime.ErrCorrupt).
+		return nil, false, message.
+			Errorf("image file was deleted while the volume was mounted: %w", runtime.ErrCorrupt).
 			Advise("Copy any files you need from %s, then delete the volume", v.mountPath(spec.ID))
 	}
 
 	if err := v.createVolume(ctx, spec); err != nil {
 		return nil, false, fmt.Errorf("create: %w", err)
 	}
-
 	v.log.Info("created volume", "volume", spec.ID, "size_mib", spec.SizeMiB)
+
 	image, err = v.images.OpenFile(name, os.O_RDWR, 0)
 	return image, true, err
 }
@@ -123,33 +149,42 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 // nil, so that the caller repairs it and mounts it again.
 func (v *Volumes) reuseMount(ctx context.Context, id string, image *os.File) (*loopDevice, error) {
 	mounted, err := v.findMount(id)
-	if mounted == nil || err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if mounted == nil {
+		return nil, nil
+	}
+
+	wrongFilesystem := func() error {
+		return message.Errorf("another filesystem (%s from %s) is mounted at %s: %w",
+			mounted.FSType, mounted.Source, v.mountPath(id), runtime.ErrCorrupt).Advise("Unmount it first")
 	}
 
 	device, err := openMountedDevice(mounted)
 	if err != nil {
 		return nil, err
 	}
-
-	if device != nil {
-		isVolume, err := device.isBackedBy(image)
-		if err == nil && isVolume && mounted.FSType == "ext4" && !isReadOnly(mounted) {
-			return device, nil
-		}
-
-		device.Close()
-		if err != nil {
-			return nil, err
-		}
-		if isVolume {
-			v.log.Warn("volume is read-only after a filesystem error; unmounting for repair", "volume", id)
-			return nil, ignoreInUse(v.unmount(ctx, id))
-		}
+	if device == nil {
+		return nil, wrongFilesystem()
 	}
 
-	return nil, message.Errorf("another filesystem (%s from %s) is mounted at %s: %w",
-		mounted.FSType, mounted.Source, v.mountPath(id), runtime.ErrCorrupt).Advise("Unmount it first")
+	sameImage, err := device.isBackedBy(image)
+	if err != nil {
+		device.Close()
+		return nil, err
+	}
+	if !sameImage {
+		device.Close()
+		return nil, wrongFilesystem()
+	}
+	if mounted.FSType == "ext4" && !isReadOnly(mounted) {
+		return device, nil
+	}
+
+	device.Close()
+	v.log.Warn("volume is read-only after a filesystem error; unmounting for repair", "volume", id)
+	return nil, ignoreInUse(v.unmount(ctx, id))
 }
 
 // attachAndMount mounts an image through a free loop device.
@@ -187,7 +222,8 @@ func (v *Volumes) makeMountPoint(id string) error {
 		return err
 	}
 	if len(entries) > 0 {
-		return message.Errorf("mount point %s isn't empty (found %s): %w", v.mountPath(id), entries[0].Name(), runtime.ErrCorrupt).
+		return message.Errorf("mount point %s isn't empty (found %s): %w",
+			v.mountPath(id), entries[0].Name(), runtime.ErrCorrupt).
 			Advise("These files were written while the volume was unmounted. Move them somewhere else")
 	}
 	return nil

@@ -14,12 +14,18 @@ import (
 
 // findMount returns the topmost mount at the mount point of a volume, or nil if there is none.
 func (v *Volumes) findMount(id string) (*mountinfo.Info, error) {
-	if mounted, err := v.isMounted(id); !mounted || err != nil {
+	mounted, err := v.isMounted(id)
+	if err != nil {
 		return nil, err
+	}
+	if !mounted {
+		return nil, nil
 	}
 
 	path := v.mountPath(id)
-	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != path, false })
+	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
+		return m.Mountpoint != path, false
+	})
 	if err != nil {
 		return nil, fmt.Errorf("read mount table: %w", err)
 	}
@@ -38,9 +44,11 @@ func (v *Volumes) mountedIDs() (ids []string, err error) {
 	}
 
 	for _, entry := range entries {
-		if mounted, err := v.isMounted(entry.Name()); err != nil {
+		mounted, err := v.isMounted(entry.Name())
+		if err != nil {
 			return nil, err
-		} else if mounted {
+		}
+		if mounted {
 			ids = append(ids, entry.Name())
 		}
 	}
@@ -70,14 +78,13 @@ func openMountedDevice(mounted *mountinfo.Info) (*loopDevice, error) {
 	}
 
 	var stat unix.Stat_t
-	err = unix.Fstat(int(file.Fd()), &stat)
-	if err == nil && stat.Rdev != unix.Mkdev(uint32(mounted.Major), uint32(mounted.Minor)) {
-		err = fmt.Errorf("%s isn't the mounted device %d:%d", mounted.Source, mounted.Major, mounted.Minor)
-	}
-
-	if err != nil {
+	if err := unix.Fstat(int(file.Fd()), &stat); err != nil {
 		file.Close()
 		return nil, err
+	}
+	if stat.Rdev != unix.Mkdev(uint32(mounted.Major), uint32(mounted.Minor)) {
+		file.Close()
+		return nil, fmt.Errorf("%s isn't the mounted device %d:%d", mounted.Source, mounted.Major, mounted.Minor)
 	}
 	return &loopDevice{file}, nil
 }

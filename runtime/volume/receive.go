@@ -30,10 +30,11 @@ func (v *Volumes) ListReceived(ctx context.Context, id string, to io.Writer) err
 		v.listed.Store(id, list)
 		return list.Encode(&encoded)
 	})
-
-	if err == nil {
-		_, err = encoded.WriteTo(to)
+	if err != nil {
+		return err
 	}
+
+	_, err = encoded.WriteTo(to)
 	return err
 }
 
@@ -45,7 +46,9 @@ func (v *Volumes) listPart(ctx context.Context, id string) (*chunks.List, error)
 	}
 	defer part.Close()
 
-	if err := waitUnused(ctx, part, time.Now().Add(v.inUseTimeout)); err != nil { // after an interruption of setID
+	// The part's filesystem may still be active if setID was interrupted.
+	deadline := time.Now().Add(v.inUseTimeout)
+	if err := waitUnused(ctx, part, deadline); err != nil {
 		return nil, err
 	}
 
@@ -59,15 +62,23 @@ func (v *Volumes) listPart(ctx context.Context, id string) (*chunks.List, error)
 }
 
 // Receive implements runtime.Volumes.
-func (v *Volumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64)) error {
-	return v.withPart(ctx, spec.ID, func() (err error) {
+func (v *Volumes) Receive(
+	ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64),
+) error {
+	return v.withPart(ctx, spec.ID, func() error {
 		base, listed := v.listed.LoadAndDelete(spec.ID)
-		if _, err := v.images.Lstat(spec.ID + imageSuffix); !errors.Is(err, fs.ErrNotExist) {
+
+		_, err := v.images.Lstat(spec.ID + imageSuffix)
+		if err == nil {
+			return nil // the volume is already complete, and must not be overwritten
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 
 		if !listed {
-			if base, err = v.listPart(ctx, spec.ID); err != nil {
+			base, err = v.listPart(ctx, spec.ID)
+			if err != nil {
 				return err
 			}
 		}
@@ -93,7 +104,16 @@ func (v *Volumes) finishPart(ctx context.Context, id string) error {
 	if err := setID(part, id); err != nil {
 		return err
 	}
-	if err := errors.Join(waitUnused(ctx, part, time.Now().Add(v.inUseTimeout)), part.Sync(), ctx.Err()); err != nil {
+
+	// Wait for setID's mount to go away, and make the part durable before it becomes the volume.
+	deadline := time.Now().Add(v.inUseTimeout)
+	if err := waitUnused(ctx, part, deadline); err != nil {
+		return err
+	}
+	if err := part.Sync(); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil {
 		return err
 	}
 	if err := v.images.Rename(id+partSuffix, id+imageSuffix); err != nil {
@@ -107,12 +127,21 @@ func (v *Volumes) finishPart(ctx context.Context, id string) error {
 // RemoveIncomplete implements runtime.Volumes.
 func (v *Volumes) RemoveIncomplete(ctx context.Context, isWanted func(id string) bool) error {
 	names, err := fs.Glob(os.DirFS(v.images.Name()), "*"+partSuffix)
-	for _, name := range names {
-		if id := strings.TrimSuffix(name, partSuffix); validID.MatchString(id) && !isWanted(id) {
-			err = errors.Join(err, v.withPart(ctx, id, func() error { return v.removePart(id) }))
-		}
+	if err != nil {
+		return err
 	}
-	return err
+
+	// Deleting a part loses only the progress of its transfer, since it's a copy of data from another node.
+	var errs []error
+	for _, name := range names {
+		id := strings.TrimSuffix(name, partSuffix)
+		if !validID.MatchString(id) || isWanted(id) {
+			continue
+		}
+		err := v.withPart(ctx, id, func() error { return v.removePart(id) })
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
 }
 
 func (v *Volumes) removePart(id string) error {

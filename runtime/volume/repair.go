@@ -59,8 +59,13 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 // isDamageError reports whether mountDevice failed because the filesystem is damaged. Errors from
 // attachLoop don't count, even though they can have the same codes.
 func isDamageError(err error) bool {
-	failed, ok := errors.AsType[*os.PathError](err)
-	return ok && failed.Op == "mount" && slices.Contains([]error{unix.EUCLEAN, unix.EBADMSG, unix.EINVAL, unix.EIO}, failed.Err)
+	pathErr, ok := errors.AsType[*os.PathError](err)
+	if !ok || pathErr.Op != "mount" {
+		return false
+	}
+
+	damageCodes := []error{unix.EUCLEAN, unix.EBADMSG, unix.EINVAL, unix.EIO}
+	return slices.Contains(damageCodes, pathErr.Err)
 }
 
 // runE2fsck checks a filesystem, and repairs whatever e2fsck can safely repair without an operator.

@@ -22,28 +22,34 @@ var errSendEnded = fmt.Errorf("read interrupted by another operation on the volu
 
 // Send implements runtime.Volumes. It doesn't hold the volume's lock while it waits or reads. Instead, operations that
 // would change the image cancel it.
-func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause) (err error) {
+func (v *Volumes) Send(
+	ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause,
+) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer v.sends.CompareAndDelete(id, &cancel)
 
 	// Wait until the volume can be sent, and then replace any earlier Send of it.
 	var mounted bool
-	retry.Poll(ctx, sendPollInterval, v.inUseTimeout, func() bool {
-		err = v.withVolume(ctx, id, func() (err error) {
-			if mounted, err = v.checkSendable(ctx, id, pause != nil); err == nil {
-				v.cancelSend(id)
-				v.sends.Store(id, &cancel)
-			}
+	register := func() (err error) {
+		mounted, err = v.checkSendable(ctx, id, pause != nil)
+		if err != nil {
 			return err
-		})
+		}
+		v.cancelSend(id)
+		v.sends.Store(id, &cancel)
+		return nil
+	}
+	retry.Poll(ctx, sendPollInterval, v.inUseTimeout, func() bool {
+		err = v.withVolume(ctx, id, register)
 		return !errors.Is(err, runtime.ErrInUse)
 	})
 	if err != nil {
 		return err
 	}
 
-	if stream = (contextWriter{ctx, stream}); mounted {
+	stream = contextWriter{ctx, stream}
+	if mounted {
 		err = v.sendMounted(ctx, id, base, stream, pause)
 	} else {
 		err = v.sendUnmounted(ctx, id, base, stream)
@@ -67,10 +73,14 @@ func (v *Volumes) checkSendable(ctx context.Context, id string, canPause bool) (
 	}
 	defer image.Close()
 
-	if mounted, err := v.findMount(id); err != nil || mounted != nil && canPause {
-		return true, err
+	mount, err := v.findMount(id)
+	if err != nil {
+		return false, err
 	}
-	return false, waitUnused(ctx, image, time.Time{})
+	if mount != nil && canPause {
+		return true, nil
+	}
+	return false, waitUnused(ctx, image, time.Time{}) // a zero deadline checks once without waiting
 }
 
 func (v *Volumes) sendUnmounted(ctx context.Context, id string, base *chunks.List, stream io.Writer) error {
@@ -81,7 +91,9 @@ func (v *Volumes) sendUnmounted(ctx context.Context, id string, base *chunks.Lis
 	return errors.Join(image.Send(ctx, base, stream), image.Close())
 }
 
-func (v *Volumes) sendMounted(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause) error {
+func (v *Volumes) sendMounted(
+	ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause,
+) error {
 	image, err := v.images.OpenFile(id+imageSuffix, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -107,9 +119,12 @@ func (v *Volumes) endSend(id string) {
 }
 
 func (v *Volumes) cancelSend(id string) {
-	if cancel, ok := v.sends.LoadAndDelete(id); ok {
-		(*cancel.(*context.CancelCauseFunc))(errSendEnded)
+	value, ok := v.sends.LoadAndDelete(id)
+	if !ok {
+		return
 	}
+	cancel := *value.(*context.CancelCauseFunc)
+	cancel(errSendEnded)
 }
 
 // contextWriter refuses to write once ctx is done. That keeps a stream from getting its final entry, and looking

@@ -15,8 +15,10 @@ func (v *Volumes) spareMiB() int64 {
 	if err != nil {
 		return 0
 	}
-	spare := free/mebibyte - max(v.hostReserveMiB, v.fillReserve(total)/mebibyte)
-	if v.thin { // the volumes were promised nothing
+
+	reserveMiB := max(v.hostReserveMiB, v.fillReserve(total)/mebibyte)
+	spare := free/mebibyte - reserveMiB
+	if v.thin { // thin volumes aren't promised any space
 		return spare
 	}
 

@@ -34,7 +34,8 @@ func readSuperblock(image io.ReaderAt) (superblock, error) {
 		// Values of fields.
 		magicNumber = 0xef53
 		stateErrors = 0x2
-		incompat64  = 0x80 // the number of blocks has 64 bits
+		incompat64  = 0x80 // the block count is 64 bits wide
+		maxLogBlock = 6    // 64 KiB blocks
 	)
 
 	raw := make([]byte, size)
@@ -44,7 +45,7 @@ func readSuperblock(image io.ReaderAt) (superblock, error) {
 
 	order := binary.LittleEndian
 	shift := order.Uint32(raw[logBlock:])
-	if order.Uint16(raw[magic:]) != magicNumber || shift > 6 {
+	if order.Uint16(raw[magic:]) != magicNumber || shift > maxLogBlock {
 		return superblock{}, errNoExt4
 	}
 

@@ -16,7 +16,11 @@ var errNoTool = errors.New("isn't installed on this node (install the e2fsprogs 
 
 // findTool returns the path of one of the e2fsprogs programs.
 func findTool(name string) (string, error) {
-	for _, dir := range append([]string{""}, toolDirs...) { // without a directory, LookPath searches PATH
+	if path, err := exec.LookPath(name); err == nil {
+		return path, nil
+	}
+
+	for _, dir := range toolDirs {
 		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
 			return path, nil
 		}
@@ -26,9 +30,14 @@ func findTool(name string) (string, error) {
 
 // explain adds the tool's name and output to the error from running it. It returns nil if the tool succeeded.
 func (t tool) explain(err error, output toolOutput) error {
-	if exit, ok := errors.AsType[*exec.ExitError](err); err == nil || ok && exit.Exited() && exit.ExitCode() <= t.maxSuccessCode {
+	if err == nil {
 		return nil
 	}
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if ok && exit.Exited() && exit.ExitCode() <= t.maxSuccessCode {
+		return nil
+	}
+
 	if words := strings.Fields(string(output)); len(words) > 0 {
 		return fmt.Errorf("%s: %w: %s", t.name, err, strings.Join(words, " "))
 	}
@@ -36,7 +45,9 @@ func (t tool) explain(err error, output toolOutput) error {
 }
 
 // e2fsck returns a tool that runs e2fsck. Its exit codes 1 and 2 mean that all errors were corrected.
-func e2fsck(options ...string) tool { return tool{name: "e2fsck", options: options, maxSuccessCode: 2} }
+func e2fsck(options ...string) tool {
+	return tool{name: "e2fsck", options: options, maxSuccessCode: 2}
+}
 
 // toolOutput is a writer that keeps only the start of a tool's output, because e2fsck can print gigabytes about a
 // hostile image.
@@ -44,7 +55,8 @@ type toolOutput []byte
 
 func (o *toolOutput) Write(p []byte) (int, error) {
 	const maxBytes = 2048
-	*o = append(*o, p[:min(len(p), maxBytes-len(*o))]...)
+	keep := min(len(p), maxBytes-len(*o))
+	*o = append(*o, p[:keep]...)
 	return len(p), nil
 }
 

@@ -27,8 +27,12 @@ const (
 // Sync implements runtime.Volumes.
 func (v *Volumes) Sync(ctx context.Context, id string) error {
 	return v.withVolume(ctx, id, func() error {
-		if mounted, err := v.isMounted(id); !mounted || err != nil {
+		mounted, err := v.isMounted(id)
+		if err != nil {
 			return err
+		}
+		if !mounted {
+			return nil
 		}
 		return durablefile.SyncFilesystem(v.mountPath(id))
 	})
@@ -36,7 +40,9 @@ func (v *Volumes) Sync(ctx context.Context, id string) error {
 
 // Unmount implements runtime.Volumes.
 func (v *Volumes) Unmount(ctx context.Context, id string) error {
-	return v.withVolume(ctx, id, func() error { return ignoreInUse(v.unmount(ctx, id)) })
+	return v.withVolume(ctx, id, func() error {
+		return ignoreInUse(v.unmount(ctx, id))
+	})
 }
 
 // Remove implements runtime.Volumes.
@@ -50,18 +56,24 @@ func (v *Volumes) Remove(ctx context.Context, id string) error {
 // UnmountAll unmounts all volumes, including any whose image file was deleted. Unlike Unmount, it returns ErrInUse for
 // each filesystem that's still active after timeout, with a message that names a process that's using it.
 func (v *Volumes) UnmountAll(ctx context.Context, timeout time.Duration) error {
-	mountPoints, err := fs.ReadDir(v.mounts.FS(), ".")
+	// Unmount as much as possible, even if one of the listings fails.
+	mountPoints, readErr := fs.ReadDir(v.mounts.FS(), ".")
 	volumes, listErr := v.List(ctx)
-	errs := []error{err, listErr}
+	errs := []error{readErr, listErr}
+
 	for _, entry := range mountPoints {
-		if id := entry.Name(); validID.MatchString(id) {
-			errs = append(errs, v.withVolume(ctx, id, func() error { return v.detach(ctx, id) }))
+		id := entry.Name()
+		if !validID.MatchString(id) {
+			continue
 		}
+		err := v.withVolume(ctx, id, func() error { return v.detach(ctx, id) })
+		errs = append(errs, err)
 	}
 
 	deadline := time.Now().Add(timeout)
 	for _, volume := range volumes {
-		errs = append(errs, v.withVolume(ctx, volume.ID, func() error { return v.freeWhenUnused(ctx, volume.ID, deadline) }))
+		err := v.withVolume(ctx, volume.ID, func() error { return v.freeWhenUnused(ctx, volume.ID, deadline) })
+		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
@@ -87,10 +99,7 @@ func (v *Volumes) remove(ctx context.Context, id string) error {
 
 	// Never use RemoveAll here. Any files in the mount point were written while the volume wasn't
 	// mounted, so they aren't part of it, and aren't ours to delete.
-	if err := v.mounts.Remove(id); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return ignoreMissing(v.mounts.Remove(id))
 }
 
 // unmount unmounts a volume and returns its unused space to the host's disk. If a process is still using the volume
@@ -154,9 +163,13 @@ func (v *Volumes) freeWhenUnused(ctx context.Context, id string, deadline time.T
 func waitUnused(ctx context.Context, image *os.File, deadline time.Time) error {
 	for {
 		device, err := findDeviceInUse(image)
-		if device == nil || err != nil {
+		if err != nil {
 			return err
 		}
+		if device == nil {
+			return nil
+		}
+
 		if time.Now().After(deadline) {
 			defer device.Close()
 			return fmt.Errorf("%s: %w", device.describeUser(), runtime.ErrInUse)
@@ -174,22 +187,32 @@ func waitUnused(ctx context.Context, image *os.File, deadline time.Time) error {
 // trimFreeBlocks returns the free blocks of a mounted filesystem to the host's disk. Failures are
 // harmless: the volume just takes up more disk space than it needs to.
 func (v *Volumes) trimFreeBlocks(id string) {
-	// The range is a struct fstrim_range of linux/fs.h, and fitrim is the ioctl FITRIM.
-	blocks := struct{ start, length, smallest uint64 }{length: math.MaxUint64}
-	const fitrim = 0xc0185879
-	if mounted, err := v.isMounted(id); !mounted || err != nil {
+	mounted, err := v.isMounted(id)
+	if err != nil || !mounted {
 		return
 	}
-
-	dir, err := os.Open(v.mountPath(id))
-	if err == nil {
-		defer dir.Close()
-		_ = unix.Syncfs(int(dir.Fd())) // without a sync, blocks of just deleted files count as used
-		_, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), fitrim, uintptr(unsafe.Pointer(&blocks)))
-		if errno == 0 {
-			return
-		}
-		err = errno
+	if err := trimFilesystem(v.mountPath(id)); err != nil {
+		v.log.Debug("failed to trim volume", "volume", id, "error", err)
 	}
-	v.log.Debug("failed to trim volume", "volume", id, "error", err)
+}
+
+// trimFilesystem discards all free blocks of the filesystem mounted at path, like fstrim.
+func trimFilesystem(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+
+	// Without a sync, the blocks of recently deleted files still count as used. If it fails, we just trim less.
+	_ = unix.Syncfs(int(dir.Fd()))
+
+	// The FITRIM ioctl takes a struct fstrim_range, from linux/fs.h.
+	const fitrim = 0xc0185879
+	everything := struct{ start, length, smallest uint64 }{length: math.MaxUint64}
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), fitrim, uintptr(unsafe.Pointer(&everything)))
+	if errno != 0 {
+		return errno
+	}
+	return nil
 }

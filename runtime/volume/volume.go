@@ -112,14 +112,16 @@ func New(cfg Config) (*Volumes, error) {
 		inUseTimeout:   defaultInUseTimeout,
 		log:            cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
-
 	v.live = live.New(v.log)
+
 	if err := v.openDirs(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("volumes in %s: %w", cfg.Dir, err)
 	}
 
-	// The last process may have been killed between the rename of an image and the sync.
-	if err := errors.Join(v.removeLeftovers(), durablefile.SyncFolder(v.images.Name())); err != nil {
+	cleanErr := v.removeLeftovers()
+	// The previous process may have been killed between renaming an image and syncing the directory.
+	syncErr := durablefile.SyncFolder(v.images.Name())
+	if err := errors.Join(cleanErr, syncErr); err != nil {
 		return nil, errors.Join(fmt.Errorf("volumes in %s: %w", cfg.Dir, err), v.Close())
 	}
 
@@ -145,14 +147,17 @@ func (v *Volumes) openDirs(dir string) error {
 	if err != nil {
 		return err
 	}
-	if v.dir, err = filepath.EvalSymlinks(absolute); err != nil {
-		return err
-	}
-	if v.images, err = os.OpenRoot(filepath.Join(v.dir, imagesDir)); err != nil {
+	v.dir, err = filepath.EvalSymlinks(absolute)
+	if err != nil {
 		return err
 	}
 
-	if v.mounts, err = os.OpenRoot(filepath.Join(v.dir, mountsDir)); err != nil {
+	v.images, err = os.OpenRoot(filepath.Join(v.dir, imagesDir))
+	if err != nil {
+		return err
+	}
+	v.mounts, err = os.OpenRoot(filepath.Join(v.dir, mountsDir))
+	if err != nil {
 		return errors.Join(err, v.images.Close())
 	}
 	return nil
@@ -182,7 +187,9 @@ func (v *Volumes) removeLeftovers() error {
 	}
 
 	for _, entry := range mounts {
-		if _, err := v.images.Lstat(entry.Name() + imageSuffix); !errors.Is(err, fs.ErrNotExist) || !entry.IsDir() {
+		_, err := v.images.Lstat(entry.Name() + imageSuffix)
+		orphaned := errors.Is(err, fs.ErrNotExist)
+		if !orphaned || !entry.IsDir() {
 			continue
 		}
 
@@ -222,8 +229,12 @@ func (v *Volumes) withLock(ctx context.Context, id, key string, work func() erro
 		return err
 	}
 	defer unlock()
-	defer v.occupied.Changing(v.imagePath(id + imageSuffix))()
-	defer v.occupied.Changing(v.imagePath(id + partSuffix))()
+
+	// The work may change how much disk space the image and the part use.
+	imageDone := v.occupied.Changing(v.imagePath(id + imageSuffix))
+	defer imageDone()
+	partDone := v.occupied.Changing(v.imagePath(id + partSuffix))
+	defer partDone()
 
 	if err := work(); err != nil {
 		return fmt.Errorf("volume %s: %w", id, err)

@@ -37,7 +37,8 @@ func openMount(path string) (*os.File, device, error) {
 	}
 
 	var stat unix.Stat_t
-	if unix.Fstat(int(dir.Fd()), &stat) != nil || unix.Major(stat.Dev) != loopMajor {
+	err = unix.Fstat(int(dir.Fd()), &stat)
+	if err != nil || unix.Major(stat.Dev) != loopMajor {
 		return nil, device{}, errors.Join(errInterrupted, dir.Close())
 	}
 
@@ -77,12 +78,13 @@ func (d device) readSum(name string, columns ...int) (sum int64, err error) {
 // withMount calls f with a descriptor for the top directory of a mount, or returns errInterrupted if d is no longer
 // mounted there. The directory is open only during the call, so that the backup doesn't keep the mount busy.
 func (d device) withMount(path string, f func(dir int) error) error {
-	dir, present, err := openMount(path)
+	dir, current, err := openMount(path)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	if present != d {
+
+	if current != d {
 		return errInterrupted
 	}
 	return f(int(dir.Fd()))
@@ -91,9 +93,16 @@ func (d device) withMount(path string, f func(dir int) error) error {
 // trimChunks discards the free space in a range of chunks. It leaves gaps smaller than a chunk alone, because
 // discarding them would mean sending their chunks again.
 func trimChunks(dir int, first, count int64) error {
-	const fitrim = 0xc0185879 // the ioctl FITRIM, whose argument is a struct fstrim_range of linux/fs.h
-	bytes := struct{ start, length, smallest int64 }{first * chunks.Size, count * chunks.Size, chunks.Size}
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(dir), fitrim, uintptr(unsafe.Pointer(&bytes))); errno != 0 {
+	// The FITRIM ioctl takes a struct fstrim_range, from linux/fs.h.
+	const fitrim = 0xc0185879
+	byteRange := struct{ start, length, smallest int64 }{
+		start:    first * chunks.Size,
+		length:   count * chunks.Size,
+		smallest: chunks.Size,
+	}
+
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(dir), fitrim, uintptr(unsafe.Pointer(&byteRange)))
+	if errno != 0 {
 		return errno
 	}
 	return nil

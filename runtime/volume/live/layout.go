@@ -15,7 +15,9 @@ import (
 type path []int32
 
 // layout locates the fields of a request that the BPF program reads. Their offsets differ between kernels.
-type layout struct{ flags, sector, bytes, major, minor path }
+type layout struct {
+	flags, sector, bytes, major, minor path
+}
 
 // kernel caches the result of kernelLayout.
 var kernel struct {
@@ -50,34 +52,46 @@ func kernelLayout() (*layout, error) {
 }
 
 // layoutOf computes the layout from the type of the tracepoint's handler.
-func layoutOf(handler btf.Type) (l *layout, err error) {
+func layoutOf(handler btf.Type) (*layout, error) {
+	// The handler's parameters are its private data and the request.
 	function, ok := targetOf(handler).(*btf.FuncProto)
 	if !ok || len(function.Params) != 2 {
 		return nil, fmt.Errorf("tracepoint %s has an unexpected signature (requires Linux 5.11 or later)", tracepoint)
 	}
-
 	request := function.Params[1].Type
-	find := func(names ...string) (p path) {
-		field := btf.Member{Type: request}
+
+	// find returns the path through the named fields. If one of them doesn't exist, it sets missing.
+	var missing error
+	find := func(names ...string) path {
+		var offsets path
+		pointer := request
 		for _, name := range names {
-			if field, ok = btftypes.FindMember(btf.Member{Type: targetOf(field.Type)}, name); !ok {
-				err = fmt.Errorf("kernel field %s not found", name)
+			field, ok := btftypes.FindMember(btf.Member{Type: targetOf(pointer)}, name)
+			if !ok {
+				missing = fmt.Errorf("kernel field %s not found", name)
 				return nil
 			}
-			p = append(p, int32(field.Offset.Bytes()))
+			offsets = append(offsets, int32(field.Offset.Bytes()))
+			pointer = field.Type
 		}
-		return p
+		return offsets
 	}
 
 	// Before Linux 5.17, a request pointed directly to its disk.
 	disk := []string{"q", "disk"}
-	if _, isOld := btftypes.FindMember(btf.Member{Type: targetOf(request)}, "rq_disk"); isOld { // before Linux 5.17
+	if _, ok := btftypes.FindMember(btf.Member{Type: targetOf(request)}, "rq_disk"); ok {
 		disk = []string{"rq_disk"}
 	}
 
-	l = &layout{find("cmd_flags"), find("__sector"), find("__data_len"), find(append(disk, "major")...), find(append(disk, "first_minor")...)}
-	if err != nil {
-		return nil, err
+	l := &layout{
+		flags:  find("cmd_flags"),
+		sector: find("__sector"),
+		bytes:  find("__data_len"),
+		major:  find(append(disk, "major")...),
+		minor:  find(append(disk, "first_minor")...),
+	}
+	if missing != nil {
+		return nil, missing
 	}
 	return l, nil
 }

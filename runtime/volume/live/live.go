@@ -86,17 +86,18 @@ func (c *Copier) Send(ctx context.Context, disk Disk, base *chunks.List, to io.W
 
 	h := c.takeOver(disk.ID, cancel)
 
-	// With the pipe, the work on the disk can end while a write to the network blocks.
-	out, in := io.Pipe()
-	context.AfterFunc(ctx, func() { in.CloseWithError(context.Cause(ctx)) })
+	// Going through a pipe lets us stop working on the disk even while a write to the network is blocked.
+	reader, writer := io.Pipe()
+	context.AfterFunc(ctx, func() { writer.CloseWithError(context.Cause(ctx)) })
 	go func() {
 		defer close(h.done)
-		if err := c.send(ctx, disk, h, base, in); ctx.Err() == nil {
-			in.CloseWithError(err)
+		err := c.send(ctx, disk, h, base, writer)
+		if ctx.Err() == nil { // otherwise, the AfterFunc reports the cause
+			writer.CloseWithError(err)
 		}
 	}()
 
-	_, err := io.CopyBuffer(to, out, make([]byte, chunks.Size))
+	_, err := io.CopyBuffer(to, reader, make([]byte, chunks.Size))
 	cancel(err)
 	<-h.done
 	return err
@@ -149,10 +150,12 @@ func (h *history) track(mount string) error {
 		return err
 	}
 	dir.Close()
-	if h.tracker == nil || h.tracker.device != device {
-		h.dropTracker()
-		h.tracker, err = newTracker(device)
+
+	if h.tracker != nil && h.tracker.device == device {
+		return nil
 	}
+	h.dropTracker()
+	h.tracker, err = newTracker(device)
 	return err
 }
 

@@ -45,13 +45,14 @@ func (t *transfer) readRest(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("allocate backup buffer: %w", err)
 	}
-	defer func() { _ = unix.Munmap(memory) }()
-	held := &heldChunks{map[int64][]byte{}, memory}
+	defer func() { _ = unix.Munmap(memory) }() // fails only for a bad address
+
+	held := &heldChunks{data: map[int64][]byte{}, free: memory}
 	holdDue := func(context.Context) error { return t.holdDue(held) }
 	holdRest := func(ctx context.Context) error { return t.readUntilUnchanged(ctx, holdDue) }
 
-	err = t.withKeepAlive(func() error {
-		// These two steps leave little for the pause.
+	readErr := t.withKeepAlive(func() error {
+		// Read and sync first, so that little is left to do during the pause.
 		if err := t.holdDue(held); err != nil {
 			return err
 		}
@@ -60,8 +61,8 @@ func (t *transfer) readRest(ctx context.Context) error {
 		}
 		return t.whilePaused(ctx, t.pauseLimit(), holdRest)
 	})
-	if err != nil && !errors.Is(err, errNextRound) {
-		return err
+	if readErr != nil && !errors.Is(readErr, errNextRound) {
+		return readErr
 	}
 
 	// The held chunks are no longer due, so pass them on even if another round follows.
@@ -70,7 +71,7 @@ func (t *transfer) readRest(ctx context.Context) error {
 			return err
 		}
 	}
-	return err
+	return readErr
 }
 
 // stageRestWhilePaused stages all remaining chunks during one long pause. It's the last resort against a workload that
@@ -96,8 +97,11 @@ func (t *transfer) readUntilUnchanged(ctx context.Context, readDue func(context.
 	}
 
 	for {
-		if err := t.collect(ctx); err != nil || t.due.count() == 0 {
+		if err := t.collect(ctx); err != nil {
 			return err
+		}
+		if t.due.count() == 0 {
+			return nil
 		}
 		if err := readDue(ctx); err != nil {
 			return err
@@ -110,14 +114,17 @@ func (t *transfer) holdDue(held *heldChunks) error {
 	// A chunk that's both held and due reuses its buffer, so it counts only once.
 	needed := t.due.count()
 	for index := range held.data {
-		needed += 1 - int(t.due[index])
+		if t.due[index] == 0 {
+			needed++
+		}
 	}
 	if needed > maxHeld {
 		return errNextRound
 	}
 
+	const parallelReads = 4
 	var reads errgroup.Group
-	reads.SetLimit(4)
+	reads.SetLimit(parallelReads)
 	for index := range t.due.all {
 		if held.data[index] == nil {
 			held.data[index] = held.free[:chunks.Size]
@@ -141,28 +148,30 @@ func (t *transfer) pauseLimit() time.Duration {
 // whilePaused runs work while the containers are frozen. When limit expires, it cancels the work's context with
 // errNextRound. The containers resume as soon as that context is done, even if the work is stuck in the kernel.
 func (t *transfer) whilePaused(ctx context.Context, limit time.Duration, work func(context.Context) error) error {
-	began := time.Now()
-	freezing, cancel := context.WithTimeout(ctx, longPause)
+	start := time.Now()
+	freezeCtx, cancel := context.WithTimeout(ctx, longPause)
 	defer cancel()
 
-	resume, err := t.disk.Pause(freezing)
+	resume, err := t.disk.Pause(freezeCtx)
 	if err != nil {
 		return fmt.Errorf("pause processes using the volume: %w", err)
 	}
 
-	pause, endPause := context.WithDeadlineCause(ctx, began.Add(limit), errNextRound)
-	resumed := make(chan time.Duration)
-	context.AfterFunc(pause, func() {
+	pauseCtx, endPause := context.WithDeadlineCause(ctx, start.Add(limit), errNextRound)
+	pausedFor := make(chan time.Duration)
+	context.AfterFunc(pauseCtx, func() {
 		resume()
-		resumed <- time.Since(began)
+		pausedFor <- time.Since(start)
 	})
 
-	if err = work(pause); pause.Err() != nil {
+	err = work(pauseCtx)
+	if pauseCtx.Err() != nil {
 		t.expiredPauses++
 	}
 
 	// Don't return until the containers have resumed.
 	endPause()
-	t.longestPause = max(t.longestPause, <-resumed)
+	duration := <-pausedFor
+	t.longestPause = max(t.longestPause, duration)
 	return err
 }

@@ -15,11 +15,16 @@ import (
 const (
 	// maxRounds is the number of rounds after which a backup gives up on catching up with the writer.
 	maxRounds = 10
-	trimPiece = 1024                   // chunks whose space is without a reservation at one time
-	quietWait = 250 * time.Millisecond // for a moment without writes, before a pause makes one
 
-	// firstRoundStagingMiB limits what the first round stages. Most data of a large volume doesn't change during a
-	// backup, and isn't worth a second write to the local disk.
+	// trimPiece is the number of chunks to trim at a time. Trimming releases reserved disk space, so this limits how
+	// much is unreserved at once.
+	trimPiece = 1024
+
+	// quietWait is how long to wait for a moment with no writes in flight, before forcing one with a pause.
+	quietWait = 250 * time.Millisecond
+
+	// firstRoundStagingMiB limits how much the first round stages. Most of a large volume doesn't change during a
+	// backup, so it isn't worth writing to the local disk a second time.
 	firstRoundStagingMiB = 1024
 
 	// roundsBeforeLongPause is the number of rounds after which the writer counts as faster than the local disk.
@@ -115,12 +120,15 @@ func (t *transfer) readRounds(ctx context.Context) error {
 
 	for t.round = 1; t.round <= maxRounds && ctx.Err() == nil; t.round++ {
 		err := t.readRound(ctx)
-		if err == nil {
-			t.log.Info("finished reading live volume", "volume", t.disk.ID, "rounds", t.round, "pause", t.longestPause)
+		if errors.Is(err, errNextRound) {
+			continue
 		}
-		if !errors.Is(err, errNextRound) {
+		if err != nil {
 			return err
 		}
+
+		t.log.Info("finished reading live volume", "volume", t.disk.ID, "rounds", t.round, "pause", t.longestPause)
+		return nil
 	}
 
 	switch {
@@ -209,8 +217,10 @@ func (t *transfer) stageChunk(index int64, sum chunks.Sum, data []byte) error {
 		return nil
 	}
 
-	if t.round > 1 || t.stage.usedMiB() < firstRoundStagingMiB {
-		if err := t.stage.put(index, sum, data); !errors.Is(err, errStageFull) {
+	canStage := t.round > 1 || t.stage.usedMiB() < firstRoundStagingMiB
+	if canStage {
+		err := t.stage.put(index, sum, data)
+		if !errors.Is(err, errStageFull) {
 			return err
 		}
 	}
@@ -269,9 +279,10 @@ func (t *transfer) syncAndCollect(ctx context.Context) error {
 	if err := t.sync(); err != nil {
 		return err
 	}
-	briefly, cancel := context.WithTimeoutCause(ctx, quietWait, errNextRound)
+
+	quietCtx, cancel := context.WithTimeoutCause(ctx, quietWait, errNextRound)
 	defer cancel()
-	if err := t.collect(briefly); !errors.Is(err, errNextRound) {
+	if err := t.collect(quietCtx); !errors.Is(err, errNextRound) {
 		return err
 	}
 	return t.whilePaused(ctx, t.pauseLimit(), t.collect)
@@ -282,15 +293,20 @@ func (t *transfer) syncAndCollect(ctx context.Context) error {
 func (t *transfer) collect(ctx context.Context) error {
 	t.tracker.takeMarks(t.due)
 	missed, err := t.tracker.waitForWrites(ctx)
-	switch {
-	case missed && t.hasMissed:
-		return errMissed
-	case missed:
-		t.log.Warn("missed some volume writes; rereading the entire volume", "volume", t.disk.ID)
-		t.hasMissed = true
-		t.due.addAll()
+	if err != nil {
+		return err
 	}
-	return err
+	if !missed {
+		return nil
+	}
+
+	if t.hasMissed {
+		return errMissed
+	}
+	t.log.Warn("missed some volume writes; rereading the entire volume", "volume", t.disk.ID)
+	t.hasMissed = true
+	t.due.addAll()
+	return nil
 }
 
 func (t *transfer) sync() error { return t.tracker.withMount(t.disk.Mount, unix.Syncfs) }
@@ -299,19 +315,29 @@ func (t *transfer) sync() error { return t.tracker.withMount(t.disk.Mount, unix.
 func (t *transfer) tryTrim(ctx context.Context) {
 	err := t.withKeepAlive(func() error { return t.trim(ctx) })
 	if err != nil && ctx.Err() == nil {
-		t.log.Warn("volume trim didn't finish; the backup may be larger than necessary", "volume", t.disk.ID, "error", err)
+		t.log.Warn("volume trim didn't finish; the backup may be larger than necessary",
+			"volume", t.disk.ID, "error", err)
 	}
 }
 
 // trim discards the filesystem's free space, to keep deleted files out of the backup.
 func (t *transfer) trim(ctx context.Context) error {
-	err := t.sync() // frees the blocks of files that were just deleted
-	for first := int64(0); first < t.tracker.chunks && err == nil; first += trimPiece {
-		err = t.tracker.withMount(t.disk.Mount, func(dir int) error {
-			return errors.Join(trimChunks(dir, first, trimPiece), t.disk.Reserve(), ctx.Err())
-		})
+	// The blocks of recently deleted files only become free after a sync.
+	if err := t.sync(); err != nil {
+		return err
 	}
-	return err
+
+	for first := int64(0); first < t.tracker.chunks; first += trimPiece {
+		err := t.tracker.withMount(t.disk.Mount, func(dir int) error {
+			trimErr := trimChunks(dir, first, trimPiece)
+			reserveErr := t.disk.Reserve() // even a failed trim may have released space
+			return errors.Join(trimErr, reserveErr, ctx.Err())
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // withKeepAlive sends keepalives on the stream while work runs. work runs in its own goroutine, so it never waits for

@@ -75,8 +75,11 @@ func (s *stage) put(index int64, sum chunks.Sum, data []byte) error {
 		s.chunks[index] = stagedChunk{}
 		return nil
 	}
-	if len(s.freeSlots) == 0 && !s.grow() {
-		return errStageFull
+
+	if len(s.freeSlots) == 0 {
+		if ok := s.grow(); !ok {
+			return errStageFull
+		}
 	}
 
 	slot := s.freeSlots[0]
@@ -121,8 +124,12 @@ func (s *stage) grow() bool {
 	if s.closed || staged+stageGrowthMiB > budget {
 		return false
 	}
-	if s.file == nil && s.createFile() != nil {
-		return false
+
+	// If the file can't be created or extended, the stage counts as full, and chunks go over the network instead.
+	if s.file == nil {
+		if err := s.createFile(); err != nil {
+			return false
+		}
 	}
 	err := unix.Fallocate(int(s.file.Fd()), 0, s.slots*chunks.Size, stageGrowthMiB*chunks.Size)
 	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) {

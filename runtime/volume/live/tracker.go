@@ -50,7 +50,9 @@ func (t *tracker) attach() error {
 		return err
 	}
 
-	words := 1 + int(t.chunks+wordSize-1)/wordSize
+	// The array has one word for the sector count, and then one byte per chunk.
+	markWords := int(t.chunks+wordSize-1) / wordSize
+	words := 1 + markWords
 	array, err := ebpf.NewMap(&ebpf.MapSpec{
 		Type:       ebpf.Array,
 		KeySize:    4,
@@ -74,10 +76,13 @@ func (t *tracker) attach() error {
 	}
 	defer func() { _ = program.Close() }()
 
-	if t.link, err = link.AttachRawTracepoint(link.RawTracepointOptions{Name: tracepoint, Program: program}); err != nil {
+	t.link, err = link.AttachRawTracepoint(link.RawTracepointOptions{Name: tracepoint, Program: program})
+	if err != nil {
 		return err
 	}
-	if t.memory, err = unix.Mmap(array.FD(), 0, words*wordSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err != nil {
+
+	t.memory, err = unix.Mmap(array.FD(), 0, words*wordSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
 		return errors.Join(err, t.link.Close())
 	}
 
@@ -97,8 +102,11 @@ func (t *tracker) takeMarks(into chunkSet) {
 		if marks[i].Load() == 0 {
 			continue
 		}
-		for j, mark := range binary.NativeEndian.AppendUint64(nil, marks[i].Swap(0)) {
-			if index := i*wordSize + j; mark != 0 && index < len(into) {
+
+		word := marks[i].Swap(0)
+		for j, mark := range binary.NativeEndian.AppendUint64(nil, word) {
+			index := i*wordSize + j
+			if mark != 0 && index < len(into) {
 				into[index] = 1
 			}
 		}
@@ -107,19 +115,29 @@ func (t *tracker) takeMarks(into chunkSet) {
 
 // isMarked reports whether a chunk was written since the last takeMarks.
 func (t *tracker) isMarked(index int64) bool {
+	word := t.words[1+index/wordSize].Load()
 	var marks [wordSize]byte
-	binary.NativeEndian.PutUint64(marks[:], t.words[1+index/wordSize].Load())
+	binary.NativeEndian.PutUint64(marks[:], word)
 	return marks[index%wordSize] != 0
 }
 
 // waitForWrites waits for a moment when every issued write has reached the image. It reports missed if the device and
 // the program have counted different writes since the last such moment, in which case the marks can't be trusted.
 func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
-	var candidate, readings int64
-	for since := time.Now(); ctx.Err() == nil; time.Sleep(time.Millisecond) {
-		switch unseen, writing, err := t.readCounters(); {
-		case err != nil:
+	// candidate is a new value for t.unseen. It has been read this many times in a row, starting at since.
+	var (
+		candidate int64
+		readings  int64
+		since     time.Time
+	)
+
+	for ctx.Err() == nil {
+		unseen, writing, err := t.readCounters()
+		if err != nil {
 			return false, err
+		}
+
+		switch {
 		case writing:
 			// The counts can't be compared yet.
 		case t.unseen != nil && unseen == *t.unseen:
@@ -136,6 +154,8 @@ func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
 			t.unseen = &unseen
 			return missed, nil
 		}
+
+		time.Sleep(time.Millisecond)
 	}
 	return false, context.Cause(ctx)
 }
@@ -143,8 +163,23 @@ func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
 // readCounters returns the number of sectors that the device has completed minus the number that the program has
 // counted, and whether any write is still under way.
 func (t *tracker) readCounters() (unseen int64, writing bool, err error) {
+	const (
+		writesInFlight   = 1  // column of the inflight file
+		sectorsWritten   = 6  // column of the stat file
+		sectorsDiscarded = 13 // column of the stat file
+	)
+
 	issued := t.words[0].Load()
-	inFlight, err := t.readSum("inflight", 1)
-	completed, statErr := t.readSum("stat", 6, 13) // written and discarded
-	return completed - int64(issued), inFlight > 0 || t.words[0].Load() != issued, errors.Join(err, statErr)
+	inFlight, err := t.readSum("inflight", writesInFlight)
+	if err != nil {
+		return 0, false, err
+	}
+	completed, err := t.readSum("stat", sectorsWritten, sectorsDiscarded)
+	if err != nil {
+		return 0, false, err
+	}
+
+	// A write may also have been issued while we were reading the files.
+	writing = inFlight > 0 || t.words[0].Load() != issued
+	return completed - int64(issued), writing, nil
 }
