@@ -182,7 +182,7 @@ var suitePrograms = map[string]Program{
 		fmt.Fprintln(call.Stderr, "to stderr")
 		return 7
 	},
-	"sh -c " + scriptPlace: func(_ context.Context, call ExecCall) int {
+	"sh -c " + scriptDirAndEnv: func(_ context.Context, call ExecCall) int {
 		fmt.Fprintf(call.Stdout, "%s %s\n", call.Spec.Dir, call.Spec.Env[0].Value)
 		return 0
 	},

@@ -90,14 +90,14 @@ func (f *Fake) Start(ctx context.Context, id string) (runtime.Process, error) {
 	c.State = runtime.StateRunning
 	process := runtime.Process{Pid: c.Pid, StartedAt: time.Now().UTC()}
 	c.StartedAt = process.StartedAt
-	err := c.begin()
+	err := c.startCommand()
 	return process, err
 }
 
-// begin starts the simulated command. Every command writes "ready" to the log, and "exit N" exits
+// startCommand starts the simulated command. Every command writes "ready" to the log, and "exit N" exits
 // immediately.
-func (c *container) begin() error {
-	behavior, argument := c.behaviour()
+func (c *container) startCommand() error {
+	behavior, argument := c.subcommand()
 	if behavior == "exit" {
 		code, _ := strconv.Atoi(argument) // a missing or malformed code counts as 0
 		c.finish(runtime.Exit{Known: true, Code: code})
@@ -111,9 +111,9 @@ func (c *container) begin() error {
 	return os.WriteFile(c.log, log, 0o640)
 }
 
-// behaviour returns the subcommand of /bin/workload that the container runs and its argument, or empty
+// subcommand returns the subcommand of /bin/workload that the container runs and its argument, or empty
 // strings if it runs something else.
-func (c *container) behaviour() (name, argument string) {
+func (c *container) subcommand() (name, argument string) {
 	if len(c.args) < 2 || c.args[0] != workload {
 		return "", ""
 	}
@@ -147,7 +147,7 @@ func (f *Fake) Signal(ctx context.Context, id string, signal int) error {
 		return nil
 	}
 
-	behavior, _ := c.behaviour()
+	behavior, _ := c.subcommand()
 	switch unix.Signal(signal) {
 	case unix.SIGKILL:
 		c.finish(runtime.Exit{Known: true, Code: 128 + signal})

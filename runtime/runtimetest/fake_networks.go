@@ -24,14 +24,14 @@ type FakeNetworks struct {
 	subnet netip.Prefix
 	faults
 
-	mu       sync.Mutex
-	attached map[string]fakeAttachment // keyed by network ID
-	taken    map[int]bool              // host ports that other processes listen on
-	missing  []string                  // rules that the next Repair reports
-	silent   []int                     // ranks that don't answer PingGang
-	pathMTU  int
-	dial     func(ctx context.Context, id string, port int) (net.Conn, error)
-	served   map[fakePort]func(net.Conn)
+	mu          sync.Mutex
+	attached    map[string]fakeAttachment // keyed by network ID
+	taken       map[int]bool              // host ports that other processes listen on
+	missing     []string                  // rules that the next Repair reports
+	unreachable []int                     // ranks that don't answer PingGang
+	pathMTU     int
+	dial        func(ctx context.Context, id string, port int) (net.Conn, error)
+	served      map[fakePort]func(net.Conn)
 }
 
 var _ runtime.Networks = (*FakeNetworks)(nil)
@@ -83,7 +83,7 @@ func (f *FakeNetworks) SetMissing(rules ...string) {
 func (f *FakeNetworks) SetUnreachable(ranks ...int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.silent = slices.Sorted(slices.Values(ranks))
+	f.unreachable = slices.Sorted(slices.Values(ranks))
 }
 
 // SetPathMTU makes PingGang report a rank as unreachable if the hosts at both ends have an MTU larger than mtu.
@@ -324,7 +324,7 @@ func (f *FakeNetworks) PingGang(
 
 		mtu := min(hostMTUs[gang.Rank], hostMTUs[rank])
 		switch {
-		case slices.Contains(f.silent, rank):
+		case slices.Contains(f.unreachable, rank):
 			unreachable = append(unreachable, runtime.UnreachableRank{Rank: rank})
 		case f.pathMTU > 0 && mtu > f.pathMTU:
 			unreachable = append(unreachable, runtime.UnreachableRank{Rank: rank, DroppedMTU: mtu})

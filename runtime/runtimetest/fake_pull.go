@@ -89,7 +89,7 @@ func (f *Fake) Resolve(ctx context.Context, source runtime.ImageSource) (string,
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	found, err := f.ask(source)
+	found, err := f.lookUp(source)
 	return found.digest, err
 }
 
@@ -177,7 +177,7 @@ func (f *Fake) find(ctx context.Context, source runtime.ImageSource) (remote, er
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.ask(source)
+	return f.lookUp(source)
 }
 
 // fetchFromPeers downloads all blobs of an image and verifies their digests.
@@ -212,8 +212,8 @@ func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, err
 	return fetched, nil
 }
 
-// ask looks an image up in the simulated registries. The caller must hold f.mu.
-func (f *Fake) ask(source runtime.ImageSource) (remote, error) {
+// lookUp looks an image up in the simulated registries. The caller must hold f.mu.
+func (f *Fake) lookUp(source runtime.ImageSource) (remote, error) {
 	name, pinned, _ := strings.Cut(source.Reference, "@")
 	if source.Digest != "" {
 		pinned = source.Digest

@@ -87,7 +87,7 @@ func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error)
 	defer f.mu.Unlock()
 
 	v := f.volumes[id]
-	dir := f.hidden(id)
+	dir := f.unmountedPath(id)
 	switch {
 	case v == nil:
 		return nil, fakeVolume{}, fmt.Errorf("volume %s: %w", id, runtime.ErrNotFound)
@@ -181,7 +181,7 @@ func (f *FakeVolumes) finishPart(spec runtime.VolumeSpec) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	dir := f.hidden(spec.ID)
+	dir := f.unmountedPath(spec.ID)
 	discard := func(cause error) error {
 		err := fmt.Errorf("volume %s: %w: %w", spec.ID, cause, runtime.ErrCorrupt)
 		return errors.Join(err, os.RemoveAll(dir))

@@ -119,7 +119,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 	if v.mounted {
 		return f.path(spec.ID), nil
 	}
-	if err := os.Rename(f.hidden(spec.ID), f.path(spec.ID)); err != nil {
+	if err := os.Rename(f.unmountedPath(spec.ID), f.path(spec.ID)); err != nil {
 		return "", err
 	}
 
@@ -138,7 +138,7 @@ func (f *FakeVolumes) create(spec runtime.VolumeSpec) error {
 	if err := os.MkdirAll(filepath.Join(f.dir, "mounts"), 0o755); err != nil {
 		return err
 	}
-	return os.MkdirAll(f.hidden(spec.ID), 0o711)
+	return os.MkdirAll(f.unmountedPath(spec.ID), 0o711)
 }
 
 // Unmount implements runtime.Volumes.
@@ -187,7 +187,7 @@ func (f *FakeVolumes) Remove(ctx context.Context, id string) error {
 	}
 
 	delete(f.volumes, id)
-	return os.RemoveAll(f.hidden(id))
+	return os.RemoveAll(f.unmountedPath(id))
 }
 
 // detach unmounts a volume if it's mounted. The caller must hold f.mu.
@@ -197,7 +197,7 @@ func (f *FakeVolumes) detach(id string, v *fakeVolume) error {
 		return nil
 	}
 	v.mounted = false
-	return os.Rename(f.path(id), f.hidden(id))
+	return os.Rename(f.path(id), f.unmountedPath(id))
 }
 
 // Sync implements runtime.Volumes.
@@ -240,12 +240,12 @@ func (f *FakeVolumes) list(ctx context.Context, method string, match func(id str
 			continue
 		}
 
-		dir := f.hidden(id)
+		dir := f.unmountedPath(id)
 		if v.mounted {
 			dir = f.path(id)
 		}
 
-		size, err := mebibytes(dir)
+		size, err := dirSizeMiB(dir)
 		if err != nil {
 			return nil, err
 		}
@@ -266,13 +266,13 @@ func (f *FakeVolumes) list(ctx context.Context, method string, match func(id str
 // path returns the directory that holds a volume's files while it's mounted.
 func (f *FakeVolumes) path(id string) string { return filepath.Join(f.dir, "mounts", id) }
 
-// hidden returns the directory that holds a volume's files while it's unmounted.
-func (f *FakeVolumes) hidden(id string) string { return filepath.Join(f.dir, "unmounted", id) }
+// unmountedPath returns the directory that holds a volume's files while it's unmounted.
+func (f *FakeVolumes) unmountedPath(id string) string { return filepath.Join(f.dir, "unmounted", id) }
 
 var volumeID = regexp.MustCompile(`^[A-Za-z0-9-]{1,64}$`)
 
-// mebibytes returns the total size of all files below a directory in MiB, rounded up.
-func mebibytes(dir string) (int64, error) {
+// dirSizeMiB returns the total size of all files below a directory in MiB, rounded up.
+func dirSizeMiB(dir string) (int64, error) {
 	var size int64
 	err := filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {

@@ -37,9 +37,9 @@ type Host struct {
 }
 
 const (
-	workload   = "/bin/workload"
-	suiteImage = "suite:latest"
-	patience   = 2 * time.Minute // how long the suites wait for anything
+	workload    = "/bin/workload"
+	suiteImage  = "suite:latest"
+	waitTimeout = 2 * time.Minute // how long the suites wait for anything
 )
 
 // Suite runs the conformance tests for runtime.Runtime. Each test removes the resources that it
@@ -156,7 +156,7 @@ func (s *suite) mustRun(t *testing.T, spec runtime.Spec) runtime.Process {
 
 func (s *suite) mustWait(t *testing.T, id string) runtime.Exit {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	exit, err := s.Runtime.Wait(ctx, id)
 	if err != nil {
@@ -177,7 +177,7 @@ func (s *suite) mustInspect(t *testing.T, id string) runtime.Container {
 // remove kills and deletes a container in any state.
 func (s *suite) remove(t *testing.T, id string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if err := s.Runtime.Kill(ctx, id); err != nil {
 		t.Errorf("Kill: %v", err)
@@ -199,10 +199,10 @@ func wantError(t *testing.T, what string, err, class error) {
 // conditions that depend on another process.
 func Eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for !holds() {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within %s: %s", patience, what)
+			t.Fatalf("not within %s: %s", waitTimeout, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

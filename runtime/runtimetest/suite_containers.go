@@ -367,7 +367,7 @@ func (s *suite) several(t *testing.T) {
 		spec := s.spec(t, "exit", fmt.Sprint(i))
 		spec.ID = fmt.Sprintf("several-%d", i)
 		group.Go(func() error {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
 			defer cancel()
 
 			if _, err := s.Runtime.Create(ctx, spec); err != nil {

@@ -17,11 +17,11 @@ import (
 // These are the shell commands that the Exec tests run. The Fake has no shell, so it looks them up
 // by their text in suitePrograms.
 const (
-	scriptStreams  = "echo to stdout; echo to stderr >&2; exit 7"
-	scriptPlace    = `echo "$(pwd) $MINE"`
-	scriptKilled   = "kill -KILL $$"
-	scriptForever  = "sleep 600 & echo started; sleep 600; echo never"
-	scriptTerminal = `stty -echo; stty size; until [ "$(stty size)" = "50 120" ]; ` +
+	scriptStreams   = "echo to stdout; echo to stderr >&2; exit 7"
+	scriptDirAndEnv = `echo "$(pwd) $MINE"`
+	scriptKilled    = "kill -KILL $$"
+	scriptForever   = "sleep 600 & echo started; sleep 600; echo never"
+	scriptTerminal  = `stty -echo; stty size; until [ "$(stty size)" = "50 120" ]; ` +
 		`do sleep 0.02; done; echo resized; echo same >&2; read -r line; echo "read $line"`
 
 	largeOutput = 4 << 20
@@ -47,7 +47,7 @@ func (s *suite) mustExec(
 	t *testing.T, id string, spec process.ExecSpec, stdin io.Reader,
 ) (code int, stdout, stderr string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 
 	var outBuf, errBuf bytes.Buffer
@@ -65,7 +65,7 @@ func (s *suite) exec(t *testing.T) {
 		t.Errorf("code %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
 
-	place := script(scriptPlace)
+	place := script(scriptDirAndEnv)
 	place.Env = []process.EnvVar{{Name: "MINE", Value: "a=b c"}}
 	place.Dir = "/etc"
 	if code, stdout, _ := s.mustExec(t, id, place, nil); code != 0 || stdout != "/etc a=b c\n" {
@@ -130,7 +130,7 @@ func (s *screen) Write(p []byte) (int, error) {
 	return s.text.Write(p)
 }
 
-func (s *screen) has(text string) bool {
+func (s *screen) contains(text string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return strings.Contains(s.text.String(), text)
@@ -157,15 +157,17 @@ func (s *suite) execTerminal(t *testing.T) {
 		ended <- err
 	}()
 
-	Eventually(t, "the first size is shown", func() bool { return shown.has("40 100\r\n") })
+	Eventually(t, "the first size is shown", func() bool { return shown.contains("40 100\r\n") })
 
 	sizes <- resized
-	Eventually(t, "the new size is seen, and stderr shown", func() bool { return shown.has("resized\r\nsame\r\n") })
+	Eventually(t, "the new size is seen, and stderr shown", func() bool {
+		return shown.contains("resized\r\nsame\r\n")
+	})
 
 	if _, err := typing.Write([]byte("typed\n")); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-ended; err != nil || !shown.has("read typed\r\n") {
+	if err := <-ended; err != nil || !shown.contains("read typed\r\n") {
 		t.Errorf("Exec ended with %v after the output %q", err, shown.text.String())
 	}
 }
@@ -185,7 +187,7 @@ func (s *suite) execGivesUp(t *testing.T) {
 			ended <- err
 		}()
 
-		Eventually(t, "it has started", func() bool { return shown.has("started") })
+		Eventually(t, "it has started", func() bool { return shown.contains("started") })
 		cancel(errBroken)
 		wantError(t, "Exec", <-ended, errBroken)
 	}
@@ -249,7 +251,7 @@ func (s *suite) execKilled(t *testing.T) {
 		ended <- result{code, err}
 	}()
 
-	Eventually(t, "it has started", func() bool { return shown.has("started") })
+	Eventually(t, "it has started", func() bool { return shown.contains("started") })
 	if err := s.Runtime.Kill(t.Context(), id); err != nil {
 		t.Fatal(err)
 	}

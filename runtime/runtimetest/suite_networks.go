@@ -60,7 +60,7 @@ func NetworkSuite(t *testing.T, host NetworkHost) {
 		{"listen", (*networkSuite).listen},
 		{"repair", (*networkSuite).repair},
 		{"reopen", (*networkSuite).reopen},
-		{"context that has ended", (*networkSuite).ended},
+		{"context that has ended", (*networkSuite).canceled},
 		{"several at once", (*networkSuite).several},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -278,14 +278,14 @@ func (s *networkSuite) dialNothing(t *testing.T) {
 
 func (s *networkSuite) repair(t *testing.T) {
 	s.attach(t, "one", local(31001, 80))
-	s.repairs(t, false)
+	s.wantRepair(t, false)
 	s.Break(t)
-	s.repairs(t, true)
-	s.repairs(t, false)
+	s.wantRepair(t, true)
+	s.wantRepair(t, false)
 }
 
-// repairs calls Repair, and checks whether it found any rules missing.
-func (s *networkSuite) repairs(t *testing.T, want bool) {
+// wantRepair calls Repair, and checks whether it found any rules missing.
+func (s *networkSuite) wantRepair(t *testing.T, want bool) {
 	t.Helper()
 	missing, err := s.Networks.Repair(t.Context())
 	repaired := len(missing) > 0
@@ -302,7 +302,7 @@ func (s *networkSuite) reopen(t *testing.T) {
 		t.Errorf("List (-want +got):\n%s", diff)
 	}
 
-	again.repairs(t, false)
+	again.wantRepair(t, false)
 	reattached := again.attach(t, "one", local(31001, 80))
 	if diff := cmp.Diff(first, reattached); diff != "" {
 		t.Errorf("Attach after a restart (-before +after):\n%s", diff)
@@ -317,7 +317,7 @@ func (s *networkSuite) reopen(t *testing.T) {
 	}, runtime.ErrPortTaken)
 }
 
-func (s *networkSuite) ended(t *testing.T) {
+func (s *networkSuite) canceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 

@@ -50,8 +50,8 @@ func VolumesSuite(t *testing.T, host VolumesHost) {
 		{"list", (*volumesSuite).list},
 		{"reopen while mounted", (*volumesSuite).reopen},
 		{"reboot", (*volumesSuite).reboot},
-		{"one from many sides", (*volumesSuite).oneAtOnce},
-		{"many at once", (*volumesSuite).manyAtOnce},
+		{"one from many sides", (*volumesSuite).concurrentCalls},
+		{"many at once", (*volumesSuite).concurrentVolumes},
 		{"transfer", (*volumesSuite).transfer},
 		{"incomplete volumes", (*volumesSuite).incomplete},
 		{"send and use", (*volumesSuite).sendAndUse},
@@ -264,7 +264,7 @@ func (s *volumesSuite) reboot(t *testing.T) {
 	wantFile(t, filepath.Join(path, "file"), "kept")
 }
 
-func (s *volumesSuite) oneAtOnce(t *testing.T) {
+func (s *volumesSuite) concurrentCalls(t *testing.T) {
 	s.mustMount(t, spec("vol-1"))
 	var all sync.WaitGroup
 	for range 4 {
@@ -289,7 +289,7 @@ func (s *volumesSuite) oneAtOnce(t *testing.T) {
 	all.Wait()
 }
 
-func (s *volumesSuite) manyAtOnce(t *testing.T) {
+func (s *volumesSuite) concurrentVolumes(t *testing.T) {
 	var all sync.WaitGroup
 	for _, id := range []string{"vol-1", "vol-2", "vol-3", "vol-4"} {
 		all.Go(func() {
@@ -344,7 +344,7 @@ func (s *volumesSuite) mustRemove(t *testing.T, id string) {
 // a new mount namespace, such as that of a container in a parallel test, briefly holds a copy of
 // every mount on the host.
 func WhileInUse(call func() error) error {
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
 		err := call()
 		if !errors.Is(err, runtime.ErrInUse) || time.Now().After(deadline) {
