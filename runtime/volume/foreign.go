@@ -78,7 +78,7 @@ func recoverForeignImage(ctx context.Context, image *os.File) error {
 		return err
 	}
 
-	err := checkAfter(ctx, image, "-E", "journal_only")
+	err := fsckAndVerify(ctx, image, "-E", "journal_only")
 	if err == nil {
 		return nil
 	}
@@ -88,12 +88,12 @@ func recoverForeignImage(ctx context.Context, image *os.File) error {
 	if checkSuperblock(image) != nil {
 		return err
 	}
-	return checkAfter(ctx, image, "-f")
+	return fsckAndVerify(ctx, image, "-f")
 }
 
-// checkAfter lets e2fsck modify an image with the given options, and then checks the whole image again. That includes
-// the superblock, because replaying a journal can overwrite it.
-func checkAfter(ctx context.Context, image *os.File, options ...string) error {
+// fsckAndVerify lets e2fsck modify an image with the given options, and then checks the whole image again. That
+// includes the superblock, because replaying a journal can overwrite it.
+func fsckAndVerify(ctx context.Context, image *os.File, options ...string) error {
 	fix := e2fsck(append(options, "-p")...)
 	if err := fix.run(ctx, image); err != nil {
 		return err

@@ -10,13 +10,13 @@ import (
 	"berth/runtime/btftypes"
 )
 
-// path locates a field, starting from the kernel's struct request. It holds the offset of each pointer to follow, and
-// then the offset of the field itself.
-type path []int32
+// fieldPath locates a field, starting from the kernel's struct request. It holds the offset of each pointer to
+// follow, and then the offset of the field itself.
+type fieldPath []int32
 
 // layout locates the fields of a request that the BPF program reads. Their offsets differ between kernels.
 type layout struct {
-	flags, sector, bytes, major, minor path
+	flags, sector, bytes, major, minor fieldPath
 }
 
 // kernel caches the result of kernelLayout.
@@ -62,8 +62,8 @@ func layoutOf(handler btf.Type) (*layout, error) {
 
 	// find returns the path through the named fields. If one of them doesn't exist, it sets missing.
 	var missing error
-	find := func(names ...string) path {
-		var offsets path
+	find := func(names ...string) fieldPath {
+		var offsets fieldPath
 		pointer := request
 		for _, name := range names {
 			field, ok := btftypes.FindMember(btf.Member{Type: targetOf(pointer)}, name)

@@ -21,8 +21,8 @@ func TestLayoutsOfKernels(t *testing.T) {
 		want         *layout
 	}{
 		"5.10":    {2, disk("rq_disk"), nil},
-		"5.15":    {1, disk("rq_disk"), &layout{path{0}, path{8}, path{16}, path{24, 0}, path{24, 8}}},
-		"6.1":     {1, pointer("q", disk("disk")), &layout{path{0}, path{8}, path{16}, path{24, 0, 0}, path{24, 0, 8}}},
+		"5.15":    {1, disk("rq_disk"), &layout{fieldPath{0}, fieldPath{8}, fieldPath{16}, fieldPath{24, 0}, fieldPath{24, 8}}},
+		"6.1":     {1, pointer("q", disk("disk")), &layout{fieldPath{0}, fieldPath{8}, fieldPath{16}, fieldPath{24, 0, 0}, fieldPath{24, 0, 8}}},
 		"unknown": {1, pointer("q"), nil},
 	} {
 		request := pointer("", pointer("cmd_flags"), pointer("__sector"), pointer("__data_len"), c.toDisk)

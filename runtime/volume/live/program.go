@@ -41,7 +41,7 @@ func (l *layout) program(d device, array int) asm.Instructions {
 	}
 
 	// readField loads a field of the request into a register. A read that fails yields zero.
-	readField := func(to asm.Register, field path, size asm.Size) {
+	readField := func(to asm.Register, field fieldPath, size asm.Size) {
 		emit(asm.Mov.Reg(asm.R3, request))
 		for _, offset := range field {
 			// Copy the word at R3+offset to the stack, and from there into R3.

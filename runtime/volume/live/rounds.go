@@ -49,7 +49,7 @@ type transfer struct {
 	due           chunkSet // chunks that still have to be read
 	overflowed    bool     // whether the last pass over the due chunks ran out of staging space
 	sentMiB       int64    // not counting chunks of zeros
-	hasMissed     bool     // whether the tracker has missed writes during this Send
+	missedWrites  bool     // whether the tracker has missed writes during this Send
 	expiredPauses int      // number of pauses that hit their time limit
 	longestPause  time.Duration
 }
@@ -300,11 +300,11 @@ func (t *transfer) collect(ctx context.Context) error {
 		return nil
 	}
 
-	if t.hasMissed {
+	if t.missedWrites {
 		return errMissed
 	}
 	t.log.Warn("missed some volume writes; rereading the entire volume", "volume", t.disk.ID)
-	t.hasMissed = true
+	t.missedWrites = true
 	t.due.addAll()
 	return nil
 }
