@@ -23,8 +23,10 @@ import (
 	"berth/state"
 )
 
-// Cluster is one server of the cluster. Open reads the files, opens the port and starts Raft. Run starts the leader's
-// work in each term in which this server leads. Close ends everything. The methods may be called by any goroutine.
+// Cluster is one server's part of the cluster. Open reads the data directory, opens the port and starts Raft. Run
+// performs the leader's duties whenever this server is the leader, and Close shuts everything down.
+//
+// A Cluster is safe for concurrent use.
 type Cluster struct {
 	*lifecycle
 	Panics   *PanicLog
@@ -37,16 +39,16 @@ type Cluster struct {
 	*keyring.Keyring
 	joinState    *savedJoinState
 	stores       *raftstore.Store
-	raftID       raft.ServerID     // of this server
+	raftID       raft.ServerID
 	raftGroup    model.RaftGroup   // never changes while berthd runs
-	savedServers map[string]string // addresses of the other servers at the start, by node id
+	savedServers map[string]string // the other servers' addresses at startup, keyed by node ID
 
-	// The port opens before Raft runs.
+	// These fields serve the port, which opens before Raft starts.
 	network  *network
 	refusals refusals
 	reports  nodeapi.RequestLimiter
 
-	// Raft, and the parts that use Raft.
+	// These fields are Raft and the parts that depend on it.
 	raft      *raft.Raft
 	transport raft.Transport
 	fsm       *fsm
@@ -55,17 +57,19 @@ type Cluster struct {
 	*proposer
 	*reader
 
-	// These fields change after Open.
-	agent     atomic.Pointer[model.NodeService] // of this host; nil: not started yet
-	api       atomic.Pointer[http.Handler]      // nil: not started yet
-	inputs    atomic.Pointer[nodeapi.InputsFunc]
-	autopilot atomic.Pointer[autopilotLoop] // nil: this server doesn't lead
+	// These fields are nil until the daemon calls SetAgent, SetAPI and SetInputs.
+	agent  atomic.Pointer[model.NodeService]
+	api    atomic.Pointer[http.Handler]
+	inputs atomic.Pointer[nodeapi.InputsFunc]
+
+	autopilot atomic.Pointer[autopilotLoop] // nil unless this server is the leader
 	termsLed  atomic.Uint64
 }
 
-// Open reads the newest snapshot and the log from cfg.Dir and starts Raft. In an empty
-// directory it creates a cluster with this server as the only voter. Damaged files are
-// refused and not changed. The caller then calls Run, or Close.
+// Open reads the latest snapshot and the log from cfg.Dir and starts Raft. If the directory is empty, it creates a
+// cluster with this server as the only voter. If the files are corrupt, it fails and leaves them untouched.
+//
+// The caller must then call Run or Close.
 func Open(cfg Config) (*Cluster, error) {
 	if cfg.Dir == "" || cfg.NodeID == "" || cfg.Store == nil {
 		return nil, errors.New("cluster: Config needs Dir, NodeID and Store")
@@ -77,6 +81,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c.fsm = &fsm{store: cfg.Store, fatal: c.fatal, digests: digest.NewDigester(cfg.Timers.DigestInterval, c.log)}
 	c.Panics = newPanicLog(c.log)
 	cfg.Store.OnPanic(c.Panics.Record)
+
 	var err error
 	if c.joinState, err = openJoinState(cfg.Dir); err != nil {
 		return nil, err
@@ -93,7 +98,7 @@ func Open(cfg Config) (*Cluster, error) {
 		return nil, errors.Join(c.joinState.withAdvice(err), c.stores.Close())
 	}
 
-	// Digests are checksums of the state, which servers compare. A server that was always alone needs none.
+	// Digests are state checksums that servers compare. A server that has always been alone doesn't need them.
 	if c.joinState.get().InQuorum {
 		c.fsm.digests.Enable()
 	}
@@ -109,9 +114,9 @@ func Open(cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, errors.Join(err, c.network.close(), c.stores.Close())
 	}
-
 	c.stopWithoutJoinState()
 	close(c.started)
+
 	c.tasks.Go(c.watchLeader)
 	c.tasks.Go(c.registerWhenReady)
 	c.tasks.Go(c.announceCommits)
@@ -145,12 +150,14 @@ func (c *Cluster) startMesh() {
 	c.tasks.Go(func() { role.run(c.ctx, c.fatal) })
 }
 
+// openStores opens the Raft log and the snapshot store.
 func (c *Cluster) openStores() (err error) {
 	logger := raftLogger(c.log)
 	if sim := c.cfg.simulated; sim != nil {
 		c.stores, err = raftstore.New(c.cfg.Dir, sim.log, logger, c.fatal)
 		return err
 	}
+
 	if err := c.joinState.checkUsable(); err != nil {
 		return err
 	}
@@ -166,22 +173,26 @@ func (c *Cluster) openStores() (err error) {
 	return nil
 }
 
+// startRaft starts Raft and creates the parts of the Cluster that depend on it.
 func (c *Cluster) startRaft() error {
 	c.transport = c.newRaftTransport()
 	conf := c.cfg.raftConfig(c.leaderCh)
 	conf.LocalID = c.raftID
+
 	joined := c.joinState.get().Joined
 	if joined {
 		if err := c.stores.MarkOwner(string(c.raftID)); err != nil {
 			return err
 		}
-		if err := c.markInQuorum(); err != nil { // after MarkOwner: else, after a crash, checkUsable reports a lost log
+		// This must come after MarkOwner. Otherwise a crash between the two would make checkUsable report a lost log.
+		if err := c.markInQuorum(); err != nil {
 			return err
 		}
 	}
 
 	err := raftstore.RecoverFaults(func() error {
-		if !joined { // otherwise the configuration comes from the cluster
+		// A server that has joined a cluster gets its configuration from the leader instead.
+		if !joined {
 			if err := c.stores.Bootstrap(conf, c.transport); err != nil {
 				return err
 			}
@@ -197,8 +208,8 @@ func (c *Cluster) startRaft() error {
 		}
 		return err
 	})
-
 	if err != nil {
+		// Assume that the files are corrupt, unless a fatal error gives another cause, such as a full disk.
 		if fatal := c.fatal.Get(); fatal != nil {
 			err = fatal
 			if !errors.Is(err, raftstore.ErrUntrusted) { // for example a full disk
@@ -218,7 +229,6 @@ func (c *Cluster) startRaft() error {
 		prepare:   c.cfg.Prepare,
 		queue:     make(chan *proposal),
 	}
-
 	c.reader = newReader(c)
 	return nil
 }
@@ -245,10 +255,12 @@ func (c *Cluster) observeNewEvents() error {
 	return nil
 }
 
-// Run runs the work of the leader whenever this server leads. It returns nil after ctx has
-// ended, and an error when this server must not go on because the log can't be written or
-// applied; then the daemon must end. It returns ErrRestart when this host has become a worker.
-// At the end it first refuses new commands, then ends the leader's work, then Raft, then closes the files.
+// Run performs the leader's duties whenever this server is the leader. It returns nil once ctx is canceled, and
+// ErrRestart if this node has become a worker. Any other error, such as a log that can't be written or applied, means
+// that the daemon must exit.
+//
+// Before it returns, Run rejects new commands, stops the leader's duties, stops Raft and closes the files, in that
+// order.
 func (c *Cluster) Run(ctx context.Context) error {
 	terms := newTermRunner(ctx, c.runTerm)
 	for done := false; !done; {
@@ -270,8 +282,8 @@ func (c *Cluster) Run(ctx context.Context) error {
 	return finishRoleChange(errors.Join(c.fatal.Get(), c.Close()))
 }
 
-// transferLeadership lets another server lead before this server ends. Otherwise the others
-// would notice the missing leader only after a timeout.
+// transferLeadership hands leadership to another server before this one shuts down. Otherwise the others would only
+// notice the missing leader after a timeout.
 func (c *Cluster) transferLeadership() {
 	if c.fatal.Get() != nil || c.raft.State() != raft.Leader || len(c.otherServers()) == 0 {
 		return
@@ -281,18 +293,19 @@ func (c *Cluster) transferLeadership() {
 	}
 }
 
-// fatalWait is how long a server with a fatal error waits for the leader's work to end.
+// fatalWait is how long a server waits for the leader's duties to stop after a fatal error.
 const fatalWait = time.Second
 
-// waitUnlessFatal waits until done is closed, but after a fatal error only for fatalWait. The awaited work calls Raft,
-// and Raft may then never answer: its main goroutine may have ended, or Raft stays the leader without a readable log.
+// waitUnlessFatal waits until done is closed, but no longer than fatalWait after a fatal error. The work it waits for
+// calls Raft, which may never answer at that point: its main goroutine may have exited, or it may remain the leader
+// with an unreadable log.
 func (c *Cluster) waitUnlessFatal(done <-chan struct{}) {
 	if !waitFor(c.fatal, done, nil) {
 		waitFor(context.Background(), done, time.After(fatalWait))
 	}
 }
 
-// Close ends Raft and closes the files, as Run does at its end. All acknowledged writes are already on disk.
+// Close stops Raft and closes the files. Run calls it before returning. All acknowledged writes are already on disk.
 func (c *Cluster) Close() error { return c.shutdown() }
 
 func (c *Cluster) closeAll() error {
@@ -311,6 +324,6 @@ func (c *Cluster) closeAll() error {
 	return nil
 }
 
-// View returns the present state of this server. It may be older than the leader's state if
-// this server doesn't lead or has just started.
+// View returns this server's current state. It may lag behind the leader's if this server is a follower or has just
+// started.
 func (c *Cluster) View() state.View { return c.fsm.view() }

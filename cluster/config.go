@@ -17,42 +17,50 @@ import (
 
 // Config configures a Cluster. Dir, NodeID and Store are required.
 type Config struct {
-	Dir    string       // data directory; log and snapshots are in its folder raft
-	NodeID string       // of this server, see LoadNodeID; never changes
-	Name   string       // of this server, shown to people
+	Dir    string       // the data directory; the log and snapshots are in its raft subdirectory
+	NodeID string       // this server's permanent ID, from LoadNodeID
+	Name   string       // this server's display name
 	Store  *state.Store // an empty store, which Open fills
-	Log    *slog.Logger // default: nothing is logged
+	Log    *slog.Logger // if nil, nothing is logged
 
-	// LogSpace is the disk space in bytes that is reserved for Raft's log, so that the server continues
-	// while other files fill the disk. 0 reserves nothing.
+	// LogSpace is how many bytes of disk space to reserve for the Raft log, so that the server keeps running when
+	// other files fill the disk. If it's zero, nothing is reserved.
 	LogSpace int64
 
-	Prepare Prepare // default: commands enter the log unchanged
-	// RunLeader is the leader's work. It starts when the state holds everything committed by
-	// earlier leaders, and ctx ends with the leadership. After an error the next server becomes
-	// the leader; if no server can, RunLeader is called again after a pause. After a nil error
-	// RunLeader isn't called again in the same term, unless the host's clock is set forward.
+	// Prepare completes each command on the leader. If it's nil, commands enter the log unchanged.
+	Prepare Prepare
+
+	// RunLeader performs the leader's duties. It's called once the state includes everything that earlier leaders
+	// committed, and ctx is canceled when leadership is lost.
+	//
+	// If it returns an error, leadership moves to another server. If none can take over, RunLeader is called again
+	// after a pause. If it returns nil, it isn't called again in the same term, unless the clock jumps forward.
 	RunLeader func(ctx context.Context, term uint64) error
-	// OnHeartbeat gets the heartbeats of all nodes, on the leader. Default: heartbeats are
-	// ignored.
+
+	// OnHeartbeat, if set, is called on the leader with every node's heartbeats.
 	OnHeartbeat func(model.Heartbeat)
-	// GPUHistory returns this server's history of GPU use on one day for another server, see Cluster.GPUHistoryOf. May be
-	// nil.
+
+	// GPUHistory, if set, returns this server's GPU usage history for one day. Other servers request it with
+	// Cluster.GPUHistoryOf.
 	GPUHistory func(model.Day) (json.RawMessage, error)
-	// OnEvents gets the events of each log entry when this server applies it, except for entries that a restart
-	// replays. The next entry waits until it returns. May be nil.
+
+	// OnEvents, if set, is called with the events of each log entry that this server applies, except for entries
+	// that are replayed after a restart. The next entry isn't applied until it returns.
 	OnEvents func([]state.EventRecord)
 
-	// Listen is the address (host:port) for other hosts. The port opens with the first join
-	// token. Empty: this server stays alone.
+	// Listen is the address (host:port) to listen on for other nodes. The port opens when the first join token is
+	// created. If Listen is empty, no other node can join.
 	Listen string
-	// Advertise is the address of this server for all hosts. Empty: the address of this host on
-	// its default route. The default port is the port of Listen.
+
+	// Advertise is the address at which other nodes reach this server. It defaults to the machine's address on its
+	// default route, and the port defaults to that of Listen.
 	Advertise string
-	// WebCertificate opens the port at once and lets API clients and browsers use HTTPS there, see
-	// Cluster.WebListener. It returns the certificate for such a client; nil: the node's certificate.
+
+	// WebCertificate, if set, opens the port at startup and lets API clients and browsers use HTTPS on it, through
+	// Cluster.WebListener. It returns the certificate to show such a client, or nil to use the node's own.
 	WebCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
-	// MaxConnections limits the connections of HTTPS clients with valid credentials; 0: no limit.
+
+	// MaxConnections limits the number of connections from authenticated HTTPS clients. Zero means no limit.
 	MaxConnections int
 	Version        string // of this binary, shown to people
 
@@ -65,29 +73,50 @@ type Config struct {
 	simulated *simulated // nil in production
 }
 
-// Prepare completes a command just before the command enters the log, on the leader, for example with ids. One
-// goroutine at a time calls Prepare. A command for the log of a later term is prepared again.
+// Prepare completes a command on the leader just before it enters the log, for example by assigning IDs. It's never
+// called concurrently. A command that's proposed again in a later term is prepared again.
 type Prepare func(view state.View, cmd state.Command)
 
-// simulated replaces disk and network in tests with simulated time.
+// simulated replaces the disk and the network in tests that use simulated time.
 type simulated struct {
 	log       raftstore.LogStore
 	transport fullTransport
-	contact   func(ctx context.Context, from *Cluster, to string) // see Cluster.contactServers
-	wall      func() time.Time                                    // the wall clock; nil: Config.Now
+
+	// contact replaces the TLS handshake that a starting server performs with each of the others.
+	contact func(ctx context.Context, from *Cluster, to string)
+
+	// wall is the wall clock. If it's nil, Config.Now is used.
+	wall func() time.Time
 }
 
-// Timers are the timeouts and intervals between servers. A zero value gets its default.
-// Config.RaftMultiplier multiplies the first five defaults.
+// Timers holds the timeouts and intervals between servers. Fields that are zero get their defaults.
+// Config.RaftMultiplier scales the first five defaults.
 type Timers struct {
-	Heartbeat         time.Duration // a follower without contact to a leader starts an election; default 200 ms
-	Election          time.Duration // a candidate without a majority starts another election; default 200 ms
-	Lease             time.Duration // a leader without contact to a quorum steps down; default 150 ms
-	TransportTimeout  time.Duration // for connecting to another server, and for each answer to Raft; default 2 s
-	DiskTimeout       time.Duration // a server whose disk needs longer for one write can't lead; default 5 s
-	AutopilotInterval time.Duration // between checks of all servers by the leader; default 1 s
-	StabilizationTime time.Duration // a new server must be healthy this long before its first vote; default 10 s
-	DigestInterval    time.Duration // between comparisons of the servers' states; default 10 s, longer for large states
+	// Heartbeat is how long a follower goes without hearing from a leader before it starts an election. The default
+	// is 200ms.
+	Heartbeat time.Duration
+
+	// Election is how long a candidate waits for a majority before it starts another election. The default is 200ms.
+	Election time.Duration
+
+	// Lease is how long a leader goes without hearing from a quorum before it steps down. The default is 150ms.
+	Lease time.Duration
+
+	// TransportTimeout limits connecting to another server, and waiting for each Raft response. The default is 2s.
+	TransportTimeout time.Duration
+
+	// DiskTimeout is the longest that one disk write may take before the server is unfit to lead. The default is 5s.
+	DiskTimeout time.Duration
+
+	// AutopilotInterval is how often the leader checks all servers. The default is 1s.
+	AutopilotInterval time.Duration
+
+	// StabilizationTime is how long a new server must be healthy before it becomes a voter. The default is 10s.
+	StabilizationTime time.Duration
+
+	// DigestInterval is how often the servers compare their states. The default is 10s. Large states are compared
+	// less often.
+	DigestInterval time.Duration
 }
 
 func (cfg Config) withDefaults() Config {
@@ -100,7 +129,6 @@ func (cfg Config) withDefaults() Config {
 	if cfg.Prepare == nil {
 		cfg.Prepare = func(state.View, state.Command) {}
 	}
-
 	if cfg.RunLeader == nil {
 		cfg.RunLeader = func(context.Context, uint64) error { return nil }
 	}
@@ -122,21 +150,22 @@ func (cfg Config) withDefaults() Config {
 }
 
 const (
-	maxBatch          = 512 // log entries in one write
+	maxBatch          = 512 // the most log entries in one write
 	snapshotInterval  = 15 * time.Second
-	snapshotThreshold = 4096 // new log entries before the next snapshot
-	trailingLogs      = 4096 // log entries kept before a snapshot, for slow servers
+	snapshotThreshold = 4096 // how many new log entries trigger a snapshot
+	trailingLogs      = 4096 // how many entries a snapshot leaves in the log, so that slow servers can catch up
 )
 
-// raftConfig returns Raft's configuration. Raft sends true to leaderCh when this server
-// becomes the leader, and false when it no longer is.
+// raftConfig returns the configuration for Raft. Raft sends true on leaderCh when this server becomes the leader, and
+// false when it loses leadership.
 func (cfg Config) raftConfig(leaderCh chan<- bool) *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(cfg.NodeID)
 	conf.HeartbeatTimeout = cfg.Timers.Heartbeat
 	conf.ElectionTimeout = cfg.Timers.Election
 	conf.LeaderLeaseTimeout = cfg.Timers.Lease
-	conf.CommitTimeout = cfg.Timers.Heartbeat / 4 // an idle leader sends its commit index after one to two times this time
+	// An idle leader sends its commit index after one to two times CommitTimeout.
+	conf.CommitTimeout = cfg.Timers.Heartbeat / 4
 	conf.BatchApplyCh = true
 	conf.MaxAppendEntries = maxBatch
 	conf.SnapshotInterval = snapshotInterval

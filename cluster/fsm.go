@@ -15,8 +15,8 @@ import (
 	"berth/state"
 )
 
-// fsm applies Raft's log entries to the replicated state. After a failed entry, fsm applies no
-// further entry and returns no snapshot, because the states of the servers would differ.
+// fsm applies Raft log entries to the replicated state. Once an entry has failed to apply, it applies no more and
+// refuses to take snapshots, because this server's state would differ from the others'.
 type fsm struct {
 	store   *state.Store
 	fatal   *fatalError
@@ -26,6 +26,7 @@ type fsm struct {
 
 func (f *fsm) view() state.View { return f.store.View() }
 
+// waitIndex waits until the state has reached index. It fails if ctx is canceled or stopping is closed first.
 func (f *fsm) waitIndex(ctx context.Context, index uint64, stopping <-chan struct{}) error {
 	for {
 		applied := f.applied.Changed()
@@ -44,12 +45,12 @@ func (f *fsm) waitIndex(ctx context.Context, index uint64, stopping <-chan struc
 	}
 }
 
-// ApplyBatch returns a state.Result or an error for each entry. Readers see the effects
-// before ApplyBatch returns, and the callers of Propose learn the results after that.
+// ApplyBatch returns a state.Result or an error for each entry. Readers see the effects before it returns, and
+// callers of Propose get their results afterward.
 func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 	out := make([]any, len(entries))
 	var commands []state.Entry
-	var positions []int // of the commands in out
+	var positions []int // each command's index in out
 	for i, entry := range entries {
 		if entry.Type == raft.LogCommand {
 			commands = append(commands, state.Entry{Index: entry.Index, Term: entry.Term, Data: entry.Data})
@@ -57,6 +58,7 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 		}
 	}
 
+	// apply may stop early for a digest, so call it until every command has a result.
 	for len(commands) > 0 {
 		results, err := f.apply(commands)
 		for i, res := range results {
@@ -77,12 +79,12 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 	return out
 }
 
-// Apply is required by raft.FSM; Raft calls ApplyBatch.
+// Apply implements raft.FSM. Raft never calls it, because it prefers ApplyBatch.
 func (f *fsm) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.Log{entry})[0] }
 
-// apply applies the first entries, at least one unless it returns an error. It stops after an entry at which a digest
-// (a checksum of the whole state) is due. So all servers compute digests after the same entries, even if Raft forms
-// different batches on each server.
+// apply applies a prefix of entries, which isn't empty unless there's an error. It stops after an entry at which a
+// digest (a checksum of the whole state) is due. That way all servers compute their digests at the same entries, even
+// though Raft may batch the entries differently on each.
 func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 	if err := f.fatal.Get(); err != nil {
 		return nil, err
@@ -93,7 +95,6 @@ func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 		due = f.digests.IsDue(entryTime)
 		return due
 	})
-
 	if err != nil {
 		f.fatal.Set(fmt.Errorf("shutting down: can't apply Raft log: %w", err))
 		return results, err
@@ -105,7 +106,7 @@ func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 	return results, nil
 }
 
-// Snapshot returns the present state, which Raft writes while further entries are applied.
+// Snapshot captures the current state. Raft writes it out while later entries are being applied.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.fatal.Get(); err != nil {
 		return nil, fmt.Errorf("can't take a snapshot after a fatal error: %w", err)
@@ -113,21 +114,24 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return fsmSnapshot{f.store.Snapshot()}, nil
 }
 
+// Restore replaces the state with a snapshot.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	err := f.store.Restore(r)
-	if isNewerData(err) { // the leader would send the same snapshot again and again
+	if isNewerData(err) {
+		// Retrying is useless, because the leader would keep sending the same snapshot.
 		f.fatal.Set(fmt.Errorf("shutting down: can't apply Raft log: %w", err))
 	}
 	f.applied.Notify()
 	return errors.Join(err, r.Close())
 }
 
-// isNewerData reports whether data can't be read because this berthd is too old, and not because of damage.
+// isNewerData reports whether err means that this berthd is too old to read some data, rather than that it's corrupt.
 func isNewerData(err error) bool {
 	_, ok := errors.AsType[*gate.NewerDataError](err)
 	return ok
 }
 
+// fsmSnapshot adapts a state.Snapshot to raft.FSMSnapshot.
 type fsmSnapshot struct {
 	*state.Snapshot
 }

@@ -12,9 +12,8 @@ import (
 	"berth/model"
 )
 
-// compareStates compares the digests (checksums of the whole state) of all servers, and stops each server whose state
-// differs from the state of the majority. Servers with different binaries are left out: the same state may have
-// different bytes there.
+// compareStates compares the servers' digests (checksums of the whole state), and stops any server that disagrees with
+// the majority. It skips servers that run a different version, which may encode the same state differently.
 func (a *autopilotLoop) compareStates(ctx context.Context) {
 	self := a.c.cfg.NodeID
 	digests := map[string][]digest.Digest{self: a.c.fsm.digests.Latest()}
@@ -59,16 +58,16 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 	}
 }
 
-// stopOther asks a server with another state than the majority to stop. If the disk of that server hangs,
-// stopOther gives up.
+// stopOther asks a server that has diverged from the majority to stop. It gives up after serverTimeout, in case that
+// server's disk is hung.
 func stopOther(ctx context.Context, client *http.Client, majority digest.Digest) error {
 	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 	defer cancel()
 	return link.Call(ctx, client, pathDiverged, majority, &struct{}{})
 }
 
-// markDiverged records that a server was stopped because of its state at an index. Cluster.Members shows this reason
-// until the server reports again.
+// markDiverged records that a server was stopped because its state had diverged at index. Cluster.Servers shows that
+// reason until the server reports in again.
 func (a *autopilotLoop) markDiverged(id string, index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -77,18 +76,19 @@ func (a *autopilotLoop) markDiverged(id string, index uint64) {
 	}
 }
 
-// handleDiverged stops this server after the leader has found a majority with another state. It
-// refuses if this server has no different digest at that index.
+// handleDiverged stops this server when the leader has found that it disagrees with the majority. It refuses unless
+// this server really has a different digest at that index.
 func (c *Cluster) handleDiverged(_ context.Context, majority digest.Digest) (struct{}, error) {
 	if !slices.ContainsFunc(c.fsm.digests.Latest(), func(d digest.Digest) bool { return d.Index == majority.Index && d.Sum != majority.Sum }) {
 		return struct{}{}, model.Errorf(model.CodeConflict, "this server's state hasn't diverged at index %d", majority.Index)
 	}
+
 	c.stopDiverged(majority)
 	return struct{}{}, nil
 }
 
-// stopDiverged stops this server. A restart isn't possible, because the snapshots may hold the wrong state
-// too: the server needs a new log (Rejoin).
+// stopDiverged stops this server and keeps it from restarting, because its snapshots may contain the wrong state too.
+// It has to get a fresh log with Rejoin.
 func (c *Cluster) stopDiverged(majority digest.Digest) {
 	reason := fmt.Sprintf("server state diverged from the majority at index %d (majority digest %.16s)", majority.Index, majority.Sum)
 	c.stopForGood(c.joinState.withAdvice(raftstore.Untrusted(fmt.Errorf("shutting down: %s", reason))), func(m *JoinState) { m.Diverged = reason })

@@ -12,26 +12,30 @@ import (
 )
 
 const (
-	panicInterval    = time.Minute    // between two log lines about the same work, and between two snapshots
-	panicWarningTime = 24 * time.Hour // for which berth status shows a panic
+	// panicInterval is the minimum time between log lines about panics in the same task, and between the snapshots
+	// that panics trigger.
+	panicInterval = time.Minute
+
+	// panicWarningTime is how long berth status keeps warning about a panic.
+	panicWarningTime = 24 * time.Hour
 )
 
-// PanicLog records the panics that this server has recovered from in rules: the code that prepares and applies
-// commands, and the loops of the leader. The methods may be called by any goroutine.
+// PanicLog records the panics that this server has recovered from while preparing or applying commands, or in the
+// leader's loops. It's safe for concurrent use.
 type PanicLog struct {
 	log      *slog.Logger
-	recorded chan struct{} // signals a panic
+	recorded chan struct{} // signaled after each panic
 
 	mu       sync.Mutex
-	loggedAt map[string]time.Time // by the work that has failed
-	latest   string               // key in loggedAt
+	loggedAt map[string]time.Time // keyed by the task that panicked
+	latest   string               // the task that was logged last
 }
 
 func newPanicLog(log *slog.Logger) *PanicLog {
 	return &PanicLog{log: log, recorded: make(chan struct{}, 1), loggedAt: map[string]time.Time{}}
 }
 
-// Record is a state.PanicHandler.
+// Record logs a panic in the task named by what, at most once per panicInterval. It's a state.PanicHandler.
 func (p *PanicLog) Record(what string, value any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -44,7 +48,7 @@ func (p *PanicLog) Record(what string, value any) {
 	retry.Notify(p.recorded)
 }
 
-// Warning tells the operator about the latest panic; empty: there was none recently.
+// Warning returns a message for the operator about the latest panic, or "" if there hasn't been one recently.
 func (p *PanicLog) Warning() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -56,9 +60,9 @@ func (p *PanicLog) Warning() string {
 		"Please report the bug and include the stack trace: journalctl -u berthd -g 'recovered from panic'", p.latest, words.Time(at))
 }
 
-// snapshotAfterPanics writes a snapshot after a panic. A log entry that causes a panic is refused, and the snapshot keeps
-// it from being applied again at the next start. A berthd without the bug would accept such an entry, although its caller
-// was told that nothing was done.
+// snapshotAfterPanics writes a snapshot after a panic. A log entry that panics is rejected, and the snapshot keeps it
+// from being replayed at the next startup. Otherwise a berthd with the bug fixed would accept the entry, even though
+// its caller was told that nothing happened.
 func (c *Cluster) snapshotAfterPanics() {
 	for {
 		select {
@@ -66,6 +70,7 @@ func (c *Cluster) snapshotAfterPanics() {
 			return
 		case <-c.Panics.recorded:
 		}
+
 		if err := c.raft.Snapshot().Error(); err != nil && c.ctx.Err() == nil {
 			c.log.Warn("failed to write snapshot after panic", "error", err)
 		}

@@ -18,29 +18,31 @@ import (
 
 // JoinConfig configures Join.
 type JoinConfig struct {
-	Dir       string // data directory; berthd must not run
-	Server    string // address of any server of the cluster, host:port
+	Dir       string // the data directory, which berthd must not be using
+	Server    string // the address (host:port) of any server in the cluster
 	Token     string
-	Name      string // of this host
-	Listen    string // as Config.Listen, if this host becomes a server
-	Advertise string // as Config.Advertise
+	Name      string // this node's name
+	Listen    string // like Config.Listen; used if this node becomes a server
+	Advertise string // like Config.Advertise
 }
 
-// JoinResult is the result of Join.
+// JoinResult is the result of Join or Rejoin.
 type JoinResult struct {
-	Cluster string // name
-	Role    string // of this host
-	MovedTo string // folder to which this host's old cluster files were moved; empty: there were none
+	Cluster string // the cluster's name
+	Role    string // this node's role
+
+	// MovedTo is the directory that the node's old cluster files were moved to, or empty if there were none.
+	MovedTo string
 }
 
-// joiningFolder stores the new node id and the new key of a host until the join is complete. Only a host that already
-// has a cluster of its own uses the folder: berthd creates such a cluster at its first start.
+// joiningFolder is where a node's new ID and key are staged until the join is complete. It's only used by a node that
+// already has a cluster of its own, which berthd creates the first time it starts.
 const joiningFolder = "joining"
 
-// Join makes this host a member of a cluster. A host with its own cluster gets a new id and a new key:
-// berthd may have started before the disk of the host was copied to other hosts, which then have the same
-// id and key. Until the cluster has accepted the host, Join writes nothing else. An interrupted Join can be
-// repeated with the same token.
+// Join adds this node to a cluster. If it's interrupted, it can be repeated with the same token.
+//
+// A node that already has a cluster of its own gets a new ID and key. Its disk may have been cloned after berthd first
+// ran, so other machines may have the old ones. Join writes nothing else until the cluster has accepted the node.
 func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	token, err := trust.ParseToken(j.Token)
 	if err != nil {
@@ -57,7 +59,7 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
 
-	// A server that was a member before has lost its old log, so it gets a new id in Raft.
+	// A server that was in this cluster before has lost its old log, so it needs a new Raft ID.
 	wasJoined := trust.AuthorityHash(identity.Authority()) == token.Authority
 	files, err := j.newNodeFiles(identity, &answer, wasJoined)
 	if err != nil {
@@ -75,7 +77,8 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	return out, os.RemoveAll(filepath.Join(j.Dir, joiningFolder))
 }
 
-// identityDir returns the directory with the id and the key for the join.
+// identityDir returns the directory that holds the ID and key to join with. That's the staging directory if the node
+// has a Raft log or is resuming an interrupted join, and the data directory otherwise.
 func (j *JoinConfig) identityDir() (string, error) {
 	joining := filepath.Join(j.Dir, joiningFolder)
 	for _, path := range []string{joining, filepath.Join(j.Dir, raftFolder)} {
@@ -86,6 +89,7 @@ func (j *JoinConfig) identityDir() (string, error) {
 	return j.Dir, nil
 }
 
+// request builds the join request, and returns it with the identity to send it under.
 func (j *JoinConfig) request(token trust.Token) (joinRequest, *trust.Identity, error) {
 	var none joinRequest
 	dir, err := j.identityDir()
@@ -112,12 +116,11 @@ func (j *JoinConfig) request(token trust.Token) (joinRequest, *trust.Identity, e
 		Version: state.Version,
 		Now:     time.Now(),
 	}
-
 	r.Address, err = j.address(token.Role)
 	return r, identity, err
 }
 
-// address returns the address of this host's port for other hosts; empty for a worker.
+// address returns the address to advertise to other nodes. It's empty for a worker, which has no cluster port.
 func (j *JoinConfig) address(role string) (string, error) {
 	if role != trust.Server {
 		return "", nil
@@ -137,9 +140,9 @@ func futureAddress(listen, advertise string) (string, error) {
 	return AdvertiseAddress(advertise, address)
 }
 
-// loadJoiningIdentity loads or creates an identity with this host's key. The key must be on disk before
-// the cluster gets the public key, because a repeated Join must have the same key. The first
-// certificate is issued by a temporary authority, and Join replaces the certificate.
+// loadJoiningIdentity loads this node's identity, or creates and saves one. The key has to be on disk before the
+// cluster sees it, because a repeated Join must use the same key. The first certificate comes from a throwaway
+// certificate authority, and Join replaces it.
 func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 	path := filepath.Join(dir, identityFile)
 	old, err := trust.LoadIdentity(path)
@@ -159,8 +162,8 @@ func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 	return i, i.Save(path)
 }
 
-// moveOldCluster moves the files of this host's own cluster to a new folder and returns the
-// folder; empty: there were no files.
+// moveOldCluster moves the files of this node's own cluster to a new directory, so that joining doesn't destroy them.
+// It returns the directory, or "" if there was nothing to move.
 func moveOldCluster(dir string) (string, error) {
 	to, err := NewOldFilesDir(dir, "join")
 	if err == nil {

@@ -9,8 +9,8 @@ import (
 	"berth/state"
 )
 
-// Invite creates a join token and opens this server's TLS port for other hosts. The port stays closed if the
-// caller may not create tokens.
+// Invite creates a join token and opens this server's cluster port. The port stays closed if the caller isn't allowed
+// to create tokens.
 func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
 	var none model.IssuedJoinToken
 	if c.cfg.Listen == "" {
@@ -29,7 +29,6 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 		Labels:     in.Labels,
 		NoRuns:     in.NoRuns,
 	}, token.Secret)
-
 	if err != nil {
 		return none, err
 	}
@@ -47,6 +46,7 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 	return model.IssuedJoinToken{JoinToken: *created, Token: token.Text(), Address: c.Address()}, nil
 }
 
+// openForHosts opens the cluster port and records its address in the state.
 func (c *Cluster) openForHosts(ctx context.Context) error {
 	if err := c.network.openPort(); err != nil {
 		return model.Errorf(model.CodeConflict, "can't accept connections from other nodes: %v", err)
@@ -54,8 +54,8 @@ func (c *Cluster) openForHosts(ctx context.Context) error {
 	return c.registerServer(ctx)
 }
 
-// openForKnownNodes opens the port of this server if the state has other nodes. After the restore of a snapshot
-// into a new data directory, the port is closed, although the nodes in the snapshot must connect to it.
+// openForKnownNodes opens the cluster port if the state lists other nodes. After a snapshot is restored into a new
+// data directory, the port is still closed, but the nodes in the snapshot need to connect.
 func (c *Cluster) openForKnownNodes(ctx context.Context) error {
 	if c.cfg.Listen == "" || c.Address() != "" {
 		return nil

@@ -11,21 +11,24 @@ import (
 	"berth/model"
 )
 
-// A repeated berthd join must change nothing. So the command first asks whether this host is a member already.
+// Running berthd join a second time must change nothing, so the command first asks whether the node is already a
+// member.
 
-// JoinedNode describes a host that is in the cluster of a join token already.
+// JoinedNode describes a node that's already in the cluster that a join token is for.
 type JoinedNode struct {
-	Cluster string `json:"cluster"` // name
-	Node    string `json:"node"`    // name
+	Cluster string `json:"cluster"` // the cluster's name
+	Node    string `json:"node"`    // the node's name
 	Role    string `json:"role"`
-	// Unconfirmed says why no server has confirmed the membership; nil: a server has. Without a confirmation only Role
-	// is set, from the files of the host.
+
+	// Unconfirmed is why no server confirmed the membership, or nil if one did. If it's set, the only other field
+	// that's set is Role, which then comes from the node's own files.
 	Unconfirmed error `json:"-"`
 }
 
-// FindJoinedNode returns the membership of this host in the cluster of the join token, or nil if the host isn't a member
-// by its own files. If the server refuses the host, which was removed for example, FindJoinedNode returns the refusal.
-// FindJoinedNode changes no file and doesn't send the token, so berthd may run, and the token may be used up or expired.
+// FindJoinedNode returns this node's membership in the join token's cluster, or nil if the node's own files say that
+// it isn't a member. If the server rejects the node, for example because it was removed, that's returned as an error.
+//
+// It changes no files and doesn't send the token, so berthd may be running, and the token may be used up or expired.
 func FindJoinedNode(ctx context.Context, j JoinConfig) (*JoinedNode, error) {
 	token, err := trust.ParseToken(j.Token)
 	if err != nil {
@@ -48,13 +51,13 @@ func FindJoinedNode(ctx context.Context, j JoinConfig) (*JoinedNode, error) {
 	return &joined, nil
 }
 
-// joinedIdentity returns the identity of this host if its files are those of a working member of the cluster whose
-// certificate authority has this hash; otherwise nil.
+// joinedIdentity returns this node's identity if its files show that it's a working member of a cluster, and nil
+// otherwise. authority identifies the cluster by the hash of its certificate authority.
 func (j *JoinConfig) joinedIdentity(authority string) *trust.Identity {
 	m, err := LoadJoinState(j.Dir)
 
-	// A host that is alone and has never opened its port may come from the same disk image as the first server. Then it
-	// has the same authority, but is no member.
+	// A node that's alone and has never opened its port may come from the same disk image as the first server. In
+	// that case it has the same certificate authority without being a member.
 	mayBeCopy := m.IsAlone() && m.Address == ""
 	hasStoppedForGood := m.Diverged != "" || m.Successor.Reason != ""
 	if err != nil || mayBeCopy || hasStoppedForGood {
@@ -68,7 +71,7 @@ func (j *JoinConfig) joinedIdentity(authority string) *trust.Identity {
 	return identity
 }
 
-// handleJoined answers FindJoinedNode.
+// handleJoined is the server side of FindJoinedNode.
 func (c *Cluster) handleJoined(ctx context.Context, _ struct{}) (JoinedNode, error) {
 	certificate, _ := link.JoiningHost(ctx)
 	peer, err := c.identifyHost(certificate)
@@ -76,7 +79,8 @@ func (c *Cluster) handleJoined(ctx context.Context, _ struct{}) (JoinedNode, err
 		return JoinedNode{}, err
 	}
 
-	view := c.Current(ctx) // the host may have joined through another server a moment ago
+	// Catch up with the leader first, because the node may have just joined through another server.
+	view := c.Current(ctx)
 	if err := c.checkPeer(peer, trust.KeyHash(certificate.PublicKey)); err != nil {
 		return JoinedNode{}, err
 	}

@@ -10,8 +10,8 @@ import (
 	"berth/state"
 )
 
-// registrationPause is the pause before a failed registration is repeated. The pause is long because each refused
-// registration also adds an entry to the Raft log.
+// registrationPause is how long to wait before retrying a failed registration. It's long because even a rejected
+// registration adds an entry to the Raft log.
 const registrationPause = time.Second
 
 // registerServer writes this server's address and key to the state if they have changed.
@@ -31,7 +31,8 @@ func (c *Cluster) registerServer(ctx context.Context) error {
 	return err
 }
 
-// registerWhenReady waits until this server has caught up with the log, and then registers its address.
+// registerWhenReady waits until this server has caught up with the log, and marks it as ready. Then it registers the
+// server's address, if its port is open.
 func (c *Cluster) registerWhenReady() {
 	for {
 		if _, err := c.Consistent(c.ctx); err == nil {

@@ -14,41 +14,43 @@ import (
 	"berth/state"
 )
 
-// maxJoinClockSkew is the largest difference between the clocks of a new host and a server.
-// Certificates are valid from an hour before they are issued.
+// maxJoinClockSkew is how far a joining node's clock may be from the server's. Certificates allow for this, since
+// they're valid from an hour before they're issued.
 const maxJoinClockSkew = 10 * time.Minute
 
-// Paths for hosts that have no session with this server.
+// These paths serve nodes that don't have a session with this server.
 const (
 	pathJoin   = "/join"
 	pathRejoin = "/rejoin"
 	pathJoined = "/joined"
 )
 
-// joinRequest is a host's request to join the cluster. Before the request, the host has checked the
-// server's certificate against the token, and has proved that it has the private key of its own
-// certificate (link.JoiningHost). For berthd rejoin, a host sends only Version and Now.
+// joinRequest is a node's request to join the cluster. By the time it's sent, the node has checked the server's
+// certificate against the token, and the TLS handshake has proved that the node holds its own certificate's private
+// key. berthd rejoin sets only Version and Now.
 type joinRequest struct {
-	Token   string    `json:"token"` // id
+	Token   string    `json:"token"` // the token's ID
 	Secret  string    `json:"secret"`
 	Node    string    `json:"node"`
 	Name    string    `json:"name"`
 	Role    string    `json:"role"`
 	Address string    `json:"address,omitempty"`
-	Version uint64    `json:"version"` // newest supported version of the state
+	Version uint64    `json:"version"` // the newest state version that the node supports
 	Now     time.Time `json:"now"`
 }
 
+// joinAnswer is what a node receives when it joins, rejoins or changes its role.
 type joinAnswer struct {
-	Cluster string                  `json:"cluster"` // name
-	Chain   []byte                  `json:"chain"`   // the host's certificate and the authority's, PEM
+	Cluster string                  `json:"cluster"` // the cluster's name
+	Chain   []byte                  `json:"chain"`   // the node's and the CA's certificates, in PEM format
 	Servers []nodeapi.ServerAddress `json:"servers"`
-	Keys    []byte                  `json:"keys,omitempty"` // content of secret.key, for servers
+	Keys    []byte                  `json:"keys,omitempty"` // the contents of secret.key, sent only to servers
 
-	ServerAddresses []string `json:"server_addresses,omitempty"` // see model.Cluster
+	// ServerAddresses is a copy of model.Cluster.ServerAddresses.
+	ServerAddresses []string `json:"server_addresses,omitempty"`
 }
 
-// joinHandler answers the hosts that have no session with this server. Join is the other side of handleJoin.
+// joinHandler returns the handler for nodes that don't have a session with this server.
 func (c *Cluster) joinHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(pathJoin, link.Handle(c.handleJoin))
@@ -58,8 +60,8 @@ func (c *Cluster) joinHandler() http.Handler {
 	return mux
 }
 
-// handleJoin makes a host a member of the cluster. A host without a valid token causes no entry
-// in the log.
+// handleJoin is the server side of Join: it adds a node to the cluster. A request without a valid token never causes
+// a log entry.
 func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
 	now := c.cfg.Now()
 	view := c.View()
@@ -93,7 +95,7 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 		return joinAnswer{}, err
 	}
 
-	// Issue also checks the id and the kind of the key, before the token is used.
+	// Issue the certificate before using up the token, because Issue also validates the ID and the key type.
 	chain, err := c.network.authority.Issue(certificate.PublicKey, trust.Peer{Node: in.Node, Role: in.Role}, now)
 	if err != nil {
 		return joinAnswer{}, model.InvalidField("node", "%v", err)
@@ -111,7 +113,7 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	return c.newJoinAnswer(view, in.Role, chain), nil
 }
 
-// newJoinAnswer returns the answer for an admitted host. Only servers get the keys that decrypt secrets.
+// newJoinAnswer returns the response for an admitted node. Only servers get the keys that decrypt secrets.
 func (c *Cluster) newJoinAnswer(view state.View, role string, chain []byte) joinAnswer {
 	out := joinAnswer{
 		Cluster:         view.Cluster().Name,
@@ -125,7 +127,7 @@ func (c *Cluster) newJoinAnswer(view state.View, role string, chain []byte) join
 	return out
 }
 
-// check refuses hosts with an old binary or a wrong clock.
+// check rejects a node if its berthd is too old or its clock is wrong.
 func (in *joinRequest) check(clusterVersion uint64, now time.Time) error {
 	if in.Version < clusterVersion {
 		return model.Errorf(model.CodeConflict, "berthd on the node is too old: it supports cluster version %d, but the cluster is at %d",

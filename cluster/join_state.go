@@ -20,36 +20,49 @@ import (
 	"berth/model"
 )
 
-// JoinState is the content of cluster.json: what a host knows of its cluster before it has a connection. A host
-// without other hosts has no file, or a file without Joined.
+// JoinState is the contents of cluster.json: what a node knows about its cluster before it connects. On a standalone
+// node, the file is either missing or doesn't have Joined set.
 type JoinState struct {
-	Role    string                  `json:"role"`
-	Joined  bool                    `json:"joined,omitempty"`  // the host has joined a cluster, so it never creates a cluster
-	Address string                  `json:"address,omitempty"` // of this host's port; empty: the port is closed
-	Servers []nodeapi.ServerAddress `json:"servers,omitempty"` // of the cluster; a server dials those of its Raft log
-	// ServerAddresses is a copy of model.Cluster.ServerAddresses, and JoinedAt the address that berthd join was given. Both
-	// may have DNS names. The host searches there for servers whose addresses have changed.
+	Role string `json:"role"`
+
+	// Joined is set once the node has joined a cluster. It then never creates one of its own.
+	Joined bool `json:"joined,omitempty"`
+
+	// Address is the advertised address of this node's cluster port, or empty if the port is closed.
+	Address string `json:"address,omitempty"`
+
+	// Servers lists the cluster's servers. A server dials the ones in its Raft log instead.
+	Servers []nodeapi.ServerAddress `json:"servers,omitempty"`
+
+	// ServerAddresses is a copy of model.Cluster.ServerAddresses, and JoinedAt is the address that was passed to
+	// berthd join. Both may use DNS names. The node tries them to find servers whose address has changed.
 	ServerAddresses []string `json:"server_addresses,omitempty"`
 	JoinedAt        string   `json:"joined_at,omitempty"`
-	// RaftID is the id of this server in Raft after the loss of an earlier log, see newRaftID; empty: the node id.
+
+	// RaftID is the new Raft ID that this server got after losing its log. If it's empty, the node ID is used.
 	RaftID raft.ServerID `json:"raft_id,omitempty"`
-	// InQuorum says that the cluster may have counted this server's log when it committed an entry. If such a server
-	// loses its log, or starts with an old copy of the log, the server must never vote under its id in Raft again: the
-	// vote could elect a leader that lacks a committed entry.
-	InQuorum bool   `json:"counted,omitempty"`
-	Diverged string `json:"sealed,omitempty"` // why this server must never start again; empty: no reason
-	// RaftGroup identifies the servers that share one Raft log, at the time when this host created or joined the
-	// cluster. berthd recover begins a new group: a worker saves the new group here, and the recovered server has the
-	// new group in its state.
+
+	// InQuorum is set if the cluster may have counted this server's log toward committing an entry. If such a server
+	// loses its log, or starts from an old copy, it must never vote under the same Raft ID again: its vote could
+	// elect a leader that's missing a committed entry.
+	InQuorum bool `json:"counted,omitempty"`
+
+	// Diverged, if set, is the reason why this server must never start from its log again.
+	Diverged string `json:"sealed,omitempty"`
+
+	// RaftGroup identifies the servers that shared a Raft log when this node created or joined the cluster. When
+	// berthd recover starts a new group, workers save it here, while the recovered server keeps it in its state.
 	RaftGroup model.RaftGroup `json:"raft_group,omitzero"`
-	// Successor is set if a recovery has replaced this server's Raft group. Then this server must never start again.
+
+	// Successor is set if a recovery has replaced this server's Raft group. The server must then never start again.
 	Successor successor `json:"successor,omitzero"`
 }
 
-// IsAlone reports whether the host has neither joined a cluster nor shared its log with other servers.
+// IsAlone reports whether the node has neither joined a cluster nor shared its log with other servers.
 func (m JoinState) IsAlone() bool { return !m.Joined && !m.InQuorum }
 
-// LoadJoinState reads the join state of the host with a data directory.
+// LoadJoinState reads cluster.json from the data directory dir. If there's no such file, it returns the join state of
+// a standalone server.
 func LoadJoinState(dir string) (JoinState, error) {
 	m := JoinState{Role: trust.Server}
 	path := filepath.Join(dir, joinStateFile)
@@ -67,8 +80,8 @@ func LoadJoinState(dir string) (JoinState, error) {
 	return m, nil
 }
 
-// CheckJoinStateKept returns an error if this host is a worker that has lost its join state. Otherwise the host would
-// create a cluster of its own.
+// CheckJoinStateKept returns an error if this node is a worker that has lost its cluster.json. Without this check, it
+// would create a cluster of its own.
 func CheckJoinStateKept(dir string) error {
 	_, missing := os.Stat(filepath.Join(dir, joinStateFile))
 	identity, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
@@ -87,13 +100,13 @@ func (m *JoinState) save(dir string) error {
 	return durablefile.Write(filepath.Join(dir, joinStateFile), append(text, '\n'))
 }
 
-// savedJoinState is a JoinState and its file. The methods may be called by any goroutine.
+// savedJoinState keeps a JoinState in sync with its file. It's safe for concurrent use.
 type savedJoinState struct {
 	dir string
 
 	mu      sync.Mutex
 	value   JoinState
-	unsaved bool // the last change isn't in the file
+	unsaved bool // whether the last write failed
 }
 
 func openJoinState(dir string) (*savedJoinState, error) {
@@ -107,26 +120,28 @@ func (s *savedJoinState) get() JoinState {
 	return s.value
 }
 
-// update changes the join state, and writes the file if the join state differs afterwards. change must not modify the
-// elements of slices. After an error the change stays in memory, and the next update writes the file.
+// update applies change and writes the file if anything changed. change must not modify slice elements in place. If
+// the write fails, the change stays in memory and the next update tries again.
 func (s *savedJoinState) update(change func(*JoinState)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	before := s.value
 	change(&s.value)
 	if reflect.DeepEqual(s.value, before) && !s.unsaved {
 		return nil
 	}
+
 	err := s.value.save(s.dir)
 	s.unsaved = err != nil
 	return err
 }
 
-// restoreAdvice is the advice after damage on a server without other servers.
+// restoreAdvice tells the operator what to do when the files of the only server are corrupt.
 const restoreAdvice = "If this is the only server, restore the raft directory in the data directory from a backup. " +
 	"Or move it aside, start an empty cluster, and restore a snapshot: `berth admin cluster snapshot restore FILE`"
 
-// withAdvice adds advice for the operator to an error about damaged or lost files.
+// withAdvice adds advice for the operator to an error about corrupt or lost files. It returns other errors unchanged.
 func (s *savedJoinState) withAdvice(err error) error {
 	if !errors.Is(err, raftstore.ErrUntrusted) || isNewerData(err) {
 		return err
@@ -140,8 +155,8 @@ func (s *savedJoinState) withAdvice(err error) error {
 			"and restore a snapshot: `berth admin cluster snapshot restore FILE`", joinStateFile, s.dir)
 }
 
-// checkUsable returns an error for a server with a diverged state, and for a server that has JoinState.InQuorum set
-// and has lost its log.
+// checkUsable returns an error if this server must not start: its state has diverged, or it has lost a log that the
+// cluster may have relied on.
 func (s *savedJoinState) checkUsable() error {
 	m := s.get()
 	raftDir := filepath.Join(s.dir, raftFolder)
@@ -156,8 +171,8 @@ func (s *savedJoinState) checkUsable() error {
 	return raftstore.Untrusted(fmt.Errorf("the Raft log is missing from %s", raftDir))
 }
 
-// stopWithoutJoinState stops a server that has lost cluster.json while its Raft log still names other servers. Without
-// the file, the server wouldn't open its port, and no leader could reach this server.
+// stopWithoutJoinState stops this server if it has lost cluster.json but its Raft log still lists other servers.
+// Without the file it wouldn't open its port, so no leader could reach it.
 func (c *Cluster) stopWithoutJoinState() {
 	if c.cfg.Listen == "" || !c.joinState.get().IsAlone() {
 		return
@@ -170,14 +185,15 @@ func (c *Cluster) stopWithoutJoinState() {
 	}
 }
 
-// markInQuorum saves InQuorum before the cluster can commit an entry because of this server's
-// log.
+// markInQuorum saves JoinState.InQuorum and turns on state digests. It must be called before this server's log can
+// count toward committing an entry in a cluster with other servers.
 func (c *Cluster) markInQuorum() error {
 	c.fsm.digests.Enable()
 	return c.joinState.update(func(m *JoinState) { m.InQuorum = true })
 }
 
-// stopForGood stops this server with an error. forbidStart changes the join state so that the server can't start again.
+// stopForGood stops this server with a fatal error. First it calls forbidStart, which must change the join state so
+// that the server can't start again.
 func (c *Cluster) stopForGood(reason error, forbidStart func(*JoinState)) {
 	if err := c.joinState.update(forbidStart); err != nil {
 		c.log.Error("failed to mark this server as unsafe to restart", "error", err)

@@ -10,18 +10,23 @@ import (
 	"berth/cluster/link"
 )
 
-// leaderClient finds the leader, and sends requests to the leader if it is another server.
+// leaderClient finds the leader, and sends it requests when it's another server.
 type leaderClient struct {
 	nodeID string
 	raft   *raft.Raft
 	mesh   *mesh
 }
 
-// route is the way to the leader at one moment.
+// route describes how to reach the leader at one point in time.
 type route struct {
-	leader  string          // node id; empty: no leader is known
-	client  *http.Client    // of the leader; nil: this server leads, or has no session with a leader
-	changed <-chan struct{} // closed when the route may have changed
+	// leader is the leader's node ID, or empty if no leader is known.
+	leader string
+
+	// client sends requests to the leader. It's nil if this server is the leader or has no session with one.
+	client *http.Client
+
+	// changed is closed when the route may be out of date.
+	changed <-chan struct{}
 }
 
 func (l *leaderClient) route() route {
@@ -34,12 +39,13 @@ func (l *leaderClient) route() route {
 	return r
 }
 
+// isLeader reports whether this server is the leader, so that there's nobody to forward to on r.
 func (l *leaderClient) isLeader(r *route) bool {
 	return r.client == nil && l.raft.State() == raft.Leader
 }
 
-// call sends a request to the leader of a route. It returns link.ErrBroken as soon as another
-// server leads: a connection to a stopped host fails only after seconds.
+// call sends a request to the leader on r. It returns link.ErrBroken as soon as another server becomes the leader,
+// because a connection to a machine that's down takes seconds to fail.
 func (l *leaderClient) call(ctx context.Context, r route, path string, in, out any) error {
 	calling, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -60,7 +66,7 @@ func (l *leaderClient) call(ctx context.Context, r route, path string, in, out a
 	return err
 }
 
-// watchLeader closes route.changed of all routes when the leader changes.
+// watchLeader closes every route's changed channel whenever the leader changes.
 func (c *Cluster) watchLeader() {
 	changes := make(chan raft.Observation, 16)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
@@ -81,8 +87,8 @@ func (c *Cluster) watchLeader() {
 	}
 }
 
-// Paths on which a server asks the leader. A server that doesn't lead says so and doesn't
-// pass the request on.
+// Followers use these paths to call the leader. A server that isn't the leader says so instead of forwarding the
+// request.
 const (
 	pathPropose         = "/server/propose"
 	pathIndex           = "/server/index"

@@ -8,10 +8,11 @@ import (
 	"berth/internal/retry"
 )
 
-// replaceEndedLeader starts an election if the process of the leader has ended. The code that connects the servers (mesh)
-// calls replaceEndedLeader for each server that refuses a TCP connection; nothing happens unless that server is the
-// leader. Raft's followers check only at random times whether they have contact to the leader: they notice a lost leader
-// after one to three heartbeat timeouts. replaceEndedLeader lets this server check after one heartbeat timeout.
+// replaceEndedLeader speeds up the election when the leader's process has exited. The mesh calls it for every server
+// that refuses a TCP connection, and it does nothing unless that server is the leader.
+//
+// Raft followers check on the leader at random intervals, so they take one to three heartbeat timeouts to notice that
+// it's gone. This makes the check happen after one.
 func (c *Cluster) replaceEndedLeader(node string) {
 	followers := c.configuredServers()
 	delete(followers, node)
@@ -41,5 +42,5 @@ func (c *Cluster) replaceEndedLeader(node string) {
 		c.log.Error("failed to trigger early leader election", "error", err)
 		return
 	}
-	_ = c.raft.ReloadConfig(conf) // was valid before
+	_ = c.raft.ReloadConfig(conf) // can't fail, since conf was valid before
 }

@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// ExplainNoLeader returns why this server knows no leader, and what an operator can do.
+// ExplainNoLeader describes why this server has no leader, and what an operator can do about it.
 func (c *Cluster) ExplainNoLeader() string {
 	contact := c.voterContact()
 	for _, id := range contact.silent {
@@ -20,7 +20,7 @@ func (c *Cluster) ExplainNoLeader() string {
 	return contact.explain(c.namesOf(contact.silent), c.network.mesh.addresses.advice())
 }
 
-// voterContact says which voters a server reaches, itself included.
+// voterContact summarizes which voters a server can reach.
 type voterContact struct {
 	voters, reached int
 	silent          []string // node ids of voters that may come back
@@ -28,8 +28,8 @@ type voterContact struct {
 
 func (v voterContact) hasMajority() bool { return v.reached > v.voters/2 }
 
-// explain returns why there is no leader. silent has the names of the voters that don't answer. search says which
-// addresses were tried, and what an operator can do.
+// explain describes why there's no leader. silent names the voters that don't respond, and search says which
+// addresses were tried and what an operator can do.
 func (v voterContact) explain(silent, search string) string {
 	if v.hasMajority() {
 		return "no cluster leader: election in progress (usually takes a few seconds)"
@@ -55,8 +55,8 @@ func (c *Cluster) voterContact() (v voterContact) {
 	return v
 }
 
-// namesOf returns the names of servers. After a start without a leader, the state is old or empty: then namesOf
-// returns addresses.
+// namesOf lists the names of servers for use in a message. It falls back to their addresses, because the state is
+// stale or empty when this server has started without a leader.
 func (c *Cluster) namesOf(servers []string) string {
 	var names []string
 	addresses := c.configuredServers()
@@ -70,6 +70,7 @@ func (c *Cluster) namesOf(servers []string) string {
 	return strings.Join(names, " and ")
 }
 
+// nameOf returns a node's name, or its ID if the node isn't in view.
 func nameOf(view state.View, node string) string {
 	if n := view.Node(node); n != nil {
 		return n.Name

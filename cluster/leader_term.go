@@ -11,9 +11,8 @@ import (
 	"berth/internal/retry"
 )
 
-// runTerm runs everything for which this server must lead. It begins when the state holds all
-// earlier committed entries. After the end of ctx it waits until each proposed command has its
-// outcome.
+// runTerm runs everything that only the leader does, for one term. It starts once the state includes all previously
+// committed entries. After ctx is canceled, it waits until every proposed command has an outcome.
 func (c *Cluster) runTerm(ctx context.Context) {
 	term := c.raft.CurrentTerm()
 	if err := c.applyEarlierEntries(ctx); err != nil || c.raft.CurrentTerm() != term {
@@ -26,16 +25,18 @@ func (c *Cluster) runTerm(ctx context.Context) {
 	c.settledTerm.Store(term)
 	c.setReady()
 	c.network.mesh.notifier.Notify()
+
 	for ctx.Err() == nil {
 		c.runTermWork(ctx, term)
 	}
 }
 
-// runTermWork runs the work of a term until ctx ends. It also returns after the wall clock was set forward. Then
-// all work must begin again with the present time.
+// runTermWork runs a term's tasks until ctx is canceled. It also returns if the wall clock jumps forward, so that the
+// caller can restart the tasks with the new time.
 func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	clock := newTermClock(c.cfg.Now, c.wallClock())
+
 	var work sync.WaitGroup
 	work.Go(func() {
 		defer cancel()
@@ -43,7 +44,6 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 			c.log.Warn("clock jumped forward or node was suspended; advancing cluster time", "by", jump.Round(time.Second))
 		}
 	})
-
 	work.Go(func() { c.proposer.serve(ctx, clock) })
 	work.Go(func() { c.reader.serve(ctx, term) })
 	work.Go(func() { c.runLeaderWork(ctx, term) })
@@ -53,9 +53,10 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 	work.Wait()
 }
 
-// applyEarlierEntries waits until the state holds all entries that were committed before this server's
-// term. A new leader can still have an open request from its previous term that asked another server to
-// take over leadership. Until that request ends, Raft refuses new entries.
+// applyEarlierEntries waits until the state includes all entries committed before this server's term.
+//
+// A new leader may still have a leadership transfer pending from its previous term. Raft rejects new entries until
+// that finishes, so this retries.
 func (c *Cluster) applyEarlierEntries(ctx context.Context) error {
 	for {
 		err := c.raft.Barrier(0).Error()
@@ -65,13 +66,13 @@ func (c *Cluster) applyEarlierEntries(ctx context.Context) error {
 	}
 }
 
-// Bounds of the pause before failed leader work is tried again.
+// When Config.RunLeader fails, it's retried with exponential backoff between these bounds.
 const (
 	minLeaderWorkPause = time.Second
 	maxLeaderWorkPause = 30 * time.Second
 )
 
-// runLeaderWork calls Config.RunLeader until success or the end of ctx.
+// runLeaderWork calls Config.RunLeader until it succeeds, another server takes over, or ctx is canceled.
 func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 	for pause := minLeaderWorkPause; ; pause = min(2*pause, maxLeaderWorkPause) {
 		err := c.cfg.RunLeader(ctx, term)
@@ -91,12 +92,12 @@ func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 	}
 }
 
-// termRunner runs the terms of leadership in sequence: a term begins only after all work of the
-// previous term has ended.
+// termRunner runs leadership terms one at a time. A term starts only after all of the previous term's work has
+// stopped.
 type termRunner struct {
 	ctx    context.Context
 	run    func(context.Context)
-	cancel context.CancelFunc // of the present term
+	cancel context.CancelFunc // ends the current term
 	last   chan struct{}      // closed when the latest term has ended
 }
 
@@ -106,8 +107,8 @@ func newTermRunner(ctx context.Context, run func(context.Context)) *termRunner {
 	return &termRunner{ctx: ctx, run: run, cancel: func() {}, last: last}
 }
 
-// setLeading ends the present term and, if isLeader is true, begins the next. It returns at
-// once, because Raft waits for the receiver of its leader channel.
+// setLeading ends the current term and, if isLeader is true, starts the next. It doesn't block, because Raft waits for
+// whoever receives from its leader channel.
 func (t *termRunner) setLeading(isLeader bool) {
 	t.cancel()
 	if !isLeader {
@@ -127,7 +128,7 @@ func (t *termRunner) setLeading(isLeader bool) {
 	}()
 }
 
-// end ends the present term and returns a channel that is closed at the end of the term.
+// end ends the current term, and returns a channel that's closed once its work has stopped.
 func (t *termRunner) end() <-chan struct{} {
 	t.cancel()
 	return t.last

@@ -8,13 +8,13 @@ import (
 	"berth/state"
 )
 
-// termClock gives the log entries of a term their times: the wall clock at the beginning of
-// the term plus the time since then. So a jump of the wall clock doesn't reach the log at once.
+// termClock provides the timestamps for a term's log entries: the wall clock time at the start of the term, plus the
+// monotonic time since then. That keeps a jump of the wall clock from reaching the log right away.
 type termClock struct {
-	now       func() time.Time // with the monotonic clock
+	now       func() time.Time // includes a monotonic reading
 	wall      func() time.Time
-	start     time.Time // by now
-	wallStart time.Time // by wall
+	start     time.Time // the result of now at the start of the term
+	wallStart time.Time // the result of wall at the start of the term
 }
 
 func newTermClock(now, wall func() time.Time) termClock {
@@ -23,8 +23,8 @@ func newTermClock(now, wall func() time.Time) termClock {
 
 func (t termClock) entryTime() time.Time { return t.wallStart.Add(t.now().Sub(t.start)) }
 
-// forCommand returns the clock for a command. ResetClock sets the time of the state back, so
-// it gets the present wall clock: the wall clock may have been wrong when the term began.
+// forCommand returns the clock to use for cmd. ResetClock, which turns the state's time back, gets a fresh one,
+// because the wall clock may have been wrong when the term started.
 func (t termClock) forCommand(cmd state.Command) termClock {
 	if _, ok := cmd.(*state.ResetClock); ok {
 		return newTermClock(t.now, t.wall)
@@ -33,15 +33,20 @@ func (t termClock) forCommand(cmd state.Command) termClock {
 }
 
 const (
-	jumpCheckInterval = time.Minute // between comparisons with the wall clock
+	jumpCheckInterval = time.Minute // how often the term's clock is compared with the wall clock
 	minClockJump      = time.Minute
-	jumpConfirmations = 5 // comparisons in a row, so that a briefly wrong clock or leader has no effect
+
+	// jumpConfirmations is how many checks in a row must see a jump, so that a clock or leader that's only briefly
+	// wrong has no effect.
+	jumpConfirmations = 5
 )
 
 // waitForClockJump waits until the wall clock has been ahead of the term's clock for five minutes, and returns the
-// difference; 0: ctx has ended. The clock of a host can be behind when berthd starts, and be corrected later. Without
-// this check, the times of the entries would stay behind for the whole term. If earlier entries had later times, the time
-// of the state would even stand still until the new entries catch up, because an ordinary entry can't set that time back.
+// difference. It returns 0 if ctx is canceled first.
+//
+// A machine's clock can be behind when berthd starts, and be corrected later. Without this check, timestamps would lag
+// for the whole term. If earlier entries had later timestamps, the state's time would even stand still until the new
+// ones caught up, because an ordinary entry can't turn it back.
 func (t termClock) waitForClockJump(ctx context.Context) time.Duration {
 	for ahead := 0; ; ahead++ {
 		jump := t.wall().Sub(t.entryTime())
@@ -56,7 +61,7 @@ func (t termClock) waitForClockJump(ctx context.Context) time.Duration {
 	}
 }
 
-// wallClock returns the wall clock without the monotonic clock, so that differences include jumps of the wall clock.
+// wallClock returns a clock without monotonic readings, so that differences between its times include clock jumps.
 func (c *Cluster) wallClock() func() time.Time {
 	if c.cfg.simulated != nil && c.cfg.simulated.wall != nil {
 		return c.cfg.simulated.wall

@@ -8,20 +8,20 @@ import (
 	"berth/model"
 )
 
-// lifecycle is the progress of a server between its start and its end. All parts of a Cluster
-// share one lifecycle.
+// lifecycle tracks a server's progress from startup to shutdown. All parts of a Cluster share one.
 type lifecycle struct {
-	started  chan struct{} // Raft runs
-	ready    chan struct{} // the state holds everything committed before the start
-	stopping chan struct{} // new requests are refused
-	closed   chan struct{} // Raft has stopped: nothing is answered any more
+	started  chan struct{} // closed once Raft is running
+	ready    chan struct{} // closed once the state includes everything committed before startup
+	stopping chan struct{} // closed once new requests are rejected
+	closed   chan struct{} // closed once Raft has stopped and no more requests will be answered
 
-	setReady func()
+	setReady func() // closes ready
 	stop     func() // closes stopping
 
-	ctx    context.Context // for tasks and connections; canceled once Raft has stopped
+	// ctx governs background tasks and connections. It's canceled once Raft has stopped.
+	ctx    context.Context
 	cancel context.CancelFunc
-	tasks  sync.WaitGroup // end with ctx
+	tasks  sync.WaitGroup
 
 	fatal *fatalError
 }
@@ -49,7 +49,7 @@ func (l *lifecycle) isReady() bool {
 	}
 }
 
-// whenStarted makes requests wait until Raft runs: the port is open earlier.
+// whenStarted holds requests until Raft is running, because the port opens before that.
 func (l *lifecycle) whenStarted(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
@@ -67,7 +67,7 @@ func errStopping() error {
 	return model.Errorf(model.CodeUnavailable, "request not processed: server is shutting down").Advise("Try again")
 }
 
-// fatalError is the first error after which the daemon must end. The context ends when the error is set.
+// fatalError holds the first error that requires the daemon to exit. Its context is canceled when the error is set.
 type fatalError struct {
 	context.Context
 	set context.CancelCauseFunc
@@ -78,8 +78,8 @@ func newFatalError() *fatalError {
 	return &fatalError{ctx, set}
 }
 
-// Set keeps only the first error.
+// Set records err, unless an error is already set.
 func (f *fatalError) Set(err error) { f.set(err) }
 
-// Get returns nil while the daemon may go on.
+// Get returns the error, or nil if the daemon can keep running.
 func (f *fatalError) Get() error { return context.Cause(f) }

@@ -15,20 +15,21 @@ import (
 	"berth/internal/retry"
 )
 
-// network connects a server with all nodes. It holds the server's certificate, the port, the
-// sessions, and Raft's connections.
+// network connects a server to the other nodes. It holds the server's certificate, the port, the sessions and Raft's
+// connections.
 type network struct {
 	*lifecycle
 	cfg         Config
-	authority   *trust.Authority // its certificates name this server's Raft group: the servers that share one log
+	authority   *trust.Authority // issues certificates that name this server's Raft group
 	joinState   *savedJoinState
 	identity    atomic.Pointer[trust.Identity]
 	mesh        *mesh
-	joinHandler http.Handler // for hosts with a join token
+	joinHandler http.Handler // serves nodes that don't have a session
 
+	// port and address are unset while the port is closed, as it is on a standalone node.
 	mu      sync.Mutex
-	port    *link.Port // nil: closed, as on a host without a cluster
-	address string     // of the port, as hosts dial it; empty: the port is closed
+	port    *link.Port
+	address string // the address that other nodes dial
 }
 
 func (c *Cluster) newNetwork() *network {
@@ -63,8 +64,8 @@ func (c *Cluster) newNetwork() *network {
 	return n
 }
 
-// open prepares the server's certificate, and opens the port if the port was open before the
-// restart.
+// open loads or issues the server's certificate. It also opens the port if it was open before the restart, or if it
+// serves HTTPS clients.
 func (n *network) open() error {
 	if n.cfg.Listen == "" {
 		return nil
@@ -78,8 +79,7 @@ func (n *network) open() error {
 	return nil
 }
 
-// openPort opens the TLS port for other hosts. It saves the address in cluster.json, so that the port also opens after
-// each restart.
+// openPort opens the cluster port. It saves the address in cluster.json, so that the port reopens after a restart.
 func (n *network) openPort() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -103,6 +103,7 @@ func (n *network) openPort() error {
 
 	n.port = port
 	n.address = address
+
 	n.tasks.Go(func() {
 		if err := port.Run(n.ctx, n.joinHandler, func(s *link.Session) { n.mesh.serve(n.ctx, s) }); err != nil && n.ctx.Err() == nil {
 			n.fatal.Set(fmt.Errorf("cluster port %s failed: %w", address, err))
@@ -113,8 +114,10 @@ func (n *network) openPort() error {
 	return nil
 }
 
+// close closes the port and all sessions, and waits for the server's background tasks.
 func (n *network) close() (err error) {
 	n.cancel()
+
 	n.mu.Lock()
 	if n.port != nil {
 		if err = n.port.Close(); errors.Is(err, net.ErrClosed) {
@@ -122,18 +125,20 @@ func (n *network) close() (err error) {
 		}
 	}
 	n.mu.Unlock()
+
 	n.tasks.Wait()
 	n.mesh.close()
 	return err
 }
 
+// openedPort returns the cluster port, or nil if it hasn't been opened.
 func (n *network) openedPort() *link.Port {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.port
 }
 
-// disconnectRemovedNodes closes the connections of nodes after their removal from the cluster.
+// disconnectRemovedNodes periodically closes the connections of nodes that have been removed from the cluster.
 func (n *network) disconnectRemovedNodes() {
 	for retry.Sleep(n.ctx, recheckInterval, nil) {
 		if port := n.openedPort(); port != nil {
@@ -142,8 +147,8 @@ func (n *network) disconnectRemovedNodes() {
 	}
 }
 
-// AdvertiseAddress returns the address of a port as hosts should dial it: the configured
-// address, else the address that the port listens on, else this host's address on its default
+// AdvertiseAddress returns the address at which other nodes should dial a listener. In order of preference, that's the
+// configured address, the specific address that the listener is bound to, or this machine's address on its default
 // route.
 func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 	host, port, err := net.SplitHostPort(listener.String())
@@ -161,26 +166,27 @@ func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 		return listener.String(), nil
 	}
 
-	// Connecting a UDP socket chooses a route and sends nothing.
+	// Connecting a UDP socket picks a route without sending anything. The address is one reserved for documentation.
 	conn, err := net.Dial("udp", "192.0.2.1:9")
 	if err != nil {
 		return "", message.Errorf("can't detect this node's address: no default route (%w)", err).
 			Advise("Set tls_advertise in berthd.toml")
 	}
 	defer conn.Close()
-	host, _, _ = net.SplitHostPort(conn.LocalAddr().String())
+
+	host, _, _ = net.SplitHostPort(conn.LocalAddr().String()) // a UDP address always has a port
 	return net.JoinHostPort(host, port), nil
 }
 
-// Address returns the advertised address of this server's port; empty: the port is closed.
+// Address returns the advertised address of this server's port, or "" if the port is closed.
 func (c *Cluster) Address() string {
 	c.network.mu.Lock()
 	defer c.network.mu.Unlock()
 	return c.network.address
 }
 
-// WebListener returns the connections of HTTPS clients (API clients and browsers), see
-// Config.WebCertificate; nil: disabled.
+// WebListener returns the listener for HTTPS connections from API clients and browsers. It returns nil if
+// Config.WebCertificate isn't set or the port is closed.
 func (c *Cluster) WebListener() net.Listener {
 	port := c.network.openedPort()
 	if c.cfg.WebCertificate == nil || port == nil {

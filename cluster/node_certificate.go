@@ -14,14 +14,14 @@ import (
 	"berth/model"
 )
 
-// Each node has a certificate from the cluster's own authority, valid for a day. A server issues its own certificates
-// (network.renewIdentity). A worker asks a server (Worker.renewIdentity, answered by issueCertificate).
+// Every node has a certificate from the cluster's own certificate authority, valid for a day. A server issues its own
+// in network.renewIdentity. A worker requests one in Worker.renewIdentity, which a server answers in issueCertificate.
 
-// renewalInterval is the time between checks whether a certificate must be renewed. A single timer for the time of the
-// renewal wouldn't notice that the clock was set or that the host was suspended.
+// renewalInterval is how often a node checks whether its certificate needs renewing. A single timer set for the
+// renewal time would miss clock changes and suspends.
 const renewalInterval = 30 * time.Second
 
-// renewIdentity renews each certificate of this host after half of its validity, until ctx ends.
+// renewIdentity calls renew whenever this node's certificate is halfway to expiring, until ctx is canceled.
 func (m *mesh) renewIdentity(ctx context.Context, identity *atomic.Pointer[trust.Identity], now func() time.Time, renew func(context.Context) error) {
 	for {
 		changed := m.notifier.Changed() // a server may have come within reach
@@ -39,12 +39,13 @@ func (m *mesh) renewIdentity(ctx context.Context, identity *atomic.Pointer[trust
 	}
 }
 
-// renewIdentity loads the server's certificate, and issues a new certificate after half of its
-// validity. A server has the authority's key and needs no help for that.
+// renewIdentity loads the server's certificate, and replaces it if it's missing, halfway to expiring or no longer
+// matches. A server has the certificate authority's key, so it can do this on its own.
 func (n *network) renewIdentity(context.Context) error {
 	path := filepath.Join(n.cfg.Dir, identityFile)
 	now := n.cfg.Now()
 	self := trust.Peer{Node: n.cfg.NodeID, Role: trust.Server}
+
 	old, err := trust.LoadIdentity(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -82,13 +83,14 @@ func issueIdentity(authority *trust.Authority, old *trust.Identity, peer trust.P
 	return trust.NewIdentity(key, chain)
 }
 
-// renewIdentity asks for the next certificate. An expired certificate still allows that request.
+// renewIdentity asks a server for a new certificate. That works even if the current one has expired.
 func (w *Worker) renewIdentity(ctx context.Context) error {
 	old := w.identity.Load()
 	var out certificateAnswer
 	if err := w.callServer(ctx, pathCertificate, struct{}{}, &out); err != nil {
 		return err
 	}
+
 	next, err := trust.NewIdentity(old.Key(), out.Chain)
 	if err != nil {
 		return err
@@ -101,8 +103,7 @@ type certificateAnswer struct {
 	Chain []byte `json:"chain"`
 }
 
-// issueCertificate issues the next certificate of a node. checkPeer has checked the node at
-// the beginning of the session.
+// issueCertificate issues a new certificate for a node. checkPeer already verified the node when its session started.
 func (c *Cluster) issueCertificate(nodeID string, key crypto.PublicKey) (certificateAnswer, error) {
 	node := c.View().Node(nodeID)
 	if node == nil {

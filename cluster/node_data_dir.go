@@ -10,26 +10,26 @@ import (
 	"time"
 )
 
-// Names in the data directory.
+// These are the names of the cluster's files in the data directory.
 const (
 	raftFolder    = "raft"
 	joinStateFile = "cluster.json"
 	identityFile  = "node.pem"
 	keysFile      = "secret.key"
 	nodeIDFile    = "node-id"
-	connectFile   = "server-addresses" // from Connect, one address on each line
+	connectFile   = "server-addresses" // written by Connect, one address per line
 )
 
-// OldFilesPrefix begins the names of the folders from NewOldFilesDir.
+// OldFilesPrefix is the prefix of the directory names that NewOldFilesDir creates.
 const OldFilesPrefix = "before-"
 
-// NewOldFilesDir creates a folder in a data directory for the old files that a command such as "berthd join" replaces.
+// NewOldFilesDir creates a subdirectory of the data directory dir, to keep the files that a command such as
+// "berthd join" replaces.
 func NewOldFilesDir(dir, command string) (string, error) {
 	return os.MkdirTemp(dir, OldFilesPrefix+command+time.Now().UTC().Format("-20060102T150405Z-"))
 }
 
-// moveAway moves a file or a folder of a data directory to oldDir. A folder that is a mount point can't be renamed
-// (EBUSY): then its content moves to a new folder inside the mount point.
+// moveAway moves the file or directory called name from dir to oldDir, if it exists.
 func moveAway(dir, name, oldDir string) error {
 	path := filepath.Join(dir, name)
 	switch err := os.Rename(path, filepath.Join(oldDir, name)); {
@@ -39,6 +39,7 @@ func moveAway(dir, name, oldDir string) error {
 		return err
 	}
 
+	// The directory is a mount point, which can't be renamed. Move its contents to a new directory inside it instead.
 	files, err := os.ReadDir(path)
 	if err != nil {
 		return err
@@ -57,8 +58,8 @@ func moveAway(dir, name, oldDir string) error {
 	return nil
 }
 
-// deleteServerFiles deletes the Raft log and the keys in the data directory of a worker, and the copies that berthd
-// rejoin has kept. The files are left from a time as a server.
+// deleteServerFiles deletes what a worker has left over from being a server: the Raft log and secret.key, including
+// the copies that berthd rejoin kept. Only servers may have these, because they expose all of the cluster's secrets.
 func deleteServerFiles(dir string, log *slog.Logger) error {
 	folders, _ := fs.Glob(os.DirFS(dir), OldFilesPrefix+"rejoin-*") // the pattern is valid
 	var errs []error
@@ -81,7 +82,7 @@ func deleteServerFiles(dir string, log *slog.Logger) error {
 	return errors.Join(errs...)
 }
 
-// removeContents deletes everything in a folder, which may be a mount point or a symbolic link to another disk.
+// removeContents deletes everything in a directory, which may be a mount point or a symlink to another disk.
 func removeContents(path string) error {
 	files, _ := os.ReadDir(path) // a regular file has no contents
 	var errs []error

@@ -11,25 +11,25 @@ import (
 	"berth/internal/message"
 )
 
-// A host that boots from a copy of another host's disk has the same node id and key. To detect such a duplicate, each
-// berthd has a random process id (mesh.process), for which its peers ask at the beginning of a session. If two
-// processes answer for one node, the process that has connected later must end.
+// A machine that boots from a clone of another's disk has the same node ID and key. To detect this, every berthd has a
+// random process ID, which its peers ask for when a session starts. If two different processes answer for one node,
+// the one that connected later has to exit.
 
-// Paths of the requests that find two hosts with the same identity.
+// These paths are used to detect and stop a duplicate.
 const (
 	pathProcess   = "/peer/process"
 	pathDuplicate = "/peer/duplicate"
 )
 
-// maxProcessID limits the size of mesh.process of a peer in bytes, because the text stays in memory until
-// the session ends.
+// maxProcessID is the longest process ID that a peer may send, in bytes. It's limited because the ID stays in memory
+// until the session ends.
 const maxProcessID = 64
 
 var errDuplicate error = message.Errorf("another machine with the same node identity is already connected (cloned disk?)").
 	Advise("If this machine is the clone, run `berthd clear --move-files`, start berthd, then run `berthd join`")
 
-// withDuplicateCheck answers the requests of isDuplicate and refuseDuplicate. All other
-// requests wait until checked is closed. Only a server may say that this host is a duplicate.
+// withDuplicateCheck returns a handler that answers the peer's isDuplicate and refuseDuplicate calls right away, and
+// holds all other requests until checked is closed.
 func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(pathProcess, http.MaxBytesHandler(link.Handle(func(context.Context, struct{}) (string, error) { return m.process, nil }), nodeapi.MaxQuestionBytes))
@@ -49,9 +49,9 @@ func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next
 	return mux
 }
 
-// isDuplicate reports whether another process with the identity of a session's peer still answers in an
-// older session: then the peer runs on a copy of the other host's disk. After a reboot of a host, no process
-// answers in the older session.
+// isDuplicate reports whether a different process with the same identity as s's peer still answers on an older
+// session. If so, the new peer is running on a cloned disk. After an ordinary reboot, nothing answers on the old
+// session. A peer that doesn't answer is never considered a duplicate.
 func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peerConn) bool {
 	process, err := m.processOf(ctx, candidate)
 	older := m.newest(s.Peer().Node)
@@ -62,7 +62,6 @@ func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peer
 	m.mu.Lock()
 	same := older.process == process
 	m.mu.Unlock()
-
 	if same {
 		return false
 	}
@@ -71,7 +70,7 @@ func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peer
 	return err == nil && other != process
 }
 
-// isAnswering reports whether a process with the identity of a node answers in a session.
+// isAnswering reports whether node has a session on which it still answers.
 func (m *mesh) isAnswering(ctx context.Context, node string) bool {
 	conn := m.newest(node)
 	if conn == nil {
@@ -81,7 +80,7 @@ func (m *mesh) isAnswering(ctx context.Context, node string) bool {
 	return err == nil
 }
 
-// refuseDuplicate makes a peer end with errDuplicate, and closes the session.
+// refuseDuplicate tells the peer to exit with errDuplicate, and closes the session.
 func (m *mesh) refuseDuplicate(ctx context.Context, s *link.Session) {
 	m.log.Error("rejected connection: another machine with the same node identity is connected (cloned disk?)",
 		"peer", s.Peer(), "address", s.RemoteAddr())
@@ -89,7 +88,7 @@ func (m *mesh) refuseDuplicate(ctx context.Context, s *link.Session) {
 	s.Close()                                                      //nolint:errcheck // as above
 }
 
-// processOf asks the peer of a session for its process id, and stores the id in conn.
+// processOf asks a peer for its process ID, and stores it in conn.
 func (m *mesh) processOf(ctx context.Context, conn *peerConn) (process string, err error) {
 	if err := link.CallNode(ctx, conn.client, pathProcess, struct{}{}, &process); err != nil {
 		return "", err
@@ -97,6 +96,7 @@ func (m *mesh) processOf(ctx context.Context, conn *peerConn) (process string, e
 	if len(process) > maxProcessID {
 		return "", fmt.Errorf("peer process ID is too long (%d bytes)", len(process))
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	conn.process = process

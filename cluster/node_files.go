@@ -7,16 +7,16 @@ import (
 	"berth/internal/durablefile"
 )
 
-// nodeFiles has the content of the new files of a host that a server has allowed to join the cluster.
+// nodeFiles holds the files that a node has to write after a server has admitted it.
 type nodeFiles struct {
 	dir       string
 	identity  *trust.Identity
-	keys      []byte // content of secret.key; empty on a worker
+	keys      []byte // the contents of secret.key, which only servers get
 	joinState JoinState
-	movedTo   string // folder with the old files, after the first of rejoinSteps
+	movedTo   string // where a rejoin keeps the old files; set by copyJoinState
 }
 
-// newNodeFiles returns the files of a host with the configured address.
+// newNodeFiles is like the function newNodeFiles, but also fills in the address that j configures.
 func (j *JoinConfig) newNodeFiles(old *trust.Identity, answer *joinAnswer, wasJoined bool) (*nodeFiles, error) {
 	files, err := newNodeFiles(j.Dir, old, answer, wasJoined)
 	if err == nil {
@@ -25,13 +25,14 @@ func (j *JoinConfig) newNodeFiles(old *trust.Identity, answer *joinAnswer, wasJo
 	return files, err
 }
 
-// newNodeFiles combines the key of the host with the answer of a server. A server that was a member of the cluster
-// before gets a new id in Raft: it starts without its old log, so it must not vote under its old id.
+// newNodeFiles builds a node's files from its existing key and a server's response. wasJoined says whether the node
+// was in this cluster before.
 func newNodeFiles(dir string, old *trust.Identity, answer *joinAnswer, wasJoined bool) (*nodeFiles, error) {
 	identity, err := trust.NewIdentity(old.Key(), answer.Chain)
 	if err != nil {
 		return nil, err
 	}
+
 	peer := identity.Peer()
 	m := JoinState{Role: peer.Role, Joined: true, Servers: answer.Servers, ServerAddresses: answer.ServerAddresses}
 	if wasJoined && peer.Role == trust.Server {
@@ -57,6 +58,7 @@ func (f *nodeFiles) writeSteps() []func() error {
 	}
 }
 
+// runSteps runs steps in order, and stops at the first error.
 func runSteps(steps []func() error) error {
 	for _, step := range steps {
 		if err := step(); err != nil {

@@ -8,10 +8,11 @@ import (
 	"berth/model"
 )
 
-// Heartbeat passes the heartbeat of a node to Config.OnHeartbeat on the leader. If this server finds no leader within
-// model.HeartbeatInterval, Heartbeat returns CodeUnavailable. Then a worker sends the heartbeat to another server:
-// without heartbeats the leader doesn't renew the leases of the worker's runs. A lease is the time that a run may live
-// without contact to the cluster.
+// Heartbeat delivers a node's heartbeat to Config.OnHeartbeat on the leader.
+//
+// It returns CodeUnavailable if this server finds no leader within model.HeartbeatInterval, and the worker then tries
+// another server. That matters because, without heartbeats, the leader stops renewing the leases that let the worker's
+// runs continue.
 func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
 	waiting, cancel := context.WithTimeout(ctx, model.HeartbeatInterval)
 	defer cancel()
@@ -30,8 +31,8 @@ func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) erro
 	}
 }
 
-// recordHeartbeat takes a heartbeat on the leader. While this server's disk hangs, another server may have become the
-// leader. Then recordHeartbeat also returns an error, so that the node sends the heartbeat to another server.
+// recordHeartbeat handles a heartbeat on the leader. If this server's disk is hung, another server may have taken over
+// already, so it returns an error to make the node send the heartbeat there too.
 func (c *Cluster) recordHeartbeat(heartbeat model.Heartbeat) error {
 	if c.raft.State() != raft.Leader {
 		return errNoHeartbeat()

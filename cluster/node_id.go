@@ -18,8 +18,8 @@ import (
 	"berth/internal/message"
 )
 
-// LoadNodeID returns the id of this host from the file node-id in the data directory. The
-// first call creates the file.
+// LoadNodeID returns this node's ID from the node-id file in the data directory dir. It creates the file if there is
+// none.
 func LoadNodeID(dir string) (string, error) {
 	path := filepath.Join(dir, nodeIDFile)
 	text, err := os.ReadFile(path)
@@ -43,23 +43,22 @@ func saveNodeID(dir, id string) error {
 	return durablefile.Write(filepath.Join(dir, nodeIDFile), []byte(id+"\n"))
 }
 
-// A server without its log must not vote under its old id in Raft: a committed entry may have had its majority only
-// together with the lost log, and the server may have voted in the present term. So a server that lost its log gets a
-// new id in Raft, the id of its node with a random suffix. For all other servers, the id in Raft is the node id.
-
-// newRaftID returns a new id in Raft for a node. The suffix is random and not a number, because a counter would repeat an
-// old value if the data directory were restored from a copy.
+// newRaftID returns a new Raft ID for a server that has lost its log. All other servers use their node ID.
+//
+// Such a server must not vote under its old ID: the lost log may have been part of the majority for a committed entry,
+// and the server may already have voted in the current term. The new ID is the node ID plus a random suffix. A counter
+// wouldn't do, because it would repeat an old value if the data directory were restored from a copy.
 func newRaftID(node string) raft.ServerID {
 	return raft.ServerID(node + "." + strings.ToLower(rand.Text()[:10]))
 }
 
-// NodeOf converts a server's id in Raft to its node id.
+// NodeOf returns the node ID for a server's Raft ID.
 func NodeOf(id raft.ServerID) string {
 	node, _, _ := strings.Cut(string(id), ".")
 	return node
 }
 
-// raftID returns the id of this server in Raft. If cluster.json was lost, the folder of the log still has the id.
+// raftID returns this server's Raft ID.
 func (m *JoinState) raftID(dir, node string) raft.ServerID {
 	if owner := raftstore.Owner(filepath.Join(dir, raftFolder)); m.RaftID == "" && NodeOf(owner) == node {
 		return owner

@@ -10,7 +10,8 @@ import (
 	"berth/internal/message"
 )
 
-// openKeys reads secret.key. Only a server without other servers creates the file.
+// openKeys loads secret.key. Only a standalone server creates a missing file, because all servers in a cluster must
+// have the same keys.
 func (c *Cluster) openKeys() (err error) {
 	const advice = "To fetch the file from another server: `berthd rejoin`"
 	path := filepath.Join(c.cfg.Dir, keysFile)
@@ -29,7 +30,7 @@ func (c *Cluster) openKeys() (err error) {
 	return nil
 }
 
-// acmeAccountPurpose must not change, because certificate authorities know the account by the key that derives from it.
+// acmeAccountPurpose must never change, because ACME providers identify the account by the key derived from it.
 const acmeAccountPurpose = "acme account"
 
 // ACMEAccountSeed returns the secret of the cluster's ACME account, which is the same on all servers.

@@ -6,14 +6,13 @@ import (
 	"time"
 )
 
-// notifier wakes all goroutines that wait for a value to change.
+// notifier wakes all goroutines that are waiting for a value to change. The zero value is ready to use.
 type notifier struct {
 	mu      sync.Mutex
-	changed chan struct{} // nil: nobody waits
+	changed chan struct{} // nil while nobody is waiting
 }
 
-// Changed returns a channel for the next Notify, which closes the channel. A goroutine must
-// call Changed before it reads the value; then it misses no change.
+// Changed returns a channel that the next Notify closes. To avoid missing a change, call it before reading the value.
 func (n *notifier) Changed() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -23,6 +22,7 @@ func (n *notifier) Changed() <-chan struct{} {
 	return n.changed
 }
 
+// Notify closes the channels that Changed has returned so far.
 func (n *notifier) Notify() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -32,7 +32,8 @@ func (n *notifier) Notify() {
 	}
 }
 
-// waitFor waits for an event or a timeout; either may be nil. The result is false if ctx has ended.
+// waitFor blocks until event or timeout fires, or ctx is canceled. Either channel may be nil. It returns false if ctx
+// is canceled.
 func waitFor(ctx context.Context, event <-chan struct{}, timeout <-chan time.Time) bool {
 	select {
 	case <-event:

@@ -8,23 +8,23 @@ import (
 	"sync"
 )
 
-// addressBook has the addresses at which servers have answered. An address is only a hint: each connection checks the
-// certificate of the server. The zero value is ready for use, by any goroutine.
+// addressBook remembers the addresses at which servers have answered. An address is only a hint, since every
+// connection verifies the server's certificate. The zero value is ready to use, and it's safe for concurrent use.
 type addressBook struct {
 	mu     sync.Mutex
-	found  map[string]string // by node id
-	inUse  map[string]string // IP address and port of the session that this node has opened, by node id
-	failed []string          // addresses without a server in the latest search, each with the reason
+	found  map[string]string // where each server last answered, keyed by node ID
+	inUse  map[string]string // the IP address and port of each session that this node dialed, keyed by node ID
+	failed []string          // where the latest search found no server, each with the reason
 }
 
-// get returns the address at which a server has answered last, or else the address from the list of servers.
+// get returns the address at which a server last answered, or listed if there is none.
 func (b *addressBook) get(node, listed string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return cmp.Or(b.found[node], listed)
 }
 
-// set saves the address of a server, and reports whether the address is new.
+// set records a server's address, and reports whether it has changed.
 func (b *addressBook) set(node, address string) (isNew bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -36,7 +36,7 @@ func (b *addressBook) set(node, address string) (isNew bool) {
 	return isNew
 }
 
-// forget deletes the address of a server, unless a search has found another address meanwhile.
+// forget deletes a server's address, unless a search has found a different one in the meantime.
 func (b *addressBook) forget(node, address string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -45,7 +45,7 @@ func (b *addressBook) forget(node, address string) {
 	}
 }
 
-// use marks the address of a session until release is called.
+// use records that this node has a session with a server at address, until release is called.
 func (b *addressBook) use(node, address string) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,7 +76,7 @@ func (b *addressBook) copyInUse() map[string]string {
 	return maps.Clone(b.inUse)
 }
 
-// setFailed saves the failures of a search, and reports whether they differ from those of the search before.
+// setFailed records a search's failures, and reports whether they differ from the previous search's.
 func (b *addressBook) setFailed(failed []string) (isNew bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -85,7 +85,7 @@ func (b *addressBook) setFailed(failed []string) (isNew bool) {
 	return isNew
 }
 
-// advice returns the addresses that were tried in vain, and what an operator can do.
+// advice returns a message that lists the addresses that didn't respond, and says what an operator can do.
 func (b *addressBook) advice() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -22,19 +22,18 @@ const (
 	pathGPUHistory  = "/server/gpu-history"
 )
 
-// SetAPI sets the handler for API requests from workers. Each request has the credentials of
-// its user.
+// SetAPI sets the handler for API requests that workers forward. Each request carries its user's credentials.
 func (c *Cluster) SetAPI(api http.Handler) { c.api.Store(&api) }
 
-// SetInputs sets the function that sends the inputs of runs to their nodes.
+// SetInputs sets the function that sends a run's inputs to its node.
 func (c *Cluster) SetInputs(write nodeapi.InputsFunc) { c.inputs.Store(&write) }
 
-// SetAgent sets the agent of this host. All other agents are reached through sessions, the TLS connections between
+// SetAgent sets this node's own agent. All other agents are reached through sessions, the TLS connections between
 // nodes.
 func (c *Cluster) SetAgent(agent model.NodeService) { c.agent.Store(&agent) }
 
-// Node returns the agent of a node: CodeNotFound if the cluster has no such node,
-// CodeUnavailable if the agent isn't connected.
+// Node returns a node's agent. It fails with CodeNotFound if the cluster has no such node, and with CodeUnavailable if
+// the agent isn't connected.
 func (c *Cluster) Node(id string) (model.NodeService, error) {
 	if agent := c.agent.Load(); agent != nil && id == c.cfg.NodeID {
 		return *agent, nil
@@ -47,7 +46,6 @@ func (c *Cluster) Node(id string) (model.NodeService, error) {
 	if node == nil {
 		return nil, model.Errorf(model.CodeNotFound, "node %q not found", id).Advise("To list nodes: `berth admin node ls`")
 	}
-
 	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't connected", node.Name).
 		Advise("Check that berthd is running on it")
 }
@@ -62,7 +60,7 @@ func (c *Cluster) GPUHistoryOf(ctx context.Context, server string, day model.Day
 	return history, err
 }
 
-// AgentServer returns a new nodeapi.Server, which answers the requests of a node's agent from this server's state.
+// AgentServer returns a new nodeapi.Server that answers requests from node's agent, using this server's state.
 func (c *Cluster) AgentServer(node string) *nodeapi.Server {
 	s := nodeapi.New(c, node, c.log)
 	s.WriteInputs = func(ctx context.Context, view state.View, run *model.Run, w io.Writer) error {
@@ -74,16 +72,15 @@ func (c *Cluster) AgentServer(node string) *nodeapi.Server {
 	return s
 }
 
-// peerSession is the part of link.Session for peerHandler.
+// peerSession is the part of link.Session that peerHandler needs.
 type peerSession interface {
 	Peer() trust.Peer
 	PublicKey() crypto.PublicKey
 	Expired() bool
 }
 
-// peerHandler returns the handler for the other node of a session. A node whose certificate
-// has expired may only ask for the next certificate. Workers may use the API for agents and may forward API requests of
-// users. Servers may also use the paths of handleServers.
+// peerHandler returns the handler for requests from the other end of a session. Any node may use the agents' API and
+// forward its users' API requests. Servers may also use the paths in handleServers.
 func (c *Cluster) peerHandler(s peerSession) http.Handler {
 	mux := http.NewServeMux()
 	peer := s.Peer()
@@ -121,7 +118,7 @@ func (c *Cluster) serveAPI(w http.ResponseWriter, r *http.Request) {
 func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 	mux.Handle(pathPropose, link.Handle(func(ctx context.Context, in proposedEntry) (proposedOutcome, error) {
 		out, err := c.handleForwarded(ctx, in)
-		// The other server waits for this commit. Raft itself would tell it up to 100 ms later.
+		// The other server is waiting for this commit, and Raft could take up to 100ms to tell it.
 		if out.Result.Index > 0 {
 			c.sendCommitIndex(ctx, node)
 		}
@@ -143,13 +140,15 @@ func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 	mux.Handle(pathStatus, link.Handle(func(context.Context, struct{}) (serverReport, error) { return c.report(), nil }))
 	mux.Handle(pathServers, link.Handle(func(ctx context.Context, _ struct{}) ([]model.Server, error) { return c.Servers(ctx) }))
 	mux.Handle(pathDiverged, link.Handle(c.handleDiverged))
+
 	if export := c.cfg.GPUHistory; export != nil {
 		mux.Handle(pathGPUHistory, link.Handle(func(_ context.Context, day model.Day) (json.RawMessage, error) { return export(day) }))
 	}
+
 	mux.HandleFunc("/agent/", c.serveLocalAgent)
 }
 
-// serveLocalAgent lets servers use the agent of this host.
+// serveLocalAgent lets other servers call this node's agent.
 func (c *Cluster) serveLocalAgent(w http.ResponseWriter, r *http.Request) {
 	agent, err := c.Node(c.cfg.NodeID)
 	if err != nil { // the agent is still starting
@@ -159,12 +158,11 @@ func (c *Cluster) serveLocalAgent(w http.ResponseWriter, r *http.Request) {
 	link.ServeAgent(agent).ServeHTTP(w, r)
 }
 
-// maxLeaderSilence is how long a server without contact to a leader still serves agents. After that time the server's
-// state is too old, and workers must ask the next server.
+// maxLeaderSilence is how long a server keeps serving agents without hearing from a leader. After that its state is
+// too stale, and workers have to ask another server.
 const maxLeaderSilence = 3 * time.Second
 
-// untilLeaderLost returns a context that ends after maxLeaderSilence without contact to a
-// leader.
+// untilLeaderLost returns a context that's canceled once this server hasn't heard from a leader for maxLeaderSilence.
 func (c *Cluster) untilLeaderLost(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {

@@ -7,9 +7,8 @@ import (
 	"berth/model"
 )
 
-// checkPeer refuses all nodes except members of the cluster. Until this server has caught up with the log, checkPeer
-// accepts every server with a valid certificate: its own list of members may be old, and it needs the other servers to
-// catch up.
+// checkPeer returns an error unless the peer is a member of the cluster. While this server's own member list may be
+// out of date, it also accepts other servers with a valid certificate.
 func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
 	node := c.View().Node(p.Node)
 	ready := c.isReady()
@@ -30,7 +29,7 @@ func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
 	return errOtherRole(p, node)
 }
 
-// hasLostLeader reports whether Raft runs, and has had no contact to a leader for maxLeaderSilence.
+// hasLostLeader reports whether Raft is running and hasn't heard from a leader for maxLeaderSilence.
 func (c *Cluster) hasLostLeader() bool {
 	select {
 	case <-c.started:
@@ -56,7 +55,8 @@ func errUnknownPeer(p trust.Peer) error {
 		Advise("To add the machine as a new node, stop berthd on it, run `berthd clear --move-files`, start berthd, then run `berthd join`")
 }
 
-// identifyHost returns the node that a certificate of this cluster names. The certificate may have expired.
+// identifyHost verifies that this cluster issued certificate, and returns the node it names. It accepts a certificate
+// that has expired.
 func (c *Cluster) identifyHost(certificate *x509.Certificate) (trust.Peer, error) {
 	peer, err := trust.VerifyCertificate(certificate, c.network.authority.Certificate(), c.cfg.Now())
 	if err != nil && !trust.NeedsRenewal(err) {

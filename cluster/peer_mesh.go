@@ -16,36 +16,45 @@ import (
 )
 
 // mesh holds the sessions with all connected nodes. A session is one TLS connection that carries HTTP requests in both
-// directions. Each node dials all servers; nobody dials a worker.
+// directions. Every node dials all servers, and nobody dials a worker.
 type mesh struct {
 	link       link.Config
 	log        *slog.Logger
-	handlerFor func(*link.Session) http.Handler // answers requests in a session
-	notifier   *notifier                        // notified when a session begins or ends, or the leader may have changed
-	// process is a random id of this process. If two processes have the same node identity but different
-	// ids, one process runs on a copy of the other's disk.
-	process     string
-	onDuplicate func(error)       // called if another process with this node's identity was connected first
-	onRefused   func(node string) // called when a server refuses a connection, because berthd doesn't run there; may be nil
+	handlerFor func(*link.Session) http.Handler // returns the handler for a session's requests
+
+	// notifier fires when a session starts or ends, or when the leader may have changed.
+	notifier *notifier
+
+	// process is a random ID for this process. If two processes have the same node identity but different IDs, one
+	// of them is running on a clone of the other's disk.
+	process string
+
+	// onDuplicate is called if another process with this node's identity connected first.
+	onDuplicate func(error)
+
+	// onRefused, if set, is called when a server refuses a TCP connection, which means that berthd isn't running there.
+	onRefused func(node string)
 
 	mu        sync.Mutex
-	conns     map[string][]*peerConn    // by node id, the newest last
-	transfers map[string]*peerTransfers // by node id
+	conns     map[string][]*peerConn    // keyed by node ID, oldest first
+	transfers map[string]*peerTransfers // keyed by node ID
 	closed    bool
 
 	addresses  addressBook
-	dialErrors sync.Map // error of the latest attempt to reach a server by node id; nil: it succeeded
-	lastSeen   sync.Map // time.Time of the end of the latest session with a node, by node id
+	dialErrors sync.Map // maps a server's node ID to the error from the last dial, which is nil after a success
+	lastSeen   sync.Map // maps a node ID to the time.Time at which its last session ended
 	tasks      sync.WaitGroup
 }
 
 // peerConn is a session with a node.
 type peerConn struct {
-	client  *http.Client
-	agent   model.NodeService
-	since   time.Time
-	end     func() // ends the session
-	process string // see mesh.process; empty: not known yet. Guarded by mesh.mu
+	client *http.Client
+	agent  model.NodeService
+	since  time.Time
+	end    func() // closes the session
+
+	// process is the peer's process ID, or empty if it isn't known yet. It's guarded by mesh.mu.
+	process string
 }
 
 // add registers a session with a node until remove is called.
@@ -56,9 +65,9 @@ func (m *mesh) add(node string, conn *peerConn) (remove func()) {
 	if m.conns == nil {
 		m.conns = map[string][]*peerConn{}
 	}
-
 	m.conns[node] = append(m.conns[node], conn)
 	m.notifier.Notify()
+
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -71,7 +80,7 @@ func (m *mesh) add(node string, conn *peerConn) (remove func()) {
 	}
 }
 
-// wasConnected reports whether there is a session with a node, or the latest session ended less than a duration ago.
+// wasConnected reports whether node has a session now, or had one within the given duration.
 func (m *mesh) wasConnected(node string, ago time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -79,7 +88,7 @@ func (m *mesh) wasConnected(node string, ago time.Duration) bool {
 	return len(m.conns[node]) > 0 || found && time.Since(seen.(time.Time)) < ago
 }
 
-// disconnect ends all sessions and transfers. maintain connects to the servers again.
+// disconnect closes all sessions and aborts all transfers. maintain then reconnects to the servers.
 func (m *mesh) disconnect() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,7 +100,7 @@ func (m *mesh) disconnect() {
 	}
 }
 
-// newest returns the newest session with a node; nil: there is none.
+// newest returns the newest session with a node, or nil if there is none.
 func (m *mesh) newest(node string) *peerConn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -101,7 +110,7 @@ func (m *mesh) newest(node string) *peerConn {
 	return nil
 }
 
-// client returns the HTTP client for a node; nil: there is no session with the node.
+// client returns the HTTP client for a node, or nil if there's no session with it.
 func (m *mesh) client(node string) *http.Client {
 	if conn := m.newest(node); conn != nil {
 		return conn.client
@@ -109,7 +118,7 @@ func (m *mesh) client(node string) *http.Client {
 	return nil
 }
 
-// dialError returns why the latest attempt to reach a server failed.
+// dialError returns the error from the last attempt to reach a server, if it failed.
 func (m *mesh) dialError(node string) error {
 	found, _ := m.dialErrors.Load(node)
 	err, _ := found.(error)
@@ -148,14 +157,17 @@ func (m *mesh) serve(ctx context.Context, s *link.Session) {
 }
 
 const (
-	minDialPause    = 100 * time.Millisecond // between attempts to reach a server
-	maxDialPause    = 2 * time.Second
-	dialTimeout     = 5 * time.Second
-	recheckInterval = time.Second // between checks for added or removed nodes
+	// Attempts to reach a server back off exponentially from minDialPause to maxDialPause.
+	minDialPause = 100 * time.Millisecond
+	maxDialPause = 2 * time.Second
+	dialTimeout  = 5 * time.Second
+
+	// recheckInterval is how often to check for nodes that were added or removed.
+	recheckInterval = time.Second
 )
 
-// maintain keeps a session to each server until ctx ends. servers returns the addresses of
-// the present servers by node id.
+// maintain keeps a session open to every server until ctx is canceled. servers returns the current servers' addresses,
+// keyed by node ID.
 func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 	type dialer struct {
 		address string
@@ -166,6 +178,8 @@ func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 	for ctx.Err() == nil {
 		changed := m.notifier.Changed()
 		addresses := servers()
+
+		// Stop dialing servers that have left or moved.
 		for node, d := range dialers {
 			if addresses[node] != d.address {
 				d.cancel()
@@ -174,6 +188,7 @@ func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 			}
 		}
 
+		// Start dialing servers that are new or have moved.
 		for node, address := range addresses {
 			if _, ok := dialers[node]; !ok {
 				dialerCtx, cancel := context.WithCancel(ctx)
@@ -181,12 +196,12 @@ func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 				m.tasks.Go(func() { m.maintainSession(dialerCtx, node, address) })
 			}
 		}
+
 		waitFor(ctx, changed, time.After(recheckInterval))
 	}
 }
 
-// maintainSession keeps a session to one server until ctx ends. It logs repeated errors only
-// once.
+// maintainSession keeps a session open to one server until ctx is canceled. It logs a repeated error only once.
 func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 	pause := minDialPause
 	logged := ""
@@ -197,7 +212,8 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 			pause = minDialPause
 			logged = ""
 			release := m.addresses.use(node, s.RemoteAddr().String())
-			// serve has its own goroutine, so that it can't delay the next dial: it waits for all its requests, and a
+
+			// Serve in a goroutine, so that it can't delay the next dial. serve waits for all of its requests, and a
 			// request can outlive the session, for example when a disk hangs.
 			m.tasks.Go(func() { m.serve(ctx, s) })
 			waitFor(ctx, s.Done(), nil)
@@ -216,7 +232,7 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 	}
 }
 
-// dial opens a session to a server, and records the error and whether the server is at the address.
+// dial opens a session to a server. It records the error, if any, and whether the server is at that address.
 func (m *mesh) dial(ctx context.Context, node, address string) (*link.Session, error) {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -227,6 +243,8 @@ func (m *mesh) dial(ctx context.Context, node, address string) (*link.Session, e
 	}
 
 	m.dialErrors.Store(node, err)
+
+	// A server that rejects this node has still answered at the address.
 	if err == nil || errors.Is(err, link.ErrRefused) {
 		m.addresses.set(node, address)
 	} else {

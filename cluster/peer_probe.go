@@ -13,15 +13,15 @@ import (
 	"berth/cluster/trust"
 )
 
-// Probe is the result of a handshake at an address.
+// Probe is the result of a TLS handshake that checks which server is at an address.
 type Probe struct {
-	Address string // IP address and port; a name only if the name has no address
-	Name    string // the DNS name with this address; empty: none
-	Node    string // id of the server of this cluster that has answered
-	Err     error  // why no server of this cluster has answered
+	Address string // the IP address and port, or the DNS name and port if the name didn't resolve
+	Name    string // the DNS name that resolved to Address, if any
+	Node    string // the ID of the server that answered
+	Err     error  // why none of this cluster's servers answered
 }
 
-// String returns the address with the result.
+// String returns the address, followed by the result in parentheses.
 func (p Probe) String() string {
 	where := p.Address
 	result := "server " + p.Node
@@ -46,8 +46,8 @@ func (p Probe) String() string {
 // lookupHost returns the IP addresses of a name. Tests replace it.
 var lookupHost = net.DefaultResolver.LookupHost
 
-// probeAll resolves addresses (host:port), and makes a handshake at each IP address that isn't in skip. The results
-// are sorted by address.
+// probeAll resolves addresses (host:port), and concurrently probes every resulting IP address that isn't in skip. The
+// results are sorted by address.
 func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string) (all []Probe) {
 	var mu sync.Mutex
 	var probes sync.WaitGroup
@@ -79,10 +79,11 @@ func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string
 	return slices.CompactFunc(all, func(a, b Probe) bool { return a.Address == b.Address })
 }
 
-// resolve returns a Probe without a result for each IP address of host:port.
+// resolve returns a Probe for each IP address of address (host:port), without performing the handshakes. If the DNS
+// lookup fails, it returns one Probe with the error.
 func resolve(ctx context.Context, address string) (all []Probe) {
 	host, port, err := net.SplitHostPort(address)
-	if err != nil { // the empty address of a closed port
+	if err != nil { // a server whose port is closed has an empty address
 		return nil
 	}
 	if net.ParseIP(host) != nil {

@@ -9,20 +9,21 @@ import (
 	"berth/internal/bandwidth"
 )
 
-// peerTransfers are the bulk transfers with one process of a node. They outlive its sessions.
+// peerTransfers holds the bulk transfers with one berthd process on another node. They outlive individual sessions.
 type peerTransfers struct {
 	*link.Transfers
 	peer    trust.Peer
-	process string // see mesh.process
+	process string // the peer's process ID
 }
 
-// transfersFor returns the transfers that a new session continues. Those of an earlier process or role fail right away.
+// transfersFor returns the transfers that a new session should resume. If the peer has restarted or changed its role,
+// its old transfers are aborted, and it gets a new, empty set.
 func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handler) *link.Transfers {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	if old := m.transfers[peer.Node]; old != nil {
-		// The process is unknown if the session broke at its first request.
+		// The process ID is unknown if the session broke during its first request.
 		if old.peer == peer && (old.process == conn.process || conn.process == "") {
 			return old.Transfers
 		}
@@ -33,6 +34,7 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 	if m.closed {
 		t.Close()
 	}
+
 	if m.transfers == nil {
 		m.transfers = map[string]*peerTransfers{}
 	}
@@ -41,11 +43,13 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 	return t
 }
 
-// canFailOver reports whether this is a worker whose link works: any server can answer its requests.
+// canFailOver reports whether this node is a worker with a session that has been up for link.FailoverTime. Its network
+// is then working, and any server can answer its requests.
 func (m *mesh) canFailOver() bool {
 	if m.link.Identity().Peer().Role != trust.Worker {
 		return false
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, conns := range m.conns {
@@ -56,7 +60,8 @@ func (m *mesh) canFailOver() bool {
 	return false
 }
 
-// bulkClient returns the HTTP client for transfers with a node, even during an outage; nil: it has never been connected.
+// bulkClient returns the HTTP client for bulk transfers with a node, even while the node is disconnected. It returns
+// nil if the node has never been connected.
 func (m *mesh) bulkClient(node string) *http.Client {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -66,7 +71,7 @@ func (m *mesh) bulkClient(node string) *http.Client {
 	return nil
 }
 
-// abortTransfers needs mu.
+// abortTransfers aborts all transfers in the background. The caller must hold m.mu.
 func (m *mesh) abortTransfers() {
 	for _, t := range m.transfers {
 		m.tasks.Go(t.Close)
@@ -74,7 +79,7 @@ func (m *mesh) abortTransfers() {
 	clear(m.transfers)
 }
 
-// close aborts all transfers, and waits for the mesh's tasks. Their contexts must have ended.
+// close aborts all transfers and waits for the mesh's tasks. The caller must have canceled their contexts.
 func (m *mesh) close() {
 	m.mu.Lock()
 	m.closed = true

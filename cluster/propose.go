@@ -18,10 +18,10 @@ import (
 // leaderTimeout is how long a request waits for a leader, or for this server to catch up with the leader.
 const leaderTimeout = 5 * time.Second
 
-// retryPause is the pause between two attempts of a request while the next leader isn't known yet.
+// retryPause is how long a request waits between attempts while the next leader isn't known yet.
 const retryPause = 10 * time.Millisecond
 
-// proposer brings commands into the log, here or through the leader.
+// proposer gets commands into the log, either directly or by forwarding them to the leader.
 type proposer struct {
 	*lifecycle
 	leader  *leaderClient
@@ -29,8 +29,8 @@ type proposer struct {
 	fsm     *fsm
 	prepare Prepare
 	onPanic state.PanicHandler
-	queue   chan *proposal // received by serve while this server leads
-	pending atomic.Int64   // commands that serve has taken from queue and that have no outcome yet
+	queue   chan *proposal // drained by serve while this server is the leader
+	pending atomic.Int64   // how many commands serve has taken from queue that have no outcome yet
 }
 
 // proposal is a command on its way through this server's log.
@@ -42,8 +42,8 @@ type proposal struct {
 	done   chan outcome     // buffered
 }
 
-// outcome is what became of a command. With an error, the command may have been applied or
-// not, see wasRejected and isOutcomeLost.
+// outcome is the result of proposing a command. If err is set, the command may or may not have been applied.
+// wasRejected and isOutcomeLost recognize the errors that allow a retry.
 type outcome struct {
 	result state.Result
 	err    error
@@ -53,16 +53,15 @@ func newProposal(cmd state.Command, caller state.Caller) *proposal {
 	return &proposal{cmd: cmd, caller: caller, done: make(chan outcome, 1)}
 }
 
-// Propose appends a command to the log, here or on the leader, and returns the result of
-// applying the command. By then, View shows the effect, unless this server hasn't caught up with the leader for 5 s.
-// The caller must not use cmd afterwards.
-// If Result.Err is set, Propose returns Result.Err as the error as well.
+// Propose appends a command to the log, through the leader if necessary, and returns the result of applying it. If
+// Result.Err is set, it's also returned as the error. By the time Propose returns, View shows the effect, unless this
+// server failed to catch up with the leader within 5s. The caller must not use cmd afterward.
 //
-// Without a leader Propose waits up to 5 s. If a leader fails while handling the command, the
-// next leader gets the command again. CodeUnavailable means: there was no leader, or this
-// server stops, or the outcome is unknown. A retry with the same request id is applied only
-// once. Propose creates a missing request id, except for nodes and the system, whose commands
-// may be applied twice without harm.
+// If there's no leader, Propose waits up to 5s for one. If the leader fails while handling the command, it's resent to
+// the next leader. CodeUnavailable means that there was no leader, this server is stopping, or the outcome is unknown.
+//
+// Retrying with the same request ID applies the command only once. Propose generates an ID if the caller has none,
+// except for nodes and the system, whose commands are safe to apply twice.
 func (p *proposer) Propose(ctx context.Context, cmd state.Command, caller state.Caller) (state.Result, error) {
 	if caller.RequestID == "" && caller.Role != model.RoleNode && caller.Role != model.RoleSystem {
 		caller.RequestID = uuid.Must(uuid.NewV7()).String() // crypto/rand never fails
@@ -91,8 +90,8 @@ func (p *proposer) Propose(ctx context.Context, cmd state.Command, caller state.
 	}
 }
 
-// attempt proposes a command once, here or to the leader. An error ends the request: the
-// command wasn't proposed, or its outcome can't be known.
+// attempt proposes a command once, either locally or to the leader. An error in the outcome may allow a retry. A
+// returned error is final: the command wasn't proposed, or its outcome can't be known.
 func (p *proposer) attempt(ctx context.Context, cmd state.Command, caller state.Caller, timeout <-chan time.Time) (outcome, error) {
 	r := p.leader.route()
 	if r.client != nil {
@@ -109,9 +108,9 @@ func (p *proposer) attempt(ctx context.Context, cmd state.Command, caller state.
 	return p.waitOutcome(ctx, proposal)
 }
 
-// ProposeAsync is Propose for the leader's own work. It returns when the position of the
-// command in the log is fixed: commands that are proposed later come later. The returned function waits for the
-// outcome. If this server no longer leads, that function proposes the command again.
+// ProposeAsync is a variant of Propose for the leader's own duties. It returns as soon as the command's position in
+// the log is fixed, so commands proposed afterward come after it. The returned function waits for the outcome, and
+// proposes the command again if this server is no longer the leader.
 func (p *proposer) ProposeAsync(ctx context.Context, cmd state.Command, caller state.Caller) (applied func() error, err error) {
 	retry := func() error {
 		_, err := p.Propose(ctx, cmd, caller)
@@ -147,13 +146,12 @@ func (p *proposer) ProposeAsync(ctx context.Context, cmd state.Command, caller s
 
 var errLeaderChanged = errors.New("leader changed")
 
-// submit passes a request to the goroutine that receives from queue while this server leads.
-// After an error, the request wasn't passed and nothing has happened.
+// submit sends request on queue, which is only drained while this server is the leader. If it returns an error, the
+// request wasn't sent and nothing has happened.
 func submit[T any](ctx context.Context, l *lifecycle, queue chan<- T, request T, changed <-chan struct{}, timeout <-chan time.Time) error {
 	if ctx.Err() != nil {
 		return errCanceled(ctx)
 	}
-
 	select {
 	case <-l.stopping:
 		return errStopping()
@@ -174,6 +172,7 @@ func submit[T any](ctx context.Context, l *lifecycle, queue chan<- T, request T,
 	}
 }
 
+// waitOutcome waits for the outcome of a submitted proposal.
 func (p *proposer) waitOutcome(ctx context.Context, proposal *proposal) (outcome, error) {
 	select {
 	case out := <-proposal.done:
@@ -181,6 +180,7 @@ func (p *proposer) waitOutcome(ctx context.Context, proposal *proposal) (outcome
 	case <-ctx.Done():
 		return outcome{}, errUnknownOutcome(proposal.caller, context.Cause(ctx))
 	case <-p.closed:
+		// The outcome may have arrived just before Raft stopped.
 		select {
 		case out := <-proposal.done:
 			return out, nil
@@ -190,6 +190,7 @@ func (p *proposer) waitOutcome(ctx context.Context, proposal *proposal) (outcome
 	}
 }
 
+// pauseBeforeRetry sleeps for retryPause. It returns an error if the request should give up instead.
 func (l *lifecycle) pauseBeforeRetry(ctx context.Context, timeout <-chan time.Time) error {
 	select {
 	case <-timeout:
@@ -203,10 +204,11 @@ func (l *lifecycle) pauseBeforeRetry(ctx context.Context, timeout <-chan time.Ti
 	}
 }
 
+// toResult converts a final outcome to the values that Propose returns.
 func toResult(out outcome, caller state.Caller) (state.Result, error) {
 	var refused *model.Error
 	switch {
-	case errors.As(out.err, &refused): // before the command reached the log
+	case errors.As(out.err, &refused): // the command never reached the log
 		return state.Result{}, refused
 	case out.err != nil:
 		return state.Result{}, errUnknownOutcome(caller, out.err)
@@ -221,8 +223,8 @@ func wasRejected(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress)
 }
 
-// isOutcomeLost reports whether a leader was lost while it had a command: the command may be
-// in the log or not, and may be proposed again with the same request id.
+// isOutcomeLost reports whether the leader was lost while it was handling a command. The command may or may not be in
+// the log, and can be proposed again with the same request ID.
 func isOutcomeLost(err error) bool {
 	return errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrAbortedByRestore) || errors.Is(err, errLeaderConnLost)
 }
@@ -242,16 +244,17 @@ func errUnknownOutcome(caller state.Caller, cause error) error {
 		return model.Errorf(model.CodeUnavailable, "request outcome unknown (%v)", cause).
 			Advise("Check whether it took effect before retrying")
 	}
-	return model.Errorf(model.CodeUnavailable,
-		"request outcome unknown (%v)", cause).Advise("It's safe to retry with the same request ID (%s)", caller.RequestID)
+	return model.Errorf(model.CodeUnavailable, "request outcome unknown (%v)", cause).
+		Advise("It's safe to retry with the same request ID (%s)", caller.RequestID)
 }
 
-// serve brings commands into the log during a term. It prepares the commands in sequence and
-// doesn't wait for their outcomes, so that Raft can write many entries in one batch.
+// serve appends queued commands to the log for the duration of a term. It prepares them in order and doesn't wait for
+// their outcomes, so that Raft can write many entries in one batch.
 func (p *proposer) serve(ctx context.Context, clock termClock) {
 	inflight := make(chan *proposal, maxBatch)
 	var delivery sync.WaitGroup
 	delivery.Go(func() { p.deliverOutcomes(inflight) })
+
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
@@ -267,6 +270,8 @@ func (p *proposer) serve(ctx context.Context, clock termClock) {
 	delivery.Wait()
 }
 
+// enqueue prepares and encodes a proposal's command, and hands it to Raft. It sets either proposal.future or
+// proposal.err.
 func (p *proposer) enqueue(proposal *proposal, entryTime time.Time) {
 	var entry []byte
 	proposal.err = p.onPanic.Guard("request preparation", func() (err error) {
@@ -279,9 +284,9 @@ func (p *proposer) enqueue(proposal *proposal, entryTime time.Time) {
 	}
 }
 
-// encode returns an entry that all servers of the cluster can read, also the servers with an older berthd. The view of
-// this server may lag, which is safe: the cluster version (the format that all servers can read) never falls, so an old
-// view only gives an older format.
+// encode returns a log entry that every server can read, including those with an older berthd. It's safe if this
+// server's view lags: the cluster version (the format that all servers can read) never decreases, so a stale view only
+// results in an older format.
 func (p *proposer) encode(cmd state.Command, caller state.Caller, entryTime time.Time) ([]byte, error) {
 	cmd, caller, err := p.fsm.view().FitToVersion(cmd, caller)
 	if err != nil {
@@ -290,7 +295,7 @@ func (p *proposer) encode(cmd state.Command, caller state.Caller, entryTime time
 	return state.Encode(cmd, caller, entryTime)
 }
 
-// deliverOutcomes gives each proposal its outcome, in the order of the log.
+// deliverOutcomes sends each proposal its outcome, in log order.
 func (p *proposer) deliverOutcomes(inflight <-chan *proposal) {
 	for proposal := range inflight {
 		out := proposal.wait()
@@ -299,6 +304,7 @@ func (p *proposer) deliverOutcomes(inflight <-chan *proposal) {
 	}
 }
 
+// wait blocks until Raft has applied the proposal or given up on it.
 func (p *proposal) wait() outcome {
 	if p.err != nil {
 		return outcome{err: p.err}

@@ -13,22 +13,23 @@ import (
 	"berth/state"
 )
 
-// errLeaderConnLost says that the connection broke while the leader handled a command.
+// errLeaderConnLost means that the connection broke while the leader was handling a command.
 var errLeaderConnLost = errors.New("lost connection to the leader")
 
+// proposedEntry is a command that a follower forwards to the leader.
 type proposedEntry struct {
 	Entry []byte `json:"entry"`
 }
 
+// proposedOutcome is the leader's response to a proposedEntry. Result is only valid if the other fields are unset.
 type proposedOutcome struct {
 	Result    state.Result `json:"result"`
 	NotLeader bool         `json:"not_leader,omitempty"` // the command wasn't proposed
-	Lost      string       `json:"lost,omitempty"`       // why the outcome is unknown; empty: Result is valid
+	Lost      string       `json:"lost,omitempty"`       // why the outcome is unknown
 }
 
-// forward sends a command from a follower to the leader, and waits until this server has applied the entry. There are two
-// kinds of errors: after an error in outcome.err, the caller (Propose) may try again; an error in the second result is
-// final.
+// forward sends a command from a follower to the leader, and waits until this server has applied the entry. An error
+// in the outcome may allow a retry, while a returned error is final.
 func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command, caller state.Caller) (outcome, error) {
 	entry, err := p.encode(cmd, caller, time.Time{})
 	if err != nil {
@@ -77,7 +78,8 @@ func (p *proposer) handleForwarded(ctx context.Context, in proposedEntry) (propo
 
 	proposal := newProposal(cmd, caller)
 	if err := submit(ctx, p.lifecycle, p.queue, proposal, r.changed, nil); err != nil {
-		return proposedOutcome{NotLeader: true}, nil //nolint:nilerr // nothing was done: the other server looks for the leader again
+		// The other server will look for the leader again.
+		return proposedOutcome{NotLeader: true}, nil //nolint:nilerr // nothing was done
 	}
 
 	out, err := p.waitOutcome(ctx, proposal)

@@ -9,16 +9,15 @@ import (
 	"berth/internal/retry"
 )
 
-// commitIndexPause is the time between two attempts to send the commit index.
+// commitIndexPause is how long to wait between attempts to send the commit index.
 const commitIndexPause = 2 * time.Millisecond
 
-// quietTime is the wait before the leader sends the commit index in a message of its own. If a new command is pending
-// after the wait, no such message is needed: Raft sends the commit index with the new entry.
+// quietTime is how long the leader waits before it sends the commit index in a separate message. If a new command is
+// pending by then, the message isn't needed, because Raft sends the commit index along with the new entry.
 const quietTime = time.Millisecond
 
-// announceCommits tells all followers at once which entries are committed, while this server leads. So nodes
-// that are connected to a follower learn of their work as quickly as nodes that are connected to the
-// leader.
+// announceCommits promptly tells all followers about new commits while this server is the leader. That way, nodes
+// connected to a follower learn about their work as quickly as those connected to the leader.
 func (c *Cluster) announceCommits() {
 	started := map[string]bool{c.cfg.NodeID: true}
 	for c.ctx.Err() == nil {
@@ -33,6 +32,7 @@ func (c *Cluster) announceCommits() {
 	}
 }
 
+// announceCommitsTo does the work of announceCommits for one follower, until this server shuts down.
 func (c *Cluster) announceCommitsTo(node string) {
 	for announced := uint64(0); c.ctx.Err() == nil; {
 		applied := c.fsm.applied.Changed()
@@ -47,17 +47,19 @@ func (c *Cluster) announceCommitsTo(node string) {
 			continue
 		}
 
-		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timers.Heartbeat/4) // by then Raft sends the index itself
+		// Give up after Raft's CommitTimeout, when Raft sends the index itself.
+		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timers.Heartbeat/4)
 		c.sendCommitIndex(ctx, node)
 		cancel()
 		announced = index
 	}
 }
 
-// sendCommitIndex tells a waiting server at once that its entry is committed. Raft itself tells
-// followers with the next entry, or 50 to 100 ms later. The message is a normal message of Raft
-// and keeps Raft's rules: this server leads in the term of the message, and a follower with a
-// different log refuses the message.
+// sendCommitIndex sends a follower the commit index right away. Raft would only send it with the next entry, or 50 to
+// 100ms later.
+//
+// The message is an ordinary AppendEntries request and follows Raft's rules: this server is the leader in the
+// message's term, and a follower with a different log rejects it.
 func (c *Cluster) sendCommitIndex(ctx context.Context, node string) {
 	term := c.raft.CurrentTerm()
 	index := c.raft.CommitIndex()

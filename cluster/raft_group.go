@@ -19,19 +19,21 @@ import (
 	"berth/state"
 )
 
-// A Raft group is the set of servers that share one Raft log. A new cluster begins a group, and so does berthd recover,
-// which continues with one server after the loss of a majority. The lost servers may come back with their old log. To
-// prevent a split brain, certificates name the group, and each TLS handshake compares the groups.
+// A Raft group is the set of servers that share one Raft log. A new cluster starts a group, and so does berthd recover,
+// which continues with one server after a majority is lost. The lost servers may come back with their old log. To
+// prevent a split brain, certificates name the group, and every TLS handshake compares the two sides' groups.
 
-// successor is a Raft group that has replaced the group of this server.
+// successor is a Raft group that has replaced this server's group.
 type successor struct {
-	Group  model.RaftGroup `json:"group"`
-	Reason string          `json:"reason,omitempty"` // why this server must never start again, and what to do; berth admin doctor shows it
+	Group model.RaftGroup `json:"group"`
+
+	// Reason says why this server must never start again, and what to do instead. berth admin doctor shows it.
+	Reason string `json:"reason,omitempty"`
 }
 
-// latestRaftGroup returns the group of a server. A recovery writes the next group into the snapshot with the recovered
-// state, so that a crash leaves either the old group or the next group. Without a recovery, the group is in m (the file
-// cluster.json).
+// latestRaftGroup returns a server's group: recovered if it's set, and otherwise the one in cluster.json. A recovery
+// stores the new group in the same snapshot as the recovered state, so that a crash leaves either the old group or the
+// new one.
 func (m *JoinState) latestRaftGroup(recovered model.RaftGroup) model.RaftGroup {
 	if recovered.ID != "" {
 		return recovered
@@ -39,7 +41,7 @@ func (m *JoinState) latestRaftGroup(recovered model.RaftGroup) model.RaftGroup {
 	return m.RaftGroup
 }
 
-// openRaftGroup finds the Raft group of this server, and chooses a group for a new cluster.
+// openRaftGroup loads this server's Raft group, or starts one if this is a new cluster. It also sets c.savedServers.
 func (c *Cluster) openRaftGroup() error {
 	var recovered model.RaftGroup
 	h, err := readRaftHistory(c.stores, func(snapshot io.Reader) (err error) {
@@ -63,9 +65,10 @@ func (c *Cluster) openRaftGroup() error {
 	})
 }
 
-// contactServers connects to all other servers before Raft runs. If one of them belongs to a newer Raft group,
-// checkRaftGroup ends this server: two servers with data from before a recovery could otherwise elect a leader.
-// A server whose berthd doesn't run refuses the connection at once. For silent hosts, contactServers waits for five
+// contactServers connects to all other servers before Raft starts, and returns an error if a newer Raft group has
+// replaced this server's. Otherwise two servers with data from before a recovery could elect a leader.
+//
+// A machine without a running berthd refuses the connection right away. An unresponsive one delays startup by five
 // heartbeat timeouts.
 func (c *Cluster) contactServers() error {
 	ctx, cancel := context.WithTimeout(c.ctx, 5*c.cfg.Timers.Heartbeat)
@@ -86,7 +89,7 @@ func (c *Cluster) contactServers() error {
 	return nil
 }
 
-// contactServer makes the TLS handshake with another server, in which both servers call checkRaftGroup.
+// contactServer performs a TLS handshake with another server, during which both sides call checkRaftGroup.
 func (c *Cluster) contactServer(ctx context.Context, id string) {
 	if sim := c.cfg.simulated; sim != nil {
 		sim.contact(ctx, c, id)
@@ -95,7 +98,7 @@ func (c *Cluster) contactServer(ctx context.Context, id string) {
 	}
 }
 
-// tryHandshake connects to Raft on another server, and closes the connection.
+// tryHandshake opens a Raft connection to another server and closes it again.
 func tryHandshake(ctx context.Context, address string, config link.Config) error {
 	conn, err := link.DialRaft(ctx, address, config)
 	if err == nil {
@@ -104,8 +107,8 @@ func tryHandshake(ctx context.Context, address string, config link.Config) error
 	return err
 }
 
-// checkRaftGroup compares the Raft group of a node with the group of this server. Only nodes of the same group may
-// connect. If a recovery has replaced the group of this server, the server stops for good.
+// checkRaftGroup compares a peer's Raft group with this server's, and rejects servers from other groups. If a recovery
+// has replaced this server's group, this server stops permanently.
 func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 	switch {
 	case group.ID == c.raftGroup.ID:
@@ -114,7 +117,8 @@ func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 	case group.HasReplaced(c.raftGroup):
 		return c.stopReplaced(peer, group)
 	case peer.Role == trust.Worker:
-		return nil // the worker's certificate predates a recovery or restore; its next one names this server's group
+		// The worker's certificate predates a recovery or restore. Its next one will name this server's group.
+		return nil
 	case c.raftGroup.HasReplaced(group):
 		return c.refusals.add(peer.Node, func() *model.Error {
 			name := nameOf(c.View(), peer.Node)
@@ -130,12 +134,13 @@ func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 	})
 }
 
-// rebootTime is longer than a host needs for a reboot.
+// rebootTime is a generous upper bound for how long a machine takes to reboot.
 const rebootTime = 10 * time.Minute
 
-// stopReplaced stops this server for good, because a node belongs to a newer Raft group. If the node was connected to this
-// server a moment ago, the recovery was probably a mistake, or a test on a copy of a disk. Then this server only refuses
-// the node, so that an operator has time to stop the recovered server.
+// stopReplaced stops this server permanently, because peer belongs to a newer Raft group.
+//
+// If the peer was connected to this server just before, the recovery was probably a mistake or a test on a cloned
+// disk. In that case this server only rejects the peer, to give an operator time to stop the recovered server.
 func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	if c.network.mesh.wasConnected(peer.Node, rebootTime) {
 		return c.refusals.add(peer.Node, func() *model.Error {
@@ -158,7 +163,7 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	return err
 }
 
-// addressOf returns the address of another server; empty: unknown.
+// addressOf returns another server's address, or "" if it's unknown.
 func (c *Cluster) addressOf(node string) string {
 	if n := c.View().Node(node); n != nil && n.Address != "" {
 		return n.Address
@@ -166,7 +171,8 @@ func (c *Cluster) addressOf(node string) string {
 	return c.savedServers[node]
 }
 
-// RefusedServers returns why members of the cluster were refused because of their Raft group, and what to do.
+// RefusedServers returns a message for each cluster member that was rejected because of its Raft group. It says why,
+// and what to do.
 func (c *Cluster) RefusedServers() (reasons []string) {
 	for n := range c.View().Nodes() {
 		if reason := c.refusals.get(n.ID); reason != "" {
@@ -176,16 +182,17 @@ func (c *Cluster) RefusedServers() (reasons []string) {
 	return reasons
 }
 
-// refusals has the reasons why servers were refused because of their Raft group, by node id. A reason is a function,
-// because a server that has just started can refuse a node before the server has read the node's name from its log.
+// refusals records why servers were rejected because of their Raft group, keyed by node ID. Each reason is a function,
+// because a server that has just started may reject a node before it has read the node's name from its log.
 type refusals struct{ sync.Map }
 
+// add records why node was rejected, and returns the reason as an error.
 func (r *refusals) add(node string, reason func() *model.Error) error {
 	r.Store(node, reason)
 	return reason()
 }
 
-// get returns why a server was refused; empty: it wasn't.
+// get returns why a server was rejected, or "" if it wasn't.
 func (r *refusals) get(node string) string {
 	if reason, refused := r.Load(node); refused {
 		return reason.(func() *model.Error)().Message

@@ -9,13 +9,15 @@ import (
 	"berth/cluster/raftstore"
 )
 
-// raftHistory is the end of the log in the files of a server, before Raft runs.
+// raftHistory describes where a server's stored log ends, as read before Raft starts.
 type raftHistory struct {
-	index, term   uint64 // of the last entry; 0: there is neither a snapshot nor a log
+	// index and term identify the last entry. They're zero if there's neither a snapshot nor a log.
+	index, term uint64
+
 	configuration raft.Configuration
 }
 
-// readRaftHistory passes the newest snapshot to restore, and then each later command of the log to apply.
+// readRaftHistory passes the latest snapshot to restore, and then each later command in the log to apply.
 func readRaftHistory(stores *raftstore.Store, restore func(io.Reader) error, apply func(*raft.Log) error) (h raftHistory, err error) {
 	snapshots, err := stores.Snapshots().List()
 	if err != nil {
@@ -28,6 +30,7 @@ func readRaftHistory(stores *raftstore.Store, restore func(io.Reader) error, app
 			return h, fmt.Errorf("read latest snapshot: %w", err)
 		}
 		defer file.Close()
+
 		if err := restore(file); err != nil {
 			return h, raftstore.Untrusted(err)
 		}

@@ -9,21 +9,22 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
+// raftLogger returns a logger for Raft that writes to log.
 func raftLogger(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Off, Output: io.Discard})
 	l.RegisterSink(slogSink{log})
 	return l
 }
 
+// slogSink is an hclog sink that forwards to a slog.Logger.
 type slogSink struct{ log *slog.Logger }
 
-// missingEntry is a warning of a follower that lacks an entry, which is normal: the leader announces commits in extra
-// messages (sendCommitIndex), which can arrive before the entry itself.
+// missingEntry is the warning that a follower logs when it doesn't have an entry yet. That's normal here, because
+// sendCommitIndex's messages can arrive before the entry itself.
 const missingEntry = "failed to get previous log"
 
-// Accept logs warnings of Raft as info and info lines as debug; errors stay errors. Raft's info
-// lines are only for debugging Raft, and Raft warns of every election, even the first election
-// of a single server.
+// Accept logs Raft's errors as errors, its warnings at info level, and everything else at debug level. Raft's info
+// lines only help with debugging Raft, and it warns about every election, even a single server's first.
 func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	slogLevel := slog.LevelDebug
 	switch {
@@ -44,7 +45,7 @@ func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any
 	s.log.LogAttrs(context.Background(), slogLevel, msg, attrs...)
 }
 
-// formatValue formats a value at once: Raft passes pointers to values that it changes later.
+// formatValue formats v right away, because Raft passes pointers to values that it changes later.
 func formatValue(v any) string {
 	if f, ok := v.(hclog.Format); ok && len(f) > 0 {
 		return fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)

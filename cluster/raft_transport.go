@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	raftPool    = 3 // idle connections of Raft to each server
+	raftPool    = 3 // how many idle connections Raft keeps to each server
 	raftTimeout = 2 * time.Second
 )
 
@@ -44,8 +44,7 @@ func (c *Cluster) newRaftTransport() raft.Transport {
 	return t
 }
 
-// newInmemTransport returns the transport of a server without a network. The address of the
-// server is its node id.
+// newInmemTransport returns the transport for a server without a network. Its ID serves as its address.
 func newInmemTransport(nodeID string) raft.Transport {
 	_, t := raft.NewInmemTransport(raft.ServerAddress(nodeID))
 	return t
@@ -58,9 +57,10 @@ type fullTransport interface {
 	raft.WithClose
 }
 
-// limitedTransport is Raft's transport with timeouts where raft 1.7.3 could wait forever. While the disk of this server
-// hangs, the transport neither sends nor answers heartbeats, so that another server becomes the leader. Otherwise Raft
-// would continue with heartbeats, and the cluster would accept no entries until the disk works again.
+// limitedTransport wraps Raft's transport to add timeouts where raft 1.7.3 could wait forever.
+//
+// It also stops sending and answering heartbeats while this server's disk is hung, so that another server takes over.
+// Otherwise Raft would keep up the heartbeats, and the cluster would accept no entries until the disk recovered.
 type limitedTransport struct {
 	fullTransport
 	checkDisk func() error  // returns an error while the disk hangs
@@ -76,7 +76,7 @@ func (t limitedTransport) AppendEntries(id raft.ServerID, address raft.ServerAdd
 	return t.fullTransport.AppendEntries(id, address, in, out)
 }
 
-// AppendEntriesPipeline returns a pipeline that ends when the disk hangs.
+// AppendEntriesPipeline returns a pipeline that fails while the disk is hung.
 func (t limitedTransport) AppendEntriesPipeline(id raft.ServerID, address raft.ServerAddress) (raft.AppendPipeline, error) {
 	p, err := t.fullTransport.AppendEntriesPipeline(id, address)
 	if err != nil {
@@ -85,7 +85,8 @@ func (t limitedTransport) AppendEntriesPipeline(id raft.ServerID, address raft.S
 	return limitedPipeline{p, t}, nil
 }
 
-// SetHeartbeatHandler sets Raft's function for heartbeats, which doesn't wait for the disk.
+// SetHeartbeatHandler installs Raft's heartbeat handler. That handler never touches the disk, so it's wrapped to fail
+// while the disk is hung.
 func (t limitedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.fullTransport.SetHeartbeatHandler(func(heartbeat raft.RPC) {
 		if err := t.checkDisk(); err != nil {
@@ -96,13 +97,15 @@ func (t limitedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// TimeoutNow asks a server to take over leadership. The request needs a timeout, because Raft accepts no entries until
-// the request ends, even if the other server has failed after the transfer and this server leads again.
+// TimeoutNow asks a server to take over leadership. It needs a timeout, because Raft accepts no entries until the
+// request returns, even if the other server failed after the transfer and this one is the leader again.
 func (t limitedTransport) TimeoutNow(id raft.ServerID, address raft.ServerAddress, request *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
 	answered := make(chan error, 1)
 	go func() {
-		answered <- t.fullTransport.TimeoutNow(id, address, request, &raft.TimeoutNowResponse{}) // Raft doesn't read the response
+		// Raft doesn't read the response, so it can be discarded.
+		answered <- t.fullTransport.TimeoutNow(id, address, request, &raft.TimeoutNowResponse{})
 	}()
+
 	select {
 	case err := <-answered:
 		return err
@@ -111,15 +114,18 @@ func (t limitedTransport) TimeoutNow(id raft.ServerID, address raft.ServerAddres
 	}
 }
 
+// limitedPipeline applies a limitedTransport's disk check and timeout to a pipeline.
 type limitedPipeline struct {
 	raft.AppendPipeline
 	limits limitedTransport
 }
 
-// AppendEntries closes the pipeline after the timeout. Raft then sends single requests, and opens a new pipeline when
-// they succeed. In raft 1.7.3, netPipeline.AppendEntries can wait forever: when a follower refuses an entry, for example
-// because its disk is full, the leader stops reading answers, and the queue of pending answers stays full. The follower
-// would get no entries until another server leads.
+// AppendEntries sends entries, and closes the pipeline if that times out. Raft then falls back to single requests, and
+// opens a new pipeline once they succeed.
+//
+// In raft 1.7.3, netPipeline.AppendEntries can block forever. When a follower rejects an entry, for example because
+// its disk is full, the leader stops reading responses, and the queue of pending ones stays full. The follower would
+// get no more entries until the leader changed.
 func (p limitedPipeline) AppendEntries(in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if err := p.limits.checkDisk(); err != nil {
 		return nil, err
@@ -128,8 +134,7 @@ func (p limitedPipeline) AppendEntries(in *raft.AppendEntriesRequest, out *raft.
 	return p.AppendPipeline.AppendEntries(in, out)
 }
 
-// checkDisk returns an error when the Raft log has waited for the disk for longer than
-// Timers.DiskTimeout.
+// checkDisk returns an error if the Raft log has been waiting for the disk for longer than Timers.DiskTimeout.
 func (c *Cluster) checkDisk() error {
 	if hanging := c.stores.Hanging(); hanging > c.cfg.Timers.DiskTimeout {
 		return fmt.Errorf("disk write to %s has been stuck for %s", c.stores.Dir(), words.Duration(hanging))
@@ -137,12 +142,13 @@ func (c *Cluster) checkDisk() error {
 	return nil
 }
 
-// idTransport is Raft's network transport with the receiver's id in each connection. A server that has lost its log
-// comes back with a new id at the same address, and must not vote under its old id. But raft 1.7.3 names the receiver
-// only by its address, so without idTransport the server would answer requests for its old id.
+// idTransport wraps Raft's network transport so that every connection names its intended recipient.
+//
+// A server that has lost its log comes back at the same address with a new ID, and must not vote under the old one.
+// But raft 1.7.3 routes by address alone, so without this the server would answer requests meant for its old ID.
 type idTransport struct{ *raft.NetworkTransport }
 
-// withRaftID returns the address of a server with its id, for link.DialRaft.
+// withRaftID combines a server's ID and address as "id@address", the form that link.DialRaft expects.
 func withRaftID(id raft.ServerID, address raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(id) + "@" + address
 }
@@ -173,19 +179,19 @@ func (t idTransport) TimeoutNow(id raft.ServerID, address raft.ServerAddress, in
 	return t.NetworkTransport.TimeoutNow(id, withRaftID(id, address), in, out)
 }
 
-// streamLayer carries Raft's connections over the cluster's port. Its address is the name of this server in Raft's
-// messages; the real address is in Raft's configuration.
+// streamLayer carries Raft's connections over the cluster port. Its Addr only names this server in Raft's messages.
+// The real address is in the Raft configuration.
 type streamLayer struct {
 	*link.ConnQueue
 	mesh *mesh
 }
 
-// placeholderAddress is the address of a server in Raft's configuration until its port is open:
-// its id.
+// placeholderAddress returns the address that a server has in the Raft configuration until its port is open, which is
+// simply its ID.
 func placeholderAddress(id string) raft.ServerAddress { return raft.ServerAddress(id) }
 
-// Dial connects to an address from withRaftID. The address at which the server has answered last is preferred: Raft's
-// configuration can change only after the servers with new addresses have elected a leader.
+// Dial connects to an address returned by withRaftID. It prefers the address at which the server last answered,
+// because servers that have moved must elect a leader before they can update the Raft configuration.
 func (l streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

@@ -12,12 +12,12 @@ import (
 	"berth/state"
 )
 
-// currentTimeout is how long Current waits for a known leader.
+// currentTimeout is how long Current waits to catch up with the leader.
 const currentTimeout = time.Second
 
-// reader returns views (immutable snapshots of the replicated state) that are as new as the leader's state. A follower
-// asks the leader for its index and waits for that entry (catchUp). A leader uses its own state once it is settled,
-// which means that it has applied all entries of earlier terms.
+// reader returns views (immutable snapshots of the replicated state) that are as fresh as the leader's. A follower
+// asks the leader for its index and waits for that entry. A leader uses its own state once it's settled, meaning that
+// it has applied all entries from earlier terms.
 type reader struct {
 	*lifecycle
 	leader   *leaderClient
@@ -26,8 +26,8 @@ type reader struct {
 	now      func() time.Time
 	openedAt time.Time
 
-	settledTerm atomic.Uint64     // latest term in which this server led and had applied all earlier entries
-	queue       chan chan<- error // received by serve while this server leads
+	settledTerm atomic.Uint64     // the latest term in which this server was a settled leader
+	queue       chan chan<- error // requests to verify leadership, drained by serve while this server is the leader
 
 	indexQueries         indexQueries // for Current and for refused joins
 	verifiedIndexQueries indexQueries // for Consistent
@@ -50,15 +50,18 @@ func newReader(c *Cluster) *reader {
 	return r
 }
 
-// Current returns a view at least as new as the leader's view at the time of the call, so a
-// client sees its writes through any server. The leader doesn't have to prove its leadership.
-// If no leader answers within a second, Current returns this server's view, which may be older.
+// Current returns a view at least as fresh as the leader's at the time of the call, so that a client sees its own
+// writes through any server. The leader doesn't have to prove its leadership. If no leader answers within a second,
+// Current returns this server's view, which may be stale.
 func (r *reader) Current(ctx context.Context) state.View {
 	r.waitForReplay(ctx)
+
+	// A settled leader is already current, and a server that can't reach a leader has nobody to ask.
 	route := r.leader.route()
 	if route.client == nil && !r.isUnsettledLeader(&route) {
 		return r.fsm.view()
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, currentTimeout)
 	defer cancel()
 	if route = r.settledRoute(ctx); route.client != nil {
@@ -67,8 +70,8 @@ func (r *reader) Current(ctx context.Context) state.View {
 	return r.fsm.view()
 }
 
-// settledRoute returns the route to the leader (route.client is nil unless another server leads and is connected). If
-// this server is a new leader, settledRoute first waits until it is settled or ctx ends.
+// settledRoute returns the route to the leader. If this server has just become the leader, it first waits until it's
+// settled or ctx is canceled.
 func (r *reader) settledRoute(ctx context.Context) route {
 	route := r.leader.route()
 	for r.isUnsettledLeader(&route) && waitFor(ctx, route.changed, nil) {
@@ -77,20 +80,21 @@ func (r *reader) settledRoute(ctx context.Context) route {
 	return route
 }
 
-// isSettledLeader reports whether this server leads, and has applied everything that earlier leaders have acknowledged.
+// isSettledLeader reports whether this server is the leader and has applied everything that earlier leaders
+// acknowledged.
 func (r *reader) isSettledLeader(route *route) bool {
 	return r.leader.isLeader(route) && !r.isUnsettledLeader(route)
 }
 
-// isUnsettledLeader reports whether this server has become the leader and may not have
-// applied yet everything that earlier leaders have acknowledged.
+// isUnsettledLeader reports whether this server is the leader but may not yet have applied everything that earlier
+// leaders acknowledged.
 func (r *reader) isUnsettledLeader(route *route) bool {
 	return route.leader == r.leader.nodeID && r.settledTerm.Load() != r.raft.CurrentTerm()
 }
 
-// waitForReplay waits after a start until the state holds everything committed before the start, so that
-// no reader sees an older state than before the start. Without a leader, nobody knows where the committed
-// entries end, so waitForReplay gives up after leaderTimeout.
+// waitForReplay waits until the state includes everything committed before this server started, so that a restart
+// never shows readers an older state. It gives up after leaderTimeout, because without a leader nobody knows which
+// entries are committed.
 func (r *reader) waitForReplay(ctx context.Context) {
 	if r.isReady() {
 		return
@@ -117,14 +121,14 @@ func (r *reader) waitForReplay(ctx context.Context) {
 	}
 }
 
-// Consistent returns a view with everything acknowledged before the call. The leader proves its
-// leadership after the call. Without a leader Consistent waits up to 5 s.
+// Consistent returns a view that includes every write acknowledged before the call. To guarantee that, the leader has
+// to prove that it's still the leader. If there's none, Consistent waits up to 5s.
 func (r *reader) Consistent(ctx context.Context) (state.View, error) {
 	return r.leadersView(ctx, &r.verifiedIndexQueries)
 }
 
-// leadersView returns a view at least as new as the leader's view at the time of the call. Unlike Current, leadersView
-// waits up to 5 s for a leader, and returns an error instead of an older view. Only verified queries write to the log.
+// leadersView returns a view at least as fresh as the leader's at the time of the call. Unlike Current, it waits up to
+// 5s for a leader, and returns an error rather than a stale view. Only verified queries write to the log.
 func (r *reader) leadersView(ctx context.Context, queries *indexQueries) (state.View, error) {
 	timeout := time.After(leaderTimeout)
 	for {
@@ -138,7 +142,6 @@ func (r *reader) leadersView(ctx context.Context, queries *indexQueries) (state.
 		case !r.isSettledLeader(&route):
 			err = errLeaderChanged
 		}
-
 		if err == nil {
 			return r.fsm.view(), nil
 		}
@@ -151,7 +154,7 @@ func (r *reader) leadersView(ctx context.Context, queries *indexQueries) (state.
 	}
 }
 
-// waitVerified returns nil after a proof, newer than the call, of this server's leadership.
+// waitVerified waits for this server to prove its leadership. A proof from before the call doesn't count.
 func (r *reader) waitVerified(ctx context.Context, changed <-chan struct{}, timeout <-chan time.Time) error {
 	verified := make(chan error, 1)
 	if err := submit(ctx, r.lifecycle, r.queue, verified, changed, timeout); err != nil {
@@ -171,10 +174,10 @@ func (r *reader) waitVerified(ctx context.Context, changed <-chan struct{}, time
 	}
 }
 
-// serve answers the requests of waitVerified during a term. One proof of leadership serves all waiting readers. The
-// state of a verified leader is current: a leader has applied everything before acknowledging it, and the barrier at
-// the beginning of the term comes after all entries acknowledged by earlier leaders. If Raft has entered a later term
-// by then, the barrier of the new term may not be applied yet, so the readers must ask again.
+// serve answers waitVerified's requests for the duration of a term.
+//
+// A verified leader's state is current: it applies each entry before acknowledging it, and the barrier at the start of
+// its term follows everything that earlier leaders acknowledged.
 func (r *reader) serve(ctx context.Context, term uint64) {
 	for {
 		var waiting []chan<- error
@@ -185,6 +188,7 @@ func (r *reader) serve(ctx context.Context, term uint64) {
 			waiting = append(waiting, verified)
 		}
 
+		// Collect everyone else who's waiting, so that one proof serves them all.
 		for more := true; more; {
 			select {
 			case verified := <-r.queue:
@@ -196,6 +200,7 @@ func (r *reader) serve(ctx context.Context, term uint64) {
 
 		err := r.verifyLeadership()
 		if err == nil && r.raft.CurrentTerm() != term {
+			// This server leads a later term, whose barrier may not be applied yet. The readers have to ask again.
 			err = raft.ErrLeadershipLost
 		}
 
@@ -205,10 +210,10 @@ func (r *reader) serve(ctx context.Context, term uint64) {
 	}
 }
 
-// verifyLeadership returns nil if this server has led at some time after the call. With several
-// voters it writes a log entry. Raft's VerifyLeader (1.7.3) also counts answers from before the
-// call, and so could verify a leader after a pause or a network failure, although the cluster
-// has a new leader.
+// verifyLeadership returns nil if this server was the leader at some point during the call.
+//
+// With several voters, it proves that by writing a log entry. VerifyLeader in raft 1.7.3 also counts responses from
+// before the call, so after a pause or a network failure it could confirm a leader that has been replaced.
 func (r *reader) verifyLeadership() error {
 	if len(votersOf(configurationOf(r.raft))) > 1 {
 		return r.raft.Barrier(0).Error()

@@ -5,14 +5,13 @@ import (
 	"sync"
 )
 
-// A follower reads as in Raft's ReadIndex: it asks the leader for its applied index, waits until it has applied that
-// index too, and then reads its own state.
+// Followers read using Raft's ReadIndex technique: they ask the leader for its applied index, wait until they have
+// applied that index too, and then read their own state.
 
-// indexRequest asks the leader which index a server must have applied to be as new as the
-// leader.
+// indexRequest asks the leader which index a follower must apply to be up to date.
 type indexRequest struct {
-	At       uint64 `json:"at"`                 // last applied index of the asking server
-	Verified bool   `json:"verified,omitempty"` // the leader must prove its leadership
+	At       uint64 `json:"at"`                 // the follower's last applied index
+	Verified bool   `json:"verified,omitempty"` // whether the leader must prove its leadership
 }
 
 type indexAnswer struct {
@@ -29,13 +28,14 @@ func (r *reader) catchUp(ctx context.Context, leader route, queries *indexQuerie
 	case err != nil || answer.NotLeader:
 		return errLeaderChanged
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaderTimeout) // the disk of this server may hang
+
+	// Limit the wait, in case this server's disk is hung.
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	return r.fsm.waitIndex(ctx, answer.Index, r.stopping)
 }
 
-// handleIndex answers an indexRequest. A new leader answers only when it is "settled": when it has applied all entries of
-// earlier terms.
+// handleIndex answers an indexRequest. A new leader doesn't answer until it has applied all entries from earlier terms.
 func (r *reader) handleIndex(ctx context.Context, in indexRequest) (indexAnswer, error) {
 	route := r.settledRoute(ctx)
 	if !r.isSettledLeader(&route) || in.Verified && r.waitVerified(ctx, route.changed, nil) != nil {
@@ -44,18 +44,18 @@ func (r *reader) handleIndex(ctx context.Context, in indexRequest) (indexAnswer,
 	return indexAnswer{Index: r.fsm.view().Index()}, nil
 }
 
-// indexQueries sends one request to the leader for all waiting readers. Readers that come
-// during a request wait for the next request, because each reader needs an answer newer than
-// its call.
+// indexQueries batches the index requests of concurrent readers into one. A reader that arrives while a request is in
+// flight waits for the next one, because it needs an answer from after its own call.
 type indexQueries struct {
 	reader   *reader
 	verified bool
 
 	mu   sync.Mutex
-	next *indexQuery // not sent yet; nil: nobody waits
-	busy bool        // send runs
+	next *indexQuery // the request to send next, or nil if nobody is waiting for one
+	busy bool        // whether send is running
 }
 
+// indexQuery is one request to the leader, shared by a batch of readers.
 type indexQuery struct {
 	leader route
 	done   chan struct{} // closed when answer and err are set
@@ -63,6 +63,7 @@ type indexQuery struct {
 	err    error
 }
 
+// query joins the next batch and waits for the leader's answer.
 func (q *indexQueries) query(ctx context.Context, leader route) (indexAnswer, error) {
 	q.mu.Lock()
 	if q.next == nil {
@@ -85,7 +86,7 @@ func (q *indexQueries) query(ctx context.Context, leader route) (indexAnswer, er
 	}
 }
 
-// send sends queries until nobody waits.
+// send sends one query after another until nobody is waiting.
 func (q *indexQueries) send() {
 	for {
 		q.mu.Lock()

@@ -25,17 +25,18 @@ import (
 	"berth/state"
 )
 
-// Recovery is the state of a cluster in the files of one server, for a cluster that has lost the
-// majority of its servers. berthd must not run on this server.
+// Recovery is a cluster's state as read from one server's files, used to recover a cluster that has lost a majority of
+// its servers. berthd must not be running on that server.
 type Recovery struct {
-	View   state.View // all entries of the log, acknowledged or not
-	Index  uint64     // of the last log entry
-	Term   uint64     // of the last log entry
+	View   state.View // includes every entry in the log, acknowledged or not
+	Index  uint64     // the last log entry's index
+	Term   uint64     // the last log entry's term
 	Voters []raft.ServerID
-	NodeID string        // of this server
-	RaftID raft.ServerID // of this server
+	NodeID string        // this server's node ID
+	RaftID raft.ServerID // this server's Raft ID
 
-	Replaced string // why this server has stopped for good after another recovery; empty: it hasn't
+	// Replaced, if set, explains that this server has stopped permanently because of another recovery.
+	Replaced string
 
 	dir           string
 	raftGroup     model.RaftGroup
@@ -45,9 +46,9 @@ type Recovery struct {
 	log           *slog.Logger
 }
 
-// OpenRecovery reads the newest snapshot and the log in a data directory, and changes
-// nothing. nodeID is the id of the server; empty: the id in the data directory. The caller
-// must hold the lock of the directory, and calls Close.
+// OpenRecovery reads the latest snapshot and the log from the data directory dir, without changing anything. nodeID is
+// the server's ID. If it's empty, the ID is read from dir. The caller must hold the directory's lock, and call Close
+// when done.
 func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error) {
 	raftDir := filepath.Join(dir, raftFolder)
 	if !raftstore.Exists(raftDir) {
@@ -86,7 +87,7 @@ func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error)
 	return r, nil
 }
 
-// Close closes the files.
+// Close closes the Raft log.
 func (r *Recovery) Close() error { return r.stores.Close() }
 
 // load applies the newest snapshot and all later log entries.
@@ -102,14 +103,14 @@ func (r *Recovery) load() error {
 	return err
 }
 
-// IsOnlyVoter reports whether this server is the only voter. Then the cluster has lost
-// nothing and needs no recovery.
+// IsOnlyVoter reports whether this server is the only voter. If so, the cluster has lost nothing and needs no recovery.
 func (r *Recovery) IsOnlyVoter() bool { return slices.Equal(r.Voters, []raft.ServerID{r.RaftID}) }
 
-// Recover makes this server the only server of the cluster, keeps its state, raises the incarnation (the counter of
-// restores and recoveries), and begins a new Raft group. Servers of different groups refuse each other, so the other
-// servers can't go on with their old data. One snapshot holds all of that, so Recover succeeds completely or changes
-// nothing.
+// Recover makes this server the cluster's only server and keeps its state. It increments the incarnation (the count of
+// restores and recoveries) and starts a new Raft group. Servers in different groups reject each other, so the other
+// servers can't carry on with their old data.
+//
+// All of this is written as one snapshot, so Recover either succeeds completely or changes nothing.
 func (r *Recovery) Recover(now time.Time) error {
 	if r.IsOnlyVoter() {
 		return errors.New("nothing to recover: this server is already the only voter")
@@ -127,6 +128,7 @@ func (r *Recovery) Recover(now time.Time) error {
 		return res.Err
 	}
 
+	// Keep the address that this server has in the old configuration.
 	transport := newInmemTransport(string(r.RaftID))
 	self := raft.Server{ID: r.RaftID, Address: transport.LocalAddr()}
 	for _, s := range r.configuration.Servers {
@@ -141,15 +143,14 @@ func (r *Recovery) Recover(now time.Time) error {
 		return raft.RecoverCluster(conf, recoveredFSM{r.store}, r.stores, r.stores, r.stores.Snapshots(), transport,
 			raft.Configuration{Servers: []raft.Server{self}})
 	})
-
 	if err != nil {
 		return fmt.Errorf("make this server the only voter: %w", err)
 	}
 	return nil
 }
 
-// recoveredFSM lets raft.RecoverCluster write the state from Recovery.load. It ignores the log
-// entries from RecoverCluster, because RecoverCluster ignores errors of Apply.
+// recoveredFSM lets raft.RecoverCluster snapshot the state that Recovery.load has built. It ignores the entries that
+// RecoverCluster replays, because RecoverCluster would ignore any error from applying them.
 type recoveredFSM struct{ store *state.Store }
 
 func (recoveredFSM) Apply(*raft.Log) any { return nil }
@@ -160,11 +161,11 @@ func (r recoveredFSM) Snapshot() (raft.FSMSnapshot, error) {
 	return fsmSnapshot{Snapshot: r.store.Snapshot()}, nil
 }
 
-// recoveryContactTimeout is how long CheckOthersStopped waits for an answer of the other servers.
+// recoveryContactTimeout is how long CheckOthersStopped waits for the other servers to answer.
 const recoveryContactTimeout = 3 * time.Second
 
-// CheckOthersStopped returns an error if berthd answers on another server of the cluster. Its data may be newer, and
-// after a recovery that server would stop for good.
+// CheckOthersStopped returns an error if berthd is running on another of the cluster's servers. That server may have
+// newer data, and a recovery would stop it permanently.
 func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	others := addressesOf(r.configuration, r.NodeID)
 	if len(others) == 0 {

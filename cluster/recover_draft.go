@@ -17,10 +17,11 @@ import (
 	"berth/state"
 )
 
-const draftFolder = "restoring" // in the data directory
+// draftFolder is the subdirectory of the data directory that holds a Draft.
+const draftFolder = "restoring"
 
-// Draft is a new cluster with a given secret.key, in a folder of its own. It has no port, no agent and no leader's work,
-// so a half-restored state has no effects.
+// Draft is a new cluster to restore a snapshot into. It uses a given secret.key and lives in its own directory. It has
+// no port, agent or leader duties, so a half-restored state has no effect.
 type Draft struct {
 	*Cluster
 	NodeID string
@@ -29,7 +30,8 @@ type Draft struct {
 	stop    func() error
 }
 
-// OpenDraft starts a Draft for the node with a data directory, where berthd must not run. The caller calls Discard.
+// OpenDraft starts a Draft in the data directory dataDir, where berthd must not be running. keys is the contents of
+// secret.key. The caller must call Discard when done.
 func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logger) (_ *Draft, err error) {
 	d := &Draft{dataDir: dataDir, stop: func() error { return nil }}
 	dir := filepath.Join(dataDir, draftFolder)
@@ -69,7 +71,8 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 	}
 }
 
-// checkServersLost refuses a node that is in a working cluster, or in a cluster with another key.
+// checkServersLost returns an error if a restore could replace something better: this node still has its Raft log, or
+// one of its cluster's servers is running. It also rejects a node from a cluster with a different key.
 func checkServersLost(ctx context.Context, dir string, authority *trust.Authority) error {
 	m, err := LoadJoinState(dir)
 	if err != nil || m.IsAlone() {
@@ -97,8 +100,8 @@ func checkServersLost(ctx context.Context, dir string, authority *trust.Authorit
 	return nil
 }
 
-// Install stops the draft, and makes it the node's cluster. It returns the folder with the replaced files. The Raft log
-// comes last, so an interrupted Install leaves no cluster that would refuse the next restore.
+// Install stops the draft and makes it the node's cluster. The files it replaces aren't deleted, but moved to the
+// directory movedTo.
 func (d *Draft) Install() (movedTo string, err error) {
 	if err := d.stop(); err != nil {
 		return "", err
@@ -106,13 +109,14 @@ func (d *Draft) Install() (movedTo string, err error) {
 	if movedTo, err = NewOldFilesDir(d.dataDir, "restore"); err != nil {
 		return "", err
 	}
-
 	for _, name := range []string{raftFolder, joinStateFile, keysFile, connectFile, gpuhistory.FileName} {
 		if err := moveAway(d.dataDir, name, movedTo); err != nil {
 			return "", err
 		}
 	}
 
+	// The Raft log comes last, so that an interrupted Install doesn't leave a cluster that would refuse the next
+	// restore.
 	for _, name := range []string{keysFile, joinStateFile, raftFolder} {
 		if err := os.Rename(filepath.Join(d.dataDir, draftFolder, name), filepath.Join(d.dataDir, name)); err != nil {
 			return "", err
@@ -121,7 +125,7 @@ func (d *Draft) Install() (movedTo string, err error) {
 	return movedTo, durablefile.SyncFolder(d.dataDir)
 }
 
-// Discard stops the draft, and deletes the files that Install hasn't taken.
+// Discard stops the draft, and deletes any of its files that Install hasn't moved into place.
 func (d *Draft) Discard() error {
 	return errors.Join(d.stop(), os.RemoveAll(filepath.Join(d.dataDir, draftFolder)))
 }

@@ -19,13 +19,14 @@ import (
 	"berth/state"
 )
 
-// Rejoin makes this host a member of its cluster again after the Raft log, secret.key or cluster.json was damaged
-// or lost. The host proves with node.pem which node it is, so it keeps its id and its volumes, and its containers
-// go on. A server starts with an empty log and a new id in Raft. Rejoin changes nothing unless the other servers have
-// a majority without this host: then they have everything that was ever acknowledged. An interrupted Rejoin can
-// be repeated.
+// Rejoin brings this node back into its cluster after its Raft log, secret.key or cluster.json was corrupted or lost.
+// The node proves its identity with node.pem, so it keeps its ID and volumes, and its containers keep running. A server
+// starts over with an empty log and a new Raft ID.
 //
-// JoinConfig.Server may be empty: then Rejoin asks all servers that this host knows.
+// Rejoin changes nothing unless the other servers have a quorum without this node, which guarantees that they have
+// every acknowledged write. If it's interrupted, it can be repeated.
+//
+// If j.Server is empty, Rejoin tries every server that this node knows.
 func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	identity, err := j.nodeIdentity()
 	if err != nil {
@@ -42,16 +43,17 @@ func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 		return JoinResult{}, fmt.Errorf("rejoin cluster: %w", err)
 	}
 
-	old, _ := LoadJoinState(j.Dir) // the file may be damaged
+	old, _ := LoadJoinState(j.Dir) // the file may be corrupt, which is one reason to rejoin
 	files.joinState.JoinedAt = cmp.Or(j.Server, old.JoinedAt)
+
 	if err := runSteps(files.rejoinSteps()); err != nil {
 		return JoinResult{}, message.Errorf("rejoin cluster: %w", err).Advise("Run the command again")
 	}
 	return JoinResult{Cluster: answer.Cluster, Role: files.joinState.Role, MovedTo: files.movedTo}, nil
 }
 
-// nodeIdentity loads the certificate and the key of this node. If the file is damaged or lost, and this host is a
-// server, it issues itself a new certificate: servers have the key of the certificate authority.
+// nodeIdentity loads this node's certificate and key. If the file is corrupt or lost and the node is a server, it
+// issues itself a new certificate, since servers have the certificate authority's key.
 func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	identity, err := trust.LoadIdentity(filepath.Join(j.Dir, identityFile))
 	if err == nil {
@@ -78,15 +80,14 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	return issueIdentity(ring.Authority(), nil, trust.Peer{Node: node, Role: trust.Server}, time.Now())
 }
 
-// askToRejoin asks one server after another. If all attempts fail, askToRejoin prefers to return the refusal of a
-// server, which tells more than a failed connection.
+// askToRejoin tries the servers in turn until one accepts. If all fail, it prefers to return a server's rejection,
+// which says more than a connection error.
 func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) (answer joinAnswer, err error) {
 	servers := []string{j.Server}
 	if j.Server == "" {
 		m, _ := LoadJoinState(j.Dir) // the file may be damaged
 		servers = m.knownAddresses(j.Dir)
 	}
-
 	if len(servers) == 0 {
 		return answer, message.Errorf("no other servers known to this node").
 			Advise("Run `berthd rejoin ADDRESS` with another server's address").Advise(restoreAdvice)
@@ -110,8 +111,8 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 	return answer, err
 }
 
-// rejoinSteps returns the changes of the data directory in order. Between the second and the last step, berthd refuses
-// to start.
+// rejoinSteps returns the changes to make to the data directory, in order. The old files are moved aside rather than
+// deleted, so that a rejoin never destroys data.
 func (f *nodeFiles) rejoinSteps() []func() error {
 	return append([]func() error{
 		f.copyJoinState,
@@ -130,11 +131,12 @@ func (f *nodeFiles) rejoinSteps() []func() error {
 	}, f.writeSteps()...)
 }
 
-// copyJoinState creates the folder for the old files, and keeps a copy of cluster.json there.
+// copyJoinState creates the directory for the old files, and keeps a copy of cluster.json there.
 func (f *nodeFiles) copyJoinState() (err error) {
 	if f.movedTo, err = NewOldFilesDir(f.dir, "rejoin"); err != nil {
 		return err
 	}
+
 	err = os.Link(filepath.Join(f.dir, joinStateFile), filepath.Join(f.movedTo, joinStateFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -9,10 +9,9 @@ import (
 	"berth/model"
 )
 
-// handleRejoin answers berthd rejoin: a node that has lost files gets a new certificate, the addresses of the servers
-// and, if the node is a server, secret.key. The certificate of the node may have expired, but the node must still be a
-// member. A rejoining server must be stopped. Then the successful call of Consistent, a linearizable read, proves that
-// the other servers have a majority on their own, and therefore have all acknowledged entries.
+// handleRejoin is the server side of Rejoin. It sends a node that has lost files a new certificate, the servers'
+// addresses and, if the node is a server, secret.key. The node's certificate may have expired, but the node must still
+// be a member, and its berthd must be stopped.
 func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
 	peer, err := c.identifyHost(certificate)
@@ -22,7 +21,7 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 
 	key := trust.KeyHash(certificate.PublicKey)
 	if n := c.View().Node(peer.Node); n != nil && n.Key == key {
-		peer.Role = n.Role // may have changed while the host was off
+		peer.Role = n.Role // the role may have changed while the node was down
 	}
 	if err := c.checkPeer(peer, key); err != nil {
 		return joinAnswer{}, err
@@ -32,6 +31,8 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 			Advise("Stop berthd first. If it's already stopped, another machine is running from a clone of this disk")
 	}
 
+	// The rejoining node is stopped, so a successful linearizable read proves that the other servers have a quorum on
+	// their own, and therefore every acknowledged entry.
 	view, err := c.Consistent(ctx)
 	if err != nil {
 		return joinAnswer{}, c.errNoMajority(peer.Node)
@@ -56,10 +57,11 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 	return c.newJoinAnswer(view, peer.Role, chain), nil
 }
 
-// errNoMajority says that a server can't rejoin, and what an operator can do.
+// errNoMajority returns the error for a rejoin that failed for lack of a quorum, with advice for the operator.
 func (c *Cluster) errNoMajority(rejoining string) error {
 	contact := c.voterContact()
 	others := slices.DeleteFunc(contact.silent, func(id string) bool { return id == rejoining })
+
 	err := model.Errorf(model.CodeUnavailable, "the other servers have no quorum without this node")
 	switch {
 	case contact.hasMajority():

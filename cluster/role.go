@@ -14,31 +14,37 @@ import (
 	"berth/state"
 )
 
-// A cluster admin can make a worker a server, or a server a worker. The role changes in the replicated state first. The
-// host then gets the certificate and the keys for its new role from a server (role_server.go), closes its Cluster or
-// Worker, writes the files, and starts again.
+// A cluster admin can promote a worker to a server, or demote a server to a worker. The role changes in the replicated
+// state first. The node then gets the certificate and keys for its new role from a server, closes its Cluster or
+// Worker, writes the files, and restarts. This file is the node's side, and role_server.go is the server's.
 
-// ErrRestart ends Cluster.Run or Worker.Run if the caller must open a new Cluster or Worker, because the host has another
-// role.
+// ErrRestart is returned by Cluster.Run and Worker.Run when the node's role has changed. The caller must then open a
+// new Cluster or Worker.
 var ErrRestart = errors.New("berthd needs to restart")
 
-// roleWatcher finds out whether the state has another role for this host than the running berthd has.
+// roleWatcher detects when this node's role in the state differs from the one that berthd is running in.
 type roleWatcher struct {
 	mesh      *mesh
 	joinState *savedJoinState
-	// isPromoted reports whether a server has said that this worker is to be a server.
+
+	// isPromoted reports whether a server has told this worker to become a server.
 	isPromoted func() bool
-	// serverAddress returns the address of this host as a server, or why this host can't be a server.
+
+	// serverAddress returns the address that this node would have as a server, or an error if it can't be one.
 	serverAddress func() (string, error)
 }
 
 const (
-	minRolePause = 200 * time.Millisecond // between two checks of the role
+	// Role checks back off exponentially from minRolePause to maxRolePause.
+	minRolePause = 200 * time.Millisecond
 	maxRolePause = 10 * time.Second
-	roleTimeout  = 15 * time.Second // of a request to pathRole
+
+	// roleTimeout limits one request to pathRole.
+	roleTimeout = 15 * time.Second
 )
 
-// run ends the node with a roleChange as soon as a server has sent the files for another role. run returns when ctx ends.
+// run watches this node's role until ctx is canceled. As soon as a server sends the files for a different role, it
+// shuts the node down by setting fatal to a roleChange.
 func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
 	logged := ""
 	for pause := minRolePause; retry.Sleep(ctx, pause, nil); {
@@ -63,8 +69,8 @@ func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
 	}
 }
 
-// serversToAsk returns the addresses of the servers that have refused this host, perhaps because of its role. A promoted
-// worker asks all servers that accept it, too.
+// serversToAsk returns the addresses of the servers that have rejected this node, possibly because of its role. For a
+// promoted worker, it also includes the servers that it's connected to.
 func (w *roleWatcher) serversToAsk() (addresses []string) {
 	for node, address := range w.mesh.addresses.copyFound() {
 		if errors.Is(w.mesh.dialError(node), link.ErrRefused) || w.isPromoted() && w.mesh.client(node) != nil {
@@ -74,7 +80,7 @@ func (w *roleWatcher) serversToAsk() (addresses []string) {
 	return addresses
 }
 
-// ask asks a server for the role of this host, and returns the files for that role; nil: the role is unchanged.
+// ask requests this node's role from a server. It returns the files for the new role, or nil if the role is unchanged.
 func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error) {
 	own := w.mesh.link.Identity()
 	old := w.joinState.get()
@@ -97,6 +103,9 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 		return nil, err
 	}
 
+	// A server only accepts a demotion from its own Raft group. A cluster that was restored from an old snapshot, or
+	// recovered from a lagging server, may have missed this node's promotion. Becoming a worker would then delete a
+	// log that may be the only copy of the newer state.
 	if old.Role == trust.Server {
 		// A cluster from an old snapshot, or from a server that was behind, may have missed the promotion of this host.
 		// A worker deletes its log, which may be the only copy of the newer state.
@@ -107,9 +116,9 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 	}
 
 	if files.joinState.Role == trust.Server {
-		// The state says "server", but this host can't be one. berthd goes on as a worker, because the containers need
-		// it.
-		if request.Problem != "" { // possible after an interrupted promotion
+		// After an interrupted promotion, the state may list this node as a server although it can't be one. Keep
+		// running as a worker, because the containers need berthd.
+		if request.Problem != "" {
 			return nil, errors.New(request.Problem)
 		}
 		files.joinState.Address = request.Address
@@ -119,13 +128,14 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 	return files, nil
 }
 
-// roleChange is the reason for the end of a node that has the files for another role in memory.
+// roleChange is the error that shuts a node down for a role change. It carries the files to write for the new role.
 type roleChange struct{ files *nodeFiles }
 
 func (r *roleChange) Error() string { return "changing node role to " + r.files.joinState.Role }
 
-// finishRoleChange writes the files of the next role if ended is a roleChange, and returns ErrRestart. The node must be
-// closed. After a crash before the last file, the host starts with its old role, and gets the files again.
+// finishRoleChange writes the new role's files and returns ErrRestart if ended is a roleChange. Otherwise it returns
+// ended. The node must already be closed. If it crashes before the last file is written, it starts in its old role and
+// fetches the files again.
 func finishRoleChange(ended error) error {
 	change, ok := errors.AsType[*roleChange](ended)
 	if !ok {

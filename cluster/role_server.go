@@ -9,22 +9,22 @@ import (
 	"berth/state"
 )
 
-// The order of a cluster admin to change a role only sets Node.NextRole. A worker becomes a server when it asks for its
-// role (handleRole), and a server becomes a worker when it has left Raft (finishDemotions). role.go has the side of the
-// changing host.
+// When a cluster admin changes a node's role, that only sets Node.NextRole. A worker becomes a server when it asks for
+// its role, in handleRole. A server becomes a worker once it has left the Raft configuration, in finishDemotions.
+// role.go is the node's side of this.
 
-// pathRole is the request of a host for the files of its role. Like a rejoin, the request needs no session, because
-// servers refuse sessions with a certificate for another role.
+// pathRole is where a node requests the files for its role. Like a rejoin, the request doesn't use a session, because
+// servers refuse sessions from a certificate with the wrong role.
 const pathRole = "/role"
 
-// roleRequest is the body of pathRole. The certificate of the connection says which node asks.
+// roleRequest is the body of a request to pathRole. The connection's certificate identifies the node.
 type roleRequest struct {
-	joinRequest        // only Address, Version and Now
-	Problem     string `json:"problem,omitempty"` // why the host can't be a server
+	joinRequest        // only Address, Version and Now are set
+	Problem     string `json:"problem,omitempty"` // why the node can't be a server
 }
 
-// handleRole completes the promotion of a worker if a cluster admin has ordered the promotion. The answer has the
-// certificate for the role that the node has in the state, and for a server also the keys.
+// handleRole sends a node the certificate for its role in the state and, if it's a server, the keys. If a cluster admin
+// has requested the node's promotion, it completes that first.
 func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
 	peer, err := c.identifyHost(certificate)
@@ -32,8 +32,9 @@ func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, e
 		return joinAnswer{}, err
 	}
 
+	// Check against the local state first. Consistent writes a log entry, so a worker could otherwise fill the log.
 	key := trust.KeyHash(certificate.PublicKey)
-	if err := checkRoleRequest(c.View(), peer, key); err != nil { // first without the leader, so that a worker can't fill the log
+	if err := checkRoleRequest(c.View(), peer, key); err != nil {
 		return joinAnswer{}, err
 	}
 
@@ -59,9 +60,7 @@ func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, e
 	return c.newJoinAnswer(view, peer.Role, chain), nil
 }
 
-// promoteWorker proposes the promotion of a worker, and returns a view in which the node is a server. If the host can't
-// be a server, the command cancels the promotion but returns no error. So only the state afterwards says whether the host
-// may get the keys.
+// promoteWorker proposes a worker's promotion, and returns a view in which the node is a server.
 func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleRequest) (view state.View, err error) {
 	promote := &state.PromoteNode{Node: node, Key: key, Address: in.Address, Problem: in.Problem}
 	if err := in.check(c.View().Cluster().Version, c.cfg.Now()); err != nil {
@@ -85,7 +84,7 @@ func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleR
 	}
 }
 
-// checkRoleRequest refuses hosts that aren't members, and workers that stay workers.
+// checkRoleRequest rejects nodes that aren't members, and workers that aren't being promoted.
 func checkRoleRequest(view state.View, peer trust.Peer, key string) error {
 	switch node := view.Node(peer.Node); {
 	case node == nil:
@@ -98,8 +97,8 @@ func checkRoleRequest(view state.View, peer trust.Peer, key string) error {
 	return nil
 }
 
-// finishDemotions proposes DemoteNode for each server that is to become a worker and has left Raft's configuration. The
-// command follows the change of the configuration in the log, so the command is never committed before the change.
+// finishDemotions proposes DemoteNode for each server that's being demoted and has left the Raft configuration. The
+// command comes after the configuration change in the log, so it can't be committed first.
 func (a *autopilotLoop) finishDemotions(ctx context.Context) error {
 	configured := latestServers(configurationOf(a.c.raft))
 	for n := range a.c.View().Nodes() {

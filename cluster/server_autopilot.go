@@ -21,26 +21,31 @@ import (
 	"berth/state"
 )
 
-// Paths between servers.
+// Servers use these paths to check on each other.
 const (
 	pathStatus   = "/server/status"
 	pathServers  = "/server/servers"
 	pathDiverged = "/server/diverged"
 )
 
-// autopilotLoop checks all servers during a term of this server's leadership, and changes
-// Raft's configuration as the package autopilot decides.
+// autopilotLoop monitors all servers while this server is the leader, and makes the Raft configuration changes that
+// package autopilot decides on.
 type autopilotLoop struct {
-	c           *Cluster
-	startedAt   time.Time
-	loggedIndex uint64 // log index of the last logged case in which no majority of servers had the same state hash
+	c         *Cluster
+	startedAt time.Time
+
+	// loggedIndex is the log index at which the servers' states last diverged with no majority. It keeps that from
+	// being logged repeatedly.
+	loggedIndex uint64
 
 	mu     sync.Mutex
-	health map[string]*serverHealth // by node id
-	// knownSince has, by node id, since when this leader has waited for the first answer of a server.
+	health map[string]*serverHealth // keyed by node ID
+
+	// knownSince records when this leader started waiting for each server's first response, keyed by node ID.
 	knownSince map[string]time.Time
 }
 
+// runAutopilot runs an autopilotLoop until ctx is canceled.
 func (c *Cluster) runAutopilot(ctx context.Context) {
 	a := &autopilotLoop{
 		c:          c,
@@ -68,9 +73,11 @@ func (c *Cluster) runAutopilot(ctx context.Context) {
 	}
 }
 
+// pollServers asks all connected servers for their status, concurrently.
 func (a *autopilotLoop) pollServers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 	defer cancel()
+
 	var polls sync.WaitGroup
 	for id := range a.c.otherServers() {
 		if client := a.c.network.mesh.client(id); client != nil {
@@ -80,6 +87,7 @@ func (a *autopilotLoop) pollServers(ctx context.Context) {
 	polls.Wait()
 }
 
+// pollServer asks one server for its status and records the response.
 func (a *autopilotLoop) pollServer(ctx context.Context, id string, client *http.Client) {
 	sent := time.Now()
 	var r serverReport
@@ -101,12 +109,12 @@ func (a *autopilotLoop) pollServer(ctx context.Context, id string, client *http.
 	h.clockOffset = r.Now.Sub(a.c.cfg.Now()) + now.Sub(sent)/2 // the answer took half of the round trip
 }
 
-// raftID returns the present id of a node in Raft, as far as this server knows.
-// A node gets a new id in Raft when it has lost its log.
+// raftID returns a node's current Raft ID, as far as this server knows. A node gets a new one when it loses its log.
 func (a *autopilotLoop) raftID(node string, configured map[string]raft.Server) raft.ServerID {
 	if node == a.c.cfg.NodeID {
 		return a.c.raftID
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if h := a.health[node]; h != nil {
@@ -115,7 +123,7 @@ func (a *autopilotLoop) raftID(node string, configured map[string]raft.Server) r
 	return cmp.Or(configured[node].ID, raft.ServerID(node))
 }
 
-// servers returns all servers in the state or in Raft's configuration, sorted by id.
+// servers returns every server in the state or the Raft configuration, with its health, sorted by Raft ID.
 func (a *autopilotLoop) servers() []autopilot.Server {
 	all := a.findServers()
 	now := time.Now()
@@ -142,8 +150,7 @@ func (a *autopilotLoop) servers() []autopilot.Server {
 	return out
 }
 
-// findServers returns all servers in the state or in Raft's configuration by their id in Raft, without their
-// health.
+// findServers returns every server in the state or the Raft configuration, without its health, keyed by Raft ID.
 func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 	configuration := configurationOf(a.c.raft)
 	all := map[raft.ServerID]*autopilot.Server{}
@@ -174,8 +181,8 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 	return all
 }
 
-// step makes at most one change: it transfers leadership if this server's clock is wrong, or changes Raft's
-// configuration, or raises the version of the state.
+// step makes at most one change. It transfers leadership if this server's clock is wrong, or else changes the Raft
+// configuration. If neither is needed, it finishes demotions and raises the cluster version.
 func (a *autopilotLoop) step(ctx context.Context) error {
 	all := a.servers()
 	if better, found := autopilot.FindBetterLeader(all); found {
@@ -183,17 +190,19 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 		if err := a.c.raft.LeadershipTransferToServer(raft.ServerID(better.ID), raft.ServerAddress(better.RaftAddress)).Error(); err != nil {
 			return fmt.Errorf("transfer leadership after clock skew: %w", err)
 		}
-		return nil // the next leader goes on
+		return nil // the next leader takes it from here
 	}
 
 	next := autopilot.NextChange(all, a.c.cfg.Timers.StabilizationTime)
 	if next.Kind == autopilot.NoChange {
+		// These are independent, so try both even if one fails.
 		return errors.Join(a.finishDemotions(ctx), a.raiseVersion(ctx, all))
 	}
 
 	a.c.log.Info("updating Raft configuration", "server", next.ID, "address", next.Address, "change", string(next.Kind))
-	// After markInQuorum, this server refuses to start without its log. A single server doesn't get the mark: after the
-	// loss of its log it must start, so that an operator can restore a snapshot there.
+
+	// After markInQuorum, this server refuses to start without its log. A lone server isn't marked, because it has to
+	// start after losing its log so that an operator can restore a snapshot.
 	if len(all) > 1 {
 		if err := a.c.markInQuorum(); err != nil {
 			return err
@@ -206,6 +215,7 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 	return nil
 }
 
+// change asks Raft to carry out next.
 func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 	id := raft.ServerID(next.ID)
 	address := raft.ServerAddress(next.Address)
@@ -223,7 +233,7 @@ func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 }
 
 // raiseVersion raises the cluster version (the version of the state's format) as soon as all nodes support a newer one.
-// It also checks the servers' answers to pollServer, which are more recent than the versions in the state.
+// It also checks the servers' responses to pollServer, which are more recent than the versions in the state.
 func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server) error {
 	view := a.c.View()
 	supported := a.supportedVersion(all)
@@ -234,7 +244,7 @@ func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server
 	return err
 }
 
-// supportedVersion returns the newest version of the state that all servers support; 0: a server doesn't answer.
+// supportedVersion returns the newest state version that all servers support, or 0 if any server isn't responding.
 func (a *autopilotLoop) supportedVersion(all []autopilot.Server) uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()

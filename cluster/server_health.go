@@ -11,34 +11,41 @@ import (
 )
 
 const (
-	serverTimeout = 2 * time.Second // for a request of the leader to another server
-	maxSilence    = 2 * serverTimeout
-	maxLag        = 1000 // largest number of missing log entries of a healthy server
+	// serverTimeout limits a request from the leader to another server.
+	serverTimeout = 2 * time.Second
+
+	// maxSilence is how long a server can go without responding before it's considered silent.
+	maxSilence = 2 * serverTimeout
+
+	// maxLag is how many log entries a server can be behind and still be healthy.
+	maxLag = 1000
 )
 
-// serverReport is a server's description of itself for the leader.
+// serverReport is the status that a server reports to the leader.
 type serverReport struct {
-	Version     string          `json:"version"` // of the binary
+	Version     string          `json:"version"` // the berthd version
 	RaftID      raft.ServerID   `json:"raft_id"`
-	Supports    uint64          `json:"supports"` // newest version of the state
+	Supports    uint64          `json:"supports"` // the newest state version that the server supports
 	Term        uint64          `json:"term"`
-	LastIndex   uint64          `json:"last_index"` // of the log
+	LastIndex   uint64          `json:"last_index"` // the index of the last entry in the log
 	Applied     uint64          `json:"applied"`
 	Now         time.Time       `json:"now"`
-	Certificate time.Time       `json:"certificate"` // end of validity
+	Certificate time.Time       `json:"certificate"` // when the server's certificate expires
 	Digests     []digest.Digest `json:"digests,omitempty"`
 }
 
-// serverHealth is the leader's knowledge of a server in the present term.
+// serverHealth is what the leader has learned about a server during the current term.
 type serverHealth struct {
 	report       serverReport
-	clockOffset  time.Duration // to the leader's clock
+	clockOffset  time.Duration // how far the server's clock is ahead of the leader's
 	lastContact  time.Time
-	healthySince time.Time // zero: the server isn't healthy
-	divergedAt   uint64    // index at which the server had a wrong state and stopped; each report resets it to 0
+	healthySince time.Time // zero if the server is unhealthy
+
+	// divergedAt is the index at which the server's state diverged, causing it to stop. Each report resets it to 0.
+	divergedAt uint64
 }
 
-// update records a new report of the server. lastIndex and term are the leader's.
+// update records a new report from the server. lastIndex and term are the leader's.
 func (h *serverHealth) update(r serverReport, lastIndex, term uint64, now time.Time) {
 	healthy := r.LastIndex+maxLag >= lastIndex && r.Term == term
 	if !healthy {
@@ -46,13 +53,13 @@ func (h *serverHealth) update(r serverReport, lastIndex, term uint64, now time.T
 	} else if h.healthySince.IsZero() || now.Sub(h.lastContact) > maxSilence || r.RaftID != h.report.RaftID {
 		h.healthySince = now
 	}
+
 	h.report = r
 	h.lastContact = now
 	h.divergedAt = 0
 }
 
-// describe sets the fields of s that depend on the server's health. HealthyFor is at least 1 ns for a healthy
-// server, because 0 means that the server isn't healthy.
+// describe fills in the fields of s that depend on the server's health. lastIndex is the leader's.
 func (h *serverHealth) describe(s *autopilot.Server, lastIndex uint64, now time.Time) {
 	s.DivergedAt = h.divergedAt
 	s.ClockOffset = h.clockOffset
@@ -60,12 +67,14 @@ func (h *serverHealth) describe(s *autopilot.Server, lastIndex uint64, now time.
 		s.SilentFor = silence
 		return
 	}
+
 	if !h.healthySince.IsZero() {
 		s.HealthyFor = now.Sub(h.healthySince) + 1
 	}
 	s.MissingEntries = lastIndex - min(h.report.LastIndex, lastIndex)
 }
 
+// report returns this server's own status.
 func (c *Cluster) report() serverReport {
 	r := serverReport{
 		Version:   c.cfg.Version,

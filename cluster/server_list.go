@@ -12,9 +12,8 @@ import (
 	"berth/cluster/trust"
 )
 
-// otherServers returns the addresses of all servers except this server, by node id. Until
-// Raft's configuration has a new server, only the state has its address; after a restart the
-// state is empty, and only Raft's configuration has the addresses.
+// otherServers returns the addresses of all other servers, keyed by node ID. It combines two sources: a new server is
+// in the state before it's in the Raft configuration, and after a restart the state is empty at first.
 func (c *Cluster) otherServers() map[string]string {
 	all := c.configuredServers()
 	for n := range c.View().Nodes() {
@@ -26,8 +25,8 @@ func (c *Cluster) otherServers() map[string]string {
 	return all
 }
 
-// listServers returns otherServers, and also saves the addresses in cluster.json: Rejoin can't read them from a damaged
-// log, and a server without a leader can't read them from the state.
+// listServers is like otherServers, but also saves the addresses in cluster.json. Rejoin can't read them from a
+// corrupt log, and a server without a leader can't read them from the state.
 func (c *Cluster) listServers() map[string]string {
 	all := c.otherServers()
 	ready := c.isReady()
@@ -45,13 +44,13 @@ func (c *Cluster) listServers() map[string]string {
 	return all
 }
 
-// configuredServers returns the addresses of the servers in Raft's configuration by node id.
-// Unlike otherServers it doesn't read all nodes of the state.
+// configuredServers returns the addresses of the servers in the Raft configuration, keyed by node ID. It's cheaper
+// than otherServers, which reads every node in the state.
 func (c *Cluster) configuredServers() map[string]string {
 	return addressesOf(configurationOf(c.raft), "")
 }
 
-// configurationOf returns Raft's latest configuration. GetConfiguration neither waits nor fails.
+// configurationOf returns the latest Raft configuration. GetConfiguration never blocks or fails.
 func configurationOf(r *raft.Raft) raft.Configuration { return r.GetConfiguration().Configuration() }
 
 func votersOf(configuration raft.Configuration) (voters []raft.ServerID) {
@@ -63,7 +62,8 @@ func votersOf(configuration raft.Configuration) (voters []raft.ServerID) {
 	return voters
 }
 
-// addressesOf returns the addresses of all servers in Raft's configuration except one, by node id.
+// addressesOf returns the addresses of the servers in a Raft configuration, keyed by node ID. It leaves out the node
+// except, and servers that have no real address yet.
 func addressesOf(servers raft.Configuration, except string) map[string]string {
 	all := map[string]string{}
 	for _, s := range servers.Servers {
@@ -74,7 +74,7 @@ func addressesOf(servers raft.Configuration, except string) map[string]string {
 	return all
 }
 
-// knownServers returns all servers for requests of workers, this server included.
+// knownServers returns the servers that a worker can send requests to, including this one.
 func (c *Cluster) knownServers() []nodeapi.ServerAddress {
 	all := c.configuredServers()
 	if own := c.Address(); own != "" {
@@ -83,7 +83,7 @@ func (c *Cluster) knownServers() []nodeapi.ServerAddress {
 	return sortedAddresses(all)
 }
 
-// clusterInfoOf returns what a worker learns with each heartbeat.
+// clusterInfoOf returns the information that a worker gets in response to each heartbeat.
 func (c *Cluster) clusterInfoOf(node string) nodeapi.ClusterInfo {
 	m := nodeapi.ClusterInfo{Servers: c.knownServers()}
 	view := c.View()
@@ -94,6 +94,7 @@ func (c *Cluster) clusterInfoOf(node string) nodeapi.ClusterInfo {
 	return m
 }
 
+// sortedAddresses turns a map from node ID to address into a list sorted by node ID.
 func sortedAddresses(all map[string]string) []nodeapi.ServerAddress {
 	var out []nodeapi.ServerAddress
 	for _, id := range slices.Sorted(maps.Keys(all)) {
@@ -102,9 +103,8 @@ func sortedAddresses(all map[string]string) []nodeapi.ServerAddress {
 	return out
 }
 
-// latestServers returns the servers in Raft's configuration by node id. After the loss of its log, a node may be in the
-// configuration under several Raft ids: then latestServers returns the last entry, which belongs to the node's present
-// log.
+// latestServers returns the servers in a Raft configuration, keyed by node ID. A node that has lost its log may appear
+// under several Raft IDs. The last one wins, because it belongs to the node's current log.
 func latestServers(configuration raft.Configuration) map[string]raft.Server {
 	latest := map[string]raft.Server{}
 	for _, s := range configuration.Servers {

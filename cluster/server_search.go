@@ -19,28 +19,31 @@ import (
 	"berth/model"
 )
 
-// pathAddresses is the request for the addresses at which a server knows servers, itself included.
+// pathAddresses is where a node asks a server for the addresses of all servers it knows, including its own.
 const pathAddresses = "/node/addresses"
 
 const (
-	minSearchPause = time.Second // between two searches for servers
+	// Searches for servers back off exponentially from minSearchPause to maxSearchPause.
+	minSearchPause = time.Second
 	maxSearchPause = 8 * time.Second
-	searchTimeout  = 3 * time.Second // for one step of a search: a request, a DNS query or a handshake
+
+	// searchTimeout limits one step of a search: a request, a DNS query or a handshake.
+	searchTimeout = 3 * time.Second
 )
 
-// connectAdvice tells an operator how a host finds servers with new addresses.
+// connectAdvice tells an operator how to point a node at servers whose addresses have changed.
 const connectAdvice = "If the server addresses changed, run berthd connect ADDRESS on this node with a server's current address"
 
-// serverSearch finds servers whose addresses have changed, for a server or for a worker.
+// serverSearch finds servers whose addresses have changed. Both servers and workers use it.
 type serverSearch struct {
 	mesh        *mesh
 	joinState   *savedJoinState
-	listed      func() map[string]string // returns a new map with the addresses of the other servers by node id
-	lacksLeader func() bool              // reports whether this node is without contact to a leader
+	listed      func() map[string]string // returns a new map of the other servers' addresses, keyed by node ID
+	lacksLeader func() bool              // reports whether this node has lost contact with the leader
 }
 
-// serversToDial returns the listed servers. Without contact to a leader, the list may be out of date, so the result
-// then also has all other servers that a search has found.
+// serversToDial returns the listed servers. While there's no leader, the list may be out of date, so it adds any other
+// servers that a search has found. Once there's a leader again, it forgets those.
 func (s *serverSearch) serversToDial() map[string]string {
 	all := s.listed()
 	lacksLeader := s.lacksLeader()
@@ -56,7 +59,7 @@ func (s *serverSearch) serversToDial() map[string]string {
 	return all
 }
 
-// run searches while this node lacks a leader or can't dial a server, until ctx ends.
+// run searches for servers whenever that's needed, until ctx is canceled.
 func (s *serverSearch) run(ctx context.Context) {
 	for pause := minSearchPause; retry.Sleep(ctx, pause, nil); {
 		pause = min(2*pause, maxSearchPause)
@@ -69,6 +72,7 @@ func (s *serverSearch) run(ctx context.Context) {
 	}
 }
 
+// isNeeded reports whether this node has no leader or can't dial one of the listed servers.
 func (s *serverSearch) isNeeded() bool {
 	inUse := s.mesh.addresses.copyInUse()
 	for node := range s.listed() {
@@ -79,7 +83,7 @@ func (s *serverSearch) isNeeded() bool {
 	return s.lacksLeader()
 }
 
-// searchOnce asks at all known addresses which server is there, and reports whether a server has a new address.
+// searchOnce probes every known address, and reports whether it found a server at a new one.
 func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
 	own := s.mesh.link.Identity()
 	book := &s.mesh.addresses
@@ -112,12 +116,13 @@ func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
 	return hasFound
 }
 
+// hasAnswered reports whether one of the probes found node at address.
 func hasAnswered(probes []Probe, node, address string) bool {
 	return slices.ContainsFunc(probes, func(p Probe) bool { return p.Err == nil && p.Node == node && p.Address == address })
 }
 
-// askServers returns the addresses that the connected servers know. A server with a new address can still open
-// sessions, so the other servers learn the address from that server.
+// askServers returns the addresses that the connected servers know. A server that has moved can still dial out, so its
+// peers can learn its new address by asking it.
 func (s *serverSearch) askServers(ctx context.Context) (addresses []string) {
 	for node := range s.serversToDial() {
 		if client := s.mesh.client(node); client != nil {
@@ -131,7 +136,7 @@ func (s *serverSearch) askServers(ctx context.Context) (addresses []string) {
 	return addresses
 }
 
-// handleAddresses answers pathAddresses.
+// handleAddresses is the server side of askServers.
 func (c *Cluster) handleAddresses(context.Context, struct{}) (addresses []string, _ error) {
 	for node, listed := range c.otherServers() {
 		addresses = append(addresses, c.network.mesh.addresses.get(node, listed))
@@ -139,8 +144,8 @@ func (c *Cluster) handleAddresses(context.Context, struct{}) (addresses []string
 	return append(addresses, c.Address()), nil
 }
 
-// knownAddresses returns all addresses of servers in the files of a host. connectFile is read at each call, because
-// Connect writes the file while berthd runs.
+// knownAddresses returns all server addresses in the node's files. It reads connectFile every time, because Connect
+// may write it while berthd is running.
 func (m *JoinState) knownAddresses(dir string) []string {
 	text, _ := os.ReadFile(filepath.Join(dir, connectFile)) // #nosec G304 -- below the data directory; most hosts have no such file
 	all := slices.Concat(strings.Fields(string(text)), m.ServerAddresses, strings.Fields(m.JoinedAt))
@@ -150,13 +155,14 @@ func (m *JoinState) knownAddresses(dir string) []string {
 	return all
 }
 
-// KnowsAddress reports whether the host with a data directory has an address of a server in its files.
+// KnowsAddress reports whether address is this node's own, or a server address in the data directory dir.
 func (m *JoinState) KnowsAddress(dir, address string) bool {
 	return address == m.Address || slices.Contains(m.knownAddresses(dir), address)
 }
 
-// Connect tells the host with a data directory where servers of its cluster are, also while berthd runs. The addresses
-// replace those of an earlier call. Connect changes nothing unless a server of the cluster answers at one of them.
+// Connect tells the node with the data directory dir where to find its cluster's servers. It works while berthd is
+// running. The addresses replace those from an earlier call, but only if one of the cluster's servers answers at one
+// of them.
 func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, error) {
 	addresses, err := model.NormalizeServerAddresses("ADDRESS", addresses)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"berth/model"
 )
 
-// Servers returns the servers of the cluster with their health, as the leader knows them.
+// Servers returns the cluster's servers and their health, as the leader sees them. A follower asks the leader.
 func (c *Cluster) Servers(ctx context.Context) ([]model.Server, error) {
 	if r := c.leader.route(); r.client != nil {
 		var out []model.Server
@@ -33,6 +33,7 @@ func (c *Cluster) Servers(ctx context.Context) ([]model.Server, error) {
 	return out, nil
 }
 
+// describeServer returns the status of s as the API shows it.
 func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Server) model.Server {
 	node := nodeOfServer(s)
 	out := model.Server{

@@ -7,19 +7,21 @@ import (
 	"time"
 )
 
-// Status is the Raft status of one server at one moment. No other server is asked.
+// Status is a snapshot of one server's Raft status.
 type Status struct {
 	Role              string // "leader", "follower", "candidate" or "shutdown"
-	Leader            string // node id; empty: no leader is known
+	Leader            string // the leader's node ID, or empty if no leader is known
 	Term              uint64
-	TermsLed          uint64 // terms in which this server has led since Open
+	TermsLed          uint64 // how many terms this server has led since Open
 	CommitIndex       uint64
-	AppliedIndex      uint64 // of the last command in the state
+	AppliedIndex      uint64 // the log index of the last command applied to the state
 	LastSnapshotIndex uint64
-	SinceLeader       time.Duration // since the last contact to a leader; 0 on a leader with a working disk
+
+	// SinceLeader is the time since this server last heard from a leader. It's zero on a leader with a working disk.
+	SinceLeader time.Duration
 }
 
-// Status returns the present status of this server.
+// Status returns this server's current status, without asking any other server.
 func (c *Cluster) Status() Status {
 	_, leader := c.raft.LeaderWithID()
 	s := Status{
@@ -32,6 +34,7 @@ func (c *Cluster) Status() Status {
 	}
 
 	s.LastSnapshotIndex, _ = strconv.ParseUint(c.raft.Stats()["last_snapshot_index"], 10, 64) // always a number
+
 	if s.Role != "leader" {
 		s.SinceLeader = c.cfg.Now().Sub(cmp.Or(c.raft.LastContact(), c.openedAt))
 	} else if c.checkDisk() != nil { // the disk hangs, so the role is outdated: another server leads now, or nobody
@@ -40,6 +43,5 @@ func (c *Cluster) Status() Status {
 	return s
 }
 
-// Ready returns a channel that is closed once the state holds everything committed before the
-// start of this server.
+// Ready returns a channel that's closed once the state includes everything committed before this server started.
 func (c *Cluster) Ready() <-chan struct{} { return c.ready }
