@@ -76,18 +76,25 @@ func Open(cfg Config) (*Cluster, error) {
 	}
 
 	cfg = cfg.withDefaults()
-	c := &Cluster{lifecycle: newLifecycle(), cfg: cfg, log: cfg.Log, openedAt: cfg.Now(), leaderCh: make(chan bool, 8)}
+	c := &Cluster{
+		lifecycle: newLifecycle(),
+		cfg:       cfg,
+		log:       cfg.Log,
+		openedAt:  cfg.Now(),
+		leaderCh:  make(chan bool, 8),
+	}
 	c.shutdown = sync.OnceValue(c.closeAll)
 	c.fsm = &fsm{store: cfg.Store, fatal: c.fatal, digests: digest.NewDigester(cfg.Timers.DigestInterval, c.log)}
 	c.Panics = newPanicLog(c.log)
 	cfg.Store.OnPanic(c.Panics.Record)
 
 	var err error
-	if c.joinState, err = openJoinState(cfg.Dir); err != nil {
+	c.joinState, err = openJoinState(cfg.Dir)
+	if err != nil {
 		return nil, err
 	}
-
 	c.raftID = c.joinState.value.raftID(cfg.Dir, cfg.NodeID)
+
 	if err := c.openKeys(); err != nil {
 		return nil, err
 	}
@@ -104,14 +111,7 @@ func Open(cfg Config) (*Cluster, error) {
 	}
 
 	c.network = c.newNetwork()
-	err = c.network.open()
-	if err == nil {
-		err = c.contactServers()
-	}
-	if err == nil {
-		err = c.startRaft()
-	}
-	if err != nil {
+	if err := c.start(); err != nil {
 		return nil, errors.Join(err, c.network.close(), c.stores.Close())
 	}
 	c.stopWithoutJoinState()
@@ -122,14 +122,29 @@ func Open(cfg Config) (*Cluster, error) {
 	c.tasks.Go(c.announceCommits)
 	c.tasks.Go(c.snapshotAfterPanics)
 	if cfg.Listen != "" {
-		c.tasks.Go(func() { c.network.mesh.renewIdentity(c.ctx, &c.network.identity, cfg.Now, c.network.renewIdentity) })
+		c.tasks.Go(func() {
+			c.network.mesh.renewIdentity(c.ctx, &c.network.identity, cfg.Now, c.network.renewIdentity)
+		})
 		c.tasks.Go(c.network.disconnectRemovedNodes)
 		c.startMesh()
 	}
 	return c, nil
 }
 
-// startMesh keeps the sessions to the other servers, and follows changes of their addresses and of this host's role.
+// start brings up the network and then Raft. In between, it asks the other servers whether the cluster was recovered
+// without this one, in which case Raft must not start.
+func (c *Cluster) start() error {
+	if err := c.network.open(); err != nil {
+		return err
+	}
+	if err := c.contactServers(); err != nil {
+		return err
+	}
+	return c.startRaft()
+}
+
+// startMesh starts the tasks that maintain sessions with the other servers, find servers whose address has changed,
+// and watch for a change of this node's role.
 func (c *Cluster) startMesh() {
 	search := &serverSearch{
 		mesh:        c.network.mesh,
@@ -161,13 +176,15 @@ func (c *Cluster) openStores() (err error) {
 	if err := c.joinState.checkUsable(); err != nil {
 		return err
 	}
-	if c.stores, err = raftstore.Open(filepath.Join(c.cfg.Dir, raftFolder), string(c.raftID), logger, c.fatal); err != nil {
+	c.stores, err = raftstore.Open(filepath.Join(c.cfg.Dir, raftFolder), string(c.raftID), logger, c.fatal)
+	if err != nil {
 		return err
 	}
 
 	if c.cfg.LogSpace > 0 {
 		if err := c.stores.ReserveLogSpace(c.cfg.LogSpace); err != nil {
-			c.log.Warn("failed to reserve disk space for the Raft log; this server may stop if the disk fills up", "error", err)
+			c.log.Warn("failed to reserve disk space for the Raft log; this server may stop if the disk fills up",
+				"error", err)
 		}
 	}
 	return nil
@@ -202,21 +219,24 @@ func (c *Cluster) startRaft() error {
 			return err
 		}
 
-		latest, err := raft.NewLogCache(maxBatch, c.stores) // caches the newest entries, which replication reads next
-		if err == nil {
-			c.raft, err = raft.NewRaft(conf, c.fsm, latest, c.stores, c.stores.Snapshots(), c.transport)
+		// Cache the latest entries, because replication reads them next.
+		cachedLog, err := raft.NewLogCache(maxBatch, c.stores)
+		if err != nil {
+			return err
 		}
+		c.raft, err = raft.NewRaft(conf, c.fsm, cachedLog, c.stores, c.stores.Snapshots(), c.transport)
 		return err
 	})
 	if err != nil {
 		// Assume that the files are corrupt, unless a fatal error gives another cause, such as a full disk.
 		if fatal := c.fatal.Get(); fatal != nil {
-			err = fatal
-			if !errors.Is(err, raftstore.ErrUntrusted) { // for example a full disk
-				return err
+			if !errors.Is(fatal, raftstore.ErrUntrusted) {
+				return fatal
 			}
+			err = fatal
 		}
-		return c.joinState.withAdvice(raftstore.Untrusted(fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)))
+		err = fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)
+		return c.joinState.withAdvice(raftstore.Untrusted(err))
 	}
 
 	c.leader = &leaderClient{nodeID: c.cfg.NodeID, raft: c.raft, mesh: c.network.mesh}
@@ -279,7 +299,9 @@ func (c *Cluster) Run(ctx context.Context) error {
 	c.stop()
 	c.waitUnlessFatal(terms.end())
 	c.transferLeadership()
-	return finishRoleChange(errors.Join(c.fatal.Get(), c.Close()))
+
+	err := errors.Join(c.fatal.Get(), c.Close())
+	return finishRoleChange(err)
 }
 
 // transferLeadership hands leadership to another server before this one shuts down. Otherwise the others would only

@@ -62,12 +62,13 @@ type Config struct {
 
 	// MaxConnections limits the number of connections from authenticated HTTPS clients. Zero means no limit.
 	MaxConnections int
-	Version        string // of this binary, shown to people
 
-	Now    func() time.Time // default time.Now
-	Timers Timers
-	// RaftMultiplier multiplies the default timeouts between servers, for slow servers and long
-	// distances; 0 is 1.
+	Version string           // this binary's version, as shown to users
+	Now     func() time.Time // defaults to time.Now
+	Timers  Timers
+
+	// RaftMultiplier scales the default timeouts between servers, for servers that are slow or far apart. Zero is
+	// treated as 1.
 	RaftMultiplier int
 
 	simulated *simulated // nil in production

@@ -25,35 +25,42 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 	}
 	a.mu.Unlock()
 
-	d := digest.FindDifference(digests, len(a.c.otherServers())+1)
-	if d.Index == 0 {
-		return
+	serverCount := len(a.c.otherServers()) + 1
+	diff := digest.FindDifference(digests, serverCount)
+	if diff.Index == 0 {
+		return // no difference
 	}
 
-	if d.Majority == "" {
-		if a.loggedIndex != d.Index {
-			a.loggedIndex = d.Index
-			a.c.log.Error("server states have diverged with no majority", "index", d.Index, "servers", d.Servers)
+	// Without a majority there's no telling who is wrong, so only log the mismatch, once.
+	if diff.Majority == "" {
+		if a.loggedIndex != diff.Index {
+			a.loggedIndex = diff.Index
+			a.c.log.Error("server states have diverged with no majority", "index", diff.Index, "servers", diff.Servers)
 		}
 		return
 	}
 
-	majority := digest.Digest{Index: d.Index, Sum: d.Majority}
-	for _, id := range d.Servers {
+	majority := digest.Digest{Index: diff.Index, Sum: diff.Majority}
+	for _, id := range diff.Servers {
 		if id == self {
 			a.c.stopDiverged(majority)
-		} else if client := a.c.network.mesh.client(id); client != nil {
-			err := stopOther(ctx, client, majority)
-			if err != nil {
-				a.c.log.Error("server with diverged state didn't confirm shutdown; will retry when it next reports in",
-					"server", id, "index", d.Index, "error", err)
-			}
+			continue
+		}
+		client := a.c.network.mesh.client(id)
+		if client == nil {
+			continue
+		}
 
-			// CodeConflict means that the server refuses to stop. Any other error counts as a stop, because the server
-			// may exit before its answer is sent.
-			if model.CodeOf(err) != model.CodeConflict {
-				a.markDiverged(id, d.Index)
-			}
+		err := stopOther(ctx, client, majority)
+		if err != nil {
+			a.c.log.Error("server with diverged state didn't confirm shutdown; will retry when it next reports in",
+				"server", id, "index", diff.Index, "error", err)
+		}
+
+		// CodeConflict means that the server refuses to stop. Any other error counts as a stop, because the server
+		// may exit before its response is sent.
+		if model.CodeOf(err) != model.CodeConflict {
+			a.markDiverged(id, diff.Index)
 		}
 	}
 }
@@ -79,8 +86,12 @@ func (a *autopilotLoop) markDiverged(id string, index uint64) {
 // handleDiverged stops this server when the leader has found that it disagrees with the majority. It refuses unless
 // this server really has a different digest at that index.
 func (c *Cluster) handleDiverged(_ context.Context, majority digest.Digest) (struct{}, error) {
-	if !slices.ContainsFunc(c.fsm.digests.Latest(), func(d digest.Digest) bool { return d.Index == majority.Index && d.Sum != majority.Sum }) {
-		return struct{}{}, model.Errorf(model.CodeConflict, "this server's state hasn't diverged at index %d", majority.Index)
+	diverged := slices.ContainsFunc(c.fsm.digests.Latest(), func(d digest.Digest) bool {
+		return d.Index == majority.Index && d.Sum != majority.Sum
+	})
+	if !diverged {
+		return struct{}{}, model.Errorf(model.CodeConflict,
+			"this server's state hasn't diverged at index %d", majority.Index)
 	}
 
 	c.stopDiverged(majority)
@@ -90,6 +101,8 @@ func (c *Cluster) handleDiverged(_ context.Context, majority digest.Digest) (str
 // stopDiverged stops this server and keeps it from restarting, because its snapshots may contain the wrong state too.
 // It has to get a fresh log with Rejoin.
 func (c *Cluster) stopDiverged(majority digest.Digest) {
-	reason := fmt.Sprintf("server state diverged from the majority at index %d (majority digest %.16s)", majority.Index, majority.Sum)
-	c.stopForGood(c.joinState.withAdvice(raftstore.Untrusted(fmt.Errorf("shutting down: %s", reason))), func(m *JoinState) { m.Diverged = reason })
+	reason := fmt.Sprintf("server state diverged from the majority at index %d (majority digest %.16s)",
+		majority.Index, majority.Sum)
+	err := raftstore.Untrusted(fmt.Errorf("shutting down: %s", reason))
+	c.stopForGood(c.joinState.withAdvice(err), func(js *JoinState) { js.Diverged = reason })
 }

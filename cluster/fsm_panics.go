@@ -57,7 +57,8 @@ func (p *PanicLog) Warning() string {
 		return ""
 	}
 	return fmt.Sprintf("%s failed at %s due to a bug, but berthd is still running. "+
-		"Please report the bug and include the stack trace: journalctl -u berthd -g 'recovered from panic'", p.latest, words.Time(at))
+		"Please report the bug and include the stack trace: journalctl -u berthd -g 'recovered from panic'",
+		p.latest, words.Time(at))
 }
 
 // snapshotAfterPanics writes a snapshot after a panic. A log entry that panics is rejected, and the snapshot keeps it

@@ -55,7 +55,8 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	}
 
 	var answer joinAnswer
-	if err := link.Call(ctx, link.JoinClient(j.Server, token.Authority, identity), pathJoin, request, &answer); err != nil {
+	client := link.JoinClient(j.Server, token.Authority, identity)
+	if err := link.Call(ctx, client, pathJoin, request, &answer); err != nil {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
 
@@ -65,10 +66,11 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
-
 	files.joinState.JoinedAt = j.Server
+
 	out := JoinResult{Cluster: answer.Cluster, Role: token.Role}
-	if out.MovedTo, err = moveOldCluster(j.Dir); err != nil {
+	out.MovedTo, err = moveOldCluster(j.Dir)
+	if err != nil {
 		return out, err
 	}
 	if err := runSteps(files.writeSteps()); err != nil {
@@ -155,11 +157,11 @@ func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 		return nil, err
 	}
 
-	i, err := issueIdentity(authority, nil, trust.Peer{Node: node, Role: trust.Server}, time.Now())
+	identity, err := issueIdentity(authority, nil, trust.Peer{Node: node, Role: trust.Server}, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	return i, i.Save(path)
+	return identity, identity.Save(path)
 }
 
 // moveOldCluster moves the files of this node's own cluster to a new directory, so that joining doesn't destroy them.
@@ -172,7 +174,9 @@ func moveOldCluster(dir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("move existing cluster data aside: %w", err)
 	}
-	if os.Remove(to) == nil { // the folder is empty
+
+	// Removing the directory only succeeds if it's empty.
+	if err := os.Remove(to); err == nil {
 		return "", nil
 	}
 	return to, nil

@@ -11,7 +11,9 @@ import (
 
 // Invite creates a join token and opens this server's cluster port. The port stays closed if the caller isn't allowed
 // to create tokens.
-func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
+func (c *Cluster) Invite(
+	ctx context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest,
+) (model.IssuedJoinToken, error) {
 	var none model.IssuedJoinToken
 	if c.cfg.Listen == "" {
 		return none, model.Errorf(model.CodeConflict,
@@ -33,7 +35,10 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 		return none, err
 	}
 
-	token.ID, token.Secret = res.Object, secret // of the first request, if this request is a repetition
+	// If this request is a retry, the token is the one that the first attempt created.
+	token.ID = res.Object
+	token.Secret = secret
+
 	if err := c.openForHosts(ctx); err != nil {
 		_, revokeErr := c.Propose(ctx, &state.RevokeToken{ID: token.ID}, state.Caller{Role: model.RoleSystem})
 		return none, errors.Join(err, revokeErr)
@@ -41,7 +46,8 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 
 	created := c.View().Token(token.ID)
 	if created == nil || !created.RevokedAt.IsZero() {
-		return none, model.Errorf(model.CodeConflict, "join token %s was revoked", token.ID).Advise("Create a new token")
+		return none, model.Errorf(model.CodeConflict, "join token %s was revoked", token.ID).
+			Advise("Create a new token")
 	}
 	return model.IssuedJoinToken{JoinToken: *created, Token: token.Text(), Address: c.Address()}, nil
 }

@@ -41,7 +41,8 @@ func FindJoinedNode(ctx context.Context, j JoinConfig) (*JoinedNode, error) {
 	}
 
 	var joined JoinedNode
-	err = link.Call(ctx, link.JoinClient(j.Server, token.Authority, identity), pathJoined, struct{}{}, &joined)
+	client := link.JoinClient(j.Server, token.Authority, identity)
+	err = link.Call(ctx, client, pathJoined, struct{}{}, &joined)
 	switch {
 	case model.CodeOf(err) == model.CodeDenied && !errors.Is(err, link.ErrNotSent):
 		return nil, fmt.Errorf("join cluster at %s: %w", j.Server, err)
@@ -54,13 +55,16 @@ func FindJoinedNode(ctx context.Context, j JoinConfig) (*JoinedNode, error) {
 // joinedIdentity returns this node's identity if its files show that it's a working member of a cluster, and nil
 // otherwise. authority identifies the cluster by the hash of its certificate authority.
 func (j *JoinConfig) joinedIdentity(authority string) *trust.Identity {
-	m, err := LoadJoinState(j.Dir)
+	js, err := LoadJoinState(j.Dir)
+	if err != nil {
+		return nil
+	}
 
 	// A node that's alone and has never opened its port may come from the same disk image as the first server. In
 	// that case it has the same certificate authority without being a member.
-	mayBeCopy := m.IsAlone() && m.Address == ""
-	hasStoppedForGood := m.Diverged != "" || m.Successor.Reason != ""
-	if err != nil || mayBeCopy || hasStoppedForGood {
+	mayBeClone := js.IsAlone() && js.Address == ""
+	stoppedForGood := js.Diverged != "" || js.Successor.Reason != ""
+	if mayBeClone || stoppedForGood {
 		return nil
 	}
 

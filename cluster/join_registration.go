@@ -17,7 +17,8 @@ const registrationPause = time.Second
 // registerServer writes this server's address and key to the state if they have changed.
 func (c *Cluster) registerServer(ctx context.Context) error {
 	key := trust.KeyHash(c.network.identity.Load().Key().Public())
-	if n := c.View().Node(c.cfg.NodeID); n != nil && n.Address == c.Address() && n.Key == key {
+	node := c.View().Node(c.cfg.NodeID)
+	if node != nil && node.Address == c.Address() && node.Key == key {
 		return nil
 	}
 
@@ -38,12 +39,12 @@ func (c *Cluster) registerWhenReady() {
 		if _, err := c.Consistent(c.ctx); err == nil {
 			break
 		}
-		if c.pauseBeforeRetry(c.ctx, nil) != nil {
+		if err := c.pauseBeforeRetry(c.ctx, nil); err != nil {
 			return // the server is stopping
 		}
 	}
-
 	c.setReady()
+
 	for c.Address() != "" {
 		err := c.registerServer(c.ctx)
 		if err == nil || c.ctx.Err() != nil {

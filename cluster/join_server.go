@@ -67,7 +67,8 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	view := c.View()
 	certificate, from := link.JoiningHost(ctx)
 	if view.Cluster() == nil {
-		return joinAnswer{}, model.Errorf(model.CodeUnavailable, "server is still starting").Advise("Try again in a moment")
+		return joinAnswer{}, model.Errorf(model.CodeUnavailable, "server is still starting").
+			Advise("Try again in a moment")
 	}
 
 	admit := &state.AdmitNode{
@@ -81,12 +82,13 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 		From:    from,
 	}
 
-	if state.CheckJoin(view, admit, view.At()) != nil { // another server may have created the token a moment ago
-		current, err := c.leadersView(ctx, &c.indexQueries) // a refusal is final, so an older view isn't enough
-		if err == nil {
-			err = state.CheckJoin(current, admit, current.At())
-		}
+	if err := state.CheckJoin(view, admit, view.At()); err != nil {
+		// Another server may have just created the token. A rejection is final, so check against the leader's state.
+		current, err := c.leadersView(ctx, &c.indexQueries)
 		if err != nil {
+			return joinAnswer{}, err
+		}
+		if err := state.CheckJoin(current, admit, current.At()); err != nil {
 			return joinAnswer{}, err
 		}
 	}
@@ -108,8 +110,9 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	if in.Role == trust.Server {
 		level = slog.LevelWarn // a server can read all secrets, so operators must see an unexpected join
 	}
+	c.log.Log(ctx, level, "node joined the cluster",
+		"name", in.Name, "role", in.Role, "from", admit.From, "token", in.Token)
 
-	c.log.Log(ctx, level, "node joined the cluster", "name", in.Name, "role", in.Role, "from", admit.From, "token", in.Token)
 	return c.newJoinAnswer(view, in.Role, chain), nil
 }
 
@@ -130,7 +133,8 @@ func (c *Cluster) newJoinAnswer(view state.View, role string, chain []byte) join
 // check rejects a node if its berthd is too old or its clock is wrong.
 func (in *joinRequest) check(clusterVersion uint64, now time.Time) error {
 	if in.Version < clusterVersion {
-		return model.Errorf(model.CodeConflict, "berthd on the node is too old: it supports cluster version %d, but the cluster is at %d",
+		return model.Errorf(model.CodeConflict,
+			"berthd on the node is too old: it supports cluster version %d, but the cluster is at %d",
 			in.Version, clusterVersion).Advise("Upgrade berthd on the node")
 	}
 	if in.Now.Sub(now).Abs() > maxJoinClockSkew {

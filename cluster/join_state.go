@@ -59,45 +59,52 @@ type JoinState struct {
 }
 
 // IsAlone reports whether the node has neither joined a cluster nor shared its log with other servers.
-func (m JoinState) IsAlone() bool { return !m.Joined && !m.InQuorum }
+func (js JoinState) IsAlone() bool { return !js.Joined && !js.InQuorum }
 
 // LoadJoinState reads cluster.json from the data directory dir. If there's no such file, it returns the join state of
 // a standalone server.
 func LoadJoinState(dir string) (JoinState, error) {
-	m := JoinState{Role: trust.Server}
+	js := JoinState{Role: trust.Server}
 	path := filepath.Join(dir, joinStateFile)
-	text, err := os.ReadFile(path) // #nosec G304 -- below the data directory
+	data, err := os.ReadFile(path) // #nosec G304 -- below the data directory
 	if errors.Is(err, fs.ErrNotExist) {
-		return m, nil
+		return js, nil
 	}
 	if err != nil {
-		return m, fmt.Errorf("read cluster membership: %w", err)
+		return js, fmt.Errorf("read cluster membership: %w", err)
 	}
-	if err := json.Unmarshal(text, &m); err != nil || m.Role != trust.Server && m.Role != trust.Worker {
-		return m, message.Errorf("invalid cluster membership file %s (%v)", path, err).
+
+	err = json.Unmarshal(data, &js)
+	validRole := js.Role == trust.Server || js.Role == trust.Worker
+	if err != nil || !validRole {
+		return js, message.Errorf("invalid cluster membership file %s (%v)", path, err).
 			Advise("To rejoin through another server: `berthd rejoin ADDRESS`")
 	}
-	return m, nil
+	return js, nil
 }
 
 // CheckJoinStateKept returns an error if this node is a worker that has lost its cluster.json. Without this check, it
 // would create a cluster of its own.
 func CheckJoinStateKept(dir string) error {
-	_, missing := os.Stat(filepath.Join(dir, joinStateFile))
-	identity, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
-	if !errors.Is(missing, fs.ErrNotExist) || err != nil || identity.Peer().Role != trust.Worker {
-		return nil //nolint:nilerr // without a certificate, this host has no cluster
+	path := filepath.Join(dir, joinStateFile)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	return message.Errorf("can't find this worker's cluster: %s is missing", filepath.Join(dir, joinStateFile)).
+
+	identity, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
+	if err != nil || identity.Peer().Role != trust.Worker {
+		return nil //nolint:nilerr // without a certificate, this node has no cluster
+	}
+	return message.Errorf("can't find this worker's cluster: %s is missing", path).
 		Advise("To rejoin through a server: `berthd rejoin ADDRESS`")
 }
 
-func (m *JoinState) save(dir string) error {
-	text, err := json.MarshalIndent(m, "", "  ")
+func (js *JoinState) save(dir string) error {
+	data, err := json.MarshalIndent(js, "", "  ")
 	if err != nil {
 		return fmt.Errorf("write cluster membership: %w", err)
 	}
-	return durablefile.Write(filepath.Join(dir, joinStateFile), append(text, '\n'))
+	return durablefile.Write(filepath.Join(dir, joinStateFile), append(data, '\n'))
 }
 
 // savedJoinState keeps a JoinState in sync with its file. It's safe for concurrent use.
@@ -158,17 +165,22 @@ func (s *savedJoinState) withAdvice(err error) error {
 // checkUsable returns an error if this server must not start: its state has diverged, or it has lost a log that the
 // cluster may have relied on.
 func (s *savedJoinState) checkUsable() error {
-	m := s.get()
-	raftDir := filepath.Join(s.dir, raftFolder)
-	if m.Diverged != "" {
-		return raftstore.Untrusted(fmt.Errorf("this server's Raft log is no longer usable: %s", m.Diverged))
+	js := s.get()
+	if js.Diverged != "" {
+		return raftstore.Untrusted(fmt.Errorf("this server's Raft log is no longer usable: %s", js.Diverged))
 	}
-	// The Raft folder gets an owner mark when the server creates or joins a cluster. Without the mark, the log is gone.
+
+	// The Raft directory is marked with its owner when the server creates or joins a cluster, so a missing mark means
+	// that the log is gone.
+	raftDir := filepath.Join(s.dir, raftFolder)
 	hasOwner, err := raftstore.HasOwner(raftDir)
-	if err != nil || hasOwner || !m.InQuorum {
+	if err != nil {
 		return err
 	}
-	return raftstore.Untrusted(fmt.Errorf("the Raft log is missing from %s", raftDir))
+	if js.InQuorum && !hasOwner {
+		return raftstore.Untrusted(fmt.Errorf("the Raft log is missing from %s", raftDir))
+	}
+	return nil
 }
 
 // stopWithoutJoinState stops this server if it has lost cluster.json but its Raft log still lists other servers.
@@ -177,9 +189,11 @@ func (c *Cluster) stopWithoutJoinState() {
 	if c.cfg.Listen == "" || !c.joinState.get().IsAlone() {
 		return
 	}
+
+	path := filepath.Join(c.cfg.Dir, joinStateFile)
 	for node, address := range c.configuredServers() {
 		if node != c.cfg.NodeID {
-			c.fatal.Set(message.Errorf("%s is missing, but the Raft log lists other servers", filepath.Join(c.cfg.Dir, joinStateFile)).
+			c.fatal.Set(message.Errorf("%s is missing, but the Raft log lists other servers", path).
 				Advise("To rejoin the cluster: `berthd rejoin %s`", address))
 		}
 	}
@@ -189,7 +203,7 @@ func (c *Cluster) stopWithoutJoinState() {
 // count toward committing an entry in a cluster with other servers.
 func (c *Cluster) markInQuorum() error {
 	c.fsm.digests.Enable()
-	return c.joinState.update(func(m *JoinState) { m.InQuorum = true })
+	return c.joinState.update(func(js *JoinState) { js.InQuorum = true })
 }
 
 // stopForGood stops this server with a fatal error. First it calls forbidStart, which must change the join state so

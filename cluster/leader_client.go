@@ -47,20 +47,25 @@ func (l *leaderClient) isLeader(r *route) bool {
 // call sends a request to the leader on r. It returns link.ErrBroken as soon as another server becomes the leader,
 // because a connection to a machine that's down takes seconds to fail.
 func (l *leaderClient) call(ctx context.Context, r route, path string, in, out any) error {
-	calling, cancel := context.WithCancel(ctx)
+	callCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	go func() {
-		for now := l.route(); now.leader == "" || now.leader == r.leader; now = l.route() {
-			if !waitFor(calling, now.changed, nil) {
+		for {
+			current := l.route()
+			if current.leader != "" && current.leader != r.leader {
+				cancel()
+				return
+			}
+			if !waitFor(callCtx, current.changed, nil) {
 				return
 			}
 		}
-		cancel()
 	}()
 
-	err := link.Call(calling, r.client, path, in, out)
-	if err != nil && calling.Err() != nil && ctx.Err() == nil {
+	err := link.Call(callCtx, r.client, path, in, out)
+	leaderChanged := callCtx.Err() != nil && ctx.Err() == nil
+	if err != nil && leaderChanged {
 		return fmt.Errorf("%w: leader changed", link.ErrBroken)
 	}
 	return err

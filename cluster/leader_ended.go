@@ -17,24 +17,32 @@ func (c *Cluster) replaceEndedLeader(node string) {
 	followers := c.configuredServers()
 	delete(followers, node)
 
-	// The servers check one after the other, so that they don't become candidates at the same time and
-	// split the votes.
-	order := slices.Index(slices.Sorted(maps.Keys(followers)), c.cfg.NodeID)
-	silence := c.cfg.Timers.Heartbeat + time.Duration(max(order, 0))*c.cfg.Timers.Heartbeat/4
-	isExpectedToLead := func() bool {
+	// Stagger the followers by ID, so that they don't all become candidates at once and split the vote.
+	ids := slices.Sorted(maps.Keys(followers))
+	silence := c.cfg.Timers.Heartbeat
+	if position := slices.Index(ids, c.cfg.NodeID); position > 0 {
+		silence += time.Duration(position) * c.cfg.Timers.Heartbeat / 4
+	}
+
+	stillLeader := func() bool {
 		_, leader := c.raft.LeaderWithID()
 		return NodeOf(leader) == node
 	}
-
-	if !isExpectedToLead() || !retry.Sleep(c.ctx, time.Until(c.raft.LastContact().Add(silence)), nil) {
-		return
-	}
-	if !isExpectedToLead() || time.Since(c.raft.LastContact()) < silence {
+	if !stillLeader() {
 		return
 	}
 
-	// Raft has no call that starts this check. But a follower checks its contact to the leader at once when its
-	// heartbeat timeout is reduced, so the timeout is reduced by 1 ns and then restored.
+	// Wait out the silence, and make sure that nothing was heard in the meantime.
+	deadline := c.raft.LastContact().Add(silence)
+	if !retry.Sleep(c.ctx, time.Until(deadline), nil) {
+		return
+	}
+	if !stillLeader() || time.Since(c.raft.LastContact()) < silence {
+		return
+	}
+
+	// Raft has no API to trigger the check. But a follower checks right away when its heartbeat timeout is reduced,
+	// so reduce it by 1ns and then restore it.
 	conf := c.raft.ReloadableConfig()
 	shorter := conf
 	shorter.HeartbeatTimeout--

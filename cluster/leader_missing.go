@@ -13,8 +13,9 @@ import (
 func (c *Cluster) ExplainNoLeader() string {
 	contact := c.voterContact()
 	for _, id := range contact.silent {
-		if err := c.network.mesh.dialError(id); model.CodeOf(err) == model.CodeDenied { // this server was removed from the cluster
-			return err.Error()
+		err := c.network.mesh.dialError(id)
+		if model.CodeOf(err) == model.CodeDenied {
+			return err.Error() // this server was removed from the cluster
 		}
 	}
 	return contact.explain(c.namesOf(contact.silent), c.network.mesh.addresses.advice())
@@ -22,8 +23,9 @@ func (c *Cluster) ExplainNoLeader() string {
 
 // voterContact summarizes which voters a server can reach.
 type voterContact struct {
-	voters, reached int
-	silent          []string // node ids of voters that may come back
+	voters  int
+	reached int      // includes the server itself
+	silent  []string // node IDs of the unreachable voters that may come back
 }
 
 func (v voterContact) hasMajority() bool { return v.reached > v.voters/2 }
@@ -44,9 +46,11 @@ func (c *Cluster) voterContact() (v voterContact) {
 	latest := latestServers(configuration)
 	for _, voter := range votersOf(configuration) {
 		v.voters++
-		switch id := NodeOf(voter); {
-		case latest[id].ID != voter: // old Raft id of a node that lost its log; its new id gets a vote soon
-		case id == c.cfg.NodeID, c.network.mesh.client(id) != nil:
+		id := NodeOf(voter)
+		switch {
+		case latest[id].ID != voter:
+			// This is the old Raft ID of a node that lost its log. The vote will soon move to its new ID.
+		case id == c.cfg.NodeID || c.network.mesh.client(id) != nil:
 			v.reached++
 		default:
 			v.silent = append(v.silent, id)

@@ -15,7 +15,8 @@ import (
 // committed entries. After ctx is canceled, it waits until every proposed command has an outcome.
 func (c *Cluster) runTerm(ctx context.Context) {
 	term := c.raft.CurrentTerm()
-	if err := c.applyEarlierEntries(ctx); err != nil || c.raft.CurrentTerm() != term {
+	err := c.applyEarlierEntries(ctx)
+	if err != nil || c.raft.CurrentTerm() != term {
 		c.log.Warn("lost leadership before the term started", "term", term, "error", err)
 		return
 	}
@@ -41,7 +42,8 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 	work.Go(func() {
 		defer cancel()
 		if jump := clock.waitForClockJump(ctx); jump > 0 {
-			c.log.Warn("clock jumped forward or node was suspended; advancing cluster time", "by", jump.Round(time.Second))
+			c.log.Warn("clock jumped forward or node was suspended; advancing cluster time",
+				"by", jump.Round(time.Second))
 		}
 	})
 	work.Go(func() { c.proposer.serve(ctx, clock) })
@@ -60,7 +62,10 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 func (c *Cluster) applyEarlierEntries(ctx context.Context) error {
 	for {
 		err := c.raft.Barrier(0).Error()
-		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || !retry.Sleep(ctx, retryPause, nil) {
+		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+			return err
+		}
+		if !retry.Sleep(ctx, retryPause, nil) {
 			return err
 		}
 	}
@@ -81,7 +86,7 @@ func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 		}
 
 		c.log.Error("leader loop failed", "error", err)
-		if c.raft.LeadershipTransfer().Error() == nil {
+		if err := c.raft.LeadershipTransfer().Error(); err == nil {
 			return
 		}
 
@@ -116,14 +121,14 @@ func (t *termRunner) setLeading(isLeader bool) {
 	}
 
 	ctx, cancel := context.WithCancel(t.ctx)
-	before := t.last
+	previous := t.last
 	done := make(chan struct{})
 	t.cancel = cancel
 	t.last = done
 	go func() {
 		defer close(done)
 		defer cancel()
-		<-before
+		<-previous
 		t.run(ctx)
 	}()
 }

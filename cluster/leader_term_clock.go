@@ -18,10 +18,14 @@ type termClock struct {
 }
 
 func newTermClock(now, wall func() time.Time) termClock {
-	return termClock{now, wall, now(), wall()}
+	return termClock{now: now, wall: wall, start: now(), wallStart: wall()}
 }
 
-func (t termClock) entryTime() time.Time { return t.wallStart.Add(t.now().Sub(t.start)) }
+// entryTime returns the timestamp for an entry that's proposed now.
+func (t termClock) entryTime() time.Time {
+	elapsed := t.now().Sub(t.start)
+	return t.wallStart.Add(elapsed)
+}
 
 // forCommand returns the clock to use for cmd. ResetClock, which turns the state's time back, gets a fresh one,
 // because the wall clock may have been wrong when the term started.

@@ -41,12 +41,13 @@ func (c *Cluster) newNetwork() *network {
 		joinHandler: c.whenStarted(c.joinHandler()),
 	}
 
+	raftAddr := &net.UnixAddr{Name: string(placeholderAddress(string(c.raftID)))}
 	config := link.Config{
 		Identity:       n.identity.Load,
 		Admit:          c.checkPeer,
 		CheckRaftGroup: c.checkRaftGroup,
 		RaftID:         string(c.raftID),
-		Raft:           link.NewConnQueue(&net.UnixAddr{Name: string(placeholderAddress(string(c.raftID)))}),
+		Raft:           link.NewConnQueue(raftAddr),
 		WebCertificate: c.cfg.WebCertificate,
 		MaxConnections: c.cfg.MaxConnections,
 		Log:            c.log,
@@ -94,18 +95,18 @@ func (n *network) openPort() error {
 	}
 
 	address, err := AdvertiseAddress(n.cfg.Advertise, port.Addr())
-	if err == nil {
-		err = n.joinState.update(func(m *JoinState) { m.Address = address })
-	}
 	if err != nil {
 		return errors.Join(err, port.Close())
 	}
-
+	if err := n.joinState.update(func(js *JoinState) { js.Address = address }); err != nil {
+		return errors.Join(err, port.Close())
+	}
 	n.port = port
 	n.address = address
 
 	n.tasks.Go(func() {
-		if err := port.Run(n.ctx, n.joinHandler, func(s *link.Session) { n.mesh.serve(n.ctx, s) }); err != nil && n.ctx.Err() == nil {
+		err := port.Run(n.ctx, n.joinHandler, func(s *link.Session) { n.mesh.serve(n.ctx, s) })
+		if err != nil && n.ctx.Err() == nil {
 			n.fatal.Set(fmt.Errorf("cluster port %s failed: %w", address, err))
 		}
 	})
@@ -120,8 +121,9 @@ func (n *network) close() (err error) {
 
 	n.mu.Lock()
 	if n.port != nil {
-		if err = n.port.Close(); errors.Is(err, net.ErrClosed) {
-			err = nil // port.Run has closed the port after cancel
+		err = n.port.Close()
+		if errors.Is(err, net.ErrClosed) {
+			err = nil // port.Run saw the cancellation and closed the port first
 		}
 	}
 	n.mu.Unlock()

@@ -22,18 +22,28 @@ import (
 const renewalInterval = 30 * time.Second
 
 // renewIdentity calls renew whenever this node's certificate is halfway to expiring, until ctx is canceled.
-func (m *mesh) renewIdentity(ctx context.Context, identity *atomic.Pointer[trust.Identity], now func() time.Time, renew func(context.Context) error) {
+func (m *mesh) renewIdentity(
+	ctx context.Context,
+	identity *atomic.Pointer[trust.Identity],
+	now func() time.Time,
+	renew func(context.Context) error,
+) {
 	for {
-		changed := m.notifier.Changed() // a server may have come within reach
-		if !identity.Load().IsDue(now()) {
-			changed = nil
-		} else if err := renew(ctx); err == nil {
-			changed = nil
-		} else if ctx.Err() == nil {
-			m.log.Warn("failed to renew node certificate; will retry", "expires", identity.Load().NotAfter(), "error", err)
+		changed := m.notifier.Changed()
+		var err error
+		if identity.Load().IsDue(now()) {
+			err = renew(ctx)
 		}
 
-		if !waitFor(ctx, changed, time.After(renewalInterval)) {
+		// After a failure, retry as soon as the sessions change, because a server may have become reachable.
+		var retryEarly <-chan struct{}
+		if err != nil && ctx.Err() == nil {
+			m.log.Warn("failed to renew node certificate; will retry",
+				"expires", identity.Load().NotAfter(), "error", err)
+			retryEarly = changed
+		}
+
+		if !waitFor(ctx, retryEarly, time.After(renewalInterval)) {
 			return
 		}
 	}
@@ -47,11 +57,10 @@ func (n *network) renewIdentity(context.Context) error {
 	self := trust.Peer{Node: n.cfg.NodeID, Role: trust.Server}
 
 	old, err := trust.LoadIdentity(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-	case err != nil:
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
-	case old.Peer() == self && !old.IsDue(now) && trust.AuthorityHash(old.Authority()) == n.authority.Hash() && n.authority.HasRaftGroupOf(old.Certificate()):
+	}
+	if err == nil && old.Peer() == self && !old.IsDue(now) && n.hasIssued(old) {
 		n.identity.Store(old)
 		return nil
 	}
@@ -65,15 +74,22 @@ func (n *network) renewIdentity(context.Context) error {
 	return next.Save(path)
 }
 
-// issueIdentity returns an identity with a new certificate, and with the key of the old
-// identity if there is one.
-func issueIdentity(authority *trust.Authority, old *trust.Identity, peer trust.Peer, now time.Time) (*trust.Identity, error) {
+// hasIssued reports whether identity's certificate comes from this server's certificate authority and Raft group.
+func (n *network) hasIssued(identity *trust.Identity) bool {
+	return trust.AuthorityHash(identity.Authority()) == n.authority.Hash() &&
+		n.authority.HasRaftGroupOf(identity.Certificate())
+}
+
+// issueIdentity returns an identity with a new certificate. It keeps the key of old, or uses a new key if old is nil.
+func issueIdentity(
+	authority *trust.Authority, old *trust.Identity, peer trust.Peer, now time.Time,
+) (*trust.Identity, error) {
 	key, err := trust.NewKey()
-	if old != nil {
-		key = old.Key()
-	}
 	if err != nil {
 		return nil, err
+	}
+	if old != nil {
+		key = old.Key()
 	}
 
 	chain, err := authority.Issue(key.Public(), peer, now)

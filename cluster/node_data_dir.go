@@ -26,16 +26,18 @@ const OldFilesPrefix = "before-"
 // NewOldFilesDir creates a subdirectory of the data directory dir, to keep the files that a command such as
 // "berthd join" replaces.
 func NewOldFilesDir(dir, command string) (string, error) {
-	return os.MkdirTemp(dir, OldFilesPrefix+command+time.Now().UTC().Format("-20060102T150405Z-"))
+	timestamp := time.Now().UTC().Format("-20060102T150405Z-")
+	return os.MkdirTemp(dir, OldFilesPrefix+command+timestamp)
 }
 
 // moveAway moves the file or directory called name from dir to oldDir, if it exists.
 func moveAway(dir, name, oldDir string) error {
 	path := filepath.Join(dir, name)
-	switch err := os.Rename(path, filepath.Join(oldDir, name)); {
-	case errors.Is(err, fs.ErrNotExist):
+	err := os.Rename(path, filepath.Join(oldDir, name))
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return nil
-	case !errors.Is(err, syscall.EBUSY):
+	}
+	if !errors.Is(err, syscall.EBUSY) {
 		return err
 	}
 
@@ -72,7 +74,9 @@ func deleteServerFiles(dir string, log *slog.Logger) error {
 
 			log.Info("node is now a worker; deleting leftover server file", "path", path)
 			errs = append(errs, removeContents(path))
-			if info, err := os.Lstat(path); err == nil && info.Mode().IsRegular() {
+
+			info, err := os.Lstat(path)
+			if err == nil && info.Mode().IsRegular() {
 				errs = append(errs, os.Remove(path))
 			} else {
 				_ = os.Remove(path) // fails for a mount point, which is empty now

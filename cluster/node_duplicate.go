@@ -25,14 +25,20 @@ const (
 // until the session ends.
 const maxProcessID = 64
 
-var errDuplicate error = message.Errorf("another machine with the same node identity is already connected (cloned disk?)").
+var errDuplicate error = message.Errorf(
+	"another machine with the same node identity is already connected (cloned disk?)").
 	Advise("If this machine is the clone, run `berthd clear --move-files`, start berthd, then run `berthd join`")
 
 // withDuplicateCheck returns a handler that answers the peer's isDuplicate and refuseDuplicate calls right away, and
 // holds all other requests until checked is closed.
 func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle(pathProcess, http.MaxBytesHandler(link.Handle(func(context.Context, struct{}) (string, error) { return m.process, nil }), nodeapi.MaxQuestionBytes))
+	handleProcess := link.Handle(func(context.Context, struct{}) (string, error) {
+		return m.process, nil
+	})
+	mux.Handle(pathProcess, http.MaxBytesHandler(handleProcess, nodeapi.MaxQuestionBytes))
+
+	// Only a server may tell this node that it's a duplicate.
 	if peer.Role == trust.Server {
 		mux.Handle(pathDuplicate, link.Handle(func(context.Context, struct{}) (struct{}, error) {
 			m.onDuplicate(errDuplicate)
@@ -54,8 +60,11 @@ func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next
 // session. A peer that doesn't answer is never considered a duplicate.
 func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peerConn) bool {
 	process, err := m.processOf(ctx, candidate)
+	if err != nil {
+		return false
+	}
 	older := m.newest(s.Peer().Node)
-	if err != nil || older == nil {
+	if older == nil {
 		return false
 	}
 

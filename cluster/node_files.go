@@ -19,10 +19,14 @@ type nodeFiles struct {
 // newNodeFiles is like the function newNodeFiles, but also fills in the address that j configures.
 func (j *JoinConfig) newNodeFiles(old *trust.Identity, answer *joinAnswer, wasJoined bool) (*nodeFiles, error) {
 	files, err := newNodeFiles(j.Dir, old, answer, wasJoined)
-	if err == nil {
-		files.joinState.Address, err = j.address(files.joinState.Role)
+	if err != nil {
+		return nil, err
 	}
-	return files, err
+	files.joinState.Address, err = j.address(files.joinState.Role)
+	if err != nil {
+		return nil, err
+	}
+	return files, nil
 }
 
 // newNodeFiles builds a node's files from its existing key and a server's response. wasJoined says whether the node
@@ -34,12 +38,14 @@ func newNodeFiles(dir string, old *trust.Identity, answer *joinAnswer, wasJoined
 	}
 
 	peer := identity.Peer()
-	m := JoinState{Role: peer.Role, Joined: true, Servers: answer.Servers, ServerAddresses: answer.ServerAddresses}
+	js := JoinState{Role: peer.Role, Joined: true, Servers: answer.Servers, ServerAddresses: answer.ServerAddresses}
 	if wasJoined && peer.Role == trust.Server {
-		m.RaftID = newRaftID(peer.Node)
+		// The server starts without its old log, so it must not vote under its old ID.
+		js.RaftID = newRaftID(peer.Node)
 	}
-	m.RaftGroup, err = trust.RaftGroupOf(identity.Certificate())
-	return &nodeFiles{dir: dir, identity: identity, keys: answer.Keys, joinState: m}, err
+
+	js.RaftGroup, err = trust.RaftGroupOf(identity.Certificate())
+	return &nodeFiles{dir: dir, identity: identity, keys: answer.Keys, joinState: js}, err
 }
 
 // writeSteps returns the steps that write the files. cluster.json is written last, because berthd starts as a member as

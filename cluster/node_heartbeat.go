@@ -14,7 +14,7 @@ import (
 // another server. That matters because, without heartbeats, the leader stops renewing the leases that let the worker's
 // runs continue.
 func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
-	waiting, cancel := context.WithTimeout(ctx, model.HeartbeatInterval)
+	waitCtx, cancel := context.WithTimeout(ctx, model.HeartbeatInterval)
 	defer cancel()
 
 	for {
@@ -25,7 +25,7 @@ func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) erro
 		if c.leader.isLeader(&r) {
 			return c.recordHeartbeat(heartbeat)
 		}
-		if !waitFor(waiting, r.changed, nil) {
+		if !waitFor(waitCtx, r.changed, nil) {
 			return errNoHeartbeat()
 		}
 	}
@@ -38,7 +38,7 @@ func (c *Cluster) recordHeartbeat(heartbeat model.Heartbeat) error {
 		return errNoHeartbeat()
 	}
 	c.cfg.OnHeartbeat(heartbeat)
-	if c.checkDisk() != nil {
+	if err := c.checkDisk(); err != nil {
 		return errNoHeartbeat()
 	}
 	return nil

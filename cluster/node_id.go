@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -49,7 +48,8 @@ func saveNodeID(dir, id string) error {
 // and the server may already have voted in the current term. The new ID is the node ID plus a random suffix. A counter
 // wouldn't do, because it would repeat an old value if the data directory were restored from a copy.
 func newRaftID(node string) raft.ServerID {
-	return raft.ServerID(node + "." + strings.ToLower(rand.Text()[:10]))
+	suffix := strings.ToLower(rand.Text()[:10])
+	return raft.ServerID(node + "." + suffix)
 }
 
 // NodeOf returns the node ID for a server's Raft ID.
@@ -59,9 +59,15 @@ func NodeOf(id raft.ServerID) string {
 }
 
 // raftID returns this server's Raft ID.
-func (m *JoinState) raftID(dir, node string) raft.ServerID {
-	if owner := raftstore.Owner(filepath.Join(dir, raftFolder)); m.RaftID == "" && NodeOf(owner) == node {
+func (js *JoinState) raftID(dir, node string) raft.ServerID {
+	if js.RaftID != "" {
+		return js.RaftID
+	}
+
+	// If cluster.json was lost, the Raft directory still records the ID.
+	owner := raftstore.Owner(filepath.Join(dir, raftFolder))
+	if NodeOf(owner) == node {
 		return owner
 	}
-	return cmp.Or(m.RaftID, raft.ServerID(node))
+	return raft.ServerID(node)
 }

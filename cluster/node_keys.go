@@ -13,18 +13,18 @@ import (
 // openKeys loads secret.key. Only a standalone server creates a missing file, because all servers in a cluster must
 // have the same keys.
 func (c *Cluster) openKeys() (err error) {
-	const advice = "To fetch the file from another server: `berthd rejoin`"
 	path := filepath.Join(c.cfg.Dir, keysFile)
-	m := c.joinState.get()
-	if m.IsAlone() {
+	if c.joinState.get().IsAlone() {
 		c.Keyring, err = keyring.Open(path)
 		return err
 	}
+
+	const advice = "To fetch the file from another server: `berthd rejoin`"
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return message.Errorf("%s is missing", path).Advise(advice)
 	}
-
-	if c.Keyring, err = keyring.Open(path); err != nil {
+	c.Keyring, err = keyring.Open(path)
+	if err != nil {
 		return message.Errorf("%w", err).Advise(advice)
 	}
 	return nil
@@ -34,7 +34,9 @@ func (c *Cluster) openKeys() (err error) {
 const acmeAccountPurpose = "acme account"
 
 // ACMEAccountSeed returns the secret of the cluster's ACME account, which is the same on all servers.
-func (c *Cluster) ACMEAccountSeed() []byte { return c.DeriveKeys(acmeAccountPurpose).Oldest().Secret }
+func (c *Cluster) ACMEAccountSeed() []byte {
+	return c.DeriveKeys(acmeAccountPurpose).Oldest().Secret
+}
 
 // AuthorityHash returns the fingerprint of the cluster's certificate authority.
 func (c *Cluster) AuthorityHash() string { return c.Authority().Hash() }

@@ -25,15 +25,15 @@ func (b *addressBook) get(node, listed string) string {
 }
 
 // set records a server's address, and reports whether it has changed.
-func (b *addressBook) set(node, address string) (isNew bool) {
+func (b *addressBook) set(node, address string) (changed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.found == nil {
 		b.found = map[string]string{}
 	}
-	isNew = b.found[node] != address
+	changed = b.found[node] != address
 	b.found[node] = address
-	return isNew
+	return changed
 }
 
 // forget deletes a server's address, unless a search has found a different one in the meantime.
@@ -53,8 +53,8 @@ func (b *addressBook) use(node, address string) (release func()) {
 	if b.inUse == nil {
 		b.inUse = map[string]string{}
 	}
-
 	b.inUse[node] = address
+
 	return func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -77,12 +77,12 @@ func (b *addressBook) copyInUse() map[string]string {
 }
 
 // setFailed records a search's failures, and reports whether they differ from the previous search's.
-func (b *addressBook) setFailed(failed []string) (isNew bool) {
+func (b *addressBook) setFailed(failed []string) (changed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	isNew = !slices.Equal(b.failed, failed)
+	changed = !slices.Equal(b.failed, failed)
 	b.failed = failed
-	return isNew
+	return changed
 }
 
 // advice returns a message that lists the addresses that didn't respond, and says what an operator can do.

@@ -44,7 +44,8 @@ func (c *Cluster) Node(id string) (model.NodeService, error) {
 
 	node := c.View().Node(id)
 	if node == nil {
-		return nil, model.Errorf(model.CodeNotFound, "node %q not found", id).Advise("To list nodes: `berth admin node ls`")
+		return nil, model.Errorf(model.CodeNotFound, "node %q not found", id).
+			Advise("To list nodes: `berth admin node ls`")
 	}
 	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't connected", node.Name).
 		Advise("Check that berthd is running on it")
@@ -84,19 +85,22 @@ type peerSession interface {
 func (c *Cluster) peerHandler(s peerSession) http.Handler {
 	mux := http.NewServeMux()
 	peer := s.Peer()
-	mux.Handle(pathCertificate, http.MaxBytesHandler(link.Handle(func(context.Context, struct{}) (certificateAnswer, error) {
-		return c.issueCertificate(peer.Node, s.PublicKey())
-	}), nodeapi.MaxQuestionBytes))
 
+	// A node with an expired certificate may only ask for a new one.
+	handleCertificate := link.Handle(func(context.Context, struct{}) (certificateAnswer, error) {
+		return c.issueCertificate(peer.Node, s.PublicKey())
+	})
+	mux.Handle(pathCertificate, http.MaxBytesHandler(handleCertificate, nodeapi.MaxQuestionBytes))
 	if s.Expired() {
 		return mux
 	}
 
-	nodeapi.Handler{
+	agentAPI := nodeapi.Handler{
 		ClusterInfo:  c.clusterInfoOf,
 		WhileCurrent: c.untilLeaderLost,
 		Reports:      &c.reports,
-	}.Register(mux, c.AgentServer(peer.Node))
+	}
+	agentAPI.Register(mux, c.AgentServer(peer.Node))
 
 	mux.Handle(pathAddresses, http.MaxBytesHandler(link.Handle(c.handleAddresses), nodeapi.MaxQuestionBytes))
 	link.ServeAPI(mux, http.HandlerFunc(c.serveAPI))
@@ -107,11 +111,12 @@ func (c *Cluster) peerHandler(s peerSession) http.Handler {
 }
 
 func (c *Cluster) serveAPI(w http.ResponseWriter, r *http.Request) {
-	if api := c.api.Load(); api != nil {
-		(*api).ServeHTTP(w, r)
+	api := c.api.Load()
+	if api == nil {
+		w.WriteHeader(http.StatusServiceUnavailable) // the daemon is still starting
 		return
 	}
-	w.WriteHeader(http.StatusServiceUnavailable) // the daemon is still starting
+	(*api).ServeHTTP(w, r)
 }
 
 // handleServers registers the handlers for requests that only servers may send.
@@ -137,12 +142,20 @@ func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 		return struct{}{}, c.recordHeartbeat(in)
 	}))
 
-	mux.Handle(pathStatus, link.Handle(func(context.Context, struct{}) (serverReport, error) { return c.report(), nil }))
-	mux.Handle(pathServers, link.Handle(func(ctx context.Context, _ struct{}) ([]model.Server, error) { return c.Servers(ctx) }))
+	mux.Handle(pathStatus, link.Handle(func(context.Context, struct{}) (serverReport, error) {
+		return c.report(), nil
+	}))
+
+	mux.Handle(pathServers, link.Handle(func(ctx context.Context, _ struct{}) ([]model.Server, error) {
+		return c.Servers(ctx)
+	}))
+
 	mux.Handle(pathDiverged, link.Handle(c.handleDiverged))
 
 	if export := c.cfg.GPUHistory; export != nil {
-		mux.Handle(pathGPUHistory, link.Handle(func(_ context.Context, day model.Day) (json.RawMessage, error) { return export(day) }))
+		mux.Handle(pathGPUHistory, link.Handle(func(_ context.Context, day model.Day) (json.RawMessage, error) {
+			return export(day)
+		}))
 	}
 
 	mux.HandleFunc("/agent/", c.serveLocalAgent)
@@ -151,8 +164,10 @@ func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 // serveLocalAgent lets other servers call this node's agent.
 func (c *Cluster) serveLocalAgent(w http.ResponseWriter, r *http.Request) {
 	agent, err := c.Node(c.cfg.NodeID)
-	if err != nil { // the agent is still starting
-		link.Handle(func(context.Context, struct{}) (struct{}, error) { return struct{}{}, err }).ServeHTTP(w, r)
+	if err != nil {
+		// The agent is still starting. Respond through link.Handle, which encodes the error the way callers expect.
+		fail := link.Handle(func(context.Context, struct{}) (struct{}, error) { return struct{}{}, err })
+		fail.ServeHTTP(w, r)
 		return
 	}
 	link.ServeAgent(agent).ServeHTTP(w, r)
@@ -167,8 +182,9 @@ func (c *Cluster) untilLeaderLost(ctx context.Context) (context.Context, context
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		for retry.Sleep(ctx, time.Second, nil) {
-			if s := c.Status(); s.SinceLeader > maxLeaderSilence {
-				cancel(model.Errorf(model.CodeUnavailable, "no contact with the leader for %s", words.Duration(s.SinceLeader)))
+			if silence := c.Status().SinceLeader; silence > maxLeaderSilence {
+				err := model.Errorf(model.CodeUnavailable, "no contact with the leader for %s", words.Duration(silence))
+				cancel(err)
 			}
 		}
 	}()

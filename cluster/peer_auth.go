@@ -12,21 +12,30 @@ import (
 func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
 	node := c.View().Node(p.Node)
 	ready := c.isReady()
+	sameRole := node != nil && node.Role == p.Role
+
+	if p.Role == trust.Server {
+		switch {
+		case sameRole:
+			return nil // servers issue their own certificates, so any key will do
+		case !ready:
+			return nil // this server needs the others to catch up with the log
+		case c.hasLostLeader() && !c.View().HasLeftServers(p.Node):
+			return nil // the leader may be a node that became a server while this one was cut off
+		}
+	}
+
 	switch {
-	case node != nil && node.Role == p.Role && (node.Key == keyHash || p.Role == trust.Server):
-		return nil // servers issue their own certificates, for any key
-	case p.Role == trust.Server && !ready:
-		return nil
-	case p.Role == trust.Server && c.hasLostLeader() && !c.View().HasLeftServers(p.Node):
-		return nil // the leader may be a host that became a server while this server was cut off
 	case node == nil && !ready:
 		return model.Errorf(model.CodeUnavailable, "server is still starting")
 	case node == nil:
 		return errUnknownPeer(p)
 	case node.Key != keyHash:
 		return errOtherKey(p, node)
+	case !sameRole:
+		return errOtherRole(p, node)
 	}
-	return errOtherRole(p, node)
+	return nil
 }
 
 // hasLostLeader reports whether Raft is running and hasn't heard from a leader for maxLeaderSilence.

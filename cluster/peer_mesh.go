@@ -81,11 +81,15 @@ func (m *mesh) add(node string, conn *peerConn) (remove func()) {
 }
 
 // wasConnected reports whether node has a session now, or had one within the given duration.
-func (m *mesh) wasConnected(node string, ago time.Duration) bool {
+func (m *mesh) wasConnected(node string, within time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
+	if len(m.conns[node]) > 0 {
+		return true
+	}
 	seen, found := m.lastSeen.Load(node)
-	return len(m.conns[node]) > 0 || found && time.Since(seen.(time.Time)) < ago
+	return found && time.Since(seen.(time.Time)) < within
 }
 
 // disconnect closes all sessions and aborts all transfers. maintain then reconnects to the servers.
@@ -127,8 +131,12 @@ func (m *mesh) dialError(node string) error {
 
 // serve registers a session and answers its requests until the session ends.
 func (m *mesh) serve(ctx context.Context, s *link.Session) {
-	defer s.Close()                                          //nolint:errcheck // the session has ended
-	checked, handler := make(chan struct{}), m.handlerFor(s) // handler may change until checked is closed
+	defer s.Close() //nolint:errcheck // the session has ended
+
+	// Requests are held until checked is closed, so the goroutine below can safely replace handler before that.
+	checked := make(chan struct{})
+	handler := m.handlerFor(s)
+
 	// A peer with an expired certificate may only ask for a new one, so its session is served but not registered.
 	if s.Expired() {
 		close(checked)
@@ -141,17 +149,22 @@ func (m *mesh) serve(ctx context.Context, s *link.Session) {
 			}
 
 			transfers := m.transfersFor(s.Peer(), conn, handler)
-			defer transfers.Use(s)()
+			release := transfers.Use(s)
+			defer release()
+			conn.agent = link.Agent(s, transfers)
+			handler = transfers.Handler(s, handler)
 
-			conn.agent, handler = link.Agent(s, transfers), transfers.Handler(s, handler)
-			defer m.add(s.Peer().Node, conn)()
+			remove := m.add(s.Peer().Node, conn)
+			defer remove()
+
 			close(checked)
 			<-s.Done()
 		})
 	}
 
-	serve := func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(w, r) }
-	if err := s.Serve(ctx, m.withDuplicateCheck(s.Peer(), checked, http.HandlerFunc(serve))); err != nil && ctx.Err() == nil {
+	latestHandler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(w, r) })
+	err := s.Serve(ctx, m.withDuplicateCheck(s.Peer(), checked, latestHandler))
+	if err != nil && ctx.Err() == nil {
 		m.log.Info("session closed", "peer", s.Peer(), "error", err)
 	}
 }
@@ -218,8 +231,8 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 			m.tasks.Go(func() { m.serve(ctx, s) })
 			waitFor(ctx, s.Done(), nil)
 			release()
-		} else if text := err.Error(); text != logged && ctx.Err() == nil {
-			logged = text
+		} else if err.Error() != logged && ctx.Err() == nil {
+			logged = err.Error()
 			m.log.Warn("failed to connect to server; will retry", "server", node, "address", address, "error", err)
 		}
 
@@ -234,10 +247,10 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 
 // dial opens a session to a server. It records the error, if any, and whether the server is at that address.
 func (m *mesh) dial(ctx context.Context, node, address string) (*link.Session, error) {
-	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 
-	s, err := link.Dial(dialing, address, node, m.link)
+	s, err := link.Dial(dialCtx, address, node, m.link)
 	if ctx.Err() != nil {
 		return s, err
 	}

@@ -24,23 +24,30 @@ type Probe struct {
 // String returns the address, followed by the result in parentheses.
 func (p Probe) String() string {
 	where := p.Address
-	result := "server " + p.Node
 	if p.Name != "" {
 		where = p.Name + " = " + p.Address
 	}
+	return where + " (" + p.result() + ")"
+}
 
-	if dns, ok := errors.AsType[*net.DNSError](p.Err); ok {
-		result = "DNS: " + dns.Err
-	} else if errors.Is(p.Err, context.DeadlineExceeded) {
-		result = "no response"
-	} else if errors.Is(p.Err, trust.ErrUnknownAuthority) {
-		result = "different cluster"
-	} else if call, ok := errors.AsType[*os.SyscallError](p.Err); ok {
-		result = call.Err.Error()
-	} else if p.Err != nil {
-		result = p.Err.Error()
+// result says briefly which server answered, or why none did.
+func (p Probe) result() string {
+	if p.Err == nil {
+		return "server " + p.Node
 	}
-	return where + " (" + result + ")"
+	if dnsErr, ok := errors.AsType[*net.DNSError](p.Err); ok {
+		return "DNS: " + dnsErr.Err
+	}
+	if errors.Is(p.Err, context.DeadlineExceeded) {
+		return "no response"
+	}
+	if errors.Is(p.Err, trust.ErrUnknownAuthority) {
+		return "different cluster"
+	}
+	if syscallErr, ok := errors.AsType[*os.SyscallError](p.Err); ok {
+		return syscallErr.Err.Error()
+	}
+	return p.Err.Error()
 }
 
 // lookupHost returns the IP addresses of a name. Tests replace it.
@@ -57,25 +64,33 @@ func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string
 		all = append(all, p)
 	}
 
-	for _, address := range slices.Compact(slices.Sorted(slices.Values(addresses))) {
+	sorted := slices.Sorted(slices.Values(addresses))
+	for _, address := range slices.Compact(sorted) {
 		probes.Go(func() {
 			for _, p := range resolve(ctx, address) {
 				if p.Err != nil {
 					add(p)
-				} else if !slices.Contains(skip, p.Address) {
-					probes.Go(func() {
-						ctx, cancel := context.WithTimeout(ctx, searchTimeout)
-						defer cancel()
-						p.Node, p.Err = link.Identify(ctx, p.Address, own)
-						add(p)
-					})
+					continue
 				}
+				if slices.Contains(skip, p.Address) {
+					continue
+				}
+
+				probes.Go(func() {
+					ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+					defer cancel()
+					p.Node, p.Err = link.Identify(ctx, p.Address, own)
+					add(p)
+				})
 			}
 		})
 	}
-
 	probes.Wait()
-	slices.SortFunc(all, func(a, b Probe) int { return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(b.Name, a.Name)) })
+
+	// Keep one result per address. Names sort in reverse, so that a result with a name wins over one without.
+	slices.SortFunc(all, func(a, b Probe) int {
+		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(b.Name, a.Name))
+	})
 	return slices.CompactFunc(all, func(a, b Probe) bool { return a.Address == b.Address })
 }
 

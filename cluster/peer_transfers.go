@@ -24,7 +24,8 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 
 	if old := m.transfers[peer.Node]; old != nil {
 		// The process ID is unknown if the session broke during its first request.
-		if old.peer == peer && (old.process == conn.process || conn.process == "") {
+		sameProcess := old.process == conn.process || conn.process == ""
+		if old.peer == peer && sameProcess {
 			return old.Transfers
 		}
 		m.tasks.Go(old.Close)
@@ -38,8 +39,7 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 	if m.transfers == nil {
 		m.transfers = map[string]*peerTransfers{}
 	}
-
-	m.transfers[peer.Node] = &peerTransfers{t, peer, conn.process}
+	m.transfers[peer.Node] = &peerTransfers{Transfers: t, peer: peer, process: conn.process}
 	return t
 }
 

@@ -63,46 +63,55 @@ func newProposal(cmd state.Command, caller state.Caller) *proposal {
 // Retrying with the same request ID applies the command only once. Propose generates an ID if the caller has none,
 // except for nodes and the system, whose commands are safe to apply twice.
 func (p *proposer) Propose(ctx context.Context, cmd state.Command, caller state.Caller) (state.Result, error) {
-	if caller.RequestID == "" && caller.Role != model.RoleNode && caller.Role != model.RoleSystem {
+	idempotent := caller.Role == model.RoleNode || caller.Role == model.RoleSystem
+	if caller.RequestID == "" && !idempotent {
 		caller.RequestID = uuid.Must(uuid.NewV7()).String() // crypto/rand never fails
 	}
 
+	// Once an attempt's outcome is lost, the command may have been applied, no matter why later attempts fail.
+	var lost error
+	giveUp := func(err error) error {
+		if lost != nil {
+			return errUnknownOutcome(caller, lost)
+		}
+		return err
+	}
+
 	timeout := time.After(leaderTimeout)
-	var lost error // from an earlier attempt with an unknown outcome
 	for {
 		out, err := p.attempt(ctx, cmd, caller, timeout)
-		if err == nil {
-			if !wasRejected(out.err) && !isOutcomeLost(out.err) {
-				return toResult(out, caller)
-			}
-			if isOutcomeLost(out.err) {
-				lost = out.err
-			}
-			err = p.pauseBeforeRetry(ctx, timeout)
+		if err != nil {
+			return state.Result{}, giveUp(err)
 		}
 
-		if err != nil {
-			if lost != nil {
-				err = errUnknownOutcome(caller, lost)
-			}
-			return state.Result{}, err
+		if isOutcomeLost(out.err) {
+			lost = out.err
+		} else if !wasRejected(out.err) {
+			return toResult(out, caller)
+		}
+
+		if err := p.pauseBeforeRetry(ctx, timeout); err != nil {
+			return state.Result{}, giveUp(err)
 		}
 	}
 }
 
 // attempt proposes a command once, either locally or to the leader. An error in the outcome may allow a retry. A
 // returned error is final: the command wasn't proposed, or its outcome can't be known.
-func (p *proposer) attempt(ctx context.Context, cmd state.Command, caller state.Caller, timeout <-chan time.Time) (outcome, error) {
+func (p *proposer) attempt(
+	ctx context.Context, cmd state.Command, caller state.Caller, timeout <-chan time.Time,
+) (outcome, error) {
 	r := p.leader.route()
 	if r.client != nil {
 		return p.forward(ctx, r, cmd, caller)
 	}
 
 	proposal := newProposal(cmd, caller)
-	if err := submit(ctx, p.lifecycle, p.queue, proposal, r.changed, timeout); err != nil {
-		if errors.Is(err, errLeaderChanged) {
-			return outcome{err: raft.ErrNotLeader}, nil
-		}
+	err := submit(ctx, p.lifecycle, p.queue, proposal, r.changed, timeout)
+	if errors.Is(err, errLeaderChanged) {
+		return outcome{err: raft.ErrNotLeader}, nil
+	}
+	if err != nil {
 		return outcome{}, err
 	}
 	return p.waitOutcome(ctx, proposal)
@@ -111,7 +120,9 @@ func (p *proposer) attempt(ctx context.Context, cmd state.Command, caller state.
 // ProposeAsync is a variant of Propose for the leader's own duties. It returns as soon as the command's position in
 // the log is fixed, so commands proposed afterward come after it. The returned function waits for the outcome, and
 // proposes the command again if this server is no longer the leader.
-func (p *proposer) ProposeAsync(ctx context.Context, cmd state.Command, caller state.Caller) (applied func() error, err error) {
+func (p *proposer) ProposeAsync(
+	ctx context.Context, cmd state.Command, caller state.Caller,
+) (applied func() error, err error) {
 	retry := func() error {
 		_, err := p.Propose(ctx, cmd, caller)
 		return err
@@ -148,7 +159,10 @@ var errLeaderChanged = errors.New("leader changed")
 
 // submit sends request on queue, which is only drained while this server is the leader. If it returns an error, the
 // request wasn't sent and nothing has happened.
-func submit[T any](ctx context.Context, l *lifecycle, queue chan<- T, request T, changed <-chan struct{}, timeout <-chan time.Time) error {
+func submit[T any](
+	ctx context.Context, l *lifecycle, queue chan<- T, request T, changed <-chan struct{}, timeout <-chan time.Time,
+) error {
+	// Check these first, because the select below picks at random if several cases are ready.
 	if ctx.Err() != nil {
 		return errCanceled(ctx)
 	}
@@ -226,7 +240,9 @@ func wasRejected(err error) bool {
 // isOutcomeLost reports whether the leader was lost while it was handling a command. The command may or may not be in
 // the log, and can be proposed again with the same request ID.
 func isOutcomeLost(err error) bool {
-	return errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrAbortedByRestore) || errors.Is(err, errLeaderConnLost)
+	return errors.Is(err, raft.ErrLeadershipLost) ||
+		errors.Is(err, raft.ErrAbortedByRestore) ||
+		errors.Is(err, errLeaderConnLost)
 }
 
 func errLeaderless() error {
@@ -312,8 +328,11 @@ func (p *proposal) wait() outcome {
 	if err := p.future.Error(); err != nil {
 		return outcome{err: err}
 	}
-	if err, failed := p.future.Response().(error); failed {
+
+	// The response comes from fsm.ApplyBatch, so it's either an error or a state.Result.
+	response := p.future.Response()
+	if err, failed := response.(error); failed {
 		return outcome{err: err}
 	}
-	return outcome{result: p.future.Response().(state.Result)} // see fsm.ApplyBatch
+	return outcome{result: response.(state.Result)}
 }

@@ -51,14 +51,14 @@ func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command,
 		return outcome{err: fmt.Errorf("%w: %s", raft.ErrLeadershipLost, out.Lost)}, nil
 	}
 
-	// The client should see its own write on this server. If the disk of this server hangs, the client gets the
-	// result before this server has applied the entry.
-	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
+	// Wait for the entry, so that the client sees its own write on this server. If that times out, as it does when
+	// the disk hangs, return the result anyway.
+	waitCtx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 
-	err = p.fsm.waitIndex(waiting, out.Result.Index, p.stopping)
-	onlySlow := ctx.Err() == nil && waiting.Err() != nil
-	if err != nil && !onlySlow {
+	err = p.fsm.waitIndex(waitCtx, out.Result.Index, p.stopping)
+	timedOut := ctx.Err() == nil && waitCtx.Err() != nil
+	if err != nil && !timedOut {
 		return outcome{}, errUnknownOutcome(caller, err)
 	}
 	return outcome{result: out.Result}, nil

@@ -34,7 +34,8 @@ func (c *Cluster) announceCommits() {
 
 // announceCommitsTo does the work of announceCommits for one follower, until this server shuts down.
 func (c *Cluster) announceCommitsTo(node string) {
-	for announced := uint64(0); c.ctx.Err() == nil; {
+	var announced uint64
+	for c.ctx.Err() == nil {
 		applied := c.fsm.applied.Changed()
 		index := c.raft.CommitIndex()
 		if index == announced || c.raft.State() != raft.Leader {
@@ -63,16 +64,20 @@ func (c *Cluster) announceCommitsTo(node string) {
 func (c *Cluster) sendCommitIndex(ctx context.Context, node string) {
 	term := c.raft.CurrentTerm()
 	index := c.raft.CommitIndex()
+	if c.raft.State() != raft.Leader {
+		return
+	}
+
+	// Errors are ignored here and below, because this is only an optimization.
 	var entry raft.Log
-	if c.raft.State() != raft.Leader || c.stores.GetLog(index, &entry) != nil {
+	if err := c.stores.GetLog(index, &entry); err != nil {
 		return
 	}
 
 	to := latestServers(configurationOf(c.raft))[node]
 	self := c.transport.EncodePeer(c.raftID, c.transport.LocalAddr())
 	for c.raft.State() == raft.Leader && c.raft.CurrentTerm() == term {
-		var answer raft.AppendEntriesResponse
-		err := c.transport.AppendEntries(to.ID, to.Address, &raft.AppendEntriesRequest{
+		request := &raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{
 				ProtocolVersion: raft.ProtocolVersionMax,
 				ID:              []byte(c.raftID),
@@ -82,9 +87,15 @@ func (c *Cluster) sendCommitIndex(ctx context.Context, node string) {
 			PrevLogEntry:      index,
 			PrevLogTerm:       entry.Term,
 			LeaderCommitIndex: index,
-		}, &answer)
+		}
+		var response raft.AppendEntriesResponse
+		err := c.transport.AppendEntries(to.ID, to.Address, request, &response)
+		if err != nil || response.Success {
+			return
+		}
 
-		if err != nil || answer.Success || !retry.Sleep(ctx, commitIndexPause, nil) { // without success, the follower lacks the entry
+		// The follower doesn't have the entry yet.
+		if !retry.Sleep(ctx, commitIndexPause, nil) {
 			return
 		}
 	}

@@ -34,33 +34,40 @@ type successor struct {
 // latestRaftGroup returns a server's group: recovered if it's set, and otherwise the one in cluster.json. A recovery
 // stores the new group in the same snapshot as the recovered state, so that a crash leaves either the old group or the
 // new one.
-func (m *JoinState) latestRaftGroup(recovered model.RaftGroup) model.RaftGroup {
+func (js *JoinState) latestRaftGroup(recovered model.RaftGroup) model.RaftGroup {
 	if recovered.ID != "" {
 		return recovered
 	}
-	return m.RaftGroup
+	return js.RaftGroup
 }
 
 // openRaftGroup loads this server's Raft group, or starts one if this is a new cluster. It also sets c.savedServers.
 func (c *Cluster) openRaftGroup() error {
 	var recovered model.RaftGroup
-	h, err := readRaftHistory(c.stores, func(snapshot io.Reader) (err error) {
+	readGroup := func(snapshot io.Reader) (err error) {
 		recovered, err = state.ReadRaftGroup(snapshot)
 		return err
-	}, func(*raft.Log) error { return nil })
-
+	}
+	skipCommand := func(*raft.Log) error { return nil }
+	history, err := readRaftHistory(c.stores, readGroup, skipCommand)
 	if err != nil {
 		return err
 	}
+	c.savedServers = addressesOf(history.configuration, c.cfg.NodeID)
 
-	c.savedServers = addressesOf(h.configuration, c.cfg.NodeID)
-	return c.joinState.update(func(m *JoinState) {
-		c.raftGroup = m.latestRaftGroup(recovered)
-		if h.index == 0 && !m.Joined {
+	return c.joinState.update(func(js *JoinState) {
+		newCluster := history.index == 0 && !js.Joined
+		if newCluster {
 			c.raftGroup = model.RaftGroup{ID: rand.Text()}
-			m.RaftGroup = c.raftGroup
-		} else if !m.Successor.Group.HasReplaced(c.raftGroup) { // berthd recover on this server lifts the ban on starting
-			m.Successor = successor{}
+			js.RaftGroup = c.raftGroup
+			return
+		}
+
+		c.raftGroup = js.latestRaftGroup(recovered)
+
+		// Running berthd recover on a replaced server gives it a new group, which allows it to start again.
+		if !js.Successor.Group.HasReplaced(c.raftGroup) {
+			js.Successor = successor{}
 		}
 	})
 }
@@ -78,8 +85,8 @@ func (c *Cluster) contactServers() error {
 	for id := range c.savedServers {
 		contacts.Go(func() { c.contactServer(ctx, id) })
 	}
-
 	contacts.Wait()
+
 	if err := c.fatal.Get(); err != nil {
 		return err
 	}
@@ -93,18 +100,22 @@ func (c *Cluster) contactServers() error {
 func (c *Cluster) contactServer(ctx context.Context, id string) {
 	if sim := c.cfg.simulated; sim != nil {
 		sim.contact(ctx, c, id)
-	} else if c.cfg.Listen != "" {
-		_ = tryHandshake(ctx, c.savedServers[id], c.network.mesh.link) // a server that is off can't report a recovery
+		return
+	}
+	if c.cfg.Listen != "" {
+		// A failure is fine, because a server that's down has no recovery to report.
+		_ = tryHandshake(ctx, c.savedServers[id], c.network.mesh.link)
 	}
 }
 
 // tryHandshake opens a Raft connection to another server and closes it again.
 func tryHandshake(ctx context.Context, address string, config link.Config) error {
 	conn, err := link.DialRaft(ctx, address, config)
-	if err == nil {
-		_ = conn.Close()
+	if err != nil {
+		return err
 	}
-	return err
+	_ = conn.Close() // only the handshake matters
+	return nil
 }
 
 // checkRaftGroup compares a peer's Raft group with this server's, and rejects servers from other groups. If a recovery
@@ -128,7 +139,8 @@ func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 	}
 
 	return c.refusals.add(peer.Node, func() *model.Error {
-		return model.Errorf(model.CodeConflict, "%s and %s have conflicting data because they were recovered or restored separately",
+		return model.Errorf(model.CodeConflict,
+			"%s and %s have conflicting data because they were recovered or restored separately",
 			nameOf(c.View(), peer.Node), nameOf(c.View(), c.cfg.NodeID)).
 			Advise("Decide which data to keep, then run `berthd rejoin SERVER` on each server whose data you want to discard")
 	})
@@ -145,7 +157,8 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	if c.network.mesh.wasConnected(peer.Node, rebootTime) {
 		return c.refusals.add(peer.Node, func() *model.Error {
 			return model.Errorf(model.CodeConflict,
-				"%s belongs to a cluster created by running berthd recover while the original cluster was still healthy", nameOf(c.View(), peer.Node)).
+				"%s belongs to a cluster created by running berthd recover while the original cluster was still healthy",
+				nameOf(c.View(), peer.Node)).
 				Advise("If the recovery was a mistake, stop the recovered server (or its clone) now, or the other servers will shut down within %s",
 					words.Duration(rebootTime))
 		})
@@ -159,7 +172,7 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	}
 
 	err := errors.New(next.Reason)
-	c.stopForGood(err, func(m *JoinState) { m.Successor = next })
+	c.stopForGood(err, func(js *JoinState) { js.Successor = next })
 	return err
 }
 
@@ -194,8 +207,10 @@ func (r *refusals) add(node string, reason func() *model.Error) error {
 
 // get returns why a server was rejected, or "" if it wasn't.
 func (r *refusals) get(node string) string {
-	if reason, refused := r.Load(node); refused {
-		return reason.(func() *model.Error)().Message
+	value, ok := r.Load(node)
+	if !ok {
+		return ""
 	}
-	return ""
+	reason := value.(func() *model.Error)
+	return reason().Message
 }

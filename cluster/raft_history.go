@@ -18,41 +18,49 @@ type raftHistory struct {
 }
 
 // readRaftHistory passes the latest snapshot to restore, and then each later command in the log to apply.
-func readRaftHistory(stores *raftstore.Store, restore func(io.Reader) error, apply func(*raft.Log) error) (h raftHistory, err error) {
+func readRaftHistory(
+	stores *raftstore.Store, restore func(io.Reader) error, apply func(*raft.Log) error,
+) (raftHistory, error) {
+	var history raftHistory
 	snapshots, err := stores.Snapshots().List()
 	if err != nil {
-		return h, err
+		return history, err
 	}
 
 	if len(snapshots) > 0 {
 		meta, file, err := stores.Snapshots().Open(snapshots[0].ID)
 		if err != nil {
-			return h, fmt.Errorf("read latest snapshot: %w", err)
+			return history, fmt.Errorf("read latest snapshot: %w", err)
 		}
 		defer file.Close()
 
 		if err := restore(file); err != nil {
-			return h, raftstore.Untrusted(err)
+			return history, raftstore.Untrusted(err)
 		}
-		h = raftHistory{meta.Index, meta.Term, meta.Configuration}
+		history = raftHistory{index: meta.Index, term: meta.Term, configuration: meta.Configuration}
 	}
 
 	last, err := stores.LastIndex()
-	for err == nil && h.index < last {
+	if err != nil {
+		return history, err
+	}
+
+	for history.index < last {
 		var entry raft.Log
-		if err := stores.GetLog(h.index+1, &entry); err != nil {
-			return h, fmt.Errorf("entry %d: %w", h.index+1, err)
+		if err := stores.GetLog(history.index+1, &entry); err != nil {
+			return history, fmt.Errorf("entry %d: %w", history.index+1, err)
 		}
+		history.index = entry.Index
+		history.term = entry.Term
 
 		switch entry.Type {
 		case raft.LogCommand:
-			err = apply(&entry)
+			if err := apply(&entry); err != nil {
+				return history, err
+			}
 		case raft.LogConfiguration:
-			h.configuration = raft.DecodeConfiguration(entry.Data)
+			history.configuration = raft.DecodeConfiguration(entry.Data)
 		}
-
-		h.index = entry.Index
-		h.term = entry.Term
 	}
-	return h, err
+	return history, nil
 }

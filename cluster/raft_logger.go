@@ -40,7 +40,8 @@ func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any
 
 	attrs := []slog.Attr{slog.String("from", name)}
 	for i := 0; i+1 < len(args); i += 2 {
-		attrs = append(attrs, slog.String(fmt.Sprint(args[i]), formatValue(args[i+1])))
+		key := fmt.Sprint(args[i])
+		attrs = append(attrs, slog.String(key, formatValue(args[i+1])))
 	}
 	s.log.LogAttrs(context.Background(), slogLevel, msg, attrs...)
 }

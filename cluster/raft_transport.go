@@ -34,12 +34,13 @@ func (c *Cluster) newRaftTransport() raft.Transport {
 	case c.cfg.Listen == "":
 		return newInmemTransport(string(c.raftID))
 	default:
-		t.fullTransport = idTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream:  streamLayer{c.network.mesh.link.Raft, c.network.mesh},
 			MaxPool: raftPool,
 			Timeout: c.cfg.Timers.TransportTimeout,
 			Logger:  raftLogger(c.log),
-		})}
+		})
+		t.fullTransport = idTransport{network}
 	}
 	return t
 }
@@ -69,7 +70,9 @@ type limitedTransport struct {
 }
 
 // AppendEntries sends entries or a heartbeat to a follower.
-func (t limitedTransport) AppendEntries(id raft.ServerID, address raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+func (t limitedTransport) AppendEntries(
+	id raft.ServerID, address raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
+) error {
 	if err := t.checkDisk(); err != nil {
 		return err
 	}
@@ -77,7 +80,9 @@ func (t limitedTransport) AppendEntries(id raft.ServerID, address raft.ServerAdd
 }
 
 // AppendEntriesPipeline returns a pipeline that fails while the disk is hung.
-func (t limitedTransport) AppendEntriesPipeline(id raft.ServerID, address raft.ServerAddress) (raft.AppendPipeline, error) {
+func (t limitedTransport) AppendEntriesPipeline(
+	id raft.ServerID, address raft.ServerAddress,
+) (raft.AppendPipeline, error) {
 	p, err := t.fullTransport.AppendEntriesPipeline(id, address)
 	if err != nil {
 		return nil, err
@@ -99,7 +104,9 @@ func (t limitedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 
 // TimeoutNow asks a server to take over leadership. It needs a timeout, because Raft accepts no entries until the
 // request returns, even if the other server failed after the transfer and this one is the leader again.
-func (t limitedTransport) TimeoutNow(id raft.ServerID, address raft.ServerAddress, request *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
+func (t limitedTransport) TimeoutNow(
+	id raft.ServerID, address raft.ServerAddress, request *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse,
+) error {
 	answered := make(chan error, 1)
 	go func() {
 		// Raft doesn't read the response, so it can be discarded.
@@ -126,11 +133,17 @@ type limitedPipeline struct {
 // In raft 1.7.3, netPipeline.AppendEntries can block forever. When a follower rejects an entry, for example because
 // its disk is full, the leader stops reading responses, and the queue of pending ones stays full. The follower would
 // get no more entries until the leader changed.
-func (p limitedPipeline) AppendEntries(in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p limitedPipeline) AppendEntries(
+	in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
+) (raft.AppendFuture, error) {
 	if err := p.limits.checkDisk(); err != nil {
 		return nil, err
 	}
-	defer time.AfterFunc(p.limits.pipeline, func() { _ = p.Close() }).Stop()
+
+	timer := time.AfterFunc(p.limits.pipeline, func() {
+		_ = p.Close() // only needed to unblock the call below
+	})
+	defer timer.Stop()
 	return p.AppendPipeline.AppendEntries(in, out)
 }
 
@@ -157,25 +170,34 @@ func (t idTransport) AppendEntriesPipeline(id raft.ServerID, address raft.Server
 	return t.NetworkTransport.AppendEntriesPipeline(id, withRaftID(id, address))
 }
 
-func (t idTransport) AppendEntries(id raft.ServerID, address raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+func (t idTransport) AppendEntries(
+	id raft.ServerID, address raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
+) error {
 	return t.NetworkTransport.AppendEntries(id, withRaftID(id, address), in, out)
 }
 
-func (t idTransport) RequestVote(id raft.ServerID, address raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse) error {
+func (t idTransport) RequestVote(
+	id raft.ServerID, address raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse,
+) error {
 	return t.NetworkTransport.RequestVote(id, withRaftID(id, address), in, out)
 }
 
-func (t idTransport) RequestPreVote(id raft.ServerID, address raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse) error {
+func (t idTransport) RequestPreVote(
+	id raft.ServerID, address raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse,
+) error {
 	return t.NetworkTransport.RequestPreVote(id, withRaftID(id, address), in, out)
 }
 
 func (t idTransport) InstallSnapshot(
-	id raft.ServerID, address raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader,
+	id raft.ServerID, address raft.ServerAddress,
+	in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
 	return t.NetworkTransport.InstallSnapshot(id, withRaftID(id, address), in, out, data)
 }
 
-func (t idTransport) TimeoutNow(id raft.ServerID, address raft.ServerAddress, in *raft.TimeoutNowRequest, out *raft.TimeoutNowResponse) error {
+func (t idTransport) TimeoutNow(
+	id raft.ServerID, address raft.ServerAddress, in *raft.TimeoutNowRequest, out *raft.TimeoutNowResponse,
+) error {
 	return t.NetworkTransport.TimeoutNow(id, withRaftID(id, address), in, out)
 }
 
@@ -195,9 +217,11 @@ func placeholderAddress(id string) raft.ServerAddress { return raft.ServerAddres
 func (l streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	id, configured, _ := strings.Cut(string(address), "@")
-	if configured != string(placeholderAddress(id)) {
-		configured = l.mesh.addresses.get(NodeOf(raft.ServerID(id)), autopilot.HostPort(configured))
+
+	id, target, _ := strings.Cut(string(address), "@")
+	if target != string(placeholderAddress(id)) {
+		node := NodeOf(raft.ServerID(id))
+		target = l.mesh.addresses.get(node, autopilot.HostPort(target))
 	}
-	return link.DialRaft(ctx, id+"@"+configured, l.mesh.link)
+	return link.DialRaft(ctx, id+"@"+target, l.mesh.link)
 }

@@ -64,8 +64,10 @@ func (r *reader) Current(ctx context.Context) state.View {
 
 	ctx, cancel := context.WithTimeout(ctx, currentTimeout)
 	defer cancel()
-	if route = r.settledRoute(ctx); route.client != nil {
-		_ = r.catchUp(ctx, route, &r.indexQueries) // after an error the view may be old: Status says how old
+
+	route = r.settledRoute(ctx)
+	if route.client != nil {
+		_ = r.catchUp(ctx, route, &r.indexQueries) // on failure, fall back to a stale view; Status says how stale
 	}
 	return r.fsm.view()
 }
@@ -74,7 +76,10 @@ func (r *reader) Current(ctx context.Context) state.View {
 // settled or ctx is canceled.
 func (r *reader) settledRoute(ctx context.Context) route {
 	route := r.leader.route()
-	for r.isUnsettledLeader(&route) && waitFor(ctx, route.changed, nil) {
+	for r.isUnsettledLeader(&route) {
+		if !waitFor(ctx, route.changed, nil) {
+			break
+		}
 		route = r.leader.route()
 	}
 	return route
@@ -145,7 +150,9 @@ func (r *reader) leadersView(ctx context.Context, queries *indexQueries) (state.
 		if err == nil {
 			return r.fsm.view(), nil
 		}
-		if !errors.Is(err, errLeaderChanged) && !wasRejected(err) && !errors.Is(err, raft.ErrLeadershipLost) {
+
+		retryable := errors.Is(err, errLeaderChanged) || wasRejected(err) || errors.Is(err, raft.ErrLeadershipLost)
+		if !retryable {
 			return state.View{}, err
 		}
 		if err := r.pauseBeforeRetry(ctx, timeout); err != nil {
@@ -215,7 +222,8 @@ func (r *reader) serve(ctx context.Context, term uint64) {
 // With several voters, it proves that by writing a log entry. VerifyLeader in raft 1.7.3 also counts responses from
 // before the call, so after a pause or a network failure it could confirm a leader that has been replaced.
 func (r *reader) verifyLeadership() error {
-	if len(votersOf(configurationOf(r.raft))) > 1 {
+	voters := votersOf(configurationOf(r.raft))
+	if len(voters) > 1 {
 		return r.raft.Barrier(0).Error()
 	}
 	return r.raft.VerifyLeader().Error()

@@ -38,7 +38,13 @@ func (r *reader) catchUp(ctx context.Context, leader route, queries *indexQuerie
 // handleIndex answers an indexRequest. A new leader doesn't answer until it has applied all entries from earlier terms.
 func (r *reader) handleIndex(ctx context.Context, in indexRequest) (indexAnswer, error) {
 	route := r.settledRoute(ctx)
-	if !r.isSettledLeader(&route) || in.Verified && r.waitVerified(ctx, route.changed, nil) != nil {
+	isLeader := r.isSettledLeader(&route)
+	if isLeader && in.Verified {
+		err := r.waitVerified(ctx, route.changed, nil)
+		isLeader = err == nil
+	}
+
+	if !isLeader {
 		return indexAnswer{NotLeader: true}, nil
 	}
 	return indexAnswer{Index: r.fsm.view().Index()}, nil

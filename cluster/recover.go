@@ -56,33 +56,38 @@ func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error)
 	}
 
 	if nodeID == "" {
-		if nodeID, err = LoadNodeID(dir); err != nil {
+		nodeID, err = LoadNodeID(dir)
+		if err != nil {
 			return nil, err
 		}
 	}
 
-	m, err := LoadJoinState(dir)
+	js, err := LoadJoinState(dir)
 	if err != nil {
 		return nil, err
 	}
 
-	r := &Recovery{NodeID: nodeID, RaftID: m.raftID(dir, nodeID), dir: dir, store: state.New(), log: log}
+	r := &Recovery{NodeID: nodeID, RaftID: js.raftID(dir, nodeID), dir: dir, store: state.New(), log: log}
 	r.store.OnPanic(newPanicLog(log).Record)
-	if r.stores, err = raftstore.Open(raftDir, string(r.RaftID), raftLogger(log), newFatalError()); err != nil {
-		return nil, message.Errorf("%w", err).Advise("Nothing was changed. Try recovering on another server").Advise(restoreAdvice)
+	r.stores, err = raftstore.Open(raftDir, string(r.RaftID), raftLogger(log), newFatalError())
+	if err != nil {
+		return nil, message.Errorf("%w", err).
+			Advise("Nothing was changed. Try recovering on another server").
+			Advise(restoreAdvice)
 	}
 
-	if err := raftstore.RecoverFaults(r.load); isNewerData(err) {
+	if err := raftstore.RecoverFaults(r.load); err != nil {
+		if !isNewerData(err) {
+			err = message.Errorf("can't read the cluster state in %s: %w", dir, err).
+				Advise("Nothing was changed. Recover on another server, or restore a snapshot into a new cluster")
+		}
 		return nil, errors.Join(err, r.Close())
-	} else if err != nil {
-		return nil, errors.Join(message.Errorf("can't read the cluster state in %s: %w", dir, err).
-			Advise("Nothing was changed. Recover on another server, or restore a snapshot into a new cluster"), r.Close())
 	}
 
 	r.View = r.store.View()
-	r.raftGroup = m.latestRaftGroup(r.View.Cluster().RaftGroup)
-	if m.Successor.Group.HasReplaced(r.raftGroup) {
-		r.Replaced = m.Successor.Reason
+	r.raftGroup = js.latestRaftGroup(r.View.Cluster().RaftGroup)
+	if js.Successor.Group.HasReplaced(r.raftGroup) {
+		r.Replaced = js.Successor.Reason
 	}
 	return r, nil
 }
@@ -92,15 +97,22 @@ func (r *Recovery) Close() error { return r.stores.Close() }
 
 // load applies the newest snapshot and all later log entries.
 func (r *Recovery) load() error {
-	h, err := readRaftHistory(r.stores, r.store.Restore, func(entry *raft.Log) error {
+	history, err := readRaftHistory(r.stores, r.store.Restore, func(entry *raft.Log) error {
 		_, err := r.store.ApplyInTerm(entry.Index, entry.Term, entry.Data)
 		return err
 	})
-	if err == nil && r.store.View().Cluster() == nil {
+	if err != nil {
+		return err
+	}
+	if r.store.View().Cluster() == nil {
 		return errors.New("no cluster state found in the Raft log")
 	}
-	r.Index, r.Term, r.Voters, r.configuration = h.index, h.term, votersOf(h.configuration), h.configuration
-	return err
+
+	r.Index = history.index
+	r.Term = history.term
+	r.Voters = votersOf(history.configuration)
+	r.configuration = history.configuration
+	return nil
 }
 
 // IsOnlyVoter reports whether this server is the only voter. If so, the cluster has lost nothing and needs no recovery.
@@ -116,15 +128,17 @@ func (r *Recovery) Recover(now time.Time) error {
 		return errors.New("nothing to recover: this server is already the only voter")
 	}
 
-	entry, err := state.Encode(&state.RaiseIncarnation{RaftGroup: r.raftGroup.Successor(rand.Text())},
-		state.Caller{Role: model.RoleSystem, Principal: r.NodeID}, now)
+	raise := &state.RaiseIncarnation{RaftGroup: r.raftGroup.Successor(rand.Text())}
+	entry, err := state.Encode(raise, state.Caller{Role: model.RoleSystem, Principal: r.NodeID}, now)
 	if err != nil {
 		return err
 	}
 
-	if res, err := r.store.Recover(entry); err != nil {
+	res, err := r.store.Recover(entry)
+	if err != nil {
 		return err
-	} else if res.Err != nil {
+	}
+	if res.Err != nil {
 		return res.Err
 	}
 
@@ -177,7 +191,8 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 		return err
 	}
 
-	self, err := issueIdentity(keys.Authority().WithRaftGroup(r.raftGroup), nil, trust.Peer{Node: r.NodeID, Role: trust.Server}, time.Now())
+	authority := keys.Authority().WithRaftGroup(r.raftGroup)
+	self, err := issueIdentity(authority, nil, trust.Peer{Node: r.NodeID, Role: trust.Server}, time.Now())
 	if err != nil {
 		return err
 	}
@@ -185,26 +200,33 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, recoveryContactTimeout)
 	defer cancel()
 
-	config := link.Config{Identity: func() *trust.Identity { return self }, Admit: admitServers}
 	var mu sync.Mutex
-	var contacts sync.WaitGroup
 	running := map[string]bool{}
+	markRunning := func(node, address string) {
+		mu.Lock()
+		defer mu.Unlock()
+		server := fmt.Sprintf("%s (%s)", nameOf(r.View, node), address)
+		running[server] = true
+	}
+
+	// Try the addresses in the Raft configuration. A server that rejects the handshake is running too.
+	config := link.Config{Identity: func() *trust.Identity { return self }, Admit: admitServers}
+	var contacts sync.WaitGroup
 	for id, address := range others {
 		contacts.Go(func() {
-			if err := tryHandshake(ctx, address, config); err == nil || errors.Is(err, link.ErrRefused) {
-				mu.Lock()
-				defer mu.Unlock()
-				running[fmt.Sprintf("%s (%s)", nameOf(r.View, id), address)] = true
+			err := tryHandshake(ctx, address, config)
+			if err == nil || errors.Is(err, link.ErrRefused) {
+				markRunning(id, address)
 			}
 		})
 	}
 
-	m, _ := LoadJoinState(r.dir)                                          // OpenRecovery has read the file
-	for _, p := range probeAll(ctx, self, m.knownAddresses(r.dir), nil) { // servers may have new addresses
-		if address, isOther := others[p.Node]; p.Err == nil && isOther && address != p.Address {
-			mu.Lock()
-			running[fmt.Sprintf("%s (%s)", nameOf(r.View, p.Node), p.Address)] = true
-			mu.Unlock()
+	// Servers may have moved, so try every other known address as well.
+	js, _ := LoadJoinState(r.dir) // OpenRecovery has already read the file successfully
+	for _, p := range probeAll(ctx, self, js.knownAddresses(r.dir), nil) {
+		address, isOther := others[p.Node]
+		if p.Err == nil && isOther && address != p.Address {
+			markRunning(p.Node, p.Address)
 		}
 	}
 
@@ -213,8 +235,9 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 		return nil
 	}
 
+	servers := slices.Sorted(maps.Keys(running))
 	return message.Errorf("can't recover: berthd is still running on %s and may have newer data",
-		strings.Join(slices.Sorted(maps.Keys(running)), " and ")).
+		strings.Join(servers, " and ")).
 		Advise("If you can start a majority of the servers, do that instead").
 		Advise("Otherwise, find the most up-to-date server (INDEX in `berth admin cluster status`), stop berthd on all servers, and recover on that one")
 }

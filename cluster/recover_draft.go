@@ -41,10 +41,19 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 		}
 	}()
 
-	if d.NodeID, err = LoadNodeID(dataDir); err != nil {
+	d.NodeID, err = LoadNodeID(dataDir)
+	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700), durablefile.Write(filepath.Join(dir, keysFile), keys)); err != nil {
+
+	// Start from scratch. Anything in the directory is left over from an interrupted restore.
+	if err := os.RemoveAll(dir); err != nil {
+		return nil, err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	if err := durablefile.Write(filepath.Join(dir, keysFile), keys); err != nil {
 		return nil, err
 	}
 
@@ -55,14 +64,20 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 	if err := checkServersLost(ctx, dataDir, ring.Authority()); err != nil {
 		return nil, err
 	}
-	if d.Cluster, err = Open(Config{Dir: dir, NodeID: d.NodeID, Store: state.New(), Log: log}); err != nil {
+
+	d.Cluster, err = Open(Config{Dir: dir, NodeID: d.NodeID, Store: state.New(), Log: log})
+	if err != nil {
 		return nil, err
 	}
 
-	running, cancel := context.WithCancel(ctx)
+	runCtx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
-	go func() { ended <- d.Run(running) }()
-	d.stop = sync.OnceValue(func() error { cancel(); return <-ended })
+	go func() { ended <- d.Run(runCtx) }()
+	d.stop = sync.OnceValue(func() error {
+		cancel()
+		return <-ended
+	})
+
 	select {
 	case <-d.Ready():
 		return d, nil
@@ -74,11 +89,14 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 // checkServersLost returns an error if a restore could replace something better: this node still has its Raft log, or
 // one of its cluster's servers is running. It also rejects a node from a cluster with a different key.
 func checkServersLost(ctx context.Context, dir string, authority *trust.Authority) error {
-	m, err := LoadJoinState(dir)
-	if err != nil || m.IsAlone() {
+	js, err := LoadJoinState(dir)
+	if err != nil {
 		return err
 	}
-	if m.Role == trust.Server && raftstore.Exists(filepath.Join(dir, raftFolder)) {
+	if js.IsAlone() {
+		return nil
+	}
+	if js.Role == trust.Server && raftstore.Exists(filepath.Join(dir, raftFolder)) {
 		return message.Errorf("this server still has cluster state that's newer than any snapshot").
 			Advise("To use it: `berthd recover`")
 	}
@@ -91,7 +109,7 @@ func checkServersLost(ctx context.Context, dir string, authority *trust.Authorit
 		return errors.New("can't restore: this node belongs to a cluster with a different key")
 	}
 
-	for _, p := range probeAll(ctx, own, m.knownAddresses(dir), nil) {
+	for _, p := range probeAll(ctx, own, js.knownAddresses(dir), nil) {
 		if p.Err == nil {
 			return message.Errorf("can't restore: the server at %s is still running", p.Address).
 				Advise("To test a restore, use a machine outside the cluster")
@@ -106,7 +124,9 @@ func (d *Draft) Install() (movedTo string, err error) {
 	if err := d.stop(); err != nil {
 		return "", err
 	}
-	if movedTo, err = NewOldFilesDir(d.dataDir, "restore"); err != nil {
+
+	movedTo, err = NewOldFilesDir(d.dataDir, "restore")
+	if err != nil {
 		return "", err
 	}
 	for _, name := range []string{raftFolder, joinStateFile, keysFile, connectFile, gpuhistory.FileName} {
@@ -118,7 +138,8 @@ func (d *Draft) Install() (movedTo string, err error) {
 	// The Raft log comes last, so that an interrupted Install doesn't leave a cluster that would refuse the next
 	// restore.
 	for _, name := range []string{keysFile, joinStateFile, raftFolder} {
-		if err := os.Rename(filepath.Join(d.dataDir, draftFolder, name), filepath.Join(d.dataDir, name)); err != nil {
+		from := filepath.Join(d.dataDir, draftFolder, name)
+		if err := os.Rename(from, filepath.Join(d.dataDir, name)); err != nil {
 			return "", err
 		}
 	}
@@ -127,5 +148,6 @@ func (d *Draft) Install() (movedTo string, err error) {
 
 // Discard stops the draft, and deletes any of its files that Install hasn't moved into place.
 func (d *Draft) Discard() error {
-	return errors.Join(d.stop(), os.RemoveAll(filepath.Join(d.dataDir, draftFolder)))
+	dir := filepath.Join(d.dataDir, draftFolder)
+	return errors.Join(d.stop(), os.RemoveAll(dir))
 }

@@ -61,7 +61,7 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	}
 
 	keys := filepath.Join(j.Dir, keysFile)
-	if _, missing := os.Stat(keys); missing != nil {
+	if _, statErr := os.Stat(keys); statErr != nil {
 		return nil, message.Errorf("%w", err).
 			Advise("Without that file the node needs a new key. Run `berth admin node reset-key NODE` on a server, then `berthd join` here")
 	}
@@ -71,9 +71,12 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 		return nil, err
 	}
 
-	node := NodeOf(raftstore.Owner(filepath.Join(j.Dir, raftFolder)))
+	// Prefer the ID that the Raft directory records, in case the node-id file is lost too.
+	owner := raftstore.Owner(filepath.Join(j.Dir, raftFolder))
+	node := NodeOf(owner)
 	if node == "" {
-		if node, err = LoadNodeID(j.Dir); err != nil {
+		node, err = LoadNodeID(j.Dir)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -85,8 +88,8 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) (answer joinAnswer, err error) {
 	servers := []string{j.Server}
 	if j.Server == "" {
-		m, _ := LoadJoinState(j.Dir) // the file may be damaged
-		servers = m.knownAddresses(j.Dir)
+		js, _ := LoadJoinState(j.Dir) // the file may be corrupt, which is one reason to rejoin
+		servers = js.knownAddresses(j.Dir)
 	}
 	if len(servers) == 0 {
 		return answer, message.Errorf("no other servers known to this node").
@@ -96,12 +99,12 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 	request := joinRequest{Version: state.Version, Now: time.Now()}
 	for _, address := range servers {
 		client := link.JoinClient(address, trust.AuthorityHash(identity.Authority()), identity)
-		failed := link.Call(ctx, client, pathRejoin, request, &answer)
-		if failed == nil {
+		callErr := link.Call(ctx, client, pathRejoin, request, &answer)
+		if callErr == nil {
 			return answer, nil
 		}
-		if err == nil || !errors.Is(failed, link.ErrNotSent) {
-			err = fmt.Errorf("can't rejoin cluster at %s (nothing was changed): %w", address, failed)
+		if err == nil || !errors.Is(callErr, link.ErrNotSent) {
+			err = fmt.Errorf("can't rejoin cluster at %s (nothing was changed): %w", address, callErr)
 		}
 	}
 
@@ -114,26 +117,31 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 // rejoinSteps returns the changes to make to the data directory, in order. The old files are moved aside rather than
 // deleted, so that a rejoin never destroys data.
 func (f *nodeFiles) rejoinSteps() []func() error {
-	return append([]func() error{
-		f.copyJoinState,
-		func() error {
-			begun := f.joinState
-			begun.Diverged = "berthd rejoin was interrupted"
-			return begun.save(f.dir)
-		},
-		func() error { return moveAway(f.dir, raftFolder, f.movedTo) },
-		func() error {
-			if old, err := os.ReadFile(filepath.Join(f.dir, keysFile)); err == nil && bytes.Equal(old, f.keys) {
-				return nil
-			}
-			return moveAway(f.dir, keysFile, f.movedTo)
-		},
-	}, f.writeSteps()...)
+	// berthd refuses to start from this step until the last one rewrites cluster.json.
+	blockStartup := func() error {
+		blocked := f.joinState
+		blocked.Diverged = "berthd rejoin was interrupted"
+		return blocked.save(f.dir)
+	}
+	moveLog := func() error {
+		return moveAway(f.dir, raftFolder, f.movedTo)
+	}
+	moveKeys := func() error {
+		old, err := os.ReadFile(filepath.Join(f.dir, keysFile))
+		if err == nil && bytes.Equal(old, f.keys) {
+			return nil // the new file is identical, so there's nothing to preserve
+		}
+		return moveAway(f.dir, keysFile, f.movedTo)
+	}
+
+	steps := []func() error{f.copyJoinState, blockStartup, moveLog, moveKeys}
+	return append(steps, f.writeSteps()...)
 }
 
 // copyJoinState creates the directory for the old files, and keeps a copy of cluster.json there.
 func (f *nodeFiles) copyJoinState() (err error) {
-	if f.movedTo, err = NewOldFilesDir(f.dir, "rejoin"); err != nil {
+	f.movedTo, err = NewOldFilesDir(f.dir, "rejoin")
+	if err != nil {
 		return err
 	}
 

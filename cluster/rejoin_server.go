@@ -27,7 +27,8 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 		return joinAnswer{}, err
 	}
 	if c.network.mesh.isAnswering(ctx, peer.Node) {
-		return joinAnswer{}, model.Errorf(model.CodeConflict, "node %s is still connected to the cluster", nameOf(c.View(), peer.Node)).
+		name := nameOf(c.View(), peer.Node)
+		return joinAnswer{}, model.Errorf(model.CodeConflict, "node %s is still connected to the cluster", name).
 			Advise("Stop berthd first. If it's already stopped, another machine is running from a clone of this disk")
 	}
 
@@ -38,10 +39,13 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 		return joinAnswer{}, c.errNoMajority(peer.Node)
 	}
 
-	if n := view.Node(peer.Node); n == nil { // before this server has caught up, checkPeer accepts servers that it doesn't know
+	// Check the node again, because checkPeer accepts unknown servers until this server has caught up.
+	node := view.Node(peer.Node)
+	if node == nil {
 		return joinAnswer{}, errUnknownPeer(peer)
-	} else if n.Role != peer.Role {
-		return joinAnswer{}, errOtherRole(peer, n)
+	}
+	if node.Role != peer.Role {
+		return joinAnswer{}, errOtherRole(peer, node)
 	}
 
 	if err := in.check(view.Cluster().Version, c.cfg.Now()); err != nil {
@@ -69,6 +73,7 @@ func (c *Cluster) errNoMajority(rejoining string) error {
 	case len(others) == 0:
 		return err.Advise("Run `berthd recover` on %s, then try again here", c.cfg.Name)
 	}
-	return err.Advise("Start berthd on %s, then try again here. If that's no longer possible, run `berthd recover` on %s first",
+	return err.Advise(
+		"Start berthd on %s, then try again here. If that's no longer possible, run `berthd recover` on %s first",
 		c.namesOf(others), c.cfg.Name)
 }

@@ -45,23 +45,28 @@ const (
 
 // run watches this node's role until ctx is canceled. As soon as a server sends the files for a different role, it
 // shuts the node down by setting fatal to a roleChange.
-func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
+func (w *roleWatcher) run(ctx context.Context, fatal *fatalError) {
 	logged := ""
-	for pause := minRolePause; retry.Sleep(ctx, pause, nil); {
+	pause := minRolePause
+	for retry.Sleep(ctx, pause, nil) {
 		servers := w.serversToAsk()
-		pause = min(2*pause, maxRolePause)
 		if len(servers) == 0 {
 			pause = minRolePause
 			logged = ""
+			continue
 		}
+		pause = min(2*pause, maxRolePause)
 
 		for _, address := range servers {
 			files, err := w.ask(ctx, address)
 			if files != nil {
-				end.Set(&roleChange{files})
+				fatal.Set(&roleChange{files})
 				return
 			}
-			if err != nil && model.CodeOf(err) != model.CodeDenied && err.Error() != logged && ctx.Err() == nil {
+
+			// A denial only means that the server has no new role for this node.
+			unexpected := err != nil && model.CodeOf(err) != model.CodeDenied && ctx.Err() == nil
+			if unexpected && err.Error() != logged {
 				logged = err.Error()
 				w.mesh.log.Warn("failed to check or change node role", "error", err)
 			}
@@ -73,7 +78,8 @@ func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
 // promoted worker, it also includes the servers that it's connected to.
 func (w *roleWatcher) serversToAsk() (addresses []string) {
 	for node, address := range w.mesh.addresses.copyFound() {
-		if errors.Is(w.mesh.dialError(node), link.ErrRefused) || w.isPromoted() && w.mesh.client(node) != nil {
+		rejected := errors.Is(w.mesh.dialError(node), link.ErrRefused)
+		if rejected || (w.isPromoted() && w.mesh.client(node) != nil) {
 			addresses = append(addresses, address)
 		}
 	}
@@ -84,9 +90,10 @@ func (w *roleWatcher) serversToAsk() (addresses []string) {
 func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error) {
 	own := w.mesh.link.Identity()
 	old := w.joinState.get()
-	request := roleRequest{joinRequest: joinRequest{Version: state.Version, Now: time.Now()}}
-	var err error
-	if request.Address, err = w.serverAddress(); err != nil {
+
+	address, err := w.serverAddress()
+	request := roleRequest{joinRequest: joinRequest{Address: address, Version: state.Version, Now: time.Now()}}
+	if err != nil {
 		request.Problem = err.Error()
 	}
 
@@ -94,23 +101,27 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 	defer cancel()
 
 	var answer joinAnswer
-	if err := link.Call(ctx, link.JoinClient(server, trust.AuthorityHash(own.Authority()), own), pathRole, request, &answer); err != nil {
+	client := link.JoinClient(server, trust.AuthorityHash(own.Authority()), own)
+	if err := link.Call(ctx, client, pathRole, request, &answer); err != nil {
 		return nil, err
 	}
 
 	files, err := newNodeFiles(w.joinState.dir, own, &answer, true /* wasJoined */)
-	if err != nil || files.joinState.Role == old.Role && own.Peer().Role == old.Role {
+	if err != nil {
 		return nil, err
+	}
+	if files.joinState.Role == old.Role && own.Peer().Role == old.Role {
+		return nil, nil //nolint:nilnil // the role is unchanged
 	}
 
 	// A server only accepts a demotion from its own Raft group. A cluster that was restored from an old snapshot, or
 	// recovered from a lagging server, may have missed this node's promotion. Becoming a worker would then delete a
 	// log that may be the only copy of the newer state.
 	if old.Role == trust.Server {
-		// A cluster from an old snapshot, or from a server that was behind, may have missed the promotion of this host.
-		// A worker deletes its log, which may be the only copy of the newer state.
-		if group, err := trust.RaftGroupOf(own.Certificate()); err != nil || group.ID != files.joinState.RaftGroup.ID {
-			return nil, message.Errorf("the server at %s was recovered or restored and now lists this node as a worker", server).
+		group, err := trust.RaftGroupOf(own.Certificate())
+		if err != nil || group.ID != files.joinState.RaftGroup.ID {
+			return nil, message.Errorf(
+				"the server at %s was recovered or restored and now lists this node as a worker", server).
 				Advise("To rejoin as a worker and delete this node's cluster state: `berthd rejoin %s`", server)
 		}
 	}

@@ -47,7 +47,8 @@ func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, e
 	}
 
 	if view.Node(peer.Node).NextRole == trust.Server {
-		if view, err = c.promoteWorker(ctx, peer.Node, key, &in); err != nil {
+		view, err = c.promoteWorker(ctx, peer.Node, key, &in)
+		if err != nil {
 			return joinAnswer{}, err
 		}
 	}
@@ -69,24 +70,30 @@ func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleR
 	if _, err := c.Propose(ctx, promote, state.Caller{Role: model.RoleSystem}); err != nil {
 		return view, err
 	}
-	if view, err = c.Consistent(ctx); err != nil {
+
+	// If the node can't be a server, the command cancels the promotion without returning an error. So only the
+	// resulting state says whether the node may get the keys.
+	view, err = c.Consistent(ctx)
+	if err != nil {
 		return view, err
 	}
-
-	switch n := view.Node(node); {
-	case n == nil:
+	promoted := view.Node(node)
+	if promoted == nil {
 		return view, errUnknownPeer(trust.Peer{Node: node, Role: trust.Worker})
-	case n.Role != trust.Server:
-		return view, model.Errorf(model.CodeConflict, "can't promote this node to server: %s", n.RoleProblem)
-	default:
-		c.log.Warn("worker promoted to server; sending it the secret encryption keys", "name", n.Name, "address", n.Address)
-		return view, nil
 	}
+	if promoted.Role != trust.Server {
+		return view, model.Errorf(model.CodeConflict, "can't promote this node to server: %s", promoted.RoleProblem)
+	}
+
+	c.log.Warn("worker promoted to server; sending it the secret encryption keys",
+		"name", promoted.Name, "address", promoted.Address)
+	return view, nil
 }
 
 // checkRoleRequest rejects nodes that aren't members, and workers that aren't being promoted.
 func checkRoleRequest(view state.View, peer trust.Peer, key string) error {
-	switch node := view.Node(peer.Node); {
+	node := view.Node(peer.Node)
+	switch {
 	case node == nil:
 		return errUnknownPeer(peer)
 	case node.Key != key:
@@ -102,10 +109,13 @@ func checkRoleRequest(view state.View, peer trust.Peer, key string) error {
 func (a *autopilotLoop) finishDemotions(ctx context.Context) error {
 	configured := latestServers(configurationOf(a.c.raft))
 	for n := range a.c.View().Nodes() {
-		if _, isConfigured := configured[n.ID]; n.NextRole != trust.Worker || isConfigured {
+		_, inRaft := configured[n.ID]
+		if n.NextRole != trust.Worker || inRaft {
 			continue
 		}
-		if _, err := a.c.Propose(ctx, &state.DemoteNode{Node: n.ID}, state.Caller{Role: model.RoleSystem}); err != nil {
+
+		demote := &state.DemoteNode{Node: n.ID}
+		if _, err := a.c.Propose(ctx, demote, state.Caller{Role: model.RoleSystem}); err != nil {
 			return err
 		}
 

@@ -90,9 +90,9 @@ func (a *autopilotLoop) pollServers(ctx context.Context) {
 // pollServer asks one server for its status and records the response.
 func (a *autopilotLoop) pollServer(ctx context.Context, id string, client *http.Client) {
 	sent := time.Now()
-	var r serverReport
-	if link.Call(ctx, client, pathStatus, struct{}{}, &r) != nil {
-		return
+	var report serverReport
+	if err := link.Call(ctx, client, pathStatus, struct{}{}, &report); err != nil {
+		return // a server that keeps failing shows up as silent
 	}
 
 	now := time.Now()
@@ -104,9 +104,11 @@ func (a *autopilotLoop) pollServer(ctx context.Context, id string, client *http.
 		h = &serverHealth{}
 		a.health[id] = h
 	}
+	h.update(report, a.c.raft.LastIndex(), a.c.raft.CurrentTerm(), now)
 
-	h.update(r, a.c.raft.LastIndex(), a.c.raft.CurrentTerm(), now)
-	h.clockOffset = r.Now.Sub(a.c.cfg.Now()) + now.Sub(sent)/2 // the answer took half of the round trip
+	// Assume that the response took half of the round trip.
+	latency := now.Sub(sent) / 2
+	h.clockOffset = report.Now.Sub(a.c.cfg.Now()) + latency
 }
 
 // raftID returns a node's current Raft ID, as far as this server knows. A node gets a new one when it loses its log.
@@ -133,17 +135,25 @@ func (a *autopilotLoop) servers() []autopilot.Server {
 	var out []autopilot.Server
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		s := all[id]
-		switch h := a.health[NodeOf(id)]; {
+		node := NodeOf(id)
+		health := a.health[node]
+		switch {
 		case s.IsLeader:
-			s.HealthyFor = now.Sub(a.startedAt) + time.Nanosecond            // 0 would mean unhealthy
-			s.Address = cmp.Or(s.Address, autopilot.HostPort(s.RaftAddress)) // the leader may not be registered in the state yet
+			s.HealthyFor = now.Sub(a.startedAt) + time.Nanosecond // zero would mean unhealthy
+			if s.Address == "" {
+				// The leader hasn't registered its address in the state yet.
+				s.Address = autopilot.HostPort(s.RaftAddress)
+			}
 		case s.IsReplaced:
-			s.SilentFor = math.MaxInt64
-		case h != nil:
-			h.describe(s, a.c.raft.LastIndex(), now)
+			s.SilentFor = math.MaxInt64 // the old Raft ID will never answer again
+		case health != nil:
+			health.describe(s, a.c.raft.LastIndex(), now)
 		default:
-			a.knownSince[NodeOf(id)] = cmp.Or(a.knownSince[NodeOf(id)], now)
-			s.SilentFor = now.Sub(a.knownSince[NodeOf(id)]) + time.Nanosecond // 0 would mean that the server answers
+			// The server has never answered this leader.
+			if a.knownSince[node].IsZero() {
+				a.knownSince[node] = now
+			}
+			s.SilentFor = now.Sub(a.knownSince[node]) + time.Nanosecond // zero would mean that it's answering
 		}
 		out = append(out, *s)
 	}
@@ -166,8 +176,9 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 		s := all[peer.ID]
 		if s == nil {
 			s = &autopilot.Server{ID: string(peer.ID)}
-			if current := all[a.raftID(NodeOf(peer.ID), configured)]; current != nil {
-				s.IsReplaced = true // the node has lost its log, and has a new id in Raft
+			currentID := a.raftID(NodeOf(peer.ID), configured)
+			if current := all[currentID]; current != nil {
+				s.IsReplaced = true // the node lost its log and has a new Raft ID
 				s.Address = string(placeholderAddress(s.ID))
 				s.IsLeaving = current.IsLeaving
 			}
@@ -187,7 +198,9 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 	all := a.servers()
 	if better, found := autopilot.FindBetterLeader(all); found {
 		a.c.log.Error("clock skew detected on this server; transferring leadership", "next", better.ID)
-		if err := a.c.raft.LeadershipTransferToServer(raft.ServerID(better.ID), raft.ServerAddress(better.RaftAddress)).Error(); err != nil {
+		id := raft.ServerID(better.ID)
+		address := raft.ServerAddress(better.RaftAddress)
+		if err := a.c.raft.LeadershipTransferToServer(id, address).Error(); err != nil {
 			return fmt.Errorf("transfer leadership after clock skew: %w", err)
 		}
 		return nil // the next leader takes it from here
@@ -228,8 +241,10 @@ func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 		return a.c.raft.DemoteVoter(id, 0, serverTimeout)
 	case autopilot.Promote:
 		return a.c.raft.AddVoter(id, address, 0, serverTimeout)
+	default:
+		// If the server is already in the configuration, even as a voter, this only changes its address.
+		return a.c.raft.AddNonvoter(id, address, 0, serverTimeout)
 	}
-	return a.c.raft.AddNonvoter(id, address, 0, serverTimeout) // for a known server, also a voter, Raft changes only the address
 }
 
 // raiseVersion raises the cluster version (the version of the state's format) as soon as all nodes support a newer one.
@@ -237,10 +252,15 @@ func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server) error {
 	view := a.c.View()
 	supported := a.supportedVersion(all)
-	if view.Cluster() == nil || supported <= view.Cluster().Version || view.VersionObstacles(supported) != "" {
+	if view.Cluster() == nil || supported <= view.Cluster().Version {
 		return nil
 	}
-	_, err := a.c.Propose(ctx, &state.RaiseVersion{To: supported, Release: a.c.cfg.Version}, state.Caller{Role: model.RoleSystem})
+	if view.VersionObstacles(supported) != "" {
+		return nil
+	}
+
+	raise := &state.RaiseVersion{To: supported, Release: a.c.cfg.Version}
+	_, err := a.c.Propose(ctx, raise, state.Caller{Role: model.RoleSystem})
 	return err
 }
 

@@ -48,9 +48,12 @@ type serverHealth struct {
 // update records a new report from the server. lastIndex and term are the leader's.
 func (h *serverHealth) update(r serverReport, lastIndex, term uint64, now time.Time) {
 	healthy := r.LastIndex+maxLag >= lastIndex && r.Term == term
-	if !healthy {
+	wasSilent := now.Sub(h.lastContact) > maxSilence
+	rejoined := r.RaftID != h.report.RaftID
+	switch {
+	case !healthy:
 		h.healthySince = time.Time{}
-	} else if h.healthySince.IsZero() || now.Sub(h.lastContact) > maxSilence || r.RaftID != h.report.RaftID {
+	case h.healthySince.IsZero() || wasSilent || rejoined:
 		h.healthySince = now
 	}
 
@@ -69,7 +72,7 @@ func (h *serverHealth) describe(s *autopilot.Server, lastIndex uint64, now time.
 	}
 
 	if !h.healthySince.IsZero() {
-		s.HealthyFor = now.Sub(h.healthySince) + 1
+		s.HealthyFor = now.Sub(h.healthySince) + time.Nanosecond // zero would mean unhealthy
 	}
 	s.MissingEntries = lastIndex - min(h.report.LastIndex, lastIndex)
 }
@@ -87,8 +90,8 @@ func (c *Cluster) report() serverReport {
 		Digests:   c.fsm.digests.Latest(),
 	}
 
-	if i := c.network.identity.Load(); i != nil {
-		r.Certificate = i.NotAfter()
+	if identity := c.network.identity.Load(); identity != nil {
+		r.Certificate = identity.NotAfter()
 	}
 	return r
 }

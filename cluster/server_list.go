@@ -31,14 +31,16 @@ func (c *Cluster) listServers() map[string]string {
 	all := c.otherServers()
 	ready := c.isReady()
 	cluster := c.View().Cluster()
-	if err := c.joinState.update(func(m *JoinState) {
+
+	err := c.joinState.update(func(js *JoinState) {
 		if len(all) > 0 {
-			m.Servers = sortedAddresses(all)
+			js.Servers = sortedAddresses(all)
 		}
 		if ready && cluster != nil {
-			m.ServerAddresses = cluster.ServerAddresses
+			js.ServerAddresses = cluster.ServerAddresses
 		}
-	}); err != nil {
+	})
+	if err != nil {
 		c.log.Warn("failed to save server addresses; will retry", "error", err)
 	}
 	return all
@@ -51,7 +53,9 @@ func (c *Cluster) configuredServers() map[string]string {
 }
 
 // configurationOf returns the latest Raft configuration. GetConfiguration never blocks or fails.
-func configurationOf(r *raft.Raft) raft.Configuration { return r.GetConfiguration().Configuration() }
+func configurationOf(r *raft.Raft) raft.Configuration {
+	return r.GetConfiguration().Configuration()
+}
 
 func votersOf(configuration raft.Configuration) (voters []raft.ServerID) {
 	for _, s := range configuration.Servers {
@@ -67,7 +71,8 @@ func votersOf(configuration raft.Configuration) (voters []raft.ServerID) {
 func addressesOf(servers raft.Configuration, except string) map[string]string {
 	all := map[string]string{}
 	for _, s := range servers.Servers {
-		if id := NodeOf(s.ID); id != except && s.Address != placeholderAddress(string(s.ID)) {
+		id := NodeOf(s.ID)
+		if id != except && s.Address != placeholderAddress(string(s.ID)) {
 			all[id] = autopilot.HostPort(string(s.Address))
 		}
 	}
@@ -85,13 +90,13 @@ func (c *Cluster) knownServers() []nodeapi.ServerAddress {
 
 // clusterInfoOf returns the information that a worker gets in response to each heartbeat.
 func (c *Cluster) clusterInfoOf(node string) nodeapi.ClusterInfo {
-	m := nodeapi.ClusterInfo{Servers: c.knownServers()}
+	info := nodeapi.ClusterInfo{Servers: c.knownServers()}
 	view := c.View()
 	if n := view.Node(node); n != nil && view.Cluster() != nil {
-		m.ServerAddresses = view.Cluster().ServerAddresses
-		m.Role = cmp.Or(n.NextRole, n.Role)
+		info.ServerAddresses = view.Cluster().ServerAddresses
+		info.Role = cmp.Or(n.NextRole, n.Role)
 	}
-	return m
+	return info
 }
 
 // sortedAddresses turns a map from node ID to address into a list sorted by node ID.

@@ -48,11 +48,12 @@ func (s *serverSearch) serversToDial() map[string]string {
 	all := s.listed()
 	lacksLeader := s.lacksLeader()
 	for node, address := range s.mesh.addresses.copyFound() {
-		switch _, listed := all[node]; {
-		case listed:
-		case lacksLeader:
+		if _, listed := all[node]; listed {
+			continue
+		}
+		if lacksLeader {
 			all[node] = address
-		default:
+		} else {
 			s.mesh.addresses.forget(node, address)
 		}
 	}
@@ -61,13 +62,19 @@ func (s *serverSearch) serversToDial() map[string]string {
 
 // run searches for servers whenever that's needed, until ctx is canceled.
 func (s *serverSearch) run(ctx context.Context) {
-	for pause := minSearchPause; retry.Sleep(ctx, pause, nil); {
-		pause = min(2*pause, maxSearchPause)
+	pause := minSearchPause
+	for retry.Sleep(ctx, pause, nil) {
 		if !s.isNeeded() {
 			s.mesh.addresses.setFailed(nil)
 			pause = minSearchPause
-		} else if s.searchOnce(ctx) {
-			pause = minSearchPause // the found server may know further servers
+			continue
+		}
+
+		found := s.searchOnce(ctx)
+		if found {
+			pause = minSearchPause // the server that was found may know of others
+		} else {
+			pause = min(2*pause, maxSearchPause)
 		}
 	}
 }
@@ -84,60 +91,84 @@ func (s *serverSearch) isNeeded() bool {
 }
 
 // searchOnce probes every known address, and reports whether it found a server at a new one.
-func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
+func (s *serverSearch) searchOnce(ctx context.Context) (found bool) {
 	own := s.mesh.link.Identity()
 	book := &s.mesh.addresses
 	listed := s.listed()
-	m := s.joinState.get()
-	addresses := slices.Concat(m.knownAddresses(s.joinState.dir), slices.Collect(maps.Values(listed)), s.askServers(ctx))
-	probes := probeAll(ctx, own, addresses, slices.Collect(maps.Values(book.copyInUse())))
+	js := s.joinState.get()
+
+	addresses := js.knownAddresses(s.joinState.dir)
+	addresses = slices.AppendSeq(addresses, maps.Values(listed))
+	addresses = append(addresses, s.askServers(ctx)...)
+	inUse := book.copyInUse()
+	probes := probeAll(ctx, own, addresses, slices.Collect(maps.Values(inUse)))
+
 	var failed []string
 	for _, p := range probes {
-		_, isListed := listed[p.Node]
-		switch {
-		case p.Err != nil:
+		if p.Err != nil {
 			failed = append(failed, p.String())
-		case p.Node == own.Peer().Node || !isListed && !s.lacksLeader() || book.copyInUse()[p.Node] != "": // needs no new session
-		case hasAnswered(probes, p.Node, book.get(p.Node, "")): // a server with several addresses keeps the saved address
-		default:
-			if book.set(p.Node, p.Address) {
-				s.mesh.log.Info("discovered server", "server", p.Node, "address", p.Address)
-				hasFound = true
-			}
+			continue
+		}
+
+		// Skip servers that this node doesn't need a new session with. Unlisted ones only matter without a leader.
+		_, isListed := listed[p.Node]
+		wanted := p.Node != own.Peer().Node && (isListed || s.lacksLeader())
+		connected := book.copyInUse()[p.Node] != ""
+		if !wanted || connected {
+			continue
+		}
+
+		// If a server answers at several addresses, stick with the saved one.
+		saved := book.get(p.Node, "")
+		if hasAnswered(probes, p.Node, saved) {
+			continue
+		}
+
+		if changed := book.set(p.Node, p.Address); changed {
+			s.mesh.log.Info("discovered server", "server", p.Node, "address", p.Address)
+			found = true
 		}
 	}
 
-	hasOtherFailures := book.setFailed(failed)
-	if hasOtherFailures && len(failed) > 0 && !hasFound && s.lacksLeader() && ctx.Err() == nil {
+	// Only warn when the failures have changed, so that repeated searches don't flood the log.
+	failuresChanged := book.setFailed(failed)
+	stuck := len(failed) > 0 && !found
+	if failuresChanged && stuck && s.lacksLeader() && ctx.Err() == nil {
 		s.mesh.log.Warn("no contact with the leader. " + book.advice())
 	}
 
 	s.mesh.notifier.Notify()
-	return hasFound
+	return found
 }
 
 // hasAnswered reports whether one of the probes found node at address.
 func hasAnswered(probes []Probe, node, address string) bool {
-	return slices.ContainsFunc(probes, func(p Probe) bool { return p.Err == nil && p.Node == node && p.Address == address })
+	return slices.ContainsFunc(probes, func(p Probe) bool {
+		return p.Err == nil && p.Node == node && p.Address == address
+	})
 }
 
 // askServers returns the addresses that the connected servers know. A server that has moved can still dial out, so its
 // peers can learn its new address by asking it.
 func (s *serverSearch) askServers(ctx context.Context) (addresses []string) {
 	for node := range s.serversToDial() {
-		if client := s.mesh.client(node); client != nil {
-			var known []string
-			asking, cancel := context.WithTimeout(ctx, searchTimeout)
-			_ = link.Call(asking, client, pathAddresses, struct{}{}, &known) // the next search asks again
-			cancel()
-			addresses = append(addresses, known...)
+		client := s.mesh.client(node)
+		if client == nil {
+			continue
 		}
+
+		var known []string
+		callCtx, cancel := context.WithTimeout(ctx, searchTimeout)
+		_ = link.Call(callCtx, client, pathAddresses, struct{}{}, &known) // if this fails, the next search asks again
+		cancel()
+		addresses = append(addresses, known...)
 	}
 	return addresses
 }
 
 // handleAddresses is the server side of askServers.
-func (c *Cluster) handleAddresses(context.Context, struct{}) (addresses []string, _ error) {
+func (c *Cluster) handleAddresses(context.Context, struct{}) ([]string, error) {
+	var addresses []string
 	for node, listed := range c.otherServers() {
 		addresses = append(addresses, c.network.mesh.addresses.get(node, listed))
 	}
@@ -146,18 +177,20 @@ func (c *Cluster) handleAddresses(context.Context, struct{}) (addresses []string
 
 // knownAddresses returns all server addresses in the node's files. It reads connectFile every time, because Connect
 // may write it while berthd is running.
-func (m *JoinState) knownAddresses(dir string) []string {
-	text, _ := os.ReadFile(filepath.Join(dir, connectFile)) // #nosec G304 -- below the data directory; most hosts have no such file
-	all := slices.Concat(strings.Fields(string(text)), m.ServerAddresses, strings.Fields(m.JoinedAt))
-	for _, s := range m.Servers {
+func (js *JoinState) knownAddresses(dir string) []string {
+	// Ignore errors, because most nodes don't have this file.
+	data, _ := os.ReadFile(filepath.Join(dir, connectFile)) // #nosec G304 -- below the data directory
+
+	all := slices.Concat(strings.Fields(string(data)), js.ServerAddresses, strings.Fields(js.JoinedAt))
+	for _, s := range js.Servers {
 		all = append(all, s.Address)
 	}
 	return all
 }
 
 // KnowsAddress reports whether address is this node's own, or a server address in the data directory dir.
-func (m *JoinState) KnowsAddress(dir, address string) bool {
-	return address == m.Address || slices.Contains(m.knownAddresses(dir), address)
+func (js *JoinState) KnowsAddress(dir, address string) bool {
+	return address == js.Address || slices.Contains(js.knownAddresses(dir), address)
 }
 
 // Connect tells the node with the data directory dir where to find its cluster's servers. It works while berthd is
@@ -169,23 +202,29 @@ func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, erro
 		return nil, err
 	}
 
-	m, err := LoadJoinState(dir)
+	js, err := LoadJoinState(dir)
 	if err != nil {
 		return nil, err
 	}
 
 	own, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && m.IsAlone() {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if errors.Is(err, fs.ErrNotExist) || js.IsAlone() {
 		return nil, message.Errorf("this node (data directory %s) isn't part of a multi-node cluster", dir).
 			Advise("To add it to one: `berthd join`")
-	} else if err != nil {
-		return nil, err
 	}
 
 	probes := probeAll(ctx, own, addresses, nil)
-	if !slices.ContainsFunc(probes, func(p Probe) bool { return p.Err == nil && p.Node != own.Peer().Node }) {
+	foundServer := slices.ContainsFunc(probes, func(p Probe) bool {
+		return p.Err == nil && p.Node != own.Peer().Node
+	})
+	if !foundServer {
 		return probes, message.Errorf("no other server in this cluster responded (nothing was changed)").
 			Advise("Check that berthd is running on the server and that its tls_listen port is open")
 	}
-	return probes, durablefile.Write(filepath.Join(dir, connectFile), []byte(strings.Join(addresses, "\n")+"\n"))
+
+	lines := strings.Join(addresses, "\n") + "\n"
+	return probes, durablefile.Write(filepath.Join(dir, connectFile), []byte(lines))
 }

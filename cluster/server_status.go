@@ -55,7 +55,8 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		return out
 	}
 
-	r := a.c.report()
+	// The leader doesn't poll itself, so it uses its own report.
+	report := a.c.report()
 	if !s.IsLeader {
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -63,17 +64,21 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		if h == nil {
 			return out
 		}
-		r = h.report
+		report = h.report
 		out.ClockOffsetMS = h.clockOffset.Milliseconds()
 	}
 
-	out.Version = r.Version
-	out.Term = r.Term
-	out.Index = r.LastIndex
-	out.CertificateExpiresAt = r.Certificate
-	switch offset := time.Duration(out.ClockOffsetMS) * time.Millisecond; {
+	out.Version = report.Version
+	out.Term = report.Term
+	out.Index = report.LastIndex
+	out.CertificateExpiresAt = report.Certificate
+
+	// Show only the most serious problem.
+	offset := time.Duration(out.ClockOffsetMS) * time.Millisecond
+	switch {
 	case s.DivergedAt > 0:
-		out.Message = fmt.Sprintf("stopped: state diverged from the majority at index %d. On that node, run: berthd rejoin", s.DivergedAt)
+		out.Message = fmt.Sprintf(
+			"stopped: state diverged from the majority at index %d. On that node, run: berthd rejoin", s.DivergedAt)
 	case s.IsLeaving:
 		out.Message = "demotion pending: waiting for quorum among the other servers and for any replacement to become a voter"
 	case s.SilentFor > 0:
@@ -84,7 +89,8 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		if offset < 0 {
 			direction = "behind"
 		}
-		out.Message = fmt.Sprintf("clock is %s %s the leader's. Check time sync on both nodes", words.Duration(offset.Abs()), direction)
+		out.Message = fmt.Sprintf("clock is %s %s the leader's. Check time sync on both nodes",
+			words.Duration(offset.Abs()), direction)
 	}
 	return out
 }

@@ -36,8 +36,10 @@ func (c *Cluster) Status() Status {
 	s.LastSnapshotIndex, _ = strconv.ParseUint(c.raft.Stats()["last_snapshot_index"], 10, 64) // always a number
 
 	if s.Role != "leader" {
-		s.SinceLeader = c.cfg.Now().Sub(cmp.Or(c.raft.LastContact(), c.openedAt))
-	} else if c.checkDisk() != nil { // the disk hangs, so the role is outdated: another server leads now, or nobody
+		lastContact := cmp.Or(c.raft.LastContact(), c.openedAt)
+		s.SinceLeader = c.cfg.Now().Sub(lastContact)
+	} else if c.checkDisk() != nil {
+		// The disk is hung, so the role is out of date. By now there's another leader, or none.
 		s.SinceLeader = c.stores.Hanging()
 	}
 	return s
