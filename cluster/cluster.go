@@ -176,7 +176,7 @@ func (c *Cluster) openStores() (err error) {
 	if err := c.joinState.checkUsable(); err != nil {
 		return err
 	}
-	c.stores, err = raftstore.Open(filepath.Join(c.cfg.Dir, raftFolder), string(c.raftID), logger, c.fatal)
+	c.stores, err = raftstore.Open(filepath.Join(c.cfg.Dir, raftSubdir), string(c.raftID), logger, c.fatal)
 	if err != nil {
 		return err
 	}

@@ -35,9 +35,9 @@ type JoinResult struct {
 	MovedTo string
 }
 
-// joiningFolder is where a node's new ID and key are staged until the join is complete. It's only used by a node that
+// joiningSubdir is where a node's new ID and key are staged until the join is complete. It's only used by a node that
 // already has a cluster of its own, which berthd creates the first time it starts.
-const joiningFolder = "joining"
+const joiningSubdir = "joining"
 
 // Join adds this node to a cluster. If it's interrupted, it can be repeated with the same token.
 //
@@ -76,14 +76,14 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err := runSteps(files.writeSteps()); err != nil {
 		return out, err
 	}
-	return out, os.RemoveAll(filepath.Join(j.Dir, joiningFolder))
+	return out, os.RemoveAll(filepath.Join(j.Dir, joiningSubdir))
 }
 
 // identityDir returns the directory that holds the ID and key to join with. That's the staging directory if the node
 // has a Raft log or is resuming an interrupted join, and the data directory otherwise.
 func (j *JoinConfig) identityDir() (string, error) {
-	joining := filepath.Join(j.Dir, joiningFolder)
-	for _, path := range []string{joining, filepath.Join(j.Dir, raftFolder)} {
+	joining := filepath.Join(j.Dir, joiningSubdir)
+	for _, path := range []string{joining, filepath.Join(j.Dir, raftSubdir)} {
 		if _, err := os.Lstat(path); err == nil {
 			return joining, os.MkdirAll(joining, 0o700)
 		}
@@ -169,7 +169,7 @@ func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 func moveOldCluster(dir string) (string, error) {
 	to, err := NewOldFilesDir(dir, "join")
 	if err == nil {
-		err = errors.Join(moveAway(dir, raftFolder, to), moveAway(dir, keysFile, to), moveAway(dir, gpuhistory.FileName, to))
+		err = errors.Join(moveAway(dir, raftSubdir, to), moveAway(dir, keysFile, to), moveAway(dir, gpuhistory.FileName, to))
 	}
 	if err != nil {
 		return "", fmt.Errorf("move existing cluster data aside: %w", err)

@@ -42,8 +42,8 @@ func TestClonesJoin(t *testing.T) {
 				t.Errorf("%s joined as %s, %v; its first attempt was as %s, and the others are %v", name, id, err, first.Node, nodes)
 			}
 			nodes[id] = true
-			if _, err := os.Lstat(filepath.Join(dir, joiningFolder)); err == nil {
-				t.Errorf("%s still has %s", name, joiningFolder)
+			if _, err := os.Lstat(filepath.Join(dir, joiningSubdir)); err == nil {
+				t.Errorf("%s still has %s", name, joiningSubdir)
 			}
 		}
 	})

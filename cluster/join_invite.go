@@ -39,7 +39,7 @@ func (c *Cluster) Invite(
 	token.ID = res.Object
 	token.Secret = secret
 
-	if err := c.openForHosts(ctx); err != nil {
+	if err := c.openForNodes(ctx); err != nil {
 		_, revokeErr := c.Propose(ctx, &state.RevokeToken{ID: token.ID}, state.Caller{Role: model.RoleSystem})
 		return none, errors.Join(err, revokeErr)
 	}
@@ -52,8 +52,8 @@ func (c *Cluster) Invite(
 	return model.IssuedJoinToken{JoinToken: *created, Token: token.Text(), Address: c.Address()}, nil
 }
 
-// openForHosts opens the cluster port and records its address in the state.
-func (c *Cluster) openForHosts(ctx context.Context) error {
+// openForNodes opens the cluster port and records its address in the state.
+func (c *Cluster) openForNodes(ctx context.Context) error {
 	if err := c.network.openPort(); err != nil {
 		return model.Errorf(model.CodeConflict, "can't accept connections from other nodes: %v", err)
 	}
@@ -68,7 +68,7 @@ func (c *Cluster) openForKnownNodes(ctx context.Context) error {
 	}
 	for n := range c.View().Nodes() {
 		if n.ID != c.cfg.NodeID {
-			return c.openForHosts(ctx)
+			return c.openForNodes(ctx)
 		}
 	}
 	return nil

@@ -172,7 +172,7 @@ func (s *savedJoinState) checkUsable() error {
 
 	// The Raft directory is marked with its owner when the server creates or joins a cluster, so a missing mark means
 	// that the log is gone.
-	raftDir := filepath.Join(s.dir, raftFolder)
+	raftDir := filepath.Join(s.dir, raftSubdir)
 	hasOwner, err := raftstore.HasOwner(raftDir)
 	if err != nil {
 		return err

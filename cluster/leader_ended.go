@@ -8,12 +8,12 @@ import (
 	"berth/internal/retry"
 )
 
-// replaceEndedLeader speeds up the election when the leader's process has exited. The mesh calls it for every server
+// replaceExitedLeader speeds up the election when the leader's process has exited. The mesh calls it for every server
 // that refuses a TCP connection, and it does nothing unless that server is the leader.
 //
 // Raft followers check on the leader at random intervals, so they take one to three heartbeat timeouts to notice that
 // it's gone. This makes the check happen after one.
-func (c *Cluster) replaceEndedLeader(node string) {
+func (c *Cluster) replaceExitedLeader(node string) {
 	followers := c.configuredServers()
 	delete(followers, node)
 

@@ -21,7 +21,7 @@ func TestEndedLeaderIsReplaced(t *testing.T) {
 			ended := time.Now()
 			for _, id := range w.ids {
 				if id != old {
-					go w.servers[id].replaceEndedLeader(old)
+					go w.servers[id].replaceExitedLeader(old)
 				}
 			}
 			w.leader()
@@ -42,7 +42,7 @@ func TestPresentLeaderIsKept(t *testing.T) {
 		term := w.servers[leads].Status().Term
 		for range 10 {
 			for _, id := range w.ids {
-				w.servers[id].replaceEndedLeader(leads)
+				w.servers[id].replaceExitedLeader(leads)
 			}
 		}
 		time.Sleep(time.Minute)

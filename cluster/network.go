@@ -59,7 +59,7 @@ func (c *Cluster) newNetwork() *network {
 		notifier:    &notifier{},
 		process:     rand.Text(),
 		onDuplicate: c.fatal.Set,
-		onRefused:   c.replaceEndedLeader,
+		onRefused:   c.replaceExitedLeader,
 		handlerFor:  func(s *link.Session) http.Handler { return c.whenStarted(c.peerHandler(s)) },
 	}
 	return n

@@ -12,7 +12,7 @@ import (
 
 // These are the names of the cluster's files in the data directory.
 const (
-	raftFolder    = "raft"
+	raftSubdir    = "raft"
 	joinStateFile = "cluster.json"
 	identityFile  = "node.pem"
 	keysFile      = "secret.key"
@@ -63,11 +63,11 @@ func moveAway(dir, name, oldDir string) error {
 // deleteServerFiles deletes what a worker has left over from being a server: the Raft log and secret.key, including
 // the copies that berthd rejoin kept. Only servers may have these, because they expose all of the cluster's secrets.
 func deleteServerFiles(dir string, log *slog.Logger) error {
-	folders, _ := fs.Glob(os.DirFS(dir), OldFilesPrefix+"rejoin-*") // the pattern is valid
+	subdirs, _ := fs.Glob(os.DirFS(dir), OldFilesPrefix+"rejoin-*") // the pattern is valid
 	var errs []error
-	for _, folder := range append(folders, ".") {
-		for _, name := range []string{keysFile, raftFolder} {
-			path := filepath.Join(dir, folder, name)
+	for _, subdir := range append(subdirs, ".") {
+		for _, name := range []string{keysFile, raftSubdir} {
+			path := filepath.Join(dir, subdir, name)
 			if _, err := os.Lstat(path); err != nil {
 				continue
 			}

@@ -26,7 +26,7 @@ func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) erro
 			return c.recordHeartbeat(heartbeat)
 		}
 		if !waitFor(waitCtx, r.changed, nil) {
-			return errNoHeartbeat()
+			return errHeartbeatUndelivered()
 		}
 	}
 }
@@ -35,15 +35,15 @@ func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) erro
 // already, so it returns an error to make the node send the heartbeat there too.
 func (c *Cluster) recordHeartbeat(heartbeat model.Heartbeat) error {
 	if c.raft.State() != raft.Leader {
-		return errNoHeartbeat()
+		return errHeartbeatUndelivered()
 	}
 	c.cfg.OnHeartbeat(heartbeat)
 	if err := c.checkDisk(); err != nil {
-		return errNoHeartbeat()
+		return errHeartbeatUndelivered()
 	}
 	return nil
 }
 
-func errNoHeartbeat() error {
+func errHeartbeatUndelivered() error {
 	return model.Errorf(model.CodeUnavailable, "heartbeat didn't reach the leader")
 }

@@ -65,7 +65,7 @@ func (js *JoinState) raftID(dir, node string) raft.ServerID {
 	}
 
 	// If cluster.json was lost, the Raft directory still records the ID.
-	owner := raftstore.Owner(filepath.Join(dir, raftFolder))
+	owner := raftstore.Owner(filepath.Join(dir, raftSubdir))
 	if NodeOf(owner) == node {
 		return owner
 	}

@@ -81,7 +81,7 @@ type peerSession interface {
 }
 
 // peerHandler returns the handler for requests from the other end of a session. Any node may use the agents' API and
-// forward its users' API requests. Servers may also use the paths in handleServers.
+// forward its users' API requests. Servers may also use the paths in addServerRoutes.
 func (c *Cluster) peerHandler(s peerSession) http.Handler {
 	mux := http.NewServeMux()
 	peer := s.Peer()
@@ -105,7 +105,7 @@ func (c *Cluster) peerHandler(s peerSession) http.Handler {
 	mux.Handle(pathAddresses, http.MaxBytesHandler(link.Handle(c.handleAddresses), nodeapi.MaxQuestionBytes))
 	link.ServeAPI(mux, http.HandlerFunc(c.serveAPI))
 	if peer.Role == trust.Server {
-		c.handleServers(mux, peer.Node)
+		c.addServerRoutes(mux, peer.Node)
 	}
 	return mux
 }
@@ -119,8 +119,8 @@ func (c *Cluster) serveAPI(w http.ResponseWriter, r *http.Request) {
 	(*api).ServeHTTP(w, r)
 }
 
-// handleServers registers the handlers for requests that only servers may send.
-func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
+// addServerRoutes registers the handlers for requests that only servers may send.
+func (c *Cluster) addServerRoutes(mux *http.ServeMux, node string) {
 	mux.Handle(pathPropose, link.Handle(func(ctx context.Context, in proposedEntry) (proposedOutcome, error) {
 		out, err := c.handleForwarded(ctx, in)
 		// The other server is waiting for this commit, and Raft could take up to 100ms to tell it.

@@ -31,9 +31,9 @@ func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
 	case node == nil:
 		return errUnknownPeer(p)
 	case node.Key != keyHash:
-		return errOtherKey(p, node)
+		return errWrongKey(p, node)
 	case !sameRole:
-		return errOtherRole(p, node)
+		return errWrongRole(p, node)
 	}
 	return nil
 }
@@ -48,13 +48,13 @@ func (c *Cluster) hasLostLeader() bool {
 	}
 }
 
-func errOtherKey(p trust.Peer, node *model.Node) error {
+func errWrongKey(p trust.Peer, node *model.Node) error {
 	return model.Errorf(model.CodeDenied, "the key for %s was reset or doesn't match the one it joined with", p).
 		Advise("To get a new key, run '`berth admin node reset-key %s`' on a server, "+
 			"then delete node.pem on the node and run berthd join", node.Name)
 }
 
-func errOtherRole(p trust.Peer, node *model.Node) error {
+func errWrongRole(p trust.Peer, node *model.Node) error {
 	return model.Errorf(model.CodeDenied, "%s is now a %s", p, node.Role).
 		Advise("berthd switches roles automatically once the cluster has a leader")
 }
@@ -64,9 +64,9 @@ func errUnknownPeer(p trust.Peer) error {
 		Advise("To add the machine as a new node, stop berthd on it, run `berthd clear --move-files`, start berthd, then run `berthd join`")
 }
 
-// identifyHost verifies that this cluster issued certificate, and returns the node it names. It accepts a certificate
+// identifyNode verifies that this cluster issued certificate, and returns the node it names. It accepts a certificate
 // that has expired.
-func (c *Cluster) identifyHost(certificate *x509.Certificate) (trust.Peer, error) {
+func (c *Cluster) identifyNode(certificate *x509.Certificate) (trust.Peer, error) {
 	peer, err := trust.VerifyCertificate(certificate, c.network.authority.Certificate(), c.cfg.Now())
 	if err != nil && !trust.NeedsRenewal(err) {
 		return trust.Peer{}, model.Errorf(model.CodeDenied, "%v", err)

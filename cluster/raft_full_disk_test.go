@@ -90,7 +90,7 @@ func TestFailedFirstStartAfterJoin(t *testing.T) {
 	dir := t.TempDir()
 	joinState := JoinState{Role: trust.Server, Joined: true}
 	_, err := keyring.Open(filepath.Join(dir, keysFile))
-	if err := errors.Join(err, joinState.save(dir), os.Symlink(disk, filepath.Join(dir, raftFolder))); err != nil {
+	if err := errors.Join(err, joinState.save(dir), os.Symlink(disk, filepath.Join(dir, raftSubdir))); err != nil {
 		t.Fatal(err)
 	}
 	log, err := raftstore.Open(disk, testNode, hclog.NewNullLogger(), newFatalError())
@@ -126,7 +126,7 @@ func TestSnapshotOnFullDisk(t *testing.T) {
 		for i := range 300 {
 			c.propose(createWorkspace(fmt.Sprintf("ws-%d", i)), admin)
 		}
-		snapshots, other := filepath.Join(dir, raftFolder, "snapshots"), filepath.Join(dir, "other")
+		snapshots, other := filepath.Join(dir, raftSubdir, "snapshots"), filepath.Join(dir, "other")
 		check := func(when string, want int) {
 			t.Helper()
 			if folders, err := os.ReadDir(snapshots); err != nil || len(folders) != want {

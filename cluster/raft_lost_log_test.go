@@ -26,7 +26,7 @@ func TestOnlyServerLosesItsLog(t *testing.T) {
 			return len(servers) == 1 && string(servers[0].Address) == c.Address()
 		})
 		c.stop()
-		if err := os.RemoveAll(filepath.Join(c.cfg.Dir, raftFolder)); err != nil {
+		if err := os.RemoveAll(filepath.Join(c.cfg.Dir, raftSubdir)); err != nil {
 			t.Fatal(err)
 		}
 		again := startServer(t, "host-1", c.cfg.Dir)

@@ -50,7 +50,7 @@ type Recovery struct {
 // the server's ID. If it's empty, the ID is read from dir. The caller must hold the directory's lock, and call Close
 // when done.
 func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error) {
-	raftDir := filepath.Join(dir, raftFolder)
+	raftDir := filepath.Join(dir, raftSubdir)
 	if !raftstore.Exists(raftDir) {
 		return nil, message.Errorf("no cluster found in %s", dir).Advise("Specify a server's data directory")
 	}

@@ -17,8 +17,8 @@ import (
 	"berth/state"
 )
 
-// draftFolder is the subdirectory of the data directory that holds a Draft.
-const draftFolder = "restoring"
+// draftSubdir is the subdirectory of the data directory that holds a Draft.
+const draftSubdir = "restoring"
 
 // Draft is a new cluster to restore a snapshot into. It uses a given secret.key and lives in its own directory. It has
 // no port, agent or leader duties, so a half-restored state has no effect.
@@ -34,7 +34,7 @@ type Draft struct {
 // secret.key. The caller must call Discard when done.
 func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logger) (_ *Draft, err error) {
 	d := &Draft{dataDir: dataDir, stop: func() error { return nil }}
-	dir := filepath.Join(dataDir, draftFolder)
+	dir := filepath.Join(dataDir, draftSubdir)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, d.Discard())
@@ -96,7 +96,7 @@ func checkServersLost(ctx context.Context, dir string, authority *trust.Authorit
 	if js.IsAlone() {
 		return nil
 	}
-	if js.Role == trust.Server && raftstore.Exists(filepath.Join(dir, raftFolder)) {
+	if js.Role == trust.Server && raftstore.Exists(filepath.Join(dir, raftSubdir)) {
 		return message.Errorf("this server still has cluster state that's newer than any snapshot").
 			Advise("To use it: `berthd recover`")
 	}
@@ -129,7 +129,7 @@ func (d *Draft) Install() (movedTo string, err error) {
 	if err != nil {
 		return "", err
 	}
-	for _, name := range []string{raftFolder, joinStateFile, keysFile, connectFile, gpuhistory.FileName} {
+	for _, name := range []string{raftSubdir, joinStateFile, keysFile, connectFile, gpuhistory.FileName} {
 		if err := moveAway(d.dataDir, name, movedTo); err != nil {
 			return "", err
 		}
@@ -137,8 +137,8 @@ func (d *Draft) Install() (movedTo string, err error) {
 
 	// The Raft log comes last, so that an interrupted Install doesn't leave a cluster that would refuse the next
 	// restore.
-	for _, name := range []string{keysFile, joinStateFile, raftFolder} {
-		from := filepath.Join(d.dataDir, draftFolder, name)
+	for _, name := range []string{keysFile, joinStateFile, raftSubdir} {
+		from := filepath.Join(d.dataDir, draftSubdir, name)
 		if err := os.Rename(from, filepath.Join(d.dataDir, name)); err != nil {
 			return "", err
 		}
@@ -148,6 +148,6 @@ func (d *Draft) Install() (movedTo string, err error) {
 
 // Discard stops the draft, and deletes any of its files that Install hasn't moved into place.
 func (d *Draft) Discard() error {
-	dir := filepath.Join(d.dataDir, draftFolder)
+	dir := filepath.Join(d.dataDir, draftSubdir)
 	return errors.Join(d.stop(), os.RemoveAll(dir))
 }

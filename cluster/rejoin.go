@@ -72,7 +72,7 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	}
 
 	// Prefer the ID that the Raft directory records, in case the node-id file is lost too.
-	owner := raftstore.Owner(filepath.Join(j.Dir, raftFolder))
+	owner := raftstore.Owner(filepath.Join(j.Dir, raftSubdir))
 	node := NodeOf(owner)
 	if node == "" {
 		node, err = LoadNodeID(j.Dir)
@@ -124,7 +124,7 @@ func (f *nodeFiles) rejoinSteps() []func() error {
 		return blocked.save(f.dir)
 	}
 	moveLog := func() error {
-		return moveAway(f.dir, raftFolder, f.movedTo)
+		return moveAway(f.dir, raftSubdir, f.movedTo)
 	}
 	moveKeys := func() error {
 		old, err := os.ReadFile(filepath.Join(f.dir, keysFile))

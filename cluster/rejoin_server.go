@@ -14,7 +14,7 @@ import (
 // be a member, and its berthd must be stopped.
 func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
-	peer, err := c.identifyHost(certificate)
+	peer, err := c.identifyNode(certificate)
 	if err != nil {
 		return joinAnswer{}, err
 	}
@@ -45,7 +45,7 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 		return joinAnswer{}, errUnknownPeer(peer)
 	}
 	if node.Role != peer.Role {
-		return joinAnswer{}, errOtherRole(peer, node)
+		return joinAnswer{}, errWrongRole(peer, node)
 	}
 
 	if err := in.check(view.Cluster().Version, c.cfg.Now()); err != nil {

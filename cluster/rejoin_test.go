@@ -29,7 +29,7 @@ func rejoinConfig(cfg Config) JoinConfig { return JoinConfig{Dir: cfg.Dir, Liste
 // damageLog makes the Raft log of a stopped server unreadable.
 func damageLog(t *testing.T, cfg Config) {
 	t.Helper()
-	path := filepath.Join(cfg.Dir, raftFolder, logFile)
+	path := filepath.Join(cfg.Dir, raftSubdir, logFile)
 	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -44,7 +44,7 @@ func damageLog(t *testing.T, cfg Config) {
 
 // removeLog deletes the Raft log of a stopped server. If the folder is a mount point, the empty folder stays.
 func removeLog(cfg Config) error {
-	if err := os.RemoveAll(filepath.Join(cfg.Dir, raftFolder)); !errors.Is(err, unix.EBUSY) {
+	if err := os.RemoveAll(filepath.Join(cfg.Dir, raftSubdir)); !errors.Is(err, unix.EBUSY) {
 		return err
 	}
 	return nil
@@ -102,7 +102,7 @@ func TestRejoin(t *testing.T) {
 			"secret.key lost":    func(cfg Config) error { return os.Remove(filepath.Join(cfg.Dir, keysFile)) },
 			"secret.key damaged": func(cfg Config) error { return os.WriteFile(filepath.Join(cfg.Dir, keysFile), nil, 0o600) },
 			"damaged on a disk of its own": func(cfg Config) error {
-				dir := filepath.Join(cfg.Dir, raftFolder)
+				dir := filepath.Join(cfg.Dir, raftSubdir)
 				t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 				return errors.Join(unix.Mount("test", dir, "tmpfs", 0, "size=64m"), os.WriteFile(filepath.Join(dir, logFile), []byte("damaged"), 0o600))
 			},
@@ -128,7 +128,7 @@ func TestRejoin(t *testing.T) {
 				}
 			}
 			r := rejoin(t, cfg)
-			if _, err := raftstore.Open(filepath.Join(cfg.Dir, raftFolder), string(before), raftLogger(slog.New(slog.DiscardHandler)), newFatalError()); err == nil {
+			if _, err := raftstore.Open(filepath.Join(cfg.Dir, raftSubdir), string(before), raftLogger(slog.New(slog.DiscardHandler)), newFatalError()); err == nil {
 				t.Errorf("%s: the new log can be used with the old id: %v", name, err)
 			}
 			if r.raftID == before || NodeOf(r.raftID) != cfg.NodeID {

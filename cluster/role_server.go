@@ -27,7 +27,7 @@ type roleRequest struct {
 // has requested the node's promotion, it completes that first.
 func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
-	peer, err := c.identifyHost(certificate)
+	peer, err := c.identifyNode(certificate)
 	if err != nil {
 		return joinAnswer{}, err
 	}
@@ -97,7 +97,7 @@ func checkRoleRequest(view state.View, peer trust.Peer, key string) error {
 	case node == nil:
 		return errUnknownPeer(peer)
 	case node.Key != key:
-		return errOtherKey(peer, node)
+		return errWrongKey(peer, node)
 	case peer.Role == trust.Worker && node.Role == trust.Worker && node.NextRole == "":
 		return model.Errorf(model.CodeDenied, "node %s hasn't been promoted to server by a cluster admin", node.Name)
 	}
@@ -121,7 +121,7 @@ func (a *autopilotLoop) finishDemotions(ctx context.Context) error {
 
 		a.mu.Lock()
 		delete(a.health, n.ID)
-		delete(a.knownSince, n.ID)
+		delete(a.waitingSince, n.ID)
 		a.mu.Unlock()
 	}
 	return nil

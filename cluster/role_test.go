@@ -72,7 +72,7 @@ func TestRolesSwap(t *testing.T) {
 		listen = freePort(t)
 		w = startWorker(t, first.cfg.Dir, listen)
 		w.waitForAddresses(t, second)
-		for _, name := range []string{raftFolder, keysFile, filepath.Join(filepath.Base(oldFiles), keysFile)} {
+		for _, name := range []string{raftSubdir, keysFile, filepath.Join(filepath.Base(oldFiles), keysFile)} {
 			if _, err := os.Stat(filepath.Join(w.dir, name)); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("the former server still has %s: %v", name, err)
 			}

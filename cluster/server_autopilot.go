@@ -41,17 +41,17 @@ type autopilotLoop struct {
 	mu     sync.Mutex
 	health map[string]*serverHealth // keyed by node ID
 
-	// knownSince records when this leader started waiting for each server's first response, keyed by node ID.
-	knownSince map[string]time.Time
+	// waitingSince records when this leader started waiting for each server's first response, keyed by node ID.
+	waitingSince map[string]time.Time
 }
 
 // runAutopilot runs an autopilotLoop until ctx is canceled.
 func (c *Cluster) runAutopilot(ctx context.Context) {
 	a := &autopilotLoop{
-		c:          c,
-		startedAt:  time.Now(),
-		health:     map[string]*serverHealth{},
-		knownSince: map[string]time.Time{},
+		c:            c,
+		startedAt:    time.Now(),
+		health:       map[string]*serverHealth{},
+		waitingSince: map[string]time.Time{},
 	}
 
 	c.autopilot.Store(a)
@@ -150,10 +150,10 @@ func (a *autopilotLoop) servers() []autopilot.Server {
 			health.describe(s, a.c.raft.LastIndex(), now)
 		default:
 			// The server has never answered this leader.
-			if a.knownSince[node].IsZero() {
-				a.knownSince[node] = now
+			if a.waitingSince[node].IsZero() {
+				a.waitingSince[node] = now
 			}
-			s.SilentFor = now.Sub(a.knownSince[node]) + time.Nanosecond // zero would mean that it's answering
+			s.SilentFor = now.Sub(a.waitingSince[node]) + time.Nanosecond // zero would mean that it's answering
 		}
 		out = append(out, *s)
 	}
