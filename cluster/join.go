@@ -168,11 +168,15 @@ func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 // It returns the directory, or "" if there was nothing to move.
 func moveOldCluster(dir string) (string, error) {
 	to, err := NewOldFilesDir(dir, "join")
-	if err == nil {
-		err = errors.Join(moveAway(dir, raftSubdir, to), moveAway(dir, keysFile, to), moveAway(dir, gpuhistory.FileName, to))
-	}
 	if err != nil {
 		return "", fmt.Errorf("move existing cluster data aside: %w", err)
+	}
+
+	// Stop at the first failure. If the log stays, so must the keys that decrypt its secrets.
+	for _, name := range []string{raftSubdir, keysFile, gpuhistory.FileName} {
+		if err := moveAway(dir, name, to); err != nil {
+			return "", fmt.Errorf("move existing cluster data aside: %w", err)
+		}
 	}
 
 	// Removing the directory only succeeds if it's empty.
