@@ -143,6 +143,27 @@ func TestRecoveryWhileOthersRun(t *testing.T) {
 	})
 }
 
+// TestRecoveryWithoutKeys checks that a server that has lost its keys doesn't make up new ones. The other servers
+// wouldn't answer to those, so they would seem to be stopped.
+func TestRecoveryWithoutKeys(t *testing.T) {
+	onMemnet(t, func(t *testing.T) {
+		all := startThree(t)
+		all[0].stop()
+		keys := filepath.Join(all[0].cfg.Dir, keysFile)
+		if err := os.Remove(keys); err != nil {
+			t.Fatal(err)
+		}
+
+		r := openRecovery(t, all[0].cfg.Dir, all[0].cfg.NodeID)
+		if err := r.CheckOthersStopped(t.Context()); err == nil || !strings.Contains(err.Error(), "is missing") {
+			t.Errorf("while two servers run: %v", err)
+		}
+		if _, err := os.Stat(keys); err == nil {
+			t.Error("the check created new keys")
+		}
+	})
+}
+
 // TestForgedRecovery connects with a certificate that says that a recovery has replaced the server's Raft group, but
 // that isn't from the cluster's authority. The server must go on.
 func TestForgedRecovery(t *testing.T) {

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -186,7 +188,14 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 		return nil
 	}
 
-	keys, err := keyring.Open(filepath.Join(r.dir, keysFile))
+	// keyring.Open would create a missing file, and running servers wouldn't answer to its new certificate authority.
+	keysPath := filepath.Join(r.dir, keysFile)
+	if _, err := os.Stat(keysPath); errors.Is(err, fs.ErrNotExist) {
+		return message.Errorf("%s is missing", keysPath).
+			Advise("Nothing was changed. Copy the file from another server or a backup, or recover on another server")
+	}
+
+	keys, err := keyring.Open(keysPath)
 	if err != nil {
 		return err
 	}
