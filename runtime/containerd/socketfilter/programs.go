@@ -13,14 +13,17 @@ import (
 	"berth/runtime/btftypes"
 )
 
-// builder builds BPF programs for the running kernel. The offsets of fields differ between kernel versions.
+// builder builds BPF programs for the running kernel. It looks up struct field offsets in the kernel's type
+// information (BTF), because they differ between kernel versions.
 type builder struct {
 	types *btf.Spec
-	err   error // of fields that weren't found
+
+	// err collects an error for each field that offset couldn't find.
+	err error
 }
 
-// programs returns the programs by the name of their hook in the Linux security modules. A program gets the address of
-// the hook's arguments in R1. It either jumps to allow and returns 1, or returns 0, which refuses the call with EPERM.
+// programs returns the BPF programs, keyed by the name of their LSM hook. Each program receives a pointer to the hook's
+// arguments in R1. It either jumps to allow and returns 1, or returns 0, which fails the call with EPERM.
 func (b *builder) programs() map[string]asm.Instructions {
 	const (
 		allow         = "allow"
@@ -40,14 +43,15 @@ func (b *builder) programs() map[string]asm.Instructions {
 	}
 
 	return map[string]asm.Instructions{
-		// A Unix socket may connect and send only to a socket of the same network namespace.
+		// A Unix socket may connect and send only to a socket in the same network namespace.
 		"unix_stream_connect": slices.Concat(asm.Instructions{argument(asm.R2, 0), argument(asm.R3, 1)}, sameNetwork, verdict),
 		"unix_may_send": slices.Concat(asm.Instructions{
 			argument(asm.R2, 0), field(asm.R2, asm.R2, "socket.sk", asm.DWord),
 			argument(asm.R3, 1), field(asm.R3, asm.R3, "socket.sk", asm.DWord),
 		}, sameNetwork, verdict),
+
 		// Any file may be opened, except a named pipe on a read-only mount. Linux allows writes to such a pipe, so a
-		// container could talk to a process outside through a shared directory.
+		// container could talk to an outside process through a shared directory.
 		"file_open": slices.Concat(asm.Instructions{
 			argument(asm.R2, 0),
 			field(asm.R3, asm.R2, "file.f_inode", asm.DWord), field(asm.R3, asm.R3, "inode.i_mode", asm.Half),
@@ -58,8 +62,8 @@ func (b *builder) programs() map[string]asm.Instructions {
 	}
 }
 
-// offset returns the position of a field in bytes. path is the name of a structure and of nested fields, with dots
-// between the names.
+// offset returns the byte offset of a field in a kernel struct. path is the struct's name followed by the nested field
+// names, such as "file.f_path.mnt". If the field doesn't exist, offset adds an error to b.err and returns 0.
 func (b *builder) offset(path string) int16 {
 	names := strings.Split(path, ".")
 	var root *btf.Struct

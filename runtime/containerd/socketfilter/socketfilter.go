@@ -29,25 +29,26 @@ import (
 // Filter holds the loaded BPF programs. A Filter is safe for concurrent use.
 type Filter struct{ programs []*os.File }
 
-// Load returns the Filter of this process. The first call takes some tenths of a second; later calls return the same
-// result, unless the error was temporary. Any other error says what the host lacks.
+// Load returns the process-wide Filter. The first call takes a few hundred milliseconds. Later calls return the same
+// result, unless the error was temporary. Any other error describes what the host is missing.
 func Load() (*Filter, error) {
 	loaded.Lock()
 	defer loaded.Unlock()
+
 	if loaded.filter == nil && (loaded.err == nil || IsTemporary(loaded.err)) {
 		loaded.filter, loaded.err = load()
 	}
 	return loaded.filter, loaded.err
 }
 
-// loaded has the result of Load.
+// loaded caches the result of Load.
 var loaded struct {
 	sync.Mutex
 	filter *Filter
 	err    error
 }
 
-// IsTemporary reports whether Load has failed for lack of memory or file descriptors.
+// IsTemporary reports whether err means that Load ran out of memory or file descriptors.
 func IsTemporary(err error) bool {
 	return errors.Is(err, unix.ENOMEM) || errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
 }
@@ -84,12 +85,13 @@ func (f *Filter) tryAttach() error {
 	if err != nil {
 		return fmt.Errorf("cgroup v2 is unavailable: %w", err)
 	}
-	defer func() { _ = os.Remove(dir) }() // an empty cgroup that stays does no harm
+	defer func() { _ = os.Remove(dir) }() // a leftover empty cgroup is harmless
+
 	return f.Attach(dir)
 }
 
-// checkModule returns an error unless the security module bpf is active. Without the module, the kernel accepts the
-// programs but never runs them. The list of modules is in securityfs, which not all hosts have mounted.
+// checkModule returns an error unless the BPF security module is active. Without it, the kernel accepts the programs
+// but never runs them.
 func checkModule() error {
 	modules, err := readModules()
 	if err != nil {
@@ -101,6 +103,8 @@ func checkModule() error {
 	return nil
 }
 
+// readModules returns the comma-separated list of active security modules. The list is in securityfs, which isn't
+// mounted on every host, so readModules creates its own detached mount.
 func readModules() (string, error) {
 	config, err := unix.Fsopen("securityfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
@@ -122,15 +126,15 @@ func readModules() (string, error) {
 	if err != nil {
 		return "", err
 	}
-
 	file := os.NewFile(uintptr(fd), "lsm") // #nosec G115 -- a file descriptor isn't negative
 	defer file.Close()
+
 	text, err := io.ReadAll(file)
 	return strings.TrimSpace(string(text)), err
 }
 
-// load loads a program for a hook of the security modules. load calls the kernel itself, because the package ebpf can't
-// load such programs for a cgroup.
+// load loads a program for an LSM hook into the kernel. It makes the system call itself, because the ebpf package can't
+// load LSM programs that attach to a cgroup.
 func (b *builder) load(hook string, instructions asm.Instructions) (*os.File, error) {
 	var target *btf.Func
 	if err := errors.Join(b.err, b.types.TypeByName("bpf_lsm_"+hook, &target)); err != nil {
@@ -147,8 +151,11 @@ func (b *builder) load(hook string, instructions asm.Instructions) (*os.File, er
 		return nil, err
 	}
 
-	license := []byte("Dual MIT/GPL\x00") // the kernel accepts only programs with a license that is compatible with its own
-	request := struct {                   // union bpf_attr for BPF_PROG_LOAD, on amd64 and arm64
+	// The kernel accepts only programs whose license is compatible with its own.
+	license := []byte("Dual MIT/GPL\x00")
+
+	// This is the layout of union bpf_attr for BPF_PROG_LOAD on amd64 and arm64.
+	request := struct {
 		programType, count uint32
 		code, license      *byte
 		_                  [24]byte
@@ -171,14 +178,15 @@ func (b *builder) load(hook string, instructions asm.Instructions) (*os.File, er
 		if err == nil {
 			return os.NewFile(fd, hook), nil
 		}
-		if !errors.Is(err, unix.EAGAIN) { // EAGAIN: a signal has interrupted the kernel's verifier
+		// EAGAIN means that a signal interrupted the kernel's verifier, so try again.
+		if !errors.Is(err, unix.EAGAIN) {
 			return nil, err
 		}
 	}
 }
 
-// Attach applies the filter to all processes of a cgroup. dir is the directory of the cgroup in the hierarchy of cgroup
-// v2. Attach can be repeated.
+// Attach applies the filter to all processes in a cgroup. dir is the cgroup's directory in the cgroup v2 hierarchy.
+// Attach is idempotent.
 func (f *Filter) Attach(dir string) error {
 	target, err := os.Open(dir) // #nosec G304 -- a cgroup
 	if err != nil {
@@ -196,7 +204,7 @@ func (f *Filter) Attach(dir string) error {
 	return nil
 }
 
-// call makes the system call bpf.
+// call makes the bpf(2) system call.
 func call[T any](command uintptr, request *T) (uintptr, error) {
 	result, _, errno := unix.Syscall(unix.SYS_BPF, command, uintptr(unsafe.Pointer(request)), unsafe.Sizeof(*request)) // #nosec G103
 	if errno != 0 {
