@@ -27,16 +27,27 @@ type builder struct {
 func (b *builder) programs() map[string]asm.Instructions {
 	const (
 		allow         = "allow"
-		readOnlyMount = 0x40 // MNT_READONLY of linux/mount.h
+		readOnlyMount = 0x40 // MNT_READONLY in linux/mount.h
+		argumentSize  = 8    // in bytes
 	)
 
-	argument := func(to asm.Register, index int16) asm.Instruction { return asm.LoadMem(to, asm.R1, 8*index, asm.DWord) }
+	argument := func(to asm.Register, index int16) asm.Instruction {
+		return asm.LoadMem(to, asm.R1, argumentSize*index, asm.DWord)
+	}
 	field := func(to, from asm.Register, path string, size asm.Size) asm.Instruction {
 		return asm.LoadMem(to, from, b.offset(path), size)
 	}
 
-	verdict := asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return(), asm.Mov.Imm(asm.R0, 1).WithSymbol(allow), asm.Return()}
-	sameNetwork := asm.Instructions{ // R2 and R3 point to a struct sock each
+	// Every program ends with verdict, which denies the call unless the program jumped to allow.
+	verdict := asm.Instructions{
+		asm.Mov.Imm(asm.R0, 0),
+		asm.Return(),
+		asm.Mov.Imm(asm.R0, 1).WithSymbol(allow),
+		asm.Return(),
+	}
+
+	// sameNetwork expects R2 and R3 to each point to a struct sock.
+	sameNetwork := asm.Instructions{
 		field(asm.R2, asm.R2, "sock.__sk_common.skc_net.net", asm.DWord),
 		field(asm.R3, asm.R3, "sock.__sk_common.skc_net.net", asm.DWord),
 		asm.JEq.Reg(asm.R2, asm.R3, allow),
@@ -44,20 +55,33 @@ func (b *builder) programs() map[string]asm.Instructions {
 
 	return map[string]asm.Instructions{
 		// A Unix socket may connect and send only to a socket in the same network namespace.
-		"unix_stream_connect": slices.Concat(asm.Instructions{argument(asm.R2, 0), argument(asm.R3, 1)}, sameNetwork, verdict),
+		"unix_stream_connect": slices.Concat(asm.Instructions{
+			argument(asm.R2, 0),
+			argument(asm.R3, 1),
+		}, sameNetwork, verdict),
 		"unix_may_send": slices.Concat(asm.Instructions{
-			argument(asm.R2, 0), field(asm.R2, asm.R2, "socket.sk", asm.DWord),
-			argument(asm.R3, 1), field(asm.R3, asm.R3, "socket.sk", asm.DWord),
+			argument(asm.R2, 0),
+			field(asm.R2, asm.R2, "socket.sk", asm.DWord),
+			argument(asm.R3, 1),
+			field(asm.R3, asm.R3, "socket.sk", asm.DWord),
 		}, sameNetwork, verdict),
 
 		// Any file may be opened, except a named pipe on a read-only mount. Linux allows writes to such a pipe, so a
 		// container could talk to an outside process through a shared directory.
 		"file_open": slices.Concat(asm.Instructions{
 			argument(asm.R2, 0),
-			field(asm.R3, asm.R2, "file.f_inode", asm.DWord), field(asm.R3, asm.R3, "inode.i_mode", asm.Half),
-			asm.And.Imm(asm.R3, unix.S_IFMT), asm.JNE.Imm(asm.R3, unix.S_IFIFO, allow),
-			field(asm.R3, asm.R2, "file.f_path.mnt", asm.DWord), field(asm.R3, asm.R3, "vfsmount.mnt_flags", asm.Word),
-			asm.And.Imm(asm.R3, readOnlyMount), asm.JEq.Imm(asm.R3, 0, allow),
+
+			// Allow anything that isn't a named pipe.
+			field(asm.R3, asm.R2, "file.f_inode", asm.DWord),
+			field(asm.R3, asm.R3, "inode.i_mode", asm.Half),
+			asm.And.Imm(asm.R3, unix.S_IFMT),
+			asm.JNE.Imm(asm.R3, unix.S_IFIFO, allow),
+
+			// Allow a named pipe on a writable mount.
+			field(asm.R3, asm.R2, "file.f_path.mnt", asm.DWord),
+			field(asm.R3, asm.R3, "vfsmount.mnt_flags", asm.Word),
+			asm.And.Imm(asm.R3, readOnlyMount),
+			asm.JEq.Imm(asm.R3, 0, allow),
 		}, verdict),
 	}
 }
@@ -74,11 +98,12 @@ func (b *builder) offset(path string) int16 {
 
 	current := btf.Member{Type: root}
 	for _, name := range names[1:] {
-		var ok bool
-		if current, ok = btftypes.FindMember(current, name); !ok {
+		member, ok := btftypes.FindMember(current, name)
+		if !ok {
 			b.err = errors.Join(b.err, fmt.Errorf("kernel field %s not found", path))
 			return 0
 		}
+		current = member
 	}
 	return int16(current.Offset.Bytes()) // #nosec G115 -- the structures have less than 2 KiB
 }

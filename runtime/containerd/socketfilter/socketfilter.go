@@ -171,8 +171,8 @@ func (b *builder) load(hook string, instructions asm.Instructions) (*os.File, er
 		code:        &code.Bytes()[0],
 		count:       uint32(code.Len() / asm.InstructionSize), // #nosec G115 -- a few instructions
 	}
-
 	copy(request.name[:], "berth_sockets")
+
 	for {
 		fd, err := call(unix.BPF_PROG_LOAD, &request)
 		if err == nil {
@@ -195,8 +195,13 @@ func (f *Filter) Attach(dir string) error {
 	defer target.Close()
 
 	for _, program := range f.programs {
-		// The request is a union bpf_attr for BPF_PROG_ATTACH. Without flags, the program replaces an earlier program.
-		request := struct{ cgroup, program, attachType uint32 }{uint32(target.Fd()), uint32(program.Fd()), unix.BPF_LSM_CGROUP} // #nosec G115 -- file descriptors
+		// This is the layout of union bpf_attr for BPF_PROG_ATTACH. With no flags, the program replaces any earlier
+		// one.
+		request := struct{ cgroup, program, attachType uint32 }{
+			cgroup:     uint32(target.Fd()),  // #nosec G115 -- file descriptors
+			program:    uint32(program.Fd()), // #nosec G115 -- file descriptors
+			attachType: unix.BPF_LSM_CGROUP,
+		}
 		if _, err := call(unix.BPF_PROG_ATTACH, &request); err != nil {
 			return fmt.Errorf("attach filter %s: %w", program.Name(), err)
 		}
@@ -206,7 +211,8 @@ func (f *Filter) Attach(dir string) error {
 
 // call makes the bpf(2) system call.
 func call[T any](command uintptr, request *T) (uintptr, error) {
-	result, _, errno := unix.Syscall(unix.SYS_BPF, command, uintptr(unsafe.Pointer(request)), unsafe.Sizeof(*request)) // #nosec G103
+	size := unsafe.Sizeof(*request)
+	result, _, errno := unix.Syscall(unix.SYS_BPF, command, uintptr(unsafe.Pointer(request)), size) // #nosec G103
 	if errno != 0 {
 		return 0, errno
 	}
