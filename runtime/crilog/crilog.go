@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The streams of a container.
+// The names of a container's output streams.
 const (
 	Stdout = "stdout"
 	Stderr = "stderr"
@@ -25,7 +25,7 @@ const (
 	HeaderSize = tagOffset + len("F ")
 )
 
-// Append appends a part of the output of a stream to a log.
+// Append encodes output as one record per line, appends the records to log, and returns the extended slice.
 func Append(log []byte, at time.Time, stream string, output []byte) []byte {
 	for line := range bytes.Lines(output) {
 		text, isWhole := bytes.CutSuffix(line, []byte("\n"))
@@ -33,21 +33,22 @@ func Append(log []byte, at time.Time, stream string, output []byte) []byte {
 		if isWhole {
 			tag = " F "
 		}
+
 		log = at.UTC().AppendFormat(log, timeLayout)
 		log = append(append(append(log, " "+stream+tag...), text...), '\n')
 	}
 	return log
 }
 
-// Record is a part of the output.
+// Record is one line of a container's output, or part of one.
 type Record struct {
-	Time      time.Time // of the write
-	Stream    string    // Stdout or Stderr; empty in a damaged record
-	Text      []byte    // with the end of the line, unless the record is partial
-	IsPartial bool      // the next record continues the line
+	Time      time.Time // when the output was written
+	Stream    string    // Stdout or Stderr, or empty if the record is damaged
+	Text      []byte    // includes the newline, unless the record is partial
+	IsPartial bool      // whether the line continues in the next record
 }
 
-// Parse reads a line of a log. The text of a damaged record is the whole line.
+// Parse decodes one line of a log file. If the line is damaged, Parse returns all of it as the record's Text.
 func Parse(line []byte) Record {
 	if len(line) <= HeaderSize {
 		return Record{Text: line}
@@ -68,7 +69,8 @@ func Parse(line []byte) Record {
 	return r
 }
 
-// ReadFile returns the output in a log.
+// ReadFile returns the output stored in a log file, without the record headers. If reading fails partway, it returns
+// the output so far along with the error.
 func ReadFile(name string) (output []byte, err error) {
 	log, err := os.ReadFile(name)
 	for line := range bytes.Lines(log) {
