@@ -28,14 +28,16 @@ const (
 // Append encodes output as one record per line, appends the records to log, and returns the extended slice.
 func Append(log []byte, at time.Time, stream string, output []byte) []byte {
 	for line := range bytes.Lines(output) {
-		text, isWhole := bytes.CutSuffix(line, []byte("\n"))
+		text, complete := bytes.CutSuffix(line, []byte("\n"))
 		tag := " P "
-		if isWhole {
+		if complete {
 			tag = " F "
 		}
 
 		log = at.UTC().AppendFormat(log, timeLayout)
-		log = append(append(append(log, " "+stream+tag...), text...), '\n')
+		log = append(log, " "+stream+tag...)
+		log = append(log, text...)
+		log = append(log, '\n')
 	}
 	return log
 }
