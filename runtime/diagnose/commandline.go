@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// The functions here guess which scripts and programs a command runs, also inside of sh -c "...". Each file becomes a
-// suspect, which Explain checks after the command has failed. Only a small part of the shell's syntax is understood.
+// The functions in this file guess which scripts and programs a command runs, including inside sh -c "...". Each of
+// those files becomes a suspect, which Explain checks after the command fails. They understand only a small subset of
+// shell syntax.
 
-// wrappers are words before the program of a simple command.
+// wrappers lists the words that can come before the program name in a simple command.
 var wrappers = []string{"exec", "env", "nohup", "time", "sudo", "then", "else", "do", "{", "!"}
 
 // IsShell reports whether a program is a shell.
@@ -19,8 +20,10 @@ func IsShell(program string) bool {
 	return slices.Contains([]string{"sh", "ash", "bash", "dash", "fish", "ksh", "mksh", "zsh"}, path.Base(program))
 }
 
-// filesOf returns the files that a simple command runs. The shell may come after an entrypoint or after berth-helper.
+// filesOf returns the files that a simple command runs in dir. It looks for a shell anywhere in words, because the
+// shell may follow an entrypoint or berth-helper.
 func filesOf(words []string, dir string, how use) []suspect {
+	// Skip wrappers and variable assignments.
 	for len(words) > 0 && (slices.Contains(wrappers, words[0]) || strings.Contains(words[0], "=")) {
 		words = words[1:]
 	}
@@ -71,14 +74,15 @@ func filesOfLine(line, dir string) (found []suspect) {
 }
 
 var (
-	// token matches a separator of commands, the start of a here-document, or a word with its quotes.
+	// token matches a command separator, the start of a here-document, or a word including its quotes.
 	token = regexp.MustCompile(`(?s)[;&|()\n]|<<|(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s;&|()<'"\\])+`)
-	// quoted matches a part of a word in quotes or after a backslash. One of the groups has the text.
+	// quoted matches a quoted or backslash-escaped part of a word. One of the three groups captures the bare text.
 	quoted = regexp.MustCompile(`(?s)'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)`)
 )
 
-// splitLine returns the words of each simple command of a line for the shell, up to the first here-document. Only ~/ is
-// expanded: other words that the shell would expand name no file, so Explain says nothing about them.
+// splitLine splits a shell command line into simple commands, and each of those into words. It stops at the first
+// here-document. Only ~/ is expanded. Other words that the shell would expand won't match a file, so Explain says
+// nothing about them.
 func splitLine(line string) (commands [][]string) {
 	var words []string
 	for _, text := range token.FindAllString(strings.ReplaceAll(line, "\\\n", ""), -1) {
@@ -101,7 +105,7 @@ func splitLine(line string) (commands [][]string) {
 	return append(commands, words)
 }
 
-// resolve returns the path of name for a process in dir.
+// resolve returns the path that name refers to when the working directory is dir.
 func resolve(dir, name string) string {
 	if path.IsAbs(name) {
 		return name

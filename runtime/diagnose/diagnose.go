@@ -7,28 +7,28 @@ import (
 	"strings"
 )
 
-// maxSuspects limits the files that Explain reads.
+// maxSuspects is the maximum number of files that Explain reads.
 const maxSuspects = 32
 
 // use says how a command uses a file.
 type use int
 
 const (
-	executed        use = iota // by the kernel
-	executedByShell            // by the kernel, or by the calling shell if the script has no #!
-	readByShell                // as in "sh FILE" and "source FILE"
+	executed        use = iota // run by the kernel
+	executedByShell            // run by the kernel, or by the calling shell if the script has no #! line
+	readByShell                // as in "sh FILE" or "source FILE"
 )
 
-// suspect is a file that a command runs.
+// suspect is a script or program that a command runs, and that may have caused it to fail.
 type suspect struct {
-	name string // as in the command
-	dir  string // working directory of the shell, relative to the start of the command
+	name string // as written in the command
+	dir  string // the shell's working directory, relative to the one that the command started in
 	use  use
 }
 
-// Explain returns a sentence that says what is wrong with a script or program of a command that has ended with an exit
-// code, and what to do. The result is empty if Explain finds nothing. The working directory and PATH of this process
-// must be those of the command.
+// Explain checks the scripts and programs of a command that exited with code. It returns a message that says what's
+// wrong and how to fix it, or "" if it finds nothing. The calling process must have the same working directory and PATH
+// as the command.
 func Explain(command []string, code int) string {
 	for _, s := range suspectsOf(command, code) {
 		if sentence := s.check(); sentence != "" {
@@ -41,8 +41,8 @@ func Explain(command []string, code int) string {
 // HasSuspects reports whether Explain would read any file.
 func HasSuspects(command []string, code int) bool { return len(suspectsOf(command, code)) > 0 }
 
-// suspectsOf returns the files of a command that may have caused the exit code. A script that a shell reads is always
-// a suspect, because a shell continues after errors.
+// suspectsOf returns the files in command that may have caused the exit code. A script that a shell reads is always a
+// suspect, because shells keep going after errors.
 func suspectsOf(command []string, code int) []suspect {
 	notStarted := code == ExitCannotRun || code == ExitNotFound || code == exitOfRunc
 	hasFailed := code > 0 && code < ExitCannotRun

@@ -9,7 +9,8 @@ const (
 	exitOfRunc    = 255 // runc couldn't execute the program
 )
 
-// ShellCode returns the exit code that a shell shows for a process.
+// ShellCode returns the exit code that a shell would report for status. For a process that was killed by a signal,
+// that's 128 plus the signal number.
 func ShellCode(status unix.WaitStatus) int {
 	if status.Signaled() {
 		return 128 + int(status.Signal())

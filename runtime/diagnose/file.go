@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// headSize is how many bytes of a file are read.
+// headSize is how many bytes are read from the start of each file.
 const headSize = 4096
 
-// architectures has the names that images use for the processors of GPU hosts.
+// architectures maps the CPU types found in GPU nodes to the names that container images use for them.
 var architectures = map[elf.Machine]string{
 	elf.EM_X86_64:  "amd64",
 	elf.EM_AARCH64: "arm64",
@@ -26,9 +26,10 @@ var architectures = map[elf.Machine]string{
 	elf.EM_386:     "386",
 }
 
-// check returns a sentence for the user that says why s can't run. A suspect is a script or program that a failed
-// command names. The result is empty if check finds no cause, or if the file doesn't exist.
+// check returns a message for the user that says why s can't run. It returns "" if it finds no cause or the file
+// doesn't exist.
 func (s suspect) check() string {
+	// Find the file. A bare name that's executed is looked up in PATH.
 	name := resolve(s.dir, s.name)
 	isOutsideOfPath := false
 	if s.use != readByShell && !strings.Contains(s.name, "/") {
@@ -36,7 +37,7 @@ func (s suspect) check() string {
 		switch {
 		case err == nil:
 			name = found
-		case path.Ext(name) == "": // may be a command of the shell itself
+		case path.Ext(name) == "": // possibly a shell builtin
 			return ""
 		default:
 			isOutsideOfPath = true
@@ -57,7 +58,7 @@ func (s suspect) check() string {
 	}
 	defer file.Close()
 
-	head, _ := io.ReadAll(io.LimitReader(file, headSize)) // after an error, the bytes until then are checked
+	head, _ := io.ReadAll(io.LimitReader(file, headSize)) // on error, check whatever was read
 	switch {
 	case s.hasWindowsLineEnds(string(head)):
 		return fmt.Sprintf(`%s has Windows (CRLF) line endings. To convert it: sed -i 's/\r$//' %s`, name, quote(name))
@@ -71,8 +72,8 @@ func (s suspect) check() string {
 	return s.checkScript(name, string(head))
 }
 
-// hasWindowsLineEnds reports whether line ends break the script that begins with head. Only shells and the line with #!
-// are sensitive: Python reads both kinds of line ends.
+// hasWindowsLineEnds reports whether the script that starts with head has CRLF line endings that break it. They only
+// matter to shells and in the #! line. Python, for example, accepts them.
 func (s suspect) hasWindowsLineEnds(head string) bool {
 	first, _, _ := strings.Cut(head, "\n")
 	interpreter := interpreterOf(head)
@@ -80,7 +81,8 @@ func (s suspect) hasWindowsLineEnds(head string) bool {
 	return !strings.Contains(head, "\x00") && (strings.HasSuffix(first, "\r") || forShell && strings.Contains(head, "\r\n"))
 }
 
-// interpreterOf returns the program that the line with #! names, also through env; empty: there is no such line.
+// interpreterOf returns the program named in a script's #! line, or "" if there is no such line. For
+// "#!/usr/bin/env python3", it returns "python3".
 func interpreterOf(head string) string {
 	first, _, _ := strings.Cut(head, "\n")
 	line, ok := strings.CutPrefix(first, "#!")
@@ -99,7 +101,7 @@ func exists(program string) bool {
 	return err == nil
 }
 
-// checkScript checks an executable file that isn't a program for Linux.
+// checkScript returns a message that says why an executable file that isn't an ELF binary can't run, or "".
 func (s suspect) checkScript(name, head string) string {
 	switch interpreter := interpreterOf(head); {
 	case interpreter != "" && !exists(interpreter):
@@ -114,7 +116,7 @@ func (s suspect) checkScript(name, head string) string {
 	return ""
 }
 
-// checkProgram checks a file in the format ELF.
+// checkProgram returns a message that says why an ELF binary can't run, or "".
 func checkProgram(name string, file io.ReaderAt) string {
 	program, err := elf.NewFile(file)
 	if err != nil {
@@ -144,6 +146,7 @@ func checkProgram(name string, file io.ReaderAt) string {
 	return ""
 }
 
+// plainWord matches a path that needs no quoting in a shell.
 var plainWord = regexp.MustCompile(`^[\w./][\w./+-]*$`)
 
 // quote quotes a path for a shell.
