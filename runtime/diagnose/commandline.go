@@ -47,12 +47,16 @@ func filesOf(words []string, dir string, how use) []suspect {
 
 // filesOfShell returns the files that a shell with the given arguments runs.
 func filesOfShell(args []string, dir string) []suspect {
-	isLine := false // the shell has the option -c, so its first argument is a command line
+	commandMode := false // set by -c, which makes the first non-option argument a command line
 	for _, arg := range args {
 		switch {
+		case strings.HasPrefix(arg, "--"):
+			// Long options don't matter here.
 		case strings.HasPrefix(arg, "-"):
-			isLine = isLine || !strings.HasPrefix(arg, "--") && strings.Contains(arg, "c")
-		case isLine:
+			if strings.Contains(arg, "c") {
+				commandMode = true
+			}
+		case commandMode:
 			return filesOfLine(arg, dir)
 		default:
 			return []suspect{{arg, dir, readByShell}}
@@ -84,8 +88,10 @@ var (
 // here-document. Only ~/ is expanded. Other words that the shell would expand won't match a file, so Explain says
 // nothing about them.
 func splitLine(line string) (commands [][]string) {
+	line = strings.ReplaceAll(line, "\\\n", "") // join continuation lines
+
 	var words []string
-	for _, text := range token.FindAllString(strings.ReplaceAll(line, "\\\n", ""), -1) {
+	for _, text := range token.FindAllString(line, -1) {
 		if text == "<<" {
 			break
 		}

@@ -45,17 +45,18 @@ func HasSuspects(command []string, code int) bool { return len(suspectsOf(comman
 // suspect, because shells keep going after errors.
 func suspectsOf(command []string, code int) []suspect {
 	notStarted := code == ExitCannotRun || code == ExitNotFound || code == exitOfRunc
-	hasFailed := code > 0 && code < ExitCannotRun
+	failed := code > 0 && code < ExitCannotRun
 	found := slices.DeleteFunc(filesOf(command, "", executed), func(s suspect) bool {
-		isNamedByPath := strings.Contains(s.name, "/")
-		mayBeCause := s.use == readByShell || notStarted || hasFailed && isNamedByPath
-		return !mayBeCause
+		namedByPath := strings.Contains(s.name, "/")
+		possibleCause := s.use == readByShell || notStarted || (failed && namedByPath)
+		return !possibleCause
 	})
 
-	// An entrypoint may have failed to start its first argument. exitOfRunc doesn't count here: runc starts only the
-	// entrypoint itself, and many programs exit with 255, such as Python after sys.exit(-1).
-	if notStarted && code != exitOfRunc && len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0]) {
-		found = append(found, suspect{name: command[1], use: executedByShell}) // the command after an entrypoint
+	// The command may be an entrypoint that failed to start its first argument. exitOfRunc doesn't count here: runc
+	// starts only the entrypoint itself, and many programs exit with 255, such as Python after sys.exit(-1).
+	looksLikeEntrypoint := len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0])
+	if looksLikeEntrypoint && notStarted && code != exitOfRunc {
+		found = append(found, suspect{name: command[1], use: executedByShell})
 	}
 	return found[:min(len(found), maxSuspects)]
 }

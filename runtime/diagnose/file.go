@@ -31,7 +31,7 @@ var architectures = map[elf.Machine]string{
 func (s suspect) check() string {
 	// Find the file. A bare name that's executed is looked up in PATH.
 	name := resolve(s.dir, s.name)
-	isOutsideOfPath := false
+	notInPath := false
 	if s.use != readByShell && !strings.Contains(s.name, "/") {
 		found, err := exec.LookPath(s.name)
 		switch {
@@ -40,7 +40,7 @@ func (s suspect) check() string {
 		case path.Ext(name) == "": // possibly a shell builtin
 			return ""
 		default:
-			isOutsideOfPath = true
+			notInPath = true
 		}
 	}
 
@@ -48,7 +48,7 @@ func (s suspect) check() string {
 	if err != nil || !info.Mode().IsRegular() {
 		return ""
 	}
-	if isOutsideOfPath {
+	if notInPath {
 		return fmt.Sprintf("%s isn't in PATH. Use %s instead", s.name, quote("./"+s.name))
 	}
 
@@ -75,10 +75,18 @@ func (s suspect) check() string {
 // hasWindowsLineEnds reports whether the script that starts with head has CRLF line endings that break it. They only
 // matter to shells and in the #! line. Python, for example, accepts them.
 func (s suspect) hasWindowsLineEnds(head string) bool {
-	first, _, _ := strings.Cut(head, "\n")
+	if strings.Contains(head, "\x00") {
+		return false // a binary file
+	}
+
+	firstLine, _, _ := strings.Cut(head, "\n")
+	if strings.HasSuffix(firstLine, "\r") {
+		return true
+	}
+
 	interpreter := interpreterOf(head)
-	forShell := s.use == readByShell || interpreter == "" || IsShell(interpreter)
-	return !strings.Contains(head, "\x00") && (strings.HasSuffix(first, "\r") || forShell && strings.Contains(head, "\r\n"))
+	shellScript := s.use == readByShell || interpreter == "" || IsShell(interpreter)
+	return shellScript && strings.Contains(head, "\r\n")
 }
 
 // interpreterOf returns the program named in a script's #! line, or "" if there is no such line. For
@@ -103,14 +111,18 @@ func exists(program string) bool {
 
 // checkScript returns a message that says why an executable file that isn't an ELF binary can't run, or "".
 func (s suspect) checkScript(name, head string) string {
-	switch interpreter := interpreterOf(head); {
+	interpreter := interpreterOf(head)
+	hasBOM := strings.HasPrefix(head, "\ufeff") // a byte order mark hides a #! line from the kernel
+
+	switch {
 	case interpreter != "" && !exists(interpreter):
-		return fmt.Sprintf("%s needs interpreter %s, which isn't in the image. Change the #! line or use another image", name, interpreter)
+		return fmt.Sprintf("%s needs interpreter %s, which isn't in the image. Change the #! line or use another image",
+			name, interpreter)
 	case interpreter != "":
 		return ""
 	case strings.Contains(head, "\x00"):
 		return name + " isn't a Linux executable (it may be for macOS or Windows). Rebuild it for Linux"
-	case s.use == executed || path.Ext(name) == ".py" || strings.HasPrefix(head, "\ufeff"):
+	case s.use == executed || path.Ext(name) == ".py" || hasBOM:
 		return name + " doesn't start with a shebang. Put #!/bin/sh or #!/usr/bin/env python3 at the very start of the file"
 	}
 	return ""
@@ -128,19 +140,24 @@ func checkProgram(name string, file io.ReaderAt) string {
 		architecture = program.Machine.String()
 	}
 
-	runsHere := architecture == goruntime.GOARCH || architecture == "386" && goruntime.GOARCH == "amd64"
+	runsHere := architecture == goruntime.GOARCH || (architecture == "386" && goruntime.GOARCH == "amd64")
 	if !runsHere {
 		return fmt.Sprintf("%s is built for %s, but this node is %s. Rebuild the binary or image for linux/%[3]s",
 			name, architecture, goruntime.GOARCH)
 	}
 
-	for _, part := range program.Progs {
-		if part.Type != elf.PT_INTERP {
+	// A dynamically linked binary names its loader, which must exist in the image.
+	for _, segment := range program.Progs {
+		if segment.Type != elf.PT_INTERP {
 			continue
 		}
-		text, _ := io.ReadAll(io.LimitReader(part.Open(), headSize)) // an error leaves no name
-		if loader := strings.TrimRight(string(text), "\x00"); loader != "" && !exists(loader) {
-			return fmt.Sprintf("%s was built for a different C library: loader %s isn't in the image. Rebuild it inside this image", name, loader)
+
+		text, _ := io.ReadAll(io.LimitReader(segment.Open(), headSize)) // on error, there's no name to check
+		loader := strings.TrimRight(string(text), "\x00")
+		if loader != "" && !exists(loader) {
+			return fmt.Sprintf(
+				"%s was built for a different C library: loader %s isn't in the image. Rebuild it inside this image",
+				name, loader)
 		}
 	}
 	return ""
