@@ -19,36 +19,42 @@ import (
 	"berth/model/oci"
 )
 
-// ErrInvalid reports that an archive or a document of an image is invalid or too large.
+// ErrInvalid means that an archive, or one of an image's JSON documents, is malformed or too large.
 var ErrInvalid = errors.New("invalid")
 
 // blobPath matches the path of a blob in an OCI image layout. SHA-256 is the only digest in use.
 var blobPath = regexp.MustCompile(`^blobs/sha256/([0-9a-f]{64})$`)
 
-// Archive reads a tar archive of images: an OCI image layout, or the format of "docker save". The
-// archive may be compressed with gzip, zstd or xz. Only the lists of images stay in memory.
+// Archive reads a tar archive of images, either an OCI image layout or the output of "docker save". The archive may be
+// compressed with gzip, zstd or xz. Blobs are streamed, and only the documents that list the images stay in memory.
 type Archive struct {
-	Reserve func(size int64) error // called before each file is read; nil: not called
-	// StoreBlob stores a blob of this size. The digest is empty if the archive doesn't name it. If
-	// StoreBlob is nil, blobs are read but not stored.
+	// Reserve, if not nil, is called with the size of each file before the file is read. An error aborts the read.
+	Reserve func(size int64) error
+
+	// StoreBlob stores one blob. known is the blob's digest, or empty if the archive doesn't give it. If StoreBlob is
+	// nil, blobs are read and discarded.
 	StoreBlob func(known digest.Digest, size int64, content io.Reader) error
 
-	files     *tar.Reader
-	documents map[string][]byte             // by file name
-	blobs     map[string]ocispec.Descriptor // by file name; each blob has the media type of a layer
-	links     map[string]string             // file name → file name
+	files *tar.Reader
+
+	// These maps are keyed by file name. Every descriptor in blobs has a layer's media type, whatever the blob
+	// contains.
+	documents map[string][]byte
+	blobs     map[string]ocispec.Descriptor
+	links     map[string]string // each link's target
 }
 
-// Image is an image of an archive.
+// Image is an image found in an archive.
 type Image struct {
-	Name   string // as in the archive, such as demo:latest
+	Name   string // as written in the archive, such as demo:latest
 	Target ocispec.Descriptor
 }
 
-// Read reads the whole archive and returns its images. If name isn't empty, the archive must have exactly one image,
-// which gets this name. name may begin with a scope, a prefix that restricts an image to a workspace or a user
-// (oci.Scope); then all images get this scope. If nothing follows the scope, the images keep their names from the
-// archive.
+// Read reads the whole archive and returns its images. If name isn't empty, the archive must contain exactly one image,
+// which gets that name.
+//
+// name may start with a scope, a prefix that restricts an image to a workspace or user (see oci.Scope). The scope is
+// applied to every image. If name is only a scope, the images keep their names from the archive.
 func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 	scope, name := oci.CutScope(name)
 	plain, closePlain, err := Decompress(stream)
@@ -81,12 +87,13 @@ func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 	return images, nil
 }
 
-// readFiles reads the whole archive, and stores its blobs.
+// readFiles reads every entry in the decompressed archive and stores the blobs.
 func (a *Archive) readFiles(plain io.Reader) error {
 	a.files = tar.NewReader(plain)
 	a.documents = map[string][]byte{}
 	a.blobs = map[string]ocispec.Descriptor{}
 	a.links = map[string]string{}
+
 	for entries := 0; ; entries++ {
 		header, err := a.files.Next()
 		if err == io.EOF {
@@ -121,8 +128,7 @@ func (a *Archive) readFiles(plain io.Reader) error {
 	return nil
 }
 
-// readEntry processes an entry of the archive. An entry that doesn't belong to an archive of images is
-// an error.
+// readEntry processes one tar entry. It rejects entries that don't belong in an image archive.
 func (a *Archive) readEntry(header *tar.Header) error {
 	name := path.Clean(header.Name)
 	switch {
@@ -153,6 +159,7 @@ func (a *Archive) readEntry(header *tar.Header) error {
 		Advise("Create the archive with docker save, not docker export")
 }
 
+// readDocument reads the current tar entry into a.documents.
 func (a *Archive) readDocument(name string, size int64) error {
 	if a.documents[name] != nil {
 		return fmt.Errorf("%w: archive contains %s twice", ErrInvalid, name)
@@ -170,7 +177,7 @@ func (a *Archive) readDocument(name string, size int64) error {
 	return CheckElements(name, content)
 }
 
-// parseIndex checks the version of the layout and returns the image index.
+// parseIndex checks the OCI layout version and returns the image index.
 func (a *Archive) parseIndex() (*ocispec.Index, error) {
 	var version ocispec.ImageLayout
 	if a.documents[ocispec.ImageLayoutFile] == nil {
@@ -195,13 +202,13 @@ func (a *Archive) decodeDocument(name string, value any) error {
 	return nil
 }
 
-// NewTarError returns the error for an archive whose stream has failed with err.
+// NewTarError wraps an error from reading a tar stream in ErrInvalid.
 func NewTarError(err error) error {
 	return fmt.Errorf("%w: archive is truncated or isn't a tar file: %w", ErrInvalid, err)
 }
 
-// storeFile stores a file of the archive as a blob. known is the digest in the name of the file. If known is
-// empty, storeFile computes the digest.
+// storeFile stores the current tar entry as a blob. known is the digest from the file's name. If it's empty, storeFile
+// computes the digest.
 func (a *Archive) storeFile(name string, known digest.Digest, size int64) error {
 	buffered := bufio.NewReader(a.files)
 	blob := ocispec.Descriptor{
@@ -222,7 +229,6 @@ func (a *Archive) storeFile(name string, known digest.Digest, size int64) error 
 	if known == "" {
 		blob.Digest = sum.Digest()
 	}
-
 	a.blobs[name] = blob
 	return nil
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/mikelolasagasti/xz"
 )
 
-// maxWindow is the largest part of its output that a decompressor may keep in memory, in bytes.
-// "xz -9" needs 64 MiB, and "zstd --ultra -22" needs 128 MiB.
+// maxWindow is how many bytes of its output a decompressor may keep in memory. "xz -9" needs 64 MiB, and
+// "zstd --ultra -22" needs 128 MiB.
 const maxWindow = 128 << 20
 
-// compression is the compression of a file, as the suffix of its media type.
+// compression is a compression format, written as a media type suffix.
 type compression string
 
 const (
@@ -25,7 +25,7 @@ const (
 	xzCompressed   compression = "+xz"
 )
 
-// detectCompression returns the compression that the first bytes of a stream show. The bytes stay unread.
+// detectCompression identifies a stream's compression format by its magic number, without consuming any input.
 func detectCompression(stream *bufio.Reader) compression {
 	first, _ := stream.Peek(6)
 	switch {
@@ -39,7 +39,8 @@ func detectCompression(stream *bufio.Reader) compression {
 	return uncompressed
 }
 
-// Decompress returns the content of a stream that may be compressed. The caller must call closePlain.
+// Decompress returns a reader for the decompressed contents of stream, which may also be uncompressed. The caller must
+// call closePlain when it's done.
 func Decompress(stream io.Reader) (plain io.Reader, closePlain func(), err error) {
 	buffered := bufio.NewReader(stream)
 	closePlain = func() {}

@@ -13,30 +13,31 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// dockerManifest is the list of the images in an archive of Docker.
+// dockerManifest is the file that lists the images in a Docker archive.
 const dockerManifest = "manifest.json"
 
-// dockerFile matches the configurations and layers in archives of Docker and of programs that write
-// the same format: podman, crane, kaniko, jib, Bazel and Nix.
+// dockerFile matches the names of config and layer files in archives from Docker, and from the other tools that write
+// its format: podman, crane, kaniko, jib, Bazel and Nix.
 var dockerFile = regexp.MustCompile(`^(config\.json|(sha256:)?[0-9a-f]{64}(\.json|\.tar|\.tar\.gz|/layer\.tar)?)$`)
 
 // oldDockerFile matches documents that only versions of Docker before 1.10 read.
 var oldDockerFile = regexp.MustCompile(`^(repositories|[0-9a-f]{64}/(json|VERSION))$`)
 
-// dockerImage is an element of manifest.json. The names of files are paths in the archive.
+// dockerImage is an entry in manifest.json. Config and Layers are paths in the archive.
 type dockerImage struct {
 	Config   string
 	RepoTags []string
 	Layers   []string
 }
 
-// addLink records a link to a file of the archive.
+// addLink records a symlink or hard link to another file in the archive.
 func (a *Archive) addLink(header *tar.Header) error {
 	name := path.Clean(header.Name)
 	target := path.Clean(header.Linkname)
 	if header.Typeflag == tar.TypeSymlink {
 		target = path.Join(path.Dir(name), header.Linkname)
 	}
+
 	if !dockerFile.MatchString(name) || !dockerFile.MatchString(target) {
 		return fmt.Errorf("%w: unexpected link %.100q in archive (only links between layers are allowed)", ErrInvalid, header.Name)
 	}
@@ -44,11 +45,11 @@ func (a *Archive) addLink(header *tar.Header) error {
 	return nil
 }
 
-// maxLinks limits the links that lead to a file.
+// maxLinks limits how many links findBlob follows to reach a file.
 const maxLinks = 8
 
-// findBlob returns the file with this name. If several images have the same layer, archives of Docker
-// contain links to the layer. Links lead only to other files of the archive, never to files of the host.
+// findBlob returns the descriptor of the named file, following links. Docker archives use links when several images
+// share a layer. Links are resolved only within the archive, so they never lead to the host's files.
 func (a *Archive) findBlob(name string) (ocispec.Descriptor, error) {
 	at := path.Clean(name)
 	for range maxLinks {
@@ -65,7 +66,7 @@ func (a *Archive) findBlob(name string) (ocispec.Descriptor, error) {
 }
 
 // convertDockerImages stores an OCI manifest for each image in manifest.json, and returns an index of
-// the manifests. Repeated imports of an image publish the same manifest and digest.
+// the manifests. Importing the same image again produces the same manifest and digest.
 func (a *Archive) convertDockerImages() (*ocispec.Index, error) {
 	var images []dockerImage
 	if err := a.decodeDocument(dockerManifest, &images); err != nil {
@@ -82,10 +83,10 @@ func (a *Archive) convertDockerImages() (*ocispec.Index, error) {
 			return nil, err
 		}
 
+		// The index gets one entry per tag. An untagged image gets one entry without a name.
 		if len(image.RepoTags) == 0 {
 			image.RepoTags = []string{""}
 		}
-
 		for _, tag := range image.RepoTags {
 			manifest.Annotations = map[string]string{annotationName: tag}
 			index.Manifests = append(index.Manifests, manifest)
@@ -94,6 +95,7 @@ func (a *Archive) convertDockerImages() (*ocispec.Index, error) {
 	return index, nil
 }
 
+// convertDockerImage stores an OCI manifest for image and returns the manifest's descriptor.
 func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, error) {
 	config, err := a.findBlob(image.Config)
 	if err != nil {

@@ -5,16 +5,16 @@ import (
 	"fmt"
 )
 
-// Limits for images, far above the sizes of real images. A document is a JSON file of an image: an
-// index, a manifest or a configuration. The number of JSON elements is limited too, because a list of empty objects needs
-// a hundred times as much memory after decoding as its text.
+// These limits are far above what real images need. A document is one of an image's JSON files: an index, a manifest or
+// a config. The number of JSON elements is limited too, because a list of empty objects takes a hundred times more
+// memory decoded than it does as text.
 const (
-	MaxDocument = 1 << 20 // bytes
+	MaxDocument = 1 << 20 // bytes per document
 
-	maxElements = 16_384  // of a document
-	maxEntries  = 10_000  // tar entries of an archive
-	maxImages   = 128     // images of an archive
-	maxPadding  = 1 << 20 // bytes after the end mark of an archive
+	maxElements = 16_384  // JSON elements per document
+	maxEntries  = 10_000  // tar entries per archive
+	maxImages   = 128     // images per archive
+	maxPadding  = 1 << 20 // bytes after the end-of-archive marker
 )
 
 // CheckSize returns an error if a document is too large to be read.
@@ -25,8 +25,8 @@ func CheckSize(name string, size int64) error {
 	return fmt.Errorf("%w: %s is too large (%d bytes, max %d)", ErrInvalid, name, size, MaxDocument)
 }
 
-// CheckElements returns an error if a document has too many JSON elements. CheckElements must be
-// called before the document is decoded. It counts the commas between the elements.
+// CheckElements returns an error if a document has too many JSON elements, which it estimates by counting commas. Call
+// it before decoding the document.
 func CheckElements(name string, document []byte) error {
 	if elements := bytes.Count(document, []byte(",")); elements > maxElements {
 		return fmt.Errorf("%w: %s has too many elements (%d, max %d)", ErrInvalid, name, elements, maxElements)

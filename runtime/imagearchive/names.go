@@ -11,14 +11,15 @@ import (
 	"berth/model/oci"
 )
 
-// namedImages returns the images of an index with their names: name, or the names in the
-// annotations.
+// namedImages returns the images in index. If name isn't empty, the index must list a single image, which gets that
+// name. Otherwise, each image's name comes from its annotations.
 func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 	if count := len(index.Manifests); count == 0 || count > maxImages {
 		return nil, newCountError(count)
 	}
 
 	if name != "" {
+		// An image with several tags is listed once per tag.
 		first := index.Manifests[0]
 		if slices.ContainsFunc(index.Manifests, func(d ocispec.Descriptor) bool { return d.Digest != first.Digest }) {
 			return nil, message.Errorf("%w: archive contains %d images, so they can't all be named %s", ErrInvalid, len(index.Manifests), name).
@@ -60,16 +61,17 @@ func newCountError(count int) error {
 	return fmt.Errorf("%w: archive contains %d images (must be 1 to %d)", ErrInvalid, count, maxImages)
 }
 
-// annotationName is the annotation in which containerd and Docker store the complete name.
+// annotationName is the annotation in which containerd and Docker store an image's full name.
 const annotationName = "io.containerd.image.name"
 
-// addScope puts a scope before the names of images. The scope says which workspace or member may use them (oci.Scope).
+// addScope prefixes each image's name with scope, which says what workspace or member may use it (see oci.Scope).
 func addScope(scope string, images []Image) error {
 	for i := range images {
 		reference, err := oci.ParseReference(images[i].Name)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
+
 		images[i].Name = scope + oci.ScopeEnd + reference.String()
 		if len(images[i].Name) > oci.MaxReference {
 			return message.Errorf("%w: image name %.100s is too long", ErrInvalid, reference).Advise("Choose a shorter one with --name")
