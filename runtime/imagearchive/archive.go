@@ -78,11 +78,13 @@ func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 	}
 
 	images, err := namedImages(index, name)
-	if err == nil && scope != "" {
-		err = addScope(scope, images)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if scope != "" {
+		if err := addScope(scope, images); err != nil {
+			return nil, err
+		}
 	}
 	return images, nil
 }
@@ -142,8 +144,8 @@ func (a *Archive) readEntry(header *tar.Header) error {
 		return fmt.Errorf("%w: archive entry %.100q isn't a file or directory", ErrInvalid, header.Name)
 	}
 
-	if blob := blobPath.FindStringSubmatch(name); blob != nil {
-		return a.storeFile(name, digest.NewDigestFromEncoded(digest.SHA256, blob[1]), header.Size)
+	if match := blobPath.FindStringSubmatch(name); match != nil {
+		return a.storeFile(name, digest.NewDigestFromEncoded(digest.SHA256, match[1]), header.Size)
 	}
 
 	switch {
@@ -179,10 +181,12 @@ func (a *Archive) readDocument(name string, size int64) error {
 
 // parseIndex checks the OCI layout version and returns the image index.
 func (a *Archive) parseIndex() (*ocispec.Index, error) {
-	var version ocispec.ImageLayout
 	if a.documents[ocispec.ImageLayoutFile] == nil {
-		return nil, fmt.Errorf("%w: not an image archive (no %s or %s)", ErrInvalid, ocispec.ImageLayoutFile, dockerManifest)
+		return nil, fmt.Errorf("%w: not an image archive (no %s or %s)",
+			ErrInvalid, ocispec.ImageLayoutFile, dockerManifest)
 	}
+
+	var version ocispec.ImageLayout
 	if err := a.decodeDocument(ocispec.ImageLayoutFile, &version); err != nil {
 		return nil, err
 	}
@@ -192,7 +196,10 @@ func (a *Archive) parseIndex() (*ocispec.Index, error) {
 	}
 
 	index := &ocispec.Index{}
-	return index, a.decodeDocument(ocispec.ImageIndexFile, index)
+	if err := a.decodeDocument(ocispec.ImageIndexFile, index); err != nil {
+		return nil, err
+	}
+	return index, nil
 }
 
 func (a *Archive) decodeDocument(name string, value any) error {

@@ -27,7 +27,8 @@ const (
 
 // detectCompression identifies a stream's compression format by its magic number, without consuming any input.
 func detectCompression(stream *bufio.Reader) compression {
-	first, _ := stream.Peek(6)
+	const longestMagic = 6
+	first, _ := stream.Peek(longestMagic) // a stream that's too short or unreadable fails later, when it's parsed
 	switch {
 	case strings.HasPrefix(string(first), "\x1f\x8b"):
 		return gzipCompressed
@@ -53,7 +54,8 @@ func Decompress(stream io.Reader) (plain io.Reader, closePlain func(), err error
 		plain, err = xz.NewReader(buffered, maxWindow)
 	case zstdCompressed:
 		var decoder *zstd.Decoder
-		if decoder, err = zstd.NewReader(buffered, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow)); err == nil {
+		decoder, err = zstd.NewReader(buffered, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+		if err == nil {
 			plain = decoder
 			closePlain = decoder.Close
 		}

@@ -39,7 +39,8 @@ func (a *Archive) addLink(header *tar.Header) error {
 	}
 
 	if !dockerFile.MatchString(name) || !dockerFile.MatchString(target) {
-		return fmt.Errorf("%w: unexpected link %.100q in archive (only links between layers are allowed)", ErrInvalid, header.Name)
+		return fmt.Errorf("%w: unexpected link %.100q in archive (only links between layers are allowed)",
+			ErrInvalid, header.Name)
 	}
 	a.links[name] = target
 	return nil
@@ -51,18 +52,20 @@ const maxLinks = 8
 // findBlob returns the descriptor of the named file, following links. Docker archives use links when several images
 // share a layer. Links are resolved only within the archive, so they never lead to the host's files.
 func (a *Archive) findBlob(name string) (ocispec.Descriptor, error) {
-	at := path.Clean(name)
+	current := path.Clean(name)
 	for range maxLinks {
-		if blob, ok := a.blobs[at]; ok {
+		if blob, ok := a.blobs[current]; ok {
 			return blob, nil
 		}
-		target, ok := a.links[at]
+		target, ok := a.links[current]
 		if !ok {
 			break
 		}
-		at = target
+		current = target
 	}
-	return ocispec.Descriptor{}, fmt.Errorf("%w: archive is incomplete: %s references missing file %.100q", ErrInvalid, dockerManifest, name)
+
+	return ocispec.Descriptor{}, fmt.Errorf("%w: archive is incomplete: %s references missing file %.100q",
+		ErrInvalid, dockerManifest, name)
 }
 
 // convertDockerImages stores an OCI manifest for each image in manifest.json, and returns an index of
@@ -123,10 +126,11 @@ func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, err
 		return ocispec.Descriptor{}, fmt.Errorf("write image manifest: %w", err)
 	}
 
-	found := ocispec.Descriptor{
+	descriptor := ocispec.Descriptor{
 		MediaType: manifest.MediaType,
 		Digest:    digest.FromBytes(document),
 		Size:      int64(len(document)),
 	}
-	return found, a.storeBlob(found.Digest, found.Size, bytes.NewReader(document))
+	err = a.storeBlob(descriptor.Digest, descriptor.Size, bytes.NewReader(document))
+	return descriptor, err
 }

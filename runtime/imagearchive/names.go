@@ -21,8 +21,10 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 	if name != "" {
 		// An image with several tags is listed once per tag.
 		first := index.Manifests[0]
-		if slices.ContainsFunc(index.Manifests, func(d ocispec.Descriptor) bool { return d.Digest != first.Digest }) {
-			return nil, message.Errorf("%w: archive contains %d images, so they can't all be named %s", ErrInvalid, len(index.Manifests), name).
+		otherImage := func(d ocispec.Descriptor) bool { return d.Digest != first.Digest }
+		if slices.ContainsFunc(index.Manifests, otherImage) {
+			return nil, message.Errorf("%w: archive contains %d images, so they can't all be named %s",
+				ErrInvalid, len(index.Manifests), name).
 				Advise("Omit --name")
 		}
 		index.Manifests = index.Manifests[:1]
@@ -31,12 +33,13 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 	var found []Image
 	taken := map[oci.Reference]bool{}
 	for _, manifest := range index.Manifests {
+		annotations := manifest.Annotations
 		image := Image{
-			Name:   cmp.Or(name, manifest.Annotations[annotationName], manifest.Annotations[ocispec.AnnotationRefName]),
+			Name:   cmp.Or(name, annotations[annotationName], annotations[ocispec.AnnotationRefName]),
 			Target: manifest,
 		}
-
 		image.Target.Annotations = nil
+
 		parsed, err := oci.ParseReference(image.Name)
 		switch {
 		case image.Name == "":
@@ -46,7 +49,8 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 			return nil, message.Errorf("%w: bad image name %.100q: %w", ErrInvalid, image.Name, err).
 				Advise("Use a name like demo:latest")
 		case parsed.Digest() != "" && parsed.Digest() != manifest.Digest.String():
-			return nil, fmt.Errorf("%w: image digest %.100s doesn't match the digest in its name %s", ErrInvalid, manifest.Digest, image.Name)
+			return nil, fmt.Errorf("%w: image digest %.100s doesn't match the digest in its name %s",
+				ErrInvalid, manifest.Digest, image.Name)
 		case taken[parsed]:
 			return nil, fmt.Errorf("%w: archive has multiple images named %s", ErrInvalid, image.Name)
 		}
@@ -74,7 +78,8 @@ func addScope(scope string, images []Image) error {
 
 		images[i].Name = scope + oci.ScopeEnd + reference.String()
 		if len(images[i].Name) > oci.MaxReference {
-			return message.Errorf("%w: image name %.100s is too long", ErrInvalid, reference).Advise("Choose a shorter one with --name")
+			return message.Errorf("%w: image name %.100s is too long", ErrInvalid, reference).
+				Advise("Choose a shorter one with --name")
 		}
 	}
 	return nil
