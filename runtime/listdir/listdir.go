@@ -18,11 +18,11 @@ import (
 	"berth/model/listing"
 )
 
-// MaxText limits the bytes of all names and targets in a listing. As JSON, a byte needs up to 6 bytes.
+// MaxText limits the total size of the names and link targets in a listing, in bytes. JSON escaping can make them up to
+// six times larger.
 const MaxText = 512 << 10
 
-// Read describes a file or directory. If the path is a link, Read describes the file to which the link
-// leads.
+// Read describes the named file or directory, including a directory's entries. If name is a symlink, Read follows it.
 func Read(name string) (*listing.Listing, error) {
 	info, err := os.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -40,7 +40,7 @@ func Read(name string) (*listing.Listing, error) {
 
 	l.Entries = []listing.File{}
 
-	// Another program may replace the directory by a pipe, which would block the open call.
+	// Another process may have replaced the directory with a named pipe, which would block a plain open.
 	dir, err := os.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,8 @@ func Read(name string) (*listing.Listing, error) {
 	return l, nil
 }
 
-// addEntries adds the files of a directory, in any order, up to MaxEntries and MaxText.
+// addEntries adds the files in dir to l, in no particular order. It stops at listing.MaxEntries or MaxText, and then
+// marks l as truncated.
 func addEntries(l *listing.Listing, dir *os.File) error {
 	for text := 0; ; {
 		found, err := dir.ReadDir(256)
@@ -69,7 +70,7 @@ func addEntries(l *listing.Listing, dir *os.File) error {
 		for _, entry := range found {
 			info, err := entry.Info()
 			if err != nil {
-				continue // the file was deleted meanwhile
+				continue // the file was just deleted
 			}
 
 			file := describe(info)
@@ -91,7 +92,7 @@ func describe(info fs.FileInfo) listing.File {
 	return Describe(info.Name(), info.Mode(), info.Size(), info.ModTime())
 }
 
-// Describe returns a file's entry in a listing, without a link's target.
+// Describe returns the listing entry for a file. For a symlink, the caller must fill in the target.
 func Describe(name string, mode fs.FileMode, size int64, modified time.Time) listing.File {
 	f := listing.File{
 		Name:       name,
@@ -105,7 +106,7 @@ func Describe(name string, mode fs.FileMode, size int64, modified time.Time) lis
 	return f
 }
 
-// TypeOf returns a file's type in a listing.
+// TypeOf returns the listing type that corresponds to mode.
 func TypeOf(mode fs.FileMode) listing.Type {
 	switch mode.Type() {
 	case 0:
@@ -118,9 +119,9 @@ func TypeOf(mode fs.FileMode) listing.Type {
 	return listing.TypeOther
 }
 
-// followLink adds where a link leads.
+// followLink fills in f's target and the target's type from the symlink at name.
 func followLink(f *listing.File, name string) {
-	f.Target, _ = os.Readlink(name) // empty if the link was deleted meanwhile
+	f.Target, _ = os.Readlink(name) // stays empty if the link was just deleted
 	if info, err := os.Stat(name); err == nil {
 		f.TargetType = TypeOf(info.Mode())
 	}
