@@ -58,8 +58,11 @@ func Read(name string) (*listing.Listing, error) {
 // addEntries adds the files in dir to l, in no particular order. It stops at listing.MaxEntries or MaxText, and then
 // marks l as truncated.
 func addEntries(l *listing.Listing, dir *os.File) error {
-	for text := 0; ; {
-		found, err := dir.ReadDir(256)
+	const batchSize = 256
+
+	textSize := 0
+	for {
+		batch, err := dir.ReadDir(batchSize)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -67,7 +70,7 @@ func addEntries(l *listing.Listing, dir *os.File) error {
 			return err
 		}
 
-		for _, entry := range found {
+		for _, entry := range batch {
 			info, err := entry.Info()
 			if err != nil {
 				continue // the file was just deleted
@@ -78,8 +81,8 @@ func addEntries(l *listing.Listing, dir *os.File) error {
 				followLink(&file, filepath.Join(dir.Name(), file.Name))
 			}
 
-			text += len(file.Name) + len(file.Target)
-			if len(l.Entries) == listing.MaxEntries || text > MaxText {
+			textSize += len(file.Name) + len(file.Target)
+			if len(l.Entries) == listing.MaxEntries || textSize > MaxText {
 				l.Truncated = true
 				return nil
 			}
