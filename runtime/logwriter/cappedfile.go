@@ -15,30 +15,31 @@ import (
 	"berth/runtime/crilog"
 )
 
-// CappedFile is a log that consists of a current and a rotated file, each of at most Limit bytes. It keeps the beginning
-// and the end of the output. Write never returns an error: output that can't be stored is dropped, and a note about the
-// gap follows later.
+// CappedFile is a log made of a current file and a rotated file, each at most Limit bytes. When the output doesn't fit,
+// it keeps the beginning and the end. Write never returns an error. Output that can't be stored is dropped, and a note
+// about the gap is written later.
 type CappedFile struct {
 	Path  string
 	Limit int64
 
 	mu      sync.Mutex
 	file    *os.File
-	size    int64
-	midLine bool  // the last record is partial
-	dropped int64 // bytes since the last successful write
-	dropErr error // why the latest write has failed
+	size    int64 // bytes in the current file
+	midLine bool  // whether the last record is a partial line
+	dropped int64 // bytes of output lost since the last successful write
+	dropErr error // the most recent write error
 
-	hasRateNote bool // the current file has rateNote
-	rateNoteDue bool
+	hasRateNote bool // whether the current file already contains rateNote
+	rateNoteDue bool // whether to write rateNote at the end of the current line
 }
 
+// Write logs p as stderr output. It always succeeds.
 func (c *CappedFile) Write(p []byte) (int, error) {
 	c.record(crilog.Stderr, p)
 	return len(p), nil
 }
 
-// record writes a part of the output of a stream.
+// record logs a chunk of output from stream, along with any pending notes. It counts what it can't store as dropped.
 func (c *CappedFile) record(stream string, output []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,8 +57,7 @@ func (c *CappedFile) record(stream string, output []byte) {
 	c.dropped += int64(len(output) - stored)
 }
 
-// writeDropNote writes a note if output was dropped. writeDropNote returns false if
-// the note can't be written yet.
+// writeDropNote writes a note if any output was dropped. It returns false if the note can't be written yet.
 func (c *CappedFile) writeDropNote() bool {
 	if c.dropped == 0 {
 		return true
@@ -69,8 +69,8 @@ func (c *CappedFile) writeDropNote() bool {
 	return true
 }
 
-// writeRateNote notes in the log that the program is slowed down because it writes too much. Each file gets the note
-// once, after the current line.
+// writeRateNote adds a note that the container is being throttled for writing too much. The note appears once per file,
+// after the current line ends.
 func (c *CappedFile) writeRateNote() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,13 +79,14 @@ func (c *CappedFile) writeRateNote() {
 	}
 }
 
+// writeDueRateNote writes rateNote if it's pending.
 func (c *CappedFile) writeDueRateNote() {
 	if c.rateNoteDue {
 		c.rateNoteDue, c.hasRateNote = false, c.writeNote(rateNote)
 	}
 }
 
-// writeNote writes a line of berth's own between the lines of the container.
+// writeNote writes a message from berth on a line of its own, and reports whether it succeeded.
 func (c *CappedFile) writeNote(text string) bool {
 	text += "\n"
 	if c.midLine {
@@ -94,25 +95,25 @@ func (c *CappedFile) writeNote(text string) bool {
 	return c.store(crilog.Stderr, []byte(text)) == len(text)
 }
 
-// store writes each line of the output as a record in the CRI log format, and returns the number of bytes of the output
-// that were written.
+// store writes each line of output as a CRI log record, and returns how many bytes of output it wrote.
 func (c *CappedFile) store(stream string, output []byte) (stored int) {
 	var records []byte
 	now := time.Now()
 	for line := range bytes.Lines(output) {
+		// Write the batch once it's large, or if this line would push the file past its limit.
 		size := len(records) + crilog.HeaderSize + len(line) + 1
 		if len(records) > 0 && (c.size+int64(size) > c.Limit || len(records) > logChunkSize) {
 			stored += c.write(records)
 			records = records[:0]
-			now = time.Now() // followers tell the records of different files apart by their time
+			now = time.Now() // followers use timestamps to tell which file a record came from
 		}
 		records = crilog.Append(records, now, stream, line)
 	}
 	return stored + c.write(records)
 }
 
-// write writes as many of the records as possible, and returns how many bytes of the program's output the written
-// records contain.
+// write writes as many of the encoded records as it can, rotating the file first if they don't fit. It returns how many
+// bytes of container output it wrote, not counting the record headers.
 func (c *CappedFile) write(records []byte) (output int) {
 	if c.file == nil {
 		c.open()
@@ -127,8 +128,10 @@ func (c *CappedFile) write(records []byte) (output int) {
 	n, err := c.file.Write(records)
 	if err != nil {
 		c.dropErr = err
+
+		// Cut off the incomplete record. The write error is the one to report, even if this fails too.
 		n = bytes.LastIndexByte(records[:n], '\n') + 1
-		_ = c.file.Truncate(c.size + int64(n)) // removes an incomplete record
+		_ = c.file.Truncate(c.size + int64(n))
 	}
 
 	c.size += int64(n)
@@ -140,6 +143,7 @@ func (c *CappedFile) write(records []byte) (output int) {
 	return output
 }
 
+// open opens or creates the current file. On failure, it sets c.dropErr and leaves c.file nil.
 func (c *CappedFile) open() {
 	file, err := os.OpenFile(c.Path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
 	if err != nil {
@@ -154,17 +158,19 @@ func (c *CappedFile) open() {
 	}
 }
 
+// rotate moves the current file's contents to the rotated file and starts a new current file.
 func (c *CappedFile) rotate() {
 	c.hasRateNote = false
 	err := rotate(c.Path, c.Limit)
 	if err == nil {
-		_ = c.file.Close()
+		_ = c.file.Close() // its contents are in the rotated file now
 		c.file = nil
 		c.open()
 		return
 	}
 
-	// The size must never exceed the limit, and the newest output matters most, so the file starts over.
+	// Rotation failed. The log must never exceed its limit, and the newest output matters most, so empty the current
+	// file and leave a note.
 	text := fmt.Sprintf("berth: warning: dropped the previous %s of the log: %v\n", words.Bytes(c.size), err)
 	if endsMidLine(c.Path + RotatedSuffix) {
 		text = "\n" + text
@@ -174,9 +180,11 @@ func (c *CappedFile) rotate() {
 	c.size = int64(n)
 }
 
+// Close writes any pending notes and closes the file. It ignores errors, because there's nowhere left to log them.
 func (c *CappedFile) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	_ = c.writeDropNote()
 	c.writeDueRateNote()
 	if c.file != nil {
@@ -184,7 +192,7 @@ func (c *CappedFile) Close() {
 	}
 }
 
-// openAttribute marks a log that hasn't been closed.
+// openAttribute is the extended attribute that marks a log as not yet closed.
 const openAttribute = "user.berth.open"
 
 // NoteKilledWriter adds a note to a log whose writer didn't close it. The writer must have exited.
@@ -194,14 +202,14 @@ func NoteKilledWriter(path string) {
 	}
 }
 
-// Note adds a line of berth's own to a log that has no writer.
+// Note appends a message from berth to a log. The log must not have a running writer.
 func Note(path, text string) {
 	log := &CappedFile{Path: path, Limit: math.MaxInt64, midLine: endsMidLine(path)}
 	log.writeNote("berth: " + text)
 	log.Close()
 }
 
-// endsMidLine reports whether a log's last record is partial or torn.
+// endsMidLine reports whether a log's last record is a partial line or was cut short.
 func endsMidLine(path string) bool {
 	file, err := os.Open(path) // #nosec G304 -- a log of berth's
 	if err != nil {

@@ -18,12 +18,13 @@ import (
 // will come. It holds a lock that reveals its PID, and finishes when it gets finishSignal.
 const (
 	finishSignal = unix.SIGWINCH // ignored by default, in case the PID was reused
-	// DrainTime is how long a writer may take to finish. When it deletes a container, containerd waits for 12s.
+
+	// DrainTime is how long a writer may take to finish. containerd waits 12s when it deletes a container.
 	DrainTime = 15 * time.Second
 )
 
-// Finish makes the writer of a log store what's left in its pipes and exit. It reports whether the log is complete, and
-// gives up after DrainTime. The container must have no processes left.
+// Finish tells a log's writer to store what's left in its pipes and exit. It waits up to DrainTime, and reports whether
+// the log is complete. The container must have no processes left.
 func Finish(ctx context.Context, path string) bool {
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
@@ -40,7 +41,8 @@ func Finish(ctx context.Context, path string) bool {
 	}) && err == nil
 }
 
-// lockLog marks a log as being written by this process, until it closes any descriptor of the log's directory.
+// lockLog marks this process as the log's writer. It takes a POSIX lock, which is released as soon as the process
+// closes any descriptor for the log's directory.
 func lockLog(path string) (io.Closer, error) {
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
@@ -49,7 +51,8 @@ func lockLog(path string) (io.Closer, error) {
 	return dir, unix.FcntlFlock(dir.Fd(), unix.F_SETLK, lockOf(path, unix.F_RDLCK))
 }
 
-// lockOf returns a log's byte of its directory. A lock on the file wouldn't survive a rotation.
+// lockOf returns the byte-range lock that stands for a log. It covers one byte of the log's directory, at an offset
+// hashed from the file name. A lock on the file itself wouldn't survive rotation.
 func lockOf(path string, kind int16) *unix.Flock_t {
 	sum := fnv.New64a()
 	sum.Write([]byte(filepath.Base(path)))
@@ -63,7 +66,8 @@ type pipe struct {
 }
 
 func openPipe(fd int) pipe {
-	// The pipe belongs to host root, so the container couldn't open /dev/stdout. Others can't reach it through /proc.
+	// The pipe is owned by root on the host, so without this the container couldn't open /dev/stdout. It's safe,
+	// because other users can't reach the pipe through /proc.
 	_ = unix.Fchmod(fd, 0o666)
 	_ = unix.SetNonblock(fd, true)                     // enables deadlines; without them, the log ends with the deletion
 	return pipe{fd, os.NewFile(uintptr(fd), "output")} // #nosec G115 -- not negative

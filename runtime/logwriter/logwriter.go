@@ -25,11 +25,11 @@ const (
 	fdReady  = 5
 )
 
-// logChunkSize is the size of a read and of a write.
+// logChunkSize is how many bytes are read or written at a time.
 const logChunkSize = 32 << 10
 
-// Run copies the container's output to a file until both streams end, or Finish is called.
-// The streams are read even if the file can't be written, because a container without a
+// Run copies the container's output to a file until both streams end or Finish is called, and returns an exit code.
+// target has the form MAXBYTES:FILE. Run keeps reading even if the file can't be written, because a container without a
 // reader blocks or dies.
 func Run(target string) int {
 	limit, path, err := parseTarget(target)
@@ -37,8 +37,10 @@ func Run(target string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
 	}
+
 	file := &CappedFile{Path: path, Limit: limit}
 	file.open() // a container without output has an empty log
+
 	// The shim sends SIGTERM when the container is deleted, but the last lines may still be in the pipe.
 	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 
@@ -51,6 +53,7 @@ func Run(target string) int {
 		stdout.finish()
 		stderr.finish()
 	}()
+
 	// Without the lock, readers may miss the last lines, but that's no reason to keep the container from running.
 	if lock, err := lockLog(path); err == nil {
 		defer lock.Close()
@@ -60,10 +63,11 @@ func Run(target string) int {
 	limiter := newOutputLimiter()
 	streams.Go(func() { limiter.copyOutput(file, crilog.Stdout, stdout) })
 	streams.Go(func() { limiter.copyOutput(file, crilog.Stderr, stderr) })
-	_ = os.NewFile(fdReady, "ready").Close()
+	_ = os.NewFile(fdReady, "ready").Close() // tells the shim to start the container
 	streams.Wait()
+
 	file.Close()
-	_ = Sync(path) // nobody is left to tell
+	_ = Sync(path) // there's nowhere left to report an error
 	return 0
 }
 

@@ -10,37 +10,37 @@ import (
 	"berth/runtime/crilog"
 )
 
-// Limits of the output of a container. The logger runs outside of the container's limits, so
-// without these limits a program that writes without end would use the processor and the disk of
-// the host.
+// Limits on a container's output. The log writer runs outside the container's resource limits, so without these, a
+// process that writes endlessly would use up the host's CPU and disk.
 const (
-	outputRate  = 1 << 20 // bytes per second after a burst
-	outputBurst = 16 << 20
-	// readInterval is the minimum time between two reads, so that the logger gets many small writes in one read. The
-	// first readBurst reads have no delay: the lines of standard output and standard error stay in their order.
+	outputRate  = 1 << 20  // bytes per second, once the burst is used up
+	outputBurst = 16 << 20 // bytes
+
+	// readInterval is the minimum time between reads, so that one read picks up many small writes. The first readBurst
+	// reads aren't delayed, which keeps stdout and stderr lines in their original order.
 	readInterval = 5 * time.Millisecond
 	readBurst    = 1000
 )
 
 const rateNote = "berth: output exceeds 1 MiB/s and is being throttled, which slows the process. Write large data to files instead"
 
-// outputLimiter limits the output of a container to outputRate, and the reads of the output to one
-// per readInterval. The container isn't told to wait: its pipe is full until the next read.
+// outputLimiter limits a container's output to outputRate, and reads it at most once per readInterval. It slows the
+// container down through backpressure: a write to a full pipe blocks until the next read.
 type outputLimiter struct{ bytes, reads *rate.Limiter }
 
 func newOutputLimiter() *outputLimiter {
 	return &outputLimiter{rate.NewLimiter(outputRate, outputBurst), rate.NewLimiter(rate.Every(readInterval), readBurst)}
 }
 
-// delay counts a read of n bytes and returns how long the logger must wait before the next read, and
-// whether the reason is the amount of output.
+// delay accounts for a read of n bytes and returns how long to wait before the next one. tooMuch reports whether the
+// output has exceeded outputRate.
 func (l *outputLimiter) delay(n int, now time.Time) (delay time.Duration, tooMuch bool) {
 	forBytes := l.bytes.ReserveN(now, n).DelayFrom(now)
 	forRead := l.reads.ReserveN(now, 1).DelayFrom(now)
 	return max(forBytes, forRead), forBytes > 0
 }
 
-// copyOutput copies a stream of the container to its log until the end of the stream.
+// copyOutput copies one of the container's streams to log until the stream ends. name is the stream's name in the log.
 func (l *outputLimiter) copyOutput(log *CappedFile, name string, stream io.Reader) {
 	buffer := make([]byte, max(1, min(logChunkSize, log.Limit-int64(crilog.HeaderSize)-1)))
 	for {
@@ -51,7 +51,7 @@ func (l *outputLimiter) copyOutput(log *CappedFile, name string, stream io.Reade
 
 		log.record(name, buffer[:n])
 		lines := bytes.Count(buffer[:n], []byte("\n"))
-		pause, tooMuch := l.delay(n+lines*crilog.HeaderSize, time.Now()) // each line needs a header in the log
+		pause, tooMuch := l.delay(n+lines*crilog.HeaderSize, time.Now())
 		if tooMuch {
 			log.writeRateNote()
 		}

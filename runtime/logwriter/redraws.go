@@ -26,15 +26,16 @@ const (
 // becomes a line of its own, without cursor movements. DESIGN.md explains the rules.
 type redrawFilter struct {
 	out     *bufio.Writer // keeps the first write error for Flush
-	midLine bool          // the last record in out is partial
-	written int64         // bytes
-	removed int           // redraws
+	midLine bool          // whether the last record in out is a partial line
+	written int64         // bytes written to out
+	removed int           // number of redraws removed
 
 	// Each stream has its own screen, so that a bar on stderr can't overwrite what was printed to stdout.
 	screens map[string]*screen
-	pending []*span   // not yet written, in the order in which they began
-	now     time.Time // of the current record
-	record  []byte    // reused for each write
+
+	pending []*span   // spans not yet written, oldest first
+	now     time.Time // timestamp of the record being processed
+	record  []byte    // buffer reused for each write
 }
 
 // span is the text between two movements of the cursor.
@@ -43,22 +44,22 @@ type span struct {
 	stream string
 	text   []byte
 
-	continues   bool // it's the rest of a line that began in the previous file, or in a span that grew too long
-	afterReturn bool // it began after a carriage return
-	endsLine    bool // a line feed came next
-	split       bool // it grew too long, and the next span of the stream continues it
-	done        bool // it has been written or removed
+	continues   bool // continues a line from the previous file, or from a span that grew too long
+	afterReturn bool // started right after a carriage return
+	endsLine    bool // was followed by a line feed
+	split       bool // grew too long, and continues in the stream's next span
+	done        bool // has been written or removed
 }
 
 // screen follows the cursor of one stream.
 type screen struct {
 	stream string
 	rows   []*span // the last span on each row, or nil
-	row    int
+	row    int     // the cursor's index in rows
 
-	open     *span // receives the next text; nil after the cursor has moved
-	replaced *span // what the row had before open
-	last     *span // the latest span, until the cursor leaves its row
+	open     *span // the span that receives the next text, or nil if the cursor has just moved
+	replaced *span // the span that was on the row before open
+	last     *span // the most recent span, or nil once the cursor has left its row
 
 	continues  bool   // the cursor hasn't moved since the start of the file, or since a split
 	returned   bool   // the cursor has returned to the start of the row
@@ -78,6 +79,7 @@ func (f *redrawFilter) add(record crilog.Record) {
 	} else {
 		f.now = record.Time
 	}
+
 	s := f.screens[stream]
 	if s == nil {
 		s = &screen{stream: stream, rows: []*span{nil}, continues: true}
@@ -90,6 +92,7 @@ func (f *redrawFilter) add(record crilog.Record) {
 		case len(s.sequence) > 0 && c >= ' ':
 			f.addToSequence(s, c)
 		case len(s.sequence) > 0:
+			// A control character interrupts the escape sequence. Handle the character on the next iteration.
 			f.printSequence(s)
 			n = 0
 		case c == escape:
@@ -118,6 +121,8 @@ func (f *redrawFilter) addToSequence(s *screen, c byte) {
 		f.printSequence(s)
 		return
 	}
+
+	// After "ESC [", parameter bytes follow until a final byte, which is '@' or higher.
 	if len(s.sequence) == 2 || c < '@' {
 		return
 	}
@@ -144,11 +149,13 @@ func (f *redrawFilter) addToSequence(s *screen, c byte) {
 	s.sequence = s.sequence[:0]
 }
 
+// printSequence treats the buffered escape sequence as ordinary text.
 func (f *redrawFilter) printSequence(s *screen) {
 	f.print(s, s.sequence)
 	s.sequence = s.sequence[:0]
 }
 
+// print adds text at the cursor.
 func (f *redrawFilter) print(s *screen, text []byte) {
 	if s.open == nil && !s.returned && s.backspaces > 0 && s.last != nil && !s.last.done {
 		// The text overwrites the end of the span, as in "10%\b\b\b11%".
@@ -161,6 +168,7 @@ func (f *redrawFilter) print(s *screen, text []byte) {
 		f.removed++
 	}
 
+	// Continue in a new span if the open one was already written or would grow too long.
 	if s.open != nil && (s.open.done || len(s.open.text)+len(text) > logChunkSize) {
 		s.open.split = true
 		s.open = nil
@@ -172,6 +180,7 @@ func (f *redrawFilter) print(s *screen, text []byte) {
 	s.open.text = append(s.open.text, text...)
 }
 
+// openSpan starts a new span on the cursor's row.
 func (f *redrawFilter) openSpan(s *screen) {
 	if len(f.pending) >= 4*maxRows {
 		f.writePending(maxRows)
@@ -188,7 +197,7 @@ func (f *redrawFilter) openSpan(s *screen) {
 	s.backspaces = 0
 }
 
-// closeSpan ends the open span, and removes the one that it has redrawn.
+// closeSpan ends the open span. If that span redraws the previous one on its row, the previous one is removed.
 func (f *redrawFilter) closeSpan(s *screen) {
 	next := s.open
 	old := s.replaced
@@ -206,6 +215,7 @@ func (f *redrawFilter) closeSpan(s *screen) {
 		s.last = old
 		return
 	}
+
 	if isBlank(old) {
 		old.done = true
 	} else if isRedraw(old, next) {
@@ -214,8 +224,8 @@ func (f *redrawFilter) closeSpan(s *screen) {
 	}
 }
 
-// isRedraw reports whether old can be removed, because next was written on the same row. When several processes share a
-// stream, a bar can land on somebody else's line, so being overwritten isn't enough.
+// isRedraw reports whether old can be removed now that next was written on the same row. When several processes share a
+// stream, a bar can land on another process's line, so being overwritten isn't enough.
 func isRedraw(old, next *span) bool {
 	switch {
 	case old.split:
@@ -231,6 +241,7 @@ func isRedraw(old, next *span) bool {
 
 var controlSequence = regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]`)
 
+// visibleText returns text without its control sequences.
 func visibleText(text []byte) []byte {
 	if bytes.IndexByte(text, escape) < 0 {
 		return text
@@ -242,6 +253,7 @@ func isBlank(s *span) bool {
 	return len(bytes.TrimSpace(visibleText(s.text))) == 0
 }
 
+// letters returns only the visible letters in text.
 func letters(text []byte) []byte {
 	return bytes.Map(func(r rune) rune {
 		if unicode.IsLetter(r) {
@@ -267,7 +279,7 @@ func (f *redrawFilter) lineFeed(s *screen) {
 	f.moveToRow(s, s.row+1)
 }
 
-// moveToRow moves the cursor up or down. Below the last row, it adds one row.
+// moveToRow moves the cursor up or down. Moving past the bottom adds one row, and forgets rows more than maxRows above.
 func (f *redrawFilter) moveToRow(s *screen, row int) {
 	f.closeSpan(s)
 	s.last = nil
@@ -280,12 +292,12 @@ func (f *redrawFilter) moveToRow(s *screen, row int) {
 	s.row = min(max(0, row), len(s.rows)-1)
 }
 
-// writePending writes the pending spans, except for the latest ones, which may still be redrawn.
+// writePending writes all but the last keep pending spans, which may still be redrawn.
 func (f *redrawFilter) writePending(keep int) {
 	f.pending = slices.DeleteFunc(f.pending, func(s *span) bool { return s.done })
 	due := max(0, len(f.pending)-keep)
 	for _, s := range f.pending[:due] {
-		// A bar that's done erases itself with spaces.
+		// A finished bar erases itself with spaces, which aren't worth keeping.
 		if erases := s.afterReturn && !s.endsLine && isBlank(s); !erases {
 			f.write(s, !s.split)
 		}
@@ -294,18 +306,21 @@ func (f *redrawFilter) writePending(keep int) {
 	f.pending = slices.Delete(f.pending, 0, due)
 }
 
+// write writes s as a record, followed by a newline if endLine is set.
 func (f *redrawFilter) write(s *span, endLine bool) {
 	f.record = f.record[:0]
 	if f.midLine && !s.continues {
+		// End the previous partial line, since s isn't part of it.
 		f.record = crilog.Append(f.record, s.time, s.stream, []byte("\n"))
 	}
+
 	text := s.text
 	if endLine {
 		text = append(text, '\n')
 	}
 	f.record = crilog.Append(f.record, s.time, s.stream, text)
 
-	n, _ := f.out.Write(f.record)
+	n, _ := f.out.Write(f.record) // Flush reports the error
 	f.written += int64(n)
 	f.midLine = !endLine
 }

@@ -23,7 +23,7 @@ const RotatedSuffix = ".1"
 
 const (
 	draftSuffix = ".draft" // the next rotated file, while it's being written
-	// headShare is the part of the rotated file that's reserved for the beginning of the log: a quarter.
+	// headShare reserves 1/headShare of the rotated file for the beginning of the log.
 	headShare = 4
 	// lockTimeout is how long a reader and the writer wait for each other. The lock only prevents duplicate output, so
 	// it's not worth blocking a container on a frozen berthd.
@@ -33,7 +33,8 @@ const (
 // gapFormat is the line that stands in for the middle of a log.
 const gapFormat = "berth: warning: log size limit reached; dropped %d lines (%d bytes) here, written from %s to %s\n"
 
-// Open opens both files of a log, without a rotation in between. A file that doesn't exist is nil.
+// Open opens both of a log's files, and makes sure that no rotation happens in between. It returns nil for a file that
+// doesn't exist.
 func Open(path string) (rotated, current *os.File, err error) {
 	for {
 		if current, err = openIfExists(path); err != nil {
@@ -42,11 +43,14 @@ func Open(path string) (rotated, current *os.File, err error) {
 		if current == nil {
 			break
 		}
+
 		lock(current, unix.LOCK_SH)
 		if hasName(current, path) {
 			defer lock(current, unix.LOCK_UN)
 			break
 		}
+
+		// The file was rotated before we got the lock, so try again.
 		_ = current.Close() // it was only opened for reading
 	}
 
@@ -120,6 +124,7 @@ func rotate(path string, limit int64) error {
 	if err != nil {
 		return err
 	}
+
 	if err := dropMiddle(draft, limit); err != nil {
 		return err
 	}
@@ -127,7 +132,7 @@ func rotate(path string, limit int64) error {
 		return err
 	}
 
-	// Between these two steps, both files have the latest output.
+	// Between the rename and the removal, both files contain the latest output. The lock keeps readers out until then.
 	lock(current, unix.LOCK_EX)
 	if err := os.Rename(draft.Name(), path+RotatedSuffix); err != nil {
 		return err
@@ -135,7 +140,7 @@ func rotate(path string, limit int64) error {
 	return os.Remove(path)
 }
 
-// hasCursorControls reports whether a file has any character with which a program can redraw text. It doesn't move the
+// hasCursorControls reports whether file contains any character that can be used to redraw text. It doesn't change the
 // file's offset.
 func hasCursorControls(file *os.File) (bool, error) {
 	buffer := make([]byte, logChunkSize)
@@ -152,6 +157,7 @@ func hasCursorControls(file *os.File) (bool, error) {
 	}
 }
 
+// copyRotated copies the rotated file at path to draft, if that file exists.
 func copyRotated(draft *os.File, path string) error {
 	rotated, err := openIfExists(path)
 	if err != nil || rotated == nil {
@@ -180,7 +186,7 @@ func appendCurrent(draft, current *os.File, midLine bool) error {
 	var readErr error
 	for _, record := range records(current, 0, size, &readErr) {
 		if filter.written >= size {
-			break
+			break // filtering won't save any space
 		}
 		filter.add(record)
 	}
@@ -192,6 +198,7 @@ func appendCurrent(draft, current *os.File, midLine bool) error {
 		return nil
 	}
 
+	// Filtering didn't help, so replace its output with an exact copy.
 	if err := draft.Truncate(start); err != nil {
 		return err
 	}
@@ -199,8 +206,8 @@ func appendCurrent(draft, current *os.File, midLine bool) error {
 	return err
 }
 
-// records yields the records between two offsets of a file, each with the offset at which it ends. A record is valid
-// until the next one. A read error ends the sequence and is stored in failure.
+// records yields the records between two offsets in file, each with the offset at which it ends. A record is valid only
+// until the next iteration. A read error ends the sequence and is stored in *failure.
 func records(file *os.File, start, end int64, failure *error) iter.Seq2[int64, crilog.Record] {
 	return func(yield func(int64, crilog.Record) bool) {
 		reader := bufio.NewReaderSize(io.NewSectionReader(file, start, end-start), 2*logChunkSize) // larger than a record
@@ -230,7 +237,8 @@ type gap struct {
 	from, to     time.Time
 }
 
-// parseGap reads the note of an earlier rotation, which may have been made by an earlier writer.
+// parseGap parses the gap note left by an earlier rotation, possibly in another process. ok is false if record isn't
+// such a note.
 func parseGap(record crilog.Record) (g gap, ok bool) {
 	const prefix = len("berth: warning: log size")
 	if len(record.Text) < prefix || string(record.Text[:prefix]) != gapFormat[:prefix] {
@@ -241,11 +249,12 @@ func parseGap(record crilog.Record) (g gap, ok bool) {
 	if _, err := fmt.Sscanf(string(record.Text), gapFormat, &g.lines, &g.bytes, &from, &to); err != nil {
 		return gap{}, false
 	}
-	g.from, _ = time.Parse(time.RFC3339, from) // add replaces a zero time
+	g.from, _ = time.Parse(time.RFC3339, from) // on error, from stays zero and add fills it in
 	g.to = record.Time
 	return g, true
 }
 
+// add counts record as dropped.
 func (g *gap) add(record crilog.Record) {
 	if g.from.IsZero() {
 		g.from = record.Time
@@ -257,14 +266,14 @@ func (g *gap) add(record crilog.Record) {
 	}
 }
 
-// appendTo appends the note about the gap to a log. The note has the time of the last dropped output, so everybody who
-// asks for the output since an earlier time gets it.
+// appendTo appends the note about the gap to log. The note carries the timestamp of the last dropped output, so anyone
+// who asks for output since an earlier time sees it.
 func (g *gap) appendTo(log []byte) []byte {
 	text := fmt.Appendf(nil, gapFormat, g.lines, g.bytes, g.from.Format(time.RFC3339), g.to.Format(time.RFC3339))
 	return crilog.Append(log, g.to, crilog.Stderr, text)
 }
 
-// dropMiddle shortens a log to limit. It keeps the beginning, followed by a note and as much of the end as fits.
+// dropMiddle shortens a log to limit bytes. It keeps the beginning, followed by a note and as much of the end as fits.
 func dropMiddle(log *os.File, limit int64) error {
 	size, err := log.Seek(0, io.SeekEnd)
 	if err != nil || size <= limit {
@@ -276,7 +285,8 @@ func dropMiddle(log *os.File, limit int64) error {
 		return err
 	}
 
-	// More is dropped than the note will take, so the tail only ever moves toward the start of the file.
+	// Find where the tail starts. Dropping more than the note needs ensures that the tail only moves toward the start
+	// of the file, so it can be copied in place.
 	const noteSpace = 256
 	minTailStart := head.end + (size - limit) + noteSpace
 	tailStart := head.end
@@ -284,7 +294,7 @@ func dropMiddle(log *os.File, limit int64) error {
 	var readErr error
 	for end, record := range records(log, head.end, size, &readErr) {
 		if earlier, ok := parseGap(record); ok && tailStart == head.end {
-			dropped = earlier
+			dropped = earlier // carry over the totals from earlier rotations
 		} else {
 			dropped.add(record)
 		}
@@ -299,6 +309,7 @@ func dropMiddle(log *os.File, limit int64) error {
 		return readErr
 	}
 
+	// Write the note after the head, on a line of its own.
 	var note []byte
 	if head.last.IsPartial {
 		note = crilog.Append(note, head.last.Time, head.last.Stream, []byte("\n"))
@@ -308,6 +319,7 @@ func dropMiddle(log *os.File, limit int64) error {
 		return err
 	}
 
+	// Move the tail up to follow the note.
 	noteEnd := head.end + int64(len(note))
 	moved, err := io.Copy(io.NewOffsetWriter(log, noteEnd), io.NewSectionReader(log, tailStart, size-tailStart))
 	if err != nil {
@@ -318,12 +330,12 @@ func dropMiddle(log *os.File, limit int64) error {
 
 // logHead is the beginning of a log, which is never dropped.
 type logHead struct {
-	end  int64
-	last crilog.Record // without its text
+	end  int64         // offset just past the last record
+	last crilog.Record // the last record, without its text
 }
 
-// findHead returns the part of a log before the note of an earlier rotation. Without a note, it returns the lines that
-// fit in limit.
+// findHead returns the part of a log before the gap note from an earlier rotation. If there's no note, it returns the
+// lines that fit in limit bytes.
 func findHead(log *os.File, size, limit int64) (logHead, error) {
 	var head, wholeLines logHead
 	var readErr error
@@ -331,6 +343,7 @@ func findHead(log *os.File, size, limit int64) (logHead, error) {
 		if _, ok := parseGap(record); ok {
 			break
 		}
+
 		// The record that dropMiddle adds to end the head's last line may lie beyond the limit.
 		endsLastLine := head.last.IsPartial && string(record.Text) == "\n"
 		if end > limit && !endsLastLine {
