@@ -44,15 +44,21 @@ func (c *CappedFile) record(stream string, output []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	stored := 0
-	if c.writeDropNote() {
-		if end := bytes.IndexByte(output, '\n') + 1; c.rateNoteDue && end > 0 {
-			stored = c.store(stream, output[:end])
-			c.writeDueRateNote()
-			stored += c.store(stream, output[end:])
-		} else {
-			stored = c.store(stream, output)
-		}
+	// The note about earlier losses has to come before any new output.
+	if !c.writeDropNote() {
+		c.dropped += int64(len(output))
+		return
+	}
+
+	var stored int
+	firstLineEnd := bytes.IndexByte(output, '\n') + 1
+	if c.rateNoteDue && firstLineEnd > 0 {
+		// Finish the current line first, so that the note doesn't split it.
+		stored = c.store(stream, output[:firstLineEnd])
+		c.writeDueRateNote()
+		stored += c.store(stream, output[firstLineEnd:])
+	} else {
+		stored = c.store(stream, output)
 	}
 	c.dropped += int64(len(output) - stored)
 }
@@ -62,7 +68,9 @@ func (c *CappedFile) writeDropNote() bool {
 	if c.dropped == 0 {
 		return true
 	}
-	if !c.writeNote(fmt.Sprintf("berth: dropped %d bytes of output: %v", c.dropped, c.dropErr)) {
+
+	note := fmt.Sprintf("berth: dropped %d bytes of output: %v", c.dropped, c.dropErr)
+	if !c.writeNote(note) {
 		return false
 	}
 	c.dropped = 0
@@ -74,7 +82,9 @@ func (c *CappedFile) writeDropNote() bool {
 func (c *CappedFile) writeRateNote() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.rateNoteDue = !c.hasRateNote; !c.midLine {
+
+	c.rateNoteDue = !c.hasRateNote
+	if !c.midLine {
 		c.writeDueRateNote()
 	}
 }
@@ -82,7 +92,8 @@ func (c *CappedFile) writeRateNote() {
 // writeDueRateNote writes rateNote if it's pending.
 func (c *CappedFile) writeDueRateNote() {
 	if c.rateNoteDue {
-		c.rateNoteDue, c.hasRateNote = false, c.writeNote(rateNote)
+		c.hasRateNote = c.writeNote(rateNote)
+		c.rateNoteDue = false
 	}
 }
 
@@ -92,7 +103,8 @@ func (c *CappedFile) writeNote(text string) bool {
 	if c.midLine {
 		text = "\n" + text
 	}
-	return c.store(crilog.Stderr, []byte(text)) == len(text)
+	stored := c.store(crilog.Stderr, []byte(text))
+	return stored == len(text)
 }
 
 // store writes each line of output as a CRI log record, and returns how many bytes of output it wrote.
@@ -102,14 +114,16 @@ func (c *CappedFile) store(stream string, output []byte) (stored int) {
 	for line := range bytes.Lines(output) {
 		// Write the batch once it's large, or if this line would push the file past its limit.
 		size := len(records) + crilog.HeaderSize + len(line) + 1
-		if len(records) > 0 && (c.size+int64(size) > c.Limit || len(records) > logChunkSize) {
+		batchFull := c.size+int64(size) > c.Limit || len(records) > logChunkSize
+		if len(records) > 0 && batchFull {
 			stored += c.write(records)
 			records = records[:0]
 			now = time.Now() // followers use timestamps to tell which file a record came from
 		}
 		records = crilog.Append(records, now, stream, line)
 	}
-	return stored + c.write(records)
+	stored += c.write(records)
+	return stored
 }
 
 // write writes as many of the encoded records as it can, rotating the file first if they don't fit. It returns how many
@@ -118,7 +132,8 @@ func (c *CappedFile) write(records []byte) (output int) {
 	if c.file == nil {
 		c.open()
 	}
-	if c.file != nil && c.size > 0 && c.size+int64(len(records)) > c.Limit {
+	overLimit := c.size > 0 && c.size+int64(len(records)) > c.Limit
+	if c.file != nil && overLimit {
 		c.rotate()
 	}
 	if c.file == nil {
@@ -133,8 +148,8 @@ func (c *CappedFile) write(records []byte) (output int) {
 		n = bytes.LastIndexByte(records[:n], '\n') + 1
 		_ = c.file.Truncate(c.size + int64(n))
 	}
-
 	c.size += int64(n)
+
 	for line := range bytes.Lines(records[:n]) {
 		record := crilog.Parse(line)
 		output += len(record.Text)
@@ -150,9 +165,12 @@ func (c *CappedFile) open() {
 		c.dropErr = err
 		return
 	}
+
+	// If the attribute can't be set, NoteKilledWriter just won't add its note.
+	_ = unix.Setxattr(c.Path, openAttribute, nil, 0)
+
 	c.file = file
 	c.size = 0
-	_ = unix.Setxattr(c.Path, openAttribute, nil, 0) // without it, there's only no note
 	if info, err := file.Stat(); err == nil {
 		c.size = info.Size()
 	}
@@ -175,8 +193,11 @@ func (c *CappedFile) rotate() {
 	if endsMidLine(c.Path + RotatedSuffix) {
 		text = "\n" + text
 	}
+	note := crilog.Append(nil, time.Now(), crilog.Stderr, []byte(text))
+
+	// If these fail, the next write reports the problem.
 	_ = c.file.Truncate(0)
-	n, _ := c.file.Write(crilog.Append(nil, time.Now(), crilog.Stderr, []byte(text))) // the next write reports a failure
+	n, _ := c.file.Write(note)
 	c.size = int64(n)
 }
 
@@ -188,7 +209,8 @@ func (c *CappedFile) Close() {
 	_ = c.writeDropNote()
 	c.writeDueRateNote()
 	if c.file != nil {
-		_, _ = unix.Removexattr(c.Path, openAttribute), c.file.Close()
+		_ = unix.Removexattr(c.Path, openAttribute)
+		_ = c.file.Close()
 	}
 }
 
@@ -216,8 +238,17 @@ func endsMidLine(path string) bool {
 		return false
 	}
 	defer file.Close()
-	_, _ = file.Seek(-2*logChunkSize, io.SeekEnd) // fails for a shorter file, which is read whole
-	tail, _ := io.ReadAll(file)
-	records, isWhole := bytes.CutSuffix(tail, []byte("\n"))
-	return len(tail) > 0 && (!isWhole || crilog.Parse(tail[bytes.LastIndexByte(records, '\n')+1:]).IsPartial)
+
+	_, _ = file.Seek(-2*logChunkSize, io.SeekEnd) // fails for a shorter file, which is then read from the start
+	tail, _ := io.ReadAll(file)                   // on error, go by whatever was read
+	if len(tail) == 0 {
+		return false
+	}
+
+	records, terminated := bytes.CutSuffix(tail, []byte("\n"))
+	if !terminated {
+		return true
+	}
+	lastRecord := tail[bytes.LastIndexByte(records, '\n')+1:]
+	return crilog.Parse(lastRecord).IsPartial
 }

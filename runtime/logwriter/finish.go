@@ -32,13 +32,17 @@ func Finish(ctx context.Context, path string) bool {
 	}
 	defer dir.Close()
 
-	return retry.Poll(ctx, time.Millisecond, DrainTime, func() bool {
+	// The writer has exited once its lock is gone. Until then, keep signaling it.
+	var lockErr error
+	done := retry.Poll(ctx, time.Millisecond, DrainTime, func() bool {
 		lock := lockOf(path, unix.F_WRLCK)
-		if err = unix.FcntlFlock(dir.Fd(), unix.F_OFD_GETLK, lock); lock.Pid > 0 {
+		lockErr = unix.FcntlFlock(dir.Fd(), unix.F_OFD_GETLK, lock)
+		if lock.Pid > 0 {
 			_ = unix.Kill(int(lock.Pid), finishSignal) // fails if the writer has just exited
 		}
-		return err != nil || lock.Type == unix.F_UNLCK
-	}) && err == nil
+		return lockErr != nil || lock.Type == unix.F_UNLCK
+	})
+	return done && lockErr == nil
 }
 
 // lockLog marks this process as the log's writer. It takes a POSIX lock, which is released as soon as the process
@@ -54,9 +58,9 @@ func lockLog(path string) (io.Closer, error) {
 // lockOf returns the byte-range lock that stands for a log. It covers one byte of the log's directory, at an offset
 // hashed from the file name. A lock on the file itself wouldn't survive rotation.
 func lockOf(path string, kind int16) *unix.Flock_t {
-	sum := fnv.New64a()
-	sum.Write([]byte(filepath.Base(path)))
-	return &unix.Flock_t{Type: kind, Start: int64(sum.Sum64() >> 2), Len: 1} // #nosec G115 -- 62 bits
+	hash := fnv.New64a()
+	hash.Write([]byte(filepath.Base(path)))
+	return &unix.Flock_t{Type: kind, Start: int64(hash.Sum64() >> 2), Len: 1} // #nosec G115 -- 62 bits
 }
 
 // pipe reads one of a container's output streams.
@@ -69,8 +73,12 @@ func openPipe(fd int) pipe {
 	// The pipe is owned by root on the host, so without this the container couldn't open /dev/stdout. It's safe,
 	// because other users can't reach the pipe through /proc.
 	_ = unix.Fchmod(fd, 0o666)
-	_ = unix.SetNonblock(fd, true)                     // enables deadlines; without them, the log ends with the deletion
-	return pipe{fd, os.NewFile(uintptr(fd), "output")} // #nosec G115 -- not negative
+
+	// Nonblocking mode enables the read deadline that finish sets. If this fails, the log still ends when the container
+	// is deleted.
+	_ = unix.SetNonblock(fd, true)
+
+	return pipe{fd: fd, file: os.NewFile(uintptr(fd), "output")} // #nosec G115 -- not negative
 }
 
 // finish makes Read return io.EOF once the pipe is empty.
@@ -81,7 +89,11 @@ func (p pipe) Read(buffer []byte) (int, error) {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return n, err
 	}
-	if n, _ = unix.Read(p.fd, buffer); n <= 0 {
+
+	// finish was called. The expired deadline fails every read on p.file, so drain the descriptor directly. An error
+	// here means that the pipe is empty or broken, and either one ends the stream.
+	n, _ = unix.Read(p.fd, buffer)
+	if n <= 0 {
 		return 0, io.EOF
 	}
 	return n, nil

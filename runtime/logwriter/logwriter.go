@@ -75,11 +75,15 @@ func Run(target string) int {
 func Sync(path string) error {
 	var errs []error
 	for _, name := range []string{path + RotatedSuffix, path, filepath.Dir(path)} {
-		if file, err := os.Open(name); err == nil {
-			errs = append(errs, file.Sync(), file.Close())
-		} else if !errors.Is(err, os.ErrNotExist) {
-			errs = append(errs, err)
+		file, err := os.Open(name)
+		if errors.Is(err, os.ErrNotExist) {
+			continue
 		}
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		errs = append(errs, file.Sync(), file.Close())
 	}
 	return errors.Join(errs...)
 }

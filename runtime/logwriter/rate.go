@@ -29,7 +29,10 @@ const rateNote = "berth: output exceeds 1 MiB/s and is being throttled, which sl
 type outputLimiter struct{ bytes, reads *rate.Limiter }
 
 func newOutputLimiter() *outputLimiter {
-	return &outputLimiter{rate.NewLimiter(outputRate, outputBurst), rate.NewLimiter(rate.Every(readInterval), readBurst)}
+	return &outputLimiter{
+		bytes: rate.NewLimiter(outputRate, outputBurst),
+		reads: rate.NewLimiter(rate.Every(readInterval), readBurst),
+	}
 }
 
 // delay accounts for a read of n bytes and returns how long to wait before the next one. tooMuch reports whether the
@@ -42,14 +45,18 @@ func (l *outputLimiter) delay(n int, now time.Time) (delay time.Duration, tooMuc
 
 // copyOutput copies one of the container's streams to log until the stream ends. name is the stream's name in the log.
 func (l *outputLimiter) copyOutput(log *CappedFile, name string, stream io.Reader) {
-	buffer := make([]byte, max(1, min(logChunkSize, log.Limit-int64(crilog.HeaderSize)-1)))
+	// A record, with its header and newline, must fit in the file.
+	maxText := log.Limit - int64(crilog.HeaderSize) - 1
+	buffer := make([]byte, max(1, min(logChunkSize, maxText)))
+
 	for {
 		n, err := stream.Read(buffer)
 		if err != nil {
 			return
 		}
-
 		log.record(name, buffer[:n])
+
+		// Record headers take disk space too, so they count toward the rate.
 		lines := bytes.Count(buffer[:n], []byte("\n"))
 		pause, tooMuch := l.delay(n+lines*crilog.HeaderSize, time.Now())
 		if tooMuch {

@@ -19,7 +19,10 @@ const (
 	maxRows = 256
 	// maxSequence is the longest escape sequence that's interpreted. Longer ones count as text.
 	maxSequence = 32
-	escape      = 0x1b
+	// maxPending is how many spans may be buffered before the oldest ones are written.
+	maxPending = 4 * maxRows
+
+	escape = 0x1b
 )
 
 // redrawFilter copies a log without the text that a terminal would have overwritten. Each piece of text that's left
@@ -86,15 +89,17 @@ func (f *redrawFilter) add(record crilog.Record) {
 		f.screens[stream] = s
 	}
 
-	for text := record.Text; len(text) > 0; {
-		n := 1
-		switch c := text[0]; {
+	text := record.Text
+	for len(text) > 0 {
+		c := text[0]
+		consumed := 1
+		switch {
 		case len(s.sequence) > 0 && c >= ' ':
 			f.addToSequence(s, c)
 		case len(s.sequence) > 0:
 			// A control character interrupts the escape sequence. Handle the character on the next iteration.
 			f.printSequence(s)
-			n = 0
+			consumed = 0
 		case c == escape:
 			s.sequence = append(s.sequence, c)
 		case c == '\n':
@@ -105,12 +110,14 @@ func (f *redrawFilter) add(record crilog.Record) {
 			f.closeSpan(s)
 			s.backspaces++
 		default:
-			if n = bytes.IndexAny(text, "\x1b\n\r\b"); n < 0 {
-				n = len(text)
+			// Plain text runs up to the next control character.
+			consumed = bytes.IndexAny(text, "\x1b\n\r\b")
+			if consumed < 0 {
+				consumed = len(text)
 			}
-			f.print(s, text[:n])
+			f.print(s, text[:consumed])
 		}
-		text = text[n:]
+		text = text[consumed:]
 	}
 }
 
@@ -157,8 +164,9 @@ func (f *redrawFilter) printSequence(s *screen) {
 
 // print adds text at the cursor.
 func (f *redrawFilter) print(s *screen, text []byte) {
-	if s.open == nil && !s.returned && s.backspaces > 0 && s.last != nil && !s.last.done {
-		// The text overwrites the end of the span, as in "10%\b\b\b11%".
+	afterBackspaces := s.open == nil && !s.returned && s.backspaces > 0
+	if afterBackspaces && s.last != nil && !s.last.done {
+		// The text overwrites the end of the last span, as in "10%\b\b\b11%".
 		s.open = s.last
 		for ; s.backspaces > 0 && len(s.open.text) > 0; s.backspaces-- {
 			_, size := utf8.DecodeLastRune(s.open.text)
@@ -182,7 +190,7 @@ func (f *redrawFilter) print(s *screen, text []byte) {
 
 // openSpan starts a new span on the cursor's row.
 func (f *redrawFilter) openSpan(s *screen) {
-	if len(f.pending) >= 4*maxRows {
+	if len(f.pending) >= maxPending {
 		f.writePending(maxRows)
 	}
 
@@ -287,7 +295,10 @@ func (f *redrawFilter) moveToRow(s *screen, row int) {
 	s.backspaces = 0
 
 	if row >= len(s.rows) {
-		s.rows = append(s.rows[max(0, len(s.rows)-maxRows):], nil)
+		if len(s.rows) > maxRows {
+			s.rows = s.rows[len(s.rows)-maxRows:]
+		}
+		s.rows = append(s.rows, nil)
 	}
 	s.row = min(max(0, row), len(s.rows)-1)
 }
@@ -298,7 +309,8 @@ func (f *redrawFilter) writePending(keep int) {
 	due := max(0, len(f.pending)-keep)
 	for _, s := range f.pending[:due] {
 		// A finished bar erases itself with spaces, which aren't worth keeping.
-		if erases := s.afterReturn && !s.endsLine && isBlank(s); !erases {
+		erasesBar := s.afterReturn && !s.endsLine && isBlank(s)
+		if !erasesBar {
 			f.write(s, !s.split)
 		}
 		s.done = true
@@ -335,15 +347,17 @@ func (f *redrawFilter) finish() {
 
 	// If the file ends within a line, that line must stay last, because the next file continues it.
 	var unfinished *span
-	if n := len(f.pending); n > 0 && f.screens[f.pending[n-1].stream].open == f.pending[n-1] {
-		unfinished = f.pending[n-1]
-		f.pending = f.pending[:n-1]
+	if n := len(f.pending); n > 0 {
+		last := f.pending[n-1]
+		if f.screens[last.stream].open == last {
+			unfinished = last
+			f.pending = f.pending[:n-1]
+		}
 	}
 	f.writePending(0)
 
-	note := &span{time: f.now, stream: crilog.Stderr}
-	note.text = fmt.Appendf(nil, "berth: removed %d progress bar redraws from the output above to save space", f.removed)
-	f.write(note, true)
+	note := fmt.Appendf(nil, "berth: removed %d progress bar redraws from the output above to save space", f.removed)
+	f.write(&span{time: f.now, stream: crilog.Stderr, text: note}, true)
 
 	if unfinished != nil {
 		unfinished.time = f.now

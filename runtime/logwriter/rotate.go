@@ -37,7 +37,8 @@ const gapFormat = "berth: warning: log size limit reached; dropped %d lines (%d 
 // doesn't exist.
 func Open(path string) (rotated, current *os.File, err error) {
 	for {
-		if current, err = openIfExists(path); err != nil {
+		current, err = openIfExists(path)
+		if err != nil {
 			return nil, nil, err
 		}
 		if current == nil {
@@ -54,7 +55,8 @@ func Open(path string) (rotated, current *os.File, err error) {
 		_ = current.Close() // it was only opened for reading
 	}
 
-	if rotated, err = openIfExists(path + RotatedSuffix); err != nil {
+	rotated, err = openIfExists(path + RotatedSuffix)
+	if err != nil {
 		_ = current.Close() // harmless for nil
 		return nil, nil, err
 	}
@@ -82,7 +84,8 @@ func hasName(file *os.File, path string) bool {
 // lock calls flock on a log's current file, and gives up after lockTimeout.
 func lock(file *os.File, how int) {
 	retry.Poll(context.Background(), time.Millisecond, lockTimeout, func() bool {
-		return !errors.Is(unix.Flock(int(file.Fd()), how|unix.LOCK_NB), unix.EWOULDBLOCK) // #nosec G115 -- a file descriptor
+		err := unix.Flock(int(file.Fd()), how|unix.LOCK_NB) // #nosec G115 -- a file descriptor
+		return !errors.Is(err, unix.EWOULDBLOCK)
 	})
 }
 
@@ -101,12 +104,16 @@ func rotate(path string, limit int64) error {
 	}
 
 	// The first rotation of a plain log has nothing to merge or remove.
-	if _, err := os.Stat(path + RotatedSuffix); errors.Is(err, fs.ErrNotExist) && !mayHaveRedraws {
+	_, err = os.Stat(path + RotatedSuffix)
+	firstRotation := errors.Is(err, fs.ErrNotExist)
+	if firstRotation && !mayHaveRedraws {
 		lock(current, unix.LOCK_EX)
 		return os.Rename(path, path+RotatedSuffix)
 	}
 
-	draft, err := os.OpenFile(path+draftSuffix, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o640) // #nosec G302 G304 -- like the log
+	// Build the new rotated file under a temporary name.
+	const flags = os.O_RDWR | os.O_CREATE | os.O_TRUNC
+	draft, err := os.OpenFile(path+draftSuffix, flags, 0o640) // #nosec G302 G304 -- like the log
 	if err != nil {
 		return err
 	}
@@ -209,9 +216,12 @@ func appendCurrent(draft, current *os.File, midLine bool) error {
 // records yields the records between two offsets in file, each with the offset at which it ends. A record is valid only
 // until the next iteration. A read error ends the sequence and is stored in *failure.
 func records(file *os.File, start, end int64, failure *error) iter.Seq2[int64, crilog.Record] {
+	const bufferSize = 2 * logChunkSize // larger than any record
+
 	return func(yield func(int64, crilog.Record) bool) {
-		reader := bufio.NewReaderSize(io.NewSectionReader(file, start, end-start), 2*logChunkSize) // larger than a record
-		for offset := start; ; {
+		reader := bufio.NewReaderSize(io.NewSectionReader(file, start, end-start), bufferSize)
+		offset := start
+		for {
 			line, err := reader.ReadSlice('\n')
 			if errors.Is(err, io.EOF) {
 				return
@@ -240,9 +250,10 @@ type gap struct {
 // parseGap parses the gap note left by an earlier rotation, possibly in another process. ok is false if record isn't
 // such a note.
 func parseGap(record crilog.Record) (g gap, ok bool) {
-	const prefix = len("berth: warning: log size")
-	if len(record.Text) < prefix || string(record.Text[:prefix]) != gapFormat[:prefix] {
-		return gap{}, false // Sscanf is too slow for every line
+	// Check the prefix first, because Sscanf is too slow to run on every line.
+	const prefixLen = len("berth: warning: log size")
+	if len(record.Text) < prefixLen || string(record.Text[:prefixLen]) != gapFormat[:prefixLen] {
+		return gap{}, false
 	}
 
 	var from, to string
@@ -301,7 +312,8 @@ func dropMiddle(log *os.File, limit int64) error {
 		tailStart = end
 
 		// The tail starts with a whole line, unless the line is very long.
-		if end >= minTailStart && !record.IsPartial || end >= minTailStart+logChunkSize {
+		atLineEnd := end >= minTailStart && !record.IsPartial
+		if atLineEnd || end >= minTailStart+logChunkSize {
 			break
 		}
 	}
@@ -356,10 +368,13 @@ func findHead(log *os.File, size, limit int64) (logHead, error) {
 			wholeLines = head
 		}
 	}
+	if readErr != nil {
+		return logHead{}, readErr
+	}
 
 	// The head ends with a whole line, unless the line is very long.
 	if head.end-wholeLines.end < logChunkSize {
-		return wholeLines, readErr
+		return wholeLines, nil
 	}
-	return head, readErr
+	return head, nil
 }
