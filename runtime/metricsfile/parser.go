@@ -12,24 +12,25 @@ import (
 // maxDepth limits the nesting of objects and lists.
 const maxDepth = 32
 
-// parser reads a sequence of JSON objects into a table. encoding/json can't do this work: the package refuses NaN and Infinity,
-// which Python writes, and needs memory for all keys of an object.
+// parser reads a sequence of JSON objects into a table. It doesn't use encoding/json, because that package rejects NaN
+// and Infinity, which Python writes, and holds all of an object's keys in memory.
 //
-// Each object at the top level or in a list is a record. The values of a record enter the table when the record is complete.
-// The parse methods begin at text[at], move at past what they have read, and return false for invalid or incomplete text.
+// Each object at the top level or in a list is a record. A record's values are added to the table once it's complete.
+// The parse methods start at text[at], advance at past what they read, and return false for invalid or incomplete
+// input.
 type parser struct {
 	table *table
 	text  []byte
-	at    int
-	name  []byte // keys that lead to the current value, joined with dots
+	at    int    // current offset in text
+	name  []byte // the keys that lead to the current value, joined with dots
 
-	linesBefore            int // in the earlier texts
+	linesBefore            int // number of lines in earlier chunks
 	badLines, firstBadLine int
-	truncated              bool // the text ends inside of an object
+	truncated              bool // whether the input ended inside an object
 }
 
-// parseLines parses a text, and keeps no reference to it. After an error, parsing goes on at the next line that begins
-// with a brace. Unless isLast is set, such a line follows the text.
+// parseLines parses one chunk of the file and keeps no reference to it. After an error, it resumes at the next line
+// that starts with a brace. Unless last is set, it assumes that such a line follows the chunk.
 func (p *parser) parseLines(text []byte, isLast bool) {
 	p.text = text
 	p.at = 0
@@ -60,7 +61,7 @@ func (p *parser) parseLines(text []byte, isLast bool) {
 	}
 }
 
-// lineOfError returns the number of the line with the error in the value that begins at start.
+// lineOfError returns the line number of the error in the value that starts at offset start.
 func (p *parser) lineOfError(start int) int {
 	at := min(p.at, len(p.text))
 	if at > start && p.text[at-1] == '\n' && (at == len(p.text) || p.text[at] == '{') { // the line before is incomplete
@@ -69,7 +70,7 @@ func (p *parser) lineOfError(start int) int {
 	return p.linesBefore + 1 + bytes.Count(p.text[:at], []byte("\n"))
 }
 
-// skipSpace reports whether a byte follows the white space.
+// skipSpace skips whitespace and reports whether any input remains.
 func (p *parser) skipSpace() bool {
 	for ; p.at < len(p.text); p.at++ {
 		if c := p.text[p.at]; c != ' ' && c != '\n' && c != '\r' && c != '\t' {
@@ -79,7 +80,7 @@ func (p *parser) skipSpace() bool {
 	return false
 }
 
-// accept skips white space, and the byte c if c follows.
+// accept skips whitespace, consumes the next byte if it's c, and reports whether it did.
 func (p *parser) accept(c byte) bool {
 	if !p.skipSpace() || p.text[p.at] != c {
 		return false
@@ -88,11 +89,12 @@ func (p *parser) accept(c byte) bool {
 	return true
 }
 
-// parseRecords parses an object as a record, or a list.
+// parseRecords parses either an object, which becomes one record, or a list.
 func (p *parser) parseRecords(depth int) bool {
 	if p.text[p.at] == '[' {
 		return p.parseList(depth, true)
 	}
+
 	var r record
 	if !p.parseObject(depth, &r) {
 		return false
@@ -101,9 +103,9 @@ func (p *parser) parseRecords(depth int) bool {
 	return true
 }
 
-// parseObject adds the values of an object to a record. With a nil record, the values are ignored.
+// parseObject parses an object and adds its values to r. If r is nil, the values are ignored.
 func (p *parser) parseObject(depth int, r *record) bool {
-	p.at++
+	p.at++ // skip the opening brace
 	if p.accept('}') {
 		return true
 	}
@@ -118,7 +120,6 @@ func (p *parser) parseObject(depth int, r *record) bool {
 		if outer > 0 {
 			p.name = append(p.name, '.')
 		}
-
 		p.name = append(p.name, key[:min(len(key), jobmetrics.MaxName+1)]...)
 		if !p.parseValue(depth+1, r, key) {
 			return false
@@ -131,6 +132,7 @@ func (p *parser) parseObject(depth int, r *record) bool {
 	}
 }
 
+// parseValue parses the value of key and adds it to r. If r is nil, the value is ignored.
 func (p *parser) parseValue(depth int, r *record, key []byte) bool {
 	switch {
 	case !p.skipSpace() || depth > maxDepth:
@@ -148,10 +150,10 @@ func (p *parser) parseValue(depth int, r *record, key []byte) bool {
 	return ok
 }
 
-// parseList parses a list. If wanted is set, the objects of the list are records, and its numbers replace all earlier
-// values of its key. Keras writes its history in this way: {"loss": [0.9, 0.5]}. Lists in lists are ignored.
+// parseList parses a list. If wanted is set, each object in the list is a record, and the list's numbers replace all
+// earlier values for its key. That's how Keras writes its history: {"loss": [0.9, 0.5]}. Nested lists are ignored.
 func (p *parser) parseList(depth int, wanted bool) bool {
-	p.at++
+	p.at++ // skip the opening bracket
 	if p.accept(']') {
 		return true
 	}
@@ -177,7 +179,7 @@ func (p *parser) parseList(depth int, wanted bool) bool {
 	return false
 }
 
-// parseScalar parses a text, a number, true, false or null.
+// parseScalar parses a string, a number, true, false or null.
 func (p *parser) parseScalar() (v value, ok bool) {
 	if p.text[p.at] == '"' {
 		v.text, ok = p.parseString()
@@ -185,7 +187,8 @@ func (p *parser) parseScalar() (v value, ok bool) {
 	}
 
 	length := bytes.IndexAny(p.text[p.at:], ",]} \n\r\t")
-	if length < 0 { // the next bytes may belong to the number
+	if length < 0 {
+		// Without a delimiter, the value may have been cut off.
 		p.at = len(p.text)
 		return v, false
 	}
@@ -203,7 +206,7 @@ func (p *parser) parseScalar() (v value, ok bool) {
 	return value{number: number, isNumber: true}, err == nil || errors.Is(err, strconv.ErrRange)
 }
 
-// parseString returns the content of a string in quotes.
+// parseString parses a quoted string and returns its decoded contents, which may share memory with p.text.
 func (p *parser) parseString() (text []byte, ok bool) {
 	if !p.accept('"') {
 		return nil, false

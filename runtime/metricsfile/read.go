@@ -12,16 +12,17 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// MaxBytes is the most that Read reads. Up to this size, every value counts, so no spike is lost. Of a larger file, Read
-// takes the end, and evenly spaced samples of the rest.
+// MaxBytes is the most that Read reads from a file. Up to this size, it considers every value, so no spike is lost. For
+// a larger file, it reads the end and evenly spaced samples of the rest.
 const MaxBytes = 256 << 20
 
-// ChunkBytes is how much of a file is in memory at once, and so the limit for one JSON object.
+// ChunkBytes is how much of a file is in memory at once, and therefore the size limit for one JSON object.
 const ChunkBytes = 16 << 20
 
+// samples is the number of samples taken from a file that's larger than MaxBytes.
 const samples = 128
 
-// limits has MaxBytes and ChunkBytes, except in tests.
+// limits holds MaxBytes and ChunkBytes, so that tests can use smaller values.
 type limits struct{ file, chunk int64 }
 
 // Parse returns the summary of a finished metrics.json.
@@ -29,8 +30,8 @@ func Parse(text []byte) jobmetrics.Summary {
 	return Read("metrics.json", bytes.NewReader(text), int64(len(text)), true)
 }
 
-// Read returns the summary of a file with JSON objects. name is for messages. Unless finished is set, the job may
-// still write the file, so an incomplete last object isn't a problem.
+// Read summarizes a file of JSON objects. name is used in messages. Unless finished is set, the job may still be
+// writing the file, so an incomplete last object isn't reported as a problem.
 func Read(name string, file io.ReaderAt, size int64, finished bool) jobmetrics.Summary {
 	return limits{MaxBytes, ChunkBytes}.read(name, file, size, finished)
 }
@@ -73,13 +74,13 @@ type reader struct {
 	parser
 	file          io.ReaderAt
 	buffer        []byte
-	hasHugeObject bool // a whole chunk had no line that begins an object
+	hasHugeObject bool // whether some chunk had no line that starts an object
 }
 
-// objectStart is where a file can be cut.
+// objectStart matches the start of a line that opens an object. The file is split into chunks only at such lines.
 var objectStart = []byte("\n{")
 
-// readRange parses the objects that begin in a range of the file.
+// readRange parses the objects that start between offset and end.
 func (p *reader) readRange(offset, end int64) error {
 	for atObject := offset == 0; offset < end; {
 		n, err := p.file.ReadAt(p.buffer[:min(int64(len(p.buffer)), end-offset)], offset)
@@ -126,6 +127,7 @@ func (p *reader) readSamples(size, half int64) error {
 			end = size
 		}
 
+		// Account for the values in the unread gap before this sample.
 		if i > 0 {
 			gapStart, gapEnd := (i-1)*distance+sampleSize, i*distance // the unread bytes before this part
 			// skip estimates the number of unread values: it multiplies the counts so far by this factor.

@@ -29,8 +29,8 @@ func Save(path string, s jobmetrics.Summary) error {
 	return durablefile.Write(path, text.Bytes())
 }
 
-// Load returns the summary that Save has written, with the last values and one curve. The parameter curve names its
-// metric. For jobmetrics.Everything, the summary has all curves and the list of result files.
+// Load reads a summary written by Save. The result has the last value of every metric, and the curve of the metric
+// named by curve. If curve is jobmetrics.Everything, it has all curves and the list of result files.
 func Load(path, curve string) (s jobmetrics.Summary, err error) {
 	text, err := os.ReadFile(path) // #nosec G304 -- a file of the agent
 	if err != nil {
@@ -45,7 +45,6 @@ func Load(path, curve string) (s jobmetrics.Summary, err error) {
 	if curve == jobmetrics.Everything {
 		err = json.Unmarshal(lines[1], &s.Files)
 	}
-
 	for i := range s.Metrics {
 		if m := &s.Metrics[i]; curve == jobmetrics.Everything || curve == m.Name {
 			err = errors.Join(err, json.Unmarshal(lines[2+i], &m.Curve))

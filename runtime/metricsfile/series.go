@@ -8,31 +8,35 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// maxKeptPoints limits the memory of a series. At the limit, it's downsampled to half as many.
+// maxKeptPoints bounds a series' memory use. When a series reaches this many points, it's downsampled to half as many.
 const maxKeptPoints = 4096
 
-// series has the values of one key of a job's metrics file, such as "loss": the last value, and a sample of the numbers
-// for a curve. The x axis of the curve is another key, such as "step", or else the position of each number.
+// series holds the values of one key in a job's metrics file, such as "loss". It keeps the last value, and a sample of
+// the numbers for drawing a curve. The curve's x axis is another key, such as "step", or else each number's position.
 type series struct {
 	name   string
-	isAxis bool // the key is one of axisKeys, and gets no curve
+	isAxis bool // whether the key is one of axisKeys, which get no curve
 	last   value
-	count  float64 // of the numbers, including the estimate for unread parts of the file
+	count  float64 // numbers seen so far, plus an estimate for the unread parts of the file
 	points []point
-	axis   string // empty: the records have no common axis that only goes forward
+
+	// axis is the key to use as the x axis. It's empty if the records don't share an axis key that only goes up.
+	axis string
 }
 
 type point struct {
-	count float64 // position among the numbers of the series, from 1
+	count float64 // position in the series, starting at 1
 	step  float64 // value of the axis key
 	value float64
 }
 
-// add adds a value. axis is the name of the axis key in the same JSON object, or "", and step is the value of that key.
+// add appends v to the series. axis and step are the name and value of the axis key in the same JSON object. axis is
+// empty if the object has no such key.
 func (s *series) add(v value, axis string, step float64) {
 	s.last = v
 	if !v.isNumber {
-		s.last.text = bytes.Clone(v.text[:min(len(v.text), jobmetrics.MaxText+1)]) // the reader reuses its buffer
+		// Copy the text, because the reader reuses its buffer. One byte over the limit shows that it was cut.
+		s.last.text = bytes.Clone(v.text[:min(len(v.text), jobmetrics.MaxText+1)])
 		return
 	}
 
@@ -52,8 +56,9 @@ func (s *series) add(v value, axis string, step float64) {
 	}
 }
 
-// isResumedAt reports whether step repeats earlier ones because the job resumed from a checkpoint, in which case the new
-// values replace the old. A step near the first one more likely comes from a counter that restarts with each epoch.
+// isResumedAt reports whether step repeats earlier steps because the job resumed from a checkpoint, in which case the
+// new values replace the old. A step in the first quarter of the range more likely comes from a counter that restarts
+// with each epoch.
 func (s *series) isResumedAt(step float64) bool {
 	first := s.points[0].step
 	last := s.points[len(s.points)-1].step
@@ -71,6 +76,7 @@ func (s *series) curve(limit int) *jobmetrics.Curve {
 		return nil
 	}
 
+	// Plot against the axis key if it's usable, and against the position otherwise.
 	c := &jobmetrics.Curve{Axis: s.axis}
 	xy := point.byStep
 	if length := s.points[len(s.points)-1].step - s.points[0].step; s.axis == "" || length == 0 || !isFinite(length) {
@@ -85,7 +91,7 @@ func (s *series) curve(limit int) *jobmetrics.Curve {
 	return c
 }
 
-// rounded returns a number with six significant digits, which keeps answers small; nil: the number isn't finite.
+// rounded rounds x to six significant digits, which keeps API responses small. It returns nil if x isn't finite.
 func rounded(x float64) *float64 {
 	short, err := strconv.ParseFloat(strconv.FormatFloat(x, 'g', 6, 64), 64)
 	if err != nil || !isFinite(short) {

@@ -9,21 +9,21 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// table collects the values of a job's metrics file, which has JSON objects such as {"step": 10, "loss": 0.3}. Each object
-// is a record. Each of the first MaxMetrics keys gets a series, from which a curve is drawn. A key such as "step" is the
-// x axis for the other values of its record.
+// table collects the values in a job's metrics file, which contains JSON objects such as {"step": 10, "loss": 0.3}.
+// Each object is a record. Each of the first MaxMetrics keys gets a series, from which a curve is drawn. A key such as
+// "step" is the x axis for the other values in its record.
 type table struct {
 	byName     map[string]*series
-	all        []*series
-	incomplete bool // a key was left out
+	all        []*series // in order of first appearance
+	incomplete bool      // whether any key was left out
 }
 
 func newTable() *table { return &table{byName: map[string]*series{}} }
 
-// axisKeys are the keys that say how far a job has come, the best key first.
+// axisKeys lists the keys that measure a job's progress, in order of preference.
 var axisKeys = []string{"step", "global_step", "_step", "steps", "iteration", "iter", "epoch"}
 
-// value is a number, a text, or null.
+// value is a number, a string, or null. Booleans are stored as strings.
 type value struct {
 	number   float64
 	isNumber bool
@@ -34,11 +34,11 @@ func (v *value) isNull() bool { return !v.isNumber && v.text == nil }
 
 func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 
-// record has the values of one object.
+// record holds the values from one JSON object.
 type record struct {
 	entries []entry
-	axis    string // one of axisKeys; empty: the object has none
-	step    float64
+	axis    string  // the best of axisKeys in the object, or empty if it has none
+	step    float64 // the value of that key
 }
 
 type entry struct {
@@ -46,7 +46,7 @@ type entry struct {
 	value  value
 }
 
-// add notes a value. s is nil if the table has no room for the key.
+// add adds the value of key to the record. s is the key's series, or nil if the table left the key out.
 func (r *record) add(s *series, key []byte, v value) {
 	rank := slices.IndexFunc(axisKeys, func(k string) bool { return k == string(key) })
 	isBetterAxis := rank >= 0 && (r.axis == "" || rank < slices.Index(axisKeys, r.axis))
@@ -60,7 +60,8 @@ func (r *record) add(s *series, key []byte, v value) {
 	}
 }
 
-// find returns the series with a name, which may be new. The result is nil if the key is left out.
+// find returns the named series, creating it if needed. It returns nil if the name is empty or too long, or if the
+// table is full.
 func (t *table) find(name []byte) *series {
 	if s := t.byName[string(name)]; s != nil || len(name) == 0 {
 		return s
@@ -69,6 +70,7 @@ func (t *table) find(name []byte) *series {
 		t.incomplete = true
 		return nil
 	}
+
 	s := &series{name: string(name)}
 	t.byName[s.name] = s
 	t.all = append(t.all, s)
@@ -81,7 +83,8 @@ func (t *table) add(r *record) {
 	}
 }
 
-// addToList adds one element of a list such as "loss": [0.9, 0.5], and returns its series. s is nil for the first element.
+// addToList adds one element of a list such as "loss": [0.9, 0.5], and returns its series. Pass nil as s for the first
+// element, and the previous result after that.
 func (t *table) addToList(s *series, name []byte, v value) *series {
 	if s == nil {
 		if s = t.find(name); s == nil {
@@ -93,15 +96,17 @@ func (t *table) addToList(s *series, name []byte, v value) *series {
 	return s
 }
 
-// skip estimates the number of values in an unread part: of a large file, only samples are read. factor is the offset at
-// the end of the part, divided by the offset at its beginning.
+// skip accounts for an unread gap in a sampled file, by scaling up each series' count. factor is the gap's end offset
+// divided by its start offset.
 func (t *table) skip(factor float64) {
 	for _, s := range t.all {
 		s.count = math.Round(s.count * factor)
 	}
 }
 
+// metrics returns the last value and the curve of each series.
 func (t *table) metrics() (metrics []jobmetrics.Metric) {
+	// The curves share MaxTotalPoints equally.
 	curves := 0
 	for _, s := range t.all {
 		if s.hasCurve() {
