@@ -31,18 +31,23 @@ type parser struct {
 
 // parseLines parses one chunk of the file and keeps no reference to it. After an error, it resumes at the next line
 // that starts with a brace. Unless last is set, it assumes that such a line follows the chunk.
-func (p *parser) parseLines(text []byte, isLast bool) {
+func (p *parser) parseLines(text []byte, last bool) {
 	p.text = text
 	p.at = 0
-	defer func() { p.text, p.linesBefore = nil, p.linesBefore+bytes.Count(text, []byte("\n")) }()
+	defer func() {
+		p.text = nil
+		p.linesBefore += bytes.Count(text, []byte("\n"))
+	}()
 
 	for p.skipSpace() {
 		start := p.at
 		p.name = p.name[:0]
-		if c := text[start]; (c == '{' || c == '[') && p.parseRecords(0) {
-			continue
+		if text[start] == '{' || text[start] == '[' {
+			if p.parseRecords(0) {
+				continue
+			}
 		}
-		if p.at >= len(text) && isLast {
+		if p.at >= len(text) && last {
 			p.truncated = true
 			return
 		}
@@ -52,7 +57,9 @@ func (p *parser) parseLines(text []byte, isLast bool) {
 			p.firstBadLine = p.lineOfError(start)
 		}
 
-		from := max(start, min(p.at, len(text))-1) // the brace of the next line may have caused the error
+		// Skip to the next object. Back up one byte first, because its opening brace may be what caused the error.
+		errorAt := min(p.at, len(text))
+		from := max(start, errorAt-1)
 		next := bytes.Index(text[from:], []byte("\n{"))
 		if next < 0 {
 			return
@@ -64,7 +71,10 @@ func (p *parser) parseLines(text []byte, isLast bool) {
 // lineOfError returns the line number of the error in the value that starts at offset start.
 func (p *parser) lineOfError(start int) int {
 	at := min(p.at, len(p.text))
-	if at > start && p.text[at-1] == '\n' && (at == len(p.text) || p.text[at] == '{') { // the line before is incomplete
+
+	// If parsing stopped where the next object starts, it's the previous line that's incomplete.
+	atLineStart := at > start && p.text[at-1] == '\n'
+	if atLineStart && (at == len(p.text) || p.text[at] == '{') {
 		at--
 	}
 	return p.linesBefore + 1 + bytes.Count(p.text[:at], []byte("\n"))
@@ -73,7 +83,8 @@ func (p *parser) lineOfError(start int) int {
 // skipSpace skips whitespace and reports whether any input remains.
 func (p *parser) skipSpace() bool {
 	for ; p.at < len(p.text); p.at++ {
-		if c := p.text[p.at]; c != ' ' && c != '\n' && c != '\r' && c != '\t' {
+		c := p.text[p.at]
+		if c != ' ' && c != '\n' && c != '\r' && c != '\t' {
 			return true
 		}
 	}
@@ -110,22 +121,23 @@ func (p *parser) parseObject(depth int, r *record) bool {
 		return true
 	}
 
-	outer := len(p.name)
+	prefixLen := len(p.name)
 	for {
 		key, ok := p.parseString()
 		if !ok || !p.accept(':') {
 			return false
 		}
 
-		if outer > 0 {
+		// Extend the dotted name while parsing the value. One byte over the limit is enough to reject a long key.
+		if prefixLen > 0 {
 			p.name = append(p.name, '.')
 		}
 		p.name = append(p.name, key[:min(len(key), jobmetrics.MaxName+1)]...)
 		if !p.parseValue(depth+1, r, key) {
 			return false
 		}
+		p.name = p.name[:prefixLen]
 
-		p.name = p.name[:outer]
 		if !p.accept(',') {
 			return p.accept('}')
 		}
@@ -134,12 +146,14 @@ func (p *parser) parseObject(depth int, r *record) bool {
 
 // parseValue parses the value of key and adds it to r. If r is nil, the value is ignored.
 func (p *parser) parseValue(depth int, r *record, key []byte) bool {
-	switch {
-	case !p.skipSpace() || depth > maxDepth:
+	if !p.skipSpace() || depth > maxDepth {
 		return false
-	case p.text[p.at] == '{':
+	}
+
+	switch p.text[p.at] {
+	case '{':
 		return p.parseObject(depth, r)
-	case p.text[p.at] == '[':
+	case '[':
 		return p.parseList(depth, r != nil)
 	}
 
@@ -159,20 +173,26 @@ func (p *parser) parseList(depth int, wanted bool) bool {
 	}
 
 	var numbers *series
-	for ok := true; ok && p.skipSpace() && depth <= maxDepth; {
-		switch c := p.text[p.at]; {
+	for p.skipSpace() && depth <= maxDepth {
+		var ok bool
+		c := p.text[p.at]
+		switch {
 		case c == '{' && wanted:
 			ok = p.parseRecords(depth + 1)
 		case c == '{' || c == '[' || !wanted:
 			ok = p.parseValue(depth+1, nil, nil)
 		default:
 			var v value
-			if v, ok = p.parseScalar(); ok && v.isNumber {
+			v, ok = p.parseScalar()
+			if ok && v.isNumber {
 				numbers = p.table.addToList(numbers, p.name, v)
 			}
 		}
+		if !ok {
+			return false
+		}
 
-		if ok && !p.accept(',') {
+		if !p.accept(',') {
 			return p.accept(']')
 		}
 	}
@@ -215,7 +235,8 @@ func (p *parser) parseString() (text []byte, ok bool) {
 	start := p.at
 	hasEscapes := false
 	for ; p.at < len(p.text) && p.text[p.at] != '\n'; p.at++ {
-		switch c := p.text[p.at]; {
+		c := p.text[p.at]
+		switch {
 		case c == '\\':
 			hasEscapes = true
 			p.at++

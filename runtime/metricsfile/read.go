@@ -37,34 +37,46 @@ func Read(name string, file io.ReaderAt, size int64, finished bool) jobmetrics.S
 }
 
 func (l limits) read(name string, file io.ReaderAt, size int64, finished bool) jobmetrics.Summary {
-	p := &reader{parser: parser{table: newTable()}, file: file, buffer: make([]byte, min(size, l.chunk))}
-	var err error
-	if size > l.file {
-		err = p.readSamples(size, l.file/2)
-	} else {
-		err = p.readRange(0, size)
+	r := &reader{
+		parser: parser{table: newTable()},
+		file:   file,
+		buffer: make([]byte, min(size, l.chunk)),
 	}
 
+	var err error
+	sampled := size > l.file
+	if sampled {
+		err = r.readSamples(size, l.file/2)
+	} else {
+		err = r.readRange(0, size)
+	}
 	if err != nil {
 		return jobmetrics.Summary{Problem: fmt.Sprintf("can't read %s: %v", name, err)}
 	}
 
-	s := jobmetrics.Summary{Metrics: p.table.metrics()}
+	s := jobmetrics.Summary{Metrics: r.table.metrics()}
+	noMetrics := len(s.Metrics) == 0
 	switch {
-	case p.hasHugeObject || size > l.file && len(s.Metrics) == 0:
-		s.AddProblem(fmt.Sprintf("%s is larger than %s and isn't in JSON Lines format. Write one JSON object per line", name, words.Bytes(l.chunk)))
-	case size > l.file:
-		s.AddProblem(fmt.Sprintf("%s is larger than %s, so the charts show a sample and can miss spikes. Log less often", name, words.Bytes(l.file)))
-	case p.badLines > 0 && len(s.Metrics) == 0:
-		s.AddProblem(fmt.Sprintf(`invalid JSON on line %d of %s. Write a single object like {"loss": 0.3}, or one object per line`, p.firstBadLine, name))
-	case p.badLines > 0:
-		s.AddProblem(fmt.Sprintf("skipped lines in %s that aren't JSON objects (first on line %d)", name, p.firstBadLine))
-	case p.truncated && finished:
+	case r.hasHugeObject || (sampled && noMetrics):
+		s.AddProblem(fmt.Sprintf("%s is larger than %s and isn't in JSON Lines format. Write one JSON object per line",
+			name, words.Bytes(l.chunk)))
+	case sampled:
+		s.AddProblem(fmt.Sprintf("%s is larger than %s, so the charts show a sample and can miss spikes. Log less often",
+			name, words.Bytes(l.file)))
+	case r.badLines > 0 && noMetrics:
+		s.AddProblem(fmt.Sprintf(
+			`invalid JSON on line %d of %s. Write a single object like {"loss": 0.3}, or one object per line`,
+			r.firstBadLine, name))
+	case r.badLines > 0:
+		s.AddProblem(fmt.Sprintf("skipped lines in %s that aren't JSON objects (first on line %d)",
+			name, r.firstBadLine))
+	case r.truncated && finished:
 		s.AddProblem("skipped an incomplete JSON object at the end of " + name)
 	}
 
-	if p.table.incomplete {
-		s.AddProblem(fmt.Sprintf("showing only the first %d keys in %s (max key length %d bytes)", jobmetrics.MaxMetrics, name, jobmetrics.MaxName))
+	if r.table.incomplete {
+		s.AddProblem(fmt.Sprintf("showing only the first %d keys in %s (max key length %d bytes)",
+			jobmetrics.MaxMetrics, name, jobmetrics.MaxName))
 	}
 	return s
 }
@@ -81,31 +93,38 @@ type reader struct {
 var objectStart = []byte("\n{")
 
 // readRange parses the objects that start between offset and end.
-func (p *reader) readRange(offset, end int64) error {
-	for atObject := offset == 0; offset < end; {
-		n, err := p.file.ReadAt(p.buffer[:min(int64(len(p.buffer)), end-offset)], offset)
+func (r *reader) readRange(offset, end int64) error {
+	atObject := offset == 0 // whether offset is known to be the start of an object
+	for offset < end {
+		size := min(int64(len(r.buffer)), end-offset)
+		n, err := r.file.ReadAt(r.buffer[:size], offset)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
+		text := r.buffer[:n]
 
-		text, isLast := p.buffer[:n], n < len(p.buffer) || offset+int64(n) == end // the file may have become shorter
+		// A short read also ends the range, because the file may have shrunk.
+		last := n < len(r.buffer) || offset+int64(n) == end
+
+		// The chunk's final object may be incomplete, so leave it for the next chunk.
 		cut := bytes.LastIndex(text, objectStart)
-		if !isLast && cut >= 0 {
-			text = text[:cut+1]
+		if !last {
+			if cut >= 0 {
+				text = text[:cut+1]
+			} else {
+				r.hasHugeObject = true
+			}
 		}
-
-		p.hasHugeObject = p.hasHugeObject || !isLast && cut < 0
 		next := offset + int64(len(text))
+
 		if offset == 0 {
 			text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")) // byte order mark
-		} else if start := bytes.Index(text, objectStart); !atObject && start >= 0 {
-			text = text[start+1:]
 		} else if !atObject {
-			text = nil
+			text = skipToObject(text)
 		}
 
-		p.parseLines(text, isLast)
-		if isLast {
+		r.parseLines(text, last)
+		if last {
 			break
 		}
 
@@ -115,26 +134,37 @@ func (p *reader) readRange(offset, end int64) error {
 	return nil
 }
 
-// readSamples reads the last half bytes of the file, and as many again in samples of the rest.
-func (p *reader) readSamples(size, half int64) error {
-	distance := (size - half) / samples
-	sampleSize := half / samples
+// skipToObject returns text from the first line that starts an object, or nil if there is no such line.
+func skipToObject(text []byte) []byte {
+	start := bytes.Index(text, objectStart)
+	if start < 0 {
+		return nil
+	}
+	return text[start+1:]
+}
+
+// readSamples reads the last tailSize bytes of the file, and the same amount in evenly spaced samples of the rest.
+func (r *reader) readSamples(size, tailSize int64) error {
+	distance := (size - tailSize) / samples
+	sampleSize := tailSize / samples
+
+	// The extra iteration at the end reads the tail.
 	for i := range int64(samples + 1) {
 		offset := i * distance
-		end := i*distance + sampleSize
+		end := offset + sampleSize
 		if i == samples {
-			offset = size - half
+			offset = size - tailSize
 			end = size
 		}
 
 		// Account for the values in the unread gap before this sample.
 		if i > 0 {
-			gapStart, gapEnd := (i-1)*distance+sampleSize, i*distance // the unread bytes before this part
-			// skip estimates the number of unread values: it multiplies the counts so far by this factor.
-			p.table.skip(float64(gapEnd) / float64(gapStart))
+			gapStart := (i-1)*distance + sampleSize
+			gapEnd := i * distance
+			r.table.skip(float64(gapEnd) / float64(gapStart))
 		}
 
-		if err := p.readRange(offset, end); err != nil {
+		if err := r.readRange(offset, end); err != nil {
 			return err
 		}
 	}

@@ -13,19 +13,31 @@ import (
 // Suffix is appended to the path of a run's log to get the path of the run's saved summary.
 const Suffix = ".metrics"
 
-// Save writes the summary of a run's metrics to a file. The first line has the last value of each metric, the second
-// line the result files, and each further line one curve (the values of one metric over time), so that Load decodes only
-// the lines that a request needs.
+// A saved summary has one JSON value per line, so that Load can decode only what a request needs.
+const (
+	summaryLine    = 0 // the last value of each metric
+	filesLine      = 1 // the result files
+	firstCurveLine = 2 // from here on, one line per metric with its values over time
+)
+
+// Save durably writes the summary of a run's metrics to a file.
 func Save(path string, s jobmetrics.Summary) error {
 	var text bytes.Buffer
-	lines := json.NewEncoder(&text)
-	err := errors.Join(lines.Encode(s.WithCurve("")), lines.Encode(s.Files)) // no metric has an empty name
-	for _, m := range s.Metrics {
-		err = errors.Join(err, lines.Encode(m.Curve))
-	}
-	if err != nil {
+	encoder := json.NewEncoder(&text)
+
+	// No metric has an empty name, so this leaves out every curve.
+	if err := encoder.Encode(s.WithCurve("")); err != nil {
 		return err
 	}
+	if err := encoder.Encode(s.Files); err != nil {
+		return err
+	}
+	for _, m := range s.Metrics {
+		if err := encoder.Encode(m.Curve); err != nil {
+			return err
+		}
+	}
+
 	return durablefile.Write(path, text.Bytes())
 }
 
@@ -37,17 +49,22 @@ func Load(path, curve string) (s jobmetrics.Summary, err error) {
 		return s, err
 	}
 
-	lines := bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
-	if err := json.Unmarshal(lines[0], &s); err != nil || len(lines) != 2+len(s.Metrics) {
+	text = bytes.TrimSuffix(text, []byte("\n"))
+	lines := bytes.Split(text, []byte("\n"))
+	err = json.Unmarshal(lines[summaryLine], &s)
+	if err != nil || len(lines) != firstCurveLine+len(s.Metrics) {
 		return jobmetrics.Summary{}, errors.New("saved summary is corrupt")
 	}
 
-	if curve == jobmetrics.Everything {
-		err = json.Unmarshal(lines[1], &s.Files)
+	// Decode as much as possible, even if one of the lines is damaged.
+	everything := curve == jobmetrics.Everything
+	if everything {
+		err = json.Unmarshal(lines[filesLine], &s.Files)
 	}
 	for i := range s.Metrics {
-		if m := &s.Metrics[i]; curve == jobmetrics.Everything || curve == m.Name {
-			err = errors.Join(err, json.Unmarshal(lines[2+i], &m.Curve))
+		m := &s.Metrics[i]
+		if everything || curve == m.Name {
+			err = errors.Join(err, json.Unmarshal(lines[firstCurveLine+i], &m.Curve))
 		}
 	}
 	return s.WithCurve(curve), err

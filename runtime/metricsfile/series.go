@@ -51,8 +51,10 @@ func (s *series) add(v value, axis string, step float64) {
 	}
 
 	s.count++
-	if s.points = append(s.points, point{s.count, step, v.number}); len(s.points) >= maxKeptPoints {
-		s.points = append(s.points[:0], jobmetrics.Downsample(s.points, maxKeptPoints/2, point.byCount)...)
+	s.points = append(s.points, point{count: s.count, step: step, value: v.number})
+	if len(s.points) >= maxKeptPoints {
+		kept := jobmetrics.Downsample(s.points, maxKeptPoints/2, point.byCount)
+		s.points = append(s.points[:0], kept...)
 	}
 }
 
@@ -79,14 +81,16 @@ func (s *series) curve(limit int) *jobmetrics.Curve {
 	// Plot against the axis key if it's usable, and against the position otherwise.
 	c := &jobmetrics.Curve{Axis: s.axis}
 	xy := point.byStep
-	if length := s.points[len(s.points)-1].step - s.points[0].step; s.axis == "" || length == 0 || !isFinite(length) {
+	stepRange := s.points[len(s.points)-1].step - s.points[0].step
+	if s.axis == "" || stepRange == 0 || !isFinite(stepRange) {
 		c.Axis = ""
 		xy = point.byCount
 	}
 
 	for _, p := range jobmetrics.Downsample(s.points, limit, xy) {
 		x, y := xy(p)
-		c.Steps, c.Values = append(c.Steps, x), append(c.Values, rounded(y))
+		c.Steps = append(c.Steps, x)
+		c.Values = append(c.Values, rounded(y))
 	}
 	return c
 }

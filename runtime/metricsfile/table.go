@@ -49,12 +49,15 @@ type entry struct {
 // add adds the value of key to the record. s is the key's series, or nil if the table left the key out.
 func (r *record) add(s *series, key []byte, v value) {
 	rank := slices.IndexFunc(axisKeys, func(k string) bool { return k == string(key) })
-	isBetterAxis := rank >= 0 && (r.axis == "" || rank < slices.Index(axisKeys, r.axis))
-	if isBetterAxis && v.isNumber && isFinite(v.number) {
+	betterAxis := rank >= 0 && (r.axis == "" || rank < slices.Index(axisKeys, r.axis))
+	if betterAxis && v.isNumber && isFinite(v.number) {
 		r.axis = axisKeys[rank]
 		r.step = v.number
 	}
-	if s != nil && len(r.entries) < 2*jobmetrics.MaxMetrics { // an object can repeat a key
+
+	// An object can repeat a key, so the limit on keys doesn't bound the number of entries.
+	const maxEntries = 2 * jobmetrics.MaxMetrics
+	if s != nil && len(r.entries) < maxEntries {
 		s.isAxis = rank >= 0
 		r.entries = append(r.entries, entry{s, v})
 	}
@@ -63,8 +66,11 @@ func (r *record) add(s *series, key []byte, v value) {
 // find returns the named series, creating it if needed. It returns nil if the name is empty or too long, or if the
 // table is full.
 func (t *table) find(name []byte) *series {
-	if s := t.byName[string(name)]; s != nil || len(name) == 0 {
+	if s, ok := t.byName[string(name)]; ok {
 		return s
+	}
+	if len(name) == 0 {
+		return nil
 	}
 	if len(t.all) == jobmetrics.MaxMetrics || len(name) > jobmetrics.MaxName {
 		t.incomplete = true
@@ -87,7 +93,8 @@ func (t *table) add(r *record) {
 // element, and the previous result after that.
 func (t *table) addToList(s *series, name []byte, v value) *series {
 	if s == nil {
-		if s = t.find(name); s == nil {
+		s = t.find(name)
+		if s == nil {
 			return nil
 		}
 		*s = series{name: s.name, points: s.points[:0]} // a list replaces the earlier values of its key
@@ -113,10 +120,12 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 			curves++
 		}
 	}
+	pointsPerCurve := min(jobmetrics.MaxPoints, jobmetrics.MaxTotalPoints/max(1, curves))
 
 	for _, s := range t.all {
 		m := jobmetrics.Metric{Name: strings.ToValidUTF8(s.name, "?")}
-		switch v := s.last; {
+		v := s.last
+		switch {
 		case v.isNull():
 			continue // the key was only in an incomplete object
 		case !v.isNumber && len(v.text) > jobmetrics.MaxText:
@@ -126,10 +135,12 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 		case isFinite(v.number):
 			m.Value = &v.number
 		default:
-			m.Text = strings.NewReplacer("+Inf", "Infinity", "-Inf", "-Infinity").Replace(strconv.FormatFloat(v.number, 'g', -1, 64))
+			// Spell NaN and the infinities the way Python writes them.
+			text := strconv.FormatFloat(v.number, 'g', -1, 64)
+			m.Text = strings.NewReplacer("+Inf", "Infinity", "-Inf", "-Infinity").Replace(text)
 		}
 
-		m.Curve = s.curve(min(jobmetrics.MaxPoints, jobmetrics.MaxTotalPoints/max(1, curves)))
+		m.Curve = s.curve(pointsPerCurve)
 		metrics = append(metrics, m)
 	}
 	return metrics
