@@ -8,16 +8,18 @@ import (
 	"berth/runtime"
 )
 
-// freeAddress returns an unused address, searching from the last assigned address, so that late
-// packets for the previous owner of an address reach nobody. Other networks inside the subnet are left out.
+// freeAddress returns an unused container address. It continues from the last address it assigned instead of reusing
+// one right away, so that late packets for a previous owner don't reach a new container. It skips the overlapping
+// networks that lie inside the subnet.
 func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork) (netip.Addr, error) {
 	used := map[netip.Addr]bool{}
 	for _, r := range records {
 		used[r.Address] = true
 	}
 
+	// After a restart or a subnet change, continue from the highest address in use.
 	last := n.lastAddress
-	if !last.IsValid() { // after a restart or a change of the subnet: take the highest address in use
+	if !last.IsValid() {
 		for address := range used {
 			if n.subnet.Contains(address) && (!last.IsValid() || last.Less(address)) {
 				last = address
@@ -50,8 +52,8 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 	}
 }
 
-// isAssignable reports whether the address may be assigned to a container: not the address of the
-// network, of the host or the broadcast address (the last one).
+// isAssignable reports whether address can be given to a container. That's any address in the subnet except the network
+// address, the gateway and the broadcast address.
 func (n *Networks) isAssignable(address netip.Addr) bool {
 	return n.subnet.Contains(address.Next()) && n.gateway.Less(address)
 }

@@ -13,9 +13,9 @@ import (
 	"berth/runtime"
 )
 
-// An attachment is the network of one container: a network namespace, a veth pair to the host's bridge, an address, and
-// firewall rules. A record in a file describes each attachment. A rank of a gang (a group of cooperating containers) also
-// has interfaces to the other ranks.
+// An attachment is one container's network: a network namespace, a veth pair to the host's bridge, an address, and
+// firewall rules. Each attachment is described by a record on disk. A rank in a gang (a group of cooperating
+// containers) also has interfaces to the other ranks.
 
 // Attach implements runtime.Networks.
 func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtime.Attachment, error) {
@@ -31,11 +31,13 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 		return runtime.Attachment{}, err
 	}
 
+	// If the attachment already exists, only its /etc files need updating.
 	old, known := records[spec.ID]
 	if known && n.isComplete(old) && isSameNetwork(old.Spec, spec) {
 		old.Spec.Hostname = spec.Hostname
 		return n.attachment(old), n.writeEtcFiles(old)
 	}
+
 	if err := errors.Join(checkPorts(ctx, spec, records), n.checkGang(spec, records)); err != nil {
 		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
 	}
@@ -45,6 +47,7 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
 	}
 
+	// Keep the previous address if it's still valid.
 	r := record{Spec: spec, Address: old.Address}
 	if !known || !n.isAssignable(r.Address) {
 		if r.Address, err = n.freeAddress(records, overlaps); err != nil {
@@ -52,6 +55,7 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 		}
 	}
 
+	// Remove whatever an earlier attempt left behind, and start from scratch.
 	err = n.remove(ctx, spec.ID, records)
 	if err == nil {
 		err = n.create(ctx, r, records)
@@ -67,23 +71,25 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	return n.attachment(r), nil
 }
 
-// isSameNetwork reports whether two specs need the same interfaces and rules. The host names may differ.
+// isSameNetwork reports whether two specs need the same interfaces and rules. Their hostnames may differ.
 func isSameNetwork(a, b runtime.NetworkSpec) bool {
 	return slices.Equal(a.Ports, b.Ports) && a.Gang.Equal(b.Gang) && slices.Equal(a.RoCEInterfaces, b.RoCEInterfaces)
 }
 
-// isComplete reports whether all parts of an attachment exist. Firewall rules are not
-// checked: Repair and every change set all rules together. The port of the bridge is connected last, so a connected
-// port proves that the interfaces of a gang exist too.
+// isComplete reports whether all parts of an attachment exist. It doesn't check firewall rules, because Repair and
+// every change apply the whole ruleset at once. It doesn't check gang interfaces either: the bridge port is connected
+// last, so if it's up, they exist too.
 func (n *Networks) isComplete(r record) bool {
 	bridge, err := findLink(n.bridge)
 	if err != nil || bridge == nil {
 		return false
 	}
+
 	link, err := findLink(n.linkName(r.Spec.ID))
 	if err != nil || link == nil || !isBridgePortUp(link, bridge) {
 		return false
 	}
+
 	path := n.nsPath(r.Spec.ID)
 	return n.isAssignable(r.Address) && isNetNS(path) && hasAddress(path, r.visibleAddress())
 }
@@ -92,8 +98,8 @@ func isBridgePortUp(link, bridge netlink.Link) bool {
 	return link.Attrs().MasterIndex == bridge.Attrs().Index && link.Attrs().Flags&net.FlagUp != 0
 }
 
-// create creates an attachment. Firewall rules are set before packets can flow, and the record
-// is written before anything that it describes.
+// create sets up a new attachment and adds it to records. It writes the record before anything that the record
+// describes, and applies the firewall rules before packets can flow.
 func (n *Networks) create(ctx context.Context, r record, records map[string]record) error {
 	bridge, _, err := n.ensureHost()
 	if err != nil {
@@ -102,6 +108,7 @@ func (n *Networks) create(ctx context.Context, r record, records map[string]reco
 	if err := n.checkRouteTo(r.Address, bridge); err != nil {
 		return err
 	}
+
 	if err := n.saveRecord(r); err != nil {
 		return err
 	}
@@ -145,14 +152,15 @@ func (n *Networks) Detach(ctx context.Context, id string) error {
 	return nil
 }
 
-// remove deletes all parts of an attachment, and its record last.
+// remove tears down an attachment and deletes it from records. The record on disk goes last, so that an interrupted
+// removal can be retried.
 func (n *Networks) remove(ctx context.Context, id string, records map[string]record) error {
 	if err := removeLink(n.linkName(id)); err != nil {
 		return err
 	}
 
+	// Without a record, there's no telling whether the container was in a gang, so assume that it was.
 	r, known := records[id]
-	// Without a record, it is unknown whether the container was in a gang.
 	if !known || r.Spec.Gang != nil {
 		if err := removeGangLinks(n.nsPath(id)); err != nil {
 			return err
@@ -170,6 +178,7 @@ func (n *Networks) remove(ctx context.Context, id string, records map[string]rec
 		}
 	}
 
+	// Only published ports and gangs have firewall rules of their own.
 	if len(r.Spec.Ports) > 0 || r.Spec.Gang != nil {
 		if err := n.applyRules(ctx, records); err != nil {
 			return err

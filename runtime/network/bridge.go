@@ -10,8 +10,8 @@ import (
 	"berth/runtime"
 )
 
-// ensureHost creates the bridge that all containers share, sets the kernel parameters, and returns
-// descriptions of what was missing.
+// ensureHost sets up the bridge that all containers share and the sysctls that they need. missing describes each thing
+// that it had to create or fix.
 func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err error) {
 	bridge, missing, err = n.ensureBridge()
 	if err != nil {
@@ -33,7 +33,7 @@ func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err erro
 	return bridge, missing, nil
 }
 
-// ensureBridge creates the missing parts of the bridge and returns their descriptions.
+// ensureBridge creates the bridge and its address if needed. missing describes what it had to create.
 func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err error) {
 	bridge, err = findLink(n.bridge)
 	if err == nil && bridge == nil {
@@ -53,6 +53,7 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 		return nil, nil, fmt.Errorf("list addresses on %s: %w", n.bridge, err)
 	}
 
+	// The bridge's only address should be the gateway. Any other is left over from an earlier configuration.
 	want := netlink.Addr{IPNet: ipNetwork(n.gateway, n.subnet.Bits())}
 	has := false
 	for _, address := range addresses {
@@ -75,6 +76,7 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 	return bridge, missing, nil
 }
 
+// makeBridge creates the bridge and marks it with this configuration's alias.
 func (n *Networks) makeBridge() (netlink.Link, error) {
 	if err := n.checkMainRoutes(); err != nil {
 		return nil, err
@@ -98,15 +100,15 @@ func (n *Networks) makeBridge() (netlink.Link, error) {
 	return bridge, nil
 }
 
-// owner returns the interface alias that marks the bridge as belonging to this Config.Dir, so that two configurations
-// of berth don't share a bridge.
+// owner returns the interface alias that marks a bridge as belonging to this Config.Dir. It keeps two berth
+// configurations from sharing a bridge.
 func (n *Networks) owner() string {
 	alias := "berth " + n.dir
 	return alias[:min(len(alias), 255)]
 }
 
-// checkOwner accepts a bridge with the mark of this configuration, and an unmarked bridge,
-// which a crash may have left.
+// checkOwner returns an error unless link is this configuration's bridge. A crash can leave the bridge without its
+// alias, so a bridge with no alias and the expected MAC address is accepted too.
 func (n *Networks) checkOwner(link netlink.Link) error {
 	alias := link.Attrs().Alias
 	isLeftByCrash := alias == "" && link.Attrs().HardwareAddr.String() == macOf(n.gateway).String()

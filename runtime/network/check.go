@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Check reports whether networks can work on this host, and returns warnings about settings
-// that may disturb them. Check changes nothing.
+// Check returns an error if container networking can't work on this host, and warnings about settings that may
+// interfere with it. It doesn't change anything.
 func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 	for _, program := range []string{"nft", "iptables", "iptables-restore"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -39,8 +39,8 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 		}
 	}
 
-	// A route of the host may overlap the containers' subnet. That is an error only if the operator has set the subnet:
-	// otherwise berthd can choose another one.
+	// A host route that overlaps the container subnet is an error only if the operator set the subnet. Otherwise,
+	// berthd can pick another one.
 	if err := n.checkMainRoutes(); err != nil && !n.choosesSubnet {
 		return nil, err
 	}
@@ -52,9 +52,9 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 	return append(warnings, findDroppingChains(chains, n.bridge)...), nil
 }
 
-// findDroppingChains returns a warning for each nftables chain of another program that drops forwarded packets by default. No
-// rule of berth can override such a chain. The FORWARD chain of iptables is not reported, because it jumps to berth's
-// chain.
+// findDroppingChains returns a warning for each nftables chain that drops forwarded packets by default, since berth's
+// rules can't override it. chains is the output of "nft list chains". The iptables FORWARD chain isn't reported,
+// because it jumps to berth's chain.
 func findDroppingChains(chains, bridge string) (warnings []string) {
 	table := ""
 	chain := ""

@@ -11,8 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Clear removes everything that this package has created on the host: the networks of containers, rules, bridges and
-// directories. Call Clear when berth is removed from the host.
+// Clear removes everything that this package created on the host: container networks, firewall rules, bridges and
+// directories. Call it when berth is uninstalled.
 func (n *Networks) Clear(ctx context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -27,7 +27,8 @@ func (n *Networks) Clear(ctx context.Context) error {
 	}
 
 	for _, id := range ids {
-		if err := n.remove(ctx, id, nil); err != nil { // without records, remove sets no rules
+		// With no records, remove doesn't reapply the firewall rules.
+		if err := n.remove(ctx, id, nil); err != nil {
 			return fmt.Errorf("network %s: %w", id, err)
 		}
 	}
@@ -36,14 +37,15 @@ func (n *Networks) Clear(ctx context.Context) error {
 		os.RemoveAll(filepath.Join(n.runDir, "netns")), os.RemoveAll(filepath.Join(n.runDir, "sys")))
 }
 
-// removeBridges removes the bridges of this Config.Dir with their ports and rules, also a bridge of an earlier
-// configuration. If the configured bridge belongs to another berth, the bridge and its rules stay.
+// removeBridges removes every bridge that belongs to this Config.Dir, along with its ports and rules. That includes
+// bridges from earlier configurations. If another berthd owns the configured bridge, it and its rules are left alone.
 func (n *Networks) removeBridges(ctx context.Context) error {
 	links, err := listLinks()
 	if err != nil {
 		return err
 	}
 
+	// The rules may still exist even if the configured bridge is gone.
 	var errs []error
 	if !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == n.bridge }) {
 		errs = append(errs, n.firewall.removeRules(ctx))

@@ -15,12 +15,12 @@ import (
 
 // Dial implements runtime.Networks. It connects to a TCP port on 127.0.0.1 inside the network namespace of a container.
 func (n *Networks) Dial(ctx context.Context, id string, port int) (net.Conn, error) {
+	// Only creating the socket has to happen inside the namespace.
 	socket := -1
 	err := n.inAttachment(id, func() (err error) {
 		socket, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		return err
 	})
-
 	if err != nil {
 		return nil, err
 	}
@@ -41,6 +41,7 @@ func (n *Networks) Listen(ctx context.Context, id string, port int) (l net.Liste
 	return l, err
 }
 
+// inAttachment runs do in the network namespace of the attachment with the given ID.
 func (n *Networks) inAttachment(id string, do func() error) error {
 	if err := checkID(id); err != nil {
 		return err
@@ -54,12 +55,15 @@ func (n *Networks) inAttachment(id string, do func() error) error {
 	return nil
 }
 
-// connect connects a socket to a port of the loopback address of its network namespace, and closes socket. A socket
-// stays in the namespace in which it was made, so connect waits in Go's poller and blocks no thread. Otherwise a
-// program that listens and never accepts could block one thread per call, and Go crashes a process that has 10,000
+// connect connects socket to a loopback port in the socket's own network namespace. It always closes socket, and
+// returns a connection with its own descriptor.
+//
+// A socket stays in the namespace where it was created, so connect can wait in Go's poller without blocking a thread.
+// Otherwise, a process that listens but never accepts could tie up one thread per call, and Go crashes at 10,000
 // threads.
 func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 	defer socket.Close()
+
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return nil, err
@@ -70,7 +74,7 @@ func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 	hasStarted := false
 	var failure error
 
-	// Write calls the function at once, and again whenever the socket is writable, until the function returns true.
+	// Write calls the function right away, and again whenever the socket is writable, until it returns true.
 	err = raw.Write(func(fd uintptr) (done bool) {
 		if !hasStarted {
 			hasStarted = true
@@ -90,8 +94,8 @@ func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 	return net.FileConn(socket)
 }
 
-// connectResult returns the result of a connection attempt. The kernel can wake the caller before the attempt has
-// ended.
+// connectResult reports whether a nonblocking connect has finished, and its error if it failed. The kernel can wake the
+// caller before the attempt is over.
 func connectResult(fd int) (done bool, err error) {
 	code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR)
 	if err == nil && code != 0 {

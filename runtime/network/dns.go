@@ -11,15 +11,15 @@ import (
 	"berth/internal/message"
 )
 
-// resolvConf returns the resolv.conf for containers and the servers in it. resolvConf uses the first of these lists
-// with a server that containers can reach: the host's /etc/resolv.conf, the upstream servers of a local resolver,
-// Config.DNS. There is no fallback to a public server: the operator decides which servers are asked.
+// resolvConf returns the text of resolv.conf for containers, and the servers that it lists. It uses the first of these
+// sources that has a server containers can reach: the host's /etc/resolv.conf, a local resolver's upstream servers, and
+// Config.DNS. It never falls back to a public server, because the operator decides where queries go.
 func (n *Networks) resolvConf() (text string, servers []netip.Addr) {
 	reachable := n.reachableFilter()
 	for _, path := range n.resolvPaths {
 		raw, err := os.ReadFile(path) // #nosec G304 -- fixed places
 		if err != nil {
-			continue
+			continue // most hosts have only some of these files
 		}
 		if text, servers := pickServers(string(raw), reachable); len(servers) > 0 {
 			return text, servers
@@ -39,7 +39,7 @@ func (n *Networks) resolvConf() (text string, servers []netip.Addr) {
 	return text, servers
 }
 
-// DNSProblem returns why containers have no DNS server, or the zero value if they have one.
+// DNSProblem explains why containers have no DNS server. It returns the zero value if they have one.
 func (n *Networks) DNSProblem() message.Text {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -48,6 +48,7 @@ func (n *Networks) DNSProblem() message.Text {
 		return message.Text{}
 	}
 
+	// Distinguish unreachable servers from none at all. An unreadable file counts as none.
 	raw, _ := os.ReadFile(n.resolvPaths[0]) // #nosec G304 -- a fixed place
 	cause := "no DNS server is configured on this node"
 	if _, named := pickServers(string(raw), func(netip.Addr) bool { return true }); len(named) > 0 {
@@ -58,7 +59,8 @@ func (n *Networks) DNSProblem() message.Text {
 		Advise(`Add a reachable server under [network] in /etc/berth/berthd.toml, e.g. dns = ["192.168.1.1"], then reload berthd`)
 }
 
-// pickServers keeps the lines of reachable servers and the search options.
+// pickServers filters the text of a resolv.conf. It keeps the reachable name servers, which it also returns, and the
+// search, domain and options lines.
 func pickServers(resolv string, reachable func(netip.Addr) bool) (text string, servers []netip.Addr) {
 	for line := range strings.Lines(resolv) {
 		fields := strings.Fields(line)
@@ -79,9 +81,9 @@ func pickServers(resolv string, reachable func(netip.Addr) bool) (text string, s
 	return text, servers
 }
 
-// reachableFilter returns a function that is false for addresses that can't be DNS servers of containers: this host,
-// networks in Config.Deny, and IPv6. A server in a reserved network is allowed, because the firewall lets DNS queries
-// to the server through: in some clouds the metadata service is the DNS server.
+// reachableFilter returns a function that reports whether containers can use an address as a DNS server. It rejects
+// this host's addresses, networks in Config.Deny, and IPv6. It accepts servers in reserved networks, because the
+// firewall lets DNS queries through to them. In some clouds, the metadata service is the DNS server.
 func (n *Networks) reachableFilter() func(netip.Addr) bool {
 	own := map[netip.Addr]bool{}
 	addresses, err := net.InterfaceAddrs()

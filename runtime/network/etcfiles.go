@@ -18,8 +18,7 @@ func (n *Networks) writeEtcFiles(r record) error {
 	return writeInPlace(a.ResolvConf, resolv)
 }
 
-// hostsFile returns the text of /etc/hosts: the container itself, and all ranks of its gang (a group of
-// cooperating containers).
+// hostsFile returns the text of a container's /etc/hosts. It lists the container itself and, in a gang, every rank.
 func hostsFile(r record) string {
 	text := "127.0.0.1\tlocalhost\n"
 	gang := r.Spec.Gang
@@ -34,13 +33,13 @@ func hostsFile(r record) string {
 	return text
 }
 
-// writeInPlace writes a file that all users of the container can read, whatever the umask is.
+// writeInPlace overwrites a file without replacing its inode, and makes it world-readable regardless of the umask.
 func writeInPlace(path, text string) error {
 	if old, err := os.ReadFile(path); err == nil && string(old) == text { // #nosec G304 -- below Dir
 		return nil
 	}
 
-	// The old text is overwritten before the file is cut, so that the file needs no new space on a full disk.
+	// Overwrite the old text before truncating the file, so that it needs no new space on a full disk.
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o644) // #nosec G302 -- see above
 	if err != nil {
 		return err

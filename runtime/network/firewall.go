@@ -17,46 +17,47 @@ import (
 	"berth/runtime"
 )
 
-// firewall manages the firewall rules of berth: an nftables table that denies and forwards, and
-// iptables chains that accept. An nftables table can drop packets reliably, because a
-// dropped packet is gone whatever other tables accept. But if the FORWARD policy of iptables is
-// DROP, as Docker and ufw set it, only a rule in iptables itself can accept a packet.
+// firewall manages berth's firewall rules: an nftables table that denies traffic and forwards ports, and iptables
+// chains that accept traffic. Denying works in nftables, because a drop is final no matter what other tables accept.
+// But when the iptables FORWARD policy is DROP, as Docker and ufw set it, only an iptables rule can accept a packet.
 type firewall struct {
 	bridge string
 
-	// applied is the text of the current rules. listed is the output of "nft list" for these rules. A different listing
-	// later means that another program has changed the rules.
+	// applied is the text of the current rules, and listed is what "nft list" printed for them. If a later listing
+	// differs, another program has changed the rules.
 	applied, listed string
 	generation      uint32 // of the kernel's ruleset right after the rules were applied; 0: unknown
 
 	counts *bool // result of countsConnections; nil: not known yet
 }
 
-// tableName adds a prefix, because the name of a bridge may be a keyword of nft.
+// tableName returns the name of berth's nftables table. It has a prefix because the bridge's name could be an nft
+// keyword.
 func (f *firewall) tableName() string { return "berth-" + f.bridge }
 
-// tableDeletion returns the commands of nft that delete the table, and also succeed without the table.
+// tableDeletion returns nft commands that delete the table. They add it first, so they succeed even if it's missing.
 func (f *firewall) tableDeletion() string {
 	return fmt.Sprintf("add table inet %[1]s\ndelete table inet %[1]s\n", f.tableName())
 }
 
-// countProbe is a test rule that nft accepts only if the kernel has the module nft_connlimit.
+// countProbe is a test rule that nft accepts only if the kernel has the nft_connlimit module.
 const countProbe = "table inet berth-probe {\n chain count {\n ct count over 1 drop\n }\n}\n"
 
-// countsConnections reports whether the kernel can count the connections of a container. If not, berth leaves out the
-// limit on open connections; all other rules work.
+// countsConnections reports whether the kernel can count a container's connections. If it can't, berth leaves out the
+// limit on open connections, and all other rules still work.
 func (f *firewall) countsConnections(ctx context.Context) bool {
 	if f.counts == nil {
 		_, err := run(ctx, countProbe, "nft", "-c", "-f", "-")
 		if ctx.Err() != nil {
-			return false
+			return false // the probe was interrupted, so don't cache its result
 		}
 		f.counts = new(err == nil)
 	}
 	return *f.counts
 }
 
-// apply sets the rules, unless the kernel is known to have them. nft takes a tenth of a job's start.
+// apply loads the rules in text. It skips that if the kernel is known to have them already, because running nft
+// accounts for a tenth of a job's startup time.
 func (f *firewall) apply(ctx context.Context, text string) error {
 	before := rulesetGeneration()
 	if text != f.applied {
@@ -74,14 +75,16 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 	}
 
 	f.applied = text
+
+	// Remember the generation only if no other program changed the ruleset at the same time.
 	f.generation = 0
-	if before != 0 && rulesetGeneration() == before+1 { // otherwise, another program has changed something too
+	if before != 0 && rulesetGeneration() == before+1 {
 		f.generation = before + 1
 	}
 	return nil
 }
 
-// rulesetGeneration returns a number that the kernel increments with each change to nftables, or 0 after an error.
+// rulesetGeneration returns a counter that the kernel increments on every nftables change. It returns 0 on error.
 func rulesetGeneration() uint32 {
 	const headerSize = 4 // struct nfgenmsg
 	request := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETGEN, 0)
@@ -91,7 +94,7 @@ func rulesetGeneration() uint32 {
 		return 0
 	}
 
-	attributes, _ := nl.ParseRouteAttr(replies[0][headerSize:])
+	attributes, _ := nl.ParseRouteAttr(replies[0][headerSize:]) // on error, there are no attributes
 	for _, a := range attributes {
 		if a.Attr.Type == unix.NFTA_GEN_ID && len(a.Value) == 4 {
 			return binary.BigEndian.Uint32(a.Value)
@@ -100,14 +103,15 @@ func rulesetGeneration() uint32 {
 	return 0
 }
 
-// repair sets the rules if they aren't in the kernel, and returns descriptions of what another
-// program has removed or changed.
+// repair loads the rules in text if the kernel doesn't have them. missing describes what another program removed or
+// changed.
 func (f *firewall) repair(ctx context.Context, text string) (missing []string, err error) {
 	before := f.list(ctx)
 	isCurrent := text == f.applied
 	if isCurrent && before != "" && before == f.listed {
 		return nil, nil
 	}
+
 	if err := f.apply(ctx, text); err != nil {
 		return nil, err
 	}
@@ -124,10 +128,12 @@ func (f *firewall) repair(ctx context.Context, text string) (missing []string, e
 	case isCurrent && before != after:
 		return []string{"rules in nftables table inet " + f.tableName()}, nil
 	}
-	return nil, nil // nothing was missing: the rules may only be new, as after a change of the host's DNS servers
+
+	// Nothing was missing. The rules may just be new, for example because the host's DNS servers changed.
+	return nil, nil
 }
 
-// countedElements matches the elements of a set that the kernel fills.
+// countedElements matches the elements of a dynamic set, which the kernel fills in as it counts connections.
 var countedElements = regexp.MustCompile(`(flags dynamic[^}]*?)\s+elements = {[^}]*}`)
 
 // list returns the table as printed by nft, without the counted connections, or "" if the table
@@ -140,7 +146,7 @@ func (f *firewall) list(ctx context.Context) string {
 	return countedElements.ReplaceAllString(text, "$1")
 }
 
-// removeRules removes all rules of berth.
+// removeRules removes berth's nftables table and iptables chains.
 func (f *firewall) removeRules(ctx context.Context) error {
 	f.applied = ""
 	f.listed = ""
@@ -154,7 +160,7 @@ func (f *firewall) removeRules(ctx context.Context) error {
 	return nil
 }
 
-// run runs a program and returns its output. The error is runtime.ErrUnavailable if the program
+// run runs a program with input on stdin, and returns its stdout. The error wraps runtime.ErrUnavailable if the program
 // isn't installed.
 func run(ctx context.Context, input, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...) // #nosec G204 -- nft and iptables

@@ -19,17 +19,17 @@ import (
 	"berth/runtime"
 )
 
-// A gang is a group of cooperating containers, its ranks, which have a private network. The rank of a rank is its index.
-// The network namespace of a rank has these interfaces:
-//   - eth0 has the address in the gang. It reaches the ranks on other hosts through VXLAN. Each rank has its own VXLAN
-//     network identifier (VNI).
-//   - rankN is a veth pair to rank N, if that rank is on the same host (gang_samehost.go).
-//   - wan leads to the host's bridge, for all other traffic.
+// A gang is a group of cooperating containers that share a private network. Each container is called a rank, and is
+// identified by its index. A rank's network namespace has these interfaces:
+//   - eth0 has the rank's address in the gang. It reaches ranks on other hosts through VXLAN. Each rank has its own
+//     VXLAN network identifier (VNI).
+//   - rankN is a veth pair to rank N, if that rank is on the same host (see gang_samehost.go).
+//   - wan leads to the host's bridge, and carries all other traffic.
 
 const (
-	wanInterface  = "wan"  // name of the interface to the bridge in a rank of a gang, whose eth0 leads to the gang
-	idleInterface = "idle" // other end of eth0 in a rank whose gang is on one host
-	vxlanOverhead = 50     // bytes of the IPv4, UDP, VXLAN and Ethernet headers around each packet
+	wanInterface  = "wan"  // a rank's interface to the bridge
+	idleInterface = "idle" // the peer of eth0 in a single-host gang
+	vxlanOverhead = 50     // bytes of IPv4, UDP, VXLAN and Ethernet headers added to each packet
 	maxVNI        = 1<<24 - 1
 )
 
@@ -51,11 +51,11 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 		"CheckedMark":    checkedMark,
 		"ConnectionRate": connectionRate(),
 	})
-
 	if err != nil {
 		return err
 	}
 
+	// Apply the rules before any packets can flow, and check whether eth0 already exists.
 	var link netlink.Link
 	err = inNetNS(ns.Name(), func() error {
 		if _, err := run(ctx, rules.String(), "nft", "-f", "-"); err != nil { // before packets can flow
@@ -82,7 +82,7 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 
 	for _, other := range n.localRanks(r, records) {
 		if !hasAddress(n.nsPath(other.Spec.ID), other.visibleAddress()) {
-			continue // the pair is created when the other rank's network is completed
+			continue // the other rank creates the pair when its own network is set up
 		}
 		if err := n.connectRanks(r, other, mtu); err != nil {
 			return fmt.Errorf("connect to %s on this node: %w", other.Spec.ID, err)
@@ -91,7 +91,7 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	return nil
 }
 
-// remoteHosts returns the sorted addresses of the other hosts of a gang.
+// remoteHosts returns the addresses of the gang's other hosts, sorted and without duplicates.
 func remoteHosts(gang *runtime.GangSpec) (hosts []netip.Addr) {
 	for _, rank := range gang.Ranks {
 		if rank.Host != gang.Ranks[gang.Rank].Host {
@@ -102,12 +102,12 @@ func remoteHosts(gang *runtime.GangSpec) (hosts []netip.Addr) {
 	return slices.Compact(hosts)
 }
 
-// gangMTU returns the size of the largest packet that fits, with the headers of VXLAN, through the routes to all other
-// hosts of a gang.
+// gangMTU returns the size of the largest packet that still fits through the routes to all of the gang's other hosts
+// once the VXLAN headers are added.
 func gangMTU(gang *runtime.GangSpec) int {
 	var sizes []int
 	for _, host := range remoteHosts(gang) {
-		routes, _ := netlink.RouteGet(host.AsSlice()) // PingGang finds a host without a route
+		routes, _ := netlink.RouteGet(host.AsSlice()) // PingGang reports hosts that have no route
 		for _, route := range routes {
 			if link, err := netlink.LinkByIndex(route.LinkIndex); err == nil {
 				sizes = append(sizes, min(link.Attrs().MTU, unix.IP_MAXPACKET))
@@ -124,9 +124,11 @@ func gangMTU(gang *runtime.GangSpec) int {
 	return slices.Min(sizes) - vxlanOverhead
 }
 
-// ensureIdlePair runs in the namespace of a rank whose gang is on one host. There eth0 only holds the address, so eth0
-// is one end of a veth pair that carries no packets. Unlike VXLAN, the pair needs no further module of the kernel, and
-// no UDP port and VNI of the host, which another berthd on the host may use.
+// ensureIdlePair creates eth0 for a rank in a single-host gang, unless it exists, and brings up its peer. It must run
+// in the rank's namespace.
+//
+// In such a gang, eth0 only holds the address, so it's one end of a veth pair that carries no packets. Unlike VXLAN,
+// that needs no extra kernel module, and no UDP port or VNI that another berthd on the host might be using.
 func ensureIdlePair(exists bool, r record, mtu int) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = idleInterface
@@ -134,6 +136,7 @@ func ensureIdlePair(exists bool, r record, mtu int) error {
 	veth := netlink.NewVeth(attrs)
 	veth.PeerName = containerInterface // the peer gets the lower index
 	veth.PeerHardwareAddr = macOf(r.visibleAddress())
+
 	if !exists {
 		if err := netlink.LinkAdd(veth); err != nil {
 			return fmt.Errorf("create interface %s: %w", containerInterface, err)
@@ -142,8 +145,8 @@ func ensureIdlePair(exists bool, r record, mtu int) error {
 	return netlink.LinkSetUp(veth) // some programs skip an interface without a carrier
 }
 
-// makeVXLAN creates eth0 of a rank whose gang has other hosts. The request comes from the namespace of the host, so the
-// UDP socket is there. The interface is never in the namespace of the host, so a crash leaves nothing there.
+// makeVXLAN creates eth0 for a rank in a multi-host gang. The request is made from the host's namespace, so that's
+// where the UDP socket lives. The interface itself is created directly in ns, so a crash leaves nothing on the host.
 func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	gang := r.Spec.Gang
 	attrs := netlink.NewLinkAttrs()
@@ -173,8 +176,9 @@ func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	})
 }
 
-// configureGangLink runs in the namespace of a rank, and gives eth0 its address and a static entry for each rank on
-// another host. eth0 has no default destination and learns no addresses, so packets go to these ranks only.
+// configureGangLink gives eth0 its address, and static forwarding entries for each rank on another host. eth0 has no
+// default destination and doesn't learn addresses, so packets can go only to those ranks. It must run in the rank's
+// namespace.
 func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 	link, err := netlink.LinkByName(containerInterface)
 	if err != nil {
@@ -196,6 +200,7 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 			continue
 		}
 
+		// One entry maps the peer's MAC address to its host and VNI, and the other maps its IP address to that MAC.
 		address := runtime.RankAddress(rank)
 		err := errors.Join(
 			netlink.NeighSet(&netlink.Neigh{
@@ -233,8 +238,8 @@ func (n *Networks) isGangConnected(r record, records map[string]record) bool {
 	return hasLinks(path, r.visibleAddress(), names...) && hasAddress(path, r.visibleAddress())
 }
 
-// removeGangLinks deletes the interfaces between a namespace and its gang. The namespace and its interfaces can still
-// exist after its file was removed, and the kernel would then refuse a second interface with the same VNI.
+// removeGangLinks deletes the interfaces that connect a namespace to its gang. A namespace can outlive its mount point,
+// and as long as its VXLAN interface exists, the kernel rejects another one with the same VNI.
 func removeGangLinks(nsPath string) error {
 	if !isNetNS(nsPath) {
 		return nil
@@ -247,11 +252,11 @@ func removeGangLinks(nsPath string) error {
 			return err
 		}
 
-		// Delete all interfaces as one group: each request takes tens of milliseconds, and a rank can have 64
-		// interfaces.
+		// Delete the interfaces as one group, because each request takes tens of milliseconds and a rank can have 64
+		// of them. ENODEV means that an interface was already removed along with its peer.
 		const group = 1
 		for _, link := range links {
-			if err := netlink.LinkSetGroup(link, group); err != nil && !errors.Is(err, unix.ENODEV) { // ENODEV: removed with its peer
+			if err := netlink.LinkSetGroup(link, group); err != nil && !errors.Is(err, unix.ENODEV) {
 				return fmt.Errorf("remove interface %s: %w", link.Attrs().Name, err)
 			}
 		}

@@ -12,10 +12,8 @@ import (
 	"berth/runtime"
 )
 
-// A gang is a group of cooperating containers, its ranks; the rank of a rank is its index. Ranks on different hosts
-// reach each other through VXLAN, where each rank has its own network identifier (VNI).
-
-// checkGang returns an error if this host can't attach the rank of a gang that spec describes.
+// checkGang returns an error if spec describes a gang rank that this host can't attach. See gang.go for an overview of
+// gang networks.
 func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record) error {
 	gang := spec.Gang
 	if gang == nil {
@@ -29,6 +27,7 @@ func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record
 			Advise("Change network.subnet")
 	}
 
+	// The rank's VXLAN network identifier (VNI) must be unique on this host.
 	self := gang.Ranks[gang.Rank]
 	for id, r := range records {
 		if other := r.Spec.Gang; id != spec.ID && other != nil && other.Ranks[other.Rank].VNI == self.VNI {
@@ -48,8 +47,8 @@ func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record
 
 var rankName = regexp.MustCompile(`^[a-zA-Z0-9_.-]+$`)
 
-// validateGang returns runtime.ErrInvalid for a gang that can't have a network. The addresses come from other nodes,
-// which may be hostile.
+// validateGang returns an error wrapping runtime.ErrInvalid if gang can't be given a network. The addresses come from
+// other nodes, which may be hostile.
 func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 	most := 1<<(32-runtime.GangSubnet().Bits()) - 2 // without the network and broadcast addresses
 	if size := len(gang.Ranks); gang.Rank < 0 || gang.Rank >= size || size > most {

@@ -9,11 +9,11 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// A gang is a group of cooperating containers, its ranks; the rank of a rank is its index. Any two ranks on the same
-// host have a veth pair between their network namespaces. A record describes the network of one container.
+// When two ranks of a gang run on the same host, a veth pair connects their network namespaces directly. See gang.go
+// for an overview of gang networks.
 
-// localRanks returns the other ranks of a gang that have a namespace on this host. Ranks of an earlier attempt of
-// the gang have other VXLAN ids in their list Ranks, so they don't match.
+// localRanks returns the other ranks in r's gang that have a namespace on this host. Ranks left over from an earlier
+// attempt of the gang have different VNIs in their Ranks list, so they don't match.
 func (n *Networks) localRanks(r record, records map[string]record) (ranks []record) {
 	gang := r.Spec.Gang
 	for id, other := range records {
@@ -31,8 +31,8 @@ func (n *Networks) localRanks(r record, records map[string]record) (ranks []reco
 // rankLinkName returns the name of the interface that leads to a rank on the same host.
 func rankLinkName(to record) string { return "rank" + strconv.Itoa(to.Spec.Gang.Rank) }
 
-// connectRanks connects two ranks on this host by a veth pair without addresses. VXLAN can't be used: within
-// a host, the kernel hands a packet over with the route of the sender, and the receiver drops the packet.
+// connectRanks connects two ranks on this host with a veth pair that has no IP addresses. VXLAN doesn't work here:
+// within one host, the kernel delivers a packet with the sender's route still attached, and the receiver drops it.
 func (n *Networks) connectRanks(a, b record, mtu int) error {
 	pathA := n.nsPath(a.Spec.ID)
 	pathB := n.nsPath(b.Spec.ID)

@@ -11,21 +11,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The gate is a traffic control (tc) filter that drops each packet to a container unless berth's nftables table has
-// marked the packet as checked. A reload of the host's firewall deletes the table, but not the filter. The containers are
-// then unreachable until Repair restores the table, instead of open to everybody. The gate is on the host's end of each
-// veth pair, not on the bridge, because every user of the host can bind a socket to the veth interface, and so send
+// The gate is a traffic control (tc) filter that drops every packet to a container unless berth's nftables table has
+// marked it as checked. Reloading the host's firewall deletes the table but not the filter, so containers become
+// unreachable until Repair restores the table, instead of open to everyone. The gate is on the host's end of each veth
+// pair rather than on the bridge, because any user on the host can bind a socket to the veth interface and send
 // broadcasts that bypass the bridge.
 //
-// The VXLAN interface of a rank of a gang has a gate too, a rule in rank.nft.tmpl. The kernel clears the mark of a
-// packet that enters another namespace, so that rule checks the packet's priority field instead: the table sets it to
-// checkedMark in accepted VXLAN packets.
+// A gang rank's VXLAN interface has a gate too, which is a rule in rank.nft.tmpl. The kernel clears a packet's mark
+// when it enters another namespace, so that rule checks the priority field instead. The table sets the priority of
+// accepted VXLAN packets to checkedMark.
 const (
-	checkedMark = 0x62657274 // packet mark that the table sets; processes without capabilities can't set marks
-	gateID      = 1          // priority and handle of the filter
+	checkedMark = 0x62657274 // the packet mark that the table sets; unprivileged processes can't set marks
+	gateID      = 1          // the filter's priority and handle
 )
 
-// gateProgram returns the filter as classic BPF. ARP passes, because nftables doesn't see ARP.
+// gateProgram returns the filter as a classic BPF program. It lets ARP through, because nftables never sees ARP.
 func gateProgram() []unix.SockFilter {
 	const (
 		load, jumpIfEqual = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
@@ -42,7 +42,7 @@ func gateProgram() []unix.SockFilter {
 	}
 }
 
-// hasGate reports whether the host's end of a veth pair has the gate. After an error, the result is false.
+// hasGate reports whether link, the host's end of a veth pair, has the gate. It returns false on error.
 func hasGate(link netlink.Link) bool {
 	filters, _ := netlink.FilterList(link, netlink.HANDLE_MIN_EGRESS)
 	return slices.ContainsFunc(filters, func(f netlink.Filter) bool {
@@ -50,15 +50,15 @@ func hasGate(link netlink.Link) bool {
 	})
 }
 
-// setGate adds or replaces the gate of the host's end of a veth pair. The gate is removed together with the interface.
+// setGate adds or replaces the gate on link, the host's end of a veth pair. The gate goes away with the interface.
 func setGate(link netlink.Link) error {
+	// The filter attaches to a clsact qdisc, which may already exist.
 	index := link.Attrs().Index
 	err := netlink.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: index,
 		Handle:    netlink.MakeHandle(0xffff, 0),
 		Parent:    netlink.HANDLE_CLSACT,
 	}})
-
 	if err == nil || errors.Is(err, unix.EEXIST) {
 		err = addGate(index)
 	}
@@ -68,7 +68,8 @@ func setGate(link netlink.Link) error {
 	return nil
 }
 
-// addGate builds the request itself, because the package netlink doesn't support classic BPF.
+// addGate attaches the filter to the interface with the given index. It builds the request by hand, because the netlink
+// package doesn't support classic BPF.
 func addGate(index int) error {
 	program := gateProgram()
 	code, err := binary.Append(nil, binary.NativeEndian, program)
@@ -90,6 +91,7 @@ func addGate(index int) error {
 	options.AddRtAttr(nl.TCA_BPF_OPS, code)
 	options.AddRtAttr(nl.TCA_BPF_FLAGS, nl.Uint32Attr(nl.TCA_BPF_FLAG_ACT_DIRECT))
 	request.AddData(options)
+
 	_, err = request.Execute(unix.NETLINK_ROUTE, 0)
 	return err
 }

@@ -14,17 +14,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Interface is a network interface of this host with one of its addresses.
+// Interface is one of this host's network interfaces, together with one of its addresses.
 type Interface struct {
-	Name      string
-	Address   string
-	SpeedMbit int64 // of the fastest network card below the interface; 0: unknown, or there is no card
-	MTU       int
+	Name    string
+	Address string
+
+	// SpeedMbit is the speed of the fastest NIC underneath the interface, or 0 if it's unknown or there is no NIC.
+	SpeedMbit int64
+
+	MTU int
 }
 
-// FindInterfaces returns the interface that has the given address (used). If other interfaces with a global address of
-// the same IP version are faster, it also returns the fastest of them (faster). An interface that isn't found is the
-// zero value.
+// FindInterfaces returns the interface that has address as used. If any other interface with a global address of the
+// same IP version is faster, it returns the fastest one as faster. Either is the zero value if there's no such
+// interface.
 func FindInterfaces(address netip.Addr) (used, faster Interface, err error) {
 	links, err := listLinks()
 	if err != nil {
@@ -38,12 +41,13 @@ func FindInterfaces(address netip.Addr) (used, faster Interface, err error) {
 	return used, faster, nil
 }
 
-// hostLinks are the interfaces of a host.
+// hostLinks holds a host's interfaces, and a way to look up a NIC's speed in Mbit/s.
 type hostLinks struct {
 	all       []netlink.Link
 	cardSpeed func(name string) int64
 }
 
+// compare implements FindInterfaces, given all of the host's addresses.
 func (h hostLinks) compare(addresses []netlink.Addr, usedAddress netip.Addr) (used, faster Interface) {
 	for _, a := range addresses {
 		address, _ := netip.AddrFromSlice(a.IP) // an invalid address matches no case below
@@ -56,15 +60,15 @@ func (h hostLinks) compare(addresses []netlink.Addr, usedAddress netip.Addr) (us
 		}
 	}
 
-	// An interface without a speed may be a VPN that the operator wants, or the fast card of a virtual machine. So no
-	// other interface is suggested for it.
+	// Don't suggest replacing an interface with no known speed. It may be a VPN that the operator chose on purpose, or
+	// a virtual machine's fast NIC.
 	if used.SpeedMbit == 0 || faster.SpeedMbit <= used.SpeedMbit {
 		return used, Interface{}
 	}
 	return used, faster
 }
 
-// describe returns the zero value if no interface has the index.
+// describe returns the interface with the given index, or the zero value if there is none.
 func (h hostLinks) describe(index int, address netip.Addr) Interface {
 	at := slices.IndexFunc(h.all, func(l netlink.Link) bool { return l.Attrs().Index == index })
 	if at < 0 {
@@ -79,11 +83,11 @@ func (h hostLinks) describe(index int, address netip.Addr) Interface {
 	}
 }
 
-// maxNesting is the kernel's limit for interfaces on top of each other.
+// maxNesting is the kernel's limit on how deeply interfaces can be stacked.
 const maxNesting = 8
 
-// speedOf returns the speed of the fastest working card below an interface. The speed that the kernel reports for a
-// virtual interface means nothing: each veth pair claims 10 Gbit/s, and one connection uses one card of a bond.
+// speedOf returns the speed of the fastest working NIC underneath link. The speed that the kernel reports for a virtual
+// interface is meaningless: every veth pair claims 10 Gbit/s, and a single connection uses only one NIC in a bond.
 func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 	attrs := link.Attrs()
 	if attrs.Flags&net.FlagUp == 0 || attrs.RawFlags&unix.IFF_RUNNING == 0 || depth > maxNesting {
@@ -93,7 +97,8 @@ func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 		return h.cardSpeed(attrs.Name)
 	}
 
-	hasParent := slices.Contains(lanKinds, link.Type()) && attrs.NetNsID < 0 // the parent of a veth is its other end
+	// Descend into the link's ports and its parent. Only some kinds have a real parent: a veth's is just its other end.
+	hasParent := slices.Contains(lanKinds, link.Type()) && attrs.NetNsID < 0
 	for _, lower := range h.all {
 		if lower.Attrs().MasterIndex == attrs.Index || hasParent && lower.Attrs().Index == attrs.ParentIndex {
 			mbit = max(mbit, h.speedOf(lower, depth+1))
@@ -102,7 +107,7 @@ func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 	return mbit
 }
 
-// readCardSpeed returns 0 if the driver of the card doesn't know the speed.
+// readCardSpeed returns a NIC's speed in Mbit/s, or 0 if it can't be read or the driver doesn't know it.
 func readCardSpeed(name string) int64 {
 	text, _ := os.ReadFile(filepath.Join("/sys/class/net", name, "speed")) // #nosec G304 -- the name is from the kernel
 	mbit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 32)

@@ -8,15 +8,18 @@ import (
 	"strings"
 )
 
-// acceptChain is a chain of berth in iptables, which a built-in chain calls before its own rules. berth filters with
-// nftables. But if the policy of iptables is DROP, as Docker and ufw set it, only a rule in iptables can accept a packet.
+// acceptChain is one of berth's iptables chains, which a built-in chain jumps to before its own rules. berth filters
+// with nftables, but when the iptables policy is DROP, as Docker and ufw set it, only an iptables rule can accept a
+// packet.
 type acceptChain struct {
 	builtin, name string
-	rules         []string // as printed by iptables; without rules, the chain doesn't exist
+
+	// rules are in the form that "iptables -S" prints. If there are none, the chain shouldn't exist.
+	rules []string
 }
 
-// forwardChain returns the chain for the traffic of containers. The rules accept neither traffic between containers nor
-// new connections to unpublished ports, in case another program deletes the nftables table.
+// forwardChain returns the chain that accepts container traffic. In case another program deletes the nftables table, it
+// accepts neither traffic between containers nor new connections to unpublished ports.
 func (f *firewall) forwardChain() acceptChain {
 	name := "BERTH-FWD-" + f.bridge
 	return acceptChain{
@@ -29,7 +32,7 @@ func (f *firewall) forwardChain() acceptChain {
 	}
 }
 
-// inputChain returns the chain for the VXLAN packets from the other hosts of gangs (groups of cooperating containers).
+// inputChain returns the chain that accepts VXLAN packets on port from the hosts that share a gang with this one.
 func (f *firewall) inputChain(port int, hosts []netip.Addr) acceptChain {
 	chain := acceptChain{builtin: "INPUT", name: "BERTH-IN-" + f.bridge}
 	for _, host := range hosts {
@@ -38,8 +41,7 @@ func (f *firewall) inputChain(port int, hosts []netip.Addr) acceptChain {
 	return chain
 }
 
-// ensureChains sets the chains of iptables for the networks of all containers (records), and returns descriptions of what
-// was missing.
+// ensureChains updates the iptables chains to match records. missing describes the chains that it created or fixed.
 func (n *Networks) ensureChains(ctx context.Context, records map[string]record) (missing []string, err error) {
 	var hosts []netip.Addr
 	for _, rank := range gangSenders(records) {
@@ -49,8 +51,7 @@ func (n *Networks) ensureChains(ctx context.Context, records map[string]record) 
 	return setChains(ctx, n.firewall.forwardChain(), n.firewall.inputChain(n.gangPort, slices.Compact(hosts)))
 }
 
-// setChains creates, corrects or deletes chains, and returns descriptions of the chains that it has created or
-// corrected.
+// setChains creates, fixes or deletes iptables chains as needed. missing describes those that it created or fixed.
 func setChains(ctx context.Context, chains ...acceptChain) (missing []string, err error) {
 	listing, err := run(ctx, "", "iptables", "-w", "5", "-S")
 	if err != nil {
@@ -73,13 +74,15 @@ func setChains(ctx context.Context, chains ...acceptChain) (missing []string, er
 	return missing, nil
 }
 
-// corrections returns the commands of iptables-restore that turn the listed rules into the rules of the chain, or "".
+// corrections returns the iptables-restore commands that make the kernel's chain match c, or "" if it already does.
+// listing is the output of "iptables -S".
 func (c acceptChain) corrections(listing string) string {
 	jump := c.builtin + " -j " + c.name
+
 	var rules []string
 	exists := false
-	jumps := 0           // from the built-in chain to this chain
-	jumpTooLate := false // a rule drops packets before the jump
+	jumps := 0           // number of jumps from the built-in chain to this one
+	jumpTooLate := false // whether an earlier rule drops packets before the first jump
 	for line := range strings.Lines(listing) {
 		line = strings.TrimSpace(line)
 		switch {
@@ -102,5 +105,7 @@ func (c acceptChain) corrections(listing string) string {
 	case len(c.rules) == 0, correct:
 		return ""
 	}
+
+	// Rewrite the chain, and make the jump to it the built-in chain's first rule.
 	return reset + strings.Join(c.rules, "\n") + "\n-I " + c.builtin + " 1 -j " + c.name + "\n"
 }

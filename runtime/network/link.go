@@ -35,7 +35,7 @@ func ensureMAC(link netlink.Link, mac net.HardwareAddr) error {
 	return nil
 }
 
-// findLink returns nil if the interface doesn't exist.
+// findLink returns the named interface, or nil if it doesn't exist.
 func findLink(name string) (netlink.Link, error) {
 	link, err := netlink.LinkByName(name)
 	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
@@ -47,8 +47,8 @@ func findLink(name string) (netlink.Link, error) {
 	return link, nil
 }
 
-// listLinks returns the interfaces of this host. A change of the interfaces interrupts the netlink dump; then listLinks
-// tries again.
+// listLinks returns the interfaces in the current network namespace. It retries if a concurrent change interrupts the
+// netlink dump.
 func listLinks() ([]netlink.Link, error) {
 	for tries := 1; ; tries++ {
 		links, err := netlink.LinkList()
@@ -61,7 +61,7 @@ func listLinks() ([]netlink.Link, error) {
 	}
 }
 
-// uplinkMTU returns the MTU of the interface with the host's default route.
+// uplinkMTU returns the MTU of the interface with the host's default route, up to defaultMTU.
 func uplinkMTU() int {
 	routes, _ := netlink.RouteList(nil, netlink.FAMILY_V4) // without routes, the result is defaultMTU
 	for _, route := range routes {
@@ -85,14 +85,14 @@ func neighbour(link netlink.Link, address netip.Addr) *netlink.Neigh {
 	}
 }
 
-// singleAddressNetwork returns the network that has only this address.
+// singleAddressNetwork returns the /32 network for address.
 func singleAddressNetwork(address netip.Addr) *net.IPNet { return ipNetwork(address, 32) }
 
 func ipNetwork(address netip.Addr, bits int) *net.IPNet {
 	return &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(bits, 32)}
 }
 
-// hasAddress reports whether the namespace has its interface with the address.
+// hasAddress reports whether eth0 in the namespace at nsPath has address. An error counts as not found.
 func hasAddress(nsPath string, address netip.Addr) bool {
 	has := false
 	_ = inNetNS(nsPath, func() error {
@@ -100,6 +100,8 @@ func hasAddress(nsPath string, address netip.Addr) bool {
 		if err != nil {
 			return err
 		}
+
+		// An interrupted dump returns partial results along with its error, and a match among them still counts.
 		addresses, err := netlink.AddrList(link, netlink.FAMILY_V4)
 		for _, a := range addresses {
 			has = has || a.IP.Equal(address.AsSlice())
@@ -115,7 +117,9 @@ func removeLink(name string) error {
 	if err != nil || link == nil {
 		return err
 	}
-	if err := netlink.LinkDel(link); err != nil && !errors.Is(err, unix.ENODEV) { // ENODEV: removed with the namespace of its peer
+
+	// ENODEV means that the interface has just disappeared along with its peer's namespace.
+	if err := netlink.LinkDel(link); err != nil && !errors.Is(err, unix.ENODEV) {
 		return fmt.Errorf("remove interface %s: %w", name, err)
 	}
 	return nil
@@ -129,8 +133,8 @@ func setLoopbackUp() error {
 	return netlink.LinkSetUp(link)
 }
 
-// hasLinks reports whether all named interfaces exist in a namespace, are up, and have the MAC address that belongs to
-// address.
+// hasLinks reports whether all the named interfaces exist in the namespace at nsPath, are up, and have the MAC address
+// derived from address.
 func hasLinks(nsPath string, address netip.Addr, names ...string) bool {
 	return inNetNS(nsPath, func() error {
 		for _, name := range names {

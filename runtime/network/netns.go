@@ -13,8 +13,8 @@ import (
 
 const ownNetNS = "/proc/thread-self/ns/net"
 
-// onOwnThread runs do on a locked thread and then returns the thread to the network namespace of this process. If that
-// fails, the thread stays locked, so Go ends the thread with its goroutine.
+// onOwnThread runs do on a locked OS thread, and then moves the thread back to its original network namespace. If that
+// fails, the thread stays locked, so the Go runtime destroys it when the goroutine exits.
 func onOwnThread(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -40,6 +40,7 @@ func inNetNS(path string, do func() error) error {
 		return err
 	}
 	defer target.Close()
+
 	return onOwnThread(func() error {
 		if err := unix.Setns(int(target.Fd()), unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("enter %s: %w", path, err)
@@ -48,16 +49,15 @@ func inNetNS(path string, do func() error) error {
 	})
 }
 
-// netSysctls are the settings of each network namespace. With these settings, a container needs no capability to listen
-// on ports below 1024 and to send pings.
+// netSysctls are set in every container's network namespace. They let a container listen on ports below 1024 and send
+// pings without any capabilities.
 var netSysctls = map[string]string{
 	"net/ipv4/ip_unprivileged_port_start": "0",
 	"net/ipv4/ping_group_range":           "0\t2147483647",
 }
 
-// makeNetNS creates a named network namespace (a bind mount on a file) without IPv6, and runs
-// prepare in it. The sysfs of the namespace is mounted at sysFS: a container in a user namespace
-// can't mount it.
+// makeNetNS creates a network namespace with IPv6 disabled, runs prepare in it, and bind-mounts it at path. It also
+// mounts the namespace's sysfs at sysFS, because a container in a user namespace can't do that itself.
 func makeNetNS(path, sysFS string, prepare func() error) error {
 	if err := os.MkdirAll(sysFS, 0o755); err != nil { // #nosec G301 -- a mount point
 		return err
@@ -74,6 +74,7 @@ func makeNetNS(path, sysFS string, prepare func() error) error {
 			return fmt.Errorf("create network namespace (requires root): %w", err)
 		}
 
+		// These settings don't exist in a kernel without IPv6.
 		for _, scope := range []string{"all", "default"} {
 			if _, err := setSysctl("net/ipv6/conf/"+scope+"/disable_ipv6", "1"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
@@ -99,8 +100,8 @@ func makeNetNS(path, sysFS string, prepare func() error) error {
 	})
 }
 
-// removeMountPoint unmounts everything from a file or directory and removes it. A missing path is
-// not an error. Processes in a network namespace keep the namespace alive.
+// removeMountPoint unmounts everything that's mounted at path, and then removes it. A missing path is not an error. An
+// unmounted network namespace lives on as long as processes use it.
 func removeMountPoint(path string) error {
 	for {
 		err := unix.Unmount(path, unix.MNT_DETACH)

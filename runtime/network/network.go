@@ -18,7 +18,7 @@ import (
 	"berth/runtime"
 )
 
-// Config has the paths, addresses and restrictions of the networks.
+// Config holds the paths, addresses and restrictions for container networks.
 type Config struct {
 	Dir    string       // records of attachments, and files that are mounted into containers; kept over a reboot
 	RunDir string       // names of the namespaces; visible to the container runtime, empty after a reboot
@@ -34,35 +34,39 @@ type Config struct {
 	Servers []netip.Addr
 }
 
-// DefaultGangPort is the default of Config.GangPort.
+// DefaultGangPort is the default for Config.GangPort.
 const DefaultGangPort = 7182
 
-// Networks implements runtime.Networks. All persistent data is in Config.Dir; attachments stay
-// when the process ends.
+// Networks implements runtime.Networks. It keeps its persistent data in Config.Dir, and attachments outlive the
+// process.
 type Networks struct {
 	dir, runDir   string
 	bridge        string
-	choosesSubnet bool
+	choosesSubnet bool // whether Config.Subnet was empty
 	servers       []netip.Addr
 	gangPort      int
 	policy        atomic.Pointer[Policy]
-	resolvPaths   []string // files of the host that name DNS servers, in order of preference
+	resolvPaths   []string // the host's resolv.conf files, in order of preference
 	log           *slog.Logger
 	firewall      *firewall
 
-	mu          sync.Mutex // serialises changes of the host
-	subnet      netip.Prefix
-	gateway     netip.Addr // address of the bridge
-	lastAddress netip.Addr // last assigned address; a released address is assigned again as late as possible
+	// mu serializes changes to the host, and guards the fields below.
+	mu      sync.Mutex
+	subnet  netip.Prefix
+	gateway netip.Addr // the bridge's address
+
+	// lastAddress is the most recently assigned address. The search for a free one continues from there, so that
+	// released addresses are reused as late as possible.
+	lastAddress netip.Addr
 }
 
 var _ runtime.Networks = (*Networks)(nil)
 
-// bridgeName matches names that are valid in firewall rules and names of chains.
+// bridgeName matches names that are safe to use in firewall rules and chain names.
 var bridgeName = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_.-]{0,14}$`)
 
-// New checks the configuration and changes nothing on the host. Errors name the key of berthd's configuration.
-// Check tests whether networks can work on the host.
+// New validates cfg without changing anything on the host. Its errors name the offending key in berthd's configuration.
+// Call Check to find out whether networking can work on the host.
 func New(cfg Config) (*Networks, error) {
 	if cfg.Dir == "" || cfg.RunDir == "" {
 		return nil, errors.New("network: Dir and RunDir must be set")
@@ -77,7 +81,7 @@ func New(cfg Config) (*Networks, error) {
 		servers:       cfg.Servers,
 		resolvPaths: []string{
 			"/etc/resolv.conf",
-			// The servers that a resolver on this host asks: systemd-resolved, NetworkManager, resolvconf.
+			// The upstream servers of local resolvers: systemd-resolved, NetworkManager and resolvconf.
 			"/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf", "/run/dnsmasq/resolv.conf",
 		},
 	}
@@ -89,6 +93,7 @@ func New(cfg Config) (*Networks, error) {
 	if n.runDir, err = filepath.Abs(cfg.RunDir); err != nil {
 		return nil, fmt.Errorf("network: %w", err)
 	}
+
 	if !bridgeName.MatchString(n.bridge) {
 		return nil, fmt.Errorf("network.bridge must start with a letter and contain at most 15 letters, digits, dots and hyphens (got %q)", n.bridge)
 	}

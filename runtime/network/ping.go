@@ -22,18 +22,19 @@ const (
 	icmpHeaderBytes = 8
 	ipHeaderBytes   = 20
 
-	// minHostMTU is the packet size that every IPv4 host must accept. It limits what another node can claim.
+	// minHostMTU is the packet size that every IPv4 host must accept. It's a floor on the MTU that another node
+	// reports.
 	minHostMTU = 576
 
-	// minSmallReplies is how many small pings a rank must answer, with no full-size one, before the MTU gets the blame.
-	// On a link that loses packets of all sizes alike, the chance of that is less than one in a million.
+	// minSmallReplies is how many small pings a rank must answer, without answering a full-size one, before the MTU is
+	// blamed. On a link that loses packets of all sizes equally, the chance of that is less than one in a million.
 	minSmallReplies = 20
 )
 
 // pingTarget is a rank that hasn't answered a full-size ping yet.
 type pingTarget struct {
 	rank         int
-	fullSize     int // bytes of the largest IP packet that TCP would exchange with the rank
+	fullSize     int // the largest IP packet that TCP would exchange with the rank, in bytes
 	smallReplies int
 }
 
@@ -44,6 +45,7 @@ func (n *Networks) PingGang(
 	if err := checkID(id); err != nil {
 		return nil, err
 	}
+
 	records, err := n.records()
 	if err != nil {
 		return nil, err
@@ -65,6 +67,7 @@ func (n *Networks) PingGang(
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
 
+	// Ping in rounds until every rank has answered or the time is up.
 	deadline := time.Now().Add(timeout)
 	for {
 		sendPings(conn, targets)
@@ -100,7 +103,7 @@ func rankMTU(nsPath string) (mtu int, err error) {
 	return mtu, err
 }
 
-// pingTargets returns the other ranks of a gang.
+// pingTargets returns a target for every other rank in gang. hostMTUs holds the MTU of each rank's host, if it's known.
 func pingTargets(gang *runtime.GangSpec, ownMTU int, hostMTUs map[int]int) []pingTarget {
 	var targets []pingTarget
 	for rank := range gang.Ranks {
@@ -108,7 +111,7 @@ func pingTargets(gang *runtime.GangSpec, ownMTU int, hostMTUs map[int]int) []pin
 			continue
 		}
 
-		// A host with jumbo frames can train with one that has none, because TCP uses the smaller MTU.
+		// A host with jumbo frames can work with one that has none, because TCP uses the smaller MTU.
 		fullSize := ownMTU
 		if hostMTU := hostMTUs[rank]; hostMTU > 0 {
 			fullSize = min(ownMTU, max(hostMTU, minHostMTU)-vxlanOverhead)
@@ -135,7 +138,7 @@ func openPingSocket(nsPath string) (conn net.PacketConn, err error) {
 
 // sendPings sends a full-size and a small echo request to each target.
 func sendPings(conn net.PacketConn, targets []pingTarget) {
-	_ = conn.SetWriteDeadline(time.Now().Add(time.Second)) // the socket is open
+	_ = conn.SetWriteDeadline(time.Now().Add(time.Second)) // can't fail on an open socket
 	for _, target := range targets {
 		request := make([]byte, target.fullSize-ipHeaderBytes)
 		request[0] = icmpEchoRequest
@@ -147,11 +150,11 @@ func sendPings(conn net.PacketConn, targets []pingTarget) {
 	}
 }
 
-// readReplies reads replies for up to pingInterval, and returns the targets that still owe a full-size one.
+// readReplies reads replies for up to pingInterval, and returns the targets that still haven't sent a full-size one.
 func readReplies(conn net.PacketConn, targets []pingTarget) []pingTarget {
-	_ = conn.SetReadDeadline(time.Now().Add(pingInterval)) // the socket is open
+	_ = conn.SetReadDeadline(time.Now().Add(pingInterval)) // can't fail on an open socket
 
-	// The kernel cuts a reply to the size of the buffer. One byte after the header is enough to tell the sizes apart.
+	// The kernel truncates a reply to fit the buffer. One byte past the header is enough to tell the sizes apart.
 	reply := make([]byte, icmpHeaderBytes+1)
 	for len(targets) > 0 {
 		size, from, err := conn.ReadFrom(reply)
@@ -164,7 +167,8 @@ func readReplies(conn net.PacketConn, targets []pingTarget) []pingTarget {
 			return sender.IP.Equal(runtime.RankAddress(target.rank).AsSlice())
 		})
 		switch {
-		case i < 0: // The rank has passed already.
+		case i < 0:
+			// The rank has already passed.
 		case size > icmpHeaderBytes:
 			targets = slices.Delete(targets, i, i+1)
 		default:

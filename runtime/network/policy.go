@@ -8,16 +8,16 @@ import (
 	"berth/runtime"
 )
 
-// Policy has the settings that can change while containers run.
+// Policy holds the settings that can change while containers are running.
 type Policy struct {
 	dns         []netip.Addr
 	deny, allow []netip.Prefix
 }
 
-// DenyList returns the networks that the operator has closed to users.
+// DenyList returns the networks that the operator has blocked, along with the exceptions.
 func (p Policy) DenyList() runtime.DenyList { return runtime.DenyList{Deny: p.deny, Allow: p.allow} }
 
-// ParsePolicy checks DNS, Deny and Allow of a configuration.
+// ParsePolicy builds a Policy from cfg's DNS, Deny and Allow fields.
 func ParsePolicy(cfg Config) (p Policy, err error) {
 	for _, server := range cfg.DNS {
 		address, err := netip.ParseAddr(server)
@@ -35,11 +35,11 @@ func ParsePolicy(cfg Config) (p Policy, err error) {
 	return p, err
 }
 
-// SetPolicy replaces the policy. The next call of Attach or Repair changes the firewall for all containers.
+// SetPolicy replaces the policy. The firewall is updated for all containers on the next call to Attach or Repair.
 func (n *Networks) SetPolicy(p Policy) { n.policy.Store(&p) }
 
-// parseNetworks parses a list of networks. Networks inside of others are omitted, because an
-// nftables set can't contain overlapping ranges.
+// parseNetworks parses a list of CIDR networks. key names the setting in errors. Networks that lie inside another one
+// are omitted, because an nftables set can't contain overlapping ranges.
 func parseNetworks(key string, texts []string) ([]netip.Prefix, error) {
 	var all []netip.Prefix
 	for _, text := range texts {

@@ -14,9 +14,9 @@ import (
 	"berth/runtime"
 )
 
-// checkPorts returns an error for an invalid port and for a port that another container's network or a process of the
-// host uses. Published ports have no listening socket on the host, so a host program can still bind such a port later,
-// but gets no connections.
+// checkPorts returns an error if one of spec's published ports is invalid, or is in use by another container or a host
+// process. Nothing listens on a published port on the host, so a process can still bind it later, but won't get any
+// connections.
 func checkPorts(ctx context.Context, spec runtime.NetworkSpec, records map[string]record) error {
 	for i, port := range spec.Ports {
 		if err := checkPort(port); err != nil {
@@ -57,14 +57,15 @@ func checkPort(port runtime.PublishedPort) error {
 
 func isValidPort(port int) bool { return port >= 1 && port <= 65535 }
 
+// collide reports whether a and b claim the same host port on the same address.
 func collide(a, b runtime.PublishedPort) bool {
 	return a.HostPort == b.HostPort && (a.HostIP == b.HostIP || isOnAllAddresses(a) || isOnAllAddresses(b))
 }
 
-// isOnAllAddresses reports whether the port is published on all addresses of the host.
+// isOnAllAddresses reports whether port is published on all of the host's addresses.
 func isOnAllAddresses(port runtime.PublishedPort) bool { return port.HostIP == "0.0.0.0" }
 
-// checkPortFree opens and closes a listening socket on the port.
+// checkPortFree verifies that no process on the host is using port, by briefly listening on it.
 func checkPortFree(ctx context.Context, port runtime.PublishedPort) error {
 	var config net.ListenConfig
 	listener, err := config.Listen(ctx, "tcp4", net.JoinHostPort(port.HostIP, strconv.Itoa(port.HostPort)))
@@ -79,8 +80,8 @@ func checkPortFree(ctx context.Context, port runtime.PublishedPort) error {
 	return listener.Close()
 }
 
-// MovePorts changes the addresses of all published ports, because containers outlive a change of the host's address.
-// replace returns its argument for an address that stays.
+// MovePorts moves published ports to new host addresses, since containers keep running when the host's address changes.
+// replace maps an old address to the new one, and returns its argument for an address that hasn't changed.
 func (n *Networks) MovePorts(ctx context.Context, replace func(hostIP string) string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,7 +105,6 @@ func (n *Networks) MovePorts(ctx context.Context, replace func(hostIP string) st
 		if err := n.saveRecord(r); err != nil {
 			return err
 		}
-
 		records[id] = r
 		hasMoved = true
 	}

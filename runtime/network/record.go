@@ -14,14 +14,14 @@ import (
 	"berth/runtime"
 )
 
-// record is the persistent data of an attachment (the network of one container). The record is written before any part
-// of the attachment is created and removed after all parts are removed, so that no part is forgotten after a crash.
+// record is the on-disk description of an attachment (one container's network). It's written before any part of the
+// attachment is created and removed after the last part is gone, so that a crash can't leak anything.
 type record struct {
 	Spec    runtime.NetworkSpec
 	Address netip.Addr
 }
 
-// visibleAddress returns the address that programs in the container see.
+// visibleAddress returns the address that processes in the container see.
 func (r record) visibleAddress() netip.Addr {
 	if r.Spec.Gang != nil {
 		return runtime.RankAddress(r.Spec.Gang.Rank)
@@ -53,7 +53,7 @@ func (n *Networks) recordDir(id string) string { return filepath.Join(n.dir, id)
 func (n *Networks) nsPath(id string) string  { return filepath.Join(n.runDir, "netns", id) }
 func (n *Networks) sysPath(id string) string { return filepath.Join(n.runDir, "sys", id) }
 
-// attachment converts a record to the data for the container.
+// attachment returns the paths and addresses that a container needs to use r's network.
 func (n *Networks) attachment(r record) runtime.Attachment {
 	dir := n.recordDir(r.Spec.ID)
 	a := runtime.Attachment{
@@ -70,7 +70,7 @@ func (n *Networks) attachment(r record) runtime.Attachment {
 	return a
 }
 
-// knownIDs returns the ids of all attachments, including incomplete ones, in order.
+// knownIDs returns the sorted IDs of all attachments, including incomplete ones.
 func (n *Networks) knownIDs() ([]string, error) {
 	var ids []string
 	for _, dir := range []string{n.dir, filepath.Join(n.runDir, "netns")} {
@@ -89,8 +89,8 @@ func (n *Networks) knownIDs() ([]string, error) {
 	return slices.Compact(ids), nil
 }
 
-// records reads all complete records. An incomplete record, left by a crash, can only be
-// removed.
+// records reads the attachment records from disk, keyed by ID. It skips those that a crash left missing or damaged.
+// Their attachments can only be removed.
 func (n *Networks) records() (map[string]record, error) {
 	ids, err := n.knownIDs()
 	if err != nil {
@@ -115,8 +115,8 @@ func (n *Networks) records() (map[string]record, error) {
 	return all, nil
 }
 
-// saveRecord replaces the record atomically. The file isn't synced: a power failure that loses
-// the record also removes all parts of the attachment.
+// saveRecord writes r to disk atomically. It doesn't sync the file, because a power failure that loses the record also
+// destroys the rest of the attachment.
 func (n *Networks) saveRecord(r record) error {
 	raw, err := json.Marshal(r)
 	if err != nil {

@@ -11,13 +11,13 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Repair implements runtime.Networks. It restores what other programs have removed or changed, and returns descriptions of
-// these parts: nftables rules, iptables chains, the bridge with its kernel parameters, and the interfaces of containers.
-// If nothing is missing, Repair only runs two programs that list rules, and reads the state of the interfaces.
+// Repair implements runtime.Networks. It restores whatever other programs have removed or changed, and returns a
+// description of each part that it fixed. It covers the nftables rules, the iptables chains, the bridge and its
+// sysctls, and the containers' interfaces. If nothing is wrong, it only lists the rules and reads the interfaces'
+// state.
 //
-// Without containers, Repair restores only the nftables table, and only if this process has set it. The table is needed
-// even then: it keeps the users of this host from sending into the private networks of gangs (groups of cooperating
-// containers).
+// With no containers, Repair restores only the nftables table, and only if this process created it. The table is needed
+// even then, because it keeps this host's users from sending packets into gangs' private networks.
 //
 // A missing network namespace can't be restored, because only its container still has access to it.
 func (n *Networks) Repair(ctx context.Context) ([]string, error) {
@@ -39,7 +39,6 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-
 	rules, err := n.firewall.repair(ctx, text)
 	if err != nil || len(records) == 0 {
 		return rules, err
@@ -70,7 +69,7 @@ func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records m
 		return nil, err
 	}
 
-	var errs []error // an error in one network doesn't stop the repair of the other networks
+	var errs []error // a failure in one network doesn't stop the others from being repaired
 	for id, r := range records {
 		if !isNetNS(n.nsPath(id)) || !n.isAssignable(r.Address) {
 			continue
@@ -89,8 +88,8 @@ func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records m
 	return missing, errors.Join(errs...)
 }
 
-// intactPorts returns the names of the bridge's ports that are up, and have their packet filter (gate.go) and the
-// bridge's MAC address (bypassBridge).
+// intactPorts returns the names of the bridge's healthy ports. Such a port is up, has its packet filter (see gate.go),
+// and has the bridge's MAC address, which bypassBridge needs.
 func intactPorts(bridge netlink.Link) (map[string]bool, error) {
 	links, err := listLinks()
 	if err != nil {
@@ -106,12 +105,12 @@ func intactPorts(bridge netlink.Link) (map[string]bool, error) {
 	return ports, nil
 }
 
-// staticNeighbours returns the addresses that have their static ARP entry on the bridge. The kernel drops these entries
-// when the bridge goes down or its MAC address changes. Without one, a container could answer ARP for another's address,
-// and a rank is unreachable, because none of its interfaces has the address.
+// staticNeighbours returns the addresses that have a correct static ARP entry on the bridge. The kernel drops these
+// entries when the bridge goes down or its MAC address changes. Without them, one container could answer ARP for
+// another's address, and a gang rank is unreachable, because none of its interfaces has its bridge address.
 func staticNeighbours(bridge netlink.Link) (map[netip.Addr]bool, error) {
 	entries, err := netlink.NeighList(bridge.Attrs().Index, netlink.FAMILY_V4)
-	// An interrupted dump may lack entries. That only causes a repair that wasn't needed.
+	// An interrupted dump may be missing entries, which at worst causes an unnecessary repair.
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil, fmt.Errorf("list neighbors of %s: %w", bridge.Attrs().Name, err)
 	}

@@ -15,14 +15,13 @@ import (
 	"berth/runtime"
 )
 
-// RoCE (RDMA over Ethernet) derives its addresses from the IP addresses of a card's interfaces. So a container gets a
-// macvlan interface on each card: rdma0, rdma1 and so on. DESIGN.md explains the addresses and the rules.
+// RoCE (RDMA over Ethernet) derives its addresses from the IP addresses of a NIC's interfaces, so a container gets a
+// macvlan interface on each NIC: rdma0, rdma1 and so on. DESIGN.md explains the addresses and the rules.
 
 const rocePrefix = "rdma"
 
-// roceRules close the RoCE interfaces for all IP packets except for the discovery of neighbours, because the packets
-// would bypass the firewall of the host. RDMA still works, because the card sends and receives its packets without the
-// kernel.
+// roceRules drops all IP traffic on the RoCE interfaces except neighbor discovery, because that traffic would bypass
+// the host's firewall. RDMA still works, because the NIC sends and receives its packets without involving the kernel.
 const roceRules = `table inet berth-roce {
 	chain check {
 		icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert, mld-listener-query, mld-listener-report, mld2-listener-report } accept
@@ -39,7 +38,7 @@ const roceRules = `table inet berth-roce {
 }
 `
 
-// roceSysctls are the settings of a RoCE interface in their order; %s is the name of the interface.
+// roceSysctls are applied to each RoCE interface, in this order. In each name, %s stands for the interface.
 var roceSysctls = [][2]string{
 	{"net/ipv4/conf/%s/arp_ignore", "8"},    // no answers for the container's IPv4 addresses
 	{"net/ipv6/conf/%s/addr_gen_mode", "1"}, // no address from the hardware address
@@ -47,21 +46,21 @@ var roceSysctls = [][2]string{
 	{"net/ipv6/conf/%s/disable_ipv6", "0"},
 }
 
-// roceRange returns the network that has the addresses of a container's RoCE interfaces and no other address; zero: the
-// container has no such interface. 80 bits come from a hash of the container's id, so that nobody has to allocate
-// addresses.
+// roceRange returns the /96 network reserved for a container's RoCE addresses, or the zero Prefix if it has no RoCE
+// interfaces. 80 of the bits come from a hash of the container's ID, so nobody has to allocate addresses.
 func roceRange(spec runtime.NetworkSpec) netip.Prefix {
 	if len(spec.RoCEInterfaces) == 0 {
 		return netip.Prefix{}
 	}
+
 	sum := sha256.Sum256([]byte(spec.ID))
 	address := [16]byte{0xfe, 0x80}
 	copy(address[2:12], sum[:])
-	address[2] |= 0x80 // outside of fe80::/64, which NCCL never uses
+	address[2] |= 0x80 // stay out of fe80::/64, which NCCL won't use
 	return netip.PrefixFrom(netip.AddrFrom16(address), 96)
 }
 
-// addRoCEInterfaces creates the RoCE interfaces in a new network namespace. The interfaces disappear with the namespace.
+// addRoCEInterfaces creates the RoCE interfaces in a new network namespace. They disappear with the namespace.
 func (n *Networks) addRoCEInterfaces(ctx context.Context, spec runtime.NetworkSpec) error {
 	if len(spec.RoCEInterfaces) == 0 {
 		return nil
@@ -73,11 +72,11 @@ func (n *Networks) addRoCEInterfaces(ctx context.Context, spec runtime.NetworkSp
 	}
 	defer ns.Close()
 
+	// Apply the rules first, so that the interfaces are never unfiltered.
 	err = inNetNS(ns.Name(), func() error {
 		_, err := run(ctx, roceRules, "nft", "-f", "-")
 		return err
 	})
-
 	if err != nil {
 		return fmt.Errorf("apply RoCE rules: %w", err)
 	}
@@ -92,12 +91,14 @@ func (n *Networks) addRoCEInterfaces(ctx context.Context, spec runtime.NetworkSp
 	return nil
 }
 
+// addRoCEInterface creates a macvlan interface on the NIC named card, and configures it inside ns.
 func addRoCEInterface(ns *os.File, card, name string, address netip.Addr) error {
 	parent, err := netlink.LinkByName(card)
 	if err != nil {
 		return err
 	}
 
+	// Start with a temporary name. Older kernels reject a name that's in use on the host, and some hosts have an rdma0.
 	attrs := netlink.NewLinkAttrs()
 
 	// Older kernels refuse a name that an interface of the host has, and some hosts have an rdma0.
@@ -126,7 +127,7 @@ func addRoCEInterface(ns *os.File, card, name string, address netip.Addr) error 
 		}
 
 		return netlink.AddrAdd(link, &netlink.Addr{
-			IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(10, 128)},
+			IPNet: &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(10, 128)}, // link-local, fe80::/10
 			Flags: unix.IFA_F_NODAD,
 		})
 	})

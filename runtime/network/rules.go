@@ -18,23 +18,23 @@ var rulesText string
 
 var rulesTemplate = template.Must(template.New("rules.nft").Parse(rulesText))
 
-// rules has the values for rules.nft.tmpl, the nftables rules of the host.
+// rules holds the values for rules.nft.tmpl, the template for the host's nftables rules.
 type rules struct {
 	Table, Bridge         string
 	Subnet                netip.Prefix
 	Reserved, Allow, Deny []netip.Prefix // IPv4 only, because containers have no IPv6
-	DNS                   []netip.Addr   // servers of the containers; allowed even in reserved networks
-	Uplinks, LANKinds     []string       // names and kinds of interfaces that lead to other hosts
-	Published, Anywhere   []published    // ports on one address of the host, and ports on all addresses
-	Targets               []published    // Published and Anywhere
-	CheckedMark           uint32         // marks the packets that the rules have accepted; see gate.go
-	CountsConnections     bool           // the kernel can limit the open connections of a container
-	ConnectionRate        int            // new connections of a container per second
-	GangPort              int            // UDP port of the VXLAN between the ranks of gangs (groups of cooperating containers)
+	DNS                   []netip.Addr   // the containers' DNS servers, allowed even in reserved networks
+	Uplinks, LANKinds     []string       // names and kinds of the interfaces that lead to other hosts
+	Published, Anywhere   []published    // ports published on one host address, and on all of them
+	Targets               []published    // Published and Anywhere combined
+	CheckedMark           uint32         // the mark that lets accepted packets through the gate (gate.go)
+	CountsConnections     bool           // whether the kernel can limit a container's open connections
+	ConnectionRate        int            // new connections allowed per container per second
+	GangPort              int            // the UDP port for VXLAN traffic between gang ranks
 	GangSenders           []senders
 }
 
-// applyRules sets all nftables rules. Existing rules are replaced.
+// applyRules replaces berth's nftables rules with those for records.
 func (n *Networks) applyRules(ctx context.Context, records map[string]record) error {
 	text, err := n.renderRules(ctx, records)
 	if err != nil {
@@ -43,8 +43,7 @@ func (n *Networks) applyRules(ctx context.Context, records map[string]record) er
 	return n.firewall.apply(ctx, text)
 }
 
-// renderRules returns the nftables rules for the attachments (the networks of containers) and the current uplinks and
-// DNS servers.
+// renderRules returns the text of the nftables rules for records and the host's current uplinks and DNS servers.
 func (n *Networks) renderRules(ctx context.Context, records map[string]record) (string, error) {
 	names, err := uplinks()
 	if err != nil {
@@ -70,7 +69,8 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 		GangSenders:       gangSenders(records),
 	}
 
-	for _, id := range slices.Sorted(maps.Keys(records)) { // the same records must give the same text
+	// Sort the records, so that the same ones always produce the same text.
+	for _, id := range slices.Sorted(maps.Keys(records)) {
 		r := records[id]
 		for _, port := range r.Spec.Ports {
 			if p := (published{port, r.Address}); isOnAllAddresses(port) {
@@ -87,8 +87,8 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 	return text.String(), err
 }
 
-// DNSPorts returns the source ports for the DNS queries of containers: the longest range within 1024 to 32767 that
-// doesn't contain GangPort. A DNS server on another node couldn't answer to that port.
+// DNSPorts returns the range of source ports for containers' DNS queries. It's the longest range between 1024 and 32767
+// that excludes GangPort, because a DNS server on another node couldn't reply to that port.
 func (r rules) DNSPorts() string {
 	const first, last = 1024, 32767
 	if r.GangPort-first > last-r.GangPort {
@@ -97,13 +97,13 @@ func (r rules) DNSPorts() string {
 	return fmt.Sprintf("%d-%d", max(r.GangPort+1, first), last)
 }
 
-// senders are the hosts that may send to a rank of a gang on this host.
+// senders lists the hosts that may send VXLAN packets to one gang rank on this host.
 type senders struct {
-	VNI   uint32 // VXLAN network identifier of the rank
+	VNI   uint32 // the rank's VXLAN network identifier
 	Hosts []netip.Addr
 }
 
-// gangSenders returns the senders for each rank whose gang has other hosts, sorted by the id of the attachment.
+// gangSenders returns the allowed senders for each local rank of a multi-host gang, ordered by attachment ID.
 func gangSenders(records map[string]record) (all []senders) {
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		if gang := records[id].Spec.Gang; gang != nil && len(remoteHosts(gang)) > 0 {
@@ -113,10 +113,10 @@ func gangSenders(records map[string]record) (all []senders) {
 	return all
 }
 
-// published is a port of the host that is forwarded to a port of a container.
+// published is a host port that's forwarded to a container.
 type published struct {
 	runtime.PublishedPort
-	Address netip.Addr
+	Address netip.Addr // the container's address
 }
 
 func onlyIPv4(networks []netip.Prefix) []netip.Prefix {
@@ -124,8 +124,8 @@ func onlyIPv4(networks []netip.Prefix) []netip.Prefix {
 }
 
 // connectionRate returns how many connections a container may open per second. A closed connection stays in the
-// connection tracking table for two minutes. At the returned rate, the closed connections of one container fill at most
-// a quarter of the table.
+// connection tracking table for two minutes. At the returned rate, one container's closed connections fill at most a
+// quarter of the table.
 func connectionRate() int {
 	const usual, closedSeconds = 500, 120
 	size := sysctlAtLeast("net/netfilter/nf_conntrack_max", 0)

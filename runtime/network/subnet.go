@@ -18,29 +18,31 @@ import (
 	"berth/runtime"
 )
 
-// The containers of a host get their addresses from one subnet, which must not overlap with a network that the host uses,
-// such as a LAN or a VPN. Unless the operator has set the subnet, berthd chooses one (choosesSubnet), and changes to
-// another after a new overlap. The change waits until no container runs.
+// A host's containers get their addresses from one subnet, which must not overlap any network that the host uses, such
+// as a LAN or a VPN. Unless the operator has set the subnet, berthd chooses one. If an overlap appears later, berthd
+// switches to another subnet as soon as no containers are running.
 
-// candidateSubnets are tried in this order if Config.Subnet is empty. The last subnet is reserved for benchmarks, and is
-// for hosts whose VPN takes all private networks.
+// candidateSubnets are tried in this order if Config.Subnet is empty.
 var candidateSubnets = []string{
 	"10.89.0.0/16", "10.189.0.0/16", "10.229.0.0/16", "172.27.0.0/16", "172.23.0.0/16", "192.168.208.0/20", "198.19.0.0/16",
 }
 
-// minNetworkBits is the shortest prefix of a network. A wider route counts as a default route, because VPNs replace the
-// default route by two halves.
+// minNetworkBits is the shortest prefix that counts as a network. Anything wider is treated as a default route, because
+// VPNs replace the default route with two halves.
 const minNetworkBits = 8
 
-// subnetFile has the subnet that was chosen last. So the choice stays if berthd starts before a VPN does.
+// subnetFile returns the path of the file that stores the chosen subnet. Storing it keeps the choice stable even if
+// berthd starts before a VPN does.
 func (n *Networks) subnetFile() string { return n.dir + ".subnet" }
 
+// parseSubnet parses a container subnet. ok is false unless it's an IPv4 network between /8 and /28.
 func parseSubnet(text string) (subnet netip.Prefix, ok bool) {
 	subnet, err := netip.ParsePrefix(text)
 	return subnet.Masked(), err == nil && subnet.Addr().Is4() && subnet.Bits() >= 8 && subnet.Bits() <= 28
 }
 
-// storedSubnet returns the subnet that was chosen last, or the first candidate.
+// storedSubnet returns the most recently chosen subnet. If that's missing or unreadable, it returns the first
+// candidate.
 func (n *Networks) storedSubnet() netip.Prefix {
 	text, _ := os.ReadFile(n.subnetFile())
 	if subnet, ok := parseSubnet(strings.TrimSpace(string(text))); ok {
@@ -53,10 +55,12 @@ func (n *Networks) setSubnet(subnet netip.Prefix) {
 	n.subnet, n.gateway, n.lastAddress = subnet, subnet.Addr().Next(), netip.Addr{}
 }
 
-// usedNetwork is a network or an address that this host needs for something else than its containers.
+// usedNetwork is a network or address that this host needs for something other than its containers.
 type usedNetwork struct {
 	prefix netip.Prefix
-	route  *netlink.Route // nil: the address of a server
+
+	// route is the route to prefix, or nil if prefix is the address of a cluster or DNS server.
+	route *netlink.Route
 }
 
 func (u usedNetwork) String() string {
@@ -73,7 +77,9 @@ func (u usedNetwork) String() string {
 	return fmt.Sprintf("%s (reached via %s)", u.prefix, way)
 }
 
-// usedNetworks returns the routes of all routing tables, except for those of the bridge, and then the servers.
+// usedNetworks returns the networks that the container subnet must avoid. Routes from all routing tables come first,
+// widest first and without the bridge's own, followed by the cluster and DNS servers. If the routes can't be listed, it
+// returns the servers along with the error.
 func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 	bridge, err := findLink(n.bridge)
 	if err != nil {
@@ -87,6 +93,7 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 		if isDefault || isDiscard || bridge != nil && route.LinkIndex == bridge.Attrs().Index {
 			continue
 		}
+
 		if address, ok := netip.AddrFromSlice(route.Dst.IP.To4()); ok {
 			used = append(used, usedNetwork{netip.PrefixFrom(address, prefixLength(route)), &route})
 		}
@@ -95,18 +102,19 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 	slices.SortStableFunc(used, func(a, b usedNetwork) int { return a.prefix.Bits() - b.prefix.Bits() })
 	servers := slices.Concat(n.servers, n.policy.Load().dns)
 	for _, path := range n.resolvPaths {
+		// Most hosts have only some of these files.
 		raw, _ := os.ReadFile(path) // #nosec G304 -- fixed places
 		_, named := pickServers(string(raw), netip.Addr.Is4)
 		servers = append(servers, named...)
 	}
-
 	for _, address := range servers {
 		used = append(used, usedNetwork{prefix: netip.PrefixFrom(address, address.BitLen())})
 	}
 	return used, err
 }
 
-// listIPv4Routes returns the IPv4 routes of all tables. Tailscale and wg-quick have tables of their own.
+// listIPv4Routes returns the IPv4 routes from all routing tables, since Tailscale and wg-quick use their own. It
+// retries if a concurrent change interrupts the netlink dump.
 func listIPv4Routes() ([]netlink.Route, error) {
 	for tries := 1; ; tries++ {
 		routes, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
@@ -119,11 +127,13 @@ func listIPv4Routes() ([]netlink.Route, error) {
 	}
 }
 
+// overlapping returns the networks in used that overlap subnet.
 func overlapping(used []usedNetwork, subnet netip.Prefix) []usedNetwork {
 	return slices.DeleteFunc(slices.Clone(used), func(u usedNetwork) bool { return !u.prefix.Overlaps(subnet) })
 }
 
-// freeSubnet returns the first candidate that overlaps with no used network. With a subnet of the operator, ok is false.
+// freeSubnet returns the first candidate that overlaps none of the used networks. ok is false if there is none, or if
+// the operator has set the subnet.
 func (n *Networks) freeSubnet(used []usedNetwork) (subnet netip.Prefix, ok bool) {
 	for _, text := range candidateSubnets {
 		subnet = netip.MustParsePrefix(text)
@@ -134,8 +144,8 @@ func (n *Networks) freeSubnet(used []usedNetwork) (subnet netip.Prefix, ok bool)
 	return subnet, false
 }
 
-// avoidOverlaps changes to a free subnet if the present one overlaps with a used network, unless the operator has set
-// the subnet or a container has an address. It returns the overlaps that remain.
+// avoidOverlaps switches to a free subnet if the current one overlaps a used network. It doesn't switch if the operator
+// has set the subnet or any container still has an address. It returns the overlaps that remain.
 func (n *Networks) avoidOverlaps(records map[string]record) ([]usedNetwork, error) {
 	used, err := n.usedNetworks()
 	overlaps := overlapping(used, n.subnet)
@@ -177,8 +187,8 @@ func (n *Networks) overlapError(with usedNetwork) error {
 		Advise("Set network.subnet to an unused range")
 }
 
-// checkMainRoutes returns an error if the address of the bridge would hide a route of the main table. The routes of
-// other tables may be meant for some packets only, so checkRouteTo decides about these.
+// checkMainRoutes returns an error if the bridge's subnet would shadow a route in the main routing table. Routes in
+// other tables may apply to only some packets, so those are left to checkRouteTo.
 func (n *Networks) checkMainRoutes() error {
 	used, err := n.usedNetworks()
 	for _, u := range overlapping(used, n.subnet) {
@@ -189,8 +199,10 @@ func (n *Networks) checkMainRoutes() error {
 	return err
 }
 
-// checkRouteTo returns an error if the kernel sends the packets for a container to another interface than the bridge.
+// checkRouteTo returns an error if the kernel would route packets for a container's address somewhere other than the
+// bridge.
 func (n *Networks) checkRouteTo(address netip.Addr, bridge netlink.Link) error {
+	// If the lookup fails, there's no conflicting route to report.
 	routes, _ := netlink.RouteGetWithOptions(address.AsSlice(), &netlink.RouteGetOptions{FIBMatch: true})
 	if len(routes) == 0 || routes[0].LinkIndex == bridge.Attrs().Index {
 		return nil
@@ -198,8 +210,11 @@ func (n *Networks) checkRouteTo(address netip.Addr, bridge netlink.Link) error {
 
 	route := routes[0]
 	prefix := netip.PrefixFrom(address, prefixLength(route)).Masked()
+
+	// A wider route in the main table is harmless. It matches only because, with the ignore_routes_with_linkdown
+	// sysctl, the kernel ignores the bridge's route until the bridge has a port.
 	if route.Table == unix.RT_TABLE_MAIN && prefix.Bits() < n.subnet.Bits() {
-		return nil // with the sysctl ignore_routes_with_linkdown, the kernel ignores the bridge's route until it has a port
+		return nil
 	}
 	if prefix.Bits() < minNetworkBits {
 		return message.Errorf("container traffic is being routed to %s: %w", usedNetwork{prefix, &route}, runtime.ErrUnavailable).
@@ -208,10 +223,11 @@ func (n *Networks) checkRouteTo(address netip.Addr, bridge netlink.Link) error {
 	return n.overlapError(usedNetwork{prefix, &route})
 }
 
-// SubnetProblem returns a message with advice if another network overlaps with the containers' network; empty: no overlap.
+// SubnetProblem returns a message with advice if another network overlaps the container subnet, or "" if none does.
 func (n *Networks) SubnetProblem() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	used, _ := n.usedNetworks() // Attach reports the error
 	if overlaps := overlapping(used, n.subnet); len(overlaps) > 0 {
 		advice := "Set network.subnet to an unused range, stop this node's instances, and restart berthd"
@@ -223,7 +239,7 @@ func (n *Networks) SubnetProblem() string {
 	return ""
 }
 
-// GangSubnetProblem is SubnetProblem for the network of gangs, which exists only inside the ranks.
+// GangSubnetProblem is like SubnetProblem for the gang subnet, which exists only inside the ranks' namespaces.
 func (n *Networks) GangSubnetProblem() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -8,9 +8,7 @@ import (
 	"strings"
 )
 
-// ensureSysctls sets the kernel parameters that the bridge needs and returns the names of those
-// that had another value. route_localnet is needed for ports that are published on 127.0.0.1;
-// firewall rules block all other traffic between loopback addresses and containers.
+// ensureSysctls sets the kernel parameters that the bridge needs, and describes those that it had to change.
 func (n *Networks) ensureSysctls() (changed []string, err error) {
 	for _, s := range []struct {
 		name, value string
@@ -39,7 +37,7 @@ func (n *Networks) ensureSysctls() (changed []string, err error) {
 	return changed, nil
 }
 
-// setSysctl writes a value below /proc/sys if the current value differs.
+// setSysctl writes value to the named file under /proc/sys, unless it already has that value.
 func setSysctl(name, value string) (changed bool, err error) {
 	path := "/proc/sys/" + name
 	old, err := os.ReadFile(path) // #nosec G304 -- names are ours
@@ -52,7 +50,7 @@ func setSysctl(name, value string) (changed bool, err error) {
 	return true, os.WriteFile(path, []byte(value), 0o644) // #nosec G306 -- a kernel setting
 }
 
-// sysctlAtLeast returns the value of a kernel setting, or least if the setting is lower or can't be read.
+// sysctlAtLeast returns the value of a kernel setting, or floor if the setting is lower or can't be read.
 func sysctlAtLeast(name string, least int) int {
 	text, _ := os.ReadFile("/proc/sys/" + name) // #nosec G304 -- names are ours
 	now, _ := strconv.Atoi(strings.TrimSpace(string(text)))

@@ -9,17 +9,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The firewall lets containers send only through interfaces that lead to other hosts: physical interfaces, lanKinds and
-// uplinks. The kind of an interface is its type in "ip link add".
+// The firewall lets containers send only through interfaces that lead to other hosts: physical interfaces, those with a
+// kind in lanKinds, and uplinks. An interface's kind is the type given to "ip link add".
 
-// lanKinds are the kinds of virtual interfaces that lead to a physical network. Physical interfaces
-// have no kind. Behind all other kinds are containers and virtual machines of this host (bridge,
-// veth, tun) or a VPN (wireguard, tun).
+// lanKinds lists the kinds of virtual interface that lead to a physical network. Physical interfaces have no kind. All
+// other kinds lead to containers or virtual machines on this host (bridge, veth, tun) or to a VPN (wireguard, tun).
 var lanKinds = []string{"bond", "hsr", "ipoib", "ipvlan", "macsec", "macvlan", "team", "vlan"}
 
-// uplinks returns the sorted names of the interfaces that lead to other hosts whatever their kind is:
-// interfaces with a default route, and interfaces, such as bridges, with a port that leads to a
-// physical network. Many hosts have their addresses on bridges.
+// uplinks returns the sorted names of the interfaces that lead to other hosts regardless of their kind. An uplink
+// either has a default route, or has a port that leads to a physical network. That matters because many hosts have
+// their address on a bridge.
 func uplinks() ([]string, error) {
 	links, err := listLinks()
 	if err != nil {
@@ -39,7 +38,8 @@ func uplinks() ([]string, error) {
 	}
 
 	for _, route := range routes {
-		// Some VPNs for all traffic have two routes, for half of all addresses each.
+		// A /1 counts as a default route, because some full-tunnel VPNs use two routes that each cover half of all
+		// addresses.
 		if route.Type != unix.RTN_UNICAST || prefixLength(route) > 1 {
 			continue
 		}
@@ -60,8 +60,7 @@ func uplinks() ([]string, error) {
 	return names, nil
 }
 
-// allRoutes returns the routes of all tables. A change of the routes interrupts the netlink dump; then allRoutes tries
-// again.
+// allRoutes returns the routes from all routing tables. It retries if a concurrent change interrupts the netlink dump.
 func allRoutes() (routes []netlink.Route, err error) {
 	for range 5 {
 		routes, err = netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)

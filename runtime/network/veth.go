@@ -16,32 +16,35 @@ import (
 	"berth/internal/retry"
 )
 
-// Each container has a veth pair: the outer end is a port of the host's bridge, the inner end is in the container. In a
-// rank of a gang (a group of cooperating containers), eth0 leads to the gang, and the inner end has another name.
+// Each container has a veth pair. The outer end is a port on the host's bridge, and the inner end is eth0 in the
+// container. In a gang rank, eth0 leads to the gang instead, and the inner end is named wan.
 
 // containerInterface is the name of the network interface in containers.
 const containerInterface = "eth0"
 
-// linkName returns the name of the host's end of a container's veth pair: at most 15 characters, unique for id and
-// bridge.
+// linkName returns the name of the host's end of a container's veth pair. The name is unique for each ID and bridge,
+// and fits the kernel's limit of 15 characters.
 func (n *Networks) linkName(id string) string {
 	sum := sha256.Sum256([]byte(n.bridge + "/" + id))
 	return "berth" + hex.EncodeToString(sum[:5])
 }
 
-// connect creates the missing parts of the veth pair between bridge and network namespace, and of the network of a
-// gang.
+// connect connects a container's namespace to the bridge and, for a gang rank, to its gang. It creates only the parts
+// that are missing.
 func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, records map[string]record) error {
 	ns, err := os.Open(n.nsPath(r.Spec.ID))
 	if err != nil {
 		return err
 	}
 	defer ns.Close()
-	if r.Spec.Gang != nil { // first, so that eth0 has the lowest index: some programs take the first interface
+
+	// Connect the gang first, so that eth0 gets the lowest index. Some programs just use the first interface.
+	if r.Spec.Gang != nil {
 		if err := n.connectGang(ctx, ns, r, records); err != nil {
 			return err
 		}
 	}
+
 	outer, err := findLink(n.linkName(r.Spec.ID))
 	if err != nil {
 		return err
@@ -51,6 +54,7 @@ func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, r
 			return err
 		}
 	}
+
 	if err := inNetNS(ns.Name(), func() error { return n.configureInside(bridge, r) }); err != nil {
 		return fmt.Errorf("configure network namespace: %w", err)
 	}
@@ -58,7 +62,7 @@ func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, r
 		return err
 	}
 
-	// The bridge gets its carrier from its ports, so it comes last.
+	// Wait until the whole path can send. The bridge gets its carrier from its ports, so it comes last.
 	if err := inNetNS(ns.Name(), func() error { return waitForCarrier(ctx, r.bridgeInterface()) }); err != nil {
 		return err
 	}
@@ -118,14 +122,17 @@ func (n *Networks) makeVeth(bridge netlink.Link, ns *os.File, r record) (netlink
 	return outer, nil
 }
 
-// attachToBridge connects the host's end of the veth pair to the bridge. The port is isolated, so its frames reach only
-// the host. The address behind the port is set statically and never learned, so a container can't take over the address
-// of another.
+// attachToBridge connects outer, the host's end of a veth pair, to the bridge. The port is isolated, so its frames
+// reach only the host. The container's address is set statically and never learned, so one container can't take over
+// another's.
 func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr) error {
-	if err := setGate(outer); err != nil { // the filter for unchecked packets must exist before packets can flow
+	// The filter for unchecked packets must be in place before packets can flow.
+	if err := setGate(outer); err != nil {
 		return err
 	}
-	if err := ensureMAC(outer, bridge.Attrs().HardwareAddr); err != nil { // see bypassBridge
+
+	// bypassBridge works only if the port has the bridge's MAC address.
+	if err := ensureMAC(outer, bridge.Attrs().HardwareAddr); err != nil {
 		return err
 	}
 
@@ -143,7 +150,6 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 		}),
 		netlink.NeighSet(neighbour(bridge, address)),
 	)
-
 	if err != nil {
 		return fmt.Errorf("connect %s to %s: %w", outer.Attrs().Name, n.bridge, err)
 	}
@@ -168,11 +174,11 @@ func bypassBridge(bridge, outer netlink.Link) error {
 		},
 	}
 
-	_ = netlink.FilterDel(filter) // it may lead to a deleted bridge
+	_ = netlink.FilterDel(filter) // there may be an old filter, which could point to a deleted bridge
 	return netlink.FilterAdd(filter)
 }
 
-// forgetNeighbour removes the address from the bridge. An unknown address is not an error.
+// forgetNeighbour removes the bridge's static ARP entry for address. A missing entry is not an error.
 func (n *Networks) forgetNeighbour(address netip.Addr) error {
 	bridge, err := findLink(n.bridge)
 	if err != nil || bridge == nil {
@@ -184,10 +190,11 @@ func (n *Networks) forgetNeighbour(address netip.Addr) error {
 	return nil
 }
 
-// configureInside sets the address of the container's interface with a prefix length of 32. So
-// packets to other containers go to the host too, which refuses them at once.
-// The interface of a rank of a gang gets no address: its programs must see only their address in the gang, which NAT
-// rules translate (rank.nft.tmpl).
+// configureInside configures the container's end of the veth pair, and must run in the container's namespace.
+//
+// The address is a /32, so packets for other containers also go to the host, which rejects them right away. In a gang
+// rank, the interface gets no address at all. The rank's processes must see only their gang address, and the NAT rules
+// in rank.nft.tmpl translate it.
 func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 	name := r.bridgeInterface()
 	source := r.visibleAddress().AsSlice()
@@ -209,13 +216,14 @@ func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 	}
 
 	// The gateway's ARP entry is static, so that a repair after the bridge's MAC address has changed takes effect at
-	// once. A rank also needs it because a host with rp_filter ignores ARP requests from the address in the gang.
+	// once. A rank also needs it, because a host with rp_filter ignores ARP requests from the gang address.
 	gateway := neighbour(link, n.gateway)
 	gateway.HardwareAddr = bridge.Attrs().HardwareAddr
 	if err := netlink.NeighSet(gateway); err != nil {
 		return fmt.Errorf("add gateway %s to %s: %w", n.gateway, name, err)
 	}
 
+	// Add a route to the gateway, and a default route through it.
 	index := link.Attrs().Index
 	for _, route := range []netlink.Route{
 		{LinkIndex: index, Src: source, Dst: singleAddressNetwork(n.gateway), Scope: netlink.SCOPE_LINK},
