@@ -33,8 +33,12 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 		start = last.Next()
 	}
 
-	for address := start; ; {
-		foreign := slices.ContainsFunc(overlaps, func(u usedNetwork) bool { return u.prefix.Bits() > n.subnet.Bits() && u.prefix.Contains(address) })
+	// Try each address once, wrapping around at the end of the subnet.
+	address := start
+	for {
+		foreign := slices.ContainsFunc(overlaps, func(u usedNetwork) bool {
+			return u.prefix.Bits() > n.subnet.Bits() && u.prefix.Contains(address)
+		})
 		if !used[address] && !foreign {
 			n.lastAddress = address
 			return address, nil

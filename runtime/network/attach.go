@@ -50,7 +50,8 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	// Keep the previous address if it's still valid.
 	r := record{Spec: spec, Address: old.Address}
 	if !known || !n.isAssignable(r.Address) {
-		if r.Address, err = n.freeAddress(records, overlaps); err != nil {
+		r.Address, err = n.freeAddress(records, overlaps)
+		if err != nil {
 			return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
 		}
 	}
@@ -60,13 +61,13 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	if err == nil {
 		err = n.create(ctx, r, records)
 	}
-
 	if err != nil {
-		clean := n.remove(context.WithoutCancel(ctx), spec.ID, records)
-		// remove keeps the record if it can't set the firewall rules. Delete the record anyway: if the rules couldn't
-		// be set, no rule of this attachment exists.
-		clean = errors.Join(clean, os.RemoveAll(n.recordDir(spec.ID)))
-		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, errors.Join(err, clean))
+		cleanupErr := n.remove(context.WithoutCancel(ctx), spec.ID, records)
+
+		// remove keeps the record if it can't update the firewall. Delete it anyway: if rules can't be applied, this
+		// attachment never got any.
+		cleanupErr = errors.Join(cleanupErr, os.RemoveAll(n.recordDir(spec.ID)))
+		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, errors.Join(err, cleanupErr))
 	}
 	return n.attachment(r), nil
 }
@@ -112,8 +113,8 @@ func (n *Networks) create(ctx context.Context, r record, records map[string]reco
 	if err := n.saveRecord(r); err != nil {
 		return err
 	}
-
 	records[r.Spec.ID] = r
+
 	if _, err := n.ensureChains(ctx, records); err != nil {
 		return err
 	}

@@ -22,8 +22,8 @@ func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err erro
 	if err != nil {
 		return nil, nil, err
 	}
-
 	missing = append(missing, changed...)
+
 	if bridge.Attrs().Flags&net.FlagUp == 0 {
 		missing = append(missing, "bridge "+n.bridge+" was down")
 		if err := netlink.LinkSetUp(bridge); err != nil {
@@ -36,13 +36,15 @@ func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err erro
 // ensureBridge creates the bridge and its address if needed. missing describes what it had to create.
 func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err error) {
 	bridge, err = findLink(n.bridge)
-	if err == nil && bridge == nil {
-		missing = append(missing, "bridge "+n.bridge)
-		bridge, err = n.makeBridge()
-	}
-
 	if err != nil {
 		return nil, nil, err
+	}
+	if bridge == nil {
+		missing = append(missing, "bridge "+n.bridge)
+		bridge, err = n.makeBridge()
+		if err != nil {
+			return nil, nil, err
+		}
 	}
 	if err := n.checkOwner(bridge); err != nil {
 		return nil, nil, err
@@ -55,16 +57,18 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 
 	// The bridge's only address should be the gateway. Any other is left over from an earlier configuration.
 	want := netlink.Addr{IPNet: ipNetwork(n.gateway, n.subnet.Bits())}
-	has := false
+	hasGateway := false
 	for _, address := range addresses {
 		if address.Equal(want) {
-			has = true
-		} else if err := netlink.AddrDel(bridge, &address); err != nil { // address of an earlier configuration
+			hasGateway = true
+			continue
+		}
+		if err := netlink.AddrDel(bridge, &address); err != nil {
 			return nil, nil, fmt.Errorf("remove %s from %s: %w", address.IPNet, n.bridge, err)
 		}
 	}
 
-	if !has {
+	if !hasGateway {
 		if err := n.checkMainRoutes(); err != nil {
 			return nil, nil, err
 		}
@@ -83,16 +87,18 @@ func (n *Networks) makeBridge() (netlink.Link, error) {
 	}
 
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.MTU, attrs.HardwareAddr = n.bridge, uplinkMTU(), macOf(n.gateway)
+	attrs.Name = n.bridge
+	attrs.MTU = uplinkMTU()
+	attrs.HardwareAddr = macOf(n.gateway)
 	if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil {
 		return nil, fmt.Errorf("create bridge %s (requires root and the bridge kernel module): %w", n.bridge, err)
 	}
 
 	bridge, err := netlink.LinkByName(n.bridge)
-	if err == nil {
-		err = netlink.LinkSetAlias(bridge, n.owner())
-	}
 	if err != nil {
+		return nil, fmt.Errorf("bridge %s: %w", n.bridge, err)
+	}
+	if err := netlink.LinkSetAlias(bridge, n.owner()); err != nil {
 		return nil, fmt.Errorf("bridge %s: %w", n.bridge, err)
 	}
 
@@ -103,19 +109,22 @@ func (n *Networks) makeBridge() (netlink.Link, error) {
 // owner returns the interface alias that marks a bridge as belonging to this Config.Dir. It keeps two berth
 // configurations from sharing a bridge.
 func (n *Networks) owner() string {
+	const maxAliasLen = 255 // the kernel's limit
 	alias := "berth " + n.dir
-	return alias[:min(len(alias), 255)]
+	return alias[:min(len(alias), maxAliasLen)]
 }
 
 // checkOwner returns an error unless link is this configuration's bridge. A crash can leave the bridge without its
 // alias, so a bridge with no alias and the expected MAC address is accepted too.
 func (n *Networks) checkOwner(link netlink.Link) error {
 	alias := link.Attrs().Alias
-	isLeftByCrash := alias == "" && link.Attrs().HardwareAddr.String() == macOf(n.gateway).String()
-	if link.Type() == "bridge" && (alias == n.owner() || isLeftByCrash) {
+	leftByCrash := alias == "" && link.Attrs().HardwareAddr.String() == macOf(n.gateway).String()
+	if link.Type() == "bridge" && (alias == n.owner() || leftByCrash) {
 		return nil
 	}
-	return message.Errorf("interface %s already exists and doesn't belong to this berthd (type %s, alias %q, expected %q): %w",
+
+	return message.Errorf(
+		"interface %s already exists and doesn't belong to this berthd (type %s, alias %q, expected %q): %w",
 		n.bridge, link.Type(), alias, n.owner(), runtime.ErrUnavailable).
 		Advise("Set network.bridge to another name, or remove the interface: ip link del %s", n.bridge)
 }

@@ -46,8 +46,9 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 	}
 
 	if !n.firewall.countsConnections(ctx) {
-		warnings = append(warnings, "nft_connlimit kernel module is missing, so one container can fill this node's conntrack table. "+
-			"Install your distribution's full kernel")
+		warnings = append(warnings,
+			"nft_connlimit kernel module is missing, so one container can fill this node's conntrack table. "+
+				"Install your distribution's full kernel")
 	}
 	return append(warnings, findDroppingChains(chains, n.bridge)...), nil
 }
@@ -56,8 +57,7 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 // rules can't override it. chains is the output of "nft list chains". The iptables FORWARD chain isn't reported,
 // because it jumps to berth's chain.
 func findDroppingChains(chains, bridge string) (warnings []string) {
-	table := ""
-	chain := ""
+	var table, chain string
 	for line := range strings.Lines(chains) {
 		line = strings.TrimSpace(line)
 		if rest, ok := strings.CutPrefix(line, "table "); ok {
@@ -67,9 +67,10 @@ func findDroppingChains(chains, bridge string) (warnings []string) {
 			chain = strings.TrimSuffix(rest, " {")
 		}
 
-		ip4 := strings.HasPrefix(table, "ip ") || strings.HasPrefix(table, "inet ")
-		ours := table == "ip filter" && chain == "FORWARD"
-		if ip4 && !ours && strings.Contains(line, "hook forward") && strings.Contains(line, "policy drop") {
+		ipv4 := strings.HasPrefix(table, "ip ") || strings.HasPrefix(table, "inet ")
+		iptablesForward := table == "ip filter" && chain == "FORWARD"
+		dropsForwarded := strings.Contains(line, "hook forward") && strings.Contains(line, "policy drop")
+		if ipv4 && dropsForwarded && !iptablesForward {
 			warnings = append(warnings, fmt.Sprintf(
 				"nftables chain %s in table %s drops forwarded packets, so containers have no network access. Allow traffic to and from %s",
 				chain, table, bridge))

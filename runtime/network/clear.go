@@ -33,8 +33,12 @@ func (n *Networks) Clear(ctx context.Context) error {
 		}
 	}
 
-	return errors.Join(os.RemoveAll(n.dir), os.RemoveAll(n.subnetFile()),
-		os.RemoveAll(filepath.Join(n.runDir, "netns")), os.RemoveAll(filepath.Join(n.runDir, "sys")))
+	return errors.Join(
+		os.RemoveAll(n.dir),
+		os.RemoveAll(n.subnetFile()),
+		os.RemoveAll(filepath.Join(n.runDir, "netns")),
+		os.RemoveAll(filepath.Join(n.runDir, "sys")),
+	)
 }
 
 // removeBridges removes every bridge that belongs to this Config.Dir, along with its ports and rules. That includes
@@ -47,15 +51,20 @@ func (n *Networks) removeBridges(ctx context.Context) error {
 
 	// The rules may still exist even if the configured bridge is gone.
 	var errs []error
-	if !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == n.bridge }) {
+	bridgeExists := slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == n.bridge })
+	if !bridgeExists {
 		errs = append(errs, n.firewall.removeRules(ctx))
 	}
 
 	for _, bridge := range links {
+		if n.checkOwner(bridge) != nil {
+			continue
+		}
+
+		// A bridge's alias names its owner, but a crash can leave it unset. Without that proof, remove the bridge only
+		// if it has the configured name.
 		name := bridge.Attrs().Name
-		// berth writes the owner of a bridge into the bridge's alias. A crash can leave a bridge without an alias; such a
-		// bridge is removed only if it has the configured name.
-		if n.checkOwner(bridge) != nil || name != n.bridge && bridge.Attrs().Alias == "" {
+		if bridge.Attrs().Alias == "" && name != n.bridge {
 			continue
 		}
 
@@ -64,7 +73,9 @@ func (n *Networks) removeBridges(ctx context.Context) error {
 				errs = append(errs, removeLink(port.Attrs().Name))
 			}
 		}
-		errs = append(errs, (&firewall{bridge: name}).removeRules(ctx), removeLink(name))
+
+		fw := &firewall{bridge: name}
+		errs = append(errs, fw.removeRules(ctx), removeLink(name))
 	}
 	return errors.Join(errs...)
 }

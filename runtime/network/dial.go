@@ -35,7 +35,8 @@ func (n *Networks) Dial(ctx context.Context, id string, port int) (net.Conn, err
 // Listen implements runtime.Networks.
 func (n *Networks) Listen(ctx context.Context, id string, port int) (l net.Listener, err error) {
 	err = n.inAttachment(id, func() (err error) {
-		l, err = new(net.ListenConfig).Listen(ctx, "tcp4", fmt.Sprint("127.0.0.1:", port))
+		var config net.ListenConfig
+		l, err = config.Listen(ctx, "tcp4", fmt.Sprint("127.0.0.1:", port))
 		return err
 	})
 	return l, err
@@ -68,29 +69,32 @@ func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer context.AfterFunc(ctx, func() { _ = socket.SetWriteDeadline(time.Now()) })() // ends the wait
+
+	// Interrupt the wait if ctx is canceled. Setting the deadline fails only once the socket is closed.
+	stop := context.AfterFunc(ctx, func() { _ = socket.SetWriteDeadline(time.Now()) })
+	defer stop()
 
 	target := &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}
-	hasStarted := false
-	var failure error
+	started := false
+	var connectErr error
 
 	// Write calls the function right away, and again whenever the socket is writable, until it returns true.
 	err = raw.Write(func(fd uintptr) (done bool) {
-		if !hasStarted {
-			hasStarted = true
-			failure = unix.Connect(int(fd), target)
-			return !errors.Is(failure, unix.EINPROGRESS)
+		if !started {
+			started = true
+			connectErr = unix.Connect(int(fd), target)
+			return !errors.Is(connectErr, unix.EINPROGRESS)
 		}
-		done, failure = connectResult(int(fd))
+		done, connectErr = connectResult(int(fd))
 		return done
 	})
-
-	switch {
-	case ctx.Err() != nil:
+	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
-	case err != nil || failure != nil:
-		return nil, errors.Join(err, failure)
 	}
+	if err != nil || connectErr != nil {
+		return nil, errors.Join(err, connectErr)
+	}
+
 	return net.FileConn(socket)
 }
 
@@ -98,12 +102,14 @@ func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 // caller before the attempt is over.
 func connectResult(fd int) (done bool, err error) {
 	code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR)
-	if err == nil && code != 0 {
-		err = unix.Errno(code)
-	}
 	if err != nil {
 		return true, err
 	}
+	if code != 0 {
+		return true, unix.Errno(code)
+	}
+
+	// Getpeername succeeds only once the socket is connected.
 	_, err = unix.Getpeername(fd)
 	return err == nil, nil
 }

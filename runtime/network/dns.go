@@ -50,9 +50,12 @@ func (n *Networks) DNSProblem() message.Text {
 
 	// Distinguish unreachable servers from none at all. An unreadable file counts as none.
 	raw, _ := os.ReadFile(n.resolvPaths[0]) // #nosec G304 -- a fixed place
+	_, configured := pickServers(string(raw), func(netip.Addr) bool { return true })
 	cause := "no DNS server is configured on this node"
-	if _, named := pickServers(string(raw), func(netip.Addr) bool { return true }); len(named) > 0 {
-		cause = fmt.Sprintf("containers can't reach this node's DNS servers %s because their addresses are local, blocked or IPv6", named)
+	if len(configured) > 0 {
+		cause = fmt.Sprintf(
+			"containers can't reach this node's DNS servers %s because their addresses are local, blocked or IPv6",
+			configured)
 	}
 
 	return message.New("DNS doesn't work in containers: %s", cause).
@@ -70,7 +73,8 @@ func pickServers(resolv string, reachable func(netip.Addr) bool) (text string, s
 
 		switch fields[0] {
 		case "nameserver":
-			if address, err := netip.ParseAddr(fields[1]); err == nil && reachable(address) {
+			address, err := netip.ParseAddr(fields[1])
+			if err == nil && reachable(address) {
 				text += fmt.Sprintf("nameserver %s\n", address)
 				servers = append(servers, address)
 			}
@@ -85,12 +89,12 @@ func pickServers(resolv string, reachable func(netip.Addr) bool) (text string, s
 // this host's addresses, networks in Config.Deny, and IPv6. It accepts servers in reserved networks, because the
 // firewall lets DNS queries through to them. In some clouds, the metadata service is the DNS server.
 func (n *Networks) reachableFilter() func(netip.Addr) bool {
-	own := map[netip.Addr]bool{}
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
 		n.log.Warn("failed to list node addresses; containers may get an unreachable local DNS server", "error", err)
 	}
 
+	own := map[netip.Addr]bool{}
 	for _, address := range addresses {
 		if prefix, err := netip.ParsePrefix(address.String()); err == nil {
 			own[prefix.Addr()] = true
@@ -100,8 +104,8 @@ func (n *Networks) reachableFilter() func(netip.Addr) bool {
 	policy := n.policy.Load()
 	return func(address netip.Addr) bool {
 		contains := func(p netip.Prefix) bool { return p.Contains(address) }
-		isHost := address.IsLoopback() || address.IsUnspecified() || own[address] || n.subnet.Contains(address)
+		local := address.IsLoopback() || address.IsUnspecified() || own[address] || n.subnet.Contains(address)
 		denied := slices.ContainsFunc(policy.deny, contains) && !slices.ContainsFunc(policy.allow, contains)
-		return address.Is4() && !isHost && !denied
+		return address.Is4() && !local && !denied
 	}
 }

@@ -27,7 +27,9 @@ func hostsFile(r record) string {
 			text += runtime.RankAddress(rank).String() + "\t" + peer.Name + "\n"
 		}
 	}
-	if r.Spec.Hostname != "" && (gang == nil || r.Spec.Hostname != gang.Ranks[gang.Rank].Name) {
+
+	namedAsRank := gang != nil && r.Spec.Hostname == gang.Ranks[gang.Rank].Name
+	if r.Spec.Hostname != "" && !namedAsRank {
 		text += r.visibleAddress().String() + "\t" + r.Spec.Hostname + "\n"
 	}
 	return text
@@ -35,7 +37,8 @@ func hostsFile(r record) string {
 
 // writeInPlace overwrites a file without replacing its inode, and makes it world-readable regardless of the umask.
 func writeInPlace(path, text string) error {
-	if old, err := os.ReadFile(path); err == nil && string(old) == text { // #nosec G304 -- below Dir
+	old, err := os.ReadFile(path) // #nosec G304 -- below Dir
+	if err == nil && string(old) == text {
 		return nil
 	}
 
@@ -45,7 +48,8 @@ func writeInPlace(path, text string) error {
 		return err
 	}
 
-	if _, err = file.WriteString(text); err == nil {
+	_, err = file.WriteString(text)
+	if err == nil {
 		err = file.Truncate(int64(len(text)))
 	}
 	return errors.Join(err, file.Chmod(0o644), file.Close())

@@ -26,9 +26,12 @@ type firewall struct {
 	// applied is the text of the current rules, and listed is what "nft list" printed for them. If a later listing
 	// differs, another program has changed the rules.
 	applied, listed string
-	generation      uint32 // of the kernel's ruleset right after the rules were applied; 0: unknown
 
-	counts *bool // result of countsConnections; nil: not known yet
+	// generation is the kernel's ruleset generation right after the rules were applied, or 0 if it's unknown.
+	generation uint32
+
+	// counts caches the result of countsConnections. It's nil until that is known.
+	counts *bool
 }
 
 // tableName returns the name of berth's nftables table. It has a prefix because the bridge's name could be an nft
@@ -68,8 +71,8 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 	}
 
 	if _, err := run(ctx, text, "nft", "-f", "-"); err != nil {
-		// An existing table may have another structure, from another version of berth.
-		if _, retried := run(ctx, f.tableDeletion()+text, "nft", "-f", "-"); retried != nil {
+		// The existing table may come from another berth version and have a different structure, so try replacing it.
+		if _, retryErr := run(ctx, f.tableDeletion()+text, "nft", "-f", "-"); retryErr != nil {
 			return fmt.Errorf("apply rules to nftables table %s: %w", f.tableName(), err)
 		}
 	}
@@ -107,8 +110,8 @@ func rulesetGeneration() uint32 {
 // changed.
 func (f *firewall) repair(ctx context.Context, text string) (missing []string, err error) {
 	before := f.list(ctx)
-	isCurrent := text == f.applied
-	if isCurrent && before != "" && before == f.listed {
+	sameRules := text == f.applied
+	if sameRules && before != "" && before == f.listed {
 		return nil, nil
 	}
 
@@ -118,14 +121,15 @@ func (f *firewall) repair(ctx context.Context, text string) (missing []string, e
 
 	after := f.list(ctx)
 	if after == "" {
-		return nil, fmt.Errorf("nftables table %s is missing after applying rules: %w", f.tableName(), runtime.ErrUnavailable)
+		return nil, fmt.Errorf("nftables table %s is missing after applying rules: %w",
+			f.tableName(), runtime.ErrUnavailable)
 	}
-
 	f.listed = after
+
 	switch {
 	case before == "":
 		return []string{"nftables table inet " + f.tableName()}, nil
-	case isCurrent && before != after:
+	case sameRules && before != after:
 		return []string{"rules in nftables table inet " + f.tableName()}, nil
 	}
 
@@ -150,11 +154,14 @@ func (f *firewall) list(ctx context.Context) string {
 func (f *firewall) removeRules(ctx context.Context) error {
 	f.applied = ""
 	f.listed = ""
-	_, errTable := run(ctx, f.tableDeletion(), "nft", "-f", "-")
+	_, tableErr := run(ctx, f.tableDeletion(), "nft", "-f", "-")
+
+	// setChains deletes chains that have no rules.
 	forward := f.forwardChain()
 	forward.rules = nil
-	_, errChain := setChains(ctx, forward, f.inputChain(0, nil))
-	if err := errors.Join(errTable, errChain); err != nil {
+	_, chainErr := setChains(ctx, forward, f.inputChain(0, nil))
+
+	if err := errors.Join(tableErr, chainErr); err != nil {
 		return fmt.Errorf("remove firewall rules for %s: %w", f.bridge, err)
 	}
 	return nil
@@ -165,14 +172,15 @@ func (f *firewall) removeRules(ctx context.Context) error {
 func run(ctx context.Context, input, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...) // #nosec G204 -- nft and iptables
 	cmd.Stdin = strings.NewReader(input)
-	var problem bytes.Buffer
-	cmd.Stderr = &problem
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+
 	output, err := cmd.Output()
 	if errors.Is(err, exec.ErrNotFound) {
 		return "", newNotInstalledError(name)
 	}
 	if err != nil {
-		return "", fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(problem.String()))
+		return "", fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(stderr.String()))
 	}
 	return string(output), nil
 }

@@ -41,7 +41,9 @@ var rankRulesTemplate = template.Must(template.New("member.nft").Parse(rankRules
 // connectGang creates the missing parts of a rank's network: the rules in the namespace, eth0, and the veth pairs to
 // the ranks on this host.
 func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, records map[string]record) error {
-	gang, mtu := r.Spec.Gang, gangMTU(r.Spec.Gang)
+	gang := r.Spec.Gang
+	mtu := gangMTU(gang)
+
 	var rules strings.Builder
 	err := rankRulesTemplate.Execute(&rules, map[string]any{
 		"Gang":           containerInterface,
@@ -57,26 +59,28 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 
 	// Apply the rules before any packets can flow, and check whether eth0 already exists.
 	var link netlink.Link
-	err = inNetNS(ns.Name(), func() error {
-		if _, err := run(ctx, rules.String(), "nft", "-f", "-"); err != nil { // before packets can flow
+	err = inNetNS(ns.Name(), func() (err error) {
+		if _, err := run(ctx, rules.String(), "nft", "-f", "-"); err != nil {
 			return fmt.Errorf("apply rules in network namespace: %w", err)
 		}
 		link, err = findLink(containerInterface)
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	exists := link != nil
 
-	switch {
-	case err != nil:
-	case len(remoteHosts(gang)) == 0:
-		err = inNetNS(ns.Name(), func() error { return ensureIdlePair(link != nil, r, mtu) })
-	case link == nil:
+	// eth0 is an idle veth pair in a single-host gang, and a VXLAN interface otherwise.
+	if len(remoteHosts(gang)) == 0 {
+		err = inNetNS(ns.Name(), func() error { return ensureIdlePair(exists, r, mtu) })
+	} else if !exists {
 		err = n.makeVXLAN(ns, r, mtu)
 	}
-
-	if err == nil {
-		err = inNetNS(ns.Name(), func() error { return n.configureGangLink(gang) })
-	}
 	if err != nil {
+		return err
+	}
+	if err := inNetNS(ns.Name(), func() error { return n.configureGangLink(gang) }); err != nil {
 		return err
 	}
 
@@ -148,23 +152,36 @@ func ensureIdlePair(exists bool, r record, mtu int) error {
 // makeVXLAN creates eth0 for a rank in a multi-host gang. The request is made from the host's namespace, so that's
 // where the UDP socket lives. The interface itself is created directly in ns, so a crash leaves nothing on the host.
 func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
-	gang := r.Spec.Gang
-	attrs := netlink.NewLinkAttrs()
+	self := r.Spec.Gang.Ranks[r.Spec.Gang.Rank]
 
-	// Older kernels refuse a name that an interface of the host has, such as eth0.
+	// Start with a temporary name, because older kernels reject a name that's in use on the host, such as eth0.
+	attrs := netlink.NewLinkAttrs()
 	attrs.Name = "gang" + strings.TrimPrefix(n.linkName(r.Spec.ID), "berth")
-	attrs.MTU, attrs.HardwareAddr, attrs.Namespace = mtu, macOf(r.visibleAddress()), netlink.NsFd(int(ns.Fd()))
-	vxlan := &netlink.Vxlan{LinkAttrs: attrs, VxlanId: int(gang.Ranks[gang.Rank].VNI), Port: n.gangPort, UDPCSum: true}
-	vxlan.SrcAddr = gang.Ranks[gang.Rank].Host.AsSlice()
-	if err := inNetNS(ns.Name(), func() error { return removeLink(attrs.Name) }); err != nil { // left by a crash
+	attrs.MTU = mtu
+	attrs.HardwareAddr = macOf(r.visibleAddress())
+	attrs.Namespace = netlink.NsFd(int(ns.Fd()))
+	vxlan := &netlink.Vxlan{
+		LinkAttrs: attrs,
+		VxlanId:   int(self.VNI),
+		SrcAddr:   self.Host.AsSlice(),
+		Port:      n.gangPort,
+		UDPCSum:   true,
+	}
+
+	// A crash may have left an interface with the temporary name.
+	if err := inNetNS(ns.Name(), func() error { return removeLink(attrs.Name) }); err != nil {
 		return err
 	}
 
-	if err := netlink.LinkAdd(vxlan); errors.Is(err, unix.EEXIST) {
+	err := netlink.LinkAdd(vxlan)
+	if errors.Is(err, unix.EEXIST) {
 		return message.Errorf("VNI %d on UDP port %d is used by another process, possibly a second berthd: %w",
-			vxlan.VxlanId, n.gangPort, runtime.ErrUnavailable).Advise("Give each cluster its own network.gang_port")
-	} else if err != nil {
-		return fmt.Errorf("create VXLAN interface with VNI %d (requires the vxlan kernel module): %w", vxlan.VxlanId, err)
+			vxlan.VxlanId, n.gangPort, runtime.ErrUnavailable).
+			Advise("Give each cluster its own network.gang_port")
+	}
+	if err != nil {
+		return fmt.Errorf("create VXLAN interface with VNI %d (requires the vxlan kernel module): %w",
+			vxlan.VxlanId, err)
 	}
 
 	return inNetNS(ns.Name(), func() error {
@@ -188,10 +205,12 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 		return err
 	}
 
-	if err := netlink.LinkSetUp(link); errors.Is(err, unix.EADDRINUSE) {
+	err = netlink.LinkSetUp(link)
+	if errors.Is(err, unix.EADDRINUSE) {
 		return message.Errorf("gang UDP port %d is used by another process: %w", n.gangPort, runtime.ErrUnavailable).
 			Advise("To find it: ss -ulpn")
-	} else if err != nil {
+	}
+	if err != nil {
 		return fmt.Errorf("bring up %s: %w", containerInterface, err)
 	}
 
@@ -202,19 +221,17 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 
 		// One entry maps the peer's MAC address to its host and VNI, and the other maps its IP address to that MAC.
 		address := runtime.RankAddress(rank)
-		err := errors.Join(
-			netlink.NeighSet(&netlink.Neigh{
-				LinkIndex:    link.Attrs().Index,
-				Family:       unix.AF_BRIDGE,
-				Flags:        netlink.NTF_SELF,
-				State:        netlink.NUD_PERMANENT,
-				HardwareAddr: macOf(address),
-				IP:           peer.Host.AsSlice(),
-				VNI:          int(peer.VNI),
-			}),
-			netlink.NeighSet(neighbour(link, address)),
-		)
-
+		forwarding := &netlink.Neigh{
+			LinkIndex:    link.Attrs().Index,
+			Family:       unix.AF_BRIDGE,
+			Flags:        netlink.NTF_SELF,
+			State:        netlink.NUD_PERMANENT,
+			HardwareAddr: macOf(address),
+			IP:           peer.Host.AsSlice(),
+			VNI:          int(peer.VNI),
+		}
+		arp := neighbour(link, address)
+		err := errors.Join(netlink.NeighSet(forwarding), netlink.NeighSet(arp))
 		if err != nil {
 			return fmt.Errorf("add forwarding entries for %s to %s: %w", peer.Name, containerInterface, err)
 		}
@@ -247,9 +264,14 @@ func removeGangLinks(nsPath string) error {
 
 	return inNetNS(nsPath, func() error {
 		links, err := listLinks()
-		links = slices.DeleteFunc(links, func(link netlink.Link) bool { return link.Type() != "vxlan" && link.Type() != "veth" })
-		if err != nil || len(links) == 0 {
+		if err != nil {
 			return err
+		}
+		links = slices.DeleteFunc(links, func(link netlink.Link) bool {
+			return link.Type() != "vxlan" && link.Type() != "veth"
+		})
+		if len(links) == 0 {
+			return nil
 		}
 
 		// Delete the interfaces as one group, because each request takes tens of milliseconds and a rank can have 64

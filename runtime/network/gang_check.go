@@ -23,14 +23,19 @@ func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record
 		return err
 	}
 	if n.subnet.Overlaps(runtime.GangSubnet()) {
-		return message.Errorf("container subnet %s overlaps gang subnet %s: %w", n.subnet, runtime.GangSubnet(), runtime.ErrUnavailable).
+		return message.Errorf("container subnet %s overlaps gang subnet %s: %w",
+			n.subnet, runtime.GangSubnet(), runtime.ErrUnavailable).
 			Advise("Change network.subnet")
 	}
 
 	// The rank's VXLAN network identifier (VNI) must be unique on this host.
 	self := gang.Ranks[gang.Rank]
 	for id, r := range records {
-		if other := r.Spec.Gang; id != spec.ID && other != nil && other.Ranks[other.Rank].VNI == self.VNI {
+		other := r.Spec.Gang
+		if id == spec.ID || other == nil {
+			continue
+		}
+		if other.Ranks[other.Rank].VNI == self.VNI {
 			return fmt.Errorf("network %s is still using VNI %d: %w", id, self.VNI, runtime.ErrUnavailable)
 		}
 	}
@@ -38,7 +43,10 @@ func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record
 	if len(remoteHosts(gang)) == 0 {
 		return nil
 	}
-	if routes, err := netlink.RouteGet(self.Host.AsSlice()); err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL {
+
+	// The other hosts send to this host's gang address, so it must be a local address.
+	routes, err := netlink.RouteGet(self.Host.AsSlice())
+	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL {
 		return message.Errorf("gang address %s isn't assigned to this node: %w", self.Host, runtime.ErrUnavailable).
 			Advise("Set network.gang_address to one of the node's addresses")
 	}
@@ -50,9 +58,11 @@ var rankName = regexp.MustCompile(`^[a-zA-Z0-9_.-]+$`)
 // validateGang returns an error wrapping runtime.ErrInvalid if gang can't be given a network. The addresses come from
 // other nodes, which may be hostile.
 func (n *Networks) validateGang(gang *runtime.GangSpec) error {
-	most := 1<<(32-runtime.GangSubnet().Bits()) - 2 // without the network and broadcast addresses
-	if size := len(gang.Ranks); gang.Rank < 0 || gang.Rank >= size || size > most {
-		return fmt.Errorf("rank %d or gang size %d is out of range (max size %d): %w", gang.Rank, size, most, runtime.ErrInvalid)
+	maxSize := 1<<(32-runtime.GangSubnet().Bits()) - 2 // without the network and broadcast addresses
+	size := len(gang.Ranks)
+	if gang.Rank < 0 || gang.Rank >= size || size > maxSize {
+		return fmt.Errorf("rank %d or gang size %d is out of range (max size %d): %w",
+			gang.Rank, size, maxSize, runtime.ErrInvalid)
 	}
 
 	hasRemote := len(remoteHosts(gang)) > 0
@@ -63,7 +73,8 @@ func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 		case !rankName.MatchString(peer.Name):
 			return fmt.Errorf("name %q for rank %d must be a host name: %w", peer.Name, rank, runtime.ErrInvalid)
 		case peer.VNI == 0 || peer.VNI > maxVNI || taken:
-			return fmt.Errorf("VNI %d for %s must be unique and between 1 and %d: %w", peer.VNI, peer.Name, maxVNI, runtime.ErrInvalid)
+			return fmt.Errorf("VNI %d for %s must be unique and between 1 and %d: %w",
+				peer.VNI, peer.Name, maxVNI, runtime.ErrInvalid)
 		case hasRemote && !reachable:
 			return message.Errorf("the node running %s has gang address %s, which other nodes can't reach: %w",
 				peer.Name, peer.Host, runtime.ErrInvalid).Advise("Set network.gang_address on that node")

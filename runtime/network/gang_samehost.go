@@ -17,11 +17,13 @@ import (
 func (n *Networks) localRanks(r record, records map[string]record) (ranks []record) {
 	gang := r.Spec.Gang
 	for id, other := range records {
-		g := other.Spec.Gang
-		if g == nil || g.Rank == gang.Rank || !slices.Equal(g.Ranks, gang.Ranks) {
+		otherGang := other.Spec.Gang
+		if otherGang == nil || otherGang.Rank == gang.Rank || !slices.Equal(otherGang.Ranks, gang.Ranks) {
 			continue
 		}
-		if g.Ranks[g.Rank].Host == gang.Ranks[gang.Rank].Host && isNetNS(n.nsPath(id)) {
+
+		sameHost := gang.Ranks[otherGang.Rank].Host == gang.Ranks[gang.Rank].Host
+		if sameHost && isNetNS(n.nsPath(id)) {
 			ranks = append(ranks, other)
 		}
 	}
@@ -36,45 +38,67 @@ func rankLinkName(to record) string { return "rank" + strconv.Itoa(to.Spec.Gang.
 func (n *Networks) connectRanks(a, b record, mtu int) error {
 	pathA := n.nsPath(a.Spec.ID)
 	pathB := n.nsPath(b.Spec.ID)
-	if !hasLinks(pathA, a.visibleAddress(), rankLinkName(b)) || !hasLinks(pathB, b.visibleAddress(), rankLinkName(a)) {
-		nsB, err := os.Open(pathB) // #nosec G304 -- below RunDir
-		if err != nil {
-			return err
-		}
-		defer nsB.Close()
 
-		attrs := netlink.NewLinkAttrs()
-		attrs.Name, attrs.MTU, attrs.HardwareAddr = rankLinkName(b), mtu, macOf(a.visibleAddress())
-		veth := netlink.NewVeth(attrs)
-		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = rankLinkName(a), macOf(b.visibleAddress()), uint32(mtu) // #nosec G115 -- at most 65535
-		veth.PeerNamespace = netlink.NsFd(int(nsB.Fd()))
-
-		// An existing end of the pair is stale: its peer is in an earlier namespace of the other rank.
-		if err := inNetNS(pathB, func() error { return removeLink(veth.PeerName) }); err != nil {
-			return err
-		}
-		if err := inNetNS(pathA, func() error { return errors.Join(removeLink(attrs.Name), netlink.LinkAdd(veth)) }); err != nil {
+	paired := hasLinks(pathA, a.visibleAddress(), rankLinkName(b)) &&
+		hasLinks(pathB, b.visibleAddress(), rankLinkName(a))
+	if !paired {
+		if err := n.makeRankPair(a, b, mtu); err != nil {
 			return err
 		}
 	}
-	return errors.Join(inNetNS(pathB, func() error { return routeToRank(b, a) }), inNetNS(pathA, func() error { return routeToRank(a, b) }))
+
+	errB := inNetNS(pathB, func() error { return routeToRank(b, a) })
+	errA := inNetNS(pathA, func() error { return routeToRank(a, b) })
+	return errors.Join(errB, errA)
 }
 
-// routeToRank runs in the namespace of a rank, and sends the packets for another rank through their veth pair.
+// makeRankPair creates the veth pair between two ranks on this host.
+func (n *Networks) makeRankPair(a, b record, mtu int) error {
+	nsB, err := os.Open(n.nsPath(b.Spec.ID)) // #nosec G304 -- below RunDir
+	if err != nil {
+		return err
+	}
+	defer nsB.Close()
+
+	attrs := netlink.NewLinkAttrs()
+	attrs.Name = rankLinkName(b)
+	attrs.MTU = mtu
+	attrs.HardwareAddr = macOf(a.visibleAddress())
+
+	veth := netlink.NewVeth(attrs)
+	veth.PeerName = rankLinkName(a)
+	veth.PeerHardwareAddr = macOf(b.visibleAddress())
+	veth.PeerMTU = uint32(mtu) // #nosec G115 -- at most 65535
+	veth.PeerNamespace = netlink.NsFd(int(nsB.Fd()))
+
+	// If either end already exists, it's stale: its peer is in the other rank's previous namespace.
+	if err := inNetNS(nsB.Name(), func() error { return removeLink(veth.PeerName) }); err != nil {
+		return err
+	}
+	return inNetNS(n.nsPath(a.Spec.ID), func() error {
+		if err := removeLink(attrs.Name); err != nil {
+			return err
+		}
+		return netlink.LinkAdd(veth)
+	})
+}
+
+// routeToRank routes one rank's packets for another rank through their veth pair. It must run in from's namespace.
 func routeToRank(from, to record) error {
 	link, err := netlink.LinkByName(rankLinkName(to))
 	if err != nil {
 		return err
 	}
 
+	route := &netlink.Route{
+		LinkIndex: link.Attrs().Index,
+		Dst:       singleAddressNetwork(to.visibleAddress()),
+		Src:       from.visibleAddress().AsSlice(),
+		Scope:     netlink.SCOPE_LINK,
+	}
 	return errors.Join(
 		netlink.LinkSetUp(link),
 		netlink.NeighSet(neighbour(link, to.visibleAddress())),
-		netlink.RouteReplace(&netlink.Route{
-			LinkIndex: link.Attrs().Index,
-			Dst:       singleAddressNetwork(to.visibleAddress()),
-			Src:       from.visibleAddress().AsSlice(),
-			Scope:     netlink.SCOPE_LINK,
-		}),
+		netlink.RouteReplace(route),
 	)
 }

@@ -28,8 +28,12 @@ const (
 // gateProgram returns the filter as a classic BPF program. It lets ARP through, because nftables never sees ARP.
 func gateProgram() []unix.SockFilter {
 	const (
-		load, jumpIfEqual = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
-		protocol, mark    = 0xfffff000, 0xfffff014 // SKF_AD_PROTOCOL and SKF_AD_MARK of linux/filter.h, plus SKF_AD_OFF
+		load        = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
+		jumpIfEqual = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
+
+		// These special offsets from linux/filter.h load packet metadata.
+		protocol = 0xfffff000 // SKF_AD_OFF + SKF_AD_PROTOCOL
+		mark     = 0xfffff014 // SKF_AD_OFF + SKF_AD_MARK
 	)
 
 	return []unix.SockFilter{
@@ -63,7 +67,8 @@ func setGate(link netlink.Link) error {
 		err = addGate(index)
 	}
 	if err != nil {
-		return fmt.Errorf("add packet filter to %s (requires the sch_ingress and cls_bpf kernel modules): %w", link.Attrs().Name, err)
+		return fmt.Errorf("add packet filter to %s (requires the sch_ingress and cls_bpf kernel modules): %w",
+			link.Attrs().Name, err)
 	}
 	return nil
 }
@@ -84,8 +89,8 @@ func addGate(index int) error {
 		Parent:  netlink.HANDLE_MIN_EGRESS,
 		Info:    netlink.MakeHandle(gateID, nl.Swap16(unix.ETH_P_ALL)),
 	})
-
 	request.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("bpf")))
+
 	options := nl.NewRtAttr(nl.TCA_OPTIONS, nil)
 	options.AddRtAttr(nl.TCA_BPF_OPS_LEN, nl.Uint16Attr(uint16(len(program)))) // #nosec G115 -- a few instructions
 	options.AddRtAttr(nl.TCA_BPF_OPS, code)

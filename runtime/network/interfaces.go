@@ -37,7 +37,9 @@ func FindInterfaces(address netip.Addr) (used, faster Interface, err error) {
 	if err != nil {
 		return used, faster, fmt.Errorf("list node addresses: %w", err)
 	}
-	used, faster = hostLinks{links, readCardSpeed}.compare(addresses, address)
+
+	host := hostLinks{all: links, cardSpeed: readCardSpeed}
+	used, faster = host.compare(addresses, address)
 	return used, faster, nil
 }
 
@@ -52,11 +54,14 @@ func (h hostLinks) compare(addresses []netlink.Addr, usedAddress netip.Addr) (us
 	for _, a := range addresses {
 		address, _ := netip.AddrFromSlice(a.IP) // an invalid address matches no case below
 		address = address.Unmap()
-		switch i := h.describe(a.LinkIndex, address); {
+		iface := h.describe(a.LinkIndex, address)
+
+		usable := address.IsGlobalUnicast() && address.Is4() == usedAddress.Is4()
+		switch {
 		case address == usedAddress:
-			used = i
-		case address.IsGlobalUnicast() && address.Is4() == usedAddress.Is4() && i.SpeedMbit > faster.SpeedMbit:
-			faster = i
+			used = iface
+		case usable && iface.SpeedMbit > faster.SpeedMbit:
+			faster = iface
 		}
 	}
 
@@ -90,7 +95,8 @@ const maxNesting = 8
 // interface is meaningless: every veth pair claims 10 Gbit/s, and a single connection uses only one NIC in a bond.
 func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 	attrs := link.Attrs()
-	if attrs.Flags&net.FlagUp == 0 || attrs.RawFlags&unix.IFF_RUNNING == 0 || depth > maxNesting {
+	working := attrs.Flags&net.FlagUp != 0 && attrs.RawFlags&unix.IFF_RUNNING != 0
+	if !working || depth > maxNesting {
 		return 0
 	}
 	if link.Type() == "device" || link.Type() == "ipoib" {
@@ -100,7 +106,9 @@ func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 	// Descend into the link's ports and its parent. Only some kinds have a real parent: a veth's is just its other end.
 	hasParent := slices.Contains(lanKinds, link.Type()) && attrs.NetNsID < 0
 	for _, lower := range h.all {
-		if lower.Attrs().MasterIndex == attrs.Index || hasParent && lower.Attrs().Index == attrs.ParentIndex {
+		port := lower.Attrs().MasterIndex == attrs.Index
+		parent := hasParent && lower.Attrs().Index == attrs.ParentIndex
+		if port || parent {
 			mbit = max(mbit, h.speedOf(lower, depth+1))
 		}
 	}
@@ -109,7 +117,11 @@ func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 
 // readCardSpeed returns a NIC's speed in Mbit/s, or 0 if it can't be read or the driver doesn't know it.
 func readCardSpeed(name string) int64 {
-	text, _ := os.ReadFile(filepath.Join("/sys/class/net", name, "speed")) // #nosec G304 -- the name is from the kernel
+	path := filepath.Join("/sys/class/net", name, "speed")
+	text, err := os.ReadFile(path) // #nosec G304 -- the name is from the kernel
+	if err != nil {
+		return 0
+	}
 	mbit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 32)
 	if err != nil {
 		return 0

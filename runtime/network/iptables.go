@@ -36,7 +36,8 @@ func (f *firewall) forwardChain() acceptChain {
 func (f *firewall) inputChain(port int, hosts []netip.Addr) acceptChain {
 	chain := acceptChain{builtin: "INPUT", name: "BERTH-IN-" + f.bridge}
 	for _, host := range hosts {
-		chain.rules = append(chain.rules, fmt.Sprintf("-A %s -s %s/32 -p udp -m udp --dport %d -j ACCEPT", chain.name, host, port))
+		rule := fmt.Sprintf("-A %s -s %s/32 -p udp -m udp --dport %d -j ACCEPT", chain.name, host, port)
+		chain.rules = append(chain.rules, rule)
 	}
 	return chain
 }
@@ -48,7 +49,9 @@ func (n *Networks) ensureChains(ctx context.Context, records map[string]record) 
 		hosts = append(hosts, rank.Hosts...)
 	}
 	slices.SortFunc(hosts, netip.Addr.Compare)
-	return setChains(ctx, n.firewall.forwardChain(), n.firewall.inputChain(n.gangPort, slices.Compact(hosts)))
+	hosts = slices.Compact(hosts)
+
+	return setChains(ctx, n.firewall.forwardChain(), n.firewall.inputChain(n.gangPort, hosts))
 }
 
 // setChains creates, fixes or deletes iptables chains as needed. missing describes those that it created or fixed.
@@ -63,7 +66,9 @@ func setChains(ctx context.Context, chains ...acceptChain) (missing []string, er
 		if commands == "" {
 			continue
 		}
-		if _, err := run(ctx, "*filter\n"+commands+"COMMIT\n", "iptables-restore", "-w", "5", "--noflush"); err != nil {
+
+		script := "*filter\n" + commands + "COMMIT\n"
+		if _, err := run(ctx, script, "iptables-restore", "-w", "5", "--noflush"); err != nil {
 			return missing, fmt.Errorf("update iptables chain %s: %w", chain.name, err)
 		}
 
@@ -92,17 +97,25 @@ func (c acceptChain) corrections(listing string) string {
 			rules = append(rules, line)
 		case line == "-A "+jump:
 			jumps++
-		case jumps == 0 && strings.HasPrefix(line, "-A "+c.builtin+" ") && (strings.Contains(line, "-j DROP") || strings.Contains(line, "-j REJECT")):
-			jumpTooLate = true
+		case jumps == 0 && strings.HasPrefix(line, "-A "+c.builtin+" "):
+			if strings.Contains(line, "-j DROP") || strings.Contains(line, "-j REJECT") {
+				jumpTooLate = true
+			}
 		}
 	}
 
-	reset := ":" + c.name + " - [0:0]\n" + strings.Repeat("-D "+jump+"\n", jumps) // declaring a chain empties it
-	correct := jumps == 1 && !jumpTooLate && slices.Equal(rules, c.rules)
-	switch {
-	case len(c.rules) == 0 && exists:
+	// reset empties the chain by declaring it, and deletes every jump to it.
+	reset := ":" + c.name + " - [0:0]\n" + strings.Repeat("-D "+jump+"\n", jumps)
+
+	// Delete a chain that's no longer needed.
+	if len(c.rules) == 0 {
+		if !exists {
+			return ""
+		}
 		return reset + "-X " + c.name + "\n"
-	case len(c.rules) == 0, correct:
+	}
+
+	if jumps == 1 && !jumpTooLate && slices.Equal(rules, c.rules) {
 		return ""
 	}
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -13,7 +14,10 @@ import (
 
 const defaultMTU = 1500
 
-// macOf derives the hardware address from the IP address.
+// maxDumpAttempts is how often a netlink dump is tried if concurrent changes keep interrupting it.
+const maxDumpAttempts = 100
+
+// macOf derives a MAC address from an IPv4 address.
 func macOf(address netip.Addr) net.HardwareAddr {
 	b := address.As4()
 	return net.HardwareAddr{0x0a, 0x59, b[0], b[1], b[2], b[3]}
@@ -55,7 +59,7 @@ func listLinks() ([]netlink.Link, error) {
 		if err == nil {
 			return links, nil
 		}
-		if !errors.Is(err, netlink.ErrDumpInterrupted) || tries == 100 {
+		if !errors.Is(err, netlink.ErrDumpInterrupted) || tries == maxDumpAttempts {
 			return nil, fmt.Errorf("list network interfaces: %w", err)
 		}
 	}
@@ -65,10 +69,12 @@ func listLinks() ([]netlink.Link, error) {
 func uplinkMTU() int {
 	routes, _ := netlink.RouteList(nil, netlink.FAMILY_V4) // without routes, the result is defaultMTU
 	for _, route := range routes {
-		if route.Dst == nil || route.Dst.IP.IsUnspecified() {
-			if link, err := netlink.LinkByIndex(route.LinkIndex); err == nil {
-				return min(link.Attrs().MTU, defaultMTU)
-			}
+		defaultRoute := route.Dst == nil || route.Dst.IP.IsUnspecified()
+		if !defaultRoute {
+			continue
+		}
+		if link, err := netlink.LinkByIndex(route.LinkIndex); err == nil {
+			return min(link.Attrs().MTU, defaultMTU)
 		}
 	}
 	return defaultMTU
@@ -94,7 +100,7 @@ func ipNetwork(address netip.Addr, bits int) *net.IPNet {
 
 // hasAddress reports whether eth0 in the namespace at nsPath has address. An error counts as not found.
 func hasAddress(nsPath string, address netip.Addr) bool {
-	has := false
+	found := false
 	_ = inNetNS(nsPath, func() error {
 		link, err := netlink.LinkByName(containerInterface)
 		if err != nil {
@@ -103,12 +109,10 @@ func hasAddress(nsPath string, address netip.Addr) bool {
 
 		// An interrupted dump returns partial results along with its error, and a match among them still counts.
 		addresses, err := netlink.AddrList(link, netlink.FAMILY_V4)
-		for _, a := range addresses {
-			has = has || a.IP.Equal(address.AsSlice())
-		}
+		found = slices.ContainsFunc(addresses, func(a netlink.Addr) bool { return a.IP.Equal(address.AsSlice()) })
 		return err
 	})
-	return has
+	return found
 }
 
 // removeLink removes an interface and its peer. A missing interface is not an error.
@@ -136,7 +140,7 @@ func setLoopbackUp() error {
 // hasLinks reports whether all the named interfaces exist in the namespace at nsPath, are up, and have the MAC address
 // derived from address.
 func hasLinks(nsPath string, address netip.Addr, names ...string) bool {
-	return inNetNS(nsPath, func() error {
+	err := inNetNS(nsPath, func() error {
 		for _, name := range names {
 			link, err := netlink.LinkByName(name)
 			if err != nil {
@@ -150,5 +154,6 @@ func hasLinks(nsPath string, address netip.Addr, names ...string) bool {
 			}
 		}
 		return nil
-	}) == nil
+	})
+	return err == nil
 }

@@ -20,14 +20,18 @@ func onOwnThread(do func() error) error {
 	go func() {
 		goruntime.LockOSThread()
 		home, err := os.Open(ownNetNS)
-		if err == nil {
-			err = do()
-			if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
-				goruntime.UnlockOSThread()
-			}
-			home.Close()
+		if err != nil {
+			done <- err
+			return
 		}
-		done <- err
+
+		doErr := do()
+
+		if err := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); err == nil {
+			goruntime.UnlockOSThread()
+		}
+		home.Close()
+		done <- doErr
 	}()
 	return <-done
 }
@@ -76,7 +80,8 @@ func makeNetNS(path, sysFS string, prepare func() error) error {
 
 		// These settings don't exist in a kernel without IPv6.
 		for _, scope := range []string{"all", "default"} {
-			if _, err := setSysctl("net/ipv6/conf/"+scope+"/disable_ipv6", "1"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			_, err := setSysctl("net/ipv6/conf/"+scope+"/disable_ipv6", "1")
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
@@ -90,7 +95,9 @@ func makeNetNS(path, sysFS string, prepare func() error) error {
 		if err := prepare(); err != nil {
 			return err
 		}
-		if err := unix.Mount("sysfs", sysFS, "sysfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC|unix.MS_RDONLY, ""); err != nil {
+
+		const sysFSFlags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC | unix.MS_RDONLY
+		if err := unix.Mount("sysfs", sysFS, "sysfs", sysFSFlags, ""); err != nil {
 			return fmt.Errorf("mount sysfs on %s: %w", sysFS, err)
 		}
 		if err := unix.Mount(ownNetNS, path, "", unix.MS_BIND, ""); err != nil {

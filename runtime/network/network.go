@@ -20,17 +20,39 @@ import (
 
 // Config holds the paths, addresses and restrictions for container networks.
 type Config struct {
-	Dir    string       // records of attachments, and files that are mounted into containers; kept over a reboot
-	RunDir string       // names of the namespaces; visible to the container runtime, empty after a reboot
-	Bridge string       // name of the bridge, which is created if necessary
-	Subnet string       // IPv4 addresses of the containers; the host has the first one. Empty: a free subnet is chosen
-	DNS    []string     // DNS servers for containers if they can't reach those of the host
-	Deny   []string     // networks that containers can't reach, in addition to those that are blocked by default
-	Allow  []string     // networks that containers can reach nevertheless, except for runtime.ReservedNetworks
-	Log    *slog.Logger // nil means slog.Default
+	// Dir holds the attachment records and the files that are mounted into containers. It must survive reboots.
+	Dir string
 
-	GangPort int // UDP port of the gangs' VXLAN, the same on all hosts; 0 means DefaultGangPort
-	// Servers are addresses that a chosen subnet must not contain, even if only the default route leads there.
+	// RunDir holds the mount points of the network namespaces. It must be visible to the container runtime, and empty
+	// after a reboot.
+	RunDir string
+
+	// Bridge is the name of the bridge, which is created if necessary.
+	Bridge string
+
+	// Subnet is the IPv4 network for containers. The host takes its first address. If Subnet is empty, a free one is
+	// chosen automatically.
+	Subnet string
+
+	// DNS lists the DNS servers that containers use if they can't reach the host's.
+	DNS []string
+
+	// Deny lists networks that containers can't reach, in addition to those that are blocked by default.
+	Deny []string
+
+	// Allow lists networks that containers can reach even if they'd otherwise be blocked. It can't override
+	// runtime.ReservedNetworks.
+	Allow []string
+
+	// Log defaults to slog.Default.
+	Log *slog.Logger
+
+	// GangPort is the UDP port for gangs' VXLAN traffic. It must be the same on all hosts, and defaults to
+	// DefaultGangPort.
+	GangPort int
+
+	// Servers lists addresses that an automatically chosen subnet must not contain, even if they're only reached
+	// through the default route.
 	Servers []netip.Addr
 }
 
@@ -82,35 +104,44 @@ func New(cfg Config) (*Networks, error) {
 		resolvPaths: []string{
 			"/etc/resolv.conf",
 			// The upstream servers of local resolvers: systemd-resolved, NetworkManager and resolvconf.
-			"/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf", "/run/dnsmasq/resolv.conf",
+			"/run/systemd/resolve/resolv.conf",
+			"/run/NetworkManager/no-stub-resolv.conf",
+			"/run/dnsmasq/resolv.conf",
 		},
 	}
 
 	var err error
-	if n.dir, err = filepath.Abs(cfg.Dir); err != nil {
+	n.dir, err = filepath.Abs(cfg.Dir)
+	if err != nil {
 		return nil, fmt.Errorf("network: %w", err)
 	}
-	if n.runDir, err = filepath.Abs(cfg.RunDir); err != nil {
+	n.runDir, err = filepath.Abs(cfg.RunDir)
+	if err != nil {
 		return nil, fmt.Errorf("network: %w", err)
 	}
 
 	if !bridgeName.MatchString(n.bridge) {
-		return nil, fmt.Errorf("network.bridge must start with a letter and contain at most 15 letters, digits, dots and hyphens (got %q)", n.bridge)
+		return nil, fmt.Errorf(
+			"network.bridge must start with a letter and contain at most 15 letters, digits, dots and hyphens (got %q)",
+			n.bridge)
 	}
 
-	subnet, ok := parseSubnet(cfg.Subnet)
 	if n.choosesSubnet {
-		subnet = n.storedSubnet()
-	} else if !ok {
-		return nil, fmt.Errorf("network.subnet must be an IPv4 network between /8 and /28, e.g. 10.89.0.0/16 (got %q)", cfg.Subnet)
+		n.setSubnet(n.storedSubnet())
+	} else {
+		subnet, ok := parseSubnet(cfg.Subnet)
+		if !ok {
+			return nil, fmt.Errorf(
+				"network.subnet must be an IPv4 network between /8 and /28, e.g. 10.89.0.0/16 (got %q)", cfg.Subnet)
+		}
+		n.setSubnet(subnet)
 	}
 
-	n.setSubnet(subnet)
 	policy, err := ParsePolicy(cfg)
 	if err != nil {
 		return nil, err
 	}
-
 	n.SetPolicy(policy)
+
 	return n, nil
 }

@@ -158,8 +158,11 @@ func readReplies(conn net.PacketConn, targets []pingTarget) []pingTarget {
 	reply := make([]byte, icmpHeaderBytes+1)
 	for len(targets) > 0 {
 		size, from, err := conn.ReadFrom(reply)
+		if err != nil {
+			break // normally the deadline
+		}
 		sender, ok := from.(*net.UDPAddr)
-		if err != nil || !ok {
+		if !ok {
 			break
 		}
 

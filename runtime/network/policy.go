@@ -27,7 +27,8 @@ func ParsePolicy(cfg Config) (p Policy, err error) {
 		p.dns = append(p.dns, address)
 	}
 
-	if p.deny, err = parseNetworks("deny", cfg.Deny); err != nil {
+	p.deny, err = parseNetworks("deny", cfg.Deny)
+	if err != nil {
 		return p, err
 	}
 

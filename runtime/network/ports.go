@@ -32,7 +32,8 @@ func checkPorts(ctx context.Context, spec runtime.NetworkSpec, records map[strin
 		for id, r := range records {
 			for _, other := range r.Spec.Ports {
 				if id != spec.ID && collide(port, other) {
-					return fmt.Errorf("port %d on %s is already published for %s: %w", port.HostPort, port.HostIP, id, runtime.ErrPortTaken)
+					return fmt.Errorf("port %d on %s is already published for %s: %w",
+						port.HostPort, port.HostIP, id, runtime.ErrPortTaken)
 				}
 			}
 		}
@@ -46,11 +47,13 @@ func checkPorts(ctx context.Context, spec runtime.NetworkSpec, records map[strin
 
 func checkPort(port runtime.PublishedPort) error {
 	address, err := netip.ParseAddr(port.HostIP)
-	switch {
-	case err != nil || !address.Is4():
-		return fmt.Errorf("publish address %q must be one of this node's IPv4 addresses: %w", port.HostIP, runtime.ErrInvalid)
-	case !isValidPort(port.HostPort) || !isValidPort(port.Container):
-		return fmt.Errorf("ports in mapping %d:%d must be between 1 and 65535: %w", port.HostPort, port.Container, runtime.ErrInvalid)
+	if err != nil || !address.Is4() {
+		return fmt.Errorf("publish address %q must be one of this node's IPv4 addresses: %w",
+			port.HostIP, runtime.ErrInvalid)
+	}
+	if !isValidPort(port.HostPort) || !isValidPort(port.Container) {
+		return fmt.Errorf("ports in mapping %d:%d must be between 1 and 65535: %w",
+			port.HostPort, port.Container, runtime.ErrInvalid)
 	}
 	return nil
 }
@@ -68,10 +71,12 @@ func isOnAllAddresses(port runtime.PublishedPort) bool { return port.HostIP == "
 // checkPortFree verifies that no process on the host is using port, by briefly listening on it.
 func checkPortFree(ctx context.Context, port runtime.PublishedPort) error {
 	var config net.ListenConfig
-	listener, err := config.Listen(ctx, "tcp4", net.JoinHostPort(port.HostIP, strconv.Itoa(port.HostPort)))
+	address := net.JoinHostPort(port.HostIP, strconv.Itoa(port.HostPort))
+	listener, err := config.Listen(ctx, "tcp4", address)
 	switch {
 	case errors.Is(err, unix.EADDRINUSE):
-		return fmt.Errorf("another process is listening on port %d on %s: %w", port.HostPort, port.HostIP, runtime.ErrPortTaken)
+		return fmt.Errorf("another process is listening on port %d on %s: %w",
+			port.HostPort, port.HostIP, runtime.ErrPortTaken)
 	case errors.Is(err, unix.EADDRNOTAVAIL):
 		return fmt.Errorf("publish address %s isn't assigned to this node: %w", port.HostIP, runtime.ErrInvalid)
 	case err != nil:
@@ -91,9 +96,10 @@ func (n *Networks) MovePorts(ctx context.Context, replace func(hostIP string) st
 		return err
 	}
 
-	hasMoved := false
+	mustMove := func(p runtime.PublishedPort) bool { return p.HostIP != replace(p.HostIP) }
+	moved := false
 	for id, r := range records {
-		if !slices.ContainsFunc(r.Spec.Ports, func(p runtime.PublishedPort) bool { return p.HostIP != replace(p.HostIP) }) {
+		if !slices.ContainsFunc(r.Spec.Ports, mustMove) {
 			continue
 		}
 
@@ -106,10 +112,10 @@ func (n *Networks) MovePorts(ctx context.Context, replace func(hostIP string) st
 			return err
 		}
 		records[id] = r
-		hasMoved = true
+		moved = true
 	}
 
-	if !hasMoved {
+	if !moved {
 		return nil
 	}
 	return n.applyRules(ctx, records)

@@ -43,7 +43,8 @@ var validID = regexp.MustCompile(`^[a-zA-Z0-9_.-]{1,76}$`)
 
 func checkID(id string) error {
 	if !validID.MatchString(id) || id == "." || id == ".." {
-		return fmt.Errorf("network ID %q must be 1 to 76 letters, digits, hyphens, dots or underscores: %w", id, runtime.ErrInvalid)
+		return fmt.Errorf("network ID %q must be 1 to 76 letters, digits, hyphens, dots or underscores: %w",
+			id, runtime.ErrInvalid)
 	}
 	return nil
 }
@@ -108,7 +109,10 @@ func (n *Networks) records() (map[string]record, error) {
 		}
 
 		var r record
-		if json.Unmarshal(raw, &r) == nil && r.Spec.ID == id && r.Address.Is4() {
+		if err := json.Unmarshal(raw, &r); err != nil {
+			continue
+		}
+		if r.Spec.ID == id && r.Address.Is4() {
 			all[id] = r
 		}
 	}

@@ -25,11 +25,15 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	defer n.mu.Unlock()
 
 	records, err := n.records()
-	if err != nil || len(records) == 0 && n.firewall.applied == "" {
+	if err != nil {
 		return nil, err
 	}
 
-	if len(records) == 0 {
+	idle := len(records) == 0
+	if idle {
+		if n.firewall.applied == "" {
+			return nil, nil
+		}
 		if err := n.moveIdleBridge(ctx, records); err != nil {
 			return nil, err
 		}
@@ -40,7 +44,7 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	rules, err := n.firewall.repair(ctx, text)
-	if err != nil || len(records) == 0 {
+	if err != nil || idle {
 		return rules, err
 	}
 
@@ -49,17 +53,19 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 		return rules, err
 	}
 
-	bridge, missing, err := n.ensureHost()
+	bridge, host, err := n.ensureHost()
 	if err != nil {
 		return slices.Concat(rules, chains), err
 	}
 
 	links, err := n.reconnect(ctx, bridge, records)
-	return slices.Concat(rules, chains, missing, links), err
+	return slices.Concat(rules, chains, host, links), err
 }
 
 // reconnect repairs the interfaces of each container that has lost its connection to the bridge or to its gang.
-func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records map[string]record) (missing []string, err error) {
+func (n *Networks) reconnect(
+	ctx context.Context, bridge netlink.Link, records map[string]record,
+) (missing []string, err error) {
 	ports, err := intactPorts(bridge)
 	if err != nil {
 		return nil, err

@@ -39,9 +39,9 @@ const roceRules = `table inet berth-roce {
 `
 
 // roceSysctls are applied to each RoCE interface, in this order. In each name, %s stands for the interface.
-var roceSysctls = [][2]string{
-	{"net/ipv4/conf/%s/arp_ignore", "8"},    // no answers for the container's IPv4 addresses
-	{"net/ipv6/conf/%s/addr_gen_mode", "1"}, // no address from the hardware address
+var roceSysctls = []struct{ name, value string }{
+	{"net/ipv4/conf/%s/arp_ignore", "8"},    // don't answer ARP for the container's IPv4 addresses
+	{"net/ipv6/conf/%s/addr_gen_mode", "1"}, // don't derive an address from the MAC address
 	{"net/ipv6/conf/%s/accept_ra", "0"},
 	{"net/ipv6/conf/%s/disable_ipv6", "0"},
 }
@@ -85,7 +85,8 @@ func (n *Networks) addRoCEInterfaces(ctx context.Context, spec runtime.NetworkSp
 	for i, card := range spec.RoCEInterfaces {
 		address = address.Next()
 		if err := addRoCEInterface(ns, card, rocePrefix+strconv.Itoa(i), address); err != nil {
-			return fmt.Errorf("create RoCE interface on %s (requires IPv6 and the macvlan kernel module): %w", card, err)
+			return fmt.Errorf("create RoCE interface on %s (requires IPv6 and the macvlan kernel module): %w",
+				card, err)
 		}
 	}
 	return nil
@@ -100,24 +101,24 @@ func addRoCEInterface(ns *os.File, card, name string, address netip.Addr) error 
 
 	// Start with a temporary name. Older kernels reject a name that's in use on the host, and some hosts have an rdma0.
 	attrs := netlink.NewLinkAttrs()
-
-	// Older kernels refuse a name that an interface of the host has, and some hosts have an rdma0.
-	attrs.Name, attrs.ParentIndex, attrs.Namespace = "berth-new-roce", parent.Attrs().Index, netlink.NsFd(int(ns.Fd()))
+	attrs.Name = "berth-new-roce"
+	attrs.ParentIndex = parent.Attrs().Index
+	attrs.Namespace = netlink.NsFd(int(ns.Fd()))
 	if err := netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: attrs, Mode: netlink.MACVLAN_MODE_BRIDGE}); err != nil {
 		return err
 	}
 
 	return inNetNS(ns.Name(), func() error {
 		link, err := netlink.LinkByName(attrs.Name)
-		if err == nil {
-			err = netlink.LinkSetName(link, name)
-		}
 		if err != nil {
+			return err
+		}
+		if err := netlink.LinkSetName(link, name); err != nil {
 			return err
 		}
 
 		for _, setting := range roceSysctls {
-			if _, err := setSysctl(fmt.Sprintf(setting[0], name), setting[1]); err != nil {
+			if _, err := setSysctl(fmt.Sprintf(setting.name, name), setting.value); err != nil {
 				return err
 			}
 		}

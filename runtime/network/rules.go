@@ -73,15 +73,16 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		r := records[id]
 		for _, port := range r.Spec.Ports {
-			if p := (published{port, r.Address}); isOnAllAddresses(port) {
+			p := published{PublishedPort: port, Address: r.Address}
+			if isOnAllAddresses(port) {
 				data.Anywhere = append(data.Anywhere, p)
 			} else {
 				data.Published = append(data.Published, p)
 			}
 		}
 	}
-
 	data.Targets = slices.Concat(data.Published, data.Anywhere)
+
 	var text strings.Builder
 	err = rulesTemplate.Execute(&text, data)
 	return text.String(), err
@@ -91,7 +92,9 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 // that excludes GangPort, because a DNS server on another node couldn't reply to that port.
 func (r rules) DNSPorts() string {
 	const first, last = 1024, 32767
-	if r.GangPort-first > last-r.GangPort {
+	portsBelow := r.GangPort - first
+	portsAbove := last - r.GangPort
+	if portsBelow > portsAbove {
 		return fmt.Sprintf("%d-%d", first, min(r.GangPort-1, last))
 	}
 	return fmt.Sprintf("%d-%d", max(r.GangPort+1, first), last)
@@ -106,8 +109,12 @@ type senders struct {
 // gangSenders returns the allowed senders for each local rank of a multi-host gang, ordered by attachment ID.
 func gangSenders(records map[string]record) (all []senders) {
 	for _, id := range slices.Sorted(maps.Keys(records)) {
-		if gang := records[id].Spec.Gang; gang != nil && len(remoteHosts(gang)) > 0 {
-			all = append(all, senders{gang.Ranks[gang.Rank].VNI, remoteHosts(gang)})
+		gang := records[id].Spec.Gang
+		if gang == nil {
+			continue
+		}
+		if hosts := remoteHosts(gang); len(hosts) > 0 {
+			all = append(all, senders{VNI: gang.Ranks[gang.Rank].VNI, Hosts: hosts})
 		}
 	}
 	return all
@@ -127,10 +134,14 @@ func onlyIPv4(networks []netip.Prefix) []netip.Prefix {
 // connection tracking table for two minutes. At the returned rate, one container's closed connections fill at most a
 // quarter of the table.
 func connectionRate() int {
-	const usual, closedSeconds = 500, 120
-	size := sysctlAtLeast("net/netfilter/nf_conntrack_max", 0)
-	if size == 0 {
-		return usual // the sysctl is missing until the first firewall rule loads conntrack
+	const (
+		defaultRate   = 500
+		closedSeconds = 120
+	)
+
+	tableSize := sysctlAtLeast("net/netfilter/nf_conntrack_max", 0)
+	if tableSize == 0 {
+		return defaultRate // the sysctl is missing until the first firewall rule loads conntrack
 	}
-	return max(size/4/closedSeconds, 1)
+	return max(tableSize/4/closedSeconds, 1)
 }

@@ -24,7 +24,13 @@ import (
 
 // candidateSubnets are tried in this order if Config.Subnet is empty.
 var candidateSubnets = []string{
-	"10.89.0.0/16", "10.189.0.0/16", "10.229.0.0/16", "172.27.0.0/16", "172.23.0.0/16", "192.168.208.0/20", "198.19.0.0/16",
+	"10.89.0.0/16",
+	"10.189.0.0/16",
+	"10.229.0.0/16",
+	"172.27.0.0/16",
+	"172.23.0.0/16",
+	"192.168.208.0/20",
+	"198.19.0.0/16", // reserved for benchmarks, so it's free even if a VPN claims every private range
 }
 
 // minNetworkBits is the shortest prefix that counts as a network. Anything wider is treated as a default route, because
@@ -38,7 +44,11 @@ func (n *Networks) subnetFile() string { return n.dir + ".subnet" }
 // parseSubnet parses a container subnet. ok is false unless it's an IPv4 network between /8 and /28.
 func parseSubnet(text string) (subnet netip.Prefix, ok bool) {
 	subnet, err := netip.ParsePrefix(text)
-	return subnet.Masked(), err == nil && subnet.Addr().Is4() && subnet.Bits() >= 8 && subnet.Bits() <= 28
+	if err != nil {
+		return netip.Prefix{}, false
+	}
+	ok = subnet.Addr().Is4() && subnet.Bits() >= 8 && subnet.Bits() <= 28
+	return subnet.Masked(), ok
 }
 
 // storedSubnet returns the most recently chosen subnet. If that's missing or unreadable, it returns the first
@@ -52,7 +62,9 @@ func (n *Networks) storedSubnet() netip.Prefix {
 }
 
 func (n *Networks) setSubnet(subnet netip.Prefix) {
-	n.subnet, n.gateway, n.lastAddress = subnet, subnet.Addr().Next(), netip.Addr{}
+	n.subnet = subnet
+	n.gateway = subnet.Addr().Next()
+	n.lastAddress = netip.Addr{}
 }
 
 // usedNetwork is a network or address that this host needs for something other than its containers.
@@ -67,14 +79,15 @@ func (u usedNetwork) String() string {
 	if u.route == nil {
 		return u.prefix.Addr().String() + " (a cluster or DNS server)"
 	}
-	way := "a route"
+
+	via := "a route"
 	if link, err := netlink.LinkByIndex(u.route.LinkIndex); err == nil {
-		way = link.Attrs().Name
+		via = link.Attrs().Name
 	}
 	if table := u.route.Table; table != unix.RT_TABLE_MAIN && table != unix.RT_TABLE_LOCAL {
-		way += fmt.Sprintf(", routing table %d", table)
+		via += fmt.Sprintf(", routing table %d", table)
 	}
-	return fmt.Sprintf("%s (reached via %s)", u.prefix, way)
+	return fmt.Sprintf("%s (reached via %s)", u.prefix, via)
 }
 
 // usedNetworks returns the networks that the container subnet must avoid. Routes from all routing tables come first,
@@ -86,42 +99,47 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 		return nil, err
 	}
 
-	routes, err := listIPv4Routes()
+	routes, routesErr := listIPv4Routes()
 	for _, route := range routes {
-		isDefault := prefixLength(route) < minNetworkBits
-		isDiscard := route.Type != unix.RTN_UNICAST && route.Type != unix.RTN_LOCAL // such as a blackhole for the unused rest of a network
-		if isDefault || isDiscard || bridge != nil && route.LinkIndex == bridge.Attrs().Index {
+		bits := prefixLength(route)
+		defaultRoute := bits < minNetworkBits
+		// For example, a blackhole route may cover the unused part of a network.
+		discards := route.Type != unix.RTN_UNICAST && route.Type != unix.RTN_LOCAL
+		viaBridge := bridge != nil && route.LinkIndex == bridge.Attrs().Index
+		if defaultRoute || discards || viaBridge {
 			continue
 		}
 
 		if address, ok := netip.AddrFromSlice(route.Dst.IP.To4()); ok {
-			used = append(used, usedNetwork{netip.PrefixFrom(address, prefixLength(route)), &route})
+			used = append(used, usedNetwork{prefix: netip.PrefixFrom(address, bits), route: &route})
 		}
 	}
-
 	slices.SortStableFunc(used, func(a, b usedNetwork) int { return a.prefix.Bits() - b.prefix.Bits() })
+
 	servers := slices.Concat(n.servers, n.policy.Load().dns)
 	for _, path := range n.resolvPaths {
 		// Most hosts have only some of these files.
 		raw, _ := os.ReadFile(path) // #nosec G304 -- fixed places
-		_, named := pickServers(string(raw), netip.Addr.Is4)
-		servers = append(servers, named...)
+		_, nameServers := pickServers(string(raw), netip.Addr.Is4)
+		servers = append(servers, nameServers...)
 	}
 	for _, address := range servers {
 		used = append(used, usedNetwork{prefix: netip.PrefixFrom(address, address.BitLen())})
 	}
-	return used, err
+
+	return used, routesErr
 }
 
 // listIPv4Routes returns the IPv4 routes from all routing tables, since Tailscale and wg-quick use their own. It
 // retries if a concurrent change interrupts the netlink dump.
 func listIPv4Routes() ([]netlink.Route, error) {
+	anyTable := &netlink.Route{Table: unix.RT_TABLE_UNSPEC}
 	for tries := 1; ; tries++ {
-		routes, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+		routes, err := netlink.RouteListFiltered(netlink.FAMILY_V4, anyTable, netlink.RT_FILTER_TABLE)
 		if err == nil {
 			return routes, nil
 		}
-		if !errors.Is(err, netlink.ErrDumpInterrupted) || tries == 100 {
+		if !errors.Is(err, netlink.ErrDumpInterrupted) || tries == maxDumpAttempts {
 			return nil, fmt.Errorf("list routes: %w", err)
 		}
 	}
@@ -135,47 +153,71 @@ func overlapping(used []usedNetwork, subnet netip.Prefix) []usedNetwork {
 // freeSubnet returns the first candidate that overlaps none of the used networks. ok is false if there is none, or if
 // the operator has set the subnet.
 func (n *Networks) freeSubnet(used []usedNetwork) (subnet netip.Prefix, ok bool) {
+	if !n.choosesSubnet {
+		return netip.Prefix{}, false
+	}
+
 	for _, text := range candidateSubnets {
 		subnet = netip.MustParsePrefix(text)
-		if n.choosesSubnet && len(overlapping(used, subnet)) == 0 {
+		if len(overlapping(used, subnet)) == 0 {
 			return subnet, true
 		}
 	}
-	return subnet, false
+	return netip.Prefix{}, false
 }
 
 // avoidOverlaps switches to a free subnet if the current one overlaps a used network. It doesn't switch if the operator
 // has set the subnet or any container still has an address. It returns the overlaps that remain.
 func (n *Networks) avoidOverlaps(records map[string]record) ([]usedNetwork, error) {
 	used, err := n.usedNetworks()
-	overlaps := overlapping(used, n.subnet)
-	if err != nil || len(overlaps) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	overlaps := overlapping(used, n.subnet)
+	if len(overlaps) == 0 {
+		return nil, nil
 	}
 
 	subnet, ok := n.freeSubnet(used)
-	for id := range records {
-		ok = ok && !isNetNS(n.nsPath(id)) // a reboot leaves records without a namespace
-	}
-
 	if !ok {
 		return overlaps, nil
 	}
-	if err := errors.Join(os.MkdirAll(filepath.Dir(n.dir), 0o700), durablefile.Write(n.subnetFile(), []byte(subnet.String()+"\n"))); err != nil {
-		return nil, fmt.Errorf("save new container subnet: %w", err)
+
+	// Running containers can't be renumbered. Records without a namespace, which a reboot leaves behind, don't count.
+	for id := range records {
+		if isNetNS(n.nsPath(id)) {
+			return overlaps, nil
+		}
 	}
 
-	n.log.Warn("changed container subnet to avoid an overlap", "subnet", subnet, "before", n.subnet, "overlapped_with", overlaps[0].String())
+	if err := n.saveSubnet(subnet); err != nil {
+		return nil, fmt.Errorf("save new container subnet: %w", err)
+	}
+	n.log.Warn("changed container subnet to avoid an overlap",
+		"subnet", subnet, "before", n.subnet, "overlapped_with", overlaps[0].String())
 	n.setSubnet(subnet)
 	return nil, nil
 }
 
-// moveIdleBridge gives the bridge of a host without containers another subnet, if the present subnet has a new overlap.
-func (n *Networks) moveIdleBridge(ctx context.Context, records map[string]record) error {
-	before := n.subnet
-	if _, err := n.avoidOverlaps(records); err != nil || n.subnet == before {
+// saveSubnet writes subnet to disk for storedSubnet.
+func (n *Networks) saveSubnet(subnet netip.Prefix) error {
+	if err := os.MkdirAll(filepath.Dir(n.dir), 0o700); err != nil {
 		return err
 	}
+	return durablefile.Write(n.subnetFile(), []byte(subnet.String()+"\n"))
+}
+
+// moveIdleBridge moves the bridge to another subnet if the current one has an overlap. The host must have no
+// containers.
+func (n *Networks) moveIdleBridge(ctx context.Context, records map[string]record) error {
+	before := n.subnet
+	if _, err := n.avoidOverlaps(records); err != nil {
+		return err
+	}
+	if n.subnet == before {
+		return nil
+	}
+
 	if _, _, err := n.ensureHost(); err != nil {
 		return err
 	}
@@ -191,12 +233,16 @@ func (n *Networks) overlapError(with usedNetwork) error {
 // other tables may apply to only some packets, so those are left to checkRouteTo.
 func (n *Networks) checkMainRoutes() error {
 	used, err := n.usedNetworks()
+	if err != nil {
+		return err
+	}
+
 	for _, u := range overlapping(used, n.subnet) {
 		if u.route != nil && u.route.Table == unix.RT_TABLE_MAIN {
 			return n.overlapError(u)
 		}
 	}
-	return err
+	return nil
 }
 
 // checkRouteTo returns an error if the kernel would route packets for a container's address somewhere other than the
@@ -216,11 +262,13 @@ func (n *Networks) checkRouteTo(address netip.Addr, bridge netlink.Link) error {
 	if route.Table == unix.RT_TABLE_MAIN && prefix.Bits() < n.subnet.Bits() {
 		return nil
 	}
+
+	conflict := usedNetwork{prefix: prefix, route: &route}
 	if prefix.Bits() < minNetworkBits {
-		return message.Errorf("container traffic is being routed to %s: %w", usedNetwork{prefix, &route}, runtime.ErrUnavailable).
+		return message.Errorf("container traffic is being routed to %s: %w", conflict, runtime.ErrUnavailable).
 			Advise("Exclude %s from the VPN, or allow local network access in its settings", n.subnet)
 	}
-	return n.overlapError(usedNetwork{prefix, &route})
+	return n.overlapError(conflict)
 }
 
 // SubnetProblem returns a message with advice if another network overlaps the container subnet, or "" if none does.
@@ -229,14 +277,16 @@ func (n *Networks) SubnetProblem() string {
 	defer n.mu.Unlock()
 
 	used, _ := n.usedNetworks() // Attach reports the error
-	if overlaps := overlapping(used, n.subnet); len(overlaps) > 0 {
-		advice := "Set network.subnet to an unused range, stop this node's instances, and restart berthd"
-		if free, ok := n.freeSubnet(used); ok {
-			advice = fmt.Sprintf("berthd will switch to %s once no containers are running on this node", free)
-		}
-		return fmt.Sprintf("container subnet %s overlaps %s. %s", n.subnet, overlaps[0], advice)
+	overlaps := overlapping(used, n.subnet)
+	if len(overlaps) == 0 {
+		return ""
 	}
-	return ""
+
+	advice := "Set network.subnet to an unused range, stop this node's instances, and restart berthd"
+	if free, ok := n.freeSubnet(used); ok {
+		advice = fmt.Sprintf("berthd will switch to %s once no containers are running on this node", free)
+	}
+	return fmt.Sprintf("container subnet %s overlaps %s. %s", n.subnet, overlaps[0], advice)
 }
 
 // GangSubnetProblem is like SubnetProblem for the gang subnet, which exists only inside the ranks' namespaces.
@@ -252,8 +302,10 @@ func (n *Networks) GangSubnetProblem() string {
 			n.subnet, gangs)
 	}
 	if overlaps := overlapping(used, gangs); len(overlaps) > 0 {
-		return fmt.Sprintf("gang subnet %s overlaps %s, so gang jobs can't reach external hosts in the overlapping range. "+
-			"If the jobs need any of those hosts, move them to another subnet", gangs, overlaps[0])
+		return fmt.Sprintf(
+			"gang subnet %s overlaps %s, so gang jobs can't reach external hosts in the overlapping range. "+
+				"If the jobs need any of those hosts, move them to another subnet",
+			gangs, overlaps[0])
 	}
 	return ""
 }

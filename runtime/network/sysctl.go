@@ -10,18 +10,31 @@ import (
 
 // ensureSysctls sets the kernel parameters that the bridge needs, and describes those that it had to change.
 func (n *Networks) ensureSysctls() (changed []string, err error) {
-	for _, s := range []struct {
+	const (
+		neighborSoftLimit = "net/ipv4/neigh/default/gc_thresh2"
+		neighborHardLimit = "net/ipv4/neigh/default/gc_thresh3"
+	)
+
+	settings := []struct {
 		name, value string
 		optional    bool
 	}{
-		{"net/ipv4/ip_forward", "1", false},
-		{"net/ipv4/conf/" + n.bridge + "/route_localnet", "1", false},
-		{"net/ipv6/conf/" + n.bridge + "/disable_ipv6", "1", true}, // missing in a kernel without IPv6
-		// With the usual limits, one container could fill the neighbour table of the host. These
-		// settings are missing in a network namespace.
-		{"net/ipv4/neigh/default/gc_thresh2", strconv.Itoa(sysctlAtLeast("net/ipv4/neigh/default/gc_thresh2", 1<<15)), true},
-		{"net/ipv4/neigh/default/gc_thresh3", strconv.Itoa(sysctlAtLeast("net/ipv4/neigh/default/gc_thresh3", 1<<16)), true},
-	} {
+		{name: "net/ipv4/ip_forward", value: "1"},
+
+		// This is needed for ports published on 127.0.0.1. Firewall rules block all other traffic between loopback
+		// addresses and containers.
+		{name: "net/ipv4/conf/" + n.bridge + "/route_localnet", value: "1"},
+
+		// This setting doesn't exist in a kernel without IPv6.
+		{name: "net/ipv6/conf/" + n.bridge + "/disable_ipv6", value: "1", optional: true},
+
+		// With the default limits, one container could fill the host's neighbor table. These settings don't exist
+		// inside a network namespace.
+		{name: neighborSoftLimit, value: strconv.Itoa(sysctlAtLeast(neighborSoftLimit, 1<<15)), optional: true},
+		{name: neighborHardLimit, value: strconv.Itoa(sysctlAtLeast(neighborHardLimit, 1<<16)), optional: true},
+	}
+
+	for _, s := range settings {
 		wrote, err := setSysctl(s.name, s.value)
 		if s.optional && errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -51,8 +64,11 @@ func setSysctl(name, value string) (changed bool, err error) {
 }
 
 // sysctlAtLeast returns the value of a kernel setting, or floor if the setting is lower or can't be read.
-func sysctlAtLeast(name string, least int) int {
-	text, _ := os.ReadFile("/proc/sys/" + name) // #nosec G304 -- names are ours
-	now, _ := strconv.Atoi(strings.TrimSpace(string(text)))
-	return max(now, least)
+func sysctlAtLeast(name string, floor int) int {
+	text, err := os.ReadFile("/proc/sys/" + name) // #nosec G304 -- names are ours
+	if err != nil {
+		return floor
+	}
+	current, _ := strconv.Atoi(strings.TrimSpace(string(text))) // 0 if it isn't a number
+	return max(current, floor)
 }

@@ -32,7 +32,9 @@ func uplinks() ([]string, error) {
 
 	indexes := map[int]bool{}
 	for _, link := range links {
-		if master := link.Attrs().MasterIndex; master != 0 && (link.Type() == "device" || slices.Contains(lanKinds, link.Type())) {
+		master := link.Attrs().MasterIndex
+		leadsToLAN := link.Type() == "device" || slices.Contains(lanKinds, link.Type())
+		if master != 0 && leadsToLAN {
 			indexes[master] = true
 		}
 	}
@@ -62,8 +64,11 @@ func uplinks() ([]string, error) {
 
 // allRoutes returns the routes from all routing tables. It retries if a concurrent change interrupts the netlink dump.
 func allRoutes() (routes []netlink.Route, err error) {
-	for range 5 {
-		routes, err = netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+	const attempts = 5
+
+	anyTable := &netlink.Route{Table: unix.RT_TABLE_UNSPEC}
+	for range attempts {
+		routes, err = netlink.RouteListFiltered(netlink.FAMILY_ALL, anyTable, netlink.RT_FILTER_TABLE)
 		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break
 		}

@@ -50,7 +50,8 @@ func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, r
 		return err
 	}
 	if outer == nil {
-		if outer, err = n.makeVeth(bridge, ns, r); err != nil {
+		outer, err = n.makeVeth(bridge, ns, r)
+		if err != nil {
 			return err
 		}
 	}
@@ -225,10 +226,11 @@ func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 
 	// Add a route to the gateway, and a default route through it.
 	index := link.Attrs().Index
-	for _, route := range []netlink.Route{
+	routes := []netlink.Route{
 		{LinkIndex: index, Src: source, Dst: singleAddressNetwork(n.gateway), Scope: netlink.SCOPE_LINK},
 		{LinkIndex: index, Src: source, Gw: n.gateway.AsSlice()},
-	} {
+	}
+	for _, route := range routes {
 		if err := netlink.RouteReplace(&route); err != nil {
 			return fmt.Errorf("route %v: %w", route, err)
 		}
