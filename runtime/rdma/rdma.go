@@ -16,25 +16,28 @@ import (
 	"berth/runtime"
 )
 
-// nodeDir has the device nodes. Containers never get the nodes umadN and issmN, which manage the whole fabric.
+// nodeDir holds the RDMA device nodes. Containers never get umadN or issmN, which can manage the whole fabric.
 const nodeDir = "/dev/infiniband"
 
-// Host reads the devices of a host.
+// Host discovers a host's RDMA devices.
 type Host struct {
-	Root    string   // has the directories sys and dev; "/" except in tests
-	Include []string // names of the devices that containers may get; empty: all
+	// Root is the directory that contains sys and dev. It's "/" except in tests.
+	Root string
+
+	// Include names the devices that containers may use. If it's empty, they may use all of them.
+	Include []string
 }
 
 // device is an RDMA device with an active port.
 type device struct {
 	name       string   // such as mlx5_0
-	verbs      string   // name of the device node, such as uverbs0
-	isRoCE     bool     // no active port has InfiniBand
-	interfaces []string // of the active Ethernet ports
+	verbs      string   // the device node's name, such as uverbs0
+	isRoCE     bool     // true if none of the active ports is InfiniBand
+	interfaces []string // the network interfaces of the active Ethernet ports
 }
 
-// Find returns the devices that have an active port. A host with InfiniBand offers no RoCE, because many ordinary
-// network cards support RoCE too. The error says why containers can use no device, and what to do.
+// Find returns the devices that have an active port. On a host with InfiniBand, it leaves out RoCE devices, because
+// many ordinary NICs support RoCE too. If containers can't use any device, the error says why and what to do.
 func (h Host) Find() (runtime.RDMA, error) {
 	if h.read("sys/module/ib_core/parameters/netns_mode") == "N" {
 		return runtime.RDMA{}, errors.New("RDMA devices are hidden from containers. Remove netns_mode=0 from the ib_core module options and reboot")
@@ -73,6 +76,7 @@ func (h Host) Find() (runtime.RDMA, error) {
 	return found, nil
 }
 
+// activeDevices returns the included devices that have an active port.
 func (h Host) activeDevices() (devices []device) {
 	const class = "sys/class/infiniband_verbs"
 	for _, verbs := range h.list(class) {
@@ -102,7 +106,7 @@ func (h Host) activeDevices() (devices []device) {
 	return devices
 }
 
-// node returns a device node. Its mode doesn't matter, because each container gets a node of its own.
+// node looks up the named device node. Its file mode doesn't matter, because each container gets its own copy.
 func (h Host) node(name string) (gpu.DeviceNode, error) {
 	path := filepath.Join(nodeDir, name)
 	var stat unix.Stat_t
@@ -115,13 +119,13 @@ func (h Host) node(name string) (gpu.DeviceNode, error) {
 	return gpu.DeviceNode{Path: path, Major: int64(unix.Major(stat.Rdev)), Minor: int64(unix.Minor(stat.Rdev))}, nil
 }
 
-// read returns the value of an attribute; empty: the attribute is missing or has no value.
+// read returns the value of a sysfs attribute, or "" if the attribute is missing or has no value.
 func (h Host) read(path ...string) string {
 	text, _ := os.ReadFile(filepath.Join(h.Root, filepath.Join(path...))) // #nosec G304 -- names from sysfs
 	return strings.TrimSpace(string(text))
 }
 
-// list returns the sorted names in a directory. A missing directory has no names.
+// list returns the sorted names in a directory, or nil if it's missing or unreadable.
 func (h Host) list(dir string) (names []string) {
 	entries, _ := os.ReadDir(filepath.Join(h.Root, dir))
 	for _, entry := range entries {
