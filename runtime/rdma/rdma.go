@@ -67,12 +67,15 @@ func (h Host) Find() (runtime.RDMA, error) {
 		}
 	}
 
-	switch node, err := h.node("rdma_cm"); {
-	case err == nil:
-		found.Nodes = append(found.Nodes, node)
-	case !errors.Is(err, fs.ErrNotExist): // the module rdma_ucm is optional
+	// rdma_cm comes from the rdma_ucm module, which is optional.
+	node, err := h.node("rdma_cm")
+	if errors.Is(err, fs.ErrNotExist) {
+		return found, nil
+	}
+	if err != nil {
 		return runtime.RDMA{}, err
 	}
+	found.Nodes = append(found.Nodes, node)
 	return found, nil
 }
 
@@ -81,7 +84,8 @@ func (h Host) activeDevices() (devices []device) {
 	const class = "sys/class/infiniband_verbs"
 	for _, verbs := range h.list(class) {
 		d := device{name: h.read(class, verbs, "ibdev"), verbs: verbs}
-		if d.name == "" || len(h.Include) > 0 && !slices.Contains(h.Include, d.name) {
+		excluded := len(h.Include) > 0 && !slices.Contains(h.Include, d.name)
+		if d.name == "" || excluded {
 			continue
 		}
 
@@ -93,7 +97,11 @@ func (h Host) activeDevices() (devices []device) {
 			}
 			if h.read(ports, port, "link_layer") == "InfiniBand" {
 				hasInfiniBand = true
-			} else if name := h.read(ports, port, "gid_attrs/ndevs/0"); name != "" { // the first address is the port's own
+				continue
+			}
+
+			// Entry 0 in the port's address table belongs to the port's own interface.
+			if name := h.read(ports, port, "gid_attrs/ndevs/0"); name != "" {
 				d.interfaces = append(d.interfaces, name)
 			}
 		}
