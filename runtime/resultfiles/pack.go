@@ -48,9 +48,13 @@ func (t *Tree) Pack(ctx context.Context) ([]byte, error) {
 func Load(pack io.ReaderAt) (*Tree, error) {
 	from := func(offset uint32) io.Reader { return io.NewSectionReader(pack, int64(offset), 1<<32) }
 	header, sum := make([]byte, headerSize), crc32.NewIEEE()
-	_, headerErr := pack.ReadAt(header, 0)
-	_, err := io.Copy(sum, from(offsetAt))
-	if headerErr != nil || err != nil || string(header[:checksumAt]) != packMagic || sum.Sum32() != binary.BigEndian.Uint32(header[checksumAt:]) {
+	if _, err := pack.ReadAt(header, 0); err != nil {
+		return nil, errCorrupt
+	}
+	if _, err := io.Copy(sum, from(offsetAt)); err != nil {
+		return nil, errCorrupt
+	}
+	if string(header[:checksumAt]) != packMagic || sum.Sum32() != binary.BigEndian.Uint32(header[checksumAt:]) {
 		return nil, errCorrupt
 	}
 	var entries []entry

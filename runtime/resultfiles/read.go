@@ -3,7 +3,6 @@ package resultfiles
 import (
 	"archive/tar"
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +52,10 @@ func (t *Tree) WriteArchive(ctx context.Context, w io.Writer, name string) error
 			return fmt.Errorf("archive %s: %w", e.Path, err)
 		}
 	}
-	return cmp.Or(out.Close(), buffered.Flush())
+	if err := out.Close(); err != nil {
+		return err
+	}
+	return buffered.Flush()
 }
 
 var errChanged = errors.New("changed while it was being read")
@@ -78,7 +80,10 @@ func (t *Tree) copyContent(ctx context.Context, w io.Writer, e *entry, buffer []
 	if err == nil && n < e.Size {
 		return errChanged
 	}
-	return cmp.Or(ctx.Err(), err)
+	if ctx.Err() != nil {
+		return ctx.Err() // cancellation closes the file, so it's the real cause of any read error
+	}
+	return err
 }
 
 // open opens a regular file on the volume. berth cp may have replaced it, or any of its directories, since the scan.

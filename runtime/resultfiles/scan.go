@@ -143,10 +143,15 @@ func (s *scanner) scan(ctx context.Context, parent *os.Root, base, name string) 
 	}
 	defer dir.Close()
 	names, err := s.readNames(dir)
-	for i := 0; i < len(names) && err == nil; i++ {
-		err = s.scan(ctx, dir, names[i], path.Join(name, names[i]))
+	if err != nil {
+		return err
 	}
-	return err
+	for _, child := range names {
+		if err := s.scan(ctx, dir, child, path.Join(name, child)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // readNames returns a directory's sorted names. It stops reading at the limit.
