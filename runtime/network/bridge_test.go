@@ -1,6 +1,7 @@
 package network
 
 import (
+	"net"
 	"net/netip"
 	"testing"
 
@@ -21,5 +22,27 @@ func TestOwnerOfBridge(t *testing.T) {
 		if err := n.checkOwner(link); (err == nil) != want {
 			t.Errorf("%s %q %s: %v", link.Type(), link.Attrs().Alias, link.Attrs().HardwareAddr, err)
 		}
+	}
+}
+
+// The firewall rules match on the bridge, and rely on its ports being isolated. So an interface that didn't become an
+// isolated port must not carry any traffic.
+func TestPortStaysDownIfItCannotJoinTheBridge(t *testing.T) {
+	n := newNetworks(t, nil)
+	mustRun(t, "ip", "link", "add", "outer", "type", "veth", "peer", "name", "notabridge")
+	defer mustRun(t, "ip", "link", "del", "outer")
+	link := func(name string) netlink.Link {
+		link, err := netlink.LinkByName(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return link
+	}
+
+	if err := n.attachToBridge(link("notabridge"), link("outer"), n.gateway.Next()); err == nil {
+		t.Fatal("attachToBridge succeeded without a bridge")
+	}
+	if link("outer").Attrs().Flags&net.FlagUp != 0 {
+		t.Error("the interface is up, although it isn't an isolated port")
 	}
 }

@@ -137,26 +137,42 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 		return err
 	}
 
-	err := errors.Join(
-		netlink.LinkSetMaster(outer, bridge),
-		netlink.LinkSetIsolated(outer, true),
-		netlink.LinkSetLearning(outer, false),
-		netlink.LinkSetUp(outer),
-		netlink.NeighSet(&netlink.Neigh{ // removed together with the interface
-			LinkIndex:    outer.Attrs().Index,
-			Family:       unix.AF_BRIDGE,
-			Flags:        netlink.NTF_MASTER,
-			State:        netlink.NUD_NOARP,
-			HardwareAddr: macOf(address),
-		}),
-		netlink.NeighSet(neighbour(bridge, address)),
-	)
-	if err != nil {
+	if err := joinBridge(bridge, outer, address); err != nil {
 		return fmt.Errorf("connect %s to %s: %w", outer.Attrs().Name, n.bridge, err)
 	}
 
 	_ = bypassBridge(bridge, outer) // optional, so a kernel without act_mirred still runs containers
 	return nil
+}
+
+// joinBridge makes outer an isolated port with static entries for address. It stops at the first error, because an
+// interface that's up without being an isolated port would get around the firewall rules.
+func joinBridge(bridge, outer netlink.Link, address netip.Addr) error {
+	if err := netlink.LinkSetMaster(outer, bridge); err != nil {
+		return err
+	}
+	if err := netlink.LinkSetIsolated(outer, true); err != nil {
+		return err
+	}
+	if err := netlink.LinkSetLearning(outer, false); err != nil {
+		return err
+	}
+	if err := netlink.LinkSetUp(outer); err != nil {
+		return err
+	}
+
+	// The kernel removes this forwarding entry together with the interface.
+	forwarding := &netlink.Neigh{
+		LinkIndex:    outer.Attrs().Index,
+		Family:       unix.AF_BRIDGE,
+		Flags:        netlink.NTF_MASTER,
+		State:        netlink.NUD_NOARP,
+		HardwareAddr: macOf(address),
+	}
+	if err := netlink.NeighSet(forwarding); err != nil {
+		return err
+	}
+	return netlink.NeighSet(neighbour(bridge, address))
 }
 
 // bypassBridge hands a container's IP packets straight to the host. Otherwise br_netfilter, which Docker loads, would
