@@ -44,7 +44,7 @@ func HasSuspects(command []string, code int) bool { return len(suspectsOf(comman
 // suspectsOf returns the files in command that may have caused the exit code. A script that a shell reads is always a
 // suspect, because shells keep going after errors.
 func suspectsOf(command []string, code int) []suspect {
-	notStarted := code == ExitCannotRun || code == ExitNotFound || code == exitOfRunc
+	notStarted := code == ExitCannotRun || code == ExitNotFound || code == exitRuncFailed
 	failed := code > 0 && code < ExitCannotRun
 	found := slices.DeleteFunc(filesOf(command, "", executed), func(s suspect) bool {
 		namedByPath := strings.Contains(s.name, "/")
@@ -52,10 +52,10 @@ func suspectsOf(command []string, code int) []suspect {
 		return !possibleCause
 	})
 
-	// The command may be an entrypoint that failed to start its first argument. exitOfRunc doesn't count here: runc
+	// The command may be an entrypoint that failed to start its first argument. exitRuncFailed doesn't count here: runc
 	// starts only the entrypoint itself, and many programs exit with 255, such as Python after sys.exit(-1).
 	looksLikeEntrypoint := len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0])
-	if looksLikeEntrypoint && notStarted && code != exitOfRunc {
+	if looksLikeEntrypoint && notStarted && code != exitRuncFailed {
 		found = append(found, suspect{name: command[1], use: executedByShell})
 	}
 	return found[:min(len(found), maxSuspects)]

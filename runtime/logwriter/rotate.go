@@ -23,8 +23,8 @@ const RotatedSuffix = ".1"
 
 const (
 	draftSuffix = ".draft" // the next rotated file, while it's being written
-	// headShare reserves 1/headShare of the rotated file for the beginning of the log.
-	headShare = 4
+	// headDivisor reserves 1/headDivisor of the rotated file for the beginning of the log.
+	headDivisor = 4
 	// lockTimeout is how long a reader and the writer wait for each other. The lock only prevents duplicate output, so
 	// it's not worth blocking a container on a frozen berthd.
 	lockTimeout = time.Second
@@ -46,7 +46,7 @@ func Open(path string) (rotated, current *os.File, err error) {
 		}
 
 		lock(current, unix.LOCK_SH)
-		if hasName(current, path) {
+		if isAtPath(current, path) {
 			defer lock(current, unix.LOCK_UN)
 			break
 		}
@@ -71,8 +71,8 @@ func openIfExists(path string) (*os.File, error) {
 	return file, err
 }
 
-// hasName reports whether an open file is still the one at path.
-func hasName(file *os.File, path string) bool {
+// isAtPath reports whether an open file is still the one at path.
+func isAtPath(file *os.File, path string) bool {
 	open, err := file.Stat()
 	if err != nil {
 		return true // reading it reports the error
@@ -291,7 +291,7 @@ func dropMiddle(log *os.File, limit int64) error {
 		return err
 	}
 
-	head, err := findHead(log, size, limit/headShare)
+	head, err := findHead(log, size, limit/headDivisor)
 	if err != nil {
 		return err
 	}

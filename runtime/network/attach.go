@@ -174,7 +174,7 @@ func (n *Networks) remove(ctx context.Context, id string, records map[string]rec
 
 	delete(records, id)
 	if known {
-		if err := n.forgetNeighbour(r.Address); err != nil {
+		if err := n.removeARPEntry(r.Address); err != nil {
 			return err
 		}
 	}

@@ -230,7 +230,7 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 			IP:           peer.Host.AsSlice(),
 			VNI:          int(peer.VNI),
 		}
-		arp := neighbour(link, address)
+		arp := arpEntry(link, address)
 		err := errors.Join(netlink.NeighSet(forwarding), netlink.NeighSet(arp))
 		if err != nil {
 			return fmt.Errorf("add forwarding entries for %s to %s: %w", peer.Name, containerInterface, err)

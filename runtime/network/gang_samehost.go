@@ -98,7 +98,7 @@ func routeToRank(from, to record) error {
 	}
 	return errors.Join(
 		netlink.LinkSetUp(link),
-		netlink.NeighSet(neighbour(link, to.visibleAddress())),
+		netlink.NeighSet(arpEntry(link, to.visibleAddress())),
 		netlink.RouteReplace(route),
 	)
 }

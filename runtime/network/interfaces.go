@@ -38,15 +38,15 @@ func FindInterfaces(address netip.Addr) (used, faster Interface, err error) {
 		return used, faster, fmt.Errorf("list node addresses: %w", err)
 	}
 
-	host := hostLinks{all: links, cardSpeed: readCardSpeed}
+	host := hostLinks{all: links, nicSpeed: readNICSpeed}
 	used, faster = host.compare(addresses, address)
 	return used, faster, nil
 }
 
 // hostLinks holds a host's interfaces, and a way to look up a NIC's speed in Mbit/s.
 type hostLinks struct {
-	all       []netlink.Link
-	cardSpeed func(name string) int64
+	all      []netlink.Link
+	nicSpeed func(name string) int64
 }
 
 // compare implements FindInterfaces, given all of the host's addresses.
@@ -100,7 +100,7 @@ func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 		return 0
 	}
 	if link.Type() == "device" || link.Type() == "ipoib" {
-		return h.cardSpeed(attrs.Name)
+		return h.nicSpeed(attrs.Name)
 	}
 
 	// Descend into the link's ports and its parent. Only some kinds have a real parent: a veth's is just its other end.
@@ -115,8 +115,8 @@ func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 	return mbit
 }
 
-// readCardSpeed returns a NIC's speed in Mbit/s, or 0 if it can't be read or the driver doesn't know it.
-func readCardSpeed(name string) int64 {
+// readNICSpeed returns a NIC's speed in Mbit/s, or 0 if it can't be read or the driver doesn't know it.
+func readNICSpeed(name string) int64 {
 	path := filepath.Join("/sys/class/net", name, "speed")
 	text, err := os.ReadFile(path) // #nosec G304 -- the name is from the kernel
 	if err != nil {

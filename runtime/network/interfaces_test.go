@@ -36,7 +36,7 @@ func TestFasterInterface(t *testing.T) {
 			{name: "medium", kind: "veth", master: 3, parent: 2}}, ""},
 		"gangs use a VPN": {[]row{{name: "wg0", kind: "wireguard", address: "10.0.0.5"}, {name: "fast", kind: "device", address: "10.1.0.5"}}, ""},
 	} {
-		host := hostLinks{cardSpeed: func(name string) int64 {
+		host := hostLinks{nicSpeed: func(name string) int64 {
 			return map[string]int64{"slow": 1000, "medium": 10_000, "fast": 100_000}[name]
 		}}
 		var addresses []netlink.Addr

@@ -80,8 +80,8 @@ func uplinkMTU() int {
 	return defaultMTU
 }
 
-// neighbour returns the static ARP entry for an address behind an interface.
-func neighbour(link netlink.Link, address netip.Addr) *netlink.Neigh {
+// arpEntry returns the static ARP entry for an address behind an interface.
+func arpEntry(link netlink.Link, address netip.Addr) *netlink.Neigh {
 	return &netlink.Neigh{
 		LinkIndex:    link.Attrs().Index,
 		Family:       netlink.FAMILY_V4,

@@ -70,7 +70,7 @@ func (n *Networks) reconnect(
 	if err != nil {
 		return nil, err
 	}
-	neighbours, err := staticNeighbours(bridge)
+	hasARPEntry, err := staticARPEntries(bridge)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (n *Networks) reconnect(
 		if !isNetNS(n.nsPath(id)) || !n.isAssignable(r.Address) {
 			continue
 		}
-		hostSideIntact := ports[n.linkName(id)] && neighbours[r.Address]
+		hostSideIntact := ports[n.linkName(id)] && hasARPEntry[r.Address]
 		if hostSideIntact && n.isInsideIntact(r, records) {
 			continue
 		}
@@ -111,10 +111,10 @@ func intactPorts(bridge netlink.Link) (map[string]bool, error) {
 	return ports, nil
 }
 
-// staticNeighbours returns the addresses that have a correct static ARP entry on the bridge. The kernel drops these
+// staticARPEntries returns the addresses that have a correct static ARP entry on the bridge. The kernel drops these
 // entries when the bridge goes down or its MAC address changes. Without them, one container could answer ARP for
 // another's address, and a gang rank is unreachable, because none of its interfaces has its bridge address.
-func staticNeighbours(bridge netlink.Link) (map[netip.Addr]bool, error) {
+func staticARPEntries(bridge netlink.Link) (map[netip.Addr]bool, error) {
 	entries, err := netlink.NeighList(bridge.Attrs().Index, netlink.FAMILY_V4)
 	// An interrupted dump may be missing entries, which at worst causes an unnecessary repair.
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {

@@ -82,19 +82,19 @@ func (n *Networks) addRoCEInterfaces(ctx context.Context, spec runtime.NetworkSp
 	}
 
 	address := roceRange(spec).Addr()
-	for i, card := range spec.RoCEInterfaces {
+	for i, nic := range spec.RoCEInterfaces {
 		address = address.Next()
-		if err := addRoCEInterface(ns, card, rocePrefix+strconv.Itoa(i), address); err != nil {
+		if err := addRoCEInterface(ns, nic, rocePrefix+strconv.Itoa(i), address); err != nil {
 			return fmt.Errorf("create RoCE interface on %s (requires IPv6 and the macvlan kernel module): %w",
-				card, err)
+				nic, err)
 		}
 	}
 	return nil
 }
 
-// addRoCEInterface creates a macvlan interface on the NIC named card, and configures it inside ns.
-func addRoCEInterface(ns *os.File, card, name string, address netip.Addr) error {
-	parent, err := netlink.LinkByName(card)
+// addRoCEInterface creates a macvlan interface on the named NIC, and configures it inside ns.
+func addRoCEInterface(ns *os.File, nic, name string, address netip.Addr) error {
+	parent, err := netlink.LinkByName(nic)
 	if err != nil {
 		return err
 	}

@@ -172,7 +172,7 @@ func joinBridge(bridge, outer netlink.Link, address netip.Addr) error {
 	if err := netlink.NeighSet(forwarding); err != nil {
 		return err
 	}
-	return netlink.NeighSet(neighbour(bridge, address))
+	return netlink.NeighSet(arpEntry(bridge, address))
 }
 
 // bypassBridge hands a container's IP packets straight to the host. Otherwise br_netfilter, which Docker loads, would
@@ -195,13 +195,13 @@ func bypassBridge(bridge, outer netlink.Link) error {
 	return netlink.FilterAdd(filter)
 }
 
-// forgetNeighbour removes the bridge's static ARP entry for address. A missing entry is not an error.
-func (n *Networks) forgetNeighbour(address netip.Addr) error {
+// removeARPEntry removes the bridge's static ARP entry for address. A missing entry is not an error.
+func (n *Networks) removeARPEntry(address netip.Addr) error {
 	bridge, err := findLink(n.bridge)
 	if err != nil || bridge == nil {
 		return err
 	}
-	if err := netlink.NeighDel(neighbour(bridge, address)); err != nil && !errors.Is(err, unix.ENOENT) {
+	if err := netlink.NeighDel(arpEntry(bridge, address)); err != nil && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("remove neighbor %s from %s: %w", address, n.bridge, err)
 	}
 	return nil
@@ -234,7 +234,7 @@ func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 
 	// The gateway's ARP entry is static, so that a repair after the bridge's MAC address has changed takes effect at
 	// once. A rank also needs it, because a host with rp_filter ignores ARP requests from the gang address.
-	gateway := neighbour(link, n.gateway)
+	gateway := arpEntry(link, n.gateway)
 	gateway.HardwareAddr = bridge.Attrs().HardwareAddr
 	if err := netlink.NeighSet(gateway); err != nil {
 		return fmt.Errorf("add gateway %s to %s: %w", n.gateway, name, err)

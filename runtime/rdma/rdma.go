@@ -32,7 +32,7 @@ type Host struct {
 type device struct {
 	name       string   // such as mlx5_0
 	verbs      string   // the device node's name, such as uverbs0
-	isRoCE     bool     // true if none of the active ports is InfiniBand
+	roce       bool     // true if none of the active ports is InfiniBand
 	interfaces []string // the network interfaces of the active Ethernet ports
 }
 
@@ -48,10 +48,10 @@ func (h Host) Find() (runtime.RDMA, error) {
 		return runtime.RDMA{}, errors.New("no RDMA device has an active port. Check the output of rdma link, the ib_uverbs module, and the rdma.devices setting")
 	}
 
-	hasInfiniBand := slices.ContainsFunc(devices, func(d device) bool { return !d.isRoCE })
+	hasInfiniBand := slices.ContainsFunc(devices, func(d device) bool { return !d.roce })
 	found := runtime.RDMA{IsRoCE: !hasInfiniBand}
 	for _, d := range devices {
-		if d.isRoCE != found.IsRoCE {
+		if d.roce != found.IsRoCE {
 			continue
 		}
 
@@ -106,7 +106,7 @@ func (h Host) activeDevices() (devices []device) {
 			}
 		}
 
-		d.isRoCE = !hasInfiniBand
+		d.roce = !hasInfiniBand
 		if hasInfiniBand || len(d.interfaces) > 0 {
 			devices = append(devices, d)
 		}
