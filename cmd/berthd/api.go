@@ -7,7 +7,7 @@ import (
 	"berth/daemon"
 )
 
-// configureAPI sets the addresses and the logins of the API.
+// configureAPI sets the API's rate limit and URLs and, on a server, its proxy and login methods.
 func (p *components) configureAPI(h *daemon.Host) error {
 	c := p.config
 	h.API.RequestsPerSecond, h.API.LocalURL, h.API.PublicURL = int(c.Limits.RequestsPerSecond), c.LocalURL(), c.PublicURL()
@@ -32,14 +32,18 @@ func (p *components) configureAPI(h *daemon.Host) error {
 	return nil
 }
 
-// loginAddress returns the values of api.ClusterStatus with which clients on other hosts reach this server.
+// loginAddress returns the address and the CA hash that remote clients use to log in to this server.
+// The hash is empty if clients don't need one.
 func (p *components) loginAddress() (address, authority string) {
 	if proxy := p.config.Proxy.Address(); proxy != "" || !p.config.TLS.API {
 		return proxy, ""
 	}
+
 	server := p.daemon.Server
 	if address, authority = p.certificates.describeLogin(server.Address(), p.config.TLS.Domain); address != "" {
 		return address, authority
 	}
+
+	// The API is served with the node's own certificate.
 	return server.Address(), server.AuthorityHash()
 }

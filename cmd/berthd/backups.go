@@ -23,7 +23,7 @@ import (
 const storeHelp = `STORE is a bucket URL, a backup directory, or the volumes/backups directory in a node's
 data directory. For a bucket, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`
 
-// backupsCommand returns berthd backups, which reads a store without a cluster.
+// backupsCommand returns the "berthd backups" command, which reads a backup store without a running cluster.
 func backupsCommand() *cobra.Command {
 	cmd := groupCommand("backups", "Read backups and snapshots without a running cluster")
 	cmd.Long = `Read volume, log and results backups and cluster snapshots without a running cluster.
@@ -55,16 +55,17 @@ You only need the cluster's secret.key and a STORE. These commands never modify 
 	return cmd
 }
 
-// storeReader is the state of a subcommand of berthd backups.
+// storeReader holds the open store and keys that the "berthd backups" subcommands work with.
 type storeReader struct {
 	cmd     *cobra.Command
-	place   string // the argument STORE
+	place   string // the STORE argument
 	keyFile string
 	store   recovery.Source
 	keys    backupstore.Keys
 }
 
-// withStore opens the keys and the store, and calls run with the arguments after STORE.
+// withStore returns a cobra RunE function that opens the keys and the store, then calls run with the arguments
+// that follow STORE.
 func withStore(run func(storeReader, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) (err error) {
 		r := storeReader{cmd: cmd, place: args[0], keyFile: cmd.Flag("key-file").Value.String()}
@@ -82,7 +83,7 @@ func withStore(run func(storeReader, []string) error) func(*cobra.Command, []str
 	}
 }
 
-// withoutCode returns an error with only the message for people. err may be nil.
+// withoutCode strips the API error code from err, leaving the human-readable message. err may be nil.
 func withoutCode(err error) error {
 	if withCode, ok := errors.AsType[*model.Error](err); ok {
 		return &message.Error{Text: withCode.Text}
@@ -90,7 +91,7 @@ func withoutCode(err error) error {
 	return err
 }
 
-// checkFound fails if nothing is readable, and warns if only a part is.
+// checkFound returns an error if the store holds nothing readable, and prints a warning if some items are unreadable.
 func (r storeReader) checkFound(what string, readable int, unreadable []error) error {
 	switch {
 	case readable+len(unreadable) == 0:
@@ -129,7 +130,6 @@ func (r storeReader) listContent([]string) error {
 	for _, c := range backups.Items {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", c.ID, words.Time(c.CreatedAt), c.Workspace, c.Instance, words.Sanitize(c.Owner), words.Size(c.DataMiB))
 	}
-
 	for _, o := range outputs.Items {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s of %s\n", o.ID, words.Time(o.CreatedAt), o.Workspace, words.Sanitize(o.Name), words.Sanitize(o.Owner), words.Bytes(o.Bytes), o.Kind)
 	}
@@ -206,7 +206,8 @@ func (r storeReader) extractSnapshot(args []string) error {
 	return err
 }
 
-// writeNewFile overwrites no file, and leaves none after an error.
+// writeNewFile creates a file at path and fills it by calling write. It fails rather than overwrite an existing file.
+// After any other error it removes the new file, so that a partial file can't be mistaken for a complete one.
 func writeNewFile(path string, write func(*os.File) error) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

@@ -11,14 +11,14 @@ import (
 	"berth/daemon/config"
 )
 
-// certificates are the certificates for HTTPS clients. Connections between nodes use none of them.
+// certificates holds the certificates that berthd presents to HTTPS clients. Connections between nodes don't use them.
 type certificates struct {
-	api     atomic.Pointer[certificateFiles] // nil: tls.certificate is empty
-	acme    atomic.Pointer[acme.Manager]     // nil: acme.names is empty
-	metrics *certificateFiles                // nil: metrics.tls_cert is empty
+	api     atomic.Pointer[certificateFiles] // nil unless tls.certificate is set
+	acme    atomic.Pointer[acme.Manager]     // nil unless acme.names is set
+	metrics *certificateFiles                // nil unless metrics.tls_cert is set
 }
 
-// loadAPICertificate returns nil if tls.certificate is empty.
+// loadAPICertificate loads the files named by tls.certificate and tls.key. It returns nil if tls.certificate isn't set.
 func loadAPICertificate(c config.TLS) (*certificateFiles, error) {
 	if c.Certificate == "" {
 		return nil, nil
@@ -37,9 +37,10 @@ func metricsCertificate(c config.Metrics) *certificateFiles {
 	return &certificateFiles{cert: c.TLSCert, key: c.TLSKey}
 }
 
-// forAPI returns the value of cluster.Config.WebCertificate. If ACME has no certificate for the name that a client asks
-// for, the function returns nil, and the client gets the certificate of the node. So logins at an IP address never depend
-// on ACME.
+// forAPI returns the callback for cluster.Config.WebCertificate, or nil if the API isn't served over TLS.
+//
+// If ACME has no certificate for the requested name, the callback returns nil and the client gets the node's own
+// certificate. That way, logging in by IP address never depends on ACME.
 func (c *certificates) forAPI(settings config.TLS) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if !settings.API {
 		return nil
@@ -56,7 +57,7 @@ func (c *certificates) forAPI(settings config.TLS) func(*tls.ClientHelloInfo) (*
 	}
 }
 
-// reload replaces the files of the API's certificate, and repeats the failed orders of ACME.
+// reload switches the API to the given certificate files and retries any failed ACME orders.
 func (c *certificates) reload(api *certificateFiles) {
 	c.api.Store(api)
 	if manager := c.acme.Load(); manager != nil {
@@ -64,8 +65,8 @@ func (c *certificates) reload(api *certificateFiles) {
 	}
 }
 
-// describeLogin returns the address and the --ca-hash that users give to berth login. advertised is the address that
-// other nodes use for this host. Both results are empty if the API has the certificate of the node.
+// describeLogin returns the address and --ca-hash that users pass to "berth login". advertised is the address at which
+// other nodes reach this one. Both results are empty if the API is served with the node's own certificate.
 func (c *certificates) describeLogin(advertised, domain string) (address, authority string) {
 	if files := c.api.Load(); files != nil {
 		return files.describeLogin(advertised, domain)
@@ -78,7 +79,7 @@ func (c *certificates) describeLogin(advertised, domain string) (address, author
 	return "", ""
 }
 
-// warnings returns what an operator must know about the certificates.
+// warnings returns the certificate problems that an operator should know about.
 func (c *certificates) warnings(now time.Time) (all []string) {
 	for _, files := range []*certificateFiles{c.api.Load(), c.metrics} {
 		if files != nil {

@@ -9,7 +9,8 @@ import (
 	"berth/daemon"
 )
 
-// openACME reads the stored certificates of a server that uses ACME. A worker deletes the keys from its time as a server.
+// openACME loads the stored certificates on a server that uses ACME. On a worker, it deletes any keys left over from
+// when the node was a server, since only servers need them.
 func (p *components) openACME(ctx context.Context) error {
 	dir := filepath.Join(p.config.DataDir, "acme")
 	if p.daemon.Server == nil {
@@ -33,8 +34,8 @@ func (p *components) openACME(ctx context.Context) error {
 	return err
 }
 
-// runACME orders and renews the certificates. No problem of ACME ends berthd: the orders fail then, and berth status
-// shows why.
+// runACME orders and renews certificates until ctx is done. ACME problems never stop berthd. They only make orders
+// fail, and "berth status" shows why.
 func (p *components) runACME(ctx context.Context) error {
 	manager := p.certificates.acme.Load()
 	if manager == nil {
@@ -47,7 +48,6 @@ func (p *components) runACME(ctx context.Context) error {
 	l, err := listenOrWait("acme.http_listen", p.config.ACME.HTTPListen, p.log)
 	served := make(chan struct{})
 	defer func() { <-served }()
-
 	go func() {
 		defer close(served)
 		if err == nil {
@@ -57,5 +57,6 @@ func (p *components) runACME(ctx context.Context) error {
 			p.log.Error("can't serve ACME challenges", "error", err)
 		}
 	}()
+
 	return manager.Run(ctx)
 }

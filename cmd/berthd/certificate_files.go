@@ -17,18 +17,18 @@ import (
 	"berth/internal/words"
 )
 
-// certificateFiles is a certificate with its key. Changed files are read again, so that a
-// renewed certificate works without a restart of berthd.
+// certificateFiles is a certificate and its key, stored in two files. The files are reloaded when they change, so a
+// renewed certificate takes effect without restarting berthd.
 type certificateFiles struct {
-	cert, key string
+	cert, key string // file paths
 
 	mu         sync.Mutex
 	loaded     *tls.Certificate
-	modifiedAt time.Time // of the files when loaded was read
-	authority  string    // result of unknownAuthority for loaded
+	modifiedAt time.Time // the files' modification time when they were loaded
+	authority  string    // cached result of unknownAuthority(loaded)
 }
 
-// loadCertificate returns a tls.Config.GetCertificate, or an error if the files are invalid.
+// loadCertificate returns a callback for tls.Config.GetCertificate, or an error if the files are invalid.
 func loadCertificate(cert, key string) (func(*tls.ClientHelloInfo) (*tls.Certificate, error), error) {
 	f := &certificateFiles{cert: cert, key: key}
 	if _, err := f.get(nil); err != nil {
@@ -37,7 +37,7 @@ func loadCertificate(cert, key string) (func(*tls.ClientHelloInfo) (*tls.Certifi
 	return f.get, nil
 }
 
-// get returns the last valid certificate while the files are invalid.
+// get returns the current certificate. While the files are invalid, it keeps returning the last valid one.
 func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	certificate, err := f.load()
 	if certificate == nil {
@@ -46,10 +46,12 @@ func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return certificate, nil
 }
 
-// load returns the last valid certificate, and why the present files can't be used.
+// load reloads the files if they have changed and returns the last valid certificate, if any. If the files can't be
+// used as they are now, it also returns an error.
 func (f *certificateFiles) load() (*tls.Certificate, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	modifiedAt, err := lastModified(f.cert, f.key)
 	if err != nil || f.loaded != nil && modifiedAt.Equal(f.modifiedAt) {
 		return f.loaded, err
@@ -61,11 +63,12 @@ func (f *certificateFiles) load() (*tls.Certificate, error) {
 	return f.loaded, err
 }
 
-// describeLogin returns the address and the --ca-hash with which berth login accepts the certificate. advertised is the
-// address that other nodes use for this host. advertised is usually an IP address that isn't in the certificate.
+// describeLogin returns an address and a --ca-hash with which "berth login" will accept the certificate. advertised is
+// the address at which other nodes reach this one, usually an IP address that the certificate doesn't cover.
 func (f *certificateFiles) describeLogin(advertised, domain string) (address, authority string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	host, port, err := net.SplitHostPort(advertised)
 	if f.loaded == nil || err != nil {
 		return advertised, ""
@@ -73,23 +76,24 @@ func (f *certificateFiles) describeLogin(advertised, domain string) (address, au
 	return net.JoinHostPort(chooseHostName(f.loaded.Leaf, domain, host), port), f.authority
 }
 
-// chooseHostName returns the best name of this host for which a certificate is valid; without such a name, host.
-// Loopback names are the last choice.
+// chooseHostName returns the best name for this machine among those that leaf is valid for, or host if there is none.
+// Loopback names are the last resort.
 func chooseHostName(leaf *x509.Certificate, domain, host string) string {
-	machine, _ := os.Hostname() // empty after an error
+	machine, _ := os.Hostname() // empty on error, which only costs us a candidate
 	short, _, _ := strings.Cut(machine, ".")
+
+	// List the candidates, best first. The certificate may cover several servers, so the DNS names that start with
+	// this machine's name come before the others.
 	names := []string{domain, host, machine}
-	for _, name := range leaf.DNSNames { // the certificate may be for several servers: prefer a name of this host
+	for _, name := range leaf.DNSNames {
 		if strings.HasPrefix(name, short+".") {
 			names = append(names, name)
 		}
 	}
-
 	names = append(names, leaf.DNSNames...)
 	for _, name := range leaf.DNSNames {
 		names = append(names, strings.Replace(name, "*", short, 1))
 	}
-
 	for _, ip := range leaf.IPAddresses {
 		names = append(names, ip.String())
 	}
@@ -107,8 +111,9 @@ func chooseHostName(leaf *x509.Certificate, domain, host string) string {
 	return host
 }
 
-// unknownAuthority returns the fingerprint of the last certificate of a chain, or "" if this host trusts the chain. The
-// clients probably don't trust such a chain either, for example a self-signed certificate, so they need --ca-hash.
+// unknownAuthority returns the fingerprint of the last certificate in chain, or "" if this machine trusts the chain.
+// If this machine doesn't trust it, as with a self-signed certificate, clients probably won't either and will need
+// the fingerprint for --ca-hash.
 func unknownAuthority(chain *tls.Certificate) string {
 	options := x509.VerifyOptions{Intermediates: x509.NewCertPool(), CurrentTime: chain.Leaf.NotAfter} // berth status warns about the expiry
 	for _, der := range chain.Certificate[1:] {
@@ -119,15 +124,15 @@ func unknownAuthority(chain *tls.Certificate) string {
 	if _, err := chain.Leaf.Verify(options); !errors.As(err, new(x509.UnknownAuthorityError)) {
 		return ""
 	}
+
 	sum := sha256.Sum256(chain.Certificate[len(chain.Certificate)-1])
 	return hex.EncodeToString(sum[:])
 }
 
-// maxExpiryNotice is how long before the expiry of a certificate berth status begins to warn, at most.
+// maxExpiryNotice is the earliest that "berth status" warns before a certificate expires.
 const maxExpiryNotice = 14 * 24 * time.Hour
 
-// warning returns what an operator must know about the certificate; empty: nothing. Certificates that are renewed
-// in time, with a third of their validity left, cause no warning.
+// warning describes a problem with the certificate that an operator should know about, or returns "" if there is none.
 func (f *certificateFiles) warning(now time.Time) string {
 	certificate, err := f.load()
 	if err != nil {

@@ -25,7 +25,7 @@ import (
 	"berth/runtime/network"
 )
 
-// clearCommand returns berthd clear, for hosts from which berth is removed, and for demos.
+// clearCommand returns the "berthd clear" command, which is for uninstalling berth and for cleaning up after demos.
 func clearCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "clear",
@@ -45,14 +45,17 @@ volumes (mount -o loop FILE DIRECTORY) and volumes/backups has other nodes' back
 		Example: "  berthd clear\n  berthd clear --move-files",
 	}
 	move := cmd.Flags().Bool("move-files", false, "also move all data aside so the machine can join as a new node")
+
 	return withConfig(cmd, whileStopped(func(cmd *cobra.Command, cfg config.Config) error {
 		if err := clearHost(cmd.Context(), cfg, newLog(cfg, cmd.ErrOrStderr())); err != nil {
 			return err
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "Removed all containers, mounts and networks for %s\n", cfg.DataDir)
+
 		if !*move {
 			return nil
 		}
+
 		to, err := moveFiles(cfg.DataDir)
 		if err != nil {
 			return err
@@ -62,8 +65,8 @@ volumes (mount -o loop FILE DIRECTORY) and volumes/backups has other nodes' back
 	}))
 }
 
-// moveFiles moves the content of the data directory to a new folder there, and returns the folder. The lock and the
-// folders with older files stay.
+// moveFiles moves the contents of the data directory into a new subdirectory and returns its path. Nothing is deleted,
+// because users may still need the volumes and backups. The lock file and previously moved files stay where they are.
 func moveFiles(dir string) (to string, err error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
@@ -84,8 +87,8 @@ func moveFiles(dir string) (to string, err error) {
 	return to, nil
 }
 
-// clearHost ends the containers and removes everything else that berth has created on the host,
-// except files. After an error it continues, so that as much as possible is removed.
+// clearHost stops the containers and removes everything else that berth has set up on the host, but keeps all data.
+// It continues after errors in order to remove as much as possible.
 func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 	c, err := withOwnRunDir(c)
 	if err != nil {
@@ -101,10 +104,12 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 	if err := errors.Join(errs...); err != nil {
 		return message.Errorf("cleanup is incomplete:\n%w", err).Advise("Fix the errors above and try again")
 	}
+
 	return os.RemoveAll(filepath.Join(c.RunDir, dataDirFile))
 }
 
-// withOwnRunDir returns the configuration with the run directory that the last berthd of the data directory has used.
+// withOwnRunDir returns c with RunDir set to the run directory that berthd last used with this data directory.
+// It never returns a run directory that belongs to another berthd.
 func withOwnRunDir(c config.Config) (config.Config, error) {
 	recorded := recordedDir(filepath.Join(c.DataDir, runDirFile))
 	c.RunDir = cmp.Or(recorded, c.RunDir)
@@ -116,19 +121,22 @@ func withOwnRunDir(c config.Config) (config.Config, error) {
 		return c, fmt.Errorf("data directory: %w", err)
 	case ownerErr != nil: // no berthd uses the run directory
 	case os.SameFile(ownerInfo, info):
-		c.DataDir = owner // processes and the bridge are marked with this spelling of the path
+		// It's ours. Use the recorded spelling of the path, since processes and the bridge are marked with it.
+		c.DataDir = owner
 	case recorded == "":
 		return c, message.Errorf("berthd has never used data directory %s, and runtime directory %s belongs to another berthd (data directory %s)", c.DataDir, c.RunDir, owner).
 			Advise("Use --data-dir to choose the right data directory")
-	default: // another berthd has taken over the run directory
-		c.RunDir = filepath.Join(c.DataDir, "unused-run-dir") // a placeholder, so that the other berthd's files stay
+	default:
+		// Another berthd has taken over the run directory. Use a placeholder so that its files are left alone.
+		c.RunDir = filepath.Join(c.DataDir, "unused-run-dir")
 	}
 	return c, nil
 }
 
-// unmountTimeout is the time that the kernel gets to release the volumes of the killed containers.
+// unmountTimeout is how long to wait for the kernel to release the volumes of killed containers.
 const unmountTimeout = 10 * time.Second
 
+// clearVolumes unmounts all caches and volumes.
 func clearVolumes(ctx context.Context, c config.Config, log *slog.Logger) error {
 	volumes, err := openVolumes(c, false /* isThin */, log)
 	if err != nil {
@@ -149,9 +157,9 @@ func clearNetworks(ctx context.Context, c config.Config, log *slog.Logger) error
 	return networks.Clear(ctx)
 }
 
-// clearContainers ends the containers of this data directory. The "choice" is the record of which containerd berthd has
-// used: its own, or one of the host that may have other containers too.
+// clearContainers kills and deletes the containers that belong to this data directory.
 func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) error {
+	// The choice records which containerd berthd has used: the bundled one or the host's.
 	choice, err := containerd.ReadChoice(c.DataDir)
 	if err != nil || choice == nil {
 		return err
@@ -160,6 +168,7 @@ func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) err
 		return containerd.Clear(ctx, containerd.OwnDir(c.DataDir), choice.CgroupParent)
 	}
 
+	// The host's containerd may also run other containers, even those of another berthd. Only touch this cluster's.
 	clusterID, err := lastClusterID(c)
 	if err != nil || clusterID == "" {
 		return err
@@ -174,7 +183,7 @@ func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) err
 	list, err := host.List(ctx)
 	errs := []error{err}
 	for _, container := range list {
-		if container.Labels[agent.ClusterLabel] == clusterID { // another data directory may use the same containerd
+		if container.Labels[agent.ClusterLabel] == clusterID {
 			errs = append(errs, host.Kill(ctx, container.ID), host.Delete(ctx, container.ID))
 		}
 	}
@@ -183,8 +192,7 @@ func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) err
 	return errors.Join(errs...)
 }
 
-// lastClusterID returns the last cluster of this host's agent, from the agent's checkpoint;
-// empty: none.
+// lastClusterID returns the cluster ID in the agent's checkpoint, or "" if there is no checkpoint.
 func lastClusterID(c config.Config) (string, error) {
 	text, err := os.ReadFile(filepath.Join(c.DataDir, "agent.json"))
 	if errors.Is(err, fs.ErrNotExist) {

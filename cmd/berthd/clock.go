@@ -20,16 +20,20 @@ import (
 	"berth/model"
 )
 
-// A server's clock dates certificates, charges and deletions, so a server only runs while its clock is plausible. A worker
-// measures everything on the boot clock. It keeps managing its runs, and only reports the problem.
+// Certificates, charges and deletions all depend on a server's wall clock, so a server only runs while that clock is
+// plausible. A worker measures everything with the boot clock, so it keeps managing its runs and just reports the
+// problem.
 
 const (
+	// clockInterval is how often the clock is checked.
 	clockInterval = 2 * time.Second
-	// clockSyncWait is how long after a boot a server waits for NTP to correct a clock that looks restored.
+
+	// clockSyncWait is how long after boot a server waits for NTP if its clock seems to have resumed from the time
+	// of the last shutdown, as it does on a board without a battery.
 	clockSyncWait = time.Minute
 )
 
-// waitForClock delays the start of a server until its clock is plausible or ctx ends.
+// waitForClock blocks until the clock is plausible or ctx is done. On a worker, it returns immediately.
 func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error {
 	if m, err := cluster.LoadJoinState(c.DataDir); err != nil || m.Role != trust.Server {
 		return err
@@ -47,7 +51,8 @@ func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error 
 	return nil
 }
 
-// explainUntilSolved tells the log, systemd and local clients about a problem of the clock, until it's gone or ctx ends.
+// explainUntilSolved reports a clock problem to the log, systemd and local clients until it goes away or ctx is done.
+// Once the problem is gone, it returns an error that wraps cluster.ErrRestart.
 func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, problem func() message.Text) error {
 	c.Metrics.Listen = ""
 	l, err := listen(&c, log)
@@ -61,6 +66,7 @@ func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
+	// Answer every API request with the problem.
 	server := &http.Server{
 		ReadHeaderTimeout: clockInterval,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -90,8 +96,9 @@ func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, 
 	return fmt.Errorf("the system clock was set: %w", cluster.ErrRestart) // the watchdog is on now, and could kill a slow start
 }
 
-// watchClock records the time while it's plausible. Otherwise it restarts a server, which then waits. That happens minutes
-// before the cluster time would follow a jump of the clock.
+// watchClock keeps recording the time on disk while the clock is plausible. If the clock goes wrong on a server, it
+// restarts berthd, which then waits in waitForClock. That happens minutes before the cluster time would follow the
+// jump.
 func (p *components) watchClock(ctx context.Context) error {
 	sdNotify(p.log, "STATUS=")
 	for maxLag, wasWrong := doctor.MaxClockLag, false; ctx.Err() == nil; retry.Sleep(ctx, clockInterval, nil) {
@@ -101,7 +108,7 @@ func (p *components) watchClock(ctx context.Context) error {
 		switch {
 		case !isWrong:
 			_ = clock.Record(p.config.DataDir) // other checks report a failing disk
-			maxLag = doctor.MaxClockGap        // from now on, a step back is somebody's correction
+			maxLag = doctor.MaxClockGap        // from now on, assume that a step back is a deliberate correction
 		case p.daemon.Server != nil:
 			return fmt.Errorf("%s: %w", problem, cluster.ErrRestart)
 		case !wasWrong:
@@ -116,7 +123,7 @@ func (p *components) watchClock(ctx context.Context) error {
 	return nil
 }
 
-// readClock returns wallClock with the kernel's opinion of it.
+// readClock returns the wall clock time and whether the kernel considers it synchronized.
 func readClock() doctor.Clock {
 	clock, _ := doctor.ThisHost().Clock() // after an error, the clock counts as unsynchronized
 	if offset := clockOffset(); offset != 0 {

@@ -12,8 +12,8 @@ import (
 	"berth/runtime/network"
 )
 
-// applyConfig passes a reloaded configuration to the running components. All steps that can fail come first
-// (prepareConfig), so an error changes nothing.
+// applyConfig passes a reloaded configuration to the running components. Everything that can fail happens first, in
+// prepareConfig, so nothing changes if it returns an error.
 func (p *components) applyConfig(ctx context.Context, c config.Config) error {
 	prepared, err := prepareConfig(c, p.daemon.Server != nil)
 	if err != nil {
@@ -35,15 +35,17 @@ func (p *components) applyConfig(ctx context.Context, c config.Config) error {
 	return nil
 }
 
-// preparedConfig has the results of all steps of a reload that can fail.
+// preparedConfig holds the results of the reload steps that can fail.
 type preparedConfig struct {
-	images      imagestore.Policy
-	network     network.Policy
-	server      daemon.ServerSettings // servers only
-	certificate *certificateFiles     // servers only; nil: none
+	images  imagestore.Policy
+	network network.Policy
+
+	// These are only set on servers.
+	server      daemon.ServerSettings
+	certificate *certificateFiles // nil unless tls.certificate is set
 }
 
-// prepareConfig reads the files that the reloaded keys name.
+// prepareConfig parses the reloadable settings and reads the files that they refer to.
 func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err error) {
 	if out.images, err = imageConfig(c).ImagePolicy(); err != nil {
 		return out, fmt.Errorf("config: %w", err)
@@ -57,7 +59,6 @@ func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err erro
 		Snapshots: c.SnapshotSchedule(),
 		BackupDir: c.Backups.CleanDir(),
 	}
-
 	if out.server.Sender, err = c.Notify.Sender(); err != nil {
 		return out, err
 	}

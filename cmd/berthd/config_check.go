@@ -13,7 +13,8 @@ import (
 	"berth/daemon/config"
 )
 
-// findFileProblems reads the files that a configuration names, and returns the errors with which berthd wouldn't start.
+// findFileProblems reads the files that c refers to and returns the errors that would keep berthd from starting.
+// The result includes a nil for each check that passed.
 func findFileProblems(c config.Config, isServer bool) []error {
 	_, prepareErr := prepareConfig(c, isServer)
 	_, metricsErr := loadMetrics(c.Metrics)
@@ -26,8 +27,7 @@ func findFileProblems(c config.Config, isServer bool) []error {
 	return problems
 }
 
-// checkConfigFiles is findFileProblems for the present role of this host. It ignores unreadable credentials of systemd,
-// because commands such as berthd config check run outside the unit of berthd.
+// checkConfigFiles checks the files that c refers to, given this node's current role.
 func checkConfigFiles(c config.Config) error {
 	m, err := cluster.LoadJoinState(c.DataDir) // fails for users other than root, who can't read secret files either
 	problems := findFileProblems(c, err == nil && m.Role == trust.Server)
@@ -37,7 +37,8 @@ func checkConfigFiles(c config.Config) error {
 	})...)
 }
 
-// checkServerConfig returns why berthd couldn't start as a server, which reads more files than a worker.
+// checkServerConfig returns the first problem that would keep berthd from starting as a server, which reads more
+// files than a worker does.
 func checkServerConfig(c config.Config) error {
 	return cmp.Or(findFileProblems(c, true /* isServer */)...)
 }

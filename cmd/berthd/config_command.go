@@ -11,12 +11,14 @@ import (
 
 func configCommand() *cobra.Command {
 	cmd := groupCommand("config", "Inspect the configuration")
+
 	check := &cobra.Command{Use: "check", Short: "Validate the configuration and print its values", Args: cobra.NoArgs}
 	withConfig(check, func(cmd *cobra.Command, c config.Config) error {
 		if err := checkConfigFiles(c); err != nil {
 			return err
 		}
 
+		// Hidden keys are only printed if they differ from their defaults.
 		defaults := config.Keys(new(config.Default()))
 		for i, k := range config.Keys(&c) {
 			if !k.IsHidden || k.String() != defaults[i].String() {

@@ -9,11 +9,11 @@ import (
 	"berth/daemon/config"
 )
 
-// runFunc is the work of a command that has a configuration.
+// runFunc is the body of a command that needs the configuration.
 type runFunc func(*cobra.Command, config.Config) error
 
-// withConfig makes a command load the configuration and call run. The command accepts a flag for each key of the
-// configuration file. Its help shows only the flag for data_dir, so that the command's own flags are easy to find.
+// withConfig sets up cmd to load the configuration and call run. The command accepts a flag for every config key, but
+// its help only lists --data-dir, so that the command's own flags are easy to find.
 func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
 	addConfigFlags(cmd)
 	for _, k := range config.Keys(new(config.Config)) {
@@ -31,7 +31,7 @@ func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
 	return cmd
 }
 
-// addConfigFlags adds --config and a flag for each key to a command.
+// addConfigFlags adds --config to cmd, along with a flag for each config key.
 func addConfigFlags(cmd *cobra.Command) {
 	cmd.Flags().String("config", config.DefaultFile, "path to the TOML config file")
 	for _, k := range config.Keys(new(config.Default())) {
@@ -40,13 +40,13 @@ func addConfigFlags(cmd *cobra.Command) {
 	}
 }
 
-// configLoader returns a function that loads the configuration with the flags of a command. A file that has
-// disappeared since an earlier call is an error, so that a reload doesn't replace all settings by their defaults.
+// configLoader returns a function that loads the configuration and applies cmd's flags to it.
 func configLoader(cmd *cobra.Command) func() (config.Config, error) {
 	flags := map[string]string{}
 	cmd.Flags().Visit(func(f *pflag.Flag) { flags[f.Name] = f.Value.String() })
 	path := cmd.Flags().Lookup("config").Value.String()
 	required := cmd.Flags().Changed("config")
+
 	return func() (config.Config, error) {
 		_, err := os.Stat(path)
 		required = required || err == nil

@@ -13,16 +13,17 @@ import (
 	"berth/internal/bandwidth"
 )
 
-// liveConfig is the configuration of a running daemon. A reload changes the keys with the tag reload, all or none.
+// liveConfig is the configuration of a running daemon. A reload only changes the keys tagged "reload", and changes
+// either all of them or none.
 type liveConfig struct {
 	load    func() (config.Config, error)
-	hangUps <-chan os.Signal // each signal asks for a reload
-	level   slog.LevelVar    // of the log
+	hangUps <-chan os.Signal // each SIGHUP triggers a reload
+	level   slog.LevelVar
 
 	mu          sync.Mutex
 	active      config.Config
-	refusal     error    // of the latest reload; nil: the reload has worked
-	restartKeys []string // keys whose values in the file differ from active
+	refusal     error    // why the last reload failed, or nil if it succeeded
+	restartKeys []string // keys that changed in the file but need a restart to take effect
 }
 
 func newLiveConfig(c config.Config, load func() (config.Config, error), hangUps <-chan os.Signal) *liveConfig {
@@ -39,7 +40,7 @@ func (l *liveConfig) current() config.Config {
 	return l.active
 }
 
-// run reloads after each signal, until ctx ends. apply must change nothing if it returns an error.
+// run reloads the configuration on each signal until ctx is done. If apply fails, it must leave everything unchanged.
 func (l *liveConfig) run(ctx context.Context, log *slog.Logger, apply func(context.Context, config.Config) error) error {
 	for {
 		select {
@@ -76,7 +77,7 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 	}
 }
 
-// refuse shows an error of the configuration file in the log and in the status.
+// refuse logs why the config file was rejected and remembers the error for the node's status.
 func (l *liveConfig) refuse(log *slog.Logger, err error) {
 	l.mu.Lock()
 	l.refusal = err
@@ -84,7 +85,8 @@ func (l *liveConfig) refuse(log *slog.Logger, err error) {
 	log.Error("config reload failed; keeping the previous config", "error", err)
 }
 
-// checkNextStart reports whether a new process would accept the configuration file, and otherwise refuses the file.
+// checkNextStart reports whether berthd could restart with the config file as it is now. If not, it reports the
+// problem in the same way as a failed reload.
 func (l *liveConfig) checkNextStart(log *slog.Logger) bool {
 	next, err := l.load()
 	if err == nil {
@@ -96,7 +98,8 @@ func (l *liveConfig) checkNextStart(log *slog.Logger) bool {
 	return err == nil
 }
 
-// loadNext returns the active configuration with the new values of the keys that can be reloaded.
+// loadNext rereads the configuration and returns the active one with its reloadable keys updated. changedKeys lists
+// the keys that it updated, and restartKeys those that changed but can't be reloaded.
 func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []string, err error) {
 	loaded, err := l.load()
 	if err != nil {
@@ -123,12 +126,12 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 	return next, changedKeys, restartKeys, nil
 }
 
-// hasSameValue treats an empty list like a missing list.
+// hasSameValue reports whether a and b are deeply equal, treating empty and nil slices as the same.
 func hasSameValue(a, b reflect.Value) bool {
 	return a.Kind() == reflect.Slice && a.Len()+b.Len() == 0 || reflect.DeepEqual(a.Interface(), b.Interface())
 }
 
-// refusalWarning returns why the latest reload has failed; empty: no reload has failed.
+// refusalWarning explains why the last reload failed, or returns "" if it didn't.
 func (l *liveConfig) refusalWarning() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -139,7 +142,7 @@ func (l *liveConfig) refusalWarning() string {
 		"Fix the file, then run: systemctl reload berthd", l.refusal)
 }
 
-// restartWarning names the changed keys that aren't in effect; empty: none.
+// restartWarning lists the changed keys that need a restart, or returns "" if there are none.
 func (l *liveConfig) restartWarning() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"berth/daemon/config"
 )
 
-// connectCommand returns berthd connect, which tells a host where the servers of its cluster are.
+// connectCommand returns the "berthd connect" command, which tells a node where to find its cluster's servers.
 func connectCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "connect ADDRESS...",
@@ -24,6 +24,7 @@ You don't need this if the servers have a DNS name
 		Example: "  berthd connect 10.1.0.1\n  berthd connect berth.example.org:7181",
 	}
 	return withConfig(cmd, func(cmd *cobra.Command, cfg config.Config) error {
+		// Print the result for each address even if the command fails.
 		probes, err := cluster.Connect(cmd.Context(), cfg.DataDir, cmd.Flags().Args())
 		for _, p := range probes {
 			fmt.Fprintln(cmd.OutOrStdout(), p)

@@ -33,7 +33,7 @@ func openRuntime(ctx context.Context, c config.Config, log *slog.Logger) (*conta
 	cfg.Helper = helper
 	cfg.HostDirs = []string{c.DataDir}
 	cfg.RunDir = c.RunDir
-	cfg.Client, _ = findProgram("berth") // only runs that need it fail
+	cfg.Client, _ = findProgram("berth") // if it's missing, only the runs that need it fail
 	cfg.UserNamespaces = containerd.UserNamespaces(c.Isolation.UserNamespace)
 	cfg.IDs = ids
 	cfg.AllowInsecure = c.Containerd.AllowInsecure
@@ -41,7 +41,7 @@ func openRuntime(ctx context.Context, c config.Config, log *slog.Logger) (*conta
 	return containerd.OpenHost(ctx, c.DataDir, cfg)
 }
 
-// imageConfig returns the runtime's settings for images.
+// imageConfig returns a runtime configuration with only the image settings filled in.
 func imageConfig(c config.Config) containerd.Config {
 	policy, _ := network.ParsePolicy(c.ContainerNetwork(nil)) // prepareConfig reports the error
 	return containerd.Config{
@@ -56,7 +56,7 @@ func imageConfig(c config.Config) containerd.Config {
 
 func findHelper() (string, error) { return findProgram("berth-helper") }
 
-// findProgram looks beside berthd, and in PATH.
+// findProgram returns the path of the named program. It looks next to berthd first, then in PATH.
 func findProgram(name string) (string, error) {
 	if self, err := os.Executable(); err == nil {
 		beside := filepath.Join(filepath.Dir(self), name)
@@ -64,6 +64,7 @@ func findProgram(name string) (string, error) {
 			return beside, nil
 		}
 	}
+
 	path, err := exec.LookPath(name)
 	if err != nil {
 		return "", message.Errorf("%s not found next to berthd or in PATH", name).Advise("Install it in the same directory as berthd")
@@ -71,7 +72,8 @@ func findProgram(name string) (string, error) {
 	return filepath.Abs(path)
 }
 
-// containerdCommand manages the containerd that berthd has started, a process that outlives berthd.
+// containerdCommand returns the "berthd containerd" command. It manages the bundled containerd, which berthd starts
+// but which keeps running after berthd exits.
 func containerdCommand() *cobra.Command {
 	cmd := groupCommand("containerd", "Manage the bundled containerd")
 	stop := &cobra.Command{

@@ -17,7 +17,7 @@ import (
 
 const lockFile = "lock" // in the data directory
 
-// lockDataDir is lockDir for a data directory that this berthd must be able to read.
+// lockDataDir is like lockDir, but first checks that this berthd isn't too old for the data.
 func lockDataDir(dir string) (unlock func(), err error) {
 	if _, err := readDataVersion(dir); err != nil {
 		return nil, err
@@ -25,8 +25,8 @@ func lockDataDir(dir string) (unlock func(), err error) {
 	return lockDir(dir)
 }
 
-// lockDir creates the data directory (0700) and locks it, so that two daemons never write
-// one Raft log. The kernel releases the lock when the process ends.
+// lockDir creates and locks the data directory, so that two daemons never write to the same Raft log.
+// The kernel releases the lock when the process exits.
 func lockDir(dir string) (unlock func(), err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -54,8 +54,8 @@ func lockDir(dir string) (unlock func(), err error) {
 	return nil, fmt.Errorf("lock %s: %w", path, err)
 }
 
-// whileStopped returns a function that calls run with the lock of the data directory, so berthd must not run. The data
-// may be of a newer version, so that `berthd clear` of any version works.
+// whileStopped wraps run so that it holds the data directory's lock, and therefore fails if berthd is running.
+// It doesn't check the data's version, so that any version of "berthd clear" works.
 func whileStopped(run runFunc) runFunc {
 	return func(cmd *cobra.Command, cfg config.Config) error {
 		unlock, err := lockDir(cfg.DataDir)
@@ -67,9 +67,8 @@ func whileStopped(run runFunc) runFunc {
 	}
 }
 
-// runDirFile has the path of the run directory, and dataDirFile the path of the data directory. With these files,
-// berthd clear finds the run directory without the flags of berthd run, and never clears the run directory of another
-// berthd.
+// The data directory and the run directory each contain a file with the other's path. This lets "berthd clear" find
+// the run directory without the flags that "berthd run" was given, and keeps it from clearing another berthd's.
 const (
 	runDirFile  = "run-dir"  // in the data directory
 	dataDirFile = "data-dir" // in the run directory
@@ -86,14 +85,14 @@ func recordDirs(c config.Config) error {
 	return errors.Join(errs...)
 }
 
-// recordedDir returns the directory that a file of recordDirs names; empty: none.
+// recordedDir returns the path that recordDirs wrote to file, or "" if the file can't be read.
 func recordedDir(file string) string {
 	text, _ := os.ReadFile(file) // #nosec G304 -- below the operator's directories
 	return strings.TrimSuffix(string(text), "\n")
 }
 
-// makePrivateDirs creates the directories whose files only berthd and the containers of a run may read.
-// The data directory itself may be open to all users of the host. Mode 0700 doesn't lock containers out, because runc
+// makePrivateDirs creates the directories whose files only berthd and a run's own containers may read. The data
+// directory itself may be readable by every user on the host. Mode 0700 doesn't lock containers out, because runc
 // mounts their files as root.
 func makePrivateDirs(c config.Config) error {
 	for _, dir := range []string{

@@ -18,15 +18,19 @@ import (
 
 const dataVersionFile = "version.json" // in the data directory
 
-// dataVersion is the content of dataVersionFile, which keeps an old berthd from starting on newer data. The cluster
-// version is a number that rises when a release changes what the cluster stores; gate.Version is the highest that this
-// berthd knows. Every release must be able to read the file of all later releases.
+// dataVersion is the content of dataVersionFile, which keeps an old berthd from starting on newer data.
+// Every release must be able to read the file as written by any later release.
 type dataVersion struct {
-	ClusterVersion uint64 `json:"cluster_version"` // highest version that the cluster has had, as far as this node knows
-	Release        string `json:"berthd"`          // version of the berthd that has run last
+	// ClusterVersion is the highest cluster version that this node has seen. The cluster version goes up when a release
+	// changes what the cluster stores. The highest one that this berthd supports is gate.Version.
+	ClusterVersion uint64 `json:"cluster_version"`
+
+	// Release is the version of the berthd that last ran here.
+	Release string `json:"berthd"`
 }
 
-// readDataVersion returns an error if this berthd is too old for a data directory. It changes nothing.
+// readDataVersion reads dataVersionFile in dir, and returns an error if this berthd is too old for the data.
+// It doesn't modify the directory.
 func readDataVersion(dir string) (dataVersion, error) {
 	path := filepath.Join(dir, dataVersionFile)
 	v := dataVersion{}
@@ -48,7 +52,7 @@ func readDataVersion(dir string) (dataVersion, error) {
 	return v, nil
 }
 
-// withReadableData returns a function that calls run unless this berthd is too old for the data directory.
+// withReadableData wraps run so that it fails if this berthd is too old for the data directory.
 func withReadableData(run runFunc) runFunc {
 	return func(cmd *cobra.Command, cfg config.Config) error {
 		if _, err := readDataVersion(cfg.DataDir); err != nil {
@@ -58,7 +62,7 @@ func withReadableData(run runFunc) runFunc {
 	}
 }
 
-// recordDataVersion writes dataVersionFile, if the file would change.
+// recordDataVersion updates dataVersionFile if needed. It never lowers the recorded cluster version.
 func recordDataVersion(dir string, clusterVersion uint64) error {
 	old, err := readDataVersion(dir)
 	now := dataVersion{ClusterVersion: max(old.ClusterVersion, clusterVersion), Release: version}
@@ -72,8 +76,8 @@ func recordDataVersion(dir string, clusterVersion uint64) error {
 	return durablefile.Write(filepath.Join(dir, dataVersionFile), append(text, '\n'))
 }
 
-// forgetDataVersion removes dataVersionFile after a join. Before the join, the host was a cluster of its own, with the
-// newest cluster version. The joined cluster may have an older version, and then the file would needlessly forbid a
+// forgetDataVersion removes dataVersionFile after a join. Until then, the node was a cluster of its own at the newest
+// cluster version. The cluster it joined may be at an older version, in which case the file would needlessly block a
 // rollback to an older berthd.
 func forgetDataVersion(dir string) error {
 	return os.RemoveAll(filepath.Join(dir, dataVersionFile))

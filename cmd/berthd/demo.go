@@ -18,7 +18,7 @@ import (
 // demoFlags are the flags that may be combined with --demo.
 var demoFlags = []string{"demo", "http-listen", "log-level", "log-format"}
 
-// withDemo adds the flag --demo to the command that runs the daemon.
+// withDemo adds the --demo flag to cmd, the command that runs the daemon.
 func withDemo(cmd *cobra.Command) *cobra.Command {
 	isDemo := cmd.Flags().Bool("demo", false, "run a demo lab with three simulated nodes (doesn't need root or GPUs)")
 	runDaemon := cmd.RunE
@@ -31,7 +31,8 @@ func withDemo(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// runDemo reads neither the configuration file nor the environment, because both belong to the real daemon of the host.
+// runDemo runs the simulated lab. It ignores the config file and the environment, because those are meant for the
+// host's real daemon.
 func runDemo(cmd *cobra.Command) (err error) {
 	flags := map[string]string{}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
@@ -44,7 +45,8 @@ func runDemo(cmd *cobra.Command) (err error) {
 		return err
 	}
 
-	// The config only accepts loopback addresses, but a container's published port doesn't lead to one.
+	// The config only accepts loopback addresses, but inside a container the demo has to listen on all addresses to be
+	// reachable through a published port. Keep such an address away from the config's validation.
 	address := cmp.Or(flags["http-listen"], "127.0.0.1:0")
 	if parsed, err := netip.ParseAddrPort(address); err == nil && parsed.Addr().IsUnspecified() {
 		delete(flags, "http-listen")
@@ -61,11 +63,14 @@ func runDemo(cmd *cobra.Command) (err error) {
 	defer listener.Close()
 	log := newLog(cfg, cmd.ErrOrStderr())
 	listeners := []net.Listener{listener}
+
+	// Also listen on the IPv6 loopback address. That fails on a host without IPv6, which is fine.
 	if address := otherLoopback(listener.Addr().String()); address != "" {
-		if other, err := listenOrWait("http_listen", address, log); err == nil { // fails on a host without IPv6
+		if other, err := listenOrWait("http_listen", address, log); err == nil {
 			defer other.Close()
 			listeners = append(listeners, other)
 		}
 	}
+
 	return demo.Run(cmd.Context(), listeners, version, log, cmd.OutOrStdout())
 }

@@ -17,8 +17,8 @@ import (
 	"berth/internal/message"
 )
 
-// openGPUs returns the driver of this host's GPUs. Simulated GPUs beside a real driver are refused, because users would
-// think that the GPUs are real.
+// openGPUs returns the real or simulated driver for this node's GPUs. It refuses to simulate GPUs while a real driver
+// is loaded, because users would take them for real ones.
 func (p *components) openGPUs() (gpu.Driver, error) {
 	c := p.config
 	if c.SimulateGPUs == "" {
@@ -45,7 +45,8 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 	}
 
 	driver := simulated.New(p.node, sim)
-	driver.IsHeld = func(uuid string) bool { return p.daemon.Agent.IsDeviceHeld(uuid) } // the agent is created later
+	// These are closures rather than method values because the agent doesn't exist yet.
+	driver.IsHeld = func(uuid string) bool { return p.daemon.Agent.IsDeviceHeld(uuid) }
 	driver.IsIdle = func(uuid string) bool { return p.daemon.Agent.AwaitsRequests(uuid) }
 	driver.Select(c.GPU.Include, c.GPU.Exclude)
 	if !c.SimulateSteady {
@@ -54,7 +55,7 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 	return driver, nil
 }
 
-// driverRoot returns the directory below which berthd looks for the GPU driver.
+// driverRoot returns the root of the file system in which berthd looks for the GPU driver.
 func driverRoot() string {
 	if simulated.IgnoresDriver() {
 		return "/nonexistent"
@@ -62,13 +63,14 @@ func driverRoot() string {
 	return "/"
 }
 
-// withoutGPUMemory returns the memory of the host without the memory of GPUs, which the kernel counts too on some hosts.
+// withoutGPUMemory returns the host's memory in MiB, excluding GPU memory. On some hosts, the kernel includes GPU
+// memory in totalMiB.
 func withoutGPUMemory(totalMiB int64) int64 { return cmp.Or(nvml.ProcessorMemoryMiB("/"), totalMiB) }
 
 const nvmlChild = "nvml-child"
 
-// nvmlChildCommand is the hidden command of the child process that calls NVIDIA's library, which can hang or crash. The
-// child talks to berthd on standard input and output.
+// nvmlChildCommand returns the hidden command that calls NVIDIA's library. It runs as a child process because the
+// library can hang or crash, and it talks to berthd over standard input and output.
 func nvmlChildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    nvmlChild,

@@ -20,7 +20,7 @@ import (
 	"berth/model"
 )
 
-// checkGPUsCommand prints the checks of the GPUs for `berth admin doctor` as JSON. The command isn't for users.
+// checkGPUsCommand returns the hidden command that "berth admin doctor" runs to get the GPU checks as JSON.
 func checkGPUsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "check-gpus",
@@ -41,14 +41,14 @@ func checkGPUsCommand() *cobra.Command {
 	}
 }
 
-// checkGPUs returns a check for each kind of fault or notice that the driver shows now, with the message of the first
-// such GPU. A fault that a single reading can't prove is only a warning.
+// checkGPUs returns one check for each kind of fault or notice that the driver currently reports, using the message
+// from the first affected GPU. A fault that one sample can't confirm is only a warning.
 func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
+	// Wait for the driver to start. There is no timeout here because "berth admin doctor" has its own.
 	inventory, err := driver.Inventory(ctx)
 	for errors.Is(err, gpu.ErrStarting) && retry.Sleep(ctx, time.Second, nil) { // berth admin doctor limits the time
 		inventory, err = driver.Inventory(ctx)
 	}
-
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 	}
 
 	var checks []model.Check
-	indexes := map[string][]string{} // of the GPUs, by the name of the check
+	indexes := map[string][]string{} // indexes of the affected GPUs, keyed by check name
 	add := func(index int, status model.CheckStatus, reason string, text message.Text) {
 		name := "gpu-" + strings.ReplaceAll(reason, "_", "-")
 		if indexes[name] == nil {

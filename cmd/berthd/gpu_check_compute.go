@@ -13,13 +13,13 @@ import (
 	"berth/gpu/cuda"
 )
 
-// Commands that test GPUs. berthd starts runHealthCheck in a container, and runHealthCheck starts healthCheckChild.
+// These hidden commands test GPUs. berthd starts runHealthCheck in a container, which in turn starts healthCheckChild.
 const (
 	runHealthCheck   = "check-gpus-compute"
 	healthCheckChild = "check-gpus-compute-child"
 )
 
-// newHealthChecker returns the part of the agent that tests GPUs, with this program in a container.
+// newHealthChecker returns the agent's GPU health checker, which runs this executable in a container.
 func (p *components) newHealthChecker() (*healthcheck.Checker, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -32,7 +32,8 @@ func (p *components) newHealthChecker() (*healthcheck.Checker, error) {
 	}), nil
 }
 
-// healthCheckCommand prints a gpu.HealthCheck for each GPU as JSON; it isn't for users.
+// healthCheckCommand returns the hidden command that tests the given GPUs and prints a gpu.HealthCheck for each as
+// JSON.
 func healthCheckCommand() *cobra.Command {
 	var load time.Duration
 	cmd := &cobra.Command{

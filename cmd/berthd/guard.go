@@ -10,8 +10,8 @@ import (
 	"berth/daemon/config"
 )
 
-// guardUnit is the systemd unit of the guard, the process that ends runs at their deadlines even without berthd. The
-// unit comes with berth's installation package, and works only with the run directory guardUnitRunDir.
+// guardUnit is the systemd unit for the guard, the process that stops runs at their deadlines even if berthd is down.
+// The unit ships in berth's package and only works if the run directory is guardUnitRunDir.
 const (
 	guardUnit       = "berth-guard.service"
 	guardUnitRunDir = "/run/berth"
@@ -20,8 +20,8 @@ const (
 func guardDir(c config.Config) string    { return filepath.Join(c.RunDir, "guard") }
 func guardSocket(c config.Config) string { return filepath.Join(guardDir(c), "guard.sock") }
 
-// openGuard starts the guard if none is running. A guard that doesn't start is logged
-// and tried again by the supervisor; berthd starts without it.
+// openGuard starts the guard unless it's already running. If that fails, berthd starts anyway, and the returned
+// supervisor logs the failure and keeps trying.
 func openGuard(ctx context.Context, c config.Config, log *slog.Logger) (*guard.Supervisor, error) {
 	helper, err := findHelper()
 	if err != nil {
@@ -33,7 +33,6 @@ func openGuard(ctx context.Context, c config.Config, log *slog.Logger) (*guard.S
 		Log:    log,
 		Start:  guard.StartProcess(helper, guardDir(c), guardSocket(c)),
 	}
-
 	if hasGuardUnit(c) {
 		s.Start = guard.StartUnit(guardUnit)
 	}
@@ -42,7 +41,8 @@ func openGuard(ctx context.Context, c config.Config, log *slog.Logger) (*guard.S
 	return s, nil
 }
 
-// hasGuardUnit reports whether systemd has started this berthd from the installation package.
+// hasGuardUnit reports whether guardUnit can be used: it's installed, systemd started this berthd, and the run
+// directory matches.
 func hasGuardUnit(c config.Config) bool {
 	if os.Getenv("INVOCATION_ID") == "" || c.RunDir != guardUnitRunDir {
 		return false

@@ -17,7 +17,7 @@ import (
 	"berth/model"
 )
 
-// hostFacts returns the facts of the node that don't change while berthd runs.
+// hostFacts returns the facts about this node that don't change while berthd runs.
 func hostFacts(c config.Config) (model.NodeFacts, error) {
 	host, err := hostSizes(c.DataDir)
 	if err != nil {
@@ -53,8 +53,7 @@ func hostFacts(c config.Config) (model.NodeFacts, error) {
 	}, nil
 }
 
-// hostSizes returns the host's cores, its memory, and the size of the disk with the data
-// directory.
+// hostSizes returns the host's CPUs and memory, and the size of the disk that holds dataDir.
 func hostSizes(dataDir string) (config.Sizes, error) {
 	var mem unix.Sysinfo_t
 	if err := unix.Sysinfo(&mem); err != nil {
@@ -74,9 +73,10 @@ func hostSizes(dataDir string) (config.Sizes, error) {
 	}, nil
 }
 
-// offeredSizes returns the resources that the node offers to runs: those in the section [node] of the configuration where
-// set, else the host's resources minus those in the section [reserve] and the space for backups. A node may offer more than the host has only with
-// simulated GPUs; then note describes the excess.
+// offeredSizes returns the resources that the node offers to runs. Values set in the config's [node] section are used
+// as is. The others are the host's resources, minus the [reserve] section and the space for backups.
+//
+// A node can only offer more than the host has if its GPUs are simulated. In that case, note describes the excess.
 func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, note string, err error) {
 	var excess []string
 	for _, s := range []struct {
@@ -101,6 +101,7 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 	if c.Node.StorageMiB == 0 {
 		offered.StorageMiB = model.StorageForRuns(offered.StorageMiB)
 	}
+
 	if len(excess) == 0 {
 		return offered, "", nil
 	}
@@ -113,7 +114,7 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 }
 
 func nodeName(c config.Config) string {
-	host, _ := os.Hostname() // empty after an error
+	host, _ := os.Hostname() // empty on error, so the fallback applies
 	return cmp.Or(c.Name, host, "localhost")
 }
 
@@ -125,8 +126,8 @@ func bootID() (string, error) {
 	return strings.TrimSpace(string(raw)), nil
 }
 
-// boottime returns CLOCK_BOOTTIME, which nobody can set and which goes on while the host
-// sleeps.
+// boottime returns the time since boot (CLOCK_BOOTTIME). That clock can't be set, and keeps running while the host is
+// suspended.
 func boottime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

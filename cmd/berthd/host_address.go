@@ -15,23 +15,27 @@ import (
 )
 
 const (
-	addressInterval = time.Minute     // between two searches; DHCP can change the addresses of a host
-	addressTimeout  = 2 * time.Second // for the DNS queries of one search
+	// addressInterval is how long a discovered address is cached. DHCP can change a host's addresses at any time.
+	addressInterval = time.Minute
+
+	// addressTimeout limits the DNS queries made while discovering the address.
+	addressTimeout = 2 * time.Second
 )
 
-// sourceAddress finds the address at which the other hosts of the cluster reach this host.
+// sourceAddress discovers and caches the IP address at which other nodes reach this one.
 type sourceAddress struct {
 	config config.Config
 
 	mu       sync.Mutex
 	address  string
-	searched time.Time
+	searched time.Time // when address was last looked up
 }
 
-// find returns the address from which this host reaches the servers. A host without a network gets 127.0.0.1.
+// find returns the local address that this node uses to reach the servers, or 127.0.0.1 if it has no network.
 func (s *sourceAddress) find() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if time.Since(s.searched) > addressInterval || !hasAddress(s.address) {
 		s.address = findSourceAddress(s.destinations(), s.address)
 		s.searched = time.Now()
@@ -39,7 +43,7 @@ func (s *sourceAddress) find() string {
 	return cmp.Or(s.address, "127.0.0.1")
 }
 
-// forGangs returns the address at which this host exchanges the packets of gangs.
+// forGangs returns the address that this node uses for traffic between the ranks of multi-node jobs.
 func (s *sourceAddress) forGangs() string {
 	if s.config.Network.GangAddress != "" {
 		return s.config.Network.GangAddress
@@ -47,14 +51,14 @@ func (s *sourceAddress) forGangs() string {
 	return s.find()
 }
 
-// publishAddress finds the address for the published ports of this host.
+// publishAddress chooses the address on which this node exposes published ports.
 type publishAddress struct {
 	sourceAddress
 	hasOtherHosts func() bool
 }
 
-// get returns network.publish_address; else 127.0.0.1 on a single host, and in a cluster whose hosts talk over the
-// loopback interface; else the address of this host in the cluster.
+// get returns network.publish_address if it's set. Otherwise it returns the address at which other nodes reach this
+// one, or 127.0.0.1 if this is the only node or the nodes talk over the loopback interface.
 func (p *publishAddress) get() string {
 	if p.config.Network.PublishAddress != "" {
 		return p.config.Network.PublishAddress
@@ -74,8 +78,8 @@ func (p *publishAddress) get() string {
 	return p.find()
 }
 
-// destinations returns the hosts whose routes decide about the address, in order of preference: this host as other
-// hosts know it, the servers, and a host behind the default route.
+// destinations returns the addresses to pass to findSourceAddress, in order of preference: this node's address as
+// other nodes know it, the servers' addresses, and an address behind the default route.
 func (s *sourceAddress) destinations() []string {
 	m, _ := cluster.LoadJoinState(s.config.DataDir) // berthd doesn't start with a damaged file
 	all := []string{s.config.TLSAdvertise, m.Address}
@@ -85,11 +89,13 @@ func (s *sourceAddress) destinations() []string {
 	for _, server := range m.Servers {
 		all = append(all, server.Address)
 	}
-	return append(all, "192.0.2.1") // an address for documentation (RFC 5737), which normally takes the default route
+
+	// This address is reserved for documentation (RFC 5737), so it normally takes the default route.
+	return append(all, "192.0.2.1")
 }
 
-// findSourceAddress returns the IPv4 address from which this host sends to the first destination that has a route and
-// isn't on the loopback interface, or "". While DNS fails, the last result stays as long as this host has the
+// findSourceAddress returns the local IPv4 address that the kernel would use for the first destination with a
+// non-loopback route, or "" if there is none. If DNS fails, it returns last, as long as the host still has that
 // address.
 func findSourceAddress(destinations []string, last string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), addressTimeout)
@@ -102,10 +108,11 @@ func findSourceAddress(destinations []string, last string) string {
 
 		dialCtx := ctx
 		if net.ParseIP(host) != nil {
-			dialCtx = context.WithoutCancel(ctx) // needs no DNS, which may have used up the time
+			// An IP address needs no DNS, so try it even if earlier lookups used up the timeout.
+			dialCtx = context.WithoutCancel(ctx)
 		}
 
-		// Connecting a UDP socket chooses a route and sends nothing.
+		// Connecting a UDP socket picks a route without sending anything.
 		conn, err := new(net.Dialer).DialContext(dialCtx, "udp4", net.JoinHostPort(host, "9"))
 		if _, isDNS := errors.AsType[*net.DNSError](err); isDNS && hasAddress(last) {
 			return last
@@ -123,8 +130,8 @@ func findSourceAddress(destinations []string, last string) string {
 	return ""
 }
 
-// hasAddress reports whether an interface of this host has the IP address.
+// hasAddress reports whether the IP address is assigned to one of this host's interfaces.
 func hasAddress(address string) bool {
-	all, _ := net.InterfaceAddrs() // after an error, the result is false
+	all, _ := net.InterfaceAddrs() // an error counts as having no addresses
 	return slices.ContainsFunc(all, func(a net.Addr) bool { return strings.HasPrefix(a.String(), address+"/") })
 }

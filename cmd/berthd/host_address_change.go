@@ -10,12 +10,11 @@ import (
 	"berth/cluster"
 )
 
-// addressCheckInterval is the time between two checks whether the host still has its address.
+// addressCheckInterval is how often berthd checks that the host still has its address.
 const addressCheckInterval = 2 * time.Second
 
-// watchAddress returns cluster.ErrRestart when the host has lost its IP address and has another. A restart helps, because
-// at its start berthd chooses the address at which other nodes reach it, and moves the published ports of running
-// containers.
+// watchAddress returns cluster.ErrRestart when the host's IP address changes. On startup, berthd then advertises the
+// new address to other nodes and moves the published ports of running containers over to it.
 func (p *components) watchAddress(ctx context.Context) error {
 	if host, _, _ := net.SplitHostPort(p.config.TLSListen); host != "" && !net.ParseIP(host).IsUnspecified() {
 		return nil // tls_listen names a fixed address; if the host loses it, a restart would fail
@@ -41,7 +40,7 @@ func (p *components) watchAddress(ctx context.Context) error {
 			continue // a server can't start before it has a default route
 		}
 
-		// A server whose port for other nodes is closed isn't restarted.
+		// A server that isn't listening for other nodes doesn't need a restart.
 		alone := isServer && p.daemon.Server.Address() == ""
 		if present != last && !alone {
 			return fmt.Errorf("%w: node address changed from %s to %s", cluster.ErrRestart, cmp.Or(last, "none"), present)
@@ -50,8 +49,9 @@ func (p *components) watchAddress(ctx context.Context) error {
 	}
 }
 
-// replaceLostAddress returns a function that maps each address that the host has lost to present, the address for
-// published ports. If present is the loopback address, nothing is replaced: the host may only be without a network for now.
+// replaceLostAddress returns a function that replaces any address the host no longer has with current, the address
+// now used for published ports. If current is a loopback address, nothing is replaced, because the network may just be
+// down for the moment.
 func replaceLostAddress(present string) func(string) string {
 	return func(old string) string {
 		ip := net.ParseIP(old)

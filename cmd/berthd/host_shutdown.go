@@ -9,24 +9,26 @@ import (
 	"time"
 )
 
-// While runs use their grace periods, berthd keeps asking systemd for more time. So max_shutdown_grace is the only
-// limit to set, and TimeoutStopSec of berthd.service still ends a berthd that hangs afterwards.
+// While runs are in their grace periods, berthd keeps asking systemd for more time. That way, max_shutdown_grace is the
+// only limit an operator has to set, and the unit's TimeoutStopSec still kills a berthd that hangs afterward.
 const (
 	stopExtension         = time.Minute
 	stopExtensionInterval = 2 * time.Second
 )
 
-// isHostShuttingDown reports whether systemd is shutting down the host. The result is false without systemd.
+// isHostShuttingDown reports whether systemd is shutting down the host. It returns false if there is no systemd.
 func isHostShuttingDown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	// The error is ignored, because systemctl fails for every state except "running".
+
+	// Ignore the error, because systemctl exits with a nonzero status for every state except "running".
 	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output()
 	return strings.TrimSpace(string(state)) == "stopping"
 }
 
-// stopContainers stops the containers of a host that is shutting down, and holds up the shutdown until they've exited.
-// berthd.service is ordered after containerd, the guard, the network and local file systems, so these stay up meanwhile.
+// stopContainers stops the containers when the host is shutting down, and delays the shutdown until they have exited.
+// berthd.service is ordered after containerd, the guard, the network and local file systems, so those stay up in the
+// meantime.
 func (p *components) stopContainers(ctx context.Context) {
 	config := p.live.current()
 	limit := config.ShutdownGraceLimit()
@@ -35,7 +37,7 @@ func (p *components) stopContainers(ctx context.Context) {
 	stopped := make(chan error, 1)
 	go func() { stopped <- p.daemon.Agent.StopForShutdown(ctx, limit) }()
 
-	// The agent bounds each of its steps. This deadline is for one that hangs in the kernel, such as on a dead disk.
+	// The agent has a timeout for each step. This one covers a step that hangs in the kernel, such as on a dead disk.
 	giveUp := time.After(limit + stopExtension)
 	for tick := time.Tick(stopExtensionInterval); ; {
 		extendStopTimeout(p.log)

@@ -16,21 +16,23 @@ import (
 	"berth/runtime/volume"
 )
 
-// minStorageStep is the smallest change of the offered storage that is reported to the cluster, in MiB.
+// minStorageStep is the smallest change in offered storage, in MiB, that is reported to the cluster.
 const minStorageStep = 64
 
-// storage is the disk space that the node offers to runs. It shrinks while other files fill the disk
-// with the data directory.
+// storage computes the disk space that the node offers to runs. The offer shrinks as other files fill the disk that
+// holds the data directory.
 type storage struct {
-	dir     string // of the volumes
+	dir     string // the volumes directory
 	volumes *volume.Volumes
-	backups *backupstore.Dir // that this node keeps for other nodes
-	offered int64            // by the configuration and the size of the disk, in MiB
-	reserve int64            // for the host, in MiB
-	isThin  bool             // offered is more than the host has, which is possible with simulated GPUs only
+	backups *backupstore.Dir // the backups that this node stores for other nodes
+	offered int64            // the full offer in MiB, based on the configuration and the disk size
+	reserve int64            // MiB to keep free for the host
+
+	// isThin is set if the node offers more space than it has, which is only allowed with simulated GPUs.
+	isThin bool
 }
 
-// openStorage opens the volumes, which the caller closes.
+// openStorage opens the node's volumes. The caller must close them.
 func openStorage(c config.Config, offered int64, log *slog.Logger) (storage, error) {
 	s := storage{dir: volumesDir(c), backups: backupstore.NewDir(agent.BackupsDir(c.DataDir)), offered: offered}
 	s.reserve = hostReserveMiB(c)
@@ -40,12 +42,13 @@ func openStorage(c config.Config, offered int64, log *slog.Logger) (storage, err
 	}
 	available := s.availableWith(mib)
 	s.isThin = c.SimulateGPUs != "" && c.Node.StorageMiB > available
+
 	s.volumes, err = openVolumes(c, s.isThin, log)
 	return s, err
 }
 
-// hostReserveMiB returns the disk space that stays free for the host. The reserve applies only if the operator hasn't
-// configured the size of the storage.
+// hostReserveMiB returns the disk space to keep free for the host. There is no reserve if the operator has set the
+// storage size explicitly.
 func hostReserveMiB(c config.Config) int64 {
 	if c.Node.StorageMiB != 0 {
 		return 0
@@ -53,10 +56,10 @@ func hostReserveMiB(c config.Config) int64 {
 	return c.Reserve.StorageMiB
 }
 
-// offer returns the space for all volumes together in MiB, rounded down so that small changes don't
-// change the result.
+// offer returns the total space for volumes, in MiB. It's rounded down so that small fluctuations don't change it.
 func (s storage) offer() (int64, error) {
-	available, err := s.available() // also if thin, or unmeasured changes would pile up in memory
+	// Measure even if the storage is thin. Otherwise, unmeasured changes would pile up in memory.
+	available, err := s.available()
 	if s.isThin {
 		return s.offered, nil
 	}
@@ -79,16 +82,18 @@ func (s storage) available() (int64, error) {
 	return s.availableWith(free>>20 + occupied), errors.Join(err, freeErr)
 }
 
+// availableWith is like available, but takes the sum of the free space and the volumes' space from the caller.
 func (s storage) availableWith(freeAndVolumesMiB int64) int64 {
 	return max(0, freeAndVolumesMiB+volume.OccupiedMiB(filepath.Join(s.dir, cachesDir))+s.backups.Bytes()>>20-s.reserve)
 }
 
-// diskSpace returns the function with which the agent watches the space for volumes, or nil if the space of mounted
-// volumes is reserved on the disk, so that other files can't take that space.
+// diskSpace returns the function that the agent calls to monitor the space for volumes. It returns nil if mounted
+// volumes have their space reserved on the disk, since other files can't take it then.
 func (p *components) diskSpace() (func() (hostcheck.DiskSpace, error), error) {
 	if reserved, err := p.volumes.ReservesSpace(); reserved || err != nil {
 		return nil, err
 	}
+
 	return func() (hostcheck.DiskSpace, error) {
 		free, total, err := p.volumes.FreeSpace()
 		unwritten, unwrittenErr := p.runtime.UnwrittenBytes()
@@ -96,7 +101,8 @@ func (p *components) diskSpace() (func() (hostcheck.DiskSpace, error), error) {
 	}, nil
 }
 
-// watchDisk returns the function with which the agent learns that the disk of a directory is nearly full.
+// watchDisk returns a function that describes the problem if the disk that holds dir is nearly full. The function
+// returns "" if there is enough space or the disk can't be measured.
 func watchDisk(dir string) func() string {
 	var watch hostcheck.SpaceWatch
 	return func() string {
@@ -117,7 +123,7 @@ func openVolumes(c config.Config, isThin bool, log *slog.Logger) (*volume.Volume
 	return volume.New(volume.Config{Dir: volumesDir(c), HostReserveMiB: hostReserveMiB(c), Thin: isThin, Log: log})
 }
 
-// cachesDir is in the directory of the volumes, so that both are on the same disk.
+// cachesDir is a subdirectory of the volumes directory, so that caches and volumes share a disk.
 const cachesDir = "caches"
 
 func openCaches(c config.Config, log *slog.Logger) (*volume.Volumes, error) {
@@ -137,7 +143,8 @@ func (p *components) cacheDisk() caches.Disk {
 	}
 }
 
-// partOfOffer returns how much of takenMiB doesn't fit in the disk space that the node has beyond its offer.
+// partOfOffer returns how much of takenMiB comes out of the node's offer. Any disk space that the node has beyond its
+// offer is used up first.
 func (s storage) partOfOffer(takenMiB int64) int64 {
 	available, _ := s.available() // offer reports the error
 	beyond := max(0, model.StorageForRuns(available)-s.offered) / minStorageStep * minStorageStep

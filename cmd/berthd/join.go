@@ -46,6 +46,8 @@ even if the token was already used or has expired.`,
 		Example: "  berthd join 10.0.0.1:7181\n  berthd join 10.0.0.1:7181 --token-file /root/berth-token",
 	}
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "read the join token from this file (- for stdin)")
+
+	// An exposed token is reported ahead of any other mistake on the command line.
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		return cmp.Or(checkCommandLine(cmd), cobra.ExactArgs(1)(cmd, args))
 	}
@@ -58,6 +60,7 @@ even if the token was already used or has expired.`,
 		if inCluster, err := reportJoined(cmd, cfg, token); inCluster || err != nil {
 			return err
 		}
+
 		joined, err := joinHost(cmd, cfg, token)
 		if err != nil {
 			return err
@@ -73,7 +76,8 @@ even if the token was already used or has expired.`,
 	})
 }
 
-// checkCommandLine refuses a join token anywhere on the command line. Other users may have read the token already.
+// checkCommandLine returns an error if a join token appears anywhere on the command line, where other users may
+// already have read it.
 func checkCommandLine(cmd *cobra.Command) error {
 	id := trust.TokenID(strings.Join(os.Args, " "))
 	if id == "" {
@@ -84,7 +88,7 @@ func checkCommandLine(cmd *cobra.Command) error {
 			"Then run '%s ADDRESS' and enter the token at the prompt", id, cmd.CommandPath())
 }
 
-// readJoinToken reads and checks a join token. Before that, nothing may change on this host.
+// readJoinToken reads a join token and checks its format. Nothing on this node may be changed until it has succeeded.
 func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 	console := prompt.Console{Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr(), Interrupted: cmd.Context().Done()}
 	token, err := console.ReadSecret("Join token for the cluster at "+address+": ", file)
@@ -97,8 +101,8 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 	return token, err
 }
 
-// reportJoined reports whether this host is in the cluster of the token already, and then prints so. For a host in
-// another cluster with other hosts, reportJoined returns an error. berthd may run meanwhile.
+// reportJoined reports whether this node is already in the token's cluster, and if so, tells the user. It returns an
+// error if the node is in a different multi-node cluster. It's safe to call while berthd is running.
 func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster bool, err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
@@ -108,7 +112,6 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster 
 		Server: cmd.Flags().Arg(0),
 		Token:  token,
 	})
-
 	if err != nil {
 		return false, err
 	}
@@ -134,8 +137,8 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster 
 	return true, nil
 }
 
-// joinHost calls cluster.Join, or without a token cluster.Rejoin, while berthd doesn't use the data directory. The
-// argument of the command is the address of a server.
+// joinHost joins this node to the cluster of the server named by cmd's argument, or rejoins it if token is empty.
+// If berthd is running under systemd, joinHost stops it first and starts it again afterward.
 func joinHost(cmd *cobra.Command, c config.Config, token string) (joined cluster.JoinResult, err error) {
 	join := func() (err error) {
 		joined, err = joinStoppedHost(cmd, c, token)
@@ -149,6 +152,7 @@ func joinHost(cmd *cobra.Command, c config.Config, token string) (joined cluster
 	return joined, err
 }
 
+// joinStoppedHost does the work of joinHost. It fails if berthd is running.
 func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined cluster.JoinResult, err error) {
 	unlock, err := lockDataDir(c.DataDir)
 	if err != nil {
@@ -159,7 +163,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 	join := cluster.Rejoin
 	sameCluster := true
 	if token != "" {
-		sameCluster, _ = checkMayJoin(c) // checkOwnClusterEmpty returns the error
+		sameCluster, _ = checkMayJoin(c) // checkOwnClusterEmpty reports the same error
 		if err := checkOwnClusterEmpty(cmd.Context(), c, newLog(c, cmd.ErrOrStderr())); err != nil {
 			return joined, err
 		}
@@ -184,8 +188,8 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 	return joined, forgetDataVersion(c.DataDir)
 }
 
-// checkMayJoin returns an error for a host that is in a cluster with other hosts. The exception is a host without its
-// key, which joins again as the same node: see berth admin node reset-key.
+// checkMayJoin returns an error if this node is already in a multi-node cluster. The exception is a node whose key is
+// gone (see "berth admin node reset-key"). It can join again as the same node, and sameNode is true.
 func checkMayJoin(c config.Config) (sameNode bool, err error) {
 	m, err := cluster.LoadJoinState(c.DataDir)
 	if err != nil || m.IsAlone() {
@@ -194,14 +198,15 @@ func checkMayJoin(c config.Config) (sameNode bool, err error) {
 	if _, err := os.Stat(filepath.Join(c.DataDir, "node.pem")); m.Joined && errors.Is(err, os.ErrNotExist) {
 		return true, nil
 	}
+
 	return false, message.Errorf("this node is already in a multi-node cluster: the token is for a different cluster, or berthd's files are corrupt").
 		Advise("If files are corrupt, run 'berthd rejoin', which keeps the node's volumes. "+
 			"To switch clusters, move this node's instances elsewhere and run `berth admin node remove %s` in the old cluster. "+
 			"Then stop berthd here, run 'berthd clear --move-files', start berthd and join again", nodeName(c))
 }
 
-// checkOwnClusterEmpty returns an error if joining another cluster would lose anything of this host's own cluster,
-// which berthd creates at its first start.
+// checkOwnClusterEmpty returns an error unless this node's own cluster is unused. berthd creates that cluster on its
+// first start, and joining another one discards it, so any instances or volumes in it would be lost.
 func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger) error {
 	if sameNode, err := checkMayJoin(c); sameNode || err != nil {
 		return err
@@ -215,13 +220,13 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 		return err
 	}
 
+	// Run the cluster just long enough to look at its state.
 	own, err := cluster.Open(cluster.Config{
 		Dir:    c.DataDir,
 		NodeID: node,
 		Store:  state.New(),
 		Log:    daemon.ComponentLog(log, "cluster"),
 	})
-
 	if err != nil {
 		return err
 	}
@@ -242,7 +247,8 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 	return cmp.Or(<-ended, err)
 }
 
-// describeContents names the other nodes of a cluster, or else the instances and volumes; empty: an unused cluster.
+// describeContents counts a cluster's other nodes or, if there are none, its instances and volumes.
+// It returns "" for an unused cluster.
 func describeContents(view state.View) string {
 	switch counts := view.Contents(); {
 	case counts.Nodes > 1:

@@ -10,14 +10,20 @@ import (
 	"berth/metrics"
 )
 
+// listeners holds berthd's local sockets and ports, and the metrics server.
 type listeners struct {
-	control net.Listener    // the control socket
-	public  []net.Listener  // the API socket and loopback HTTP: open to all users of this host, who need an API key
-	metrics *metrics.Server // for scrapes by other hosts; nil: none
+	// control is the control socket, which grants root access.
+	control net.Listener
+
+	// public holds the API socket and the loopback HTTP listeners. Any local user can connect, but needs an API key.
+	public []net.Listener
+
+	// metrics serves scrapes from other machines. It's nil unless metrics.listen is set.
+	metrics *metrics.Server
 }
 
-// listen opens berthd's sockets and ports. It replaces port 0 in c with the port that the kernel chose, because berthd
-// advertises these addresses.
+// listen opens berthd's sockets and ports. If c asks for port 0, listen writes the port that the kernel chose back to
+// c, because berthd advertises that address.
 func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 	l := &listeners{}
 	defer func() {
@@ -34,17 +40,18 @@ func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 	if err != nil {
 		return nil, err
 	}
-
 	l.public = append(l.public, socket)
 	warnClosedDir(filepath.Dir(c.Socket), log)
+
 	if c.HTTPListen != "" {
 		loopback, err := listenOrWait("http_listen", c.HTTPListen, log)
 		if err != nil {
 			return nil, err
 		}
-
 		l.public = append(l.public, loopback)
 		c.HTTPListen = withBoundPort(c.HTTPListen, loopback)
+
+		// Listening on the IPv6 loopback address fails on a host without IPv6, which is fine.
 		if other := otherLoopback(c.HTTPListen); other != "" {
 			if loopback, err = listenOrWait("http_listen", other, log); err == nil { // fails on a host without IPv6
 				l.public = append(l.public, loopback)
@@ -56,16 +63,17 @@ func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 	return l, err
 }
 
-// withBoundPort returns a validated address with the port of its listener.
+// withBoundPort replaces the port in address, which must be valid, with the port that l is bound to.
 func withBoundPort(address string, l net.Listener) string {
 	host, _, _ := net.SplitHostPort(address)
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	return net.JoinHostPort(host, port)
 }
 
-// otherLoopback returns the IPv6 loopback address with the same port for an address at 127.0.0.1; empty: berthd
-// needs no other address. Browsers resolve the names of the web pages of instances, such as nb.localhost, to both
-// addresses, and try IPv6 first. On a free IPv6 address, another user of the host could collect the logins of visitors.
+// otherLoopback returns the IPv6 counterpart of an address on 127.0.0.1, or "" for any other address.
+//
+// berthd must listen on both. Browsers resolve the names of instances' web apps, such as nb.localhost, to both
+// addresses and try IPv6 first. If the IPv6 port were free, another local user could take it and collect logins.
 func otherLoopback(address string) string {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host != "127.0.0.1" {
@@ -74,7 +82,7 @@ func otherLoopback(address string) string {
 	return net.JoinHostPort("::1", port)
 }
 
-// close closes all listeners. Some of them may be closed already.
+// close closes all listeners. It ignores errors, because some may already be closed.
 func (l *listeners) close() {
 	for _, listener := range append(l.public, l.control) {
 		if listener != nil {

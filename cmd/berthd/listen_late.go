@@ -10,27 +10,31 @@ import (
 	"time"
 )
 
-// lateListener opens its address as soon as no other program uses it. Every user of the host can take
-// a port above 1023 while berthd is stopped. That must not keep berthd from starting. Accept is for one goroutine.
+// lateListener is a net.Listener that binds its address as soon as no other process is using it. Any local user can
+// grab an unprivileged port while berthd is stopped, and that must not keep berthd from starting.
+//
+// Accept must only be called from one goroutine.
 type lateListener struct {
 	address net.Addr
 	retry   <-chan time.Time
-	ctx     context.Context // ends with Close
+	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
-	open    net.Listener // nil: the address is in use
+	open    net.Listener // nil until the address is bound
 }
 
-// listenLate opens a TCP address. If the address is in use, the listener tries again at each tick of
-// retry, and late is true.
+// listenLate listens on a TCP address. If the address is in use, late is true, and the returned listener tries again
+// on every tick of retry.
 func listenLate(address string, retry <-chan time.Time) (l net.Listener, late bool, err error) {
 	l, err = net.Listen("tcp", address)
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return l, false, err
 	}
+
 	resolved, err := net.ResolveTCPAddr("tcp", address)
 	if err != nil {
 		return nil, false, err
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	return &lateListener{address: resolved, retry: retry, ctx: ctx, cancel: cancel}, true, nil
 }
@@ -63,8 +67,8 @@ func (l *lateListener) Close() error {
 
 func (l *lateListener) Addr() net.Addr { return l.address }
 
-// listenOrWait listens on the address of a configuration key. If another program uses the address, listenOrWait returns
-// at once with a listener that keeps trying.
+// listenOrWait listens on address, which comes from the config key named key. If another process is using the address,
+// it logs a warning and immediately returns a listener that keeps trying.
 func listenOrWait(key, address string, log *slog.Logger) (net.Listener, error) {
 	l, late, err := listenLate(address, time.Tick(5*time.Second))
 	if err != nil {

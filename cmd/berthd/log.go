@@ -7,14 +7,14 @@ import (
 	"berth/daemon/config"
 )
 
-// newLog returns a log that writes one line for each message, as text (key=value) or as JSON.
+// newLog returns a logger that writes one line per message to w, in the configured format (key=value text or JSON).
 func newLog(c config.Config, w io.Writer) *slog.Logger { return newLogWithLevel(c, c.SlogLevel(), w) }
 
 func newLogWithLevel(c config.Config, level slog.Leveler, w io.Writer) *slog.Logger {
 	options := &slog.HandlerOptions{
 		Level: level,
 		ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
-			// Other attributes may have this key too: Raft logs a duration as "time".
+			// Rename the timestamp and convert it to UTC. The kind matters because Raft logs a duration as "time" too.
 			if len(groups) == 0 && a.Key == slog.TimeKey && a.Value.Kind() == slog.KindTime {
 				a.Key = "ts"
 				a.Value = slog.TimeValue(a.Value.Time().UTC())

@@ -27,7 +27,7 @@ func main() {
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// run carries out one command line and returns its exit code. Tests call run instead of main.
+// run executes a command line and returns its exit code. Tests call it instead of main.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	cmd := command(stdout, stderr)
 	cmd.SetArgs(args)
@@ -74,8 +74,9 @@ func runCommand() *cobra.Command {
 			}
 		}()
 
-		hangUps := make(chan os.Signal, 1) // keeps a signal that arrives during the start
+		hangUps := make(chan os.Signal, 1) // buffered so that a SIGHUP during startup isn't lost
 		signal.Notify(hangUps, syscall.SIGHUP)
+
 		load := configLoader(cmd)
 		c, err := load()
 		if err != nil {
@@ -88,6 +89,7 @@ func runCommand() *cobra.Command {
 	return withDemo(cmd)
 }
 
+// describeReload returns the long help for "berthd run", which explains what a reload applies.
 func describeReload() string {
 	var tables []string
 	for _, k := range config.AllKeys(new(config.Config)) {

@@ -11,15 +11,14 @@ import (
 	"berth/metrics"
 )
 
-// guardMetrics returns the status of the guard, the process that ends runs at their deadlines even without berthd.
+// guardMetrics returns the status of the guard, the process that stops runs at their deadlines even if berthd is down.
 func (p *components) guardMetrics(ctx context.Context) (metrics.Guard, error) {
 	s, err := p.guard.Status(ctx)
 	return metrics.Guard{Entries: s.Entries, HasError: s.LastError != ""}, err
 }
 
-// diskMetrics returns the disks that berth fills: "data" has volumes, logs and the Raft log;
-// "images" is the fullest disk with images. The latter is missing while containerd doesn't
-// answer.
+// diskMetrics returns the usage of the disks that berth writes to. "data" holds volumes, logs and the Raft log.
+// "images" is the fullest disk that holds images, and is left out while containerd isn't responding.
 func (p *components) diskMetrics(ctx context.Context) ([]metrics.Disk, error) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(p.config.DataDir, &stat); err != nil {
@@ -38,7 +37,7 @@ func (p *components) diskMetrics(ctx context.Context) ([]metrics.Disk, error) {
 	return all, nil
 }
 
-// listenMetrics returns nil if the configuration has no address for scrapes.
+// listenMetrics opens the metrics server. It returns nil if metrics.listen isn't set.
 func listenMetrics(c config.Metrics, log *slog.Logger) (*metrics.Server, error) {
 	if c.Listen == "" {
 		return nil, nil
@@ -51,7 +50,7 @@ func listenMetrics(c config.Metrics, log *slog.Logger) (*metrics.Server, error) 
 	return metrics.Listen(config)
 }
 
-// loadMetrics reads the files that the settings name.
+// loadMetrics returns the metrics server's configuration after checking its certificate and token files.
 func loadMetrics(m config.Metrics) (c metrics.ServerConfig, err error) {
 	c = metrics.ServerConfig{Address: m.Listen, BearerFile: m.BearerFile}
 	if m.TLSCert != "" {

@@ -11,8 +11,8 @@ import (
 	"berth/runtime/network"
 )
 
-// openNetworks prepares the containers' networks. If they can't work on this host, berthd
-// starts nevertheless; the log and the readiness of the node have the reason.
+// openNetworks prepares container networking. If networking can't work on this host, berthd starts anyway, and the
+// reason appears in the log and in the node's readiness.
 func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*network.Networks, error) {
 	config := c.ContainerNetwork(log)
 	m, _ := cluster.LoadJoinState(c.DataDir) // daemon.Open reports a damaged file
@@ -31,15 +31,14 @@ func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*netw
 	if err != nil {
 		log.Warn("container networking is unavailable on this node", "error", err)
 	}
-
 	for _, w := range warnings {
 		log.Warn("container network problem", "warning", w)
 	}
 	return n, nil
 }
 
-// findInterfaces returns the interface with the gang address, and a faster interface of the host, if any. A gang is a
-// job that can span several hosts; its packets use the gang address of each host.
+// findInterfaces returns the network interface that has gangAddress, the address used by multi-node jobs. If the host
+// has a faster interface, it returns that one too.
 func findInterfaces(gangAddress string) (used, faster model.NetworkInterface, err error) {
 	address, _ := netip.ParseAddr(gangAddress) // without a gang address, no interface is found
 	u, f, err := network.FindInterfaces(address)

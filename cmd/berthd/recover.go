@@ -16,8 +16,7 @@ import (
 	"berth/model"
 )
 
-// recoverCommand returns berthd recover, which restores a cluster that has lost the majority of
-// its servers.
+// recoverCommand returns the "berthd recover" command, which revives a cluster that has lost a majority of its servers.
 func recoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover",

@@ -8,7 +8,8 @@ import (
 	"berth/daemon/config"
 )
 
-// rejoinCommand returns berthd rejoin, which repairs the membership of a host after damage of berthd's own files.
+// rejoinCommand returns the "berthd rejoin" command, which brings a node back into its cluster after berthd's own
+// files were damaged.
 func rejoinCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rejoin [ADDRESS]",

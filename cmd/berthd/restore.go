@@ -21,7 +21,7 @@ import (
 	"berth/model"
 )
 
-// restoreCommand returns berthd restore, which brings back a cluster that has lost all its servers.
+// restoreCommand returns the "berthd restore" command, which brings back a cluster that has lost all its servers.
 func restoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore [STORE]",
@@ -91,6 +91,7 @@ afterward.`,
 	})
 }
 
+// describeRestore prints which snapshot is about to be restored and what the consequences are.
 func describeRestore(out io.Writer, o *recovery.Options, h *model.SnapshotHeader) {
 	fmt.Fprintf(out, "Snapshot of cluster %s, taken %s (%s ago): %s, %s\n", h.Name, words.ExactTime(h.TakenAt),
 		words.RoughDuration(time.Since(h.TakenAt)), words.Count(h.Contents.Instances, "instance"), words.Count(h.Contents.Nodes, "node"))
@@ -110,6 +111,7 @@ func describeRestore(out io.Writer, o *recovery.Options, h *model.SnapshotHeader
 	}
 }
 
+// restoreStoppedHost restores the cluster into the data directory. It fails if berthd is running.
 func restoreStoppedHost(cmd *cobra.Command, c config.Config, o recovery.Options) error {
 	unlock, err := lockDataDir(c.DataDir)
 	if err != nil {

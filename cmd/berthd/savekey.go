@@ -12,7 +12,8 @@ import (
 	"berth/model"
 )
 
-// saveKeyCommand returns berthd save-key. It reads the key from the disk, because no API key may be enough to get it.
+// saveKeyCommand returns the "berthd save-key" command. It reads the key from disk rather than through the API,
+// because no API key should be enough to obtain it.
 func saveKeyCommand() *cobra.Command {
 	return withConfig(&cobra.Command{
 		Use:   "save-key FILE",
@@ -40,6 +41,7 @@ decrypts all backups and secrets. It never changes, so you only need to save it 
 			return message.Errorf("saved the key, but couldn't notify the cluster: %w", withoutCode(err)).
 				Advise("To clear the warning: `berth admin cluster set --key-saved`")
 		}
+
 		cmd.PrintErrln("Key saved. Store it outside the cluster and its bucket")
 		return nil
 	})

@@ -15,10 +15,11 @@ import (
 	"berth/internal/connlimit"
 )
 
-// serveWithRestarts runs the daemon, and restarts it after a change of the host's role, address or clock. Without systemd, the
-// loop does the restart. Under systemd the process exits and systemd starts a new one, because systemd's watchdog could
-// kill the process during a slow restart. But if the configuration file has become invalid, a new process would fail, so
-// the loop does the restart with the configuration in memory.
+// serveWithRestarts runs the daemon, and restarts it when the node's role, address or clock changes.
+//
+// Under systemd, it returns and lets systemd start a new process, because the watchdog could kill this one during a
+// slow restart. It restarts in place, with the configuration it has in memory, if there is no systemd or if the config
+// file has become invalid and a new process would fail.
 func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) error {
 	defer context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })()
 	if doctor.ThisHost().IsWSL() { // simulated GPUs may still work
@@ -30,6 +31,7 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 		if !errors.Is(err, cluster.ErrRestart) {
 			return err
 		}
+
 		log.Info("restarting berthd; containers keep running", "cause", err)
 		underSystemd := os.Getenv("NOTIFY_SOCKET") != ""
 		if ctx.Err() != nil || (underSystemd && live.checkNextStart(log)) {
@@ -38,9 +40,9 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 	}
 }
 
-// serve runs the daemon until ctx ends or a component fails. The daemon stops in order:
-// no new requests, then the agent and the leader's work, then Raft, then the components
-// that these use. Containers continue, unless the host shuts down.
+// serve runs the daemon until ctx is done or a component fails. It then stops accepting requests, and stops the agent
+// and the leader's work, then Raft, and finally the components that those use. Containers keep running unless the host
+// is shutting down.
 func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) {
 	c := live.current()
 	unlock, err := lockDataDir(c.DataDir)
@@ -63,6 +65,7 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	if err := recordDirs(c); err != nil {
 		log.Warn("failed to record run_dir; berthd clear will need the same run_dir setting", "error", err)
 	}
+
 	p := &components{config: c, live: live, log: log}
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.open(ctx); err != nil {
@@ -75,7 +78,8 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	ended := make(chan error, 1)
 	go func() { ended <- p.daemon.Run(ctx, services...) }()
 
-	// The containers wait only for the agent. Another component may be stuck on a network mount that's already gone.
+	// Only wait for the agent before stopping containers. Another component may be stuck on a network mount that's
+	// already gone.
 	<-p.daemon.AgentStopped()
 	if detached := context.WithoutCancel(ctx); isHostShuttingDown(detached) {
 		p.stopContainers(detached)
@@ -83,7 +87,7 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	return <-ended
 }
 
-// hostServices returns the services that work with the host.
+// hostServices returns the background services that only run on a real host.
 func (p *components) hostServices() []daemon.Service {
 	return []daemon.Service{
 		p.runtime.Supervise, p.guard.Run, p.runHostChecks, p.runACME, p.watchAddress, p.watchClock, p.notifySystemd,
@@ -102,7 +106,6 @@ func (p *components) listenerServices(l *listeners) []daemon.Service {
 	if d.Server != nil { // no limit on a worker: it only passes requests on, and the servers identify the callers
 		connections = int(p.config.Limits.Connections)
 	}
-
 	for _, public := range l.public {
 		all = append(all, d.NewHTTPService(connlimit.New(connections).Listen(public), d.API.Server(d.API.Handler())))
 	}

@@ -22,19 +22,18 @@ import (
 	"berth/model"
 )
 
-// controlGroup is the group whose members may use the control socket, which gives them root's
-// power on this host.
+// controlGroup is the Unix group whose members may use the control socket, which amounts to root access on this host.
 const controlGroup = "berth"
 
-// reportTime is how long a failed berthd answers waiting clients before it exits.
+// reportTime is how long a failed berthd keeps answering waiting clients before it exits.
 const reportTime = 500 * time.Millisecond
 
-// inheritedSockets returns the sockets from systemd. The files stay open, because berthd can restart without a new
-// process.
+// inheritedSockets returns the sockets passed in by systemd. The files are never closed, because berthd can restart
+// within the same process.
 var inheritedSockets = sync.OnceValue(func() []*os.File { return activation.Files(true /* unsetEnv */) })
 
-// listenControl returns the control socket of systemd, or a new one: 0660 root:berth, or 0600
-// root if the group doesn't exist.
+// listenControl returns the control socket passed in by systemd, or creates one at path. A new socket has mode 0660 and
+// belongs to root:berth. If that group doesn't exist, it has mode 0600.
 func listenControl(path string) (net.Listener, error) {
 	if l, err := listenInherited(); l != nil || err != nil {
 		return l, err
@@ -42,17 +41,17 @@ func listenControl(path string) (net.Listener, error) {
 	return listenUnix("control socket", path, allowControlGroup)
 }
 
-// listenInherited returns the control socket of systemd, or nil if there is none.
+// listenInherited returns the control socket passed in by systemd, or nil if there is none.
 func listenInherited() (net.Listener, error) {
 	for _, file := range inheritedSockets() {
-		l, err := net.FileListener(file) // Close of such a listener doesn't delete the socket file
+		l, err := net.FileListener(file) // closing this listener doesn't delete the socket file
 		if err != nil {
 			return nil, fmt.Errorf("use systemd socket %s: %w", file.Name(), err)
 		}
 		if l.Addr().Network() == "unix" {
 			return l, nil
 		}
-		_ = l.Close() // error ignored: the listener is only a copy
+		_ = l.Close() // it's only a duplicate of the file descriptor
 	}
 	return nil, nil
 }
@@ -60,7 +59,7 @@ func listenInherited() (net.Listener, error) {
 // reportFailure tells the clients that are waiting at systemd's socket why berthd is exiting. systemd keeps their
 // connections across restarts, so they would otherwise hang for as long as berthd keeps failing.
 func reportFailure(failure error) {
-	l, _ := listenInherited() // error ignored: the failure is logged either way
+	l, _ := listenInherited() // best effort, since the failure is logged either way
 	if l == nil {
 		return
 	}
@@ -80,15 +79,16 @@ func reportFailure(failure error) {
 	_ = server.Serve(l)
 }
 
-// listenAPISocket returns the API socket, which is beside the control socket. Every user of this
-// host may connect, and needs an API key. Only root can create the socket in its directory, so no other user can listen
-// there and collect API keys while berthd is stopped.
+// listenAPISocket creates the API socket next to the control socket. Any local user may connect, but needs an API key.
+// Only root can create files in that directory, so no other user can listen there and collect API keys while berthd is
+// stopped.
 func listenAPISocket(control string) (net.Listener, error) {
 	path := filepath.Join(filepath.Dir(control), "api.sock")
 	return listenUnix("API socket", path, func(path string) error { return os.Chmod(path, 0o666) }) // #nosec G302 -- callers need an API key
 }
 
-// listenUnix creates a socket that only its owner can use, and then calls allowUsers. name is for errors.
+// listenUnix creates a socket that only its owner can use, then calls allowUsers to widen its permissions.
+// name identifies the socket in error messages.
 func listenUnix(name, path string, allowUsers func(path string) error) (net.Listener, error) {
 	if err := errors.Join(removeStaleSocket(path), makeSocketDir(filepath.Dir(path))); err != nil {
 		return nil, fmt.Errorf("%s %s: %w", name, path, err)
@@ -106,8 +106,8 @@ func listenUnix(name, path string, allowUsers func(path string) error) (net.List
 	return l, nil
 }
 
-// makeSocketDir creates the directory of the sockets. All users can reach the sockets, but can't
-// list the directory. An existing directory stays as it is.
+// makeSocketDir creates the directory for the sockets, so that all users can reach them but can't list them.
+// It leaves an existing directory alone.
 func makeSocketDir(dir string) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
@@ -118,7 +118,7 @@ func makeSocketDir(dir string) error {
 	return os.Chmod(dir, 0o711) // #nosec G302 -- independent of the umask
 }
 
-// warnClosedDir logs a warning if users can't reach the sockets in a directory.
+// warnClosedDir logs a warning if dir's permissions keep other users from reaching the sockets in it.
 func warnClosedDir(dir string, log *slog.Logger) {
 	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&0o001 == 0 {
 		log.Warn("socket directory is restricted to root and its group, so other local users can't connect with an API key",
@@ -126,8 +126,8 @@ func warnClosedDir(dir string, log *slog.Logger) {
 	}
 }
 
-// removeStaleSocket removes a socket without a listener. A socket that another daemon listens
-// on is an error.
+// removeStaleSocket removes the socket at path if nothing is listening on it. It returns an error if another process is
+// listening, or if path isn't a socket.
 func removeStaleSocket(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -148,6 +148,7 @@ func removeStaleSocket(path string) error {
 	return os.Remove(path)
 }
 
+// allowControlGroup gives controlGroup access to the socket at path, if that group exists.
 func allowControlGroup(path string) error {
 	gid, ok := controlGroupID()
 	if !ok {

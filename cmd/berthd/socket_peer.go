@@ -18,8 +18,8 @@ import (
 	"berth/model"
 )
 
-// identifyCaller returns an http.Server.ConnContext that finds out which user of this host
-// has opened a connection to the control socket.
+// identifyCaller returns an http.Server.ConnContext function that identifies the local user behind each connection to
+// the control socket. Users who are allowed to use the socket act as cluster admins.
 func identifyCaller(log *slog.Logger) func(context.Context, net.Conn) context.Context {
 	return func(ctx context.Context, conn net.Conn) context.Context {
 		caller, err := readSocketPeer(conn)
@@ -38,11 +38,11 @@ func identifyCaller(log *slog.Logger) func(context.Context, net.Conn) context.Co
 
 // socketPeer is the user at the other end of the control socket.
 type socketPeer struct {
-	name    string // login name, or uid:N
-	allowed bool   // root, the daemon's own user, or a member of controlGroup
+	name    string // the login name, or "uid:N" if there is none
+	allowed bool   // true for root, the daemon's own user, and members of controlGroup
 }
 
-// readSocketPeer asks the kernel for the peer's user and all groups.
+// readSocketPeer asks the kernel for the user and groups of the process at the other end of conn.
 func readSocketPeer(conn net.Conn) (socketPeer, error) {
 	u, ok := conn.(*net.UnixConn)
 	if !ok {
@@ -82,7 +82,7 @@ func loginName(uid uint32) string {
 	return "uid:" + id
 }
 
-// peerGroups returns the supplementary groups of a unix socket's peer; none before Linux 4.13.
+// peerGroups returns the supplementary groups of a Unix socket's peer. It returns nil before Linux 4.13.
 func peerGroups(fd int) []uint32 {
 	groups := make([]uint32, 256)
 	for {

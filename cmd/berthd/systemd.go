@@ -23,8 +23,8 @@ func sdNotify(log *slog.Logger, state string) {
 	}
 }
 
-// runWatchdog resets systemd's watchdog at a third of its timeout for as long as check
-// returns no error. Without a watchdog it returns at once.
+// runWatchdog resets systemd's watchdog three times per timeout period, but only if check succeeds.
+// It returns immediately if the watchdog isn't enabled.
 func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Context) error) error {
 	timeout, err := systemd.SdWatchdogEnabled(false)
 	if err != nil || timeout == 0 {
@@ -49,14 +49,14 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 	}
 }
 
-// usesUnit reports whether the systemd unit of berthd runs with the data directory of a configuration.
+// usesUnit reports whether berthd's systemd unit is running and c refers to its data directory, the default one.
 func usesUnit(ctx context.Context, c config.Config) bool {
 	_, err := os.Stat("/run/systemd/system")
 	return err == nil && c.DataDir == config.Default().DataDir && isUnitRunning(ctx)
 }
 
-// withUnitStopped stops the units of berthd, calls work, and starts the units again. The units also start after a failed
-// or interrupted stop, because systemd completes the stop without systemctl.
+// withUnitStopped stops berthd's units, calls work, and starts the units again. It starts them even if the stop failed
+// or was interrupted, because systemd finishes stopping them even after systemctl has exited.
 func withUnitStopped(ctx context.Context, work func() error) error {
 	err := controlUnit(ctx, "stop")
 	if err == nil {
@@ -65,7 +65,7 @@ func withUnitStopped(ctx context.Context, work func() error) error {
 	return errors.Join(err, controlUnit(context.WithoutCancel(ctx), "start"))
 }
 
-// controlUnit starts or stops the units of berthd.
+// controlUnit starts or stops berthd's socket and service units.
 func controlUnit(ctx context.Context, verb string) error {
 	if out, err := exec.CommandContext(ctx, "systemctl", verb, "berthd.socket", "berthd.service").CombinedOutput(); err != nil {
 		return fmt.Errorf("%s berthd: %w: %s", verb, err, out)
@@ -73,26 +73,26 @@ func controlUnit(ctx context.Context, verb string) error {
 	return nil
 }
 
-// isUnitRunning reports whether the unit of berthd has a process. A unit that is still starting uses the data
-// directory too, but systemctl is-active ends with an error for it.
+// isUnitRunning reports whether berthd's service unit has a process.
 func isUnitRunning(ctx context.Context) bool {
 	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", "berthd.service").Output()
 	return !slices.Contains([]string{"inactive", "failed", "unknown", ""}, strings.TrimSpace(string(state)))
 }
 
-// notifySystemd reports to systemd when the daemon is ready, and logs when the daemon stops.
+// notifySystemd tells systemd when the daemon is ready, and logs a line when the daemon stops.
 func (p *components) notifySystemd(ctx context.Context) error {
 	select {
 	case <-p.daemon.Ready:
 		sdNotify(p.log, systemd.SdNotifyReady)
 	case <-ctx.Done():
 	}
+
 	<-ctx.Done()
 	p.log.Info("stopping berthd; containers keep running", "cause", context.Cause(ctx))
 	return nil
 }
 
-// checkAlive returns an error if the daemon can't do its work any more.
+// checkAlive returns an error if the daemon can no longer do its work.
 func (p *components) checkAlive(ctx context.Context) error {
 	if c := p.daemon.Server; c != nil && c.Status().Role == "shutdown" {
 		return errors.New("raft is shut down")

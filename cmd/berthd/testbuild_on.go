@@ -11,13 +11,15 @@ import (
 	"time"
 )
 
-// clockOffset returns how far wallClock is ahead of this host's clock: BERTH_CLOCK_AHEAD, such as 90m or -87600h. The
-// cluster then behaves as if its only host had been down for that time, so that tests don't wait for hours. To set the
-// clock while berthd runs, the variable can be the absolute path of a file with the duration. Only test builds can do this.
+// clockOffset returns how far wallClock runs ahead of the host's clock, as set by BERTH_CLOCK_AHEAD (for example, 90m
+// or -87600h). The cluster behaves as if its only node had been down for that long, so tests don't have to wait for
+// hours.
+//
+// To change the clock while berthd runs, set the variable to the absolute path of a file that contains the duration.
 func clockOffset() time.Duration {
 	text := os.Getenv("BERTH_CLOCK_AHEAD")
 	if filepath.IsAbs(text) {
-		content, _ := os.ReadFile(text) // no file, no offset
+		content, _ := os.ReadFile(text) // a missing file means no offset
 		text = strings.TrimSpace(string(content))
 	}
 
@@ -32,14 +34,13 @@ func clockOffset() time.Duration {
 	return d
 }
 
-// crashPoint returns a function that ends the daemon like kill -9 at the point that BERTH_CRASH_AT names. Only test
-// builds have this function.
+// crashPoint returns a function that kills the daemon with SIGKILL when it's called with the name in BERTH_CRASH_AT.
 func crashPoint() func(string) {
 	at := os.Getenv("BERTH_CRASH_AT")
 	return func(point string) {
 		if point == at {
 			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
-			select {} // the caller must not go on until the signal arrives
+			select {} // keep the caller from continuing before the signal arrives
 		}
 	}
 }

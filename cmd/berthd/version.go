@@ -27,7 +27,7 @@ func versionCommand() *cobra.Command {
 	}
 }
 
-// programVersion asks a program that belongs to this installation for its version.
+// programVersion returns the version of a program that is bundled with berth.
 func programVersion(ctx context.Context, name string) string {
 	output, err := exec.CommandContext(ctx, filepath.Join(runtime.ProgramDir(), name), "--version").Output()
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"berth/runtime"
 )
 
-// hostWarnings returns the problems of the host and of the configuration.
+// hostWarnings returns the current problems with the host and the configuration.
 func (p *components) hostWarnings() []model.StatusWarning {
 	all := slices.Concat(
 		daemon.NewWarnings("certificate", model.SeverityError, p.certificates.warnings(time.Now())...),
@@ -26,14 +26,15 @@ func (p *components) hostWarnings() []model.StatusWarning {
 	return all
 }
 
-// checkSubnets warns of other networks whose addresses overlap with those of the containers or of the gangs.
+// checkSubnets warns if another network overlaps the subnet used for containers or for multi-node jobs.
 func (p *components) checkSubnets() []model.StatusWarning {
 	return slices.Concat(
 		daemon.NewWarnings("subnet", model.SeverityWarning, p.network.SubnetProblem()),
 		daemon.NewWarnings("gang_subnet", model.SeverityInfo, p.network.GangSubnetProblem()))
 }
 
-// hostCheck repeats checks of the host in the background, so that no request waits for a program or for a disk.
+// hostCheck periodically checks the host in the background, so that status requests never wait for a subprocess or a
+// disk.
 type hostCheck struct {
 	run             func(context.Context) []model.StatusWarning
 	delay, interval time.Duration // before the first run, and between two runs
@@ -41,7 +42,8 @@ type hostCheck struct {
 	runningSince    atomic.Pointer[time.Time] // nil: between two runs
 }
 
-// maxCheckTime is more than the timeouts of all programs that the checks run.
+// maxCheckTime is how long a check can run before it counts as stuck. It exceeds the timeouts of all the programs that
+// the checks run.
 const maxCheckTime = 3 * time.Minute
 
 func (p *components) newHostChecks() []*hostCheck {
@@ -71,7 +73,8 @@ func (p *components) newHostChecks() []*hostCheck {
 	}
 }
 
-// runHostChecks runs the checks until ctx ends. It doesn't wait for them, because a check may hang with its disk.
+// runHostChecks runs the checks until ctx is done. It doesn't wait for them to finish, because a check may be stuck on
+// an unresponsive disk.
 func (p *components) runHostChecks(ctx context.Context) error {
 	for _, check := range p.hostChecks {
 		go check.repeat(ctx)
@@ -87,13 +90,14 @@ func (c *hostCheck) repeat(ctx context.Context) {
 			return
 		case <-time.After(wait):
 		}
+
 		c.runningSince.Store(new(time.Now()))
 		c.latest.Store(new(c.run(ctx)))
 		c.runningSince.Store(nil)
 	}
 }
 
-// warnings returns the result of the latest run, and a further warning if the present run hangs.
+// warnings returns the result of the last completed run, plus a warning if the current run is stuck.
 func (c *hostCheck) warnings(now time.Time) (all []model.StatusWarning) {
 	if latest := c.latest.Load(); latest != nil {
 		all = slices.Clone(*latest)

@@ -20,12 +20,14 @@ import (
 	"berth/runtime/volume"
 )
 
-// components are the daemon and the parts of the real host, in the order in which open creates them.
+// components holds the daemon and everything it needs from the real host, in the order in which open creates them.
 type components struct {
-	config  config.Config // at the start; live has the current values of the keys that a reload changes
+	// config is the configuration as of startup. For the current values of reloadable keys, use live.
+	config config.Config
+
 	live    *liveConfig
 	log     *slog.Logger
-	node    string
+	node    string // this node's ID
 	gpus    gpu.Driver
 	runtime *containerd.HostRuntime
 	storage storage
@@ -39,7 +41,7 @@ type components struct {
 	hostChecks   []*hostCheck
 }
 
-// open opens and connects all components; none of them runs yet. The caller calls close, also after an error.
+// open creates and connects all components without running them. The caller must call close, even if open fails.
 func (p *components) open(ctx context.Context) (err error) {
 	p.certificates.metrics = metricsCertificate(p.config.Metrics)
 	if p.node, err = cluster.LoadNodeID(p.config.DataDir); err != nil {
@@ -50,6 +52,7 @@ func (p *components) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	if p.gpus, err = p.openGPUs(); err != nil {
 		return err
 	}
@@ -68,14 +71,13 @@ func (p *components) open(ctx context.Context) (err error) {
 	if p.network, err = openNetworks(ctx, p.config, daemon.ComponentLog(p.log, "network")); err != nil {
 		return err
 	}
+
 	if p.daemon, err = daemon.Open(p.daemonConfig()); err != nil {
 		return err
 	}
-
 	if err := p.openACME(ctx); err != nil {
 		return err
 	}
-
 	p.hostChecks = p.newHostChecks()
 	if p.guard, err = openGuard(ctx, p.config, daemon.ComponentLog(p.log, "guard")); err != nil {
 		return err
@@ -99,8 +101,8 @@ func (p *components) open(ctx context.Context) (err error) {
 	return p.daemon.Attach(host)
 }
 
-// raftLogSpace is the disk space in bytes that is reserved for the growth of Raft's log. Raft can't
-// shorten its log while the disk is full, because a snapshot must be written first.
+// raftLogSpace is the disk space, in bytes, reserved for the Raft log to grow into. Raft can't truncate its log on a
+// full disk, because it has to write a snapshot first.
 const raftLogSpace = 64 << 20
 
 func (p *components) daemonConfig() daemon.Config {
@@ -130,7 +132,8 @@ func (p *components) daemonConfig() daemon.Config {
 	}
 }
 
-// agentConfig also moves the published ports of running containers to the present address of the host.
+// agentConfig returns the agent's configuration. As a side effect, it moves the published ports of running containers
+// to the node's current address.
 func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (agent.Config, error) {
 	c, settings := p.config, agentSettings(p.config)
 	ports, err := c.Network.ParsePortRange()
@@ -188,7 +191,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 	}, nil
 }
 
-// close closes the components in the opposite order of their opening.
+// close closes the components that open has created, in reverse order.
 func (p *components) close() error {
 	var errs []error
 	if p.daemon != nil {
@@ -200,7 +203,6 @@ func (p *components) close() error {
 	if p.volumes != nil {
 		errs = append(errs, p.volumes.Close())
 	}
-
 	if p.runtime != nil {
 		errs = append(errs, p.runtime.Close())
 	}
