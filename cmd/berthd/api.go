@@ -10,7 +10,10 @@ import (
 // configureAPI sets the API's rate limit and URLs and, on a server, its proxy and login methods.
 func (p *components) configureAPI(h *daemon.Host) error {
 	c := p.config
-	h.API.RequestsPerSecond, h.API.LocalURL, h.API.PublicURL = int(c.Limits.RequestsPerSecond), c.LocalURL(), c.PublicURL()
+	h.API.RequestsPerSecond = int(c.Limits.RequestsPerSecond)
+	h.API.LocalURL = c.LocalURL()
+	h.API.PublicURL = c.PublicURL()
+
 	if p.daemon.Server == nil {
 		if c.TLS.API || c.Proxy.URL != "" {
 			p.log.Warn("ignoring tls.api and [proxy] on a worker: only servers expose the API")
@@ -35,12 +38,14 @@ func (p *components) configureAPI(h *daemon.Host) error {
 // loginAddress returns the address and the CA hash that remote clients use to log in to this server.
 // The hash is empty if clients don't need one.
 func (p *components) loginAddress() (address, authority string) {
-	if proxy := p.config.Proxy.Address(); proxy != "" || !p.config.TLS.API {
+	proxy := p.config.Proxy.Address()
+	if proxy != "" || !p.config.TLS.API {
 		return proxy, ""
 	}
 
 	server := p.daemon.Server
-	if address, authority = p.certificates.describeLogin(server.Address(), p.config.TLS.Domain); address != "" {
+	address, authority = p.certificates.describeLogin(server.Address(), p.config.TLS.Domain)
+	if address != "" {
 		return address, authority
 	}
 

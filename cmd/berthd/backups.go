@@ -30,7 +30,9 @@ func backupsCommand() *cobra.Command {
 You only need the cluster's secret.key and a STORE. These commands never modify the STORE.
 
 ` + storeHelp
-	cmd.PersistentFlags().String("key-file", filepath.Join(config.Default().DataDir, "secret.key"), "path to the cluster's secret.key")
+	defaultKeyFile := filepath.Join(config.Default().DataDir, "secret.key")
+	cmd.PersistentFlags().String("key-file", defaultKeyFile, "path to the cluster's secret.key")
+
 	snapshot := &cobra.Command{
 		Use:     "snapshot STORE FILE",
 		Short:   "Save the latest cluster snapshot to a new file",
@@ -39,19 +41,23 @@ You only need the cluster's secret.key and a STORE. These commands never modify 
 		RunE:    withStore(storeReader.extractSnapshot),
 	}
 	snapshot.Flags().String("snapshot", "", "snapshot `ID` (default: the latest)")
-	cmd.AddCommand(snapshot, &cobra.Command{
+
+	list := &cobra.Command{
 		Use:     "ls STORE",
 		Short:   "List backups and snapshots",
 		Args:    cobra.ExactArgs(1),
 		Example: "  berthd backups ls https://s3.example.com/lab --key-file secret.key",
 		RunE:    withStore(storeReader.listContent),
-	}, &cobra.Command{
+	}
+	extract := &cobra.Command{
 		Use:     "extract STORE BACKUP FILE",
 		Short:   "Extract a backup to a new file (ext4 image, log or results tarball)",
 		Args:    cobra.ExactArgs(3),
 		Example: "  berthd backups extract https://s3.example.com/lab 019b6f1e-52c0-8d41-a3f7-0c9e4b7d2a65 nb.img",
 		RunE:    withStore(storeReader.extractBackup),
-	})
+	}
+
+	cmd.AddCommand(snapshot, list, extract)
 	return cmd
 }
 
@@ -69,17 +75,20 @@ type storeReader struct {
 func withStore(run func(storeReader, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) (err error) {
 		r := storeReader{cmd: cmd, place: args[0], keyFile: cmd.Flag("key-file").Value.String()}
-		if _, err := os.Stat(r.keyFile); err != nil { // keyring.Open would create a new key
-			return message.Errorf("can't read the key: %w", err).Advise("Use --key-file to point to the cluster's secret.key")
+
+		// Check that the file exists, because keyring.Open would create a new key.
+		if _, err := os.Stat(r.keyFile); err != nil {
+			return message.Errorf("can't read the key: %w", err).
+				Advise("Use --key-file to point to the cluster's secret.key")
 		}
 		if r.keys, err = keyring.Open(r.keyFile); err != nil {
 			return err
 		}
-
-		if r.store, err = recovery.OpenSource(r.place); err == nil {
-			err = run(r, args[1:])
+		if r.store, err = recovery.OpenSource(r.place); err != nil {
+			return withoutCode(err)
 		}
-		return withoutCode(err)
+
+		return withoutCode(run(r, args[1:]))
 	}
 }
 
@@ -97,7 +106,8 @@ func (r storeReader) checkFound(what string, readable int, unreadable []error) e
 	case readable+len(unreadable) == 0:
 		return fmt.Errorf("no %s found in %s", what, r.place)
 	case readable == 0:
-		return fmt.Errorf("can't decrypt any %s in %s: they're corrupt, or %s belongs to another cluster (%v)", what, r.place, r.keyFile, unreadable[0])
+		return fmt.Errorf("can't decrypt any %s in %s: they're corrupt, or %s belongs to another cluster (%v)",
+			what, r.place, r.keyFile, unreadable[0])
 	case len(unreadable) > 0:
 		r.cmd.PrintErrf("warning: skipped %d of the %s (%v)\n", len(unreadable), what, unreadable[0])
 	}
@@ -116,22 +126,26 @@ func (r storeReader) listContent([]string) error {
 	}
 
 	snapshots, err := backupstore.FindSnapshots(r.cmd.Context(), r.store, r.keys)
-	if err == nil {
-		err = r.checkFound("backups or snapshots", len(backups.Items)+len(outputs.Items)+len(snapshots.Items),
-			slices.Concat(backups.Unreadable, outputs.Unreadable, snapshots.Unreadable))
+	if err != nil {
+		return err
 	}
 
-	if err != nil {
+	readable := len(backups.Items) + len(outputs.Items) + len(snapshots.Items)
+	unreadable := slices.Concat(backups.Unreadable, outputs.Unreadable, snapshots.Unreadable)
+	if err := r.checkFound("backups or snapshots", readable, unreadable); err != nil {
 		return err
 	}
 
 	table := tabwriter.NewWriter(r.cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "BACKUP\tTIME\tWORKSPACE\tINSTANCE\tOWNER\tDATA")
-	for _, c := range backups.Items {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", c.ID, words.Time(c.CreatedAt), c.Workspace, c.Instance, words.Sanitize(c.Owner), words.Size(c.DataMiB))
+	for _, b := range backups.Items {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n",
+			b.ID, words.Time(b.CreatedAt), b.Workspace, b.Instance, words.Sanitize(b.Owner), words.Size(b.DataMiB))
 	}
 	for _, o := range outputs.Items {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s of %s\n", o.ID, words.Time(o.CreatedAt), o.Workspace, words.Sanitize(o.Name), words.Sanitize(o.Owner), words.Bytes(o.Bytes), o.Kind)
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s of %s\n",
+			o.ID, words.Time(o.CreatedAt), o.Workspace, words.Sanitize(o.Name), words.Sanitize(o.Owner),
+			words.Bytes(o.Bytes), o.Kind)
 	}
 
 	if len(snapshots.Items) > 0 {
@@ -146,7 +160,8 @@ func formatSnapshots(all []backupstore.Snapshot) string {
 	fmt.Fprintln(table, "SNAPSHOT\tTIME\tCLUSTER\tINSTANCES\tVOLUMES")
 	for _, s := range all {
 		h := s.Header
-		fmt.Fprintf(table, "%s\t%s\t%s (%s)\t%d\t%d\n", s.ID, words.ExactTime(h.TakenAt), h.Name, h.Cluster, h.Contents.Instances, h.Contents.Volumes)
+		fmt.Fprintf(table, "%s\t%s\t%s (%s)\t%d\t%d\n",
+			s.ID, words.ExactTime(h.TakenAt), h.Name, h.Cluster, h.Contents.Instances, h.Contents.Volumes)
 	}
 	_ = table.Flush() // a Builder never fails
 	return text.String()
@@ -155,55 +170,73 @@ func formatSnapshots(all []backupstore.Snapshot) string {
 func (r storeReader) extractBackup(args []string) error {
 	id := args[0]
 	path := args[1]
-	if output, err := backupstore.OpenOutputs(r.store, r.keys).Find(r.cmd.Context(), id); err != nil {
+
+	// The ID belongs either to a job's log or results, or to a volume backup.
+	output, err := backupstore.OpenOutputs(r.store, r.keys).Find(r.cmd.Context(), id)
+	if err != nil {
 		return err
-	} else if output != nil {
+	}
+	if output != nil {
 		return r.extractOutput(output, path)
 	}
 
 	found, err := backupstore.FindBackups(r.cmd.Context(), r.store, r.keys)
-	if err == nil {
-		err = r.checkFound("backups", len(found.Items), found.Unreadable)
+	if err != nil {
+		return err
 	}
+	if err := r.checkFound("backups", len(found.Items), found.Unreadable); err != nil {
+		return err
+	}
+
+	i := slices.IndexFunc(found.Items, func(b backupstore.StoredBackup) bool { return b.ID == id })
+	if i < 0 {
+		return message.Errorf("backup %q not found or unreadable", id).
+			Advise("To list backups: berthd backups ls %s", r.place)
+	}
+	backup := found.Items[i]
+
+	err = writeNewFile(path, func(f *os.File) error {
+		return backupstore.OpenVolume(r.store, r.keys, backup.Volume).Extract(r.cmd.Context(), backup.Ref, f)
+	})
 	if err != nil {
 		return err
 	}
 
-	i := slices.IndexFunc(found.Items, func(c backupstore.StoredBackup) bool { return c.ID == id })
-	if i < 0 {
-		return message.Errorf("backup %q not found or unreadable", id).Advise("To list backups: berthd backups ls %s", r.place)
-	}
-
-	c := found.Items[i]
-	err = writeNewFile(path, func(f *os.File) error {
-		return backupstore.OpenVolume(r.store, r.keys, c.Volume).Extract(r.cmd.Context(), c.Ref, f)
-	})
-
-	if err == nil {
-		r.cmd.Printf("Wrote %s: ext4 image of instance %s's volume, backed up %s\n", path, c.Instance, words.Time(c.CreatedAt))
-	}
-	return err
+	r.cmd.Printf("Wrote %s: ext4 image of instance %s's volume, backed up %s\n",
+		path, backup.Instance, words.Time(backup.CreatedAt))
+	return nil
 }
 
-func (r storeReader) extractOutput(o *backupstore.Output, path string) error {
-	err := writeNewFile(path, func(f *os.File) error { return o.Load(r.cmd.Context(), f) })
-	if err == nil {
-		r.cmd.Printf("Wrote %s: %s of job %s, backed up %s\n", path, o.Kind, words.Sanitize(o.Name), words.Time(o.CreatedAt))
+func (r storeReader) extractOutput(output *backupstore.Output, path string) error {
+	err := writeNewFile(path, func(f *os.File) error { return output.Load(r.cmd.Context(), f) })
+	if err != nil {
+		return err
 	}
-	return err
+
+	r.cmd.Printf("Wrote %s: %s of job %s, backed up %s\n",
+		path, output.Kind, words.Sanitize(output.Name), words.Time(output.CreatedAt))
+	return nil
 }
 
 func (r storeReader) extractSnapshot(args []string) error {
-	s, err := r.store.ChooseSnapshot(r.cmd.Context(), r.keys, r.cmd.Flag("snapshot").Value.String())
+	path := args[0]
+	id := r.cmd.Flag("snapshot").Value.String()
+	snapshot, err := r.store.ChooseSnapshot(r.cmd.Context(), r.keys, id)
 	if err != nil {
 		return err
 	}
-	err = writeNewFile(args[0], func(f *os.File) error { return backupstore.OpenSnapshots(r.store, r.keys).Load(r.cmd.Context(), s, f) })
-	if err == nil {
-		r.cmd.Printf("Wrote %s: snapshot of cluster %s, taken %s\nTo restore it: berth admin cluster snapshot restore %[1]s\n",
-			args[0], s.Header.Name, words.ExactTime(s.Header.TakenAt))
+
+	err = writeNewFile(path, func(f *os.File) error {
+		return backupstore.OpenSnapshots(r.store, r.keys).Load(r.cmd.Context(), snapshot, f)
+	})
+	if err != nil {
+		return err
 	}
-	return err
+
+	r.cmd.Printf(
+		"Wrote %s: snapshot of cluster %s, taken %s\nTo restore it: berth admin cluster snapshot restore %[1]s\n",
+		path, snapshot.Header.Name, words.ExactTime(snapshot.Header.TakenAt))
+	return nil
 }
 
 // writeNewFile creates a file at path and fills it by calling write. It fails rather than overwrite an existing file.
@@ -213,7 +246,9 @@ func writeNewFile(path string, write func(*os.File) error) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
+
+	writeErr := write(f)
+	if err := errors.Join(writeErr, f.Sync(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
 	return nil

@@ -71,12 +71,18 @@ func (c *certificates) describeLogin(advertised, domain string) (address, author
 	if files := c.api.Load(); files != nil {
 		return files.describeLogin(advertised, domain)
 	}
-	if manager := c.acme.Load(); manager != nil {
-		if first := manager.FirstCertificate(); first != nil {
-			return (&certificateFiles{loaded: first, authority: unknownAuthority(first)}).describeLogin(advertised, domain)
-		}
+
+	manager := c.acme.Load()
+	if manager == nil {
+		return "", ""
 	}
-	return "", ""
+	first := manager.FirstCertificate()
+	if first == nil {
+		return "", ""
+	}
+
+	issued := &certificateFiles{loaded: first, authority: unknownAuthority(first)}
+	return issued.describeLogin(advertised, domain)
 }
 
 // warnings returns the certificate problems that an operator should know about.

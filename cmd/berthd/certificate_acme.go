@@ -28,7 +28,10 @@ func (p *components) openACME(ctx context.Context) error {
 		return err
 	}
 
-	c.Dir, c.AccountSeed, c.Log = dir, p.daemon.Server.ACMEAccountSeed(), daemon.ComponentLog(p.log, "acme")
+	c.Dir = dir
+	c.AccountSeed = p.daemon.Server.ACMEAccountSeed()
+	c.Log = daemon.ComponentLog(p.log, "acme")
+
 	manager, err := acme.New(ctx, c)
 	p.certificates.acme.Store(manager)
 	return err
@@ -45,15 +48,18 @@ func (p *components) runACME(ctx context.Context) error {
 		return manager.Run(ctx)
 	}
 
-	l, err := listenOrWait("acme.http_listen", p.config.ACME.HTTPListen, p.log)
+	// Without a DNS command, challenges are answered over HTTP.
+	listener, err := listenOrWait("acme.http_listen", p.config.ACME.HTTPListen, p.log)
+	if err != nil {
+		p.log.Error("can't serve ACME challenges", "error", err)
+		return manager.Run(ctx)
+	}
+
 	served := make(chan struct{})
 	defer func() { <-served }()
 	go func() {
 		defer close(served)
-		if err == nil {
-			err = manager.Serve(ctx, l)
-		}
-		if err != nil {
+		if err := manager.Serve(ctx, listener); err != nil {
 			p.log.Error("can't serve ACME challenges", "error", err)
 		}
 	}()

@@ -53,14 +53,22 @@ func (f *certificateFiles) load() (*tls.Certificate, error) {
 	defer f.mu.Unlock()
 
 	modifiedAt, err := lastModified(f.cert, f.key)
-	if err != nil || f.loaded != nil && modifiedAt.Equal(f.modifiedAt) {
+	if err != nil {
 		return f.loaded, err
 	}
-	pair, err := tls.LoadX509KeyPair(f.cert, f.key)
-	if err == nil {
-		f.loaded, f.modifiedAt, f.authority = &pair, modifiedAt, unknownAuthority(&pair)
+	if f.loaded != nil && modifiedAt.Equal(f.modifiedAt) {
+		return f.loaded, nil
 	}
-	return f.loaded, err
+
+	pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+	if err != nil {
+		return f.loaded, err
+	}
+
+	f.loaded = &pair
+	f.modifiedAt = modifiedAt
+	f.authority = unknownAuthority(&pair)
+	return f.loaded, nil
 }
 
 // describeLogin returns an address and a --ca-hash with which "berth login" will accept the certificate. advertised is
@@ -98,7 +106,10 @@ func chooseHostName(leaf *x509.Certificate, domain, host string) string {
 		names = append(names, ip.String())
 	}
 
-	names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, "*") || leaf.VerifyHostname(name) != nil })
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return strings.Contains(name, "*") || leaf.VerifyHostname(name) != nil
+	})
+
 	for _, name := range names {
 		if name != "localhost" && !net.ParseIP(name).IsLoopback() {
 			return name
@@ -115,13 +126,18 @@ func chooseHostName(leaf *x509.Certificate, domain, host string) string {
 // If this machine doesn't trust it, as with a self-signed certificate, clients probably won't either and will need
 // the fingerprint for --ca-hash.
 func unknownAuthority(chain *tls.Certificate) string {
-	options := x509.VerifyOptions{Intermediates: x509.NewCertPool(), CurrentTime: chain.Leaf.NotAfter} // berth status warns about the expiry
+	options := x509.VerifyOptions{
+		Intermediates: x509.NewCertPool(),
+		CurrentTime:   chain.Leaf.NotAfter, // ignore expiry, which "berth status" warns about
+	}
 	for _, der := range chain.Certificate[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil {
 			options.Intermediates.AddCert(c)
 		}
 	}
-	if _, err := chain.Leaf.Verify(options); !errors.As(err, new(x509.UnknownAuthorityError)) {
+
+	_, err := chain.Leaf.Verify(options)
+	if !errors.As(err, new(x509.UnknownAuthorityError)) {
 		return ""
 	}
 
@@ -139,13 +155,19 @@ func (f *certificateFiles) warning(now time.Time) string {
 		return fmt.Sprintf("still using the previous certificate because %s failed to load: %v", f.cert, err)
 	}
 
-	const advice = "Replace the certificate and key files; berthd reloads them automatically"
+	// Certificates are usually renewed with a third of their lifetime left. Waiting until only a sixth is left means
+	// that those never cause a warning.
 	start := certificate.Leaf.NotBefore
 	end := certificate.Leaf.NotAfter
-	switch left := end.Sub(now); {
+	notice := min(maxExpiryNotice, end.Sub(start)/6)
+	left := end.Sub(now)
+
+	const advice = "Replace the certificate and key files; berthd reloads them automatically"
+	switch {
 	case left <= 0:
-		return fmt.Sprintf("certificate %s expired at %s, so clients can't connect. %s", f.cert, words.Time(end), advice)
-	case left < min(maxExpiryNotice, end.Sub(start)/6):
+		return fmt.Sprintf("certificate %s expired at %s, so clients can't connect. %s",
+			f.cert, words.Time(end), advice)
+	case left < notice:
 		return fmt.Sprintf("certificate %s expires at %s. %s", f.cert, words.Time(end), advice)
 	}
 	return ""

@@ -60,7 +60,8 @@ volumes (mount -o loop FILE DIRECTORY) and volumes/backups has other nodes' back
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "Moved all files to %s\nDelete that directory once you no longer need its volumes and backups\n", to)
+		fmt.Fprintf(cmd.OutOrStdout(),
+			"Moved all files to %s\nDelete that directory once you no longer need its volumes and backups\n", to)
 		return nil
 	}))
 }
@@ -95,12 +96,20 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 		return err
 	}
 
-	errs := []error{clearContainers(ctx, c, log)}
-	if errs[0] == nil { // else the guard process stays, to end the remaining containers at their deadlines
+	containersErr := clearContainers(ctx, c, log)
+	errs := []error{containersErr}
+
+	// If any containers remain, leave the guard running so that it can stop them at their deadlines.
+	if containersErr == nil {
 		errs = append(errs, guard.Shutdown(ctx, guard.NewClient(guardSocket(c))))
 	}
 
-	errs = append(errs, containerd.ClearRunDirs(c.RunDir), os.RemoveAll(assignmentsDir(c)), clearVolumes(ctx, c, log), clearNetworks(ctx, c, log))
+	errs = append(errs,
+		containerd.ClearRunDirs(c.RunDir),
+		os.RemoveAll(assignmentsDir(c)),
+		clearVolumes(ctx, c, log),
+		clearNetworks(ctx, c, log),
+	)
 	if err := errors.Join(errs...); err != nil {
 		return message.Errorf("cleanup is incomplete:\n%w", err).Advise("Fix the errors above and try again")
 	}
@@ -113,18 +122,25 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 func withOwnRunDir(c config.Config) (config.Config, error) {
 	recorded := recordedDir(filepath.Join(c.DataDir, runDirFile))
 	c.RunDir = cmp.Or(recorded, c.RunDir)
+
+	info, err := os.Stat(c.DataDir)
+	if err != nil {
+		return c, fmt.Errorf("data directory: %w", err)
+	}
+
+	// owner is the data directory of the berthd that last used the run directory.
 	owner := recordedDir(filepath.Join(c.RunDir, dataDirFile))
 	ownerInfo, ownerErr := os.Stat(owner)
-	info, err := os.Stat(c.DataDir)
 	switch {
-	case err != nil:
-		return c, fmt.Errorf("data directory: %w", err)
-	case ownerErr != nil: // no berthd uses the run directory
+	case ownerErr != nil:
+		// No berthd uses the run directory.
 	case os.SameFile(ownerInfo, info):
 		// It's ours. Use the recorded spelling of the path, since processes and the bridge are marked with it.
 		c.DataDir = owner
 	case recorded == "":
-		return c, message.Errorf("berthd has never used data directory %s, and runtime directory %s belongs to another berthd (data directory %s)", c.DataDir, c.RunDir, owner).
+		return c, message.Errorf(
+			"berthd has never used data directory %s, and runtime directory %s belongs to another berthd (data directory %s)",
+			c.DataDir, c.RunDir, owner).
 			Advise("Use --data-dir to choose the right data directory")
 	default:
 		// Another berthd has taken over the run directory. Use a placeholder so that its files are left alone.
@@ -138,15 +154,17 @@ const unmountTimeout = 10 * time.Second
 
 // clearVolumes unmounts all caches and volumes.
 func clearVolumes(ctx context.Context, c config.Config, log *slog.Logger) error {
-	volumes, err := openVolumes(c, false /* isThin */, log)
+	volumes, err := openVolumes(c, false /* thin */, log)
 	if err != nil {
 		return err
 	}
-	caches, err := openCaches(c, log)
-	if err == nil {
-		err = errors.Join(caches.UnmountAll(ctx, unmountTimeout), caches.Close())
+
+	// Unmount the volumes even if the caches fail.
+	caches, cachesErr := openCaches(c, log)
+	if cachesErr == nil {
+		cachesErr = errors.Join(caches.UnmountAll(ctx, unmountTimeout), caches.Close())
 	}
-	return errors.Join(err, volumes.UnmountAll(ctx, unmountTimeout), volumes.Close())
+	return errors.Join(cachesErr, volumes.UnmountAll(ctx, unmountTimeout), volumes.Close())
 }
 
 func clearNetworks(ctx context.Context, c config.Config, log *slog.Logger) error {
@@ -194,15 +212,17 @@ func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) err
 
 // lastClusterID returns the cluster ID in the agent's checkpoint, or "" if there is no checkpoint.
 func lastClusterID(c config.Config) (string, error) {
-	text, err := os.ReadFile(filepath.Join(c.DataDir, "agent.json"))
+	data, err := os.ReadFile(filepath.Join(c.DataDir, "agent.json"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
+	if err != nil {
+		return "", err
+	}
+
 	var checkpoint struct {
 		Cluster string `json:"cluster"`
 	}
-	if err == nil {
-		err = json.Unmarshal(text, &checkpoint)
-	}
+	err = json.Unmarshal(data, &checkpoint)
 	return checkpoint.Cluster, err
 }

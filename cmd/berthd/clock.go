@@ -35,8 +35,12 @@ const (
 
 // waitForClock blocks until the clock is plausible or ctx is done. On a worker, it returns immediately.
 func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error {
-	if m, err := cluster.LoadJoinState(c.DataDir); err != nil || m.Role != trust.Server {
+	joinState, err := cluster.LoadJoinState(c.DataDir)
+	if err != nil {
 		return err
+	}
+	if joinState.Role != trust.Server {
+		return nil
 	}
 
 	problem := func() message.Text { return readClock().Problem(c.DataDir, doctor.MaxClockLag) }
@@ -55,7 +59,7 @@ func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error 
 // Once the problem is gone, it returns an error that wraps cluster.ErrRestart.
 func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, problem func() message.Text) error {
 	c.Metrics.Listen = ""
-	l, err := listen(&c, log)
+	listeners, err := listen(&c, log)
 	if err != nil {
 		return err
 	}
@@ -78,22 +82,27 @@ func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, 
 	}
 	defer func() { _ = server.Close() }() // berthd restarts or exits next
 
-	for _, listener := range append(l.public, l.control) {
-		tasks.Go(func() { _ = server.Serve(listener) }) // closes the listener
+	for _, listener := range append(listeners.public, listeners.control) {
+		tasks.Go(func() { _ = server.Serve(listener) }) // closes the listener when it returns
 	}
-
 	tasks.Go(func() { _ = runWatchdog(ctx, log, context.Context.Err) }) // never fails
+
 	log.Error("waiting for the system clock to be set", "problem", problem().Message)
-	for text := problem(); text.Message != "" && ctx.Err() == nil; text = problem() {
-		// A unit that stays "activating" would time out, and would block the boot or installation that sets up NTP.
+	for {
+		text := problem()
+		if ctx.Err() != nil {
+			return nil
+		}
+		if text.Message == "" {
+			// Restart instead of continuing, because the watchdog is armed now and could kill a slow startup.
+			return fmt.Errorf("the system clock was set: %w", cluster.ErrRestart)
+		}
+
+		// Report ready. A unit that stays "activating" would time out, and would block the boot or installation that
+		// sets up NTP.
 		sdNotify(log, systemd.SdNotifyReady+"\nSTATUS=Waiting: "+text.Message)
 		retry.Sleep(ctx, clockInterval, nil)
 	}
-
-	if ctx.Err() != nil {
-		return nil
-	}
-	return fmt.Errorf("the system clock was set: %w", cluster.ErrRestart) // the watchdog is on now, and could kill a slow start
 }
 
 // watchClock keeps recording the time on disk while the clock is plausible. If the clock goes wrong on a server, it
@@ -101,12 +110,15 @@ func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, 
 // jump.
 func (p *components) watchClock(ctx context.Context) error {
 	sdNotify(p.log, "STATUS=")
-	for maxLag, wasWrong := doctor.MaxClockLag, false; ctx.Err() == nil; retry.Sleep(ctx, clockInterval, nil) {
+
+	maxLag := doctor.MaxClockLag
+	wasWrong := false
+	for ctx.Err() == nil {
 		clock := readClock()
 		problem := clock.Problem(p.config.DataDir, maxLag).Message
-		isWrong := problem != ""
+		wrong := problem != ""
 		switch {
-		case !isWrong:
+		case !wrong:
 			_ = clock.Record(p.config.DataDir) // other checks report a failing disk
 			maxLag = doctor.MaxClockGap        // from now on, assume that a step back is a deliberate correction
 		case p.daemon.Server != nil:
@@ -115,10 +127,12 @@ func (p *components) watchClock(ctx context.Context) error {
 			p.log.Error("this node may be unable to connect until its clock is set", "problem", problem)
 		}
 
-		if isWrong || wasWrong {
+		if wrong || wasWrong {
 			sdNotify(p.log, "STATUS="+problem)
 		}
-		wasWrong = isWrong
+		wasWrong = wrong
+
+		retry.Sleep(ctx, clockInterval, nil)
 	}
 	return nil
 }

@@ -50,8 +50,11 @@ func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err erro
 	if out.images, err = imageConfig(c).ImagePolicy(); err != nil {
 		return out, fmt.Errorf("config: %w", err)
 	}
-	if out.network, err = network.ParsePolicy(c.ContainerNetwork(nil)); err != nil || !isServer {
+	if out.network, err = network.ParsePolicy(c.ContainerNetwork(nil)); err != nil {
 		return out, err
+	}
+	if !isServer {
+		return out, nil
 	}
 
 	out.server = daemon.ServerSettings{
@@ -62,8 +65,8 @@ func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err erro
 	if out.server.Sender, err = c.Notify.Sender(); err != nil {
 		return out, err
 	}
-
 	out.server.Sender.Denied = out.network.DenyList()
+
 	out.certificate, err = loadAPICertificate(c.TLS)
 	return out, err
 }
@@ -79,5 +82,9 @@ func agentSettings(c config.Config) agent.Settings {
 	}
 }
 
-// Above imagesHighWater percent of their disk, unused pulled images are removed, down to imagesLowWater.
-const imagesHighWater, imagesLowWater = 85, 75
+// When the image disk is more than imagesHighWater percent full, unused pulled images are removed until usage drops to
+// imagesLowWater percent.
+const (
+	imagesHighWater = 85
+	imagesLowWater  = 75
+)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"io/fs"
 	"slices"
@@ -29,16 +28,27 @@ func findFileProblems(c config.Config, isServer bool) []error {
 
 // checkConfigFiles checks the files that c refers to, given this node's current role.
 func checkConfigFiles(c config.Config) error {
-	m, err := cluster.LoadJoinState(c.DataDir) // fails for users other than root, who can't read secret files either
-	problems := findFileProblems(c, err == nil && m.Role == trust.Server)
-	return errors.Join(slices.DeleteFunc(problems, func(err error) bool {
-		file, ok := errors.AsType[*fs.PathError](err)
-		return ok && strings.HasPrefix(file.Path, "/run/credentials/") // systemd provides these files only for the running unit
-	})...)
+	// This fails for users other than root. Treat the node as a worker then, since they can't read a server's secret
+	// files either.
+	joinState, err := cluster.LoadJoinState(c.DataDir)
+	isServer := err == nil && joinState.Role == trust.Server
+
+	// Ignore unreadable systemd credentials. They only exist for the running unit, and commands such as
+	// "berthd config check" run outside it.
+	problems := slices.DeleteFunc(findFileProblems(c, isServer), func(err error) bool {
+		pathErr, ok := errors.AsType[*fs.PathError](err)
+		return ok && strings.HasPrefix(pathErr.Path, "/run/credentials/")
+	})
+	return errors.Join(problems...)
 }
 
 // checkServerConfig returns the first problem that would keep berthd from starting as a server, which reads more
 // files than a worker does.
 func checkServerConfig(c config.Config) error {
-	return cmp.Or(findFileProblems(c, true /* isServer */)...)
+	for _, err := range findFileProblems(c, true /* isServer */) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -42,7 +42,8 @@ func configCommand() *cobra.Command {
 func listKeys(w io.Writer) {
 	for _, k := range config.Keys(new(config.Default())) {
 		if !k.IsHidden {
-			fmt.Fprintf(w, "%s (default %q)\n    --%s  %s\n    %s\n", k.Path, k.String(), k.Flag(), k.Env(), k.Description())
+			fmt.Fprintf(w, "%s (default %q)\n    --%s  %s\n    %s\n",
+				k.Path, k.String(), k.Flag(), k.Env(), k.Description())
 		}
 	}
 }

@@ -19,10 +19,11 @@ func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
 	for _, k := range config.Keys(new(config.Config)) {
 		cmd.Flags().Lookup(k.Flag()).Hidden = k.Path != "data_dir"
 	}
-
 	cmd.Flags().Lookup("config").Usage += "; override its values with the same flags as berthd run"
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c, err := configLoader(cmd)()
+		load := configLoader(cmd)
+		c, err := load()
 		if err != nil {
 			return err
 		}
@@ -48,8 +49,11 @@ func configLoader(cmd *cobra.Command) func() (config.Config, error) {
 	required := cmd.Flags().Changed("config")
 
 	return func() (config.Config, error) {
-		_, err := os.Stat(path)
-		required = required || err == nil
+		// Once the file has been seen, it must keep existing. Otherwise a reload would silently reset every setting
+		// to its default.
+		if _, err := os.Stat(path); err == nil {
+			required = true
+		}
 		return config.Load(version, path, required, os.LookupEnv, flags)
 	}
 }

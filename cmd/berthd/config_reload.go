@@ -41,7 +41,9 @@ func (l *liveConfig) current() config.Config {
 }
 
 // run reloads the configuration on each signal until ctx is done. If apply fails, it must leave everything unchanged.
-func (l *liveConfig) run(ctx context.Context, log *slog.Logger, apply func(context.Context, config.Config) error) error {
+func (l *liveConfig) run(
+	ctx context.Context, log *slog.Logger, apply func(context.Context, config.Config) error,
+) error {
 	for {
 		select {
 		case <-l.hangUps:
@@ -54,11 +56,11 @@ func (l *liveConfig) run(ctx context.Context, log *slog.Logger, apply func(conte
 
 func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(context.Context, config.Config) error) {
 	next, changedKeys, restartKeys, err := l.loadNext()
-	if err == nil {
-		err = apply(ctx, next)
-	}
-
 	if err != nil {
+		l.refuse(log, err)
+		return
+	}
+	if err := apply(ctx, next); err != nil {
 		l.refuse(log, err)
 		return
 	}
@@ -89,13 +91,15 @@ func (l *liveConfig) refuse(log *slog.Logger, err error) {
 // problem in the same way as a failed reload.
 func (l *liveConfig) checkNextStart(log *slog.Logger) bool {
 	next, err := l.load()
-	if err == nil {
-		err = checkConfigFiles(next)
-	}
 	if err != nil {
 		l.refuse(log, err)
+		return false
 	}
-	return err == nil
+	if err := checkConfigFiles(next); err != nil {
+		l.refuse(log, err)
+		return false
+	}
+	return true
 }
 
 // loadNext rereads the configuration and returns the active one with its reloadable keys updated. changedKeys lists
@@ -107,12 +111,13 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 	}
 
 	next = l.current()
-	from := config.AllKeys(&loaded)
+	loadedKeys := config.AllKeys(&loaded)
 	for i, k := range config.AllKeys(&next) {
 		switch {
-		case hasSameValue(k.Value, from[i].Value):
+		case hasSameValue(k.Value, loadedKeys[i].Value):
+			// The key is unchanged.
 		case k.IsReloaded:
-			k.Value.Set(from[i].Value)
+			k.Value.Set(loadedKeys[i].Value)
 			changedKeys = append(changedKeys, k.Path)
 		default:
 			restartKeys = append(restartKeys, k.Path)
@@ -128,7 +133,10 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 
 // hasSameValue reports whether a and b are deeply equal, treating empty and nil slices as the same.
 func hasSameValue(a, b reflect.Value) bool {
-	return a.Kind() == reflect.Slice && a.Len()+b.Len() == 0 || reflect.DeepEqual(a.Interface(), b.Interface())
+	if a.Kind() == reflect.Slice && a.Len() == 0 && b.Len() == 0 {
+		return true
+	}
+	return reflect.DeepEqual(a.Interface(), b.Interface())
 }
 
 // refusalWarning explains why the last reload failed, or returns "" if it didn't.
@@ -149,6 +157,7 @@ func (l *liveConfig) restartWarning() string {
 	if len(l.restartKeys) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("changes to %s require a restart. To apply them (containers keep running): systemctl restart berthd",
+	return fmt.Sprintf(
+		"changes to %s require a restart. To apply them (containers keep running): systemctl restart berthd",
 		strings.Join(l.restartKeys, ", "))
 }

@@ -29,9 +29,11 @@ You don't need this if the servers have a DNS name
 		for _, p := range probes {
 			fmt.Fprintln(cmd.OutOrStdout(), p)
 		}
-		if err == nil {
-			fmt.Fprintln(cmd.OutOrStdout(), "berthd will connect in a few seconds\nTo check: berth status")
+		if err != nil {
+			return err
 		}
-		return err
+
+		fmt.Fprintln(cmd.OutOrStdout(), "berthd will connect in a few seconds\nTo check: berth status")
+		return nil
 	})
 }

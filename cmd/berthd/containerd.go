@@ -67,7 +67,8 @@ func findProgram(name string) (string, error) {
 
 	path, err := exec.LookPath(name)
 	if err != nil {
-		return "", message.Errorf("%s not found next to berthd or in PATH", name).Advise("Install it in the same directory as berthd")
+		return "", message.Errorf("%s not found next to berthd or in PATH", name).
+			Advise("Install it in the same directory as berthd")
 	}
 	return filepath.Abs(path)
 }

@@ -38,20 +38,25 @@ func lockDir(dir string) (unlock func(), err error) {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 
-	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
-		err = os.WriteFile(path, fmt.Appendf(nil, "%d\n", os.Getpid()), 0o600)
-	}
-	if err == nil {
-		return func() { _ = f.Close() }, nil
-	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		_ = f.Close()
+		if !errors.Is(err, syscall.EWOULDBLOCK) {
+			return nil, fmt.Errorf("lock %s: %w", path, err)
+		}
 
-	_ = f.Close()
-	if errors.Is(err, syscall.EWOULDBLOCK) {
+		// The PID only improves the message, so a read error doesn't matter.
 		holder, _ := os.ReadFile(path) // #nosec G304 -- as above
-		return nil, message.Errorf("data directory %s is in use by another berthd (pid %s)", dir, strings.TrimSpace(string(holder))).
+		pid := strings.TrimSpace(string(holder))
+		return nil, message.Errorf("data directory %s is in use by another berthd (pid %s)", dir, pid).
 			Advise("Stop that process, or use a different --data-dir")
 	}
-	return nil, fmt.Errorf("lock %s: %w", path, err)
+
+	// Record who holds the lock.
+	if err := os.WriteFile(path, fmt.Appendf(nil, "%d\n", os.Getpid()), 0o600); err != nil {
+		_ = f.Close()
+		return nil, fmt.Errorf("lock %s: %w", path, err)
+	}
+	return func() { _ = f.Close() }, nil
 }
 
 // whileStopped wraps run so that it holds the data directory's lock, and therefore fails if berthd is running.
@@ -77,7 +82,11 @@ const (
 // recordDirs writes runDirFile and dataDirFile.
 func recordDirs(c config.Config) error {
 	var errs []error
-	for file, dir := range map[string]string{filepath.Join(c.DataDir, runDirFile): c.RunDir, filepath.Join(c.RunDir, dataDirFile): c.DataDir} {
+	dirsByFile := map[string]string{
+		filepath.Join(c.DataDir, runDirFile): c.RunDir,
+		filepath.Join(c.RunDir, dataDirFile): c.DataDir,
+	}
+	for file, dir := range dirsByFile {
 		if recordedDir(file) != dir {
 			errs = append(errs, durablefile.Write(file, []byte(dir+"\n")))
 		}
@@ -95,9 +104,14 @@ func recordedDir(file string) string {
 // directory itself may be readable by every user on the host. Mode 0700 doesn't lock containers out, because runc
 // mounts their files as root.
 func makePrivateDirs(c config.Config) error {
-	for _, dir := range []string{
-		filepath.Join(c.DataDir, "logs"), filepath.Join(c.DataDir, "notices"), c.NetworkDir(), volumesDir(c), c.NetworkRunDir(),
-	} {
+	dirs := []string{
+		filepath.Join(c.DataDir, "logs"),
+		filepath.Join(c.DataDir, "notices"),
+		c.NetworkDir(),
+		volumesDir(c),
+		c.NetworkRunDir(),
+	}
+	for _, dir := range dirs {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}

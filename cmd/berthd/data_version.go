@@ -42,7 +42,8 @@ func readDataVersion(dir string) (dataVersion, error) {
 		return v, fmt.Errorf("data directory: %w", err)
 	}
 	if err := json.Unmarshal(text, &v); err != nil {
-		return v, message.Errorf("%s is corrupt: %w", path, err).Advise("Delete the file and start the berthd version that last ran here")
+		return v, message.Errorf("%s is corrupt: %w", path, err).
+			Advise("Delete the file and start the berthd version that last ran here")
 	}
 
 	if v.ClusterVersion > gate.Version {
@@ -65,11 +66,16 @@ func withReadableData(run runFunc) runFunc {
 // recordDataVersion updates dataVersionFile if needed. It never lowers the recorded cluster version.
 func recordDataVersion(dir string, clusterVersion uint64) error {
 	old, err := readDataVersion(dir)
-	now := dataVersion{ClusterVersion: max(old.ClusterVersion, clusterVersion), Release: version}
-	if err != nil || now == old {
+	if err != nil {
 		return err
 	}
-	text, err := json.Marshal(now)
+
+	updated := dataVersion{ClusterVersion: max(old.ClusterVersion, clusterVersion), Release: version}
+	if updated == old {
+		return nil
+	}
+
+	text, err := json.Marshal(updated)
 	if err != nil {
 		return err
 	}
@@ -85,7 +91,8 @@ func forgetDataVersion(dir string) error {
 
 // onClusterVersion saves the cluster version that the agent has learned from the servers.
 func (p *components) onClusterVersion(clusterVersion uint64) {
-	if err := recordDataVersion(p.config.DataDir, clusterVersion); err != nil { // for example a full disk
-		p.log.Warn("failed to save the cluster version; an unsupported downgrade won't be caught at startup", "error", err)
+	if err := recordDataVersion(p.config.DataDir, clusterVersion); err != nil {
+		p.log.Warn("failed to save the cluster version; an unsupported downgrade won't be caught at startup",
+			"error", err)
 	}
 }

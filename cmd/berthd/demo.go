@@ -52,16 +52,18 @@ func runDemo(cmd *cobra.Command) (err error) {
 		delete(flags, "http-listen")
 	}
 
-	cfg, err := config.Load(version, "", false, func(string) (string, bool) { return "", false }, flags)
+	noEnv := func(string) (string, bool) { return "", false }
+	cfg, err := config.Load(version, "", false, noEnv, flags)
 	if err != nil {
 		return err
 	}
+	log := newLog(cfg, cmd.ErrOrStderr())
+
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return message.Errorf("%w", err).Advise("Choose another port, or omit --http-listen to use any free one")
 	}
 	defer listener.Close()
-	log := newLog(cfg, cmd.ErrOrStderr())
 	listeners := []net.Listener{listener}
 
 	// Also listen on the IPv6 loopback address. That fails on a host without IPv6, which is fine.

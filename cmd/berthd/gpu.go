@@ -65,7 +65,9 @@ func driverRoot() string {
 
 // withoutGPUMemory returns the host's memory in MiB, excluding GPU memory. On some hosts, the kernel includes GPU
 // memory in totalMiB.
-func withoutGPUMemory(totalMiB int64) int64 { return cmp.Or(nvml.ProcessorMemoryMiB("/"), totalMiB) }
+func withoutGPUMemory(totalMiB int64) int64 {
+	return cmp.Or(nvml.ProcessorMemoryMiB("/"), totalMiB)
+}
 
 const nvmlChild = "nvml-child"
 

@@ -46,7 +46,10 @@ func checkGPUsCommand() *cobra.Command {
 func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 	// Wait for the driver to start. There is no timeout here because "berth admin doctor" has its own.
 	inventory, err := driver.Inventory(ctx)
-	for errors.Is(err, gpu.ErrStarting) && retry.Sleep(ctx, time.Second, nil) { // berth admin doctor limits the time
+	for errors.Is(err, gpu.ErrStarting) {
+		if !retry.Sleep(ctx, time.Second, nil) {
+			break
+		}
 		inventory, err = driver.Inventory(ctx)
 	}
 	if err != nil {
@@ -71,25 +74,32 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 		indexes[name] = append(indexes[name], fmt.Sprint(index))
 	}
 
-	for _, d := range slices.DeleteFunc(inventory.Devices, func(d gpu.Info) bool { return d.Parent != "" }) {
-		var r gpu.Sample
-		if i := slices.IndexFunc(samples, func(r gpu.Sample) bool { return r.UUID == d.UUID }); i >= 0 {
-			r = samples[i]
+	for _, device := range inventory.Devices {
+		if device.Parent != "" {
+			continue // only check whole GPUs
 		}
 
-		if f := cmp.Or(inventory.Faults[d.UUID], r.Fault); gpu.NeedsConfirmation(f.Reason) {
-			add(d.Index, model.CheckWarn, f.Reason, f.Text)
-		} else if f != (gpu.Fault{}) {
-			add(d.Index, model.CheckFail, f.Reason, f.Text)
+		var sample gpu.Sample
+		if i := slices.IndexFunc(samples, func(s gpu.Sample) bool { return s.UUID == device.UUID }); i >= 0 {
+			sample = samples[i]
 		}
 
-		for _, n := range r.Notices {
-			add(d.Index, model.CheckWarn, n.Reason, n.Text)
+		fault := cmp.Or(inventory.Faults[device.UUID], sample.Fault)
+		switch {
+		case gpu.NeedsConfirmation(fault.Reason):
+			add(device.Index, model.CheckWarn, fault.Reason, fault.Text)
+		case fault != (gpu.Fault{}):
+			add(device.Index, model.CheckFail, fault.Reason, fault.Text)
+		}
+
+		for _, notice := range sample.Notices {
+			add(device.Index, model.CheckWarn, notice.Reason, notice.Text)
 		}
 	}
 
-	for i := range checks {
-		checks[i].Message = fmt.Sprintf("GPU %s: %s", strings.Join(indexes[checks[i].Name], ", "), checks[i].Message)
+	for i, check := range checks {
+		affected := strings.Join(indexes[check.Name], ", ")
+		checks[i].Message = fmt.Sprintf("GPU %s: %s", affected, check.Message)
 	}
 
 	if len(checks) == 0 {

@@ -41,11 +41,12 @@ func healthCheckCommand() *cobra.Command {
 		Short:  "Run GPU health checks in a container for berthd",
 		Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return json.NewEncoder(cmd.OutOrStdout()).Encode(cuda.Run(cmd.Context(), cuda.Config{
+			results := cuda.Run(cmd.Context(), cuda.Config{
 				GPUs:    args,
 				Load:    load,
 				Command: []string{"/proc/self/exe", healthCheckChild},
-			}))
+			})
+			return json.NewEncoder(cmd.OutOrStdout()).Encode(results)
 		},
 	}
 
@@ -58,6 +59,8 @@ func healthCheckChildCommand() *cobra.Command {
 		Use:    healthCheckChild,
 		Short:  "Run a health check on one GPU for berthd",
 		Hidden: true,
-		RunE:   func(cmd *cobra.Command, args []string) error { return cuda.ChildMain(args, cmd.OutOrStdout()) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return cuda.ChildMain(args, cmd.OutOrStdout())
+		},
 	}
 }

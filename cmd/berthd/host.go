@@ -79,25 +79,20 @@ func hostSizes(dataDir string) (config.Sizes, error) {
 // A node can only offer more than the host has if its GPUs are simulated. In that case, note describes the excess.
 func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, note string, err error) {
 	var excess []string
-	for _, s := range []struct {
-		name              string
-		set, has, reserve int64
-		to                *int64
-	}{
-		{"cpu_milli", c.Node.CPUMilli, host.CPUMilli, c.Reserve.CPUMilli, &offered.CPUMilli},
-		{"memory_mib", c.Node.MemoryMiB, host.MemoryMiB, c.Reserve.MemoryMiB, &offered.MemoryMiB},
-		{"storage_mib", c.Node.StorageMiB, host.StorageMiB, c.Reserve.StorageMiB, &offered.StorageMiB},
-	} {
-		*s.to = max(0, s.has-s.reserve)
-		if s.set == 0 {
-			continue
+	offer := func(name string, configured, actual, reserved int64) int64 {
+		if configured == 0 {
+			return max(0, actual-reserved)
 		}
-		*s.to = s.set
-		if s.set > s.has {
-			excess = append(excess, words.Field(s.name)+" "+words.Amount(s.name, s.set)+" (actual: "+words.Amount(s.name, s.has)+")")
+		if configured > actual {
+			excess = append(excess,
+				words.Field(name)+" "+words.Amount(name, configured)+" (actual: "+words.Amount(name, actual)+")")
 		}
+		return configured
 	}
 
+	offered.CPUMilli = offer("cpu_milli", c.Node.CPUMilli, host.CPUMilli, c.Reserve.CPUMilli)
+	offered.MemoryMiB = offer("memory_mib", c.Node.MemoryMiB, host.MemoryMiB, c.Reserve.MemoryMiB)
+	offered.StorageMiB = offer("storage_mib", c.Node.StorageMiB, host.StorageMiB, c.Reserve.StorageMiB)
 	if c.Node.StorageMiB == 0 {
 		offered.StorageMiB = model.StorageForRuns(offered.StorageMiB)
 	}
@@ -108,7 +103,8 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 
 	note = "configured capacity exceeds the hardware: " + strings.Join(excess, ", ")
 	if c.SimulateGPUs == "" {
-		return offered, "", message.Errorf("config: [node] %s", note).Advise("Lower the values; overcommitting requires simulate_gpus")
+		return offered, "", message.Errorf("config: [node] %s", note).
+			Advise("Lower the values; overcommitting requires simulate_gpus")
 	}
 	return offered, note, nil
 }

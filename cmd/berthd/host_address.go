@@ -64,15 +64,16 @@ func (p *publishAddress) get() string {
 		return p.config.Network.PublishAddress
 	}
 
-	m, _ := cluster.LoadJoinState(p.config.DataDir) // berthd doesn't start with a damaged file
-	known := m.Address
-	if known == "" && len(m.Servers) > 0 {
-		known = m.Servers[0].Address
+	joinState, _ := cluster.LoadJoinState(p.config.DataDir) // berthd wouldn't have started with a corrupt file
+	clusterAddress := joinState.Address
+	if clusterAddress == "" && len(joinState.Servers) > 0 {
+		clusterAddress = joinState.Servers[0].Address
 	}
 
-	host, _, _ := net.SplitHostPort(known)
-	isSingleHost := !m.Joined && !p.hasOtherHosts()
-	if isSingleHost || host == "localhost" || net.ParseIP(host).IsLoopback() {
+	host, _, _ := net.SplitHostPort(clusterAddress) // empty if no address is known
+	overLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+	onlyNode := !joinState.Joined && !p.hasOtherHosts()
+	if onlyNode || overLoopback {
 		return "127.0.0.1"
 	}
 	return p.find()
@@ -81,12 +82,12 @@ func (p *publishAddress) get() string {
 // destinations returns the addresses to pass to findSourceAddress, in order of preference: this node's address as
 // other nodes know it, the servers' addresses, and an address behind the default route.
 func (s *sourceAddress) destinations() []string {
-	m, _ := cluster.LoadJoinState(s.config.DataDir) // berthd doesn't start with a damaged file
-	all := []string{s.config.TLSAdvertise, m.Address}
-	if !m.Joined {
+	joinState, _ := cluster.LoadJoinState(s.config.DataDir) // berthd wouldn't have started with a corrupt file
+	all := []string{s.config.TLSAdvertise, joinState.Address}
+	if !joinState.Joined {
 		all = append(all, s.config.TLSListen)
 	}
-	for _, server := range m.Servers {
+	for _, server := range joinState.Servers {
 		all = append(all, server.Address)
 	}
 

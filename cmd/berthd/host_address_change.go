@@ -16,13 +16,16 @@ const addressCheckInterval = 2 * time.Second
 // watchAddress returns cluster.ErrRestart when the host's IP address changes. On startup, berthd then advertises the
 // new address to other nodes and moves the published ports of running containers over to it.
 func (p *components) watchAddress(ctx context.Context) error {
-	if host, _, _ := net.SplitHostPort(p.config.TLSListen); host != "" && !net.ParseIP(host).IsUnspecified() {
-		return nil // tls_listen names a fixed address; if the host loses it, a restart would fail
+	// If tls_listen names a specific address and the host loses it, a restart would only fail.
+	host, _, _ := net.SplitHostPort(p.config.TLSListen)
+	if host != "" && !net.ParseIP(host).IsUnspecified() {
+		return nil
 	}
 
-	hosts := &sourceAddress{config: p.config}
-	last := findSourceAddress(hosts.destinations(), "")
-	for tick := time.Tick(addressCheckInterval); ; {
+	source := &sourceAddress{config: p.config}
+	last := findSourceAddress(source.destinations(), "")
+	tick := time.Tick(addressCheckInterval)
+	for {
 		select {
 		case <-ctx.Done():
 			return nil
@@ -33,32 +36,33 @@ func (p *components) watchAddress(ctx context.Context) error {
 			continue
 		}
 
-		present := findSourceAddress(hosts.destinations(), "")
+		current := findSourceAddress(source.destinations(), "")
 		isServer := p.daemon.Server != nil
 		_, advertiseErr := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{})
-		if present == "" || (isServer && advertiseErr != nil) {
-			continue // a server can't start before it has a default route
+		if current == "" || (isServer && advertiseErr != nil) {
+			continue // wait for a new address and, on a server, for the default route that it needs to start
 		}
 
 		// A server that isn't listening for other nodes doesn't need a restart.
 		alone := isServer && p.daemon.Server.Address() == ""
-		if present != last && !alone {
-			return fmt.Errorf("%w: node address changed from %s to %s", cluster.ErrRestart, cmp.Or(last, "none"), present)
+		if current != last && !alone {
+			return fmt.Errorf("%w: node address changed from %s to %s",
+				cluster.ErrRestart, cmp.Or(last, "none"), current)
 		}
-		last = present
+		last = current
 	}
 }
 
 // replaceLostAddress returns a function that replaces any address the host no longer has with current, the address
 // now used for published ports. If current is a loopback address, nothing is replaced, because the network may just be
 // down for the moment.
-func replaceLostAddress(present string) func(string) string {
+func replaceLostAddress(current string) func(string) string {
 	return func(old string) string {
 		ip := net.ParseIP(old)
 		lost := ip != nil && !ip.IsLoopback() && !ip.IsUnspecified() && !hasAddress(old)
-		if !lost || net.ParseIP(present).IsLoopback() {
+		if !lost || net.ParseIP(current).IsLoopback() {
 			return old
 		}
-		return present
+		return current
 	}
 }

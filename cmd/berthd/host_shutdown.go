@@ -39,7 +39,8 @@ func (p *components) stopContainers(ctx context.Context) {
 
 	// The agent has a timeout for each step. This one covers a step that hangs in the kernel, such as on a dead disk.
 	giveUp := time.After(limit + stopExtension)
-	for tick := time.Tick(stopExtensionInterval); ; {
+	tick := time.Tick(stopExtensionInterval)
+	for {
 		extendStopTimeout(p.log)
 		select {
 		case <-tick:
@@ -57,5 +58,6 @@ func (p *components) stopContainers(ctx context.Context) {
 
 // extendStopTimeout asks systemd not to kill berthd within the next stopExtension.
 func extendStopTimeout(log *slog.Logger) {
-	sdNotify(log, fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=Waiting for containers to exit", stopExtension.Microseconds()))
+	state := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=Waiting for containers to exit", stopExtension.Microseconds())
+	sdNotify(log, state)
 }

@@ -34,13 +34,18 @@ type storage struct {
 
 // openStorage opens the node's volumes. The caller must close them.
 func openStorage(c config.Config, offered int64, log *slog.Logger) (storage, error) {
-	s := storage{dir: volumesDir(c), backups: backupstore.NewDir(agent.BackupsDir(c.DataDir)), offered: offered}
-	s.reserve = hostReserveMiB(c)
-	mib, err := volume.AvailableMiB(s.dir)
+	s := storage{
+		dir:     volumesDir(c),
+		backups: backupstore.NewDir(agent.BackupsDir(c.DataDir)),
+		offered: offered,
+		reserve: hostReserveMiB(c),
+	}
+
+	freeAndVolumesMiB, err := volume.AvailableMiB(s.dir)
 	if err != nil {
 		return s, err
 	}
-	available := s.availableWith(mib)
+	available := s.availableWith(freeAndVolumesMiB)
 	s.isThin = c.SimulateGPUs != "" && c.Node.StorageMiB > available
 
 	s.volumes, err = openVolumes(c, s.isThin, log)
@@ -63,41 +68,55 @@ func (s storage) offer() (int64, error) {
 	if s.isThin {
 		return s.offered, nil
 	}
-	if available = model.StorageForRuns(available); err != nil || available >= s.offered {
+	if err != nil {
 		return s.offered, err
 	}
 
-	step := int64(minStorageStep) // grows to between 0.4 % and 0.8 % of a large disk
+	available = model.StorageForRuns(available)
+	if available >= s.offered {
+		return s.offered, nil
+	}
+
+	// On a large disk, the step grows to between 0.4% and 0.8% of the available space.
+	step := int64(minStorageStep)
 	for step < available/256 {
 		step *= 2
 	}
-	return available / step * step, nil
+	return roundDown(available, step), nil
 }
 
-// available returns the space for all volumes and backups in MiB: the free space of the disk, plus the space that volumes and
-// kept backups occupy (the cluster subtracts both) and that of caches, minus the reserve.
+// roundDown rounds n down to a multiple of step.
+func roundDown(n, step int64) int64 { return n / step * step }
+
+// available returns the space for all volumes and backups, in MiB. That is the disk's free space, plus what volumes,
+// stored backups and caches already occupy, minus the reserve. Volumes and backups are included because the cluster
+// subtracts them itself.
 func (s storage) available() (int64, error) {
-	occupied, err := s.volumes.OccupiedMiB()
-	free, _, freeErr := s.volumes.FreeSpace()
-	return s.availableWith(free>>20 + occupied), errors.Join(err, freeErr)
+	occupiedMiB, occupiedErr := s.volumes.OccupiedMiB()
+	freeBytes, _, freeErr := s.volumes.FreeSpace()
+	freeMiB := freeBytes >> 20
+	return s.availableWith(freeMiB + occupiedMiB), errors.Join(occupiedErr, freeErr)
 }
 
 // availableWith is like available, but takes the sum of the free space and the volumes' space from the caller.
 func (s storage) availableWith(freeAndVolumesMiB int64) int64 {
-	return max(0, freeAndVolumesMiB+volume.OccupiedMiB(filepath.Join(s.dir, cachesDir))+s.backups.Bytes()>>20-s.reserve)
+	cachesMiB := volume.OccupiedMiB(filepath.Join(s.dir, cachesDir))
+	backupsMiB := s.backups.Bytes() >> 20
+	return max(0, freeAndVolumesMiB+cachesMiB+backupsMiB-s.reserve)
 }
 
 // diskSpace returns the function that the agent calls to monitor the space for volumes. It returns nil if mounted
 // volumes have their space reserved on the disk, since other files can't take it then.
 func (p *components) diskSpace() (func() (hostcheck.DiskSpace, error), error) {
-	if reserved, err := p.volumes.ReservesSpace(); reserved || err != nil {
+	reserved, err := p.volumes.ReservesSpace()
+	if err != nil || reserved {
 		return nil, err
 	}
 
 	return func() (hostcheck.DiskSpace, error) {
-		free, total, err := p.volumes.FreeSpace()
+		free, total, freeErr := p.volumes.FreeSpace()
 		unwritten, unwrittenErr := p.runtime.UnwrittenBytes()
-		return hostcheck.DiskSpace{Free: free - unwritten, Total: total}, errors.Join(err, unwrittenErr)
+		return hostcheck.DiskSpace{Free: free - unwritten, Total: total}, errors.Join(freeErr, unwrittenErr)
 	}, nil
 }
 
@@ -107,7 +126,7 @@ func watchDisk(dir string) func() string {
 	var watch hostcheck.SpaceWatch
 	return func() string {
 		var stat unix.Statfs_t
-		if unix.Statfs(dir, &stat) != nil {
+		if err := unix.Statfs(dir, &stat); err != nil {
 			return ""
 		}
 		return watch.Problem(dir, hostcheck.DiskSpace{
@@ -119,8 +138,8 @@ func watchDisk(dir string) func() string {
 
 func volumesDir(c config.Config) string { return filepath.Join(c.DataDir, "volumes") }
 
-func openVolumes(c config.Config, isThin bool, log *slog.Logger) (*volume.Volumes, error) {
-	return volume.New(volume.Config{Dir: volumesDir(c), HostReserveMiB: hostReserveMiB(c), Thin: isThin, Log: log})
+func openVolumes(c config.Config, thin bool, log *slog.Logger) (*volume.Volumes, error) {
+	return volume.New(volume.Config{Dir: volumesDir(c), HostReserveMiB: hostReserveMiB(c), Thin: thin, Log: log})
 }
 
 // cachesDir is a subdirectory of the volumes directory, so that caches and volumes share a disk.
@@ -136,9 +155,11 @@ func (p *components) cacheDisk() caches.Disk {
 		MaxMiB:     p.config.Caches.MaxMiB,
 		OfferedMiB: p.storage.partOfOffer,
 		FreeMiB: func() (int64, error) {
-			free, _, err := p.caches.FreeSpace()
-			// Staged data leaves with its backup, which is no reason to evict a cache.
-			return free>>20 + p.volumes.StagedMiB() - p.storage.reserve, err
+			freeBytes, _, err := p.caches.FreeSpace()
+			freeMiB := freeBytes >> 20
+
+			// Staged data goes away once it's backed up, so count it as free rather than evict a cache for it.
+			return freeMiB + p.volumes.StagedMiB() - p.storage.reserve, err
 		},
 	}
 }
@@ -147,6 +168,7 @@ func (p *components) cacheDisk() caches.Disk {
 // offer is used up first.
 func (s storage) partOfOffer(takenMiB int64) int64 {
 	available, _ := s.available() // offer reports the error
-	beyond := max(0, model.StorageForRuns(available)-s.offered) / minStorageStep * minStorageStep
-	return max(0, takenMiB-beyond)
+	spare := max(0, model.StorageForRuns(available)-s.offered)
+	spare = roundDown(spare, minStorageStep)
+	return max(0, takenMiB-spare)
 }

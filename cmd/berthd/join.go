@@ -49,15 +49,26 @@ even if the token was already used or has expired.`,
 
 	// An exposed token is reported ahead of any other mistake on the command line.
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		return cmp.Or(checkCommandLine(cmd), cobra.ExactArgs(1)(cmd, args))
+		if err := checkCommandLine(cmd); err != nil {
+			return err
+		}
+		return cobra.ExactArgs(1)(cmd, args)
 	}
-	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cmp.Or(checkCommandLine(cmd), err) })
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, flagErr error) error {
+		if err := checkCommandLine(cmd); err != nil {
+			return err
+		}
+		return flagErr
+	})
+
 	return withConfig(cmd, func(cmd *cobra.Command, cfg config.Config) error {
 		token, err := readJoinToken(cmd, cmd.Flags().Arg(0), tokenFile)
 		if err != nil {
 			return err
 		}
-		if inCluster, err := reportJoined(cmd, cfg, token); inCluster || err != nil {
+
+		inCluster, err := reportJoined(cmd, cfg, token)
+		if err != nil || inCluster {
 			return err
 		}
 
@@ -65,12 +76,15 @@ even if the token was already used or has expired.`,
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "Joined cluster %s as a %s\n", joined.Cluster, joined.Role)
+
+		out := cmd.OutOrStdout()
+		fmt.Fprintf(out, "Joined cluster %s as a %s\n", joined.Cluster, joined.Role)
 		if joined.Role == trust.Worker {
-			fmt.Fprintln(cmd.OutOrStdout(), "This node won't get runs until you accept its hardware\nTo see how, run berth status on a server")
+			fmt.Fprintln(out,
+				"This node won't get runs until you accept its hardware\nTo see how, run berth status on a server")
 		}
 		if joined.MovedTo != "" {
-			fmt.Fprintf(cmd.OutOrStdout(), "Moved the old cluster's data to %s (safe to delete)\n", joined.MovedTo)
+			fmt.Fprintf(out, "Moved the old cluster's data to %s (safe to delete)\n", joined.MovedTo)
 		}
 		return nil
 	})
@@ -95,9 +109,11 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 	if errors.Is(err, context.Canceled) {
 		return "", errors.New("interrupted; nothing was changed")
 	}
-	if err == nil {
-		_, err = trust.ParseToken(token)
+	if err != nil {
+		return token, err
 	}
+
+	_, err = trust.ParseToken(token)
 	return token, err
 }
 
@@ -107,9 +123,10 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster 
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
 
+	server := cmd.Flags().Arg(0)
 	joined, err := cluster.FindJoinedNode(ctx, cluster.JoinConfig{
 		Dir:    c.DataDir,
-		Server: cmd.Flags().Arg(0),
+		Server: server,
 		Token:  token,
 	})
 	if err != nil {
@@ -119,20 +136,29 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster 
 		_, err := checkMayJoin(c)
 		return false, err
 	}
-	if parsed, _ := trust.ParseToken(token); parsed.Role != joined.Role { // readJoinToken has checked the token
-		return true, message.Errorf("this node is already a %s in the cluster, but the token is for a %s", joined.Role, parsed.Role).
-			Advise("To change its role, run `berth admin node set %s --role %s` on a server", cmp.Or(joined.Node, nodeName(c)), parsed.Role)
+
+	parsed, _ := trust.ParseToken(token) // readJoinToken has already checked it
+	if parsed.Role != joined.Role {
+		name := cmp.Or(joined.Node, nodeName(c))
+		return true, message.Errorf("this node is already a %s in the cluster, but the token is for a %s",
+			joined.Role, parsed.Role).
+			Advise("To change its role, run `berth admin node set %s --role %s` on a server", name, parsed.Role)
 	}
 
 	if joined.Unconfirmed != nil {
 		fmt.Fprintf(cmd.OutOrStdout(), "Already joined the cluster as a %s; nothing to do\n", joined.Role)
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't confirm cluster membership with %s: %v\n", cmd.Flags().Arg(0), joined.Unconfirmed)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't confirm cluster membership with %s: %v\n",
+			server, joined.Unconfirmed)
 		return true, nil
 	}
 
-	fmt.Fprintf(cmd.OutOrStdout(), "Already joined cluster %s as %s %s; nothing to do\n", joined.Cluster, joined.Role, joined.Node)
-	if m, err := cluster.LoadJoinState(c.DataDir); err == nil && !m.KnowsAddress(c.DataDir, cmd.Flags().Arg(0)) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "If the server addresses changed, run: berthd connect %s\n", cmd.Flags().Arg(0))
+	fmt.Fprintf(cmd.OutOrStdout(), "Already joined cluster %s as %s %s; nothing to do\n",
+		joined.Cluster, joined.Role, joined.Node)
+
+	// This is only a hint, so skip it if the join state can't be read.
+	joinState, err := cluster.LoadJoinState(c.DataDir)
+	if err == nil && !joinState.KnowsAddress(c.DataDir, server) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "If the server addresses changed, run: berthd connect %s\n", server)
 	}
 	return true, nil
 }
@@ -181,9 +207,11 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 		Listen:    c.TLSListen,
 		Advertise: c.TLSAdvertise,
 	})
-
-	if err != nil || sameCluster {
+	if err != nil {
 		return joined, err
+	}
+	if sameCluster {
+		return joined, nil
 	}
 	return joined, forgetDataVersion(c.DataDir)
 }
@@ -191,11 +219,14 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 // checkMayJoin returns an error if this node is already in a multi-node cluster. The exception is a node whose key is
 // gone (see "berth admin node reset-key"). It can join again as the same node, and sameNode is true.
 func checkMayJoin(c config.Config) (sameNode bool, err error) {
-	m, err := cluster.LoadJoinState(c.DataDir)
-	if err != nil || m.IsAlone() {
+	joinState, err := cluster.LoadJoinState(c.DataDir)
+	if err != nil || joinState.IsAlone() {
 		return false, err
 	}
-	if _, err := os.Stat(filepath.Join(c.DataDir, "node.pem")); m.Joined && errors.Is(err, os.ErrNotExist) {
+
+	_, err = os.Stat(filepath.Join(c.DataDir, "node.pem"))
+	keyMissing := errors.Is(err, os.ErrNotExist)
+	if joinState.Joined && keyMissing {
 		return true, nil
 	}
 
@@ -208,7 +239,8 @@ func checkMayJoin(c config.Config) (sameNode bool, err error) {
 // checkOwnClusterEmpty returns an error unless this node's own cluster is unused. berthd creates that cluster on its
 // first start, and joining another one discards it, so any instances or volumes in it would be lost.
 func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger) error {
-	if sameNode, err := checkMayJoin(c); sameNode || err != nil {
+	sameNode, err := checkMayJoin(c)
+	if err != nil || sameNode {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(c.DataDir, "raft")); errors.Is(err, os.ErrNotExist) {
@@ -232,25 +264,33 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
-	ended := make(chan error, 1)
-	go func() { ended <- own.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- own.Run(ctx) }()
+
+	var checkErr error
 	select {
 	case <-own.Ready():
 		if contents := describeContents(own.View()); contents != "" {
-			err = message.Errorf("this node's current cluster has %s, which would be lost", contents).Advise("Delete them first")
+			checkErr = message.Errorf("this node's current cluster has %s, which would be lost", contents).
+				Advise("Delete them first")
 		}
 	case <-ctx.Done():
-		err = message.Errorf("can't check whether this node's current cluster is empty: startup timed out (the cluster may have other servers)").Advise("Use a different data directory")
+		checkErr = message.Errorf("can't check whether this node's current cluster is empty: startup timed out (the cluster may have other servers)").
+			Advise("Use a different data directory")
 	}
 
 	cancel()
-	return cmp.Or(<-ended, err)
+	if err := <-done; err != nil {
+		return err
+	}
+	return checkErr
 }
 
 // describeContents counts a cluster's other nodes or, if there are none, its instances and volumes.
 // It returns "" for an unused cluster.
 func describeContents(view state.View) string {
-	switch counts := view.Contents(); {
+	counts := view.Contents()
+	switch {
 	case counts.Nodes > 1:
 		return words.Count(counts.Nodes-1, "other node")
 	case counts.Instances+counts.Volumes > 0:

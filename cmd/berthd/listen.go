@@ -53,7 +53,7 @@ func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 
 		// Listening on the IPv6 loopback address fails on a host without IPv6, which is fine.
 		if other := otherLoopback(c.HTTPListen); other != "" {
-			if loopback, err = listenOrWait("http_listen", other, log); err == nil { // fails on a host without IPv6
+			if loopback, err := listenOrWait("http_listen", other, log); err == nil {
 				l.public = append(l.public, loopback)
 			}
 		}

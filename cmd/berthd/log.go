@@ -8,7 +8,9 @@ import (
 )
 
 // newLog returns a logger that writes one line per message to w, in the configured format (key=value text or JSON).
-func newLog(c config.Config, w io.Writer) *slog.Logger { return newLogWithLevel(c, c.SlogLevel(), w) }
+func newLog(c config.Config, w io.Writer) *slog.Logger {
+	return newLogWithLevel(c, c.SlogLevel(), w)
+}
 
 func newLogWithLevel(c config.Config, level slog.Leveler, w io.Writer) *slog.Logger {
 	options := &slog.HandlerOptions{

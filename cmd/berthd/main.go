@@ -49,9 +49,25 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.AddCommand(runCommand(), joinCommand(), configCommand(), containerdCommand(), clearCommand(), recoverCommand(), rejoinCommand(), connectCommand(),
-		restoreCommand(), saveKeyCommand(), backupsCommand(),
-		versionCommand(), manCommand(), nvmlChildCommand(), checkGPUsCommand(), healthCheckCommand(), healthCheckChildCommand())
+	root.AddCommand(
+		runCommand(),
+		joinCommand(),
+		configCommand(),
+		containerdCommand(),
+		clearCommand(),
+		recoverCommand(),
+		rejoinCommand(),
+		connectCommand(),
+		restoreCommand(),
+		saveKeyCommand(),
+		backupsCommand(),
+		versionCommand(),
+		manCommand(),
+		nvmlChildCommand(),
+		checkGPUsCommand(),
+		healthCheckCommand(),
+		healthCheckChildCommand(),
+	)
 	return root
 }
 
@@ -84,7 +100,8 @@ func runCommand() *cobra.Command {
 		}
 
 		live := newLiveConfig(c, load, hangUps)
-		return serveWithRestarts(cmd.Context(), live, newLogWithLevel(c, &live.level, cmd.ErrOrStderr()))
+		log := newLogWithLevel(c, &live.level, cmd.ErrOrStderr())
+		return serveWithRestarts(cmd.Context(), live, log)
 	}
 	return withDemo(cmd)
 }

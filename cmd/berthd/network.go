@@ -15,8 +15,8 @@ import (
 // reason appears in the log and in the node's readiness.
 func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*network.Networks, error) {
 	config := c.ContainerNetwork(log)
-	m, _ := cluster.LoadJoinState(c.DataDir) // daemon.Open reports a damaged file
-	for _, server := range m.Servers {
+	joinState, _ := cluster.LoadJoinState(c.DataDir) // daemon.Open reports a corrupt file
+	for _, server := range joinState.Servers {
 		if address, err := netip.ParseAddrPort(server.Address); err == nil {
 			config.Servers = append(config.Servers, address.Addr())
 		}

@@ -33,7 +33,8 @@ afterward.`,
 			return err
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "Rejoined cluster %s as a %s, with the same ID, volumes and containers\n"+
-			"Moved the old files to %s (safe to delete once berthd is healthy)\n", joined.Cluster, joined.Role, joined.MovedTo)
+			"Moved the old files to %s (safe to delete once berthd is healthy)\n",
+			joined.Cluster, joined.Role, joined.MovedTo)
 		return nil
 	})
 }

@@ -16,7 +16,6 @@ import (
 	"berth/cluster/recovery"
 	"berth/daemon/config"
 	"berth/internal/message"
-	"berth/internal/prompt"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -45,57 +44,67 @@ afterward.`,
 		Example: "  berthd restore https://s3.example.com/lab --key-file secret.key --take-over\n" +
 			"  berthd restore /var/lib/berth/volumes/backups --key-file secret.key",
 	}
-	var o recovery.Options
-	f := cmd.Flags()
-	keyFile := f.String("key-file", "", "path to your saved copy of the cluster's secret.key")
-	yes := f.BoolP("yes", "y", false, "skip the confirmation prompt")
-	f.StringVar(&o.Snapshot, "snapshot", "", "snapshot `ID` (default: the latest)")
-	f.BoolVar(&o.TakeOver, "take-over", false, "take ownership of the bucket or backup directory (the previous owner stops backing up)")
-	f.BoolVar(&o.TrustBackups, "trust-backups", false, "allow servers to mount volumes backed up from workers (unsafe after a breach)")
-	f.DurationVar(&o.Wait, "wait", recovery.DefaultWait, "how long to wait for the other nodes to connect")
+
+	var opts recovery.Options
+	flags := cmd.Flags()
+	keyFile := flags.String("key-file", "", "path to your saved copy of the cluster's secret.key")
+	yes := flags.BoolP("yes", "y", false, "skip the confirmation prompt")
+	flags.StringVar(&opts.Snapshot, "snapshot", "", "snapshot `ID` (default: the latest)")
+	flags.BoolVar(&opts.TakeOver, "take-over", false,
+		"take ownership of the bucket or backup directory (the previous owner stops backing up)")
+	flags.BoolVar(&opts.TrustBackups, "trust-backups", false,
+		"allow servers to mount volumes backed up from workers (unsafe after a breach)")
+	flags.DurationVar(&opts.Wait, "wait", recovery.DefaultWait, "how long to wait for the other nodes to connect")
+
 	return withConfig(cmd, func(cmd *cobra.Command, c config.Config) (err error) {
 		if *keyFile == "" {
 			return message.Errorf("--key-file is required").Advise("Pass your saved copy of the cluster's secret.key")
 		}
-		if o.Key, err = os.ReadFile(*keyFile); err != nil {
+		if opts.Key, err = os.ReadFile(*keyFile); err != nil {
 			return err
 		}
-		store := cmp.Or(f.Arg(0), c.Backups.Dir)
+
+		store := cmp.Or(flags.Arg(0), c.Backups.Dir)
 		if store == "" {
-			return message.Errorf("no backup store given").Advise("Pass a bucket URL or a directory, or set backups.dir in berthd.toml")
+			return message.Errorf("no backup store given").
+				Advise("Pass a bucket URL or a directory, or set backups.dir in berthd.toml")
 		}
-		if o.Source, err = recovery.OpenSource(store); err != nil {
+		if opts.Source, err = recovery.OpenSource(store); err != nil {
 			return withoutCode(err)
 		}
-		o.Dir, o.BackupsDir, o.Name, o.Log = c.DataDir, agent.BackupsDir(c.DataDir), nodeName(c), slog.New(slog.DiscardHandler)
-		o.Confirm = func(h *model.SnapshotHeader) error {
-			describeRestore(cmd.OutOrStdout(), &o, h)
-			console := prompt.Console{
-				Stdin:       cmd.InOrStdin(),
-				Stderr:      cmd.OutOrStdout(),
-				Interrupted: cmd.Context().Done(),
+
+		opts.Dir = c.DataDir
+		opts.BackupsDir = agent.BackupsDir(c.DataDir)
+		opts.Name = nodeName(c)
+		opts.Log = slog.New(slog.DiscardHandler)
+		opts.Confirm = func(h *model.SnapshotHeader) error {
+			describeRestore(cmd.OutOrStdout(), &opts, h)
+			if *yes {
+				return nil
 			}
-			if !*yes && console.Confirm("Restore the cluster on this machine?") != nil {
-				return message.Errorf("aborted; nothing was changed").Advise("Use --yes to skip the prompt")
-			}
-			return nil
+			return confirm(cmd, "Restore the cluster on this machine?")
 		}
-		restore := func() error { return withoutCode(restoreStoppedHost(cmd, c, o)) }
+
+		restore := func() error { return withoutCode(restoreStoppedHost(cmd, c, opts)) }
 		if usesUnit(cmd.Context(), c) {
 			return withUnitStopped(cmd.Context(), restore)
 		}
-		if err = restore(); err == nil {
-			cmd.Println("Start berthd to continue")
+		if err := restore(); err != nil {
+			return err
 		}
-		return err
+		cmd.Println("Start berthd to continue")
+		return nil
 	})
 }
 
 // describeRestore prints which snapshot is about to be restored and what the consequences are.
 func describeRestore(out io.Writer, o *recovery.Options, h *model.SnapshotHeader) {
-	fmt.Fprintf(out, "Snapshot of cluster %s, taken %s (%s ago): %s, %s\n", h.Name, words.ExactTime(h.TakenAt),
-		words.RoughDuration(time.Since(h.TakenAt)), words.Count(h.Contents.Instances, "instance"), words.Count(h.Contents.Nodes, "node"))
-	fmt.Fprintf(out, "Nodes that don't connect within %s (--wait) are considered lost, and their runs restart from backups.\n", words.Duration(o.Wait))
+	fmt.Fprintf(out, "Snapshot of cluster %s, taken %s (%s ago): %s, %s\n",
+		h.Name, words.ExactTime(h.TakenAt), words.RoughDuration(time.Since(h.TakenAt)),
+		words.Count(h.Contents.Instances, "instance"), words.Count(h.Contents.Nodes, "node"))
+	fmt.Fprintf(out,
+		"Nodes that don't connect within %s (--wait) are considered lost, and their runs restart from backups.\n",
+		words.Duration(o.Wait))
 	if !o.Source.HasOwner() {
 		return
 	}
@@ -105,9 +114,13 @@ func describeRestore(out io.Writer, o *recovery.Options, h *model.SnapshotHeader
 		store = "backup directory"
 	}
 	if o.TakeOver {
-		fmt.Fprintf(out, "This cluster will take over the %s. If the previous owner is still running, it will stop backing up.\n", store)
+		fmt.Fprintf(out,
+			"This cluster will take over the %s. If the previous owner is still running, it will stop backing up.\n",
+			store)
 	} else {
-		fmt.Fprintf(out, "The %s will be read-only, so no new backups will be made. Add --take-over unless this is a test.\n", store)
+		fmt.Fprintf(out,
+			"The %s will be read-only, so no new backups will be made. Add --take-over unless this is a test.\n",
+			store)
 	}
 }
 
@@ -119,9 +132,12 @@ func restoreStoppedHost(cmd *cobra.Command, c config.Config, o recovery.Options)
 	}
 	defer unlock()
 
-	if m, err := cluster.LoadJoinState(c.DataDir); err == nil && m.IsAlone() {
+	// The restore replaces this machine's own single-node cluster, so refuse if that holds instances or volumes.
+	joinState, err := cluster.LoadJoinState(c.DataDir)
+	if err == nil && joinState.IsAlone() {
 		if err := checkOwnClusterEmpty(cmd.Context(), c, o.Log); err != nil {
-			return message.Errorf("%w", err).Advise("If you don't need that cluster, move %s elsewhere", filepath.Join(c.DataDir, "raft"))
+			return message.Errorf("%w", err).
+				Advise("If you don't need that cluster, move %s elsewhere", filepath.Join(c.DataDir, "raft"))
 		}
 	}
 
@@ -130,6 +146,7 @@ func restoreStoppedHost(cmd *cobra.Command, c config.Config, o recovery.Options)
 		return err
 	}
 
-	fmt.Fprintf(cmd.OutOrStdout(), "Restored the cluster with this machine as its only server\nMoved the old files to %s\n", movedTo)
+	fmt.Fprintf(cmd.OutOrStdout(),
+		"Restored the cluster with this machine as its only server\nMoved the old files to %s\n", movedTo)
 	return forgetDataVersion(c.DataDir)
 }

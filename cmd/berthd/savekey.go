@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 
@@ -15,7 +16,7 @@ import (
 // saveKeyCommand returns the "berthd save-key" command. It reads the key from disk rather than through the API,
 // because no API key should be enough to obtain it.
 func saveKeyCommand() *cobra.Command {
-	return withConfig(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "save-key FILE",
 		Short: "Save the key needed to restore backups",
 		Args:  cobra.ExactArgs(1),
@@ -25,7 +26,9 @@ berth status. Run this as root on a server while berthd is running.
 Store the key outside the cluster and its bucket, e.g. in a password manager. It
 decrypts all backups and secrets. It never changes, so you only need to save it once.`,
 		Example: "  berthd save-key /mnt/usb/secret.key\n  ssh root@gpu-1 berthd save-key - >secret.key",
-	}, func(cmd *cobra.Command, c config.Config) error {
+	}
+
+	return withConfig(cmd, func(cmd *cobra.Command, c config.Config) error {
 		key, err := os.ReadFile(filepath.Join(c.DataDir, "secret.key"))
 		if err != nil {
 			return message.Errorf("%w", err).Advise("Run this command as root on a server")
@@ -33,11 +36,8 @@ decrypts all backups and secrets. It never changes, so you only need to save it 
 		if err := writeKey(cmd, c, key); err != nil {
 			return err
 		}
-		api, err := client.New(client.Options{Socket: c.Socket})
-		if err == nil {
-			_, err = api.UpdateCluster(cmd.Context(), model.UpdateClusterRequest{IsKeySaved: new(true)}, 0)
-		}
-		if err != nil {
+
+		if err := markKeySaved(cmd.Context(), c); err != nil {
 			return message.Errorf("saved the key, but couldn't notify the cluster: %w", withoutCode(err)).
 				Advise("To clear the warning: `berth admin cluster set --key-saved`")
 		}
@@ -47,6 +47,17 @@ decrypts all backups and secrets. It never changes, so you only need to save it 
 	})
 }
 
+// markKeySaved tells the cluster that its key has been saved, which clears the warning in "berth status".
+func markKeySaved(ctx context.Context, c config.Config) error {
+	api, err := client.New(client.Options{Socket: c.Socket})
+	if err != nil {
+		return err
+	}
+	_, err = api.UpdateCluster(ctx, model.UpdateClusterRequest{IsKeySaved: new(true)}, 0)
+	return err
+}
+
+// writeKey writes key to the new file named by cmd's argument, or to standard output if that is "-".
 func writeKey(cmd *cobra.Command, c config.Config, key []byte) error {
 	if cmd.Flags().Arg(0) == "-" {
 		_, err := cmd.OutOrStdout().Write(key)
@@ -61,5 +72,9 @@ func writeKey(cmd *cobra.Command, c config.Config, key []byte) error {
 		return message.Errorf("%s is inside the data directory, so it would be lost along with the original key", path).
 			Advise("Choose a path outside %s", c.DataDir)
 	}
-	return writeNewFile(path, func(f *os.File) error { _, err := f.Write(key); return err })
+
+	return writeNewFile(path, func(f *os.File) error {
+		_, err := f.Write(key)
+		return err
+	})
 }

@@ -21,8 +21,10 @@ import (
 // slow restart. It restarts in place, with the configuration it has in memory, if there is no systemd or if the config
 // file has become invalid and a new process would fail.
 func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) error {
-	defer context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })()
-	if doctor.ThisHost().IsWSL() { // simulated GPUs may still work
+	cancelNotify := context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })
+	defer cancelNotify()
+
+	if doctor.ThisHost().IsWSL() { // not fatal, since simulated GPUs may still work
 		log.Error(doctor.WSLProblem)
 	}
 
@@ -33,9 +35,12 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 		}
 
 		log.Info("restarting berthd; containers keep running", "cause", err)
-		underSystemd := os.Getenv("NOTIFY_SOCKET") != ""
-		if ctx.Err() != nil || (underSystemd && live.checkNextStart(log)) {
+		if ctx.Err() != nil {
 			return nil
+		}
+		underSystemd := os.Getenv("NOTIFY_SOCKET") != ""
+		if underSystemd && live.checkNextStart(log) {
+			return nil // systemd starts the new process
 		}
 	}
 }
@@ -50,15 +55,21 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 		return err
 	}
 	defer unlock()
-	if err := waitForClock(ctx, c, log); err != nil || ctx.Err() != nil {
+
+	if err := waitForClock(ctx, c, log); err != nil {
 		return err
 	}
-	// Open the listeners first: if that fails, berthd hasn't changed anything else on the host yet.
-	l, err := listen(&c, log)
+	if ctx.Err() != nil {
+		return nil
+	}
+
+	// Open the listeners first. If that fails, berthd hasn't changed anything else on the host yet.
+	listeners, err := listen(&c, log)
 	if err != nil {
 		return err
 	}
-	defer l.close()
+	defer listeners.close()
+
 	if err := makePrivateDirs(c); err != nil {
 		return err
 	}
@@ -71,26 +82,33 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	if err := p.open(ctx); err != nil {
 		return err
 	}
-	log.Info("berthd started", "version", version, "node", p.node, "data_dir", c.DataDir, "socket", l.control.Addr().String(),
-		"pid", os.Getpid())
+	log.Info("berthd started", "version", version, "node", p.node, "data_dir", c.DataDir,
+		"socket", listeners.control.Addr().String(), "pid", os.Getpid())
 
-	services := slices.Concat(p.hostServices(), p.listenerServices(l))
-	ended := make(chan error, 1)
-	go func() { ended <- p.daemon.Run(ctx, services...) }()
+	services := slices.Concat(p.hostServices(), p.listenerServices(listeners))
+	done := make(chan error, 1)
+	go func() { done <- p.daemon.Run(ctx, services...) }()
 
 	// Only wait for the agent before stopping containers. Another component may be stuck on a network mount that's
 	// already gone.
 	<-p.daemon.AgentStopped()
-	if detached := context.WithoutCancel(ctx); isHostShuttingDown(detached) {
-		p.stopContainers(detached)
+	shutdownCtx := context.WithoutCancel(ctx)
+	if isHostShuttingDown(shutdownCtx) {
+		p.stopContainers(shutdownCtx)
 	}
-	return <-ended
+	return <-done
 }
 
 // hostServices returns the background services that only run on a real host.
 func (p *components) hostServices() []daemon.Service {
 	return []daemon.Service{
-		p.runtime.Supervise, p.guard.Run, p.runHostChecks, p.runACME, p.watchAddress, p.watchClock, p.notifySystemd,
+		p.runtime.Supervise,
+		p.guard.Run,
+		p.runHostChecks,
+		p.runACME,
+		p.watchAddress,
+		p.watchClock,
+		p.notifySystemd,
 		func(ctx context.Context) error { return p.live.run(ctx, p.log, p.applyConfig) },
 		func(ctx context.Context) error { return runWatchdog(ctx, p.log, p.checkAlive) },
 	}
@@ -102,12 +120,16 @@ func (p *components) listenerServices(l *listeners) []daemon.Service {
 	control := d.API.Server(d.API.Handler())
 	control.ConnContext = identifyCaller(p.log)
 	all := []daemon.Service{d.NewHTTPService(l.control, control)}
-	connections := 0
-	if d.Server != nil { // no limit on a worker: it only passes requests on, and the servers identify the callers
-		connections = int(p.config.Limits.Connections)
+
+	// Workers don't limit connections. They only forward requests, and it's the servers that identify the callers.
+	maxConnections := 0
+	if d.Server != nil {
+		maxConnections = int(p.config.Limits.Connections)
 	}
 	for _, public := range l.public {
-		all = append(all, d.NewHTTPService(connlimit.New(connections).Listen(public), d.API.Server(d.API.Handler())))
+		limited := connlimit.New(maxConnections).Listen(public)
+		server := d.API.Server(d.API.Handler())
+		all = append(all, d.NewHTTPService(limited, server))
 	}
 
 	if l.metrics != nil {

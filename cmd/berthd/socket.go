@@ -35,7 +35,8 @@ var inheritedSockets = sync.OnceValue(func() []*os.File { return activation.File
 // listenControl returns the control socket passed in by systemd, or creates one at path. A new socket has mode 0660 and
 // belongs to root:berth. If that group doesn't exist, it has mode 0600.
 func listenControl(path string) (net.Listener, error) {
-	if l, err := listenInherited(); l != nil || err != nil {
+	l, err := listenInherited()
+	if err != nil || l != nil {
 		return l, err
 	}
 	return listenUnix("control socket", path, allowControlGroup)
@@ -84,7 +85,10 @@ func reportFailure(failure error) {
 // stopped.
 func listenAPISocket(control string) (net.Listener, error) {
 	path := filepath.Join(filepath.Dir(control), "api.sock")
-	return listenUnix("API socket", path, func(path string) error { return os.Chmod(path, 0o666) }) // #nosec G302 -- callers need an API key
+	allowEveryone := func(path string) error {
+		return os.Chmod(path, 0o666) // #nosec G302 -- callers need an API key
+	}
+	return listenUnix("API socket", path, allowEveryone)
 }
 
 // listenUnix creates a socket that only its owner can use, then calls allowUsers to widen its permissions.
@@ -94,9 +98,10 @@ func listenUnix(name, path string, allowUsers func(path string) error) (net.List
 		return nil, fmt.Errorf("%s %s: %w", name, path, err)
 	}
 
-	old := syscall.Umask(0o177) // other users must not connect between bind and chmod
+	// Set the umask so that other users can't connect between bind and chmod.
+	oldMask := syscall.Umask(0o177)
 	l, err := net.Listen("unix", path)
-	syscall.Umask(old)
+	syscall.Umask(oldMask)
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", name, path, err)
 	}
@@ -120,8 +125,10 @@ func makeSocketDir(dir string) error {
 
 // warnClosedDir logs a warning if dir's permissions keep other users from reaching the sockets in it.
 func warnClosedDir(dir string, log *slog.Logger) {
-	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&0o001 == 0 {
-		log.Warn("socket directory is restricted to root and its group, so other local users can't connect with an API key",
+	const othersCanEnter = 0o001
+	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&othersCanEnter == 0 {
+		log.Warn(
+			"socket directory is restricted to root and its group, so other local users can't connect with an API key",
 			"mode", info.Mode().Perm(), "fix", "chmod 0711 "+dir)
 	}
 }

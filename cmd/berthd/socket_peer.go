@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -44,12 +43,12 @@ type socketPeer struct {
 
 // readSocketPeer asks the kernel for the user and groups of the process at the other end of conn.
 func readSocketPeer(conn net.Conn) (socketPeer, error) {
-	u, ok := conn.(*net.UnixConn)
+	unixConn, ok := conn.(*net.UnixConn)
 	if !ok {
 		return socketPeer{}, fmt.Errorf("read peer credentials: %T isn't a Unix socket", conn)
 	}
 
-	raw, err := u.SyscallConn()
+	raw, err := unixConn.SyscallConn()
 	if err != nil {
 		return socketPeer{}, fmt.Errorf("read peer credentials: %w", err)
 	}
@@ -61,9 +60,11 @@ func readSocketPeer(conn net.Conn) (socketPeer, error) {
 		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 		groups = peerGroups(int(fd))
 	})
-
-	if err := cmp.Or(err, credErr); err != nil {
+	if err != nil {
 		return socketPeer{}, fmt.Errorf("read peer credentials: %w", err)
+	}
+	if credErr != nil {
+		return socketPeer{}, fmt.Errorf("read peer credentials: %w", credErr)
 	}
 
 	gid, exists := controlGroupID()
@@ -84,21 +85,27 @@ func loginName(uid uint32) string {
 
 // peerGroups returns the supplementary groups of a Unix socket's peer. It returns nil before Linux 4.13.
 func peerGroups(fd int) []uint32 {
+	const (
+		gidSize   = 4       // in bytes
+		maxGroups = 1 << 16 // the kernel's NGROUPS_MAX
+	)
+
 	groups := make([]uint32, 256)
 	for {
-		size := uint32(len(groups)) * 4 // #nosec G115 -- a few KiB
+		size := uint32(len(groups)) * gidSize // #nosec G115 -- a few KiB
 
 		// #nosec G103 -- x/sys has no call for SO_PEERGROUPS
 		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_PEERGROUPS,
 			uintptr(unsafe.Pointer(&groups[0])), uintptr(unsafe.Pointer(&size)), 0)
 
 		switch {
-		case errno == unix.ERANGE && len(groups) < 1<<16:
-			groups = make([]uint32, size/4+1)
+		case errno == unix.ERANGE && len(groups) < maxGroups:
+			// The buffer was too small, and the kernel has set size to what it needs.
+			groups = make([]uint32, size/gidSize+1)
 		case errno != 0:
 			return nil
 		default:
-			return groups[:size/4]
+			return groups[:size/gidSize]
 		}
 	}
 }

@@ -31,9 +31,11 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 		return nil //nolint:nilerr // an invalid WATCHDOG_USEC means no watchdog
 	}
 
-	for tick := time.Tick(timeout / 3); ; {
-		bounded, cancel := context.WithTimeout(ctx, timeout/3)
-		err := check(bounded)
+	interval := timeout / 3
+	tick := time.Tick(interval)
+	for {
+		checkCtx, cancel := context.WithTimeout(ctx, interval)
+		err := check(checkCtx)
 		cancel()
 		if err == nil {
 			sdNotify(log, systemd.SdNotifyWatchdog)
@@ -52,7 +54,8 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 // usesUnit reports whether berthd's systemd unit is running and c refers to its data directory, the default one.
 func usesUnit(ctx context.Context, c config.Config) bool {
 	_, err := os.Stat("/run/systemd/system")
-	return err == nil && c.DataDir == config.Default().DataDir && isUnitRunning(ctx)
+	hasSystemd := err == nil
+	return hasSystemd && c.DataDir == config.Default().DataDir && isUnitRunning(ctx)
 }
 
 // withUnitStopped stops berthd's units, calls work, and starts the units again. It starts them even if the stop failed
@@ -62,12 +65,15 @@ func withUnitStopped(ctx context.Context, work func() error) error {
 	if err == nil {
 		err = work()
 	}
-	return errors.Join(err, controlUnit(context.WithoutCancel(ctx), "start"))
+
+	startErr := controlUnit(context.WithoutCancel(ctx), "start")
+	return errors.Join(err, startErr)
 }
 
 // controlUnit starts or stops berthd's socket and service units.
 func controlUnit(ctx context.Context, verb string) error {
-	if out, err := exec.CommandContext(ctx, "systemctl", verb, "berthd.socket", "berthd.service").CombinedOutput(); err != nil {
+	out, err := exec.CommandContext(ctx, "systemctl", verb, "berthd.socket", "berthd.service").CombinedOutput()
+	if err != nil {
 		return fmt.Errorf("%s berthd: %w: %s", verb, err, out)
 	}
 	return nil
@@ -75,8 +81,11 @@ func controlUnit(ctx context.Context, verb string) error {
 
 // isUnitRunning reports whether berthd's service unit has a process.
 func isUnitRunning(ctx context.Context) bool {
-	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", "berthd.service").Output()
-	return !slices.Contains([]string{"inactive", "failed", "unknown", ""}, strings.TrimSpace(string(state)))
+	// Go by the output rather than the exit status. systemctl fails for a unit that's still starting, but such a unit
+	// already uses the data directory.
+	out, _ := exec.CommandContext(ctx, "systemctl", "is-active", "berthd.service").Output()
+	state := strings.TrimSpace(string(out))
+	return !slices.Contains([]string{"inactive", "failed", "unknown", ""}, state)
 }
 
 // notifySystemd tells systemd when the daemon is ready, and logs a line when the daemon stops.

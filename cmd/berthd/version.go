@@ -29,7 +29,8 @@ func versionCommand() *cobra.Command {
 
 // programVersion returns the version of a program that is bundled with berth.
 func programVersion(ctx context.Context, name string) string {
-	output, err := exec.CommandContext(ctx, filepath.Join(runtime.ProgramDir(), name), "--version").Output()
+	path := filepath.Join(runtime.ProgramDir(), name)
+	output, err := exec.CommandContext(ctx, path, "--version").Output()
 	if err != nil {
 		return "unknown: " + err.Error()
 	}

@@ -36,10 +36,11 @@ func (p *components) checkSubnets() []model.StatusWarning {
 // hostCheck periodically checks the host in the background, so that status requests never wait for a subprocess or a
 // disk.
 type hostCheck struct {
-	run             func(context.Context) []model.StatusWarning
-	delay, interval time.Duration // before the first run, and between two runs
-	latest          atomic.Pointer[[]model.StatusWarning]
-	runningSince    atomic.Pointer[time.Time] // nil: between two runs
+	run          func(context.Context) []model.StatusWarning
+	delay        time.Duration // before the first run
+	interval     time.Duration // between runs
+	latest       atomic.Pointer[[]model.StatusWarning]
+	runningSince atomic.Pointer[time.Time] // nil between runs
 }
 
 // maxCheckTime is how long a check can run before it counts as stuck. It exceeds the timeouts of all the programs that
@@ -61,16 +62,27 @@ func (p *components) newHostChecks() []*hostCheck {
 		Guard:    doctor.AskGuard(c.RunDir),
 	}
 
-	return []*hostCheck{
-		{interval: 5 * time.Second, run: func(ctx context.Context) []model.StatusWarning {
-			return slices.Concat(doctor.Warnings(ctx, host, options, doctor.Cheap), p.daemon.CheckSnapshotPlace(), p.checkSubnets())
-		}},
-		// These checks run programs. The delay avoids that load while a starting berthd adopts containers and replays its
-		// log.
-		{delay: 10 * time.Second, interval: time.Minute, run: func(ctx context.Context) []model.StatusWarning {
-			return doctor.Warnings(ctx, host, options, doctor.Expensive)
-		}},
+	cheap := &hostCheck{
+		interval: 5 * time.Second,
+		run: func(ctx context.Context) []model.StatusWarning {
+			return slices.Concat(
+				doctor.Warnings(ctx, host, options, doctor.Cheap),
+				p.daemon.CheckSnapshotPlace(),
+				p.checkSubnets())
+		},
 	}
+
+	// These checks run other programs. The delay avoids that load during startup, while berthd is adopting containers
+	// and replaying its log.
+	expensive := &hostCheck{
+		delay:    10 * time.Second,
+		interval: time.Minute,
+		run: func(ctx context.Context) []model.StatusWarning {
+			return doctor.Warnings(ctx, host, options, doctor.Expensive)
+		},
+	}
+
+	return []*hostCheck{cheap, expensive}
 }
 
 // runHostChecks runs the checks until ctx is done. It doesn't wait for them to finish, because a check may be stuck on
@@ -92,7 +104,8 @@ func (c *hostCheck) repeat(ctx context.Context) {
 		}
 
 		c.runningSince.Store(new(time.Now()))
-		c.latest.Store(new(c.run(ctx)))
+		warnings := c.run(ctx)
+		c.latest.Store(&warnings)
 		c.runningSince.Store(nil)
 	}
 }

@@ -63,8 +63,8 @@ func (p *components) open(ctx context.Context) (err error) {
 	if p.storage, err = openStorage(p.config, facts.StorageMiB, daemon.ComponentLog(p.log, "volumes")); err != nil {
 		return err
 	}
-
 	p.volumes = p.storage.volumes
+
 	if p.caches, err = openCaches(p.config, daemon.ComponentLog(p.log, "caches")); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (p *components) daemonConfig() daemon.Config {
 			RaftMultiplier: int(c.Cluster.RaftMultiplier),
 		},
 		LoadServerSettings: func() (daemon.ServerSettings, error) {
-			prepared, err := prepareConfig(c, true)
+			prepared, err := prepareConfig(c, true /* isServer */)
 			p.certificates.api.Store(prepared.certificate)
 			return prepared.server, err
 		},
@@ -135,7 +135,8 @@ func (p *components) daemonConfig() daemon.Config {
 // agentConfig returns the agent's configuration. As a side effect, it moves the published ports of running containers
 // to the node's current address.
 func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (agent.Config, error) {
-	c, settings := p.config, agentSettings(p.config)
+	c := p.config
+	settings := agentSettings(c)
 	ports, err := c.Network.ParsePortRange()
 	if err != nil {
 		return agent.Config{}, err
@@ -144,7 +145,8 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 	publish := &publishAddress{sourceAddress: sourceAddress{config: c}, hasOtherHosts: p.daemon.HasOtherHosts}
 	replace := replaceLostAddress(publish.get())
 	if err := p.network.MovePorts(ctx, replace); err != nil {
-		p.log.Warn("failed to update published ports; running containers may still use the node's old address", "error", err)
+		p.log.Warn("failed to update published ports; running containers may still use the node's old address",
+			"error", err)
 	}
 
 	diskSpace, err := p.diskSpace()
@@ -157,6 +159,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		return agent.Config{}, err
 	}
 
+	source := &sourceAddress{config: c}
 	return agent.Config{
 		CacheDir: assignmentsDir(c),
 		Runtime:  p.runtime,
@@ -178,7 +181,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		Shares:           settings.Shares,
 		HubCaches:        settings.HubCaches,
 		RDMA:             c.RDMA.ForAgent(),
-		GangAddress:      (&sourceAddress{config: c}).forGangs,
+		GangAddress:      source.forGangs,
 		GangPort:         int(c.Network.GangPort),
 		Publish:          agent.PublishRange{Address: publish.get, Replace: replace, First: ports[0], Last: ports[1]},
 		Images:           settings.Images,
