@@ -16,7 +16,8 @@ import (
 	"berth/model"
 )
 
-// ACME gets the certificates of the API from a certificate authority, instead of tls.certificate.
+// ACME configures getting the API's certificates from an ACME certificate authority, as an alternative to
+// tls.certificate.
 type ACME struct {
 	Names      []string `toml:"names" help:"host names to get ACME certificates for, e.g. gpu.example.org; setting this accepts the CA's terms of service (servers only)"`
 	Directory  string   `toml:"directory" help:"ACME directory URL"`
@@ -62,7 +63,7 @@ func (c *Config) validateACME() error {
 	return validateListenPort("acme.http_listen", a.HTTPListen)
 }
 
-// Load reads the files that the settings name.
+// Load reads the files that the settings refer to and returns the configuration for package acme.
 func (a *ACME) Load() (c acme.Config, err error) {
 	c = acme.Config{
 		Names:       a.Names,

@@ -11,7 +11,7 @@ import (
 	"berth/model"
 )
 
-// LocalURL returns the address of the API for browsers on this host; nil: none.
+// LocalURL returns the API's URL for browsers on this machine, or nil if http_listen is disabled.
 func (c *Config) LocalURL() *url.URL {
 	if c.HTTPListen == "" {
 		return nil
@@ -19,7 +19,7 @@ func (c *Config) LocalURL() *url.URL {
 	return &url.URL{Scheme: "http", Host: c.HTTPListen}
 }
 
-// PublicURL returns the address of the API by its domain; nil: there is no domain.
+// PublicURL returns the API's URL on the domain that also serves web apps, or nil if there is no such domain.
 func (c *Config) PublicURL() *url.URL {
 	if proxy := c.Proxy.url(); proxy != nil && c.Proxy.WebApps {
 		return proxy
@@ -30,7 +30,7 @@ func (c *Config) PublicURL() *url.URL {
 
 	_, port, err := net.SplitHostPort(c.TLSAdvertise)
 	if err != nil {
-		_, port, _ = net.SplitHostPort(c.TLSListen) // validate has checked the address
+		_, port, _ = net.SplitHostPort(c.TLSListen) // already checked by Validate
 	}
 	if port == "443" {
 		return &url.URL{Scheme: "https", Host: c.TLS.Domain}
@@ -38,7 +38,7 @@ func (c *Config) PublicURL() *url.URL {
 	return &url.URL{Scheme: "https", Host: net.JoinHostPort(c.TLS.Domain, port)}
 }
 
-// TLS opens the API to other hosts, at tls_listen.
+// TLS configures serving the API to other machines on tls_listen.
 type TLS struct {
 	API         bool   `toml:"api" help:"serve the API on tls_listen to clients with an API key (servers only)"`
 	Certificate string `toml:"certificate" reload:"true" help:"API certificate chain (PEM), reloaded when the file changes (default: a cluster-issued certificate that only the berth CLI trusts)"`
@@ -46,14 +46,13 @@ type TLS struct {
 	Domain      string `toml:"domain" help:"web UI host name, e.g. gpu.lab; web apps are served at NAME.gpu.lab, so DNS and the certificate must cover gpu.lab and *.gpu.lab"`
 }
 
-// Limits limits the API's callers.
+// Limits holds the rate and connection limits for API clients.
 type Limits struct {
 	RequestsPerSecond int64 `toml:"requests_per_second" reload:"true" help:"average requests per second allowed per API key (0 for no limit)"`
 	Connections       int64 `toml:"connections" hidden:"true" help:"max open connections per port from clients with an API key (0 for no limit)"`
 }
 
-// validateHTTPListen accepts loopback addresses only, because HTTP without TLS must not leave the
-// host.
+// validateHTTPListen only accepts loopback addresses, because unencrypted HTTP must not leave the host.
 func validateHTTPListen(address string) error {
 	if address == "" {
 		return nil
@@ -68,7 +67,7 @@ func validateHTTPListen(address string) error {
 	return nil
 }
 
-// validateListenPort accepts a port without an address, which means all addresses.
+// validateListenPort checks an optional listen address. A port without a host means all interfaces.
 func validateListenPort(key, address string) error {
 	if _, err := net.ResolveTCPAddr("tcp", address); err != nil && address != "" {
 		return fmt.Errorf("config: %s must be [ADDRESS]:PORT, e.g. :7181 or 10.0.0.5:7181 (got %q): %w", key, address, err)

@@ -11,7 +11,7 @@ import (
 	"berth/internal/message"
 )
 
-// Auth accepts tokens of an identity provider (OpenID Connect) beside API keys.
+// Auth configures an OpenID Connect identity provider, whose tokens are accepted in addition to API keys.
 type Auth struct {
 	Issuer           string   `toml:"issuer" help:"URL of the OpenID Connect provider whose JWTs are accepted; if empty, JWTs are rejected unless jwks_file is set"`
 	JWKSFile         string   `toml:"jwks_file" help:"JWKS file for verifying tokens, reloaded when it changes (default: fetched from the issuer)"`
@@ -51,10 +51,11 @@ func (a *Auth) validate() error {
 	return nil
 }
 
-// isEnabled reports whether the API accepts tokens of an identity provider.
+// isEnabled reports whether an identity provider is configured.
 func (a *Auth) isEnabled() bool { return a.Issuer != "" || a.JWKSFile != "" }
 
-// Configure lets the API accept tokens of the identity provider, and lets browsers sign in there.
+// Configure sets up config to accept the identity provider's tokens and, if client_id is set, to let browsers sign in
+// through the provider.
 func (a *Auth) Configure(config *api.Config) error {
 	if !a.isEnabled() {
 		return nil
@@ -69,7 +70,6 @@ func (a *Auth) Configure(config *api.Config) error {
 		RoleClaim:      a.RoleClaim,
 		AdminRole:      a.AdminRole,
 	})
-
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,6 @@ func (a *Auth) Configure(config *api.Config) error {
 		SecretFile: a.ClientSecretFile,
 		Scopes:     a.Scopes,
 	})
-
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ func (b *Backups) validate() error {
 	return nil
 }
 
-// CleanDir returns Dir without redundant slashes, or empty if it isn't set.
+// CleanDir returns Dir as cleaned by filepath.Clean, or "" if it isn't set.
 func (b *Backups) CleanDir() string {
 	if b.Dir == "" {
 		return ""

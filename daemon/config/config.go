@@ -9,13 +9,13 @@ import (
 	"berth/runtime/network"
 )
 
-// Config has all settings of berthd. Each key is also a flag (--node-cpu-milli) and an
-// environment variable (BERTH_NODE_CPU_MILLI). Flags override the environment, the environment
-// overrides the file, and the file overrides the defaults.
+// Config holds all of berthd's settings. Each key can also be set with a flag (--node-cpu-milli) or an environment
+// variable (BERTH_NODE_CPU_MILLI). Flags override the environment, the environment overrides the file, and the file
+// overrides the defaults.
 //
-// SIGHUP reloads the keys with the tag reload, which berthd passes to the components.
-// A key with the tag hidden is for tests, which run several daemons on one host. Help texts and
-// the sample file leave such a key out, and a release may remove it.
+// Keys tagged "reload" are reloaded on SIGHUP and passed on to the running components. Keys tagged "hidden" are for
+// tests that run several daemons on one host. They don't appear in the help or the sample file, and any release may
+// remove them.
 type Config struct {
 	Name           string `toml:"name" help:"node name (default: the host name)"`
 	DataDir        string `toml:"data_dir" help:"directory for the Raft log, state, keys and container logs"`
@@ -56,13 +56,13 @@ type Config struct {
 	Shares     []Share    `toml:"share" reload:"true"`
 }
 
-// Cluster has settings that must be the same on all servers.
+// Cluster holds settings that must be the same on all servers.
 type Cluster struct {
 	RaftMultiplier int64 `toml:"raft_multiplier" help:"Raft timeout multiplier for slow or distant servers (1 to 20; must match on all servers)"`
 }
 
-// Sizes are resources of a host: offered to runs ([node]), or reserved for the host itself
-// ([reserve]).
+// Sizes is an amount of CPU, memory and disk. It's used both for what the node offers to runs ([node]) and for what is
+// reserved for the host ([reserve]).
 type Sizes struct {
 	CPUMilli   int64 `toml:"cpu_milli" help:"CPU in millicores"`
 	MemoryMiB  int64 `toml:"memory_mib" help:"memory in MiB"`
@@ -73,11 +73,13 @@ type Sizes struct {
 type Containerd struct {
 	Address       string `toml:"address" help:"socket of an external containerd, version 2 or later (default: use the bundled one)"`
 	AllowInsecure bool   `toml:"allow_insecure_runtime" help:"run containers even if containerd or runc has a known container escape vulnerability"`
-	// CgroupParent must be outside berthd's cgroup, so that containers go on when systemd stops berthd.
+
+	// CgroupParent must be outside berthd's cgroup, so that containers keep running when systemd stops berthd.
 	CgroupParent string `toml:"cgroup_parent" hidden:"true" help:"parent cgroup for all containers"`
 	Namespace    string `toml:"namespace" hidden:"true" help:"containerd namespace for containers and images; must be unique for each berthd that shares a containerd"`
 }
 
+// Default returns the configuration that applies when nothing is set.
 func Default() Config {
 	return Config{
 		DataDir:          "/var/lib/berth",
@@ -116,7 +118,8 @@ func Default() Config {
 	}
 }
 
+// SlogLevel returns LogLevel as a slog.Level.
 func (c *Config) SlogLevel() (level slog.Level) {
-	_ = level.UnmarshalText([]byte(c.LogLevel)) // validate has checked the level
+	_ = level.UnmarshalText([]byte(c.LogLevel)) // already checked by Validate
 	return level
 }

@@ -10,14 +10,16 @@ import (
 	"berth/model"
 )
 
-// GPU selects the GPUs that this host offers.
+// GPU configures which GPUs this node offers and how they're used.
 type GPU struct {
 	Include []string `toml:"include" help:"UUIDs of the GPUs to use (default: all)"`
 	Exclude []string `toml:"exclude" help:"UUIDs of the GPUs to ignore"`
 	Sharing string   `toml:"sharing" help:"set to timeslice to allow GPU fractions, with no isolation between runs (default: whole GPUs only)"`
-	// The names are those of ps -o comm.
+
+	// Tolerate lists process names as "ps -o comm" shows them.
 	Tolerate []string `toml:"tolerate" reload:"true" help:"host processes allowed to use GPUs alongside runs, e.g. ollama (desktop sessions are always allowed)"`
-	// The policies are those of model.FaultPolicy.
+
+	// OnFault is a model.FaultPolicy.
 	OnFault     string `toml:"on_fault" help:"default GPU fault policy: observe (keep scheduling), exclude (no new runs) or evict (restart runs on other GPUs); empty means exclude, except that restartable jobs move off lost GPUs"`
 	HostPercent int64  `toml:"node_percent" help:"percentage of CPU, memory and disk set aside for GPU runs, split evenly per GPU; CPU-only runs share the rest (0 to disable)"`
 	Graphics    bool   `toml:"graphics" help:"enable headless OpenGL (EGL) and Vulkan rendering in GPU containers"`

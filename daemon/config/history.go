@@ -8,7 +8,7 @@ import (
 	"berth/cluster/leader"
 )
 
-// History configures the deletion of ended runs from the state. Daily sums of usage stay.
+// History configures when finished runs are deleted from the state. Daily usage totals are always kept.
 type History struct {
 	KeepDays    int64  `toml:"keep_days" reload:"true" help:"days to keep finished runs, their ledger entries and audit records"`
 	Export      string `toml:"export" reload:"true" help:"file to export ledger entries to (JSON lines) before they're deleted (empty to disable)"`
@@ -27,6 +27,7 @@ func (h *History) validate() error {
 	return nil
 }
 
+// LeaderConfig returns the settings in the form that the leader uses.
 func (h *History) LeaderConfig() leader.HistoryConfig {
 	return leader.HistoryConfig{
 		Retention:    time.Duration(h.KeepDays) * 24 * time.Hour,

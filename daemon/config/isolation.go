@@ -12,13 +12,13 @@ import (
 	"berth/runtime/containerd"
 )
 
-// Isolation separates containers from the host.
+// Isolation configures how containers are isolated from the host.
 type Isolation struct {
 	UserNamespace string `toml:"user_namespace" help:"map container root to an unprivileged host user: require, auto (if the kernel supports it) or off"`
 	IDRange       string `toml:"id_range" help:"host UID and GID range for containers, as FIRST-LAST (65536 per container); must not overlap /etc/subuid"`
 }
 
-// subordinateIDs are the files with the ids that the host gives to its own users for containers.
+// subordinateIDs lists the files in which the host assigns ID ranges to its users for their own containers.
 var subordinateIDs = []string{"/etc/subuid", "/etc/subgid"}
 
 func (c *Isolation) validate() error {
@@ -40,9 +40,8 @@ func (c *Isolation) validate() error {
 	return nil
 }
 
-// checkOverlap returns an error if a file such as /etc/subuid gives ids of the range to a user of the
-// host: processes of that user could then act on files and processes of containers. Entries of the
-// user berth are allowed.
+// checkOverlap returns an error if a file such as /etc/subuid assigns any of ids to a user other than berth.
+// That user could otherwise act on the files and processes of containers.
 func checkOverlap(path string, ids containerd.IDRange) error {
 	entries, err := user.ParseSubIDFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -8,23 +8,26 @@ import (
 	"strings"
 )
 
-// Key is one key of Config with its names as key, flag and environment variable.
+// Key is a single setting in a Config.
 type Key struct {
-	Path  string // such as node.cpu_milli
+	Path  string // the name in the config file, such as node.cpu_milli
 	help  string
-	Value reflect.Value
+	Value reflect.Value // the field in the Config
 
 	IsHidden, IsReloaded bool // the help doesn't list the key; SIGHUP reloads the key
 }
 
+// Flag returns the name of the key's flag, such as node-cpu-milli.
 func (k Key) Flag() string {
 	return strings.NewReplacer(".", "-", "_", "-").Replace(k.Path)
 }
 
+// Env returns the name of the key's environment variable, such as BERTH_NODE_CPU_MILLI.
 func (k Key) Env() string {
 	return "BERTH_" + strings.ToUpper(strings.ReplaceAll(k.Path, ".", "_"))
 }
 
+// set parses the value of a flag or an environment variable and stores it in the key's field.
 func (k Key) set(text string) (err error) {
 	switch field := k.Value.Addr().Interface().(type) {
 	case *string:
@@ -63,19 +66,20 @@ func splitList(text string) []string {
 	return list
 }
 
-// Keys returns all keys of c in the order of the struct, without the arrays of tables ([[registry]], [[share]]),
-// which only the file can set.
+// Keys returns c's keys in struct order. It leaves out the arrays of tables ([[registry]] and [[share]]), which can
+// only be set in the file.
 func Keys(c *Config) []Key {
 	return slices.DeleteFunc(AllKeys(c), Key.IsArrayOfTables)
 }
 
 func AllKeys(c *Config) []Key { return structKeys(reflect.ValueOf(c).Elem(), Key{}) }
 
+// IsArrayOfTables reports whether the key is a TOML array of tables, such as [[share]].
 func (k Key) IsArrayOfTables() bool {
 	return k.Value.Kind() == reflect.Slice && k.Value.Type().Elem().Kind() == reflect.Struct
 }
 
-// describeType says how the file spells the value of a key; empty: no such key.
+// describeType describes how to write a value for the key at path in the config file. It returns "" for an unknown key.
 func describeType(path string) string {
 	for _, k := range Keys(new(Config)) {
 		if k.Path == path {
@@ -90,9 +94,10 @@ func describeType(path string) string {
 	return ""
 }
 
-// ReloadMark ends the description of each key that SIGHUP reloads, also in the sample file.
+// ReloadMark is appended to the description of each key that SIGHUP reloads, in the help and in the sample file.
 const ReloadMark = "[reload]"
 
+// Description returns the key's help text.
 func (k Key) Description() string {
 	if k.IsReloaded {
 		return k.help + " " + ReloadMark
@@ -100,7 +105,7 @@ func (k Key) Description() string {
 	return k.help
 }
 
-// structKeys returns the keys of a table. The keys of a hidden table are hidden.
+// structKeys returns the keys in v, the struct for the given table. If the table is hidden, so are all its keys.
 func structKeys(v reflect.Value, table Key) (keys []Key) {
 	for f, value := range v.Fields() {
 		k := Key{

@@ -11,10 +11,11 @@ import (
 	"berth/internal/message"
 )
 
+// DefaultFile is the config file that berthd reads unless --config is given.
 const DefaultFile = "/etc/berth/berthd.toml"
 
-// Load applies defaults, file, environment and flags, in this order. A missing file is an
-// error only if the user has named the file. version is that of berthd, for errors.
+// Load builds and validates the configuration from the defaults, the file at path, the environment and the flags, in
+// that order. A missing file is only an error if required is set. version is berthd's version, for error messages.
 func Load(version, path string, named bool, lookup func(string) (string, bool), flags map[string]string) (Config, error) {
 	c := Default()
 	raw, err := os.ReadFile(path) // #nosec G304 -- the operator names it
@@ -44,7 +45,7 @@ func Load(version, path string, named bool, lookup func(string) (string, bool), 
 	return c, c.Validate()
 }
 
-// readTOML returns an error for unknown keys, with key and line.
+// readTOML decodes a config file into c. Unknown keys are errors, and are reported with their line numbers.
 func readTOML(version, path string, raw []byte, c *Config) error {
 	dec := toml.NewDecoder(strings.NewReader(string(raw))).DisallowUnknownFields()
 	err := dec.Decode(c)

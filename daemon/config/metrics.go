@@ -8,7 +8,7 @@ import (
 	"berth/metrics"
 )
 
-// Metrics opens /metrics to other hosts.
+// Metrics configures serving /metrics to other machines.
 type Metrics struct {
 	Listen     string `toml:"listen" help:"listen address for remote Prometheus scrapes; serves only /metrics (empty to disable)"`
 	TLSCert    string `toml:"tls_cert" help:"TLS certificate for the metrics listener (PEM); if empty, plain HTTP is used"`
@@ -28,6 +28,7 @@ func (m *Metrics) validate() error {
 		}
 		return nil
 	}
+
 	if _, err := netip.ParseAddrPort(m.Listen); err != nil {
 		return fmt.Errorf("config: metrics.listen must be IP:PORT, e.g. 0.0.0.0:7182 (got %q): %w", m.Listen, err)
 	}

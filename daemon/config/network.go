@@ -12,7 +12,7 @@ import (
 	"berth/runtime/network"
 )
 
-// Network configures the network of the containers.
+// Network configures container networking.
 type Network struct {
 	Subnet         string   `toml:"subnet" help:"IPv4 subnet for containers (default: 10.89.0.0/16, or another subnet if that one is in use)"`
 	Bridge         string   `toml:"bridge" hidden:"true" help:"container bridge name"`
@@ -39,7 +39,7 @@ func (c *Config) validateNetwork() error {
 		return fmt.Errorf("config: network.gang_address must be an IPv4 address that other nodes can reach, e.g. 10.0.0.5 (got %q)", c.Network.GangAddress)
 	}
 
-	// Linux gives the ports from 32768 on to the connections of all programs.
+	// Linux uses ports 32768 and up as ephemeral ports, so any process could take one.
 	if port := c.Network.GangPort; port < 1 || port > 32767 {
 		return fmt.Errorf("config: network.gang_port must be between 1 and 32767 (got %d)", port)
 	}
@@ -51,7 +51,7 @@ func (c *Config) validateNetwork() error {
 	return err
 }
 
-// ParsePortRange returns the first and the last host port for published ports.
+// ParsePortRange returns the first and last port of the range for published ports.
 func (n *Network) ParsePortRange() ([2]int, error) {
 	first, last, _ := strings.Cut(n.PortRange, "-")
 	from, err1 := strconv.Atoi(first)
@@ -65,7 +65,7 @@ func (n *Network) ParsePortRange() ([2]int, error) {
 func (c *Config) NetworkDir() string    { return filepath.Join(c.DataDir, "network") }
 func (c *Config) NetworkRunDir() string { return filepath.Join(c.RunDir, "net") }
 
-// ContainerNetwork returns the settings of package network.
+// ContainerNetwork returns the configuration for package network.
 func (c *Config) ContainerNetwork(log *slog.Logger) network.Config {
 	return network.Config{
 		Dir:      c.NetworkDir(),

@@ -14,7 +14,8 @@ import (
 	"berth/model"
 )
 
-// Notify configures the delivery of notifications. The leader delivers, so all servers need the same settings.
+// Notify configures how notifications are delivered. Whichever server is the leader sends them, so all servers need
+// the same settings.
 type Notify struct {
 	Allow            []string `toml:"allow" reload:"true" help:"private, loopback or link-local networks that notifications can be sent to, e.g. 10.1.2.3/32 (default: public addresses only)"`
 	SMTP             string   `toml:"smtp" reload:"true" help:"SMTP server for mailto: targets, as smtp://USER@HOST:587 or smtps://USER@HOST; omit USER@ to skip authentication"`
@@ -22,7 +23,7 @@ type Notify struct {
 	MailFrom         string   `toml:"mail_from" reload:"true" help:"sender address for email, e.g. berth@example.org"`
 }
 
-// Sender checks the settings, and reads the password.
+// Sender validates the settings, reads the SMTP password, and returns a sender that uses them.
 func (n *Notify) Sender() (s send.Sender, err error) {
 	s.Proxy = http.ProxyFromEnvironment
 	for _, text := range n.Allow {
@@ -44,7 +45,8 @@ func (n *Notify) Sender() (s send.Sender, err error) {
 
 func (n *Notify) mailServer() (*send.MailServer, error) {
 	u, err := url.Parse(n.SMTP)
-	if err != nil { // the error would quote a password
+	if err != nil {
+		// Leave out err, because it quotes the URL, which might contain a password.
 		return nil, errors.New("config: notify.smtp must be a URL, e.g. smtp://berth@mail.example.org:587")
 	}
 	if _, hasPassword := u.User.Password(); hasPassword || (u.User == nil) != (n.SMTPPasswordFile == "") {

@@ -13,17 +13,17 @@ import (
 	"berth/internal/message"
 )
 
-// Proxy describes a reverse proxy, through which clients reach the API and the pages.
+// Proxy describes a reverse proxy through which clients reach the API, the web UI and web apps.
 type Proxy struct {
 	URL        string `toml:"url" help:"berth's public URL behind a reverse proxy, e.g. https://gpu.example.com (servers only)"`
 	SecretFile string `toml:"secret_file" help:"file with the secret that the proxy sends in the X-Berth-Proxy-Secret header (at least 32 characters)"`
 	WebApps    bool   `toml:"web_apps" help:"serve web apps at NAME.gpu.example.com; DNS, the certificate and the proxy must also cover *.gpu.example.com"`
 }
 
-// minProxySecret is the smallest length of the proxy's secret.
+// minProxySecret is the minimum length of the proxy's secret.
 const minProxySecret = 32
 
-// url returns the address of the proxy as browsers write it in the header Origin; nil: there is no valid address.
+// url returns the proxy's URL in the form that browsers send in the Origin header, or nil if it's unset or invalid.
 func (p *Proxy) url() *url.URL {
 	u, err := url.Parse(strings.ToLower(p.URL))
 	if err != nil || u.Hostname() == "" || strings.TrimSuffix(u.String(), "/") != "https://"+u.Host {
@@ -32,7 +32,7 @@ func (p *Proxy) url() *url.URL {
 	return &url.URL{Scheme: u.Scheme, Host: strings.TrimSuffix(u.Host, ":443")}
 }
 
-// Address returns the host and the port of the proxy; empty: there is no proxy.
+// Address returns the proxy's host and port, or "" if there is no proxy.
 func (p *Proxy) Address() string {
 	u := p.url()
 	if u == nil {
@@ -58,7 +58,7 @@ func (c *Config) validateProxy() error {
 	return nil
 }
 
-// Load reads the secret. The result is nil if there is no proxy.
+// Load reads the proxy's secret and returns the proxy settings for the API, or nil if there is no proxy.
 func (p *Proxy) Load() (*access.Proxy, error) {
 	if p.URL == "" {
 		return nil, nil

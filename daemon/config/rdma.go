@@ -9,7 +9,7 @@ import (
 	"berth/runtime/rdma"
 )
 
-// RDMA gives InfiniBand or RoCE devices to the members of gangs.
+// RDMA configures which InfiniBand or RoCE devices multi-node jobs (gangs) can use.
 type RDMA struct {
 	Workspaces []string `toml:"workspaces" help:"IDs or slugs of workspaces whose gangs can use this node's InfiniBand or RoCE devices; RDMA traffic bypasses the firewall"`
 	Devices    []string `toml:"devices" help:"RDMA devices that gangs can use, e.g. mlx5_0 (default: all with an active port)"`
@@ -20,7 +20,7 @@ func (c RDMA) validate() error {
 		return fmt.Errorf("config: rdma.workspaces has %d entries (max %d)", len(c.Workspaces), model.MaxShareWorkspaces)
 	}
 	for _, name := range c.Workspaces {
-		if model.ValidateSlug(name) != nil { // an id has the form of a slug
+		if model.ValidateSlug(name) != nil { // every ID is also a valid slug
 			return message.Errorf("config: rdma.workspaces must list workspace IDs or slugs (got %q)", name).
 				Advise("To list workspaces: `berth workspace ls`")
 		}
@@ -28,6 +28,7 @@ func (c RDMA) validate() error {
 	return nil
 }
 
+// ForAgent returns the settings in the form that the agent uses.
 func (c RDMA) ForAgent() hostcheck.RDMA {
 	return hostcheck.RDMA{Workspaces: c.Workspaces, Find: rdma.Host{Root: "/", Include: c.Devices}.Find}
 }

@@ -7,14 +7,15 @@ import (
 	"berth/runtime/containerd/registry"
 )
 
-// Registry configures the access to one image registry.
+// Registry configures access to one image registry.
 type Registry struct {
 	Host      string   `toml:"host"`       // such as docker.io or registry.lab:5000
-	Mirrors   []string `toml:"mirrors"`    // URLs, tried in this order before the registry itself
-	PlainHTTP bool     `toml:"plain_http"` // without TLS
-	CAFile    string   `toml:"ca_file"`    // PEM; in addition to the host's own certificates
+	Mirrors   []string `toml:"mirrors"`    // URLs to try, in order, before the registry itself
+	PlainHTTP bool     `toml:"plain_http"` // connect without TLS
+	CAFile    string   `toml:"ca_file"`    // PEM certificates to trust in addition to the host's
 }
 
+// RegistryAccess returns the registry settings in the form that package registry uses.
 func (c *Config) RegistryAccess() (all []registry.Config) {
 	for _, r := range c.Registries {
 		all = append(all, registry.Config(r))

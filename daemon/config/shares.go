@@ -8,19 +8,21 @@ import (
 	"berth/model"
 )
 
-// Share is a directory of this host that the containers of several instances can use.
+// Share is a directory on this node that several instances can mount.
 type Share struct {
 	Name       string   `toml:"name"`
-	Path       string   `toml:"path"`       // without symbolic links
-	ReadOnly   *bool    `toml:"read_only"`  // default: true
-	Workspaces []string `toml:"workspaces"` // ids or slugs; empty: all
-	HubCache   bool     `toml:"hub_cache"`  // a Hugging Face cache, whose files are linked into the cache of each container
+	Path       string   `toml:"path"`       // must not contain symlinks
+	ReadOnly   *bool    `toml:"read_only"`  // defaults to true
+	Workspaces []string `toml:"workspaces"` // IDs or slugs, or empty to allow all workspaces
+
+	// HubCache marks the share as a Hugging Face cache. Its files are linked into each container's own cache.
+	HubCache bool `toml:"hub_cache"`
 }
 
 func (s Share) isReadOnly() bool { return s.ReadOnly == nil || *s.ReadOnly }
 
-// validateShares checks names and paths. The agent checks the directories while berthd runs, because their
-// file systems may be mounted later.
+// validateShares checks the shares' names and paths, but not whether the directories exist. Their file systems may be
+// mounted later, so the agent checks that while berthd runs.
 func (c *Config) validateShares() error {
 	if len(c.Shares) > model.MaxShares {
 		return fmt.Errorf("config: %d [[share]] entries (max %d)", len(c.Shares), model.MaxShares)
@@ -36,7 +38,6 @@ func (c *Config) validateShares() error {
 		if !isBelowRoot(s.Path) {
 			return fmt.Errorf("config: path for [[share]] %s must be an absolute directory path, e.g. /srv/imagenet (got %q)", s.Name, s.Path)
 		}
-
 		for _, own := range []string{c.DataDir, c.RunDir} {
 			if strings.HasPrefix(own+"/", s.Path+"/") || strings.HasPrefix(s.Path+"/", own+"/") {
 				return message.Errorf("config: [[share]] %s (%s) would expose berthd's files in %s to containers", s.Name, s.Path, own).

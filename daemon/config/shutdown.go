@@ -13,12 +13,12 @@ func (c *Config) validateShutdown() error {
 	return nil
 }
 
-// longestStopGrace is the maximum of model.Spec's StopGrace. It's well below the 30 minutes after which systemd forces a
-// reboot.
+// longestStopGrace is the maximum value of model.Spec.StopGrace. It's well below the 30 minutes after which systemd
+// forces a reboot.
 const longestStopGrace = 10 * time.Minute
 
 // ShutdownGraceLimit returns how long a reboot or poweroff waits for runs to exit.
 func (c *Config) ShutdownGraceLimit() time.Duration {
-	limit, _ := time.ParseDuration(c.MaxShutdownGrace) // Validate has checked the duration
+	limit, _ := time.ParseDuration(c.MaxShutdownGrace) // already checked by Validate
 	return limit
 }

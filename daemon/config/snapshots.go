@@ -29,8 +29,9 @@ func (s *Snapshots) validate() error {
 	return nil
 }
 
+// SnapshotSchedule returns the settings in the form that package snapshots uses.
 func (c *Config) SnapshotSchedule() snapshots.ScheduleConfig {
-	every, _ := time.ParseDuration(c.Snapshots.Every) // validate has checked the duration
+	every, _ := time.ParseDuration(c.Snapshots.Every) // already checked by Validate
 	return snapshots.ScheduleConfig{
 		Dir:      cmp.Or(c.Snapshots.Dir, filepath.Join(c.DataDir, "snapshots")),
 		Interval: every,

@@ -12,7 +12,7 @@ import (
 	"berth/model"
 )
 
-// containerdNamespace is containerd's syntax of a namespace.
+// containerdNamespace matches the namespace names that containerd accepts.
 var containerdNamespace = regexp.MustCompile(`^[A-Za-z0-9]+([._-][A-Za-z0-9]+)*$`)
 
 // Validate checks the settings, and makes data_dir, run_dir and socket absolute paths.
@@ -84,6 +84,6 @@ func isBelowRoot(path string) bool {
 	return filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/"
 }
 
-// maxSize is the largest size in MiB or GiB. Much larger numbers overflow when they are converted to bytes, so a huge
-// limit would refuse everything.
+// maxSize is the largest value allowed for a size in MiB or GiB. Much larger values would overflow when converted to
+// bytes, turning a huge limit into one that rejects everything.
 const maxSize = 1_000_000_000
