@@ -35,23 +35,27 @@ func (c *Config) validateACME() error {
 	for _, name := range a.Names {
 		parent, isWildcard := strings.CutPrefix(name, "*.")
 		if model.ValidateDomain("acme.names", parent) != nil || net.ParseIP(name) != nil {
-			return fmt.Errorf("config: acme.names must be lowercase host names, e.g. gpu.example.org or *.gpu.example.org (got %q)", name)
+			return fmt.Errorf(
+				"config: acme.names must be lowercase host names, e.g. gpu.example.org or *.gpu.example.org (got %q)",
+				name)
 		}
 		if isWildcard && a.DNSCommand == "" {
 			return fmt.Errorf("config: wildcard %q in acme.names requires acme.dns_command", name)
 		}
 	}
 
-	switch domain := c.TLS.Domain; {
+	domain := c.TLS.Domain
+	coversDomain := slices.Contains(a.Names, domain) && slices.Contains(a.Names, "*."+domain)
+	switch {
 	case len(a.Names) == 0:
-		if a.CAFile+a.Email+a.EABFile+a.DNSCommand != "" {
+		if a.CAFile != "" || a.Email != "" || a.EABFile != "" || a.DNSCommand != "" {
 			return errors.New("config: [acme] requires names, e.g. [\"gpu.example.org\"]")
 		}
 	case !c.TLS.API:
 		return errors.New("config: acme.names requires tls.api = true")
 	case c.TLS.Certificate != "":
 		return errors.New("config: tls.certificate and acme.names can't both be set")
-	case domain != "" && (!slices.Contains(a.Names, domain) || !slices.Contains(a.Names, "*."+domain)):
+	case domain != "" && !coversDomain:
 		return fmt.Errorf("config: tls.domain requires %q and %q in acme.names", domain, "*."+domain)
 	case !isHTTPURL(a.Directory) || !strings.HasPrefix(a.Directory, "https://"):
 		return fmt.Errorf("config: acme.directory must be an https:// URL, e.g. %s (got %q)", letsEncrypt, a.Directory)
@@ -73,8 +77,10 @@ func (a *ACME) Load() (c acme.Config, err error) {
 		DNSCommand:  a.DNSCommand,
 	}
 
-	if _, err := exec.LookPath(a.DNSCommand); a.DNSCommand != "" && err != nil {
-		return c, fmt.Errorf("acme.dns_command must be an executable file: %w", err)
+	if a.DNSCommand != "" {
+		if _, err := exec.LookPath(a.DNSCommand); err != nil {
+			return c, fmt.Errorf("acme.dns_command must be an executable file: %w", err)
+		}
 	}
 
 	if a.CAFile != "" {
@@ -82,7 +88,8 @@ func (a *ACME) Load() (c acme.Config, err error) {
 		if err != nil {
 			return c, fmt.Errorf("acme.ca_file: %w", err)
 		}
-		if c.Roots = x509.NewCertPool(); !c.Roots.AppendCertsFromPEM(text) {
+		c.Roots = x509.NewCertPool()
+		if !c.Roots.AppendCertsFromPEM(text) {
 			return c, fmt.Errorf("acme.ca_file: no PEM certificate found in %s", a.CAFile)
 		}
 	}
@@ -92,11 +99,13 @@ func (a *ACME) Load() (c acme.Config, err error) {
 		if err != nil {
 			return c, fmt.Errorf("acme.eab_file: %w", err)
 		}
-		words := strings.Fields(string(text))
-		if len(words) != 2 {
-			return c, fmt.Errorf("acme.eab_file: %s must contain the key ID and MAC key, separated by a space", a.EABFile)
+		fields := strings.Fields(string(text))
+		if len(fields) != 2 {
+			return c, fmt.Errorf("acme.eab_file: %s must contain the key ID and MAC key, separated by a space",
+				a.EABFile)
 		}
-		c.KeyID, c.MACKey = words[0], strings.TrimRight(words[1], "=")
+		c.KeyID = fields[0]
+		c.MACKey = strings.TrimRight(fields[1], "=") // drop any base64 padding
 	}
 	return c, nil
 }

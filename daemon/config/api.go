@@ -57,25 +57,35 @@ func validateHTTPListen(address string) error {
 	if address == "" {
 		return nil
 	}
-	ap, err := netip.ParseAddrPort(address)
+
+	addrPort, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return fmt.Errorf("config: http_listen must be IP:PORT, e.g. 127.0.0.1:7180 (got %q): %w", address, err)
 	}
-	if !ap.Addr().IsLoopback() {
-		return fmt.Errorf("config: http_listen is unencrypted, so it must be a loopback address, e.g. 127.0.0.1:%d (got %q)", ap.Port(), address)
+	if !addrPort.Addr().IsLoopback() {
+		return fmt.Errorf(
+			"config: http_listen is unencrypted, so it must be a loopback address, e.g. 127.0.0.1:%d (got %q)",
+			addrPort.Port(), address)
 	}
 	return nil
 }
 
 // validateListenPort checks an optional listen address. A port without a host means all interfaces.
 func validateListenPort(key, address string) error {
-	if _, err := net.ResolveTCPAddr("tcp", address); err != nil && address != "" {
-		return fmt.Errorf("config: %s must be [ADDRESS]:PORT, e.g. :7181 or 10.0.0.5:7181 (got %q): %w", key, address, err)
+	if address == "" {
+		return nil
+	}
+	if _, err := net.ResolveTCPAddr("tcp", address); err != nil {
+		return fmt.Errorf("config: %s must be [ADDRESS]:PORT, e.g. :7181 or 10.0.0.5:7181 (got %q): %w",
+			key, address, err)
 	}
 	return nil
 }
 
 func (c *Config) validateAPIAccess() error {
+	hasCertificate := c.TLS.Certificate != "" || len(c.ACME.Names) > 0
+	validDomain := model.ValidateDomain("tls.domain", c.TLS.Domain) == nil
+
 	switch {
 	case c.Limits.Connections < 0:
 		return errors.New("config: limits.connections can't be negative (use 0 for no limit)")
@@ -85,8 +95,9 @@ func (c *Config) validateAPIAccess() error {
 		return errors.New("config: tls.certificate and tls.key must be set together")
 	case c.TLS.API && c.TLSListen == "":
 		return errors.New("config: tls.api requires tls_listen, e.g. :7181")
-	case c.TLS.Domain != "" && (c.TLS.Certificate == "" && len(c.ACME.Names) == 0 || model.ValidateDomain("tls.domain", c.TLS.Domain) != nil):
-		return message.Errorf("config: tls.domain must be a lowercase host name and requires a certificate (got %q)", c.TLS.Domain).
+	case c.TLS.Domain != "" && (!hasCertificate || !validDomain):
+		return message.Errorf("config: tls.domain must be a lowercase host name and requires a certificate (got %q)",
+			c.TLS.Domain).
 			Advise("Set tls.certificate or acme.names to cover the domain and its wildcard, e.g. gpu.lab and *.gpu.lab")
 	case c.TLS.Domain != "" && c.PublicURL().Port() == "0":
 		return errors.New("config: tls.domain requires a fixed port in tls_listen, e.g. :7181")

@@ -28,15 +28,19 @@ type Auth struct {
 }
 
 func (a *Auth) validate() error {
-	switch {
-	case !a.isEnabled():
-		if a.ClientID+a.Audience+a.WorkspaceClaim+a.RoleClaim+a.AdminRole != "" {
+	if !a.isEnabled() {
+		if a.ClientID != "" || a.Audience != "" || a.WorkspaceClaim != "" || a.RoleClaim != "" || a.AdminRole != "" {
 			return errors.New("config: [auth] requires issuer (e.g. https://login.lab) or jwks_file")
 		}
+		return nil
+	}
+
+	switch {
 	case a.Issuer != "" && !isHTTPURL(a.Issuer):
 		return fmt.Errorf("config: auth.issuer must be a URL, e.g. https://login.lab/realms/gpu (got %q)", a.Issuer)
 	case a.Audience == "":
-		return message.Errorf("config: auth.audience is required").Advise("Set it to berth's client ID so tokens for other apps are rejected")
+		return message.Errorf("config: auth.audience is required").
+			Advise("Set it to berth's client ID so tokens for other apps are rejected")
 	case a.ClientID != "" && a.Issuer == "":
 		return errors.New("config: auth.client_id requires auth.issuer")
 	case a.ClientID == "" && a.ClientSecretFile != "":

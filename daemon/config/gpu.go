@@ -30,7 +30,8 @@ func (g *GPU) validate() error {
 	switch g.Sharing {
 	case "", "timeslice":
 	case "mps":
-		return message.Errorf(`config: gpu.sharing "mps" isn't supported`).Advise(`Use "timeslice", or leave it empty for whole GPUs only`)
+		return message.Errorf(`config: gpu.sharing "mps" isn't supported`).
+			Advise(`Use "timeslice", or leave it empty for whole GPUs only`)
 	default:
 		return fmt.Errorf("config: gpu.sharing must be timeslice or empty (got %q)", g.Sharing)
 	}
@@ -51,7 +52,8 @@ func (g *GPU) validate() error {
 
 	for _, uuid := range slices.Concat(g.Include, g.Exclude) {
 		if !nvml.IsUUID(uuid) {
-			return message.Errorf("config: gpu.include and gpu.exclude must list UUIDs, e.g. GPU-85ee7a79-… (got %q)", uuid).
+			return message.Errorf("config: gpu.include and gpu.exclude must list UUIDs, e.g. GPU-85ee7a79-… (got %q)",
+				uuid).
 				Advise("To list UUIDs: %s", nvml.ListCommand)
 		}
 	}

@@ -20,9 +20,13 @@ func (h *History) validate() error {
 	case h.KeepDays < 1 || h.KeepDays > 3650:
 		return fmt.Errorf("config: history.keep_days must be between 1 and 3650 (got %d)", h.KeepDays)
 	case h.Export != "" && !filepath.IsAbs(h.Export):
-		return fmt.Errorf("config: history.export must be an absolute file path, e.g. /var/lib/berth/ledger.jsonl (got %q)", h.Export)
+		return fmt.Errorf(
+			"config: history.export must be an absolute file path, e.g. /var/lib/berth/ledger.jsonl (got %q)",
+			h.Export)
 	case h.AuditExport != "" && (!filepath.IsAbs(h.AuditExport) || h.AuditExport == h.Export):
-		return fmt.Errorf("config: history.audit_export must be an absolute file path different from history.export (got %q)", h.AuditExport)
+		return fmt.Errorf(
+			"config: history.audit_export must be an absolute file path different from history.export (got %q)",
+			h.AuditExport)
 	}
 	return nil
 }

@@ -22,7 +22,11 @@ type Isolation struct {
 var subordinateIDs = []string{"/etc/subuid", "/etc/subgid"}
 
 func (c *Isolation) validate() error {
-	modes := []containerd.UserNamespaces{containerd.UserNamespacesAuto, containerd.UserNamespacesRequire, containerd.UserNamespacesOff}
+	modes := []containerd.UserNamespaces{
+		containerd.UserNamespacesAuto,
+		containerd.UserNamespacesRequire,
+		containerd.UserNamespacesOff,
+	}
 	if !slices.Contains(modes, containerd.UserNamespaces(c.UserNamespace)) {
 		return fmt.Errorf("config: isolation.user_namespace must be require, auto or off (got %q)", c.UserNamespace)
 	}
@@ -47,10 +51,17 @@ func checkOverlap(path string, ids containerd.IDRange) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	if err != nil {
+		return err
+	}
+
 	for _, e := range entries {
-		if last := e.SubID + e.Count - 1; e.Name != "berth" && e.SubID <= ids.Last && last >= ids.First {
-			return message.Errorf("overlaps %d-%d, which %s assigns to user %s", e.SubID, last, path, e.Name).Advise("Choose an unused range")
+		last := e.SubID + e.Count - 1
+		overlaps := e.SubID <= ids.Last && last >= ids.First
+		if overlaps && e.Name != "berth" {
+			return message.Errorf("overlaps %d-%d, which %s assigns to user %s", e.SubID, last, path, e.Name).
+				Advise("Choose an unused range")
 		}
 	}
-	return err
+	return nil
 }

@@ -14,7 +14,8 @@ type Key struct {
 	help  string
 	Value reflect.Value // the field in the Config
 
-	IsHidden, IsReloaded bool // the help doesn't list the key; SIGHUP reloads the key
+	IsHidden   bool // left out of the help
+	IsReloaded bool // reloaded on SIGHUP
 }
 
 // Flag returns the name of the key's flag, such as node-cpu-milli.
@@ -59,7 +60,8 @@ func (k Key) String() string {
 func splitList(text string) []string {
 	var list []string
 	for item := range strings.SplitSeq(text, ",") {
-		if item = strings.TrimSpace(item); item != "" {
+		item = strings.TrimSpace(item)
+		if item != "" {
 			list = append(list, item)
 		}
 	}
@@ -72,7 +74,10 @@ func Keys(c *Config) []Key {
 	return slices.DeleteFunc(AllKeys(c), Key.IsArrayOfTables)
 }
 
-func AllKeys(c *Config) []Key { return structKeys(reflect.ValueOf(c).Elem(), Key{}) }
+// AllKeys is like Keys, but includes the arrays of tables.
+func AllKeys(c *Config) []Key {
+	return structKeys(reflect.ValueOf(c).Elem(), Key{})
+}
 
 // IsArrayOfTables reports whether the key is a TOML array of tables, such as [[share]].
 func (k Key) IsArrayOfTables() bool {
@@ -82,13 +87,19 @@ func (k Key) IsArrayOfTables() bool {
 // describeType describes how to write a value for the key at path in the config file. It returns "" for an unknown key.
 func describeType(path string) string {
 	for _, k := range Keys(new(Config)) {
-		if k.Path == path {
-			return map[reflect.Kind]string{
-				reflect.String: "a quoted string",
-				reflect.Slice:  `a list, e.g. ["one", "two"]`,
-				reflect.Bool:   "true or false (unquoted)",
-				reflect.Int64:  "an integer (unquoted)",
-			}[k.Value.Kind()]
+		if k.Path != path {
+			continue
+		}
+
+		switch k.Value.Kind() {
+		case reflect.String:
+			return "a quoted string"
+		case reflect.Slice:
+			return `a list, e.g. ["one", "two"]`
+		case reflect.Bool:
+			return "true or false (unquoted)"
+		case reflect.Int64:
+			return "an integer (unquoted)"
 		}
 	}
 	return ""

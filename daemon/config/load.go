@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -16,11 +17,14 @@ const DefaultFile = "/etc/berth/berthd.toml"
 
 // Load builds and validates the configuration from the defaults, the file at path, the environment and the flags, in
 // that order. A missing file is only an error if required is set. version is berthd's version, for error messages.
-func Load(version, path string, named bool, lookup func(string) (string, bool), flags map[string]string) (Config, error) {
+func Load(
+	version, path string, required bool, lookupEnv func(string) (string, bool), flags map[string]string,
+) (Config, error) {
 	c := Default()
 	raw, err := os.ReadFile(path) // #nosec G304 -- the operator names it
 	switch {
-	case errors.Is(err, os.ErrNotExist) && !named:
+	case errors.Is(err, os.ErrNotExist) && !required:
+		// Keep the defaults.
 	case err != nil:
 		return c, fmt.Errorf("config: %w", err)
 	default:
@@ -30,7 +34,7 @@ func Load(version, path string, named bool, lookup func(string) (string, bool), 
 	}
 
 	for _, k := range Keys(&c) {
-		if v, ok := lookup(k.Env()); ok {
+		if v, ok := lookupEnv(k.Env()); ok {
 			if err := k.set(v); err != nil {
 				return c, fmt.Errorf("config: invalid %s: %w", k.Env(), err)
 			}
@@ -42,17 +46,19 @@ func Load(version, path string, named bool, lookup func(string) (string, bool), 
 			}
 		}
 	}
-	return c, c.Validate()
+
+	err = c.Validate() // also makes the paths in c absolute
+	return c, err
 }
 
 // readTOML decodes a config file into c. Unknown keys are errors, and are reported with their line numbers.
 func readTOML(version, path string, raw []byte, c *Config) error {
-	dec := toml.NewDecoder(strings.NewReader(string(raw))).DisallowUnknownFields()
-	err := dec.Decode(c)
-	var strict *toml.StrictMissingError
-	var bad *toml.DecodeError
-	switch {
-	case errors.As(err, &strict):
+	err := toml.NewDecoder(bytes.NewReader(raw)).DisallowUnknownFields().Decode(c)
+	if err == nil {
+		return nil
+	}
+
+	if strict, ok := errors.AsType[*toml.StrictMissingError](err); ok {
 		var unknown []string
 		for i := range strict.Errors {
 			row, _ := strict.Errors[i].Position()
@@ -61,14 +67,18 @@ func readTOML(version, path string, raw []byte, c *Config) error {
 		}
 		return message.Errorf("config %s: unknown key %s", path, strings.Join(unknown, ", ")).
 			Advise("To list the keys that version %s supports: berthd config keys", version)
-	case errors.As(err, &bad):
-		row, col := bad.Position()
-		if key := strings.Join(bad.Key(), "."); strings.Contains(bad.Error(), "cannot decode") && describeType(key) != "" {
-			return fmt.Errorf("config %s, line %d: %s must be %s", path, row, key, describeType(key))
+	}
+
+	if decodeErr, ok := errors.AsType[*toml.DecodeError](err); ok {
+		row, col := decodeErr.Position()
+		key := strings.Join(decodeErr.Key(), ".")
+		wrongType := strings.Contains(decodeErr.Error(), "cannot decode")
+		wantType := describeType(key)
+		if wrongType && wantType != "" {
+			return fmt.Errorf("config %s, line %d: %s must be %s", path, row, key, wantType)
 		}
 		return fmt.Errorf("config %s, line %d, column %d: %w", path, row, col, err)
-	case err != nil:
-		return fmt.Errorf("config %s: %w", path, err)
 	}
-	return nil
+
+	return fmt.Errorf("config %s: %w", path, err)
 }

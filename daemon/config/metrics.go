@@ -19,12 +19,15 @@ type Metrics struct {
 
 func (m *Metrics) validate() error {
 	if !metrics.DCGMNames(m.DCGM).IsValid() {
-		return fmt.Errorf("config: metrics.dcgm must be 4.8 (for dcgm-exporter 4.8 or earlier), 4.9 (for 4.9 or later) or both (got %q)", m.DCGM)
+		return fmt.Errorf(
+			"config: metrics.dcgm must be 4.8 (for dcgm-exporter 4.8 or earlier), 4.9 (for 4.9 or later) or both (got %q)",
+			m.DCGM)
 	}
 
 	if m.Listen == "" {
 		if m.TLSCert != "" || m.TLSKey != "" || m.BearerFile != "" {
-			return errors.New("config: metrics.tls_cert, tls_key and bearer_file require metrics.listen, e.g. 0.0.0.0:7182")
+			return errors.New(
+				"config: metrics.tls_cert, tls_key and bearer_file require metrics.listen, e.g. 0.0.0.0:7182")
 		}
 		return nil
 	}

@@ -32,11 +32,20 @@ func (c *Config) validateNetwork() error {
 	if _, err := network.New(c.ContainerNetwork(nil)); err != nil {
 		return fmt.Errorf("config: %w", err)
 	}
-	if _, err := netip.ParseAddr(c.Network.PublishAddress); err != nil && c.Network.PublishAddress != "" {
-		return fmt.Errorf("config: network.publish_address must be one of this node's IP addresses, e.g. 127.0.0.1 (got %q)", c.Network.PublishAddress)
+
+	if address := c.Network.PublishAddress; address != "" {
+		if _, err := netip.ParseAddr(address); err != nil {
+			return fmt.Errorf(
+				"config: network.publish_address must be one of this node's IP addresses, e.g. 127.0.0.1 (got %q)",
+				address)
+		}
 	}
-	if _, ok := model.ParseGangAddress(c.Network.GangAddress); !ok && c.Network.GangAddress != "" {
-		return fmt.Errorf("config: network.gang_address must be an IPv4 address that other nodes can reach, e.g. 10.0.0.5 (got %q)", c.Network.GangAddress)
+	if address := c.Network.GangAddress; address != "" {
+		if _, ok := model.ParseGangAddress(address); !ok {
+			return fmt.Errorf(
+				"config: network.gang_address must be an IPv4 address that other nodes can reach, e.g. 10.0.0.5 (got %q)",
+				address)
+		}
 	}
 
 	// Linux uses ports 32768 and up as ephemeral ports, so any process could take one.
@@ -53,13 +62,16 @@ func (c *Config) validateNetwork() error {
 
 // ParsePortRange returns the first and last port of the range for published ports.
 func (n *Network) ParsePortRange() ([2]int, error) {
-	first, last, _ := strings.Cut(n.PortRange, "-")
-	from, err1 := strconv.Atoi(first)
-	to, err2 := strconv.Atoi(last)
-	if err1 != nil || err2 != nil || from < 1024 || to > 65535 || from > to {
-		return [2]int{}, fmt.Errorf("config: network.port_range must be FIRST-LAST between 1024 and 65535, e.g. 30000-32767 (got %q)", n.PortRange)
+	firstText, lastText, _ := strings.Cut(n.PortRange, "-")
+	first, firstErr := strconv.Atoi(firstText)
+	last, lastErr := strconv.Atoi(lastText)
+	inRange := 1024 <= first && first <= last && last <= 65535
+	if firstErr != nil || lastErr != nil || !inRange {
+		return [2]int{}, fmt.Errorf(
+			"config: network.port_range must be FIRST-LAST between 1024 and 65535, e.g. 30000-32767 (got %q)",
+			n.PortRange)
 	}
-	return [2]int{from, to}, nil
+	return [2]int{first, last}, nil
 }
 
 func (c *Config) NetworkDir() string    { return filepath.Join(c.DataDir, "network") }

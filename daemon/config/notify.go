@@ -27,12 +27,10 @@ type Notify struct {
 func (n *Notify) Sender() (s send.Sender, err error) {
 	s.Proxy = http.ProxyFromEnvironment
 	for _, text := range n.Allow {
-		network, err := netip.ParsePrefix(text)
-		if ip, ipErr := netip.ParseAddr(text); ipErr == nil {
-			network, err = ip.Prefix(ip.BitLen())
-		}
+		network, err := parseNetwork(text)
 		if err != nil {
-			return s, fmt.Errorf("config: notify.allow must list IP addresses or CIDRs, e.g. 10.1.2.0/24 (got %q)", text)
+			return s, fmt.Errorf("config: notify.allow must list IP addresses or CIDRs, e.g. 10.1.2.0/24 (got %q)",
+				text)
 		}
 		s.Allowed = append(s.Allowed, network)
 	}
@@ -43,25 +41,39 @@ func (n *Notify) Sender() (s send.Sender, err error) {
 	return s, err
 }
 
+// parseNetwork parses a CIDR, or a single IP address as a network that contains only that address.
+func parseNetwork(text string) (netip.Prefix, error) {
+	if ip, err := netip.ParseAddr(text); err == nil {
+		return ip.Prefix(ip.BitLen())
+	}
+	return netip.ParsePrefix(text)
+}
+
 func (n *Notify) mailServer() (*send.MailServer, error) {
 	u, err := url.Parse(n.SMTP)
 	if err != nil {
 		// Leave out err, because it quotes the URL, which might contain a password.
 		return nil, errors.New("config: notify.smtp must be a URL, e.g. smtp://berth@mail.example.org:587")
 	}
-	if _, hasPassword := u.User.Password(); hasPassword || (u.User == nil) != (n.SMTPPasswordFile == "") {
+
+	_, passwordInURL := u.User.Password()
+	hasUser := u.User != nil
+	hasPasswordFile := n.SMTPPasswordFile != ""
+	if passwordInURL || hasUser != hasPasswordFile {
 		return nil, message.Errorf("config: invalid notify.smtp credentials").
 			Advise("Put the user in the URL (smtp://USER@HOST:587) and the password in notify.smtp_password_file")
 	}
 
-	var password []byte
-	if n.SMTPPasswordFile != "" {
-		if password, err = trust.ReadKeyFile(n.SMTPPasswordFile, "change the SMTP password"); err != nil {
+	var password string
+	if hasPasswordFile {
+		data, err := trust.ReadKeyFile(n.SMTPPasswordFile, "change the SMTP password")
+		if err != nil {
 			return nil, fmt.Errorf("config: notify.smtp_password_file: %w", err)
 		}
+		password = strings.TrimRight(string(data), "\r\n")
 	}
 
-	server, err := send.NewMailServer(u, model.NewSecret(strings.TrimRight(string(password), "\r\n")), n.MailFrom)
+	server, err := send.NewMailServer(u, model.NewSecret(password), n.MailFrom)
 	if err != nil {
 		return nil, fmt.Errorf("config: notify.smtp and notify.mail_from: %w", err)
 	}

@@ -26,7 +26,12 @@ const minProxySecret = 32
 // url returns the proxy's URL in the form that browsers send in the Origin header, or nil if it's unset or invalid.
 func (p *Proxy) url() *url.URL {
 	u, err := url.Parse(strings.ToLower(p.URL))
-	if err != nil || u.Hostname() == "" || strings.TrimSuffix(u.String(), "/") != "https://"+u.Host {
+	if err != nil || u.Hostname() == "" {
+		return nil
+	}
+
+	// Accept nothing but https://HOST[:PORT], with an optional trailing slash.
+	if strings.TrimSuffix(u.String(), "/") != "https://"+u.Host {
 		return nil
 	}
 	return &url.URL{Scheme: u.Scheme, Host: strings.TrimSuffix(u.Host, ":443")}
@@ -42,12 +47,19 @@ func (p *Proxy) Address() string {
 }
 
 func (c *Config) validateProxy() error {
-	switch p, u := &c.Proxy, c.Proxy.url(); {
-	case (p.URL == "") != (p.SecretFile == ""):
+	p := &c.Proxy
+	if (p.URL == "") != (p.SecretFile == "") {
 		return errors.New("config: proxy.url and proxy.secret_file must be set together")
-	case p.URL == "":
+	}
+	if p.URL == "" {
+		return nil
+	}
+
+	u := p.url()
+	switch {
 	case u == nil || strings.Contains(u.Hostname(), ":"):
-		return fmt.Errorf("config: proxy.url must be https://HOST with no path, e.g. https://gpu.example.com (got %q)", p.URL)
+		return fmt.Errorf("config: proxy.url must be https://HOST with no path, e.g. https://gpu.example.com (got %q)",
+			p.URL)
 	case p.WebApps && net.ParseIP(u.Hostname()) != nil:
 		return message.Errorf("config: proxy.url needs a host name to serve web apps (got %q)", p.URL).
 			Advise("Use a host name, or set proxy.web_apps = false")
@@ -71,7 +83,8 @@ func (p *Proxy) Load() (*access.Proxy, error) {
 
 	secret := strings.TrimSpace(string(text))
 	if len(secret) < minProxySecret || strings.ContainsAny(secret, " \t\r\n") {
-		return nil, message.Errorf("proxy.secret_file: %s must contain at least %d characters with no spaces", p.SecretFile, minProxySecret).
+		return nil, message.Errorf("proxy.secret_file: %s must contain at least %d characters with no spaces",
+			p.SecretFile, minProxySecret).
 			Advise("To generate a secret: openssl rand -hex 32")
 	}
 	return &access.Proxy{URL: p.url(), Secret: secret}, nil

@@ -17,7 +17,8 @@ type RDMA struct {
 
 func (c RDMA) validate() error {
 	if len(c.Workspaces) > model.MaxShareWorkspaces {
-		return fmt.Errorf("config: rdma.workspaces has %d entries (max %d)", len(c.Workspaces), model.MaxShareWorkspaces)
+		return fmt.Errorf("config: rdma.workspaces has %d entries (max %d)",
+			len(c.Workspaces), model.MaxShareWorkspaces)
 	}
 	for _, name := range c.Workspaces {
 		if model.ValidateSlug(name) != nil { // every ID is also a valid slug
@@ -30,5 +31,6 @@ func (c RDMA) validate() error {
 
 // ForAgent returns the settings in the form that the agent uses.
 func (c RDMA) ForAgent() hostcheck.RDMA {
-	return hostcheck.RDMA{Workspaces: c.Workspaces, Find: rdma.Host{Root: "/", Include: c.Devices}.Find}
+	host := rdma.Host{Root: "/", Include: c.Devices}
+	return hostcheck.RDMA{Workspaces: c.Workspaces, Find: host.Find}
 }

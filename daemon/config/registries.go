@@ -28,13 +28,16 @@ func validateRegistries(registries []Registry) error {
 	for _, r := range registries {
 		host, err := oci.ParseRegistry(r.Host)
 		if err != nil || seen[host] {
-			return fmt.Errorf("config: [[registry]] host must be a unique HOST[:PORT], e.g. registry.lab:5000 (got %q)", r.Host)
+			return fmt.Errorf("config: [[registry]] host must be a unique HOST[:PORT], e.g. registry.lab:5000 (got %q)",
+				r.Host)
 		}
-
 		seen[host] = true
+
 		for _, mirror := range r.Mirrors {
 			if !isHTTPURL(mirror) {
-				return fmt.Errorf("config: mirror for [[registry]] %s must be a URL, e.g. https://mirror.lab:5000 (got %q)", r.Host, mirror)
+				return fmt.Errorf(
+					"config: mirror for [[registry]] %s must be a URL, e.g. https://mirror.lab:5000 (got %q)",
+					r.Host, mirror)
 			}
 		}
 	}

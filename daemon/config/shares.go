@@ -31,31 +31,45 @@ func (c *Config) validateShares() error {
 	seen := map[string]bool{}
 	for _, s := range c.Shares {
 		if err := model.ValidateLabel("name", s.Name, model.MaxSlug); err != nil || seen[s.Name] {
-			return fmt.Errorf("config: [[share]] name must be unique and use only lowercase letters, digits and hyphens (got %q)", s.Name)
+			return fmt.Errorf(
+				"config: [[share]] name must be unique and use only lowercase letters, digits and hyphens (got %q)",
+				s.Name)
 		}
-
 		seen[s.Name] = true
+
 		if !isBelowRoot(s.Path) {
-			return fmt.Errorf("config: path for [[share]] %s must be an absolute directory path, e.g. /srv/imagenet (got %q)", s.Name, s.Path)
+			return fmt.Errorf(
+				"config: path for [[share]] %s must be an absolute directory path, e.g. /srv/imagenet (got %q)",
+				s.Name, s.Path)
 		}
 		for _, own := range []string{c.DataDir, c.RunDir} {
-			if strings.HasPrefix(own+"/", s.Path+"/") || strings.HasPrefix(s.Path+"/", own+"/") {
-				return message.Errorf("config: [[share]] %s (%s) would expose berthd's files in %s to containers", s.Name, s.Path, own).
+			if isWithin(own, s.Path) || isWithin(s.Path, own) {
+				return message.Errorf("config: [[share]] %s (%s) would expose berthd's files in %s to containers",
+					s.Name, s.Path, own).
 					Advise("Choose a different directory")
 			}
 		}
 
 		if s.HubCache && !s.isReadOnly() {
-			return message.Errorf("config: [[share]] %s must be read-only to use hub_cache; otherwise any user could modify everyone's models", s.Name).
+			return message.Errorf(
+				"config: [[share]] %s must be read-only to use hub_cache; otherwise any user could modify everyone's models",
+				s.Name).
 				Advise("To populate the cache, add a second, writable [[share]] with the same path")
 		}
 		if len(s.Workspaces) > model.MaxShareWorkspaces {
-			return fmt.Errorf("config: [[share]] %s has %d workspaces (max %d)", s.Name, len(s.Workspaces), model.MaxShareWorkspaces)
+			return fmt.Errorf("config: [[share]] %s has %d workspaces (max %d)",
+				s.Name, len(s.Workspaces), model.MaxShareWorkspaces)
 		}
 	}
 	return nil
 }
 
+// isWithin reports whether path is dir or is inside it.
+func isWithin(path, dir string) bool {
+	return strings.HasPrefix(path+"/", dir+"/")
+}
+
+// OfferedShares returns the shares in the form that the node offers to the cluster.
 func (c *Config) OfferedShares() (all []model.Share) {
 	for _, s := range c.Shares {
 		all = append(all, model.Share{Name: s.Name, Path: s.Path, ReadOnly: s.isReadOnly(), Workspaces: s.Workspaces})

@@ -8,7 +8,9 @@ import (
 func (c *Config) validateShutdown() error {
 	limit, err := time.ParseDuration(c.MaxShutdownGrace)
 	if err != nil || limit < 0 || limit > longestStopGrace {
-		return fmt.Errorf("config: max_shutdown_grace must be a duration between 0 and 10m, the longest --stop-grace (got %q)", c.MaxShutdownGrace)
+		return fmt.Errorf(
+			"config: max_shutdown_grace must be a duration between 0 and 10m, the longest --stop-grace (got %q)",
+			c.MaxShutdownGrace)
 	}
 	return nil
 }

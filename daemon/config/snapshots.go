@@ -18,9 +18,11 @@ type Snapshots struct {
 
 func (s *Snapshots) validate() error {
 	every, err := time.ParseDuration(s.Every)
+	validInterval := every == 0 || every >= time.Minute
 	switch {
-	case err != nil || every < 0 || every > 0 && every < time.Minute:
-		return fmt.Errorf("config: snapshots.every must be a duration of at least 1m, e.g. 24h, or 0 to disable (got %q)", s.Every)
+	case err != nil || !validInterval:
+		return fmt.Errorf(
+			"config: snapshots.every must be a duration of at least 1m, e.g. 24h, or 0 to disable (got %q)", s.Every)
 	case s.Keep < 1 || s.Keep > 10_000:
 		return fmt.Errorf("config: snapshots.keep must be between 1 and 10000 (got %d)", s.Keep)
 	case s.Dir != "" && !filepath.IsAbs(s.Dir):

@@ -30,10 +30,13 @@ func (c *Config) Validate() error {
 	}
 
 	if p := c.Containerd.CgroupParent; !isBelowRoot(p) {
-		return fmt.Errorf("config: containerd.cgroup_parent must be a path below the cgroup root, e.g. /berth (got %q)", p)
+		return fmt.Errorf("config: containerd.cgroup_parent must be a path below the cgroup root, e.g. /berth (got %q)",
+			p)
 	}
 	if n := c.Containerd.Namespace; !containerdNamespace.MatchString(n) {
-		return fmt.Errorf("config: containerd.namespace must be letters and digits, separated by single dots, underscores or hyphens (got %q)", n)
+		return fmt.Errorf(
+			"config: containerd.namespace must be letters and digits, separated by single dots, underscores or hyphens (got %q)",
+			n)
 	}
 	if err := errors.Join(validateHTTPListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen)); err != nil {
 		return err
@@ -67,11 +70,27 @@ func (c *Config) Validate() error {
 		}
 	}
 
-	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.validateACME(),
-		c.validateProxy(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
-		c.Images.validate(), c.Logs.validate(), c.Caches.validate(), c.History.validate(), c.Backups.validate(),
-		c.Snapshots.validate(), c.Metrics.validate(),
-		validateRegistries(c.Registries), c.validateShares(), c.RDMA.validate(), c.validateShutdown())
+	// Report the problems in all the remaining tables at once.
+	return errors.Join(
+		c.Isolation.validate(),
+		c.validateAPIAccess(),
+		c.validateACME(),
+		c.validateProxy(),
+		c.Auth.validate(),
+		c.GPU.validate(),
+		c.validateNetwork(),
+		c.Images.validate(),
+		c.Logs.validate(),
+		c.Caches.validate(),
+		c.History.validate(),
+		c.Backups.validate(),
+		c.Snapshots.validate(),
+		c.Metrics.validate(),
+		validateRegistries(c.Registries),
+		c.validateShares(),
+		c.RDMA.validate(),
+		c.validateShutdown(),
+	)
 }
 
 func isHTTPURL(text string) bool {
