@@ -19,30 +19,30 @@ import (
 	"berth/state"
 )
 
-// term is the only Raft term of the demo.
+// term is the demo's one and only Raft term.
 const term = 1
 
-// clock returns the earlier of the wall clock's time and a limit. The simulation moves the limit forward.
+// clock is the demo's clock. It follows the wall clock, but never passes a limit that the simulation moves forward.
 type clock struct {
 	wall  func() time.Time
-	limit atomic.Int64 // µs since 1970
+	limit atomic.Int64 // Unix time in microseconds
 }
 
 func (c *clock) now() time.Time {
 	return time.UnixMicro(min(c.wall().UnixMicro(), c.limit.Load())).UTC()
 }
 
-// memoryCluster applies commands to the real state at once, without Raft and without a disk. It implements [api.Cluster]
-// and [leader.Cluster].
+// memoryCluster applies commands directly to the real state machine, with no Raft and no disk.
+// It implements [api.Cluster] and [leader.Cluster].
 type memoryCluster struct {
 	clock   clock
 	store   *state.Store
-	hosts   []*simhost.Host // the first host leads
+	hosts   []*simhost.Host // the first one is the leader
 	version string
 	secret  [keyset.SecretLen]byte
-	prepare func(state.View, state.Command) // fills in values such as new ids
+	prepare func(state.View, state.Command) // fills in values such as new IDs
 
-	mu sync.Mutex // one command at a time
+	mu sync.Mutex // serializes commands
 }
 
 func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
@@ -80,8 +80,8 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 	return result, err
 }
 
-// newID returns a UUIDv7 with a simulated time, because the state derives ids from the times of log entries too, and all
-// ids must sort by age.
+// newID returns a UUIDv7 for the simulated time at. The wall clock won't do, because the state derives other IDs from
+// the times of log entries, and all IDs must sort by age.
 func newID(at time.Time, index uint64) string {
 	id := uuid.New()
 	binary.BigEndian.PutUint64(id[:], uint64(at.UnixMilli())<<16|0x7000|index&0xfff) // #nosec G115 -- after 1970
@@ -102,17 +102,17 @@ func (c *memoryCluster) DeriveKeys(purpose string) keyset.Set {
 	return keyset.Set{{ID: "demo", Secret: c.secret[:]}}.DeriveKeys(purpose)
 }
 
-// Seal forgets the secret: no container needs the value, and a snapshot of the demo must not reveal the value.
+// Seal discards the secret. No container will ever need it, and a snapshot of the demo must not reveal it.
 func (c *memoryCluster) Seal(model.Secret) (model.SealedSecret, error) {
 	return model.SealedSecret{KeyID: "demo", Ciphertext: []byte(rand.Text())}, nil
 }
 
-// Open returns a random text that stands for the secret.
+// Open returns the random placeholder that Seal stored instead of the secret.
 func (c *memoryCluster) Open(s model.SealedSecret) (model.Secret, error) {
 	return model.NewSecret(string(s.Ciphertext)), nil
 }
 
-// Missing reports that the demo lacks no encryption key.
+// Missing reports that no encryption keys are missing.
 func (c *memoryCluster) Missing([]string) (missing []string, file string) { return nil, "" }
 
 func (c *memoryCluster) Node(id string) (model.NodeService, error) {

@@ -47,8 +47,8 @@ const allInterfaces = `The demo is listening on all interfaces, without TLS. In 
 
 `
 
-// Run simulates the past of the lab, tells the visitor the address, and serves the lab until ctx ends. Then Run returns nil.
-// The visitor gets the address of the first listener.
+// Run simulates the lab's history, prints how to reach the lab at the first listener's address, and serves it until
+// ctx is done. It then returns nil.
 func Run(ctx context.Context, listeners []net.Listener, version string, log *slog.Logger, out io.Writer) error {
 	address := listeners[0].Addr().String()
 	host, port, err := net.SplitHostPort(address)
@@ -56,18 +56,19 @@ func Run(ctx context.Context, listeners []net.Listener, version string, log *slo
 		return err
 	}
 
-	// The visitor comes through a forwarded port, because sessions without TLS only work on loopback addresses.
+	// Without TLS, sessions only work on loopback addresses, so the visitor has to come through a forwarded port.
 	if net.ParseIP(host).IsUnspecified() {
 		fmt.Fprintf(out, allInterfaces, port)
 		host = "127.0.0.1"
 		address = net.JoinHostPort(host, port)
 	}
 
-	// Browsers send cookies to all ports of a host name. With its own name, the demo doesn't replace the session of a real
-	// berthd at 127.0.0.1.
+	// Browsers send a host name's cookies to all its ports. Using a different name keeps the demo from replacing the
+	// session for a real berthd at 127.0.0.1.
 	if host == "127.0.0.1" || host == "::1" {
 		host = "localhost"
 	}
+
 	config := api.Config{Version: version, Log: log}
 	config.LocalURL = &url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}
 	l, err := newLab(ctx, config, time.Now)
@@ -85,6 +86,7 @@ func Run(ctx context.Context, listeners []net.Listener, version string, log *slo
 	return err
 }
 
+// serve serves handler on the listeners and keeps the simulation running until ctx is done.
 func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.Handler) error {
 	services, ctx := errgroup.WithContext(ctx)
 	web := l.api.Server(handler)
@@ -109,7 +111,7 @@ func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.
 	return services.Wait()
 }
 
-// withSignIn adds a secret path to the API. The path signs browsers in as one of the made-up people.
+// withSignIn returns the API's handler plus a secret path that signs browsers in as one of the fictional users.
 func withSignIn(a *server.API, secretPath string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user := cmp.Or(r.URL.Query().Get("as"), visitor)

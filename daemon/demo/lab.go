@@ -23,56 +23,65 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// past is the length of the history at the start of the demo.
+
+	// past is how much history the lab has when the demo starts.
 	past = 14 * day
-	// historyRetention keeps that history, with room for a long visit.
+
+	// historyRetention is long enough to keep that history throughout a long visit.
 	historyRetention = 40 * day
-	// longestStep is shorter than a lease (the time that a run may live until the leader renews it), so that no lease
-	// ends between two steps.
+
+	// longestStep is the most that simulated time advances in one step. It's shorter than a lease (the time that a run
+	// may continue before the leader renews it), so that no lease expires between steps.
 	longestStep = model.DefaultLeaseDuration / 2
-	// liveStep is the time between two steps in the present.
+
+	// liveStep is the time between steps once the simulation has reached the present.
 	liveStep = time.Second
-	// measureInterval is the time between two samples for the history.
+
+	// measureInterval is the time between the samples that are added to the GPU history.
 	measureInterval = 5 * time.Second
-	// clockLead is how far the clock may go on after a step. After the computer has slept, the clock waits for the
-	// simulation of the missed time.
+
+	// clockLead is how far the clock may run ahead of the last step. After the computer has been asleep, this holds the
+	// clock back until the missed time has been simulated.
 	clockLead = 5 * time.Second
 )
 
-// lab is the cluster of the demo with its simulated hosts and people. It is a discrete-event simulation: it begins two
-// weeks before the start of the demo (the opening), jumps from event to event until the present, and then follows the
-// wall clock. People act at random (routine.go) or by a script (script.go). Only one goroutine moves the lab forward.
+// lab is the demo's cluster, with its simulated nodes and users.
+//
+// It's a discrete-event simulation. It starts two weeks before the opening (the moment the demo was started), jumps
+// from event to event until it reaches the present, and then follows the wall clock. Users act either at random
+// (routine.go) or according to a script (script.go). Only one goroutine may advance the lab.
 type lab struct {
 	cluster    *memoryCluster
 	api        *server.API
 	leader     *leader.Stepper
-	opening    time.Time // when the demo was started; the times of the script count from here
-	now        time.Time // of the latest step
-	visitorKey string
+	opening    time.Time // when the demo was started; times in the script are relative to this
+	now        time.Time // the simulated time of the latest step
+	visitorKey string    // the visitor's API key
 
 	history    *gpuhistory.Store
-	recordedAt time.Time // the history has the load until this whole minute
-	measuredAt time.Time // of the latest samples in the history
+	recordedAt time.Time // the whole minute up to which GPU load has been added to history
+	measuredAt time.Time // when samples were last added to history
 
-	transfersAt time.Time // of the latest search for due moves and backups
+	transfersAt time.Time // when the lab last looked for moves and backups that are due
 
 	agenda   []plannedAction  // sorted by time
-	works    map[string]*work // by instance
+	works    map[string]*work // keyed by instance ID
 	random   *mathrand.Rand
-	numbers  map[string]int // the latest number that was appended to each name of a random run
-	failures error          // of actions before the opening
+	numbers  map[string]int // the last numeric suffix given to each name of random work
+	failures error          // errors from actions that ran before the opening
 }
 
-// plannedAction is a future action of a person or a host.
+// plannedAction is something that a user or a node will do at a given time.
 type plannedAction struct {
 	at  time.Time
 	act func(context.Context) error
 }
 
-// newLab returns the lab at the beginning of its history.
+// newLab returns the lab as it was at the start of its history.
 func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *lab, err error) {
 	c := &memoryCluster{clock: clock{wall: wall}, store: state.New(), version: config.Version}
-	rand.Read(c.secret[:]) // never fails, as documented
+	rand.Read(c.secret[:]) // documented to never fail
+
 	l = &lab{
 		cluster: c,
 		opening: wall().UTC().Truncate(time.Second),
@@ -85,13 +94,13 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	l.setTime(founding)
 	l.history = gpuhistory.New()
 	l.recordedAt = founding.Truncate(time.Minute)
+
 	lead := daemon.NewLeader("demo", leader.Config{
 		Log:      slog.New(slog.DiscardHandler),
 		History:  leader.HistoryConfig{Retention: historyRetention},
 		Now:      c.clock.now,
 		Boottime: func() time.Duration { return c.clock.now().Sub(founding) },
 	})
-
 	c.prepare = lead.Prepare
 	if l.leader, err = lead.NewStepper(ctx, c, term); err != nil {
 		return nil, err
@@ -111,7 +120,6 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 			ProgramOf: l.programOf,
 			Hosts:     func() []*simhost.Host { return c.hosts },
 		})
-
 		if err != nil {
 			return nil, err
 		}
@@ -138,13 +146,13 @@ func (l *lab) setTime(at time.Time) {
 	l.cluster.clock.limit.Store(at.UnixMicro())
 }
 
-// plan adds an action to the agenda. Actions with the same time keep their order.
+// plan adds an action to the agenda. Actions planned for the same time run in the order in which they were added.
 func (l *lab) plan(at time.Time, act func(context.Context) error) {
 	l.agenda = append(l.agenda, plannedAction{at, act})
 	slices.SortStableFunc(l.agenda, func(a, b plannedAction) int { return a.at.Compare(b.at) })
 }
 
-// runInRealTime keeps the lab in the present until ctx ends. A request of the visitor is followed by a step at once.
+// runInRealTime keeps the lab in step with the wall clock until ctx is done.
 func (l *lab) runInRealTime(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if err := l.catchUp(ctx); err != nil {
@@ -157,7 +165,7 @@ func (l *lab) runInRealTime(ctx context.Context) error {
 	return nil
 }
 
-// catchUp simulates all time until the present, in steps from one event to the next.
+// catchUp advances the simulation from event to event until it reaches the present.
 func (l *lab) catchUp(ctx context.Context) error {
 	for present := false; !present; {
 		next := l.nextEvent()
@@ -178,7 +186,8 @@ func (l *lab) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// record writes the history of the GPUs: the past in pieces of a day, the present from samples.
+// record updates the GPU history. While simulating the past, it adds the load a day at a time. In the present, it adds
+// the load every minute, and takes samples as well.
 func (l *lab) record(ctx context.Context, present bool) {
 	view := l.cluster.View()
 	minute := l.now.Truncate(time.Minute)
@@ -192,13 +201,14 @@ func (l *lab) record(ctx context.Context, present bool) {
 
 	if present && l.now.Sub(l.measuredAt) >= measureInterval {
 		for _, h := range l.cluster.hosts {
-			samples, _ := h.Samples(ctx) // a simulated host always answers
+			samples, _ := h.Samples(ctx) // never fails on a simulated node
 			l.history.AddSamples(view, h.ID, samples, l.now)
 		}
 		l.measuredAt = l.now
 	}
 }
 
+// nextEvent returns the time of the next step: when something is next due, but no more than longestStep from now.
 func (l *lab) nextEvent() time.Time {
 	next := l.now.Add(longestStep)
 	candidates := []time.Time{l.cluster.View().NextTickAt(), l.agenda[0].at} // the routine always has a planned action
@@ -213,7 +223,7 @@ func (l *lab) nextEvent() time.Time {
 	return next
 }
 
-// step lets people, hosts and leader act. The hosts act twice, so that placed runs start at once.
+// step lets the users, the nodes and the leader act at the current simulated time.
 func (l *lab) step(ctx context.Context) error {
 	l.runDueActions(ctx)
 	l.transferVolumes(ctx)
@@ -227,8 +237,8 @@ func (l *lab) stepHosts(ctx context.Context) (err error) {
 	return err
 }
 
-// runDueActions runs the actions that are due. After the opening, the cluster may refuse an action, because the visitor may have
-// changed anything.
+// runDueActions runs the actions that are due. Before the opening, a rejected action is a bug in the demo and is added
+// to l.failures. Afterward, rejections are expected, because the visitor may have changed anything.
 func (l *lab) runDueActions(ctx context.Context) {
 	for !l.agenda[0].at.After(l.now) {
 		due := l.agenda[0]

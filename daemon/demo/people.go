@@ -14,13 +14,13 @@ import (
 	"berth/state"
 )
 
-// visitor is the user name under which the visitor of the demo acts.
+// visitor is the username of whoever is trying the demo.
 const visitor = "tern"
 
-// person is a made-up member of the lab. All people have the names of birds.
+// person is a fictional member of the lab. They're all named after birds.
 type person struct {
 	name, project string
-	topic         string // begins the names of the person's jobs
+	topic         string // the prefix for this person's job names
 }
 
 var people = []person{
@@ -30,7 +30,7 @@ var people = []person{
 	{"gull", "robotics", "walker"}, {"dunlin", "teaching", "mnist"}, {"wigeon", "protein", "dock"},
 }
 
-// The GPU types of the hosts.
+// The lab's GPU types.
 const (
 	h100 = "H100"
 	a100 = "A100"
@@ -51,7 +51,7 @@ func principalOf(user string) access.Principal {
 	return access.Principal{User: user, Role: model.RoleMember}
 }
 
-// as returns the view with which the handlers of the API act for a person.
+// as returns the view that API handlers need in order to act on behalf of user.
 func (l *lab) as(user string) *api.View {
 	return &api.View{View: l.cluster.View(), Service: l.api.Service, Caller: principalOf(user)}
 }
@@ -63,8 +63,8 @@ func (l *lab) propose(ctx context.Context, user string, cmd state.Command) error
 
 func (l *lab) workspace() string { return l.cluster.View().DefaultWorkspace().ID }
 
-// setUp creates prices, budgets, members and projects. Until the start of the demo (lab.opening), even 24 busy GPUs
-// stay within the budgets, so that no budget changes the simulated past.
+// setUp creates the prices, budgets, members and projects, and the visitor's API key. The budgets are large enough to
+// keep all 24 GPUs busy until the demo starts, so they never affect the simulated past.
 func (l *lab) setUp(ctx context.Context) (err error) {
 	w := l.workspace()
 	commands := []state.Command{
@@ -110,7 +110,8 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 	return errors.Join(err, keyErr)
 }
 
-// monthlyBudget returns a little more than the cost of all GPUs for the month of the opening, from the lab's first day on.
+// monthlyBudget returns a little more than it costs to keep all GPUs busy during the month in which the demo starts.
+// Days before the lab existed don't count.
 func (l *lab) monthlyBudget() int64 {
 	daysLeft := time.Date(l.opening.Year(), l.opening.Month()+1, 1, 0, 0, 0, 0, time.UTC).Sub(l.opening) / day
 	days := int64(daysLeft) + 1 + min(int64(l.opening.Day()-1), int64(past/day))

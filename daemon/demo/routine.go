@@ -14,21 +14,22 @@ import (
 	"berth/state"
 )
 
-// The routine is the random work of the demo's made-up people. It pauses around the start of the demo (lab.opening),
-// where a fixed script takes over (script.go). The scheduler places all runs of the routine.
+// The routine is the random work that the demo's fictional users submit, all of which is placed by the scheduler.
+// It pauses around the start of the demo (lab.opening), when a fixed script takes over (script.go).
 
-// routineWork has the kinds of work. A kind that is listed twice is twice as frequent.
+// routineWork lists the kinds of work to choose from. A kind that is listed twice is chosen twice as often.
 var routineWork = []struct {
 	pattern           simhost.Pattern
 	gpus              int
-	shortest, longest float64 // hours
+	shortest, longest float64 // in hours
 }{
 	{notebook, 1, 3, 11}, {notebook, 1, 3, 11}, {notebook, 1, 3, 11}, {serve, 1, 2, 9}, {serve, 2, 6, 20},
 	{train, 1, 4, 22}, {train, 1, 4, 22}, {train, 2, 8, 28}, {train, 2, 8, 28}, {train, 4, 12, 36}, {train, 8, 14, 34},
 }
 
-// doRoutine lets a person submit work, and plans the next turn. People submit less at night.
+// doRoutine has a random user submit some work, and plans its own next call.
 func (l *lab) doRoutine(ctx context.Context) error {
+	// Users submit less at night.
 	pause := l.randomHours(0.1, 0.7)
 	if hour := l.now.Local().Hour(); hour < 8 || hour > 21 {
 		pause *= 4
@@ -54,6 +55,7 @@ func (l *lab) randomHours(least, most float64) time.Duration {
 	return hours(least + (most-least)*l.random.Float64())
 }
 
+// inventWork returns a random job or notebook for a random user.
 func (l *lab) inventWork() *work {
 	who := people[l.random.IntN(len(people))]
 	kind := routineWork[l.random.IntN(len(routineWork))]
@@ -77,8 +79,7 @@ func (l *lab) inventWork() *work {
 	return w
 }
 
-// isWorthSubmitting keeps the queue short. Jobs may wait for an H100. Other work must fit at once, and leaves an A100 for
-// the person who tries the demo.
+// isWorthSubmitting reports whether w can be submitted without making the queue too long.
 func (l *lab) isWorthSubmitting(w *work) bool {
 	view := l.cluster.View()
 	free := 0
@@ -93,7 +94,8 @@ func (l *lab) isWorthSubmitting(w *work) bool {
 	return free > w.gpus || free == w.gpus && w.gpuType == h100
 }
 
-// deleteOldWork deletes the instances of the made-up people some days after their end.
+// deleteOldWork deletes the fictional users' instances three days after they finish. It only looks at l.works, so it
+// never deletes an instance that the visitor created.
 func (l *lab) deleteOldWork(ctx context.Context) (err error) {
 	view := l.cluster.View()
 	for _, id := range slices.Sorted(maps.Keys(l.works)) {

@@ -12,29 +12,34 @@ import (
 	"berth/state"
 )
 
-// The last 30 hours before the start of the demo (the opening) follow a script instead of random work (the routine). So
-// each visitor finds the same situation: an idle notebook, a broken GPU, a hyperparameter sweep, a sleeping service, and
-// a queue. Times of the script are hours from the opening.
+// For the last 30 hours before the demo starts (the opening), users follow a script instead of submitting random work
+// (the routine). That way, every visitor finds the same situation: an idle notebook, a broken GPU, a hyperparameter
+// sweep, a sleeping service and a queue. Times in the script are in hours relative to the opening.
 const (
 	scriptStart = -30 * time.Hour
-	// routineEnd leaves the last runs of the routine an hour before the script needs their GPUs.
+
+	// routineEnd gives the routine's last runs an hour before the script needs their GPUs.
 	routineEnd = scriptStart - time.Hour
-	// routineResumption leaves the visitor some time with the situation of the script.
+
+	// routineResumption gives the visitor some time to look around before random work starts again.
 	routineResumption = 20 * time.Minute
 )
 
+// hours converts a number of hours to a duration, rounded to the second.
 func hours(h float64) time.Duration { return time.Duration(h * float64(time.Hour)).Round(time.Second) }
 
-// place is a range of GPUs of a host.
+// place is an inclusive range of GPU indexes on one node. host is an index into hosts.
 type place struct{ host, first, last int }
 
-// scene is a run of the script with a fixed place.
+// scene is a scripted run that is pinned to specific GPUs.
 type scene struct {
 	place
-	from, to    float64
+	from, to    float64 // in hours relative to the opening
 	owner, name string
 	pattern     simhost.Pattern
-	idle        []float64 // begin and end of each idle time; without an end, the run stays idle
+
+	// idle holds the start and end time of each idle period. If the last end is missing, the run stays idle.
+	idle []float64
 }
 
 const (
@@ -71,13 +76,16 @@ var scenes = []scene{
 	{place{2, 6, 6}, -9.8, -2.2, "wigeon", "probe-2", train, nil},
 }
 
-// notebookLimit is the max duration of all notebooks.
+// notebookLimit is the max duration of every notebook.
 const notebookLimit = 12 * time.Hour
 
+// work returns the work to submit for the scene.
 func (s *scene) work() *work {
 	w := newJob(s.owner, s.name, s.last-s.first+1, []string{h100, h100, a100}[s.host], hours(s.to-s.from))
 	w.place = &s.place
 	w.program.Pattern = s.pattern
+
+	// A program's idle periods are relative to the start of the run.
 	for span := range slices.Chunk(s.idle, 2) {
 		idle := simhost.Span{From: hours(span[0] - s.from), To: simhost.Forever}
 		if len(span) == 2 {
@@ -92,7 +100,7 @@ func (s *scene) work() *work {
 	return w
 }
 
-// newJob returns a training that ends shortly before its max duration.
+// newJob returns a training job that finishes shortly before its max duration.
 func newJob(owner, name string, gpus int, gpuType string, length time.Duration) *work {
 	const quarter = 15 * time.Minute
 	return &work{
@@ -105,6 +113,8 @@ func newJob(owner, name string, gpus int, gpuType string, length time.Duration) 
 	}
 }
 
+// newSweep returns a hyperparameter sweep over learning rates and weight decays. atOnce limits how many of its jobs run
+// at the same time, as in "%4".
 func newSweep(owner, name, gpuType string, length time.Duration, atOnce string, rates, decays []string) *work {
 	w := newJob(owner, name, 1, gpuType, length)
 	w.sweep = &model.ArraySpec{
@@ -114,7 +124,7 @@ func newSweep(owner, name, gpuType string, length time.Duration, atOnce string, 
 	return w
 }
 
-// planScript plans the actions of the script.
+// planScript adds the script's actions to the agenda.
 func (l *lab) planScript() {
 	at := func(h float64, act func(context.Context) error) { l.plan(l.opening.Add(hours(h)), act) }
 	submit := func(h float64, w *work) { at(h, func(ctx context.Context) error { return l.submit(ctx, w) }) }
@@ -126,6 +136,8 @@ func (l *lab) planScript() {
 		[]string{"1e-4", "2e-4", "3e-4", "6e-4", "1e-3", "2e-3"}, []string{"0", "0.01", "0.05", "0.1", "0.2"})
 	sweep.place = &place{1, 1, 4}
 	submit(-5.7, sweep)
+
+	// A queue for the H100s.
 	submit(-3.4, newJob("heron", "pretrain-13b", 8, h100, hours(17.8)))
 	submit(-1.9, newJob("osprey", "distil-2", 1, h100, hours(5.8)))
 	submit(-0.9, newJob(visitor, "vit-large", 1, h100, hours(7.4)))
@@ -149,16 +161,18 @@ func (l *lab) planScript() {
 		})
 	}
 
+	// One GPU that was repaired days ago, and one that is still broken.
 	h100b := l.cluster.hosts[1]
 	a100a := l.cluster.hosts[2]
 	at(-220, func(ctx context.Context) error { return a100a.BreakGPU(ctx, 6) })
 	at(-203, func(ctx context.Context) error { return a100a.RepairGPU(ctx, 6) })
 	at(-7.5, func(ctx context.Context) error { return h100b.BreakGPU(ctx, 7) })
+
 	at(-past.Hours(), func(ctx context.Context) error { return l.reserveCourse(ctx, l.opening) })
 	at(routineEnd.Hours(), l.cancelWaitingWork)
 }
 
-// cancelWaitingWork deletes the instances that still wait when the script begins.
+// cancelWaitingWork deletes queued instances and unfinished job arrays, so that they don't take the script's GPUs.
 func (l *lab) cancelWaitingWork(ctx context.Context) (err error) {
 	for inst := range l.cluster.View().Instances(l.workspace(), "") {
 		if !inst.IsPart() && (inst.Status == model.StatusPending || inst.JobArray != nil && !inst.JobArray.HasEnded()) {
@@ -168,7 +182,7 @@ func (l *lab) cancelWaitingWork(ctx context.Context) (err error) {
 	return err
 }
 
-// firstScriptedUse returns when the script first needs a GPU of a run.
+// firstScriptedUse returns when the script first needs one of run's GPUs, or the opening if it never does.
 func (l *lab) firstScriptedUse(run *model.Run) time.Time {
 	first := 0.0
 	for _, s := range scenes {
@@ -214,8 +228,8 @@ func (l *lab) placeScriptedRuns(ctx context.Context) error {
 	return nil
 }
 
-// reserveCourse reserves four GPUs for a course, some hours after a time and at a usual time of day. After the course,
-// the next course is reserved.
+// reserveCourse reserves four GPUs for a course, at the first usual class time that is about 8 hours or more past the
+// given time. It also plans to reserve the next course once this one is over.
 func (l *lab) reserveCourse(ctx context.Context, after time.Time) error {
 	const length = 4 * time.Hour
 	from := after.Add(8 * time.Hour).Truncate(15 * time.Minute)

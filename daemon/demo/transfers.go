@@ -9,10 +9,12 @@ import (
 	"berth/state"
 )
 
-// transferVolumes does the work of package cluster/transfer, without data.
+// transferVolumes stands in for package cluster/transfer. It starts and finishes moves and backups without copying any
+// data.
 func (l *lab) transferVolumes(ctx context.Context) {
 	propose := func(cmd state.Command) {
-		_, _ = l.cluster.Propose(ctx, cmd, state.Caller{Principal: "leader", Role: model.RoleSystem}) // the next step finds what is still due
+		// If the command is rejected, a later step will find that it's still due.
+		_, _ = l.cluster.Propose(ctx, cmd, state.Caller{Principal: "leader", Role: model.RoleSystem})
 	}
 
 	// The search reads all volumes, which is too slow for each step of the past.

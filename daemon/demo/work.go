@@ -15,19 +15,20 @@ import (
 	"berth/state"
 )
 
-// work is a job, notebook or service that a made-up person of the demo submits, with the simulated program of its runs.
+// work is a job, notebook or service that a fictional user submits, along with the program that its runs simulate.
 type work struct {
 	owner, name string
 	gpus        int
 	gpuType     string
-	program     simhost.Program // for a notebook, Length is the time after which the owner stops the notebook
-	limit       time.Duration   // max duration
+	program     simhost.Program // for a notebook, Length is how long until the owner stops it
+	limit       time.Duration   // the max duration
 	sweep       *model.ArraySpec
-	place       *place // nil: the scheduler decides
+	place       *place // the GPUs to run on, or nil to let the scheduler decide
 }
 
 func (w *work) isNotebook() bool { return w.program.Pattern == simhost.Interactive }
 
+// request returns the API request that creates an instance for w.
 func (w *work) request() *model.CreateInstanceRequest {
 	gpus := int64(w.gpus)
 	r := &model.CreateInstanceRequest{
@@ -74,7 +75,7 @@ func (w *work) request() *model.CreateInstanceRequest {
 	return r
 }
 
-// submit creates the instance of a work, or starts the instance again.
+// submit creates an instance for w. If earlier work created one with the same name, it restarts that one instead.
 func (l *lab) submit(ctx context.Context, w *work) error {
 	if old := l.cluster.View().InstanceByName(l.workspace(), w.name); old != nil && l.works[old.ID] != nil {
 		l.works[old.ID] = w
@@ -83,6 +84,7 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 
 	request := w.request()
 	if !w.isNotebook() {
+		// Make it look as if the code was uploaded from a Git checkout.
 		uploader := model.UploaderID(l.cluster.View().LimitOwner(l.workspace()), l.workspace(), w.owner)
 		request.Provenance = &model.Provenance{
 			Commit:  fmt.Sprintf("%.20x", sha256.Sum256([]byte(w.owner))),
@@ -106,10 +108,11 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 	return nil
 }
 
-// programOf returns the program of a starting run, and plans the stop of a notebook by its owner.
+// programOf returns the program to simulate for a run that is starting. For a notebook, it also plans for the owner to
+// stop it.
 func (l *lab) programOf(run *model.Run) simhost.Program {
 	w := l.works[cmp.Or(run.JobID(), run.Instance)]
-	if w == nil {
+	if w == nil { // the visitor submitted this run
 		return l.withParameters(run, simhost.GuessProgram(run))
 	}
 
@@ -135,7 +138,7 @@ func (l *lab) programOf(run *model.Run) simhost.Program {
 	return p
 }
 
-// withParameters adapts the program of an array's member to the member's values.
+// withParameters adjusts p to the run's hyperparameters if the run is a training job in a sweep.
 func (l *lab) withParameters(run *model.Run, p simhost.Program) simhost.Program {
 	if array := l.cluster.View().Instance(run.Array); array != nil && p.Pattern == simhost.Training {
 		return p.WithParameters(array.JobArray.ValuesOf(run.Instance))

@@ -7,10 +7,10 @@ import (
 	"berth/model"
 )
 
-// Warnings implements [model.NodeService]. A simulated host has no machine to check.
+// Warnings implements [model.NodeService]. A simulated node has no machine to check, so there are none.
 func (h *Host) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
-// CheckGPUHealth implements [model.NodeService]: free GPUs pass unless they are broken.
+// CheckGPUHealth implements [model.NodeService]. Every free GPU passes unless it's broken.
 func (h *Host) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) (results []model.DeviceHealthCheck, err error) {
 	for d := range h.Cluster.View().NodeDevices(h.ID) {
 		result := model.DeviceHealthCheck{UUID: d.UUID, Name: d.NameOn(h.Name)}
@@ -32,7 +32,7 @@ func (h *Host) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) (r
 	return results, nil
 }
 
-// gangInterface returns the made-up interface of the host.
+// gangInterface returns the node's made-up network interface for multi-node jobs.
 func (h *Host) gangInterface() model.NetworkInterface {
 	return model.NetworkInterface{Name: "ens1", Address: h.Address, SpeedMbit: 100_000, MTU: 9000}
 }

@@ -28,7 +28,7 @@ func (h *Host) runCommand(c *container, args []string) (output string, code int)
 	case "pwd":
 		return c.dataDir() + "\n", 0
 	}
-	return shellHelp + "\n", 127
+	return shellHelp + "\n", 127 // a shell's exit code for "command not found"
 }
 
 // pathArgument returns the last argument as an absolute path, or the working directory if the command names no file.
@@ -61,6 +61,7 @@ func (h *Host) runLs(c *container, name string) (output string, code int) {
 	return "ls: " + name + ": no such file\n", 1
 }
 
+// describeGPUs returns the output of the simulated nvidia-smi.
 func (h *Host) describeGPUs(c *container) string {
 	text := fmt.Sprintf("GPU  %-24s %19s %5s\n", "Name (simulated)", "Memory", "Util")
 	for n, index := range h.indexesOf(c) {

@@ -8,13 +8,14 @@ import (
 	"berth/state"
 )
 
-// MoveTime is the duration of each move and each restore.
+// MoveTime is how long it takes to move or restore any volume.
 const MoveTime = 8 * time.Second
 
-// DataMiB returns the made-up amount of data on a volume of a size.
+// DataMiB returns how much data a volume of the given size pretends to hold.
 func DataMiB(sizeMiB int64) int64 { return max(1, sizeMiB/3) }
 
-// disks only reports the progress of incoming volumes, because the demo transfers no data.
+// disks is a [model.DiskService] that only reports the progress of incoming volumes, because the demo transfers no
+// data.
 type disks struct {
 	model.DiskService
 	host *Host
@@ -23,7 +24,7 @@ type disks struct {
 // Disks implements [model.NodeService].
 func (h *Host) Disks() model.DiskService { return disks{host: h} }
 
-// BackupStore implements [model.NodeService]. The result is nil, because the backups of the demo have no data.
+// BackupStore implements [model.NodeService]. It returns nil, because the demo's backups contain no data.
 func (h *Host) BackupStore() model.ObjectStore { return nil }
 
 func (d disks) ReceiveStatus(_ context.Context, file string) (status model.ReceiveStatus, err error) {
@@ -35,12 +36,13 @@ func (d disks) ReceiveStatus(_ context.Context, file string) (status model.Recei
 	return status, nil
 }
 
+// awaitsVolume reports whether run's volume is still being moved or restored.
 func awaitsVolume(view state.View, run *model.Run) bool {
 	v := view.AssignedVolume(run)
 	return v != nil && v.IsIncoming
 }
 
-// reportIdleVolumes reports the data on the volumes of runs that have ended.
+// reportIdleVolumes reports how much data is on the volume of each run that changes marks as finished.
 func (h *Host) reportIdleVolumes(ctx context.Context, changes []model.RunReport) error {
 	view := h.Cluster.View()
 	r := &model.Report{}

@@ -13,7 +13,7 @@ import (
 	"berth/model/process"
 )
 
-// Exec implements [model.NodeService] with a simulated shell. Exec starts no process.
+// Exec implements [model.NodeService] with a simulated shell. It never starts a real process.
 func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (code int, err error) {
 	c, ok := h.container(run)
 	switch {
@@ -29,6 +29,7 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 	if streams.Stdout == nil {
 		streams.Stdout = io.Discard
 	}
+
 	if spec.IsKeptTerminal() {
 		return 0, h.runKeptTerminal(ctx, &c, spec, streams)
 	}
@@ -47,8 +48,8 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 	return code, err
 }
 
-// unwrapShell returns the words of LINE for "sh -c LINE", and any other program as it is. A shell without -c and an empty
-// command are interactive.
+// unwrapShell turns "sh -c LINE" into the words of LINE, and returns any other program's command unchanged.
+// It reports an empty command, or a shell without -c, as interactive.
 func unwrapShell(command []string) (args []string, interactive bool) {
 	shells := []string{path.Base(process.HelperPath), "sh", "bash"}
 	if len(command) > 0 && !slices.Contains(shells, path.Base(command[0])) {
@@ -60,13 +61,14 @@ func unwrapShell(command []string) (args []string, interactive bool) {
 	return nil, true
 }
 
-// runKeptTerminal simulates a terminal of the web page, with the marks that package terminal writes into the output. A
-// real terminal keeps its shell between connections; here each connection gets a new shell.
+// runKeptTerminal simulates a terminal in the web UI, including the marks that package terminal writes to the output.
+// A real terminal keeps its shell between connections, but here each connection gets a new one.
 func (h *Host) runKeptTerminal(ctx context.Context, c *container, spec process.ExecSpec, streams process.ExecStreams) error {
 	defer fmt.Fprintf(streams.Stdout, "%s", terminal.Mark("ended;0"))
 	if isOrderToEnd := len(spec.Command) == 3; isOrderToEnd { // "berth-helper terminal NAME" without a command
 		return nil
 	}
-	fmt.Fprintf(streams.Stdout, "%s", terminal.Mark("replayed")) // there is no earlier output
+
+	fmt.Fprintf(streams.Stdout, "%s", terminal.Mark("replayed")) // there is no earlier output to replay
 	return h.runShell(ctx, c, spec.Size, streams)
 }

@@ -22,11 +22,12 @@ import (
 var errNoDisk = model.Errorf(model.CodeConflict, "can't add or remove files or images in the demo").
 	Advise("For a real cluster, start berthd without --demo")
 
-// files has the contents of a container's files, by path. Directories exist only as parts of these paths.
+// files maps the paths of a container's files to their contents. Directories only exist implicitly, as path prefixes.
 type files map[string]string
 
 func (c *container) dataDir() string { return cmp.Or(c.run.Spec.VolumePath, "/workspace") }
 
+// filesOf returns the made-up files that are in a container right now.
 func (h *Host) filesOf(c *container) files {
 	all := files{
 		path.Join(c.dataDir(), "README.md"): "# " + c.name + "\n\nThis is a berth demo. All files are simulated.\n",
@@ -43,14 +44,14 @@ func (h *Host) filesOf(c *container) files {
 	return all
 }
 
-// below returns the sorted paths of a file, or of all files in a directory and its subdirectories.
+// below returns the sorted paths of all files under the directory name. If name is a file, it returns just that path.
 func (f files) below(name string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(p string) bool {
 		return p != name && !strings.HasPrefix(p, strings.TrimSuffix(name, "/")+"/")
 	})
 }
 
-// entries returns the names in a directory.
+// entries returns the names of the files and subdirectories directly in dir.
 func (f files) entries(dir string) (names []string) {
 	for _, p := range f.below(dir) {
 		if name, _, _ := strings.Cut(strings.TrimPrefix(p[len(dir):], "/"), "/"); name != "" {
@@ -60,7 +61,7 @@ func (f files) entries(dir string) (names []string) {
 	return slices.Compact(names)
 }
 
-// findFiles returns the container of a run and its files, if a file or directory exists there.
+// findFiles returns a run's container and its files. It returns an error unless name is a file or directory there.
 func (h *Host) findFiles(run, name string) (container, files, error) {
 	for _, host := range h.Hosts() { // the volume may have moved since the run
 		if c, ok := host.container(run); ok {
@@ -152,7 +153,7 @@ func (h *Host) RunMetrics(_ context.Context, request jobmetrics.Request) (summar
 // CopyTo implements [model.NodeService], and always fails.
 func (h *Host) CopyTo(context.Context, string, string, io.Reader) error { return errNoDisk }
 
-// StoreUpload implements [model.NodeService]. The files are thrown away.
+// StoreUpload implements [model.NodeService]. It hashes the archive and discards it.
 func (h *Host) StoreUpload(_ context.Context, uploader string, archive io.Reader) (model.Upload, error) {
 	hash := sha256.New()
 	size, err := io.Copy(hash, io.LimitReader(archive, model.MaxUploadBytes))

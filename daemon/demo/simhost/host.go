@@ -21,55 +21,55 @@ import (
 	"berth/state"
 )
 
-// Cluster is the state to which a host reports.
+// Cluster is the cluster state that a Host reads and reports to.
 type Cluster interface {
 	View() state.View
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
 }
 
-// Config describes a host. All fields are required.
+// Config describes a simulated node. All fields are required.
 type Config struct {
 	ID, Name  string
-	Address   string // for gangs
-	GPUs      string // as for [simulated.Parse]
+	Address   string // the IP address for multi-node jobs
+	GPUs      string // in the format accepted by [simulated.Parse]
 	Version   string
-	Images    []string // references of the images that the host has
+	Images    []string // references to the images already on the node
 	Cluster   Cluster
-	Hosts     func() []*Host // of the whole cluster
+	Hosts     func() []*Host // returns all nodes in the cluster
 	Now       func() time.Time
 	Heartbeat func(model.Heartbeat)
-	ProgramOf func(*model.Run) Program // called once for each run, at its start
+	ProgramOf func(*model.Run) Program // called once per run, when it starts
 }
 
-// Host is a simulated host with its agent. The methods of [model.NodeService] are safe for concurrent use; one goroutine at
-// a time may call the other methods.
+// Host is a simulated node and its agent. The methods that implement [model.NodeService] are safe for concurrent use.
+// The others must only be called by one goroutine at a time.
 type Host struct {
 	Config
 	model     simulated.Model
 	inventory gpu.Inventory
 	bootedAt  time.Time
-	cleared   map[string]gpu.Epoch // latest order to clear the faults of each GPU
+	cleared   map[string]gpu.Epoch // the last request to clear each GPU's faults, keyed by UUID
 
 	mu         sync.Mutex
-	containers map[string]container // by run, also of ended runs
+	containers map[string]container // keyed by run ID, including finished runs
 }
 
-// container is the host's record of a run that has started.
+// container is the node's record of a run that has started.
 type container struct {
 	Program
-	run            *model.Run // at the start
-	name           string     // of the instance
-	seed           uint64
-	started, ended time.Time // ended is zero while the run lives
-	finalLogLine   string    // last line of the output; empty: none
+	run            *model.Run // the run as it was when it started
+	name           string     // the instance's name
+	seed           uint64     // makes each instance's simulated numbers different
+	started, ended time.Time  // ended is zero until the run finishes
+	finalLogLine   string     // the error that the run printed before it failed, if any
 }
 
-// ageAt returns for how long the container has run at a time.
+// ageAt returns how long the container has been running as of now or, if it has finished, how long it ran.
 func (c *container) ageAt(now time.Time) time.Duration { return cmp.Or(c.ended, now).Sub(c.started) }
 
 const bootID = "demo"
 
-// Boot adds a host to the cluster.
+// Boot creates a simulated node and adds it to the cluster.
 func Boot(ctx context.Context, c Config) (*Host, error) {
 	sim, err := simulated.Parse(c.GPUs)
 	if err != nil {
@@ -135,11 +135,12 @@ func (h *Host) UUIDs() (uuids []string) {
 	return uuids
 }
 
+// stamp returns the current time on the node's boot clock.
 func (h *Host) stamp() model.BootTimestamp {
 	return model.BootTimestamp{BootID: bootID, BoottimeMS: h.Now().Sub(h.bootedAt).Milliseconds()}
 }
 
-// report sends changes to the cluster, in as many reports as the changes need.
+// report sends changes to the cluster, split over several reports if they don't fit in one.
 func (h *Host) report(ctx context.Context, changes *model.Report) error {
 	for rest, complete := *changes, false; !complete; {
 		var next model.Report
@@ -152,7 +153,7 @@ func (h *Host) report(ctx context.Context, changes *model.Report) error {
 	return nil
 }
 
-// BreakGPU gives the GPU with an index a memory error. Its run fails at the next step.
+// BreakGPU reports a memory error on the GPU with the given index. Any run on that GPU fails at the next step.
 func (h *Host) BreakGPU(ctx context.Context, index int) error {
 	uuid := h.inventory.Devices[index].UUID
 	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{
@@ -167,7 +168,7 @@ func (h *Host) BreakGPU(ctx context.Context, index int) error {
 	}}})
 }
 
-// RepairGPU ends the fault of the GPU with an index.
+// RepairGPU reports that the GPU with the given index is healthy again.
 func (h *Host) RepairGPU(ctx context.Context, index int) error {
 	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{
 		Device: h.inventory.Devices[index].UUID,
@@ -175,11 +176,11 @@ func (h *Host) RepairGPU(ctx context.Context, index int) error {
 	}}})
 }
 
-// Step carries out the cluster's orders, reports what has changed, and sends a heartbeat.
+// Step starts and stops runs as the cluster requests, sends a heartbeat, and reports what has changed.
 func (h *Host) Step(ctx context.Context) error {
 	view := h.Cluster.View()
 	if view.Node(h.ID) == nil {
-		return nil // the user of the demo has removed the host
+		return nil // the visitor has removed this node
 	}
 
 	r := h.followOrders(view)
@@ -220,7 +221,8 @@ func (h *Host) Step(ctx context.Context) error {
 	return errors.Join(h.report(ctx, r), h.reportIdleVolumes(ctx, r.Runs))
 }
 
-// followOrders returns a report with the answers to the orders about volumes, logs and faults.
+// followOrders returns a report that confirms the cluster's requests to delete or trim volumes, delete logs, and clear
+// or repair GPUs.
 func (h *Host) followOrders(view state.View) *model.Report {
 	r := &model.Report{}
 	orders := view.NodeOrders(h.ID)
@@ -233,6 +235,7 @@ func (h *Host) followOrders(view state.View) *model.Report {
 	}
 
 	r.Expired = orders.DeleteLogs
+
 	for uuid, epoch := range orders.ClearedDevices {
 		if h.cleared[uuid] != epoch {
 			h.cleared[uuid] = epoch
@@ -258,7 +261,7 @@ func (h *Host) container(run string) (container, bool) {
 	return c, ok
 }
 
-// containersSince returns the containers that haven't ended before a time.
+// containersSince returns the containers that are still running or finished at or after the given time.
 func (h *Host) containersSince(at time.Time) (list []container) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -270,7 +273,7 @@ func (h *Host) containersSince(at time.Time) (list []container) {
 	return list
 }
 
-// start makes the container of a run, and adds the start to a report.
+// start creates a run's container and records the start in r.
 func (h *Host) start(view state.View, run *model.Run, r *model.Report) container {
 	c := container{Program: h.ProgramOf(run), run: run, started: h.Now()}
 	if inst := view.Instance(run.Instance); inst != nil {
@@ -300,12 +303,14 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
+	// Forget the containers of runs that the cluster has deleted.
 	maps.DeleteFunc(h.containers, func(id string, _ container) bool { return view.Run(id) == nil })
 	h.containers[run.ID] = c
 	return c
 }
 
-// findEnd returns how a run ends now; nil: the run goes on.
+// findEnd returns a run's final report if the run finishes now, or nil if it keeps running. If the program fails,
+// findEnd also sets c.finalLogLine.
 func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.RunReport {
 	age := c.ageAt(h.Now())
 	exit := func(phase model.Phase, code int) *model.RunReport {
@@ -353,13 +358,14 @@ func maxDuration(run *model.Run) time.Duration {
 	return time.Duration(run.Spec.MaxDuration) * time.Second
 }
 
-// end adds the end of a run and the release of its GPUs to a report.
+// end records in r that a run has finished and released its GPUs.
 func (h *Host) end(run *model.Run, c container, end *model.RunReport, r *model.Report) {
 	if c.run != nil && c.ended.IsZero() {
 		c.ended = h.Now()
 		age := c.ageAt(c.ended)
 		end.Run, end.Epoch, end.LivedMS, end.Unused = run.ID, run.Epoch, age.Milliseconds(), c.unusedTime(age)
 		r.Runs = append(r.Runs, *end)
+
 		h.mu.Lock()
 		h.containers[run.ID] = c
 		h.mu.Unlock()
@@ -370,17 +376,17 @@ func (h *Host) end(run *model.Run, c container, end *model.RunReport, r *model.R
 	}
 }
 
-// needsIdleWarning reports whether a run with an idle timeout has been idle for so long that its owner is warned.
+// needsIdleWarning reports whether a run with an idle timeout has been idle long enough to warn its owner.
 func (c *container) needsIdleWarning(run *model.Run, age time.Duration) bool {
 	span, idle := c.idleSpanAt(age)
 	return idle && run.Spec.WatchesIdleness() && age >= span.From+run.Spec.IdleWarningAfter()
 }
 
-// NextEvent returns the next time at which the host has something to report; zero: no such time is known.
+// NextEvent returns the next time that the node will have something to report, or the zero time if it knows of none.
 func (h *Host) NextEvent() (next time.Time) {
 	now := h.Now()
 	for run := range h.Cluster.View().NodeRuns(h.ID) {
-		c, _ := h.container(run.ID)
+		c, _ := h.container(run.ID) // if the run hasn't started, the zero value yields no future events
 		ages := []time.Duration{c.Length, maxDuration(run)}
 		for _, span := range c.Idle {
 			ages = append(ages, span.From+max(0, run.Spec.IdleWarningAfter()))

@@ -11,12 +11,12 @@ import (
 	"berth/model/oci"
 )
 
-// imageOf makes up an image. No host of the demo asks a registry.
+// imageOf makes up an image for a reference. The demo never contacts a registry.
 func imageOf(reference string) model.NodeImage {
 	return model.NodeImage{
 		Reference: reference,
 		Digest:    fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(reference))),
-		Size:      int64(1e9 + 6e9*noise(seedOf(reference), 0)),
+		Size:      int64(1e9 + 6e9*noise(seedOf(reference), 0)), // 1 to 7 GB
 		Pulled:    true,
 	}
 }

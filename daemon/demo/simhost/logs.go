@@ -13,7 +13,7 @@ import (
 
 // logLine is a line of a run's output.
 type logLine struct {
-	age  time.Duration
+	age  time.Duration // how long after the start of the run it was printed
 	text string
 }
 
@@ -25,7 +25,7 @@ func (c *container) logInterval() time.Duration {
 	return 2 * time.Minute
 }
 
-// logAt returns the output of a container until a time.
+// logAt returns everything that the container has printed as of now.
 func (c *container) logAt(now time.Time) []logLine {
 	lines := []logLine{{0, "This is a demo. All output is simulated."}}
 	if c.Pattern != Interactive {
@@ -46,6 +46,7 @@ func (c *container) logAt(now time.Time) []logLine {
 	return lines
 }
 
+// logText makes up the line with the given number, which the container prints at the given age.
 func (c *container) logText(age time.Duration, number int) string {
 	chance := noise(c.seed+7, number)
 	if c.Pattern == Serving {
@@ -99,7 +100,7 @@ func (h *Host) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Wr
 	}
 }
 
-// formatLog returns the lines from the index first on.
+// formatLog formats the lines as spec requests, starting at index first.
 func (c *container) formatLog(lines []logLine, first int, spec model.LogSpec) []byte {
 	var text bytes.Buffer
 	for i, line := range lines {

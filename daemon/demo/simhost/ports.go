@@ -15,7 +15,7 @@ const placeholderPage = `<!doctype html><html lang="en"><meta charset="utf-8"><m
 <body style="font: 16px system-ui; max-width: 36em; margin: 20vh auto; padding: 0 1em"><main><h1>%[1]s</h1>
 <p>On a real cluster, this URL opens the app on port %[2]d of the instance, such as Jupyter. The demo doesn't run any apps.</p></main>`
 
-// Dial implements [model.NodeService]. Each port answers one HTTP request with a page that says that no program runs.
+// Dial implements [model.NodeService]. Every port answers one HTTP request with a placeholder page.
 func (h *Host) Dial(_ context.Context, run string, port int, _ model.PortUse) (model.Stream, error) {
 	c, _ := h.container(run)
 	client, server := net.Pipe()
@@ -29,7 +29,7 @@ func (h *Host) Dial(_ context.Context, run string, port int, _ model.PortUse) (m
 	return pipe{client}, nil
 }
 
-// pipe is a [model.Stream]. CloseWrite can do nothing, because the server in Dial never waits for EOF.
+// pipe is a [model.Stream]. Its CloseWrite is a no-op, which is fine because the server in Dial never waits for EOF.
 type pipe struct{ net.Conn }
 
 func (pipe) CloseWrite() error { return nil }

@@ -12,35 +12,36 @@ import (
 	"berth/model"
 )
 
-// The demo runs no programs. Load, memory and training loss of a run are functions of its age and of a seed, so any
-// past moment can be computed again. The numbers in the formulas only make the curves look plausible.
+// The demo doesn't run any real programs. A run's load, memory use and training loss are functions of its age and a
+// seed, so they can be recomputed for any moment in the past. The constants in the formulas have no meaning beyond
+// making the curves look plausible.
 
-// Pattern is the shape of the load that a program causes.
+// Pattern is the shape of a program's load over time.
 type Pattern int
 
-// The patterns of programs.
+// The load patterns that can be simulated.
 const (
 	Command     Pattern = iota // a short command
-	Training                   // full load, with a short drop at each checkpoint
-	Varying                    // medium load, as of an evaluation
-	Interactive                // short peaks, as of a notebook
-	Serving                    // the same load, from a model server
+	Training                   // full load, with a short dip at each checkpoint
+	Varying                    // medium load, like an evaluation job
+	Interactive                // short bursts, like a notebook
+	Serving                    // short bursts from a model server
 )
 
 // Forever is longer than any demo runs.
 const Forever = 100 * 365 * 24 * time.Hour
 
-// Span is a part of a run, in times since its start.
+// Span is a period within a run, measured from the run's start.
 type Span struct{ From, To time.Duration }
 
-// Program describes the simulated work of a run.
+// Program describes the work that a run simulates.
 type Program struct {
 	Pattern  Pattern
-	Length   time.Duration // 0: the program runs until it is stopped
-	Idle     []Span        // in order
-	Diverges bool          // the training fails at its end, with a loss of NaN
+	Length   time.Duration // how long it runs, or 0 to run until it's stopped
+	Idle     []Span        // the idle periods, in order
+	Diverges bool          // whether it ends by failing with a NaN loss
 
-	extraLoss float64 // added to the loss of a training
+	extraLoss float64 // added to the training loss to simulate poor hyperparameters
 }
 
 var (
@@ -48,8 +49,9 @@ var (
 	trainingCommand = regexp.MustCompile(`train|torchrun|\.py\b`)
 )
 
-// GuessProgram returns a program that suits the command of a run: a notebook becomes idle after some minutes, a training
-// takes some minutes, sleep stays idle for its time, and other commands end at once.
+// GuessProgram returns a plausible program for a run, based on its kind and command. Notebooks and services go idle
+// after a few minutes, training takes a few minutes, sleep idles for the given time, and anything else exits right
+// away.
 func GuessProgram(run *model.Run) Program {
 	command := strings.Join(run.Spec.Command, " ")
 	switch sleep := sleepCommand.FindStringSubmatch(command); {
@@ -60,14 +62,14 @@ func GuessProgram(run *model.Run) Program {
 	case trainingCommand.MatchString(command):
 		return Program{Pattern: Training, Length: 4 * time.Minute}
 	case sleep != nil:
-		seconds, _ := strconv.Atoi(sleep[1]) // the pattern allows only short numbers
+		seconds, _ := strconv.Atoi(sleep[1]) // can't fail, since the pattern matches at most six digits
 		return Program{Length: time.Duration(seconds) * time.Second, Idle: []Span{{0, Forever}}}
 	}
 	return Program{Length: time.Second}
 }
 
-// WithParameters returns the training of a sweep's member. The loss is lowest near lr=3.6e-4 and weight_decay=0.09. A high
-// learning rate without weight decay diverges.
+// WithParameters returns p adjusted to the hyperparameters of one job in a sweep. The loss is lowest near lr=3.6e-4 and
+// weight_decay=0.09. A high learning rate with no weight decay diverges.
 func (p Program) WithParameters(values map[string]string) Program {
 	p.Length -= time.Duration(float64(p.Length) * 0.14 * noise(seedOf(values["index"]), 6)).Round(time.Second)
 	rate, _ := strconv.ParseFloat(values["lr"], 64) // 0: the sweep has other parameters
@@ -93,7 +95,8 @@ func (p *Program) idleSpanAt(age time.Duration) (span Span, idle bool) {
 	return Span{}, false
 }
 
-// unusedTime returns the idle time for the ledger. As on a real host, the first minute is a pause of the work.
+// unusedTime returns the GPU idle time to record in the ledger. As on a real node, the first minute of each idle period
+// counts as a pause in the work, not as idle time.
 func (c *container) unusedTime(age time.Duration) (unused model.UnusedTime) {
 	for _, s := range c.Idle {
 		if len(c.run.Devices) > 0 {
@@ -109,7 +112,7 @@ func seedOf(text string) uint64 {
 	return h.Sum64()
 }
 
-// noise returns a number from 0 to 1 that looks random, and depends only on the arguments.
+// noise returns a random-looking number between 0 and 1 that depends only on its arguments.
 func noise(seed uint64, i int) float64 {
 	x := seed + uint64(i)*0x9e3779b97f4a7c15 // #nosec G115 -- only the bits matter
 	for range 3 {
@@ -118,14 +121,14 @@ func noise(seed uint64, i int) float64 {
 	return float64(x>>11) / (1 << 53)
 }
 
-// wave is like noise, but changes smoothly within a period.
+// wave is like noise, but moves smoothly from one value to the next over each period.
 func wave(seed uint64, age, period time.Duration) float64 {
 	i := int(age / period)
 	part := float64(age%period) / float64(period)
 	return noise(seed, i) + (noise(seed, i+1)-noise(seed, i))*part*part*(3-2*part)
 }
 
-// loadAt returns the utilization of the GPU with an index, from 0 to 1. Only an idle GPU has no load.
+// loadAt returns the utilization of the GPU with the given index, from 0 to 1. It's only 0 while the run is idle.
 func (c *container) loadAt(age time.Duration, index int) float64 {
 	if _, idle := c.idleSpanAt(age); idle {
 		return 0
@@ -146,15 +149,15 @@ func (c *container) loadAt(age time.Duration, index int) float64 {
 	}
 }
 
-// memoryAt returns the used part of the memory. An idle program keeps its memory.
+// memoryAt returns the fraction of memory in use. An idle program holds on to its memory.
 func (c *container) memoryAt(age time.Duration) float64 {
 	return (0.55 + 0.35*noise(c.seed, -2)) * min(1, 0.3+age.Minutes())
 }
 
-// trainingSteps is the number of steps of a complete training.
+// trainingSteps is the number of steps in a complete training run.
 const trainingSteps = 40_000
 
-// progressAt returns the part of a complete training that is done. A diverging training ends after a quarter.
+// progressAt returns the fraction of training that is done. A run that diverges only gets a quarter of the way.
 func (c *container) progressAt(age time.Duration) float64 {
 	progress := min(1, float64(age)/float64(c.Length))
 	if c.Diverges {
@@ -163,6 +166,7 @@ func (c *container) progressAt(age time.Duration) float64 {
 	return progress
 }
 
+// lossAt returns the training loss at the given progress. It decays exponentially toward a final value.
 func (c *container) lossAt(progress float64) float64 {
 	final := 2.16 + c.extraLoss + 0.02*noise(c.seed, -3)
 	if c.extraLoss == 0 {
@@ -178,7 +182,7 @@ func (c *container) lossAt(progress float64) float64 {
 // hasMetrics reports whether the program writes the file metrics.json.
 func (p *Program) hasMetrics() bool { return p.Pattern == Training || p.Pattern == Varying }
 
-// metricsAt returns the content of metrics.json.
+// metricsAt returns the contents of metrics.json at the given age.
 func (c *container) metricsAt(age time.Duration) string {
 	const lines = 80
 	var text strings.Builder

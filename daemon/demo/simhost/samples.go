@@ -10,7 +10,7 @@ import (
 	"berth/model"
 )
 
-// holderAt returns the container that has a GPU at a time; nil: none.
+// holderAt returns the container that was using a GPU at the given time, or nil if the GPU was free.
 func holderAt(containers []container, uuid string, at time.Time) *container {
 	for i := range containers {
 		c := &containers[i]
@@ -22,7 +22,7 @@ func holderAt(containers []container, uuid string, at time.Time) *container {
 	return nil
 }
 
-// measureGPU returns the reading of the GPU with an index at a time.
+// measureGPU returns a sample of the GPU with the given index at the given time.
 func (h *Host) measureGPU(containers []container, index int, at time.Time) gpu.Sample {
 	r := gpu.Sample{UUID: h.inventory.Devices[index].UUID, At: at}
 	load := 0.0
@@ -48,7 +48,7 @@ func (h *Host) indexesOf(c *container) (indexes []int) {
 	return indexes
 }
 
-// measureContainer returns the cores and the memory that a container uses at a time.
+// measureContainer returns a container's CPU and memory use at the given time.
 func measureContainer(c *container, at time.Time) map[gpu.Quantity]float64 {
 	age := at.Sub(c.started)
 	limit := float64(c.run.Resources.MemoryMiB << 20)
@@ -69,9 +69,12 @@ func (h *Host) Samples(context.Context) (samples []gpu.Sample, err error) {
 	return samples, nil
 }
 
-// Record adds the load and the idle times of some whole minutes to a history, which must have the runs already.
+// Record adds the GPUs' load and idle periods between from and until to history. Both times must be whole minutes, and
+// history must already know about the runs.
 func (h *Host) Record(history *gpuhistory.Store, from, until time.Time) {
 	containers := h.containersSince(from)
+
+	// Measure the load in the middle of each minute.
 	for index, uuid := range h.UUIDs() {
 		load := gpuhistory.Load{Node: h.ID, GPU: index, From: from}
 		for at := from.Add(time.Minute / 2); at.Before(until); at = at.Add(time.Minute) {
@@ -115,24 +118,25 @@ func (h *Host) RunSamples(context.Context) (samples []model.RunSample, err error
 	return samples, nil
 }
 
-// MetricsHistory implements [model.NodeService].
+// MetricsHistory implements [model.NodeService]. It returns the last hour for id, which is a run ID or a GPU's UUID.
 func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistory, error) {
 	const interval = 10 * time.Second
 	history := model.MetricsHistory{Times: []int64{}, Values: model.MetricSeries{}}
 	now := h.Now()
 	from := now.Add(-time.Hour).Truncate(interval)
 	containers := h.containersSince(from)
+
 	index := slices.Index(h.UUIDs(), id)
 	c, isRun := h.container(id)
 	if !isRun && index < 0 {
 		return history, nil
 	}
 
+	// A run's history includes a series for each of its GPUs.
 	var indexes []int
 	if isRun {
 		indexes = h.indexesOf(&c)
 	}
-
 	for _, i := range indexes {
 		history.GPUs = append(history.GPUs, model.DeviceHistory{
 			UUID:   h.inventory.Devices[i].UUID,

@@ -11,10 +11,11 @@ import (
 	"berth/model/process"
 )
 
-// runShell shows a prompt and answers commands, until "exit", the end of the input, or the end of ctx.
+// runShell runs an interactive shell until the user types "exit", the input ends, or ctx is done.
 func (h *Host) runShell(ctx context.Context, c *container, size process.TerminalSize, streams process.ExecStreams) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	prompt := fmt.Sprintf("%s:%s$ ", c.name, c.dataDir())
 	editor := term.NewTerminal(readWriter{newCancelableReader(ctx, streams.Stdin), streams.Stdout}, prompt)
 	go followSize(ctx, editor, size, streams.Resize)
@@ -28,7 +29,7 @@ func (h *Host) runShell(ctx context.Context, c *container, size process.Terminal
 		if err != nil || strings.TrimSpace(line) == "exit" {
 			return ctx.Err()
 		}
-		output, _ = h.runCommand(c, strings.Fields(line))
+		output, _ = h.runCommand(c, strings.Fields(line)) // this shell doesn't show exit codes
 	}
 }
 
@@ -37,7 +38,7 @@ type readWriter struct {
 	io.Writer
 }
 
-// newCancelableReader returns a reader of source whose Read returns when ctx ends, even if source blocks.
+// newCancelableReader wraps source in a reader whose Read returns once ctx is done, even if source is blocked.
 func newCancelableReader(ctx context.Context, source io.Reader) io.Reader {
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { _ = w.Close() })
@@ -48,11 +49,11 @@ func newCancelableReader(ctx context.Context, source io.Reader) io.Reader {
 	return r
 }
 
-// followSize tells the line editor the first size of the user's window and each change, until ctx ends.
+// followSize passes the window's initial size and every later change to the line editor, until ctx is done.
 func followSize(ctx context.Context, editor *term.Terminal, size process.TerminalSize, changes <-chan process.TerminalSize) {
 	for ctx.Err() == nil {
 		if size.Columns > 0 {
-			_ = editor.SetSize(int(size.Columns), int(size.Rows)) // after an error, the next write fails too
+			_ = editor.SetSize(int(size.Columns), int(size.Rows)) // if this fails, so will the next write
 		}
 		select {
 		case size = <-changes:
