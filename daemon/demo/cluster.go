@@ -29,7 +29,8 @@ type clock struct {
 }
 
 func (c *clock) now() time.Time {
-	return time.UnixMicro(min(c.wall().UnixMicro(), c.limit.Load())).UTC()
+	micros := min(c.wall().UnixMicro(), c.limit.Load())
+	return time.UnixMicro(micros).UTC()
 }
 
 // memoryCluster applies commands directly to the real state machine, with no Raft and no disk.
@@ -47,7 +48,8 @@ type memoryCluster struct {
 
 func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
 	if _, isRestore := cmd.(*state.LoadSnapshot); isRestore {
-		return state.Result{}, model.Errorf(model.CodeConflict, "can't restore snapshots in the demo").Advise("Restart the demo to reset the lab")
+		return state.Result{}, model.Errorf(model.CodeConflict, "can't restore snapshots in the demo").
+			Advise("Restart the demo to reset the lab")
 	}
 	if _, changesRole := cmd.(*state.SetNodeRole); changesRole {
 		return state.Result{}, model.Errorf(model.CodeConflict, "can't change node roles in the demo").
@@ -62,7 +64,8 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 	index := view.LogIndex() + 1
 	switch cmd := cmd.(type) {
 	case *state.CreateInstance:
-		cmd.ID, cmd.Run = newID(now, index), newID(now, index)
+		cmd.ID = newID(now, index)
+		cmd.Run = newID(now, index)
 	case *state.StartInstance:
 		cmd.Run = newID(now, index)
 	}
@@ -83,12 +86,19 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 // newID returns a UUIDv7 for the simulated time at. The wall clock won't do, because the state derives other IDs from
 // the times of log entries, and all IDs must sort by age.
 func newID(at time.Time, index uint64) string {
+	// The first half is 48 bits of milliseconds, the 4-bit version, and 12 bits of the log index. The rest is random.
+	const version7 = 0x7000
+	millis := uint64(at.UnixMilli()) // #nosec G115 -- after 1970
+	sequence := index & 0xfff
+
 	id := uuid.New()
-	binary.BigEndian.PutUint64(id[:], uint64(at.UnixMilli())<<16|0x7000|index&0xfff) // #nosec G115 -- after 1970
+	binary.BigEndian.PutUint64(id[:], millis<<16|version7|sequence)
 	return id.String()
 }
 
-func (c *memoryCluster) ProposeAsync(ctx context.Context, cmd state.Command, by state.Caller) (applied func() error, err error) {
+func (c *memoryCluster) ProposeAsync(
+	ctx context.Context, cmd state.Command, by state.Caller,
+) (applied func() error, err error) {
 	_, err = c.Propose(ctx, cmd, by)
 	return func() error { return nil }, err
 }
@@ -163,7 +173,9 @@ func (c *memoryCluster) Servers(context.Context) (servers []model.Server, err er
 	return servers, nil
 }
 
-func (c *memoryCluster) Invite(context.Context, state.SecretProposer, model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
+func (c *memoryCluster) Invite(
+	context.Context, state.SecretProposer, model.CreateJoinTokenRequest,
+) (model.IssuedJoinToken, error) {
 	return model.IssuedJoinToken{}, model.Errorf(model.CodeConflict, "can't add nodes in the demo").
 		Advise("For a real cluster, start berthd without --demo")
 }

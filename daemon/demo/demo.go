@@ -50,6 +50,14 @@ const allInterfaces = `The demo is listening on all interfaces, without TLS. In 
 // Run simulates the lab's history, prints how to reach the lab at the first listener's address, and serves it until
 // ctx is done. It then returns nil.
 func Run(ctx context.Context, listeners []net.Listener, version string, log *slog.Logger, out io.Writer) error {
+	err := run(ctx, listeners, version, log, out)
+	if ctx.Err() != nil {
+		return nil // any error is just a result of stopping
+	}
+	return err
+}
+
+func run(ctx context.Context, listeners []net.Listener, version string, log *slog.Logger, out io.Writer) error {
 	address := listeners[0].Addr().String()
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -72,18 +80,16 @@ func Run(ctx context.Context, listeners []net.Listener, version string, log *slo
 	config := api.Config{Version: version, Log: log}
 	config.LocalURL = &url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}
 	l, err := newLab(ctx, config, time.Now)
-	if err == nil {
-		err = l.catchUp(ctx)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		signInPath := "/demo/" + strings.ToLower(rand.Text())
-		fmt.Fprintf(out, welcome, visitor, config.LocalURL.JoinPath(signInPath), port, address, l.visitorKey)
-		err = l.serve(ctx, listeners, withSignIn(l.api, signInPath))
+	if err := l.catchUp(ctx); err != nil {
+		return err
 	}
-	if ctx.Err() != nil {
-		return nil
-	}
-	return err
+
+	signInPath := "/demo/" + strings.ToLower(rand.Text())
+	fmt.Fprintf(out, welcome, visitor, config.LocalURL.JoinPath(signInPath), port, address, l.visitorKey)
+	return l.serve(ctx, listeners, withSignIn(l.api, signInPath))
 }
 
 // serve serves handler on the listeners and keeps the simulation running until ctx is done.
@@ -114,14 +120,16 @@ func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.
 // withSignIn returns the API's handler plus a secret path that signs browsers in as one of the fictional users.
 func withSignIn(a *server.API, secretPath string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		user := cmp.Or(r.URL.Query().Get("as"), visitor)
-		switch {
-		case subtle.ConstantTimeCompare([]byte(r.URL.Path), []byte(secretPath)) != 1:
+		if subtle.ConstantTimeCompare([]byte(r.URL.Path), []byte(secretPath)) != 1 {
 			a.Handler().ServeHTTP(w, r)
-		case slices.ContainsFunc(people, func(p person) bool { return p.name == user }):
-			a.Gate.SignInAs(w, r, principalOf(user))
-		default:
-			http.Error(w, "Demo user not found. See the People page for a list of users.", http.StatusNotFound)
+			return
 		}
+
+		user := cmp.Or(r.URL.Query().Get("as"), visitor)
+		if !slices.ContainsFunc(people, func(p person) bool { return p.name == user }) {
+			http.Error(w, "Demo user not found. See the People page for a list of users.", http.StatusNotFound)
+			return
+		}
+		a.Gate.SignInAs(w, r, principalOf(user))
 	})
 }

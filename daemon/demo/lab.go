@@ -158,8 +158,11 @@ func (l *lab) runInRealTime(ctx context.Context) error {
 		if err := l.catchUp(ctx); err != nil {
 			return err
 		}
-		waiting, cancel := context.WithTimeout(ctx, liveStep)
-		_ = l.cluster.View().Wait(waiting, state.TopicRuns, state.TopicDevices) // the next step finds out what has changed
+
+		// Wake up early if runs or devices change, so that the visitor's requests take effect immediately.
+		// It doesn't matter why the wait ended, since the next step finds out what changed.
+		waitCtx, cancel := context.WithTimeout(ctx, liveStep)
+		_ = l.cluster.View().Wait(waitCtx, state.TopicRuns, state.TopicDevices)
 		cancel()
 	}
 	return nil
@@ -167,7 +170,8 @@ func (l *lab) runInRealTime(ctx context.Context) error {
 
 // catchUp advances the simulation from event to event until it reaches the present.
 func (l *lab) catchUp(ctx context.Context) error {
-	for present := false; !present; {
+	present := false
+	for !present {
 		next := l.nextEvent()
 		wall := l.cluster.clock.wall().UTC()
 		present = !next.Before(wall)
@@ -175,8 +179,14 @@ func (l *lab) catchUp(ctx context.Context) error {
 			next = wall
 		}
 
-		l.setTime(slices.MaxFunc([]time.Time{next, l.cluster.clock.now()}, time.Time.Compare))
-		if err := errors.Join(l.step(ctx), l.failures, ctx.Err()); err != nil {
+		// The clock may have run ahead of the last step, and must not go backward.
+		if now := l.cluster.clock.now(); now.After(next) {
+			next = now
+		}
+		l.setTime(next)
+
+		stepErr := l.step(ctx)
+		if err := errors.Join(stepErr, l.failures, ctx.Err()); err != nil {
 			return fmt.Errorf("simulate lab at %s: %w", words.Time(l.now), err)
 		}
 		l.record(ctx, present)
@@ -190,9 +200,11 @@ func (l *lab) catchUp(ctx context.Context) error {
 // the load every minute, and takes samples as well.
 func (l *lab) record(ctx context.Context, present bool) {
 	view := l.cluster.View()
-	minute := l.now.Truncate(time.Minute)
 	l.history.Observe(view, l.now)
-	if minute.Sub(l.recordedAt) >= day || present && minute.After(l.recordedAt) {
+
+	minute := l.now.Truncate(time.Minute)
+	unrecorded := minute.Sub(l.recordedAt)
+	if unrecorded >= day || (present && unrecorded > 0) {
 		for _, h := range l.cluster.hosts {
 			h.Record(l.history, l.recordedAt, minute)
 		}
@@ -227,7 +239,12 @@ func (l *lab) nextEvent() time.Time {
 func (l *lab) step(ctx context.Context) error {
 	l.runDueActions(ctx)
 	l.transferVolumes(ctx)
-	return errors.Join(l.stepHosts(ctx), l.placeScriptedRuns(ctx), l.leader.Step(ctx), l.stepHosts(ctx))
+
+	reportErr := l.stepHosts(ctx)
+	placeErr := l.placeScriptedRuns(ctx)
+	leaderErr := l.leader.Step(ctx)
+	startErr := l.stepHosts(ctx) // again, so that the runs that were just placed start immediately
+	return errors.Join(reportErr, placeErr, leaderErr, startErr)
 }
 
 func (l *lab) stepHosts(ctx context.Context) (err error) {

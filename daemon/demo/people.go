@@ -1,7 +1,6 @@
 package demo
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -24,10 +23,21 @@ type person struct {
 }
 
 var people = []person{
-	{"heron", "language", "moe"}, {"plover", "language", "tune"}, {"petrel", "vision", "diffusion"}, {"curlew", "language", "llm"},
-	{"skua", "speech", "asr"}, {"knot", "robotics", "grasp"}, {"eider", "vision", "unet"}, {"auk", "language", "bert"},
-	{"osprey", "speech", "tts"}, {"puffin", "vision", "nerf"}, {visitor, "vision", "vit"}, {"grebe", "protein", "fold"},
-	{"gull", "robotics", "walker"}, {"dunlin", "teaching", "mnist"}, {"wigeon", "protein", "dock"},
+	{"heron", "language", "moe"},
+	{"plover", "language", "tune"},
+	{"petrel", "vision", "diffusion"},
+	{"curlew", "language", "llm"},
+	{"skua", "speech", "asr"},
+	{"knot", "robotics", "grasp"},
+	{"eider", "vision", "unet"},
+	{"auk", "language", "bert"},
+	{"osprey", "speech", "tts"},
+	{"puffin", "vision", "nerf"},
+	{visitor, "vision", "vit"},
+	{"grebe", "protein", "fold"},
+	{"gull", "robotics", "walker"},
+	{"dunlin", "teaching", "mnist"},
+	{"wigeon", "protein", "dock"},
 }
 
 // The lab's GPU types.
@@ -36,7 +46,15 @@ const (
 	a100 = "A100"
 )
 
-var hosts = []struct{ name, gpus string }{{"h100-a", "H100-80GB-HBM3:8"}, {"h100-b", "H100-80GB-HBM3:8"}, {"a100-a", "A100-SXM4-80GB:8"}}
+// hosts lists the lab's nodes.
+var hosts = []struct{ name, gpus string }{
+	{"h100-a", "H100-80GB-HBM3:8"},
+	{"h100-b", "H100-80GB-HBM3:8"},
+	{"a100-a", "A100-SXM4-80GB:8"},
+}
+
+// hostGPUTypes holds the GPU type of each node, in the same order as hosts.
+var hostGPUTypes = []string{h100, h100, a100}
 
 const (
 	jobImage      = "docker.io/pytorch/pytorch:2.9-cuda12"
@@ -66,12 +84,12 @@ func (l *lab) workspace() string { return l.cluster.View().DefaultWorkspace().ID
 // setUp creates the prices, budgets, members and projects, and the visitor's API key. The budgets are large enough to
 // keep all 24 GPUs busy until the demo starts, so they never affect the simulated past.
 func (l *lab) setUp(ctx context.Context) (err error) {
-	w := l.workspace()
+	workspace := l.workspace()
 	commands := []state.Command{
 		&state.SetPrice{Resource: "gpu", GPUType: h100, Amount: 2.80 * dollar},
 		&state.SetPrice{Resource: "gpu", GPUType: a100, Amount: 1.60 * dollar},
 		&state.UpdateWorkspace{
-			ID:          w,
+			ID:          workspace,
 			Name:        new("Demo lab"),
 			Description: new("Everyone in this lab is fictional."),
 			Limits: model.LimitChanges{
@@ -85,17 +103,23 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 
 	var projects []string
 	for _, p := range people {
-		role := map[string]model.Role{visitor: model.RoleOwner, "curlew": model.RoleAdmin}[p.name]
+		role := model.RoleMember
+		switch p.name {
+		case visitor:
+			role = model.RoleOwner
+		case "curlew":
+			role = model.RoleAdmin
+		}
 		commands = append(commands, &state.SetMember{
-			Workspace: w,
+			Workspace: workspace,
 			User:      p.name,
-			Role:      cmp.Or(role, model.RoleMember),
+			Role:      role,
 			New:       true,
 		})
 
 		if !slices.Contains(projects, p.project) {
 			projects = append(projects, p.project)
-			commands = append(commands, &state.CreateProject{Workspace: w, Title: p.project})
+			commands = append(commands, &state.CreateProject{Workspace: workspace, Title: p.project})
 		}
 	}
 
@@ -104,17 +128,26 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 	}
 
 	key, keyErr := native.CreateKey(ctx, l.as(visitor), &model.CreateKeyRequest{Kind: model.KeyAdmin, Name: "demo CLI"})
-	if keyErr == nil {
-		l.visitorKey = key.Secret
+	if keyErr != nil {
+		return errors.Join(err, keyErr)
 	}
-	return errors.Join(err, keyErr)
+	l.visitorKey = key.Secret
+	return err
 }
 
 // monthlyBudget returns a little more than it costs to keep all GPUs busy during the month in which the demo starts.
 // Days before the lab existed don't count.
 func (l *lab) monthlyBudget() int64 {
-	daysLeft := time.Date(l.opening.Year(), l.opening.Month()+1, 1, 0, 0, 0, 0, time.UTC).Sub(l.opening) / day
-	days := int64(daysLeft) + 1 + min(int64(l.opening.Day()-1), int64(past/day))
-	const dollarsPerDay, roundTo = 1400, 1000
-	return (days*dollarsPerDay/roundTo + 1) * roundTo * dollar
+	const (
+		dollarsPerDay = 1400
+		roundTo       = 1000
+	)
+
+	nextMonth := time.Date(l.opening.Year(), l.opening.Month()+1, 1, 0, 0, 0, 0, time.UTC)
+	daysLeft := int64(nextMonth.Sub(l.opening)/day) + 1
+	daysSoFar := min(int64(l.opening.Day()-1), int64(past/day))
+
+	cost := (daysSoFar + daysLeft) * dollarsPerDay
+	roundedUp := (cost/roundTo + 1) * roundTo
+	return roundedUp * dollar
 }

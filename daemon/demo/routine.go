@@ -23,8 +23,17 @@ var routineWork = []struct {
 	gpus              int
 	shortest, longest float64 // in hours
 }{
-	{notebook, 1, 3, 11}, {notebook, 1, 3, 11}, {notebook, 1, 3, 11}, {serve, 1, 2, 9}, {serve, 2, 6, 20},
-	{train, 1, 4, 22}, {train, 1, 4, 22}, {train, 2, 8, 28}, {train, 2, 8, 28}, {train, 4, 12, 36}, {train, 8, 14, 34},
+	{notebook, 1, 3, 11},
+	{notebook, 1, 3, 11},
+	{notebook, 1, 3, 11},
+	{serve, 1, 2, 9},
+	{serve, 2, 6, 20},
+	{train, 1, 4, 22},
+	{train, 1, 4, 22},
+	{train, 2, 8, 28},
+	{train, 2, 8, 28},
+	{train, 4, 12, 36},
+	{train, 8, 14, 34},
 }
 
 // doRoutine has a random user submit some work, and plans its own next call.
@@ -34,21 +43,26 @@ func (l *lab) doRoutine(ctx context.Context) error {
 	if hour := l.now.Local().Hour(); hour < 8 || hour > 21 {
 		pause *= 4
 	}
-
 	l.plan(l.now.Add(pause), l.doRoutine)
-	err := l.deleteOldWork(ctx)
-	if since := l.now.Sub(l.opening); since >= routineEnd && since < routineResumption {
-		return err
+
+	// A failed cleanup is reported, but doesn't prevent new work.
+	cleanupErr := l.deleteOldWork(ctx)
+
+	sinceOpening := l.now.Sub(l.opening)
+	paused := sinceOpening >= routineEnd && sinceOpening < routineResumption
+	if paused {
+		return cleanupErr
 	}
 
 	w := l.inventWork()
 	if !l.isWorthSubmitting(w) {
-		return err
+		return cleanupErr
 	}
 
 	l.numbers[w.name]++
 	w.name = fmt.Sprintf("%s-%d", w.name, l.numbers[w.name])
-	return errors.Join(err, l.submit(ctx, w))
+	submitErr := l.submit(ctx, w)
+	return errors.Join(cleanupErr, submitErr)
 }
 
 func (l *lab) randomHours(least, most float64) time.Duration {
@@ -57,22 +71,30 @@ func (l *lab) randomHours(least, most float64) time.Duration {
 
 // inventWork returns a random job or notebook for a random user.
 func (l *lab) inventWork() *work {
+	const (
+		forgetChance  = 0.55 // the owner forgets a notebook, so it goes idle
+		divergeChance = 0.06 // a job diverges and fails early
+	)
+
 	who := people[l.random.IntN(len(people))]
 	kind := routineWork[l.random.IntN(len(routineWork))]
 	length := l.randomHours(kind.shortest, kind.longest)
-	w := newJob(who.name, who.topic, kind.gpus, []string{h100, h100, a100}[l.random.IntN(3)], length)
+	gpuType := hostGPUTypes[l.random.IntN(len(hostGPUTypes))]
+	w := newJob(who.name, who.topic, kind.gpus, gpuType, length)
 	w.program.Pattern = kind.pattern
-	switch chance := l.random.Float64(); {
+
+	chance := l.random.Float64()
+	switch {
 	case w.isNotebook():
 		w.name = who.topic + "-notes"
 		w.limit = notebookLimit
-		if chance < 0.55 { // the owner forgets the notebook, so it becomes idle
+		if chance < forgetChance {
 			w.program.Idle = []simhost.Span{{
 				From: l.randomHours(0.2*length.Hours(), 0.6*length.Hours()),
 				To:   simhost.Forever,
 			}}
 		}
-	case chance < 0.06:
+	case chance < divergeChance:
 		w.program.Length = length / 3
 		w.program.Diverges = true
 	}
@@ -82,16 +104,24 @@ func (l *lab) inventWork() *work {
 // isWorthSubmitting reports whether w can be submitted without making the queue too long.
 func (l *lab) isWorthSubmitting(w *work) bool {
 	view := l.cluster.View()
-	free := 0
+
+	// Only H100 jobs may wait in the queue. All other work must be able to start immediately.
 	if w.gpuType == h100 && !w.isNotebook() {
-		return len(slices.Collect(view.PendingRuns())) < 2
+		const maxQueued = 2
+		queued := slices.Collect(view.PendingRuns())
+		return len(queued) < maxQueued
 	}
+
+	free := 0
 	for d := range view.Devices() {
 		if gpu.Matches(w.gpuType, &d.Info) && len(d.Holders) == 0 && d.Health == gpu.Healthy {
 			free++
 		}
 	}
-	return free > w.gpus || free == w.gpus && w.gpuType == h100
+	if w.gpuType == h100 {
+		return free >= w.gpus
+	}
+	return free > w.gpus // leave one A100 for the visitor
 }
 
 // deleteOldWork deletes the fictional users' instances three days after they finish. It only looks at l.works, so it
@@ -99,10 +129,14 @@ func (l *lab) isWorthSubmitting(w *work) bool {
 func (l *lab) deleteOldWork(ctx context.Context) (err error) {
 	view := l.cluster.View()
 	for _, id := range slices.Sorted(maps.Keys(l.works)) {
-		switch inst := view.Instance(id); {
-		case inst == nil:
+		inst := view.Instance(id)
+		if inst == nil {
 			delete(l.works, id)
-		case (inst.Status == model.StatusStopped || inst.Status == model.StatusFailed) && l.now.Sub(inst.Since) > 3*day:
+			continue
+		}
+
+		finished := inst.Status == model.StatusStopped || inst.Status == model.StatusFailed
+		if finished && l.now.Sub(inst.Since) > 3*day {
 			err = errors.Join(err, l.propose(ctx, inst.Owner, &state.DeleteInstance{ID: id}))
 		}
 	}

@@ -81,7 +81,8 @@ const notebookLimit = 12 * time.Hour
 
 // work returns the work to submit for the scene.
 func (s *scene) work() *work {
-	w := newJob(s.owner, s.name, s.last-s.first+1, []string{h100, h100, a100}[s.host], hours(s.to-s.from))
+	gpus := s.last - s.first + 1
+	w := newJob(s.owner, s.name, gpus, hostGPUTypes[s.host], hours(s.to-s.from))
 	w.place = &s.place
 	w.program.Pattern = s.pattern
 
@@ -126,12 +127,21 @@ func newSweep(owner, name, gpuType string, length time.Duration, atOnce string, 
 
 // planScript adds the script's actions to the agenda.
 func (l *lab) planScript() {
-	at := func(h float64, act func(context.Context) error) { l.plan(l.opening.Add(hours(h)), act) }
-	submit := func(h float64, w *work) { at(h, func(ctx context.Context) error { return l.submit(ctx, w) }) }
+	at := func(h float64, act func(context.Context) error) {
+		l.plan(l.opening.Add(hours(h)), act)
+	}
+	submit := func(h float64, w *work) {
+		at(h, func(ctx context.Context) error { return l.submit(ctx, w) })
+	}
+
 	for i := range scenes {
 		submit(scenes[i].from, scenes[i].work())
 	}
-	submit(-62, newSweep(visitor, "vit-sweep", a100, 50*time.Minute, "%3", []string{"1e-4", "3e-4", "1e-3"}, []string{"0.01", "0.05", "0.1"}))
+
+	// Two sweeps: an old one, and one that is still running at the opening.
+	oldSweep := newSweep(visitor, "vit-sweep", a100, 50*time.Minute, "%3",
+		[]string{"1e-4", "3e-4", "1e-3"}, []string{"0.01", "0.05", "0.1"})
+	submit(-62, oldSweep)
 	sweep := newSweep("plover", "lr-sweep", h100, 68*time.Minute, "%4",
 		[]string{"1e-4", "2e-4", "3e-4", "6e-4", "1e-3", "2e-3"}, []string{"0", "0.01", "0.05", "0.1", "0.2"})
 	sweep.place = &place{1, 1, 4}
@@ -142,8 +152,11 @@ func (l *lab) planScript() {
 	submit(-1.9, newJob("osprey", "distil-2", 1, h100, hours(5.8)))
 	submit(-0.9, newJob(visitor, "vit-large", 1, h100, hours(7.4)))
 	submit(-0.5, newJob("skua", "asr-large", 2, h100, hours(8.2)))
-	submit(0.05, newJob("eider", "unet-eval", 1, a100, hours(0.6))) // so that the visitor sees a start
 
+	// A job that starts while the visitor is watching.
+	submit(0.05, newJob("eider", "unet-eval", 1, a100, hours(0.6)))
+
+	// A service that goes to sleep and is woken twice.
 	submit(-10, &work{
 		owner:   visitor,
 		name:    "chat",
@@ -157,7 +170,8 @@ func (l *lab) planScript() {
 	})
 	for h, caller := range map[float64]string{-6.5: "auk", -3: "heron"} {
 		at(h, func(ctx context.Context) error {
-			return l.propose(ctx, caller, &state.WakeService{ID: l.cluster.View().InstanceByName(l.workspace(), "chat").ID})
+			chat := l.cluster.View().InstanceByName(l.workspace(), "chat")
+			return l.propose(ctx, caller, &state.WakeService{ID: chat.ID})
 		})
 	}
 
@@ -175,7 +189,12 @@ func (l *lab) planScript() {
 // cancelWaitingWork deletes queued instances and unfinished job arrays, so that they don't take the script's GPUs.
 func (l *lab) cancelWaitingWork(ctx context.Context) (err error) {
 	for inst := range l.cluster.View().Instances(l.workspace(), "") {
-		if !inst.IsPart() && (inst.Status == model.StatusPending || inst.JobArray != nil && !inst.JobArray.HasEnded()) {
+		if inst.IsPart() {
+			continue
+		}
+
+		unfinishedArray := inst.JobArray != nil && !inst.JobArray.HasEnded()
+		if inst.Status == model.StatusPending || unfinishedArray {
 			err = errors.Join(err, l.propose(ctx, inst.Owner, &state.DeleteInstance{ID: inst.ID}))
 		}
 	}
@@ -186,8 +205,9 @@ func (l *lab) cancelWaitingWork(ctx context.Context) (err error) {
 func (l *lab) firstScriptedUse(run *model.Run) time.Time {
 	first := 0.0
 	for _, s := range scenes {
+		uuids := l.uuidsAt(s.place)
 		for _, d := range run.Devices {
-			if slices.Contains(l.cluster.hosts[s.host].UUIDs()[s.first:s.last+1], d.UUID) {
+			if slices.Contains(uuids, d.UUID) {
 				first = min(first, s.from)
 			}
 		}
@@ -195,8 +215,13 @@ func (l *lab) firstScriptedUse(run *model.Run) time.Time {
 	return l.opening.Add(hours(first))
 }
 
-// placeScriptedRuns gives waiting runs of the script their places, before the scheduler sees the runs. The state checks
-// these places like the places of the scheduler.
+// uuidsAt returns the UUIDs of the GPUs in p.
+func (l *lab) uuidsAt(p place) []string {
+	return l.cluster.hosts[p.host].UUIDs()[p.first : p.last+1]
+}
+
+// placeScriptedRuns places queued runs on the GPUs that the script has chosen for them, before the scheduler sees them.
+// The state validates these placements just like the scheduler's. After the opening, it does nothing.
 func (l *lab) placeScriptedRuns(ctx context.Context) error {
 	if !l.now.Before(l.opening) {
 		return nil
@@ -208,20 +233,20 @@ func (l *lab) placeScriptedRuns(ctx context.Context) error {
 			continue
 		}
 
-		host := l.cluster.hosts[w.place.host]
-		s := state.Suggestion{Node: host.ID}
-		for _, uuid := range host.UUIDs()[w.place.first : w.place.last+1] {
-			if len(l.cluster.View().Device(uuid).Holders) == 0 && len(s.Devices) < w.gpus {
-				s.Devices = append(s.Devices, model.DeviceAllocation{UUID: uuid, Milli: 1000})
+		suggestion := state.Suggestion{Node: l.cluster.hosts[w.place.host].ID}
+		for _, uuid := range l.uuidsAt(*w.place) {
+			free := len(l.cluster.View().Device(uuid).Holders) == 0
+			if free && len(suggestion.Devices) < w.gpus {
+				suggestion.Devices = append(suggestion.Devices, model.DeviceAllocation{UUID: uuid, Milli: 1000})
 			}
 		}
-
-		if len(s.Devices) < w.gpus {
+		if len(suggestion.Devices) < w.gpus {
 			continue
 		}
 
-		place := &state.PlaceRuns{Placements: []state.Placement{{Run: run.ID, Revision: run.Revision, Suggestion: s}}}
-		if _, err := l.cluster.Propose(ctx, place, state.Caller{Role: model.RoleSystem}); err != nil {
+		placement := state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: suggestion}
+		cmd := &state.PlaceRuns{Placements: []state.Placement{placement}}
+		if _, err := l.cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem}); err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package demo
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"berth/daemon/demo/simhost"
@@ -17,10 +18,11 @@ func (l *lab) transferVolumes(ctx context.Context) {
 		_, _ = l.cluster.Propose(ctx, cmd, state.Caller{Principal: "leader", Role: model.RoleSystem})
 	}
 
-	// The search reads all volumes, which is too slow for each step of the past.
-	if age := l.cluster.clock.wall().Sub(l.now); age < time.Hour || age < 3*day && l.now.Sub(l.transfersAt) >= time.Hour {
+	if l.shouldScanVolumes() {
 		l.transfersAt = l.now
-		for _, due := range append(l.cluster.View().DueMoves(l.now), new(state.BackupScan).All(l.cluster.View(), l.now)...) {
+		moves := l.cluster.View().DueMoves(l.now)
+		backups := new(state.BackupScan).All(l.cluster.View(), l.now)
+		for _, due := range slices.Concat(moves, backups) {
 			propose(due)
 		}
 	}
@@ -32,17 +34,29 @@ func (l *lab) transferVolumes(ctx context.Context) {
 		}
 	}
 
-	for c := range view.OpenBackups() {
-		end := &state.EndBackup{ID: c.ID} // logs and results stay empty, so that nobody tries to read them
-		if data := simhost.DataMiB(c.SizeMiB); c.Subject.IsDisk() {
-			end.Head = c.ID
-			end.DataMiB = data
-			end.StoredMiB = data / 2
+	for backup := range view.OpenBackups() {
+		// Only disk backups get contents. Those of logs and results stay empty, so that nothing tries to read them.
+		end := &state.EndBackup{ID: backup.ID}
+		if backup.Subject.IsDisk() {
+			end.Head = backup.ID
+			end.DataMiB = simhost.DataMiB(backup.SizeMiB)
+			end.StoredMiB = end.DataMiB / 2
 		}
 		propose(end)
 	}
 
-	for _, c := range view.BackupsToDelete() {
-		propose(&state.ForgetBackup{ID: c.ID, FreedMiB: c.StoredMiB})
+	for _, backup := range view.BackupsToDelete() {
+		propose(&state.ForgetBackup{ID: backup.ID, FreedMiB: backup.StoredMiB})
 	}
+}
+
+// shouldScanVolumes reports whether this step should look for moves and backups that are due. That reads every volume,
+// which is too slow to do at each step of the past. So it's only done hourly for the last three days, and at every step
+// for the last hour.
+func (l *lab) shouldScanVolumes() bool {
+	behind := l.cluster.clock.wall().Sub(l.now)
+	if behind < time.Hour {
+		return true
+	}
+	return behind < 3*day && l.now.Sub(l.transfersAt) >= time.Hour
 }

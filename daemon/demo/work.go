@@ -30,10 +30,11 @@ func (w *work) isNotebook() bool { return w.program.Pattern == simhost.Interacti
 
 // request returns the API request that creates an instance for w.
 func (w *work) request() *model.CreateInstanceRequest {
+	owner := slices.IndexFunc(people, func(p person) bool { return p.name == w.owner })
 	gpus := int64(w.gpus)
 	r := &model.CreateInstanceRequest{
 		Name:     w.name,
-		Project:  people[slices.IndexFunc(people, func(p person) bool { return p.name == w.owner })].project,
+		Project:  people[owner].project,
 		Template: model.TemplateChoice{Name: "jupyter-notebook"},
 		JobArray: w.sweep,
 		Resources: model.ResourceRequest{
@@ -51,8 +52,8 @@ func (w *work) request() *model.CreateInstanceRequest {
 		return r
 	}
 
+	r.Template = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}
 	if w.program.Pattern == simhost.Serving {
-		r.Template = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}
 		r.Kind = model.KindInteractive
 		r.Serve = new(int64(8000))
 		r.Models = []string{"lab/" + w.name + "-8b"}
@@ -67,17 +68,14 @@ func (w *work) request() *model.CreateInstanceRequest {
 	} else if w.gpus > 1 {
 		command = fmt.Sprintf("torchrun --nproc-per-node %d train.py --config %s.yaml", w.gpus, w.name)
 	}
-
-	r.Template, r.Command = model.TemplateChoice{
-		Name:      "job",
-		Variables: map[string]string{"image": jobImage},
-	}, strings.Fields(command)
+	r.Command = strings.Fields(command)
 	return r
 }
 
 // submit creates an instance for w. If earlier work created one with the same name, it restarts that one instead.
 func (l *lab) submit(ctx context.Context, w *work) error {
-	if old := l.cluster.View().InstanceByName(l.workspace(), w.name); old != nil && l.works[old.ID] != nil {
+	old := l.cluster.View().InstanceByName(l.workspace(), w.name)
+	if old != nil && l.works[old.ID] != nil {
 		l.works[old.ID] = w
 		return l.propose(ctx, w.owner, &state.StartInstance{ID: old.ID})
 	}
@@ -115,33 +113,36 @@ func (l *lab) programOf(run *model.Run) simhost.Program {
 	if w == nil { // the visitor submitted this run
 		return l.withParameters(run, simhost.GuessProgram(run))
 	}
+	program := l.withParameters(run, w.program)
 
-	p := l.withParameters(run, w.program)
-	// The demo has random work, and a fixed story (script.go). Random work must end before the story needs its GPUs.
+	// Random work must finish before the script (script.go) needs its GPUs.
 	if w.place == nil && l.now.Before(l.opening.Add(scriptStart)) {
-		p.Length = min(p.Length, l.firstScriptedUse(run).Sub(l.now)-5*time.Minute)
+		const margin = 5 * time.Minute
+		timeLeft := l.firstScriptedUse(run).Sub(l.now) - margin
+		program.Length = min(program.Length, timeLeft)
 	}
 	if !w.isNotebook() {
-		return p
+		return program
 	}
 
-	if p.Length < w.limit {
-		l.plan(l.now.Add(p.Length), func(ctx context.Context) error {
+	// A notebook never exits on its own. Either its owner stops it, or it reaches its max duration.
+	if program.Length < w.limit {
+		l.plan(l.now.Add(program.Length), func(ctx context.Context) error {
 			if r := l.cluster.View().Run(run.ID); r == nil || !r.Phase.IsActive() {
 				return nil
 			}
 			return l.propose(ctx, w.owner, &state.StopInstance{ID: run.Instance})
 		})
 	}
-
-	p.Length = 0
-	return p
+	program.Length = 0
+	return program
 }
 
 // withParameters adjusts p to the run's hyperparameters if the run is a training job in a sweep.
 func (l *lab) withParameters(run *model.Run, p simhost.Program) simhost.Program {
-	if array := l.cluster.View().Instance(run.Array); array != nil && p.Pattern == simhost.Training {
-		return p.WithParameters(array.JobArray.ValuesOf(run.Instance))
+	array := l.cluster.View().Instance(run.Array)
+	if array == nil || p.Pattern != simhost.Training {
+		return p
 	}
-	return p
+	return p.WithParameters(array.JobArray.ValuesOf(run.Instance))
 }

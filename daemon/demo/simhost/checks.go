@@ -11,7 +11,9 @@ import (
 func (h *Host) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
 // CheckGPUHealth implements [model.NodeService]. Every free GPU passes unless it's broken.
-func (h *Host) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) (results []model.DeviceHealthCheck, err error) {
+func (h *Host) CheckGPUHealth(
+	_ context.Context, in model.HealthCheckRequest,
+) (results []model.DeviceHealthCheck, err error) {
 	for d := range h.Cluster.View().NodeDevices(h.ID) {
 		result := model.DeviceHealthCheck{UUID: d.UUID, Name: d.NameOn(h.Name)}
 		switch {

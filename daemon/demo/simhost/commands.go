@@ -65,8 +65,11 @@ func (h *Host) runLs(c *container, name string) (output string, code int) {
 func (h *Host) describeGPUs(c *container) string {
 	text := fmt.Sprintf("GPU  %-24s %19s %5s\n", "Name (simulated)", "Memory", "Util")
 	for n, index := range h.indexesOf(c) {
-		v := h.measureGPU([]container{*c}, index, h.Now()).Values
-		text += fmt.Sprintf("%3d  %-24s %7.0f / %5d MiB %4.0f%%\n", n, h.model.Name, v[gpu.MemoryUsed]/(1<<20), h.model.MemoryMiB, 100*v[gpu.Utilization])
+		values := h.measureGPU([]container{*c}, index, h.Now()).Values
+		usedMiB := values[gpu.MemoryUsed] / (1 << 20)
+		percent := 100 * values[gpu.Utilization]
+		text += fmt.Sprintf("%3d  %-24s %7.0f / %5d MiB %4.0f%%\n",
+			n, h.model.Name, usedMiB, h.model.MemoryMiB, percent)
 	}
 	return text
 }

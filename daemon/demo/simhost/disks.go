@@ -29,9 +29,11 @@ func (h *Host) BackupStore() model.ObjectStore { return nil }
 
 func (d disks) ReceiveStatus(_ context.Context, file string) (status model.ReceiveStatus, err error) {
 	for v := range d.host.Cluster.View().IncomingVolumes() {
-		if a := v.Incoming; a.File == file {
-			status.MiB = a.DataMiB * min(d.host.Now().Sub(a.Since), MoveTime).Milliseconds() / MoveTime.Milliseconds()
+		if v.Incoming.File != file {
+			continue
 		}
+		elapsed := min(d.host.Now().Sub(v.Incoming.Since), MoveTime)
+		status.MiB = v.Incoming.DataMiB * elapsed.Milliseconds() / MoveTime.Milliseconds()
 	}
 	return status, nil
 }
@@ -47,10 +49,12 @@ func (h *Host) reportIdleVolumes(ctx context.Context, changes []model.RunReport)
 	view := h.Cluster.View()
 	r := &model.Report{}
 	for _, change := range changes {
-		if run := view.Run(change.Run); run != nil && change.Phase.IsTerminal() && run.Array == "" {
-			if v := view.AssignedVolume(run); v != nil {
-				r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.ID, OnDisk: true, IdleMiB: DataMiB(v.SizeMiB)})
-			}
+		run := view.Run(change.Run)
+		if run == nil || !change.Phase.IsTerminal() || run.Array != "" {
+			continue
+		}
+		if v := view.AssignedVolume(run); v != nil {
+			r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.ID, OnDisk: true, IdleMiB: DataMiB(v.SizeMiB)})
 		}
 	}
 

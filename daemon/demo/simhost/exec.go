@@ -14,12 +14,15 @@ import (
 )
 
 // Exec implements [model.NodeService] with a simulated shell. It never starts a real process.
-func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (code int, err error) {
+func (h *Host) Exec(
+	ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams,
+) (code int, err error) {
+	if spec.SSH {
+		return 0, model.Errorf(model.CodeConflict, "SSH isn't available in the demo").
+			Advise("Use `berth shell NAME` instead")
+	}
 	c, ok := h.container(run)
-	switch {
-	case spec.SSH:
-		return 0, model.Errorf(model.CodeConflict, "SSH isn't available in the demo").Advise("Use `berth shell NAME` instead")
-	case !ok:
+	if !ok {
 		return 0, model.Errorf(model.CodeConflict, "run %s has no container", run)
 	}
 
@@ -63,9 +66,13 @@ func unwrapShell(command []string) (args []string, interactive bool) {
 
 // runKeptTerminal simulates a terminal in the web UI, including the marks that package terminal writes to the output.
 // A real terminal keeps its shell between connections, but here each connection gets a new one.
-func (h *Host) runKeptTerminal(ctx context.Context, c *container, spec process.ExecSpec, streams process.ExecStreams) error {
+func (h *Host) runKeptTerminal(
+	ctx context.Context, c *container, spec process.ExecSpec, streams process.ExecStreams,
+) error {
 	defer fmt.Fprintf(streams.Stdout, "%s", terminal.Mark("ended;0"))
-	if isOrderToEnd := len(spec.Command) == 3; isOrderToEnd { // "berth-helper terminal NAME" without a command
+
+	// "berth-helper terminal NAME" with no command is a request to close the terminal.
+	if len(spec.Command) == 3 {
 		return nil
 	}
 

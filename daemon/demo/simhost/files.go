@@ -46,15 +46,19 @@ func (h *Host) filesOf(c *container) files {
 
 // below returns the sorted paths of all files under the directory name. If name is a file, it returns just that path.
 func (f files) below(name string) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(p string) bool {
-		return p != name && !strings.HasPrefix(p, strings.TrimSuffix(name, "/")+"/")
+	prefix := strings.TrimSuffix(name, "/") + "/"
+	paths := slices.Sorted(maps.Keys(f))
+	return slices.DeleteFunc(paths, func(p string) bool {
+		return p != name && !strings.HasPrefix(p, prefix)
 	})
 }
 
 // entries returns the names of the files and subdirectories directly in dir.
 func (f files) entries(dir string) (names []string) {
 	for _, p := range f.below(dir) {
-		if name, _, _ := strings.Cut(strings.TrimPrefix(p[len(dir):], "/"), "/"); name != "" {
+		relative := strings.TrimPrefix(p[len(dir):], "/")
+		name, _, _ := strings.Cut(relative, "/")
+		if name != "" {
 			names = append(names, name)
 		}
 	}
@@ -63,11 +67,15 @@ func (f files) entries(dir string) (names []string) {
 
 // findFiles returns a run's container and its files. It returns an error unless name is a file or directory there.
 func (h *Host) findFiles(run, name string) (container, files, error) {
-	for _, host := range h.Hosts() { // the volume may have moved since the run
-		if c, ok := host.container(run); ok {
-			if all := h.filesOf(&c); len(all.below(name)) > 0 {
-				return c, all, nil
-			}
+	// Search every node, because the volume may have moved since the run.
+	for _, host := range h.Hosts() {
+		c, ok := host.container(run)
+		if !ok {
+			continue
+		}
+		all := h.filesOf(&c)
+		if len(all.below(name)) > 0 {
+			return c, all, nil
 		}
 	}
 	return container{}, nil, model.Errorf(model.CodeNotFound, "%s not found in the container", name)
@@ -116,36 +124,48 @@ func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error 
 
 	archive := tar.NewWriter(w)
 	if _, isFile := all[name]; !isFile && name != "/" {
-		err = archive.WriteHeader(&tar.Header{
+		header := &tar.Header{
 			Typeflag: tar.TypeDir,
 			Name:     path.Base(name) + "/",
 			Mode:     0o755,
 			ModTime:  c.started,
-		})
+		}
+		if err := archive.WriteHeader(header); err != nil {
+			return err
+		}
 	}
 
+	// Paths in the archive are relative to the parent of name.
+	parent := path.Dir(name)
 	for _, p := range all.below(name) {
 		header := &tar.Header{
-			Name:    strings.TrimPrefix(p[len(path.Dir(name)):], "/"),
+			Name:    strings.TrimPrefix(p[len(parent):], "/"),
 			Mode:    0o644,
 			Size:    int64(len(all[p])),
 			ModTime: c.started,
 		}
-		if err = cmp.Or(err, archive.WriteHeader(header)); err == nil {
-			_, err = io.WriteString(archive, all[p])
+		if err := archive.WriteHeader(header); err != nil {
+			return err
+		}
+		if _, err := io.WriteString(archive, all[p]); err != nil {
+			return err
 		}
 	}
-	return cmp.Or(err, archive.Close())
+	return archive.Close()
 }
 
 // RunMetrics implements [model.NodeService].
 func (h *Host) RunMetrics(_ context.Context, request jobmetrics.Request) (summaries []jobmetrics.Summary, err error) {
 	for _, run := range request.Runs {
-		if c, ok := h.container(run); ok && c.hasMetrics() {
-			s := metricsfile.Parse([]byte(c.metricsAt(c.ageAt(h.Now()))))
-			s.Run = run
-			summaries = append(summaries, s.WithCurve(request.Curve))
+		c, ok := h.container(run)
+		if !ok || !c.hasMetrics() {
+			continue
 		}
+
+		text := c.metricsAt(c.ageAt(h.Now()))
+		summary := metricsfile.Parse([]byte(text))
+		summary.Run = run
+		summaries = append(summaries, summary.WithCurve(request.Curve))
 	}
 	return summaries, nil
 }

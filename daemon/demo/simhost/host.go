@@ -142,15 +142,20 @@ func (h *Host) stamp() model.BootTimestamp {
 
 // report sends changes to the cluster, split over several reports if they don't fit in one.
 func (h *Host) report(ctx context.Context, changes *model.Report) error {
-	for rest, complete := *changes, false; !complete; {
-		var next model.Report
-		next, rest, complete = model.DivideReport(rest)
-		next.Node, next.Stamp = h.ID, h.stamp()
-		if _, err := h.Cluster.Propose(ctx, &state.Report{Report: next}, state.Caller{Principal: h.ID, Role: model.RoleNode}); err != nil {
+	caller := state.Caller{Principal: h.ID, Role: model.RoleNode}
+	remaining := *changes
+	for {
+		next, rest, complete := model.DivideReport(remaining)
+		next.Node = h.ID
+		next.Stamp = h.stamp()
+		if _, err := h.Cluster.Propose(ctx, &state.Report{Report: next}, caller); err != nil {
 			return fmt.Errorf("report status of node %s: %w", h.Name, err)
 		}
+		if complete {
+			return nil
+		}
+		remaining = rest
 	}
-	return nil
 }
 
 // BreakGPU reports a memory error on the GPU with the given index. Any run on that GPU fails at the next step.
@@ -206,19 +211,24 @@ func (h *Host) Step(ctx context.Context) error {
 		if lease := view.Meter(run.ID).Lease; lease.IsDeadline {
 			lifetime.EndMS = lease.End.BoottimeMS
 		}
-
 		beat.Runs = append(beat.Runs, lifetime)
-		if isIdle := c.needsIdleWarning(run, age); isIdle != run.IsIdle() && len(idle) < model.MaxReportChanges {
-			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: isIdle})
+
+		nowIdle := c.needsIdleWarning(run, age)
+		if nowIdle != run.IsIdle() && len(idle) < model.MaxReportChanges {
+			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: nowIdle})
 			r.Idle = &idle
 		}
 	}
 
 	h.Heartbeat(beat)
-	if len(r.Runs)+len(r.Released)+len(r.Volumes)+len(r.Expired)+len(r.Health)+len(idle) == 0 {
+
+	changes := len(r.Runs) + len(r.Released) + len(r.Volumes) + len(r.Expired) + len(r.Health) + len(idle)
+	if changes == 0 {
 		return nil
 	}
-	return errors.Join(h.report(ctx, r), h.reportIdleVolumes(ctx, r.Runs))
+	reportErr := h.report(ctx, r)
+	volumesErr := h.reportIdleVolumes(ctx, r.Runs)
+	return errors.Join(reportErr, volumesErr)
 }
 
 // followOrders returns a report that confirms the cluster's requests to delete or trim volumes, delete logs, and clear
@@ -279,22 +289,23 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 	if inst := view.Instance(run.Instance); inst != nil {
 		c.name = inst.Name
 	}
-
 	c.seed = seedOf(c.name)
-	r.Runs = append(r.Runs, model.RunReport{
+
+	starting := model.RunReport{
 		Run:     run.ID,
 		Epoch:   run.Epoch,
 		Phase:   model.PhaseStarting,
 		Reason:  "starting",
 		Message: "starting container",
-	},
-		model.RunReport{
-			Run:     run.ID,
-			Epoch:   run.Epoch,
-			Phase:   model.PhaseRunning,
-			Reason:  "running",
-			Message: model.MessageRunning,
-		})
+	}
+	running := model.RunReport{
+		Run:     run.ID,
+		Epoch:   run.Epoch,
+		Phase:   model.PhaseRunning,
+		Reason:  "running",
+		Message: model.MessageRunning,
+	}
+	r.Runs = append(r.Runs, starting, running)
 
 	if v := view.AssignedVolume(run); v != nil {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.ID, OnDisk: true})
@@ -329,14 +340,19 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 		}
 	}
 
-	switch lease := view.Meter(run.ID).Lease; {
-	case slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return view.Device(d.UUID).Problem().Severity.IsBroken() }):
+	lease := view.Meter(run.ID).Lease
+	hasBrokenGPU := slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool {
+		return view.Device(d.UUID).Problem().Severity.IsBroken()
+	})
+	programDone := c.Length > 0 && age >= c.Length
+	switch {
+	case hasBrokenGPU:
 		c.finalLogLine = "RuntimeError: CUDA error: uncorrectable ECC error encountered"
 		return exit(model.PhaseFailed, 1)
-	case c.Length > 0 && age >= c.Length && c.Diverges:
+	case programDone && c.Diverges:
 		c.finalLogLine = "FloatingPointError: the loss is NaN"
 		return exit(model.PhaseFailed, 1)
-	case c.Length > 0 && age >= c.Length && !run.ServesLauncher():
+	case programDone && !run.ServesLauncher():
 		return exit(model.PhaseSucceeded, 0)
 	case run.Spec.MaxDuration > 0 && age >= maxDuration(run):
 		return &model.RunReport{
@@ -360,10 +376,14 @@ func maxDuration(run *model.Run) time.Duration {
 
 // end records in r that a run has finished and released its GPUs.
 func (h *Host) end(run *model.Run, c container, end *model.RunReport, r *model.Report) {
-	if c.run != nil && c.ended.IsZero() {
+	running := c.run != nil && c.ended.IsZero()
+	if running {
 		c.ended = h.Now()
 		age := c.ageAt(c.ended)
-		end.Run, end.Epoch, end.LivedMS, end.Unused = run.ID, run.Epoch, age.Milliseconds(), c.unusedTime(age)
+		end.Run = run.ID
+		end.Epoch = run.Epoch
+		end.LivedMS = age.Milliseconds()
+		end.Unused = c.unusedTime(age)
 		r.Runs = append(r.Runs, *end)
 
 		h.mu.Lock()
@@ -393,7 +413,11 @@ func (h *Host) NextEvent() (next time.Time) {
 		}
 
 		for _, age := range ages {
-			if at := c.started.Add(age); at.After(now) && (next.IsZero() || at.Before(next)) {
+			at := c.started.Add(age)
+			if !at.After(now) {
+				continue
+			}
+			if next.IsZero() || at.Before(next) {
 				next = at
 			}
 		}

@@ -20,7 +20,9 @@ type logLine struct {
 // logInterval returns the time between two lines of output.
 func (c *container) logInterval() time.Duration {
 	if c.hasMetrics() {
-		return min(max(c.Length/300, 2*time.Second), 20*time.Second).Round(time.Second)
+		// Aim for about 300 lines, 2 to 20 seconds apart.
+		interval := max(c.Length/300, 2*time.Second)
+		return min(interval, 20*time.Second).Round(time.Second)
 	}
 	return 2 * time.Minute
 }
@@ -33,10 +35,13 @@ func (c *container) logAt(now time.Time) []logLine {
 	}
 
 	age := c.ageAt(now)
-	interval := c.logInterval()
-	for at := interval; at <= age && c.Pattern != Command; at += interval {
-		if _, idle := c.idleSpanAt(at); !idle {
-			lines = append(lines, logLine{at, c.logText(at, int(at/interval))})
+	if c.Pattern != Command {
+		interval := c.logInterval()
+		for at := interval; at <= age; at += interval {
+			if _, idle := c.idleSpanAt(at); !idle {
+				number := int(at / interval)
+				lines = append(lines, logLine{at, c.logText(at, number)})
+			}
 		}
 	}
 
@@ -69,27 +74,35 @@ func (c *container) logText(age time.Duration, number int) string {
 		return fmt.Sprintf("INFO step %d: saved checkpoints/%d.pt", step, step)
 	}
 
+	gpus := max(1, len(c.run.Devices))
+	samplesPerSecond := 1900 * c.loadAt(age, 0) * float64(gpus)
 	return fmt.Sprintf("INFO step %d/%d  loss %.4f  %.0f samples/s",
-		step, trainingSteps, c.lossAt(progress), 1900*c.loadAt(age, 0)*float64(max(1, len(c.run.Devices))))
+		step, trainingSteps, c.lossAt(progress), samplesPerSecond)
 }
 
 // Logs implements [model.NodeService].
 func (h *Host) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
-	for written := -1; ; {
+	next := -1 // the index of the next line to write, or -1 before the first write
+	for {
 		c, hasStarted := h.container(run)
 		if hasStarted {
 			lines := c.logAt(h.Now())
-			if written < 0 && spec.Tail >= 0 {
-				written = len(lines) - spec.Tail
+			if next < 0 && spec.Tail >= 0 {
+				next = len(lines) - spec.Tail
 			}
-			if _, err := w.Write(c.formatLog(lines, written, spec)); err != nil {
+			if _, err := w.Write(c.formatLog(lines, next, spec)); err != nil {
 				return err
 			}
-			written = len(lines)
+			next = len(lines)
 		}
 
-		if r := h.Cluster.View().Run(run); !spec.Follow || !c.ended.IsZero() || !hasStarted && (r == nil || r.Phase.IsTerminal()) {
+		if !spec.Follow || !c.ended.IsZero() {
 			return nil
+		}
+		if !hasStarted {
+			if r := h.Cluster.View().Run(run); r == nil || r.Phase.IsTerminal() {
+				return nil // it will never start
+			}
 		}
 
 		select {

@@ -21,10 +21,14 @@ func (h *Host) Dial(_ context.Context, run string, port int, _ model.PortUse) (m
 	client, server := net.Pipe()
 	go func() {
 		defer server.Close()
-		if _, err := http.ReadRequest(bufio.NewReader(server)); err == nil {
-			page := fmt.Sprintf(placeholderPage, html.EscapeString(c.name), port)
-			fmt.Fprintf(server, "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", len(page), page)
+		if _, err := http.ReadRequest(bufio.NewReader(server)); err != nil {
+			return
 		}
+
+		page := fmt.Sprintf(placeholderPage, html.EscapeString(c.name), port)
+		fmt.Fprintf(server,
+			"HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s",
+			len(page), page)
 	}()
 	return pipe{client}, nil
 }

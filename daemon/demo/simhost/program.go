@@ -54,7 +54,8 @@ var (
 // away.
 func GuessProgram(run *model.Run) Program {
 	command := strings.Join(run.Spec.Command, " ")
-	switch sleep := sleepCommand.FindStringSubmatch(command); {
+	sleep := sleepCommand.FindStringSubmatch(command)
+	switch {
 	case run.Spec.IsService():
 		return Program{Pattern: Serving, Idle: []Span{{3 * time.Minute, Forever}}}
 	case run.Kind != model.KindJob:
@@ -71,10 +72,15 @@ func GuessProgram(run *model.Run) Program {
 // WithParameters returns p adjusted to the hyperparameters of one job in a sweep. The loss is lowest near lr=3.6e-4 and
 // weight_decay=0.09. A high learning rate with no weight decay diverges.
 func (p Program) WithParameters(values map[string]string) Program {
-	p.Length -= time.Duration(float64(p.Length) * 0.14 * noise(seedOf(values["index"]), 6)).Round(time.Second)
-	rate, _ := strconv.ParseFloat(values["lr"], 64) // 0: the sweep has other parameters
+	// Shorten each job by up to 14%, so that they don't all finish together.
+	jitter := noise(seedOf(values["index"]), 6)
+	p.Length -= time.Duration(float64(p.Length) * 0.14 * jitter).Round(time.Second)
+
+	// If the sweep is over other parameters, these are 0.
+	rate, _ := strconv.ParseFloat(values["lr"], 64)
 	decay, _ := strconv.ParseFloat(values["weight_decay"], 64)
-	if !(rate > 0 && rate < 10 && decay >= 0 && decay < 10) {
+	plausible := rate > 0 && rate < 10 && decay >= 0 && decay < 10
+	if !plausible {
 		return p
 	}
 
@@ -98,9 +104,10 @@ func (p *Program) idleSpanAt(age time.Duration) (span Span, idle bool) {
 // unusedTime returns the GPU idle time to record in the ledger. As on a real node, the first minute of each idle period
 // counts as a pause in the work, not as idle time.
 func (c *container) unusedTime(age time.Duration) (unused model.UnusedTime) {
-	for _, s := range c.Idle {
+	for _, span := range c.Idle {
 		if len(c.run.Devices) > 0 {
-			unused.IdleMS += max(0, min(s.To, age)-s.From-time.Minute).Milliseconds()
+			length := min(span.To, age) - span.From
+			unused.IdleMS += max(0, length-time.Minute).Milliseconds()
 		}
 	}
 	return unused
@@ -124,8 +131,12 @@ func noise(seed uint64, i int) float64 {
 // wave is like noise, but moves smoothly from one value to the next over each period.
 func wave(seed uint64, age, period time.Duration) float64 {
 	i := int(age / period)
-	part := float64(age%period) / float64(period)
-	return noise(seed, i) + (noise(seed, i+1)-noise(seed, i))*part*part*(3-2*part)
+	from := noise(seed, i)
+	to := noise(seed, i+1)
+
+	// Interpolate with the smoothstep function.
+	t := float64(age%period) / float64(period)
+	return from + (to-from)*t*t*(3-2*t)
 }
 
 // loadAt returns the utilization of the GPU with the given index, from 0 to 1. It's only 0 while the run is idle.
@@ -137,8 +148,9 @@ func (c *container) loadAt(age time.Duration, index int) float64 {
 	jitter := wave(c.seed+uint64(index), age, 25*time.Second) // #nosec G115 -- not negative
 	switch c.Pattern {
 	case Training:
-		checkpoints := 2*time.Hour + time.Duration(noise(c.seed, -1)*float64(2*time.Hour))
-		if age%checkpoints < min(6*time.Minute, c.Length/30) {
+		checkpointEvery := 2*time.Hour + time.Duration(noise(c.seed, -1)*float64(2*time.Hour))
+		checkpointTakes := min(6*time.Minute, c.Length/30)
+		if age%checkpointEvery < checkpointTakes {
 			return 0.2 + 0.2*jitter
 		}
 		return 0.9 + 0.05*wave(c.seed, age, 20*time.Minute) + 0.05*jitter
@@ -168,11 +180,15 @@ func (c *container) progressAt(age time.Duration) float64 {
 
 // lossAt returns the training loss at the given progress. It decays exponentially toward a final value.
 func (c *container) lossAt(progress float64) float64 {
+	const initial = 3.9
 	final := 2.16 + c.extraLoss + 0.02*noise(c.seed, -3)
 	if c.extraLoss == 0 {
 		final += 0.4 * noise(c.seed, -4)
 	}
-	loss := final + (3.9-final)*math.Exp(-progress/(0.15+0.2*min(1, c.extraLoss))) + 0.03*(noise(c.seed, int(progress*trainingSteps))-0.5)
+
+	timeConstant := 0.15 + 0.2*min(1, c.extraLoss)
+	jitter := noise(c.seed, int(progress*trainingSteps)) - 0.5
+	loss := final + (initial-final)*math.Exp(-progress/timeConstant) + 0.03*jitter
 	if c.Diverges {
 		loss += 220 * math.Pow(max(0, progress-0.16), 2)
 	}
@@ -184,14 +200,23 @@ func (p *Program) hasMetrics() bool { return p.Pattern == Training || p.Pattern 
 
 // metricsAt returns the contents of metrics.json at the given age.
 func (c *container) metricsAt(age time.Duration) string {
-	const lines = 80
+	if !c.hasMetrics() {
+		return ""
+	}
+
+	const lines = 80 // for a complete training run
+	last := int(c.progressAt(age) * lines)
+
 	var text strings.Builder
-	for i := 0; c.hasMetrics() && i <= int(c.progressAt(age)*lines); i++ {
+	for i := 0; i <= last; i++ {
 		loss := c.lossAt(float64(i) / lines)
 		if c.Diverges && i == lines/4 {
 			loss = math.NaN()
 		}
-		fmt.Fprintf(&text, `{"step": %d, "val_loss": %.4f, "accuracy": %.4f}`+"\n", i*trainingSteps/lines, loss, max(0, 0.912-(loss-2.17)*0.31))
+
+		step := i * trainingSteps / lines
+		accuracy := max(0, 0.912-(loss-2.17)*0.31)
+		fmt.Fprintf(&text, `{"step": %d, "val_loss": %.4f, "accuracy": %.4f}`+"\n", step, loss, accuracy)
 	}
 	return text.String()
 }

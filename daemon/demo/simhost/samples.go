@@ -12,10 +12,12 @@ import (
 
 // holderAt returns the container that was using a GPU at the given time, or nil if the GPU was free.
 func holderAt(containers []container, uuid string, at time.Time) *container {
+	isThisGPU := func(d model.DeviceAllocation) bool { return d.UUID == uuid }
 	for i := range containers {
 		c := &containers[i]
-		if !at.Before(c.started) && (c.ended.IsZero() || at.Before(c.ended)) &&
-			slices.ContainsFunc(c.run.Devices, func(d model.DeviceAllocation) bool { return d.UUID == uuid }) {
+		started := !at.Before(c.started)
+		ended := !c.ended.IsZero() && !at.Before(c.ended)
+		if started && !ended && slices.ContainsFunc(c.run.Devices, isThisGPU) {
 			return c
 		}
 	}
@@ -24,19 +26,20 @@ func holderAt(containers []container, uuid string, at time.Time) *container {
 
 // measureGPU returns a sample of the GPU with the given index at the given time.
 func (h *Host) measureGPU(containers []container, index int, at time.Time) gpu.Sample {
-	r := gpu.Sample{UUID: h.inventory.Devices[index].UUID, At: at}
+	sample := gpu.Sample{UUID: h.inventory.Devices[index].UUID, At: at}
 	load := 0.0
 	memory := 0.0
-	if c := holderAt(containers, r.UUID, at); c != nil {
+	if c := holderAt(containers, sample.UUID, at); c != nil {
 		age := at.Sub(c.started)
-		load, memory = c.loadAt(age, index), c.memoryAt(age)
+		load = c.loadAt(age, index)
+		memory = c.memoryAt(age)
 		if span, idle := c.idleSpanAt(age); idle {
-			r.IdleSince = c.started.Add(span.From)
+			sample.IdleSince = c.started.Add(span.From)
 		}
 	}
 
-	r.Values = h.model.Values(r.UUID, load, memory)
-	return r
+	sample.Values = h.model.Values(sample.UUID, load, memory)
+	return sample
 }
 
 // indexesOf returns the indexes of a run's GPUs.
@@ -108,10 +111,10 @@ func (h *Host) RunSamples(context.Context) (samples []model.RunSample, err error
 	for _, c := range containers {
 		values := measureContainer(&c, now)
 		for _, index := range h.indexesOf(&c) {
-			of := h.measureGPU(containers, index, now).Values
-			values[model.RunGPUUtilization] += of[gpu.Utilization] / float64(len(c.run.Devices))
-			values[model.RunGPUMemoryUsed] += of[gpu.MemoryUsed]
-			values[model.RunGPUMemoryTotal] += of[gpu.MemoryTotal]
+			gpuValues := h.measureGPU(containers, index, now).Values
+			values[model.RunGPUUtilization] += gpuValues[gpu.Utilization] / float64(len(c.run.Devices))
+			values[model.RunGPUMemoryUsed] += gpuValues[gpu.MemoryUsed]
+			values[model.RunGPUMemoryTotal] += gpuValues[gpu.MemoryTotal]
 		}
 		samples = append(samples, model.RunSample{Run: c.run.ID, At: now, Values: values})
 	}
@@ -162,9 +165,14 @@ func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistor
 	return history, nil
 }
 
-// appendValues adds the quantities whose history a real agent keeps.
+// keptQuantities lists the quantities that a real agent keeps a history of.
+var keptQuantities = []gpu.Quantity{
+	gpu.Utilization, gpu.MemoryUsed, gpu.MemoryTotal, gpu.Power, gpu.Temperature, model.RunCPU, model.RunMemoryLimit,
+}
+
+// appendValues appends the values of keptQuantities to series.
 func appendValues(series model.MetricSeries, values map[gpu.Quantity]float64) {
-	for _, q := range []gpu.Quantity{gpu.Utilization, gpu.MemoryUsed, gpu.MemoryTotal, gpu.Power, gpu.Temperature, model.RunCPU, model.RunMemoryLimit} {
+	for _, q := range keptQuantities {
 		if value, known := values[q]; known {
 			series[q] = append(series[q], new(float32(value)))
 		}

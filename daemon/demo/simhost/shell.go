@@ -12,12 +12,15 @@ import (
 )
 
 // runShell runs an interactive shell until the user types "exit", the input ends, or ctx is done.
-func (h *Host) runShell(ctx context.Context, c *container, size process.TerminalSize, streams process.ExecStreams) error {
+func (h *Host) runShell(
+	ctx context.Context, c *container, size process.TerminalSize, streams process.ExecStreams,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	prompt := fmt.Sprintf("%s:%s$ ", c.name, c.dataDir())
-	editor := term.NewTerminal(readWriter{newCancelableReader(ctx, streams.Stdin), streams.Stdout}, prompt)
+	input := newCancelableReader(ctx, streams.Stdin)
+	editor := term.NewTerminal(readWriter{input, streams.Stdout}, prompt)
 	go followSize(ctx, editor, size, streams.Resize)
 
 	output := shellHelp + "\n"
@@ -50,7 +53,9 @@ func newCancelableReader(ctx context.Context, source io.Reader) io.Reader {
 }
 
 // followSize passes the window's initial size and every later change to the line editor, until ctx is done.
-func followSize(ctx context.Context, editor *term.Terminal, size process.TerminalSize, changes <-chan process.TerminalSize) {
+func followSize(
+	ctx context.Context, editor *term.Terminal, size process.TerminalSize, changes <-chan process.TerminalSize,
+) {
 	for ctx.Err() == nil {
 		if size.Columns > 0 {
 			_ = editor.SetSize(int(size.Columns), int(size.Rows)) // if this fails, so will the next write
