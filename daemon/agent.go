@@ -9,11 +9,11 @@ import (
 	"berth/model"
 )
 
-// maxAgentDelay is how long a server's agent waits for the state. A server that's cut off can't catch up, but still has
-// to look after its runs.
+// maxAgentDelay is how long the agent on a server waits for the state to catch up before it starts anyway. A server
+// that's cut off can't catch up, but still has to look after its runs.
 const maxAgentDelay = 30 * time.Second
 
-// AgentStopped is closed once Run has stopped the agent. The other components may take longer.
+// AgentStopped returns a channel that is closed once Run has stopped the agent. Other components may take longer.
 func (d *Daemon) AgentStopped() <-chan struct{} { return d.agentStopped }
 
 func (d *Daemon) runAgent(ctx context.Context) error {
@@ -24,10 +24,11 @@ func (d *Daemon) runAgent(ctx context.Context) error {
 	if !d.waitUntilReady(wait) && ctx.Err() != nil {
 		return nil
 	}
+
 	return d.Agent.Run(ctx)
 }
 
-// replayGate keeps the agent from acting on its server's state until that has caught up.
+// replayGate keeps the agent from acting on its server's state until that state has caught up with the cluster.
 type replayGate struct {
 	agent.ClusterClient
 	daemon *Daemon

@@ -12,8 +12,9 @@ import (
 	"berth/web"
 )
 
-// NewAPI returns berth's API together with the dialects (the APIs of other products) and the web page. The API doesn't
-// import the scheduler, so NewAPI passes in the functions for explanations, dry runs and expected starts.
+// NewAPI returns berth's API, along with the web UI and the dialects (other products' APIs that berth implements).
+// The API packages don't import the scheduler, so NewAPI supplies the functions for explanations, dry runs and
+// expected start times.
 func NewAPI(c api.Config) (*server.API, error) {
 	planner := scheduler.NewPlanner() // the leader has another planner, so that requests don't delay placements
 	c.Log, c.Dialects, c.UI = ComponentLog(c.Log, "api"), dialects.All(), web.Handler()
@@ -21,6 +22,7 @@ func NewAPI(c api.Config) (*server.API, error) {
 	c.DescribeWait = planner.DescribeWait
 	c.Forecaster = planner
 	c.CanMove = planner.CanMove
+
 	return server.New(c)
 }
 
@@ -80,6 +82,7 @@ func newDryRun(p *scheduler.Planner) func(state.View, *model.Run, int) []model.P
 	}
 }
 
+// toPlacement converts a scheduler decision to the form that the API returns.
 func toPlacement(view state.View, d scheduler.Decision) model.Placement {
 	if d.Reason != nil {
 		return model.Placement{

@@ -27,39 +27,46 @@ import (
 	"berth/state/snapshots"
 )
 
-// Config has the settings of a daemon. A worker ignores those for servers.
+// Config holds a daemon's settings. A worker ignores the ones that only apply to servers.
 type Config struct {
 	Dir      string // the data directory
-	NodeID   string // see cluster.LoadNodeID
-	Name     string // of the host
-	Version  string // of this binary
+	NodeID   string // as returned by cluster.LoadNodeID
+	Name     string // the node's name
+	Version  string // berthd's version
 	Log      *slog.Logger
-	Now      func() time.Time     // the wall clock
-	Boottime func() time.Duration // CLOCK_BOOTTIME
+	Now      func() time.Time     // reads the wall clock
+	Boottime func() time.Duration // reads CLOCK_BOOTTIME
 
-	// Cluster has the addresses, limits and timeouts of a server. Open adds the fields above and the other components.
+	// Cluster holds a server's addresses, limits and timeouts. Open fills in the rest from the fields above and from
+	// the other components.
 	Cluster cluster.Config
-	// LoadServerSettings is called only on a server, because a worker may lack the files that the settings need.
+
+	// LoadServerSettings is only called on a server, because a worker may lack the files that the settings need.
 	LoadServerSettings func() (ServerSettings, error)
-	// CheckPromotion returns why this worker couldn't start as a server.
+
+	// CheckPromotion returns an error if this worker couldn't start as a server.
 	CheckPromotion func() error
-	// Send delivers a notification; nil: ServerSettings.Sender delivers.
+
+	// Send delivers a notification. If it's nil, ServerSettings.Sender is used.
 	Send func(ctx context.Context, url, signingSecret model.Secret, m send.Message) error
 }
 
-// Host has the parts of the components' settings that depend on the host: runtime, GPUs, guard, disks and addresses.
-// Attach adds the fields of Config and the other components.
+// Host holds the component settings that depend on the host: its runtime, GPUs, guard, disks and addresses.
+// Attach fills in the rest from Config and from the other components.
 type Host struct {
 	Agent   agent.Config
 	API     api.Config
 	Metrics metrics.Config
-	// AddAddresses completes the status of a server with the addresses for clients. It may be nil.
+
+	// AddAddresses, if not nil, adds the addresses that clients should use to a server's status.
 	AddAddresses func(*api.ClusterStatus)
-	// Warnings returns the problems of the host that no component knows. It may be nil.
+
+	// Warnings, if not nil, returns host problems that no component knows about.
 	Warnings func() []model.StatusWarning
 }
 
-// Daemon is a server, which has the state, or a worker, which asks the servers.
+// Daemon is a running node. It's either a server, which holds a replica of the state, or a worker, which relies on the
+// servers.
 type Daemon struct {
 	Server *cluster.Cluster // nil on a worker
 	Ready  <-chan struct{}  // closed once the state has all entries that were committed before the start
@@ -72,7 +79,7 @@ type Daemon struct {
 	config       Config
 	worker       *cluster.Worker // nil on a server
 	node         serverOrWorker
-	view         func() state.View // returns the replicated state; on a worker, an empty state
+	view         func() state.View // returns the replicated state, which is empty on a worker
 	agentClient  agent.ClusterClient
 	agentStopped chan struct{}
 	hostWarnings func() []model.StatusWarning
@@ -87,14 +94,14 @@ type Daemon struct {
 	gpuHistory *gpuhistory.Store
 }
 
-// serverOrWorker has the methods that cluster.Cluster and cluster.Worker share.
+// serverOrWorker is implemented by both cluster.Cluster and cluster.Worker.
 type serverOrWorker interface {
 	Run(context.Context) error
 	SetAgent(model.NodeService)
 }
 
-// Open opens a host as a server or as a worker, as the membership file in its data directory says. A host without this
-// file becomes the server of a new cluster.
+// Open opens the node as a server or a worker, depending on the membership file in its data directory. If there is no
+// such file, the node becomes the server of a new cluster.
 func Open(c Config) (*Daemon, error) {
 	if err := cluster.CheckJoinStateKept(c.Dir); err != nil {
 		return nil, err
@@ -116,8 +123,8 @@ func Open(c Config) (*Daemon, error) {
 	return d, nil
 }
 
-// Attach creates the metrics, the agent and the API. It is separate from Open, because the caller needs the result of
-// Open to fill in Host: addresses and keys depend on the host's role and its cluster.
+// Attach creates the metrics, the agent and the API. It's separate from Open because the caller needs Open's result to
+// fill in Host: addresses and keys depend on the node's role and cluster.
 func (d *Daemon) Attach(h Host) error {
 	d.hostWarnings = h.Warnings
 	d.Metrics = d.newMetrics(h.Metrics, h.Agent.Devices.GPU)
@@ -144,7 +151,7 @@ func (d *Daemon) openAgent(c agent.Config) (err error) {
 	return err
 }
 
-// Close closes the files of the daemon. The parts of Host stay open.
+// Close closes the daemon's files. It doesn't close anything that was passed to Attach.
 func (d *Daemon) Close() error {
 	if d.Server == nil {
 		return nil
@@ -152,11 +159,11 @@ func (d *Daemon) Close() error {
 	return d.Server.Close()
 }
 
-// isOnlyHost reports whether the cluster has no other host. On a worker the view has no nodes, so the result is false.
-// That is correct, because a worker always has a server.
+// isOnlyHost reports whether this is the cluster's only node. A worker's state is empty, so it reports false, which is
+// correct because a worker always has a server.
 func (d *Daemon) isOnlyHost() bool { return len(slices.Collect(d.view().Nodes())) == 1 }
 
-// HasOtherHosts reports whether the state has more than one node. A worker has no state.
+// HasOtherHosts reports whether the state contains more than one node. It's false on a worker, whose state is empty.
 func (d *Daemon) HasOtherHosts() bool { return len(slices.Collect(d.view().Nodes())) > 1 }
 
 // ComponentLog returns a log whose lines name a component.

@@ -10,24 +10,25 @@ import (
 	"berth/state"
 )
 
-// typesWithSafeMessage are the event types of instances and runs whose messages are logged. The messages of other types
-// can quote a command, a variable or a container's output, and so contain secrets.
+// typesWithSafeMessage lists the instance and run events whose messages are safe to log. Other messages can quote a
+// command, a variable or a container's output, any of which may contain secrets.
 var typesWithSafeMessage = []string{
 	"instance.created", "instance.deleted", "instance.ends_soon",
 	"run.assigned", "run.ends_soon", "run.lost",
 }
 
-// logEvents writes one log line for each event. The log is the only history beyond the events that the state keeps, so
-// the lines go straight to the handler, whatever the log level is.
+// logEvents writes one log line per event. Once the state has dropped an event, the log is its only record, so these
+// lines bypass the log level and go straight to the handler.
 func (d *Daemon) logEvents(events []state.EventRecord) {
 	handler := d.logOf("events").Handler()
 	for i := range events {
-		// A log that can't be written leaves no place to report the error.
+		// If the log can't be written, there's nowhere to report that.
 		_ = handler.Handle(context.Background(), eventLine(&events[i]))
 	}
 }
 
-// eventLine returns the log line for an event. It has the event's time, because a server may apply an entry much later.
+// eventLine returns the log line for an event. It uses the event's own time, because a server may apply the entry much
+// later.
 func eventLine(e *state.EventRecord) slog.Record {
 	line := slog.NewRecord(e.At, slog.LevelInfo, "event", 0)
 	add := func(key, value string) {

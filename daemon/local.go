@@ -6,7 +6,8 @@ import (
 	"berth/model"
 )
 
-// localView returns this node's runs, unless the node can answer for the whole cluster.
+// localView returns the runs on this node, along with the reason why the node can't answer for the whole cluster.
+// If it can, the view holds only the node's name.
 func (d *Daemon) localView(ctx context.Context) model.LocalView {
 	view := model.LocalView{Node: d.config.Name}
 	switch {
@@ -29,7 +30,7 @@ func (d *Daemon) localView(ctx context.Context) model.LocalView {
 	return view
 }
 
-// hasLeader waits for the first election if the server has just started.
+// hasLeader reports whether the cluster has a leader. If the server has just started, it waits for the first election.
 func (d *Daemon) hasLeader(ctx context.Context) bool {
 	if d.Server.Status().Leader == "" {
 		d.Server.Current(ctx)

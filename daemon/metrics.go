@@ -8,8 +8,7 @@ import (
 	"berth/model"
 )
 
-// newMetrics adds the components as sources. The agent doesn't exist yet, because it needs the metrics, so it is read
-// through functions.
+// newMetrics returns the metrics, with the daemon's components as their sources.
 func (d *Daemon) newMetrics(c metrics.Config, gpus gpu.Driver) *metrics.Metrics {
 	c.Version = d.config.Version
 	c.Node = d.config.NodeID
@@ -22,9 +21,11 @@ func (d *Daemon) newMetrics(c metrics.Config, gpus gpu.Driver) *metrics.Metrics 
 	c.History = d.historyMetrics
 	c.Snapshots = d.snapshotMetrics
 	c.Deliveries = d.deliveryMetrics
+
+	// The agent needs the metrics, so it doesn't exist yet. These closures look it up when they're called.
 	c.Agent = func() metrics.Agent { return metrics.Agent(d.Agent.Stats()) }
 	c.RunSamples = func() []model.RunSample {
-		samples, _ := d.Agent.RunSamples(context.Background()) // from the agent's memory, which can't fail
+		samples, _ := d.Agent.RunSamples(context.Background()) // only reads memory, so it can't fail
 		return samples
 	}
 
@@ -50,7 +51,7 @@ func (d *Daemon) raftMetrics() metrics.Raft {
 	}
 }
 
-// historyMetrics is called on the leader only, so d.leader is never nil.
+// historyMetrics must only be called on the leader, because d.leader is nil on a worker.
 func (d *Daemon) historyMetrics() metrics.History {
 	return metrics.History{Retention: d.settings.Load().History.Retention, Failed: d.leader.HistoryError() != nil}
 }

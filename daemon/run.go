@@ -14,15 +14,16 @@ import (
 	"berth/state"
 )
 
-// shutdownTimeout bounds the time that open requests get when the daemon stops.
+// shutdownTimeout is how long in-flight requests get to finish when the daemon stops.
 const shutdownTimeout = 5 * time.Second
 
-// Service works until its context ends. An error ends the daemon.
+// A Service runs until its context is done. If it returns an error, the daemon stops.
 type Service func(context.Context) error
 
-// Run runs the components and further services until ctx ends or one of them fails. After cluster.ErrRestart, the caller
-// closes the daemon and opens a new daemon. The cluster ends last, so that the agent's last reports and the answers
-// to open requests still reach it.
+// Run runs the daemon's components and any extra services until ctx is done or one of them fails. If it returns
+// cluster.ErrRestart, the caller should close the daemon and open a new one.
+//
+// The cluster stops last, so that it's still there for the agent's final reports and for in-flight requests.
 func (d *Daemon) Run(ctx context.Context, further ...Service) error {
 	group, ctx := errgroup.WithContext(ctx)
 	clusterCtx, stopCluster := context.WithCancel(context.WithoutCancel(ctx))
@@ -41,17 +42,20 @@ func (d *Daemon) Run(ctx context.Context, further ...Service) error {
 
 	err := group.Wait()
 	if errors.Is(clusterErr, cluster.ErrRestart) {
-		return clusterErr // the cluster has closed its port before, so the API there may have failed first
+		// The cluster closes its port before it returns, so the API on that port may have failed first. Don't let that
+		// error hide the restart.
+		return clusterErr
 	}
 	return err
 }
 
-// runServices runs all components except the cluster, which they use.
+// runServices runs everything except the cluster.
 func (d *Daemon) runServices(ctx context.Context, further []Service) error {
 	all := append([]Service{d.runAgent, d.WhenReady(d.snapshots.Run), d.Metrics.Run}, further...)
 	if d.Server != nil {
 		all = append(all, d.serverServices()...)
 	}
+
 	group, ctx := errgroup.WithContext(ctx)
 	for _, service := range all {
 		group.Go(func() error { return service(ctx) })
@@ -59,8 +63,8 @@ func (d *Daemon) runServices(ctx context.Context, further []Service) error {
 	return group.Wait()
 }
 
-// WhenReady delays a service until this server has replayed its log, and the state has a cluster. On a worker there is
-// no delay.
+// WhenReady returns a Service that starts service once this server has replayed its log and the state contains a
+// cluster. On a worker, there is no delay.
 func (d *Daemon) WhenReady(service Service) Service {
 	return func(ctx context.Context) error {
 		if !d.waitUntilReady(ctx) {
@@ -70,7 +74,7 @@ func (d *Daemon) WhenReady(service Service) Service {
 	}
 }
 
-// waitUntilReady returns false if ctx ends first.
+// waitUntilReady blocks until the daemon is ready, as described for WhenReady. It returns false if ctx is done first.
 func (d *Daemon) waitUntilReady(ctx context.Context) bool {
 	select {
 	case <-d.Ready:
@@ -85,8 +89,8 @@ func (d *Daemon) waitUntilReady(ctx context.Context) bool {
 	return true
 }
 
-// NewHTTPService returns a service that answers requests until ctx ends. Open requests then get
-// shutdownTimeout.
+// NewHTTPService returns a Service that runs server on l. When the service is stopped, in-flight requests get
+// shutdownTimeout to finish.
 func (d *Daemon) NewHTTPService(l net.Listener, server *http.Server) Service {
 	return func(ctx context.Context) error {
 		stopped := make(chan error, 1)

@@ -17,19 +17,19 @@ import (
 	"berth/state/snapshots"
 )
 
-// newClusterName is the name of a cluster until berth admin cluster set changes the name.
+// newClusterName is a new cluster's name until it's changed with "berth admin cluster set".
 const newClusterName = "berth"
 
-// ServerSettings are the settings of a server that can change while the server runs.
+// ServerSettings are the settings that can be changed on a running server.
 type ServerSettings struct {
 	History   leader.HistoryConfig
 	Snapshots snapshots.ScheduleConfig
 	BackupDir string      // empty if backups.dir isn't set
-	Sender    send.Sender // of notifications
+	Sender    send.Sender // delivers notifications
 }
 
-// NewLeader returns the component that works while this server is the leader, with the built-in templates and the
-// settings of a new cluster.
+// NewLeader returns the component that runs while this server is the leader. It adds the built-in templates and the
+// initial settings for a new cluster to c.
 func NewLeader(clusterName string, c leader.Config) *leader.Leader {
 	c.Templates = packaging.Templates()
 	c.NewCluster = state.InitCluster{Name: clusterName, AutoAccept: model.AutoAcceptNever}
@@ -89,11 +89,14 @@ func (d *Daemon) clusterConfig() cluster.Config {
 	return c
 }
 
+// runLeader runs the leader for one term, along with the background loops that only the leader runs.
 func (d *Daemon) runLeader(ctx context.Context, term uint64) error {
 	var loops sync.WaitGroup
 	defer loops.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	loops.Go(func() { d.storeWriter.Run(ctx, d.Server, term) })
 	loops.Go(func() { recovery.WatchBucket(ctx, d.Server) })
 	loops.Go(func() { recovery.Finish(ctx, d.Server, d.logOf("recovery")) })

@@ -11,7 +11,8 @@ import (
 	"berth/state/snapshots"
 )
 
-// warnings returns all problems that only this daemon knows, for berth status on any server and for the metrics.
+// warnings returns the problems that only this daemon knows about. They appear in the metrics, and in "berth status" on
+// any server.
 func (d *Daemon) warnings() []model.StatusWarning {
 	all := slices.Concat(d.componentWarnings(), d.Metrics.Trends())
 	if d.hostWarnings != nil {
@@ -30,7 +31,7 @@ func NewWarnings(code string, severity model.Severity, messages ...string) (all 
 	return all
 }
 
-// componentWarnings returns the problems that the components have in their memory.
+// componentWarnings returns the problems that the components have already noticed. It runs no checks of its own.
 func (d *Daemon) componentWarnings() []model.StatusWarning {
 	all := NewWarnings("snapshot_failed", model.SeverityError, d.snapshots.Warnings()...)
 	if d.Server == nil {
@@ -44,7 +45,7 @@ func (d *Daemon) componentWarnings() []model.StatusWarning {
 		NewWarnings("history_kept", model.SeverityError, d.historyWarning()))
 }
 
-// storeWarnings returns the problems of the place where the cluster stores backups and snapshots.
+// storeWarnings returns any problems with the store for the cluster's backups and snapshots.
 func (d *Daemon) storeWarnings() []model.StatusWarning {
 	warnings := d.backupDir.Warnings()
 	if len(warnings) > 0 && warnings[0].Severity == model.SeverityError {
@@ -53,7 +54,8 @@ func (d *Daemon) storeWarnings() []model.StatusWarning {
 	return append(warnings, NewWarnings("snapshot_not_stored", model.SeverityError, d.storeWriter.Warning())...)
 }
 
-// maxLeaderSilence is much longer than an election.
+// maxLeaderSilence is how long a server can go without hearing from a leader before it warns. An election takes much
+// less time.
 const maxLeaderSilence = 10 * time.Second
 
 func (d *Daemon) leaderWarning() string {
@@ -72,8 +74,8 @@ func (d *Daemon) historyWarning() string {
 	return ""
 }
 
-// CheckSnapshotPlace warns if this server's snapshots wouldn't help after the loss of its disk. With several servers the
-// finding is only a note, because the other servers have the state too. The call blocks if a disk hangs.
+// CheckSnapshotPlace warns if losing this server's disk would also lose its snapshots, or if it takes none. When there
+// are other servers, the warning is only informational, because they hold the state too. It blocks if a disk hangs.
 func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
 	if d.Server == nil || len(d.view().SnapshotTargets()) > 0 {
 		return nil

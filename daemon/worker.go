@@ -28,7 +28,7 @@ func (d *Daemon) openWorker() (err error) {
 	return nil
 }
 
-// workerOverview is the answer of a worker's control socket to `berth status`.
+// workerOverview returns what "berth status" shows when it's run against a worker's control socket.
 func (d *Daemon) workerOverview() model.Overview {
 	stats := d.Agent.Stats()
 	connected := d.worker.ConnectedServers()
