@@ -19,9 +19,10 @@ func (d *Daemon) AgentStopped() <-chan struct{} { return d.agentStopped }
 func (d *Daemon) runAgent(ctx context.Context) error {
 	defer close(d.agentStopped)
 
-	wait, cancel := context.WithTimeout(ctx, maxAgentDelay)
+	waitCtx, cancel := context.WithTimeout(ctx, maxAgentDelay)
 	defer cancel()
-	if !d.waitUntilReady(wait) && ctx.Err() != nil {
+	ready := d.waitUntilReady(waitCtx)
+	if !ready && ctx.Err() != nil {
 		return nil
 	}
 

@@ -16,9 +16,14 @@ import (
 // The API packages don't import the scheduler, so NewAPI supplies the functions for explanations, dry runs and
 // expected start times.
 func NewAPI(c api.Config) (*server.API, error) {
-	planner := scheduler.NewPlanner() // the leader has another planner, so that requests don't delay placements
-	c.Log, c.Dialects, c.UI = ComponentLog(c.Log, "api"), dialects.All(), web.Handler()
-	c.Explain, c.DryRun = explainRun, newDryRun(planner)
+	c.Log = ComponentLog(c.Log, "api")
+	c.Dialects = dialects.All()
+	c.UI = web.Handler()
+
+	// This planner is separate from the leader's, so that requests don't delay placements.
+	planner := scheduler.NewPlanner()
+	c.Explain = explainRun
+	c.DryRun = newDryRun(planner)
 	c.DescribeWait = planner.DescribeWait
 	c.Forecaster = planner
 	c.CanMove = planner.CanMove
@@ -30,7 +35,8 @@ func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (e
 	c.NodeID = d.config.NodeID
 	c.Version = d.config.Version
 	c.Log = d.config.Log
-	c.Metrics, c.Observe = d.Metrics.Handler(), d.Metrics.Observe
+	c.Metrics = d.Metrics.Handler()
+	c.Observe = d.Metrics.Observe
 	c.ObserveServiceRequest = d.Metrics.ObserveServiceRequest
 	c.LocalView = d.localView
 	c.LocalLogs = d.Agent.LocalLogs
@@ -44,11 +50,15 @@ func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (e
 	}
 
 	d.API, err = NewAPI(c)
-	if err == nil && d.Server != nil {
+	if err != nil {
+		return err
+	}
+
+	if d.Server != nil {
 		d.Server.SetAPI(d.API.ForwardedHandler())
 		d.Server.SetInputs(native.Inputs{Service: d.API.Service}.Write)
 	}
-	return err
+	return nil
 }
 
 // apiCluster implements api.Cluster.

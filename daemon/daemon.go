@@ -68,10 +68,13 @@ type Host struct {
 // Daemon is a running node. It's either a server, which holds a replica of the state, or a worker, which relies on the
 // servers.
 type Daemon struct {
-	Server *cluster.Cluster // nil on a worker
-	Ready  <-chan struct{}  // closed once the state has all entries that were committed before the start
+	// Server is nil on a worker.
+	Server *cluster.Cluster
 
-	// These fields are nil before Attach.
+	// Ready is closed once the state includes every entry that was committed before the daemon started.
+	Ready <-chan struct{}
+
+	// These fields are nil until Attach is called.
 	Agent   *agent.Agent
 	API     *server.API
 	Metrics *metrics.Metrics
@@ -107,14 +110,14 @@ func Open(c Config) (*Daemon, error) {
 		return nil, err
 	}
 
-	m, err := cluster.LoadJoinState(c.Dir)
+	joinState, err := cluster.LoadJoinState(c.Dir)
 	if err != nil {
 		return nil, err
 	}
 
 	d := &Daemon{config: c, agentStopped: make(chan struct{})}
 	open := d.openWorker
-	if m.Role == trust.Server {
+	if joinState.Role == trust.Server {
 		open = d.openServer
 	}
 	if err := open(); err != nil {
@@ -139,16 +142,20 @@ func (d *Daemon) openAgent(c agent.Config) (err error) {
 	c.BootID = c.Facts.BootID
 	c.Dir = d.config.Dir
 	c.Boottime = d.config.Boottime
-	c.Cluster, c.IsOnlyHost, c.Warnings, c.Log = replayGate{d.agentClient, d}, d.isOnlyHost, d.warnings, d.logOf("agent")
+	c.Cluster = replayGate{d.agentClient, d}
+	c.IsOnlyHost = d.isOnlyHost
+	c.Warnings = d.warnings
+	c.Log = d.logOf("agent")
+	c.Devices.GPU = d.Metrics.ObserveDriver(c.Devices.GPU)
 	c.ServeAPI = func(ctx context.Context, run, owner string, l net.Listener) error {
 		return d.API.ServeInside(ctx, run, owner, l)
 	}
 
-	c.Devices.GPU = d.Metrics.ObserveDriver(c.Devices.GPU)
-	if d.Agent, err = agent.New(c); err == nil {
-		d.node.SetAgent(d.Agent)
+	if d.Agent, err = agent.New(c); err != nil {
+		return err
 	}
-	return err
+	d.node.SetAgent(d.Agent)
+	return nil
 }
 
 // Close closes the daemon's files. It doesn't close anything that was passed to Attach.
@@ -161,12 +168,17 @@ func (d *Daemon) Close() error {
 
 // isOnlyHost reports whether this is the cluster's only node. A worker's state is empty, so it reports false, which is
 // correct because a worker always has a server.
-func (d *Daemon) isOnlyHost() bool { return len(slices.Collect(d.view().Nodes())) == 1 }
+func (d *Daemon) isOnlyHost() bool { return d.nodeCount() == 1 }
 
 // HasOtherHosts reports whether the state contains more than one node. It's false on a worker, whose state is empty.
-func (d *Daemon) HasOtherHosts() bool { return len(slices.Collect(d.view().Nodes())) > 1 }
+func (d *Daemon) HasOtherHosts() bool { return d.nodeCount() > 1 }
 
-// ComponentLog returns a log whose lines name a component.
+func (d *Daemon) nodeCount() int {
+	nodes := slices.Collect(d.view().Nodes())
+	return len(nodes)
+}
+
+// ComponentLog returns a logger that tags each line with a component's name.
 func ComponentLog(log *slog.Logger, name string) *slog.Logger { return log.With("component", name) }
 
 func (d *Daemon) logOf(component string) *slog.Logger { return ComponentLog(d.config.Log, component) }

@@ -24,12 +24,12 @@ func (d *Daemon) newMetrics(c metrics.Config, gpus gpu.Driver) *metrics.Metrics 
 
 	// The agent needs the metrics, so it doesn't exist yet. These closures look it up when they're called.
 	c.Agent = func() metrics.Agent { return metrics.Agent(d.Agent.Stats()) }
+	c.GPUSamples = func() []gpu.Sample { return d.Agent.LatestSamples() }
 	c.RunSamples = func() []model.RunSample {
 		samples, _ := d.Agent.RunSamples(context.Background()) // only reads memory, so it can't fail
 		return samples
 	}
 
-	c.GPUSamples = func() []gpu.Sample { return d.Agent.LatestSamples() }
 	return metrics.New(c)
 }
 

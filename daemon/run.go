@@ -24,7 +24,7 @@ type Service func(context.Context) error
 // cluster.ErrRestart, the caller should close the daemon and open a new one.
 //
 // The cluster stops last, so that it's still there for the agent's final reports and for in-flight requests.
-func (d *Daemon) Run(ctx context.Context, further ...Service) error {
+func (d *Daemon) Run(ctx context.Context, extra ...Service) error {
 	group, ctx := errgroup.WithContext(ctx)
 	clusterCtx, stopCluster := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopCluster()
@@ -37,7 +37,7 @@ func (d *Daemon) Run(ctx context.Context, further ...Service) error {
 
 	group.Go(func() error {
 		defer stopCluster()
-		return d.runServices(ctx, further)
+		return d.runServices(ctx, extra)
 	})
 
 	err := group.Wait()
@@ -50,8 +50,8 @@ func (d *Daemon) Run(ctx context.Context, further ...Service) error {
 }
 
 // runServices runs everything except the cluster.
-func (d *Daemon) runServices(ctx context.Context, further []Service) error {
-	all := append([]Service{d.runAgent, d.WhenReady(d.snapshots.Run), d.Metrics.Run}, further...)
+func (d *Daemon) runServices(ctx context.Context, extra []Service) error {
+	all := append([]Service{d.runAgent, d.WhenReady(d.snapshots.Run), d.Metrics.Run}, extra...)
 	if d.Server != nil {
 		all = append(all, d.serverServices()...)
 	}
@@ -81,12 +81,19 @@ func (d *Daemon) waitUntilReady(ctx context.Context) bool {
 	case <-ctx.Done():
 		return false
 	}
-	for view := d.view(); d.Server != nil && view.Cluster() == nil; view = d.view() {
-		if view.Wait(ctx, state.TopicWorkspaces) != nil {
+	if d.Server == nil {
+		return true
+	}
+
+	for {
+		view := d.view()
+		if view.Cluster() != nil {
+			return true
+		}
+		if err := view.Wait(ctx, state.TopicWorkspaces); err != nil {
 			return false
 		}
 	}
-	return true
 }
 
 // NewHTTPService returns a Service that runs server on l. When the service is stopped, in-flight requests get
@@ -109,7 +116,8 @@ func (d *Daemon) NewHTTPService(l net.Listener, server *http.Server) Service {
 		})
 
 		err := server.Serve(l)
-		if !stop() { // ctx has ended
+		shuttingDown := !stop() // stop returns false if the function above has already started
+		if shuttingDown {
 			return <-stopped
 		}
 		return fmt.Errorf("serve %s: %w", l.Addr(), err)

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"sync"
 
@@ -43,7 +42,8 @@ func (d *Daemon) openServer() error {
 	}
 
 	d.settings.Store(&settings)
-	d.notifier.Log, d.notifier.Send = d.logOf("notify"), d.sendNotification
+	d.notifier.Log = d.logOf("notify")
+	d.notifier.Send = d.sendNotification
 	d.storeWriter = recovery.Writer{Now: d.config.Now, Log: d.logOf("snapshots")}
 	d.backupDir = recovery.Directory{
 		Path:     func() string { return d.settings.Load().BackupDir },
@@ -66,9 +66,13 @@ func (d *Daemon) openServer() error {
 		return err
 	}
 
-	d.node, d.view, d.Ready = d.Server, d.Server.View, d.Server.Ready()
+	d.node = d.Server
+	d.view = d.Server.View
+	d.Ready = d.Server.Ready()
 	d.agentClient = d.Server.AgentServer(d.config.NodeID)
-	d.snapshots = snapshots.NewSchedule(settings.Snapshots, d.logOf("snapshots"), d.view, func() uint64 { return d.Server.Status().Term })
+
+	currentTerm := func() uint64 { return d.Server.Status().Term }
+	d.snapshots = snapshots.NewSchedule(settings.Snapshots, d.logOf("snapshots"), d.view, currentTerm)
 	return nil
 }
 
@@ -79,13 +83,15 @@ func (d *Daemon) clusterConfig() cluster.Config {
 	c.Name = d.config.Name
 	c.Version = d.config.Version
 	c.Now = d.config.Now
-	c.Store = cmp.Or(c.Store, state.New())
 	c.Log = d.logOf("cluster")
 	c.GPUHistory = d.gpuHistory.Export
 	c.OnEvents = d.logEvents
 	c.Prepare = d.leader.Prepare
 	c.OnHeartbeat = d.leader.RecordHeartbeat
 	c.RunLeader = d.runLeader
+	if c.Store == nil {
+		c.Store = state.New()
+	}
 	return c
 }
 
@@ -128,7 +134,8 @@ func (d *Daemon) serverServices() []Service {
 	watchBackupDir := func(ctx context.Context) error { return d.backupDir.Run(ctx, d.Server) }
 	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(transfers.Run), d.WhenReady(watchBackupDir)}
 	if remote := d.Server.WebListener(); remote != nil {
-		all = append(all, d.NewHTTPService(remote, d.API.Server(d.API.RemoteHandler())))
+		server := d.API.Server(d.API.RemoteHandler())
+		all = append(all, d.NewHTTPService(remote, server))
 	}
 	return all
 }

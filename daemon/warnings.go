@@ -81,22 +81,31 @@ func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
 		return nil
 	}
 
-	w := model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningSnapshotsUnsafe}
+	severity := model.SeverityWarning
 	for n := range d.view().Nodes() {
 		if n.Role == model.NodeServer && n.ID != d.config.NodeID {
-			w.Severity = model.SeverityInfo
+			severity = model.SeverityInfo
 		}
 	}
 
 	schedule := d.settings.Load().Snapshots
 	if schedule.Interval == 0 {
-		w.Code, w.Text = model.WarningSnapshotsOff, message.New("snapshots are disabled, so cluster state isn't backed up on this server").
-			Advise("Set snapshots.every in berthd.toml")
-	} else if problem := snapshots.PlaceProblem("snapshots", schedule.Dir, d.config.Dir); problem != "" {
-		w.Text = message.Plain(problem).
-			Advise("Set backups.dir in berthd.toml to another disk or a network mount, and save a copy of secret.key")
-	} else {
+		return []model.StatusWarning{{
+			Severity: severity,
+			Code:     model.WarningSnapshotsOff,
+			Text: message.New("snapshots are disabled, so cluster state isn't backed up on this server").
+				Advise("Set snapshots.every in berthd.toml"),
+		}}
+	}
+
+	problem := snapshots.PlaceProblem("snapshots", schedule.Dir, d.config.Dir)
+	if problem == "" {
 		return nil
 	}
-	return []model.StatusWarning{w}
+	return []model.StatusWarning{{
+		Severity: severity,
+		Code:     model.WarningSnapshotsUnsafe,
+		Text: message.Plain(problem).
+			Advise("Set backups.dir in berthd.toml to another disk or a network mount, and save a copy of secret.key"),
+	}}
 }

@@ -18,13 +18,15 @@ func (d *Daemon) openWorker() (err error) {
 	}
 
 	d.worker.AllowPromotion(d.config.Cluster.Listen, d.config.Cluster.Advertise, d.config.CheckPromotion)
-	ready := make(chan struct{})
-	close(ready)
-	d.Ready = ready           // a worker has no log to replay
-	d.view = state.New().View // stays empty
 	d.node = d.worker
 	d.agentClient = d.worker
-	d.snapshots = &snapshots.Schedule{} // a worker has no state to save
+
+	// A worker has no replicated state, so its view stays empty, there's nothing to snapshot, and it's ready at once.
+	d.view = state.New().View
+	d.snapshots = &snapshots.Schedule{}
+	ready := make(chan struct{})
+	close(ready)
+	d.Ready = ready
 	return nil
 }
 
@@ -32,7 +34,7 @@ func (d *Daemon) openWorker() (err error) {
 func (d *Daemon) workerOverview() model.Overview {
 	stats := d.Agent.Stats()
 	connected := d.worker.ConnectedServers()
-	err := d.worker.ConnectionError()
+	connErr := d.worker.ConnectionError()
 	o := model.Overview{
 		Server:   d.config.NodeID,
 		Version:  d.config.Version,
@@ -43,8 +45,8 @@ func (d *Daemon) workerOverview() model.Overview {
 
 	if len(connected) == 0 {
 		cause := "can't reach any server; existing runs continue, but new ones can't start"
-		if err != nil {
-			cause += fmt.Sprintf(" (%v)", err)
+		if connErr != nil {
+			cause += fmt.Sprintf(" (%v)", connErr)
 		}
 
 		o.Warnings = append(o.Warnings, model.StatusWarning{
