@@ -143,7 +143,7 @@ func (d *Daemon) openAgent(c agent.Config) (err error) {
 	c.Dir = d.config.Dir
 	c.Boottime = d.config.Boottime
 	c.Cluster = replayGate{d.agentClient, d}
-	c.IsOnlyHost = d.isOnlyHost
+	c.IsOnlyHost = d.isOnlyNode
 	c.Warnings = d.warnings
 	c.Log = d.logOf("agent")
 	c.Devices.GPU = d.Metrics.ObserveDriver(c.Devices.GPU)
@@ -166,9 +166,9 @@ func (d *Daemon) Close() error {
 	return d.Server.Close()
 }
 
-// isOnlyHost reports whether this is the cluster's only node. A worker's state is empty, so it reports false, which is
+// isOnlyNode reports whether this is the cluster's only node. A worker's state is empty, so it reports false, which is
 // correct because a worker always has a server.
-func (d *Daemon) isOnlyHost() bool { return d.nodeCount() == 1 }
+func (d *Daemon) isOnlyNode() bool { return d.nodeCount() == 1 }
 
 // HasOtherHosts reports whether the state contains more than one node. It's false on a worker, whose state is empty.
 func (d *Daemon) HasOtherHosts() bool { return d.nodeCount() > 1 }

@@ -21,7 +21,7 @@ func TestIsOnlyHost(t *testing.T) {
 				Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Facts: &model.NodeFacts{Name: node}}}, statetest.Node(node), now)
 		}
 		d := Daemon{view: s.View}
-		if d.isOnlyHost() != want {
+		if d.isOnlyNode() != want {
 			t.Errorf("with %d hosts: %t", hosts, !want)
 		}
 	}

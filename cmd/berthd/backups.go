@@ -63,18 +63,18 @@ You only need the cluster's secret.key and a STORE. These commands never modify 
 
 // storeReader holds the open store and keys that the "berthd backups" subcommands work with.
 type storeReader struct {
-	cmd     *cobra.Command
-	place   string // the STORE argument
-	keyFile string
-	store   recovery.Source
-	keys    backupstore.Keys
+	cmd      *cobra.Command
+	location string // the STORE argument
+	keyFile  string
+	store    recovery.Source
+	keys     backupstore.Keys
 }
 
 // withStore returns a cobra RunE function that opens the keys and the store, then calls run with the arguments
 // that follow STORE.
 func withStore(run func(storeReader, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) (err error) {
-		r := storeReader{cmd: cmd, place: args[0], keyFile: cmd.Flag("key-file").Value.String()}
+		r := storeReader{cmd: cmd, location: args[0], keyFile: cmd.Flag("key-file").Value.String()}
 
 		// Check that the file exists, because keyring.Open would create a new key.
 		if _, err := os.Stat(r.keyFile); err != nil {
@@ -84,7 +84,7 @@ func withStore(run func(storeReader, []string) error) func(*cobra.Command, []str
 		if r.keys, err = keyring.Open(r.keyFile); err != nil {
 			return err
 		}
-		if r.store, err = recovery.OpenSource(r.place); err != nil {
+		if r.store, err = recovery.OpenSource(r.location); err != nil {
 			return withoutCode(err)
 		}
 
@@ -104,10 +104,10 @@ func withoutCode(err error) error {
 func (r storeReader) checkFound(what string, readable int, unreadable []error) error {
 	switch {
 	case readable+len(unreadable) == 0:
-		return fmt.Errorf("no %s found in %s", what, r.place)
+		return fmt.Errorf("no %s found in %s", what, r.location)
 	case readable == 0:
 		return fmt.Errorf("can't decrypt any %s in %s: they're corrupt, or %s belongs to another cluster (%v)",
-			what, r.place, r.keyFile, unreadable[0])
+			what, r.location, r.keyFile, unreadable[0])
 	case len(unreadable) > 0:
 		r.cmd.PrintErrf("warning: skipped %d of the %s (%v)\n", len(unreadable), what, unreadable[0])
 	}
@@ -191,7 +191,7 @@ func (r storeReader) extractBackup(args []string) error {
 	i := slices.IndexFunc(found.Items, func(b backupstore.StoredBackup) bool { return b.ID == id })
 	if i < 0 {
 		return message.Errorf("backup %q not found or unreadable", id).
-			Advise("To list backups: berthd backups ls %s", r.place)
+			Advise("To list backups: berthd backups ls %s", r.location)
 	}
 	backup := found.Items[i]
 

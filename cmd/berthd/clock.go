@@ -45,7 +45,7 @@ func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error 
 
 	problem := func() message.Text { return readClock().Problem(c.DataDir, doctor.MaxClockLag) }
 	if problem().Message != "" {
-		return explainUntilSolved(ctx, c, log, problem)
+		return waitForClockFix(ctx, c, log, problem)
 	}
 
 	for ctx.Err() == nil && boottime() < clockSyncWait && readClock().LooksRestored(c.DataDir, boottime()) {
@@ -55,9 +55,9 @@ func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error 
 	return nil
 }
 
-// explainUntilSolved reports a clock problem to the log, systemd and local clients until it goes away or ctx is done.
+// waitForClockFix reports a clock problem to the log, systemd and local clients until it goes away or ctx is done.
 // Once the problem is gone, it returns an error that wraps cluster.ErrRestart.
-func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, problem func() message.Text) error {
+func waitForClockFix(ctx context.Context, c config.Config, log *slog.Logger, problem func() message.Text) error {
 	c.Metrics.Listen = ""
 	listeners, err := listen(&c, log)
 	if err != nil {

@@ -22,7 +22,7 @@ type liveConfig struct {
 
 	mu          sync.Mutex
 	active      config.Config
-	refusal     error    // why the last reload failed, or nil if it succeeded
+	reloadErr   error    // why the last reload failed, or nil if it succeeded
 	restartKeys []string // keys that changed in the file but need a restart to take effect
 }
 
@@ -67,7 +67,7 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 
 	l.mu.Lock()
 	l.active = next
-	l.refusal = nil
+	l.reloadErr = nil
 	l.restartKeys = restartKeys
 	l.level.Set(next.SlogLevel())
 	bandwidth.Node.Set(next.Network.TransferMbit)
@@ -82,7 +82,7 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 // refuse logs why the config file was rejected and remembers the error for the node's status.
 func (l *liveConfig) refuse(log *slog.Logger, err error) {
 	l.mu.Lock()
-	l.refusal = err
+	l.reloadErr = err
 	l.mu.Unlock()
 	log.Error("config reload failed; keeping the previous config", "error", err)
 }
@@ -139,15 +139,15 @@ func hasSameValue(a, b reflect.Value) bool {
 	return reflect.DeepEqual(a.Interface(), b.Interface())
 }
 
-// refusalWarning explains why the last reload failed, or returns "" if it didn't.
-func (l *liveConfig) refusalWarning() string {
+// reloadWarning explains why the last reload failed, or returns "" if it didn't.
+func (l *liveConfig) reloadWarning() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.refusal == nil {
+	if l.reloadErr == nil {
 		return ""
 	}
 	return fmt.Sprintf("config reload failed, so berthd is using the previous config: %v. "+
-		"Fix the file, then run: systemctl reload berthd", l.refusal)
+		"Fix the file, then run: systemctl reload berthd", l.reloadErr)
 }
 
 // restartWarning lists the changed keys that need a restart, or returns "" if there are none.

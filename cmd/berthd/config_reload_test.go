@@ -98,12 +98,12 @@ func TestRefusedReloadChangesNothing(t *testing.T) {
 		if c.LogLevel != "warn" || r.live.level.Level() != slog.LevelWarn || test.applyErr == nil && r.applied > 0 {
 			t.Errorf("%q was applied", test.file)
 		}
-		if !strings.Contains(r.live.refusalWarning(), test.want) || !strings.Contains(r.log.String(), "level=ERROR") {
-			t.Errorf("%q: want %q\nwarning: %s\nlog: %s", test.file, test.want, r.live.refusalWarning(), &r.log)
+		if !strings.Contains(r.live.reloadWarning(), test.want) || !strings.Contains(r.log.String(), "level=ERROR") {
+			t.Errorf("%q: want %q\nwarning: %s\nlog: %s", test.file, test.want, r.live.reloadWarning(), &r.log)
 		}
 		r.applyErr = nil
-		if c = r.reload(debug); c.LogLevel != "debug" || r.live.refusalWarning() != "" {
-			t.Errorf("a good file after %q: %s", test.file, r.live.refusalWarning())
+		if c = r.reload(debug); c.LogLevel != "debug" || r.live.reloadWarning() != "" {
+			t.Errorf("a good file after %q: %s", test.file, r.live.reloadWarning())
 		}
 	}
 }

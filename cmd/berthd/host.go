@@ -17,8 +17,8 @@ import (
 	"berth/model"
 )
 
-// hostFacts returns the facts about this node that don't change while berthd runs.
-func hostFacts(c config.Config) (model.NodeFacts, error) {
+// nodeFacts returns the facts about this node that don't change while berthd runs.
+func nodeFacts(c config.Config) (model.NodeFacts, error) {
 	host, err := hostSizes(c.DataDir)
 	if err != nil {
 		return model.NodeFacts{}, err

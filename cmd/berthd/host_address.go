@@ -54,7 +54,7 @@ func (s *sourceAddress) forGangs() string {
 // publishAddress chooses the address on which this node exposes published ports.
 type publishAddress struct {
 	sourceAddress
-	hasOtherHosts func() bool
+	hasOtherNodes func() bool
 }
 
 // get returns network.publish_address if it's set. Otherwise it returns the address at which other nodes reach this
@@ -72,7 +72,7 @@ func (p *publishAddress) get() string {
 
 	host, _, _ := net.SplitHostPort(clusterAddress) // empty if no address is known
 	overLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
-	onlyNode := !joinState.Joined && !p.hasOtherHosts()
+	onlyNode := !joinState.Joined && !p.hasOtherNodes()
 	if onlyNode || overLoopback {
 		return "127.0.0.1"
 	}

@@ -28,8 +28,8 @@ type storage struct {
 	offered int64            // the full offer in MiB, based on the configuration and the disk size
 	reserve int64            // MiB to keep free for the host
 
-	// isThin is set if the node offers more space than it has, which is only allowed with simulated GPUs.
-	isThin bool
+	// thin is set if the node offers more space than it has, which is only allowed with simulated GPUs.
+	thin bool
 }
 
 // openStorage opens the node's volumes. The caller must close them.
@@ -46,9 +46,9 @@ func openStorage(c config.Config, offered int64, log *slog.Logger) (storage, err
 		return s, err
 	}
 	available := s.availableWith(freeAndVolumesMiB)
-	s.isThin = c.SimulateGPUs != "" && c.Node.StorageMiB > available
+	s.thin = c.SimulateGPUs != "" && c.Node.StorageMiB > available
 
-	s.volumes, err = openVolumes(c, s.isThin, log)
+	s.volumes, err = openVolumes(c, s.thin, log)
 	return s, err
 }
 
@@ -65,7 +65,7 @@ func hostReserveMiB(c config.Config) int64 {
 func (s storage) offer() (int64, error) {
 	// Measure even if the storage is thin. Otherwise, unmeasured changes would pile up in memory.
 	available, err := s.available()
-	if s.isThin {
+	if s.thin {
 		return s.offered, nil
 	}
 	if err != nil {

@@ -24,7 +24,7 @@ func TestStorage(t *testing.T) {
 		}
 	}
 	thin, err := openStorage(config.Config{DataDir: dir, SimulateGPUs: "T4:1", Node: config.Sizes{StorageMiB: available * 2}}, available*2, nil)
-	if got, err2 := thin.offer(); err != nil || err2 != nil || got != available*2 || !thin.isThin {
+	if got, err2 := thin.offer(); err != nil || err2 != nil || got != available*2 || !thin.thin {
 		t.Errorf("with simulated GPUs the node offers %d MiB, %v, %v", got, err, err2)
 	}
 }

@@ -72,7 +72,7 @@ even if the token was already used or has expired.`,
 			return err
 		}
 
-		joined, err := joinHost(cmd, cfg, token)
+		joined, err := joinNode(cmd, cfg, token)
 		if err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster 
 		return false, err
 	}
 	if joined == nil {
-		_, err := checkMayJoin(c)
+		_, err := checkCanJoin(c)
 		return false, err
 	}
 
@@ -163,11 +163,11 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster 
 	return true, nil
 }
 
-// joinHost joins this node to the cluster of the server named by cmd's argument, or rejoins it if token is empty.
-// If berthd is running under systemd, joinHost stops it first and starts it again afterward.
-func joinHost(cmd *cobra.Command, c config.Config, token string) (joined cluster.JoinResult, err error) {
+// joinNode joins this node to the cluster of the server named by cmd's argument, or rejoins it if token is empty.
+// If berthd is running under systemd, joinNode stops it first and starts it again afterward.
+func joinNode(cmd *cobra.Command, c config.Config, token string) (joined cluster.JoinResult, err error) {
 	join := func() (err error) {
-		joined, err = joinStoppedHost(cmd, c, token)
+		joined, err = joinStoppedNode(cmd, c, token)
 		return err
 	}
 	if usesUnit(cmd.Context(), c) {
@@ -178,8 +178,8 @@ func joinHost(cmd *cobra.Command, c config.Config, token string) (joined cluster
 	return joined, err
 }
 
-// joinStoppedHost does the work of joinHost. It fails if berthd is running.
-func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined cluster.JoinResult, err error) {
+// joinStoppedNode does the work of joinNode. It fails if berthd is running.
+func joinStoppedNode(cmd *cobra.Command, c config.Config, token string) (joined cluster.JoinResult, err error) {
 	unlock, err := lockDataDir(c.DataDir)
 	if err != nil {
 		return joined, fmt.Errorf("berthd must be stopped first: %w", err)
@@ -189,7 +189,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 	join := cluster.Rejoin
 	sameCluster := true
 	if token != "" {
-		sameCluster, _ = checkMayJoin(c) // checkOwnClusterEmpty reports the same error
+		sameCluster, _ = checkCanJoin(c) // checkOwnClusterEmpty reports the same error
 		if err := checkOwnClusterEmpty(cmd.Context(), c, newLog(c, cmd.ErrOrStderr())); err != nil {
 			return joined, err
 		}
@@ -216,9 +216,9 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 	return joined, forgetDataVersion(c.DataDir)
 }
 
-// checkMayJoin returns an error if this node is already in a multi-node cluster. The exception is a node whose key is
+// checkCanJoin returns an error if this node is already in a multi-node cluster. The exception is a node whose key is
 // gone (see "berth admin node reset-key"). It can join again as the same node, and sameNode is true.
-func checkMayJoin(c config.Config) (sameNode bool, err error) {
+func checkCanJoin(c config.Config) (sameNode bool, err error) {
 	joinState, err := cluster.LoadJoinState(c.DataDir)
 	if err != nil || joinState.IsAlone() {
 		return false, err
@@ -239,7 +239,7 @@ func checkMayJoin(c config.Config) (sameNode bool, err error) {
 // checkOwnClusterEmpty returns an error unless this node's own cluster is unused. berthd creates that cluster on its
 // first start, and joining another one discards it, so any instances or volumes in it would be lost.
 func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger) error {
-	sameNode, err := checkMayJoin(c)
+	sameNode, err := checkCanJoin(c)
 	if err != nil || sameNode {
 		return err
 	}

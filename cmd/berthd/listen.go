@@ -41,7 +41,7 @@ func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 		return nil, err
 	}
 	l.public = append(l.public, socket)
-	warnClosedDir(filepath.Dir(c.Socket), log)
+	warnRestrictedDir(filepath.Dir(c.Socket), log)
 
 	if c.HTTPListen != "" {
 		loopback, err := listenOrWait("http_listen", c.HTTPListen, log)

@@ -85,7 +85,7 @@ afterward.`,
 			return confirm(cmd, "Restore the cluster on this machine?")
 		}
 
-		restore := func() error { return withoutCode(restoreStoppedHost(cmd, c, opts)) }
+		restore := func() error { return withoutCode(restoreStoppedNode(cmd, c, opts)) }
 		if usesUnit(cmd.Context(), c) {
 			return withUnitStopped(cmd.Context(), restore)
 		}
@@ -124,8 +124,8 @@ func describeRestore(out io.Writer, o *recovery.Options, h *model.SnapshotHeader
 	}
 }
 
-// restoreStoppedHost restores the cluster into the data directory. It fails if berthd is running.
-func restoreStoppedHost(cmd *cobra.Command, c config.Config, o recovery.Options) error {
+// restoreStoppedNode restores the cluster into the data directory. It fails if berthd is running.
+func restoreStoppedNode(cmd *cobra.Command, c config.Config, o recovery.Options) error {
 	unlock, err := lockDataDir(c.DataDir)
 	if err != nil {
 		return fmt.Errorf("berthd must be stopped first: %w", err)

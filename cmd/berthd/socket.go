@@ -123,8 +123,8 @@ func makeSocketDir(dir string) error {
 	return os.Chmod(dir, 0o711) // #nosec G302 -- independent of the umask
 }
 
-// warnClosedDir logs a warning if dir's permissions keep other users from reaching the sockets in it.
-func warnClosedDir(dir string, log *slog.Logger) {
+// warnRestrictedDir logs a warning if dir's permissions keep other users from reaching the sockets in it.
+func warnRestrictedDir(dir string, log *slog.Logger) {
 	const othersCanEnter = 0o001
 	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&othersCanEnter == 0 {
 		log.Warn(

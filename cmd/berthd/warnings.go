@@ -18,7 +18,7 @@ import (
 func (p *components) hostWarnings() []model.StatusWarning {
 	all := slices.Concat(
 		daemon.NewWarnings("certificate", model.SeverityError, p.certificates.warnings(time.Now())...),
-		daemon.NewWarnings("config_refused", model.SeverityError, p.live.refusalWarning()),
+		daemon.NewWarnings("config_refused", model.SeverityError, p.live.reloadWarning()),
 		daemon.NewWarnings("restart_needed", model.SeverityWarning, p.live.restartWarning()))
 	for _, check := range p.hostChecks {
 		all = append(all, check.warnings(time.Now())...)

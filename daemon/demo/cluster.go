@@ -38,7 +38,7 @@ func (c *clock) now() time.Time {
 type memoryCluster struct {
 	clock   clock
 	store   *state.Store
-	hosts   []*simhost.Host // the first one is the leader
+	nodes   []*simhost.Host // the first one is the leader
 	version string
 	secret  [keyset.SecretLen]byte
 	prepare func(state.View, state.Command) // fills in values such as new IDs
@@ -126,7 +126,7 @@ func (c *memoryCluster) Open(s model.SealedSecret) (model.Secret, error) {
 func (c *memoryCluster) Missing([]string) (missing []string, file string) { return nil, "" }
 
 func (c *memoryCluster) Node(id string) (model.NodeService, error) {
-	for _, h := range c.hosts {
+	for _, h := range c.nodes {
 		if h.ID == id {
 			return h, nil
 		}
@@ -135,7 +135,7 @@ func (c *memoryCluster) Node(id string) (model.NodeService, error) {
 }
 
 func (c *memoryCluster) Status() api.ClusterStatus {
-	return api.ClusterStatus{Leader: c.hosts[0].ID, Term: term}
+	return api.ClusterStatus{Leader: c.nodes[0].ID, Term: term}
 }
 
 func (c *memoryCluster) metricsHandler() http.Handler {
@@ -162,7 +162,7 @@ func (c *memoryCluster) Servers(context.Context) (servers []model.Server, err er
 		servers = append(servers, model.Server{
 			Node:    n.ID,
 			Name:    n.Name,
-			Leader:  n.ID == c.hosts[0].ID,
+			Leader:  n.ID == c.nodes[0].ID,
 			Voter:   true,
 			Healthy: true,
 			Term:    term,

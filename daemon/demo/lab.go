@@ -106,7 +106,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		return nil, err
 	}
 
-	for i, h := range hosts {
+	for i, h := range nodes {
 		host, err := simhost.Boot(ctx, simhost.Config{
 			ID:        fmt.Sprintf("01900000-0000-7000-8000-%012d", i+1),
 			Name:      h.name,
@@ -118,16 +118,16 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 			Now:       c.clock.now,
 			Heartbeat: lead.RecordHeartbeat,
 			ProgramOf: l.programOf,
-			Hosts:     func() []*simhost.Host { return c.hosts },
+			Hosts:     func() []*simhost.Host { return c.nodes },
 		})
 		if err != nil {
 			return nil, err
 		}
-		c.hosts = append(c.hosts, host)
+		c.nodes = append(c.nodes, host)
 	}
 
 	config.Cluster = c
-	config.NodeID = c.hosts[0].ID
+	config.NodeID = c.nodes[0].ID
 	config.Now = c.clock.now
 	config.GPUHistory = l.history
 	config.IsDemo = true
@@ -205,14 +205,14 @@ func (l *lab) record(ctx context.Context, present bool) {
 	minute := l.now.Truncate(time.Minute)
 	unrecorded := minute.Sub(l.recordedAt)
 	if unrecorded >= day || (present && unrecorded > 0) {
-		for _, h := range l.cluster.hosts {
+		for _, h := range l.cluster.nodes {
 			h.Record(l.history, l.recordedAt, minute)
 		}
 		l.recordedAt = minute
 	}
 
 	if present && l.now.Sub(l.measuredAt) >= measureInterval {
-		for _, h := range l.cluster.hosts {
+		for _, h := range l.cluster.nodes {
 			samples, _ := h.Samples(ctx) // never fails on a simulated node
 			l.history.AddSamples(view, h.ID, samples, l.now)
 		}
@@ -224,7 +224,7 @@ func (l *lab) record(ctx context.Context, present bool) {
 func (l *lab) nextEvent() time.Time {
 	next := l.now.Add(longestStep)
 	candidates := []time.Time{l.cluster.View().NextTickAt(), l.agenda[0].at} // the routine always has a planned action
-	for _, h := range l.cluster.hosts {
+	for _, h := range l.cluster.nodes {
 		candidates = append(candidates, h.NextEvent())
 	}
 	for _, at := range candidates {
@@ -240,15 +240,15 @@ func (l *lab) step(ctx context.Context) error {
 	l.runDueActions(ctx)
 	l.transferVolumes(ctx)
 
-	reportErr := l.stepHosts(ctx)
+	reportErr := l.stepNodes(ctx)
 	placeErr := l.placeScriptedRuns(ctx)
 	leaderErr := l.leader.Step(ctx)
-	startErr := l.stepHosts(ctx) // again, so that the runs that were just placed start immediately
+	startErr := l.stepNodes(ctx) // again, so that the runs that were just placed start immediately
 	return errors.Join(reportErr, placeErr, leaderErr, startErr)
 }
 
-func (l *lab) stepHosts(ctx context.Context) (err error) {
-	for _, h := range l.cluster.hosts {
+func (l *lab) stepNodes(ctx context.Context) (err error) {
+	for _, h := range l.cluster.nodes {
 		err = errors.Join(err, h.Step(ctx))
 	}
 	return err

@@ -220,7 +220,7 @@ func (v *visit) checkLargestGang() {
 // checkVisitorsChanges repairs the broken GPU, forgets a notebook, and then makes changes that the script doesn't expect.
 func (v *visit) checkVisitorsChanges() {
 	v.t.Helper()
-	ctx, broken := v.t.Context(), v.cluster.hosts[1].UUIDs()[7]
+	ctx, broken := v.t.Context(), v.cluster.nodes[1].UUIDs()[7]
 	_, err := v.client.Devices.Do(ctx, broken, "clear")
 	v.check(err)
 	v.pass(time.Second)

@@ -46,15 +46,15 @@ const (
 	a100 = "A100"
 )
 
-// hosts lists the lab's nodes.
-var hosts = []struct{ name, gpus string }{
+// nodes lists the lab's nodes.
+var nodes = []struct{ name, gpus string }{
 	{"h100-a", "H100-80GB-HBM3:8"},
 	{"h100-b", "H100-80GB-HBM3:8"},
 	{"a100-a", "A100-SXM4-80GB:8"},
 }
 
-// hostGPUTypes holds the GPU type of each node, in the same order as hosts.
-var hostGPUTypes = []string{h100, h100, a100}
+// nodeGPUTypes holds the GPU type of each node, in the same order as nodes.
+var nodeGPUTypes = []string{h100, h100, a100}
 
 const (
 	jobImage      = "docker.io/pytorch/pytorch:2.9-cuda12"

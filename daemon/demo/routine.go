@@ -79,7 +79,7 @@ func (l *lab) inventWork() *work {
 	who := people[l.random.IntN(len(people))]
 	kind := routineWork[l.random.IntN(len(routineWork))]
 	length := l.randomHours(kind.shortest, kind.longest)
-	gpuType := hostGPUTypes[l.random.IntN(len(hostGPUTypes))]
+	gpuType := nodeGPUTypes[l.random.IntN(len(nodeGPUTypes))]
 	w := newJob(who.name, who.topic, kind.gpus, gpuType, length)
 	w.program.Pattern = kind.pattern
 

@@ -28,8 +28,8 @@ const (
 // hours converts a number of hours to a duration, rounded to the second.
 func hours(h float64) time.Duration { return time.Duration(h * float64(time.Hour)).Round(time.Second) }
 
-// place is an inclusive range of GPU indexes on one node. host is an index into hosts.
-type place struct{ host, first, last int }
+// place is an inclusive range of GPU indexes on one node. node is an index into nodes.
+type place struct{ node, first, last int }
 
 // scene is a scripted run that is pinned to specific GPUs.
 type scene struct {
@@ -82,7 +82,7 @@ const notebookLimit = 12 * time.Hour
 // work returns the work to submit for the scene.
 func (s *scene) work() *work {
 	gpus := s.last - s.first + 1
-	w := newJob(s.owner, s.name, gpus, hostGPUTypes[s.host], hours(s.to-s.from))
+	w := newJob(s.owner, s.name, gpus, nodeGPUTypes[s.node], hours(s.to-s.from))
 	w.place = &s.place
 	w.program.Pattern = s.pattern
 
@@ -176,8 +176,8 @@ func (l *lab) planScript() {
 	}
 
 	// One GPU that was repaired days ago, and one that is still broken.
-	h100b := l.cluster.hosts[1]
-	a100a := l.cluster.hosts[2]
+	h100b := l.cluster.nodes[1]
+	a100a := l.cluster.nodes[2]
 	at(-220, func(ctx context.Context) error { return a100a.BreakGPU(ctx, 6) })
 	at(-203, func(ctx context.Context) error { return a100a.RepairGPU(ctx, 6) })
 	at(-7.5, func(ctx context.Context) error { return h100b.BreakGPU(ctx, 7) })
@@ -217,7 +217,7 @@ func (l *lab) firstScriptedUse(run *model.Run) time.Time {
 
 // uuidsAt returns the UUIDs of the GPUs in p.
 func (l *lab) uuidsAt(p place) []string {
-	return l.cluster.hosts[p.host].UUIDs()[p.first : p.last+1]
+	return l.cluster.nodes[p.node].UUIDs()[p.first : p.last+1]
 }
 
 // placeScriptedRuns places queued runs on the GPUs that the script has chosen for them, before the scheduler sees them.
@@ -233,7 +233,7 @@ func (l *lab) placeScriptedRuns(ctx context.Context) error {
 			continue
 		}
 
-		suggestion := state.Suggestion{Node: l.cluster.hosts[w.place.host].ID}
+		suggestion := state.Suggestion{Node: l.cluster.nodes[w.place.node].ID}
 		for _, uuid := range l.uuidsAt(*w.place) {
 			free := len(l.cluster.View().Device(uuid).Holders) == 0
 			if free && len(suggestion.Devices) < w.gpus {
@@ -268,7 +268,7 @@ func (l *lab) reserveCourse(ctx context.Context, after time.Time) error {
 		Workspace: l.workspace(),
 		User:      "dunlin",
 		GPUCount:  4,
-		Node:      l.cluster.hosts[2].ID,
+		Node:      l.cluster.nodes[2].ID,
 		From:      from,
 		Until:     from.Add(length),
 	})

@@ -188,7 +188,7 @@ func (h *Host) Step(ctx context.Context) error {
 		return nil // the visitor has removed this node
 	}
 
-	r := h.followOrders(view)
+	r := h.confirmRequests(view)
 	beat := model.Heartbeat{Node: h.ID, Stamp: h.stamp()}
 	var idle []model.RunIdle
 	for run := range view.NodeRuns(h.ID) {
@@ -201,7 +201,7 @@ func (h *Host) Step(ctx context.Context) error {
 			c = h.start(view, run, r)
 		}
 
-		if end := h.findEnd(view, run, &c); end != nil {
+		if end := h.finalReport(view, run, &c); end != nil {
 			h.end(run, c, end, r)
 			continue
 		}
@@ -231,9 +231,9 @@ func (h *Host) Step(ctx context.Context) error {
 	return errors.Join(reportErr, volumesErr)
 }
 
-// followOrders returns a report that confirms the cluster's requests to delete or trim volumes, delete logs, and clear
-// or repair GPUs.
-func (h *Host) followOrders(view state.View) *model.Report {
+// confirmRequests returns a report that confirms the cluster's requests to delete or trim volumes, delete logs, and
+// clear or repair GPUs.
+func (h *Host) confirmRequests(view state.View) *model.Report {
 	r := &model.Report{}
 	orders := view.NodeOrders(h.ID)
 	for _, id := range orders.PurgeVolumes {
@@ -320,9 +320,9 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 	return c
 }
 
-// findEnd returns a run's final report if the run finishes now, or nil if it keeps running. If the program fails,
-// findEnd also sets c.finalLogLine.
-func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.RunReport {
+// finalReport returns a run's final report if the run finishes now, or nil if it keeps running. If the program fails,
+// finalReport also sets c.finalLogLine.
+func (h *Host) finalReport(view state.View, run *model.Run, c *container) *model.RunReport {
 	age := c.ageAt(h.Now())
 	exit := func(phase model.Phase, code int) *model.RunReport {
 		text := fmt.Sprintf("exit code %d after %s", code, words.Duration(age))
