@@ -12,7 +12,7 @@ import (
 	"berth/internal/platform"
 )
 
-// backUpFile gives a regular file or a symlink a second name, NAME.~N~ as in "cp --backup=numbered", and returns it.
+// backUpFile backs up a regular file or symlink as NAME.~N~, like "cp --backup=numbered". It returns the backup's name.
 func backUpFile(root *os.Root, name string) (string, error) {
 	for n := 1; ; n++ {
 		backup := fmt.Sprintf("%s.~%d~", name, n)
@@ -22,7 +22,8 @@ func backUpFile(root *os.Root, name string) (string, error) {
 	}
 }
 
-// duplicate returns fs.ErrExist if the name to is taken.
+// duplicate copies a symlink or regular file, using a hard link where possible. It returns fs.ErrExist if the
+// destination exists.
 func duplicate(root *os.Root, from, to string) error {
 	if target, err := root.Readlink(from); err == nil {
 		return root.Symlink(target, to)
@@ -54,7 +55,8 @@ func copyToNewFile(root *os.Root, from, to string) error {
 	return nil
 }
 
-// hasSameContent compares two files, or the targets of two symlinks. It returns false if it can't read both.
+// hasSameContent reports whether two files have the same content, or two symlinks have the same target. It returns
+// false if it can't read both.
 func hasSameContent(root *os.Root, a, b string) bool {
 	targetA, errA := root.Readlink(a)
 	targetB, errB := root.Readlink(b)
@@ -70,6 +72,7 @@ func hasSameContent(root *os.Root, a, b string) bool {
 	if os.SameFile(infoA, infoB) {
 		return true
 	}
+
 	sumA, errA := hashContent(root, a)
 	sumB, errB := hashContent(root, b)
 	return errA == nil && errB == nil && bytes.Equal(sumA, sumB)
@@ -81,6 +84,7 @@ func hashContent(root *os.Root, name string) ([]byte, error) {
 		return nil, err
 	}
 	defer file.Close()
+
 	sum := sha256.New()
 	_, err = io.Copy(sum, file)
 	return sum.Sum(nil), err

@@ -13,8 +13,8 @@ import (
 
 // Bundle combines several archives into a tar archive of a single directory.
 type Bundle struct {
-	// Skip is for a bundle that must be unpacked completely. If it is set, AddArchive leaves out the entries that Unpack
-	// skips in an untrusted archive, such as links out of the directory, and calls Skip for each.
+	// Skip, if set, makes AddArchive leave out the entries that Unpack would skip in an untrusted archive, such as
+	// links that point outside the directory. It's called for each of them. Set it if the bundle must unpack in full.
 	Skip func(name, reason string)
 
 	out *tar.Writer
@@ -22,10 +22,10 @@ type Bundle struct {
 	err error
 }
 
-// SkippedListName is the file in a job's inputs that lists what Bundle.Skip has left out, one entry per line.
+// SkippedListName is the file in a job's inputs that lists the entries passed to Bundle.Skip, one per line.
 const SkippedListName = "skipped.txt"
 
-// NewBundle returns a Bundle whose entries are below dir.
+// NewBundle returns a Bundle that writes to w and puts all entries under dir.
 func NewBundle(w io.Writer, dir string) *Bundle { return &Bundle{out: tar.NewWriter(w), dir: dir} }
 
 // AddFile adds a regular file.
@@ -33,6 +33,7 @@ func (b *Bundle) AddFile(name string, content []byte) error {
 	if err := b.out.WriteHeader(&tar.Header{Name: path.Join(b.dir, name), Mode: 0o644, Size: int64(len(content)), ModTime: time.Now()}); err != nil {
 		return err
 	}
+
 	_, err := b.out.Write(content)
 	return err
 }
@@ -47,8 +48,8 @@ func (b *Bundle) AddDir(name string) error {
 	})
 }
 
-// AddArchive adds a directory under a new name. write produces the tar archive of the directory. No entry gets a
-// name outside of this directory. After an error the bundle can be continued, unless Err returns an error.
+// AddArchive calls write to produce a tar archive of one directory, and adds that directory under name. No entry can
+// end up outside of it. If AddArchive fails, the bundle is still usable unless Err returns an error.
 func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 	reader, writer := io.Pipe()
 	written := make(chan error, 1)
@@ -73,8 +74,8 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 	return err
 }
 
-// copyEntries copies files, directories and links, and replaces the first element of each path by dir. padded is the
-// last file that Pack has filled up with zeros, if any.
+// copyEntries copies files, directories and links, replacing the first element of each path with dir. It returns the
+// name of the last file that Pack padded with zeros, if any.
 func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err error) {
 	rename := func(name string) string {
 		_, below, _ := strings.Cut(path.Clean("/" + name)[1:], "/")
@@ -112,6 +113,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 		case tar.TypeLink:
 			entry.Linkname = rename(h.Linkname)
 		case tar.TypeReg, tar.TypeDir, tar.TypeSymlink:
+			// These need no further changes.
 		default:
 			continue
 		}
@@ -138,7 +140,7 @@ func (b *Bundle) skips(dir, name string, entry *tar.Header) bool {
 	return reason != ""
 }
 
-// Err returns the error that has left an entry incomplete.
+// Err returns the error that left an entry partly written, if any. The bundle is unusable after such an error.
 func (b *Bundle) Err() error { return b.err }
 
 // Close writes the end of the archive.

@@ -53,14 +53,16 @@ func LoadManifest(root *os.Root, name string) Manifest {
 		return Manifest{}
 	}
 	defer file.Close()
+
 	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
 		return Manifest{}
 	}
-	m, _ := DecodeManifest(file)
+
+	m, _ := DecodeManifest(file) // after a read error, m still holds the earlier lines
 	return m
 }
 
-// replaceFile replaces a file atomically, without following a link of that name.
+// replaceFile replaces a file atomically. If name is a symlink, it replaces the link instead of following it.
 func replaceFile(root *os.Root, name string, text []byte) error {
 	return (&unpacker{root: root}).replace(name, func(temporary string) error { return root.WriteFile(temporary, text, 0o644) })
 }
@@ -78,8 +80,8 @@ func HashEntries(r io.Reader) (Manifest, error) {
 	})
 }
 
-// contentVersion identifies what git would: the type, the content and the executable bit. The other mode bits depend
-// on the umask.
+// contentVersion returns a version that covers the same things git tracks: the file's type, content and executable bit.
+// It ignores the other mode bits, because they depend on the umask.
 func contentVersion(mode fs.FileMode, target string, content hash.Hash) string {
 	switch {
 	case mode.IsDir():

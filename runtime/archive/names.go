@@ -12,26 +12,30 @@ import (
 	"berth/internal/platform"
 )
 
-// refusal is the error for an entry that this machine can't store as it is. The copy continues without the entry.
+// refusal is the error for an entry that can't be stored as is on this machine. The copy skips the entry and continues.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// invalidOnWindows matches the names that Windows refuses, or takes for a path, a stream of another file, the name without its
-// last characters, or a device.
+// invalidOnWindows matches names that Windows rejects or misinterprets: it may treat them as a path, an alternate data
+// stream or a device, or drop their trailing dots and spaces.
 var invalidOnWindows = regexp.MustCompile(`(?i)[\\:*?"<>|]|[. ]$|^(con|conin\$|conout\$|prn|aux|nul|(com|lpt)[0-9¹²³]) *(\.|$)`)
 
-// nameChecker finds the names that would reach a file with another name: many file systems ignore case or the form of accents,
-// and Windows has short names such as GIT~1. The rules differ even between directories, so nameChecker asks the file system:
-// a name that exists must be in the list of its directory, byte for byte.
+// nameChecker detects names that would resolve to an existing file with a different spelling. Many filesystems ignore
+// case or Unicode normalization, and Windows has short names such as GIT~1. The rules can even differ between
+// directories, so nameChecker asks the filesystem: if a name exists, it must appear byte for byte in the directory
+// listing.
 type nameChecker struct {
-	lstat  func(name string) (fs.FileInfo, error)
-	open   func(name string) (*os.File, error)
-	dirs   map[int]*knownNames // by depth: archives have the entries of a directory together
-	latest openDir             // of the latest name; the user of the nameChecker closes it
+	lstat func(name string) (fs.FileInfo, error)
+	open  func(name string) (*os.File, error)
+	// dirs holds the current directory at each depth. That's enough, because archives group entries by directory.
+	dirs map[int]*knownNames
+	// latest is the directory of the most recently checked name. The nameChecker's owner must close it.
+	latest openDir
 }
 
-// knownNames has the names that the copy has created in a directory, and if listed, also all other names.
+// knownNames holds the names that the copy has created in a directory. If listed is true, it also holds the names that
+// were already there.
 type knownNames struct {
 	dir    string
 	names  map[string]bool
@@ -49,7 +53,7 @@ func newNameChecker(root *os.Root) *nameChecker {
 	return c
 }
 
-// check is called before a name is created, replaced or entered. The directory of the name must have been checked.
+// check returns a refusal if name isn't safe to create, replace or enter. Its directory must already have been checked.
 func (c *nameChecker) check(name string) error {
 	dir := path.Dir(name)
 	base := path.Base(name)
@@ -85,6 +89,7 @@ func (c *nameChecker) list(known *knownNames) error {
 		return err
 	}
 	defer dir.Close()
+
 	names, err := dir.Readdirnames(0)
 	for _, name := range names {
 		known.names[name] = true

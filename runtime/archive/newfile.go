@@ -9,12 +9,12 @@ import (
 	"berth/internal/platform"
 )
 
-// addNamedFile creates a file with the content of the current entry of the archive. addFile calls it with a temporary name
-// if the system can't create a file without a name (O_TMPFILE).
+// addNamedFile creates a file with the content of the archive's current entry. addFile calls it with a temporary name
+// on systems that can't create unnamed files (O_TMPFILE).
 func (u *unpacker) addNamedFile(name string, entry *tar.Header) error {
 	mode := entry.FileInfo().Mode().Perm()
 	if platform.IsWindows {
-		mode |= 0o200 // the next copy couldn't replace a read-only file
+		mode |= 0o200 // otherwise the next copy couldn't replace the file
 	}
 
 	f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
@@ -39,7 +39,7 @@ func (u *unpacker) fill(f *os.File, entry *tar.Header) error {
 	}
 
 	size := u.finalSize(entry)
-	if size != w.end { // the file ends with a hole, or has become shorter while it was packed
+	if size != w.end { // the file ends with a hole, or shrank while it was being packed
 		if err := f.Truncate(size); err != nil {
 			return err
 		}

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// addFile adds a regular file with the content and the modification time of an entry. The file gets its name when the
-// file is complete, so that a killed program leaves no incomplete file.
+// addFile adds a regular file with an entry's content and modification time. The file only gets its name once it's
+// complete, so killing the process never leaves a partial file behind.
 func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 	dir, err := u.openDir(path.Dir(name))
 	if err != nil {
@@ -22,7 +22,7 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 
 	mode := uint32(entry.FileInfo().Mode().Perm())
 	fd, err := unix.Openat(int(dir.Fd()), ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, mode)
-	if err != nil { // the file system can't store files without a name
+	if err != nil { // the filesystem doesn't support unnamed files
 		return u.replace(name, func(temporary string) error { return u.addNamedFile(temporary, entry) })
 	}
 
@@ -41,6 +41,7 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 		if err := unix.Linkat(fd, "", int(dir.Fd()), path.Base(name), unix.AT_EMPTY_PATH); err == nil || errors.Is(err, fs.ErrExist) {
 			return err
 		}
+		// Before Linux 6.10, AT_EMPTY_PATH requires a privilege. Going through /proc is slower, but doesn't.
 		return unix.Linkat(unix.AT_FDCWD, pathOf(f), int(dir.Fd()), path.Base(name), unix.AT_SYMLINK_FOLLOW)
 	}
 
@@ -59,14 +60,15 @@ func setTime(f *os.File, t time.Time) error {
 	return os.Chtimes(pathOf(f), t, t) // for kernels before Linux 5.8
 }
 
-// pathOf returns a path of an open file, which may have no name.
+// pathOf returns a path that refers to an open file, even an unnamed one.
 func pathOf(f *os.File) string { return "/proc/self/fd/" + strconv.Itoa(int(f.Fd())) }
 
-// openDir returns an open directory. The next call with another name closes the directory.
+// openDir opens a directory, and keeps it open until it's called with a different name.
 func (u *unpacker) openDir(name string) (*os.File, error) {
 	if u.dir != nil && u.dirName == name {
 		return u.dir, nil
 	}
+
 	u.closeDir()
 	dir, err := u.root.Open(name)
 	if err == nil {

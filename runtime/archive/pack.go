@@ -20,11 +20,11 @@ import (
 	"berth/internal/platform"
 )
 
-// bufferSize is the size of reads and writes. Without a buffer, each small file would cause several writes, which
-// pass through several processes.
+// bufferSize is the size of reads and writes. Without buffering, each small file would take several writes, and each
+// write passes through several processes.
 const bufferSize = 64 << 10
 
-// Stats counts the regular files of a copy.
+// Stats counts the regular files in a copy.
 type Stats struct {
 	Files int
 	Bytes int64
@@ -33,13 +33,13 @@ type Stats struct {
 // Source is a file or directory to pack.
 type Source struct {
 	Path string
-	Name string // in the archive
-	// Root is the directory at Path, if the caller has opened the directory. nil: Pack opens Path.
+	// Name is what the file or directory is called in the archive.
+	Name string
+	// Root is the directory at Path, if the caller has already opened it. If it's nil, Pack opens Path.
 	Root *os.Root
-	// IsIgnored reports whether a file or directory is left out, given its path relative to Path. nil: nothing is left
-	// out.
+	// IsIgnored, if set, reports whether to leave out a file or directory, given its path relative to Path.
 	IsIgnored func(below string, isDir bool) bool
-	// LinkTargets replaces the targets of links. The keys are the paths of the links in the archive.
+	// LinkTargets overrides the targets of symlinks. It's keyed by the link's path in the archive.
 	LinkTargets map[string]string
 	// ContainerPath is Path as a container sees it. If it's set, links that lead back into the directory from outside,
 	// such as best.pt -> $BERTH_RESULTS/9.pt, become relative, so that they work in the copy.
@@ -54,14 +54,14 @@ type walkedEntry struct {
 	err   error
 }
 
-// Pack writes files and directories as a tar archive. If the path of a source is a link, Pack copies the link's target.
-// Links below a source stay links, and Pack reads no file outside of the source, also if other programs replace a
-// directory by a link during the call. The archive has no devices, pipes and sockets, and no owners and setuid, setgid
-// and sticky bits, because owners and these bits would give rights on another host.
+// Pack writes files and directories as a tar archive. If a source's path is a symlink, Pack follows it. Symlinks inside
+// a source are archived as links, and Pack never reads outside the source, even if another process replaces a directory
+// with a link during the call. It leaves out devices, pipes and sockets. It also drops owners and the setuid, setgid
+// and sticky bits, which would grant privileges on another host.
 //
-// Pack calls report for each file that can't be read, and continues. Other programs may write to the files
-// during the call: if a file grows, Pack copies as many bytes as the file had at first; if a file becomes
-// shorter, Pack copies the remaining bytes. Pack returns an error if a source doesn't exist or w fails.
+// Pack calls report for each file that it can't read, and continues. Other processes may write to the files during the
+// call. If a file grows, Pack copies it up to its original size, and if it shrinks, Pack copies what's left. Pack
+// returns an error if a source doesn't exist or writing to w fails.
 func Pack(w io.Writer, report func(error), sources ...Source) (Stats, error) {
 	return (&packer{report: report}).pack(w, sources)
 }
@@ -69,8 +69,9 @@ func Pack(w io.Writer, report func(error), sources ...Source) (Stats, error) {
 // ErrChanged is what PackCode reports for a file that was written to while it was being read.
 var ErrChanged = errors.New("changed while it was being read")
 
-// PackCode is Pack without modification times, so the same files always give the same archive. As in a git checkout, the
-// files get the time at which they're unpacked. sync may be nil; it applies to the first source's directory.
+// PackCode is like Pack but omits modification times, so the same files always produce the same archive. As in a git
+// checkout, the files get the time at which they're unpacked. If sync isn't nil, it applies to the first source's
+// directory.
 func PackCode(w io.Writer, report func(error), sync *Sync, sources ...Source) (Stats, error) {
 	return (&packer{report: report, isCode: true, sync: sync}).pack(w, sources)
 }
@@ -102,6 +103,7 @@ func (p *packer) pack(w io.Writer, sources []Source) (Stats, error) {
 	return p.stats, cmp.Or(p.tar.Close(), out.Flush())
 }
 
+// isWanted reports whether an entry belongs in the archive. A sync only includes the entries that changed.
 func (p *packer) isWanted(name string) bool {
 	return p.sync == nil || p.sync.Changed == nil || p.sync.Changed[name] != ""
 }
@@ -123,7 +125,6 @@ func (p *packer) addSource(source Source) error {
 	if info.Mode().Type() == fs.ModeIrregular {
 		return p.leaveOutIrregular(top)
 	}
-
 	if !info.IsDir() {
 		return nil
 	}
@@ -157,18 +158,20 @@ func (p *packer) addSource(source Source) error {
 	})
 }
 
-// openDir is the open directory of the file that is being packed. Each directory is opened once for all its files,
-// because os.Root opens all directories of a path each time.
+// openDir caches the directory that's currently being read. os.Root opens every directory in a path on each call, so
+// it's cheaper to open a directory once for all its files.
 type openDir struct {
 	*os.Root
 	top  *os.Root
-	path string // below top
+	path string // relative to top
 }
 
+// change switches to another directory, given its path relative to top.
 func (d *openDir) change(below string) (err error) {
 	if d.Root != nil && d.path == below {
 		return nil
 	}
+
 	d.close()
 	d.path = below
 	d.Root, err = d.top.OpenRoot(below)
@@ -181,9 +184,9 @@ func (d *openDir) close() {
 	}
 }
 
-// Walk calls visit for each file and directory that isn't ignored, with its path below the directory at Path, which
-// must not be a link. For a file that can't be read, visit gets the error.
-// If visit returns an error, Walk ends with this error.
+// Walk calls visit for each file and directory that isn't ignored, passing its path relative to s.Path, which must not
+// be a symlink. If a file can't be read, visit receives the error. If visit returns an error, Walk stops and returns
+// it.
 func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) error) error {
 	for _, e := range s.walked {
 		if s.IsIgnored != nil && e.below != "." && s.IsIgnored(e.below, e.entry.IsDir()) {
@@ -226,32 +229,33 @@ func (s *Source) Scan(visit func(below string, entry fs.DirEntry, err error)) {
 	s.walked = walked
 }
 
+// packer holds the state of one call to Pack or PackCode.
 type packer struct {
 	tar     *tar.Writer
-	buffer  []byte       // for the content of files
-	records recordWriter // may be nil
+	buffer  []byte       // for copying file contents
+	records recordWriter // nil unless the destination is a recordWriter
 	report  func(error)
 	stats   Stats
 
 	isCode bool
 	sync   *Sync
-	source *Source // being packed
+	source *Source // the directory being packed
 }
 
-// leaveOut reports a file that can't be read.
+// leaveOut reports a file that can't be read. It returns nil so that packing continues.
 func (p *packer) leaveOut(why error) error {
 	p.report(fmt.Errorf("not copied: %w", why))
 	return nil
 }
 
-// leaveOutIrregular reports a reparse point of Windows, which may lead anywhere.
+// leaveOutIrregular reports a Windows reparse point, which could lead anywhere.
 func (p *packer) leaveOutIrregular(file string) error {
 	return p.leaveOut(fmt.Errorf("%s is a junction or a placeholder for a file stored elsewhere", file))
 }
 
-// add adds an entry of a directory. Another program may replace a directory of the path by a link at any time, so add
-// uses only the open directory. base is the name in dir, file is the path for messages, and name is the path in the
-// archive. add returns only errors of writing the archive.
+// add adds one directory entry. Another process could replace any parent directory with a symlink at any time, so add
+// only accesses the entry through dir. base is the entry's name in dir, file is its path for messages, and name is its
+// path in the archive. add only returns an error if writing the archive fails.
 func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) error {
 	if !entry.Type().IsRegular() {
 		info, err := dir.Lstat(base)
@@ -260,8 +264,9 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 		}
 
 		switch info.Mode().Type() {
-		case 0: // another program has replaced the entry by a regular file
-		case fs.ModeDir, fs.ModeDir | fs.ModeIrregular: // the second is a folder of a service such as OneDrive
+		case 0:
+			// Another process has replaced the entry with a regular file, which is added below.
+		case fs.ModeDir, fs.ModeDir | fs.ModeIrregular: // services such as OneDrive have irregular directories
 			return p.writeHeader(tar.TypeDir, info, nil, name+"/", "")
 		case fs.ModeSymlink:
 			target, err := dir.Readlink(base)
@@ -280,13 +285,15 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 	return p.addFile(f, err, file, name)
 }
 
-// portableTarget returns the target that a link gets in the archive.
+// portableTarget returns the target to store in the archive for a symlink. If the link reaches a file in the source by
+// way of a path outside it, the target becomes relative. Any other target is unchanged.
 func (s *Source) portableTarget(link, target string) string {
 	below, _ := filepath.Rel(s.Path, link) // the link is below Path
 	if s.ContainerPath == "" || s.ContainerPath == "/" || IsInside(below, target) {
 		return target
 	}
 
+	// Translate the target to a path on the host.
 	full := target
 	if rest, ok := strings.CutPrefix(target+"/", path.Clean(s.ContainerPath)+"/"); ok {
 		full = s.Path + "/" + rest
@@ -316,7 +323,7 @@ func wasWritten(before, after fs.FileInfo) bool {
 	return before.Size() != after.Size() || !before.ModTime().Equal(after.ModTime())
 }
 
-// withPath gives an error of os.Root the complete path.
+// withPath replaces the relative path in an os.Root error with the file's full path.
 func withPath(err error, file string) error {
 	if inRoot, ok := errors.AsType[*fs.PathError](err); ok {
 		return &fs.PathError{Op: "open", Path: file, Err: inRoot.Err}
@@ -324,8 +331,8 @@ func withPath(err error, file string) error {
 	return err
 }
 
-// addFile adds a regular file and closes it. f and err are the results of the open call. Another program may replace
-// the file at any time, so addFile checks the type of the open file.
+// addFile adds a regular file and closes it. f and err are the results of opening the file. Another process could have
+// replaced the file in the meantime, so addFile checks its type again.
 func (p *packer) addFile(f *os.File, err error, file, name string) error {
 	if err != nil {
 		return p.leaveOut(withPath(err, file))
@@ -353,18 +360,19 @@ func (p *packer) addFile(f *os.File, err error, file, name string) error {
 		return nil
 	}
 
+	// The file shrank, or the copy failed partway.
 	if err != nil {
 		p.report(fmt.Errorf("%s: copied only %d of %d bytes: %w", file, n, info.Size(), err))
 	}
 	return p.shorten(info.Size(), n)
 }
 
-// sizeRecord is the name of a record in a global header. The header follows a file that has become
-// shorter while it was packed, and the record has the new size.
+// sizeRecord is the PAX record that holds the real size of a file that shrank while it was being packed. It appears in
+// a global header right after the file.
 const sizeRecord = "BERTH.size"
 
-// shorten ends a file of which only n bytes could be read. The header of the file promises size bytes,
-// so zeros follow, which Unpack removes. If the writer has failed, the zeros fail too.
+// shorten finishes a file after only n bytes could be read. The file's header promised size bytes, so shorten pads it
+// with zeros, which Unpack removes. If the copy was short because the writer failed, padding fails too.
 func (p *packer) shorten(size, n int64) error {
 	if _, err := io.CopyN(p.tar, zeros{}, size-n); err != nil {
 		return err
@@ -379,7 +387,7 @@ func sizeHeader(size int64) *tar.Header {
 	}
 }
 
-// writeHeader writes a header without the owner of the file. tar.FileInfoHeader would look up the name of the owner.
+// writeHeader writes an entry's header. It avoids tar.FileInfoHeader, which would look up and include the file's owner.
 // content is nil unless the file is regular.
 func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, name, target string) error {
 	header := &tar.Header{
@@ -413,13 +421,15 @@ func ModeOf(info fs.FileInfo, content io.ReaderAt) int64 {
 	return int64(info.Mode().Perm())
 }
 
-// guessMode returns the mode for a file of Windows, which has no bits for execution. Scripts and programs for Linux get them.
+// guessMode picks a mode for a file on Windows, which has no executable bit. Scripts and Linux binaries are made
+// executable.
 func guessMode(content io.ReaderAt) int64 {
 	if content == nil {
 		return 0o755
 	}
+
 	var start [4]byte
-	_, _ = content.ReadAt(start[:], 0) // the copy of the content reports an error
+	_, _ = content.ReadAt(start[:], 0) // a read error is reported when the content is copied
 	if string(start[:2]) == "#!" || string(start[:]) == "\x7fELF" {
 		return 0o755
 	}

@@ -9,9 +9,8 @@ import (
 	"path"
 )
 
-// Relay copies the archive of one file or one directory from one container to another, and renames the
-// file or directory to o.Name, which must be set. The rules of Unpack for untrusted archives apply, so the
-// sender can't write outside of the copy.
+// Relay copies an archive of one file or directory from one container to another, renaming it to o.Name, which must be
+// set. It applies Unpack's rules for untrusted archives, so the sender can't write outside the copy.
 func Relay(r io.Reader, w io.Writer, o Options) (Stats, error) {
 	buffered := bufio.NewWriterSize(w, bufferSize)
 	u := &unpacker{Options: o, entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize))}
@@ -23,7 +22,7 @@ func Relay(r io.Reader, w io.Writer, o Options) (Stats, error) {
 	return u.stats, cmp.Or(err, buffered.Flush())
 }
 
-// relayCopy writes all entries to out, except the entries that skipReason rejects.
+// relayCopy writes every entry to out, except those that skipReason rejects.
 func (u *unpacker) relayCopy(out *tar.Writer) error {
 	relay := func(below string, entry *tar.Header) error {
 		if reason := u.skipReason(below, entry); reason != "" {
@@ -70,5 +69,5 @@ func (u *unpacker) writeEntry(out *tar.Writer, name string, entry *tar.Header) e
 	if size == entry.Size {
 		return nil
 	}
-	return out.WriteHeader(sizeHeader(size)) // the file became shorter while it was packed
+	return out.WriteHeader(sizeHeader(size)) // the file shrank while it was being packed
 }

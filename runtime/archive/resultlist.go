@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// ResultListName starts the name of a manifest of downloaded job results, which uploads skip. The list lies next to the
-// files, so it still applies after their directory is moved.
+// ResultListName is the name, or name prefix, of a manifest of downloaded job results, which uploads skip. The list is
+// stored next to the files, so it still applies after their directory is moved.
 const ResultListName = ".berth-results"
 
 const resultListComment = "# Downloaded job results. berth doesn't upload them unless you change them, commit them or delete this list.\n"
@@ -41,8 +41,8 @@ type ResultList struct {
 	onBackup func(name, backup string)
 }
 
-// OpenResultList continues the directory's list, if it has one. onBackup is called when a download replaces a file that
-// the user wrote or edited, with the name under which the old content is kept.
+// OpenResultList loads the directory's list, or starts a new one. When a download replaces a file that the user wrote
+// or edited, onBackup is called with the name of the backup.
 func OpenResultList(root *os.Root, onBackup func(name, backup string)) *ResultList {
 	return &ResultList{root: root, files: LoadManifest(root, ResultListName), onBackup: onBackup}
 }
@@ -56,9 +56,10 @@ func (l *ResultList) WriteFile(name string, content []byte) error {
 	return l.add(name, func() error { return replaceFile(l.root, name, content) })
 }
 
-// add calls create, which must not write to an existing file in place, and lists the new file.
+// add calls create and records the new file. If that would replace the user's content, it makes a backup first. create
+// must not write to an existing file in place, because the backup may be a hard link to it.
 func (l *ResultList) add(name string, create func() error) error {
-	// A backup is listed like a result, but it has the user's content.
+	// A backup is listed like a result, but it holds the user's content.
 	isBackup := backupSuffix.MatchString(name)
 
 	prefix := ""
@@ -98,6 +99,7 @@ func (l *ResultList) replaceUsersFile(name string, create func() error) error {
 	return err
 }
 
+// record adds a file to the list, with prefix in front of its current version.
 func (l *ResultList) record(name, prefix string) {
 	if info, err := l.root.Lstat(name); err == nil {
 		l.files[name] = prefix + ResultVersion(info)
@@ -117,8 +119,8 @@ func writeResultList(root *os.Root, dir string, files Manifest) error {
 	return replaceFile(root, path.Join(dir, ResultListName), append([]byte(resultListComment), files.Encode()...))
 }
 
-// WithResultList passes the archive of one directory from write to w, and appends a result list for people who unpack
-// it with other tools. An incomplete archive stays incomplete.
+// WithResultList calls write to produce an archive of one directory, and copies it to w. It appends a result list for
+// people who unpack the archive with other tools. An incomplete archive stays incomplete.
 func WithResultList(w io.Writer, write func(io.Writer) error) error {
 	reader, writer := io.Pipe()
 	copied := make(chan error, 1)
@@ -137,9 +139,12 @@ const (
 	maxStreamedList = 16 << 20
 )
 
+// appendResultList copies an archive from r to w, and inserts a list of its entries before the end-of-archive marker.
 func appendResultList(w io.Writer, r io.Reader) error {
 	held := &holdingWriter{w: w}
 	in := tar.NewReader(io.TeeReader(r, held))
+
+	// Build the list while the archive streams through.
 	list := []byte(resultListComment)
 	top := ""
 	newest := time.Time{}
@@ -168,7 +173,7 @@ func appendResultList(w io.Writer, r io.Reader) error {
 	return cmp.Or(headerErr, writeErr, readErr, out.Close())
 }
 
-// holdingWriter holds back the last two blocks, which may be the end mark of a tar archive.
+// holdingWriter holds back the last two blocks written to it, which may be a tar archive's end-of-archive marker.
 type holdingWriter struct {
 	w                 io.Writer
 	tail              bytes.Buffer

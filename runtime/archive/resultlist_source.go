@@ -12,17 +12,18 @@ import (
 )
 
 const (
-	// sourceKey is the entry of a result list that says where its results came from. It's absolute, so no file has it.
+	// sourceKey is the result list entry that says where the results came from. It's an absolute path, so it can't
+	// collide with a file's entry.
 	sourceKey = "/source"
-	// nestedVersion is the version of a subdirectory that has its own list, such as that of an array's task.
+	// nestedVersion is the version of a subdirectory that has its own list, such as an array task's directory.
 	nestedVersion = "results"
 )
 
 // backupSuffix matches the names that backUpFile chooses.
 var backupSuffix = regexp.MustCompile(`\.~\d+~$`)
 
-// Claim prepares the directory for the results of source, which is an ID without spaces. If the directory has the
-// results of another source, Claim moves them to a new subdirectory and returns its name. The user's files stay.
+// Claim prepares the directory for the results of source, which is an ID without spaces. If the directory holds results
+// from another source, Claim moves them to a new subdirectory and returns its name. The user's files stay in place.
 func (l *ResultList) Claim(source string) (movedTo string, err error) {
 	if earlier := l.files[sourceKey]; earlier != "" && earlier != source {
 		if movedTo, err = l.setAside(); err != nil {
@@ -34,7 +35,7 @@ func (l *ResultList) Claim(source string) (movedTo string, err error) {
 	return movedTo, nil
 }
 
-// AddNested records that a subdirectory gets results of the same source, with a list of its own.
+// AddNested records that a subdirectory will hold results from the same source, with its own list.
 func (l *ResultList) AddNested(name string) {
 	l.files[name] = nestedVersion
 	l.changed = true
@@ -64,8 +65,8 @@ func (l *ResultList) setAside() (string, error) {
 	}
 }
 
-// moveResults moves the unchanged results that are listed in the directory from, and gives them a list in the directory
-// to. If it's interrupted, the remaining results are still listed, so the next download moves them.
+// moveResults moves the listed, unchanged results from one directory to another, and writes a list for them there. If
+// it's interrupted, the remaining results are still listed, so the next download moves them.
 func moveResults(root *os.Root, from, to string) error {
 	listed := LoadManifest(root, path.Join(from, ResultListName))
 	moving := Manifest{}
@@ -76,7 +77,7 @@ func moveResults(root *os.Root, from, to string) error {
 		case err != nil || name == "." || !fs.ValidPath(name):
 			// The file is gone, or the entry isn't a file.
 		case backupSuffix.MatchString(name):
-			// A backup has the user's content. It stays listed, so that uploads keep skipping it.
+			// A backup holds the user's content. It stays listed, so that uploads keep skipping it.
 			staying[name] = version
 		case version == ResultVersion(info), version == nestedVersion && info.IsDir():
 			moving[name] = version

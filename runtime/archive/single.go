@@ -7,17 +7,17 @@ import (
 	"io"
 )
 
-// ErrNotRegular reports that an archive has no regular file as its first entry.
+// ErrNotRegular means that an archive's first entry isn't a regular file.
 var ErrNotRegular = errors.New("not a regular file")
 
-// SingleFile is the first file of an archive that Pack has written.
+// SingleFile is the first file in an archive written by Pack.
 type SingleFile struct {
 	Size   int64
 	header *tar.Header
 	u      *unpacker
 }
 
-// OpenSingle reads the beginning of an archive up to the content of the first file.
+// OpenSingle reads an archive up to the start of the first file's content.
 func OpenSingle(r io.Reader) (*SingleFile, error) {
 	u := &unpacker{entries: tar.NewReader(r)}
 	first, err := u.next()
@@ -30,8 +30,8 @@ func OpenSingle(r io.Reader) (*SingleFile, error) {
 	return &SingleFile{first.Size, first, u}, nil
 }
 
-// WriteTo writes the content of the file to w. If the file became shorter while Pack was reading it, WriteTo
-// returns an error and leaves out the last byte, so that a reader who knows the size notices the error too.
+// WriteTo writes the file's content to w. If the file shrank while Pack was reading it, WriteTo returns an error and
+// withholds the last byte, so that a reader that knows the size notices the failure too.
 func (f *SingleFile) WriteTo(w io.Writer) (int64, error) {
 	if f.Size == 0 {
 		return 0, nil

@@ -5,13 +5,13 @@ import (
 	"os"
 )
 
-// blockSize is the usual block size of file systems. Smaller holes save no space.
+// blockSize is the usual filesystem block size. Smaller holes save no space.
 const blockSize = 4096
 
 var zeroBlock = make([]byte, blockSize)
 
-// sparseWriter writes to a new file and leaves holes for blocks of zeros. The caller sets the size of
-// the file afterwards.
+// sparseWriter writes to a new file, leaving holes in place of blocks of zeros. The caller must set the file's size
+// afterward.
 type sparseWriter struct {
 	file   *os.File
 	offset int64
@@ -35,8 +35,8 @@ func (w *sparseWriter) Write(p []byte) (written int, err error) {
 	return written, nil
 }
 
-// countBlockBytes returns how many bytes at the beginning of p are in blocks of zeros, or, if areZeros is false, in
-// blocks with data. p begins at w.offset in the file.
+// countBlockBytes returns the length of the run of all-zero blocks at the start of p. If wantZeros is false, it
+// measures the run of blocks that contain data instead. p starts at w.offset in the file.
 func (w *sparseWriter) countBlockBytes(p []byte, areZeros bool) (n int) {
 	for n < len(p) {
 		end := min(len(p), n+blockSize-int((w.offset+int64(n))%blockSize))

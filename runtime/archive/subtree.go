@@ -13,8 +13,8 @@ import (
 // maxSubtreeLinks limits the links that Subtree follows. Each costs another pass over the archive.
 const maxSubtreeLinks = 4
 
-// Subtree writes the part of an archive that is at or below a name, as Pack would for that file or directory. load writes
-// the whole archive. The error is fs.ErrNotExist if there is no such entry.
+// Subtree writes the part of an archive that's at or under name, as Pack would for that file or directory. It calls
+// load to produce the whole archive. It returns fs.ErrNotExist if there is no such entry.
 func Subtree(w io.Writer, load func(io.Writer) error, name string) (err error) {
 	base := path.Base(name)
 	for range maxSubtreeLinks + 1 {
@@ -30,7 +30,8 @@ func Subtree(w io.Writer, load func(io.Writer) error, name string) (err error) {
 	return fs.ErrNotExist
 }
 
-// copySubtree renames the subtree to base. If name leads through a link, it only returns the name to try instead.
+// copySubtree copies the subtree at name from r to w, and renames it to base. If name leads through a symlink, it
+// copies nothing and returns the name to try instead.
 func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err error) {
 	in := tar.NewReader(r)
 	out := tar.NewWriter(w)

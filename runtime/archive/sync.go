@@ -24,10 +24,10 @@ import (
 //
 // The sender reads the base, sends what differs, and reads the base again. Whatever hasn't advanced is a conflict.
 
-// Records of global headers. They apply only to trusted archives.
+// The PAX records that describe a sync. They appear in global headers, and are only honored in trusted archives.
 const (
 	syncRecord   = "BERTH.sync"   // starts a sync of this top-level directory
-	policyRecord = "BERTH.policy" // its Policy
+	policyRecord = "BERTH.policy" // the sync's Policy
 	deleteRecord = "BERTH.delete" // a path to delete
 )
 
@@ -42,8 +42,10 @@ const (
 )
 
 const (
-	unknownVersion = "unknown" // of a special, unreadable or changing file; matches nothing
-	// nativeMark precedes the version of a file that the destination had first. A sync never deletes such a file.
+	// unknownVersion is the version of a special, unreadable or changing file. It matches nothing.
+	unknownVersion = "unknown"
+	// nativeMark prefixes the version of a file that the destination already had before a sync sent it. A sync never
+	// deletes such a file, because it didn't create it.
 	nativeMark = "+"
 )
 
@@ -52,32 +54,35 @@ func BasePath(dir string) string { return path.Join(path.Dir(dir), ".berth-sync"
 
 // Sync describes the changes to send. Paths start with the directory's name.
 type Sync struct {
-	Policy  Policy
-	Changed Manifest // nil: everything
-	Deleted []string // children before their parents
+	Policy Policy
+	// Changed lists the entries to send. If it's nil, everything is sent.
+	Changed Manifest
+	// Deleted lists the paths to delete, with children before their parents.
+	Deleted []string
 }
 
-// Diff returns the sync that leads from base to files.
+// Diff returns the sync that turns base into files.
 func Diff(base, files Manifest, policy Policy) *Sync {
 	s := &Sync{Policy: policy, Changed: maps.Clone(files)}
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(base))) {
 		switch files[name] {
 		case "":
 			s.Deleted = append(s.Deleted, name)
-		case strings.TrimPrefix(base[name], nativeMark):
+		case strings.TrimPrefix(base[name], nativeMark): // unchanged
 			delete(s.Changed, name)
 		}
 	}
 	return s
 }
 
-// Outcome lists what a sync did, by paths below the directory. Directories appear only as conflicts.
+// Outcome lists what a sync did. Paths are relative to the synced directory. Directories only appear as conflicts.
 type Outcome struct{ Updated, Deleted, Kept, Conflicts []string }
 
-// Outcome compares the bases before and after the sync.
+// Outcome works out what the sync did by comparing the destination's base before and after it.
 func (s *Sync) Outcome(before, after Manifest) (o Outcome) {
 	names := slices.AppendSeq(slices.Clone(s.Deleted), maps.Keys(s.Changed))
 	slices.Sort(names)
+
 	for _, name := range names {
 		switch _, below, _ := strings.Cut(name, "/"); {
 		case after[name] == before[name], before[name] == "" && strings.TrimPrefix(after[name], nativeMark) != s.Changed[name]:
@@ -94,6 +99,7 @@ func (s *Sync) Outcome(before, after Manifest) (o Outcome) {
 	return o
 }
 
+// writeHeaders writes the global headers that start a sync of dir and list its deletions.
 func (s *Sync) writeHeaders(w *tar.Writer, dir string) error {
 	write := func(records map[string]string) error {
 		return w.WriteHeader(&tar.Header{Typeflag: tar.TypeXGlobalHeader, PAXRecords: records})
@@ -113,13 +119,14 @@ type syncer struct {
 	base     Manifest
 }
 
-// applyRecords handles a global header.
+// applyRecords acts on the records in a global header, which can start a sync or delete a path.
 func (u *unpacker) applyRecords(records map[string]string) {
 	if dir := records[syncRecord]; dir != "" && u.Trusted && u.root != nil {
 		u.sync = &syncer{u, Policy(records[policyRecord]), BasePath(dir), LoadManifest(u.root, BasePath(dir))}
 		u.content = sha256.New()
 		u.sync.sweepReplaced(dir)
 	}
+
 	if name := records[deleteRecord]; name != "" && u.sync != nil {
 		u.sync.delete(name)
 	}
@@ -129,7 +136,10 @@ func (s *syncer) saveBase() error {
 	return cmp.Or(s.u.makeDir(path.Dir(s.basePath), fs.ModePerm), replaceFile(s.u.root, s.basePath, s.base.Encode()))
 }
 
+// delete deletes a path that the sender has deleted, unless that would lose data at the destination. A path that stays
+// in the base shows up as a conflict.
 func (s *syncer) delete(name string) {
+	// Leave alone anything that no sync has sent, or that's now behind a symlink.
 	if s.base[name] == "" || !s.isReachable(name) {
 		return
 	}
@@ -168,6 +178,7 @@ func (s *syncer) add(name string, entry *tar.Header) error {
 	return s.install(staged, name, version)
 }
 
+// install moves a staged entry to name and records its version in the base, unless there's a conflict.
 func (s *syncer) install(staged, name, version string) error {
 	root := s.u.root
 	// Python takes a source file with the same size and the same second for unchanged.
@@ -184,6 +195,7 @@ func (s *syncer) install(staged, name, version string) error {
 		}
 		_ = s.remove(staged) // a leftover is harmless
 	case !s.mayReplace(name, current):
+		// The file was changed at the destination, so keep that version.
 		return s.remove(staged)
 	default:
 		if done, err := s.replace(staged, name, current, version); !done {
@@ -206,7 +218,8 @@ func (s *syncer) remove(name string) error {
 	return s.u.root.Remove(name)
 }
 
-// isReachable reports whether no parent of a path has been replaced by a file or a link.
+// isReachable reports whether each of a path's parents is either a real directory or missing, rather than a file or
+// symlink.
 func (s *syncer) isReachable(name string) bool {
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 		if info, err := s.u.root.Lstat(dir); !errors.Is(err, fs.ErrNotExist) && (err != nil || !info.IsDir()) {

@@ -11,17 +11,20 @@ import (
 	"strings"
 )
 
-// Linux has no conditional rename, so a sync takes a file out of its place, checks it again, and puts it back if it
-// was touched. See DESIGN.md.
+// Linux has no conditional rename, so a sync moves a file out of the way, checks it again, and puts it back if it was
+// modified. DESIGN.md describes the steps.
 
 // maxReplacedBytes is the size of the largest file that's kept until the next sync.
 const maxReplacedBytes = 16 << 20
 
-// replace moves staged to name if that still has the version current. Either way, it disposes of staged.
+// replace moves staged, whose version is version, to name, provided that name's version is still current. It reports
+// whether it did so. Either way, it disposes of staged.
 func (s *syncer) replace(staged, name, current, version string) (done bool, err error) {
 	root := s.u.root
 	s.u.closeDir()
 	s.u.checked = ""
+
+	// A new path has nothing to be exchanged with, and directories aren't exchanged. Clear the way and rename instead.
 	if current == "" || current == dirVersion || version == dirVersion {
 		if current != "" && !s.discard(name, current) {
 			return false, s.remove(staged)
@@ -57,6 +60,7 @@ func (s *syncer) discard(name, current string) bool {
 		return false
 	}
 	if !s.mayDrop(aside, current) {
+		// The file was modified since the caller checked it, so put it back.
 		_ = renameIfFree(s.u.root, aside, name) // if the name was taken again, both files stay
 		return false
 	}
@@ -65,24 +69,31 @@ func (s *syncer) discard(name, current string) bool {
 	return true
 }
 
+// mayDrop reports whether a file that was moved out of the way can be deleted: either it contains no changes that would
+// be lost, or the policy is to overwrite them.
 func (s *syncer) mayDrop(file, version string) bool {
 	return s.policy == Force || s.isUntouched(file, version)
 }
 
+// isUntouched reports whether a file matches version and isn't open for writing. Hashing takes time, so it checks for
+// writers both before and after.
 func (s *syncer) isUntouched(file, version string) bool {
 	return !hasWriter(s.u.root, file) && s.versionOf(file) == version && !hasWriter(s.u.root, file)
 }
 
-// conflictName shortens long names so that the result is valid.
+// conflictName returns a random name next to name for a conflicting copy. It truncates long names so that the result is
+// a valid filename.
 func conflictName(name string) string {
 	return path.Join(path.Dir(name), fmt.Sprintf("%.40s.berth-conflict-%.8s", path.Base(name), rand.Text()))
 }
 
 func (s *syncer) rescue(file, name string) error { return s.u.root.Rename(file, conflictName(name)) }
 
+// replacedDir returns the directory where retired files wait for the next sync.
 func (s *syncer) replacedDir() string { return s.basePath + ".replaced" }
 
-// retire keeps a file that was at name until the next sync, for the sake of writers that hasWriter can't see.
+// retire keeps a file that used to be at name until the next sync, in case it has writers that hasWriter can't see. The
+// file was unmodified when it was last checked, so retire deletes it if it can't be kept.
 func (s *syncer) retire(file, name, version string) {
 	root := s.u.root
 	kept := path.Join(s.replacedDir(), fmt.Sprintf("%s %.8s %.40s", version, rand.Text(), path.Base(name)))
@@ -92,8 +103,8 @@ func (s *syncer) retire(file, name, version string) {
 	}
 }
 
-// sweepReplaced deletes the files that the previous sync retired, and moves any that were written since into dir.
-// After an error, the next sync tries again.
+// sweepReplaced deletes the files that the previous sync retired, except for any that have been modified since, which
+// it moves into dir. It ignores errors, because the next sync tries again.
 func (s *syncer) sweepReplaced(dir string) {
 	entries, _ := fs.ReadDir(s.u.root.FS(), s.replacedDir())
 	for _, e := range entries {
@@ -107,7 +118,7 @@ func (s *syncer) sweepReplaced(dir string) {
 	}
 }
 
-// exchangeInSteps and renameAfterCheck are for filesystems without atomic equivalents. Volumes have them.
+// exchangeInSteps swaps two files on a filesystem that can't do so atomically. Volumes don't need it.
 func exchangeInSteps(root *os.Root, a, b string) error {
 	aside := conflictName(b)
 	if err := root.Rename(b, aside); err != nil {
@@ -119,6 +130,7 @@ func exchangeInSteps(root *os.Root, a, b string) error {
 	return root.Rename(aside, a)
 }
 
+// renameAfterCheck renames a file unless the destination exists, on a filesystem that can't do so atomically.
 func renameAfterCheck(root *os.Root, from, to string) error {
 	if _, err := root.Lstat(to); err == nil {
 		return fs.ErrExist

@@ -20,27 +20,26 @@ import (
 	"berth/internal/platform"
 )
 
-// Options are the options of Unpack.
+// Options configures Unpack.
 type Options struct {
 	// Name is a new name for the unpacked file or directory ("the copy"). The archive must then contain a single file,
-	// or a single directory with everything else below it. If Name is empty, all entries keep their names.
+	// or a single directory with everything else under it. If Name is empty, all entries keep their names.
 	Name string
-	// Trusted means that the archive comes from the owner of the directory. All names and links
-	// are then unpacked as they are.
+	// Trusted means that the archive comes from the directory's owner, so all names and links are unpacked as is.
 	Trusted bool
 	// IsCaseSensitive means that the directory's filesystem tells all names apart. That skips nameChecker, whose memory
-	// grows with the number of files.
+	// use grows with the number of files.
 	IsCaseSensitive bool
-	// OnBackup, if set, records the copy in a ResultList, and is passed to OpenResultList. It requires Name.
+	// OnBackup, if set, makes Unpack record the copy in a ResultList. It's passed to OpenResultList, and requires Name.
 	OnBackup func(name, backup string)
-	// Source, if set with OnBackup, is passed to ResultList.Claim when the archive of a directory begins. OnSetAside is
-	// then called with the subdirectory that other results were moved to, if there were any.
+	// Source, if set along with OnBackup, is passed to ResultList.Claim before a directory is unpacked. If that moves
+	// earlier results to a subdirectory, OnSetAside is called with its name.
 	Source     string
 	OnSetAside func(dir string)
-	// Exclude, if set, leaves out the entries for which it returns true. It gets the path below the copy, and isn't
-	// called for the copy itself, whose name the caller chose.
+	// Exclude, if set, reports whether to leave out an entry, given its path relative to the copy. It isn't called for
+	// the copy itself, whose name the caller chose.
 	Exclude func(name string, entry *tar.Header) bool
-	// Owner, if set, gets the new files, as if it had unpacked them with the umask 022.
+	// Owner, if set, owns the new files, as if that user had unpacked them with a umask of 022.
 	Owner *Owner
 	// Skip is called for each entry that isn't unpacked, with the reason.
 	Skip func(entry *tar.Header, reason string)
@@ -51,15 +50,13 @@ type Owner struct{ UID, GID int }
 
 // Unpack unpacks an archive into an existing directory:
 //
-//   - Nothing outside of the copy is written, because no link is followed. A file replaces a link of
-//     the same name, but a directory doesn't: the link may lead to the place where the caller keeps
-//     the files.
-//   - All files belong to the caller, and have no setuid, setgid and sticky bits.
-//   - An existing file is replaced when the new one is complete. Existing directories stay, with
-//     their other files.
+//   - It never follows symlinks, so nothing is written outside the copy. A file replaces a link of the same name, but a
+//     directory doesn't, because the link may point to where the caller keeps those files.
+//   - All files belong to the caller, and have no setuid, setgid or sticky bits.
+//   - An existing file is only replaced once the new one is complete. Existing directories keep their other files.
 //   - Blocks of zeros become holes, so a sparse file stays sparse.
-//   - From an archive that isn't trusted, only files, directories and links within the copy are
-//     unpacked (skipReason), and no name replaces a file with another spelling (nameChecker).
+//   - From an untrusted archive, it only unpacks files, directories, and links that stay inside the copy (skipReason).
+//     No entry can replace a file whose name is spelled differently (nameChecker).
 func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -91,28 +88,30 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 	return u.stats, err
 }
 
-// unpacker writes entries below root.
+// unpacker unpacks an archive's entries under root.
 type unpacker struct {
 	Options
 	root    *os.Root
-	names   *nameChecker // of root
+	names   *nameChecker
 	entries *tar.Reader
-	buffer  []byte      // for the content of files
-	ahead   *tar.Header // the next entry, if finalSize has read it
+	buffer  []byte      // for copying file contents
+	ahead   *tar.Header // the next entry, if finalSize has already read it
 	stats   Stats
-	dir     *os.File // on Linux, the directory of the last regular file, kept open for the next file
+
+	// dir is the directory of the last regular file, which is kept open for the next one. It's only used on Linux.
+	dir     *os.File
 	dirName string
-	// checked is a directory that exists and whose path has no link. Only a sync removes directories, and it
-	// resets checked.
+	// checked is a directory that's known to exist and to have no symlinks in its path. Only a sync removes
+	// directories, and it resets checked when it does.
 	checked string
 
 	started time.Time
-	sync    *syncer   // nil unless the archive is a sync
-	content hash.Hash // of the current file, during a sync
-	results *ResultList
+	sync    *syncer     // nil unless the archive is a sync
+	content hash.Hash   // hashes the current file during a sync
+	results *ResultList // nil unless OnBackup is set
 }
 
-// addCopy unpacks an archive of one file or one directory under the name Name.
+// addCopy unpacks an archive of a single file or directory, and renames it to u.Name.
 func (u *unpacker) addCopy() error {
 	first, err := u.first()
 	if first == nil || err != nil {
@@ -125,13 +124,14 @@ func (u *unpacker) addCopy() error {
 		}
 		return u.checkEnd()
 	}
+
 	if err := u.makeDir(u.Name, first.FileInfo().Mode()); err != nil {
 		return err
 	}
 	if u.root, err = u.root.OpenRoot(u.Name); err != nil { // no entry can leave the copy
 		return err
 	}
-	defer func() { _ = u.root.Close() }()
+	defer func() { _ = u.root.Close() }() // only a handle: no data is lost
 
 	u.checked, u.names = "", newNameChecker(u.root)
 	defer u.names.latest.close()
@@ -144,6 +144,7 @@ func (u *unpacker) addCopy() error {
 	})
 }
 
+// claimResults moves aside any results that were downloaded from a different source.
 func (u *unpacker) claimResults() error {
 	if u.results == nil || u.Source == "" {
 		return nil
@@ -156,15 +157,17 @@ func (u *unpacker) claimResults() error {
 	return err
 }
 
+// listResults calls unpack. If OnBackup is set, it records the unpacked files in the directory's result list.
 func (u *unpacker) listResults(unpack func() error) error {
 	if u.OnBackup == nil {
 		return unpack()
 	}
+
 	u.results = OpenResultList(u.root, u.OnBackup)
 	return cmp.Or(unpack(), u.results.Save())
 }
 
-// first returns the first entry of an archive of one file or one directory, or nil if the archive is empty.
+// first returns the first entry, which must be a file or directory. It returns nil if the archive is empty.
 func (u *unpacker) first() (*tar.Header, error) {
 	first, err := u.next()
 	if first != nil && first.Typeflag != tar.TypeReg && first.Typeflag != tar.TypeDir {
@@ -182,7 +185,7 @@ func (u *unpacker) checkEnd() error {
 	return err
 }
 
-// next returns the next entry, or nil at the end of the archive. Global headers aren't entries.
+// next returns the next entry, or nil at the end of the archive. It applies global headers instead of returning them.
 func (u *unpacker) next() (entry *tar.Header, err error) {
 	entry = u.ahead
 	u.ahead = nil
@@ -202,14 +205,15 @@ func (u *unpacker) next() (entry *tar.Header, err error) {
 	return entry, nil
 }
 
-// finalSize returns the size of the file that was just read. If a file becomes shorter while it is packed, Pack fills it
-// up with zeros, and writes the real size in a global header after the file. So finalSize reads one header ahead.
+// finalSize returns the real size of the file that was just read. If a file shrinks while it's being packed, Pack pads
+// it with zeros and writes the real size in a global header after it, so finalSize has to read one header ahead.
 func (u *unpacker) finalSize(file *tar.Header) int64 {
 	next, err := u.entries.Next()
 	if err != nil {
 		return file.Size // the next call of Next returns the same error
 	}
 	u.ahead = next
+
 	size, err := strconv.ParseInt(next.PAXRecords[sizeRecord], 10, 64)
 	if next.Typeflag != tar.TypeXGlobalHeader || err != nil || size < 0 {
 		return file.Size
@@ -217,7 +221,7 @@ func (u *unpacker) finalSize(file *tar.Header) int64 {
 	return min(size, file.Size)
 }
 
-// forEachEntry calls add for all remaining entries. With Options.Name, add gets the path below the copied directory.
+// forEachEntry calls add for each remaining entry. If Options.Name is set, add receives paths relative to the copy.
 func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) error {
 	for {
 		entry, err := u.next()
@@ -246,7 +250,8 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 
 // add unpacks or skips one entry.
 func (u *unpacker) add(name string, entry *tar.Header) (err error) {
-	if u.Trusted && entry.ModTime.Unix() == 0 { // see PackCode
+	// PackCode omits modification times, and its files get the time at which they're unpacked.
+	if u.Trusted && entry.ModTime.Unix() == 0 {
 		entry.ModTime = u.started
 	}
 
@@ -266,12 +271,13 @@ func (u *unpacker) add(name string, entry *tar.Header) (err error) {
 	return err
 }
 
-// create unpacks one entry under a name below root. A file or link gets its name when it is complete.
+// create unpacks one entry as name. A file or link only gets that name once it's complete.
 func (u *unpacker) create(name string, entry *tar.Header) error {
 	if reason := u.skipReason(name, entry); reason != "" {
 		return refusal(reason)
 	}
-	if entry.Typeflag == tar.TypeSymlink && platform.IsWindows { // links need a privilege there, and IsInside knows only the paths of Unix
+	if entry.Typeflag == tar.TypeSymlink && platform.IsWindows {
+		// Creating symlinks requires a privilege on Windows, and IsInside only understands Unix paths.
 		return refusal(fmt.Sprintf("can't create symlink to %.200q on Windows", entry.Linkname))
 	}
 	if entry.Typeflag == tar.TypeDir {
@@ -295,7 +301,6 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 	default:
 		err = u.addFile(name, entry)
 	}
-
 	if err != nil {
 		return err
 	}
@@ -319,8 +324,8 @@ func (u *unpacker) checkName(name string) error {
 	return u.names.check(name)
 }
 
-// replace calls create with a temporary name in the directory of name, and then gives the new file the name, also if
-// a file or link with the name exists.
+// replace calls create with a temporary name next to name, and then renames the new file into place, replacing any
+// existing file or link.
 func (u *unpacker) replace(name string, create func(temporary string) error) error {
 	temporary := path.Join(path.Dir(name), ".berth-"+rand.Text())
 	err := create(temporary)
@@ -333,7 +338,7 @@ func (u *unpacker) replace(name string, create func(temporary string) error) err
 	return err
 }
 
-// rename replaces a file or link, but no device, pipe or directory.
+// rename renames a file. It will replace a file or link, but not a device, pipe or directory.
 func (u *unpacker) rename(from, to string) error {
 	if info, err := u.root.Lstat(to); err == nil && !info.Mode().IsRegular() && info.Mode().Type() != fs.ModeSymlink {
 		return errors.New("a directory, device or pipe with that name already exists")
@@ -374,7 +379,7 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 
 func (u *unpacker) closeDir() {
 	if u.dir != nil {
-		_ = u.dir.Close() // error ignored: closing a directory loses no data
+		_ = u.dir.Close() // closing a directory loses no data
 		u.dir = nil
 	}
 }
