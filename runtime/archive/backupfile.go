@@ -66,7 +66,10 @@ func hasSameContent(root *os.Root, a, b string) bool {
 
 	infoA, errA := root.Lstat(a)
 	infoB, errB := root.Lstat(b)
-	if errA != nil || errB != nil || !infoA.Mode().IsRegular() || infoA.Size() != infoB.Size() {
+	if errA != nil || errB != nil {
+		return false
+	}
+	if !infoA.Mode().IsRegular() || infoA.Size() != infoB.Size() {
 		return false
 	}
 	if os.SameFile(infoA, infoB) {

@@ -26,11 +26,19 @@ type Bundle struct {
 const SkippedListName = "skipped.txt"
 
 // NewBundle returns a Bundle that writes to w and puts all entries under dir.
-func NewBundle(w io.Writer, dir string) *Bundle { return &Bundle{out: tar.NewWriter(w), dir: dir} }
+func NewBundle(w io.Writer, dir string) *Bundle {
+	return &Bundle{out: tar.NewWriter(w), dir: dir}
+}
 
 // AddFile adds a regular file.
 func (b *Bundle) AddFile(name string, content []byte) error {
-	if err := b.out.WriteHeader(&tar.Header{Name: path.Join(b.dir, name), Mode: 0o644, Size: int64(len(content)), ModTime: time.Now()}); err != nil {
+	header := &tar.Header{
+		Name:    path.Join(b.dir, name),
+		Mode:    0o644,
+		Size:    int64(len(content)),
+		ModTime: time.Now(),
+	}
+	if err := b.out.WriteHeader(header); err != nil {
 		return err
 	}
 
@@ -68,10 +76,16 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 	if writeErr := <-written; writeErr != nil {
 		return writeErr
 	}
-	if err == nil && padded != "" { // people unpack a bundle with tar, which can't remove the zeros
-		return message.Errorf("%.200q shrank during the download and was padded with zeros", padded).Advise("Download it again")
+	if err != nil {
+		return err
 	}
-	return err
+
+	// People unpack bundles with tar, which can't remove the padding the way Unpack does.
+	if padded != "" {
+		return message.Errorf("%.200q shrank during the download and was padded with zeros", padded).
+			Advise("Download it again")
+	}
+	return nil
 }
 
 // copyEntries copies files, directories and links, replacing the first element of each path with dir. It returns the
@@ -84,60 +98,63 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 
 	previous := ""
 	for b.err == nil {
-		h, err := in.Next()
+		header, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			return padded, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return "", err
 		}
 
-		if h.PAXRecords[sizeRecord] != "" {
+		// A size record describes the file that precedes it.
+		if header.PAXRecords[sizeRecord] != "" {
 			padded = previous
 		}
+		name := rename(header.Name)
+		previous = name
 
-		previous = rename(h.Name)
-		if b.skips(dir, rename(h.Name), h) {
+		if reason := b.skipReason(dir, name, header); reason != "" {
+			b.Skip(name, reason)
 			continue
 		}
 
 		entry := &tar.Header{
-			Typeflag: h.Typeflag,
-			Name:     rename(h.Name),
-			Linkname: h.Linkname,
-			Size:     h.Size,
-			Mode:     h.Mode & 0o777,
-			ModTime:  h.ModTime,
+			Typeflag: header.Typeflag,
+			Name:     name,
+			Linkname: header.Linkname,
+			Size:     header.Size,
+			Mode:     header.Mode & 0o777,
+			ModTime:  header.ModTime,
 		}
-
-		switch h.Typeflag {
+		switch header.Typeflag {
 		case tar.TypeLink:
-			entry.Linkname = rename(h.Linkname)
+			entry.Linkname = rename(header.Linkname)
 		case tar.TypeReg, tar.TypeDir, tar.TypeSymlink:
 			// These need no further changes.
 		default:
 			continue
 		}
 
-		if b.err = b.out.WriteHeader(entry); b.err == nil {
+		b.err = b.out.WriteHeader(entry)
+		if b.err == nil {
 			_, b.err = io.Copy(b.out, in) // #nosec G110 -- the archive isn't compressed
 		}
 	}
 	return "", b.err
 }
 
-// skips reports whether an entry is left out because of Skip. name is the entry's path in the bundle, in the directory dir.
-func (b *Bundle) skips(dir, name string, entry *tar.Header) bool {
+// skipReason returns why an entry should be left out and passed to Skip, or "" to keep it. name is the entry's path in
+// the bundle, starting with dir.
+func (b *Bundle) skipReason(dir, name string, entry *tar.Header) string {
 	if b.Skip == nil || entry.Typeflag == tar.TypeXGlobalHeader {
-		return false
+		return ""
 	}
-	reason := new(unpacker).skipReason(strings.TrimPrefix(name, dir+"/"), entry)
 	if name == dir && entry.Typeflag != tar.TypeDir {
-		reason = "not a directory"
+		return "not a directory"
 	}
-	if reason != "" {
-		b.Skip(name, reason)
-	}
-	return reason != ""
+
+	var untrusted unpacker
+	return untrusted.skipReason(strings.TrimPrefix(name, dir+"/"), entry)
 }
 
 // Err returns the error that left an entry partly written, if any. The bundle is unusable after such an error.

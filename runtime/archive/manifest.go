@@ -64,7 +64,10 @@ func LoadManifest(root *os.Root, name string) Manifest {
 
 // replaceFile replaces a file atomically. If name is a symlink, it replaces the link instead of following it.
 func replaceFile(root *os.Root, name string, text []byte) error {
-	return (&unpacker{root: root}).replace(name, func(temporary string) error { return root.WriteFile(temporary, text, 0o644) })
+	u := &unpacker{root: root}
+	return u.replace(name, func(temporary string) error {
+		return root.WriteFile(temporary, text, 0o644)
+	})
 }
 
 // HashEntries returns the versions that a sync would record for an archive.
@@ -72,12 +75,13 @@ func HashEntries(r io.Reader) (Manifest, error) {
 	m := Manifest{}
 	u := &unpacker{entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize))}
 	buffer := make([]byte, bufferSize)
-	return m, u.forEachEntry(func(name string, entry *tar.Header) error {
+	err := u.forEachEntry(func(name string, entry *tar.Header) error {
 		content := sha256.New()
 		_, err := io.CopyBuffer(content, u.entries, buffer)
 		m[name] = contentVersion(entry.FileInfo().Mode(), entry.Linkname, content)
 		return err
 	})
+	return m, err
 }
 
 // contentVersion returns a version that covers the same things git tracks: the file's type, content and executable bit.

@@ -19,7 +19,9 @@ func (r refusal) Error() string { return string(r) }
 
 // invalidOnWindows matches names that Windows rejects or misinterprets: it may treat them as a path, an alternate data
 // stream or a device, or drop their trailing dots and spaces.
-var invalidOnWindows = regexp.MustCompile(`(?i)[\\:*?"<>|]|[. ]$|^(con|conin\$|conout\$|prn|aux|nul|(com|lpt)[0-9¹²³]) *(\.|$)`)
+var invalidOnWindows = regexp.MustCompile(
+	`(?i)[\\:*?"<>|]|[. ]$|^(con|conin\$|conout\$|prn|aux|nul|(com|lpt)[0-9¹²³]) *(\.|$)`,
+)
 
 // nameChecker detects names that would resolve to an existing file with a different spelling. Many filesystems ignore
 // case or Unicode normalization, and Windows has short names such as GIT~1. The rules can even differ between
@@ -73,14 +75,21 @@ func (c *nameChecker) check(name string) error {
 		known.names[base] = true
 		return nil
 	}
+	if err != nil {
+		return err
+	}
 
-	if err == nil && !known.listed {
-		err = c.list(known)
+	if !known.listed {
+		if err := c.list(known); err != nil {
+			return err
+		}
 	}
-	if err == nil && !known.names[base] {
-		return refusal(fmt.Sprintf("%.200q collides with another name on this filesystem (e.g. differing only in case). Rename one of them", base))
+	if !known.names[base] {
+		return refusal(fmt.Sprintf(
+			"%.200q collides with another name on this filesystem (e.g. differing only in case). Rename one of them",
+			base))
 	}
-	return err
+	return nil
 }
 
 func (c *nameChecker) list(known *knownNames) error {

@@ -21,7 +21,9 @@ func (u *unpacker) addNamedFile(name string, entry *tar.Header) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(u.fill(f, entry), f.Close()); err != nil {
+
+	err = u.fill(f, entry)
+	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
 	return u.root.Chtimes(name, entry.ModTime, entry.ModTime)

@@ -37,15 +37,16 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 	}
 
 	link := func(name string) error {
-		// The path through /proc is slower, but needs no privilege before Linux 6.10.
-		if err := unix.Linkat(fd, "", int(dir.Fd()), path.Base(name), unix.AT_EMPTY_PATH); err == nil || errors.Is(err, fs.ErrExist) {
+		err := unix.Linkat(fd, "", int(dir.Fd()), path.Base(name), unix.AT_EMPTY_PATH)
+		if err == nil || errors.Is(err, fs.ErrExist) {
 			return err
 		}
 		// Before Linux 6.10, AT_EMPTY_PATH requires a privilege. Going through /proc is slower, but doesn't.
 		return unix.Linkat(unix.AT_FDCWD, pathOf(f), int(dir.Fd()), path.Base(name), unix.AT_SYMLINK_FOLLOW)
 	}
 
-	if err = link(name); errors.Is(err, fs.ErrExist) {
+	err = link(name)
+	if errors.Is(err, fs.ErrExist) {
 		return u.replace(name, link)
 	}
 	return err
@@ -54,14 +55,16 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 // setTime sets the access and modification times of an open file.
 func setTime(f *os.File, t time.Time) error {
 	times := []unix.Timespec{unix.NsecToTimespec(t.UnixNano()), unix.NsecToTimespec(t.UnixNano())}
-	if unix.UtimesNanoAt(int(f.Fd()), "", times, unix.AT_EMPTY_PATH) == nil {
+	if err := unix.UtimesNanoAt(int(f.Fd()), "", times, unix.AT_EMPTY_PATH); err == nil {
 		return nil
 	}
 	return os.Chtimes(pathOf(f), t, t) // for kernels before Linux 5.8
 }
 
 // pathOf returns a path that refers to an open file, even an unnamed one.
-func pathOf(f *os.File) string { return "/proc/self/fd/" + strconv.Itoa(int(f.Fd())) }
+func pathOf(f *os.File) string {
+	return "/proc/self/fd/" + strconv.Itoa(int(f.Fd()))
+}
 
 // openDir opens a directory, and keeps it open until it's called with a different name.
 func (u *unpacker) openDir(name string) (*os.File, error) {
@@ -71,9 +74,10 @@ func (u *unpacker) openDir(name string) (*os.File, error) {
 
 	u.closeDir()
 	dir, err := u.root.Open(name)
-	if err == nil {
-		u.dir = dir
-		u.dirName = name
+	if err != nil {
+		return nil, err
 	}
-	return dir, err
+	u.dir = dir
+	u.dirName = name
+	return dir, nil
 }

@@ -63,7 +63,8 @@ type walkedEntry struct {
 // call. If a file grows, Pack copies it up to its original size, and if it shrinks, Pack copies what's left. Pack
 // returns an error if a source doesn't exist or writing to w fails.
 func Pack(w io.Writer, report func(error), sources ...Source) (Stats, error) {
-	return (&packer{report: report}).pack(w, sources)
+	p := &packer{report: report}
+	return p.pack(w, sources)
 }
 
 // ErrChanged is what PackCode reports for a file that was written to while it was being read.
@@ -73,7 +74,8 @@ var ErrChanged = errors.New("changed while it was being read")
 // checkout, the files get the time at which they're unpacked. If sync isn't nil, it applies to the first source's
 // directory.
 func PackCode(w io.Writer, report func(error), sync *Sync, sources ...Source) (Stats, error) {
-	return (&packer{report: report, isCode: true, sync: sync}).pack(w, sources)
+	p := &packer{report: report, isCode: true, sync: sync}
+	return p.pack(w, sources)
 }
 
 // recordWriter is a buffered writer that wants to know where entries start, like chunked.Writer.
@@ -83,7 +85,9 @@ type recordWriter interface {
 
 func (p *packer) pack(w io.Writer, sources []Source) (Stats, error) {
 	out := bufio.NewWriterSize(w, bufferSize)
-	if p.records, _ = w.(recordWriter); p.records == nil {
+	if records, ok := w.(recordWriter); ok {
+		p.records = records // it has its own buffer
+	} else {
 		w = out
 	}
 
@@ -100,7 +104,11 @@ func (p *packer) pack(w io.Writer, sources []Source) (Stats, error) {
 			return p.stats, err
 		}
 	}
-	return p.stats, cmp.Or(p.tar.Close(), out.Flush())
+
+	if err := p.tar.Close(); err != nil {
+		return p.stats, err
+	}
+	return p.stats, out.Flush()
 }
 
 // isWanted reports whether an entry belongs in the archive. A sync only includes the entries that changed.
@@ -132,7 +140,8 @@ func (p *packer) addSource(source Source) error {
 	source.Path = top
 	p.source = &source
 	if source.Root == nil {
-		if source.Root, err = os.OpenRoot(top); err != nil {
+		source.Root, err = os.OpenRoot(top)
+		if err != nil {
 			return p.leaveOut(err)
 		}
 		defer source.Root.Close()
@@ -188,16 +197,16 @@ func (d *openDir) close() {
 // be a symlink. If a file can't be read, visit receives the error. If visit returns an error, Walk stops and returns
 // it.
 func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) error) error {
-	for _, e := range s.walked {
-		if s.IsIgnored != nil && e.below != "." && s.IsIgnored(e.below, e.entry.IsDir()) {
-			continue
-		}
-		if err := visit(e.below, e.entry, e.err); err != nil {
-			return err
-		}
-	}
-
+	// Replay the entries that Scan recorded, if it has run.
 	if s.walked != nil {
+		for _, walked := range s.walked {
+			if s.ignores(walked.below, walked.entry) {
+				continue
+			}
+			if err := visit(walked.below, walked.entry, walked.err); err != nil {
+				return err
+			}
+		}
 		return nil
 	}
 
@@ -208,7 +217,7 @@ func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) err
 		}
 
 		below = filepath.ToSlash(below)
-		if s.IsIgnored != nil && below != "." && s.IsIgnored(below, entry.IsDir()) {
+		if s.ignores(below, entry) {
 			if entry.IsDir() {
 				return fs.SkipDir
 			}
@@ -218,7 +227,12 @@ func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) err
 	})
 }
 
-// Scan is Walk, but remembers the entries, so that later walks and Pack don't read the directories again.
+// ignores reports whether IsIgnored excludes an entry. The source itself is never ignored.
+func (s *Source) ignores(below string, entry fs.DirEntry) bool {
+	return s.IsIgnored != nil && below != "." && s.IsIgnored(below, entry.IsDir())
+}
+
+// Scan is like Walk but remembers the entries, so that later calls to Walk and Pack don't read the directories again.
 func (s *Source) Scan(visit func(below string, entry fs.DirEntry, err error)) {
 	var walked []walkedEntry
 	_ = s.Walk(func(below string, entry fs.DirEntry, err error) error { // visit gets all errors
@@ -273,7 +287,8 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 			if err != nil {
 				return p.leaveOut(withPath(err, file))
 			}
-			return p.writeHeader(tar.TypeSymlink, info, nil, name, filepath.ToSlash(cmp.Or(p.source.LinkTargets[name], p.source.portableTarget(file, target))))
+			target = cmp.Or(p.source.LinkTargets[name], p.source.portableTarget(file, target))
+			return p.writeHeader(tar.TypeSymlink, info, nil, name, filepath.ToSlash(target))
 		case fs.ModeIrregular:
 			return p.leaveOutIrregular(file)
 		default:
@@ -301,18 +316,23 @@ func (s *Source) portableTarget(link, target string) string {
 		full = filepath.Dir(link) + "/" + target
 	}
 
-	// The directory may have other paths, through links or bind mounts.
-	dir, base := path.Split(strings.TrimRight(full, "/"))
-	dir, err := platform.ResolveLinks(dir)
-	top, topErr := s.Root.Stat(".")
-	if err != nil || topErr != nil {
+	// Symlinks and bind mounts can give the source directory other paths, so compare the target's ancestors to it by
+	// identity instead of by name.
+	parent, base := path.Split(strings.TrimRight(full, "/"))
+	parent, err := platform.ResolveLinks(parent)
+	if err != nil {
+		return target
+	}
+	top, err := s.Root.Stat(".")
+	if err != nil {
 		return target
 	}
 
-	full = filepath.Join(dir, base)
+	full = filepath.Join(parent, base)
 	for dir := full; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if info, err := os.Stat(dir); err == nil && os.SameFile(info, top) {
-			relative, _ := filepath.Rel(filepath.Dir(filepath.Join(dir, below)), full) // both are below dir
+			linkDir := filepath.Dir(filepath.Join(dir, below))
+			relative, _ := filepath.Rel(linkDir, full) // can't fail, because both are under dir
 			return relative
 		}
 	}
@@ -406,7 +426,10 @@ func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, n
 	}
 
 	if p.records != nil {
-		if err := cmp.Or(p.tar.Flush(), p.records.StartRecord(name, header.Size)); err != nil {
+		if err := p.tar.Flush(); err != nil {
+			return err
+		}
+		if err := p.records.StartRecord(name, header.Size); err != nil {
 			return err
 		}
 	}

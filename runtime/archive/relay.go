@@ -15,11 +15,16 @@ func Relay(r io.Reader, w io.Writer, o Options) (Stats, error) {
 	buffered := bufio.NewWriterSize(w, bufferSize)
 	u := &unpacker{Options: o, entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize))}
 	out := tar.NewWriter(buffered)
-	err := u.relayCopy(out)
-	if err == nil { // after an error, the archive has no end mark
-		err = out.Close()
+
+	if err := u.relayCopy(out); err != nil {
+		// Pass on what was copied, but without an end-of-archive marker.
+		_ = buffered.Flush() // err matters more
+		return u.stats, err
 	}
-	return u.stats, cmp.Or(err, buffered.Flush())
+
+	closeErr := out.Close()
+	flushErr := buffered.Flush()
+	return u.stats, cmp.Or(closeErr, flushErr)
 }
 
 // relayCopy writes every entry to out, except those that skipReason rejects.
@@ -33,7 +38,7 @@ func (u *unpacker) relayCopy(out *tar.Writer) error {
 	}
 
 	first, err := u.first()
-	if first == nil {
+	if first == nil || err != nil {
 		return err
 	}
 	if err := relay(".", first); err != nil {
@@ -56,8 +61,11 @@ func (u *unpacker) writeEntry(out *tar.Writer, name string, entry *tar.Header) e
 		Mode:     int64(entry.FileInfo().Mode().Perm()),
 	}
 
-	if err := out.WriteHeader(header); err != nil || entry.Typeflag != tar.TypeReg {
+	if err := out.WriteHeader(header); err != nil {
 		return err
+	}
+	if entry.Typeflag != tar.TypeReg {
+		return nil
 	}
 	if _, err := io.Copy(out, u.entries); err != nil {
 		return err

@@ -63,17 +63,23 @@ func (l *ResultList) add(name string, create func() error) error {
 	isBackup := backupSuffix.MatchString(name)
 
 	prefix := ""
-	if old, err := l.root.Lstat(name); err == nil && (isBackup || l.files[name] != ResultVersion(old)) {
+	old, err := l.root.Lstat(name)
+	switch {
+	case err != nil:
+		// There's nothing to replace.
+	case !isBackup && l.files[name] == ResultVersion(old):
+		// This is an unchanged result from an earlier download, so it needs no backup.
+	case !isFileOrSymlink(old):
 		// The user's directories stay, and create refuses to replace a device or a pipe.
-		if !old.Mode().IsRegular() && old.Mode().Type() != fs.ModeSymlink {
-			return create()
-		}
-
+		return create()
+	case l.files[name] == inPlaceOfUsers+ResultVersion(old):
+		// An earlier download already backed up the user's file, and its replacement is unchanged.
 		prefix = inPlaceOfUsers
-		if l.files[name] != prefix+ResultVersion(old) {
-			return l.replaceUsersFile(name, create)
-		}
+	default:
+		// The user wrote or edited this file.
+		return l.replaceUsersFile(name, create)
 	}
+
 	if err := create(); err != nil {
 		return err
 	}
@@ -88,15 +94,17 @@ func (l *ResultList) replaceUsersFile(name string, create func() error) error {
 		return fmt.Errorf("back up the local file: %w", err)
 	}
 
-	err = create()
+	createErr := create()
 	if hasSameContent(l.root, name, backup) {
-		return cmp.Or(err, l.root.Remove(backup))
+		// The user's content is still in place, whether or not create succeeded, so the backup is redundant.
+		removeErr := l.root.Remove(backup)
+		return cmp.Or(createErr, removeErr)
 	}
 
 	l.record(name, inPlaceOfUsers)
 	l.record(backup, "") // an ignore rule for name wouldn't keep the backup out of uploads
 	l.onBackup(name, backup)
-	return err
+	return createErr
 }
 
 // record adds a file to the list, with prefix in front of its current version.
@@ -116,7 +124,8 @@ func (l *ResultList) Save() error {
 }
 
 func writeResultList(root *os.Root, dir string, files Manifest) error {
-	return replaceFile(root, path.Join(dir, ResultListName), append([]byte(resultListComment), files.Encode()...))
+	content := append([]byte(resultListComment), files.Encode()...)
+	return replaceFile(root, path.Join(dir, ResultListName), content)
 }
 
 // WithResultList calls write to produce an archive of one directory, and copies it to w. It appends a result list for
@@ -126,15 +135,23 @@ func WithResultList(w io.Writer, write func(io.Writer) error) error {
 	copied := make(chan error, 1)
 	go func() {
 		out := bufio.NewWriterSize(w, bufferSize)
-		err := cmp.Or(appendResultList(out, reader), out.Flush())
+		appendErr := appendResultList(out, reader)
+		flushErr := out.Flush() // pass on whatever was copied, even after an error
+		err := cmp.Or(appendErr, flushErr)
 		reader.CloseWithError(err)
 		copied <- err
 	}()
-	return cmp.Or(write(writer), writer.Close(), <-copied)
+
+	writeErr := write(writer)
+	_ = writer.Close() // closing a pipe never fails
+	copyErr := <-copied
+	return cmp.Or(writeErr, copyErr)
 }
 
 const (
 	tarBlock = 512
+	// endMarkerSize is the size of the two zero blocks that end a tar archive.
+	endMarkerSize = 2 * tarBlock
 	// maxStreamedList limits the memory that a job's file names can take on a server.
 	maxStreamedList = 16 << 20
 )
@@ -146,12 +163,23 @@ func appendResultList(w io.Writer, r io.Reader) error {
 
 	// Build the list while the archive streams through.
 	list := []byte(resultListComment)
-	top := ""
-	newest := time.Time{}
-	entry, err := in.Next()
-	for ; err == nil; entry, err = in.Next() {
-		if dir, below, ok := strings.Cut(path.Clean(entry.Name), "/"); ok && len(list) < maxStreamedList {
-			top, list = dir, append(list, Manifest{below: ResultVersion(entry.FileInfo())}.Encode()...)
+	var (
+		top          string
+		newest       time.Time
+		hasEndMarker bool
+	)
+	for {
+		entry, err := in.Next()
+		if err != nil {
+			hasEndMarker = errors.Is(err, io.EOF) && held.total-held.contentEnd >= endMarkerSize
+			break
+		}
+
+		dir, below, ok := strings.Cut(path.Clean(entry.Name), "/")
+		if ok && len(list) < maxStreamedList {
+			top = dir
+			line := Manifest{below: ResultVersion(entry.FileInfo())}
+			list = append(list, line.Encode()...)
 		}
 		if entry.ModTime.After(newest) {
 			newest = entry.ModTime
@@ -159,31 +187,42 @@ func appendResultList(w io.Writer, r io.Reader) error {
 		held.contentEnd = held.total + entry.Size
 	}
 
-	if hasEndMark := errors.Is(err, io.EOF) && held.total-held.contentEnd >= 2*tarBlock; !hasEndMark || top == "" {
+	// If the archive is incomplete or has nothing to list, pass the rest through unchanged.
+	if !hasEndMarker || top == "" {
 		_, err := io.Copy(w, io.MultiReader(&held.tail, r))
 		return cmp.Or(held.err, err)
 	}
 
 	// The hash keeps the lists of two archives apart if they're unpacked in the same place.
 	name := fmt.Sprintf("%s/%s-%.4x", top, ResultListName, sha256.Sum256(list))
+	header := &tar.Header{Name: name, Mode: 0o644, Size: int64(len(list)), ModTime: newest}
 	out := tar.NewWriter(w)
-	headerErr := out.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(list)), ModTime: newest})
-	_, writeErr := out.Write(list)
-	_, readErr := io.Copy(io.Discard, r)
-	return cmp.Or(headerErr, writeErr, readErr, out.Close())
+	if err := out.WriteHeader(header); err != nil {
+		return err
+	}
+	if _, err := out.Write(list); err != nil {
+		return err
+	}
+
+	if _, err := io.Copy(io.Discard, r); err != nil {
+		return err
+	}
+	return out.Close()
 }
 
 // holdingWriter holds back the last two blocks written to it, which may be a tar archive's end-of-archive marker.
 type holdingWriter struct {
-	w                 io.Writer
-	tail              bytes.Buffer
-	total, contentEnd int64
-	err               error
+	w          io.Writer
+	tail       bytes.Buffer // the bytes being held back
+	total      int64        // the number of bytes received
+	contentEnd int64        // the offset at which the latest entry's content ends
+	err        error
 }
 
 func (h *holdingWriter) Write(p []byte) (int, error) {
 	h.total += int64(len(p))
 	h.tail.Write(p)
-	_, h.err = h.w.Write(h.tail.Next(max(0, h.tail.Len()-2*tarBlock)))
+	excess := max(0, h.tail.Len()-endMarkerSize)
+	_, h.err = h.w.Write(h.tail.Next(excess))
 	return len(p), h.err
 }

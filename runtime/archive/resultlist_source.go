@@ -26,7 +26,8 @@ var backupSuffix = regexp.MustCompile(`\.~\d+~$`)
 // from another source, Claim moves them to a new subdirectory and returns its name. The user's files stay in place.
 func (l *ResultList) Claim(source string) (movedTo string, err error) {
 	if earlier := l.files[sourceKey]; earlier != "" && earlier != source {
-		if movedTo, err = l.setAside(); err != nil {
+		movedTo, err = l.setAside()
+		if err != nil {
 			return "", fmt.Errorf("move the earlier results: %w", err)
 		}
 	}
@@ -58,7 +59,8 @@ func (l *ResultList) setAside() (string, error) {
 		}
 		l.files = LoadManifest(l.root, ResultListName)
 
-		if wasEmpty := l.root.Remove(dir) == nil; wasEmpty {
+		// Remove only succeeds if the directory is empty, which means that nothing was moved.
+		if err := l.root.Remove(dir); err == nil {
 			return "", nil
 		}
 		return dir, nil
@@ -79,7 +81,11 @@ func moveResults(root *os.Root, from, to string) error {
 		case backupSuffix.MatchString(name):
 			// A backup holds the user's content. It stays listed, so that uploads keep skipping it.
 			staying[name] = version
-		case version == ResultVersion(info), version == nestedVersion && info.IsDir():
+		case version == ResultVersion(info):
+			// The result is unchanged since it was downloaded.
+			moving[name] = version
+		case version == nestedVersion && info.IsDir():
+			// The subdirectory's own list decides which of its files move.
 			moving[name] = version
 		default:
 			// The user edited the file, or it took the place of one of theirs. Their project may need it, so it stays.
@@ -96,8 +102,9 @@ func moveResults(root *os.Root, from, to string) error {
 		}
 	}
 
-	// The reverse order has the contents of a directory before the directory.
-	for _, name := range slices.Backward(slices.Sorted(maps.Keys(moving))) {
+	// Go in reverse order, so that a directory's contents are moved before the directory itself.
+	names := slices.Sorted(maps.Keys(moving))
+	for _, name := range slices.Backward(names) {
 		if err := moveResult(root, path.Join(from, name), path.Join(to, name), moving[name]); err != nil {
 			return err
 		}
@@ -114,20 +121,20 @@ func moveResults(root *os.Root, from, to string) error {
 
 // moveResult moves one entry of a result list.
 func moveResult(root *os.Root, from, to, version string) error {
-	var err error
 	switch version {
 	case nestedVersion:
-		err = moveResults(root, from, to)
+		if err := moveResults(root, from, to); err != nil {
+			return err
+		}
 	case dirVersion:
-		err = root.MkdirAll(to, fs.ModePerm)
+		if err := root.MkdirAll(to, fs.ModePerm); err != nil {
+			return err
+		}
 	default:
 		if err := root.MkdirAll(path.Dir(to), fs.ModePerm); err != nil {
 			return err
 		}
 		return root.Rename(from, to)
-	}
-	if err != nil {
-		return err
 	}
 
 	_ = root.Remove(from) // fails if the user has files in the directory, which then stays

@@ -21,13 +21,13 @@ type SingleFile struct {
 func OpenSingle(r io.Reader) (*SingleFile, error) {
 	u := &unpacker{entries: tar.NewReader(r)}
 	first, err := u.next()
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case first == nil || first.Typeflag != tar.TypeReg:
+	}
+	if first == nil || first.Typeflag != tar.TypeReg {
 		return nil, ErrNotRegular
 	}
-	return &SingleFile{first.Size, first, u}, nil
+	return &SingleFile{Size: first.Size, header: first, u: u}, nil
 }
 
 // WriteTo writes the file's content to w. If the file shrank while Pack was reading it, WriteTo returns an error and

@@ -50,13 +50,24 @@ func isSparse(entry *tar.Header) bool {
 // aren't links, so each leading ".." in the target goes up exactly one level. A ".." after another name is rejected,
 // because that name could be a link to anywhere in the destination.
 func IsInside(link, target string) bool {
+	if path.IsAbs(target) {
+		return false
+	}
+
 	rest := target + "/"
 	for strings.HasPrefix(rest, "../") {
 		rest = rest[len("../"):]
 	}
-	return !path.IsAbs(target) && !strings.Contains("/"+rest, "/../") && isLocal(path.Join(path.Dir(link), target))
+	if strings.Contains("/"+rest, "/../") {
+		return false
+	}
+
+	resolved := path.Join(path.Dir(link), target)
+	return isLocal(resolved)
 }
 
 // isLocal reports whether a cleaned archive path stays inside its directory. Unlike filepath.IsLocal, it behaves the
 // same on all systems.
-func isLocal(name string) bool { return !path.IsAbs(name) && !strings.HasPrefix(name+"/", "../") }
+func isLocal(name string) bool {
+	return !path.IsAbs(name) && !strings.HasPrefix(name+"/", "../")
+}

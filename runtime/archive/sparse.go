@@ -20,10 +20,14 @@ type sparseWriter struct {
 
 func (w *sparseWriter) Write(p []byte) (written int, err error) {
 	for written < len(p) {
-		n := w.countBlockBytes(p[written:], true)
+		rest := p[written:]
+
+		// Skip over zeros. If there are none, write the data up to the next block of zeros.
+		n := w.countBlockBytes(rest, true)
 		if n == 0 {
-			data := p[written : written+w.countBlockBytes(p[written:], false)]
-			if n, err = w.file.WriteAt(data, w.offset); err != nil {
+			dataLen := w.countBlockBytes(rest, false)
+			n, err = w.file.WriteAt(rest[:dataLen], w.offset)
+			if err != nil {
 				return written + n, err
 			}
 			w.end = w.offset + int64(n)
@@ -37,10 +41,12 @@ func (w *sparseWriter) Write(p []byte) (written int, err error) {
 
 // countBlockBytes returns the length of the run of all-zero blocks at the start of p. If wantZeros is false, it
 // measures the run of blocks that contain data instead. p starts at w.offset in the file.
-func (w *sparseWriter) countBlockBytes(p []byte, areZeros bool) (n int) {
+func (w *sparseWriter) countBlockBytes(p []byte, wantZeros bool) (n int) {
 	for n < len(p) {
-		end := min(len(p), n+blockSize-int((w.offset+int64(n))%blockSize))
-		if bytes.Equal(p[n:end], zeroBlock[:end-n]) != areZeros {
+		offsetInBlock := int((w.offset + int64(n)) % blockSize)
+		end := min(len(p), n+blockSize-offsetInBlock)
+		allZeros := bytes.Equal(p[n:end], zeroBlock[:end-n])
+		if allZeros != wantZeros {
 			break
 		}
 		n = end

@@ -15,17 +15,22 @@ const maxSubtreeLinks = 4
 
 // Subtree writes the part of an archive that's at or under name, as Pack would for that file or directory. It calls
 // load to produce the whole archive. It returns fs.ErrNotExist if there is no such entry.
-func Subtree(w io.Writer, load func(io.Writer) error, name string) (err error) {
+func Subtree(w io.Writer, load func(io.Writer) error, name string) error {
 	base := path.Base(name)
 	for range maxSubtreeLinks + 1 {
-		all, writer := io.Pipe()
+		reader, writer := io.Pipe()
 		var loading sync.WaitGroup
 		loading.Go(func() { writer.CloseWithError(load(writer)) })
-		name, err = copySubtree(w, all, name, base)
-		all.Close()
-		if loading.Wait(); name == "" {
+
+		next, err := copySubtree(w, reader, name, base)
+		reader.Close()
+		loading.Wait()
+		if next == "" {
 			return err
 		}
+
+		// The name leads through a symlink, so start over with its target.
+		name = next
 	}
 	return fs.ErrNotExist
 }
@@ -38,24 +43,23 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err 
 	found := false
 	for {
 		entry, err := in.Next()
-		switch {
-		case errors.Is(err, io.EOF) && found:
-			if _, err := io.Copy(io.Discard, r); err != nil { // the sender may report a problem at the end
-				return "", err
-			}
-			return "", out.Close()
-		case errors.Is(err, io.EOF):
-			return "", fs.ErrNotExist
-		case err != nil:
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
 			return "", err
 		}
 
-		if rest, ok := strings.CutPrefix(name+"/", entry.Name+"/"); ok && !found && entry.Typeflag == tar.TypeSymlink && !path.IsAbs(entry.Linkname) {
-			return path.Join(path.Dir(entry.Name), entry.Linkname, rest), nil
+		relativeLink := entry.Typeflag == tar.TypeSymlink && !path.IsAbs(entry.Linkname)
+		if relativeLink && !found {
+			if rest, ok := strings.CutPrefix(name+"/", entry.Name+"/"); ok {
+				return path.Join(path.Dir(entry.Name), entry.Linkname, rest), nil
+			}
 		}
 
-		rest, isBelow := strings.CutPrefix(entry.Name, name)
-		if !isBelow || rest != "" && rest[0] != '/' {
+		rest, hasPrefix := strings.CutPrefix(entry.Name, name)
+		inSubtree := hasPrefix && (rest == "" || rest[0] == '/')
+		if !inSubtree {
 			continue
 		}
 
@@ -68,4 +72,13 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err 
 			return "", err
 		}
 	}
+	if !found {
+		return "", fs.ErrNotExist
+	}
+
+	// Read to the end, because the sender may report a problem there.
+	if _, err := io.Copy(io.Discard, r); err != nil {
+		return "", err
+	}
+	return "", out.Close()
 }

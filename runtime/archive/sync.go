@@ -64,7 +64,8 @@ type Sync struct {
 // Diff returns the sync that turns base into files.
 func Diff(base, files Manifest, policy Policy) *Sync {
 	s := &Sync{Policy: policy, Changed: maps.Clone(files)}
-	for _, name := range slices.Backward(slices.Sorted(maps.Keys(base))) {
+	names := slices.Sorted(maps.Keys(base))
+	for _, name := range slices.Backward(names) {
 		switch files[name] {
 		case "":
 			s.Deleted = append(s.Deleted, name)
@@ -76,7 +77,12 @@ func Diff(base, files Manifest, policy Policy) *Sync {
 }
 
 // Outcome lists what a sync did. Paths are relative to the synced directory. Directories only appear as conflicts.
-type Outcome struct{ Updated, Deleted, Kept, Conflicts []string }
+type Outcome struct {
+	Updated   []string
+	Deleted   []string
+	Kept      []string // deleted by the sender, but kept because the destination had them first
+	Conflicts []string
+}
 
 // Outcome works out what the sync did by comparing the destination's base before and after it.
 func (s *Sync) Outcome(before, after Manifest) (o Outcome) {
@@ -84,10 +90,16 @@ func (s *Sync) Outcome(before, after Manifest) (o Outcome) {
 	slices.Sort(names)
 
 	for _, name := range names {
-		switch _, below, _ := strings.Cut(name, "/"); {
-		case after[name] == before[name], before[name] == "" && strings.TrimPrefix(after[name], nativeMark) != s.Changed[name]:
+		_, below, _ := strings.Cut(name, "/")
+		unchanged := after[name] == before[name]
+		notCreated := before[name] == "" && strings.TrimPrefix(after[name], nativeMark) != s.Changed[name]
+		latestVersion := cmp.Or(after[name], before[name])
+
+		switch {
+		case unchanged || notCreated:
 			o.Conflicts = append(o.Conflicts, cmp.Or(below, "."))
-		case cmp.Or(after[name], before[name]) == dirVersion:
+		case latestVersion == dirVersion:
+			// Directories aren't listed.
 		case after[name] != "":
 			o.Updated = append(o.Updated, below)
 		case strings.HasPrefix(before[name], nativeMark):
@@ -104,11 +116,16 @@ func (s *Sync) writeHeaders(w *tar.Writer, dir string) error {
 	write := func(records map[string]string) error {
 		return w.WriteHeader(&tar.Header{Typeflag: tar.TypeXGlobalHeader, PAXRecords: records})
 	}
-	err := write(map[string]string{syncRecord: dir, policyRecord: string(s.Policy)})
-	for i := 0; i < len(s.Deleted) && err == nil; i++ {
-		err = write(map[string]string{deleteRecord: s.Deleted[i]})
+
+	if err := write(map[string]string{syncRecord: dir, policyRecord: string(s.Policy)}); err != nil {
+		return err
 	}
-	return err
+	for _, name := range s.Deleted {
+		if err := write(map[string]string{deleteRecord: name}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // syncer is the receiving end of a sync.
@@ -122,7 +139,12 @@ type syncer struct {
 // applyRecords acts on the records in a global header, which can start a sync or delete a path.
 func (u *unpacker) applyRecords(records map[string]string) {
 	if dir := records[syncRecord]; dir != "" && u.Trusted && u.root != nil {
-		u.sync = &syncer{u, Policy(records[policyRecord]), BasePath(dir), LoadManifest(u.root, BasePath(dir))}
+		u.sync = &syncer{
+			u:        u,
+			policy:   Policy(records[policyRecord]),
+			basePath: BasePath(dir),
+			base:     LoadManifest(u.root, BasePath(dir)),
+		}
 		u.content = sha256.New()
 		u.sync.sweepReplaced(dir)
 	}
@@ -133,7 +155,9 @@ func (u *unpacker) applyRecords(records map[string]string) {
 }
 
 func (s *syncer) saveBase() error {
-	return cmp.Or(s.u.makeDir(path.Dir(s.basePath), fs.ModePerm), replaceFile(s.u.root, s.basePath, s.base.Encode()))
+	dirErr := s.u.makeDir(path.Dir(s.basePath), fs.ModePerm)
+	writeErr := replaceFile(s.u.root, s.basePath, s.base.Encode())
+	return cmp.Or(dirErr, writeErr)
 }
 
 // delete deletes a path that the sender has deleted, unless that would lose data at the destination. A path that stays
@@ -143,14 +167,24 @@ func (s *syncer) delete(name string) {
 	if s.base[name] == "" || !s.isReachable(name) {
 		return
 	}
-	switch current := s.versionOf(name); {
-	case current == "" || strings.HasPrefix(s.base[name], nativeMark):
-	case !s.mayReplace(name, current):
-		return
-	case !s.discard(name, current) && current != dirVersion: // a directory stays if it has other files
+
+	// If the path is already gone, or the destination had it first, just stop tracking it.
+	current := s.versionOf(name)
+	if current == "" || strings.HasPrefix(s.base[name], nativeMark) {
+		delete(s.base, name)
 		return
 	}
-	delete(s.base, name)
+
+	// Keep a file that was changed at the destination.
+	if !s.mayReplace(name, current) {
+		return
+	}
+
+	// A directory survives if it contains other files, but that isn't a conflict.
+	discarded := s.discard(name, current)
+	if discarded || current == dirVersion {
+		delete(s.base, name)
+	}
 }
 
 // add unpacks an entry unless it conflicts.
@@ -180,17 +214,14 @@ func (s *syncer) add(name string, entry *tar.Header) error {
 
 // install moves a staged entry to name and records its version in the base, unless there's a conflict.
 func (s *syncer) install(staged, name, version string) error {
-	root := s.u.root
-	// Python takes a source file with the same size and the same second for unchanged.
-	if old, err := root.Lstat(name); err == nil && old.ModTime().Sub(s.u.started).Abs() < time.Minute {
-		if fresh, err := root.Lstat(staged); err == nil && fresh.Mode().IsRegular() && fresh.ModTime().Unix() <= old.ModTime().Unix() {
-			_ = root.Chtimes(staged, time.Time{}, time.Unix(old.ModTime().Unix()+1, 0)) // the content matters more
-		}
-	}
+	s.ensureNewer(staged, name)
 
-	switch current := s.versionOf(name); {
+	current := s.versionOf(name)
+	switch {
 	case current == version:
-		if version != dirVersion && (s.base[name] == "" || strings.HasPrefix(s.base[name], nativeMark)) {
+		// The destination already has this content. If it didn't come from a sync, mark it so that no sync deletes it.
+		native := s.base[name] == "" || strings.HasPrefix(s.base[name], nativeMark)
+		if native && version != dirVersion {
 			version = nativeMark + version
 		}
 		_ = s.remove(staged) // a leftover is harmless
@@ -198,7 +229,8 @@ func (s *syncer) install(staged, name, version string) error {
 		// The file was changed at the destination, so keep that version.
 		return s.remove(staged)
 	default:
-		if done, err := s.replace(staged, name, current, version); !done {
+		done, err := s.replace(staged, name, current, version)
+		if !done {
 			return err
 		}
 	}
@@ -207,11 +239,37 @@ func (s *syncer) install(staged, name, version string) error {
 	return nil
 }
 
-func (s *syncer) mayReplace(name, current string) bool {
-	return s.policy == Force || current != unknownVersion && current == strings.TrimPrefix(s.base[name], nativeMark) && !hasWriter(s.u.root, name)
+// ensureNewer gives a staged file a later modification time, in whole seconds, than the recently written file that it
+// replaces. Python assumes that a source file is unchanged if its size and the second of its last change are the same.
+func (s *syncer) ensureNewer(staged, name string) {
+	root := s.u.root
+	old, err := root.Lstat(name)
+	if err != nil || old.ModTime().Sub(s.u.started).Abs() >= time.Minute {
+		return
+	}
+
+	fresh, err := root.Lstat(staged)
+	if err != nil || !fresh.Mode().IsRegular() {
+		return
+	}
+
+	oldSecond := old.ModTime().Unix()
+	if fresh.ModTime().Unix() <= oldSecond {
+		_ = root.Chtimes(staged, time.Time{}, time.Unix(oldSecond+1, 0)) // the content matters more
+	}
 }
 
-// remove also drops what the unpacker has cached about directories.
+// mayReplace reports whether the sync can replace or delete a path whose version is current. Unless the policy is
+// Force, the path must be unchanged since the last sync and not open for writing, so that no edits are lost.
+func (s *syncer) mayReplace(name, current string) bool {
+	if s.policy == Force {
+		return true
+	}
+	unchanged := current != unknownVersion && current == strings.TrimPrefix(s.base[name], nativeMark)
+	return unchanged && !hasWriter(s.u.root, name)
+}
+
+// remove deletes a file or empty directory, and clears the unpacker's directory caches.
 func (s *syncer) remove(name string) error {
 	s.u.closeDir()
 	s.u.checked = ""
@@ -222,7 +280,11 @@ func (s *syncer) remove(name string) error {
 // symlink.
 func (s *syncer) isReachable(name string) bool {
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-		if info, err := s.u.root.Lstat(dir); !errors.Is(err, fs.ErrNotExist) && (err != nil || !info.IsDir()) {
+		info, err := s.u.root.Lstat(dir)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil || !info.IsDir() {
 			return false
 		}
 	}
@@ -250,8 +312,13 @@ func (s *syncer) versionOf(name string) string {
 	defer file.Close()
 
 	content := sha256.New()
-	_, readErr := io.CopyN(content, file, info.Size())
-	if after, err := root.Lstat(name); readErr != nil || err != nil || !os.SameFile(info, after) || wasWritten(info, after) {
+	if _, err := io.CopyN(content, file, info.Size()); err != nil {
+		return unknownVersion
+	}
+
+	// The hash is only valid if the file wasn't replaced or written to in the meantime.
+	after, err := root.Lstat(name)
+	if err != nil || !os.SameFile(info, after) || wasWritten(info, after) {
 		return unknownVersion
 	}
 	return contentVersion(info.Mode(), "", content)

@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -26,37 +25,55 @@ func (s *syncer) replace(staged, name, current, version string) (done bool, err 
 
 	// A new path has nothing to be exchanged with, and directories aren't exchanged. Clear the way and rename instead.
 	if current == "" || current == dirVersion || version == dirVersion {
-		if current != "" && !s.discard(name, current) {
-			return false, s.remove(staged)
+		if current != "" {
+			if discarded := s.discard(name, current); !discarded {
+				return false, s.remove(staged)
+			}
 		}
-		if err = renameIfFree(root, staged, name); err == nil {
-			return true, nil
+		if err := renameIfFree(root, staged, name); err != nil {
+			return false, s.abandon(staged, err)
 		}
-	} else if err = exchange(root, staged, name); err == nil {
-		if done = s.mayDrop(staged, current); !done && (exchange(root, staged, name) != nil || !s.isUntouched(staged, version)) {
-			return false, s.rescue(staged, name)
-		}
-		if done {
-			version = current
-		}
-		s.retire(staged, name, version)
-		return done, nil
+		return true, nil
 	}
 
-	if errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist) { // created or deleted just now
-		err = nil
+	if err := exchange(root, staged, name); err != nil {
+		return false, s.abandon(staged, err)
 	}
-	return false, cmp.Or(err, s.remove(staged))
+
+	// The old file is now at staged. It can go if nobody has modified it.
+	if s.mayDrop(staged, current) {
+		s.retire(staged, name, current)
+		return true, nil
+	}
+
+	// It was modified, so swap it back. If that fails, or if the new file was also modified while it was in place, then
+	// staged holds somebody's changes and must be kept.
+	err = exchange(root, staged, name)
+	if err != nil || !s.isUntouched(staged, version) {
+		return false, s.rescue(staged, name)
+	}
+	s.retire(staged, name, version)
+	return false, nil
 }
 
-// discard deletes an empty directory, or a file that still has the version current.
+// abandon removes a staged entry that couldn't be moved into place because of moveErr. If somebody has just created or
+// deleted the destination, that's a conflict rather than an error.
+func (s *syncer) abandon(staged string, moveErr error) error {
+	removeErr := s.remove(staged)
+	if errors.Is(moveErr, fs.ErrExist) || errors.Is(moveErr, fs.ErrNotExist) {
+		return removeErr
+	}
+	return moveErr
+}
+
+// discard deletes an empty directory, or a file whose version is still current. It reports whether it did so.
 func (s *syncer) discard(name, current string) bool {
 	if current == dirVersion {
 		return s.remove(name) == nil
 	}
 
 	aside := conflictName(name)
-	if s.u.root.Rename(name, aside) != nil {
+	if err := s.u.root.Rename(name, aside); err != nil {
 		return false
 	}
 	if !s.mayDrop(aside, current) {
@@ -84,10 +101,14 @@ func (s *syncer) isUntouched(file, version string) bool {
 // conflictName returns a random name next to name for a conflicting copy. It truncates long names so that the result is
 // a valid filename.
 func conflictName(name string) string {
-	return path.Join(path.Dir(name), fmt.Sprintf("%.40s.berth-conflict-%.8s", path.Base(name), rand.Text()))
+	base := fmt.Sprintf("%.40s.berth-conflict-%.8s", path.Base(name), rand.Text())
+	return path.Join(path.Dir(name), base)
 }
 
-func (s *syncer) rescue(file, name string) error { return s.u.root.Rename(file, conflictName(name)) }
+// rescue preserves a modified file by moving it next to name, as a conflicting copy.
+func (s *syncer) rescue(file, name string) error {
+	return s.u.root.Rename(file, conflictName(name))
+}
 
 // replacedDir returns the directory where retired files wait for the next sync.
 func (s *syncer) replacedDir() string { return s.basePath + ".replaced" }
@@ -96,9 +117,21 @@ func (s *syncer) replacedDir() string { return s.basePath + ".replaced" }
 // file was unmodified when it was last checked, so retire deletes it if it can't be kept.
 func (s *syncer) retire(file, name, version string) {
 	root := s.u.root
-	kept := path.Join(s.replacedDir(), fmt.Sprintf("%s %.8s %.40s", version, rand.Text(), path.Base(name)))
+
+	// A forced sync doesn't preserve changes, and replacing a large file should free its space right away.
 	info, err := root.Lstat(file)
-	if err != nil || s.policy == Force || info.Size() > maxReplacedBytes || root.MkdirAll(s.replacedDir(), fs.ModePerm) != nil || root.Rename(file, kept) != nil {
+	if err != nil || s.policy == Force || info.Size() > maxReplacedBytes {
+		_ = s.remove(file) // a leftover is harmless
+		return
+	}
+
+	// sweepReplaced reads the version and the original name back from the filename.
+	kept := fmt.Sprintf("%s %.8s %.40s", version, rand.Text(), path.Base(name))
+	err = root.MkdirAll(s.replacedDir(), fs.ModePerm)
+	if err == nil {
+		err = root.Rename(file, path.Join(s.replacedDir(), kept))
+	}
+	if err != nil {
 		_ = s.remove(file) // a leftover is harmless
 	}
 }
@@ -107,13 +140,16 @@ func (s *syncer) retire(file, name, version string) {
 // it moves into dir. It ignores errors, because the next sync tries again.
 func (s *syncer) sweepReplaced(dir string) {
 	entries, _ := fs.ReadDir(s.u.root.FS(), s.replacedDir())
-	for _, e := range entries {
-		file := path.Join(s.replacedDir(), e.Name())
-		parts := strings.SplitN(e.Name(), " ", 3)
-		if s.isUntouched(file, parts[0]) {
+	for _, entry := range entries {
+		file := path.Join(s.replacedDir(), entry.Name())
+		parts := strings.SplitN(entry.Name(), " ", 3)
+		version := parts[0]
+		originalName := parts[len(parts)-1]
+
+		if s.isUntouched(file, version) {
 			_ = s.remove(file)
 		} else {
-			_ = s.rescue(file, path.Join(dir, parts[len(parts)-1]))
+			_ = s.rescue(file, path.Join(dir, originalName))
 		}
 	}
 }

@@ -18,10 +18,12 @@ func hasWriter(root *os.Root, name string) bool {
 	}
 
 	f, err := root.OpenFile(name, platform.ReadFlags, 0)
-	if err == nil {
-		defer f.Close() // ends the lease
-		_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
+	if err != nil {
+		return errors.Is(err, unix.EAGAIN)
 	}
+	defer f.Close() // releases the lease
+
+	_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
 	return errors.Is(err, unix.EAGAIN)
 }
 

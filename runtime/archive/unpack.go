@@ -69,10 +69,9 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 		root:    root,
 		entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)),
 		buffer:  make([]byte, bufferSize),
+		names:   newNameChecker(root),
+		started: time.Now(),
 	}
-
-	u.names = newNameChecker(root)
-	u.started = time.Now()
 	defer u.closeDir()
 	defer u.names.latest.close()
 
@@ -82,8 +81,10 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 		err = u.addCopy()
 	}
 
-	if u.sync != nil { // also after an error, because some files have been replaced
-		err = cmp.Or(err, u.sync.saveBase())
+	// Save the base even after an error, because some files may already have been replaced.
+	if u.sync != nil {
+		saveErr := u.sync.saveBase()
+		err = cmp.Or(err, saveErr)
 	}
 	return u.stats, err
 }
@@ -128,12 +129,16 @@ func (u *unpacker) addCopy() error {
 	if err := u.makeDir(u.Name, first.FileInfo().Mode()); err != nil {
 		return err
 	}
-	if u.root, err = u.root.OpenRoot(u.Name); err != nil { // no entry can leave the copy
+
+	// Make the copy the new root, so that no entry can escape it.
+	u.root, err = u.root.OpenRoot(u.Name)
+	if err != nil {
 		return err
 	}
 	defer func() { _ = u.root.Close() }() // only a handle: no data is lost
 
-	u.checked, u.names = "", newNameChecker(u.root)
+	u.checked = ""
+	u.names = newNameChecker(u.root)
 	defer u.names.latest.close()
 
 	return u.listResults(func() error {
@@ -164,16 +169,23 @@ func (u *unpacker) listResults(unpack func() error) error {
 	}
 
 	u.results = OpenResultList(u.root, u.OnBackup)
-	return cmp.Or(unpack(), u.results.Save())
+	unpackErr := unpack()
+
+	// Save the list even after an error, so that it covers the files that did arrive.
+	saveErr := u.results.Save()
+	return cmp.Or(unpackErr, saveErr)
 }
 
 // first returns the first entry, which must be a file or directory. It returns nil if the archive is empty.
 func (u *unpacker) first() (*tar.Header, error) {
 	first, err := u.next()
-	if first != nil && first.Typeflag != tar.TypeReg && first.Typeflag != tar.TypeDir {
+	if first == nil || err != nil {
+		return nil, err
+	}
+	if first.Typeflag != tar.TypeReg && first.Typeflag != tar.TypeDir {
 		return nil, fmt.Errorf("%q isn't a file or directory", first.Name)
 	}
-	return first, err
+	return first, nil
 }
 
 // checkEnd returns an error if the archive of a single file continues after the file.
@@ -295,9 +307,14 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 	var err error
 	switch entry.Typeflag {
 	case tar.TypeSymlink:
-		err = u.replace(name, func(temporary string) error { return u.root.Symlink(entry.Linkname, temporary) })
+		err = u.replace(name, func(temporary string) error {
+			return u.root.Symlink(entry.Linkname, temporary)
+		})
 	case tar.TypeLink:
-		return u.replace(name, func(temporary string) error { return u.root.Link(path.Clean(entry.Linkname), temporary) })
+		// A hard link shares its target's owner and mode.
+		return u.replace(name, func(temporary string) error {
+			return u.root.Link(path.Clean(entry.Linkname), temporary)
+		})
 	default:
 		err = u.addFile(name, entry)
 	}
@@ -311,8 +328,12 @@ func (u *unpacker) setOwner(name string, mode fs.FileMode) error {
 	if u.Owner == nil {
 		return nil
 	}
-	if err := u.root.Lchown(name, u.Owner.UID, u.Owner.GID); err != nil || mode&fs.ModeSymlink != 0 {
+
+	if err := u.root.Lchown(name, u.Owner.UID, u.Owner.GID); err != nil {
 		return err
+	}
+	if mode&fs.ModeSymlink != 0 {
+		return nil
 	}
 	return u.root.Chmod(name, mode.Perm()&^0o022)
 }
@@ -340,13 +361,18 @@ func (u *unpacker) replace(name string, create func(temporary string) error) err
 
 // rename renames a file. It will replace a file or link, but not a device, pipe or directory.
 func (u *unpacker) rename(from, to string) error {
-	if info, err := u.root.Lstat(to); err == nil && !info.Mode().IsRegular() && info.Mode().Type() != fs.ModeSymlink {
+	if info, err := u.root.Lstat(to); err == nil && !isFileOrSymlink(info) {
 		return errors.New("a directory, device or pipe with that name already exists")
 	}
 	return u.root.Rename(from, to)
 }
 
-// makeDir creates a directory and its missing parents. The owner may write to each new directory, whatever mode says.
+func isFileOrSymlink(info fs.FileInfo) bool {
+	return info.Mode().IsRegular() || info.Mode().Type() == fs.ModeSymlink
+}
+
+// makeDir creates a directory and its missing parents. New directories are always writable by their owner, regardless
+// of mode.
 func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	if dir == "." || dir == u.checked || strings.HasPrefix(u.checked, dir+"/") {
 		return nil
@@ -359,9 +385,13 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	}
 
 	info, err := u.root.Lstat(dir)
-	if err == nil && (info.Mode().Type() == fs.ModeSymlink || info.Mode().Type() == fs.ModeIrregular) { // a junction of Windows is irregular
-		return message.Errorf("won't copy through symlink %q at the destination", dir).
-			Advise("Delete the link, or copy directly to its target")
+	if err == nil {
+		// Windows junctions show up as irregular files.
+		fileType := info.Mode().Type()
+		if fileType == fs.ModeSymlink || fileType == fs.ModeIrregular {
+			return message.Errorf("won't copy through symlink %q at the destination", dir).
+				Advise("Delete the link, or copy directly to its target")
+		}
 	}
 
 	if err != nil || !info.IsDir() {
