@@ -21,9 +21,9 @@ import (
 
 var errCachePlace = errors.New("it's a symlink or a file, or overlaps with another mount")
 
-// mountCache adds runtime.Spec.Cache to the record of a container whose root filesystem is mounted at root. The caller
-// unmounts once runc has created the container. Without the cache the container still works, so a failure only sets
-// c.cacheProblem.
+// mountCache mounts runtime.Spec.Cache and adds it to the container's record. root is where the container's root
+// filesystem is mounted. The caller must call unmount once runc has created the container. The container works without
+// the cache, so a failure to mount it only sets c.cacheProblem.
 func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci specs.Spec) (unmount func(), err error) {
 	if c.spec.Cache == "" {
 		return func() {}, nil
@@ -42,7 +42,6 @@ func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci 
 	if err == nil {
 		err = r.stageCache(c, hidden, m.Source)
 	}
-
 	if err != nil {
 		c.cacheProblem = err.Error()
 		return unmount, nil
@@ -57,7 +56,8 @@ func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci 
 	return unmount, err
 }
 
-// findHiddenCache returns the host path, without links, of what the container would otherwise see at target.
+// findHiddenCache returns the host path, with symlinks resolved, of the directory that mounting the cache at target
+// will hide.
 func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.Spec) (string, error) {
 	for _, m := range c.spec.Mounts {
 		if m.FromImage && isBelow(target, m.Target) { // the home directory is the data directory
@@ -77,7 +77,7 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 	return filepath.Join(root, home, path.Base(target)), nil
 }
 
-// stageCache mounts the cache at staged, with the entries of hidden on top.
+// stageCache mounts the cache at staged, and mounts the entries of the hidden directory on top of it.
 func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	first := int(c.ids.first)
 	user := c.details.user
@@ -97,7 +97,8 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 		return errCachePlace
 	}
 
-	// One user couldn't change another's files, and tools like pip ignore a cache that they don't own.
+	// Each user gets a separate directory. One user couldn't change another's files, and tools like pip ignore a cache
+	// that they don't own.
 	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, tree.uid-first))
 	err := errors.Join(os.MkdirAll(source, 0o700), os.MkdirAll(staged, 0o700))
 	switch {
@@ -107,12 +108,11 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	default:
 		err = unix.Mount(source, staged, "", unix.MS_BIND, "")
 	}
-
 	if err != nil {
 		return err
 	}
 
-	// Otherwise, the mounts on top would propagate to every other mount of the cache.
+	// Make the mount private, or the mounts on top of it would propagate to every other mount of the cache.
 	if err := unix.Mount("", staged, "", unix.MS_PRIVATE, ""); err != nil {
 		return err
 	}

@@ -9,8 +9,9 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// buildDirs are the directories in ~/.cache where tools find a build by its name or path, not its content. If jobs shared
-// them, one would run another's code. Variables move them, because scripts that remove them would fail on a mount.
+// buildDirs are the directories in ~/.cache where tools look up a build by name or path rather than by content. If jobs
+// shared them, one job would run another's code. They're relocated with environment variables instead of mounts,
+// because scripts that delete them would fail on a mount point.
 var buildDirs = []struct {
 	name, variable string
 	movedBy        []string // other variables that move it
@@ -21,8 +22,8 @@ var buildDirs = []struct {
 	{"pypoetry", "POETRY_VIRTUALENVS_PATH", []string{"XDG_CACHE_HOME", "POETRY_CACHE_DIR"}, ".config/pypoetry/config.toml"},
 }
 
-// divertBuilds returns env with the variables that keep buildDirs out of the cache at target. It leaves alone those that
-// the user has moved, and those that the image has in hidden, which are already private.
+// divertBuilds adds variables to env that keep buildDirs out of the cache at target. It leaves a directory alone if the
+// user has relocated it, or if it exists in the image's hidden cache directory, which makes it private already.
 func divertBuilds(env []string, target, hidden string) []string {
 	isElsewhere := func(variable string) bool {
 		value := envValue(env, variable)
@@ -45,6 +46,7 @@ func hasContent(root, name string) bool {
 	if err != nil {
 		return false
 	}
+
 	entry := filepath.Join(root, parent, path.Base(name))
 	info, err := os.Lstat(entry)
 	return err == nil && (!info.IsDir() || len(firstNames(entry, 1)) > 0)

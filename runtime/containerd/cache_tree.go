@@ -19,16 +19,18 @@ var mergedCacheDirs = []string{
 	"huggingface", "huggingface/hub", "huggingface/datasets", "torch", "torch/hub", "torch/hub/checkpoints", "whisper", "clip",
 }
 
-// maxCacheEntries limits the entries of an image's ~/.cache and its mergedCacheDirs. Each takes a mount.
+// maxCacheEntries limits the number of entries in an image's ~/.cache and its mergedCacheDirs, since each needs a
+// mount.
 const maxCacheEntries = 256
 
-// cacheTree prepares one container's mount of a cache. Running containers can change the cache meanwhile, so each call
-// names a single entry of an open directory and follows no link.
+// cacheTree prepares one container's mount of a cache. Running containers can change the cache at the same time, so
+// every system call names a single entry in an open directory and never follows symlinks.
 type cacheTree struct {
-	uid, gid int // on the host
-	entries  int
+	uid, gid int // the container's user, as host IDs
+	entries  int // how many of the image's entries have been seen
 }
 
+// prepare sets up the cache that's mounted at staged. hidden is the image's own cache directory.
 func (t *cacheTree) prepare(staged, hidden string) error {
 	return t.withDir(unix.AT_FDCWD, staged, func(top int) error {
 		_ = t.withDir(top, "huggingface", t.divertTokens) // a job may have made it a link to somewhere else
@@ -36,9 +38,10 @@ func (t *cacheTree) prepare(staged, hidden string) error {
 	})
 }
 
-// withDir opens a directory of the cache, which it creates if necessary and makes usable for the container's user.
+// withDir opens a directory in the cache and calls use with it. It creates the directory if necessary, and hands it to
+// the container's user.
 func (t *cacheTree) withDir(parent int, name string, use func(dir int) error) error {
-	_ = unix.Mkdirat(parent, name, 0o755) // Openat reports what matters
+	_ = unix.Mkdirat(parent, name, 0o755) // it may exist already, and Openat reports any other problem
 	dir, err := unix.Openat(parent, name, unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
@@ -54,6 +57,7 @@ func (t *cacheTree) withDir(parent int, name string, use func(dir int) error) er
 // given the secret.
 func (t *cacheTree) divertTokens(dir int) error {
 	for _, name := range []string{"token", "stored_tokens"} {
+		// EINVAL means that the entry exists but isn't a symlink.
 		if _, err := unix.Readlinkat(dir, name, make([]byte, 1)); errors.Is(err, unix.EINVAL) {
 			_ = unix.Unlinkat(dir, name, 0)
 		}
@@ -69,7 +73,8 @@ func (t *cacheTree) addLink(dir int, name, target string) {
 	}
 }
 
-// showImage mounts each entry of the directory below in hidden on the entry of dir with the same name.
+// showImage makes the image's cache entries visible by mounting each one over the entry with the same name in dir.
+// hidden is the image's cache directory, and below is dir's path relative to the top of the cache.
 func (t *cacheTree) showImage(dir int, hidden, below string) error {
 	names := firstNames(filepath.Join(hidden, below), maxCacheEntries+1)
 	if t.entries += len(names); t.entries > maxCacheEntries {
@@ -82,9 +87,12 @@ func (t *cacheTree) showImage(dir int, hidden, below string) error {
 		info, err := os.Lstat(source)
 		switch {
 		case err != nil:
-		case entry == "huggingface/hub/.locks", strings.HasSuffix(name, ".lock") && info.Size() == 0: // all jobs must lock the same files
+			// Reported below.
+		case entry == "huggingface/hub/.locks", strings.HasSuffix(name, ".lock") && info.Size() == 0:
+			// Skip the image's lock files, because all jobs must lock the same ones.
 		case !info.IsDir():
-			// For jobs with other images, a dangling link is a missing file that they can create. An empty file would be a corrupt one.
+			// Use a dangling link as the mount point. Jobs with other images see it as a missing file that they can
+			// create, whereas an empty file would look corrupt.
 			t.addLink(dir, name, ".cached-"+name)
 			err = bindEntry(source, dir, name)
 		case slices.Contains(mergedCacheDirs, entry) || len(firstNames(source, 1)) == 0:
@@ -92,7 +100,6 @@ func (t *cacheTree) showImage(dir int, hidden, below string) error {
 		default:
 			err = t.withDir(dir, name, func(inner int) error { return bindEntry(source, inner, "") })
 		}
-
 		if err != nil {
 			return fmt.Errorf("can't add the image's %.80q: %w", name, err)
 		}
@@ -100,12 +107,14 @@ func (t *cacheTree) showImage(dir int, hidden, below string) error {
 	return nil
 }
 
-// bindEntry mounts source on an entry of dir, or on dir itself if name is empty. Either may be a link, which isn't followed.
+// bindEntry mounts source on an entry in dir, or on dir itself if name is empty. If the source or the entry is a
+// symlink, it isn't followed.
 func bindEntry(source string, dir int, name string) error {
 	tree, err := unix.OpenTree(unix.AT_FDCWD, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_SYMLINK_NOFOLLOW)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(tree)
+
 	return unix.MoveMount(tree, "", dir, name, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
 }

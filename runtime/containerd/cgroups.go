@@ -14,16 +14,16 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// answerTimeout limits calls to containerd if the caller can continue without an answer.
+// answerTimeout is the timeout for containerd calls whose result the caller can do without.
 const answerTimeout = 2 * time.Second
 
-// newCgroupPath returns the cgroup of a container that is created now. An existing container may
-// have another parent cgroup: see recordedCgroupPath.
+// newCgroupPath returns the cgroup for a new container. An existing container may have a different parent cgroup, so
+// use recordedCgroupPath for those.
 func (r *Runtime) newCgroupPath(id string) string { return path.Join(r.cfg.CgroupParent, id) }
 
-// specCgroupPath returns the cgroup in the OCI spec of a container. All processes in this cgroup may be killed.
-// Therefore the result is empty unless the path is clean, absolute and ends with the container's id: another cgroup may
-// have other processes.
+// specCgroupPath returns the cgroup in a container's OCI spec. Callers may kill everything in that cgroup, so it
+// returns "" unless the path is clean, absolute and ends with the container's ID. Any other cgroup could contain
+// unrelated processes.
 func specCgroupPath(spec []byte, id string) string {
 	var s struct {
 		Linux struct {
@@ -42,11 +42,11 @@ func specCgroupPath(spec []byte, id string) string {
 	return name
 }
 
-// recordedCgroupPath returns the cgroup of an existing container. recordedCgroupPath caches the paths of the cgroup and
-// of the disk, for calls without containerd.
+// recordedCgroupPath returns an existing container's cgroup. It also caches the paths of the cgroup and the disk, for
+// calls that have to work while containerd is down.
 func (r *Runtime) recordedCgroupPath(record containers.Container) string {
 	name := specCgroupPath(record.Spec.GetValue(), record.ID)
-	if name == "" { // a crash during Create, or a container of another program
+	if name == "" { // Create crashed, or the container isn't ours
 		name = r.newCgroupPath(record.ID)
 	}
 	r.cgroupPaths.Store(record.ID, name)
@@ -54,12 +54,11 @@ func (r *Runtime) recordedCgroupPath(record containers.Container) string {
 	return name
 }
 
-// findCgroupPath returns the cgroup of a container. containerd is only asked if this Runtime hasn't
-// seen the container. If the container doesn't exist or containerd doesn't answer, the result is
-// the path of a new container with the same id. If containerd doesn't answer and this cgroup
-// doesn't exist either, the error is runtime.ErrUnavailable.
+// findCgroupPath returns a container's cgroup. It only asks containerd if this Runtime hasn't seen the container. If
+// the container doesn't exist or containerd doesn't respond, it returns the path that a new container with that ID
+// would get. If containerd doesn't respond and that cgroup doesn't exist either, it returns runtime.ErrUnavailable.
 func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error) {
-	if !validID.MatchString(id) { // the id becomes a part of a path
+	if !validID.MatchString(id) { // the ID becomes part of a path
 		return "", fmt.Errorf("%w: container ID %q", runtime.ErrInvalid, id)
 	}
 	if name, ok := r.cgroupPaths.Load(id); ok {
@@ -83,8 +82,7 @@ func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error)
 		r.cfg.Address, id, name, runtime.ErrUnavailable, err).Advise("Check that containerd is running")
 }
 
-// Freeze implements runtime.Runtime. Freeze doesn't need containerd if this Runtime has created or
-// seen the container.
+// Freeze implements runtime.Runtime. It doesn't need containerd if this Runtime has created or seen the container.
 func (r *Runtime) Freeze(ctx context.Context, id string, frozen bool) error {
 	path, err := r.findCgroupPath(ctx, id)
 	if err == nil {
@@ -96,7 +94,7 @@ func (r *Runtime) Freeze(ctx context.Context, id string, frozen bool) error {
 	return nil
 }
 
-// UnwrittenBytes returns the size of the page cache of all containers that is dirty or under writeback.
+// UnwrittenBytes returns how much of all containers' page cache is dirty or under writeback.
 func (r *Runtime) UnwrittenBytes() (int64, error) {
 	return r.cgroups.UnwrittenBytes(r.cfg.CgroupParent)
 }

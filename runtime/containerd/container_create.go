@@ -31,35 +31,36 @@ import (
 const (
 	runcRuntime = "io.containerd.runc.v2"
 
-	// taskTimeout limits the creation of a task, and cleanupTimeout the removal after a failed
-	// Create. Both continue after the end of the caller's context, because their outcome must be
-	// known.
+	// taskTimeout limits creating a task, and cleanupTimeout limits the rollback after a failed Create. Both operations
+	// ignore cancellation of the caller's context, because their outcome must be known.
 	taskTimeout    = time.Minute
 	cleanupTimeout = 30 * time.Second
 
 	// shimCleanupTimeout is how long containerd may need to clean up after a dead shim.
 	shimCleanupTimeout = 10 * time.Second
-	// deleteRetryInterval is the time between two attempts to delete an ended process in containerd.
+	// deleteRetryInterval is the delay between attempts to delete an exited process from containerd.
 	deleteRetryInterval = 20 * time.Millisecond
 )
 
-// creation has the values that the steps of Create share.
+// creation holds the state that the steps of Create share.
 type creation struct {
 	spec    runtime.Spec
 	image   images.Image
 	details *imageDetails
-	ids     idMapping // zero: the container has no user namespace
+	ids     idMapping // zero if the container has no user namespace
 	record  containers.Container
-	layers  []mount.Mount // of the container's snapshot
-	isView  bool          // see chooseView
+	layers  []mount.Mount // the mounts of the container's snapshot
+	// isView is true if the container shows its disk's root layer read-only, without the image underneath.
+	isView bool
 
-	hostFiles    *hostFiles
-	cacheProblem string // see mountCache
+	hostFiles *hostFiles
+	// cacheProblem explains why the cache couldn't be mounted. It's empty if there was no problem.
+	cacheProblem string
 }
 
-// Create implements runtime.Runtime. The container record is created first: the record reserves the id, protects the
-// snapshot from containerd's garbage collector, and makes the leftovers of a crash visible to List and Delete. Therefore
-// Create needs no containerd lease.
+// Create implements runtime.Runtime. It creates the container record first. The record reserves the ID, protects the
+// snapshot from containerd's garbage collector, and lets List and Delete find whatever a crash leaves behind. That's
+// why Create doesn't need a containerd lease.
 func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, error) {
 	if err := validateSpec(spec); err != nil {
 		return runtime.Created{}, err
@@ -98,7 +99,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 	}, nil
 }
 
-// createRecord finds the image, reserves host user ids for the container's user namespace, and creates the container's
+// createRecord finds the image, reserves host IDs for the container's user namespace, and creates the container's
 // record. From then on, RemoveImage refuses to remove the image.
 func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 	defer r.KeepImages()()
@@ -120,7 +121,7 @@ func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 	return r.client.WrapError(err, "create container %s", c.spec.ID)
 }
 
-// storeRecord makes the OCI spec and the record of a container, and stores the record in containerd.
+// storeRecord builds a container's OCI spec and record, and stores the record in containerd.
 func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	oci, err := r.ociSpec(ctx, c)
 	if err != nil {
@@ -135,25 +136,23 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	labels := map[string]string{}
 	maps.Copy(labels, c.spec.Labels)
 	labels[imagestore.DigestLabel] = c.image.Target.Digest.String()
+
 	if c.ids.isUsed() {
 		labels[idLabel] = strconv.FormatInt(c.ids.first, 10)
 	}
 	if c.spec.Disk != "" {
 		labels[diskLabel] = c.spec.Disk
 	}
-
 	if c.spec.Code != "" {
 		labels[codeLabel] = c.spec.Code
 	}
 	if c.spec.Limits.CPUMilli > 0 {
 		labels[cpuLabel] = strconv.FormatInt(c.spec.Limits.CPUMilli, 10)
 	}
-
 	if c.spec.OwnCores {
 		nodes, _ := json.Marshal(c.spec.NUMANodes) // numbers can always be encoded
 		labels[coresLabel] = string(nodes)
 	}
-
 	if slices.ContainsFunc(c.spec.Mounts, func(m runtime.Mount) bool { return m.Share }) {
 		labels[sharesLabel] = "true"
 	}
@@ -175,7 +174,8 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	return err
 }
 
-// createTask mounts the files of a container and lets runc create the process, which waits for Start.
+// createTask mounts a container's files and has runc create its process, which then waits for Start. The mounts are
+// only needed while runc sets up the container, so createTask removes them before it returns.
 func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err error) {
 	output, err := r.logAddress(c.spec)
 	if err != nil {
@@ -187,7 +187,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 		return 0, err
 	}
 
-	var oci specs.Spec // as runc will read it
+	var oci specs.Spec // the spec as runc will read it
 	if err := json.Unmarshal(c.record.Spec.GetValue(), &oci); err != nil {
 		return 0, fmt.Errorf("read container spec: %w", err)
 	}
@@ -207,13 +207,14 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 		return 0, err
 	}
 
-	if c.spec.OwnCores { // runc needs the file; Start writes the chosen cores
+	// runc needs the list of cores to exist. Start overwrites it with the cores that it picks.
+	if c.spec.OwnCores {
 		if err := r.writeCores(c.spec.ID, offeredCores()); err != nil {
 			return 0, err
 		}
 	}
-	defer c.hostFiles.unmount()
 
+	defer c.hostFiles.unmount()
 	if err := c.hostFiles.mount(); err != nil {
 		return 0, err
 	}
@@ -225,15 +226,13 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 	defer unmountShares()
 
 	unmountData, err := r.mountData(c)
-	defer unmountData()
-
+	defer unmountData() // needed even after an error
 	if err != nil {
 		return 0, err
 	}
 
 	unmountCache, err := r.mountCache(ctx, c, root, oci)
-	defer unmountCache()
-
+	defer unmountCache() // needed even after an error
 	if err != nil {
 		return 0, err
 	}
@@ -247,11 +246,12 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 		markMountPoints(c.spec.Disk, missing)
 	}
 
-	// If ctx has ended meanwhile, Create must fail and remove the task.
+	// If ctx was canceled in the meantime, Create must fail and remove the task.
 	return response.Pid, ctx.Err()
 }
 
-// requestTask waits for containerd's answer even if ctx ends; see taskTimeout.
+// requestTask asks containerd to create the task. It waits for the response even if ctx is canceled, because the
+// outcome must be known.
 func (r *Runtime) requestTask(ctx context.Context, c *creation, root, output string) (*tasks.CreateTaskResponse, error) {
 	// Container root owns the pipes of exec processes, or they couldn't open /dev/stdout.
 	owner := uint32(c.ids.first) // #nosec G115 -- a host UID
@@ -272,8 +272,8 @@ func (r *Runtime) requestTask(ctx context.Context, c *creation, root, output str
 	})
 }
 
-// logAddress returns the binary:// URI with which the shim starts berth-helper as the container's logger. The shim
-// passes query parameters to the logger in random order; therefore one parameter has both the size limit and the path.
+// logAddress returns the binary:// URI that tells the shim to start berth-helper as the container's logger. The shim
+// passes query parameters to the logger in random order, so the size limit and the path share one parameter.
 func (r *Runtime) logAddress(spec runtime.Spec) (string, error) {
 	if spec.LogPath == "" {
 		return "", nil

@@ -23,7 +23,8 @@ func (r *Runtime) Delete(ctx context.Context, id string) error {
 	if err != nil {
 		return r.client.WrapError(connection.IgnoreNotFound(err), "delete container %s", id)
 	}
-	// containerd may not have noticed yet that the last process is dead.
+
+	// Check the cgroup too, because containerd may not have noticed yet that the last process has exited.
 	c := r.describeContainer(record, process)
 	if c.State == runtime.StateRunning && len(r.cgroups.Processes(c.CgroupPath)) > 0 {
 		return fmt.Errorf("can't delete running container %s: %w", id, runtime.ErrInUse)
@@ -31,8 +32,8 @@ func (r *Runtime) Delete(ctx context.Context, id string) error {
 	return r.removeContainer(ctx, record)
 }
 
-// removeContainer kills the processes of a container and removes all its parts. The container
-// record is removed last, so that List shows a container whose removal has failed.
+// removeContainer kills a container's processes and removes everything that belongs to it. The record goes last, so
+// that List still shows a container that was only partly removed.
 func (r *Runtime) removeContainer(ctx context.Context, record containers.Container) error {
 	path := r.recordedCgroupPath(record)
 	if err := r.cgroups.Kill(ctx, path); err != nil {
@@ -58,7 +59,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 		return err
 	}
 
-	// startTask has stored a sandbox record, so that the exit code survives a restart of containerd.
+	// startTask stored a sandbox record, so that the exit code would survive a containerd restart.
 	if err := r.client.SandboxStore().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
 		return r.client.WrapError(err, "delete sandbox record for container %s", record.ID)
 	}
@@ -74,14 +75,15 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	return nil
 }
 
-// deleteTask waits until containerd has noticed the end of a dead process, and deletes the task. known is false if
-// containerd has no such task. While containerd cleans up after a dead shim, calls fail with
-// various errors. Therefore deleteTask tries again for shimCleanupTimeout.
+// deleteTask waits for containerd to notice that the process has exited, and deletes the task. known is false if
+// containerd has no such task. Calls fail with various errors while containerd cleans up after a dead shim, so
+// deleteTask retries for up to shimCleanupTimeout.
 func (r *Runtime) deleteTask(ctx context.Context, id string) (known bool, err error) {
 	service := r.client.TaskService()
 	for deadline := time.Now().Add(shimCleanupTimeout); ; {
 		// An error of Wait means that there is no process to wait for.
 		_, _ = service.Wait(ctx, &tasks.WaitRequest{ContainerID: id})
+
 		_, err := service.Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id})
 		if err == nil || connection.IsNotFound(err) {
 			return err == nil, nil
@@ -92,13 +94,14 @@ func (r *Runtime) deleteTask(ctx context.Context, id string) (known bool, err er
 	}
 }
 
-// endForgottenTask removes what runc has created for a task that containerd doesn't know. If berthd is killed during a
-// start, containerd interrupts runc or forgets a shim whose runc has just finished.
+// endForgottenTask removes whatever runc created for a task that containerd doesn't know about. That happens when
+// berthd is killed during a start: containerd either interrupts runc, or forgets a shim whose runc has just finished.
 func (r *Runtime) endForgottenTask(ctx context.Context, id, cgroup string) error {
 	shims := findProcesses("-namespace", r.cfg.Namespace, "-id", id, "-address", r.cfg.Address)
 	for _, pid := range shims {
+		// Try SIGTERM first, so that the shim can remove its socket.
 		bounded, cancel := context.WithTimeout(ctx, answerTimeout)
-		err := endProcess(bounded, pid, unix.SIGTERM) // the shim removes its socket
+		err := endProcess(bounded, pid, unix.SIGTERM)
 		cancel()
 		if err != nil {
 			err = endProcess(ctx, pid, unix.SIGKILL)

@@ -29,7 +29,7 @@ func (r *Runtime) Inspect(ctx context.Context, id string) (runtime.Container, er
 	return r.describeContainer(record, process), nil
 }
 
-// getContainer returns the record of a container and the process of its task. The process is nil if there is no task.
+// getContainer returns a container's record and its task's process. The process is nil if there is no task.
 func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Container, *tasktypes.Process, error) {
 	record, err := r.client.ContainerService().Get(ctx, id)
 	if err != nil {
@@ -39,15 +39,15 @@ func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Conta
 	return record, response.GetProcess(), connection.IgnoreNotFound(err)
 }
 
-// List implements runtime.Runtime. List also unmounts the disks of containers that another program has deleted.
+// List implements runtime.Runtime. It also unmounts the disks of containers that something else has deleted.
 func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	mapped, err := os.ReadDir(r.cfg.disksDir())
 	if ignoreNotExist(err) != nil {
 		return nil, fmt.Errorf("list container volume mounts: %w", err)
 	}
 
-	// The tasks are listed after the records. In the opposite order, a container that is created
-	// between the two calls would look like a container whose task is gone.
+	// List the records before the tasks. The other way around, a container created between the two calls would appear
+	// to have lost its task.
 	records, err := r.client.ContainerService().List(ctx)
 	if err != nil {
 		return nil, r.client.WrapError(err, "list containers")
@@ -76,12 +76,11 @@ var internalLabels = []string{
 	startedLabel, idLabel, stopSignalLabel, diskLabel, codeLabel, cpuLabel, coresLabel, sharesLabel, imagestore.DigestLabel,
 }
 
-// describeContainer combines the record of a container with the process of its task; process is nil
-// if there is no task. Without a task, the cgroup decides: a started container with live processes
-// is still running.
+// describeContainer combines a container's record with its task's process, which is nil if there is no task. In that
+// case it goes by the cgroup: a started container that has live processes is still running.
 func (r *Runtime) describeContainer(record containers.Container, process *tasktypes.Process) runtime.Container {
 	path := r.recordedCgroupPath(record)
-	startedAt, _ := time.Parse(time.RFC3339Nano, record.Labels[startedLabel]) // zero before the start
+	startedAt, _ := time.Parse(time.RFC3339Nano, record.Labels[startedLabel]) // zero if it hasn't started
 	c := runtime.Container{
 		ID:         record.ID,
 		Image:      record.Image,
@@ -125,8 +124,8 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 	return c
 }
 
-// hasExecuted reports whether a process has executed a program since its fork. The waiting process of a created
-// container hasn't. If containerd is killed during a start, the shim can miss that runc has started the program.
+// hasExecuted reports whether a process has called exec since it was forked, which the waiting process of a created
+// container hasn't. If containerd is killed during a start, the shim may not notice that runc has started the command.
 func hasExecuted(pid uint32) bool {
 	const forkedWithoutExec = 0x40 // PF_FORKNOEXEC, in the ninth field
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -138,7 +137,7 @@ func hasExecuted(pid uint32) bool {
 	return err == nil && flags&forkedWithoutExec == 0
 }
 
-// recordedStopSignal returns the signal of stopSignalLabel, or SIGTERM.
+// recordedStopSignal returns the signal in the container's stopSignalLabel, or SIGTERM if it has none.
 func recordedStopSignal(record containers.Container) int {
 	stop, _ := strconv.Atoi(record.Labels[stopSignalLabel])
 	return cmp.Or(stop, int(unix.SIGTERM))

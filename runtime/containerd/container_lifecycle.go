@@ -14,9 +14,8 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// startedLabel is the container label with the start time of the process. A container loses its
-// task if the shim is killed, or if the host is switched off. The label
-// distinguishes such a container from a container that was never started.
+// startedLabel is the container label that holds the process's start time. A container loses its task if the shim is
+// killed or the host is powered off. The label distinguishes such a container from one that was never started.
 const startedLabel = "berth.dev/started"
 
 // Start implements runtime.Runtime.
@@ -38,10 +37,7 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 	return process, nil
 }
 
-// startTask starts the process of a container. When containerd starts, it deletes the tasks that ended while containerd
-// was down, with their exit codes, except for the tasks of sandboxes. So a sandbox record with the id of the container is
-// stored first: then a restarted containerd keeps the task and gets the exit code from the shim, even if containerd was
-// killed during this call.
+// startTask starts a container's process.
 func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err error) {
 	record, err := r.client.ContainerService().Get(ctx, id)
 	if err == nil {
@@ -54,15 +50,16 @@ func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err err
 		return 0, err
 	}
 
+	// When containerd starts, it deletes the tasks that exited while it was down, along with their exit codes, unless
+	// they belong to a sandbox. Storing a sandbox record with the container's ID makes it keep the task and get the
+	// exit code from the shim. This comes first, so that it works even if containerd is killed during the start.
 	_, err = r.client.SandboxStore().Create(ctx, sandbox.Sandbox{
 		ID:      id,
 		Runtime: sandbox.RuntimeOpts{Name: runcRuntime},
 	})
-
 	if err != nil && connection.IsUnavailable(err) {
 		return 0, err
 	}
-
 	if err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
 		r.cfg.Log.Warn("failed to register container sandbox; its exit code will be lost if it exits while containerd is down",
 			"container", id, "error", err)
@@ -83,8 +80,7 @@ func (r *Runtime) Signal(ctx context.Context, id string, signal int) error {
 	return r.client.WrapError(err, "signal container %s", id)
 }
 
-// Kill implements runtime.Runtime. Kill doesn't need containerd if this Runtime has created or seen
-// the container.
+// Kill implements runtime.Runtime. It doesn't need containerd if this Runtime has created or seen the container.
 func (r *Runtime) Kill(ctx context.Context, id string) error {
 	path, err := r.findCgroupPath(ctx, id)
 	if err != nil {
@@ -93,12 +89,12 @@ func (r *Runtime) Kill(ctx context.Context, id string) error {
 	return r.cgroups.Kill(ctx, path)
 }
 
-// Wait implements runtime.Runtime. The error is runtime.ErrUnavailable if containerd ends during
-// the call. The container may continue.
+// Wait implements runtime.Runtime. It returns runtime.ErrUnavailable if containerd exits during the call, in which case
+// the container may still be running.
 func (r *Runtime) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 	response, err := r.client.TaskService().Wait(ctx, &tasks.WaitRequest{ContainerID: id})
 	if err == nil {
-		path, _ := r.findCgroupPath(ctx, id)
+		path, _ := r.findCgroupPath(ctx, id) // the exit code is useful even without the cgroup's counters
 		return r.describeExit(id, path, response.ExitStatus, response.ExitedAt.AsTime()), nil
 	}
 	if connection.IsUnavailable(err) || ctx.Err() != nil {

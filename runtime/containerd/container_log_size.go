@@ -12,10 +12,10 @@ import (
 	tasks "github.com/containerd/containerd/api/services/tasks/v1"
 )
 
-// Largest sizes of logs that grow with the requests of users, in bytes.
+// Size limits, in bytes, for logs that users' requests can grow.
 const (
-	maxDaemonLog = 16 << 20 // containerd's log; one older file is kept
-	maxRuncLog   = 64 << 10 // runc's log of one container, which is in the host's memory
+	maxDaemonLog = 16 << 20 // containerd's log, which also has one rotated file
+	maxRuncLog   = 64 << 10 // runc's log for one container, which takes up host memory
 )
 
 // rotateLog keeps the log of berth's own containerd below maxDaemonLog. containerd never reopens its log, so rotateLog
@@ -37,7 +37,9 @@ func rotateLog(dir string) error {
 		_, err = io.Copy(older, log)
 		err = errors.Join(err, older.Close())
 	}
-	return errors.Join(err, log.Truncate(0), log.Close()) // also if the disk has no space for the copy
+
+	// Truncate the log even if the copy failed, since the disk may be full.
+	return errors.Join(err, log.Truncate(0), log.Close())
 }
 
 func ignoreNotExist(err error) error {
@@ -47,8 +49,8 @@ func ignoreNotExist(err error) error {
 	return err
 }
 
-// emptyRuncLog empties runc's log of a container when the log is large. runc writes each error of an
-// exec to this log, with the command of the user.
+// emptyRuncLog truncates a container's runc log if it has grown large. runc logs every failed exec there, including the
+// user's command.
 func (r *Runtime) emptyRuncLog(ctx context.Context, container string) error {
 	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: container})
 	if err != nil {

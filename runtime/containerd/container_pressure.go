@@ -9,11 +9,11 @@ import (
 	"berth/runtime"
 )
 
-// diskLabel is the container label with runtime.Spec.Disk.
+// diskLabel is the container label that holds runtime.Spec.Disk.
 const diskLabel = "berth.dev/disk"
 
-// Writes fail before the last block is used. So a file system counts as full if its free space is below both
-// minFreeBytes and the size divided by minFreeDivisor.
+// Writes start failing before the last block is used, so a filesystem counts as full when its free space is below both
+// minFreeBytes and its size divided by minFreeDivisor.
 const (
 	minFreeBytes   = 16 * mib
 	minFreeDivisor = 20
@@ -34,7 +34,8 @@ func (r *Runtime) ResourcePressure(ctx context.Context, id string) (runtime.Reso
 	}, nil
 }
 
-// diskPressure returns the state of the disk of a container that this Runtime has created or seen.
+// diskPressure returns the state of a container's disk. It returns DiskHasSpace if the container has no disk, or if
+// this Runtime hasn't created or seen the container.
 func (r *Runtime) diskPressure(id string) runtime.DiskPressure {
 	var stat unix.Statfs_t
 	disk, _ := r.disks.Load(id)
@@ -52,8 +53,8 @@ func isFull(stat *unix.Statfs_t) bool {
 	return int64(stat.Bavail)*stat.Bsize < min(minFreeBytes, int64(stat.Blocks)*stat.Bsize/minFreeDivisor) // #nosec G115 -- sizes of disks
 }
 
-// isShmFull reports whether /dev/shm of a process is full. The process can change its root directory, so isShmFull
-// follows no links there.
+// isShmFull reports whether a process's /dev/shm is full. The process can change its root directory, so isShmFull
+// doesn't follow symlinks there.
 func isShmFull(pid int) bool {
 	root, err := unix.Open(fmt.Sprintf("/proc/%d/root", pid), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -65,11 +66,11 @@ func isShmFull(pid int) bool {
 		Flags:   unix.O_PATH | unix.O_CLOEXEC,
 		Resolve: unix.RESOLVE_NO_SYMLINKS,
 	})
-
 	if err != nil {
 		return false
 	}
 	defer unix.Close(shm)
+
 	var stat unix.Statfs_t
 	return unix.Fstatfs(shm, &stat) == nil && isFull(&stat)
 }

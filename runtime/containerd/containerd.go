@@ -26,24 +26,41 @@ import (
 
 // Config configures a Runtime. Address, Helper, RunDir and Log are required.
 type Config struct {
-	Address      string   // path of containerd's socket
-	Namespace    string   // containerd namespace; empty: "berth"
-	Helper       string   // absolute path of berth-helper on this host
-	Client       string   // path of the berth CLI, for runtime.Spec.HasClient; may be empty
-	RunDir       string   // New removes the mounts that it finds below this directory, so no other Runtime may use the directory
-	CgroupParent string   // parent cgroup of new containers; empty: /berth
-	HostDirs     []string // a writable shared directory must not be on the file system of / or of these directories
+	// Address is the path of containerd's socket.
+	Address string
+	// Namespace is the containerd namespace. It defaults to DefaultNamespace.
+	Namespace string
+	// Helper is the absolute path of berth-helper on this host.
+	Helper string
+	// Client is the path of the berth CLI. It's only needed for runtime.Spec.HasClient.
+	Client string
+	// RunDir holds the Runtime's mounts and temporary files. New removes stale mounts under it, so it can't be shared
+	// with another Runtime.
+	RunDir string
+	// CgroupParent is the parent cgroup of new containers. It defaults to DefaultCgroupParent.
+	CgroupParent string
+	// HostDirs lists directories whose filesystems containers must not fill. A writable share can't be on the same
+	// filesystem as any of them, or as /.
+	HostDirs []string
 
-	MaxImport, MaxWorkspaceBytes, MaxMemberBytes int64 // as in imagestore.Policy
-	Registries                                   []registry.Config
-	Allowed                                      []string         // registries from which images may be pulled, as in references; empty: all
-	Denied                                       runtime.DenyList // networks in which users can't name registries
-	// UserNamespaces says whether containers get user namespaces; empty: UserNamespacesAuto.
+	// MaxImport, MaxWorkspaceBytes and MaxMemberBytes set the imagestore.Policy fields with the same names.
+	MaxImport, MaxWorkspaceBytes, MaxMemberBytes int64
+
+	Registries []registry.Config
+	// Allowed lists the registries that images may be pulled from, spelled as in image references. If it's empty, all
+	// registries are allowed.
+	Allowed []string
+	// Denied lists the networks whose registries users can't pull from.
+	Denied runtime.DenyList
+
+	// UserNamespaces says whether containers get user namespaces. It defaults to UserNamespacesAuto.
 	UserNamespaces UserNamespaces
-	IDs            IDRange // host ids for containers with user namespaces; zero: DefaultIDRange
-	// AllowInsecure allows versions of containerd and runc from which containers can break out.
+	// IDs is the range of host IDs for containers with user namespaces. It defaults to DefaultIDRange.
+	IDs IDRange
+	// AllowInsecure allows versions of containerd and runc with known container escapes.
 	AllowInsecure bool
-	Log           *slog.Logger
+
+	Log *slog.Logger
 }
 
 func (c Config) withDefaults() Config {
@@ -53,7 +70,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// ImagePolicy checks the registries, reads their certificate authorities, and returns the argument of SetImagePolicy.
+// ImagePolicy validates the registries, reads their CA certificates, and returns a policy to pass to SetImagePolicy.
 func (c Config) ImagePolicy() (imagestore.Policy, error) {
 	registries, err := registry.New(c.Registries, c.Allowed, c.Denied)
 	return imagestore.Policy{
@@ -64,8 +81,8 @@ func (c Config) ImagePolicy() (imagestore.Policy, error) {
 	}, err
 }
 
-// Runtime implements runtime.Runtime. The state of the containers is in containerd and in the
-// kernel. Runtime only caches values, for speed and for times when containerd doesn't answer.
+// Runtime implements runtime.Runtime. Container state lives in containerd and the kernel. Runtime only caches values,
+// both for speed and for when containerd isn't responding.
 type Runtime struct {
 	*imagestore.Store
 
@@ -78,23 +95,25 @@ type Runtime struct {
 	runc runcCache
 
 	isolation
-	namespaces userNamespaces // for mounts with mapped ids
+	namespaces userNamespaces // for ID-mapped mounts
 
-	cgroupPaths sync.Map // container id → path of the cgroup, for all known containers
-	disks       sync.Map // container id → runtime.Spec.Disk, for all known containers
-	chowns      sync.Map // data directory → *tenantfiles.Chown that was interrupted
+	cgroupPaths sync.Map // maps each known container's ID to its cgroup path
+	disks       sync.Map // maps each known container's ID to its runtime.Spec.Disk
+	chowns      sync.Map // maps a directory to its interrupted *tenantfiles.Chown
 
-	squashedShares sync.Map // path → squashedShare: shared directories whose file server maps all users to one owner
+	// squashedShares maps a share's path to a squashedShare, once its file server is known to treat all users as the
+	// share's owner.
+	squashedShares sync.Map
 
-	cpuMu sync.Mutex // held while a container gets its cores
+	cpuMu sync.Mutex // held while assigning cores to a container
 
 	socketFilter func() (*socketfilter.Filter, error) // socketfilter.Load, except in tests
 
 	detailsMu sync.Mutex
 	details   map[digest.Digest]*imageDetails
 
-	// Close cancels closing by calling stop, and waits for background. background counts the goroutines that may
-	// outlive the call that has started them.
+	// background tracks goroutines that may outlive the call that started them. Close calls stop, which cancels
+	// closing, and then waits for them.
 	closing    context.Context
 	stop       context.CancelFunc
 	background sync.WaitGroup
@@ -102,9 +121,8 @@ type Runtime struct {
 
 var _ runtime.Runtime = (*Runtime)(nil)
 
-// New returns a Runtime. containerd need not run: until containerd answers, the methods return
-// runtime.ErrUnavailable. If an earlier berthd was killed, New ends the processes of its Exec calls
-// in the background.
+// New returns a Runtime. containerd doesn't have to be running: until it responds, the methods return
+// runtime.ErrUnavailable. If a previous berthd was killed, New terminates its exec processes in the background.
 func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	cfg = cfg.withDefaults()
 	if err := checkHelper(cfg.Helper); err != nil {
@@ -113,26 +131,32 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	if cfg.RunDir == "" {
 		return nil, fmt.Errorf("run directory not set: %w", runtime.ErrInvalid)
 	}
+
 	if err := cfg.removeStaleMounts(); err != nil {
 		return nil, fmt.Errorf("remove stale mounts: %w", err)
 	}
+
 	devices, err := openCDICache(cfg.cdiDir())
 	if err != nil {
 		return nil, err
 	}
+
 	limits, err := hostRlimits()
 	if err != nil {
 		return nil, fmt.Errorf("read process rlimits: %w", err)
 	}
+
 	isolation, err := openIsolation(cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	policy, err := cfg.ImagePolicy()
 	if err != nil {
 		return nil, err
 	}
-	// The client library writes its own log to stderr. All errors in that log are also returned.
+
+	// The client library logs to stderr. Silence it, since every error that it logs is also returned.
 	if err := log.SetLevel("fatal"); err != nil {
 		return nil, err
 	}
@@ -140,11 +164,13 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	if err != nil {
 		return nil, fmt.Errorf("containerd at %s: %w: %w", cfg.Address, runtime.ErrUnavailable, err)
 	}
+
 	abandoned, err := lockAbandonedExecs(cfg.execDir())
 	if err != nil {
 		c.Close()
 		return nil, fmt.Errorf("prepare exec directory %s: %w", cfg.execDir(), err)
 	}
+
 	r := &Runtime{
 		cfg:       cfg,
 		client:    c,
@@ -163,6 +189,7 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 		Repaired:  r.forgetDetails,
 		Log:       cfg.Log,
 	})
+
 	r.closing, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	r.background.Go(func() { r.endAbandonedExecs(r.closing, abandoned) })
 	return r, nil

@@ -18,12 +18,12 @@ import (
 	"berth/runtime/containerd/cgroup"
 )
 
-// The CPU limit of a container has two parts: a quota of processor time and, with Spec.OwnCores, a set of cores. Create
-// stores the wanted values as labels of the container, and Start applies the labels to the cgroup (limitCPU).
+// A container's CPU limit has two parts: a CPU time quota and, with Spec.OwnCores, a set of cores. Create stores the
+// requested values in container labels, and Start applies them to the cgroup with limitCPU.
 
-// cpuLabel is the container label with the processor time that the container may use, in thousandths of a
-// core. The OCI spec has no such limit, because runc would need seconds to create a container that may
-// use a hundredth of a core. Start sets the limit before the first process of the container runs.
+// cpuLabel is the container label that holds the CPU quota, in thousandths of a core. The quota isn't in the OCI spec,
+// because runc would take seconds to create a container that's limited to a hundredth of a core. Start sets it before
+// the container's first process runs.
 const cpuLabel = "berth.dev/cpu-milli"
 
 // coresLabel marks a container with Spec.OwnCores. The value is Spec.NUMANodes as JSON.
@@ -33,8 +33,8 @@ const coresLabel = "berth.dev/own-cores"
 // uses. In a container with Spec.OwnCores, the file at coresPath is mounted over the list.
 const onlineCores = "/sys/devices/system/cpu/online"
 
-// limitCPU applies the container's cpuLabel and coresLabel to its cgroup. The error is runtime.ErrNotFound if the
-// container has no cgroup and therefore no process.
+// limitCPU applies the container's cpuLabel and coresLabel to its cgroup. It returns runtime.ErrNotFound if the
+// container has no cgroup, and therefore no process.
 func (r *Runtime) limitCPU(record containers.Container) error {
 	label := record.Labels[cpuLabel]
 	if label == "" {
@@ -59,7 +59,7 @@ func (r *Runtime) limitCPU(record containers.Container) error {
 	return r.assignCores(record, milli)
 }
 
-// assignCores chooses the cores of a container with coresLabel. The caller holds r.cpuMu.
+// assignCores picks the cores for a container that has coresLabel. The caller must hold r.cpuMu.
 func (r *Runtime) assignCores(record containers.Container, milli int64) error {
 	label := record.Labels[coresLabel]
 	if label == "" {
@@ -84,8 +84,8 @@ func (r *Runtime) assignCores(record containers.Container, milli int64) error {
 	return r.writeCores(record.ID, cores)
 }
 
-// offeredCores returns the cores on which berthd may run. The node offers the number of these cores. Cores that the
-// operator has isolated (isolcpus) aren't among them.
+// offeredCores returns the cores that berthd may run on, which are the ones that the node offers to runs. That excludes
+// cores that the operator has isolated with isolcpus.
 func offeredCores() cpuset.CPUSet {
 	var mask unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &mask); err != nil { // the host has more cores than the mask has bits
@@ -104,8 +104,8 @@ func offeredCores() cpuset.CPUSet {
 
 func (r *Runtime) coresPath(id string) string { return filepath.Join(r.cfg.coresDir(), id) }
 
-// cgroupInfoMounts returns the mounts from which programs learn the limits of their container. The root of the cgroup file
-// system is the container's own cgroup, because the container has a cgroup namespace.
+// cgroupInfoMounts returns the mounts that let processes discover their container's limits. The container has a cgroup
+// namespace, so the root of the cgroup filesystem is its own cgroup.
 func (r *Runtime) cgroupInfoMounts(spec runtime.Spec) []specs.Mount {
 	kernelMount := func(kind string) specs.Mount {
 		return specs.Mount{
@@ -118,7 +118,7 @@ func (r *Runtime) cgroupInfoMounts(spec runtime.Spec) []specs.Mount {
 
 	var mounts []specs.Mount
 	if !r.cgroups.Unified {
-		// runc puts the controllers into a tmpfs, and makes the tmpfs read-only only if the spec has a tmpfs at this path.
+		// runc mounts the controllers in a tmpfs, but only makes it read-only if the spec has a tmpfs at this path.
 		mounts = append(mounts, kernelMount("tmpfs"))
 	}
 
@@ -134,7 +134,7 @@ func (r *Runtime) cgroupInfoMounts(spec runtime.Spec) []specs.Mount {
 	return mounts
 }
 
-// writeCores writes the file at coresPath in place, because the container has the file mounted.
+// writeCores writes the list of cores to coresPath. It writes in place, because the container has the file mounted.
 func (r *Runtime) writeCores(id string, cores cpuset.CPUSet) error {
 	if err := os.MkdirAll(r.cfg.coresDir(), 0o700); err != nil {
 		return err

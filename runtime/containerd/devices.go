@@ -16,8 +16,9 @@ import (
 	"berth/runtime"
 )
 
-// GPUs get into containers through the Container Device Interface (CDI). SetDevices writes one CDI spec with the device
-// nodes, files and variables of each GPU. injectDevices copies those of the wanted GPUs into the OCI spec of a container.
+// Containers get GPUs through the Container Device Interface (CDI). SetDevices writes a single CDI spec with each GPU's
+// device nodes, files and environment variables. injectDevices copies those of the requested GPUs into a container's
+// OCI spec.
 
 const (
 	deviceKind = "berth.dev/gpu"
@@ -28,6 +29,7 @@ func openCDICache(dir string) (*cdi.Cache, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create CDI spec directory: %w", err)
 	}
+
 	devices, err := cdi.NewCache(cdi.WithSpecDirs(dir), cdi.WithAutoRefresh(false))
 	if err != nil {
 		return nil, fmt.Errorf("read CDI specs in %s: %w", dir, err)
@@ -35,7 +37,7 @@ func openCDICache(dir string) (*cdi.Cache, error) {
 	return devices, nil
 }
 
-// SetDevices implements runtime.Runtime. The call atomically replaces the only CDI spec in cdiDir.
+// SetDevices implements runtime.Runtime. It atomically replaces the only CDI spec in cdiDir.
 func (r *Runtime) SetDevices(_ context.Context, devices []gpu.ContainerDevice) error {
 	if err := r.writeDevices(devices); err != nil {
 		return fmt.Errorf("write CDI spec in %s: %w", r.cfg.cdiDir(), err)
@@ -66,8 +68,8 @@ func (r *Runtime) writeDevices(devices []gpu.ContainerDevice) error {
 	return r.devices.WriteSpec(spec, deviceFile)
 }
 
-// containerEdits returns the changes that a device makes to a container. All fields of the device nodes are set, so
-// that CDI doesn't read missing values from the device nodes on the host.
+// containerEdits returns the changes that a device makes to a container. It sets every field of the device nodes, so
+// that CDI doesn't look up missing values on the host.
 func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 	var e cdispecs.ContainerEdits
 	for _, node := range device.Nodes {
@@ -97,6 +99,8 @@ func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 	return e
 }
 
+// injectDevices adds the named devices to an OCI spec, and makes the driver's files readable by all of the container's
+// users.
 func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFiles) error {
 	if len(names) == 0 {
 		return nil
@@ -125,7 +129,7 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 	return nil
 }
 
-// addDeviceNodes creates device nodes in a container, and lets the cgroup of the container open the devices.
+// addDeviceNodes adds device nodes to a container, and allows its cgroup to open them.
 func addDeviceNodes(linux *specs.Linux, nodes []gpu.DeviceNode) {
 	for _, node := range nodes {
 		linux.Devices = append(linux.Devices, specs.LinuxDevice{

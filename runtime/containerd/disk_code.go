@@ -13,20 +13,20 @@ import (
 	"berth/runtime"
 )
 
-// codeLabel is the container label with runtime.Spec.Code.
+// codeLabel is the container label that holds runtime.Spec.Code.
 const codeLabel = "berth.dev/code"
 
 // dataPath returns where mountData mounts a container's data directory.
 func (r *Runtime) dataPath(id string) string { return filepath.Join(r.cfg.tempMountsDir(), "data-"+id) }
 
-// mountData mounts the data directory on top of the container's code, if it has any. The caller unmounts it once runc
-// has created the container, and after an error too.
+// mountData mounts the data directory as an overlay on top of the container's code, if it has any. The caller must call
+// unmount once runc has created the container, or if mountData fails.
 func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
 	disk := r.diskPath(c.spec, c.ids)
 	lower := c.spec.Code
 	upper := filepath.Join(disk, runtime.DiskData)
 	work := filepath.Join(disk, runtime.DiskDataWork)
-	if lower == "" || !exists(upper) { // a view doesn't create the directory
+	if lower == "" || !exists(upper) { // Create doesn't make the data directory for a view
 		return func() {}, nil
 	}
 
@@ -45,8 +45,8 @@ func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
 		}
 	}
 
-	// Without redirect_dir, renaming an uploaded directory would fail. A forged redirect can only reach the same upload.
-	// xino gives all files the same st_dev, as on a plain volume.
+	// Without redirect_dir, renaming an uploaded directory would fail. A forged redirect can only reach the same
+	// upload. xino gives all files the same st_dev, as on a plain volume.
 	return unmount, mountOverlay(target, "lowerdir="+lower, "upperdir="+upper, "workdir="+work, "redirect_dir=on", "xino=auto")
 }
 

@@ -19,19 +19,19 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// A data directory is a directory on the disk of a container that is kept when the container gets another image
-// (runtime.Mount.FromImage). It starts as a copy of the image's directory at the mount point. Images run as different
-// users, so the files get a new owner when the user changes.
+// A data directory (runtime.Mount.FromImage) is a directory on a container's disk that survives a change of image. It
+// starts as a copy of the image's directory at the mount point. Images run as different users, so its files are chowned
+// whenever the user changes.
 
-// userAttribute is the extended attribute of a data directory with the user id of the latest image that has used the
-// directory. Containers can neither read nor change attributes of the class "trusted".
+// userAttribute is the extended attribute that records the UID of the last image to use a data directory. Containers
+// can't read or change attributes in the "trusted" namespace.
 const userAttribute = "trusted.berth.user"
 
-// changingUser is the value of userAttribute while the owner of the files is being changed. If the change is
-// interrupted, the creation of the next container gives all files to the user of that container.
+// changingUser is the value of userAttribute while the files are being chowned. It matches no user, so if the change is
+// interrupted, the next Create chowns all files to its own container's user.
 const changingUser = "changing"
 
-// prepareDataDirs prepares the Source of each mount that has FromImage set for the user of the image.
+// prepareDataDirs prepares each of the container's data directories for the image's user.
 func (r *Runtime) prepareDataDirs(ctx context.Context, spec runtime.Spec, layers []mount.Mount, user specs.User) error {
 	for _, m := range spec.Mounts {
 		if !m.FromImage || recordedUser(m.Source) == strconv.Itoa(int(user.UID)) {
@@ -44,7 +44,7 @@ func (r *Runtime) prepareDataDirs(ctx context.Context, spec runtime.Spec, layers
 	return nil
 }
 
-// recordedUser returns the userAttribute of a directory; empty: the directory or the attribute is missing.
+// recordedUser returns a directory's userAttribute, or "" if the directory or the attribute is missing.
 func recordedUser(dir string) string {
 	value := make([]byte, 16)
 	n, err := unix.Lgetxattr(dir, userAttribute, value)
@@ -54,12 +54,12 @@ func recordedUser(dir string) string {
 	return string(value[:n])
 }
 
-// prepareDataDir creates m.Source if necessary, and gives the files there to the user of the image that is mounted at
-// root.
+// prepareDataDir creates m.Source if necessary, and chowns its files to the image's user. root is where the image is
+// mounted.
 //
-// An image whose user is root may start its program as another user, as the images of databases do. Such an image has
-// prepared the directory for that user. So if the image's user is root, a new directory keeps the owners from the image,
-// and an existing directory is given to the owner of the image's directory.
+// An image that runs as root may switch to another user later, as database images do, and will have prepared the
+// directory for that user. So if the image's user is root, a new directory keeps the ownership that it has in the
+// image, and an existing one is chowned to whoever owns the image's directory.
 func (r *Runtime) prepareDataDir(ctx context.Context, root, code string, m runtime.Mount, user specs.User) error {
 	from, stat, inImage := findDir(root, m.Target)
 	if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) {
@@ -81,8 +81,8 @@ func (r *Runtime) prepareDataDir(ctx context.Context, root, code string, m runti
 	return recordUser(m.Source, strconv.Itoa(int(user.UID)))
 }
 
-// recordUser sets the userAttribute of a directory. A full disk is no error: the container must start, so that its
-// user can delete files.
+// recordUser sets a directory's userAttribute. A full disk isn't an error, because the container has to start before
+// its user can delete any files.
 func recordUser(dir, value string) error {
 	if err := unix.Lsetxattr(dir, userAttribute, []byte(value), 0); err != nil && !errors.Is(err, unix.ENOSPC) {
 		return fmt.Errorf("record directory owner: %w", err)
@@ -90,8 +90,8 @@ func recordUser(dir, value string) error {
 	return nil
 }
 
-// changeOwner changes the owner of a directory and of all its files, and makes the directory writable for the owner. With
-// very many files, ctx may end first. Then r.chowns keeps the progress for the next call.
+// changeOwner recursively chowns a directory, and makes it writable by its owner. With very many files, ctx may expire
+// first. The progress is then saved in r.chowns, and the next call resumes from there.
 func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User) error {
 	stored, _ := r.chowns.LoadAndDelete(dir)
 	chown, ok := stored.(*tenantfiles.Chown)
@@ -113,15 +113,15 @@ func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User)
 		return err
 	}
 
-	info, err := os.Lstat(dir) // containers can't replace dir by a link, because dir is their mount point
+	info, err := os.Lstat(dir) // containers can't replace dir with a symlink, because it's their mount point
 	if err != nil {
 		return err
 	}
 	return os.Chmod(dir, info.Mode()|0o700)
 }
 
-// createDataDir creates dir as a copy of the image's directory from, or empty. The directory gets its final name when
-// the copy is complete and on disk, so that a crash leaves no incomplete directory.
+// createDataDir creates dir. If inImage is true, it's a copy of the image's directory at from, and otherwise it's
+// empty. It only gets its final name once it's complete and synced, so a crash can't leave a partial directory.
 func createDataDir(ctx context.Context, dir, from, code string, inImage bool) error {
 	work := dir + ".new"
 	if err := removeTree(ctx, work); err != nil {

@@ -13,11 +13,11 @@ import (
 	"berth/runtime"
 )
 
-// The disk of a container is a mounted volume (runtime.Spec.Disk) that stores its files with the ids 0 to 65535. A
-// container with a user namespace has other ids on the host, so it uses the disk through a second, idmapped mount.
+// A container's disk is a mounted volume (runtime.Spec.Disk) whose files are stored with IDs 0 to 65535. A container
+// with a user namespace has different IDs on the host, so it uses the disk through a second, ID-mapped mount.
 
-// diskPath returns the path at which the mounts of a container find the disk. With a user namespace, this is the
-// idmapped mount that mapDisk creates.
+// diskPath returns the host path through which a container's mounts reach its disk. With a user namespace, that's the
+// ID-mapped mount that mapDisk creates.
 func (r *Runtime) diskPath(spec runtime.Spec, ids idMapping) string {
 	if !ids.isUsed() {
 		return spec.Disk
@@ -25,9 +25,8 @@ func (r *Runtime) diskPath(spec runtime.Spec, ids idMapping) string {
 	return filepath.Join(r.cfg.disksDir(), spec.ID)
 }
 
-// mapDisk mounts a disk a second time, with mapped ids: on target, the files of the ids 0 to 65535
-// belong to the container's ids. Therefore containers with different ids can use the disk one after
-// another.
+// mapDisk mounts a disk a second time at target, where IDs 0 to 65535 are mapped to the container's host IDs. This lets
+// containers with different IDs use the same disk one after another.
 func (r *Runtime) mapDisk(disk, target string, ids idMapping) error {
 	if err := os.MkdirAll(target, 0o700); err != nil {
 		return err
@@ -45,12 +44,12 @@ func (r *Runtime) mapDisk(disk, target string, ids idMapping) error {
 	return nil
 }
 
-// unmapDisk removes the mount of mapDisk. A missing mount is not an error.
+// unmapDisk removes the mount that mapDisk created for a container. A missing mount is not an error.
 func (r *Runtime) unmapDisk(id string) error { return removeMount(filepath.Join(r.cfg.disksDir(), id)) }
 
-// unmapUnusedDisks removes the mounts of containers that another program has deleted. mapped has the entries of
-// disksDir. The caller must list that directory before it lists the containers (records): in the opposite order, a
-// container that is created in between would look deleted.
+// unmapUnusedDisks removes the mounts of containers that something else has deleted. mapped lists the entries in
+// disksDir, and records lists the existing containers. The caller must read them in that order, or a container created
+// in between would look deleted.
 func (r *Runtime) unmapUnusedDisks(mapped []os.DirEntry, records []containers.Container) {
 	for _, entry := range mapped {
 		id := entry.Name()
@@ -63,8 +62,8 @@ func (r *Runtime) unmapUnusedDisks(mapped []os.DirEntry, records []containers.Co
 	}
 }
 
-// mountSource returns the source path of a mount for the OCI spec. A source below spec.Disk becomes the same path below
-// diskPath.
+// mountSource returns the source path to put in the OCI spec for a mount. A source under spec.Disk is moved to the same
+// relative path under diskPath.
 func (r *Runtime) mountSource(spec runtime.Spec, source string, ids idMapping) string {
 	if spec.Code != "" && source == filepath.Join(spec.Disk, runtime.DiskData) {
 		return r.dataPath(spec.ID)

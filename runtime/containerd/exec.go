@@ -25,15 +25,15 @@ import (
 // it with runc. The standard streams pass through FIFOs between the shim and berthd (exec_pipes.go).
 
 const (
-	// killTimeout limits the wait for the end of a killed process.
+	// killTimeout is how long to wait for a killed process to exit.
 	killTimeout = 10 * time.Second
-	// hangUpTimeout is the time that a process has to end after SIGHUP.
+	// hangUpTimeout is how long a process has to exit after SIGHUP.
 	hangUpTimeout = 2 * time.Second
 )
 
-// Exec implements runtime.Executor. If a background process still holds the output open when the process has ended,
-// Exec returns when no output has come for quietTime. Some seconds later, the shim closes the output, and further
-// writes of the background process fail.
+// Exec implements runtime.Executor. If the process exits while a background process still holds its output open, Exec
+// returns once there has been no output for quietTime. The shim closes the output a few seconds later, and any further
+// writes by the background process fail.
 func (r *Runtime) Exec(ctx context.Context, id string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if err := validateExec(spec); err != nil {
 		return 0, err
@@ -48,7 +48,6 @@ func (r *Runtime) Exec(ctx context.Context, id string, spec process.ExecSpec, st
 	if err != nil {
 		return 0, fmt.Errorf("exec in container %s: %w", id, err)
 	}
-
 	if spec.User != "" {
 		if err := r.setUser(ctx, record, p, spec); err != nil {
 			return 0, err
@@ -86,8 +85,7 @@ func (r *Runtime) runProcess(ctx context.Context, record containers.Container, p
 
 	code, err := e.run(ctx, streams)
 	if e.pipes.heldOpen.Load() {
-		// The shim waits some seconds for the other process that holds the output open. Until then,
-		// the shim needs a reader.
+		// The shim waits a few seconds for the process that's holding the output open, and needs a reader until then.
 		r.background.Go(func() { e.cleanUp(r.closing) })
 	} else {
 		e.cleanUp(ctx)
@@ -95,8 +93,7 @@ func (r *Runtime) runProcess(ctx context.Context, record containers.Container, p
 	return code, err
 }
 
-// getRunning returns the record of a container. The error is runtime.ErrNotRunning if the process
-// of the container has ended.
+// getRunning returns a container's record. It returns runtime.ErrNotRunning if the container's process isn't running.
 func (r *Runtime) getRunning(ctx context.Context, id string) (containers.Container, error) {
 	record, process, err := r.getContainer(ctx, id)
 	if err == nil && process.GetStatus() != tasktypes.Status_RUNNING {
@@ -110,12 +107,11 @@ type execution struct {
 	r      *Runtime
 	dir    *execDir
 	cgroup string
-	pid    int // on the host; 0: not started
+	pid    int // the host PID, or 0 if the process hasn't started
 	pipes  *pipes
 }
 
-// start creates and starts the process. The end of ctx doesn't interrupt start, because the outcome
-// must be known.
+// start creates and starts the process. Canceling ctx doesn't interrupt it, because the outcome must be known.
 func (e *execution) start(ctx context.Context, process *specs.Process) error {
 	encoded, err := typeurl.MarshalAnyToProto(process)
 	if err != nil {
@@ -143,8 +139,8 @@ func (e *execution) start(ctx context.Context, process *specs.Process) error {
 	return nil
 }
 
-// explainError returns the cause of a failed exec: the container has ended, the command can't be
-// executed, or the host has a problem.
+// explainError works out why an exec failed: the container has exited, the command can't be executed, or the host has a
+// problem.
 func (e *execution) explainError(ctx context.Context, err error) error {
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTimeout)
 	defer cancel()
@@ -157,8 +153,8 @@ func (e *execution) explainError(ctx context.Context, err error) error {
 	return e.r.client.WrapError(err, "exec in container %s", e.dir.container)
 }
 
-// parseCommandError returns the part of an error of runc that says why the command or its working
-// directory can't be used. ok is false for other errors.
+// parseCommandError extracts the part of a runc error that says why the command or its working directory can't be used.
+// ok is false for other errors.
 func parseCommandError(err error) (reason string, ok bool) {
 	text := err.Error()
 	if !strings.Contains(text, "exec failed: ") {
@@ -172,10 +168,10 @@ func parseCommandError(err error) (reason string, ok bool) {
 	return "", false
 }
 
-// run copies the streams of the process until the process has ended and its output is written.
+// run copies the process's streams until it has exited and its output has been written. It returns the exit code.
 func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, error) {
 	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil) // ends the goroutines that copy the streams
+	defer fail(nil) // stops the goroutines that copy the streams
 
 	drained := e.pipes.copyOutput(streams, fail)
 	if streams.Stdin != nil {
@@ -190,7 +186,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 		e.pipes.markEnded()
 		select {
 		case <-drained:
-			// The last write to a stream may have failed after the process ended.
+			// The last write to a stream may have failed after the process exited.
 			if context.Cause(ctx) == nil {
 				return code, nil
 			}
@@ -199,13 +195,14 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 		err = fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
 	}
 
+	// The exec has failed, so throw away the remaining output.
 	e.pipes.discarding.Store(true)
 	e.pipes.markEnded()
 	<-drained
 	return 0, err
 }
 
-// wait waits for the end of the process. If ctx ends or containerd fails, wait kills the process.
+// wait waits for the process to exit. If ctx is canceled or containerd fails, it kills the process.
 func (e *execution) wait(ctx context.Context) (int, error) {
 	service := e.r.client.TaskService()
 	request := &tasks.WaitRequest{ContainerID: e.dir.container, ExecID: e.dir.exec}
@@ -221,20 +218,22 @@ func (e *execution) wait(ctx context.Context) (int, error) {
 
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancel()
-	_, _ = service.Wait(bounded, request) // until containerd has noticed the end
+	_, _ = service.Wait(bounded, request) // give containerd time to notice the exit
 	return 0, fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
 }
 
-// kill ends the process and its children like a terminal hangup: the process group gets SIGHUP, so programs under
-// nohup, setsid or tmux continue. If the process survives hangUpTimeout, it gets SIGKILL. A shell on a terminal passes
-// the signal on to its jobs. kill doesn't need containerd.
+// kill stops the process and its children the way a terminal hangup does. The process group gets SIGHUP, so anything
+// under nohup, setsid or tmux keeps running. A shell on a terminal forwards the signal to its jobs. If the process is
+// still alive after hangUpTimeout, it gets SIGKILL. kill doesn't need containerd.
 func (e *execution) kill(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 
-	if e.isAlive() { // runc makes the process the leader of a new group
+	// runc makes the process the leader of a new group. Errors are ignored, because it can exit at any moment.
+	if e.isAlive() {
 		_ = unix.Kill(-e.pid, unix.SIGHUP)
 		_ = unix.Kill(-e.pid, unix.SIGCONT) // a stopped process can't handle SIGHUP
+
 		hangingUp, cancel := context.WithTimeout(ctx, hangUpTimeout)
 		defer cancel()
 		e.waitForEnd(hangingUp)
@@ -246,21 +245,24 @@ func (e *execution) kill(ctx context.Context) {
 	}
 }
 
-// isAlive reports whether the process exists. isAlive searches the container's cgroup, because the kernel may have
-// reused the PID for a process outside of the container.
+// isAlive reports whether the process exists. It looks in the container's cgroup, because the kernel may have reused
+// the PID for a process outside the container.
 func (e *execution) isAlive() bool { return slices.Contains(e.r.cgroups.Processes(e.cgroup), e.pid) }
 
+// waitForEnd polls until the process has exited or ctx is done.
 func (e *execution) waitForEnd(ctx context.Context) {
 	for pause := time.Millisecond; e.isAlive() && retry.Sleep(ctx, pause, nil); {
 		pause = min(2*pause, 50*time.Millisecond)
 	}
 }
 
-// cleanUp deletes the ended process in containerd and removes its pipes. If this fails, the next
-// start of berthd tries again.
+// cleanUp deletes the exited process from containerd and removes its pipes. If that fails, berthd tries again the next
+// time it starts.
 func (e *execution) cleanUp(ctx context.Context) {
 	defer e.pipes.close()
 	e.pipes.closeInput()
+
+	// Keep going if the caller's context is canceled, but not if the Runtime is closed.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	defer context.AfterFunc(e.r.closing, cancel)()
@@ -271,17 +273,17 @@ func (e *execution) cleanUp(ctx context.Context) {
 		e.pipes.waitForShim(ctx)
 		err = e.dir.remove()
 	}
-
 	if err != nil {
 		e.r.cfg.Log.Warn("failed to clean up exec; will retry when berthd restarts", "container", e.dir.container, "error", err)
 	}
 }
 
-// deleteProcess waits until containerd has noticed the end of the process, and deletes the process
-// in containerd. A missing process is not an error.
+// deleteProcess deletes the process from containerd, retrying until containerd has noticed that it exited. A missing
+// process is not an error.
 func (e *execution) deleteProcess(ctx context.Context) error {
 	service := e.r.client.TaskService()
-	// The shim doesn't close the input of a terminal by itself.
+
+	// The shim doesn't close a terminal's input by itself.
 	_, _ = service.CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
 	for {
 		_, err := service.DeleteProcess(ctx, &tasks.DeleteProcessRequest{ContainerID: e.dir.container, ExecID: e.dir.exec})
@@ -292,6 +294,7 @@ func (e *execution) deleteProcess(ctx context.Context) error {
 	}
 }
 
+// resize applies each new terminal size until sizes is closed or ctx is done.
 func (e *execution) resize(ctx context.Context, sizes <-chan process.TerminalSize) {
 	for {
 		select {
@@ -302,7 +305,7 @@ func (e *execution) resize(ctx context.Context, sizes <-chan process.TerminalSiz
 				return
 			}
 
-			// An error is ignored, because the process may have just ended.
+			// Ignore errors, because the process may have just exited.
 			_, _ = e.r.client.TaskService().ResizePty(ctx, &tasks.ResizePtyRequest{
 				ContainerID: e.dir.container,
 				ExecID:      e.dir.exec,

@@ -15,21 +15,20 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// execDir is the directory for the pipes of a process that Exec runs. The directory exists as long
-// as containerd knows the process, and its name contains the ids of the container and of the
-// process. A berthd that serves the process holds the lock of the directory. The kernel releases
-// the lock when this berthd dies.
+// execDir is the directory that holds an exec process's pipes. It exists for as long as containerd knows about the
+// process, and is named after the container and exec IDs. The berthd that serves the process holds a lock on the
+// directory, which the kernel releases if that berthd dies.
 type execDir struct {
 	path            string
 	container, exec string
 	lock            *os.File
 }
 
-// endRetryInterval is the time between two attempts to end an abandoned process.
+// endRetryInterval is the delay between attempts to terminate an abandoned process.
 const endRetryInterval = time.Second
 
-// makeExecDir returns a new, locked directory. The parent is locked meanwhile: otherwise lockAbandonedExecs could
-// find the directory before its lock is held.
+// makeExecDir creates and locks a new directory. It holds the parent's lock while doing so, or lockAbandonedExecs could
+// find the directory before it's locked.
 func makeExecDir(parent, container string) (*execDir, error) {
 	parentLock, err := lockDir(parent, 0)
 	if err != nil {
@@ -48,8 +47,8 @@ func makeExecDir(parent, container string) (*execDir, error) {
 	return d, nil
 }
 
-// lockDir locks a directory until the result is closed. With the flag unix.LOCK_NB, lockDir doesn't wait for another
-// owner of the lock, and returns unix.EWOULDBLOCK.
+// lockDir locks a directory until the returned file is closed. If flags includes unix.LOCK_NB and the directory is
+// already locked, it returns unix.EWOULDBLOCK instead of waiting.
 func lockDir(path string, flags int) (*os.File, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -62,7 +61,7 @@ func lockDir(path string, flags int) (*os.File, error) {
 	return file, nil
 }
 
-// unlock releases the lock and keeps the directory, so that the next start of berthd cleans it up.
+// unlock releases the lock but keeps the directory, so that berthd cleans it up the next time it starts.
 func (d *execDir) unlock() { d.lock.Close() }
 
 func (d *execDir) remove() error {
@@ -70,8 +69,8 @@ func (d *execDir) remove() error {
 	return os.RemoveAll(d.path)
 }
 
-// lockAbandonedExecs creates the parent directory if necessary. It locks and returns the directories whose lock no
-// berthd holds.
+// lockAbandonedExecs locks and returns the directories in parent that no berthd has locked. It creates parent if
+// necessary.
 func lockAbandonedExecs(parent string) ([]*execDir, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return nil, err
@@ -115,8 +114,8 @@ func parseExecDir(parent, name string) (d *execDir, ok bool) {
 	return &execDir{path: filepath.Join(parent, name), container: name[:at-1], exec: name[at:]}, true
 }
 
-// endAbandonedExecs ends processes that were started by a killed berthd, because nobody reads their
-// output. Failed attempts are repeated until ctx ends.
+// endAbandonedExecs terminates the processes that a killed berthd started, because nothing is reading their output. It
+// retries until ctx is done.
 func (r *Runtime) endAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 	for _, d := range abandoned {
 		for {

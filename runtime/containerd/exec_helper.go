@@ -20,21 +20,23 @@ import (
 	"berth/runtime/diagnose"
 )
 
-// Limits of askHelper.
+// Limits for askHelper.
 const (
 	helperTimeout   = 30 * time.Second
 	maxHelperOutput = 16 << 10 // bytes
 )
 
-// askHelper runs berth-helper inside the container with the user, the directory and the environment of p, and returns
-// the output. berthd doesn't read the files of a running container itself, because the container can replace the files
-// at any moment. The output is untrusted, because programs of the container can change the output.
+// askHelper runs berth-helper inside the container with p's user, directory and environment, and returns its output.
+// berthd doesn't read a running container's files itself, because the container can replace them at any moment. The
+// output is untrusted, since the container's processes can tamper with it.
 func (r *Runtime) askHelper(ctx context.Context, record containers.Container, p specs.Process, args ...string) (output string, code int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, helperTimeout)
 	defer cancel()
+
 	p.Args = append([]string{runtime.HelperPath}, args...)
 	p.Terminal = false
 	p.ConsoleSize = nil
+
 	var out helperOutput
 	code, err = r.runProcess(ctx, record, &p, process.ExecStreams{Stdout: &out})
 	return strings.TrimSpace(string(out)), code, err
@@ -51,11 +53,10 @@ func (o *helperOutput) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// setUser gives p the user of spec, with the groups and the home directory that the container's files have for this
-// user now.
+// setUser makes p run as spec.User. It looks up the user's groups and home directory in the container's current files.
 func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *specs.Process, spec process.ExecSpec) error {
 	lookUp := *p
-	lookUp.Cwd = "/" // the container's user may have no access to the directory of p
+	lookUp.Cwd = "/" // the container's user may not have access to p's directory
 	output, code, err := r.askHelper(ctx, record, lookUp, "user", spec.User)
 	if err != nil {
 		return err
@@ -87,8 +88,8 @@ func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *s
 	return nil
 }
 
-// explainFailure asks berth-helper why a process has failed; code and err are the results of runProcess. The
-// explanation is added to err if the process couldn't start, and otherwise to the output of the process.
+// explainFailure asks berth-helper why a process failed, given the code and err that runProcess returned. If the
+// process couldn't start, the explanation is added to err. Otherwise it's written to the process's output.
 func (r *Runtime) explainFailure(ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams, code int, err error) error {
 	out := streams.Stderr
 	lineEnd := "\n"

@@ -13,9 +13,8 @@ import (
 	"berth/internal/retry"
 )
 
-// copyInput copies the input to the process. A blocked Read can't be interrupted, so copyInput may
-// continue until the next Read returns. If a Read fails, the whole exec fails, because the process
-// must not mistake a part of the input for the complete input.
+// copyInput copies input to the process. A blocked Read can't be interrupted, so copyInput may keep running until that
+// Read returns. If a Read fails, the whole exec fails, so that the process doesn't mistake partial input for all of it.
 func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(error)) {
 	buffer := make([]byte, 64<<10)
 	newline := true // whether the last byte is a newline
@@ -24,7 +23,7 @@ func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(er
 		if n > 0 {
 			newline = buffer[n-1] == '\n'
 			if _, err := e.pipes.stdin.Write(buffer[:n]); err != nil {
-				return // the process has ended
+				return // the process has exited
 			}
 		}
 
@@ -44,23 +43,22 @@ func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(er
 	e.closeStdin(ctx)
 }
 
-// endOfTransmission (Ctrl-D) ends the input for a program that reads from a terminal.
+// endOfTransmission (Ctrl-D) signals EOF to a process that's reading from a terminal.
 const endOfTransmission = "\x04"
 
-// endTerminalInput ends the input of a terminal. After an incomplete line, the first Ctrl-D only
-// sends the line to the program, and a second Ctrl-D is necessary.
+// endTerminalInput signals EOF on a terminal. After a partial line, the first Ctrl-D only flushes the line to the
+// process, so it takes a second one.
 func (e *execution) endTerminalInput(newline bool) {
 	end := endOfTransmission
 	if !newline {
 		end += endOfTransmission
 	}
-	_, _ = e.pipes.stdin.WriteString(end)
+	_, _ = e.pipes.stdin.WriteString(end) // the process may have exited
 }
 
-// closeStdin closes the two writing ends of the input pipe, in containerd's shim and in this process. If the shim is
-// late and opens its reading end after that, its open blocks until a writer appears. Therefore closeStdin opens the pipe
-// for writing and closes it again, several times.
+// closeStdin closes both write ends of the input pipe: the shim's and our own.
 func (e *execution) closeStdin(ctx context.Context) {
+	// Ignore errors, because the process may have just exited.
 	_, _ = e.r.client.TaskService().CloseIO(ctx, &tasks.CloseIORequest{
 		ContainerID: e.dir.container,
 		ExecID:      e.dir.exec,

@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// pipeBuffer is the size of a read in bytes, and the capacity of a pipe if the kernel allows
-	// it.
+	// pipeBuffer is the size of each read, in bytes. It's also the capacity of each pipe, if the kernel allows that.
 	pipeBuffer = 256 << 10
 
-	// quietTime is how long copyStream waits for more output after the end of the process, if
-	// another process holds the pipe open.
+	// quietTime is how long copyStream waits for more output after the process exits, if another process is holding the
+	// pipe open.
 	quietTime = time.Second
 
-	discardPause = 10 * time.Millisecond // between reads of output that nobody wants
+	// discardPause is the delay between reads of output that's being thrown away.
+	discardPause = 10 * time.Millisecond
 )
 
 // Names of the FIFOs in an execDir.
@@ -36,24 +36,25 @@ const (
 	stderrName = "stderr"
 )
 
-// pipes are the FIFOs for the standard streams of a process of Exec. At their other ends is the shim, containerd's
-// process beside the container. Each output is read in three phases:
+// pipes are the FIFOs for an exec process's standard streams. The other ends belong to the shim, the process that
+// containerd runs alongside each container. Each output is read in three phases:
 //  1. While the process runs, copyStream copies the output to the caller.
-//  2. After markEnded, copyStream copies the rest. A background process may hold the pipe open, so a silence of quietTime
-//     ends this phase too.
+//  2. After markEnded, copyStream copies what's left. A background process may be holding the pipe open, so this phase
+//     also ends after quietTime without output.
 //  3. discard reads until the shim closes the pipe, because a full pipe would block the shim.
 type pipes struct {
-	stdinPath, stdoutPath, stderrPath string // empty: no such stream
+	// Each path is empty if the process doesn't have that stream.
+	stdinPath, stdoutPath, stderrPath string
 
-	stdin         *os.File   // writing end; nil: the process gets no input
-	stdinRead     *os.File   // reading end; keeps the written bytes until the shim reads them
-	outputs       []*os.File // reading ends
-	outputWriters []*os.File // writing ends; prevent an EOF until the shim has opened its own
+	stdin         *os.File   // the write end, or nil if the process gets no input
+	stdinRead     *os.File   // the read end, which keeps written data around until the shim reads it
+	outputs       []*os.File // the read ends
+	outputWriters []*os.File // the write ends, which hold off EOF until the shim has opened its own
 
-	reading    sync.WaitGroup // the goroutines that read the outputs
-	ended      atomic.Bool    // the process has ended
-	heldOpen   atomic.Bool    // another process held an output open after the end of the process
-	discarding atomic.Bool    // the caller wants no more output
+	reading    sync.WaitGroup // tracks the goroutines that read the outputs
+	ended      atomic.Bool    // the process has exited
+	heldOpen   atomic.Bool    // another process held an output open after the exit
+	discarding atomic.Bool    // the caller doesn't want any more output
 }
 
 func newPipes(dir string, terminal, input bool) (_ *pipes, err error) {
@@ -89,8 +90,8 @@ func (p *pipes) addOutput(dir, name string) (path string, err error) {
 	return path, err
 }
 
-// makePipe creates a FIFO and opens both ends. The reading end must be opened first: without a
-// reader, a non-blocking open of the writing end fails.
+// makePipe creates a FIFO and opens both ends. It opens the read end first, because a nonblocking open of the write end
+// fails if there's no reader.
 func makePipe(dir, name string) (path string, read, write *os.File, err error) {
 	path = filepath.Join(dir, name)
 	if err := unix.Mkfifo(path, 0o600); err != nil {
@@ -109,23 +110,23 @@ func makePipe(dir, name string) (path string, read, write *os.File, err error) {
 	return path, read, write, nil
 }
 
-// withDescriptor calls use with the descriptor of a pipe, unless the pipe is closed. Unlike File.Fd, withDescriptor
-// keeps the deadlines of the pipe working.
+// withDescriptor calls use with a pipe's file descriptor, unless the pipe is closed. Unlike File.Fd, it keeps the
+// pipe's deadlines working.
 func withDescriptor(pipe *os.File, use func(fd uintptr)) {
 	if raw, err := pipe.SyscallConn(); err == nil {
 		_ = raw.Control(use)
 	}
 }
 
-// closeOutputWriters closes the writing ends of the outputs in this process. After this, an output
-// ends when the shim closes its own writing end.
+// closeOutputWriters closes our write ends of the outputs. After that, each output reaches EOF when the shim closes its
+// own write end.
 func (p *pipes) closeOutputWriters() {
 	for _, file := range p.outputWriters {
 		file.Close()
 	}
 }
 
-// close closes all pipes. Blocked reads and writes return.
+// close closes all pipes, which unblocks any pending reads and writes.
 func (p *pipes) close() {
 	p.closeOutputWriters()
 	p.closeInput()
@@ -141,9 +142,8 @@ func (p *pipes) closeInput() {
 	}
 }
 
-// copyOutput copies the output of the process to the streams, and closes drained when the output is
-// complete. If a writer fails, copyOutput calls fail and discards the rest. All output must be
-// read, because a shim that can't write its output never closes the pipe.
+// copyOutput starts copying the process's output to streams, and closes drained when it's done. If a writer fails, it
+// calls fail and discards the rest. All output must be read, because a shim that can't write never closes the pipe.
 func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drained <-chan struct{}) {
 	writers := []io.Writer{streams.Stdout, streams.Stderr}
 	var copying sync.WaitGroup
@@ -152,7 +152,7 @@ func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drain
 		p.reading.Go(func() {
 			if err := p.copyStream(cmp.Or(writers[i], io.Discard), output); err != nil {
 				fail(fmt.Errorf("write output: %w", err))
-				_ = p.copyStream(io.Discard, output)
+				_ = p.copyStream(io.Discard, output) // writing to io.Discard can't fail
 			}
 			copying.Done()
 			discard(output)
@@ -167,15 +167,14 @@ func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drain
 	return done
 }
 
-// waitForShim waits until the shim has closed its ends of the outputs. The goroutines of copyOutput read until then,
-// because a shim that is blocked in a write never closes the pipes.
+// waitForShim waits until the shim has closed its ends of the outputs. copyOutput's goroutines keep reading until then,
+// because a shim that's blocked in a write never closes the pipes.
 func (p *pipes) waitForShim(ctx context.Context) {
 	defer context.AfterFunc(ctx, p.close)() // ends the reads
 	p.reading.Wait()
 }
 
-// discard reads until the end of the output, or until the file is closed. discard reads slowly, because a
-// process may write without end.
+// discard reads output until EOF, or until the file is closed. It reads slowly, because a process might write forever.
 func discard(output *os.File) {
 	_ = output.SetReadDeadline(time.Time{})
 	for buffer := make([]byte, pipeBuffer); ; time.Sleep(discardPause) {
@@ -185,13 +184,12 @@ func discard(output *os.File) {
 	}
 }
 
-// copyStream copies an output to w. It returns at the end of the output, or when the pipe was
-// silent for quietTime after the end of the process. If the caller wants no more output, copyStream
-// returns after quietTime, because another process may write without end. Only errors of w are
-// returned.
+// copyStream copies an output to w. It returns at EOF, or once the process has exited and the pipe has been silent for
+// quietTime. If the caller doesn't want any more output, it returns after quietTime regardless, because another process
+// might write forever. It only returns errors from w.
 func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 	buffer := make([]byte, pipeBuffer)
-	var discardUntil time.Time // when to stop discarding; zero: the caller still wants the output
+	var discardUntil time.Time // zero as long as the caller wants the output
 	for {
 		ended := p.ended.Load()
 		now := time.Now()
@@ -215,8 +213,8 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 			}
 		}
 
-		// The output isn't complete if markEnded has interrupted the read, or if bytes came at the
-		// last moment.
+		// A timeout doesn't mean that the output is complete if markEnded interrupted the read, or if data arrived at
+		// the last moment.
 		if errors.Is(err, os.ErrDeadlineExceeded) && (!ended || unreadBytes(output) > 0) {
 			continue
 		}
@@ -236,11 +234,11 @@ func unreadBytes(pipe *os.File) (n int) {
 	return n
 }
 
-// markEnded tells copyStream that the process has ended.
+// markEnded tells copyStream that the process has exited.
 func (p *pipes) markEnded() {
 	p.ended.Store(true)
 	for _, output := range p.outputs {
-		// This interrupts the read. copyStream sets its own deadline.
+		// Interrupt the pending read. copyStream then sets its own deadline.
 		_ = output.SetReadDeadline(time.Now())
 	}
 }

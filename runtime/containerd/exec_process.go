@@ -16,7 +16,7 @@ import (
 	"berth/runtime"
 )
 
-// maxPath is the kernel's limit for the length of a path in bytes.
+// maxPath is the kernel's limit on the length of a path, in bytes.
 const maxPath = unix.PathMax - 1
 
 // maxUser limits the length of USER:GROUP in bytes.
@@ -27,8 +27,7 @@ func validateExec(spec process.ExecSpec) error {
 		return fmt.Errorf("%w: no command specified", runtime.ErrInvalid)
 	}
 
-	// The kernel refuses longer paths too. The check is here because runc hangs if its error message, which quotes the
-	// path, is very long.
+	// The kernel rejects longer paths too, but runc hangs if its error message, which quotes the path, is very long.
 	if len(spec.Command[0]) > maxPath || len(spec.Dir) > maxPath {
 		return fmt.Errorf("%w: command or working directory path is too long (max %d bytes)", runtime.ErrInvalid, maxPath)
 	}
@@ -56,14 +55,13 @@ func validateExec(spec process.ExecSpec) error {
 	return nil
 }
 
-// execProcess returns the OCI spec of an additional process in a container. The process has the
-// isolation, the limits and the environment of the container's own process.
+// execProcess returns the OCI process spec for an exec, given the container's encoded OCI spec. The process has the
+// same isolation, limits and environment as the container's main process.
 func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) {
 	var container struct {
 		Process *specs.Process `json:"process"`
 		Mounts  []specs.Mount  `json:"mounts"`
 	}
-
 	if err := json.Unmarshal(encoded, &container); err != nil {
 		return nil, fmt.Errorf("read container spec: %w", err)
 	}
@@ -73,7 +71,8 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 		return nil, errors.New("container spec has no process")
 	}
 
-	if len(p.Args) > 0 && p.Args[0] == process.HelperPath { // PID 1 may have put a kernelspec there (package guest/activate)
+	// If PID 1 is berth-helper, it may have written a Jupyter kernelspec under ActivateDir (package guest/activate).
+	if len(p.Args) > 0 && p.Args[0] == process.HelperPath {
 		dirs := process.ActivateDir + "/jupyter:" + envValue(p.Env, "JUPYTER_PATH")
 		p.Env = mergeEnv(p.Env, []string{"JUPYTER_PATH=" + strings.TrimSuffix(dirs, ":")})
 	}

@@ -12,24 +12,22 @@ import (
 	"berth/runtime"
 )
 
-// HostRuntime is the Runtime of berthd's data directory. It uses either a containerd that the operator runs, or "berth's
-// own containerd": a private containerd that HostRuntime starts and supervises.
+// HostRuntime is the Runtime for berthd's data directory. It uses either a containerd that the operator runs, or
+// "berth's own containerd", a private one that HostRuntime starts and supervises.
 type HostRuntime struct {
 	*Runtime
-	isOwn   bool // berthd starts this containerd, and restarts it when it has ended
+	isOwn   bool // berthd starts this containerd, and restarts it if it exits
 	dataDir string
 }
 
-// OpenHost connects to the containerd of a data directory. The first call for a data directory
-// chooses the containerd: the containerd at cfg.Address, or, if cfg.Address is empty, a new
-// containerd of berth's own. Later calls use the same containerd.
+// OpenHost connects to a data directory's containerd. The first call for a data directory chooses it: either the one at
+// cfg.Address or, if that's empty, a new private one. Later calls use the same containerd.
 func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, error) {
 	want := Choice{Address: cfg.Address, CgroupParent: cfg.CgroupParent, Namespace: cfg.Namespace}
 	choice, err := ReadChoice(dataDir)
 	if err != nil {
 		return nil, err
 	}
-
 	if choice == nil {
 		if choice, err = makeChoice(ctx, want, dataDir, cfg.Log); err != nil {
 			return nil, err
@@ -65,9 +63,9 @@ const (
 	packageUnitDir = "/var/lib/berth/containerd"
 )
 
-// spawnConfig returns the configuration of berth's own containerd. If systemd has started this berthd, systemd starts
-// containerd too: as a child of berthd, containerd and all containers would inherit the restrictions of berthd's unit.
-// If containerd's directory is packageUnitDir, containerd runs in packageUnit.
+// spawnConfig returns the configuration for berth's own containerd. If systemd started berthd, it starts containerd
+// too. As a child of berthd, containerd and all containers would inherit the restrictions of berthd's unit. If
+// containerd's directory is packageUnitDir, it runs in packageUnit.
 func spawnConfig(dataDir string, log *slog.Logger) SpawnConfig {
 	s := SpawnConfig{Dir: OwnDir(dataDir), Programs: runtime.ProgramDir(), Log: log}
 	s.Service = os.Getenv("INVOCATION_ID") != "" && os.Getppid() == 1 // systemd has started this process
@@ -79,7 +77,7 @@ func spawnConfig(dataDir string, log *slog.Logger) SpawnConfig {
 	return s
 }
 
-// checkSocket returns an error at once if no process listens on a socket.
+// checkSocket fails immediately if nothing is listening on a socket.
 func checkSocket(socket string) error {
 	conn, err := net.DialTimeout("unix", socket, time.Second)
 	if err != nil {
@@ -89,15 +87,13 @@ func checkSocket(socket string) error {
 }
 
 const (
-	// checkInterval is the time between two checks of berth's own containerd. Containers continue
-	// while containerd is down.
+	// checkInterval is how often to check on berth's own containerd. Containers keep running while it's down.
 	checkInterval = 2 * time.Second
 	infoTimeout   = 5 * time.Second
 )
 
-// Supervise restarts berth's own containerd whenever it has ended, until ctx ends. If the
-// containerd belongs to the host, Supervise returns at once, because the host's service manager
-// restarts it.
+// Supervise restarts berth's own containerd whenever it exits, until ctx is done. If the operator runs containerd,
+// Supervise returns immediately, because the host's service manager restarts it.
 func (h *HostRuntime) Supervise(ctx context.Context) error {
 	if !h.isOwn {
 		return nil
@@ -114,6 +110,7 @@ func (h *HostRuntime) Supervise(ctx context.Context) error {
 	}
 }
 
+// ensureRunning starts berth's own containerd if it isn't responding.
 func (h *HostRuntime) ensureRunning(ctx context.Context) {
 	bounded, cancel := context.WithTimeout(ctx, infoTimeout)
 	_, err := h.Info(bounded)

@@ -14,24 +14,22 @@ import (
 	"berth/internal/message"
 )
 
-// Choice records which containerd, namespace and parent cgroup the berthd of a data directory uses. The choice never
-// changes, because containers can't move.
+// Choice records which containerd, namespace and parent cgroup a data directory uses. It never changes, because
+// containers can't be migrated.
 type Choice struct {
 	Address      string `json:"address"`
-	Own          bool   `json:"own"` // berthd starts this containerd; its files are in OwnDir
+	Own          bool   `json:"own"` // berthd starts this containerd, and keeps its files in OwnDir
 	CgroupParent string `json:"cgroup_parent"`
-	Namespace    string `json:"namespace,omitempty"` // empty: DefaultNamespace
+	Namespace    string `json:"namespace,omitempty"` // defaults to DefaultNamespace
 }
 
-// DefaultCgroupParent and DefaultNamespace apply if the configuration has no other value.
+// DefaultCgroupParent and DefaultNamespace apply unless the configuration overrides them.
 const (
 	DefaultCgroupParent = "/berth"
 	DefaultNamespace    = "berth"
 )
 
-// makeChoice chooses the containerd of a new data directory and stores the choice. If an operator has deleted the
-// content of the data directory while containers ran, no containerd knows these containers any more: makeChoice ends
-// them, because they would keep using GPUs that berth assigns to new containers.
+// makeChoice chooses the containerd for a new data directory, and saves the choice.
 func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Logger) (*Choice, error) {
 	if choice.Address != "" {
 		if err := checkSocket(choice.Address); err != nil {
@@ -39,9 +37,12 @@ func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Lo
 				Advise("Start containerd at that address, or remove the setting")
 		}
 	} else {
+		// If an operator wiped the data directory while containers were running, no containerd knows about them
+		// anymore. Kill them, or they would keep using GPUs that berth assigns to new containers.
 		if err := Clear(ctx, OwnDir(dataDir), choice.CgroupParent); err != nil {
 			return nil, fmt.Errorf("stop containers left by a previous installation in %s: %w", dataDir, err)
 		}
+
 		address, err := Spawn(ctx, spawnConfig(dataDir, log))
 		if err != nil {
 			return nil, fmt.Errorf("start bundled containerd: %w", err)
@@ -54,8 +55,8 @@ func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Lo
 	return &choice, choice.write(dataDir)
 }
 
-// checkSettings returns an error if the settings contradict the choice. Empty and default settings
-// are always allowed.
+// checkSettings returns an error if the configured settings contradict the choice. Empty and default settings are
+// always allowed.
 func (c *Choice) checkSettings(want Choice, dataDir string) error {
 	for _, s := range []struct{ key, want, fallback, is string }{
 		{"address", want.Address, "", c.Address},
@@ -72,8 +73,7 @@ func (c *Choice) checkSettings(want Choice, dataDir string) error {
 
 func choicePath(dataDir string) string { return filepath.Join(dataDir, "containerd.json") }
 
-// ReadChoice returns the choice of a data directory, or nil if the data directory has no choice
-// yet.
+// ReadChoice returns a data directory's saved choice, or nil if it doesn't have one yet.
 func ReadChoice(dataDir string) (*Choice, error) {
 	raw, err := os.ReadFile(choicePath(dataDir)) // #nosec G304 -- below data_dir
 	if errors.Is(err, os.ErrNotExist) {

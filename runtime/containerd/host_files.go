@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hostFiles has one container's own copies of device nodes and programs of the host. The users of a container are
-// neither the owner of such a file nor in its group, so they couldn't use a node with the mode 0660, or a program that
-// was installed with the umask 077. The files of the host keep their modes.
+// hostFiles holds one container's private copies of host device nodes and programs. A container's users neither own
+// such a file nor belong to its group, so they couldn't use a device node with mode 0660, or a program installed with
+// umask 077. Copying leaves the modes of the host's files alone.
 //
-// The copies are in a new tmpfs, because /run usually has the options nodev and noexec. Other users of the host can't
-// reach the tmpfs, and the kernel frees it at the end of the container.
+// The copies live in a new tmpfs, because /run is usually mounted nodev and noexec. Other users on the host can't reach
+// the tmpfs, and the kernel frees it when the container exits.
 type hostFiles struct {
 	dir     string
 	writers []func() error // one for each copy
@@ -28,7 +28,7 @@ func (r *Runtime) newHostFiles(container string) *hostFiles {
 	return &hostFiles{dir: filepath.Join(r.cfg.tempMountsDir(), "files-"+container)}
 }
 
-// add plans a copy, and returns the path that the copy has after mount.
+// add schedules a copy for mount to create, and returns the path that the copy will have.
 func (h *hostFiles) add(mode fs.FileMode, create func(path string) error) string {
 	path := filepath.Join(h.dir, strconv.Itoa(len(h.writers)))
 	h.writers = append(h.writers, func() error {
@@ -40,8 +40,8 @@ func (h *hostFiles) add(mode fs.FileMode, create func(path string) error) string
 	return path
 }
 
-// replaceDeviceNodes replaces the device nodes of a spec by mounts of copies. The cgroup still decides which devices the
-// container may open. The mounts are read-only, because the GPU driver's libraries would restore the mode of the host.
+// replaceDeviceNodes replaces a spec's device nodes with bind mounts of copies. The cgroup still decides which devices
+// the container can open. The mounts are read-only, or the GPU driver's libraries would reset the mode to the host's.
 func (h *hostFiles) replaceDeviceNodes(s *specs.Spec) {
 	for _, node := range s.Linux.Devices {
 		source := h.add(0o666, func(path string) error {
@@ -59,8 +59,8 @@ func (h *hostFiles) replaceDeviceNodes(s *specs.Spec) {
 	s.Linux.Devices = nil
 }
 
-// pathForAllUsers returns the path of a file if all users can read and run it as its owner can, and otherwise the path
-// of a copy. No tenant must control the file.
+// pathForAllUsers returns a path at which all users can read a file, and execute it if its owner can. That's the file
+// itself if its mode allows, and otherwise a copy. The file must not be under a tenant's control.
 func (h *hostFiles) pathForAllUsers(file string) string {
 	info, err := os.Stat(file)
 	if err != nil || !info.Mode().IsRegular() {
@@ -77,7 +77,7 @@ func (h *hostFiles) pathForAllUsers(file string) string {
 	return h.add(needed, func(path string) error { return copyFile(file, path) })
 }
 
-// mount creates the copies. The caller must call unmount, also after an error, when runc has created the container.
+// mount creates the copies. The caller must call unmount once runc has created the container, or if mount fails.
 func (h *hostFiles) mount() error {
 	if len(h.writers) == 0 {
 		return nil
@@ -98,7 +98,7 @@ func (h *hostFiles) mount() error {
 }
 
 func (h *hostFiles) unmount() {
-	_ = removeMount(h.dir) // after a failure, removeStaleMounts unmounts the files
+	_ = removeMount(h.dir) // removeStaleMounts tries again
 }
 
 func copyFile(from, to string) error {
@@ -107,6 +107,7 @@ func copyFile(from, to string) error {
 		return err
 	}
 	defer source.Close()
+
 	target, err := os.Create(to) // #nosec G304 -- in a private directory
 	if err != nil {
 		return err

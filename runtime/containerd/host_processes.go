@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// findContainerd returns the PID of the containerd of a directory, or 0. containerd is a session leader. A child that
-// containerd has just forked has the same command line, but isn't a session leader. A process in a container may also
-// have this command line, but has another PID namespace.
+// findContainerd returns the PID of the containerd that uses a directory, or 0 if there is none. The command line alone
+// isn't enough to identify it. A child that containerd has just forked has the same one, but isn't a session leader. A
+// process in a container could have it too, but is in a different PID namespace.
 func findContainerd(dir string) int {
 	for _, pid := range findProcesses("--config", filepath.Join(dir, configName)) {
 		if session, err := unix.Getsid(pid); err == nil && session == pid && sharesPIDNamespace(pid) {
@@ -32,7 +32,7 @@ func sharesPIDNamespace(pid int) bool {
 	return ownErr == nil && err == nil && own == other
 }
 
-// findProcesses returns the processes whose command line contains args in a row.
+// findProcesses returns the PIDs of processes whose command line contains args as consecutive arguments.
 func findProcesses(args ...string) []int {
 	wanted := []byte("\x00" + strings.Join(args, "\x00") + "\x00")
 	var pids []int
@@ -49,8 +49,7 @@ func findProcesses(args ...string) []int {
 	return pids
 }
 
-// endProcess sends a signal to a process and waits until the process has ended. A zombie counts as
-// ended.
+// endProcess sends a signal to a process and waits for it to exit. A zombie counts as exited.
 func endProcess(ctx context.Context, pid int, signal unix.Signal) error {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if errors.Is(err, unix.ESRCH) {

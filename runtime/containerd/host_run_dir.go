@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The private directories below RunDir: for CDI specs, the pipes of Exec, the mounts of disks, and the lists of cores.
+// These private directories under RunDir hold CDI specs, exec pipes, disk mounts and lists of cores.
 func (c Config) cdiDir() string   { return filepath.Join(c.RunDir, "cdi") }
 func (c Config) execDir() string  { return filepath.Join(c.RunDir, "exec") }
 func (c Config) disksDir() string { return filepath.Join(c.RunDir, "disks") }
@@ -20,10 +20,10 @@ func (c Config) coresDir() string { return filepath.Join(c.RunDir, "cores") }
 // tempMountsDir returns the directory for mounts that exist only while berthd reads an image or creates a container.
 func (c Config) tempMountsDir() string { return filepath.Join(c.RunDir, "images") }
 
-// removeStaleMounts removes the temporary mounts that a killed berthd has left. Such a mount would keep the disk of a
-// container in use.
+// removeStaleMounts removes the temporary mounts that a killed berthd left behind, which would keep a container's disk
+// busy.
 func (c Config) removeStaleMounts() error {
-	// Containers control the paths of the mounts inside a cache, so these go with their parent.
+	// Containers control the paths of the mounts inside a cache, so detach those along with their parent, not by path.
 	caches, _ := filepath.Glob(filepath.Join(c.tempMountsDir(), "cache-*"))
 	for _, dir := range caches {
 		if err := removeMount(dir); err != nil {
@@ -42,8 +42,8 @@ func (c Config) removeStaleMounts() error {
 	return err
 }
 
-// ClearRunDirs removes the mounts and files that a Runtime keeps for its containers below Config.RunDir. No Runtime
-// may use the directory any more.
+// ClearRunDirs removes the mounts and files that a Runtime keeps for its containers under Config.RunDir. No Runtime can
+// be using the directory.
 func ClearRunDirs(runDir string) error {
 	cfg := Config{RunDir: runDir}
 	var errs []error
@@ -63,18 +63,21 @@ func removeMount(path string) error {
 	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("unmount %s: %w", path, err)
 	}
-	// RemoveAll could delete the mounted files.
+
+	// Don't use RemoveAll, which would delete the mounted files if they were still there.
 	if err := unix.Rmdir(path); err != nil && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("remove %s: %w", path, err)
 	}
 	return nil
 }
 
+// unmountBelow unmounts everything at or under dir, in reverse order of mounting.
 func unmountBelow(dir string) error {
 	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
 	if err != nil {
 		return err
 	}
+
 	var failures []error
 	for _, mount := range slices.Backward(mounts) {
 		if err := unix.Unmount(mount.Mountpoint, unix.UMOUNT_NOFOLLOW); err != nil && !errors.Is(err, unix.EINVAL) {

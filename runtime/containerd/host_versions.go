@@ -20,10 +20,9 @@ import (
 const (
 	// minVersion is the oldest containerd that reports the version of its runc.
 	minVersion = "v2.0.0"
-	// runcVersionKey is the annotation in the output of "runc features".
+	// runcVersionKey is the annotation that holds the version in the output of "runc features".
 	runcVersionKey = "org.opencontainers.runc.version"
-	// runcCacheTime is how long the version of runc is cached. Reading the version starts two
-	// processes.
+	// runcCacheTime is how long runc's version is cached. Reading it starts two processes.
 	runcCacheTime = 10 * time.Minute
 )
 
@@ -103,8 +102,8 @@ func (r *Runtime) runcVersion(ctx context.Context) (string, error) {
 	return version, nil
 }
 
-// breakouts describes the known vulnerabilities with which containers or images can change the
-// host.
+// breakouts describes the known container escapes in the given versions of containerd and runc. It returns "" if there
+// are none.
 func breakouts(containerd, runc string) string {
 	var found []string
 	for _, program := range []struct {

@@ -17,30 +17,33 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// imageDetails has the properties of an image that Create needs. They depend only on the digest, so
-// Runtime caches them.
+// imageDetails holds the properties of an image that Create needs. They depend only on the digest, so Runtime caches
+// them.
 type imageDetails struct {
-	config      ocispec.ImageConfig
-	user        specs.User
-	home        string // home directory of the user; empty: none to which the user can write
-	userUnnamed bool   // /etc/passwd doesn't have the user
-	parent      string // key of the snapshot of all layers: their chain id
-	homePlace   string // where the image's HOME, or else home, leads; empty: nowhere
+	config ocispec.ImageConfig
+	user   specs.User
+	// home is the user's home directory, or empty if the user has no writable one.
+	home string
+	// userUnnamed is true if the user isn't in /etc/passwd.
+	userUnnamed bool
+	// parent is the key of the snapshot that contains all of the image's layers, which is their chain ID.
+	parent string
+	// homePlace is the image's HOME, or else home, with symlinks resolved. It's empty if there is no usable path.
+	homePlace string
 }
 
 func (d *imageDetails) layerBase() layerBase {
 	return layerBase{chain: d.parent, uid: d.user.UID, gid: d.user.GID, home: d.homePlace}
 }
 
-// maxHomePlace limits imageDetails.homePlace, in bytes.
+// maxHomePlace limits the length of imageDetails.homePlace, in bytes.
 const maxHomePlace = 1024
 
-// maxDetails is the largest number of images whose details are cached. The details of one image have at
-// most imagearchive.MaxDocument bytes.
+// maxDetails is the maximum number of images whose details are cached. Each entry takes at most
+// imagearchive.MaxDocument bytes.
 const maxDetails = 128
 
-// findImage returns an image on this host and its details. If wanted isn't empty, the image must
-// have this digest.
+// findImage returns a local image and its details. If wanted isn't empty, it must match the image's digest.
 func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (images.Image, *imageDetails, error) {
 	image, err := r.client.ImageService().Get(ctx, reference)
 	if err != nil {
@@ -56,7 +59,6 @@ func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (imag
 	r.detailsMu.Lock()
 	details := r.details[digest]
 	r.detailsMu.Unlock()
-
 	if details != nil {
 		return image, details, nil
 	}
@@ -68,20 +70,20 @@ func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (imag
 	if len(r.details) >= maxDetails {
 		clear(r.details)
 	}
-
 	r.details[digest] = details
 	r.detailsMu.Unlock()
+
 	return image, details, nil
 }
 
-// forgetDetails drops what may have been read from damaged files.
+// forgetDetails clears the cache after an image is repaired, because its details may have come from damaged files.
 func (r *Runtime) forgetDetails() {
 	r.detailsMu.Lock()
 	defer r.detailsMu.Unlock()
 	clear(r.details)
 }
 
-// readDetails reads the configuration of an image, and its user from the files of a temporary snapshot.
+// readDetails reads an image's configuration, and looks up its user in a temporary snapshot.
 func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDetails, error) {
 	config, err := r.ReadConfig(ctx, image)
 	if err != nil {
@@ -101,6 +103,7 @@ func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDe
 	if err != nil {
 		return nil, err
 	}
+	// If this fails, containerd deletes the snapshot once the lease is gone.
 	defer func() { _ = snapshotter.Remove(context.WithoutCancel(ctx), key) }()
 
 	return details, r.withReadOnlyMount(layers, func(root string) (err error) {

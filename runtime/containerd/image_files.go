@@ -18,15 +18,15 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// maxUserFile limits the size of /etc/passwd and of /etc/group in an image, in bytes.
+// maxUserFile limits the size of an image's /etc/passwd and /etc/group, in bytes each.
 const maxUserFile = 1 * mib
 
-// withReadOnlyMount mounts the files of an image or of a container read-only, calls read with the path of the
-// mount, and unmounts the files.
+// withReadOnlyMount mounts an image's or container's files read-only, calls read with the mount's path, and unmounts
+// them again.
 //
-// The files aren't trusted. Other users of the host can't reach the mount, because its parent directory is private: the
-// files may contain a setuid-root program. On the mount, devices can't be opened. read must use the package
-// tenantfiles.
+// The files are untrusted, so read must access them through package tenantfiles. They could include a setuid-root
+// program, so the mount is in a private directory that other users on the host can't reach. Devices on it can't be
+// opened.
 func (r *Runtime) withReadOnlyMount(layers []mount.Mount, read func(root string) error) (err error) {
 	parent := r.cfg.tempMountsDir()
 	if err := os.MkdirAll(parent, 0o700); err != nil {
@@ -52,9 +52,8 @@ func (r *Runtime) withReadOnlyMount(layers []mount.Mount, read func(root string)
 	return read(root)
 }
 
-// readUser returns the user of an image and the home directory of this user in /etc/passwd, or "" if the
-// file doesn't have the user. declared is the user in the configuration of the image; readUser looks up names in the
-// files of the image, which is mounted at root.
+// readUser looks up declared, the user in an image's configuration, in the image that's mounted at root. It also
+// returns the user's home directory, which is empty if the user isn't in /etc/passwd.
 func readUser(root, declared string) (found specs.User, home string, err error) {
 	passwd, err := readUserFile(root, "/etc/passwd")
 	if err != nil {
@@ -78,19 +77,20 @@ func readUser(root, declared string) (found specs.User, home string, err error) 
 	return found, u.Home, nil
 }
 
-// canWriteTo reports whether a user may create files in a directory of the image that is mounted at root. Root can
-// create a missing directory too.
+// canWriteTo reports whether a user can create files in a directory of the image that's mounted at root. It's always
+// true for UID 0, which can also create a missing directory.
 func canWriteTo(root, dir string, u specs.User) bool {
 	if u.UID == 0 {
 		return true
 	}
+
 	_, stat, ok := findDir(root, dir)
 	inGroup := stat.Gid == u.GID || slices.Contains(u.AdditionalGids, stat.Gid)
 	return ok && (stat.Uid == u.UID || inGroup && stat.Mode&unix.S_IWGRP != 0 || stat.Mode&unix.S_IWOTH != 0)
 }
 
-// findDir returns the path on the host of a directory of the image that is mounted at root. ok is false if the image
-// has no such directory, or if dir leads to the root directory.
+// findDir returns the host path of a directory in the image that's mounted at root. ok is false if the image has no
+// such directory, or if dir resolves to the root directory.
 func findDir(root, dir string) (path string, stat unix.Stat_t, ok bool) {
 	resolved, err := tenantfiles.Resolve(root, dir)
 	path = filepath.Join(root, resolved)
@@ -98,8 +98,7 @@ func findDir(root, dir string) (path string, stat unix.Stat_t, ok bool) {
 	return path, stat, ok
 }
 
-// readUserFile returns the content of /etc/passwd or /etc/group of an image. A missing file counts as
-// empty.
+// readUserFile reads an image's /etc/passwd or /etc/group. A missing file counts as empty.
 func readUserFile(root, name string) ([]byte, error) {
 	content, err := tenantfiles.ReadFile(root, name, maxUserFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -18,7 +18,7 @@ import (
 	"berth/runtime/containerd/layerdiff"
 )
 
-// maxLayerSilence is how long the process that reads the files of a container may write nothing.
+// maxLayerSilence is how long the process that reads a container's files can go without producing output.
 const maxLayerSilence = 2 * time.Minute
 
 // Save implements runtime.Saver.
@@ -73,8 +73,8 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 	return saved, err
 }
 
-// writeLayer reads the changes of a container for as long as the container runs. After its end, the disk can be unmounted,
-// or get other files.
+// writeLayer writes a container's changes as a layer. It fails if the container exits in the meantime, because its disk
+// could then be unmounted or reused.
 func (r *Runtime) writeLayer(ctx context.Context, id string, request layerdiff.Request, layer io.Writer) (layerdiff.Report, error) {
 	running, stop := context.WithCancelCause(ctx)
 	var waiting sync.WaitGroup

@@ -18,8 +18,8 @@ import (
 	"berth/runtime/containerd/cgroup"
 )
 
-// UserNamespaces says whether containers get user namespaces. With a user namespace, root in a
-// container is a user without rights on the host.
+// UserNamespaces says whether containers get user namespaces. With one, root in a container is an unprivileged user on
+// the host.
 type UserNamespaces string
 
 // The values of UserNamespaces.
@@ -29,16 +29,21 @@ const (
 	UserNamespacesOff     UserNamespaces = "off"
 )
 
-// isolation has the settings that separate all containers from the host.
+// isolation holds the settings that separate all containers from the host.
 type isolation struct {
-	ids      *idTable // nil: containers have no user namespaces
-	weakness string   // why containers have no user namespaces; empty if they have user namespaces
-	profile  string   // AppArmor profile of containers; empty: none
+	// ids assigns host IDs to containers. It's nil if containers don't get user namespaces.
+	ids *idTable
+	// weakness explains why containers don't get user namespaces. It's empty if they do.
+	weakness string
+	// profile is the containers' AppArmor profile, or empty if there is none.
+	profile string
 }
 
-// profileName is the name of the AppArmor profile of all containers.
+// profileName is the name of the AppArmor profile that all containers use.
 const profileName = "berth-container"
 
+// openIsolation loads the AppArmor profile, sets up user namespaces and raises the kernel's limits. Only a problem with
+// user namespaces is an error.
 func openIsolation(cfg Config) (i isolation, err error) {
 	if apparmor.HostSupports() {
 		if err := defaults.LoadDefaultProfile(profileName); err != nil {
@@ -55,19 +60,19 @@ func openIsolation(cfg Config) (i isolation, err error) {
 	return i, err
 }
 
-// kernelLimits are minimum values for sysctls that limit all programs of the host together. With the default values,
-// one container could use up such a resource for the other containers and the host. The memory limit of each container
-// still limits its use, and maxTerminals limits its terminals.
+// kernelLimits are minimum values for sysctls that set host-wide limits. With the defaults, one container could exhaust
+// such a resource for the other containers and the host. Each container's usage is still bounded by its memory limit,
+// and its terminals by maxTerminals.
 var kernelLimits = map[string]int64{
 	"fs/inotify/max_user_instances": math.MaxInt32, // per user, but the kernel charges all containers to root
 	"fs/inotify/max_user_watches":   math.MaxInt32,
 	"fs/aio-max-nr":                 math.MaxInt32,
-	"kernel/pty/max":                1 << 20, // the maximum of the kernel
+	"kernel/pty/max":                1 << 20, // the kernel's maximum
 	"kernel/pid_max":                cgroup.MaxPids,
 	"kernel/threads-max":            cgroup.MaxPids,
 }
 
-// raiseKernelLimits raises each sysctl below dir (/proc/sys) to at least its value in kernelLimits.
+// raiseKernelLimits raises each sysctl in kernelLimits to its minimum. dir is normally /proc/sys.
 func raiseKernelLimits(dir string) error {
 	var errs []error
 	for name, least := range kernelLimits {
@@ -86,8 +91,8 @@ func raiseKernelLimits(dir string) error {
 	return errors.Join(errs...)
 }
 
-// openIDTable returns the table of ids for user namespaces. If containers get no user namespaces,
-// the table is nil and weakness says why.
+// openIDTable returns the table of host IDs for user namespaces. If containers don't get user namespaces, the table is
+// nil and weakness says why.
 func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
 	const consequence = "user namespaces are disabled, so root in a container is root on the host: "
 	wanted := cfg.UserNamespaces
@@ -95,6 +100,7 @@ func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
 	case UserNamespacesOff:
 		return nil, consequence + "isolation.user_namespace is off", nil
 	case UserNamespacesAuto, UserNamespacesRequire:
+		// Both depend on what the kernel supports.
 	default:
 		return nil, "", fmt.Errorf("isolation.user_namespace must be auto, require or off (got %q)", wanted)
 	}
@@ -110,8 +116,7 @@ func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
 	return nil, consequence + missing, nil
 }
 
-// missingUserNamespaces returns why this host can't give user namespaces to containers. The result
-// is empty if the host can.
+// missingUserNamespaces returns why this host can't give containers user namespaces, or "" if it can.
 func missingUserNamespaces() string {
 	if most, err := os.ReadFile("/proc/sys/user/max_user_namespaces"); err != nil || strings.TrimSpace(string(most)) == "0" {
 		return "the kernel doesn't allow user namespaces (see sysctl user.max_user_namespaces)"

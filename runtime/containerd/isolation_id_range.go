@@ -21,17 +21,16 @@ import (
 )
 
 const (
-	// idsPerContainer is the number of user ids, and of group ids, in a container. Docker uses the
-	// same number.
+	// idsPerContainer is how many UIDs and GIDs each container gets. Docker uses the same number.
 	idsPerContainer = 65_536
-	// idLabel is the container label with the first host id of the container.
+	// idLabel is the container label that holds the container's first host ID.
 	idLabel = "berth.dev/first-id"
 )
 
 // DefaultIDRange is a range that is unused according to systemd's documentation.
 var DefaultIDRange = IDRange{First: 1_879_048_192, Last: 2_147_483_647}
 
-// IDRange is a range of user and group ids of the host.
+// IDRange is an inclusive range of host user and group IDs.
 type IDRange struct {
 	First, Last int64
 }
@@ -58,8 +57,8 @@ func (r IDRange) check() error {
 	return nil
 }
 
-// idMapping maps the ids of a container to ids of the host: 0 becomes first, and so on. The zero
-// value means that the container has no user namespace.
+// idMapping maps a container's IDs to host IDs: 0 becomes first, and so on. The zero value means that the container has
+// no user namespace.
 type idMapping struct {
 	first int64
 }
@@ -73,8 +72,8 @@ func (m idMapping) specs() []specs.LinuxIDMapping {
 // text returns the mapping in the syntax of containerd's mount options.
 func (m idMapping) text() string { return fmt.Sprintf("0:%d:%d", m.first, idsPerContainer) }
 
-// withRoot returns the mapping with an additional entry: root of the host becomes an id that no
-// container has. Overlayfs needs this entry, because it creates directories as root of the host.
+// withRoot is like text, but also maps the host's root user to an ID that no container has. Overlayfs needs that,
+// because it creates directories as the host's root user.
 func (m idMapping) withRoot() string { return fmt.Sprintf("%s,%d:0:1", m.text(), idsPerContainer) }
 
 // snapshotLabels returns the labels with which containerd stores a snapshot for these ids.
@@ -88,15 +87,16 @@ func (m idMapping) snapshotLabels() map[string]string {
 // directory is empty after a reboot, when no container runs.
 const idClaimDir = "/run/berth-ids"
 
-// idTable gives each container its own block of user and group ids of the host. The ids are stored in the labels of the
-// containers.
+// idTable gives each container its own block of host user and group IDs. The assignments are stored in container
+// labels.
 type idTable struct {
 	ids      IDRange
-	owner    string // target of the links in claimDir
+	owner    string // the target of this table's links in claimDir
 	claimDir string
 
-	mu   sync.Mutex
-	used map[string]int64 // first id by container; nil: not read yet
+	mu sync.Mutex
+	// used maps each container to its first ID. It's nil until load has run.
+	used map[string]int64
 }
 
 func newIDTable(ids IDRange, owner string) (*idTable, error) {
@@ -104,7 +104,7 @@ func newIDTable(ids IDRange, owner string) (*idTable, error) {
 	return &idTable{ids: ids, owner: owner, claimDir: idClaimDir}, ids.check()
 }
 
-// idOwner returns the owner of the containers in a namespace of a containerd.
+// idOwner returns the owner that a claim records for containers in the given containerd and namespace.
 func idOwner(address, namespace string) string { return address + "#" + namespace }
 
 // reserve returns the ids of a container. isNew is false if the container already had ids. list
@@ -145,7 +145,8 @@ func (t *idTable) claim(first int64) string {
 	return filepath.Join(t.claimDir, strconv.FormatInt(first, 10))
 }
 
-// load reads the ids of the existing containers, creates their missing claims, and removes all other claims of t.owner.
+// load reads the IDs of the existing containers, creates any missing claims for them, and removes t.owner's other
+// claims.
 func (t *idTable) load(ctx context.Context, list func(context.Context, ...string) ([]containers.Container, error)) error {
 	existing, err := list(ctx)
 	if err != nil {
@@ -160,7 +161,7 @@ func (t *idTable) load(ctx context.Context, list func(context.Context, ...string
 	for _, c := range existing {
 		first, err := strconv.ParseInt(c.Labels[idLabel], 10, 64)
 		if err != nil {
-			continue
+			continue // the container has no user namespace
 		}
 		used[c.ID], claimed[t.claim(first)] = first, true
 		if err := os.Symlink(t.owner, t.claim(first)); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -183,14 +184,15 @@ func removeIDClaims(dir string, isStale func(claim, owner string) bool) error {
 	return err
 }
 
-// release frees the ids of a deleted container.
+// release frees a deleted container's IDs.
 func (t *idTable) release(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	first, ok := t.used[id]
 	if !ok {
 		return
 	}
 	delete(t.used, id)
-	_ = os.Remove(t.claim(first)) // error ignored: after a restart, load removes the claim
+	_ = os.Remove(t.claim(first)) // if this fails, load removes the claim after a restart
 }

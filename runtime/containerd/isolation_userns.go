@@ -9,19 +9,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxUserNamespaces is the size of the cache userNamespaces. Each container gets the lowest free range of user ids, so
-// the same mappings come again, and most hosts need far fewer namespaces.
+// maxUserNamespaces is the capacity of the userNamespaces cache. Each container gets the lowest free block of IDs, so
+// the same mappings keep recurring, and most hosts need far fewer.
 const maxUserNamespaces = 1024
 
-// userNamespaces is a cache of the user namespaces for idmapped mounts. A new user namespace needs a new process, which
-// takes some milliseconds.
+// userNamespaces caches the user namespaces for ID-mapped mounts. Creating one requires a new process, which takes a
+// few milliseconds.
 type userNamespaces struct {
 	mu     sync.Mutex
-	cached map[string]*os.File // by mapping of ids
+	cached map[string]*os.File // keyed by the UID and GID mappings
 }
 
-// open returns a user namespace with these mappings, in the syntax of idMapping.text. The caller must
-// close the file.
+// open returns a user namespace with the given mappings, which use the syntax of idMapping.text. The caller must close
+// the file.
 func (n *userNamespaces) open(uids, gids string) (*os.File, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -53,7 +53,7 @@ func (n *userNamespaces) close() {
 	n.reset()
 }
 
-// reset closes all user namespaces and makes an empty cache. The caller holds n.mu.
+// reset closes all user namespaces and empties the cache. The caller must hold n.mu.
 func (n *userNamespaces) reset() {
 	for _, file := range n.cached {
 		_ = file.Close()

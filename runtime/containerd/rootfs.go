@@ -12,24 +12,23 @@ import (
 	"berth/runtime/containerd/imagestore"
 )
 
-// The root file system of a container is an overlay: the layers of the image, and a writable "root layer". If the container
-// has a disk (a mounted volume), the root layer is there and outlives the container. Otherwise containerd stores it.
+// A container's root filesystem is an overlay of the image's layers and a writable "root layer". If the container has a
+// disk (a mounted volume), the root layer is stored there and outlives the container. Otherwise containerd stores it.
 
-// rootFS prepares the root file system of a container and returns its mount for mountRoot.
+// rootFS prepares a container's root filesystem, and returns the mount to pass to mountRoot.
 func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, err error) {
 	spec := c.spec
-	parent := c.details.parent // the snapshot of all layers of the image
+	parent := c.details.parent // the snapshot that contains all of the image's layers
 	snapshotter := r.client.SnapshotService(imagestore.Snapshotter)
 	c.layers, err = r.CreateSnapshot(ctx, c.image, parent, func() ([]mount.Mount, error) {
 		switch {
-		case spec.Disk != "" && !c.isView: // the disk has the writable layer
+		case spec.Disk != "" && !c.isView: // the writable layer is on the disk
 			return snapshotter.View(ctx, spec.ID, parent)
 		case c.ids.isUsed():
 			return snapshotter.Prepare(ctx, spec.ID, parent, snapshots.WithLabels(c.ids.snapshotLabels()))
 		}
 		return snapshotter.Prepare(ctx, spec.ID, parent)
 	})
-
 	if err != nil {
 		return files, err
 	}
@@ -56,12 +55,12 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 	return files, err
 }
 
-// foreignLayerOptions keep a root layer, which may come from another host, from referring to other files, whatever the
-// kernel's defaults are.
+// foreignLayerOptions stop a root layer, which may have come from another node, from referring to other files,
+// regardless of the kernel's defaults.
 var foreignLayerOptions = []string{"index=off", "metacopy=off", "redirect_dir=nofollow"}
 
-// overlay returns the mount of a root file system. The root file system consists of the layers of a
-// read-only snapshot and a writable layer above them.
+// overlay returns the mount for a root filesystem that consists of a read-only snapshot's layers, with the root layer
+// in the directory root on top.
 func overlay(layers []mount.Mount, root string, ids idMapping) mount.Mount {
 	m := mount.Mount{
 		Type:   "overlay",

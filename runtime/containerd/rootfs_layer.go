@@ -14,20 +14,24 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// The root layer of a container is the writable overlayfs layer above the image. It is stored on the container's disk,
-// a mounted volume (runtime.Spec.Disk). The mount of the volume has checked that the paths in this file are no links.
+// A container's root layer is the writable overlayfs layer on top of its image. It's stored on the container's disk, a
+// mounted volume (runtime.Spec.Disk). Mounting the volume has already verified that the paths used in this file aren't
+// symlinks.
 
-// scratchDir is where a root layer is built or deleted, so that a crash leaves a complete layer or none.
+// scratchDir is where a root layer is built or deleted, so that a crash leaves either a complete layer or none.
 const scratchDir = ".new-root"
 
-// maxLayerRecord limits the files in which a root layer records its image, in bytes.
+// maxLayerRecord limits the size, in bytes, of the files in which a root layer records its image and user.
 const maxLayerRecord = 4096
 
-// layerBase describes the image on top of which a root layer was written.
+// layerBase describes the image that a root layer was written on top of.
 type layerBase struct {
-	chain    string // chain ID of the image's layers
-	uid, gid uint32 // of the image's user
-	home     string // of that user, without links; empty: none
+	// chain is the chain ID of the image's layers.
+	chain string
+	// uid and gid identify the image's user.
+	uid, gid uint32
+	// home is the user's home directory with symlinks resolved, or empty if there is none.
+	home string
 }
 
 // readLayerBase returns the base of the root layer in dir. Whatever can't be read stays empty, and so matches no image.
@@ -41,8 +45,8 @@ func readLayerBase(dir string) (base layerBase) {
 	return base
 }
 
-// prepareRootLayer gives the disk a root layer for the container's image, and applies the container's RootPolicy to
-// the layer that is there. It can be repeated after an error or a crash.
+// prepareRootLayer makes sure that the disk has a root layer for the container's image, and applies the container's
+// RootPolicy to the existing layer. It's safe to repeat after an error or a crash.
 func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 	disk, policy, base := c.spec.Disk, c.spec.Root, c.details.layerBase()
 	current := filepath.Join(disk, runtime.DiskRoot)
@@ -70,8 +74,10 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 	return r.completeRootLayer(ctx, c)
 }
 
-// completeRootLayer creates the directories that the disk lacks, and takes care of a replaced layer.
+// completeRootLayer deletes whatever is in scratchDir, creates any directories that the disk is missing, and retires
+// the old root layer if there is one.
 func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
+	// scratchDir only ever holds an unfinished new layer or a disposable one, so it's safe to delete.
 	disk := c.spec.Disk
 	fresh := filepath.Join(disk, scratchDir)
 	if err := removeTree(ctx, fresh); err != nil {
@@ -89,7 +95,8 @@ func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 			return err
 		}
 
-		// With empty records, the layer would match no image after a power cut, and its files would be set aside.
+		// Without a sync, a power failure could leave the layer's records empty. It would then match no image, and its
+		// files would be set aside.
 		if err := durablefile.SyncFilesystem(fresh); err != nil {
 			return err
 		}
@@ -100,12 +107,13 @@ func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 	return r.retireOldLayer(ctx, c)
 }
 
+// exists reports whether a path may exist. It's only false if the path is known to be missing.
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// removeTree deletes files that a container has written.
+// removeTree deletes a tree of untrusted files that a container has written.
 func removeTree(ctx context.Context, path string) error {
 	parent, err := os.Open(filepath.Dir(path))
 	if err != nil {
@@ -115,9 +123,11 @@ func removeTree(ctx context.Context, path string) error {
 	return tenantfiles.RemoveAll(ctx, parent, filepath.Base(path))
 }
 
+// makeRootLayer creates an empty root layer in dir, and records its base.
 func makeRootLayer(dir string, base layerBase, disposable bool) error {
+	// The upper directory becomes the container's root directory, so its owner and mode matter.
 	for _, name := range []string{"", runtime.LayerUpper, runtime.LayerWork} {
-		if err := makeRootDir(filepath.Join(dir, name)); err != nil { // upper becomes the root directory of the container
+		if err := makeRootDir(filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}
@@ -132,7 +142,7 @@ func makeRootLayer(dir string, base layerBase, disposable bool) error {
 		os.WriteFile(filepath.Join(dir, runtime.LayerUser), fmt.Appendf(nil, "%d:%d %s", base.uid, base.gid, base.home), 0o600))
 }
 
-// makeRootDir creates a directory that belongs to root. All users can read the directory.
+// makeRootDir creates a world-readable directory that's owned by root.
 func makeRootDir(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil { // #nosec G301 -- a directory for all users of the container
 		return err

@@ -11,12 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mountRoot mounts the root file system of a container and returns the path of the mount. The shim binds
-// this mount to its own directory. Therefore the caller must call the returned function, which unmounts
-// the files, when the shim has created the container.
+// mountRoot mounts a container's root filesystem, and returns its path and a function that unmounts it. The shim makes
+// its own bind mount, so the caller must call that function once the shim has created the container.
 //
-// The files aren't trusted. Other users of the host can't reach the mount, because its parent directory is
-// private. Until allowPrograms, devices can't be opened on the mount, and no programs can run.
+// The files are untrusted, so the mount is in a private directory that other users on the host can't reach. Until
+// allowPrograms is called, devices on it can't be opened and programs can't run.
 func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ func(), err error) {
 	root := filepath.Join(r.cfg.tempMountsDir(), "root-"+container)
 	layers := filepath.Join(r.cfg.tempMountsDir(), "layers-"+container)
@@ -46,7 +45,7 @@ func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ fu
 	return root, unmount, nil
 }
 
-// allowPrograms remounts root without the options nosuid, nodev and noexec, which mountRoot has set.
+// allowPrograms remounts root without the nosuid, nodev and noexec options that mountRoot set.
 func allowPrograms(root string) error {
 	if err := unix.Mount("", root, "", unix.MS_REMOUNT|unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("remount root filesystem as executable: %w", err)
@@ -54,9 +53,9 @@ func allowPrograms(root string) error {
 	return nil
 }
 
-// mapLayers mounts the layers of an overlay at target with the ids of the options uidmap and gidmap, and
-// returns the overlay with these layers. containerd would do the same, but would start a process for a new
-// user namespace each time.
+// mapLayers creates an ID-mapped mount of an overlay's lower layers at target, following its uidmap and gidmap options.
+// It returns an overlay that uses the mapped layers. containerd can do the same, but starts a process to create a new
+// user namespace every time.
 func (r *Runtime) mapLayers(overlay mount.Mount, target string) (mount.Mount, error) {
 	values := map[string]string{}
 	others := []string{}

@@ -17,21 +17,22 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// kernelDirs are the directories with the file systems of the kernel. runc mounts them before all
-// other mounts, and uses files in them as root of the host.
+// kernelDirs are the mount points of the kernel's filesystems. runc mounts them before everything else, and uses files
+// in them as the host's root user.
 var kernelDirs = []string{"/proc", "/sys", "/dev"}
 
-// checkMountPoints returns an error if a mount point of a container, after resolving links, overlaps with an earlier
-// mount or with kernelDirs. The image, or an earlier container with the same disk, may have replaced any part of a
-// mount point by a symbolic link, and runc follows the links. root is the directory at which the root file system of
-// the container is mounted. An earlier mount hides files below root, so the path of a mount point must not lead through
-// an earlier mount either.
+// checkMountPoints returns an error if any of a container's mount points, with symlinks resolved, overlaps an earlier
+// mount or one of kernelDirs. root is where the container's root filesystem is mounted.
+//
+// The image, or an earlier container with the same disk, may have replaced any part of a mount point with a symlink,
+// which runc would follow. A mount point's path also can't pass through an earlier mount, because that mount hides the
+// files under root that this check looks at.
 func checkMountPoints(root string, spec *specs.Spec) error {
 	used := slices.Clone(kernelDirs)
 	for _, mount := range spec.Mounts {
 		target := path.Clean(mount.Destination)
 		if slices.ContainsFunc(kernelDirs, func(dir string) bool { return isBelow(target, dir) }) {
-			continue // a nested file system of the kernel, such as /dev/pts
+			continue // a nested kernel filesystem, such as /dev/pts
 		}
 
 		if slices.Contains(kernelDirs, target) {
@@ -57,14 +58,15 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		used = append(used, place)
 	}
 
-	// The files in /proc lead out of the container while runc starts the process.
+	// While runc is starting the process, paths in /proc can lead out of the container.
 	if dir, err := tenantfiles.Resolve(root, spec.Process.Cwd); err != nil || isWithin(dir, "/proc") {
 		return fmt.Errorf("%w: working directory %s can't be resolved or is inside /proc", runtime.ErrInvalid, spec.Process.Cwd)
 	}
 	return nil
 }
 
-// findMissingMountPoints returns the paths without links that runc will create below root: mount points and their parents.
+// findMissingMountPoints returns the mount points and parent directories that runc will have to create under root, with
+// symlinks resolved.
 func findMissingMountPoints(root string, spec *specs.Spec) (missing []string) {
 	for _, mount := range spec.Mounts {
 		place, err := tenantfiles.Resolve(root, mount.Destination)
@@ -78,8 +80,8 @@ func findMissingMountPoints(root string, spec *specs.Spec) (missing []string) {
 	return missing
 }
 
-// markMountPoints keeps the mount points that runc has created on a disk out of saved images. The container must not have
-// started. Errors are ignored: a container must start on a full disk too, and mount points such as /dev/pts aren't on the disk.
+// markMountPoints marks the mount points that runc created on a disk, so that saved images leave them out. It must be
+// called before the container starts.
 func markMountPoints(disk string, places []string) {
 	for _, place := range places {
 		if disk != "" {
@@ -88,8 +90,8 @@ func markMountPoints(disk string, places []string) {
 	}
 }
 
-// newMountPointError returns the error for the mount point target. place is the path to which target resolves, and
-// other is the conflicting mount point.
+// newMountPointError returns the error for a mount point, target, whose resolved path conflicts with the mount point
+// other.
 func newMountPointError(target, place, other string) error {
 	if !isWithin(target, place) {
 		target = fmt.Sprintf("%s (resolves to %s in the container)", target, place)

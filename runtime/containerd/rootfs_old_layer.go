@@ -22,25 +22,27 @@ import (
 // A replaced root layer waits in runtime.DiskOldRoot until its home directories are in the new layer and the rest is in
 // runtime.DiskPrevious. Each step is a rename or can be repeated, so the next Create continues after a crash.
 //
-// A home directory moves with its whiteouts and opaque directories: what its user has deleted stays deleted. All other
-// files of the new image's home directory show through.
+// A home directory moves along with its whiteouts and opaque directories, so anything that its user deleted stays
+// deleted. All other files in the new image's home directory show through.
 
-// maxHomes limits the directories in /home that move to a new layer.
+// maxHomes limits how many directories in /home move to a new layer.
 const maxHomes = 100
 
-// retireOldLayer empties and removes runtime.DiskOldRoot, if it exists.
+// retireOldLayer moves the user's files out of runtime.DiskOldRoot, if it exists, and then removes it.
 func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 	old := filepath.Join(c.spec.Disk, runtime.DiskOldRoot)
 	if !exists(old) {
 		return nil
 	}
 
+	// The other policies ask for a fresh start, so their home directories are set aside with everything else.
 	if c.spec.Root == runtime.RootKeep {
 		if err := r.withReadOnlyMount(c.layers, func(image string) error { return r.keepHomes(ctx, c, image) }); err != nil {
 			return fmt.Errorf("preserve home directory: %w", err)
 		}
 	}
 
+	// The remaining changes are never deleted here, because only the user knows whether they still matter.
 	previous := filepath.Join(c.spec.Disk, runtime.DiskPrevious)
 	if err := setAside(filepath.Join(old, runtime.LayerUpper), previous); err != nil {
 		return fmt.Errorf("move old files aside: %w", err)
@@ -51,11 +53,13 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 			return err
 		}
 	}
+
+	// All that's left is the layer's own bookkeeping.
 	return removeTree(ctx, old)
 }
 
-// keepHomes moves the home directory of the old image's user to that of the new image's user. /root and the directories
-// in /home keep their paths. image is the directory at which the new image is mounted.
+// keepHomes moves the old image user's home directory to the new image user's. /root and the directories in /home keep
+// their paths. image is where the new image is mounted.
 func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) error {
 	oldDir := filepath.Join(c.spec.Disk, runtime.DiskOldRoot)
 	newDir := filepath.Join(c.spec.Disk, runtime.DiskRoot)
@@ -84,13 +88,14 @@ func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) erro
 	return r.changeOwner(ctx, filepath.Join(m.to, home), specs.User{UID: now.uid, GID: now.gid})
 }
 
-// homeMover moves directories between two upper directories that no container uses.
+// homeMover moves directories between two overlayfs upper directories that no container is using.
 type homeMover struct {
 	from, to string
-	image    string // the files below "to"
+	image    string // where the image underneath the "to" layer is mounted
 	mounts   []runtime.Mount
 }
 
+// listHomes returns the paths of the entries in the old layer's /home.
 func (m *homeMover) listHomes() (homes []string) {
 	if isPlainDir(m.from, "/home") {
 		for _, name := range firstNames(filepath.Join(m.from, "home"), maxHomes) {
@@ -100,8 +105,8 @@ func (m *homeMover) listHomes() (homes []string) {
 	return homes
 }
 
-// findPlace returns the path to which dir leads in the new image; empty: a directory there would be hidden by a mount,
-// or would hide a file.
+// findPlace resolves dir in the new image. It returns "" if a directory at that path would be hidden by a mount, or
+// would hide a file.
 func (m *homeMover) findPlace(dir string) string {
 	place, err := tenantfiles.Resolve(m.image, dir)
 	hidden := append([]string{path.Dir(runtime.PreviousPath)}, kernelDirs...)
@@ -119,14 +124,15 @@ func (m *homeMover) findPlace(dir string) string {
 	return ""
 }
 
-// move moves dir to place, a result of findPlace. It leaves dir where it is if dir is no directory with files, or if
-// place is taken.
+// move moves dir to destination, which comes from findPlace. It does nothing unless dir is a nonempty directory and the
+// destination is free. Whatever stays behind is set aside with the rest of the old layer, so nothing is lost.
 func (m *homeMover) move(dir, place string) error {
 	source := filepath.Join(m.from, dir)
 	if place == "" || !isPlainDir(m.from, dir) || len(firstNames(source, 1)) == 0 {
 		return nil
 	}
 
+	// Create the destination's parents, from the top down.
 	parent := ""
 	for name := range strings.FieldsFuncSeq(path.Dir(place), func(c rune) bool { return c == '/' }) {
 		parent += "/" + name
@@ -141,8 +147,8 @@ func (m *homeMover) move(dir, place string) error {
 	return nil
 }
 
-// copyUp creates a missing directory in the new layer with the owner and the mode that it has in the image, because the
-// container sees those of the layer.
+// copyUp creates a directory in the new layer if it's missing. It copies the owner and mode from the image, because the
+// layer's take precedence in the container.
 func (m *homeMover) copyUp(dir string) error {
 	target := filepath.Join(m.to, dir)
 	work := filepath.Join(filepath.Dir(m.to), "new-dir")
@@ -163,13 +169,14 @@ func (m *homeMover) copyUp(dir string) error {
 	return os.Rename(work, target)
 }
 
-// isPlainDir reports whether dir is a directory below root whose path has no links.
+// isPlainDir reports whether dir is a directory under root with no symlinks in its path.
 func isPlainDir(root, dir string) bool {
 	found, _, ok := findDir(root, dir)
 	return ok && found == root+dir
 }
 
-// setAside moves an upper directory into previous, under the present time. An empty one is left for deletion.
+// setAside moves an overlayfs upper directory into previous, and names it after the current time. If the directory is
+// empty, there's nothing to preserve, so it's removed instead.
 func setAside(upper, previous string) error {
 	if err := unix.Rmdir(upper); err == nil || errors.Is(err, unix.ENOENT) {
 		return nil

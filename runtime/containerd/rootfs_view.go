@@ -11,11 +11,11 @@ import (
 	"berth/runtime"
 )
 
-// A view shows the root layer of a disk without its image (runtime.RootInspect). The layer is a lower directory there,
-// so nothing changes it: runc creates its mount points in a snapshot that is deleted with the container.
+// A view shows a disk's root layer without its image (runtime.RootInspect). The layer is a lower directory of the
+// overlay, so nothing can change it. runc creates its mount points in a snapshot that's deleted with the container.
 
-// chooseView makes the container a view if it must inspect a layer that wasn't written on top of its image. A view runs
-// as the user of the layer, who owns the files on the disk.
+// chooseView makes the container a view if it's inspecting a layer that wasn't written on top of its image. A view runs
+// as the layer's user, who owns the files on the disk.
 func (c *creation) chooseView() {
 	disk := c.spec.Disk
 	if disk == "" || c.spec.Root != runtime.RootInspect {
@@ -36,8 +36,8 @@ func (c *creation) chooseView() {
 	}
 }
 
-// viewOf returns the mount of a writable snapshot with the root layers of the disk in place of the image's layers.
-// mapped is the result of diskPath.
+// viewOf returns the mount of a writable snapshot, with the disk's root layers in place of the image's layers. mapped
+// is the disk's path as returned by diskPath.
 func viewOf(snapshot mount.Mount, disk, mapped string) mount.Mount {
 	var layers []string
 	for _, layer := range []string{runtime.DiskRoot, runtime.DiskOldRoot} {

@@ -35,7 +35,8 @@ func (r *Runtime) FindSecretsOnDisk(ctx context.Context, container string, searc
 		return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
 	}
 
-	// Search what the next owner would see: uploaded files count, unless they've been deleted or replaced.
+	// Search what the next owner would see: uploaded files count, unless they've been deleted or replaced. So skip the
+	// data directory and the upload here, and search their merged view below.
 	found, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search, "/"+runtime.DiskData, "/"+runtime.DiskUpload)
 	if err != nil {
 		return nil, err

@@ -18,15 +18,14 @@ import (
 	"berth/runtime/containerd/socketfilter"
 )
 
-// openShare opens a share: a directory of the host that several containers use. The path must not have symbolic links:
-// if the directory is below another share, containers could replace a part of the path by a link to any directory of
-// the host.
+// openShare opens a share, which is a host directory that several containers use. The path must not contain symlinks.
+// If the directory is inside another share, containers could otherwise replace part of the path with a link to any
+// directory on the host.
 func openShare(dir string) (*os.File, error) {
 	fd, err := unix.Openat2(unix.AT_FDCWD, dir, &unix.OpenHow{
 		Flags:   unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC,
 		Resolve: unix.RESOLVE_NO_SYMLINKS,
 	})
-
 	switch {
 	case err == nil:
 		return os.NewFile(uintptr(fd), dir), nil // #nosec G115 -- a file descriptor isn't negative
@@ -40,24 +39,20 @@ func openShare(dir string) (*os.File, error) {
 	return nil, fmt.Errorf("can't open directory: %w", err)
 }
 
-// cloneShare returns a mount of a share that isn't attached to a path yet. The mount is idmapped: the files of the
-// directory's owner appear to belong to user, the container's user as the host sees it. No other ids are mapped: so all
-// files that a container writes belong to the owner, and none belong to root of the host. If the file system can't map
-// ids or the owner is root, isMapped is false, and a writable mount is allowed only if the file server treats all users
-// as the owner (checkSquash).
+// cloneShare returns the file descriptor of a new, detached mount of a share. The mount is ID-mapped so that the
+// directory owner's files appear to belong to user, the container's user as the host sees it. No other IDs are mapped,
+// so every file that a container writes belongs to the owner, and never to the host's root user.
 //
-// A read-only mount includes the file systems that are mounted below the directory. A writable mount
-// doesn't, because checkWritableShare checks only the file system of the directory.
-//
-// The socket filter keeps containers from the Unix sockets of other processes, but not every kernel supports it.
-// On a host without the socket filter, a read-only mount maps no group. The kernel then refuses to write to any file of
-// the mount, which includes connections to sockets.
+// isMapped is false if the filesystem doesn't support ID mapping or the owner is root. A writable mount is then only
+// allowed if the file server treats all users as the owner, which checkSquash verifies.
 func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tree int, isMapped bool, err error) {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
 		return -1, false, err
 	}
 
+	// A read-only mount includes filesystems that are mounted under the directory. A writable one doesn't, because
+	// checkWritableShare only checks the directory's own filesystem.
 	flags := uint(unix.OPEN_TREE_CLONE | unix.OPEN_TREE_CLOEXEC | unix.AT_EMPTY_PATH)
 	if readOnly {
 		flags |= unix.AT_RECURSIVE
@@ -84,6 +79,9 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 		gid = unusedID
 	}
 
+	// The socket filter keeps containers away from other processes' Unix sockets, but not every kernel supports it.
+	// Without it, a read-only mount maps no group. The kernel then refuses all writes to the mount's files, and
+	// connecting to a socket counts as a write.
 	if _, err := r.socketFilter(); err != nil && readOnly {
 		gid = unusedID
 	}
@@ -99,18 +97,19 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	return tree, err == nil && !isOfRoot, nil
 }
 
-// unusedID is a user and group id that no file has. A user namespace must map at least one id.
+// unusedID is a user and group ID that no file has. It's a placeholder, since a user namespace must map at least one.
 const unusedID = math.MaxInt32 - 1
 
 // sharesLabel marks a container with shares.
 const sharesLabel = "berth.dev/shares"
 
-// filterSockets applies the socket filter to a created container with shares. If the host has no filter, the container
-// starts nevertheless; CheckShare tells the operator.
+// filterSockets applies the socket filter to a created container, if it has shares. If the host doesn't support the
+// filter, the container starts anyway, and CheckShare tells the operator.
 func (r *Runtime) filterSockets(record containers.Container) error {
 	if record.Labels[sharesLabel] == "" {
 		return nil
 	}
+
 	filter, err := r.socketFilter()
 	switch {
 	case err == nil:
@@ -121,15 +120,14 @@ func (r *Runtime) filterSockets(record containers.Container) error {
 	return nil
 }
 
-// sharePath returns the path at which runc finds a share while it creates a container. i is the index of
-// the mount in the spec.
+// sharePath returns where runc finds a share while it creates a container. i is the share's index in Spec.Mounts.
 func (r *Runtime) sharePath(container string, i int) string {
 	return filepath.Join(r.cfg.tempMountsDir(), "share-"+container+"-"+strconv.Itoa(i))
 }
 
-// mountShares mounts the shares of a container at sharePath. The caller must call the returned function,
-// which unmounts the shares, when runc has created the container: the container then has mounts of its own. If a file
-// server doesn't answer, mountShares returns at the end of ctx.
+// mountShares mounts each of a container's shares at its sharePath, and returns a function that unmounts them. The
+// caller must call it once runc has created the container, which then has its own mounts. If a file server isn't
+// responding, mountShares returns when ctx is done.
 func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs.User, ids idMapping) (func(), error) {
 	var shares []int
 	for i, m := range spec.Mounts {
@@ -140,7 +138,7 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 
 	unmount := func() {
 		for _, i := range shares {
-			_ = removeMount(r.sharePath(spec.ID, i)) // after a failure, removeStaleMounts unmounts the share
+			_ = removeMount(r.sharePath(spec.ID, i)) // removeStaleMounts tries again
 		}
 	}
 
@@ -191,7 +189,8 @@ func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) 
 	defer unix.Close(tree)
 
 	if !m.ReadOnly {
-		if err := r.checkWriters(dir, mapped, false); err != nil { // the options of an NFS export can change at any time
+		// Don't rely on a cached result, because an NFS export's options can change at any time.
+		if err := r.checkWriters(dir, mapped, false); err != nil {
 			return err
 		}
 	}

@@ -18,9 +18,9 @@ import (
 	"berth/runtime"
 )
 
-// A share is a directory of the host that several containers use. A share is "mapped" if it gets an idmapped mount, on
-// which the container's user acts as the owner of the directory (cloneShare). The "socket filter" keeps containers from
-// the Unix sockets of other processes; not every kernel supports it. In the texts of errors, "its" means the share's.
+// A share is a host directory that several containers use. It's "mapped" if it gets an ID-mapped mount, on which the
+// container's user acts as the directory's owner (cloneShare). The "socket filter" keeps containers away from other
+// processes' Unix sockets, but not every kernel supports it. In error messages, "its" refers to the share.
 
 // errOwnedByRoot is the error for a writable share that belongs to root.
 var errOwnedByRoot error = message.Errorf("directory is owned by root, and containers can't write as the host's root user").
@@ -83,11 +83,11 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	return info, nil
 }
 
-// checkWritableShare checks that
-//   - containers can't fill a disk that the host needs. That also finds a share whose file system isn't
-//     mounted, because then the directory is on a disk of the host;
-//   - setuid programs that containers write have no effect on the host;
-//   - containers don't write as root of the host.
+// checkWritableShare checks that:
+//   - Containers can't fill a disk that the host needs. This also catches a share whose filesystem isn't mounted,
+//     because the directory is then on one of the host's disks.
+//   - Setuid programs that containers write have no effect on the host.
+//   - Containers don't write as the host's root user.
 func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t) error {
 	for _, path := range append([]string{"/"}, r.cfg.HostDirs...) {
 		dir, err := os.Open(path) // #nosec G304 -- from the configuration
@@ -116,9 +116,9 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 	return nil
 }
 
-// checkWriters checks that containers act in a writable share as its owner, and reach no socket of the host there.
-// If the share isn't mapped, the file server must treat all users as the owner. checkSquash tests that. With
-// mayUseCache, an earlier test of the file server is enough.
+// checkWriters checks that containers act as the owner of a writable share, and can't reach any host sockets in it. If
+// the share isn't mapped, the file server must treat all users as the owner. If mayUseCache is true, an earlier
+// successful test of the server is enough.
 func (r *Runtime) checkWriters(dir *os.File, mapped, mayUseCache bool) error {
 	if err := r.checkNoSockets(dir, mapped); err != nil || mapped {
 		return err
@@ -129,10 +129,9 @@ func (r *Runtime) checkWriters(dir *os.File, mapped, mayUseCache bool) error {
 // boundPath matches a line of /proc/net/unix that has a path in the last column.
 var boundPath = regexp.MustCompile(`(?m)^(?:\S+ +){7}(.+)$`)
 
-// checkNoSockets returns an error if containers could connect to a process of the host through a writable share. That is
-// possible on a host without the socket filter, for the sockets that belong to the owner of the share, and in a share that
-// isn't mapped for other sockets too. checkNoSockets finds the sockets that exist now and that were bound to a path
-// below dir or relative to dir.
+// checkNoSockets returns an error if containers could connect to a host process through a writable share. Without the
+// socket filter, they can reach sockets that belong to the share's owner, and other sockets too if the share isn't
+// mapped. It only finds sockets that exist now, and that were bound to a path under dir or relative to it.
 func (r *Runtime) checkNoSockets(dir *os.File, mapped bool) error {
 	if _, err := r.socketFilter(); err == nil {
 		return nil
@@ -161,7 +160,7 @@ func (r *Runtime) checkNoSockets(dir *os.File, mapped bool) error {
 	return nil
 }
 
-// mountOf returns the mount of an open file.
+// mountOf returns the mount that contains an open file.
 func mountOf(file *os.File) (*mountinfo.Info, error) {
 	var stat unix.Statx_t
 	if err := unix.Statx(int(file.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_MNT_ID, &stat); err != nil {

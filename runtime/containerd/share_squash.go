@@ -13,21 +13,21 @@ import (
 	"berth/internal/message"
 )
 
-// A share is a directory of the host that several containers use. Containers must write there as the owner of the share.
-// A file system that can't map owners, such as NFS, is writable for containers if the file server squashes all users:
-// the server then treats every user of this host as one user, who must be the owner of the share. A client can't read
-// the options of an export, so berthd tests how the server behaves.
+// A share is a host directory that several containers use, and they must write to it as its owner. Some filesystems,
+// such as NFS, don't support ID mapping. Containers can still write to those if the file server squashes all users,
+// which means that it treats everyone on this host as the share's owner. Clients can't read an export's options, so
+// berthd tests how the server behaves.
 
-// probePrefix begins the name of the directory that probeSquash creates in a share.
+// probePrefix is the name prefix of the directory that probeSquash creates in a share.
 const probePrefix = ".berth-probe-"
 
-// squashedShare identifies the directory of a share on which probeSquash has succeeded.
+// squashedShare identifies a share's directory that has passed probeSquash.
 type squashedShare struct {
 	device, inode uint64
 	uid, gid      uint32
 }
 
-// checkSquash returns an error unless the file system of dir treats all users as the owner of dir. With mayUseCache, an
+// checkSquash returns an error unless dir's filesystem treats all users as dir's owner. If mayUseCache is true, an
 // earlier success is enough, so that the periodic check doesn't write to the share.
 func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 	var stat unix.Stat_t
@@ -37,7 +37,7 @@ func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 	if stat.Uid == 0 || stat.Gid == 0 {
 		return errOwnedByRoot
 	}
-	if stat.Mode&unix.S_ISVTX != 0 { // the client checks the sticky bit, with the ids of the container
+	if stat.Mode&unix.S_ISVTX != 0 { // the client enforces the sticky bit, using the container's IDs
 		return message.Errorf("directory has the sticky bit set, so containers can't rename or delete their files").
 			Advise("Run chmod -t on it")
 	}
@@ -48,6 +48,7 @@ func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 		return nil
 	}
 
+	// The probe fails on a full share, but users need a container to delete files from it. Trust an earlier success.
 	err := probeSquash(dir, &stat)
 	full := errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
 	if err == nil || full && cached == share { // users need a container to delete files from a full share
@@ -65,9 +66,9 @@ func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 
 var errOtherOwner = errors.New("new directories aren't owned by the share's owner")
 
-// probeSquash creates a private directory in dir as a user whom no file server knows. In the private directory, a second
-// such user and root must be able to create directories, which must belong to the owner of dir. Containers may change dir
-// meanwhile, so probeSquash follows no link, and removes only empty directories.
+// probeSquash creates a private directory in dir as a user that no file server knows. A second unknown user and root
+// must both be able to create directories in it, and those must belong to dir's owner. Containers can change dir at the
+// same time, so probeSquash never follows symlinks, and only removes empty directories.
 func probeSquash(dir *os.File, owner *unix.Stat_t) error {
 	return asUser(unusedID, func() (err error) {
 		name := probePrefix + rand.Text()
@@ -82,19 +83,22 @@ func probeSquash(dir *os.File, owner *unix.Stat_t) error {
 		}
 		defer unix.Close(private)
 
-		// An inherited setgid bit would hide the group that the server gives to users. Some file systems have fixed modes.
+		// Clear any inherited setgid bit, which would hide the group that the server assigns to users. Ignore errors,
+		// because some filesystems have fixed modes.
 		_ = unix.Fchmod(private, 0o700)
+
 		check := func() error { return checkNewOwner(private, owner) }
 		return cmp.Or(asUser(unusedID-1, check), asUser(0, check))
 	})
 }
 
-// checkNewOwner creates and removes a directory in parent, and compares the directory's user and group with owner.
+// checkNewOwner creates a temporary directory in parent, and checks that it gets the same user and group as owner.
 func checkNewOwner(parent int, owner *unix.Stat_t) error {
 	name := rand.Text()
 	if err := unix.Mkdirat(parent, name, 0o700); err != nil {
 		return err
 	}
+
 	var stat unix.Stat_t
 	err := unix.Fstatat(parent, name, &stat, unix.AT_SYMLINK_NOFOLLOW)
 	if err == nil && (stat.Uid != owner.Uid || stat.Gid != owner.Gid) {
@@ -103,8 +107,8 @@ func checkNewOwner(parent int, owner *unix.Stat_t) error {
 	return cmp.Or(err, unix.Unlinkat(parent, name, unix.AT_REMOVEDIR))
 }
 
-// asUser runs do on a thread that accesses files with id as its user and group. Unless id is 0, the kernel takes root's
-// rights over files from the thread meanwhile.
+// asUser runs do on a thread whose filesystem UID and GID are id. Unless id is 0, the kernel drops the thread's root
+// privileges over files in the meantime.
 func asUser(id int, do func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -121,11 +125,12 @@ func asUser(id int, do func() error) error {
 	return <-done
 }
 
-// setFileIDs sets the user and the group with which the calling thread accesses files. The system calls report no
-// errors, but return the previous id; -1 changes nothing.
+// setFileIDs sets the calling thread's filesystem UID and GID.
 func setFileIDs(uid, gid int) error {
 	_, _ = unix.SetfsgidRetGid(gid)
 	_, _ = unix.SetfsuidRetUid(uid)
+
+	// These system calls don't report errors. They return the previous ID, so pass -1, which changes nothing, to check.
 	newGID, _ := unix.SetfsgidRetGid(-1)
 	newUID, _ := unix.SetfsuidRetUid(-1)
 	if newUID != uid || newGID != gid {

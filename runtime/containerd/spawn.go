@@ -31,24 +31,30 @@ import (
 
 // SpawnConfig configures the private containerd that berthd starts ("berth's own containerd").
 type SpawnConfig struct {
-	Dir      string        // data, state, socket, configuration and log of containerd
-	Programs string        // directory of containerd, its shim and runc; empty: PATH
-	Service  bool          // systemd runs containerd; otherwise Spawn starts a process
-	Unit     string        // installed systemd unit of containerd, if Service is set; empty: a new unit at each start
-	Timeout  time.Duration // limit for the start and for the end of containerd; 0: 30 s
-	Log      *slog.Logger
+	// Dir holds containerd's data, state, socket, configuration and log.
+	Dir string
+	// Programs is the directory that contains containerd, its shim and runc. If it's empty, PATH is searched.
+	Programs string
+	// Service makes systemd run containerd. Otherwise Spawn starts the process itself.
+	Service bool
+	// Unit is containerd's installed systemd unit, if Service is set. If it's empty, each start creates a transient
+	// unit.
+	Unit string
+	// Timeout is how long containerd gets to start or to exit. It defaults to 30 seconds.
+	Timeout time.Duration
+	Log     *slog.Logger
 }
 
-// Names below SpawnConfig.Dir.
+// File names in SpawnConfig.Dir.
 const (
 	socketName      = "containerd.sock"
 	configName      = "config.toml"
-	environmentName = "environment" // for the installed unit
+	environmentName = "environment" // read by the installed unit
 	logName         = "containerd.log"
 )
 
-// maxSocketPath is the longest path of containerd's socket. The kernel allows 107 characters, and
-// containerd has a second socket with the suffix ".ttrpc".
+// maxSocketPath is the maximum length of containerd's socket path. The kernel allows 107 characters, and containerd has
+// a second socket with the suffix ".ttrpc".
 const maxSocketPath = 107 - len(".ttrpc")
 
 const defaultSpawnTimeout = 30 * time.Second
@@ -58,15 +64,13 @@ var configText string
 
 var configTemplate = template.Must(template.New("containerd.toml").Parse(configText))
 
-// Spawn returns the address of the containerd in a directory, and starts containerd if necessary.
-// containerd runs in its own session and continues after the end of this process. Stop ends
-// containerd; Clear also ends its containers.
+// Spawn returns the address of the containerd in cfg.Dir, and starts it if necessary. containerd runs in its own
+// session and outlives this process. Use Stop to terminate it, or Clear to terminate its containers too.
 //
-// Spawn can be called again at any time, for example after a crash of containerd. If containerd
-// answers, the call is cheap. If containerd is starting or ending, Spawn waits. If containerd
-// hangs, Spawn kills containerd and starts it again; the containers continue. A containerd that is
-// about to end may still answer; then only the next call of Spawn starts it again. Calls for the
-// same directory must not overlap.
+// It's safe to call Spawn again at any time, such as after containerd crashes, and it's cheap if containerd is
+// responding. If containerd is starting or shutting down, Spawn waits. If it hangs, Spawn kills and restarts it, and
+// the containers keep running. A containerd that's about to exit may still respond, in which case the next call
+// restarts it. Calls for the same directory must not overlap.
 func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	dir, err := filepath.Abs(cfg.Dir)
 	if err != nil {
@@ -119,7 +123,8 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 
-	go func() { // waits for the end of containerd, so that no zombie process is left
+	// Reap containerd when it exits, so that it doesn't become a zombie.
+	go func() {
 		_ = containerd.Wait()
 		stop(errors.New("process exited"))
 	}()
@@ -133,8 +138,8 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	return address, nil
 }
 
-// startService makes systemd start containerd in a separate cgroup: the installed unit now and at
-// every boot, or a new unit now.
+// startService has systemd start containerd in a separate cgroup. It enables the installed unit, so that containerd
+// also starts at boot. If there is none, it starts a transient unit.
 func startService(ctx context.Context, cfg SpawnConfig, binary, address string, timeout time.Duration) error {
 	command := []string{"systemctl", "enable", "--now", cfg.Unit}
 	log := "journalctl -u " + cfg.Unit
@@ -155,8 +160,8 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 	return nil
 }
 
-// transientUnitCommand returns the command that starts containerd in a new unit with the settings of packageUnit. The unit is
-// transient and has a new name each time, because the shims of an earlier containerd still run in the earlier unit.
+// transientUnitCommand returns the command that starts containerd in a transient unit, with the same settings as
+// packageUnit. The unit gets a new name each time, because the previous containerd's shims still run in the old unit.
 func transientUnitCommand(binary, log string) []string {
 	dir := filepath.Dir(log)
 	command := []string{"systemd-run", "--quiet", "--collect", "--service-type=notify", "--description=berth containerd in " + dir,
@@ -170,21 +175,20 @@ func transientUnitCommand(binary, log string) []string {
 	return append(command, binary, "--config", filepath.Join(dir, configName))
 }
 
-// pathVariable returns the variable PATH for containerd. The shim and runc are in the directory of
-// containerd.
+// pathVariable returns the PATH variable for containerd. It starts with containerd's own directory, which also holds
+// the shim and runc.
 func pathVariable(binary string) string {
 	return "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")
 }
 
-// maxProcsVariable returns a raised GOMAXPROCS variable for containerd. By default, Go runs one thread for each processor.
-// While all of these threads unpack layers, containerd is several times slower to receive other layers and to answer
-// calls.
+// maxProcsVariable returns a raised GOMAXPROCS variable for containerd. By default, Go runs one thread per CPU. When
+// they're all busy unpacking layers, containerd is several times slower to receive other layers and to answer calls.
 func maxProcsVariable() string {
 	return fmt.Sprintf("GOMAXPROCS=%d", goruntime.NumCPU()+imagestore.MaxParallelUnpacks)
 }
 
-// waitForExisting waits until an existing containerd answers or has ended. After the timeout,
-// waitForExisting kills it, because two containerds must never use the same directory.
+// waitForExisting waits for an existing containerd to either respond or exit, and reports whether it responded. After
+// the timeout it kills the process, because two containerds must never use the same directory.
 func waitForExisting(ctx context.Context, pid int, address string, timeout time.Duration) (served bool, err error) {
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
@@ -206,17 +210,18 @@ func waitForExisting(ctx context.Context, pid int, address string, timeout time.
 	return false, endProcess(ctx, pid, unix.SIGKILL)
 }
 
-// stateParent is the parent of the state directories of all containerds of berth's own.
+// stateParent contains the state directory of each containerd that berth starts.
 const stateParent = "/run/berth-containerd"
 
-// stateDir returns the directory for the root file systems of running containers. Root in a
-// container is an ordinary user on the host and must be able to reach this directory. Therefore
-// stateDir isn't below the directory of containerd, whose parents may be private.
+// stateDir returns the directory for the root filesystems of running containers. Root in a container is an ordinary
+// user on the host, and must be able to reach it. That's why it isn't under containerd's directory, whose parents may
+// be private.
 func stateDir(dir string) string {
 	sum := sha256.Sum256([]byte(dir))
 	return filepath.Join(stateParent, hex.EncodeToString(sum[:6]))
 }
 
+// writeConfig creates containerd's state directory, and writes its configuration and environment files to dir.
 func writeConfig(dir string) error {
 	state := stateDir(dir)
 	if err := os.MkdirAll(state, 0o711); err != nil { // #nosec G301 -- see stateDir
@@ -240,8 +245,8 @@ func writeConfig(dir string) error {
 		durablefile.Update(filepath.Join(dir, configName), []byte(text.String())))
 }
 
-// startDetached starts containerd in its own session. The log of the previous containerd is renamed
-// and kept, because the log may say why that containerd ended.
+// startDetached starts containerd in its own session. It keeps the previous log under a new name, because that may
+// explain why the previous containerd exited.
 func startDetached(binary, dir string) (*exec.Cmd, error) {
 	name := filepath.Join(dir, logName)
 	if err := os.Rename(name, name+".1"); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -254,8 +259,8 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 	}
 	defer log.Close()
 
-	// containerd and runc need the usual umask, as under systemd: the users of containers must be able to enter the
-	// directories that these programs create. Commands of Exec inherit the umask too.
+	// containerd and runc need the usual umask, which they'd get under systemd, so that container users can enter the
+	// directories they create. Exec processes inherit the umask too.
 	cmd := exec.Command("/bin/sh", "-c", `umask 022 && exec "$0" "$@"`, binary, "--config", filepath.Join(dir, configName))
 	cmd.Dir = "/"
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), isFromServiceManager), pathVariable(binary), maxProcsVariable())
@@ -263,30 +268,28 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 	cmd.Stderr = log
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 
-	// Under nohup, berthd ignores SIGHUP. containerd and the programs in containers would inherit that, and would
-	// survive a closed terminal. A child process gets the default action for a signal that its parent handles, so berthd
-	// handles SIGHUP while it starts containerd.
+	// Under nohup, berthd ignores SIGHUP. containerd and the processes in containers would inherit that, and survive
+	// when their terminal closes. A child gets the default action for any signal that its parent handles, so handle
+	// SIGHUP while starting containerd.
 	hangUps := make(chan os.Signal, 1)
 	signal.Notify(hangUps, unix.SIGHUP)
 	defer signal.Stop(hangUps)
 	return cmd, cmd.Start()
 }
 
-// isFromServiceManager reports whether an environment variable is part of the protocol between
-// systemd and berthd. With such variables, containerd would report to systemd as if it were berthd,
-// and would take over the sockets of berthd.
+// isFromServiceManager reports whether an environment variable is part of the protocol between systemd and berthd. If
+// containerd inherited those, it would report to systemd as if it were berthd, and take over berthd's sockets.
 func isFromServiceManager(variable string) bool {
 	return strings.HasPrefix(variable, "NOTIFY_SOCKET=") ||
 		strings.HasPrefix(variable, "WATCHDOG_") || strings.HasPrefix(variable, "LISTEN_")
 }
 
-// isServing reports whether a containerd answers at the address. If no process listens on the
-// socket, isServing returns at once.
+// isServing reports whether containerd responds at the address. It returns immediately if nothing is listening there.
 func isServing(ctx context.Context, address string) bool {
 	return checkSocket(address) == nil && waitUntilServing(ctx, address, answerTimeout) == nil
 }
 
-// waitUntilServing waits until a containerd answers at the address.
+// waitUntilServing waits until containerd responds at the address.
 func waitUntilServing(ctx context.Context, address string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -304,6 +307,7 @@ func waitUntilServing(ctx context.Context, address string, timeout time.Duration
 	return err
 }
 
+// lastLines returns the end of a log file for use in an error message, or the reason why it can't be read.
 func lastLines(file string) string {
 	const enough = 2000
 	content, err := os.ReadFile(file)

@@ -15,11 +15,11 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// For each container, containerd has a shim, a process that outlives containerd, and a bundle, a directory with the OCI spec.
-// Clear finds both without containerd, which may be dead.
+// Each container has a shim, which is a process that outlives containerd, and a bundle, which is a directory that holds
+// its OCI spec. Clear finds both without asking containerd, which may be dead.
 
-// Stop ends the containerd that Spawn has started in a directory. The containers continue. A
-// missing containerd is not an error.
+// Stop terminates the containerd that Spawn started in a directory. Its containers keep running. It's not an error if
+// containerd isn't running.
 func Stop(ctx context.Context, dir string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -33,13 +33,12 @@ func Stop(ctx context.Context, dir string) error {
 	return nil
 }
 
-// runcStateDir is the directory in which runc stores the state of containers. All containerds of
-// the host share this directory.
+// runcStateDir is where runc stores container state. Every containerd on the host shares it.
 const runcStateDir = "/run/containerd/runc"
 
-// Clear ends the containerd of a directory and all its containers, and removes their shims, mounts
-// and cgroups. Afterwards the directory can be deleted. The parent cgroup is only removed if it is
-// empty, because it may have containers of another containerd.
+// Clear terminates the containerd in a directory along with all its containers, and removes their shims, mounts and
+// cgroups. After that, the directory can be deleted. The parent cgroup is only removed if it's empty, because another
+// containerd may have containers in it.
 func Clear(ctx context.Context, dir, cgroupParent string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -51,13 +50,13 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 		return err
 	}
 
+	// Fall back on the bundles for cgroups that containerd didn't report, as when it isn't responding.
 	bundles, err := filepath.Glob(bundlePath(dir, "*", "*"))
 	if err != nil {
 		return err
 	}
-
 	for _, bundle := range bundles {
-		if cgroups[bundle] == "" { // containerd doesn't answer
+		if cgroups[bundle] == "" {
 			cgroups[bundle] = bundleCgroup(bundle)
 		}
 	}
@@ -85,14 +84,14 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 	return os.RemoveAll(stateDir(dir))
 }
 
-// bundlePath returns the directory in which the containerd of a directory stores the OCI spec of a container.
+// bundlePath returns the directory where the containerd in dir stores a container's OCI spec.
 func bundlePath(dir, namespace, id string) string {
 	return filepath.Join(stateDir(dir), "io.containerd.runtime.v2.task", namespace, id)
 }
 
-// recordedCgroups returns the cgroups of all containers in the records of a containerd, by bundle. If berthd is killed
-// during a start, containerd ends runc and deletes the bundle, but the cgroup stays. Without an answer of containerd,
-// the result is incomplete.
+// recordedCgroups asks containerd for the cgroups of all its containers, keyed by bundle path. The bundles alone aren't
+// enough: if berthd is killed during a start, containerd kills runc and deletes the bundle, but the cgroup remains. If
+// containerd doesn't respond, the result is incomplete.
 func recordedCgroups(ctx context.Context, dir string) map[string]string {
 	cgroups := map[string]string{}
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
@@ -114,13 +113,14 @@ func recordedCgroups(ctx context.Context, dir string) map[string]string {
 	return cgroups
 }
 
-// bundleCgroup returns the cgroup in the OCI spec of a bundle, or "". Without a spec, runc has created nothing.
+// bundleCgroup returns the cgroup in a bundle's OCI spec, or "" if there is none. Without a spec, runc can't have
+// created anything.
 func bundleCgroup(bundle string) string {
 	spec, _ := os.ReadFile(filepath.Join(bundle, "config.json"))
 	return specCgroupPath(spec, filepath.Base(bundle))
 }
 
-// clearContainer ends the container of a bundle and removes its cgroup and the state of runc.
+// clearContainer kills a bundle's container, and removes its cgroup and its runc state.
 func clearContainer(ctx context.Context, bundle, path string) error {
 	for _, pid := range findProcesses("--bundle", bundle) { // a runc that creates the container would create the cgroup again
 		if err := endProcess(ctx, pid, unix.SIGKILL); err != nil {

@@ -15,23 +15,21 @@ import (
 	"berth/runtime"
 )
 
-// PID 1 of a container is usually "berth-helper init", which starts the command, unless the image has its own init. A
-// prelude is another command of berth-helper that runs first, for example to set up SSH, and then replaces itself (exec)
-// by the init.
+// Unless the image has its own init, a container's PID 1 is "berth-helper init", which starts the command. A prelude is
+// another berth-helper command that runs first, for example to set up SSH, and then execs the init.
 
-// inits are programs that work only as PID 1: s6-overlay, the images of linuxserver.io, and the inits
-// of distributions.
+// inits are programs that only work as PID 1: s6-overlay, the init in linuxserver.io images, and distributions' inits.
 var inits = []string{"/init", "/sbin/init", "/usr/sbin/init", "/lib/systemd/systemd", "/usr/lib/systemd/systemd", "s6-svscan", "/bin/s6-svscan"}
 
-// simpleInits are small init programs, such as tini. berth-helper has the same functions and replaces these programs.
+// simpleInits are small init programs, such as tini. berth-helper does the same job, so it replaces them.
 var simpleInits = []string{"tini", "tini-static", "docker-init", "dumb-init", "catatonit"}
 
-// stopSignalLabel is the container label with the signal that makes PID 1 end the container. Without
-// the label, the signal is SIGTERM.
+// stopSignalLabel is the container label that holds the signal that tells PID 1 to stop the container. Without the
+// label, the signal is SIGTERM.
 const stopSignalLabel = "berth.dev/stop-signal"
 
-// commandOf returns the program of a container and its arguments, as Docker combines them: a command
-// replaces the command of the image, and an entrypoint replaces the entrypoint and the command of the image.
+// commandOf returns a container's command line, following Docker's rules: spec.Args replaces the image's command, and
+// spec.Entrypoint replaces both its entrypoint and its command.
 func commandOf(spec runtime.Spec, image ocispec.ImageConfig) []string {
 	entrypoint := image.Entrypoint
 	args := spec.Args
@@ -48,7 +46,7 @@ func commandOf(spec runtime.Spec, image ocispec.ImageConfig) []string {
 	return slices.Concat(entrypoint, args)
 }
 
-// hasOwnInit reports whether the program of the container must be PID 1.
+// hasOwnInit reports whether the container's command must run as PID 1.
 func hasOwnInit(spec runtime.Spec, command []string) bool {
 	if spec.Init != nil {
 		return !*spec.Init
@@ -56,13 +54,13 @@ func hasOwnInit(spec runtime.Spec, command []string) bool {
 	return slices.Contains(inits, command[0])
 }
 
-// isHelperPID1 reports whether PID 1 of the container is berth-helper, after the prelude.
+// isHelperPID1 reports whether the container's PID 1 is berth-helper once any prelude has finished.
 func isHelperPID1(spec runtime.Spec, image ocispec.ImageConfig) bool {
 	command := commandOf(spec, image)
 	return !hasOwnInit(spec, command) || command[0] == runtime.HelperPath
 }
 
-// stopSignalOf returns the stop signal of a spec, or else of its image. An invalid signal counts as SIGTERM.
+// stopSignalOf returns the spec's stop signal, or else the image's. An invalid signal counts as SIGTERM.
 func stopSignalOf(spec runtime.Spec, image ocispec.ImageConfig) unix.Signal {
 	stop, err := signal.ParseSignal(cmp.Or(spec.StopSignal, image.StopSignal, "TERM"))
 	if err != nil || stop < 1 || stop > 64 {
@@ -71,8 +69,8 @@ func stopSignalOf(spec runtime.Spec, image ocispec.ImageConfig) unix.Signal {
 	return stop
 }
 
-// setCommand sets the arguments of the container's first process: the command itself if the command must
-// be PID 1, and otherwise berth-helper with the command.
+// setCommand sets the command line of the container's first process. That's the command itself if it must be PID 1, and
+// otherwise "berth-helper init" followed by the command.
 func setCommand(p *specs.Process, spec runtime.Spec, image ocispec.ImageConfig, command []string) {
 	p.Args = command
 	if hasOwnInit(spec, command) {
@@ -84,6 +82,7 @@ func setCommand(p *specs.Process, spec runtime.Spec, image ocispec.ImageConfig, 
 		p.Args = append(p.Args, "--stop-signal", strconv.Itoa(int(stop)))
 	}
 
+	// If the user's command follows the image's entrypoint, tell berth-helper how many arguments belong to the latter.
 	command = withoutSimpleInit(command)
 	if words := len(command) - len(spec.Args); words > 0 && len(spec.Args) > 0 && len(spec.Entrypoint) == 0 {
 		p.Args = append(p.Args, "--entrypoint", strconv.Itoa(words))
@@ -91,8 +90,8 @@ func setCommand(p *specs.Process, spec runtime.Spec, image ocispec.ImageConfig, 
 	p.Args = slices.Concat(p.Args, []string{"--"}, command)
 }
 
-// withoutSimpleInit returns the command that a simple init starts, such as "serve" for "tini -g -- serve".
-// If the init has a flag without an equivalent in berth-helper, the result is the whole command.
+// withoutSimpleInit returns the command that a simple init would start, such as "serve" for "tini -g -- serve". If the
+// init has a flag with no equivalent in berth-helper, it returns the command unchanged.
 func withoutSimpleInit(command []string) []string {
 	if !slices.Contains(simpleInits, path.Base(command[0])) {
 		return command
@@ -112,16 +111,16 @@ func withoutSimpleInit(command []string) []string {
 	return command[program:]
 }
 
-// addPrelude puts berth-helper with the arguments of runtime.Spec.Prelude before the arguments of the first process.
+// addPrelude makes the first process run berth-helper with the given arguments before its current command line.
 func addPrelude(p *specs.Process, prelude []string) {
 	if len(prelude) > 0 {
 		p.Args = slices.Concat([]string{runtime.HelperPath}, prelude, []string{"--"}, p.Args)
 	}
 }
 
-// addInitCapabilities lets berth-helper signal the processes of all users in the container, such as processes that sudo has
-// started, and write files that belong to root. For that, addInitCapabilities adds ambient
-// capabilities if the container's user isn't root. berth-helper doesn't pass them on to the container's command.
+// addInitCapabilities gives berth-helper ambient capabilities if the container's user isn't root. They let it write
+// files that belong to root, and signal any user's processes, such as those started by sudo. berth-helper doesn't pass
+// them on to the container's command.
 func addInitCapabilities(p *specs.Process, hasPrelude bool) {
 	isInit := len(p.Args) > 1 && p.Args[0] == runtime.HelperPath && p.Args[1] == "init"
 	if p.User.UID != 0 && (isInit || hasPrelude) {
@@ -132,7 +131,7 @@ func addInitCapabilities(p *specs.Process, hasPrelude bool) {
 }
 
 // addDriverPrelude makes berth-helper tell the dynamic loader about the GPU driver before anything else runs. The
-// loader's files must belong to root afterwards.
+// loader's files must end up owned by root, so it needs the init capabilities.
 func addDriverPrelude(p *specs.Process) {
 	addPrelude(p, []string{"driver", strings.Join(driverDirs(p.Env), ":")})
 	addInitCapabilities(p, true)

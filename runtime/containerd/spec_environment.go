@@ -20,19 +20,20 @@ const (
 	loaderVariable = "LD_LIBRARY_PATH"
 )
 
-// environment returns the environment of a container: the variables of the image, overridden by the variables of the
-// spec, without the variables for the container toolkits of GPU vendors, such as NVIDIA_VISIBLE_DEVICES. If no variable
-// sets HOME and the image's user has no writable home directory, HOME is spec.HomeDir.
+// environment returns a container's environment: the image's variables, overridden by the spec's. It removes variables
+// that control GPU vendors' container toolkits, such as NVIDIA_VISIBLE_DEVICES. If HOME isn't set and the image's user
+// has no writable home directory, HOME is spec.HomeDir.
 func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	home := cmp.Or(image.home, "/")
 	if home == "/" {
 		home = cmp.Or(spec.HomeDir, home)
 	}
 
-	// Python buffers its output unless the output is a terminal. The log would get lines late, and lose lines at a
-	// kill.
+	// Python buffers its output unless it's writing to a terminal. Lines would reach the log late, or be lost if the
+	// process is killed.
 	defaults := []string{"PATH=" + defaultPath, "HOME=" + home, "PYTHONUNBUFFERED=1"}
-	if image.userUnnamed { // without a name, Python's getpass.getuser fails, and with it the import of PyTorch's compiler
+	if image.userUnnamed {
+		// Without a user name, Python's getpass.getuser fails, which breaks importing PyTorch's compiler.
 		defaults = append(defaults, "USER="+strconv.Itoa(int(image.user.UID)))
 	}
 
@@ -76,12 +77,13 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	}), nil
 }
 
+// workDir returns a container's working directory as an absolute path.
 func workDir(image *imageDetails, spec runtime.Spec) string {
 	return "/" + strings.TrimPrefix(cmp.Or(spec.Dir, image.config.WorkingDir, spec.HomeDir), "/")
 }
 
-// mergeEnv merges lists of KEY=value and sorts the result. Later values override earlier values, except
-// an empty HOME: without HOME, runc reads /etc/passwd of the container, and would hang if that file were a named pipe.
+// mergeEnv merges lists of KEY=value pairs and sorts the result. Later values override earlier ones, except that an
+// empty HOME is ignored. Without HOME, runc reads the container's /etc/passwd, and would hang if it were a named pipe.
 func mergeEnv(lists ...[]string) []string {
 	values := map[string]string{}
 	for _, variable := range slices.Concat(lists...) {
@@ -89,6 +91,7 @@ func mergeEnv(lists ...[]string) []string {
 			values[name] = value
 		}
 	}
+
 	env := make([]string, 0, len(values))
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		env = append(env, name+"="+values[name])
@@ -96,18 +99,18 @@ func mergeEnv(lists ...[]string) []string {
 	return env
 }
 
-// hasDriver reports whether the mounts include libraries of the GPU driver.
+// hasDriver reports whether the mounts include the GPU driver's libraries.
 func hasDriver(mounts []specs.Mount) bool {
 	return slices.ContainsFunc(mounts, func(m specs.Mount) bool { return isWithin(path.Clean(m.Destination), gpu.DriverLibDir) })
 }
 
-// driverDirs returns the directories of the driver's libraries for a process with this environment.
+// driverDirs returns the driver's library directories for a process with this environment.
 func driverDirs(env []string) []string {
 	return gpu.LibraryDirs(func(name string) string { return envValue(env, name) })
 }
 
-// addDriverPath puts the directories of the driver's libraries first in LD_LIBRARY_PATH. The result has no
-// empty element, because an empty element means the working directory.
+// addDriverPath puts the driver's library directories first in LD_LIBRARY_PATH. It drops empty entries, which would
+// mean the working directory.
 func addDriverPath(env []string) []string {
 	dirs := driverDirs(env)
 	for dir := range strings.SplitSeq(envValue(env, loaderVariable), ":") {
@@ -118,7 +121,7 @@ func addDriverPath(env []string) []string {
 	return mergeEnv(env, []string{loaderVariable + "=" + strings.Join(dirs, ":")})
 }
 
-// envValue returns the value of an environment variable; empty: the variable isn't set.
+// envValue returns the value of an environment variable, or "" if it isn't set.
 func envValue(env []string, name string) string {
 	for _, variable := range env {
 		if value, ok := strings.CutPrefix(variable, name+"="); ok {

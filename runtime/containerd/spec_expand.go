@@ -9,14 +9,16 @@ import (
 	"berth/runtime"
 )
 
-// maxExpansion limits the bytes that all references insert together. Values that refer to each other can grow exponentially.
+// maxExpansion limits the total number of bytes that references can insert. Values that refer to each other can grow
+// exponentially.
 const maxExpansion = 1 << 20
 
 // envReference matches $NAME, ${NAME}, ${NAME:-text} and ${NAME:+text}, with an optional $ in front as an escape.
 var envReference = regexp.MustCompile(`(\$?)\$(?:(\w+)|\{(\w+)(?::([-+])((?:[^{}]|\{\w+\})*))?\})`)
 
-// expandEnv returns spec.Env with the references in spec.ExpandEnv replaced. A reference means the variable in spec.Env,
-// or the one in base if there's none or if the reference is circular. Inserted values are never expanded again.
+// expandEnv returns spec.Env with references expanded in the variables that spec.ExpandEnv names. A reference resolves
+// to the variable in spec.Env. If there is none, or the reference is circular, it resolves to the one in base. Inserted
+// values are never expanded again.
 func expandEnv(base []string, spec runtime.Spec) ([]string, error) {
 	e := expansion{values: map[string]string{}, pending: map[string]string{}}
 	for _, variable := range base {
@@ -44,22 +46,27 @@ func expandEnv(base []string, spec runtime.Spec) ([]string, error) {
 	return env, nil
 }
 
+// expansion holds the state of one call to expandEnv.
 type expansion struct {
 	values, pending map[string]string
 	inserted        int // bytes
 }
 
+// lookUp returns a variable's value, and expands it first if necessary.
 func (e *expansion) lookUp(name string) (value string, isSet bool) {
 	if text, pending := e.pending[name]; pending {
+		// Removing the variable first makes a circular reference resolve to its base value.
 		delete(e.pending, name)
 		value = e.expand(name, text)
 		e.values[name] = strings.NewReplacer(":"+noEntry, "", noEntry+":", "", noEntry, "").Replace(value)
 	}
+
 	value, isSet = e.values[name]
 	return value, isSet
 }
 
-// noEntry marks an empty search path, whose separator must go too: an empty entry would mean the working directory.
+// noEntry stands in for an empty search path during expansion. It's later removed along with its separator, because an
+// empty entry would mean the working directory.
 const noEntry = "\x00"
 
 // expand replaces the references in text, which belongs to the variable owner. Unlike a shell, it keeps most references

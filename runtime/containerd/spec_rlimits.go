@@ -8,17 +8,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rlimits are the resource limits of the processes in a container.
+// rlimits are the resource limits for processes in a container.
 type rlimits struct {
 	nofileSoft, nofileHard uint64
-	memlock                bool // unlimited locked memory
+	memlock                bool // whether locked memory is unlimited
 }
 
-// hostRlimits returns the resource limits that this host can give to containers. Raising a hard
-// limit requires CAP_SYS_RESOURCE. berthd may lack this capability if the host is itself a
-// container; then the hard limits of berthd are the maximum.
+// hostRlimits returns the resource limits that this host can give containers. Raising a hard limit requires
+// CAP_SYS_RESOURCE, which berthd may lack if the host is itself a container. In that case, berthd's own hard limits are
+// the maximum.
 func hostRlimits() (rlimits, error) {
 	limits := rlimits{nofileSoft: 65_536, nofileHard: 1_048_576, memlock: true}
+
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	if err := unix.Capget(&header, &data[0]); err != nil {
@@ -39,7 +40,7 @@ func hostRlimits() (rlimits, error) {
 	return limits, nil
 }
 
-// spec returns the limits for a container. openFiles replaces the limit of open files; 0: the default.
+// spec returns the limits for a container. If openFiles is positive, it replaces the default limit on open files.
 func (l rlimits) spec(openFiles int64) []specs.POSIXRlimit {
 	if openFiles > 0 {
 		l.nofileHard = min(l.nofileHard, uint64(openFiles))
@@ -63,9 +64,8 @@ func (l rlimits) spec(openFiles int64) []specs.POSIXRlimit {
 	return limits
 }
 
-// dumpsToHost reports whether the kernel passes memory dumps of crashed processes to a program or a
-// directory of the host, as core(5) describes. Otherwise a dump is a file in the working directory, on
-// the disk of the container.
+// dumpsToHost reports whether the kernel sends core dumps to a program or directory on the host, as described in
+// core(5). Otherwise, a dump is written to the working directory, on the container's disk.
 func dumpsToHost(corePattern string) bool {
 	return corePattern != "" && strings.Contains("|@/", corePattern[:1]) // a pipe, a socket or an absolute path
 }

@@ -9,11 +9,13 @@ import (
 	"berth/runtime"
 )
 
-// addSetup starts a berth.yaml setup as root, or makes a container of its image restore the files that it built. See
-// guest/setup/DESIGN.md.
+// addSetup adapts the first process to the setup commands in berth.yaml. A container that runs a setup starts as root.
+// A container that uses a setup's image first restores the files that the setup built. guest/setup/DESIGN.md has the
+// details.
 func addSetup(p *specs.Process, spec runtime.Spec, image *imageDetails) {
 	switch {
 	case setupcache.IsCommand(spec.Args) && setupcache.IsCommand(p.Args):
+		// Pass the image's user to the setup in a variable, since the process itself starts as root.
 		user := fmt.Sprintf("%s=%d,%d", setupcache.UserVariable, p.User.UID, p.User.GID)
 		for _, group := range p.User.AdditionalGids {
 			user += fmt.Sprintf(",%d", group)

@@ -11,7 +11,7 @@ import (
 	"berth/runtime"
 )
 
-// validID matches the ids that containerd accepts. containerd allows no two separators in a row.
+// validID matches the IDs that containerd accepts. It doesn't allow two separators in a row.
 var validID = regexp.MustCompile(`^[a-zA-Z0-9]+([._-][a-zA-Z0-9]+)*$`)
 
 const maxIDLength = 76
@@ -48,8 +48,8 @@ func validateSpec(spec runtime.Spec) error {
 	return nil
 }
 
-// reservedPath reports whether a mount on target would hide files that the kernel or berth provides
-// in every container. parent is the reserved directory.
+// reservedPath reports whether a mount at target would hide files that the kernel or berth provides in every container.
+// If so, parent is the reserved directory.
 func reservedPath(target string) (parent string, reserved bool) {
 	target = path.Clean(target)
 	switch target {
