@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -24,23 +23,25 @@ var errCachePlace = errors.New("it's a symlink or a file, or overlaps with anoth
 // mountCache mounts runtime.Spec.Cache and adds it to the container's record. root is where the container's root
 // filesystem is mounted. The caller must call unmount once runc has created the container. The container works without
 // the cache, so a failure to mount it only sets c.cacheProblem.
-func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci specs.Spec) (unmount func(), err error) {
+func (r *Runtime) mountCache(
+	ctx context.Context, c *creation, root string, oci specs.Spec,
+) (unmount func(), err error) {
 	if c.spec.Cache == "" {
 		return func() {}, nil
 	}
 
-	m := specs.Mount{
+	cache := specs.Mount{
 		Source:      filepath.Join(r.cfg.tempMountsDir(), "cache-"+c.spec.ID),
 		Type:        "bind",
 		Options:     bindOptions(runtime.Mount{}),
 		Destination: path.Join("/", envValue(oci.Process.Env, "HOME"), ".cache"),
 	}
+	oci.Mounts = append(slices.Clone(oci.Mounts), cache)
+	unmount = func() { _ = removeMount(cache.Source) } // removeStaleMounts tries again
 
-	unmount = func() { _ = removeMount(m.Source) } // removeStaleMounts tries again
-	oci.Mounts = append(slices.Clone(oci.Mounts), m)
-	hidden, err := r.findHiddenCache(c, root, m.Destination, &oci)
+	hidden, err := r.findHiddenCache(c, root, cache.Destination, &oci)
 	if err == nil {
-		err = r.stageCache(c, hidden, m.Source)
+		err = r.stageCache(c, hidden, cache.Source)
 	}
 	if err != nil {
 		c.cacheProblem = err.Error()
@@ -48,11 +49,14 @@ func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci 
 	}
 
 	process := *oci.Process
-	process.Env = divertBuilds(process.Env, m.Destination, hidden)
+	process.Env = divertBuilds(process.Env, cache.Destination, hidden)
 	oci.Process = &process
-	if c.record.Spec, err = typeurl.MarshalAny(&oci); err == nil {
-		_, err = r.client.ContainerService().Update(ctx, c.record, "spec")
+
+	c.record.Spec, err = typeurl.MarshalAny(&oci)
+	if err != nil {
+		return unmount, err
 	}
+	_, err = r.client.ContainerService().Update(ctx, c.record, "spec")
 	return unmount, err
 }
 
@@ -63,7 +67,7 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 		if m.FromImage && isBelow(target, m.Target) { // the home directory is the data directory
 			data := r.mountSource(c.spec, m.Source, c.ids)
 			below := strings.TrimPrefix(target, path.Clean(m.Target))
-			if place, err := tenantfiles.Resolve(data, below); err != nil || place != below {
+			if resolved, err := tenantfiles.Resolve(data, below); err != nil || resolved != below {
 				return "", errCachePlace
 			}
 			return filepath.Join(data, below), nil
@@ -71,7 +75,10 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 	}
 
 	home, err := tenantfiles.Resolve(root, path.Dir(target), kernelDirs...)
-	if err != nil || checkMountPoints(root, oci) != nil {
+	if err != nil {
+		return "", errCachePlace
+	}
+	if err := checkMountPoints(root, oci); err != nil {
 		return "", errCachePlace
 	}
 	return filepath.Join(root, home, path.Base(target)), nil
@@ -84,28 +91,37 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	tree := cacheTree{uid: first + int(user.UID), gid: first + int(user.GID)}
 
 	// Some images start as root and then become the owner of the home directory.
-	var home unix.Stat_t
-	if user.UID == 0 && unix.Lstat(filepath.Dir(hidden), &home) == nil {
-		tree.uid = int(home.Uid)
-		tree.gid = int(home.Gid)
+	if user.UID == 0 {
+		var home unix.Stat_t
+		if err := unix.Lstat(filepath.Dir(hidden), &home); err == nil {
+			tree.uid = int(home.Uid)
+			tree.gid = int(home.Gid)
+		}
 	}
 
-	if os.Mkdir(hidden, 0o700) == nil { // runc would create it for root, and a later attempt may get no cache
+	// Create the mount point on the user's behalf. runc would make root its owner, which would break ~/.cache for a
+	// later attempt that runs without the cache.
+	if err := os.Mkdir(hidden, 0o700); err == nil {
 		_ = os.Lchown(hidden, tree.uid, tree.gid)
 	}
-	if info, err := os.Lstat(hidden); err == nil && !info.IsDir() || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	info, err := os.Lstat(hidden)
+	if ignoreNotExist(err) != nil {
+		return errCachePlace
+	}
+	if err == nil && !info.IsDir() {
 		return errCachePlace
 	}
 
 	// Each user gets a separate directory. One user couldn't change another's files, and tools like pip ignore a cache
 	// that they don't own.
 	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, tree.uid-first))
-	err := errors.Join(os.MkdirAll(source, 0o700), os.MkdirAll(staged, 0o700))
-	switch {
-	case err != nil:
-	case c.ids.isUsed():
+	if err := errors.Join(os.MkdirAll(source, 0o700), os.MkdirAll(staged, 0o700)); err != nil {
+		return err
+	}
+
+	if c.ids.isUsed() {
 		err = r.mapDisk(source, staged, c.ids)
-	default:
+	} else {
 		err = unix.Mount(source, staged, "", unix.MS_BIND, "")
 	}
 	if err != nil {

@@ -13,13 +13,26 @@ import (
 // shared them, one job would run another's code. They're relocated with environment variables instead of mounts,
 // because scripts that delete them would fail on a mount point.
 var buildDirs = []struct {
-	name, variable string
-	movedBy        []string // other variables that move it
-	config         string   // a file in the home directory that may move it, and that variable would override
+	name     string
+	variable string   // the variable that berth sets to relocate it
+	movedBy  []string // other variables that relocate it
+	config   string   // a file in the home directory that may relocate it, which variable would override
 }{
-	{"torch_extensions", "TORCH_EXTENSIONS_DIR", []string{"XDG_CACHE_HOME"}, ""},
-	{"flashinfer", "FLASHINFER_WORKSPACE_BASE", nil, ""},
-	{"pypoetry", "POETRY_VIRTUALENVS_PATH", []string{"XDG_CACHE_HOME", "POETRY_CACHE_DIR"}, ".config/pypoetry/config.toml"},
+	{
+		name:     "torch_extensions",
+		variable: "TORCH_EXTENSIONS_DIR",
+		movedBy:  []string{"XDG_CACHE_HOME"},
+	},
+	{
+		name:     "flashinfer",
+		variable: "FLASHINFER_WORKSPACE_BASE",
+	},
+	{
+		name:     "pypoetry",
+		variable: "POETRY_VIRTUALENVS_PATH",
+		movedBy:  []string{"XDG_CACHE_HOME", "POETRY_CACHE_DIR"},
+		config:   ".config/pypoetry/config.toml",
+	},
 }
 
 // divertBuilds adds variables to env that keep buildDirs out of the cache at target. It leaves a directory alone if the
@@ -33,9 +46,10 @@ func divertBuilds(env []string, target, hidden string) []string {
 	var defaults []string
 	for _, dir := range buildDirs {
 		configured := dir.config != "" && hasContent(filepath.Dir(hidden), dir.config)
-		if !configured && !hasContent(hidden, dir.name) && !slices.ContainsFunc(dir.movedBy, isElsewhere) {
-			defaults = append(defaults, dir.variable+"=/tmp/berth-"+dir.name)
+		if configured || hasContent(hidden, dir.name) || slices.ContainsFunc(dir.movedBy, isElsewhere) {
+			continue
 		}
+		defaults = append(defaults, dir.variable+"=/tmp/berth-"+dir.name)
 	}
 	return mergeEnv(defaults, env)
 }
@@ -49,5 +63,8 @@ func hasContent(root, name string) bool {
 
 	entry := filepath.Join(root, parent, path.Base(name))
 	info, err := os.Lstat(entry)
-	return err == nil && (!info.IsDir() || len(firstNames(entry, 1)) > 0)
+	if err != nil {
+		return false
+	}
+	return !info.IsDir() || hasEntries(entry)
 }

@@ -1,7 +1,6 @@
 package containerd
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -16,7 +15,9 @@ import (
 // mergedCacheDirs are the directories in ~/.cache whose entries are independent downloads, so that the image's and the
 // cache's can be shown side by side. Merging any other directory could mix two versions of an installation.
 var mergedCacheDirs = []string{
-	"huggingface", "huggingface/hub", "huggingface/datasets", "torch", "torch/hub", "torch/hub/checkpoints", "whisper", "clip",
+	"huggingface", "huggingface/hub", "huggingface/datasets",
+	"torch", "torch/hub", "torch/hub/checkpoints",
+	"whisper", "clip",
 }
 
 // maxCacheEntries limits the number of entries in an image's ~/.cache and its mergedCacheDirs, since each needs a
@@ -47,7 +48,11 @@ func (t *cacheTree) withDir(parent int, name string, use func(dir int) error) er
 		return err
 	}
 	defer unix.Close(dir)
-	if err := cmp.Or(unix.Fchown(dir, t.uid, t.gid), unix.Fchmod(dir, 0o755)); err != nil {
+
+	if err := unix.Fchown(dir, t.uid, t.gid); err != nil {
+		return err
+	}
+	if err := unix.Fchmod(dir, 0o755); err != nil {
 		return err
 	}
 	return use(dir)
@@ -68,7 +73,7 @@ func (t *cacheTree) divertTokens(dir int) error {
 
 // addLink creates a link unless the name is taken.
 func (t *cacheTree) addLink(dir int, name, target string) {
-	if unix.Symlinkat(target, dir, name) == nil {
+	if err := unix.Symlinkat(target, dir, name); err == nil {
 		_ = unix.Fchownat(dir, name, t.uid, t.gid, unix.AT_SYMLINK_NOFOLLOW)
 	}
 }
@@ -77,7 +82,8 @@ func (t *cacheTree) addLink(dir int, name, target string) {
 // hidden is the image's cache directory, and below is dir's path relative to the top of the cache.
 func (t *cacheTree) showImage(dir int, hidden, below string) error {
 	names := firstNames(filepath.Join(hidden, below), maxCacheEntries+1)
-	if t.entries += len(names); t.entries > maxCacheEntries {
+	t.entries += len(names)
+	if t.entries > maxCacheEntries {
 		return fmt.Errorf("the image has more than %d entries there", maxCacheEntries)
 	}
 
@@ -95,7 +101,7 @@ func (t *cacheTree) showImage(dir int, hidden, below string) error {
 			// create, whereas an empty file would look corrupt.
 			t.addLink(dir, name, ".cached-"+name)
 			err = bindEntry(source, dir, name)
-		case slices.Contains(mergedCacheDirs, entry) || len(firstNames(source, 1)) == 0:
+		case slices.Contains(mergedCacheDirs, entry) || !hasEntries(source):
 			err = t.withDir(dir, name, func(inner int) error { return t.showImage(inner, hidden, entry) })
 		default:
 			err = t.withDir(dir, name, func(inner int) error { return bindEntry(source, inner, "") })
@@ -110,7 +116,8 @@ func (t *cacheTree) showImage(dir int, hidden, below string) error {
 // bindEntry mounts source on an entry in dir, or on dir itself if name is empty. If the source or the entry is a
 // symlink, it isn't followed.
 func bindEntry(source string, dir int, name string) error {
-	tree, err := unix.OpenTree(unix.AT_FDCWD, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_SYMLINK_NOFOLLOW)
+	const flags = unix.OPEN_TREE_CLONE | unix.OPEN_TREE_CLOEXEC | unix.AT_SYMLINK_NOFOLLOW
+	tree, err := unix.OpenTree(unix.AT_FDCWD, source, flags)
 	if err != nil {
 		return err
 	}

@@ -30,8 +30,7 @@ func specCgroupPath(spec []byte, id string) string {
 			CgroupsPath string `json:"cgroupsPath"`
 		} `json:"linux"`
 	}
-
-	if json.Unmarshal(spec, &s) != nil {
+	if err := json.Unmarshal(spec, &s); err != nil {
 		return ""
 	}
 
@@ -78,8 +77,10 @@ func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error)
 		return name, nil
 	}
 
-	return "", message.Errorf("containerd at %s isn't responding, and container %s has no cgroup %s (it may have exited): %w: %w",
-		r.cfg.Address, id, name, runtime.ErrUnavailable, err).Advise("Check that containerd is running")
+	return "", message.Errorf(
+		"containerd at %s isn't responding, and container %s has no cgroup %s (it may have exited): %w: %w",
+		r.cfg.Address, id, name, runtime.ErrUnavailable, err,
+	).Advise("Check that containerd is running")
 }
 
 // Freeze implements runtime.Runtime. It doesn't need containerd if this Runtime has created or seen the container.

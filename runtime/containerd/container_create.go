@@ -83,7 +83,8 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 	if err != nil {
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
-		return runtime.Created{}, errors.Join(r.client.WrapError(err, "create container %s", spec.ID), r.removeContainer(cleanup, c.record))
+		cleanupErr := r.removeContainer(cleanup, c.record)
+		return runtime.Created{}, errors.Join(r.client.WrapError(err, "create container %s", spec.ID), cleanupErr)
 	}
 
 	if err := r.cgroups.LimitAllProcesses(r.cfg.CgroupParent, "/proc/sys"); err != nil {
@@ -94,7 +95,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 		CgroupPath:       r.recordedCgroupPath(c.record),
 		Pid:              int(pid),
 		StopSignal:       recordedStopSignal(c.record),
-		HasPreviousFiles: spec.Disk != "" && len(firstNames(previous, 1)) > 0,
+		HasPreviousFiles: spec.Disk != "" && hasEntries(previous),
 		CacheProblem:     c.cacheProblem,
 	}, nil
 }
@@ -102,23 +103,30 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 // createRecord finds the image, reserves host IDs for the container's user namespace, and creates the container's
 // record. From then on, RemoveImage refuses to remove the image.
 func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
-	defer r.KeepImages()()
-	if c.image, c.details, err = r.findImage(ctx, c.spec.Image, c.spec.Digest); err != nil {
+	releaseImages := r.KeepImages()
+	defer releaseImages()
+
+	c.image, c.details, err = r.findImage(ctx, c.spec.Image, c.spec.Digest)
+	if err != nil {
 		return err
 	}
-
 	c.chooseView()
+
 	hasNewIDs := false
 	if r.ids != nil {
 		c.ids, hasNewIDs, err = r.ids.reserve(ctx, c.spec.ID, r.client.ContainerService().List)
+		if err != nil {
+			return r.client.WrapError(err, "create container %s", c.spec.ID)
+		}
 	}
-	if err == nil {
-		err = r.storeRecord(ctx, c)
+
+	if err := r.storeRecord(ctx, c); err != nil {
+		if hasNewIDs {
+			r.ids.release(c.spec.ID)
+		}
+		return r.client.WrapError(err, "create container %s", c.spec.ID)
 	}
-	if err != nil && hasNewIDs {
-		r.ids.release(c.spec.ID)
-	}
-	return r.client.WrapError(err, "create container %s", c.spec.ID)
+	return nil
 }
 
 // storeRecord builds a container's OCI spec and record, and stores the record in containerd.
@@ -133,6 +141,21 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 		return fmt.Errorf("encode container spec: %w", err)
 	}
 
+	c.record = containers.Container{
+		ID:          c.spec.ID,
+		Labels:      c.labels(),
+		Image:       c.spec.Image,
+		Runtime:     containers.RuntimeInfo{Name: runcRuntime},
+		Spec:        encoded,
+		Snapshotter: imagestore.Snapshotter,
+		SnapshotKey: c.spec.ID,
+	}
+	_, err = r.client.ContainerService().Create(ctx, c.record)
+	return err
+}
+
+// labels returns the labels for the container's record: the caller's, plus those of internalLabels that apply.
+func (c *creation) labels() map[string]string {
 	labels := map[string]string{}
 	maps.Copy(labels, c.spec.Labels)
 	labels[imagestore.DigestLabel] = c.image.Target.Digest.String()
@@ -156,22 +179,12 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	if slices.ContainsFunc(c.spec.Mounts, func(m runtime.Mount) bool { return m.Share }) {
 		labels[sharesLabel] = "true"
 	}
-	if stop := stopSignalOf(c.spec, c.details.config); stop != unix.SIGTERM && !isHelperPID1(c.spec, c.details.config) {
-		labels[stopSignalLabel] = strconv.Itoa(int(stop))
-	}
 
-	c.record = containers.Container{
-		ID:          c.spec.ID,
-		Labels:      labels,
-		Image:       c.spec.Image,
-		Runtime:     containers.RuntimeInfo{Name: runcRuntime},
-		Spec:        encoded,
-		Snapshotter: imagestore.Snapshotter,
-		SnapshotKey: c.spec.ID,
+	stopSignal := stopSignalOf(c.spec, c.details.config)
+	if stopSignal != unix.SIGTERM && !isHelperPID1(c.spec, c.details.config) {
+		labels[stopSignalLabel] = strconv.Itoa(int(stopSignal))
 	}
-
-	_, err = r.client.ContainerService().Create(ctx, c.record)
-	return err
+	return labels
 }
 
 // createTask mounts a container's files and has runc create its process, which then waits for Start. The mounts are
@@ -252,8 +265,10 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 
 // requestTask asks containerd to create the task. It waits for the response even if ctx is canceled, because the
 // outcome must be known.
-func (r *Runtime) requestTask(ctx context.Context, c *creation, root, output string) (*tasks.CreateTaskResponse, error) {
-	// Container root owns the pipes of exec processes, or they couldn't open /dev/stdout.
+func (r *Runtime) requestTask(
+	ctx context.Context, c *creation, root, output string,
+) (*tasks.CreateTaskResponse, error) {
+	// The container's root user must own the pipes of exec processes, or they couldn't open /dev/stdout.
 	owner := uint32(c.ids.first) // #nosec G115 -- a host UID
 	shimOptions, err := typeurl.MarshalAnyToProto(&options.Options{IoUid: owner, IoGid: owner})
 	if err != nil {
@@ -281,7 +296,9 @@ func (r *Runtime) logAddress(spec runtime.Spec) (string, error) {
 	if err := os.MkdirAll(filepath.Dir(spec.LogPath), 0o750); err != nil {
 		return "", fmt.Errorf("create log directory: %w", err)
 	}
-	target := strconv.FormatInt(cmp.Or(spec.Limits.LogBytes, defaultLogBytes), 10) + ":" + spec.LogPath
-	logger := url.URL{Scheme: "binary", Path: r.cfg.Helper, RawQuery: url.Values{"log": {target}}.Encode()}
+
+	maxBytes := cmp.Or(spec.Limits.LogBytes, defaultLogBytes)
+	query := url.Values{"log": {strconv.FormatInt(maxBytes, 10) + ":" + spec.LogPath}}
+	logger := url.URL{Scheme: "binary", Path: r.cfg.Helper, RawQuery: query.Encode()}
 	return logger.String(), nil
 }

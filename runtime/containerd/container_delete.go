@@ -55,7 +55,12 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 		}
 	}
 
-	if err := errors.Join(r.unmapDisk(record.ID), r.cgroups.Remove(path), os.RemoveAll(r.coresPath(record.ID))); err != nil {
+	err = errors.Join(
+		r.unmapDisk(record.ID),
+		r.cgroups.Remove(path),
+		os.RemoveAll(r.coresPath(record.ID)),
+	)
+	if err != nil {
 		return err
 	}
 
@@ -80,15 +85,22 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 // deleteTask retries for up to shimCleanupTimeout.
 func (r *Runtime) deleteTask(ctx context.Context, id string) (known bool, err error) {
 	service := r.client.TaskService()
-	for deadline := time.Now().Add(shimCleanupTimeout); ; {
-		// An error of Wait means that there is no process to wait for.
+	deadline := time.Now().Add(shimCleanupTimeout)
+	for {
+		// Wait fails if there's no process to wait for, which is fine.
 		_, _ = service.Wait(ctx, &tasks.WaitRequest{ContainerID: id})
 
 		_, err := service.Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id})
-		if err == nil || connection.IsNotFound(err) {
-			return err == nil, nil
+		switch {
+		case err == nil:
+			return true, nil
+		case connection.IsNotFound(err):
+			return false, nil
+		case connection.IsUnavailable(err) || time.Now().After(deadline):
+			return false, err
 		}
-		if connection.IsUnavailable(err) || time.Now().After(deadline) || !retry.Sleep(ctx, deleteRetryInterval, nil) {
+
+		if !retry.Sleep(ctx, deleteRetryInterval, nil) {
 			return false, err
 		}
 	}

@@ -52,8 +52,8 @@ func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	if err != nil {
 		return nil, r.client.WrapError(err, "list containers")
 	}
-
 	r.unmapUnusedDisks(mapped, records)
+
 	response, err := r.client.TaskService().List(ctx, &tasks.ListTasksRequest{})
 	if err != nil {
 		return nil, r.client.WrapError(err, "list tasks")
@@ -73,7 +73,8 @@ func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 
 // internalLabels are the labels that this package adds to a container. Callers don't see them.
 var internalLabels = []string{
-	startedLabel, idLabel, stopSignalLabel, diskLabel, codeLabel, cpuLabel, coresLabel, sharesLabel, imagestore.DigestLabel,
+	startedLabel, idLabel, stopSignalLabel, diskLabel, codeLabel, cpuLabel, coresLabel, sharesLabel,
+	imagestore.DigestLabel,
 }
 
 // describeContainer combines a container's record with its task's process, which is nil if there is no task. In that
@@ -127,13 +128,20 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 // hasExecuted reports whether a process has called exec since it was forked, which the waiting process of a created
 // container hasn't. If containerd is killed during a start, the shim may not notice that runc has started the command.
 func hasExecuted(pid uint32) bool {
-	const forkedWithoutExec = 0x40 // PF_FORKNOEXEC, in the ninth field
+	const (
+		flagsIndex        = 6    // the ninth field of /proc/PID/stat, counting from the third
+		forkedWithoutExec = 0x40 // PF_FORKNOEXEC
+	)
+
+	// The second field is the command name in parentheses. It can contain spaces, so start after it.
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // from the third field on
-	if len(fields) < 7 {
-		return false // the process is gone, which the shim reports next
+	nameEnd := bytes.LastIndexByte(stat, ')')
+	fields := bytes.Fields(stat[nameEnd+1:])
+	if len(fields) <= flagsIndex {
+		return false // the process is gone, which the shim will report next
 	}
-	flags, err := strconv.ParseUint(string(fields[6]), 10, 64)
+
+	flags, err := strconv.ParseUint(string(fields[flagsIndex]), 10, 64)
 	return err == nil && flags&forkedWithoutExec == 0
 }
 

@@ -40,13 +40,13 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 // startTask starts a container's process.
 func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err error) {
 	record, err := r.client.ContainerService().Get(ctx, id)
-	if err == nil {
-		err = r.limitCPU(record)
-	}
-	if err == nil {
-		err = r.filterSockets(record)
-	}
 	if err != nil {
+		return 0, err
+	}
+	if err := r.limitCPU(record); err != nil {
+		return 0, err
+	}
+	if err := r.filterSockets(record); err != nil {
 		return 0, err
 	}
 
@@ -61,7 +61,8 @@ func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err err
 		return 0, err
 	}
 	if err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
-		r.cfg.Log.Warn("failed to register container sandbox; its exit code will be lost if it exits while containerd is down",
+		r.cfg.Log.Warn(
+			"failed to register container sandbox; its exit code will be lost if it exits while containerd is down",
 			"container", id, "error", err)
 	}
 
@@ -72,8 +73,10 @@ func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err err
 // Signal implements runtime.Runtime.
 func (r *Runtime) Signal(ctx context.Context, id string, signal int) error {
 	_, err := r.client.TaskService().Kill(ctx, &tasks.KillRequest{ContainerID: id, Signal: uint32(signal)})
-	if connection.IsNotFound(err) { // no container, no task, or an ended process
-		if _, err = r.client.ContainerService().Get(ctx, id); err == nil {
+	if connection.IsNotFound(err) {
+		// Either the container doesn't exist, or it has no running process. Find out which.
+		_, err = r.client.ContainerService().Get(ctx, id)
+		if err == nil {
 			err = runtime.ErrNotRunning
 		}
 	}
@@ -117,7 +120,8 @@ func (r *Runtime) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 func (r *Runtime) describeExit(id, path string, code uint32, at time.Time) runtime.Exit {
 	exit := runtime.Exit{Known: true, Code: int(code), At: at, Disk: r.diskPressure(id)}
 	if path != "" {
-		exit.OOM, exit.PidsExceeded = r.cgroups.OOMKills(path) > 0, r.cgroups.RefusedProcesses(path) > 0
+		exit.OOM = r.cgroups.OOMKills(path) > 0
+		exit.PidsExceeded = r.cgroups.RefusedProcesses(path) > 0
 	}
 	return exit
 }

@@ -62,9 +62,11 @@ func (r *Runtime) emptyRuncLog(ctx context.Context, container string) error {
 		return ignoreNotExist(err)
 	}
 
-	_, parent, _ := strings.Cut(string(status), "\nPPid:\t")
-	shim, _, _ := strings.Cut(parent, "\n")
-	log := filepath.Join("/proc", shim, "cwd", "log.json") // the shim runs in the directory of the container
+	// The log is in the working directory of the shim, which is the parent of the container's process.
+	_, rest, _ := strings.Cut(string(status), "\nPPid:\t")
+	shimPID, _, _ := strings.Cut(rest, "\n")
+	log := filepath.Join("/proc", shimPID, "cwd", "log.json")
+
 	info, err := os.Stat(log)
 	if err != nil || info.Size() < maxRuncLog {
 		return ignoreNotExist(err)

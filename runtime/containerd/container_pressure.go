@@ -37,10 +37,17 @@ func (r *Runtime) ResourcePressure(ctx context.Context, id string) (runtime.Reso
 // diskPressure returns the state of a container's disk. It returns DiskHasSpace if the container has no disk, or if
 // this Runtime hasn't created or seen the container.
 func (r *Runtime) diskPressure(id string) runtime.DiskPressure {
+	disk, ok := r.disks.Load(id)
+	if !ok {
+		return runtime.DiskHasSpace
+	}
+
 	var stat unix.Statfs_t
-	disk, _ := r.disks.Load(id)
+	if err := unix.Statfs(disk.(string), &stat); err != nil {
+		return runtime.DiskHasSpace
+	}
+
 	switch {
-	case disk == nil || unix.Statfs(disk.(string), &stat) != nil: // also for a container without a disk
 	case isFull(&stat):
 		return runtime.DiskFull
 	case stat.Files > 0 && stat.Ffree < minFreeInodes:
@@ -50,7 +57,9 @@ func (r *Runtime) diskPressure(id string) runtime.DiskPressure {
 }
 
 func isFull(stat *unix.Statfs_t) bool {
-	return int64(stat.Bavail)*stat.Bsize < min(minFreeBytes, int64(stat.Blocks)*stat.Bsize/minFreeDivisor) // #nosec G115 -- sizes of disks
+	free := int64(stat.Bavail) * stat.Bsize  // #nosec G115 -- sizes of disks
+	total := int64(stat.Blocks) * stat.Bsize // #nosec G115 -- sizes of disks
+	return free < min(minFreeBytes, total/minFreeDivisor)
 }
 
 // isShmFull reports whether a process's /dev/shm is full. The process can change its root directory, so isShmFull
@@ -72,5 +81,8 @@ func isShmFull(pid int) bool {
 	defer unix.Close(shm)
 
 	var stat unix.Statfs_t
-	return unix.Fstatfs(shm, &stat) == nil && isFull(&stat)
+	if err := unix.Fstatfs(shm, &stat); err != nil {
+		return false
+	}
+	return isFull(&stat)
 }

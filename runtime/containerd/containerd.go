@@ -160,20 +160,21 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	if err := log.SetLevel("fatal"); err != nil {
 		return nil, err
 	}
-	c, err := connection.Open(cfg.Address, client.WithDefaultNamespace(cfg.Namespace))
+
+	conn, err := connection.Open(cfg.Address, client.WithDefaultNamespace(cfg.Namespace))
 	if err != nil {
 		return nil, fmt.Errorf("containerd at %s: %w: %w", cfg.Address, runtime.ErrUnavailable, err)
 	}
 
 	abandoned, err := lockAbandonedExecs(cfg.execDir())
 	if err != nil {
-		c.Close()
+		conn.Close()
 		return nil, fmt.Errorf("prepare exec directory %s: %w", cfg.execDir(), err)
 	}
 
 	r := &Runtime{
 		cfg:       cfg,
-		client:    c,
+		client:    conn,
 		devices:   devices,
 		cgroups:   cgroup.Host(),
 		rlimits:   limits,
@@ -183,7 +184,7 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 		socketFilter: socketfilter.Load,
 	}
 	r.Store = imagestore.New(imagestore.Config{
-		Client:    c,
+		Client:    conn,
 		Namespace: cfg.Namespace,
 		Policy:    policy,
 		Repaired:  r.forgetDetails,

@@ -71,13 +71,14 @@ func (r *Runtime) assignCores(record containers.Container, milli int64) error {
 		return fmt.Errorf("label %s must be a list of NUMA nodes (got %q)", coresLabel, label)
 	}
 
-	near := cpuset.New()
+	preferred := cpuset.New()
 	for _, node := range nodes {
-		cores, _ := cgroup.ReadCores(fmt.Sprintf("/sys/devices/system/node/node%d/cpulist", node)) // an unknown node has no cores
-		near = near.Union(cores)
+		cpuList := fmt.Sprintf("/sys/devices/system/node/node%d/cpulist", node)
+		cores, _ := cgroup.ReadCores(cpuList) // an unknown NUMA node has no cores
+		preferred = preferred.Union(cores)
 	}
 
-	cores, err := r.cgroups.AssignCores(r.recordedCgroupPath(record), milli, offeredCores(), near)
+	cores, err := r.cgroups.AssignCores(r.recordedCgroupPath(record), milli, offeredCores(), preferred)
 	if err != nil {
 		return err
 	}

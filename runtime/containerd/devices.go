@@ -71,9 +71,9 @@ func (r *Runtime) writeDevices(devices []gpu.ContainerDevice) error {
 // containerEdits returns the changes that a device makes to a container. It sets every field of the device nodes, so
 // that CDI doesn't look up missing values on the host.
 func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
-	var e cdispecs.ContainerEdits
+	var edits cdispecs.ContainerEdits
 	for _, node := range device.Nodes {
-		e.DeviceNodes = append(e.DeviceNodes, &cdispecs.DeviceNode{
+		edits.DeviceNodes = append(edits.DeviceNodes, &cdispecs.DeviceNode{
 			Path:        node.Path,
 			HostPath:    node.Path,
 			Type:        "c",
@@ -85,7 +85,7 @@ func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 	}
 
 	for _, file := range device.Files {
-		e.Mounts = append(e.Mounts, &cdispecs.Mount{
+		edits.Mounts = append(edits.Mounts, &cdispecs.Mount{
 			HostPath:      file.Source,
 			ContainerPath: file.Target,
 			Type:          "bind",
@@ -94,9 +94,9 @@ func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(device.Env)) {
-		e.Env = append(e.Env, name+"="+device.Env[name])
+		edits.Env = append(edits.Env, name+"="+device.Env[name])
 	}
-	return e
+	return edits
 }
 
 // injectDevices adds the named devices to an OCI spec, and makes the driver's files readable by all of the container's
@@ -111,7 +111,8 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 		qualified[i] = deviceKind + "=" + name
 	}
 
-	others := slices.Clone(spec.Mounts) // CDI sorts the files of the driver in between
+	// CDI sorts the driver's mounts in among the existing ones, so remember which were there before.
+	existing := slices.Clone(spec.Mounts)
 	if unknown, err := r.devices.InjectDevices(spec, qualified...); err != nil {
 		if len(unknown) > 0 {
 			return fmt.Errorf("%w: device %q not found on this node", runtime.ErrInvalid, unknown)
@@ -120,11 +121,14 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 	}
 
 	for i, mount := range spec.Mounts {
-		if !slices.ContainsFunc(others, func(other specs.Mount) bool { return other.Source == mount.Source }) {
-			spec.Mounts[i].Source = files.pathForAllUsers(mount.Source)
-			// CDI has asked for an idmapped mount, which overlayfs, NFS and older tmpfs refuse. All users can read the file without one.
-			spec.Mounts[i].Options = bindOptions(runtime.Mount{ReadOnly: true})
+		if slices.ContainsFunc(existing, func(m specs.Mount) bool { return m.Source == mount.Source }) {
+			continue
 		}
+		spec.Mounts[i].Source = files.pathForAllUsers(mount.Source)
+
+		// CDI asks for an ID-mapped mount, which overlayfs, NFS and older versions of tmpfs don't support. It isn't
+		// needed, since the file is world-readable.
+		spec.Mounts[i].Options = bindOptions(runtime.Mount{ReadOnly: true})
 	}
 	return nil
 }

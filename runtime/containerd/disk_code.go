@@ -17,7 +17,9 @@ import (
 const codeLabel = "berth.dev/code"
 
 // dataPath returns where mountData mounts a container's data directory.
-func (r *Runtime) dataPath(id string) string { return filepath.Join(r.cfg.tempMountsDir(), "data-"+id) }
+func (r *Runtime) dataPath(id string) string {
+	return filepath.Join(r.cfg.tempMountsDir(), "data-"+id)
+}
 
 // mountData mounts the data directory as an overlay on top of the container's code, if it has any. The caller must call
 // unmount once runc has created the container, or if mountData fails.
@@ -47,7 +49,8 @@ func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
 
 	// Without redirect_dir, renaming an uploaded directory would fail. A forged redirect can only reach the same
 	// upload. xino gives all files the same st_dev, as on a plain volume.
-	return unmount, mountOverlay(target, "lowerdir="+lower, "upperdir="+upper, "workdir="+work, "redirect_dir=on", "xino=auto")
+	err = mountOverlay(target, "lowerdir="+lower, "upperdir="+upper, "workdir="+work, "redirect_dir=on", "xino=auto")
+	return unmount, err
 }
 
 // withDataDir calls read with the files that a run would see in a disk's data directory. read must not change them.
@@ -84,18 +87,31 @@ func mountOverlay(target string, options ...string) error {
 // uncoverCode deletes the image's files from a new data directory where they would hide uploaded ones.
 func uncoverCode(ctx context.Context, data, code string) error {
 	entries, err := os.ReadDir(data)
-	for i := 0; i < len(entries) && err == nil; i++ {
-		fromImage := filepath.Join(data, entries[i].Name())
-		uploaded := filepath.Join(code, entries[i].Name())
-		switch info, statErr := os.Lstat(uploaded); {
-		case errors.Is(statErr, fs.ErrNotExist):
-		case statErr != nil:
-			err = statErr
-		case info.IsDir() && entries[i].IsDir():
+	if err != nil {
+		return err
+	}
+
+	for _, entry := range entries {
+		fromImage := filepath.Join(data, entry.Name())
+		uploaded := filepath.Join(code, entry.Name())
+		info, err := os.Lstat(uploaded)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+
+		// The overlay merges directories, so only their contents can hide anything. What's deleted is just a fresh
+		// copy from the image, not user data.
+		if info.IsDir() && entry.IsDir() {
 			err = uncoverCode(ctx, fromImage, uploaded)
-		default:
+		} else {
 			err = removeTree(ctx, fromImage)
 		}
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }

@@ -37,7 +37,11 @@ func (r *Runtime) prepareDataDirs(ctx context.Context, spec runtime.Spec, layers
 		if !m.FromImage || recordedUser(m.Source) == strconv.Itoa(int(user.UID)) {
 			continue
 		}
-		if err := r.withReadOnlyMount(layers, func(root string) error { return r.prepareDataDir(ctx, root, spec.Code, m, user) }); err != nil {
+
+		err := r.withReadOnlyMount(layers, func(root string) error {
+			return r.prepareDataDir(ctx, root, spec.Code, m, user)
+		})
+		if err != nil {
 			return fmt.Errorf("prepare data directory %s: %w", m.Target, err)
 		}
 	}
@@ -84,7 +88,8 @@ func (r *Runtime) prepareDataDir(ctx context.Context, root, code string, m runti
 // recordUser sets a directory's userAttribute. A full disk isn't an error, because the container has to start before
 // its user can delete any files.
 func recordUser(dir, value string) error {
-	if err := unix.Lsetxattr(dir, userAttribute, []byte(value), 0); err != nil && !errors.Is(err, unix.ENOSPC) {
+	err := unix.Lsetxattr(dir, userAttribute, []byte(value), 0)
+	if err != nil && !errors.Is(err, unix.ENOSPC) {
 		return fmt.Errorf("record directory owner: %w", err)
 	}
 	return nil

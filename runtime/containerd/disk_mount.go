@@ -45,7 +45,9 @@ func (r *Runtime) mapDisk(disk, target string, ids idMapping) error {
 }
 
 // unmapDisk removes the mount that mapDisk created for a container. A missing mount is not an error.
-func (r *Runtime) unmapDisk(id string) error { return removeMount(filepath.Join(r.cfg.disksDir(), id)) }
+func (r *Runtime) unmapDisk(id string) error {
+	return removeMount(filepath.Join(r.cfg.disksDir(), id))
+}
 
 // unmapUnusedDisks removes the mounts of containers that something else has deleted. mapped lists the entries in
 // disksDir, and records lists the existing containers. The caller must read them in that order, or a container created

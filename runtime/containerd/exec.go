@@ -34,7 +34,9 @@ const (
 // Exec implements runtime.Executor. If the process exits while a background process still holds its output open, Exec
 // returns once there has been no output for quietTime. The shim closes the output a few seconds later, and any further
 // writes by the background process fail.
-func (r *Runtime) Exec(ctx context.Context, id string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
+func (r *Runtime) Exec(
+	ctx context.Context, id string, spec process.ExecSpec, streams process.ExecStreams,
+) (int, error) {
 	if err := validateExec(spec); err != nil {
 		return 0, err
 	}
@@ -44,22 +46,24 @@ func (r *Runtime) Exec(ctx context.Context, id string, spec process.ExecSpec, st
 		return 0, err
 	}
 
-	p, err := execProcess(record.Spec.GetValue(), spec)
+	proc, err := execProcess(record.Spec.GetValue(), spec)
 	if err != nil {
 		return 0, fmt.Errorf("exec in container %s: %w", id, err)
 	}
 	if spec.User != "" {
-		if err := r.setUser(ctx, record, p, spec); err != nil {
+		if err := r.setUser(ctx, record, proc, spec); err != nil {
 			return 0, err
 		}
 	}
 
-	code, err := r.runProcess(ctx, record, p, streams)
-	return code, r.explainFailure(ctx, record, p, streams, code, err)
+	code, err := r.runProcess(ctx, record, proc, streams)
+	return code, r.explainFailure(ctx, record, proc, streams, code, err)
 }
 
 // runProcess runs a process in a running container, as Exec describes.
-func (r *Runtime) runProcess(ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams) (int, error) {
+func (r *Runtime) runProcess(
+	ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams,
+) (int, error) {
 	id := record.ID
 	if p.Terminal && streams.Stdin == nil {
 		streams.Stdin = strings.NewReader("")
@@ -71,7 +75,8 @@ func (r *Runtime) runProcess(ctx context.Context, record containers.Container, p
 	}
 
 	e := &execution{r: r, dir: dir, cgroup: r.recordedCgroupPath(record)}
-	if e.pipes, err = newPipes(dir.path, p.Terminal, streams.Stdin != nil); err != nil {
+	e.pipes, err = newPipes(dir.path, p.Terminal, streams.Stdin != nil)
+	if err != nil {
 		return 0, errors.Join(fmt.Errorf("exec in container %s: create pipes: %w", id, err), dir.remove())
 	}
 
@@ -122,10 +127,16 @@ func (e *execution) start(ctx context.Context, process *specs.Process) error {
 	defer cancel()
 
 	service := e.r.client.TaskService()
-	if _, err := service.Exec(bounded, &tasks.ExecProcessRequest{
-		ContainerID: e.dir.container, ExecID: e.dir.exec, Terminal: process.Terminal, Spec: encoded,
-		Stdin: e.pipes.stdinPath, Stdout: e.pipes.stdoutPath, Stderr: e.pipes.stderrPath,
-	}); err != nil {
+	_, err = service.Exec(bounded, &tasks.ExecProcessRequest{
+		ContainerID: e.dir.container,
+		ExecID:      e.dir.exec,
+		Terminal:    process.Terminal,
+		Spec:        encoded,
+		Stdin:       e.pipes.stdinPath,
+		Stdout:      e.pipes.stdoutPath,
+		Stderr:      e.pipes.stderrPath,
+	})
+	if err != nil {
 		return e.explainError(ctx, err)
 	}
 
@@ -144,7 +155,9 @@ func (e *execution) start(ctx context.Context, process *specs.Process) error {
 func (e *execution) explainError(ctx context.Context, err error) error {
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTimeout)
 	defer cancel()
-	if _, stateErr := e.r.getRunning(bounded, e.dir.container); errors.Is(stateErr, runtime.ErrNotFound) || errors.Is(stateErr, runtime.ErrNotRunning) {
+
+	_, stateErr := e.r.getRunning(bounded, e.dir.container)
+	if errors.Is(stateErr, runtime.ErrNotFound) || errors.Is(stateErr, runtime.ErrNotRunning) {
 		return stateErr
 	}
 	if reason, ok := parseCommandError(err); ok {
@@ -160,9 +173,9 @@ func parseCommandError(err error) (reason string, ok bool) {
 	if !strings.Contains(text, "exec failed: ") {
 		return "", false
 	}
-	for _, begin := range []string{"exec: ", "exec /", "exec ", "chdir to cwd "} {
-		if _, rest, found := strings.Cut(text, "container process: "+begin); found {
-			return begin + strings.TrimSuffix(rest, ": unknown"), true
+	for _, prefix := range []string{"exec: ", "exec /", "exec ", "chdir to cwd "} {
+		if _, rest, found := strings.Cut(text, "container process: "+prefix); found {
+			return prefix + strings.TrimSuffix(rest, ": unknown"), true
 		}
 	}
 	return "", false
@@ -247,12 +260,20 @@ func (e *execution) kill(ctx context.Context) {
 
 // isAlive reports whether the process exists. It looks in the container's cgroup, because the kernel may have reused
 // the PID for a process outside the container.
-func (e *execution) isAlive() bool { return slices.Contains(e.r.cgroups.Processes(e.cgroup), e.pid) }
+func (e *execution) isAlive() bool {
+	return slices.Contains(e.r.cgroups.Processes(e.cgroup), e.pid)
+}
 
 // waitForEnd polls until the process has exited or ctx is done.
 func (e *execution) waitForEnd(ctx context.Context) {
-	for pause := time.Millisecond; e.isAlive() && retry.Sleep(ctx, pause, nil); {
-		pause = min(2*pause, 50*time.Millisecond)
+	const maxPause = 50 * time.Millisecond
+
+	pause := time.Millisecond
+	for e.isAlive() {
+		if !retry.Sleep(ctx, pause, nil) {
+			return
+		}
+		pause = min(2*pause, maxPause)
 	}
 }
 
@@ -265,7 +286,8 @@ func (e *execution) cleanUp(ctx context.Context) {
 	// Keep going if the caller's context is canceled, but not if the Runtime is closed.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	defer context.AfterFunc(e.r.closing, cancel)()
+	stop := context.AfterFunc(e.r.closing, cancel)
+	defer stop()
 	defer e.dir.unlock()
 
 	err := e.deleteProcess(ctx)
@@ -274,7 +296,8 @@ func (e *execution) cleanUp(ctx context.Context) {
 		err = e.dir.remove()
 	}
 	if err != nil {
-		e.r.cfg.Log.Warn("failed to clean up exec; will retry when berthd restarts", "container", e.dir.container, "error", err)
+		e.r.cfg.Log.Warn("failed to clean up exec; will retry when berthd restarts",
+			"container", e.dir.container, "error", err)
 	}
 }
 
@@ -285,10 +308,14 @@ func (e *execution) deleteProcess(ctx context.Context) error {
 
 	// The shim doesn't close a terminal's input by itself.
 	_, _ = service.CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
+
+	request := &tasks.DeleteProcessRequest{ContainerID: e.dir.container, ExecID: e.dir.exec}
 	for {
-		_, err := service.DeleteProcess(ctx, &tasks.DeleteProcessRequest{ContainerID: e.dir.container, ExecID: e.dir.exec})
-		err = connection.IgnoreNotFound(err)
-		if err == nil || connection.IsUnavailable(err) || !retry.Sleep(ctx, deleteRetryInterval, nil) {
+		_, err := service.DeleteProcess(ctx, request)
+		if connection.IgnoreNotFound(err) == nil {
+			return nil
+		}
+		if connection.IsUnavailable(err) || !retry.Sleep(ctx, deleteRetryInterval, nil) {
 			return e.r.client.WrapError(err, "delete exec in container %s", e.dir.container)
 		}
 	}

@@ -41,7 +41,9 @@ func makeExecDir(parent, container string) (*execDir, error) {
 	if err := os.Mkdir(d.path, 0o700); err != nil {
 		return nil, err
 	}
-	if d.lock, err = lockDir(d.path, unix.LOCK_NB); err != nil {
+
+	d.lock, err = lockDir(d.path, unix.LOCK_NB)
+	if err != nil {
 		return nil, errors.Join(err, os.Remove(d.path))
 	}
 	return d, nil
@@ -95,23 +97,30 @@ func lockAbandonedExecs(parent string) ([]*execDir, error) {
 		}
 
 		d.lock, err = lockDir(d.path, unix.LOCK_NB)
-		switch {
-		case err == nil:
-			abandoned = append(abandoned, d)
-		case !errors.Is(err, unix.EWOULDBLOCK) && !errors.Is(err, os.ErrNotExist):
+		if errors.Is(err, unix.EWOULDBLOCK) || errors.Is(err, os.ErrNotExist) {
+			continue // it's in use, or was just removed
+		}
+		if err != nil {
 			return nil, err
 		}
+		abandoned = append(abandoned, d)
 	}
 	return abandoned, nil
 }
 
 // parseExecDir parses a name of the form CONTAINER-UUID.
 func parseExecDir(parent, name string) (d *execDir, ok bool) {
-	at := len(name) - len(uuid.Nil.String())
-	if at < 2 || name[at-1] != '-' || !validID.MatchString(name[:at-1]) || uuid.Validate(name[at:]) != nil {
+	separator := len(name) - len(uuid.Nil.String()) - 1
+	if separator < 1 || name[separator] != '-' {
 		return nil, false
 	}
-	return &execDir{path: filepath.Join(parent, name), container: name[:at-1], exec: name[at:]}, true
+
+	container := name[:separator]
+	exec := name[separator+1:]
+	if !validID.MatchString(container) || uuid.Validate(exec) != nil {
+		return nil, false
+	}
+	return &execDir{path: filepath.Join(parent, name), container: container, exec: exec}, true
 }
 
 // endAbandonedExecs terminates the processes that a killed berthd started, because nothing is reading their output. It

@@ -29,7 +29,9 @@ const (
 // askHelper runs berth-helper inside the container with p's user, directory and environment, and returns its output.
 // berthd doesn't read a running container's files itself, because the container can replace them at any moment. The
 // output is untrusted, since the container's processes can tamper with it.
-func (r *Runtime) askHelper(ctx context.Context, record containers.Container, p specs.Process, args ...string) (output string, code int, err error) {
+func (r *Runtime) askHelper(
+	ctx context.Context, record containers.Container, p specs.Process, args ...string,
+) (output string, code int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, helperTimeout)
 	defer cancel()
 
@@ -54,7 +56,9 @@ func (o *helperOutput) Write(p []byte) (int, error) {
 }
 
 // setUser makes p run as spec.User. It looks up the user's groups and home directory in the container's current files.
-func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *specs.Process, spec process.ExecSpec) error {
+func (r *Runtime) setUser(
+	ctx context.Context, record containers.Container, p *specs.Process, spec process.ExecSpec,
+) error {
 	lookUp := *p
 	lookUp.Cwd = "/" // the container's user may not have access to p's directory
 	output, code, err := r.askHelper(ctx, record, lookUp, "user", spec.User)
@@ -64,33 +68,41 @@ func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *s
 
 	var found user.ExecUser
 	if code != 0 || json.Unmarshal([]byte(output), &found) != nil {
-		return fmt.Errorf("%w: can't look up user %q (exit code %d): %.300s", runtime.ErrInvalid, spec.User, code, output)
+		return fmt.Errorf("%w: can't look up user %q (exit code %d): %.300s",
+			runtime.ErrInvalid, spec.User, code, output)
 	}
 
 	var ids []uint32
 	for _, id := range append([]int{found.Uid, found.Gid}, found.Sgids...) {
 		if id < 0 || id >= idsPerContainer {
-			return fmt.Errorf("%w: user %q has UID or GID %d (must be 0-%d)", runtime.ErrInvalid, spec.User, id, idsPerContainer-1)
+			return fmt.Errorf("%w: user %q has UID or GID %d (must be 0-%d)",
+				runtime.ErrInvalid, spec.User, id, idsPerContainer-1)
 		}
 		ids = append(ids, uint32(id))
 	}
+	execUser := specs.User{UID: ids[0], GID: ids[1], AdditionalGids: ids[2:]}
 
-	if ids[0] != p.User.UID {
+	// A different user needs its own HOME and USER, unless the caller has set them.
+	if execUser.UID != p.User.UID {
 		name, _, _ := strings.Cut(spec.User, ":")
 		for _, v := range []process.EnvVar{{Name: "HOME", Value: found.Home}, {Name: "USER", Value: name}} {
-			if !slices.ContainsFunc(spec.Env, func(own process.EnvVar) bool { return own.Name == v.Name }) {
+			setByCaller := slices.ContainsFunc(spec.Env, func(own process.EnvVar) bool { return own.Name == v.Name })
+			if !setByCaller {
 				p.Env = mergeEnv(p.Env, []string{v.Name + "=" + v.Value})
 			}
 		}
 	}
 
-	p.User = specs.User{UID: ids[0], GID: ids[1], AdditionalGids: ids[2:]}
+	p.User = execUser
 	return nil
 }
 
 // explainFailure asks berth-helper why a process failed, given the code and err that runProcess returned. If the
 // process couldn't start, the explanation is added to err. Otherwise it's written to the process's output.
-func (r *Runtime) explainFailure(ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams, code int, err error) error {
+func (r *Runtime) explainFailure(
+	ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams,
+	code int, err error,
+) error {
 	out := streams.Stderr
 	lineEnd := "\n"
 	if p.Terminal {
@@ -108,14 +120,16 @@ func (r *Runtime) explainFailure(ctx context.Context, record containers.Containe
 		return err
 	}
 
-	// Without an answer, the result of the process stays as it is.
-	sentence, _, _ := r.askHelper(ctx, record, *p, append([]string{"diagnose", strconv.Itoa(code)}, p.Args...)...)
-	switch {
-	case sentence == "":
-	case err != nil:
-		return fmt.Errorf("%w; %s", err, sentence)
-	default:
-		_, err = io.WriteString(out, "berth: "+sentence+lineEnd)
+	// The explanation is optional, so if the helper fails, return the process's result unchanged.
+	args := append([]string{"diagnose", strconv.Itoa(code)}, p.Args...)
+	explanation, _, _ := r.askHelper(ctx, record, *p, args...)
+	if explanation == "" {
+		return err
 	}
+
+	if err != nil {
+		return fmt.Errorf("%w; %s", err, explanation)
+	}
+	_, err = io.WriteString(out, "berth: "+explanation+lineEnd)
 	return err
 }

@@ -17,11 +17,11 @@ import (
 // Read returns. If a Read fails, the whole exec fails, so that the process doesn't mistake partial input for all of it.
 func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(error)) {
 	buffer := make([]byte, 64<<10)
-	newline := true // whether the last byte is a newline
+	endsWithNewline := true
 	for {
 		n, err := input.Read(buffer)
 		if n > 0 {
-			newline = buffer[n-1] == '\n'
+			endsWithNewline = buffer[n-1] == '\n'
 			if _, err := e.pipes.stdin.Write(buffer[:n]); err != nil {
 				return // the process has exited
 			}
@@ -37,7 +37,7 @@ func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(er
 	}
 
 	if e.pipes.stderrPath == "" { // only a terminal has no separate stderr
-		e.endTerminalInput(newline)
+		e.endTerminalInput(endsWithNewline)
 		return
 	}
 	e.closeStdin(ctx)
@@ -48,9 +48,9 @@ const endOfTransmission = "\x04"
 
 // endTerminalInput signals EOF on a terminal. After a partial line, the first Ctrl-D only flushes the line to the
 // process, so it takes a second one.
-func (e *execution) endTerminalInput(newline bool) {
+func (e *execution) endTerminalInput(endsWithNewline bool) {
 	end := endOfTransmission
-	if !newline {
+	if !endsWithNewline {
 		end += endOfTransmission
 	}
 	_, _ = e.pipes.stdin.WriteString(end) // the process may have exited
@@ -64,12 +64,18 @@ func (e *execution) closeStdin(ctx context.Context) {
 		ExecID:      e.dir.exec,
 		Stdin:       true,
 	})
-
 	e.pipes.stdin.Close()
-	for pause := 10 * time.Millisecond; pause < 20*time.Second && retry.Sleep(ctx, pause, nil); pause *= 10 {
+
+	// If the shim is slow and only opens its read end now, it blocks until a writer appears. Unblock it by briefly
+	// opening the pipe for writing, a few times at growing intervals.
+	for pause := 10 * time.Millisecond; pause < 20*time.Second; pause *= 10 {
+		if !retry.Sleep(ctx, pause, nil) {
+			return
+		}
 		withDescriptor(e.pipes.stdinRead, func(fd uintptr) {
-			if end, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", fd), os.O_WRONLY|unix.O_NONBLOCK, 0); err == nil {
-				end.Close()
+			path := fmt.Sprintf("/proc/self/fd/%d", fd)
+			if writer, err := os.OpenFile(path, os.O_WRONLY|unix.O_NONBLOCK, 0); err == nil {
+				writer.Close()
 			}
 		})
 	}

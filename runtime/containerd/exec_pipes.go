@@ -65,12 +65,14 @@ func newPipes(dir string, terminal, input bool) (_ *pipes, err error) {
 		}
 	}()
 
-	if p.stdoutPath, err = p.addOutput(dir, stdoutName); err != nil {
+	p.stdoutPath, err = p.addOutput(dir, stdoutName)
+	if err != nil {
 		return nil, err
 	}
 
 	if !terminal {
-		if p.stderrPath, err = p.addOutput(dir, stderrName); err != nil {
+		p.stderrPath, err = p.addOutput(dir, stderrName)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -83,11 +85,12 @@ func newPipes(dir string, terminal, input bool) (_ *pipes, err error) {
 
 func (p *pipes) addOutput(dir, name string) (path string, err error) {
 	path, read, write, err := makePipe(dir, name)
-	if err == nil {
-		p.outputs = append(p.outputs, read)
-		p.outputWriters = append(p.outputWriters, write)
+	if err != nil {
+		return "", err
 	}
-	return path, err
+	p.outputs = append(p.outputs, read)
+	p.outputWriters = append(p.outputWriters, write)
+	return path, nil
 }
 
 // makePipe creates a FIFO and opens both ends. It opens the read end first, because a nonblocking open of the write end
@@ -97,16 +100,21 @@ func makePipe(dir, name string) (path string, read, write *os.File, err error) {
 	if err := unix.Mkfifo(path, 0o600); err != nil {
 		return "", nil, nil, &os.PathError{Op: "mkfifo", Path: path, Err: err}
 	}
-	if read, err = os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0); err != nil {
+
+	read, err = os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
 		return "", nil, nil, err
 	}
-	if write, err = os.OpenFile(path, os.O_WRONLY|unix.O_NONBLOCK, 0); err != nil {
+	write, err = os.OpenFile(path, os.O_WRONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
 		read.Close()
 		return "", nil, nil, err
 	}
 
-	// The kernel limits the total capacity of a user's pipes. A small pipe is only slower.
-	withDescriptor(read, func(fd uintptr) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeBuffer) })
+	// This can fail, because the kernel limits the total capacity of a user's pipes. A smaller pipe is just slower.
+	withDescriptor(read, func(fd uintptr) {
+		_, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeBuffer)
+	})
 	return path, read, write, nil
 }
 
@@ -150,7 +158,8 @@ func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drain
 	copying.Add(len(p.outputs))
 	for i, output := range p.outputs {
 		p.reading.Go(func() {
-			if err := p.copyStream(cmp.Or(writers[i], io.Discard), output); err != nil {
+			writer := cmp.Or(writers[i], io.Discard)
+			if err := p.copyStream(writer, output); err != nil {
 				fail(fmt.Errorf("write output: %w", err))
 				_ = p.copyStream(io.Discard, output) // writing to io.Discard can't fail
 			}
@@ -170,17 +179,20 @@ func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drain
 // waitForShim waits until the shim has closed its ends of the outputs. copyOutput's goroutines keep reading until then,
 // because a shim that's blocked in a write never closes the pipes.
 func (p *pipes) waitForShim(ctx context.Context) {
-	defer context.AfterFunc(ctx, p.close)() // ends the reads
+	stop := context.AfterFunc(ctx, p.close) // interrupts the reads
+	defer stop()
 	p.reading.Wait()
 }
 
 // discard reads output until EOF, or until the file is closed. It reads slowly, because a process might write forever.
 func discard(output *os.File) {
 	_ = output.SetReadDeadline(time.Time{})
-	for buffer := make([]byte, pipeBuffer); ; time.Sleep(discardPause) {
+	buffer := make([]byte, pipeBuffer)
+	for {
 		if _, err := output.Read(buffer); err != nil {
 			return
 		}
+		time.Sleep(discardPause)
 	}
 }
 
@@ -230,7 +242,9 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 
 // unreadBytes returns the number of bytes in a pipe.
 func unreadBytes(pipe *os.File) (n int) {
-	withDescriptor(pipe, func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) })
+	withDescriptor(pipe, func(fd uintptr) {
+		n, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ)
+	})
 	return n
 }
 

@@ -29,7 +29,8 @@ func validateExec(spec process.ExecSpec) error {
 
 	// The kernel rejects longer paths too, but runc hangs if its error message, which quotes the path, is very long.
 	if len(spec.Command[0]) > maxPath || len(spec.Dir) > maxPath {
-		return fmt.Errorf("%w: command or working directory path is too long (max %d bytes)", runtime.ErrInvalid, maxPath)
+		return fmt.Errorf("%w: command or working directory path is too long (max %d bytes)",
+			runtime.ErrInvalid, maxPath)
 	}
 	if len(spec.User) > maxUser {
 		return fmt.Errorf("%w: user name is too long (max %d bytes)", runtime.ErrInvalid, maxUser)
@@ -79,21 +80,25 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 
 	p.Args = spec.Command
 	if p.Capabilities != nil {
-		p.Capabilities.Inheritable, p.Capabilities.Ambient = nil, nil // for PID 1 only
+		// Only PID 1 gets these.
+		p.Capabilities.Inheritable = nil
+		p.Capabilities.Ambient = nil
 	}
-
-	own := runtime.Spec{ExpandEnv: map[string]bool{}}
-	for _, v := range spec.Env {
-		own.Env, own.ExpandEnv[v.Name] = append(own.Env, v.Name+"="+v.Value), v.NeedsExpansion()
-	}
-
 	p.Cwd = cmp.Or(spec.Dir, p.Cwd)
-	env, err := expandEnv(append([]string{"PWD=" + p.Cwd}, p.Env...), own)
+
+	// Expand the caller's variables, and put them on top of the container's environment.
+	requested := runtime.Spec{ExpandEnv: map[string]bool{}}
+	for _, v := range spec.Env {
+		requested.Env = append(requested.Env, v.Name+"="+v.Value)
+		requested.ExpandEnv[v.Name] = v.NeedsExpansion()
+	}
+	base := append([]string{"PWD=" + p.Cwd}, p.Env...)
+	env, err := expandEnv(base, requested)
 	if err != nil {
 		return nil, err
 	}
-
 	p.Env = mergeEnv(p.Env, env)
+
 	if hasDriver(container.Mounts) {
 		p.Env = addDriverPath(p.Env)
 	}

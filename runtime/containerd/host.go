@@ -29,7 +29,8 @@ func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, er
 		return nil, err
 	}
 	if choice == nil {
-		if choice, err = makeChoice(ctx, want, dataDir, cfg.Log); err != nil {
+		choice, err = makeChoice(ctx, want, dataDir, cfg.Log)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -67,14 +68,16 @@ const (
 // too. As a child of berthd, containerd and all containers would inherit the restrictions of berthd's unit. If
 // containerd's directory is packageUnitDir, it runs in packageUnit.
 func spawnConfig(dataDir string, log *slog.Logger) SpawnConfig {
-	s := SpawnConfig{Dir: OwnDir(dataDir), Programs: runtime.ProgramDir(), Log: log}
-	s.Service = os.Getenv("INVOCATION_ID") != "" && os.Getppid() == 1 // systemd has started this process
-	if s.Service && s.Dir == packageUnitDir {
+	cfg := SpawnConfig{Dir: OwnDir(dataDir), Programs: runtime.ProgramDir(), Log: log}
+
+	startedBySystemd := os.Getenv("INVOCATION_ID") != "" && os.Getppid() == 1
+	cfg.Service = startedBySystemd
+	if startedBySystemd && cfg.Dir == packageUnitDir {
 		if _, err := os.Stat(filepath.Join("/lib/systemd/system", packageUnit)); err == nil {
-			s.Unit = packageUnit
+			cfg.Unit = packageUnit
 		}
 	}
-	return s
+	return cfg
 }
 
 // checkSocket fails immediately if nothing is listening on a socket.
@@ -118,7 +121,9 @@ func (h *HostRuntime) ensureRunning(ctx context.Context) {
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	if _, err := Spawn(ctx, spawnConfig(h.dataDir, h.cfg.Log)); err != nil && ctx.Err() == nil {
+
+	_, err = Spawn(ctx, spawnConfig(h.dataDir, h.cfg.Log))
+	if err != nil && ctx.Err() == nil {
 		h.cfg.Log.Error("failed to start bundled containerd; containers can't start without it", "error", err)
 	}
 }

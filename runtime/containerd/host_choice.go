@@ -51,20 +51,24 @@ func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Lo
 		choice.Own = true
 	}
 
-	log.Info("selected containerd for this data directory (can't be changed later)", "address", choice.Address, "own", choice.Own)
+	log.Info("selected containerd for this data directory (can't be changed later)",
+		"address", choice.Address, "own", choice.Own)
 	return &choice, choice.write(dataDir)
 }
 
 // checkSettings returns an error if the configured settings contradict the choice. Empty and default settings are
 // always allowed.
 func (c *Choice) checkSettings(want Choice, dataDir string) error {
-	for _, s := range []struct{ key, want, fallback, is string }{
+	settings := []struct{ key, want, fallback, chosen string }{
 		{"address", want.Address, "", c.Address},
 		{"cgroup_parent", want.CgroupParent, DefaultCgroupParent, c.CgroupParent},
 		{"namespace", want.Namespace, DefaultNamespace, cmp.Or(c.Namespace, DefaultNamespace)},
-	} {
-		if s.want != "" && s.want != s.fallback && s.want != s.is {
-			return message.Errorf("can't change containerd.%s to %s: data directory %s already uses %s", s.key, s.want, dataDir, s.is).
+	}
+
+	for _, s := range settings {
+		if s.want != "" && s.want != s.fallback && s.want != s.chosen {
+			return message.Errorf("can't change containerd.%s to %s: data directory %s already uses %s",
+				s.key, s.want, dataDir, s.chosen).
 				Advise("Remove the setting")
 		}
 	}

@@ -45,8 +45,9 @@ func (h *hostFiles) add(mode fs.FileMode, create func(path string) error) string
 func (h *hostFiles) replaceDeviceNodes(s *specs.Spec) {
 	for _, node := range s.Linux.Devices {
 		source := h.add(0o666, func(path string) error {
-			number := unix.Mkdev(uint32(node.Major), uint32(node.Minor))                               // #nosec G115 -- device numbers
-			return os.NewSyscallError("mknod "+node.Path, unix.Mknod(path, unix.S_IFCHR, int(number))) // #nosec G115 -- as above
+			number := unix.Mkdev(uint32(node.Major), uint32(node.Minor)) // #nosec G115 -- device numbers
+			err := unix.Mknod(path, unix.S_IFCHR, int(number))           // #nosec G115 -- as above
+			return os.NewSyscallError("mknod "+node.Path, err)
 		})
 
 		s.Mounts = append(s.Mounts, specs.Mount{

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -19,7 +18,8 @@ import (
 // process in a container could have it too, but is in a different PID namespace.
 func findContainerd(dir string) int {
 	for _, pid := range findProcesses("--config", filepath.Join(dir, configName)) {
-		if session, err := unix.Getsid(pid); err == nil && session == pid && sharesPIDNamespace(pid) {
+		session, err := unix.Getsid(pid)
+		if err == nil && session == pid && sharesPIDNamespace(pid) {
 			return pid
 		}
 	}
@@ -35,14 +35,17 @@ func sharesPIDNamespace(pid int) bool {
 // findProcesses returns the PIDs of processes whose command line contains args as consecutive arguments.
 func findProcesses(args ...string) []int {
 	wanted := []byte("\x00" + strings.Join(args, "\x00") + "\x00")
+	files, _ := filepath.Glob("/proc/[0-9]*/cmdline") // only fails for a malformed pattern
+
 	var pids []int
-	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-	for _, line := range lines {
-		content, err := os.ReadFile(line)
-		if err != nil || !bytes.Contains(content, wanted) {
+	for _, file := range files {
+		cmdline, err := os.ReadFile(file)
+		if err != nil || !bytes.Contains(cmdline, wanted) {
 			continue
 		}
-		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(line))); err == nil {
+
+		procDir := filepath.Dir(file)
+		if pid, err := strconv.Atoi(filepath.Base(procDir)); err == nil {
 			pids = append(pids, pid)
 		}
 	}
@@ -64,10 +67,10 @@ func endProcess(ctx context.Context, pid int, signal unix.Signal) error {
 		return err
 	}
 
+	// A pidfd becomes readable when the process exits. Use a short timeout, to notice when ctx is done.
+	const pollTimeoutMillis = 100
 	for ctx.Err() == nil {
-		// A pidfd becomes readable when the process has ended. The timeout is short, so that the
-		// end of ctx is noticed.
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int((100 * time.Millisecond).Milliseconds()))
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, pollTimeoutMillis)
 		if n > 0 {
 			return nil
 		}

@@ -54,7 +54,10 @@ func ClearRunDirs(runDir string) error {
 			errs = append(errs, removeMount(filepath.Join(dir, entry.Name())))
 		}
 	}
-	return errors.Join(append(errs, os.RemoveAll(cfg.coresDir()), os.RemoveAll(cfg.execDir()), os.RemoveAll(cfg.cdiDir()))...)
+	for _, dir := range []string{cfg.coresDir(), cfg.execDir(), cfg.cdiDir()} {
+		errs = append(errs, os.RemoveAll(dir))
+	}
+	return errors.Join(errs...)
 }
 
 // removeMount unmounts a directory and deletes the empty directory. A missing mount or directory is not an error.
@@ -80,7 +83,8 @@ func unmountBelow(dir string) error {
 
 	var failures []error
 	for _, mount := range slices.Backward(mounts) {
-		if err := unix.Unmount(mount.Mountpoint, unix.UMOUNT_NOFOLLOW); err != nil && !errors.Is(err, unix.EINVAL) {
+		err := unix.Unmount(mount.Mountpoint, unix.UMOUNT_NOFOLLOW)
+		if err != nil && !errors.Is(err, unix.EINVAL) {
 			failures = append(failures, fmt.Errorf("unmount %s: %w", mount.Mountpoint, err))
 		}
 	}

@@ -47,11 +47,14 @@ func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 		Weakness: r.weakness,
 	}
 
-	if parsed := advisory.ParseVersion(info.Version); parsed == "" || semver.Compare(parsed, minVersion) < 0 {
+	parsed := advisory.ParseVersion(info.Version)
+	if parsed == "" || semver.Compare(parsed, minVersion) < 0 {
 		return info, fmt.Errorf("%w: containerd at %s is version %q, but berth requires %s or later",
 			runtime.ErrInsecure, r.cfg.Address, info.Version, minVersion[1:])
 	}
-	if info.Runc, err = r.runcVersion(ctx); err != nil {
+
+	info.Runc, err = r.runcVersion(ctx)
+	if err != nil {
 		return info, err
 	}
 
@@ -61,7 +64,11 @@ func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 			return info, message.Errorf("%w: %s", runtime.ErrInsecure, known).
 				Advise("Upgrade to a fixed version, or set containerd.allow_insecure_runtime to use it anyway")
 		}
-		info.Weakness = strings.TrimPrefix(info.Weakness+"; "+known, "; ")
+
+		if info.Weakness != "" {
+			info.Weakness += "; "
+		}
+		info.Weakness += known
 	}
 	return info, nil
 }
@@ -75,17 +82,18 @@ func (r *Runtime) runcVersion(ctx context.Context) (string, error) {
 		return r.runc.version, nil
 	}
 
-	response, err := r.client.IntrospectionService().PluginInfo(ctx, "io.containerd.runtime.v2", "task", &apitypes.RuntimeRequest{RuntimePath: runcRuntime})
+	request := &apitypes.RuntimeRequest{RuntimePath: runcRuntime}
+	response, err := r.client.IntrospectionService().PluginInfo(ctx, "io.containerd.runtime.v2", "task", request)
 	if err != nil {
 		return "", r.client.WrapError(err, "get runc version")
 	}
 
 	var info apitypes.RuntimeInfo
-	var supported features.Features
 	if err := typeurl.UnmarshalTo(response.Extra, &info); err != nil {
 		return "", fmt.Errorf("read runc info: %w", err)
 	}
 
+	var supported features.Features
 	if info.Features != nil {
 		if err := typeurl.UnmarshalTo(info.Features, &supported); err != nil {
 			return "", fmt.Errorf("read runc features: %w", err)
@@ -93,8 +101,9 @@ func (r *Runtime) runcVersion(ctx context.Context) (string, error) {
 	}
 
 	version := strings.TrimSpace(supported.Annotations[runcVersionKey])
-	if version == "" { // runc reports its version since 1.1
-		return "", fmt.Errorf("%w: runc for containerd at %s doesn't report its version", runtime.ErrInsecure, r.cfg.Address)
+	if version == "" { // runc has reported its version since 1.1
+		return "", fmt.Errorf("%w: runc for containerd at %s doesn't report its version",
+			runtime.ErrInsecure, r.cfg.Address)
 	}
 
 	r.runc.version = version
@@ -105,11 +114,16 @@ func (r *Runtime) runcVersion(ctx context.Context) (string, error) {
 // breakouts describes the known container escapes in the given versions of containerd and runc. It returns "" if there
 // are none.
 func breakouts(containerd, runc string) string {
-	var found []string
-	for _, program := range []struct {
+	programs := []struct {
 		name, version string
 		known         []advisory.Advisory
-	}{{"containerd", containerd, advisory.Containerd}, {"runc", runc, advisory.Runc}} {
+	}{
+		{"containerd", containerd, advisory.Containerd},
+		{"runc", runc, advisory.Runc},
+	}
+
+	var found []string
+	for _, program := range programs {
 		for _, a := range advisory.Affecting(program.known, advisory.ParseVersion(program.version)) {
 			if a.Breakout {
 				found = append(found, program.name+" "+program.version+": "+a.Describe(a.CVEs))

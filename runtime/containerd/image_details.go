@@ -52,8 +52,10 @@ func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (imag
 
 	digest := image.Target.Digest
 	if wanted != "" && digest.String() != wanted {
-		return images.Image{}, nil, message.Errorf("image %s has digest %s on this node, but the container needs %s: %w",
-			reference, digest, wanted, runtime.ErrNotFound).Advise("Import the matching image")
+		return images.Image{}, nil, message.Errorf(
+			"image %s has digest %s on this node, but the container needs %s: %w",
+			reference, digest, wanted, runtime.ErrNotFound,
+		).Advise("Import the matching image")
 	}
 
 	r.detailsMu.Lock()
@@ -62,7 +64,9 @@ func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (imag
 	if details != nil {
 		return image, details, nil
 	}
-	if details, err = r.readDetails(ctx, image); err != nil {
+
+	details, err = r.readDetails(ctx, image)
+	if err != nil {
 		return images.Image{}, nil, r.client.WrapError(err, "read image %s", reference)
 	}
 
@@ -99,32 +103,45 @@ func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDe
 
 	snapshotter := r.client.SnapshotService(imagestore.Snapshotter)
 	key := "user-" + uuid.NewString()
-	layers, err := r.CreateSnapshot(ctx, image, details.parent, func() ([]mount.Mount, error) { return snapshotter.View(ctx, key, details.parent) })
+	layers, err := r.CreateSnapshot(ctx, image, details.parent, func() ([]mount.Mount, error) {
+		return snapshotter.View(ctx, key, details.parent)
+	})
 	if err != nil {
 		return nil, err
 	}
 	// If this fails, containerd deletes the snapshot once the lease is gone.
 	defer func() { _ = snapshotter.Remove(context.WithoutCancel(ctx), key) }()
 
-	return details, r.withReadOnlyMount(layers, func(root string) (err error) {
-		details.user, details.home, err = readUser(root, details.config.User)
-		details.userUnnamed = details.home == "" && details.user.UID != 0
-		if !canWriteTo(root, details.home, details.user) {
-			details.home = ""
-		}
-
-		home := cmp.Or(envValue(details.config.Env, "HOME"), details.home)
-		if place, err := tenantfiles.Resolve(root, home); err == nil && place != "/" && len(place) <= maxHomePlace {
-			details.homePlace = place
-		}
-		return err
-	})
+	err = r.withReadOnlyMount(layers, details.readUserAndHome)
+	return details, err
 }
 
-// ImageUser implements runtime.Puller. Create uses the same user. The error is runtime.ErrInvalid
-// if the files of the image don't contain the user that its configuration names.
+// readUserAndHome fills in the user and home directory from the image that's mounted at root.
+func (d *imageDetails) readUserAndHome(root string) (err error) {
+	d.user, d.home, err = readUser(root, d.config.User)
+	if err != nil {
+		return err
+	}
+
+	d.userUnnamed = d.home == "" && d.user.UID != 0
+	if !canWriteTo(root, d.home, d.user) {
+		d.home = ""
+	}
+
+	home := cmp.Or(envValue(d.config.Env, "HOME"), d.home)
+	resolved, err := tenantfiles.Resolve(root, home)
+	if err == nil && resolved != "/" && len(resolved) <= maxHomePlace {
+		d.homePlace = resolved
+	}
+	return nil
+}
+
+// ImageUser implements runtime.Puller. Create uses the same user. ImageUser returns runtime.ErrInvalid if the image's
+// configuration names a user that its files don't define.
 func (r *Runtime) ImageUser(ctx context.Context, reference, digest string) (runtime.User, error) {
-	defer r.KeepImages()()
+	releaseImages := r.KeepImages()
+	defer releaseImages()
+
 	_, details, err := r.findImage(ctx, reference, digest)
 	if err != nil {
 		return runtime.User{}, err

@@ -44,8 +44,12 @@ func (r *Runtime) withReadOnlyMount(layers []mount.Mount, read func(root string)
 		layer.Options = append(slices.Clone(layer.Options), "ro", "nosuid", "nodev", "noexec")
 		guarded[i] = layer
 	}
-	defer func() { err = errors.Join(err, mount.UnmountMounts(guarded, root, unix.UMOUNT_NOFOLLOW)) }()
 
+	// Unmount even if mounting fails, because it may have partly succeeded.
+	defer func() {
+		unmountErr := mount.UnmountMounts(guarded, root, unix.UMOUNT_NOFOLLOW)
+		err = errors.Join(err, unmountErr)
+	}()
 	if err := mount.All(guarded, root); err != nil {
 		return fmt.Errorf("mount image layers: %w", err)
 	}
@@ -85,8 +89,14 @@ func canWriteTo(root, dir string, u specs.User) bool {
 	}
 
 	_, stat, ok := findDir(root, dir)
+	if !ok {
+		return false
+	}
+
 	inGroup := stat.Gid == u.GID || slices.Contains(u.AdditionalGids, stat.Gid)
-	return ok && (stat.Uid == u.UID || inGroup && stat.Mode&unix.S_IWGRP != 0 || stat.Mode&unix.S_IWOTH != 0)
+	groupWritable := stat.Mode&unix.S_IWGRP != 0
+	worldWritable := stat.Mode&unix.S_IWOTH != 0
+	return stat.Uid == u.UID || (inGroup && groupWritable) || worldWritable
 }
 
 // findDir returns the host path of a directory in the image that's mounted at root. ok is false if the image has no
@@ -94,8 +104,14 @@ func canWriteTo(root, dir string, u specs.User) bool {
 func findDir(root, dir string) (path string, stat unix.Stat_t, ok bool) {
 	resolved, err := tenantfiles.Resolve(root, dir)
 	path = filepath.Join(root, resolved)
-	ok = err == nil && resolved != "/" && unix.Lstat(path, &stat) == nil && stat.Mode&unix.S_IFMT == unix.S_IFDIR
-	return path, stat, ok
+	if err != nil || resolved == "/" {
+		return path, stat, false
+	}
+
+	if err := unix.Lstat(path, &stat); err != nil {
+		return path, stat, false
+	}
+	return path, stat, stat.Mode&unix.S_IFMT == unix.S_IFDIR
 }
 
 // readUserFile reads an image's /etc/passwd or /etc/group. A missing file counts as empty.

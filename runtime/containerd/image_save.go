@@ -43,7 +43,8 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 
 	disk := record.Labels[diskLabel]
 	if disk == "" || readLayerBase(filepath.Join(disk, runtime.DiskRoot)).chain != details.parent {
-		return runtime.Saved{}, fmt.Errorf("%w: nothing to save: the volume has no root filesystem changes based on this image", runtime.ErrInvalid)
+		return runtime.Saved{}, fmt.Errorf(
+			"%w: nothing to save: the volume has no root filesystem changes based on this image", runtime.ErrInvalid)
 	}
 
 	request := layerdiff.Request{
@@ -53,21 +54,23 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 	}
 
 	var report layerdiff.Report
-	saved, err := r.AddLayer(ctx, base, spec, func(ctx context.Context, layer io.Writer, limit imagestore.Limit) (err error) {
+	writeChanges := func(ctx context.Context, layer io.Writer, limit imagestore.Limit) (err error) {
 		request.MaxBytes = limit.Bytes
 		report, err = r.writeLayer(ctx, spec.Container, request, layer)
 		switch {
 		case err != nil:
 			return err
 		case report.TooLarge != "":
-			return message.Errorf("%w",
-				limit.Err).Advise("The changed files don't fit in the remaining %s (limit reached while adding %.200s)", words.Bytes(limit.Bytes), report.TooLarge)
+			return message.Errorf("%w", limit.Err).
+				Advise("The changed files don't fit in the remaining %s (limit reached while adding %.200s)",
+					words.Bytes(limit.Bytes), report.TooLarge)
 		case report.Error != "":
 			return fmt.Errorf("%w: can't read instance files: %s", runtime.ErrInvalid, report.Error)
 		}
 		return nil
-	})
+	}
 
+	saved, err := r.AddLayer(ctx, base, spec, writeChanges)
 	saved.Logins = report.Logins
 	saved.Packages = report.Packages
 	return saved, err
@@ -75,7 +78,9 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 
 // writeLayer writes a container's changes as a layer. It fails if the container exits in the meantime, because its disk
 // could then be unmounted or reused.
-func (r *Runtime) writeLayer(ctx context.Context, id string, request layerdiff.Request, layer io.Writer) (layerdiff.Report, error) {
+func (r *Runtime) writeLayer(
+	ctx context.Context, id string, request layerdiff.Request, layer io.Writer,
+) (layerdiff.Report, error) {
 	running, stop := context.WithCancelCause(ctx)
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
@@ -98,8 +103,11 @@ func (r *Runtime) writeLayer(ctx context.Context, id string, request layerdiff.R
 
 func (r *Runtime) checkRunning(ctx context.Context, id string) error {
 	c, err := r.Inspect(ctx, id)
-	if err == nil && c.State != runtime.StateRunning {
-		err = fmt.Errorf("container %s: %w", id, runtime.ErrNotRunning)
+	if err != nil {
+		return err
 	}
-	return err
+	if c.State != runtime.StateRunning {
+		return fmt.Errorf("container %s: %w", id, runtime.ErrNotRunning)
+	}
+	return nil
 }

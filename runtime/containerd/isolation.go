@@ -55,7 +55,9 @@ func openIsolation(cfg Config) (i isolation, err error) {
 
 	i.ids, i.weakness, err = openIDTable(cfg)
 	if err := raiseKernelLimits("/proc/sys"); err != nil {
-		cfg.Log.Warn("failed to raise kernel limits; one container can exhaust this node's inotify watches, PTYs, PIDs or AIO contexts", "error", err)
+		cfg.Log.Warn(
+			"failed to raise kernel limits; one container can exhaust this node's inotify watches, PTYs, PIDs or AIO contexts",
+			"error", err)
 	}
 	return i, err
 }
@@ -75,18 +77,23 @@ var kernelLimits = map[string]int64{
 // raiseKernelLimits raises each sysctl in kernelLimits to its minimum. dir is normally /proc/sys.
 func raiseKernelLimits(dir string) error {
 	var errs []error
-	for name, least := range kernelLimits {
+	for name, minimum := range kernelLimits {
 		path := filepath.Join(dir, name)
 		text, err := os.ReadFile(path) // #nosec G304 -- a kernel setting
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // this kernel has no such objects
+			continue // this kernel doesn't have the feature
+		}
+		if err != nil {
+			errs = append(errs, err)
+			continue
 		}
 
-		current, parseErr := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-		if err == nil && (parseErr != nil || current < least) {
-			err = os.WriteFile(path, []byte(strconv.FormatInt(least, 10)), 0)
+		value := strings.TrimSpace(string(text))
+		if current, err := strconv.ParseInt(value, 10, 64); err == nil && current >= minimum {
+			continue
 		}
-		errs = append(errs, err)
+		raised := strconv.FormatInt(minimum, 10)
+		errs = append(errs, os.WriteFile(path, []byte(raised), 0))
 	}
 	return errors.Join(errs...)
 }
@@ -111,14 +118,16 @@ func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
 		return table, "", err
 	}
 	if wanted == UserNamespacesRequire {
-		return nil, "", fmt.Errorf("%w: isolation.user_namespace is set to require, but %s", runtime.ErrInsecure, missing)
+		return nil, "", fmt.Errorf("%w: isolation.user_namespace is set to require, but %s",
+			runtime.ErrInsecure, missing)
 	}
 	return nil, consequence + missing, nil
 }
 
 // missingUserNamespaces returns why this host can't give containers user namespaces, or "" if it can.
 func missingUserNamespaces() string {
-	if most, err := os.ReadFile("/proc/sys/user/max_user_namespaces"); err != nil || strings.TrimSpace(string(most)) == "0" {
+	limit, err := os.ReadFile("/proc/sys/user/max_user_namespaces")
+	if err != nil || strings.TrimSpace(string(limit)) == "0" {
 		return "the kernel doesn't allow user namespaces (see sysctl user.max_user_namespaces)"
 	}
 	if supported, err := overlayutils.SupportsIDMappedMounts(); err != nil || !supported {

@@ -51,8 +51,12 @@ func ParseIDRange(text string) (r IDRange, err error) {
 }
 
 func (r IDRange) check() error {
-	if r.First < idsPerContainer || r.Last >= 1<<32-1 || r.Last-r.First+1 < idsPerContainer {
-		return fmt.Errorf("%s: range must contain at least %d IDs, all above %d and below 2^32-1", r, idsPerContainer, idsPerContainer-1)
+	const invalidID = 1<<32 - 1
+
+	size := r.Last - r.First + 1
+	if r.First < idsPerContainer || r.Last >= invalidID || size < idsPerContainer {
+		return fmt.Errorf("%s: range must contain at least %d IDs, all above %d and below 2^32-1",
+			r, idsPerContainer, idsPerContainer-1)
 	}
 	return nil
 }
@@ -66,7 +70,8 @@ type idMapping struct {
 func (m idMapping) isUsed() bool { return m.first != 0 }
 
 func (m idMapping) specs() []specs.LinuxIDMapping {
-	return []specs.LinuxIDMapping{{ContainerID: 0, HostID: uint32(m.first), Size: idsPerContainer}} // #nosec G115 -- checked by newIDTable
+	hostID := uint32(m.first) // #nosec G115 -- checked by newIDTable
+	return []specs.LinuxIDMapping{{ContainerID: 0, HostID: hostID, Size: idsPerContainer}}
 }
 
 // text returns the mapping in the syntax of containerd's mount options.
@@ -74,17 +79,22 @@ func (m idMapping) text() string { return fmt.Sprintf("0:%d:%d", m.first, idsPer
 
 // withRoot is like text, but also maps the host's root user to an ID that no container has. Overlayfs needs that,
 // because it creates directories as the host's root user.
-func (m idMapping) withRoot() string { return fmt.Sprintf("%s,%d:0:1", m.text(), idsPerContainer) }
-
-// snapshotLabels returns the labels with which containerd stores a snapshot for these ids.
-func (m idMapping) snapshotLabels() map[string]string {
-	return map[string]string{snapshots.LabelSnapshotUIDMapping: m.text(), snapshots.LabelSnapshotGIDMapping: m.text()}
+func (m idMapping) withRoot() string {
+	return fmt.Sprintf("%s,%d:0:1", m.text(), idsPerContainer)
 }
 
-// idClaimDir has a symbolic link for each block of ids that a container of this host uses. The name of the link is the
-// first id, and its target is the owner: the containerd that has the container. The link is called a claim. Only one
-// process can create a link, so two berthd processes on one host never give the same ids to their containers. The
-// directory is empty after a reboot, when no container runs.
+// snapshotLabels returns the labels that tell containerd to apply this mapping to a snapshot.
+func (m idMapping) snapshotLabels() map[string]string {
+	return map[string]string{
+		snapshots.LabelSnapshotUIDMapping: m.text(),
+		snapshots.LabelSnapshotGIDMapping: m.text(),
+	}
+}
+
+// idClaimDir contains a symlink, called a claim, for each block of IDs in use on this host. The link is named after the
+// first ID, and its target identifies the owner, which is the containerd that runs the container. Only one process can
+// succeed in creating a link, so two berthd processes on one host never hand out the same IDs. A reboot empties the
+// directory, but also stops all containers.
 const idClaimDir = "/run/berth-ids"
 
 // idTable gives each container its own block of host user and group IDs. The assignments are stored in container
@@ -107,11 +117,11 @@ func newIDTable(ids IDRange, owner string) (*idTable, error) {
 // idOwner returns the owner that a claim records for containers in the given containerd and namespace.
 func idOwner(address, namespace string) string { return address + "#" + namespace }
 
-// reserve returns the ids of a container. isNew is false if the container already had ids. list
-// must return all existing containers.
-func (t *idTable) reserve(
-	ctx context.Context, id string, list func(context.Context, ...string) ([]containers.Container, error),
-) (m idMapping, isNew bool, err error) {
+// listContainers lists all existing containers.
+type listContainers = func(context.Context, ...string) ([]containers.Container, error)
+
+// reserve returns a container's IDs, and assigns a free block if it has none yet. isNew reports whether it did so.
+func (t *idTable) reserve(ctx context.Context, id string, list listContainers) (m idMapping, isNew bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -137,8 +147,10 @@ func (t *idTable) reserve(
 		return idMapping{first: first}, true, nil
 	}
 
-	return idMapping{}, false, message.Errorf("isolation.id_range %s is exhausted (used by %s, and possibly by another berthd on this node)",
-		t.ids, words.Count(len(t.used), "container")).Advise("Configure a larger range")
+	return idMapping{}, false, message.Errorf(
+		"isolation.id_range %s is exhausted (used by %s, and possibly by another berthd on this node)",
+		t.ids, words.Count(len(t.used), "container"),
+	).Advise("Configure a larger range")
 }
 
 func (t *idTable) claim(first int64) string {
@@ -147,7 +159,7 @@ func (t *idTable) claim(first int64) string {
 
 // load reads the IDs of the existing containers, creates any missing claims for them, and removes t.owner's other
 // claims.
-func (t *idTable) load(ctx context.Context, list func(context.Context, ...string) ([]containers.Container, error)) error {
+func (t *idTable) load(ctx context.Context, list listContainers) error {
 	existing, err := list(ctx)
 	if err != nil {
 		return err
@@ -163,14 +175,19 @@ func (t *idTable) load(ctx context.Context, list func(context.Context, ...string
 		if err != nil {
 			continue // the container has no user namespace
 		}
-		used[c.ID], claimed[t.claim(first)] = first, true
-		if err := os.Symlink(t.owner, t.claim(first)); err != nil && !errors.Is(err, fs.ErrExist) {
+
+		claim := t.claim(first)
+		used[c.ID] = first
+		claimed[claim] = true
+		if err := os.Symlink(t.owner, claim); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
 
 	t.used = used
-	return removeIDClaims(t.claimDir, func(claim, owner string) bool { return owner == t.owner && !claimed[claim] })
+	return removeIDClaims(t.claimDir, func(claim, owner string) bool {
+		return owner == t.owner && !claimed[claim]
+	})
 }
 
 // removeIDClaims removes the claims for which isStale returns true.

@@ -30,7 +30,8 @@ func (n *userNamespaces) open(uids, gids string) (*os.File, error) {
 	file := n.cached[key]
 	if file == nil {
 		var err error
-		if file, err = mount.GetUsernsFD(uids, gids); err != nil {
+		file, err = mount.GetUsernsFD(uids, gids)
+		if err != nil {
 			return nil, fmt.Errorf("create user namespace: %w", err)
 		}
 		if n.cached == nil || len(n.cached) >= maxUserNamespaces {

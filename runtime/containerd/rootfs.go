@@ -66,7 +66,8 @@ func overlay(layers []mount.Mount, root string, ids idMapping) mount.Mount {
 		Type:   "overlay",
 		Source: "overlay",
 		Options: []string{
-			"upperdir=" + filepath.Join(root, runtime.LayerUpper), "workdir=" + filepath.Join(root, runtime.LayerWork),
+			"upperdir=" + filepath.Join(root, runtime.LayerUpper),
+			"workdir=" + filepath.Join(root, runtime.LayerWork),
 		},
 	}
 

@@ -48,27 +48,50 @@ func readLayerBase(dir string) (base layerBase) {
 // prepareRootLayer makes sure that the disk has a root layer for the container's image, and applies the container's
 // RootPolicy to the existing layer. It's safe to repeat after an error or a crash.
 func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
-	disk, policy, base := c.spec.Disk, c.spec.Root, c.details.layerBase()
-	current := filepath.Join(disk, runtime.DiskRoot)
-	old := filepath.Join(disk, runtime.DiskOldRoot)
-	disposable := filepath.Join(current, runtime.LayerDisposable)
+	// Create the first layer, or finish a replacement that was interrupted.
 	if err := r.completeRootLayer(ctx, c); err != nil {
 		return err
 	}
 
-	hasSameBase := readLayerBase(current) == base
-	isDisposable := exists(disposable)
-	unused := hasSameBase && len(firstNames(filepath.Join(current, runtime.LayerUpper), 1)) == 0
-	switch {
-	case policy == runtime.RootInspect, unused && policy == runtime.RootDelete && isDisposable:
+	disk := c.spec.Disk
+	current := filepath.Join(disk, runtime.DiskRoot)
+	disposableMarker := filepath.Join(current, runtime.LayerDisposable)
+	sameBase := readLayerBase(current) == c.details.layerBase()
+	disposable := exists(disposableMarker)
+	pristine := sameBase && !hasEntries(filepath.Join(current, runtime.LayerUpper))
+
+	// Decide whether to reuse the layer. Otherwise it moves to DiskOldRoot, from where its files are preserved.
+	destination := filepath.Join(disk, runtime.DiskOldRoot)
+	switch c.spec.Root {
+	case runtime.RootInspect:
+		// Inspecting a disk must not change it.
 		return nil
-	case hasSameBase && policy == runtime.RootKeep, unused && policy == runtime.RootSetAside:
-		return ignoreNotExist(os.Remove(disposable))
-	case policy == runtime.RootDelete && isDisposable:
-		old = filepath.Join(disk, scratchDir)
+
+	case runtime.RootKeep:
+		// The changes are only valid on top of the same image. From now on they belong to a user who wants to keep
+		// them, so a later RootDelete must not delete them.
+		if sameBase {
+			return ignoreNotExist(os.Remove(disposableMarker))
+		}
+
+	case runtime.RootSetAside:
+		// There's nothing to set aside in an empty layer. As with RootKeep, future changes must not be deleted.
+		if pristine {
+			return ignoreNotExist(os.Remove(disposableMarker))
+		}
+
+	case runtime.RootDelete:
+		// Only delete a layer that was written entirely under this policy. Any other layer may hold files that a user
+		// expects to keep, so it's set aside instead.
+		if disposable && pristine {
+			return nil
+		}
+		if disposable {
+			destination = filepath.Join(disk, scratchDir)
+		}
 	}
 
-	if err := os.Rename(current, old); err != nil {
+	if err := os.Rename(current, destination); err != nil {
 		return err
 	}
 	return r.completeRootLayer(ctx, c)
@@ -84,14 +107,17 @@ func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 		return err
 	}
 
-	if previous := filepath.Join(disk, runtime.DiskPrevious); !exists(previous) {
+	previous := filepath.Join(disk, runtime.DiskPrevious)
+	if !exists(previous) {
 		if err := makeRootDir(previous); err != nil {
 			return err
 		}
 	}
 
-	if current := filepath.Join(disk, runtime.DiskRoot); !exists(current) {
-		if err := makeRootLayer(fresh, c.details.layerBase(), c.spec.Root == runtime.RootDelete); err != nil {
+	current := filepath.Join(disk, runtime.DiskRoot)
+	if !exists(current) {
+		disposable := c.spec.Root == runtime.RootDelete
+		if err := makeRootLayer(fresh, c.details.layerBase(), disposable); err != nil {
 			return err
 		}
 
@@ -138,8 +164,11 @@ func makeRootLayer(dir string, base layerBase, disposable bool) error {
 		}
 	}
 
-	return errors.Join(os.WriteFile(filepath.Join(dir, runtime.LayerImage), []byte(base.chain), 0o600),
-		os.WriteFile(filepath.Join(dir, runtime.LayerUser), fmt.Appendf(nil, "%d:%d %s", base.uid, base.gid, base.home), 0o600))
+	if err := os.WriteFile(filepath.Join(dir, runtime.LayerImage), []byte(base.chain), 0o600); err != nil {
+		return err
+	}
+	user := fmt.Sprintf("%d:%d %s", base.uid, base.gid, base.home)
+	return os.WriteFile(filepath.Join(dir, runtime.LayerUser), []byte(user), 0o600)
 }
 
 // makeRootDir creates a world-readable directory that's owned by root.

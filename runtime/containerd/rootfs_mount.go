@@ -20,8 +20,11 @@ func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ fu
 	root := filepath.Join(r.cfg.tempMountsDir(), "root-"+container)
 	layers := filepath.Join(r.cfg.tempMountsDir(), "layers-"+container)
 
-	// Errors ignored: at the next start of berthd, removeStaleMounts unmounts the files.
-	unmount := func() { _, _ = removeMount(root), removeMount(layers) }
+	unmount := func() {
+		// If these fail, removeStaleMounts tries again the next time berthd starts.
+		_ = removeMount(root)
+		_ = removeMount(layers)
+	}
 	defer func() {
 		if err != nil {
 			unmount()
@@ -34,7 +37,8 @@ func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ fu
 		}
 	}
 
-	if files, err = r.mapLayers(files, layers); err != nil {
+	files, err = r.mapLayers(files, layers)
+	if err != nil {
 		return "", nil, err
 	}
 
@@ -61,18 +65,24 @@ func (r *Runtime) mapLayers(overlay mount.Mount, target string) (mount.Mount, er
 	others := []string{}
 	for _, option := range overlay.Options {
 		name, value, _ := strings.Cut(option, "=")
-		if slices.Contains([]string{"uidmap", "gidmap", "lowerdir"}, name) {
+		switch name {
+		case "uidmap", "gidmap", "lowerdir":
 			values[name] = value
-		} else {
+		default:
 			others = append(others, option)
 		}
 	}
 
+	if overlay.Type != "overlay" || values["uidmap"] == "" {
+		return overlay, nil
+	}
+
+	// A single mount has to cover all layers, so they need a common parent. If they have none, let containerd map them.
 	layers := strings.Split(values["lowerdir"], ":")
 	parent := filepath.Dir(filepath.Dir(layers[0])) // a layer is PARENT/NUMBER/fs
 	isOutside := func(layer string) bool { return !isBelow(layer, parent) }
-	if overlay.Type != "overlay" || values["uidmap"] == "" || parent == "/" || slices.ContainsFunc(layers, isOutside) {
-		return overlay, nil // containerd maps the ids, if necessary
+	if parent == "/" || slices.ContainsFunc(layers, isOutside) {
+		return overlay, nil
 	}
 
 	namespace, err := r.namespaces.open(values["uidmap"], values["gidmap"])

@@ -3,8 +3,6 @@ package containerd
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path"
 	"slices"
 	"strings"
@@ -36,13 +34,14 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		}
 
 		if slices.Contains(kernelDirs, target) {
-			if place, err := tenantfiles.Resolve(root, target); err != nil || place != target {
-				return fmt.Errorf("%w: %s in the container must be a directory, not a symlink", runtime.ErrInvalid, target)
+			if resolved, err := tenantfiles.Resolve(root, target); err != nil || resolved != target {
+				return fmt.Errorf("%w: %s in the container must be a directory, not a symlink",
+					runtime.ErrInvalid, target)
 			}
 			continue
 		}
 
-		place, err := tenantfiles.Resolve(root, target, used...)
+		resolved, err := tenantfiles.Resolve(root, target, used...)
 		if reached, ok := errors.AsType[*tenantfiles.MountError](err); ok {
 			return newMountPointError(target, reached.Mount, reached.Mount)
 		}
@@ -51,16 +50,17 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		}
 
 		for _, other := range used {
-			if isBelow(other, place) {
-				return newMountPointError(target, place, other)
+			if isBelow(other, resolved) {
+				return newMountPointError(target, resolved, other)
 			}
 		}
-		used = append(used, place)
+		used = append(used, resolved)
 	}
 
 	// While runc is starting the process, paths in /proc can lead out of the container.
 	if dir, err := tenantfiles.Resolve(root, spec.Process.Cwd); err != nil || isWithin(dir, "/proc") {
-		return fmt.Errorf("%w: working directory %s can't be resolved or is inside /proc", runtime.ErrInvalid, spec.Process.Cwd)
+		return fmt.Errorf("%w: working directory %s can't be resolved or is inside /proc",
+			runtime.ErrInvalid, spec.Process.Cwd)
 	}
 	return nil
 }
@@ -69,12 +69,14 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 // symlinks resolved.
 func findMissingMountPoints(root string, spec *specs.Spec) (missing []string) {
 	for _, mount := range spec.Mounts {
-		place, err := tenantfiles.Resolve(root, mount.Destination)
-		for ; err == nil && !slices.Contains(missing, place); place = path.Dir(place) {
-			if _, err := os.Lstat(path.Join(root, place)); !errors.Is(err, fs.ErrNotExist) {
-				break
-			}
-			missing = append(missing, place)
+		name, err := tenantfiles.Resolve(root, mount.Destination)
+		if err != nil {
+			continue
+		}
+
+		for !slices.Contains(missing, name) && !exists(path.Join(root, name)) {
+			missing = append(missing, name)
+			name = path.Dir(name)
 		}
 	}
 	return missing
@@ -82,19 +84,23 @@ func findMissingMountPoints(root string, spec *specs.Spec) (missing []string) {
 
 // markMountPoints marks the mount points that runc created on a disk, so that saved images leave them out. It must be
 // called before the container starts.
-func markMountPoints(disk string, places []string) {
-	for _, place := range places {
-		if disk != "" {
-			_ = layerdiff.MarkMountPoint(path.Join(disk, runtime.DiskRoot, runtime.LayerUpper, place))
-		}
+func markMountPoints(disk string, mountPoints []string) {
+	if disk == "" {
+		return
+	}
+
+	for _, name := range mountPoints {
+		// Ignore errors. A container must be able to start on a full disk, and mount points such as /dev/pts aren't on
+		// the disk at all.
+		_ = layerdiff.MarkMountPoint(path.Join(disk, runtime.DiskRoot, runtime.LayerUpper, name))
 	}
 }
 
 // newMountPointError returns the error for a mount point, target, whose resolved path conflicts with the mount point
 // other.
-func newMountPointError(target, place, other string) error {
-	if !isWithin(target, place) {
-		target = fmt.Sprintf("%s (resolves to %s in the container)", target, place)
+func newMountPointError(target, resolved, other string) error {
+	if !isWithin(target, resolved) {
+		target = fmt.Sprintf("%s (resolves to %s in the container)", target, resolved)
 	}
 	return message.Errorf("%w: can't mount on %s: %s is reserved", runtime.ErrInvalid, target, other).
 		Advise("Choose another path, or reset the root filesystem")

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -37,7 +36,10 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 
 	// The other policies ask for a fresh start, so their home directories are set aside with everything else.
 	if c.spec.Root == runtime.RootKeep {
-		if err := r.withReadOnlyMount(c.layers, func(image string) error { return r.keepHomes(ctx, c, image) }); err != nil {
+		err := r.withReadOnlyMount(c.layers, func(image string) error {
+			return r.keepHomes(ctx, c, image)
+		})
+		if err != nil {
 			return fmt.Errorf("preserve home directory: %w", err)
 		}
 	}
@@ -63,29 +65,34 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) error {
 	oldDir := filepath.Join(c.spec.Disk, runtime.DiskOldRoot)
 	newDir := filepath.Join(c.spec.Disk, runtime.DiskRoot)
-	m := homeMover{
+	mover := homeMover{
 		from:   filepath.Join(oldDir, runtime.LayerUpper),
 		to:     filepath.Join(newDir, runtime.LayerUpper),
 		image:  image,
 		mounts: c.spec.Mounts,
 	}
 
-	before := readLayerBase(oldDir)
-	now := readLayerBase(newDir)
-	home := m.findPlace(now.home)
-	if home == "" { // for example, the data directory is mounted there
-		home = m.findPlace(before.home)
+	oldBase := readLayerBase(oldDir)
+	newBase := readLayerBase(newDir)
+	home := mover.findPlace(newBase.home)
+	if home == "" {
+		// The new home is unusable, for example because the data directory is mounted there. Keep the old path.
+		home = mover.findPlace(oldBase.home)
 	}
 
-	err := m.move(before.home, home)
-	for _, other := range append(m.listHomes(), "/root") {
-		err = errors.Join(err, m.move(other, m.findPlace(other)))
+	err := mover.move(oldBase.home, home)
+	for _, other := range append(mover.listHomes(), "/root") {
+		destination := mover.findPlace(other)
+		err = errors.Join(err, mover.move(other, destination))
 	}
-
-	if err != nil || before.uid == now.uid || !isPlainDir(m.to, home) {
+	if err != nil {
 		return err
 	}
-	return r.changeOwner(ctx, filepath.Join(m.to, home), specs.User{UID: now.uid, GID: now.gid})
+
+	if oldBase.uid == newBase.uid || !isPlainDir(mover.to, home) {
+		return nil
+	}
+	return r.changeOwner(ctx, filepath.Join(mover.to, home), specs.User{UID: newBase.uid, GID: newBase.gid})
 }
 
 // homeMover moves directories between two overlayfs upper directories that no container is using.
@@ -108,50 +115,64 @@ func (m *homeMover) listHomes() (homes []string) {
 // findPlace resolves dir in the new image. It returns "" if a directory at that path would be hidden by a mount, or
 // would hide a file.
 func (m *homeMover) findPlace(dir string) string {
-	place, err := tenantfiles.Resolve(m.image, dir)
-	hidden := append([]string{path.Dir(runtime.PreviousPath)}, kernelDirs...)
-	for _, mount := range m.mounts {
-		target, _ := tenantfiles.Resolve(m.image, mount.Target) // checkMountPoints reports errors
-		hidden = append(hidden, target)
-	}
-
-	if err != nil || place == "/" || slices.ContainsFunc(hidden, func(mount string) bool { return isWithin(place, mount) }) {
+	resolved, err := tenantfiles.Resolve(m.image, dir)
+	if err != nil || resolved == "/" {
 		return ""
 	}
-	if info, err := os.Lstat(filepath.Join(m.image, place)); errors.Is(err, fs.ErrNotExist) || err == nil && info.IsDir() {
-		return place
+
+	mountPoints := append([]string{path.Dir(runtime.PreviousPath)}, kernelDirs...)
+	for _, mount := range m.mounts {
+		target, _ := tenantfiles.Resolve(m.image, mount.Target) // checkMountPoints reports errors
+		mountPoints = append(mountPoints, target)
 	}
-	return ""
+	for _, mountPoint := range mountPoints {
+		if isWithin(resolved, mountPoint) {
+			return ""
+		}
+	}
+
+	info, err := os.Lstat(filepath.Join(m.image, resolved))
+	if errors.Is(err, fs.ErrNotExist) {
+		return resolved
+	}
+	if err != nil || !info.IsDir() {
+		return ""
+	}
+	return resolved
 }
 
 // move moves dir to destination, which comes from findPlace. It does nothing unless dir is a nonempty directory and the
 // destination is free. Whatever stays behind is set aside with the rest of the old layer, so nothing is lost.
-func (m *homeMover) move(dir, place string) error {
+func (m *homeMover) move(dir, destination string) error {
 	source := filepath.Join(m.from, dir)
-	if place == "" || !isPlainDir(m.from, dir) || len(firstNames(source, 1)) == 0 {
+	if destination == "" || !isPlainDir(m.from, dir) || !hasEntries(source) {
 		return nil
 	}
 
 	// Create the destination's parents, from the top down.
 	parent := ""
-	for name := range strings.FieldsFuncSeq(path.Dir(place), func(c rune) bool { return c == '/' }) {
+	isSlash := func(c rune) bool { return c == '/' }
+	for name := range strings.FieldsFuncSeq(path.Dir(destination), isSlash) {
 		parent += "/" + name
-		if err := m.copyUp(parent); err != nil || !isPlainDir(m.to, parent) {
+		if err := m.copyUp(parent); err != nil {
 			return err
+		}
+		if !isPlainDir(m.to, parent) {
+			return nil
 		}
 	}
 
-	if target := filepath.Join(m.to, place); !exists(target) {
-		return os.Rename(source, target)
+	target := filepath.Join(m.to, destination)
+	if exists(target) {
+		return nil
 	}
-	return nil
+	return os.Rename(source, target)
 }
 
 // copyUp creates a directory in the new layer if it's missing. It copies the owner and mode from the image, because the
 // layer's take precedence in the container.
 func (m *homeMover) copyUp(dir string) error {
 	target := filepath.Join(m.to, dir)
-	work := filepath.Join(filepath.Dir(m.to), "new-dir")
 	if exists(target) {
 		return nil
 	}
@@ -160,10 +181,19 @@ func (m *homeMover) copyUp(dir string) error {
 	if !inImage {
 		stat = unix.Stat_t{Mode: 0o755}
 	}
-	if err := errors.Join(ignoreNotExist(os.Remove(work)), os.Mkdir(work, 0o700)); err != nil {
+
+	// Prepare the directory under a temporary name, so that a crash can't leave it with the wrong owner or mode.
+	work := filepath.Join(filepath.Dir(m.to), "new-dir")
+	if err := os.Remove(work); ignoreNotExist(err) != nil {
 		return err
 	}
-	if err := errors.Join(os.Lchown(work, int(stat.Uid), int(stat.Gid)), unix.Chmod(work, stat.Mode&^unix.S_IFMT)); err != nil {
+	if err := os.Mkdir(work, 0o700); err != nil {
+		return err
+	}
+	if err := os.Lchown(work, int(stat.Uid), int(stat.Gid)); err != nil {
+		return err
+	}
+	if err := unix.Chmod(work, stat.Mode&^unix.S_IFMT); err != nil {
 		return err
 	}
 	return os.Rename(work, target)
@@ -181,15 +211,27 @@ func setAside(upper, previous string) error {
 	if err := unix.Rmdir(upper); err == nil || errors.Is(err, unix.ENOENT) {
 		return nil
 	}
-	name := filepath.Join(previous, time.Now().UTC().Format("2006-01-02_150405"))
-	for target, n := name, 2; ; target, n = fmt.Sprintf("%s_%d", name, n), n+1 {
-		if err := unix.Renameat2(unix.AT_FDCWD, upper, unix.AT_FDCWD, target, unix.RENAME_NOREPLACE); !errors.Is(err, unix.EEXIST) {
+
+	timestamp := time.Now().UTC().Format("2006-01-02_150405")
+	name := filepath.Join(previous, timestamp)
+
+	// Never replace files that were set aside earlier. If the name is taken, add a suffix.
+	target := name
+	for n := 2; ; n++ {
+		err := unix.Renameat2(unix.AT_FDCWD, upper, unix.AT_FDCWD, target, unix.RENAME_NOREPLACE)
+		if !errors.Is(err, unix.EEXIST) {
 			return err
 		}
+		target = fmt.Sprintf("%s_%d", name, n)
 	}
 }
 
-// firstNames returns at most limit entries of a directory, or none if it can't be read.
+// hasEntries reports whether a directory is readable and not empty.
+func hasEntries(dir string) bool {
+	return len(firstNames(dir, 1)) > 0
+}
+
+// firstNames returns the names of up to limit entries in a directory, or none if it can't be read.
 func firstNames(dir string, limit int) []string {
 	file, err := os.Open(dir) // #nosec G304 -- callers have checked that it is a directory
 	if err != nil {

@@ -23,11 +23,15 @@ func (c *creation) chooseView() {
 	}
 
 	base := readLayerBase(filepath.Join(disk, runtime.DiskRoot))
-	if c.isView = base != c.details.layerBase() || exists(filepath.Join(disk, runtime.DiskOldRoot)); !c.isView {
+	c.isView = base != c.details.layerBase() || exists(filepath.Join(disk, runtime.DiskOldRoot))
+	if !c.isView {
 		return
 	}
 
-	c.spec.Mounts = slices.DeleteFunc(slices.Clone(c.spec.Mounts), func(m runtime.Mount) bool { return !exists(m.Source) })
+	// A view doesn't create anything on the disk, so drop the mounts whose source is missing.
+	isMissing := func(m runtime.Mount) bool { return !exists(m.Source) }
+	c.spec.Mounts = slices.DeleteFunc(slices.Clone(c.spec.Mounts), isMissing)
+
 	if base.chain != "" {
 		details := *c.details
 		details.user = specs.User{UID: base.uid, GID: base.gid}

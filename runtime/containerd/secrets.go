@@ -10,7 +10,9 @@ import (
 )
 
 // FindSecretsInImage implements runtime.Saver.
-func (r *Runtime) FindSecretsInImage(ctx context.Context, reference, digest string, search secretscan.Search) ([]secretscan.Finding, error) {
+func (r *Runtime) FindSecretsInImage(
+	ctx context.Context, reference, digest string, search secretscan.Search,
+) ([]secretscan.Finding, error) {
 	image, _, err := r.findImage(ctx, reference, digest)
 	if err != nil {
 		return nil, err
@@ -19,7 +21,9 @@ func (r *Runtime) FindSecretsInImage(ctx context.Context, reference, digest stri
 }
 
 // FindSecretsOnDisk implements runtime.Saver.
-func (r *Runtime) FindSecretsOnDisk(ctx context.Context, container string, search secretscan.Search) ([]secretscan.Finding, error) {
+func (r *Runtime) FindSecretsOnDisk(
+	ctx context.Context, container string, search secretscan.Search,
+) ([]secretscan.Finding, error) {
 	record, err := r.client.ContainerService().Get(ctx, container)
 	if err != nil {
 		return nil, r.client.WrapError(err, "container %s", container)

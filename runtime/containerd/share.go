@@ -34,7 +34,8 @@ func openShare(dir string) (*os.File, error) {
 	case errors.Is(err, unix.ENOTDIR):
 		return nil, errors.New("path isn't a directory")
 	case errors.Is(err, unix.ELOOP):
-		return nil, message.Errorf("path contains a symlink").Advise("Configure the resolved path instead (see realpath)")
+		return nil, message.Errorf("path contains a symlink").
+			Advise("Configure the resolved path instead (see realpath)")
 	}
 	return nil, fmt.Errorf("can't open directory: %w", err)
 }
@@ -63,18 +64,22 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 		return -1, false, fmt.Errorf("clone mount: %w", err)
 	}
 
-	attributes := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV, Propagation: unix.MS_PRIVATE}
+	attributes := unix.MountAttr{
+		Attr_set:    unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV,
+		Propagation: unix.MS_PRIVATE,
+	}
 	if readOnly {
 		attributes.Attr_set |= unix.MOUNT_ATTR_RDONLY
 	}
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes); err != nil {
-		return -1, false, errors.Join(fmt.Errorf("set mount attributes (requires Linux 5.12 or later): %w", err), unix.Close(tree))
+		err = fmt.Errorf("set mount attributes (requires Linux 5.12 or later): %w", err)
+		return -1, false, errors.Join(err, unix.Close(tree))
 	}
 
 	uid := stat.Uid
 	gid := stat.Gid
-	isOfRoot := stat.Uid == 0 || stat.Gid == 0
-	if isOfRoot {
+	ownedByRoot := stat.Uid == 0 || stat.Gid == 0
+	if ownedByRoot {
 		uid = unusedID
 		gid = unusedID
 	}
@@ -86,15 +91,19 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 		gid = unusedID
 	}
 
-	namespace, err := r.namespaces.open(fmt.Sprintf("%d:%d:1", uid, user.UID), fmt.Sprintf("%d:%d:1", gid, user.GID))
+	uidMap := fmt.Sprintf("%d:%d:1", uid, user.UID)
+	gidMap := fmt.Sprintf("%d:%d:1", gid, user.GID)
+	namespace, err := r.namespaces.open(uidMap, gidMap)
 	if err != nil {
 		return -1, false, errors.Join(err, unix.Close(tree))
 	}
 	defer namespace.Close()
 
 	mapped := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(namespace.Fd())}
-	err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &mapped)
-	return tree, err == nil && !isOfRoot, nil
+	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &mapped); err != nil {
+		return tree, false, nil // the filesystem doesn't support ID mapping
+	}
+	return tree, !ownedByRoot, nil
 }
 
 // unusedID is a user and group ID that no file has. It's a placeholder, since a user namespace must map at least one.
@@ -113,7 +122,8 @@ func (r *Runtime) filterSockets(record containers.Container) error {
 	filter, err := r.socketFilter()
 	switch {
 	case err == nil:
-		return filter.Attach(r.cgroups.UnifiedDir(r.recordedCgroupPath(record)))
+		cgroupPath := r.recordedCgroupPath(record)
+		return filter.Attach(r.cgroups.UnifiedDir(cgroupPath))
 	case socketfilter.IsTemporary(err):
 		return fmt.Errorf("load share socket filter: %w", err)
 	}
@@ -146,7 +156,10 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 		return unmount, nil
 	}
 
-	onHost := runtime.User{UID: user.UID + uint32(ids.first), GID: user.GID + uint32(ids.first)} // #nosec G115 -- checked by newIDTable
+	firstID := uint32(ids.first) // #nosec G115 -- checked by newIDTable
+	onHost := runtime.User{UID: user.UID + firstID, GID: user.GID + firstID}
+
+	// Mount in a goroutine, because calls to an unresponsive file server can't be interrupted.
 	var failure error
 	done := make(chan struct{})
 	go func() {
@@ -198,5 +211,6 @@ func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) 
 	if err := os.MkdirAll(target, 0o700); err != nil {
 		return err
 	}
-	return os.NewSyscallError("move_mount", unix.MoveMount(tree, "", unix.AT_FDCWD, target, unix.MOVE_MOUNT_F_EMPTY_PATH))
+	err = unix.MoveMount(tree, "", unix.AT_FDCWD, target, unix.MOVE_MOUNT_F_EMPTY_PATH)
+	return os.NewSyscallError("move_mount", err)
 }

@@ -1,7 +1,6 @@
 package containerd
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -23,8 +22,9 @@ import (
 // processes' Unix sockets, but not every kernel supports it. In error messages, "its" refers to the share.
 
 // errOwnedByRoot is the error for a writable share that belongs to root.
-var errOwnedByRoot error = message.Errorf("directory is owned by root, and containers can't write as the host's root user").
-	Advise("Change its owner to an unprivileged user (chown USER:GROUP)")
+var errOwnedByRoot error = message.Errorf(
+	"directory is owned by root, and containers can't write as the host's root user",
+).Advise("Change its owner to an unprivileged user (chown USER:GROUP)")
 
 // CheckShare implements runtime.Sharer.
 func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo, err error) {
@@ -40,8 +40,11 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	}
 
 	var stat unix.Stat_t
+	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
+		return info, fmt.Errorf("can't access filesystem: %w", err)
+	}
 	var disk unix.Statfs_t
-	if err := cmp.Or(unix.Fstat(int(dir.Fd()), &stat), unix.Fstatfs(int(dir.Fd()), &disk)); err != nil {
+	if err := unix.Fstatfs(int(dir.Fd()), &disk); err != nil {
 		return info, fmt.Errorf("can't access filesystem: %w", err)
 	}
 
@@ -52,12 +55,14 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 		Free:  int64(disk.Bavail) * disk.Bsize,
 	}
 
-	if !readOnly {
+	if readOnly {
+		if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {
+			return info, message.Errorf("directory is empty").Advise("Check that its filesystem is mounted")
+		}
+	} else {
 		if err := r.checkWritableShare(mounted, &stat); err != nil {
 			return info, err
 		}
-	} else if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {
-		return info, message.Errorf("directory is empty").Advise("Check that its filesystem is mounted")
 	}
 
 	// A trial mount shows whether the share can be mapped.
@@ -73,12 +78,14 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 		info.OpenSockets = err.Error()
 	}
 
-	const readableByAll = unix.S_IROTH | unix.S_IXOTH
-	switch {
-	case !readOnly:
+	if !readOnly {
 		return info, r.checkWriters(dir, mapped, true)
-	case !mapped && stat.Mode&readableByAll != readableByAll:
-		return info, message.Errorf("directory isn't world-readable, so containers can't read it").Advise("Run chmod o+rx on it")
+	}
+
+	const readableByAll = unix.S_IROTH | unix.S_IXOTH
+	if !mapped && stat.Mode&readableByAll != readableByAll {
+		return info, message.Errorf("directory isn't world-readable, so containers can't read it").
+			Advise("Run chmod o+rx on it")
 	}
 	return info, nil
 }
@@ -101,7 +108,8 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 			return err
 		}
 		if other.Major == mounted.Major && other.Minor == mounted.Minor {
-			return message.Errorf("containers could fill the node's disk: the share is on the same filesystem as %s", path).
+			return message.Errorf(
+				"containers could fill the node's disk: the share is on the same filesystem as %s", path).
 				Advise("Mount a dedicated filesystem there, or set read_only = true")
 		}
 	}
@@ -120,8 +128,11 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 // the share isn't mapped, the file server must treat all users as the owner. If mayUseCache is true, an earlier
 // successful test of the server is enough.
 func (r *Runtime) checkWriters(dir *os.File, mapped, mayUseCache bool) error {
-	if err := r.checkNoSockets(dir, mapped); err != nil || mapped {
+	if err := r.checkNoSockets(dir, mapped); err != nil {
 		return err
+	}
+	if mapped {
+		return nil
 	}
 	return r.checkSquash(dir, mayUseCache)
 }
@@ -137,17 +148,26 @@ func (r *Runtime) checkNoSockets(dir *os.File, mapped bool) error {
 		return nil
 	}
 
+	// This doesn't list containers' sockets, which are in other network namespaces.
+	sockets, err := os.ReadFile("/proc/thread-self/net/unix")
+	if err != nil {
+		return fmt.Errorf("can't list sockets: %w", err)
+	}
 	var owner unix.Stat_t
-	sockets, err := os.ReadFile("/proc/thread-self/net/unix") // without the sockets of containers, which have other namespaces
-	if err := cmp.Or(err, unix.Fstat(int(dir.Fd()), &owner)); err != nil {
+	if err := unix.Fstat(int(dir.Fd()), &owner); err != nil {
 		return fmt.Errorf("can't list sockets: %w", err)
 	}
 
+	sharePrefix := filepath.Clean(dir.Name()) + "/"
 	for _, match := range boundPath.FindAllStringSubmatch(string(sockets), -1) {
-		name := strings.TrimPrefix(filepath.Clean(match[1]), filepath.Clean(dir.Name())+"/")
+		// Skip sockets that aren't in the share.
+		name := strings.TrimPrefix(filepath.Clean(match[1]), sharePrefix)
+		if !filepath.IsLocal(name) {
+			continue
+		}
 		var stat unix.Stat_t
-		if !filepath.IsLocal(name) || unix.Fstatat(int(dir.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW) != nil {
-			continue // not in the share
+		if err := unix.Fstatat(int(dir.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+			continue
 		}
 
 		isSocket := stat.Mode&unix.S_IFMT == unix.S_IFSOCK
@@ -171,9 +191,11 @@ func mountOf(file *os.File) (*mountinfo.Info, error) {
 		same := uint64(m.ID) == stat.Mnt_id // #nosec G115 -- not negative
 		return !same, same
 	})
-
-	if err != nil || len(found) == 0 {
-		return nil, cmp.Or(err, errors.New("no longer mounted"))
+	if err != nil {
+		return nil, err
+	}
+	if len(found) == 0 {
+		return nil, errors.New("no longer mounted")
 	}
 	return found[0], nil
 }

@@ -51,14 +51,15 @@ func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 	// The probe fails on a full share, but users need a container to delete files from it. Trust an earlier success.
 	err := probeSquash(dir, &stat)
 	full := errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
-	if err == nil || full && cached == share { // users need a container to delete files from a full share
+	if err == nil || (full && cached == share) {
 		r.squashedShares.Store(dir.Name(), share)
 		return nil
 	}
 
 	r.squashedShares.Delete(dir.Name())
 	if errors.Is(err, errOtherOwner) || errors.Is(err, os.ErrPermission) {
-		return message.Errorf("containers can't write to the share: its filesystem supports neither ID mapping nor squashing to the directory owner").
+		return message.Errorf(
+			"containers can't write to the share: its filesystem supports neither ID mapping nor squashing to the directory owner").
 			Advise("Export it with rw,all_squash,anonuid=%d,anongid=%d, or set read_only = true", stat.Uid, stat.Gid)
 	}
 	return fmt.Errorf("can't create test directory: %w", err)
@@ -75,9 +76,13 @@ func probeSquash(dir *os.File, owner *unix.Stat_t) error {
 		if err := unix.Mkdirat(int(dir.Fd()), name, 0o700); err != nil {
 			return err
 		}
-		defer func() { err = cmp.Or(err, unix.Unlinkat(int(dir.Fd()), name, unix.AT_REMOVEDIR)) }()
+		defer func() {
+			removeErr := unix.Unlinkat(int(dir.Fd()), name, unix.AT_REMOVEDIR)
+			err = cmp.Or(err, removeErr)
+		}()
 
-		private, err := unix.Openat(int(dir.Fd()), name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		const flags = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_NOFOLLOW | unix.O_CLOEXEC
+		private, err := unix.Openat(int(dir.Fd()), name, flags, 0)
 		if err != nil {
 			return err
 		}
@@ -88,7 +93,10 @@ func probeSquash(dir *os.File, owner *unix.Stat_t) error {
 		_ = unix.Fchmod(private, 0o700)
 
 		check := func() error { return checkNewOwner(private, owner) }
-		return cmp.Or(asUser(unusedID-1, check), asUser(0, check))
+		if err := asUser(unusedID-1, check); err != nil {
+			return err
+		}
+		return asUser(0, check)
 	})
 }
 
@@ -104,7 +112,9 @@ func checkNewOwner(parent int, owner *unix.Stat_t) error {
 	if err == nil && (stat.Uid != owner.Uid || stat.Gid != owner.Gid) {
 		err = errOtherOwner
 	}
-	return cmp.Or(err, unix.Unlinkat(parent, name, unix.AT_REMOVEDIR))
+
+	removeErr := unix.Unlinkat(parent, name, unix.AT_REMOVEDIR)
+	return cmp.Or(err, removeErr)
 }
 
 // asUser runs do on a thread whose filesystem UID and GID are id. Unless id is 0, the kernel drops the thread's root
@@ -117,7 +127,9 @@ func asUser(id int, do func() error) error {
 		if err == nil {
 			err = do()
 		}
-		if setFileIDs(os.Geteuid(), os.Getegid()) == nil { // otherwise Go ends the thread with the goroutine
+
+		// If the IDs can't be restored, leave the thread locked, so that Go destroys it when the goroutine returns.
+		if restoreErr := setFileIDs(os.Geteuid(), os.Getegid()); restoreErr == nil {
 			goruntime.UnlockOSThread()
 		}
 		done <- err

@@ -79,7 +79,8 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 
 	address = filepath.Join(dir, socketName)
 	if len(address) > maxSocketPath {
-		return "", message.Errorf("containerd socket path %s is too long (%d characters, max %d)", address, len(address), maxSocketPath).
+		return "", message.Errorf("containerd socket path %s is too long (%d characters, max %d)",
+			address, len(address), maxSocketPath).
 			Advise("Use a shorter data directory path")
 	}
 
@@ -96,7 +97,8 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 		if served {
 			return address, nil
 		}
-		cfg.Log.Warn("bundled containerd exited or was killed for not responding; restarting it", "pid", pid, "timeout", timeout)
+		cfg.Log.Warn("bundled containerd exited or was killed for not responding; restarting it",
+			"pid", pid, "timeout", timeout)
 	}
 
 	binary, err := exec.LookPath(filepath.Join(cfg.Programs, "containerd"))
@@ -130,8 +132,11 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	}()
 
 	if err := waitUntilServing(ctx, address, timeout); err != nil {
-		return "", fmt.Errorf("%s failed to start: %w (last log lines: %s)",
-			binary, cmp.Or(context.Cause(ctx), err), lastLines(filepath.Join(dir, logName)))
+		if cause := context.Cause(ctx); cause != nil {
+			err = cause
+		}
+		logTail := lastLines(filepath.Join(dir, logName))
+		return "", fmt.Errorf("%s failed to start: %w (last log lines: %s)", binary, err, logTail)
 	}
 
 	cfg.Log.Info("started bundled containerd", "binary", binary, "address", address)
@@ -148,12 +153,14 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 		command = transientUnitCommand(binary, log)
 	}
 
-	out, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput() // #nosec G204 -- programs of systemd
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...) // #nosec G204 -- programs of systemd
+	out, err := cmd.CombinedOutput()
 	if err == nil {
 		err = waitUntilServing(ctx, address, timeout)
 	}
 	if err != nil {
-		return message.Errorf("systemd failed to start %s: %w: %s", binary, err, bytes.TrimSpace(out)).Advise("For details, see %s", log)
+		return message.Errorf("systemd failed to start %s: %w: %s", binary, err, bytes.TrimSpace(out)).
+			Advise("For details, see %s", log)
 	}
 
 	cfg.Log.Info("started bundled containerd", "unit", cfg.Unit, "address", address)
@@ -164,12 +171,25 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 // packageUnit. The unit gets a new name each time, because the previous containerd's shims still run in the old unit.
 func transientUnitCommand(binary, log string) []string {
 	dir := filepath.Dir(log)
-	command := []string{"systemd-run", "--quiet", "--collect", "--service-type=notify", "--description=berth containerd in " + dir,
-		"--setenv=" + pathVariable(binary), "--setenv=" + maxProcsVariable()}
-	for _, property := range []string{
-		"KillMode=process", "Delegate=yes", "OOMScoreAdjust=-999", "LimitNOFILE=1048576", "LimitNPROC=infinity", "LimitCORE=infinity",
-		"TasksMax=infinity", "StandardOutput=append:" + log, "StandardError=append:" + log,
-	} {
+	command := []string{
+		"systemd-run", "--quiet", "--collect", "--service-type=notify",
+		"--description=berth containerd in " + dir,
+		"--setenv=" + pathVariable(binary),
+		"--setenv=" + maxProcsVariable(),
+	}
+
+	properties := []string{
+		"KillMode=process",
+		"Delegate=yes",
+		"OOMScoreAdjust=-999",
+		"LimitNOFILE=1048576",
+		"LimitNPROC=infinity",
+		"LimitCORE=infinity",
+		"TasksMax=infinity",
+		"StandardOutput=append:" + log,
+		"StandardError=append:" + log,
+	}
+	for _, property := range properties {
 		command = append(command, "--property="+property)
 	}
 	return append(command, binary, "--config", filepath.Join(dir, configName))
@@ -193,18 +213,22 @@ func waitForExisting(ctx context.Context, pid int, address string, timeout time.
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
 
-	ended := make(chan error, 1)
+	exitResult := make(chan error, 1)
 	go func() {
-		ended <- endProcess(waiting, pid, 0) // signal 0: only wait
+		exitResult <- endProcess(waiting, pid, 0) // signal 0 does nothing, so this only waits
 		stop()
 	}()
 
-	served = waitUntilServing(waiting, address, timeout) == nil
+	serveErr := waitUntilServing(waiting, address, timeout)
 	stop()
-	if waitErr := <-ended; served || waitErr == nil {
-		return served, nil
-	}
-	if ctx.Err() != nil {
+	exitErr := <-exitResult
+
+	switch {
+	case serveErr == nil:
+		return true, nil
+	case exitErr == nil:
+		return false, nil
+	case ctx.Err() != nil:
 		return false, context.Cause(ctx)
 	}
 	return false, endProcess(ctx, pid, unix.SIGKILL)
@@ -261,9 +285,11 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 
 	// containerd and runc need the usual umask, which they'd get under systemd, so that container users can enter the
 	// directories they create. Exec processes inherit the umask too.
-	cmd := exec.Command("/bin/sh", "-c", `umask 022 && exec "$0" "$@"`, binary, "--config", filepath.Join(dir, configName))
+	config := filepath.Join(dir, configName)
+	cmd := exec.Command("/bin/sh", "-c", `umask 022 && exec "$0" "$@"`, binary, "--config", config)
 	cmd.Dir = "/"
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), isFromServiceManager), pathVariable(binary), maxProcsVariable())
+	cmd.Env = slices.DeleteFunc(os.Environ(), isFromServiceManager)
+	cmd.Env = append(cmd.Env, pathVariable(binary), maxProcsVariable())
 	cmd.Stdout = log
 	cmd.Stderr = log
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
@@ -281,12 +307,16 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 // containerd inherited those, it would report to systemd as if it were berthd, and take over berthd's sockets.
 func isFromServiceManager(variable string) bool {
 	return strings.HasPrefix(variable, "NOTIFY_SOCKET=") ||
-		strings.HasPrefix(variable, "WATCHDOG_") || strings.HasPrefix(variable, "LISTEN_")
+		strings.HasPrefix(variable, "WATCHDOG_") ||
+		strings.HasPrefix(variable, "LISTEN_")
 }
 
 // isServing reports whether containerd responds at the address. It returns immediately if nothing is listening there.
 func isServing(ctx context.Context, address string) bool {
-	return checkSocket(address) == nil && waitUntilServing(ctx, address, answerTimeout) == nil
+	if err := checkSocket(address); err != nil {
+		return false
+	}
+	return waitUntilServing(ctx, address, answerTimeout) == nil
 }
 
 // waitUntilServing waits until containerd responds at the address.
@@ -301,18 +331,25 @@ func waitUntilServing(ctx context.Context, address string, timeout time.Duration
 	defer c.Close()
 
 	ok, err := c.IsServing(ctx)
-	if err == nil && !ok {
-		err = errors.New("health check returned NOT_SERVING")
+	if err != nil {
+		return err
 	}
-	return err
+	if !ok {
+		return errors.New("health check returned NOT_SERVING")
+	}
+	return nil
 }
 
 // lastLines returns the end of a log file for use in an error message, or the reason why it can't be read.
 func lastLines(file string) string {
-	const enough = 2000
+	const maxBytes = 2000
+
 	content, err := os.ReadFile(file)
 	if err != nil {
 		return err.Error()
 	}
-	return strings.TrimSpace(string(content[max(0, len(content)-enough):]))
+	if len(content) > maxBytes {
+		content = content[len(content)-maxBytes:]
+	}
+	return strings.TrimSpace(string(content))
 }

@@ -61,7 +61,8 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 		}
 	}
 
-	for _, pid := range findProcesses("-address", filepath.Join(dir, socketName)) {
+	address := filepath.Join(dir, socketName)
+	for _, pid := range findProcesses("-address", address) {
 		if err := endProcess(ctx, pid, unix.SIGKILL); err != nil {
 			return fmt.Errorf("stop containerd shims in %s: %w", dir, err)
 		}
@@ -72,13 +73,17 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 			return err
 		}
 	}
-
 	cgroup.Host().RemoveEmpty(cgroupParent)
-	isOwn := func(_, owner string) bool {
-		return strings.HasPrefix(owner, idOwner(filepath.Join(dir, socketName), ""))
-	}
 
-	if err := errors.Join(unmountBelow(dir), unmountBelow(stateDir(dir)), removeIDClaims(idClaimDir, isOwn)); err != nil {
+	isOwnClaim := func(_, owner string) bool {
+		return strings.HasPrefix(owner, idOwner(address, ""))
+	}
+	err = errors.Join(
+		unmountBelow(dir),
+		unmountBelow(stateDir(dir)),
+		removeIDClaims(idClaimDir, isOwnClaim),
+	)
+	if err != nil {
 		return err
 	}
 	return os.RemoveAll(stateDir(dir))
@@ -107,7 +112,8 @@ func recordedCgroups(ctx context.Context, dir string) map[string]string {
 	for _, namespace := range names {
 		records, _ := c.ContainerService().List(namespaces.WithNamespace(ctx, namespace))
 		for _, record := range records {
-			cgroups[bundlePath(dir, namespace, record.ID)] = specCgroupPath(record.Spec.GetValue(), record.ID)
+			bundle := bundlePath(dir, namespace, record.ID)
+			cgroups[bundle] = specCgroupPath(record.Spec.GetValue(), record.ID)
 		}
 	}
 	return cgroups
@@ -121,21 +127,25 @@ func bundleCgroup(bundle string) string {
 }
 
 // clearContainer kills a bundle's container, and removes its cgroup and its runc state.
-func clearContainer(ctx context.Context, bundle, path string) error {
-	for _, pid := range findProcesses("--bundle", bundle) { // a runc that creates the container would create the cgroup again
+func clearContainer(ctx context.Context, bundle, cgroupPath string) error {
+	// Kill runc first. If it's still creating the container, it would recreate the cgroup.
+	for _, pid := range findProcesses("--bundle", bundle) {
 		if err := endProcess(ctx, pid, unix.SIGKILL); err != nil {
 			return err
 		}
 	}
 
-	if path != "" {
-		if err := cgroup.Host().Kill(ctx, path); err != nil {
+	if cgroupPath != "" {
+		if err := cgroup.Host().Kill(ctx, cgroupPath); err != nil {
 			return err
 		}
-		if err := cgroup.Host().Remove(path); err != nil {
+		if err := cgroup.Host().Remove(cgroupPath); err != nil {
 			return err
 		}
-		cgroup.Host().RemoveEmpty(filepath.Dir(path))
+		cgroup.Host().RemoveEmpty(filepath.Dir(cgroupPath))
 	}
-	return os.RemoveAll(filepath.Join(runcStateDir, filepath.Base(filepath.Dir(bundle)), filepath.Base(bundle)))
+
+	namespace := filepath.Base(filepath.Dir(bundle))
+	id := filepath.Base(bundle)
+	return os.RemoveAll(filepath.Join(runcStateDir, namespace, id))
 }

@@ -19,7 +19,11 @@ import (
 // another berth-helper command that runs first, for example to set up SSH, and then execs the init.
 
 // inits are programs that only work as PID 1: s6-overlay, the init in linuxserver.io images, and distributions' inits.
-var inits = []string{"/init", "/sbin/init", "/usr/sbin/init", "/lib/systemd/systemd", "/usr/lib/systemd/systemd", "s6-svscan", "/bin/s6-svscan"}
+var inits = []string{
+	"/init", "/sbin/init", "/usr/sbin/init",
+	"/lib/systemd/systemd", "/usr/lib/systemd/systemd",
+	"s6-svscan", "/bin/s6-svscan",
+}
 
 // simpleInits are small init programs, such as tini. berth-helper does the same job, so it replaces them.
 var simpleInits = []string{"tini", "tini-static", "docker-init", "dumb-init", "catatonit"}
@@ -62,8 +66,10 @@ func isHelperPID1(spec runtime.Spec, image ocispec.ImageConfig) bool {
 
 // stopSignalOf returns the spec's stop signal, or else the image's. An invalid signal counts as SIGTERM.
 func stopSignalOf(spec runtime.Spec, image ocispec.ImageConfig) unix.Signal {
+	const maxSignal = 64
+
 	stop, err := signal.ParseSignal(cmp.Or(spec.StopSignal, image.StopSignal, "TERM"))
-	if err != nil || stop < 1 || stop > 64 {
+	if err != nil || stop < 1 || stop > maxSignal {
 		return unix.SIGTERM
 	}
 	return stop
@@ -84,8 +90,10 @@ func setCommand(p *specs.Process, spec runtime.Spec, image ocispec.ImageConfig, 
 
 	// If the user's command follows the image's entrypoint, tell berth-helper how many arguments belong to the latter.
 	command = withoutSimpleInit(command)
-	if words := len(command) - len(spec.Args); words > 0 && len(spec.Args) > 0 && len(spec.Entrypoint) == 0 {
-		p.Args = append(p.Args, "--entrypoint", strconv.Itoa(words))
+	entrypointLen := len(command) - len(spec.Args)
+	usesImageEntrypoint := entrypointLen > 0 && len(spec.Entrypoint) == 0
+	if usesImageEntrypoint && len(spec.Args) > 0 {
+		p.Args = append(p.Args, "--entrypoint", strconv.Itoa(entrypointLen))
 	}
 	p.Args = slices.Concat(p.Args, []string{"--"}, command)
 }
@@ -97,18 +105,19 @@ func withoutSimpleInit(command []string) []string {
 		return command
 	}
 
-	program := 1
-	for program < len(command) && slices.Contains([]string{"-g", "-s", "-v", "-w"}, command[program]) {
-		program++
+	supportedFlags := []string{"-g", "-s", "-v", "-w"}
+	rest := command[1:]
+	for len(rest) > 0 && slices.Contains(supportedFlags, rest[0]) {
+		rest = rest[1:]
+	}
+	if len(rest) > 0 && rest[0] == "--" {
+		rest = rest[1:]
 	}
 
-	if program < len(command) && command[program] == "--" {
-		program++
-	}
-	if program == len(command) || strings.HasPrefix(command[program], "-") {
+	if len(rest) == 0 || strings.HasPrefix(rest[0], "-") {
 		return command
 	}
-	return command[program:]
+	return rest
 }
 
 // addPrelude makes the first process run berth-helper with the given arguments before its current command line.
@@ -133,6 +142,7 @@ func addInitCapabilities(p *specs.Process, hasPrelude bool) {
 // addDriverPrelude makes berth-helper tell the dynamic loader about the GPU driver before anything else runs. The
 // loader's files must end up owned by root, so it needs the init capabilities.
 func addDriverPrelude(p *specs.Process) {
-	addPrelude(p, []string{"driver", strings.Join(driverDirs(p.Env), ":")})
+	dirs := strings.Join(driverDirs(p.Env), ":")
+	addPrelude(p, []string{"driver", dirs})
 	addInitCapabilities(p, true)
 }

@@ -38,20 +38,27 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	}
 
 	base := mergeEnv(defaults, image.config.Env)
-	own, err := expandEnv(append([]string{"PWD=" + workDir(image, spec)}, base...), spec)
+	pwd := "PWD=" + workDir(image, spec)
+	requested, err := expandEnv(append([]string{pwd}, base...), spec)
 	if err != nil {
 		return nil, err
 	}
 
-	if token := envValue(own, "BERTH_TOKEN"); token != "" && slices.Contains(spec.Env, "OPENAI_API_KEY="+token) && slices.ContainsFunc(base, runtime.IsOpenAIVariable) {
-		own = slices.DeleteFunc(slices.Clone(own), runtime.IsOpenAIVariable) // they're only berth's defaults
+	// If the OpenAI key is berth's token, the OpenAI variables are only berth's defaults, so the image's own win.
+	token := envValue(requested, "BERTH_TOKEN")
+	usesOpenAIDefaults := token != "" && slices.Contains(spec.Env, "OPENAI_API_KEY="+token)
+	if usesOpenAIDefaults && slices.ContainsFunc(base, runtime.IsOpenAIVariable) {
+		requested = slices.DeleteFunc(slices.Clone(requested), runtime.IsOpenAIVariable)
 	}
 
-	env := mergeEnv(base, own)
-	if given := envValue(spec.Env, "PATH"); given != "" && given == envValue(base, setupcache.PathVariable) {
-		// The image's setup started from this PATH. Applying it again could hide the environment that the setup activated.
+	env := mergeEnv(base, requested)
+
+	// If the image's setup already started from the requested PATH, applying it again could hide the environment that
+	// the setup activated. Only append directories that are new, which happens if $PWD has changed.
+	requestedPath := envValue(spec.Env, "PATH")
+	if requestedPath != "" && requestedPath == envValue(base, setupcache.PathVariable) {
 		dirs := strings.Split(envValue(base, "PATH"), ":")
-		for dir := range strings.SplitSeq(envValue(own, "PATH"), ":") { // $PWD may have changed
+		for dir := range strings.SplitSeq(envValue(requested, "PATH"), ":") {
 			if !slices.Contains(dirs, dir) {
 				dirs = append(dirs, dir)
 			}
@@ -59,11 +66,17 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 		env = mergeEnv(env, []string{"PATH=" + strings.Join(dirs, ":")})
 	}
 
-	for _, name := range []string{"CONDA_PREFIX", "VIRTUAL_ENV"} { // naming an environment activates it
-		prefix := envValue(own, name)
-		dirs := envValue(env, "PATH")
-		if bin := path.Join(prefix, "bin"); prefix != "" && !slices.Contains(strings.Split(dirs, ":"), bin) {
-			env = mergeEnv(env, []string{"PATH=" + bin + ":" + dirs})
+	// Naming a conda or virtual environment activates it.
+	for _, name := range []string{"CONDA_PREFIX", "VIRTUAL_ENV"} {
+		prefix := envValue(requested, name)
+		if prefix == "" {
+			continue
+		}
+
+		bin := path.Join(prefix, "bin")
+		searchPath := envValue(env, "PATH")
+		if !slices.Contains(strings.Split(searchPath, ":"), bin) {
+			env = mergeEnv(env, []string{"PATH=" + bin + ":" + searchPath})
 		}
 	}
 
@@ -71,15 +84,17 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 		env = mergeEnv(env, []string{"PATH=" + envValue(env, "PATH") + ":" + path.Dir(runtime.ClientPath)})
 	}
 
-	return slices.DeleteFunc(env, func(variable string) bool {
+	env = slices.DeleteFunc(env, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return gpu.IsRuntimeVariable(name)
-	}), nil
+	})
+	return env, nil
 }
 
 // workDir returns a container's working directory as an absolute path.
 func workDir(image *imageDetails, spec runtime.Spec) string {
-	return "/" + strings.TrimPrefix(cmp.Or(spec.Dir, image.config.WorkingDir, spec.HomeDir), "/")
+	dir := cmp.Or(spec.Dir, image.config.WorkingDir, spec.HomeDir)
+	return "/" + strings.TrimPrefix(dir, "/")
 }
 
 // mergeEnv merges lists of KEY=value pairs and sorts the result. Later values override earlier ones, except that an
@@ -87,9 +102,11 @@ func workDir(image *imageDetails, spec runtime.Spec) string {
 func mergeEnv(lists ...[]string) []string {
 	values := map[string]string{}
 	for _, variable := range slices.Concat(lists...) {
-		if name, value, _ := strings.Cut(variable, "="); name != "HOME" || value != "" {
-			values[name] = value
+		name, value, _ := strings.Cut(variable, "=")
+		if name == "HOME" && value == "" {
+			continue
 		}
+		values[name] = value
 	}
 
 	env := make([]string, 0, len(values))
@@ -101,7 +118,9 @@ func mergeEnv(lists ...[]string) []string {
 
 // hasDriver reports whether the mounts include the GPU driver's libraries.
 func hasDriver(mounts []specs.Mount) bool {
-	return slices.ContainsFunc(mounts, func(m specs.Mount) bool { return isWithin(path.Clean(m.Destination), gpu.DriverLibDir) })
+	return slices.ContainsFunc(mounts, func(m specs.Mount) bool {
+		return isWithin(path.Clean(m.Destination), gpu.DriverLibDir)
+	})
 }
 
 // driverDirs returns the driver's library directories for a process with this environment.

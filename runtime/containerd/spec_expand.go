@@ -27,7 +27,8 @@ func expandEnv(base []string, spec runtime.Spec) ([]string, error) {
 	}
 
 	for _, variable := range spec.Env {
-		if name, value, _ := strings.Cut(variable, "="); spec.ExpandEnv[name] {
+		name, value, _ := strings.Cut(variable, "=")
+		if spec.ExpandEnv[name] {
 			e.pending[name] = value
 		} else {
 			e.values[name] = value
@@ -48,8 +49,9 @@ func expandEnv(base []string, spec runtime.Spec) ([]string, error) {
 
 // expansion holds the state of one call to expandEnv.
 type expansion struct {
-	values, pending map[string]string
-	inserted        int // bytes
+	values   map[string]string // variables that need no further expansion
+	pending  map[string]string // variables that haven't been expanded yet
+	inserted int               // the number of bytes inserted so far
 }
 
 // lookUp returns a variable's value, and expands it first if necessary.
@@ -57,8 +59,8 @@ func (e *expansion) lookUp(name string) (value string, isSet bool) {
 	if text, pending := e.pending[name]; pending {
 		// Removing the variable first makes a circular reference resolve to its base value.
 		delete(e.pending, name)
-		value = e.expand(name, text)
-		e.values[name] = strings.NewReplacer(":"+noEntry, "", noEntry+":", "", noEntry, "").Replace(value)
+		expanded := e.expand(name, text)
+		e.values[name] = noEntryRemover.Replace(expanded)
 	}
 
 	value, isSet = e.values[name]
@@ -69,26 +71,35 @@ func (e *expansion) lookUp(name string) (value string, isSet bool) {
 // empty entry would mean the working directory.
 const noEntry = "\x00"
 
-// expand replaces the references in text, which belongs to the variable owner. Unlike a shell, it keeps most references
-// to unset variables, because they're more likely part of a password or a pattern.
+var noEntryRemover = strings.NewReplacer(":"+noEntry, "", noEntry+":", "", noEntry, "")
+
+// expand replaces the references in text, which is part of the value of the variable owner.
 func (e *expansion) expand(owner, text string) string {
 	return envReference.ReplaceAllStringFunc(text, func(reference string) string {
-		m := envReference.FindStringSubmatch(reference)
-		escaped := m[1] != ""
-		name := m[2] + m[3]
-		operator := m[4]
-		alternative := m[5]
+		match := envReference.FindStringSubmatch(reference)
+		escaped := match[1] != ""
+		name := match[2] + match[3] // only one is set, depending on whether there are braces
+		operator := match[4]
+		alternative := match[5]
+
+		// Unlike a shell, keep plain references to unset variables, because they're more likely part of a password or a
+		// pattern. The exceptions are a variable that extends itself, and a search path that includes another.
 		value, isSet := e.lookUp(name)
-		switch {
-		case !isSet && operator == "" && name != owner && (!process.IsSearchPath(name) || !process.IsSearchPath(owner)):
+		extendsOwner := name == owner || (process.IsSearchPath(name) && process.IsSearchPath(owner))
+		if !isSet && operator == "" && !extendsOwner {
 			return reference
-		case escaped:
+		}
+		if escaped {
 			return reference[1:]
-		case operator == "-" && value == "", operator == "+" && value != "":
+		}
+
+		useAlternative := (operator == "-" && value == "") || (operator == "+" && value != "")
+		if useAlternative {
 			value = e.expand(owner, alternative)
 		}
 
-		if e.inserted += len(value); e.inserted > maxExpansion {
+		e.inserted += len(value)
+		if e.inserted > maxExpansion {
 			return ""
 		}
 		if value == "" && operator != "+" && process.IsSearchPath(name) {

@@ -25,7 +25,8 @@ func hostRlimits() (rlimits, error) {
 	if err := unix.Capget(&header, &data[0]); err != nil {
 		return rlimits{}, err
 	}
-	if data[0].Effective&(1<<unix.CAP_SYS_RESOURCE) != 0 {
+	canRaiseLimits := data[0].Effective&(1<<unix.CAP_SYS_RESOURCE) != 0
+	if canRaiseLimits {
 		return limits, nil
 	}
 

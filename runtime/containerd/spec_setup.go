@@ -20,7 +20,10 @@ func addSetup(p *specs.Process, spec runtime.Spec, image *imageDetails) {
 		for _, group := range p.User.AdditionalGids {
 			user += fmt.Sprintf(",%d", group)
 		}
-		p.User, p.Env = specs.User{}, mergeEnv(p.Env, []string{user, setupcache.PathVariable + "=" + envValue(spec.Env, "PATH")})
+		requestedPath := setupcache.PathVariable + "=" + envValue(spec.Env, "PATH")
+		p.Env = mergeEnv(p.Env, []string{user, requestedPath})
+		p.User = specs.User{}
+
 	case spec.Dir != "" && envValue(image.config.Env, setupcache.ImageVariable) != "":
 		addPrelude(p, []string{"restore", spec.Dir})
 		addInitCapabilities(p, true)

@@ -18,22 +18,26 @@ const maxIDLength = 76
 
 func validateSpec(spec runtime.Spec) error {
 	if len(spec.ID) > maxIDLength || !validID.MatchString(spec.ID) {
-		return fmt.Errorf("%w: container ID %q must be letters and digits, separated by a single '-', '_' or '.' (max 76 characters)",
+		return fmt.Errorf(
+			"%w: container ID %q must be letters and digits, separated by a single '-', '_' or '.' (max 76 characters)",
 			runtime.ErrInvalid, spec.ID)
 	}
 	if len(spec.Dir) > maxPath {
-		return fmt.Errorf("%w: working directory for container %s is too long (max %d bytes)", runtime.ErrInvalid, spec.ID, maxPath)
+		return fmt.Errorf("%w: working directory for container %s is too long (max %d bytes)",
+			runtime.ErrInvalid, spec.ID, maxPath)
 	}
 
 	for _, variable := range spec.Env {
 		if name, _, ok := strings.Cut(variable, "="); !ok || name == "" {
-			return fmt.Errorf("%w: environment variables for container %s must be KEY=value", runtime.ErrInvalid, spec.ID)
+			return fmt.Errorf("%w: environment variables for container %s must be KEY=value",
+				runtime.ErrInvalid, spec.ID)
 		}
 	}
 
 	for _, mount := range spec.Mounts {
 		if !filepath.IsAbs(mount.Source) || !filepath.IsAbs(mount.Target) {
-			return fmt.Errorf("%w: mount source %q and target %q must be absolute paths", runtime.ErrInvalid, mount.Source, mount.Target)
+			return fmt.Errorf("%w: mount source %q and target %q must be absolute paths",
+				runtime.ErrInvalid, mount.Source, mount.Target)
 		}
 		if parent, ok := reservedPath(mount.Target); ok {
 			return fmt.Errorf("%w: can't mount on %q: %s is reserved", runtime.ErrInvalid, mount.Target, parent)
