@@ -4,16 +4,22 @@ import "time"
 
 // Container describes an existing container.
 type Container struct {
-	ID         string
-	Image      string
-	Labels     map[string]string
-	State      State
-	Pid        int    // 0 without a process
-	CgroupPath string // as in Created
-	StopSignal int    // makes PID 1 end the container: SIGTERM, or the STOPSIGNAL of an image with its own init
+	ID     string
+	Image  string
+	Labels map[string]string
+	State  State
+	// Pid is the host PID of the container's process, or 0 if it has none.
+	Pid int
+	// CgroupPath has the same form as Created.CgroupPath.
+	CgroupPath string
+	// StopSignal is the signal that tells PID 1 to stop the container. It's SIGTERM, unless the image has its own init
+	// and sets STOPSIGNAL.
+	StopSignal int
 	CreatedAt  time.Time
-	StartedAt  time.Time // start of the process; zero if there is none or the time is unknown
-	Exit       Exit      // valid in StateExited
+	// StartedAt is when the process started. It's zero if there is no process or the time is unknown.
+	StartedAt time.Time
+	// Exit is valid only in StateExited.
+	Exit Exit
 }
 
 // State is the state of a container.
@@ -21,22 +27,26 @@ type State string
 
 // The states of a container.
 const (
-	// StateCreated: never started, or without a task in containerd after a crash.
+	// StateCreated means that the container was never started, or that a crash left it without a containerd task.
 	StateCreated State = "created"
-	// StateRunning: the process is alive.
+	// StateRunning means that the process is alive.
 	StateRunning State = "running"
-	// StateExited: the process has ended. Container.Exit has the exit code if it is known.
+	// StateExited means that the process has exited. Container.Exit holds the exit code, if it's known.
 	StateExited State = "exited"
 )
 
-// Created describes a container that is created but not started.
+// Created describes a container that has been created but not started.
 type Created struct {
-	CgroupPath string // relative to the mount point of each controller (cgroup v1) or to the root (v2), such as /berth/<id>
-	Pid        int    // PID of the process that waits for Start
-	StopSignal int    // as in Container
-	// HasPreviousFiles reports that PreviousPath isn't empty.
+	// CgroupPath is a path such as /berth/<id>. It's relative to each controller's mount point under cgroup v1, and to
+	// the cgroup root under v2.
+	CgroupPath string
+	// Pid is the host PID of the container's process, which is waiting for Start.
+	Pid int
+	// StopSignal is the signal that tells PID 1 to stop the container.
+	StopSignal int
+	// HasPreviousFiles reports whether there are any files in PreviousPath.
 	HasPreviousFiles bool
-	// CacheProblem says why the container was created without Spec.Cache.
+	// CacheProblem explains why Spec.Cache couldn't be mounted. It's empty if there was no problem.
 	CacheProblem string
 }
 
@@ -46,41 +56,49 @@ type Process struct {
 	StartedAt time.Time
 }
 
-// Exit describes how a process ended.
+// Exit describes how a process exited.
 type Exit struct {
-	Known bool // false if nobody observed the end; Code is invalid then
-	Code  int  // 128 + signal when killed
-	OOM   bool // the kernel killed a process of the cgroup because of the memory limit
-	// PidsExceeded reports that the container has tried to start more processes or threads than
-	// Limits.Pids.
+	// Known is false if nothing observed the exit, in which case Code is meaningless.
+	Known bool
+	// Code is the exit code, or 128 plus the signal number if the process was killed.
+	Code int
+	// OOM reports whether the kernel killed any of the container's processes for exceeding the memory limit.
+	OOM bool
+	// PidsExceeded reports whether the container tried to start more processes or threads than Limits.Pids allows.
 	PidsExceeded bool
-	Disk         DiskPressure // measured when the runtime returns the Exit
-	At           time.Time
+	// Disk is measured when the runtime returns the Exit.
+	Disk DiskPressure
+	At   time.Time
 }
 
-// ResourcePressure says which resources a container lacks or has lacked. The zero value means none, or unknown.
+// ResourcePressure describes the resources that a container has run short of. The zero value means that there was no
+// shortage, or that nothing is known.
 type ResourcePressure struct {
-	OOMKills         int64 // processes that the kernel has killed for lack of memory, since the start
-	RefusedProcesses int64 // processes and threads beyond Limits.Pids that the kernel hasn't started, since the start
+	// OOMKills counts the processes that the kernel has killed for lack of memory since the container started.
+	OOMKills int64
+	// RefusedProcesses counts the processes and threads that Limits.Pids has blocked since the container started.
+	RefusedProcesses int64
 	Disk             DiskPressure
 	IsShmFull        bool
 }
 
-// DiskPressure says why programs can't write to the disk of a container.
+// DiskPressure says why processes can't write to a container's disk.
 type DiskPressure int
 
 // The kinds of disk pressure.
 const (
 	DiskHasSpace    DiskPressure = iota
-	DiskFull                     // nearly no bytes are free
-	DiskOutOfInodes              // no further files can be created
+	DiskFull                     // almost no space is free
+	DiskOutOfInodes              // no more files can be created
 )
 
-// Usage is what the processes of a container use. Zero means unknown.
+// Usage is the resource usage of a container's processes. A field is zero if its value is unknown.
 type Usage struct {
-	CPU    time.Duration // CPU time of all processes since the start of the container
-	Memory int64         // bytes, without page cache that the kernel can drop
-	// Written is how many bytes the processes have written to files on disks and network filesystems. It's only good for
-	// noticing writes: it counts whole pages, and it drops when a process that was started by Exec exits.
+	// CPU is the total CPU time used since the container started.
+	CPU time.Duration
+	// Memory is the memory in use, in bytes. It excludes page cache that the kernel can drop.
+	Memory int64
+	// Written is how many bytes the processes have written to files on disks and network filesystems. It's only good
+	// for noticing writes: it counts whole pages, and it drops when a process that was started by Exec exits.
 	Written int64
 }

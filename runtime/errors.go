@@ -7,41 +7,41 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// Errors of a Runtime. They are wrapped with context: test them with errors.Is.
+// Errors returned by this package's interfaces. They're wrapped with context, so test for them with errors.Is.
 var (
-	// ErrInsecure: the container runtime is too old, or has a known vulnerability that lets
-	// containers break out. The configuration doesn't allow such a runtime.
+	// ErrInsecure means that the container runtime is too old or has a known container escape, and the configuration
+	// doesn't allow that.
 	ErrInsecure = errors.New("insecure runtime")
-	// ErrNotFound: the container or image doesn't exist on this host.
+	// ErrNotFound means that the container or image doesn't exist on this host.
 	ErrNotFound = errors.New("not found")
-	// ErrExists: a container with this id exists already.
+	// ErrExists means that a container with this ID already exists.
 	ErrExists = errors.New("already exists")
-	// ErrNotRunning: the container has no running process.
+	// ErrNotRunning means that the container has no running process.
 	ErrNotRunning = errors.New("not running")
-	// ErrInUse: a container uses the image, or a process uses the volume.
+	// ErrInUse means that a container is using the image, or a process is using the volume.
 	ErrInUse = errors.New("in use")
-	// ErrInvalid: the archive, spec or reference is invalid; a retry can't succeed.
+	// ErrInvalid means that the archive, spec or reference is invalid, so retrying won't help.
 	ErrInvalid = imagearchive.ErrInvalid
-	// ErrNoSpace: the disk of the host is too small.
+	// ErrNoSpace means that the host's disk doesn't have enough space.
 	ErrNoSpace = errors.New("no space left")
-	// ErrUnavailable: the container runtime doesn't answer.
+	// ErrUnavailable means that the container runtime isn't responding.
 	ErrUnavailable = errors.New("runtime unavailable")
-	// ErrDenied: the registry refuses the credentials or the access to the image, or the
-	// configuration of this host doesn't allow the registry.
+	// ErrDenied means that the registry rejected the credentials or denied access to the image, or that this host's
+	// configuration doesn't allow the registry.
 	ErrDenied = errors.New("denied")
-	// ErrRegistry: the registry can't be reached, or the server isn't a registry.
+	// ErrRegistry means that the registry can't be reached, or that the server isn't a registry.
 	ErrRegistry = errors.New("registry unavailable")
-	// ErrPlatform: the image doesn't support the architecture of this host.
+	// ErrPlatform means that the image doesn't support this host's architecture.
 	ErrPlatform = errors.New("wrong platform")
-	// ErrPortTaken: another program on this host listens on the port.
+	// ErrPortTaken means that another process on this host is listening on the port.
 	ErrPortTaken = errors.New("port in use")
-	// ErrNoAddress: all addresses of the subnet are in use.
+	// ErrNoAddress means that every address in the subnet is in use.
 	ErrNoAddress = errors.New("no addresses available")
-	// ErrCorrupt: the volume can't be mounted, or the mounted file system is another volume.
+	// ErrCorrupt means that the volume can't be mounted, or that the mounted filesystem belongs to another volume.
 	ErrCorrupt = errors.New("corrupt")
 )
 
-// IsUnavailable reports whether the runtime didn't answer, so that the outcome of the call is unknown.
+// IsUnavailable reports whether err means that the runtime didn't respond, so the outcome of the call is unknown.
 func IsUnavailable(err error) bool {
 	return errors.Is(err, ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }

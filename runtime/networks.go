@@ -8,62 +8,71 @@ import (
 	"time"
 )
 
-// Networks gives each container its own network: a named network namespace with an address, published ports, and
-// firewall rules that block access to other workspaces, to the host and to metadata services. All methods are safe for
-// concurrent use. Such a network is called an attachment. Attachments stay when the process that created them ends.
-// Package runtime/network is the implementation.
+// Networks gives each container its own network, called an attachment. An attachment is a named network namespace with
+// an address, published ports, and firewall rules that block access to other workspaces, the host and metadata
+// services. Attachments outlive the process that created them.
+//
+// All methods are safe for concurrent use. Package runtime/network implements this interface.
 type Networks interface {
-	// Attach creates and connects the network namespace. Attach is idempotent for the same id,
-	// ports and gang: a complete attachment is returned as it is, an incomplete attachment (after a
-	// crash) is created again. After an error nothing is left.
+	// Attach creates and connects the network namespace. It's idempotent for the same ID, ports and gang: it returns a
+	// complete attachment unchanged, and recreates one that a crash left incomplete. If it fails, it leaves nothing
+	// behind.
 	//
-	// Errors: ErrPortTaken if a host port is in use, ErrNoAddress if the subnet is full,
-	// ErrInvalid for an invalid id, port or gang.
+	// It returns ErrPortTaken if a host port is in use, ErrNoAddress if the subnet is full, and ErrInvalid for an
+	// invalid ID, port or gang.
 	Attach(ctx context.Context, spec NetworkSpec) (Attachment, error)
-	// Detach removes namespace, address, ports and rules of an attachment. Detach is idempotent
-	// and also removes incomplete attachments.
+
+	// Detach removes an attachment's namespace, address, ports and rules. It's idempotent, and also works on incomplete
+	// attachments.
 	Detach(ctx context.Context, id string) error
-	// List returns the ids of all attachments on this host, including incomplete ones.
+
+	// List returns the IDs of all attachments on this host, including incomplete ones.
 	List(ctx context.Context) ([]string, error)
-	// Dial connects to a port on 127.0.0.1 inside the network namespace, so servers that listen
-	// only on loopback can be reached. The error is ErrNotFound if the attachment doesn't
-	// exist.
+
+	// Dial connects to a port on 127.0.0.1 inside the network namespace, so it can reach servers that only listen on
+	// loopback. It returns ErrNotFound if the attachment doesn't exist.
 	Dial(ctx context.Context, id string, port int) (net.Conn, error)
-	// Listen listens on a port on 127.0.0.1 inside the network namespace. Close the listener before Detach. The error is
-	// ErrNotFound if the attachment doesn't exist.
+
+	// Listen listens on a port on 127.0.0.1 inside the network namespace. Close the listener before calling Detach.
+	// Listen returns ErrNotFound if the attachment doesn't exist.
 	Listen(ctx context.Context, id string, port int) (net.Listener, error)
-	// PingGang pings the other ranks of a gang from the network namespace until all have answered a full-size packet or
-	// the timeout has passed, and returns the ranks that haven't, in order. A rank answers as soon as its network is
-	// attached. hostMTUs maps ranks to the MTUs of their hosts, where known. As with TCP, the smaller MTU of two hosts
-	// decides what full size is. The error is ErrNotFound if the attachment doesn't exist or has no gang.
+
+	// PingGang pings a gang's other ranks from the network namespace until they've all answered a full-size packet or
+	// the timeout expires. It returns the ranks that didn't answer, in order. A rank answers as soon as its network is
+	// attached.
+	//
+	// hostMTUs maps each rank to its host's MTU, where known. As with TCP, full size is the smaller of the two hosts'
+	// MTUs. PingGang returns ErrNotFound if the attachment doesn't exist or isn't part of a gang.
 	PingGang(ctx context.Context, id string, hostMTUs map[int]int, timeout time.Duration) ([]UnreachableRank, error)
-	// Repair restores firewall rules that another program has removed (reloading a firewall
-	// deletes all rules), and returns descriptions of the rules that were missing.
+
+	// Repair restores firewall rules that other software has removed, as happens when a firewall is reloaded. It
+	// returns a description of each rule that was missing.
 	Repair(ctx context.Context) (missing []string, err error)
 }
 
 // UnreachableRank is a rank that failed Networks.PingGang.
 type UnreachableRank struct {
 	Rank int
-	// DroppedMTU is set if the rank answers small packets only. It's the size that the unanswered packets have between
-	// the hosts, which is the MTU that the network must carry.
+	// DroppedMTU is set if the rank only answers small packets. It's the size of the lost packets as they travel
+	// between the hosts, and so the MTU that the network needs to support.
 	DroppedMTU int
 }
 
 // NetworkSpec describes the network of a container.
 type NetworkSpec struct {
-	ID       string // container id
-	Hostname string // for the hosts file of the container
+	ID       string // the container's ID
+	Hostname string // written to the container's hosts file
 	Ports    []PublishedPort
-	Gang     *GangSpec // nil: the container reaches no other container
-	// RoCEInterfaces are the interfaces of the host on which the container gets addresses for RDMA over Ethernet.
+	// Gang is the container's private network. If it's nil, the container can't reach any other container.
+	Gang *GangSpec
+	// RoCEInterfaces lists the host interfaces on which the container gets addresses for RDMA over Ethernet.
 	RoCEInterfaces []string
 }
 
-// GangSpec describes the private network of a group of containers, the ranks of a gang.
+// GangSpec describes the private network that connects the ranks of a gang.
 type GangSpec struct {
-	Rank  int        // index of this container in Ranks
-	Ranks []GangRank // including this container
+	Rank  int        // this container's index in Ranks
+	Ranks []GangRank // all ranks, including this container
 }
 
 // Equal reports whether both specs describe the same rank of the same gang, or are both nil.
@@ -74,37 +83,46 @@ func (g *GangSpec) Equal(other *GangSpec) bool {
 	return g.Rank == other.Rank && slices.Equal(g.Ranks, other.Ranks)
 }
 
-// GangSubnet returns the network of the ranks of a gang. All gangs have the same addresses, because gangs never
-// exchange packets. RFC 2544 reserves the addresses for tests of network devices, so LANs don't use them.
+// GangSubnet returns the subnet that a gang's ranks use. All gangs use the same addresses, because gangs never exchange
+// packets. RFC 2544 reserves the range for testing network devices, so LANs don't use it.
 func GangSubnet() netip.Prefix { return netip.MustParsePrefix("198.18.0.0/25") }
 
-// RankAddress returns the address of a rank in the network of its gang.
+// RankAddress returns a rank's address in its gang's network.
 func RankAddress(rank int) netip.Addr {
 	address := GangSubnet().Addr().As4()
 	address[3] = byte(rank + 1) // #nosec G115 -- Attach refuses ranks outside of the subnet
 	return netip.AddrFrom4(address)
 }
 
-// GangRank is a container in the network of a gang.
+// GangRank is one container in a gang's network.
 type GangRank struct {
-	Name string     // for the hosts files of all ranks
-	Host netip.Addr // address of the rank's host; ranks with the same address are on one host
-	VNI  uint32     // VXLAN network identifier, which no other container of the cluster has
+	// Name is written to every rank's hosts file.
+	Name string
+	// Host is the address of the rank's host. Ranks with the same address share a host.
+	Host netip.Addr
+	// VNI is the container's VXLAN network identifier, which is unique in the cluster.
+	VNI uint32
 }
 
-// PublishedPort forwards a TCP port of the host to a port of the container.
+// PublishedPort forwards a TCP port on the host to a port in the container.
 type PublishedPort struct {
-	HostIP    string // address of the host on which the port listens, such as 127.0.0.1
+	HostIP    string // the host address to listen on, such as 127.0.0.1
 	HostPort  int
 	Container int
 }
 
-// Attachment is the network of a container as the container runtime needs it.
+// Attachment holds what the container runtime needs to know about a container's network.
 type Attachment struct {
-	NetNS      string // path of the network namespace
-	SysFS      string // directory on the host with the sysfs of the network namespace
-	Address    string // IP address at which the host reaches the container, such as 10.89.0.7
-	ResolvConf string // files on the host to mount at /etc/resolv.conf and /etc/hosts
+	// NetNS is the path of the network namespace.
+	NetNS string
+	// SysFS is the host directory where the namespace's sysfs is mounted.
+	SysFS string
+	// Address is the IP address at which the host can reach the container, such as 10.89.0.7.
+	Address string
+	// ResolvConf and Hosts are the host files to mount at /etc/resolv.conf and /etc/hosts.
+	ResolvConf string
 	Hosts      string
-	RoCERange  string // IPv6 prefix with the addresses for RDMA over Ethernet, and no address of another container; empty: none
+	// RoCERange is an IPv6 prefix that contains this container's addresses for RDMA over Ethernet, and no other
+	// container's. It's empty if the container has no such addresses.
+	RoCERange string
 }

@@ -5,16 +5,18 @@ import (
 	"path/filepath"
 )
 
-// packageDir is the directory in which berth's Linux package installs its internal programs.
+// packageDir is where berth's Linux package installs its internal programs.
 const packageDir = "/usr/lib/berth"
 
-// ProgramDir returns the directory of the containerd, shim and runc that belong to this installation: the directory
-// "runtime" beside the running program, or packageDir. The result is "" if neither exists; then PATH decides.
+// ProgramDir returns the directory that holds this installation's containerd, shim and runc. That's the "runtime"
+// directory next to the running executable, or else packageDir. If neither contains containerd, ProgramDir returns "",
+// and the programs are looked up in PATH.
 func ProgramDir() string {
 	dirs := []string{packageDir}
 	if self, err := os.Executable(); err == nil {
 		dirs = []string{filepath.Join(filepath.Dir(self), "runtime"), packageDir}
 	}
+
 	for _, dir := range dirs {
 		if _, err := os.Stat(filepath.Join(dir, "containerd")); err == nil {
 			return dir

@@ -9,41 +9,48 @@ import (
 
 // Puller pulls images from registries. It is part of Runtime.
 type Puller interface {
-	// Resolve asks the registry for the current digest of a reference, without pulling the
-	// image. For a reference with a digest, Resolve checks that the image exists. The errors
-	// are those of Pull.
+	// Resolve asks the registry for a reference's current digest, without pulling the image. If the reference already
+	// includes a digest, Resolve checks that the image exists. It returns the same errors as Pull.
 	Resolve(ctx context.Context, source ImageSource) (digest string, err error)
-	// Pull downloads and unpacks an image and stores it under source.Reference, or under its digest if
-	// another image was imported under this reference. A pulled image that loses its reference, to a pull or to an import,
-	// stays under its digest (oci.DigestName). After an error, the downloaded layers are kept for
-	// some time for the next attempt, except after ErrInvalid, ErrPlatform and ErrNoSpace. progress may be
-	// nil; it is called repeatedly, at least once at the end, and never concurrently.
+
+	// Pull downloads and unpacks an image. It stores the image under source.Reference, or under its digest if an
+	// imported image already uses that reference. If a later pull or import takes over the reference, the pulled image
+	// remains available under its digest (oci.DigestName).
+	//
+	// If Pull fails, it keeps the downloaded layers for a while so that a retry can reuse them, unless the error is
+	// ErrInvalid, ErrPlatform or ErrNoSpace. If progress isn't nil, it's called repeatedly, at least once at the end,
+	// and never concurrently.
 	//
 	// Errors:
-	// - ErrDenied: the registry refuses the credentials or the access to the image
-	// - ErrRegistry: the registry can't be reached or doesn't speak the protocol
-	// - ErrNotFound: the registry doesn't have the image
-	// - ErrPlatform: the image has no variant for the architecture of this host
-	// - ErrInvalid: the content doesn't match its digest or is too large
-	// - ErrNoSpace: the disk would be full
+	//   - ErrDenied: the registry rejected the credentials or denied access to the image
+	//   - ErrRegistry: the registry can't be reached or doesn't speak the protocol
+	//   - ErrNotFound: the registry doesn't have the image
+	//   - ErrPlatform: the image has no variant for this host's architecture
+	//   - ErrInvalid: the content doesn't match its digest or is too large
+	//   - ErrNoSpace: the image would fill the disk
 	Pull(ctx context.Context, source ImageSource, progress func(oci.PullProgress)) (Image, error)
-	// ReadBlob returns a part of a blob of a local image, from an offset on. The error is ErrNotFound if the image
-	// isn't on this host, or doesn't have the blob.
+
+	// ReadBlob returns part of a local image's blob, starting at offset. It returns ErrNotFound if the image isn't on
+	// this host or doesn't contain the blob.
 	ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error)
-	// CheckImage looks for damage in a local image, and repairs it from this host's compressed layers. The error is
-	// ErrNotFound if that isn't enough. A Pull or an Import of the image then completes the repair.
+
+	// CheckImage looks for damage in a local image, and repairs it from this host's compressed layers. It returns
+	// ErrNotFound if that isn't enough. Pulling or importing the image then completes the repair.
 	CheckImage(ctx context.Context, reference string, depth CheckDepth) error
+
 	// ImageDisk returns the usage of the fullest disk that stores images.
 	ImageDisk(ctx context.Context) (DiskUse, error)
-	// ImageUser returns the user as whom the processes of an image run, read from the files of
-	// the image. If digest isn't empty, the image must have this digest. The error is ErrNotFound
-	// if the image isn't on this host.
+
+	// ImageUser returns the user that an image's processes run as, according to the image's files. If digest isn't
+	// empty, the image must match it. ImageUser returns ErrNotFound if the image isn't on this host.
 	ImageUser(ctx context.Context, reference, digest string) (User, error)
-	// DiscardLayers deletes the compressed layers of pulled images and keeps the unpacked files. ReadBlob then doesn't
-	// find the layers, and a pull fetches them again if the unpacked files are lost. Imported images keep their layers,
-	// because perhaps no registry has them.
+
+	// DiscardLayers deletes the compressed layers of pulled images and keeps the unpacked files. ReadBlob can no longer
+	// serve those layers, and a pull fetches them again if the unpacked files are lost. Imported images keep their
+	// layers, because they may not exist in any registry.
 	DiscardLayers(ctx context.Context) error
-	// RemoveUnfinishedPulls deletes the layers that failed pulls have left for the next attempt.
+
+	// RemoveUnfinishedPulls deletes the layers that failed pulls kept for a retry.
 	RemoveUnfinishedPulls(ctx context.Context) error
 }
 
@@ -57,9 +64,9 @@ const (
 	CheckFull
 )
 
-// PullError says in one line why a registry doesn't give an image, and what to do.
+// PullError explains in one line why an image couldn't be pulled, and what to do about it.
 type PullError struct {
-	Kind   error  // one of the errors of Pull
+	Kind   error  // one of the errors that Pull documents
 	Reason string // such as "registry ghcr.io has no such image or tag"
 	Advice string // a sentence without the final period, such as "Check the name"
 }
@@ -73,23 +80,28 @@ func (e *PullError) Unwrap() error { return e.Kind }
 
 // ImageSource describes an image in a registry.
 type ImageSource struct {
-	Reference string    // such as "ghcr.io/lab/train:1" or "busybox" (docker.io/library/busybox:latest)
-	Digest    string    // if set, the image with this digest is pulled and the tag is ignored
-	Scope     oci.Scope // scope of the imported image that the pull copies from another host; zero: the whole cluster
-	Username  string    // login for the registry; empty means anonymous
-	Password  string
-	// StaysUntilUsed marks an image that is pulled in advance, and that shouldn't be removed before its first use.
+	// Reference is a name such as "ghcr.io/lab/train:1", or "busybox" for docker.io/library/busybox:latest.
+	Reference string
+	// Digest, if set, selects the image to pull, and the tag is ignored.
+	Digest string
+	// Scope is the scope of an imported image that the pull copies from another node. The zero value means the whole
+	// cluster.
+	Scope oci.Scope
+	// Username and Password are the registry credentials. If they're empty, the pull is anonymous.
+	Username string
+	Password string
+	// StaysUntilUsed marks an image that's being pulled in advance, and shouldn't be removed before its first use.
 	StaysUntilUsed bool
-	// Peers reads the blobs of the image with Digest from other hosts of the cluster. A pull asks the other hosts
-	// before the registry. nil: the pull asks only the registry.
+	// Peers reads the blobs of the image identified by Digest from other nodes, which a pull tries before the registry.
+	// If it's nil, the pull only uses the registry.
 	Peers BlobReader
 }
 
-// BlobReader returns a part of a blob, from an offset on, or ErrNotFound. With source 0, any host may answer. A source
-// from 1 to oci.MaxBlobSources selects one of the hosts that have the image.
+// BlobReader returns part of a blob, starting at offset, or ErrNotFound. If source is 0, any node may answer. A source
+// from 1 to oci.MaxBlobSources selects one of the nodes that have the image.
 type BlobReader func(ctx context.Context, digest string, offset int64, source int) (oci.BlobPart, error)
 
-// DiskUse is the usage of a file system in bytes. Total doesn't include the blocks that are reserved for root.
+// DiskUse is the usage of a filesystem, in bytes. Total excludes the blocks that are reserved for root.
 type DiskUse struct {
 	Used, Total int64
 }

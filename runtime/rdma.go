@@ -2,11 +2,15 @@ package runtime
 
 import "berth/gpu"
 
-// RDMA describes the devices for remote direct memory access that containers can use on a host. Package runtime/rdma
-// finds the devices. The zero value means no devices.
+// RDMA describes a host's remote direct memory access devices that containers can use. Package runtime/rdma discovers
+// them. The zero value means that there are none.
 type RDMA struct {
-	IsRoCE     bool             // RDMA over Ethernet; false: InfiniBand
-	Names      []string         // of the devices, such as mlx5_0
-	Nodes      []gpu.DeviceNode // for Spec.DeviceNodes
-	Interfaces []string         // for NetworkSpec.RoCEInterfaces
+	// IsRoCE is true for RDMA over Ethernet, and false for InfiniBand.
+	IsRoCE bool
+	// Names lists the device names, such as mlx5_0.
+	Names []string
+	// Nodes lists the device nodes to pass in Spec.DeviceNodes.
+	Nodes []gpu.DeviceNode
+	// Interfaces lists the network interfaces to pass in NetworkSpec.RoCEInterfaces.
+	Interfaces []string
 }

@@ -10,8 +10,8 @@ var reserved = parsePrefixes(
 	// Loopback, link-local, multicast and reserved addresses.
 	"0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4", "240.0.0.0/4",
 	"::1/128", "fe80::/10", "ff00::/8",
-	// Metadata services, which give the credentials of a cloud's host to everybody who asks from
-	// that host. Most clouds have theirs at a link-local address.
+	// Cloud metadata services, which hand the host's credentials to anyone who connects from that host. Most clouds use
+	// a link-local address, which is covered above.
 	"100.100.100.200/32", "fd00:100::100:200/128", // Alibaba
 	"fd00:a9fe:a9fe::1/128",          // Akamai
 	"fd00:ec2::/32",                  // AWS
@@ -43,15 +43,14 @@ func parsePrefixes(texts ...string) (prefixes []netip.Prefix) {
 	return prefixes
 }
 
-// ReservedNetworks returns the networks that neither containers nor image pulls may reach on any host: loopback,
-// link-local and multicast addresses, and the metadata services of clouds. The networks don't overlap.
+// ReservedNetworks returns the networks that containers and image pulls must never reach: loopback, link-local and
+// multicast addresses, and cloud metadata services. The networks don't overlap.
 func ReservedNetworks() []netip.Prefix { return slices.Clone(reserved) }
 
-// IsReserved reports whether an address, or the IPv4 address that it contains, is in one of the
-// ReservedNetworks.
+// IsReserved reports whether an address, or the IPv4 address embedded in it, is in one of the ReservedNetworks.
 func IsReserved(address netip.Addr) bool { return isIn(reserved, address) }
 
-// private lists the networks without public hosts that netip doesn't know: shared, site-local and tunnelled addresses.
+// private lists the non-public networks that netip doesn't recognize: shared, site-local and tunneled addresses.
 var private = parsePrefixes("100.64.0.0/10", "192.0.0.0/24", "198.18.0.0/15", "::/64", "64:ff9b:1::/48", "2001::/32", "fec0::/10")
 
 // IsPublic reports whether an address is on the internet, and isn't reserved.
@@ -60,11 +59,11 @@ func IsPublic(address netip.Addr) bool {
 	return address.IsGlobalUnicast() && !address.IsPrivate() && !IsReserved(address) && !isIn(private, address)
 }
 
-// DenyList has the networks that the operator has closed to users (network.deny), and the exceptions (network.allow).
-// The list holds for containers, and for the connections that berthd opens to addresses that users choose.
+// DenyList holds the networks that the operator has blocked (network.deny), and the exceptions (network.allow). It
+// applies to containers, and to berthd's own connections to addresses that users choose.
 type DenyList struct{ Deny, Allow []netip.Prefix }
 
-// Has reports whether an address is closed to users.
+// Has reports whether users are blocked from reaching an address.
 func (l DenyList) Has(address netip.Addr) bool {
 	return isIn(l.Deny, address) && !isIn(l.Allow, address)
 }
@@ -74,8 +73,8 @@ func isIn(networks []netip.Prefix, address netip.Addr) bool {
 	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(address) })
 }
 
-// PlainAddress returns the IPv4 address that an IPv6 address contains, or the address without its
-// zone.
+// PlainAddress returns the IPv4 address embedded in an IPv6 address. If there is none, it returns the address without
+// its zone.
 func PlainAddress(address netip.Addr) netip.Addr {
 	address = address.Unmap().WithZone("")
 	for _, e := range embeddings {

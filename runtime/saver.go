@@ -6,22 +6,23 @@ import (
 	"berth/internal/secretscan"
 )
 
-// Saver makes images for the members of workspaces. It is part of Runtime. The images have the limits of imports, and
-// replace earlier images as imports do. After an error no image has changed.
+// Saver creates images for workspace members. It is part of Runtime. These images are subject to the same limits as
+// imported ones, and replace earlier images in the same way. A call that fails doesn't change any image.
 type Saver interface {
-	// Save stores the root file system of a running container as an image, with the configuration of the container's
-	// image. The image lacks mounts, /tmp, well-known files with logins, and the files that berth has added. The container
-	// isn't paused. The image doesn't depend on the container's image afterwards.
+	// Save stores a running container's root filesystem as an image, reusing the configuration of the container's
+	// image. It leaves out mounts, /tmp, well-known credential files, and files that berth added. The container isn't
+	// paused. Once saved, the new image doesn't depend on the container's image.
 	//
 	// Errors:
-	// - ErrNotFound: the container or spec.Base doesn't exist
-	// - ErrNotRunning: the container has ended before its files were read
-	// - ErrInvalid: the container has no disk or another image, or its files can't be read
-	// - ErrNoSpace: the disk would be full, or a limit for images is reached
+	//   - ErrNotFound: the container or spec.Base doesn't exist
+	//   - ErrNotRunning: the container exited before its files were read
+	//   - ErrInvalid: the container has no disk or uses a different image, or its files can't be read
+	//   - ErrNoSpace: the image would fill the disk or exceed an image limit
 	Save(ctx context.Context, spec SaveSpec) (Saved, error)
-	// PublishImage gives the image of a member a second name, which has the scope of the workspace. The image still counts
-	// for the limits of the member. If the name has the scope of another member, it counts for that member instead.
-	// needed is as for Import. Errors: ErrNotFound, ErrNoSpace.
+
+	// PublishImage gives a member's image a second name that's scoped to the workspace. The image still counts toward
+	// the member's limits. If the name is scoped to another member, it counts toward that member's limits instead.
+	// needed has the same meaning as in Import. PublishImage can return ErrNotFound or ErrNoSpace.
 	PublishImage(ctx context.Context, reference, name string, needed ...string) (Image, error)
 	// FindSecretsInImage searches the configuration and all layers of an image. It also finds what the saves that made the
 	// image have found. Errors: ErrNotFound.
@@ -32,19 +33,27 @@ type Saver interface {
 
 // SaveSpec describes an image to save.
 type SaveSpec struct {
-	Container string            // id
-	Base      string            // reference of the container's image on this host
-	Source    ImageSource       // of Base, for layers that this host has discarded
-	Name      string            // of the new image, with the scope of a member
-	Needed    []string          // as for Import
-	Search    secretscan.Search // the image records the findings
-	Env       []string          // NAME=VALUE; overrides the variables of Base
+	// Container is the ID of the container to save.
+	Container string
+	// Base is the local reference of the container's image.
+	Base string
+	// Source says where to fetch any of Base's layers that this host has discarded.
+	Source ImageSource
+	// Name is the new image's name, which is scoped to a member.
+	Name string
+	// Needed lists the digests of images that are still needed, like the needed argument of Import.
+	Needed []string
+	// Search describes the secrets to look for. The findings are recorded in the image.
+	Search secretscan.Search
+	// Env holds NAME=VALUE pairs that override Base's environment.
+	Env []string
 }
 
-// Saved is a saved image, and what its user may miss in it. The lists may be incomplete.
+// Saved describes a saved image, including what the user might expect in it but won't find. The lists may be
+// incomplete.
 type Saved struct {
 	Image
-	Logins   []string             // files and directories with logins that were left out
+	Logins   []string             // credential files and directories that were left out
 	Packages []string             // directories with installed packages, relative to DiskData
-	Secrets  []secretscan.Finding // of this save and of earlier ones
+	Secrets  []secretscan.Finding // found by this save or earlier ones
 }

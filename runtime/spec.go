@@ -7,62 +7,79 @@ import (
 	"berth/model/process"
 )
 
-// Spec describes a container. Input of users never gets into devices, mounts, hooks,
-// annotations, sysctls or the name of the runtime.
+// Spec describes a container. User input never ends up in devices, mounts, hooks, annotations, sysctls or the name of
+// the runtime.
 type Spec struct {
-	ID     string // letters, digits and -_. , at most 76 characters
-	Image  string // reference of an image on this host
-	Digest string // if set, required digest of the image
-	// Entrypoint and Args are combined as Docker does. Without Args, the container runs the command of
-	// the image, unless there is an Entrypoint. Without an Entrypoint, the container has the entrypoint
-	// of the image. An Entrypoint with one empty text removes the entrypoint of the image.
+	// ID consists of up to 76 letters, digits, dashes, underscores and dots.
+	ID string
+	// Image is the reference of an image on this host.
+	Image string
+	// Digest, if set, is the digest that the image must have.
+	Digest string
+
+	// Entrypoint and Args are combined as in Docker. Entrypoint defaults to the image's entrypoint, which can be
+	// cleared by passing a single empty string. Args defaults to the image's command, unless Entrypoint is set.
 	Entrypoint, Args []string
-	// Init says what PID 1 is: true means berth-helper, which stops all programs of the container
-	// gracefully, false means the program of the image, and nil means berth-helper unless the program
-	// is a known init, such as that of s6-overlay.
+	// Init selects PID 1. If it's true, PID 1 is berth-helper, which stops all of the container's processes gracefully.
+	// If it's false, the command itself is PID 1. If it's nil, berth-helper is used unless the command is a known init,
+	// such as s6-overlay's.
 	Init *bool
-	// StopSignal overrides the STOPSIGNAL of the image.
+	// StopSignal overrides the image's STOPSIGNAL.
 	StopSignal string
-	// Prelude has arguments for berth-helper. If set, berth-helper runs first, with Prelude, "--" and the command line of
-	// PID 1, and must replace itself by that command line.
-	Prelude  []string
-	Env      []string          // KEY=value, overrides the image's environment; without variables for the container toolkits of GPU vendors
-	Dir      string            // working directory; empty means that of the image
-	HomeDir  string            // default for HOME and the working directory if the image has none that its user can use; empty means /
-	Hostname string            // empty means the id
-	Labels   map[string]string // stored with the container and returned by List
-	Devices  []string          // names of devices from SetDevices
+	// Prelude, if set, makes berth-helper run before PID 1. Its arguments are Prelude, "--" and PID 1's command line,
+	// which it must exec when it's done.
+	Prelude []string
+	// Env holds KEY=value pairs that override the image's environment. It can't set the variables that control GPU
+	// vendors' container toolkits.
+	Env []string
+	// Dir is the working directory. It defaults to the image's.
+	Dir string
+	// HomeDir is the fallback for HOME and the working directory, if the image has none that its user can use. It
+	// defaults to /.
+	HomeDir string
+	// Hostname defaults to ID.
+	Hostname string
+	// Labels are stored with the container and returned by List.
+	Labels map[string]string
+	// Devices lists devices by the names they were given in SetDevices.
+	Devices []string
 	// ExpandEnv names the variables in Env whose values refer to other variables, as in PATH=/opt/bin:$PATH.
 	ExpandEnv map[string]bool
-	// DeviceNodes are further character devices of the host. The container may read and write the devices.
+	// DeviceNodes lists additional character devices on the host that the container can read and write.
 	DeviceNodes []gpu.DeviceNode
 	Mounts      []Mount
 	Limits      Limits
-	// OwnCores restricts the container to as many cores as Limits.CPUMilli needs, so that its programs count only these
-	// cores. Start chooses cores that no other such container uses, if possible in NUMANodes.
+
+	// OwnCores pins the container to as many cores as Limits.CPUMilli needs, so that its processes only see those
+	// cores. Start picks cores that no other pinned container is using, preferably in NUMANodes.
 	OwnCores  bool
 	NUMANodes []int
-	LogPath   string // file for stdout and stderr; empty: discarded
-	NetNS     string // path of a network namespace; empty means a new namespace with loopback only
-	SysFS     string // directory on the host with the sysfs of NetNS, as in Attachment
-	// Disk is the directory of a mounted volume. Everything that the container changes in its root
-	// file system is stored there, below DiskRoot, and is there again in the next container with the
-	// same Disk and the same image. Mounts may have sources below Disk. Empty: changes are stored on
-	// the disk of the images and are deleted with the container.
+
+	// LogPath is the file that receives stdout and stderr. If it's empty, the output is discarded.
+	LogPath string
+	// NetNS is the path of a network namespace. If it's empty, the container gets a new one with only loopback.
+	NetNS string
+	// SysFS is the host directory where the sysfs of NetNS is mounted.
+	SysFS string
+
+	// Disk is the directory of a mounted volume. The container's changes to its root filesystem are stored there, under
+	// DiskRoot, and carry over to the next container with the same Disk and image. The sources of Mounts may be under
+	// Disk. If Disk is empty, the changes are stored on the image disk and deleted with the container.
 	Disk string
-	Root RootPolicy // which changes of earlier containers with the same Disk the container sees
-	// Code is a directory that other containers may be using. Its files appear in the mount of DiskData, and changes to
-	// them are stored there. Every container with the same Disk must get the same files. Empty: none.
+	// Root says what to do with the changes that earlier containers left on Disk.
+	Root RootPolicy
+	// Code is an optional directory that other containers may be using. Its files appear in the mount of DiskData,
+	// which also stores any changes to them. Every container with the same Disk must get the same files.
 	Code string
-	// Cache is the directory of a mounted volume that other containers may be using. Containers with the same user share
-	// $HOME/.cache there, except for the entries that they'd have without it. Empty: none.
+	// Cache is the directory of an optional mounted volume that other containers may be using. Containers with the same
+	// user share $HOME/.cache through it. Entries that a container already has in $HOME/.cache stay private.
 	Cache string
 	// HasClient mounts the berth CLI at ClientPath, and appends its directory to PATH.
 	HasClient bool
 }
 
-// IsOpenAIVariable reports whether NAME or NAME=value sets the address or the key of OpenAI's clients. berth sets both or
-// neither, so that no key goes to a server that it isn't meant for.
+// IsOpenAIVariable reports whether variable, given as NAME or NAME=value, sets the URL or key for OpenAI clients. berth
+// sets both or neither, so that a key is never sent to the wrong server.
 func IsOpenAIVariable(variable string) bool {
 	name, _, _ := strings.Cut(variable, "=")
 	return name == "OPENAI_API_KEY" || name == "OPENAI_BASE_URL" || name == "OPENAI_API_BASE"
@@ -72,35 +89,37 @@ func IsOpenAIVariable(variable string) bool {
 type Mount struct {
 	Source, Target string
 	ReadOnly       bool
-	// FromImage creates a missing Source as a copy of the image's directory at Target, or empty if the image has no such
-	// directory. The files in Source become the files of the image's user when Source is new, and when the image has
-	// another user than the image of the previous container.
+	// FromImage creates a missing Source as a copy of the image's directory at Target, or as an empty directory if the
+	// image has none. The files in Source are chowned to the image's user when Source is new, and whenever that user
+	// differs from the previous container's.
 	FromImage bool
-	// Share marks Source as a directory of the host that several containers use. The user of the
-	// container's image acts on the files there as the owner of Source.
+	// Share marks Source as a host directory that several containers use. The image's user accesses its files as the
+	// owner of Source.
 	Share bool
-	// IsProgram marks Source as a program or a library of the host, which all users of the container can run whatever
-	// its mode is.
+	// IsProgram marks Source as a host program or library that every user in the container can run, regardless of its
+	// mode.
 	IsProgram bool
 }
 
-// RootPolicy says what happens to the changes that earlier containers have made to the root file system on the same
-// disk. Changes that are set aside move to a new directory in PreviousPath, and stay there until a container deletes them.
+// RootPolicy says what happens to the root filesystem changes that earlier containers left on the same disk. Changes
+// that are set aside move to a new directory in PreviousPath, and stay there until a container deletes them.
 type RootPolicy int
 
 const (
-	// RootKeep keeps the changes. If they were made to another image, it keeps the home directories and sets the rest aside.
+	// RootKeep keeps the changes. If they were made on top of a different image, it keeps the home directories and sets
+	// the rest aside.
 	RootKeep RootPolicy = iota
 	// RootSetAside starts with the image's files, and sets all changes aside.
 	RootSetAside
-	// RootDelete starts with the image's files. It deletes the changes of containers with this policy, and sets others aside.
+	// RootDelete starts with the image's files. It deletes changes made by containers that also had this policy, and
+	// sets any others aside.
 	RootDelete
-	// RootInspect never moves or deletes changes. If they were made to another image, the root file system is read-only
-	// and has nothing but the changes, and the container runs as the user of that image.
+	// RootInspect never moves or deletes changes. If they were made on top of a different image, the root filesystem is
+	// read-only and contains only the changes, and the container runs as that image's user.
 	RootInspect
 )
 
-// Directories on the disk of a container.
+// Directories on a container's disk.
 const (
 	DiskData     = "data"      // the user's data, which is kept when the image changes
 	DiskDataWork = "data-work" // used by overlayfs, for Spec.Code
@@ -111,44 +130,49 @@ const (
 	DiskInputs   = "inputs"    // mounted at InputsPath; exists only while a run with inputs uses the disk
 )
 
-// DiskUploadMark is the file on a disk that names the upload that was unpacked last, and its instance.
+// DiskUploadMark is the file on a disk that records the most recently unpacked upload and its instance.
 const DiskUploadMark = "unpacked"
 
-// DiskUpload is the file on a disk with the archive of Spec.Code.
+// DiskUpload is the file on a disk that holds the archive of Spec.Code.
 const DiskUpload = "upload.tar.gz"
 
-// Files of the root layer, below DiskRoot.
+// Files in the root layer, under DiskRoot.
 const (
 	LayerUpper = "upper" // everything that differs from the image
 	LayerWork  = "work"  // used by overlayfs
-	LayerImage = "image" // chain id of the image's layers
+	LayerImage = "image" // the chain ID of the image's layers
 	LayerUser  = "user"  // the image's user, as "UID:GID HOME"
 	// LayerDisposable exists if only containers with RootDelete have run on the layer.
 	LayerDisposable = "disposable"
 )
 
-// Limits are the resource limits of a container. Zero means the default named in the comment.
+// Limits are a container's resource limits.
 type Limits struct {
-	CPUMilli  int64 // thousandths of a core, enforced as CFS quota; 0: unlimited
-	MemoryMiB int64 // limit for memory, and for memory plus swap; 0: unlimited
-	Pids      int64 // processes and threads; 0: 4096
-	ShmMiB    int64 // size of /dev/shm; 0: 64
-	OpenFiles int64 // of each process; 0: 65536, and processes may raise the limit
-	LogBytes  int64 // maximum size of each of the log's two files, or 0 for 16 MiB
+	// CPUMilli is in thousandths of a core, and is enforced as a CFS quota. Zero means unlimited.
+	CPUMilli int64
+	// MemoryMiB limits both memory and the sum of memory and swap. Zero means unlimited.
+	MemoryMiB int64
+	// Pids limits the number of processes and threads. It defaults to 4096.
+	Pids int64
+	// ShmMiB is the size of /dev/shm. It defaults to 64.
+	ShmMiB int64
+	// OpenFiles limits each process's open files. It defaults to a soft limit of 65536, which processes can raise.
+	OpenFiles int64
+	// LogBytes is the maximum size of each of the log's two files. It defaults to 16 MiB.
+	LogBytes int64
 }
 
-// Paths inside every container that are reserved for berth. Files of the image and volumes at
-// these paths are hidden.
+// Paths that are reserved for berth in every container. They hide any files that the image or a volume has there.
 const (
-	// HelperPath is the program berth-helper. Exec uses its commands "list PATH", "tar-out PATH" and "tar-in
-	// DIR" to copy files.
+	// HelperPath is the berth-helper executable. Files are copied by running its commands "list PATH", "tar-out PATH"
+	// and "tar-in DIR" through Exec.
 	HelperPath = process.HelperPath
-	// ClientPath is the berth CLI (see Spec.HasClient).
+	// ClientPath is the berth CLI, if Spec.HasClient is set.
 	ClientPath = "/.berth/bin/berth"
-	// ResultsPath is the directory in which the container's programs write their result files.
+	// ResultsPath is the directory where the container writes its result files.
 	ResultsPath = process.ResultsPath
-	// PreviousPath has a directory for each time that changes were set aside (see RootPolicy).
+	// PreviousPath contains one directory for each time that a RootPolicy set changes aside.
 	PreviousPath = "/.berth/previous"
-	// InputsPath is the directory with the results of the jobs that the run has waited for.
+	// InputsPath contains the results of the jobs that the run depends on.
 	InputsPath = "/.berth/inputs"
 )

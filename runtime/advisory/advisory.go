@@ -11,11 +11,16 @@ import (
 
 // Advisory describes a published vulnerability.
 type Advisory struct {
-	CVEs       []string
-	Impact     string   // what an attacker can do; empty: unknown
-	Breakout   bool     // a container or an image can change files of the host or run programs there
-	introduced string   // the first affected version; empty: all versions before the fix
-	fixed      []string // the first fixed version of each branch, ascending
+	CVEs []string
+	// Impact says what an attacker can do. It's empty if that isn't known.
+	Impact string
+	// Breakout reports whether a container or image can change files or run programs on the host.
+	Breakout bool
+
+	// introduced is the first affected version. If it's empty, every version before the fix is affected.
+	introduced string
+	// fixed lists the first fixed version of each release branch, in ascending order.
+	fixed []string
 }
 
 // affects reports whether a version is known to be affected. If a.fixed has no entry for the version's release branch,
@@ -30,7 +35,7 @@ func (a Advisory) affects(version string) bool {
 	return semver.Compare(version, a.fixed[0]) < 0
 }
 
-// Describe returns the given CVEs of the advisory with the impact and the fixed versions.
+// Describe formats the given CVEs, followed by the advisory's impact and fixed versions.
 func (a Advisory) Describe(cves []string) string {
 	text := strings.Join(cves, ", ") + " ("
 	if a.Impact != "" {
@@ -39,15 +44,15 @@ func (a Advisory) Describe(cves []string) string {
 	return text + "fixed in " + strings.ReplaceAll(strings.Join(a.fixed, ", "), "v", "") + ")"
 }
 
-// Affecting returns the advisories that affect a version from ParseVersion.
+// Affecting returns the advisories that affect a version, which must be in the form that ParseVersion returns.
 func Affecting(known []Advisory, version string) []Advisory {
 	return slices.DeleteFunc(slices.Clone(known), func(a Advisory) bool { return !a.affects(version) })
 }
 
 var versionPattern = regexp.MustCompile(`\b(?:v)?(\d+\.\d+(?:\.\d+)?)(?:[-~](rc|beta|alpha)\.?(\d+))?`)
 
-// ParseVersion returns the first version in a text as a semantic version, or "". Examples are "runc
-// version 1.2.0-rc.3" and "1.6.20~ds1"; a distribution's suffix is dropped.
+// ParseVersion returns the first version number in text as a semantic version, or "" if there is none. It accepts
+// strings such as "runc version 1.2.0-rc.3" and "1.6.20~ds1", and drops any distribution suffix.
 func ParseVersion(text string) string {
 	m := versionPattern.FindStringSubmatch(text)
 	if m == nil {

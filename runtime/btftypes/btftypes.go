@@ -3,8 +3,8 @@ package btftypes
 
 import "github.com/cilium/ebpf/btf"
 
-// FindMember returns a member of parent, also from a structure or union without a name. The offset of the result
-// includes the offset of parent.
+// FindMember looks up a member of parent by name, including inside anonymous structs and unions. The result's offset
+// includes parent's offset.
 func FindMember(parent btf.Member, name string) (btf.Member, bool) {
 	var members []btf.Member
 	switch t := btf.UnderlyingType(parent.Type).(type) {
