@@ -51,7 +51,10 @@ func ReservedNetworks() []netip.Prefix { return slices.Clone(reserved) }
 func IsReserved(address netip.Addr) bool { return isIn(reserved, address) }
 
 // private lists the non-public networks that netip doesn't recognize: shared, site-local and tunneled addresses.
-var private = parsePrefixes("100.64.0.0/10", "192.0.0.0/24", "198.18.0.0/15", "::/64", "64:ff9b:1::/48", "2001::/32", "fec0::/10")
+var private = parsePrefixes(
+	"100.64.0.0/10", "192.0.0.0/24", "198.18.0.0/15",
+	"::/64", "64:ff9b:1::/48", "2001::/32", "fec0::/10",
+)
 
 // IsPublic reports whether an address is on the internet, and isn't reserved.
 func IsPublic(address netip.Addr) bool {

@@ -24,10 +24,14 @@ type Saver interface {
 	// the member's limits. If the name is scoped to another member, it counts toward that member's limits instead.
 	// needed has the same meaning as in Import. PublishImage can return ErrNotFound or ErrNoSpace.
 	PublishImage(ctx context.Context, reference, name string, needed ...string) (Image, error)
-	// FindSecretsInImage searches the configuration and all layers of an image. It also finds what the saves that made the
-	// image have found. Errors: ErrNotFound.
-	FindSecretsInImage(ctx context.Context, reference, digest string, search secretscan.Search) ([]secretscan.Finding, error)
-	// FindSecretsOnDisk searches all files on the disk of a container. The findings have the paths on the disk.
+
+	// FindSecretsInImage searches an image's configuration and all its layers. The results include any secrets that
+	// were found when the image was saved. It returns ErrNotFound if the image doesn't exist.
+	FindSecretsInImage(
+		ctx context.Context, reference, digest string, search secretscan.Search,
+	) ([]secretscan.Finding, error)
+
+	// FindSecretsOnDisk searches all files on a container's disk. The findings name files by their paths on the disk.
 	FindSecretsOnDisk(ctx context.Context, container string, search secretscan.Search) ([]secretscan.Finding, error)
 }
 
