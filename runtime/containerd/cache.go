@@ -18,7 +18,7 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-var errCachePlace = errors.New("it's a symlink or a file, or overlaps with another mount")
+var errCacheLocation = errors.New("it's a symlink or a file, or overlaps with another mount")
 
 // mountCache mounts runtime.Spec.Cache and adds it to the container's record. root is where the container's root
 // filesystem is mounted. The caller must call unmount once runc has created the container. The container works without
@@ -68,7 +68,7 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 			data := r.mountSource(c.spec, m.Source, c.ids)
 			below := strings.TrimPrefix(target, path.Clean(m.Target))
 			if resolved, err := tenantfiles.Resolve(data, below); err != nil || resolved != below {
-				return "", errCachePlace
+				return "", errCacheLocation
 			}
 			return filepath.Join(data, below), nil
 		}
@@ -76,10 +76,10 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 
 	home, err := tenantfiles.Resolve(root, path.Dir(target), kernelDirs...)
 	if err != nil {
-		return "", errCachePlace
+		return "", errCacheLocation
 	}
 	if err := checkMountPoints(root, oci); err != nil {
-		return "", errCachePlace
+		return "", errCacheLocation
 	}
 	return filepath.Join(root, home, path.Base(target)), nil
 }
@@ -106,10 +106,10 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	}
 	info, err := os.Lstat(hidden)
 	if ignoreNotExist(err) != nil {
-		return errCachePlace
+		return errCacheLocation
 	}
 	if err == nil && !info.IsDir() {
-		return errCachePlace
+		return errCacheLocation
 	}
 
 	// Each user gets a separate directory. One user couldn't change another's files, and tools like pip ignore a cache

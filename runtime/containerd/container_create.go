@@ -50,8 +50,8 @@ type creation struct {
 	ids     idMapping // zero if the container has no user namespace
 	record  containers.Container
 	layers  []mount.Mount // the mounts of the container's snapshot
-	// isView is true if the container shows its disk's root layer read-only, without the image underneath.
-	isView bool
+	// view is true if the container shows its disk's root layer read-only, without the image underneath.
+	view bool
 
 	hostFiles *hostFiles
 	// cacheProblem explains why the cache couldn't be mounted. It's empty if there was no problem.
@@ -255,7 +255,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 		return 0, err
 	}
 
-	if !c.isView {
+	if !c.view {
 		markMountPoints(c.spec.Disk, missing)
 	}
 

@@ -42,7 +42,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 
 	known, err := r.deleteTask(ctx, record.ID)
 	if err == nil && !known {
-		err = r.endForgottenTask(ctx, record.ID, path)
+		err = r.removeForgottenTask(ctx, record.ID, path)
 	}
 	if err != nil {
 		return r.client.WrapError(err, "delete task for container %s", record.ID)
@@ -106,17 +106,17 @@ func (r *Runtime) deleteTask(ctx context.Context, id string) (known bool, err er
 	}
 }
 
-// endForgottenTask removes whatever runc created for a task that containerd doesn't know about. That happens when
+// removeForgottenTask removes whatever runc created for a task that containerd doesn't know about. That happens when
 // berthd is killed during a start: containerd either interrupts runc, or forgets a shim whose runc has just finished.
-func (r *Runtime) endForgottenTask(ctx context.Context, id, cgroup string) error {
+func (r *Runtime) removeForgottenTask(ctx context.Context, id, cgroup string) error {
 	shims := findProcesses("-namespace", r.cfg.Namespace, "-id", id, "-address", r.cfg.Address)
 	for _, pid := range shims {
 		// Try SIGTERM first, so that the shim can remove its socket.
 		bounded, cancel := context.WithTimeout(ctx, answerTimeout)
-		err := endProcess(bounded, pid, unix.SIGTERM)
+		err := signalAndWait(bounded, pid, unix.SIGTERM)
 		cancel()
 		if err != nil {
-			err = endProcess(ctx, pid, unix.SIGKILL)
+			err = signalAndWait(ctx, pid, unix.SIGKILL)
 		}
 		if err != nil {
 			return fmt.Errorf("stop shim: %w", err)

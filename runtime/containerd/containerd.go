@@ -192,7 +192,7 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	})
 
 	r.closing, r.stop = context.WithCancel(context.WithoutCancel(ctx))
-	r.background.Go(func() { r.endAbandonedExecs(r.closing, abandoned) })
+	r.background.Go(func() { r.killAbandonedExecs(r.closing, abandoned) })
 	return r, nil
 }
 

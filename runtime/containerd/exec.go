@@ -196,7 +196,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 
 	code, err := e.wait(ctx)
 	if err == nil {
-		e.pipes.markEnded()
+		e.pipes.markExited()
 		select {
 		case <-drained:
 			// The last write to a stream may have failed after the process exited.
@@ -210,7 +210,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 
 	// The exec has failed, so throw away the remaining output.
 	e.pipes.discarding.Store(true)
-	e.pipes.markEnded()
+	e.pipes.markExited()
 	<-drained
 	return 0, err
 }
@@ -249,12 +249,12 @@ func (e *execution) kill(ctx context.Context) {
 
 		hangingUp, cancel := context.WithTimeout(ctx, hangUpTimeout)
 		defer cancel()
-		e.waitForEnd(hangingUp)
+		e.waitForExit(hangingUp)
 	}
 
 	if e.isAlive() {
 		_ = unix.Kill(e.pid, unix.SIGKILL)
-		e.waitForEnd(ctx)
+		e.waitForExit(ctx)
 	}
 }
 
@@ -264,8 +264,8 @@ func (e *execution) isAlive() bool {
 	return slices.Contains(e.r.cgroups.Processes(e.cgroup), e.pid)
 }
 
-// waitForEnd polls until the process has exited or ctx is done.
-func (e *execution) waitForEnd(ctx context.Context) {
+// waitForExit polls until the process has exited or ctx is done.
+func (e *execution) waitForExit(ctx context.Context) {
 	const maxPause = 50 * time.Millisecond
 
 	pause := time.Millisecond

@@ -24,8 +24,8 @@ type execDir struct {
 	lock            *os.File
 }
 
-// endRetryInterval is the delay between attempts to terminate an abandoned process.
-const endRetryInterval = time.Second
+// killRetryInterval is the delay between attempts to terminate an abandoned process.
+const killRetryInterval = time.Second
 
 // makeExecDir creates and locks a new directory. It holds the parent's lock while doing so, or lockAbandonedExecs could
 // find the directory before it's locked.
@@ -123,12 +123,12 @@ func parseExecDir(parent, name string) (d *execDir, ok bool) {
 	return &execDir{path: filepath.Join(parent, name), container: container, exec: exec}, true
 }
 
-// endAbandonedExecs terminates the processes that a killed berthd started, because nothing is reading their output. It
+// killAbandonedExecs terminates the processes that a killed berthd started, because nothing is reading their output. It
 // retries until ctx is done.
-func (r *Runtime) endAbandonedExecs(ctx context.Context, abandoned []*execDir) {
+func (r *Runtime) killAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 	for _, d := range abandoned {
 		for {
-			err := r.endAbandonedExec(ctx, d)
+			err := r.killAbandonedExec(ctx, d)
 			if err == nil {
 				err = d.remove()
 			}
@@ -137,7 +137,7 @@ func (r *Runtime) endAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 			}
 
 			r.cfg.Log.Debug("failed to kill orphaned exec process; will retry", "container", d.container, "error", err)
-			if !retry.Sleep(ctx, endRetryInterval, nil) {
+			if !retry.Sleep(ctx, killRetryInterval, nil) {
 				d.unlock()
 				break
 			}
@@ -145,7 +145,7 @@ func (r *Runtime) endAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 	}
 }
 
-func (r *Runtime) endAbandonedExec(ctx context.Context, d *execDir) error {
+func (r *Runtime) killAbandonedExec(ctx context.Context, d *execDir) error {
 	path, err := r.findCgroupPath(ctx, d.container)
 	if err != nil {
 		return err

@@ -39,7 +39,7 @@ const (
 // pipes are the FIFOs for an exec process's standard streams. The other ends belong to the shim, the process that
 // containerd runs alongside each container. Each output is read in three phases:
 //  1. While the process runs, copyStream copies the output to the caller.
-//  2. After markEnded, copyStream copies what's left. A background process may be holding the pipe open, so this phase
+//  2. After markExited, copyStream copies what's left. A background process may be holding the pipe open, so this phase
 //     also ends after quietTime without output.
 //  3. discard reads until the shim closes the pipe, because a full pipe would block the shim.
 type pipes struct {
@@ -52,7 +52,7 @@ type pipes struct {
 	outputWriters []*os.File // the write ends, which hold off EOF until the shim has opened its own
 
 	reading    sync.WaitGroup // tracks the goroutines that read the outputs
-	ended      atomic.Bool    // the process has exited
+	exited     atomic.Bool    // the process has exited
 	heldOpen   atomic.Bool    // another process held an output open after the exit
 	discarding atomic.Bool    // the caller doesn't want any more output
 }
@@ -203,13 +203,13 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 	buffer := make([]byte, pipeBuffer)
 	var discardUntil time.Time // zero as long as the caller wants the output
 	for {
-		ended := p.ended.Load()
+		exited := p.exited.Load()
 		now := time.Now()
-		if ended {
+		if exited {
 			_ = output.SetReadDeadline(now.Add(quietTime))
 		}
 
-		if ended && p.discarding.Load() {
+		if exited && p.discarding.Load() {
 			if discardUntil.IsZero() {
 				discardUntil = now.Add(quietTime)
 			} else if now.After(discardUntil) {
@@ -225,9 +225,9 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 			}
 		}
 
-		// A timeout doesn't mean that the output is complete if markEnded interrupted the read, or if data arrived at
+		// A timeout doesn't mean that the output is complete if markExited interrupted the read, or if data arrived at
 		// the last moment.
-		if errors.Is(err, os.ErrDeadlineExceeded) && (!ended || unreadBytes(output) > 0) {
+		if errors.Is(err, os.ErrDeadlineExceeded) && (!exited || unreadBytes(output) > 0) {
 			continue
 		}
 
@@ -248,9 +248,9 @@ func unreadBytes(pipe *os.File) (n int) {
 	return n
 }
 
-// markEnded tells copyStream that the process has exited.
-func (p *pipes) markEnded() {
-	p.ended.Store(true)
+// markExited tells copyStream that the process has exited.
+func (p *pipes) markExited() {
+	p.exited.Store(true)
 	for _, output := range p.outputs {
 		// Interrupt the pending read. copyStream then sets its own deadline.
 		_ = output.SetReadDeadline(time.Now())

@@ -16,7 +16,7 @@ import (
 // "berth's own containerd", a private one that HostRuntime starts and supervises.
 type HostRuntime struct {
 	*Runtime
-	isOwn   bool // berthd starts this containerd, and restarts it if it exits
+	own     bool // berthd starts this containerd, and restarts it if it exits
 	dataDir string
 }
 
@@ -47,8 +47,8 @@ func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, er
 		return nil, err
 	}
 
-	h := &HostRuntime{Runtime: r, isOwn: choice.Own, dataDir: dataDir}
-	if h.isOwn {
+	h := &HostRuntime{Runtime: r, own: choice.Own, dataDir: dataDir}
+	if h.own {
 		h.ensureRunning(ctx)
 	}
 	return h, nil
@@ -98,7 +98,7 @@ const (
 // Supervise restarts berth's own containerd whenever it exits, until ctx is done. If the operator runs containerd,
 // Supervise returns immediately, because the host's service manager restarts it.
 func (h *HostRuntime) Supervise(ctx context.Context) error {
-	if !h.isOwn {
+	if !h.own {
 		return nil
 	}
 

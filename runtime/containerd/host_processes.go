@@ -52,8 +52,8 @@ func findProcesses(args ...string) []int {
 	return pids
 }
 
-// endProcess sends a signal to a process and waits for it to exit. A zombie counts as exited.
-func endProcess(ctx context.Context, pid int, signal unix.Signal) error {
+// signalAndWait sends a signal to a process and waits for it to exit. A zombie counts as exited.
+func signalAndWait(ctx context.Context, pid int, signal unix.Signal) error {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if errors.Is(err, unix.ESRCH) {
 		return nil

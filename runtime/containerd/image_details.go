@@ -28,16 +28,16 @@ type imageDetails struct {
 	userUnnamed bool
 	// parent is the key of the snapshot that contains all of the image's layers, which is their chain ID.
 	parent string
-	// homePlace is the image's HOME, or else home, with symlinks resolved. It's empty if there is no usable path.
-	homePlace string
+	// resolvedHome is the image's HOME, or else home, with symlinks resolved. It's empty if there is no usable path.
+	resolvedHome string
 }
 
 func (d *imageDetails) layerBase() layerBase {
-	return layerBase{chain: d.parent, uid: d.user.UID, gid: d.user.GID, home: d.homePlace}
+	return layerBase{chain: d.parent, uid: d.user.UID, gid: d.user.GID, home: d.resolvedHome}
 }
 
-// maxHomePlace limits the length of imageDetails.homePlace, in bytes.
-const maxHomePlace = 1024
+// maxResolvedHome limits the length of imageDetails.resolvedHome, in bytes.
+const maxResolvedHome = 1024
 
 // maxDetails is the maximum number of images whose details are cached. Each entry takes at most
 // imagearchive.MaxDocument bytes.
@@ -130,8 +130,8 @@ func (d *imageDetails) readUserAndHome(root string) (err error) {
 
 	home := cmp.Or(envValue(d.config.Env, "HOME"), d.home)
 	resolved, err := tenantfiles.Resolve(root, home)
-	if err == nil && resolved != "/" && len(resolved) <= maxHomePlace {
-		d.homePlace = resolved
+	if err == nil && resolved != "/" && len(resolved) <= maxResolvedHome {
+		d.resolvedHome = resolved
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 	snapshotter := r.client.SnapshotService(imagestore.Snapshotter)
 	c.layers, err = r.CreateSnapshot(ctx, c.image, parent, func() ([]mount.Mount, error) {
 		switch {
-		case spec.Disk != "" && !c.isView: // the writable layer is on the disk
+		case spec.Disk != "" && !c.view: // the writable layer is on the disk
 			return snapshotter.View(ctx, spec.ID, parent)
 		case c.ids.isUsed():
 			return snapshotter.Prepare(ctx, spec.ID, parent, snapshots.WithLabels(c.ids.snapshotLabels()))
@@ -37,7 +37,7 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 	switch {
 	case spec.Disk == "":
 		return c.layers[0], nil // overlayfs has a single mount
-	case c.isView:
+	case c.view:
 		files = viewOf(c.layers[0], spec.Disk, disk)
 	default:
 		if err := r.prepareRootLayer(ctx, c); err != nil {

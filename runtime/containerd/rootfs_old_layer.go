@@ -74,15 +74,15 @@ func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) erro
 
 	oldBase := readLayerBase(oldDir)
 	newBase := readLayerBase(newDir)
-	home := mover.findPlace(newBase.home)
+	home := mover.findDestination(newBase.home)
 	if home == "" {
 		// The new home is unusable, for example because the data directory is mounted there. Keep the old path.
-		home = mover.findPlace(oldBase.home)
+		home = mover.findDestination(oldBase.home)
 	}
 
 	err := mover.move(oldBase.home, home)
 	for _, other := range append(mover.listHomes(), "/root") {
-		destination := mover.findPlace(other)
+		destination := mover.findDestination(other)
 		err = errors.Join(err, mover.move(other, destination))
 	}
 	if err != nil {
@@ -112,9 +112,9 @@ func (m *homeMover) listHomes() (homes []string) {
 	return homes
 }
 
-// findPlace resolves dir in the new image. It returns "" if a directory at that path would be hidden by a mount, or
-// would hide a file.
-func (m *homeMover) findPlace(dir string) string {
+// findDestination resolves dir in the new image. It returns "" if a directory at that path would be hidden by a mount,
+// or would hide a file.
+func (m *homeMover) findDestination(dir string) string {
 	resolved, err := tenantfiles.Resolve(m.image, dir)
 	if err != nil || resolved == "/" {
 		return ""
@@ -141,8 +141,8 @@ func (m *homeMover) findPlace(dir string) string {
 	return resolved
 }
 
-// move moves dir to destination, which comes from findPlace. It does nothing unless dir is a nonempty directory and the
-// destination is free. Whatever stays behind is set aside with the rest of the old layer, so nothing is lost.
+// move moves dir to destination, which comes from findDestination. It does nothing unless dir is a nonempty directory
+// and the destination is free. Whatever stays behind is set aside with the rest of the old layer, so nothing is lost.
 func (m *homeMover) move(dir, destination string) error {
 	source := filepath.Join(m.from, dir)
 	if destination == "" || !isPlainDir(m.from, dir) || !hasEntries(source) {

@@ -23,8 +23,8 @@ func (c *creation) chooseView() {
 	}
 
 	base := readLayerBase(filepath.Join(disk, runtime.DiskRoot))
-	c.isView = base != c.details.layerBase() || exists(filepath.Join(disk, runtime.DiskOldRoot))
-	if !c.isView {
+	c.view = base != c.details.layerBase() || exists(filepath.Join(disk, runtime.DiskOldRoot))
+	if !c.view {
 		return
 	}
 

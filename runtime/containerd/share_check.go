@@ -125,16 +125,16 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 }
 
 // checkWriters checks that containers act as the owner of a writable share, and can't reach any host sockets in it. If
-// the share isn't mapped, the file server must treat all users as the owner. If mayUseCache is true, an earlier
+// the share isn't mapped, the file server must treat all users as the owner. If useCache is true, an earlier
 // successful test of the server is enough.
-func (r *Runtime) checkWriters(dir *os.File, mapped, mayUseCache bool) error {
+func (r *Runtime) checkWriters(dir *os.File, mapped, useCache bool) error {
 	if err := r.checkNoSockets(dir, mapped); err != nil {
 		return err
 	}
 	if mapped {
 		return nil
 	}
-	return r.checkSquash(dir, mayUseCache)
+	return r.checkSquash(dir, useCache)
 }
 
 // boundPath matches a line of /proc/net/unix that has a path in the last column.

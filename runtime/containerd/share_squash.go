@@ -27,9 +27,9 @@ type squashedShare struct {
 	uid, gid      uint32
 }
 
-// checkSquash returns an error unless dir's filesystem treats all users as dir's owner. If mayUseCache is true, an
+// checkSquash returns an error unless dir's filesystem treats all users as dir's owner. If useCache is true, an
 // earlier success is enough, so that the periodic check doesn't write to the share.
-func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
+func (r *Runtime) checkSquash(dir *os.File, useCache bool) error {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
 		return fmt.Errorf("can't access filesystem: %w", err)
@@ -44,7 +44,7 @@ func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 
 	share := squashedShare{device: stat.Dev, inode: stat.Ino, uid: stat.Uid, gid: stat.Gid}
 	cached, _ := r.squashedShares.Load(dir.Name())
-	if mayUseCache && cached == share {
+	if useCache && cached == share {
 		return nil
 	}
 

@@ -215,7 +215,7 @@ func waitForExisting(ctx context.Context, pid int, address string, timeout time.
 
 	exitResult := make(chan error, 1)
 	go func() {
-		exitResult <- endProcess(waiting, pid, 0) // signal 0 does nothing, so this only waits
+		exitResult <- signalAndWait(waiting, pid, 0) // signal 0 does nothing, so this only waits
 		stop()
 	}()
 
@@ -231,7 +231,7 @@ func waitForExisting(ctx context.Context, pid int, address string, timeout time.
 	case ctx.Err() != nil:
 		return false, context.Cause(ctx)
 	}
-	return false, endProcess(ctx, pid, unix.SIGKILL)
+	return false, signalAndWait(ctx, pid, unix.SIGKILL)
 }
 
 // stateParent contains the state directory of each containerd that berth starts.

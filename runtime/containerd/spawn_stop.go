@@ -26,7 +26,7 @@ func Stop(ctx context.Context, dir string) error {
 		return err
 	}
 	if pid := findContainerd(dir); pid > 0 {
-		if err := endProcess(ctx, pid, unix.SIGTERM); err != nil {
+		if err := signalAndWait(ctx, pid, unix.SIGTERM); err != nil {
 			return fmt.Errorf("stop containerd in %s: %w", dir, err)
 		}
 	}
@@ -63,7 +63,7 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 
 	address := filepath.Join(dir, socketName)
 	for _, pid := range findProcesses("-address", address) {
-		if err := endProcess(ctx, pid, unix.SIGKILL); err != nil {
+		if err := signalAndWait(ctx, pid, unix.SIGKILL); err != nil {
 			return fmt.Errorf("stop containerd shims in %s: %w", dir, err)
 		}
 	}
@@ -130,7 +130,7 @@ func bundleCgroup(bundle string) string {
 func clearContainer(ctx context.Context, bundle, cgroupPath string) error {
 	// Kill runc first. If it's still creating the container, it would recreate the cgroup.
 	for _, pid := range findProcesses("--bundle", bundle) {
-		if err := endProcess(ctx, pid, unix.SIGKILL); err != nil {
+		if err := signalAndWait(ctx, pid, unix.SIGKILL); err != nil {
 			return err
 		}
 	}

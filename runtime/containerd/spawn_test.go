@@ -234,7 +234,7 @@ func TestCrashOfContainerd(t *testing.T) {
 		"echo before; while [ ! -e /tmp/go ]; do sleep 0.02; done; echo after; sleep 600"}}
 	spec.LogPath = filepath.Join(t.TempDir(), "log")
 	process := f.start(spec)
-	if err := endProcess(t.Context(), findContainerd(shared.spawnConfig().Dir), unix.SIGKILL); err != nil {
+	if err := signalAndWait(t.Context(), findContainerd(shared.spawnConfig().Dir), unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Spawn(t.Context(), shared.spawnConfig()); err != nil {
