@@ -74,7 +74,7 @@ var ErrChanged = errors.New("changed while it was being read")
 // checkout, the files get the time at which they're unpacked. If sync isn't nil, it applies to the first source's
 // directory.
 func PackCode(w io.Writer, report func(error), sync *Sync, sources ...Source) (Stats, error) {
-	p := &packer{report: report, isCode: true, sync: sync}
+	p := &packer{report: report, packingCode: true, sync: sync}
 	return p.pack(w, sources)
 }
 
@@ -251,9 +251,9 @@ type packer struct {
 	report  func(error)
 	stats   Stats
 
-	isCode bool
-	sync   *Sync
-	source *Source // the directory being packed
+	packingCode bool
+	sync        *Sync
+	source      *Source // the directory being packed
 }
 
 // leaveOut reports a file that can't be read. It returns nil so that packing continues.
@@ -370,7 +370,7 @@ func (p *packer) addFile(f *os.File, err error, file, name string) error {
 	n, err := io.CopyBuffer(p.tar, io.LimitReader(f, info.Size()), p.buffer)
 	p.stats.Files++
 	p.stats.Bytes += n
-	if p.isCode {
+	if p.packingCode {
 		if after, err := f.Stat(); err == nil && wasWritten(info, after) {
 			p.report(fmt.Errorf("%s %w", file, ErrChanged))
 		}
@@ -421,7 +421,7 @@ func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, n
 	if kind == tar.TypeReg {
 		header.Size = info.Size()
 	}
-	if p.isCode {
+	if p.packingCode {
 		header.ModTime = time.Unix(0, 0)
 	}
 

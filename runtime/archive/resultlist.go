@@ -47,9 +47,9 @@ func OpenResultList(root *os.Root, onBackup func(name, backup string)) *ResultLi
 	return &ResultList{root: root, files: LoadManifest(root, ResultListName), onBackup: onBackup}
 }
 
-// inPlaceOfUsers prefixes the version of a result that replaced one of the user's files. Uploads still include it,
+// replacedMark prefixes the version of a result that replaced one of the user's files. Uploads still include it,
 // because results often contain a copy of the code or its configuration.
-const inPlaceOfUsers = "replaced:"
+const replacedMark = "replaced:"
 
 // WriteFile adds a file with the given content.
 func (l *ResultList) WriteFile(name string, content []byte) error {
@@ -72,9 +72,9 @@ func (l *ResultList) add(name string, create func() error) error {
 	case !isFileOrSymlink(old):
 		// The user's directories stay, and create refuses to replace a device or a pipe.
 		return create()
-	case l.files[name] == inPlaceOfUsers+ResultVersion(old):
+	case l.files[name] == replacedMark+ResultVersion(old):
 		// An earlier download already backed up the user's file, and its replacement is unchanged.
-		prefix = inPlaceOfUsers
+		prefix = replacedMark
 	default:
 		// The user wrote or edited this file.
 		return l.replaceUsersFile(name, create)
@@ -101,7 +101,7 @@ func (l *ResultList) replaceUsersFile(name string, create func() error) error {
 		return cmp.Or(createErr, removeErr)
 	}
 
-	l.record(name, inPlaceOfUsers)
+	l.record(name, replacedMark)
 	l.record(backup, "") // an ignore rule for name wouldn't keep the backup out of uploads
 	l.onBackup(name, backup)
 	return createErr

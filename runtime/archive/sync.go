@@ -176,7 +176,7 @@ func (s *syncer) delete(name string) {
 	}
 
 	// Keep a file that was changed at the destination.
-	if !s.mayReplace(name, current) {
+	if !s.canReplace(name, current) {
 		return
 	}
 
@@ -225,7 +225,7 @@ func (s *syncer) install(staged, name, version string) error {
 			version = nativeMark + version
 		}
 		_ = s.remove(staged) // a leftover is harmless
-	case !s.mayReplace(name, current):
+	case !s.canReplace(name, current):
 		// The file was changed at the destination, so keep that version.
 		return s.remove(staged)
 	default:
@@ -259,9 +259,9 @@ func (s *syncer) ensureNewer(staged, name string) {
 	}
 }
 
-// mayReplace reports whether the sync can replace or delete a path whose version is current. Unless the policy is
+// canReplace reports whether the sync can replace or delete a path whose version is current. Unless the policy is
 // Force, the path must be unchanged since the last sync and not open for writing, so that no edits are lost.
-func (s *syncer) mayReplace(name, current string) bool {
+func (s *syncer) canReplace(name, current string) bool {
 	if s.policy == Force {
 		return true
 	}

@@ -41,7 +41,7 @@ func (s *syncer) replace(staged, name, current, version string) (done bool, err 
 	}
 
 	// The old file is now at staged. It can go if nobody has modified it.
-	if s.mayDrop(staged, current) {
+	if s.canDrop(staged, current) {
 		s.retire(staged, name, current)
 		return true, nil
 	}
@@ -76,7 +76,7 @@ func (s *syncer) discard(name, current string) bool {
 	if err := s.u.root.Rename(name, aside); err != nil {
 		return false
 	}
-	if !s.mayDrop(aside, current) {
+	if !s.canDrop(aside, current) {
 		// The file was modified since the caller checked it, so put it back.
 		_ = renameIfFree(s.u.root, aside, name) // if the name was taken again, both files stay
 		return false
@@ -86,9 +86,9 @@ func (s *syncer) discard(name, current string) bool {
 	return true
 }
 
-// mayDrop reports whether a file that was moved out of the way can be deleted: either it contains no changes that would
+// canDrop reports whether a file that was moved out of the way can be deleted: either it contains no changes that would
 // be lost, or the policy is to overwrite them.
-func (s *syncer) mayDrop(file, version string) bool {
+func (s *syncer) canDrop(file, version string) bool {
 	return s.policy == Force || s.isUntouched(file, version)
 }
 
