@@ -155,9 +155,10 @@ func (u *unpacker) applyRecords(records map[string]string) {
 }
 
 func (s *syncer) saveBase() error {
-	dirErr := s.u.makeDir(path.Dir(s.basePath), fs.ModePerm)
-	writeErr := replaceFile(s.u.root, s.basePath, s.base.Encode())
-	return cmp.Or(dirErr, writeErr)
+	if err := s.u.makeDir(path.Dir(s.basePath), fs.ModePerm); err != nil {
+		return err
+	}
+	return replaceFile(s.u.root, s.basePath, s.base.Encode())
 }
 
 // delete deletes a path that the sender has deleted, unless that would lose data at the destination. A path that stays

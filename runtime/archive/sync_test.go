@@ -124,3 +124,17 @@ func TestResultListLeavesBrokenArchivesAlone(t *testing.T) {
 		}
 	}
 }
+
+func TestSyncDoesNotSaveBaseThroughSymlink(t *testing.T) {
+	here, there := t.TempDir(), t.TempDir()
+	runShell(t, here, "echo 0 >a")
+	runShell(t, there, "mkdir own; echo mine >own/p; ln -s own .berth-sync")
+
+	_, err := Unpack(packCode(t, here, &Sync{Policy: Initial}), there, Options{Trusted: true})
+	if err == nil {
+		t.Error("Unpack succeeded, although the base's directory is a symlink")
+	}
+	if got := runShell(t, there, "cat own/p"); got != "mine" {
+		t.Errorf("the file behind the symlink contains %q, want it unchanged", got)
+	}
+}
