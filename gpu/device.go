@@ -7,7 +7,7 @@ import (
 	"berth/internal/message"
 )
 
-// Device is a device in the state of the cluster.
+// Device is a GPU or MIG slice as recorded in the cluster state.
 type Device struct {
 	Info         `cbor:"1,keyasint"`
 	Node         string `json:"node" cbor:"2,keyasint" doc:"node ID"`
@@ -19,55 +19,61 @@ type Device struct {
 	Missing      bool      `json:"missing,omitempty" cbor:"8,keyasint,omitempty" doc:"whether the device is missing from its node's latest inventory"`
 	Blocked      string    `json:"blocked_by,omitempty" cbor:"9,keyasint,omitempty" doc:"ID of the quarantined container using the device"`
 	Holders      []Holder  `json:"holders" cbor:"10,keyasint" doc:"runs using all or part of the GPU"`
-	// ListedAtBoot is the boot id of the node when the node listed the device last.
+
+	// ListedAtBoot is the node's boot ID at the time the node last listed the device.
 	ListedAtBoot string `json:"-" cbor:"11,keyasint,omitempty"`
-	// LeftHost reports that the driver of the node lists other devices after a boot, but not this
-	// one: the device may be in another host.
+	// LeftHost reports that since the node booted, its driver has listed other devices but not this one.
+	// The device may have been moved to another machine.
 	LeftHost bool `json:"left_host,omitempty" cbor:"12,keyasint,omitempty" doc:"whether the device has been missing since its node booted, so it may have been removed"`
-	// ReplacedBy is the UUID of the GPU that was found at the PCI address of this device when the host booted.
-	// The device is deleted when no run holds the device any more.
+	// ReplacedBy is the UUID of the GPU that was found at this device's PCI address when the node booted.
+	// A replaced device is deleted as soon as no run holds it.
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU that replaced this one at the same PCI address"`
-	// Cleared is the position in the Raft log of the latest "berth admin device clear", with which an operator ends the
-	// faults of the device.
+
+	// Cleared is the Raft log position of the latest "berth admin device clear", which clears the device's faults.
 	Cleared Epoch `json:"-" cbor:"13,keyasint,omitzero"`
-	// Severity belongs to the fault that Reason and Message describe. FaultySince is the time since which the device
-	// has faults; zero: the device is healthy.
-	Severity    Severity  `json:"severity,omitempty" cbor:"14,keyasint,omitempty"`
+	// Severity is the severity of the fault that Reason and Text describe.
+	Severity Severity `json:"severity,omitempty" cbor:"14,keyasint,omitempty"`
+	// FaultySince is when the device became faulty, or zero if it's healthy.
 	FaultySince time.Time `json:"faulty_since,omitzero" cbor:"15,keyasint,omitzero"`
 	Repair      Repair    `json:"repair,omitempty" cbor:"26,keyasint,omitempty" doc:"least disruptive action that fixes the fault, if known"`
 	CanClear    bool      `json:"can_clear,omitempty" cbor:"480,keyasint,omitempty" doc:"whether berth admin device clear can clear the fault"`
 	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"warnings that don't affect scheduling"`
 	Tolerated   []string  `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" doc:"names of up to 8 host processes allowed to use the GPU alongside runs"`
-	// RepairOrder is the latest repair of the GPU. WithRepairDrains derives from it the drains that the repair needs.
+
+	// RepairOrder is the GPU's latest repair. WithRepairDrains computes the drains that the repair needs.
 	RepairOrder *RepairOrder `json:"repair_order,omitempty" cbor:"460,keyasint,omitempty" doc:"most recent repair, if any"`
-	// EvictedAt is the time at which a run was last moved off the device, because of a fault or because a program (not a
-	// person) has drained the device.
+	// EvictedAt is when a run was last moved off the device because of a fault or an automated drain.
 	EvictedAt time.Time `json:"-" cbor:"16,keyasint,omitzero"`
-	// Suspensions counts how often RunsFailSince was set since a run has worked on the device.
+	// Suspensions counts how many times RunsFailSince has been set since a run last worked on the device.
 	Suspensions int `json:"-" cbor:"401,keyasint,omitempty"`
-	// TestOrder is the latest order to test the device, until the device has passed the test.
+
+	// TestOrder is the latest request for a health check. It's cleared when the device passes.
 	TestOrder TestOrder `json:"-" cbor:"400,keyasint,omitzero"`
-	// HealthCheck is the result of the latest test; nil: there is none.
+	// HealthCheck is the result of the latest health check, or nil if there hasn't been one.
 	HealthCheck *HealthCheck `json:"health_check,omitempty" cbor:"23,keyasint,omitempty"`
-	// RunFailures has the latest runs that failed soon after their start. RunsFailSince is the time from which the device
-	// gets no new runs because of such failures; zero: it gets runs.
-	RunFailures   RunFailures `json:"-" cbor:"24,keyasint,omitempty"`
-	RunsFailSince time.Time   `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"when the GPU was marked unschedulable after repeated run failures that didn't occur on other GPUs"`
-	// Unaccepted is set for a new or changed device of a worker, until a cluster admin accepts the hardware.
+
+	// RunFailures lists the latest runs that failed soon after starting.
+	RunFailures RunFailures `json:"-" cbor:"24,keyasint,omitempty"`
+	// RunsFailSince is when the device stopped getting new runs because of those failures, or zero if it hasn't.
+	RunsFailSince time.Time `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"when the GPU was marked unschedulable after repeated run failures that didn't occur on other GPUs"`
+
+	// Unaccepted is set on a worker's new or changed device until a cluster admin accepts the hardware.
 	Unaccepted bool `json:"unaccepted,omitempty" cbor:"50,keyasint,omitempty" doc:"whether the GPU is new or changed, and unschedulable until a cluster admin accepts the node's hardware"`
-	// Drains has the orders of operators and programs to keep runs off the device. A MIG slice has the drains of its GPU.
+	// Drains lists the requests from operators and tools to keep runs off the device.
+	// A MIG slice inherits its GPU's drains.
 	Drains []Drain `json:"drains,omitempty" cbor:"450,keyasint,omitempty" doc:"active drains on the GPU"`
-	// The API fills Name, Reservation and ReservedFrom in answers.
+
+	// Name, Reservation and ReservedFrom aren't stored. The API fills them in for its responses.
 	Name         string    `json:"name" cbor:"-" doc:"NODE/INDEX, e.g. gpu-1/3 (gpu-1/3:0 for a MIG slice), or the UUID if another GPU now has that index"`
 	Reservation  string    `json:"reservation,omitempty" cbor:"-" doc:"name of the GPU's current or next reservation"`
 	ReservedFrom time.Time `json:"reserved_from,omitzero" cbor:"-" doc:"start time of the GPU's current or next reservation"`
 }
 
-// MaxTolerated limits Device.Tolerated.
+// MaxTolerated is the maximum length of Device.Tolerated.
 const MaxTolerated = 8
 
-// Holder is a run (one execution of a container) that has a device, or a GPU fraction of the device. The run holds the
-// device until the node reports the release, the host reboots, or an operator confirms that the host is off (fencing).
+// Holder is a run (one execution of a container) that holds a device or a fraction of it. The run holds the device
+// until the node reports its release, the node reboots, or an operator confirms that the node is off (fencing).
 type Holder struct {
 	Run            string `json:"run" cbor:"1,keyasint"`
 	Milli          int    `json:"milli" cbor:"2,keyasint" doc:"GPU fraction in thousandths"`
@@ -78,8 +84,8 @@ type Holder struct {
 	IsOverFraction bool `json:"over_fraction,omitempty" cbor:"7,keyasint,omitempty" doc:"whether the run is using more memory than its GPU fraction allows, which blocks new runs on the device"`
 }
 
-// Epoch is a position in the Raft log, such as that of the entry that placed a run. Incarnation increases with each
-// restore of the cluster from a backup, because Raft indexes may start again after a restore.
+// Epoch is a position in the Raft log, such as the entry that placed a run. Raft indexes may start over when the
+// cluster is restored from a backup, so each restore increments Incarnation.
 type Epoch struct {
 	Incarnation uint64 `json:"incarnation" cbor:"1,keyasint"`
 	Index       uint64 `json:"index" cbor:"2,keyasint" doc:"Raft log index"`
@@ -93,18 +99,18 @@ func (e Epoch) Less(o Epoch) bool {
 	return e.Index < o.Index
 }
 
-// State is the state of a device: free → held → releasing → free, stuck or
-// unavailable.
+// State says whether a device is in use. A device goes from Free to Held to Releasing, and from there to Free, Stuck
+// or Unavailable.
 type State string
 
 // The states of a device.
 const (
 	Free        State = "free"
-	Reserved    State = "reserved" // free, but in an active reservation; only answers of the API have this state
+	Reserved    State = "reserved" // free, but in an active reservation; appears only in API responses
 	Held        State = "held"
 	Releasing   State = "releasing"
 	Stuck       State = "stuck"
-	Unavailable State = "unavailable" // no run holds the device, and Problem returns why no run can start there
+	Unavailable State = "unavailable" // not held, but no run can start on it; Device.Problem says why
 )
 
 // Health is the health of a device as reported by its node.
@@ -116,7 +122,7 @@ const (
 	Unhealthy Health = "unhealthy"
 )
 
-// HeldMilli returns the thousandths that all holders have together.
+// HeldMilli returns how much of the device its holders hold in total, in thousandths.
 func (d *Device) HeldMilli() int {
 	sum := 0
 	for _, h := range d.Holders {
@@ -130,8 +136,8 @@ func (d *Device) IsOverused() bool {
 	return slices.ContainsFunc(d.Holders, func(h Holder) bool { return h.IsOverFraction })
 }
 
-// DeriveState returns the state that follows from the holders and, without holders,
-// from Problem. Stuck takes precedence over releasing, and releasing over held.
+// DeriveState computes the device's state from its holders, or from Problem if it has none.
+// Stuck takes precedence over Releasing, and Releasing over Held.
 func (d *Device) DeriveState() State {
 	if len(d.Holders) == 0 && d.Problem() != (Fault{}) {
 		return Unavailable

@@ -7,11 +7,11 @@ import (
 	"berth/internal/words"
 )
 
-// ReasonDrained is the reason why no run starts on a device with a Drain.
+// ReasonDrained is the fault reason for a device that has a Drain.
 const ReasonDrained = "drained"
 
-// Drain keeps new runs off a GPU and its MIG slices, and stops their runs at a deadline. A GPU has one drain for each
-// owner (By and Source), so that a monitoring program and an operator don't end each other's drains.
+// Drain keeps new runs off a GPU and its MIG slices, and stops their current runs at a deadline. A GPU has one drain
+// per owner (By and Source), so that a monitoring tool and an operator don't cancel each other's drains.
 type Drain struct {
 	By       string    `json:"by" cbor:"1,keyasint" doc:"user who drained the GPU"`
 	Source   string    `json:"source,omitempty" cbor:"2,keyasint,omitempty" doc:"tool or check that drained the GPU"`
@@ -19,25 +19,27 @@ type Drain struct {
 	Since    time.Time `json:"since" cbor:"4,keyasint"`
 	Until    time.Time `json:"until,omitzero" cbor:"5,keyasint,omitzero" doc:"when the drain expires; absent if it doesn't"`
 	Deadline time.Time `json:"deadline,omitzero" cbor:"6,keyasint,omitzero" doc:"deadline for stopping any runs still on the GPU; absent if there's no deadline"`
-	// DeadlinePassed reports that the runs were stopped.
+
+	// DeadlinePassed reports that the deadline was reached and the runs were stopped.
 	DeadlinePassed bool `json:"deadline_passed,omitempty" cbor:"7,keyasint,omitempty"`
-	// DeadlineSeconds is the time that the owner has given the runs. A repeated request with this time keeps Deadline.
+	// DeadlineSeconds is the grace period that the owner gave the runs.
+	// Repeating the request with the same grace period doesn't move Deadline.
 	DeadlineSeconds int64 `json:"-" cbor:"8,keyasint,omitempty"`
-	// IsRateLimited reports that the stop of the runs may come after Deadline, if the cluster has recently stopped the
-	// runs of too many GPUs.
+	// IsRateLimited reports that the runs may be stopped later than Deadline if the cluster has recently stopped
+	// runs on too many GPUs.
 	IsRateLimited bool   `json:"-" cbor:"9,keyasint,omitempty"`
 	RepairOf      string `json:"repair_of,omitempty" cbor:"460,keyasint,omitempty" doc:"UUID of the GPU being repaired, if a repair created this drain"`
 }
 
-// HasOwner reports whether the drain belongs to this user and this source.
+// HasOwner reports whether the drain belongs to the given user and source. Drains created by a repair have no owner.
 func (d *Drain) HasOwner(user, source string) bool {
 	return d.By == user && d.Source == source && d.RepairOf == ""
 }
 
-// HasEnded reports whether the drain is over at the given time.
+// HasEnded reports whether the drain has expired at the given time.
 func (d *Drain) HasEnded(at time.Time) bool { return !d.Until.IsZero() && !d.Until.After(at) }
 
-// Owner returns the user and the source of the drain, such as "anna" or "root (dcgm)".
+// Owner returns the drain's user and source, such as "anna" or "root (dcgm)".
 func (d *Drain) Owner() string {
 	if d.Source == "" {
 		return d.By
@@ -45,7 +47,7 @@ func (d *Drain) Owner() string {
 	return d.By + " (" + d.Source + ")"
 }
 
-// Describe returns the owner, the period and the reason of the drain, beginning with "by".
+// Describe returns the drain's owner, period and reason, as in "by anna since …".
 func (d *Drain) Describe() string {
 	text := "by " + d.Owner() + " since " + words.Time(d.Since)
 	if !d.Until.IsZero() {
@@ -57,14 +59,15 @@ func (d *Drain) Describe() string {
 	return text
 }
 
-// IsDrained reports whether the device, or the GPU of a MIG slice, has a drain.
+// IsDrained reports whether the device is drained. A MIG slice is drained if its GPU is.
 func (d *Device) IsDrained() bool { return len(d.Drains) > 0 }
 
-// DescribeDrains returns a text such as "drained by anna since …"; empty: the device isn't drained.
+// DescribeDrains returns a phrase such as "drained by anna since …", or "" if the device isn't drained.
 func (d *Device) DescribeDrains() string {
 	if !d.IsDrained() {
 		return ""
 	}
+
 	texts := make([]string, len(d.Drains))
 	for i := range d.Drains {
 		texts[i] = d.Drains[i].Describe()
@@ -72,7 +75,7 @@ func (d *Device) DescribeDrains() string {
 	return "drained " + strings.Join(texts, ", and ")
 }
 
-// DrainDeadline returns when a drain stops the runs of the device; zero: no drain will.
+// DrainDeadline returns the earliest time at which a drain will stop the device's runs, or zero if none will.
 func (d *Device) DrainDeadline() (first time.Time) {
 	for _, drain := range d.Drains {
 		if !drain.Deadline.IsZero() && !drain.DeadlinePassed && !drain.HasEnded(drain.Deadline) && (first.IsZero() || drain.Deadline.Before(first)) {
@@ -82,7 +85,8 @@ func (d *Device) DrainDeadline() (first time.Time) {
 	return first
 }
 
-// DrainEnd returns when the last drain of the device ends by itself; zero: never, or the device isn't drained.
+// DrainEnd returns when the last of the device's drains expires.
+// It returns zero if one of them never expires, or if the device isn't drained.
 func (d *Device) DrainEnd() (last time.Time) {
 	for _, drain := range d.Drains {
 		if drain.Until.IsZero() {

@@ -2,34 +2,37 @@ package gpu
 
 import "time"
 
-// Event is an event of one device.
+// Event is something that happened to a device, usually an error.
 type Event struct {
 	UUID string    `json:"uuid"`
 	Kind EventKind `json:"kind"`
 	Code uint64    `json:"code,omitempty"`
 	At   time.Time `json:"at"`
-	// Fault is the fault of the device that the event reports. For some devices, the driver itself recommends what to do
-	// after an error (RecoveryAction). There the fault is preliminary: the recommendation in the next Reading of the
-	// device decides.
+
+	// Fault is the device fault that the event indicates. On some devices, the driver recommends its own
+	// RecoveryAction after an error. For those, Fault is provisional, and the recommendation in the device's next
+	// Sample decides.
 	Fault Fault `json:"fault,omitzero"`
-	// IsFinal reports that Fault stays whatever the RecoveryAction is, because the cause is outside of the device.
+	// IsFinal reports that Fault stands regardless of the RecoveryAction, because the cause is outside the device.
 	IsFinal bool `json:"final,omitempty"`
-	// MayBeOfGraphics reports that programs that draw cause this Fault on healthy devices too.
+	// MayBeOfGraphics reports that graphics applications can trigger this Fault on a healthy device.
 	MayBeOfGraphics bool `json:"of_graphics,omitempty"`
-	// Notice tells operators of an error after which the device goes on working.
+	// Notice tells operators about an error that leaves the device working.
 	Notice Notice `json:"notice,omitzero"`
-	// ProgramError tells the user why the user's program has failed on the device. The device stays healthy.
+
+	// ProgramError tells the user why their program failed on the device. The device stays healthy.
 	ProgramError Fault `json:"program_error,omitzero"`
-	// IfRepeated is set for a ProgramError that faulty hardware can cause too. IfRepeated is the notice for a device on
-	// which the programs of several people have had such errors.
+	// IfRepeated is set for a ProgramError that faulty hardware can also cause. It's the notice to raise if
+	// several users' programs hit such errors on the same device.
 	IfRepeated Notice `json:"if_repeated,omitzero"`
-	// HasNewAction reports that the driver recommends another recovery action for the device.
+
+	// HasNewAction reports that the driver's recommended recovery action for the device has changed.
 	HasNewAction bool `json:"new_action,omitempty"`
-	// IsOld reports that the event happened before the call of Driver.Events. Other runs may have used the device then.
+	// IsOld reports that the event predates the call to Driver.Events, so other runs may have held the device then.
 	IsOld bool `json:"old,omitempty"`
-	// IsDuplicate reports that the driver has reported the same occurrence in another way too.
+	// IsDuplicate reports that the driver also reported the same occurrence through another channel.
 	IsDuplicate bool `json:"duplicate,omitempty"`
-	// Repeats is the number of further equal events that this event stands for.
+	// Repeats is the number of additional identical events that were merged into this one.
 	Repeats int `json:"repeats,omitempty"`
 }
 
@@ -44,12 +47,12 @@ type EventKind string
 
 // The kinds of events.
 const (
-	EventError        EventKind = "xid"            // Code is the driver's number for the error
-	EventSwitchError  EventKind = "sxid"           // a fatal error of a switch between GPUs; Code is the driver's number
-	EventSingleBitECC EventKind = "ecc_single_bit" // corrected
-	EventDoubleBitECC EventKind = "ecc_double_bit" // not corrected
-	EventLost         EventKind = "lost"           // the driver has lost the device, or doesn't answer for it
-	EventRecovered    EventKind = "back"           // a lost device answers again
+	EventError        EventKind = "xid"            // a GPU error, with the driver's error number in Code
+	EventSwitchError  EventKind = "sxid"           // a fatal error in a switch between GPUs, with its number in Code
+	EventSingleBitECC EventKind = "ecc_single_bit" // a corrected memory error
+	EventDoubleBitECC EventKind = "ecc_double_bit" // an uncorrected memory error
+	EventLost         EventKind = "lost"           // the driver lost the device, or calls for it get no response
+	EventRecovered    EventKind = "back"           // a lost device is responding again
 )
 
 // EventKinds lists all kinds of events.

@@ -6,67 +6,66 @@ import (
 	"berth/internal/message"
 )
 
-// Fault is the reason why a device doesn't work, and what to do. The zero value is no
-// fault.
+// Fault says why a device can't be used and what to do about it. The zero value means that there is no fault.
 type Fault struct {
 	Reason string `json:"reason"` // machine-readable, such as "lost"
 	message.Text
 	// Severity is empty if the device itself works.
 	Severity Severity `json:"severity,omitempty"`
-	// Repair is empty if neither a reset nor a reboot is known to end the fault.
+	// Repair is empty if neither a reset nor a reboot is known to fix the fault.
 	Repair Repair `json:"repair,omitempty"`
-	// CanClear reports that "berth admin device clear" ends the fault.
+	// CanClear reports that "berth admin device clear" clears the fault.
 	CanClear bool `json:"can_clear,omitempty"`
 }
 
-// Repair is the mildest action that ends a fault.
+// Repair is the least disruptive action that fixes a fault.
 type Repair string
 
-// The repairs.
+// The kinds of repair.
 const (
-	RepairReset  Repair = "reset"  // of the GPU
-	RepairReboot Repair = "reboot" // of the host
+	RepairReset  Repair = "reset"  // reset the GPU
+	RepairReboot Repair = "reboot" // reboot the node
 )
 
-// NodePlaceholder stands for the name of the node in the command of a fault or a notice. Only the cluster knows the name
-// for sure, so the state fills it in.
+// NodePlaceholder stands in for the node's name in a command that a fault or notice suggests. Only the cluster knows
+// the name for sure, so package state fills it in.
 const NodePlaceholder = "NODE"
 
-// WithClearCommand appends the command "berth admin device clear" to the message. An operator needs the command after a
-// repair that berth hasn't made and can't detect.
+// WithClearCommand returns f with advice to run "berth admin device clear". Operators need that command after a
+// repair that berth didn't make and can't detect.
 func (f Fault) WithClearCommand(uuid string) Fault {
 	f.Text = f.Advise("If you fixed it another way: `berth admin device clear %s`", uuid)
 	f.CanClear = true
 	return f
 }
 
-// Severity says what the fault of a device means for runs. The empty severity means that no new run
-// starts on the device, although the device itself works: for example, a process outside of berth uses
-// the device.
+// Severity says how a device's fault affects runs. The empty severity means that the device itself works, but no new
+// run can start on it, for example because a process outside of berth is using it.
 type Severity string
 
-// The severities of faults of the hardware or the driver.
+// The severities of hardware and driver faults.
 const (
-	Worn     Severity = "worn"   // the device must be reset or replaced soon: its runs go on, and no new run starts
+	Worn     Severity = "worn"   // needs a reset or replacement soon; current runs continue, but no new ones start
 	Broken   Severity = "broken" // runs on the device fail, hang, or may compute wrong results
-	HostDown Severity = "node"   // like Broken, and only a reboot of the host repairs the device
-	// SingleGPUOnly is the mildest severity: the device works alone, but not together with other GPUs. Runs with one GPU
-	// start there; runs with several GPUs and members of gangs don't.
+	HostDown Severity = "node"   // like Broken, but only rebooting the node fixes it
+
+	// SingleGPUOnly is the mildest severity: the device works alone, but not together with other GPUs.
+	// Single-GPU runs can start on it, but multi-GPU runs and gang members can't.
 	SingleGPUOnly Severity = "single_gpu_only"
 )
 
-// IsBroken reports whether the runs on a device with this severity can't be trusted to go on.
+// IsBroken reports whether runs on a device with this severity can no longer be trusted.
 func (s Severity) IsBroken() bool { return s == Broken || s == HostDown }
 
-// IsWorseThan reports whether the severity has more effect on runs than another one.
+// IsWorseThan reports whether s affects runs more than other does.
 func (s Severity) IsWorseThan(other Severity) bool {
 	order := []Severity{SingleGPUOnly, "", Worn, Broken, HostDown}
 	return slices.Index(order, s) > slices.Index(order, other)
 }
 
-// Outranks reports whether a fault has more effect on runs than another fault. If one of them means that the device is
-// broken, the severity decides. Otherwise a fault that stops all programs comes first, because the policy on_fault =
-// "observe" lets runs ignore the other faults.
+// Outranks reports whether f affects runs more than other does. If either fault means that the device is broken,
+// severity decides. Otherwise, a fault that stops all programs ranks higher, because the policy on_fault = "observe"
+// lets runs ignore the other faults.
 func (f Fault) Outranks(other Fault) bool {
 	if f.StopsAllPrograms() != other.StopsAllPrograms() && !f.Severity.IsBroken() && !other.Severity.IsBroken() {
 		return f.StopsAllPrograms()

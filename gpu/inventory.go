@@ -2,23 +2,26 @@
 // NVIDIA, gpu/simulated simulates it, and gpu/gputest provides a fake and a conformance suite.
 package gpu
 
-// Inventory has all devices of a host and their links.
+// Inventory lists a host's devices and the links between them.
 type Inventory struct {
-	Source        string `json:"source" cbor:"1,keyasint"`                                    // which Driver lists the devices: "nvml", "simulated" or "none"
-	DriverVersion string `json:"driver_version,omitempty" cbor:"2,keyasint,omitempty"`        // such as "550.54.15"
-	CUDAVersion   string `json:"cuda_version,omitempty" cbor:"3,keyasint,omitempty"`          // such as "12.4"
-	Message       string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"` // for people: why there are no devices, or what is missing
-	Devices       []Info `json:"devices" cbor:"5,keyasint" max:"devices"`
-	Links         []Link `json:"links,omitempty" cbor:"6,keyasint,omitempty" max:"links"`
-	// Faults has the devices that don't work now, by UUID. The agent reports them as the
-	// health of the devices.
+	// Source names the Driver that listed the devices: "nvml", "simulated" or "none".
+	Source        string `json:"source" cbor:"1,keyasint"`
+	DriverVersion string `json:"driver_version,omitempty" cbor:"2,keyasint,omitempty"` // such as "550.54.15"
+	CUDAVersion   string `json:"cuda_version,omitempty" cbor:"3,keyasint,omitempty"`   // such as "12.4"
+	// Message tells the operator why there are no devices, or what is missing.
+	Message string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`
+	Devices []Info `json:"devices" cbor:"5,keyasint" max:"devices"`
+	Links   []Link `json:"links,omitempty" cbor:"6,keyasint,omitempty" max:"links"`
+
+	// Faults holds the fault of each device that currently doesn't work, keyed by UUID. The agent reports these
+	// as device health.
 	Faults map[string]Fault `json:"-" cbor:"-"`
-	// NVLinks has the state of the links of each GPU, by UUID. A GPU whose links don't matter or are off on purpose is
-	// missing: the only GPU of a host, or a GPU in MIG mode.
+	// NVLinks holds the state of each GPU's links, keyed by UUID. It omits GPUs whose links don't matter or are
+	// off on purpose: a host's only GPU, and GPUs in MIG mode.
 	NVLinks map[string]NVLinks `json:"-" cbor:"-"`
 }
 
-// GPUIndex returns the index of the GPU of a device; -1: the device isn't listed.
+// GPUIndex returns the index of a GPU, or of a MIG device's parent GPU. It returns -1 if the device isn't listed.
 func (i *Inventory) GPUIndex(uuid string) int {
 	uuid = i.GPUOf(uuid)
 	for _, d := range i.Devices {
@@ -29,7 +32,7 @@ func (i *Inventory) GPUIndex(uuid string) int {
 	return -1
 }
 
-// GPUOf returns the UUID of the GPU to which a MIG device belongs. For a GPU, the result is its own UUID.
+// GPUOf returns the UUID of a MIG device's parent GPU. Given a GPU, it returns that GPU's own UUID.
 func (i *Inventory) GPUOf(uuid string) string {
 	for _, d := range i.Devices {
 		if d.UUID == uuid && d.Parent != "" {
@@ -55,17 +58,16 @@ type Info struct {
 	Simulated bool   `json:"simulated,omitempty" cbor:"12,keyasint,omitempty"`
 	// Capability is the CUDA compute capability, such as "8.0".
 	Capability string `json:"cuda_compute_capability,omitempty" cbor:"13,keyasint,omitempty"`
-	// Unusable is the reason why runs can't use a listed device: MIG is enabled,
-	// the driver has lost the device, or the configuration excludes it. Empty:
-	// usable.
+	// Unusable says why runs can't use a listed device: MIG is enabled, the driver has lost the device, or the
+	// configuration excludes it. It's empty if the device is usable.
 	Unusable       string `json:"unusable,omitempty" cbor:"14,keyasint,omitempty" max:"name"`
 	UnusableAdvice string `json:"unusable_advice,omitempty" cbor:"16,keyasint,omitempty"`
 	UnifiedMemory  bool   `json:"unified_memory,omitempty" cbor:"17,keyasint,omitempty" doc:"whether the GPU uses the node's memory, so that GPU memory counts toward a run's memory limit"`
-	// Serial is empty for a MIG device, and if the driver doesn't report one.
+	// Serial is empty for MIG devices, and when the driver doesn't report one.
 	Serial string `json:"serial,omitempty" cbor:"470,keyasint,omitempty" max:"serial" doc:"serial number printed on the board, shared by all its GPUs; most consumer cards don't have one"`
 }
 
-// AddMessage adds a sentence to Message.
+// AddMessage appends message to i.Message, separated by a semicolon.
 func (i *Inventory) AddMessage(message string) {
 	if i.Message != "" {
 		message = i.Message + "; " + message

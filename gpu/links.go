@@ -2,7 +2,7 @@ package gpu
 
 import "slices"
 
-// Link describes the connection of two devices of a host.
+// Link describes how two devices in the same host are connected.
 type Link struct {
 	A      string   `json:"a" cbor:"1,keyasint" doc:"UUID of the first GPU in the pair (ordered by UUID)"`
 	B      string   `json:"b" cbor:"2,keyasint"`
@@ -28,8 +28,8 @@ func PCIeLinks() []PCIeLink {
 	return []PCIeLink{LinkBoard, LinkSwitch, LinkMultiSwitch, LinkHostBridge, LinkCPU, LinkSystem}
 }
 
-// Score returns how well two devices are connected (docs/internals/rules/devices.md): 100 per NVLink, plus 10
-// (different CPUs) to 60 (same board) for PCIe. An unknown PCIe link and the zero Link get the lowest score.
+// Score rates how well two devices are connected: 100 per NVLink, plus 10 (different CPUs) to 60 (same board) for
+// PCIe. An unknown PCIe link and the zero Link get the lowest score. See docs/internals/rules/devices.md.
 func (l Link) Score() int {
 	links := PCIeLinks()
 	steps := 1

@@ -2,16 +2,17 @@ package gpu
 
 import "regexp"
 
-// SeventhsPerCard is the number of compute slices of the largest cards with MIG.
+// SeventhsPerCard is the number of compute slices on the largest cards that support MIG.
 const SeventhsPerCard = 7
 
-// computeSlices finds the 3 in a canonical type name such as A100-MIG-3G.40GB.
+// computeSlices captures the number of compute slices in a canonical type name, such as the 3 in A100-MIG-3G.40GB.
 var computeSlices = regexp.MustCompile(`MIG-?(?:\d+C\.)?([1-7])G`)
 
-// Sevenths returns the smallest and the largest part of a card, in sevenths, that a device of the requested types can be.
+// Sevenths returns the smallest and largest share of a card, in sevenths, that a device matching the request can be.
 func Sevenths(request string) (smallest, largest int64) {
 	smallest = SeventhsPerCard
 	for name := range Alternatives(request) {
+		// A name without MIG is a whole card. A MIG name without a profile can be a slice of any size.
 		low := int64(SeventhsPerCard)
 		high := int64(SeventhsPerCard)
 		if found := computeSlices.FindStringSubmatch(name); found != nil {
@@ -27,7 +28,7 @@ func Sevenths(request string) (smallest, largest int64) {
 	return smallest, max(smallest, largest)
 }
 
-// NewSlice returns the Info, without a UUID, of a MIG slice of this GPU. profile is a name such as "3g.40gb".
+// NewSlice returns the Info for a MIG slice of this GPU, leaving its UUID empty. profile is a name such as "3g.40gb".
 func (i *Info) NewSlice(profile string, memoryMiB int64) Info {
 	s := *i
 	s.UUID = ""

@@ -2,21 +2,21 @@ package gpu
 
 import "cmp"
 
-// Reasons of faults with the severity SingleGPUOnly.
+// Reasons for faults with the severity SingleGPUOnly.
 const (
 	ReasonLinksDown = "nvlink_down"
-	// ReasonLinksStarting says that no link of the host is up yet, shortly after the start of the driver.
+	// ReasonLinksStarting means that the driver has just started, and none of the host's links are up yet.
 	ReasonLinksStarting = "nvlink_starting"
 )
 
-// IsSingleGPUOnly reports whether the worst fault of the device affects only runs that use several GPUs together.
+// IsSingleGPUOnly reports whether the device's worst fault affects only multi-GPU runs.
 func (d *Device) IsSingleGPUOnly() bool { return d.Health != Healthy && d.Severity == SingleGPUOnly }
 
-// FailsAllRuns reports whether the node has reported a fault of the device that also affects runs with one GPU.
+// FailsAllRuns reports whether the node has reported a device fault that affects single-GPU runs too.
 func (d *Device) FailsAllRuns() bool { return d.Health != Healthy && !d.IsSingleGPUOnly() }
 
-// ShownProblem returns why a run with several GPUs can't start on a device: Problem, or else a fault with the severity
-// SingleGPUOnly.
+// ShownProblem returns why a multi-GPU run can't start on the device. It's like Problem, but also reports faults with
+// the severity SingleGPUOnly.
 func (d *Device) ShownProblem() Fault {
 	if !d.IsSingleGPUOnly() {
 		return d.Problem()
@@ -24,23 +24,25 @@ func (d *Device) ShownProblem() Fault {
 	return cmp.Or(d.Problem(), d.reportedFault())
 }
 
-// NVLinks is the state of the NVLinks of one GPU.
+// NVLinks is the state of one GPU's NVLinks.
 type NVLinks struct {
-	Up int `json:"up"` // number of links that work, including links that sleep to save power
-	// Required is the least number of links that must be up on any GPU of this model in such a host; 0: the GPU may
-	// have no links, like a card without a bridge.
+	// Up is the number of working links, including those that are asleep to save power.
+	Up int `json:"up"`
+	// Required is the minimum number of links that must be up for this GPU model in this kind of host. It's 0 if
+	// the GPU doesn't have to have links, like a card without a bridge.
 	Required int `json:"required,omitempty"`
-	// IsPartOfMesh reports that the host has only some GPUs of a board without switches, as a virtual machine may have.
-	// The links to the other GPUs are down, so GPUs of the same model differ in Up.
+	// IsPartOfMesh reports that the host has only some of the GPUs on a switchless board, as a virtual machine
+	// might. Links to the other GPUs are down, so Up can differ between GPUs of the same model.
 	IsPartOfMesh bool `json:"part_of_mesh,omitempty"`
 	// IsUnknown reports that the driver has returned an error for a link.
-	IsUnknown bool   `json:"unknown,omitempty"`
-	Advice    string `json:"advice,omitempty"` // what to do about a bad link, for message.Text.AdviseFromTable
+	IsUnknown bool `json:"unknown,omitempty"`
+	// Advice says what to do about a bad link, in the form that message.Text.AdviseFromTable takes.
+	Advice string `json:"advice,omitempty"`
 }
 
-// Counters of errors on all NVLinks of a GPU since the driver was loaded.
+// Error counts, summed over a GPU's NVLinks since the driver was loaded.
 const (
-	NVLinkCRCErrors  Quantity = "nvlink_crc_errors" // packets with a wrong checksum
-	NVLinkReplays    Quantity = "nvlink_replays"    // packets that were sent again
-	NVLinkRecoveries Quantity = "nvlink_recoveries" // times that a link had to be trained again
+	NVLinkCRCErrors  Quantity = "nvlink_crc_errors" // packets with a bad checksum
+	NVLinkReplays    Quantity = "nvlink_replays"    // retransmitted packets
+	NVLinkRecoveries Quantity = "nvlink_recoveries" // times that a link had to be retrained
 )

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// ShortName returns the name by which people address a device: "gpu-1/3" for GPU 3 of the host gpu-1, and "gpu-1/3:0"
-// for the first MIG slice of that GPU. onHost has all devices of the host. The result is the UUID if FindOnHost
-// wouldn't find the device by its index.
+// ShortName returns the name that people use for a device: "gpu-1/3" for GPU 3 on node gpu-1, and "gpu-1/3:0" for that
+// GPU's first MIG slice. onNode lists all of the node's devices. If the index wouldn't lead FindOnHost back to the
+// device, ShortName returns its UUID instead.
 func ShortName(d *Device, host string, onHost []*Device) string {
 	index := indexText(d, gpuIndexes(onHost))
 	if found := FindOnHost(index, onHost); found == nil || found.UUID != d.UUID {
@@ -18,7 +18,7 @@ func ShortName(d *Device, host string, onHost []*Device) string {
 	return host + "/" + index
 }
 
-// gpuIndexes returns the indexes of whole GPUs by UUID.
+// gpuIndexes returns the index of each whole GPU, keyed by UUID.
 func gpuIndexes(onHost []*Device) map[string]int {
 	indexes := map[string]int{}
 	for _, d := range onHost {
@@ -29,6 +29,7 @@ func gpuIndexes(onHost []*Device) map[string]int {
 	return indexes
 }
 
+// indexText formats a device's index as "3" for a GPU, or as "3:0" for one of its MIG slices.
 func indexText(d *Device, gpuIndexes map[string]int) string {
 	if parent, isSlice := gpuIndexes[d.Parent]; isSlice {
 		return strconv.Itoa(parent) + ":" + strconv.Itoa(d.Index)
@@ -36,8 +37,8 @@ func indexText(d *Device, gpuIndexes map[string]int) string {
 	return strconv.Itoa(d.Index)
 }
 
-// FindOnHost returns the device of a host with an index ("3", "3:0") or a PCI address; nil: there is none, or there are
-// several. A missing device keeps its last index and address, so a device that the driver lists takes precedence.
+// FindOnHost returns the device in onNode with the given index ("3", "3:0") or PCI address, or nil if there isn't
+// exactly one. A missing device keeps its last index and address, so devices that the driver lists take precedence.
 func FindOnHost(place string, onHost []*Device) *Device {
 	address := canonicalPCIAddress(place)
 	indexes := gpuIndexes(onHost)
@@ -63,11 +64,12 @@ func FindOnHost(place string, onHost []*Device) *Device {
 	return nil
 }
 
-// pciAddress matches the forms of the driver (00000000:3B:00.0), of sysfs (0000:3b:00.0), of lspci (3b:00.0) and of the
-// driver's lines in the kernel log (0000:3b:00).
+// pciAddress matches a PCI address as written by the driver (00000000:3B:00.0), sysfs (0000:3b:00.0), lspci (3b:00.0)
+// or the driver's kernel log messages (0000:3b:00). It captures the domain, and the bus and device.
 var pciAddress = regexp.MustCompile(`^(?:([0-9a-f]{4,8}):([0-9a-f]{2}:[0-9a-f]{2})(?:\.0)?|([0-9a-f]{2}:[0-9a-f]{2})\.0)$`)
 
-// canonicalPCIAddress returns the same text for all forms of an address; empty: the text is no PCI address.
+// canonicalPCIAddress normalizes a PCI address so that all of its forms compare equal.
+// It returns "" if text isn't a PCI address.
 func canonicalPCIAddress(text string) string {
 	m := pciAddress.FindStringSubmatch(strings.ToLower(text))
 	if m == nil {
@@ -76,8 +78,7 @@ func canonicalPCIAddress(text string) string {
 	return strings.TrimLeft(m[1], "0") + ":" + m[2] + m[3]
 }
 
-// NameOn returns the name of a device of a host for messages, such as "GPU 3 of gpu-1
-// (A100-SXM4-80GB)".
+// NameOn returns the device's name for use in messages, such as "GPU 3 on gpu-1 (A100-SXM4-80GB)".
 func (i *Info) NameOn(host string) string {
 	if i.Parent != "" { // the index counts the MIG devices of one GPU
 		return fmt.Sprintf("%s on %s (%s)", i.UUID, host, i.Type)

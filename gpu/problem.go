@@ -6,7 +6,7 @@ import (
 	"berth/internal/message"
 )
 
-// Problem returns why no run can start on a device. The zero value means that runs can start.
+// Problem returns why no run can start on the device, or the zero Fault if runs can start.
 func (d *Device) Problem() Fault {
 	switch {
 	case d.Missing && d.Simulated:
@@ -48,7 +48,7 @@ func (d *Device) Problem() Fault {
 		}
 	}
 
-	// A holder is a run that has the device. It is stuck if the node can't release the device after the run's end.
+	// A holder is stuck if its run has finished but the node can't release the device.
 	for _, h := range d.Holders {
 		if h.Stuck {
 			return Fault{Reason: "release_unconfirmed", Text: h.Text}
@@ -86,19 +86,19 @@ func (d *Device) Problem() Fault {
 	return Fault{}
 }
 
-// reportedFault returns the fault that the node of the device has reported.
+// reportedFault returns the fault that the device's node has reported.
 func (d *Device) reportedFault() Fault {
 	return Fault{Reason: d.Reason, Text: d.Text, Severity: d.Severity, Repair: d.Repair, CanClear: d.CanClear}
 }
 
-// IsBeingTested reports whether runs wait for the end of a test of the device.
+// IsBeingTested reports whether runs are waiting for the device's health check to finish.
 func (d *Device) IsBeingTested() bool { return d.Reason == ReasonChecking }
 
-// IsLost reports whether the driver has no access to the device.
+// IsLost reports whether the driver can't reach the device.
 func (d *Device) IsLost() bool { return d.Missing || d.Health != Healthy && d.Problem().IsAbsence() }
 
-// CanRunWithFault reports whether the device has a fault of its hardware or its driver, but can still be used. The
-// driver must have access to the device, and no process outside of berth may use the device.
+// CanRunWithFault reports whether the device has a hardware or driver fault, but could still be used. That requires
+// that the driver can reach it, and that no process outside of berth is using it.
 func (d *Device) CanRunWithFault() bool {
 	return d.FailsAllRuns() && d.Severity != "" && !d.IsLost()
 }

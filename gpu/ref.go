@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// Ref returns how commands name a device: NODE/INDEX, or the UUID if the index could mean another device. all has the
-// devices of the node.
+// Ref returns the name to use for the device in a command: NODE/INDEX, or the UUID if the index could refer to another
+// device. all yields the node's devices.
 func (d *Device) Ref(nodeName string, all iter.Seq[*Device]) string {
 	if d.Parent != "" || d.Missing || d.Index < 0 {
 		return d.UUID

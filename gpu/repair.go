@@ -11,18 +11,18 @@ import (
 	"berth/internal/message"
 )
 
-// ReasonRepairFailed is the reason why no run starts on a GPU whose repair has failed.
+// ReasonRepairFailed is the fault reason for a GPU whose repair has failed.
 const ReasonRepairFailed = "repair_failed"
 
 // RepairStep is the progress of a RepairOrder.
 type RepairStep string
 
-// The steps of a repair: waiting → resetting → testing, or draining → rebooting → testing. After a failure of the first
-// sequence, the second may follow. The node carries out resetting, rebooting and testing.
+// A repair goes through waiting → resetting → testing, or draining → rebooting → testing. If the reset doesn't help,
+// the reboot sequence may follow. The node performs the resetting, rebooting and testing steps.
 const (
-	RepairWaiting   RepairStep = "waiting" // for the end of the runs on the GPU
+	RepairWaiting   RepairStep = "waiting" // waiting for the GPU's runs to finish
 	RepairResetting RepairStep = "resetting"
-	RepairDraining  RepairStep = "draining" // waits for the end of all runs on the host, and for the other servers
+	RepairDraining  RepairStep = "draining" // waiting for all of the node's runs to finish, and for the other servers
 	RepairRebooting RepairStep = "rebooting"
 	RepairTesting   RepairStep = "testing"
 	RepairSucceeded RepairStep = "succeeded"
@@ -30,7 +30,7 @@ const (
 	RepairCanceled  RepairStep = "canceled"
 )
 
-// RepairOrder is an operator's order to repair a GPU, with its progress.
+// RepairOrder is an operator's request to repair a GPU, along with its progress.
 type RepairOrder struct {
 	Epoch   Epoch      `json:"epoch,omitzero" cbor:"1,keyasint" api:"-"` // identifies the repair
 	By      string     `json:"by" cbor:"2,keyasint"`
@@ -38,16 +38,16 @@ type RepairOrder struct {
 	Since   time.Time  `json:"since" cbor:"4,keyasint" doc:"when the current step started"`
 	Message string     `json:"message" cbor:"5,keyasint" doc:"current status, or next steps after a failure"`
 	GPUs    []string   `json:"gpus" cbor:"6,keyasint" doc:"UUIDs of the GPU and any others that must be reset with it"`
-	// BootID makes an order harmless after a reboot: the node ignores the orders for other boots.
+	// BootID makes the request harmless after a reboot, because the node ignores requests meant for another boot.
 	BootID       string    `json:"boot_id,omitzero" cbor:"7,keyasint" api:"-"`
 	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"deadline for stopping any runs that are blocking the repair; omitted if there's no deadline"`
 	MayReboot    bool      `json:"may_reboot,omitempty" cbor:"9,keyasint,omitempty"`
 	HasRebooted  bool      `json:"has_rebooted,omitempty" cbor:"10,keyasint,omitempty"`
 	StopServices []string  `json:"stop_services,omitempty" cbor:"11,keyasint,omitempty" doc:"systemd services that may be stopped during the reset, or 'all'"`
-	// NeededServices is RepairResult.NeededServices of a failed repair.
+	// NeededServices is copied from the RepairResult if the repair fails.
 	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"services that blocked the reset and must be stopped before retrying"`
 	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"reset error that made a reboot necessary"`
-	// DrainsHost reports that the repair has reached the step draining. The host takes no runs until the repair ends.
+	// DrainsHost reports that the repair has reached RepairDraining. The node takes no runs until the repair is over.
 	DrainsHost bool `json:"drains_node,omitempty" cbor:"13,keyasint,omitempty" api:"-"`
 }
 
@@ -59,16 +59,17 @@ func (o *RepairOrder) IsActive() bool {
 // HasFailed reports whether the repair has failed. o may be nil.
 func (o *RepairOrder) HasFailed() bool { return o != nil && o.Step == RepairFailed }
 
-// IsForNode reports whether the node carries out the current step. o may be nil.
+// IsForNode reports whether the current step is one that the node performs. o may be nil.
 func (o *RepairOrder) IsForNode() bool {
 	return o != nil && (o.Step == RepairResetting || o.Step == RepairRebooting || o.Step == RepairTesting)
 }
 
-// stepTimeout is the time after which a reset or a reboot can be canceled, so that the repair doesn't stay active for
-// ever if its node never answers.
+// stepTimeout is how long a reset or reboot must run before it can be canceled. Without it, a repair would stay active
+// forever if its node never responded.
 const stepTimeout = 30 * time.Minute
 
-// CancelableAt returns from when the repair can be canceled while its node is reachable; zero: at any time.
+// CancelableAt returns the earliest time at which the repair can be canceled while its node is reachable.
+// It returns zero if the repair can be canceled at any time.
 func (o *RepairOrder) CancelableAt() time.Time {
 	if o.Step == RepairResetting || o.Step == RepairRebooting {
 		return o.Since.Add(stepTimeout)
@@ -76,12 +77,12 @@ func (o *RepairOrder) CancelableAt() time.Time {
 	return time.Time{}
 }
 
-// IsRebootInProgress reports whether the repair has ordered a reboot, and hasn't ended. o may be nil.
+// IsRebootInProgress reports whether the repair has requested a reboot and is still active. o may be nil.
 func (o *RepairOrder) IsRebootInProgress() bool {
 	return o.IsActive() && o.DrainsHost && o.Step != RepairDraining
 }
 
-// Method returns the strongest action of the repair so far.
+// Method returns the most disruptive action that the repair has taken so far.
 func (o *RepairOrder) Method() Repair {
 	if o.HasRebooted {
 		return RepairReboot
@@ -89,8 +90,8 @@ func (o *RepairOrder) Method() Repair {
 	return RepairReset
 }
 
-// Describe returns the message of an active repair. obstacle names the cause of the wait in the steps
-// RepairWaiting and RepairDraining.
+// Describe returns the status message for an active repair. obstacle is what the repair is waiting for, and is used
+// only in RepairWaiting and RepairDraining.
 func (o *RepairOrder) Describe(obstacle string) string {
 	reset := "the GPU"
 	if len(o.GPUs) > 1 {
@@ -115,38 +116,39 @@ func (o *RepairOrder) Describe(obstacle string) string {
 	return "running a health check after the " + string(o.Method())
 }
 
-// AllServices in RepairOrder.StopServices stands for each service that holds the GPU.
+// AllServices in RepairOrder.StopServices matches every service that has the GPU open.
 const AllServices = "all"
 
-// MayStop reports whether the order allows the stop of a service.
+// MayStop reports whether the repair is allowed to stop the given service.
 func (o *RepairOrder) MayStop(service string) bool {
 	return slices.Contains(o.StopServices, service) || slices.Contains(o.StopServices, AllServices)
 }
 
 var serviceName = regexp.MustCompile(`^\w[\w.:@-]{0,100}\.service$`)
 
-// IsServiceName reports whether a text is the name of a systemd service, and needs no quotes in a shell.
+// IsServiceName reports whether text is a systemd service name that needs no quoting in a shell.
 func IsServiceName(text string) bool { return serviceName.MatchString(text) }
 
-// RepairResult is a node's result of one step of a RepairOrder.
+// RepairResult is the outcome of one step of a RepairOrder, as reported by the node.
 type RepairResult struct {
 	Epoch Epoch      `json:"epoch" cbor:"1,keyasint"`
 	Step  RepairStep `json:"step" cbor:"2,keyasint"`
-	// Failure says why the step has failed; empty: the step has succeeded.
+	// Failure says why the step failed, or is empty if it succeeded.
 	Failure string `json:"failure,omitempty" cbor:"3,keyasint,omitempty" max:"message"`
-	// MayNeedReboot reports that the cause of the failure is in the GPU or its driver.
+	// MayNeedReboot reports that the GPU or its driver caused the failure.
 	MayNeedReboot bool `json:"may_need_reboot,omitempty" cbor:"4,keyasint,omitempty"`
-	// NeededServices has the services that must be stopped for the reset, if the order doesn't allow their stop.
+	// NeededServices lists the services that must be stopped for the reset, if the RepairOrder doesn't allow that.
 	NeededServices []string `json:"needed_services,omitempty" cbor:"5,keyasint,omitempty"`
-	// Untested says why the step testing has succeeded without a test.
+	// Untested says why the health check was skipped, if RepairTesting succeeded without one.
 	Untested string `json:"untested,omitempty" cbor:"6,keyasint,omitempty" max:"message"`
 }
 
-// firstSeparateReset is the major compute capability (Ampere) from which on a GPU with NVLinks can be reset alone.
+// firstSeparateReset is the first major compute capability (Ampere) at which a GPU with
+// NVLinks can be reset on its own.
 const firstSeparateReset = 8
 
-// ResetGroup returns the UUID of a GPU, followed by the UUIDs of the GPUs that can only be reset together with the GPU.
-// Before Ampere, these are all GPUs that NVLinks connect with the GPU, also through other GPUs.
+// ResetGroup returns the UUID of d, followed by the UUIDs of the GPUs that must be reset together with it. Before
+// Ampere, that's every GPU connected to d by NVLink, directly or through other GPUs.
 func ResetGroup(d *Info, links []Link) []string {
 	group := []string{d.UUID}
 	text, _, _ := strings.Cut(d.Capability, ".")
@@ -154,6 +156,7 @@ func ResetGroup(d *Info, links []Link) []string {
 		return group
 	}
 
+	// Search breadth-first, using group as the queue.
 	for i := 0; i < len(group); i++ {
 		for _, l := range links {
 			for _, pair := range [][2]string{{l.A, l.B}, {l.B, l.A}} {
@@ -166,11 +169,11 @@ func ResetGroup(d *Info, links []Link) []string {
 	return group
 }
 
-// NeedsReboot reports whether the device has a fault that no reset ends.
+// NeedsReboot reports whether the device has a fault that a reset can't fix.
 func (d *Device) NeedsReboot() bool { return d.Missing || d.Repair == RepairReboot }
 
-// RepairOrderAfter returns the order of a GPU after the node's result of the current step. The message is set only if
-// the repair has ended.
+// RepairOrderAfter returns the GPU's RepairOrder, advanced by the node's result for the current step.
+// It sets Message only if the repair is over.
 func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 	o := *d.RepairOrder
 	if result.Failure == "" && o.Step == RepairTesting && (d.Missing || d.Health != Healthy && !d.IsBeingTested()) {
@@ -201,7 +204,7 @@ func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 	return o
 }
 
-// nextAction says what an operator can do after a failure of the repair of a GPU.
+// nextAction says what an operator can do after a failed repair.
 func (o *RepairOrder) nextAction(uuid string, mayNeedReboot bool) string {
 	command := "berth admin device repair " + uuid
 	switch {
@@ -215,9 +218,8 @@ func (o *RepairOrder) nextAction(uuid string, mayNeedReboot bool) string {
 	return "To retry: " + command
 }
 
-// WithRepairDrains returns the drains (orders that keep runs off a GPU) that d must have. all has the devices of its
-// host. The result has a drain for each active repair that resets the GPU, a drain if the GPU's own repair has failed,
-// and the drains of operators and programs.
+// WithRepairDrains returns what d.Drains should be, given all of the devices on its node. That's the existing drains
+// from operators and tools, plus one for each active repair that resets d, plus one if d's own repair has failed.
 func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 	drains := slices.DeleteFunc(slices.Clone(d.Drains), func(drain Drain) bool { return drain.RepairOf != "" })
 	for _, other := range all {
@@ -234,7 +236,6 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 			Deadline: o.Deadline,
 			RepairOf: other.UUID,
 		}
-
 		if o.HasFailed() {
 			drain.Reason = "repair failed"
 			drain.Deadline = time.Time{}
@@ -249,7 +250,7 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 	return drains
 }
 
-// RepairDrain returns the UUID of a GPU whose repair keeps runs off the device; empty: no repair does.
+// RepairDrain returns the UUID of a GPU whose repair is keeping runs off the device, or "" if there is none.
 func (d *Device) RepairDrain() string {
 	for _, drain := range d.Drains {
 		if drain.RepairOf != "" {
@@ -259,7 +260,7 @@ func (d *Device) RepairDrain() string {
 	return ""
 }
 
-// repairProblem returns the problem of a device with a RepairDrain.
+// repairProblem returns the fault for a device that a repair has drained.
 func (d *Device) repairProblem() Fault {
 	switch o := d.RepairOrder; {
 	case o.HasFailed():

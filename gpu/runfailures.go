@@ -6,21 +6,21 @@ import (
 	"berth/internal/message"
 )
 
-// QuickFailureTime is how long a run must live to count as working. A program that can't use its GPU fails earlier, even
-// if the program first loads its libraries from a slow disk.
+// QuickFailureTime is how long a run must survive to count as working. A program that can't use its GPU fails sooner
+// than this, even if it first has to load its libraries from a slow disk.
 const QuickFailureTime = 2 * time.Minute
 
-// RunFailures lists the runs that have failed soon after their start on one device or one node, oldest first. The list
-// is cleared when a run works on that device or node.
+// RunFailures lists the runs that failed soon after starting on one device or node, oldest first. The list is cleared
+// when a run works there.
 type RunFailures []RunFailure
 
-// RunFailure is a run that has failed soon after its start. RetryWorked and OtherWorked are evidence that the
-// device or the node caused the failure, and not the user's program.
+// RunFailure is a run that failed soon after starting. RetryWorked and OtherWorked are evidence that the device or
+// node caused the failure, rather than the user's program.
 type RunFailure struct {
 	Run string `cbor:"1,keyasint"`
-	// RetryWorked reports that the automatic retry of the failed run has worked elsewhere.
+	// RetryWorked reports that the run's automatic retry worked elsewhere.
 	RetryWorked bool `cbor:"2,keyasint,omitempty"`
-	// OtherWorked reports that another run of the same user with the same image has worked elsewhere.
+	// OtherWorked reports that another run by the same user, with the same image, worked elsewhere.
 	OtherWorked bool `cbor:"3,keyasint,omitempty"`
 }
 
@@ -30,14 +30,15 @@ const suspiciousFailures = 3
 // AreSuspicious reports whether so many runs in a row have failed that new runs prefer other devices or nodes.
 func (f RunFailures) AreSuspicious() bool { return len(f) >= suspiciousFailures }
 
-// ReasonRunsFail is the reason why a device or a node gets no new runs although the driver and the agent report no
-// fault: runs fail there that work elsewhere.
+// ReasonRunsFail is the fault reason for a device or node that gets no new runs because runs fail there but work
+// elsewhere, even though the driver and agent report no fault.
 const ReasonRunsFail = "runs_fail"
 
 // RunsFailCause is the cause in the messages for ReasonRunsFail.
 const RunsFailCause = "several runs failed here shortly after starting but worked elsewhere"
 
-// RunsFailText returns a message for ReasonRunsFail. The command lets runs start again after the repair.
+// RunsFailText returns the message for ReasonRunsFail. repair says what to fix, and command is what the operator runs
+// afterward to allow runs again.
 func RunsFailText(repair, command string) message.Text {
 	return message.New(RunsFailCause).
 		Advise("Check a failed run's logs, %s, and then run `%s`", repair, command)

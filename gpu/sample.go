@@ -2,13 +2,13 @@ package gpu
 
 import "time"
 
-// Quantity names a value of a sample.
+// Quantity names one of the measurements in a Sample.
 type Quantity string
 
-// Quantities in base units. Model and driver decide which quantities a device has.
+// Quantities are in base units. Which ones a device reports depends on its model and driver.
 const (
-	Utilization       Quantity = "utilization"        // of the compute units, 0 to 1
-	MemoryUtilization Quantity = "memory_utilization" // of the memory bandwidth, 0 to 1
+	Utilization       Quantity = "utilization"        // compute utilization, 0 to 1
+	MemoryUtilization Quantity = "memory_utilization" // memory bandwidth utilization, 0 to 1
 	MemoryUsed        Quantity = "memory_used"        // bytes
 	MemoryFree        Quantity = "memory_free"        // bytes
 	MemoryTotal       Quantity = "memory_total"       // bytes
@@ -23,16 +23,16 @@ const (
 	ECCCorrected      Quantity = "ecc_corrected"      // errors since the driver was loaded
 	ECCUncorrected    Quantity = "ecc_uncorrected"    // errors since the driver was loaded
 	RemappedRows      Quantity = "remapped_rows"      // number of remapped memory rows
-	RemapPending      Quantity = "remap_pending"      // 1: a row remap waits for a reset
-	RemapFailed       Quantity = "remap_failed"       // 1: a row remap failed
-	PCIeReplays       Quantity = "pcie_replays"       // since the driver was loaded
+	RemapPending      Quantity = "remap_pending"      // 1 if a row remap is waiting for a reset
+	RemapFailed       Quantity = "remap_failed"       // 1 if a row remap has failed
+	PCIeReplays       Quantity = "pcie_replays"       // retransmissions since the driver was loaded
 	PCIeTX            Quantity = "pcie_tx"            // bytes/s
 	PCIeRX            Quantity = "pcie_rx"            // bytes/s
 	ThrottleReasons   Quantity = "throttle_reasons"   // bit mask of the ThrottledBy constants
-	RecoveryAction    Quantity = "recovery_action"    // the driver's number for the recommended action; 0: none
+	RecoveryAction    Quantity = "recovery_action"    // the driver's code for the action it recommends, or 0 for none
 )
 
-// Quantities of the settings, the connections and the wear of a GPU.
+// Quantities that describe a GPU's settings.
 const (
 	ComputeMode             Quantity = "compute_mode"              // one of the Compute constants
 	RequestedPowerLimit     Quantity = "requested_power_limit"     // W, as set by an operator; the hardware may enforce a lower PowerLimit
@@ -53,14 +53,14 @@ const (
 	InfoROMCorrupt          Quantity = "inforom_corrupt"           // 1: the flash memory with the card's records has a wrong checksum
 )
 
-// The values of ComputeMode, other than 0 for a GPU that any number of processes may use.
+// Quantities that describe a GPU's connections. The fabric is the set of switches between the GPUs.
 const (
 	ComputeProhibited = 2 // no process
 	ComputeExclusive  = 3 // one process at a time
 )
 
-// The bits of ThrottleReasons for clocks that are lower because of power, heat or hardware. The other bits stand for idle
-// devices and for clocks set by a user.
+// The ThrottleReasons bits that mean the clocks were lowered because of power, heat or hardware. The other bits mean
+// that the device is idle or that a user set the clocks.
 const (
 	ThrottledByPowerCap     = 0x04
 	ThrottledByHardware     = 0x08
@@ -69,43 +69,44 @@ const (
 	ThrottledByPowerSupply  = 0x80
 )
 
-// Sample has the values of one device at one time. Quantities that the device
-// doesn't support are missing.
+// Sample holds one device's measurements at one point in time. Quantities that the device doesn't support are omitted.
 type Sample struct {
 	UUID   string               `json:"uuid"`
 	At     time.Time            `json:"at"`
 	Values map[Quantity]float64 `json:"values"`
-	// Fault is the fault of the device that the values show.
+
+	// Fault is the device fault that the values indicate, if any.
 	Fault Fault `json:"-"`
-	// Notices has the findings that the values show, and that don't prevent runs on the device.
+	// Notices lists the problems that the values indicate, but that don't keep runs off the device.
 	Notices []Notice `json:"-"`
-	// IdleSince is the time since which the same runs have held the device with a utilization of at most
-	// 1 %; zero: no run holds the device, the device is in use, or its utilization is unknown.
+
+	// IdleSince is when the runs holding the device began to leave it idle, at 1% utilization or less. It's zero if
+	// no run holds the device, the device is busy, or its utilization is unknown.
 	IdleSince time.Time `json:"idle_since,omitzero"`
-	// IdleRate is what the runs pay for the idle device, in micro-USD per hour. The API sets IdleRate, not the driver,
-	// and only for clients that may see these runs.
+	// IdleRate is what those runs pay for the idle device, in micro-USD per hour. It's set by the API rather than
+	// the driver, and only for clients that are allowed to see the runs.
 	IdleRate int64 `json:"idle_micro_usd_per_hour,omitempty" doc:"hourly cost of leaving the device idle, including a prorated share of the CPU and memory cost of the runs on it"`
 }
 
-// ShortestIdleTime is the shortest idle time that isn't a normal pause of the work.
+// ShortestIdleTime is how long a device must go unused to count as idle. Anything shorter is a normal pause.
 const ShortestIdleTime = time.Minute
 
-// IsIdle reports whether runs hold the device without using the device for at least a minute.
+// IsIdle reports whether runs have held the device without using it for at least ShortestIdleTime.
 func (r *Sample) IsIdle(now time.Time) bool {
 	return !r.IdleSince.IsZero() && now.Sub(r.IdleSince) >= ShortestIdleTime
 }
 
 // Process is a process that uses a device.
 type Process struct {
-	UUID    string `json:"uuid"` // of the GPU or MIG device
+	UUID    string `json:"uuid"` // identifies the GPU or MIG device
 	PID     int    `json:"pid"`
-	UsedMiB int64  `json:"used_mib"` // device memory; 0: unknown
-	// A process can draw and compute at once, as browsers and remote desktops do.
+	UsedMiB int64  `json:"used_mib"` // device memory in use, or 0 if unknown
+	// IsGraphics and IsCompute can both be true, as they are for browsers and remote desktops.
 	IsGraphics bool `json:"graphics,omitempty"`
 	IsCompute  bool `json:"compute,omitempty"`
 }
 
-// MemoryUse is the memory in use on a device. The memory of a GPU includes that of its MIG devices.
+// MemoryUse is the memory in use on a device. A GPU's total includes its MIG devices.
 type MemoryUse struct {
 	UUID    string `json:"uuid"`
 	UsedMiB int64  `json:"used_mib"`

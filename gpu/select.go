@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Select marks devices as unusable that are in exclude, or that aren't in include if include isn't empty. The UUID of a
-// GPU stands for its MIG devices too. Select adds a message about unknown UUIDs, and keeps an earlier reason why a device
-// is unusable.
+// Select marks a device as unusable if it's in exclude, or if include is non-empty and doesn't contain it. A GPU's
+// UUID also covers its MIG devices. A device that's already unusable keeps its original reason. Unknown UUIDs are
+// reported in i.Message.
 func (i *Inventory) Select(include, exclude []string) {
 	listed := map[string]bool{}
 	for n := range i.Devices {
@@ -37,7 +37,6 @@ func (i *Inventory) Select(include, exclude []string) {
 			unknown = append(unknown, uuid)
 		}
 	}
-
 	if len(unknown) > 0 {
 		i.AddMessage(fmt.Sprintf("ignoring unknown GPUs in [gpu] include or exclude: %s", strings.Join(unknown, ", ")))
 	}

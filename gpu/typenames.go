@@ -7,8 +7,8 @@ import (
 	"unicode"
 )
 
-// TypeName returns the canonical type of a driver's model name, or of a name that a person has typed:
-// upper case, without "NVIDIA" and "Tesla", with hyphens between the words (docs/internals/rules/units.md).
+// TypeName returns the canonical GPU type for a model name, whether it comes from the driver or from a user. The
+// result is uppercase and hyphenated, without "NVIDIA" or "Tesla". See docs/internals/rules/units.md.
 func TypeName(model string) string {
 	words := strings.FieldsFunc(strings.ToUpper(model), func(r rune) bool { return unicode.IsSpace(r) || r == '-' || r == '_' })
 	for len(words) > 1 && (words[0] == "NVIDIA" || words[0] == "TESLA") {
@@ -17,10 +17,10 @@ func TypeName(model string) string {
 	return strings.Join(words, "-")
 }
 
-// TypeKey returns a text that is equal for "RTX 4090", "rtx-4090" and "RTX4090".
+// TypeKey returns a key for comparing type names. "RTX 4090", "rtx-4090" and "RTX4090" all have the same key.
 func TypeKey(name string) string { return strings.ReplaceAll(TypeName(name), "-", "") }
 
-// Alternatives returns the canonical names in a request. A request lists GPU types, separated by "|" or commas.
+// Alternatives yields the canonical type names in a request, which is a list of GPU types separated by "|" or commas.
 func Alternatives(request string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for item := range strings.FieldsFuncSeq(request, func(r rune) bool { return r == '|' || r == ',' }) {
@@ -31,8 +31,8 @@ func Alternatives(request string) iter.Seq[string] {
 	}
 }
 
-// Matches reports whether the type of a device matches one of the names in a request. Names with MIG match only
-// MIG devices. All other names match only whole GPUs, and an empty request matches all whole GPUs.
+// Matches reports whether a device's type matches one of the names in a request. Names that contain "MIG" match only
+// MIG devices, and all other names match only whole GPUs. An empty request matches every whole GPU.
 func Matches(request string, info *Info) bool {
 	isMIG := info.Parent != ""
 	if strings.TrimSpace(request) == "" {
@@ -46,13 +46,12 @@ func Matches(request string, info *Info) bool {
 	return false
 }
 
-// productLines are the words that precede the model in the names of some drivers. People often leave
-// these words out.
+// productLines are the words that can precede the model in a type name. People often leave them out.
 var productLines = []string{"GEFORCE", "QUADRO", "RTX", "GTX", "TITAN"}
 
-// matchName reports whether all words of a canonical name are in a device type, and whether one of these words
-// is the model: "A100-80GB" matches "A100-SXM4-80GB", but "80GB" doesn't. A name with product lines
-// only, such as "RTX", matches all their models. A name with MIG needs no model.
+// matchName reports whether deviceType contains every word of a canonical name, and one of those words is the model.
+// For example, "A100-80GB" matches "A100-SXM4-80GB", but "80GB" doesn't. A name made only of product lines, such as
+// "RTX", matches all of their models. A name that contains "MIG" doesn't need a model.
 func matchName(name, deviceType string) bool {
 	if rest, ok := strings.CutPrefix(deviceType, name); ok && (rest == "" || rest[0] == '-') {
 		return true // the most frequent case
@@ -72,7 +71,7 @@ func matchName(name, deviceType string) bool {
 	return hasModel || !hasDetail
 }
 
-// modelIndex returns where the first word after the product lines begins.
+// modelIndex returns the offset of the model in deviceType. The model is the first word after the product lines.
 func modelIndex(deviceType string) int {
 	at := 0
 	for word := range strings.SplitSeq(deviceType, "-") {
@@ -84,8 +83,8 @@ func modelIndex(deviceType string) int {
 	return at
 }
 
-// findWord returns where a word begins and ends in a device type. The word may stand for several words
-// of the type, such as "RTX4090" for "RTX-4090". An end of 0 means that the word isn't there.
+// findWord returns the start and end offsets of word in deviceType, or 0, 0 if it isn't there. The word may span
+// several of the type's words, as "RTX4090" does in "RTX-4090".
 func findWord(deviceType, word string) (begin, end int) {
 	for next := range strings.SplitSeq(deviceType, "-") {
 		if length := spelledLength(deviceType[begin:], word); length > 0 {
@@ -96,8 +95,8 @@ func findWord(deviceType, word string) (begin, end int) {
 	return 0, 0
 }
 
-// spelledLength returns the length of the words at the beginning of text that, joined without hyphens, are
-// equal to word. For "RTX-4090-D" and "RTX4090", that is 8. The result is 0 if there are no such words.
+// spelledLength returns the length of the leading words of text that spell word when hyphens are ignored, or 0 if
+// they don't. For "RTX-4090-D" and "RTX4090", it returns 8.
 func spelledLength(text, word string) int {
 	matched := 0
 	for at := range len(text) {

@@ -17,24 +17,29 @@ import (
 	"berth/internal/words"
 )
 
-// message is a line that a child writes to its standard output. Before each step of its test, such as "copying", the
-// child sends the name in Step, so that the parent can say where the child hung or crashed. The final message has the
-// result and no Step.
+// message is a line of JSON that a child process writes to its standard output. The child sends one before each step
+// of its test, so that the parent can say where it hung or crashed. The final message carries the result and no Step.
 type message struct {
-	Step    string        `json:"step,omitempty"`
-	Timeout time.Duration `json:"timeout,omitempty"` // of the step; 0: only that of the child
-	Failure string        `json:"failure,omitempty"`
+	// Step names the step that's about to start, such as "copying".
+	Step string `json:"step,omitempty"`
+	// Timeout is the step's timeout. If it's 0, only the child's overall timeout applies.
+	Timeout time.Duration `json:"timeout,omitempty"`
+
+	Failure string `json:"failure,omitempty"`
 	// IsInconclusive reports that Failure says nothing about the GPU.
-	IsInconclusive bool    `json:"inconclusive,omitempty"`
-	One            result  `json:"one,omitzero"`    // result of the single-GPU test "one"
-	Peers          []int64 `json:"peers,omitempty"` // result of the test "peers": bytes per second from each GPU to the next
-	// Staged has the ordinals of GPUs between which the driver copies through the memory of the host. The parent adds up
-	// the values of all messages.
+	IsInconclusive bool `json:"inconclusive,omitempty"`
+
+	// One is the result of the single-GPU test, "one".
+	One result `json:"one,omitzero"`
+	// Peers is the result of the "peers" test: the copy speed from each GPU to the next, in bytes per second.
+	Peers []int64 `json:"peers,omitempty"`
+	// Staged lists the pairs of GPUs, by ordinal, whose copies go through host memory. The parent accumulates it
+	// across all messages.
 	Staged [][2]int `json:"staged,omitempty"`
 }
 
-// runChild runs a test ("one" or "peers") in a child process. CUDA shows the child only the GPUs in devices, a
-// comma-separated list of UUIDs.
+// runChild runs a test ("one" or "peers") in a child process, and returns the child's last message. The child sees
+// only the GPUs in devices, a comma-separated list of UUIDs.
 func (c *Config) runChild(ctx context.Context, devices, test string, load time.Duration) (answer message, err error) {
 	ctx, kill := context.WithCancel(ctx)
 	defer kill()
@@ -45,6 +50,7 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	cmd.WaitDelay = exitTimeout
+
 	output, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -58,7 +64,8 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 	go func() {
 		defer close(messages)
 		readMessages(output, messages)
-		_ = cmd.Wait() // may hang in the driver too; ProcessState has the result
+		// Wait can hang in the driver too, so it runs here. The exit status is read from cmd.ProcessState.
+		_ = cmd.Wait()
 	}()
 
 	answer, exceeded := awaitEnd(messages, cmp.Or(c.timeout, childTimeout)+load)
@@ -66,6 +73,7 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 		return answer, explainEnd(answer, cmd.ProcessState, strings.TrimSpace(stderr.String()))
 	}
 
+	// The child hung. If it's stuck inside the driver, it won't even exit when killed.
 	kill()
 	if _, exceeded := awaitEnd(messages, exitTimeout); exceeded > 0 {
 		return answer, errors.New("GPU isn't responding and the health check process can't be killed. " +
@@ -77,6 +85,7 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 		cmp.Or(answer.Step, "finishing the health check"), words.Duration(exceeded))
 }
 
+// readMessages forwards a child's messages until its output is closed. It skips lines that aren't valid messages.
 func readMessages(output io.Reader, messages chan<- message) {
 	for lines := bufio.NewScanner(output); lines.Scan(); {
 		var next message
@@ -86,8 +95,8 @@ func readMessages(output io.Reader, messages chan<- message) {
 	}
 }
 
-// awaitEnd returns the last message of a child. exceeded is the timeout of the child or of its step; 0: the child has
-// ended in time.
+// awaitEnd waits for a child to exit, and returns its last message. If the child or one of its steps times out first,
+// exceeded is the timeout that expired. Otherwise it's 0.
 func awaitEnd(messages <-chan message, timeout time.Duration) (last message, exceeded time.Duration) {
 	last.Step = "starting"
 	for end := time.After(timeout); ; {
@@ -107,7 +116,7 @@ func awaitEnd(messages <-chan message, timeout time.Duration) (last message, exc
 	}
 }
 
-// explainEnd returns the failure of a child that has ended; nil: the test has passed.
+// explainEnd returns why the test in a child that has exited failed, or nil if it passed.
 func explainEnd(answer message, process *os.ProcessState, stderr string) error {
 	switch {
 	case answer.IsInconclusive:

@@ -1,6 +1,6 @@
 package cuda
 
-// Constants of cuda.h. TestAgainstToolkit finds each of them there by its name.
+// Constants from cuda.h. TestAgainstToolkit checks each one against the header by name.
 const (
 	cudaErrorOutOfMemory                = 2
 	cudaErrorDeviceUnavailable          = 46
@@ -31,12 +31,12 @@ const (
 	cuComputeModeDefault         = 0
 )
 
-// harmlessErrors say nothing about a GPU, whichever function returns them: a desktop or the page cache holds the memory,
-// or a virtual GPU lacks a feature.
+// harmlessErrors say nothing about a GPU's health, whichever function returns them. They occur when a desktop or the
+// page cache is using the memory, or when a virtual GPU lacks a feature.
 var harmlessErrors = []int{cudaErrorOutOfMemory, cudaErrorNotPermitted, cudaErrorNotSupported}
 
-// compilerErrors are the errors with which the driver's compiler refuses the kernel, or is unavailable. Programs with
-// compiled kernels work nevertheless.
+// compilerErrors mean that the driver's compiler rejected the kernel or isn't available. Programs with precompiled
+// kernels still work.
 var compilerErrors = []int{cudaErrorInvalidImage, cudaErrorNoBinaryForGPU, cudaErrorInvalidPTX, cudaErrorJITCompilerNotFound,
 	cudaErrorUnsupportedPTXVersion, cudaErrorJITCompilationDisabled, cudaErrorInvalidSource, cudaErrorFileNotFound,
 	cudaErrorSharedObjectSymbolNotFound, cudaErrorSharedObjectInitFailed}

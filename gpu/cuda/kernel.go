@@ -46,12 +46,13 @@ var oneRound = linearFunction{1664525, 1013904223}
 
 func (s linearFunction) apply(x uint32) uint32 { return x*s.factor + s.increment }
 
-// then returns the function that applies s first and next second.
+// then returns the function that applies f and then next.
 func (s linearFunction) then(next linearFunction) linearFunction {
 	return linearFunction{s.factor * next.factor, s.increment*next.factor + next.increment}
 }
 
-// functionOfRounds returns the function that the kernel computes in a number of rounds.
+// functionOfRounds returns the function that the kernel computes over the given number of rounds.
+// It composes oneRound by repeated squaring, so the CPU can check the GPU's work cheaply.
 func functionOfRounds(rounds uint32) linearFunction {
 	result := linearFunction{factor: 1}
 	power := oneRound

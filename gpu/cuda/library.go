@@ -53,8 +53,8 @@ import (
 	"unsafe"
 )
 
-// check returns the error for the result of a function of the library, with advice if there is any. The errors in
-// harmless and in harmlessErrors are inconclusive.
+// check turns a CUDA result code into an error, with advice if there is any. action completes the phrase "can't …".
+// Codes listed in harmless or harmlessErrors produce an inconclusiveError.
 func check(code C.int, doing string, harmless ...int) error {
 	if code == 0 {
 		return nil
@@ -76,11 +76,11 @@ func check(code C.int, doing string, harmless ...int) error {
 	return err
 }
 
-// open opens and initialises the library, and returns the number of GPUs.
+// open loads and initializes the CUDA library, and returns the number of GPUs.
 func open() (gpus int, err error) {
 	if problem := C.openLibrary(); problem != nil {
-		// This says nothing about the GPU: the library may need a file that the images of runs have, and that the
-		// container of the test lacks.
+		// This says nothing about the GPU: the library may need a file that users' images have, but that the
+		// health check's container lacks.
 		return 0, inconclusiveError{fmt.Errorf("can't load the CUDA library: %s. "+
 			"Install it on the node (libcuda1 on Debian)", C.GoString(problem))}
 	}
@@ -94,15 +94,15 @@ func open() (gpus int, err error) {
 	return int(count), err
 }
 
-// device is a GPU with memory and the compiled kernel. Its methods must be called by the thread that has called
-// openDevice.
+// device is an open GPU, with its allocated memory and compiled kernel. Its methods must be called on the thread that
+// called openDevice.
 type device struct {
 	context, kernel unsafe.Pointer
 	memory          C.address
-	size            int // of memory, in bytes
+	size            int // bytes allocated at memory
 }
 
-// openDevice makes a GPU the current device of this thread.
+// openDevice opens a GPU and makes it the calling thread's current device.
 func openDevice(ordinal int) (*device, error) {
 	d, id := &device{}, C.int(0)
 	if err := check(C.cuDeviceGet(&id, C.int(ordinal)), "open the GPU"); err != nil {
@@ -119,22 +119,22 @@ func openDevice(ordinal int) (*device, error) {
 	return d, d.use()
 }
 
-// limitsContexts reports whether the compute mode of a GPU is exclusive or prohibited. In the default mode, only a broken
-// GPU is unavailable.
+// limitsContexts reports whether a GPU's compute mode is exclusive or prohibited. In those modes, a healthy GPU can be
+// unavailable. In the default mode, only a broken one is.
 func limitsContexts(id C.int) bool {
 	var mode C.int
 	return C.cuDeviceGetAttribute(&mode, cuDeviceAttributeComputeMode, id) == 0 && mode != cuComputeModeDefault
 }
 
-// use makes the device the current device of this thread.
+// use makes d the calling thread's current device.
 func (d *device) use() error { return check(C.cuCtxSetCurrent(d.context), "set the CUDA context") }
 
-// inconclusiveError is a failure of the test that says nothing about the GPU.
+// inconclusiveError is a health check failure that says nothing about the GPU.
 type inconclusiveError struct{ error }
 
 func isInconclusive(err error) bool { return errors.As(err, new(inconclusiveError)) }
 
-// compile lets the driver compile the kernel.
+// compile has the driver compile the kernel, trying each of the targets in turn.
 func (d *device) compile() error {
 	var module unsafe.Pointer
 	code := C.int(0)
@@ -156,7 +156,7 @@ func (d *device) compile() error {
 	return check(C.cuModuleGetFunction(&d.kernel, module, name), "find the compiled kernel")
 }
 
-// allocate reserves up to size bytes on the device, and leaves half of the free memory to other programs.
+// allocate allocates up to size bytes on the device, leaving half of the free memory for other programs.
 func (d *device) allocate(size int) error {
 	var free, total C.size_t
 	if err := check(C.cuMemGetInfo_v2(&free, &total), "read the GPU memory size"); err != nil {
@@ -183,20 +183,20 @@ func hostMemory() ([]uint32, error) {
 	return unsafe.Slice((*uint32)(memory), blockSize/wordSize), nil
 }
 
-// write copies a block to an offset in the memory of the device.
+// write copies block to the given offset in device memory.
 func (d *device) write(offset int, block []uint32) error {
 	// #nosec G115 -- offsets aren't negative
 	return check(C.cuMemcpyHtoD_v2(d.memory+C.address(offset), unsafe.Pointer(&block[0]), C.size_t(len(block)*wordSize)), "copy to the GPU")
 }
 
-// read copies a block from an offset in the memory of the device.
+// read fills block from the given offset in device memory.
 func (d *device) read(offset int, block []uint32) error {
 	// #nosec G115 -- offsets aren't negative
 	return check(C.cuMemcpyDtoH_v2(unsafe.Pointer(&block[0]), d.memory+C.address(offset), C.size_t(len(block)*wordSize)), "copy from the GPU")
 }
 
-// connect lets the driver copy directly to another device. Between some devices that is impossible, and the driver
-// copies through the memory of the host.
+// connect enables direct copies to peer. Some pairs of devices don't support them, in which case staged is true and the
+// driver copies through host memory.
 func (d *device) connect(peer *device) (staged bool) {
 	return C.cuCtxEnablePeerAccess(peer.context, 0) == cudaErrorPeerAccessUnsupported
 }
@@ -209,7 +209,7 @@ func (d *device) copyTo(peer *device, size int) error {
 	return check(C.cuCtxSynchronize(), "finish the copy to another GPU")
 }
 
-// advance applies the kernel to the first size bytes in the memory of the device, and waits for the end.
+// advance runs the kernel on the first size bytes of device memory, and waits for it to finish.
 func (d *device) advance(size int, rounds uint32) error {
 	// #nosec G115 -- maxLoadMemory limits the size
 	if err := check(C.launch(d.kernel, d.memory, C.uint(size/wordSize), C.uint(rounds)), "launch a kernel"); err != nil {

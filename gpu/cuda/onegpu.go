@@ -16,22 +16,22 @@ const (
 	warmUpTime    = 300 * time.Millisecond // of the measurement of the kernel, because an idle GPU has low clocks
 )
 
-// result is what the test of one GPU has measured; see gpu.HealthCheck for the units.
+// result holds the speeds measured on one GPU, in the same units as gpu.HealthCheck.
 type result struct {
 	ToDevice   int64 `json:"to_device,omitempty"`
 	FromDevice int64 `json:"from_device,omitempty"`
 	Compute    int64 `json:"compute,omitempty"`
 }
 
-// gpuTest tests the first GPU that CUDA shows to this process.
+// gpuTest tests the first GPU that's visible to this process.
 type gpuTest struct {
 	device *device
-	block  []uint32
-	begin  func(step string) // tells the parent process what the test does next
+	block  []uint32          // pinned host memory for copies
+	begin  func(step string) // tells the parent process which step comes next
 }
 
-// run measures the speed of copies to and from the GPU, and the speed of the CUDA kernel. Then it computes on the GPU for
-// the time in the argument "load", but at least once. A wrong value is an error.
+// run measures the speed of copies to and from the GPU, and of the kernel. It then keeps the GPU computing for the
+// duration load, launching the kernel at least once. It returns an error if any value comes back wrong.
 func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	if err := t.prepare(load); err != nil {
 		return r, err
@@ -59,7 +59,8 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 		return r, err
 	}
 
-	for offset := 0; offset < t.device.size; offset += blockSize { // each block has the same content
+	// Give every block of device memory the same contents, so that compute can check any of them.
+	for offset := 0; offset < t.device.size; offset += blockSize {
 		if err := t.device.write(offset, t.block); err != nil {
 			return r, err
 		}
@@ -67,7 +68,7 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	return r, t.compute(load)
 }
 
-// readBadAddress causes an error for which the program is responsible, not the GPU.
+// readBadAddress triggers a GPU error that's the program's fault rather than the hardware's.
 func (t *gpuTest) readBadAddress() error {
 	if err := t.prepare(0); err != nil {
 		return err
@@ -76,6 +77,7 @@ func (t *gpuTest) readBadAddress() error {
 	return t.device.advance(t.device.size, 1)
 }
 
+// prepare opens the GPU, compiles the kernel and allocates memory.
 func (t *gpuTest) prepare(load time.Duration) error {
 	t.begin("initializing CUDA")
 	gpus, err := open()
@@ -109,10 +111,11 @@ func (t *gpuTest) prepare(load time.Duration) error {
 	return err
 }
 
-// compute launches the kernel repeatedly for the time in the argument "load". After each launch, compute checks the next
-// block of the device memory.
+// compute launches the kernel repeatedly for the duration load. After each launch, it checks the next block of device
+// memory.
 func (t *gpuTest) compute(load time.Duration) error {
-	// The first launch has only the work of one block, because the driver ends long kernels on a GPU with a display.
+	// Limit the first launch to one block's worth of work, because the driver kills long-running kernels on a GPU
+	// that drives a display.
 	rounds := uint32(testRounds / (t.device.size / blockSize)) // #nosec G115 -- at most testRounds
 	expected := linearFunction{factor: 1}
 	offset := 0
@@ -141,8 +144,8 @@ func (t *gpuTest) compute(load time.Duration) error {
 	}
 }
 
-// compare checks that word i of t.block is expected.apply(i); the initial value of word i was i. offset and verb are
-// only for the error message.
+// compare checks that word i of t.block, which started out as i, is now expected.apply(i). offset and verb are used
+// only in the error message.
 func (t *gpuTest) compare(expected linearFunction, offset int, verb string) error {
 	for i, word := range t.block {
 		if want := expected.apply(uint32(i)); word != want { // #nosec G115 -- less than 2^32 words
@@ -153,7 +156,8 @@ func (t *gpuTest) compare(expected linearFunction, offset int, verb string) erro
 	return nil
 }
 
-// measureSpeed repeats an action for at least a duration, and returns the amount per second of the fastest repetition.
+// measureSpeed repeats action for at least duration, and returns its best speed. amount is the work that one call does,
+// and the speed is in the same unit, per second.
 func measureSpeed(amount float64, duration time.Duration, action func() error) (int64, error) {
 	fastest := time.Duration(math.MaxInt64)
 	for i, first := 0, time.Now(); i < repetitions || time.Since(first) < duration; i++ {

@@ -14,13 +14,16 @@ import (
 )
 
 const (
-	pairTimeout   = 30 * time.Second // for the test of a pair; each of its GPUs has already passed the single-GPU test
-	searchTimeout = 2 * time.Minute  // after this time, testPairs begins no further test
+	// pairTimeout limits the test of one pair. Both GPUs have already passed the single-GPU test.
+	pairTimeout = 30 * time.Second
+	// searchTimeout is how long testPairs keeps starting new tests.
+	searchTimeout = 2 * time.Minute
 )
 
-// addPeers adds the results of copies between the GPUs that have passed the single-GPU test. addPeers skips MIG slices,
-// because CUDA lets a process use only one slice.
-// All GPUs are tested together first. Only after a failure are they tested in pairs, to find the GPU at fault.
+// addPeers tests copies between the GPUs that passed the single-GPU test, and adds the outcome to results. It skips MIG
+// slices, because CUDA lets a process use only one slice.
+//
+// It first tests all of the GPUs together. Only if that fails does it test them in pairs, to find the GPU at fault.
 func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthCheck) {
 	gpus := slices.DeleteFunc(slices.Clone(c.GPUs), func(uuid string) bool { return results[uuid].Failure != "" || strings.HasPrefix(uuid, "MIG-") })
 	if len(gpus) < 2 {
@@ -38,6 +41,7 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 		failedPeers := pairs.failedPeers(uuid, gpus)
 		result.WorkingPeers = pairs.peersWith(uuid, gpus, pairResult.works)
 		result.StagedPeers = pairs.peersWith(uuid, gpus, func(r pairResult) bool { return r.staged })
+
 		switch {
 		case err == nil:
 			result.ToPeer = speeds[i]
@@ -59,6 +63,7 @@ func (c *Config) copyBetween(ctx context.Context, gpus ...string) ([]int64, pair
 	if err == nil && len(answer.Peers) != len(gpus) {
 		err = fmt.Errorf("CUDA sees %s, expected %d. Restart berthd on the node", words.Count(len(answer.Peers), "GPU"), len(gpus))
 	}
+
 	pairs := pairResults{}
 	for j := range gpus {
 		for i := range j {
@@ -68,24 +73,24 @@ func (c *Config) copyBetween(ctx context.Context, gpus ...string) ([]int64, pair
 	return answer.Peers, pairs, err
 }
 
-// pair has the UUIDs of two GPUs, the smaller UUID first.
+// pair holds the UUIDs of two GPUs, in sorted order.
 type pair [2]string
 
 func newPair(a, b string) pair { return pair{min(a, b), max(a, b)} }
 
 type pairResult struct {
 	err    error
-	staged bool // the driver copies through the memory of the host
+	staged bool // whether the copies go through host memory
 }
 
 func (r pairResult) works() bool { return r.err == nil }
 
 func (r pairResult) hasFailed() bool { return r.err != nil && !isInconclusive(r.err) }
 
-// pairResults has the result of each tested pair.
+// pairResults holds the result for each pair that has been tested.
 type pairResults map[pair]pairResult
 
-// testPairs tests pairs of GPUs, to find the cause of a failure of all GPUs together.
+// testPairs tests the GPUs in pairs, to find out why testing them all together failed.
 func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
 	results := pairResults{}
 	config := Config{Command: c.Command, timeout: pairTimeout}
@@ -109,7 +114,7 @@ func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
 	return results
 }
 
-// nextRound returns untested pairs that have no GPU in common.
+// nextRound returns untested pairs that have no GPU in common, so that they can be tested at the same time.
 func (r pairResults) nextRound(gpus []string) (round []pair) {
 	isTaken := map[string]bool{}
 	for i, a := range gpus {
@@ -122,7 +127,7 @@ func (r pairResults) nextRound(gpus []string) (round []pair) {
 	return round
 }
 
-// peersWith returns the GPUs whose test together with a GPU has a certain result.
+// peersWith returns the GPUs that were tested with uuid, and whose result satisfies matches.
 func (r pairResults) peersWith(uuid string, gpus []string, matches func(pairResult) bool) (peers []string) {
 	for _, peer := range gpus {
 		if result, tested := r[newPair(uuid, peer)]; tested && matches(result) {
@@ -132,15 +137,15 @@ func (r pairResults) peersWith(uuid string, gpus []string, matches func(pairResu
 	return peers
 }
 
-// isAtFault reports whether a GPU has worked with no peer, and has failed with two peers that work with other GPUs. A
-// single failure could be a fault of the link.
+// isAtFault reports whether a GPU is to blame for its failed pairs: it worked with no peer, and failed with at least
+// two peers that work with other GPUs. A single failure could be a bad link.
 func (r pairResults) isAtFault(uuid string, gpus []string) bool {
 	hasNeverWorked := func(uuid string) bool { return len(r.peersWith(uuid, gpus, pairResult.works)) == 0 }
 	witnesses := slices.DeleteFunc(r.peersWith(uuid, gpus, pairResult.hasFailed), hasNeverWorked)
 	return len(witnesses) >= 2 && hasNeverWorked(uuid)
 }
 
-// failedPeers returns the GPUs with which a GPU has failed, except for failures that the peer alone has caused.
+// failedPeers returns the GPUs that uuid failed with, leaving out failures for which only the peer is to blame.
 func (r pairResults) failedPeers(uuid string, gpus []string) []string {
 	return slices.DeleteFunc(r.peersWith(uuid, gpus, pairResult.hasFailed), func(peer string) bool { return r.isAtFault(peer, gpus) && !r.isAtFault(uuid, gpus) })
 }

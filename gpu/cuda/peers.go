@@ -7,15 +7,16 @@ import (
 )
 
 const (
-	smallBlockSize = 1 << 20 // bytes of a copy between GPUs whose speed isn't measured
-	// smallCopyTimeout is short, because on many hosts each copy hangs, and runs wait for the test. A small copy takes
-	// milliseconds, and a failure counts only if the test of the pair repeats it.
+	// smallBlockSize is the size in bytes of a GPU-to-GPU copy that's only checked for correctness.
+	smallBlockSize = 1 << 20
+	// smallCopyTimeout is short because on many hosts every copy hangs, and runs are waiting for the test. A small
+	// copy takes milliseconds, and a failure counts only if it happens again when the pair is tested alone.
 	smallCopyTimeout = 5 * time.Second
 	largeCopyTimeout = 20 * time.Second
 )
 
-// testPeers copies from each GPU to each other GPU, and returns speeds: element i is for the copy from GPU i to GPU i+1,
-// or from the last GPU to GPU 0.
+// testPeers copies from each GPU to every other GPU. It returns the speed from each GPU to the next one, with the last
+// GPU wrapping around to the first.
 func testPeers(send func(message)) ([]int64, error) {
 	devices, err := openPeers(send)
 	if err != nil {
@@ -31,6 +32,7 @@ func testPeers(send func(message)) ([]int64, error) {
 	speeds := make([]int64, count)
 	seed := uint32(0)
 	for i, from := range devices {
+		// Check a small copy to every other GPU.
 		for distance := 1; distance < count; distance++ {
 			j := (i + distance) % count
 			send(message{Step: "connecting to another GPU"})
@@ -50,6 +52,7 @@ func testPeers(send func(message)) ([]int64, error) {
 			}
 		}
 
+		// Time a large copy to the next GPU.
 		send(message{Step: "copying", Timeout: largeCopyTimeout})
 		seed++
 		if speeds[i], err = from.copyAndCompare(devices[(i+1)%count], block, seed); err != nil {
@@ -59,7 +62,7 @@ func testPeers(send func(message)) ([]int64, error) {
 	return speeds, nil
 }
 
-// openPeers opens all GPUs, each with one block of memory.
+// openPeers opens all GPUs, and allocates one block of memory on each.
 func openPeers(send func(message)) ([]*device, error) {
 	send(message{Step: "initializing CUDA"})
 	count, err := open()
@@ -80,7 +83,8 @@ func openPeers(send func(message)) ([]*device, error) {
 	return devices, nil
 }
 
-// copyAndCompare writes new content to the device, copies the content to a peer, and checks the memory of the peer.
+// copyAndCompare writes a pattern derived from seed to d, copies it to peer, and checks what arrived.
+// It returns the speed of the copy in bytes per second.
 func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (speed int64, err error) {
 	for i := range block {
 		block[i] = uint32(i) * seed // #nosec G115 -- less than 2^32 words

@@ -18,34 +18,41 @@ import (
 	"berth/internal/words"
 )
 
-// Config configures a test of all GPUs of this container.
+// Config configures a health check of this container's GPUs.
 type Config struct {
-	GPUs    []string      // UUIDs of the GPUs and MIG slices that the container must have
-	Load    time.Duration // how long the GPUs compute; 0: one launch of the kernel
-	Command []string      // command line of a child process that calls ChildMain
-	timeout time.Duration // time limit of a child in addition to Load; 0: childTimeout
+	// GPUs lists the UUIDs of the GPUs and MIG slices that the container should have.
+	GPUs []string
+	// Load is how long to keep the GPUs computing. If it's 0, the kernel is launched once.
+	Load time.Duration
+	// Command is the command line of a program that calls ChildMain.
+	Command []string
+
+	// timeout overrides childTimeout if it's nonzero.
+	timeout time.Duration
 }
 
 const (
-	// childTimeout is how long a child process may take in addition to Config.Load. The driver may need seconds to
-	// initialise each GPU of a host.
+	// childTimeout is how long a child process may take on top of Config.Load. The driver may need several seconds
+	// to initialize each of the host's GPUs.
 	childTimeout = 2 * time.Minute
-	// exitTimeout is how long runChild waits for the exit of a killed child. A process that hangs in the driver may
-	// never end.
+	// exitTimeout is how long runChild waits for a killed child to exit. A process that's stuck in the driver may
+	// never exit.
 	exitTimeout = 5 * time.Second
-	minShmMiB   = 64
-	// missingSymbolExitCode is the exit code with which the dynamic linker ends a process that calls an unknown function.
+	// minShmMiB is the smallest size of /dev/shm that passes the check.
+	minShmMiB = 64
+	// missingSymbolExitCode is the dynamic linker's exit code when a process calls a function that doesn't exist.
 	missingSymbolExitCode = 127
 )
 
-// visibleDevices is the variable with the devices that CUDA shows to a process.
+// visibleDevices is the environment variable that lists the devices CUDA lets a process see.
 const visibleDevices = "CUDA_VISIBLE_DEVICES"
 
-// Run tests all GPUs at the same time, and returns a result for each. Each GPU has a process of its own,
+// Run tests all GPUs in parallel, and returns their results keyed by UUID. Each GPU is tested in its own process,
 // because the driver can hang or crash.
 func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 	results := make(map[string]gpu.HealthCheck, len(c.GPUs))
 	note := checkLockedMemory()
+
 	var mu sync.Mutex
 	var tests sync.WaitGroup
 	for _, uuid := range c.GPUs {
@@ -65,7 +72,6 @@ func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 
 			mu.Lock()
 			defer mu.Unlock()
-
 			results[uuid] = check
 		})
 	}
@@ -93,7 +99,8 @@ func checkLockedMemory() (note string) {
 	return ""
 }
 
-// ChildMain runs one test for Run, and writes messages to out. args has the test's name and the load duration.
+// ChildMain runs one test on behalf of Run, and writes its messages to out. args is the test's name followed by the
+// load duration.
 func ChildMain(args []string, out io.Writer) error {
 	if len(args) != 2 {
 		return errors.New("this command is for internal use by berthd")
@@ -104,7 +111,7 @@ func ChildMain(args []string, out io.Writer) error {
 		return fmt.Errorf("parse load duration: %w", err)
 	}
 
-	goruntime.LockOSThread() // CUDA has a current device for each thread
+	goruntime.LockOSThread() // CUDA tracks the current device per thread
 	defer goruntime.UnlockOSThread()
 
 	write := json.NewEncoder(out)
@@ -118,7 +125,7 @@ func ChildMain(args []string, out io.Writer) error {
 		answer.One, err = test.run(load)
 	case "peers":
 		answer.Peers, err = testPeers(send)
-	case "fault": // causes a GPU error on purpose; only "make gpu-test" uses this case
+	case "fault": // triggers a GPU error on purpose, for "make gpu-test"
 		err = test.readBadAddress()
 	default:
 		err = fmt.Errorf("unknown test %q", args[0])

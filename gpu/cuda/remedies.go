@@ -5,7 +5,7 @@ const (
 	resetOrReplaceAdvice = "Replace the GPU if this happens again. For now, " + resetAdvice
 )
 
-// remedies has advice for operators by the error of CUDA.
+// remedies maps CUDA error codes to advice for operators.
 var remedies = map[int]string{
 	cudaErrorOutOfMemory:           "Run nvidia-smi to see which processes are using GPU memory",
 	cudaErrorDeviceUnavailable:     "The GPU's compute mode is exclusive or prohibited. To restore the default: nvidia-smi -c 0",

@@ -8,24 +8,27 @@ import "time"
 // episodes are forgotten.
 const MaxHold = time.Hour
 
-// Rule has the settings for one kind of problem. With the zero value, a problem always ends at once.
+// Rule holds the settings for one kind of problem. With the zero Rule, a problem clears as soon as it's absent.
 type Rule struct {
-	FirstHold    time.Duration
-	FreeEpisodes int // number of episodes at the beginning that have no hold
+	// FirstHold is the hold time of the first episode that has one.
+	FirstHold time.Duration
+	// FreeEpisodes is the number of initial episodes that have no hold time.
+	FreeEpisodes int
 }
 
-// History has the recent episodes of one problem. An episode lasts from the first sample with the problem to the end of
-// the hold. The zero value has no episodes.
+// History tracks the recent episodes of one problem. An episode lasts from the first sample that shows the problem
+// until the hold time has passed. The zero value is ready to use.
 type History struct {
 	episodes   int
 	inEpisode  bool
-	wasSeen    bool // in the latest sample
+	wasSeen    bool // whether the latest sample showed the problem
 	lastSeen   time.Time
 	lastChange time.Time
 }
 
-// Observe adds a sample with or without the problem, and reports whether the problem counts now.
+// Observe records whether the latest sample showed the problem, and reports whether the problem is now active.
 func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
+	// After a long time without change, forget every episode but the current one.
 	if now.Sub(h.lastChange) >= h.Hold(r)+MaxHold {
 		h.episodes = 0
 		if h.inEpisode {
@@ -50,14 +53,15 @@ func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
 	return h.inEpisode
 }
 
-// BeginEpisode counts a return of the problem. Callers need the method only for a problem that changes without going away.
+// BeginEpisode counts a recurrence of the problem. Observe calls it as needed, so callers need it only for a problem
+// that changes without going away.
 func (h *History) BeginEpisode(now time.Time) {
 	h.episodes = h.episodes + 1
 	h.inEpisode = true
 	h.lastChange = now
 }
 
-// Hold returns for how long the problem must stay away until the latest episode ends.
+// Hold returns how long the problem must be absent for the latest episode to end.
 func (h *History) Hold(r Rule) time.Duration {
 	const maxDoublings = 16 // prevents an overflow
 	if h.episodes <= r.FreeEpisodes {

@@ -14,8 +14,7 @@ import (
 	"berth/gpu/nvml/faults"
 )
 
-// Fake is a gpu.Driver with results that the test sets. Fake is safe for concurrent
-// use.
+// Fake is a gpu.Driver whose results are set by the test. It's safe for concurrent use.
 type Fake struct {
 	mu        sync.Mutex
 	inventory gpu.Inventory
@@ -30,8 +29,8 @@ type Fake struct {
 	reset     func(context.Context, []gpu.Info) error
 }
 
-// New returns a Fake with count devices of a model and no links. With count 0 the
-// host has no driver.
+// New returns a Fake with count devices of the given model, and no links. If count is 0, it acts like a host without a
+// driver.
 func New(model string, count int) *Fake {
 	f := &Fake{inventory: gpu.Inventory{
 		Source:        "nvml",
@@ -59,7 +58,7 @@ func New(model string, count int) *Fake {
 	return f
 }
 
-// Set replaces the inventory and ends a failure.
+// Set replaces the inventory, and clears any error set by Fail.
 func (f *Fake) Set(inventory gpu.Inventory) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -67,7 +66,7 @@ func (f *Fake) Set(inventory gpu.Inventory) {
 	f.err = nil
 }
 
-// ReloadDriver changes the load of the driver in the status.
+// ReloadDriver simulates a driver reload by setting DriverLoadID in the status.
 func (f *Fake) ReloadDriver(load string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -91,7 +90,8 @@ func (f *Fake) SetProcesses(processes ...gpu.Process) {
 // LostFault returns the fault of a GPU that the driver has lost.
 func LostFault(index int) gpu.Fault { return faults.Lost(index, "GPU is lost") }
 
-// Emit sends an event, with its meaning for an NVIDIA GPU, to all current calls of Events and returns their number.
+// Emit interprets e as the NVIDIA driver would, and sends it to every active Events call. It returns the number of
+// those calls.
 func (f *Fake) Emit(e gpu.Event) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -102,21 +102,21 @@ func (f *Fake) Emit(e gpu.Event) int {
 	return len(f.watchers)
 }
 
-// Fail makes all reads return err until the next Set. A nil err ends the failure.
+// Fail makes all reads return err until the next call to Set or Fail(nil).
 func (f *Fake) Fail(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.err = err
 }
 
-// Hang makes all reads wait for the end of their context, until the next call with false.
+// Hang(true) makes all reads block until their context is done. Hang(false) makes later reads work again.
 func (f *Fake) Hang(hangs bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.hangs = hangs
 }
 
-// lock locks mu at the begin of a read. While the driver hangs, lock waits for the end of ctx.
+// lock acquires f.mu at the start of a read. If the fake is set to hang, it first waits for ctx to be done.
 func (f *Fake) lock(ctx context.Context) {
 	f.mu.Lock()
 	if f.hangs {
@@ -126,8 +126,7 @@ func (f *Fake) lock(ctx context.Context) {
 	}
 }
 
-// checkCall returns the error of a call and updates the status. The caller holds
-// mu.
+// checkCall returns the error that a read should fail with, if any, and updates the status. f.mu must be held.
 func (f *Fake) checkCall(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -145,20 +144,22 @@ func (f *Fake) checkCall(ctx context.Context) error {
 	return nil
 }
 
-// Inventory returns a copy of the inventory, or the failure.
+// Inventory returns a copy of the inventory, or the error set by Fail.
 func (f *Fake) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	f.lock(ctx)
 	defer f.mu.Unlock()
+
 	if err := f.checkCall(ctx); err != nil {
 		return gpu.Inventory{}, err
 	}
+
 	inventory := f.inventory
 	inventory.Devices = slices.Clone(inventory.Devices)
 	inventory.Links = slices.Clone(inventory.Links)
 	return inventory, nil
 }
 
-// Samples returns a copy of the samples, or the failure.
+// Samples returns a copy of the samples, or the error set by Fail.
 func (f *Fake) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	f.lock(ctx)
 	defer f.mu.Unlock()
@@ -176,17 +177,18 @@ func (f *Fake) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	return samples, nil
 }
 
-// Processes returns a copy of the processes, or the failure.
+// Processes returns a copy of the processes, or the error set by Fail.
 func (f *Fake) Processes(ctx context.Context) ([]gpu.Process, error) {
 	f.lock(ctx)
 	defer f.mu.Unlock()
+
 	if err := f.checkCall(ctx); err != nil {
 		return nil, err
 	}
 	return slices.Clone(f.processes), nil
 }
 
-// UsedMemory returns the memory in use of all samples that have it.
+// UsedMemory returns the gpu.MemoryUsed value of each sample that has one.
 func (f *Fake) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) {
 	samples, err := f.Samples(ctx)
 	var uses []gpu.MemoryUse
@@ -198,17 +200,17 @@ func (f *Fake) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) {
 	return uses, err
 }
 
-// eventBuffer is the number of events that Emit can send before they are handled.
+// eventBuffer is the number of unhandled events at which Emit blocks.
 const eventBuffer = 100
 
-// Events passes emitted events to handle until ctx ends.
+// Events passes emitted events to handle until ctx is done.
 func (f *Fake) Events(ctx context.Context, handle func(gpu.Event)) error {
 	events := make(chan gpu.Event, eventBuffer)
+
 	f.mu.Lock()
 	if f.watchers == nil {
 		f.watchers = map[chan gpu.Event]bool{}
 	}
-
 	f.watchers[events] = true
 	f.mu.Unlock()
 
@@ -228,12 +230,12 @@ func (f *Fake) Events(ctx context.Context, handle func(gpu.Event)) error {
 	}
 }
 
-// ContainerDevice returns a device with one node.
+// ContainerDevice returns a device whose only device node is /dev/null.
 func (f *Fake) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	return gpu.ContainerDevice{Name: info.UUID, Nodes: []gpu.DeviceNode{{Path: "/dev/null", Major: 1, Minor: 3}}}
 }
 
-// RetryFailed counts the call; see Retries.
+// RetryFailed only increments the count that Retries returns.
 func (f *Fake) RetryFailed() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -243,7 +245,7 @@ func (f *Fake) RetryFailed() {
 // UnansweredFor returns 0.
 func (f *Fake) UnansweredFor(string) time.Duration { return 0 }
 
-// Retries returns the number of calls of RetryFailed.
+// Retries returns how many times RetryFailed has been called.
 func (f *Fake) Retries() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// BuildNVML compiles the stub of NVML to the file out. gpu/nvml/testdata/nvml.c describes the macros in
-// defines, such as "OLD", and the files by which a test controls the stub. BuildNVML needs gcc and a
-// working directory inside of this module.
+// BuildNVML compiles the NVML stub into the file out. gpu/nvml/testdata/nvml.c describes the macros that defines can
+// set, such as "OLD", and the files that a test uses to control the stub. BuildNVML needs gcc, and the working
+// directory must be inside this module.
 func BuildNVML(ctx context.Context, out string, defines ...string) error {
 	flags := []string{"-fvisibility=hidden", "-Wl,-soname,libnvidia-ml.so.1", "-DNVML_NO_UNVERSIONED_FUNC_DEFS=1"}
 	for _, name := range defines {
@@ -20,12 +20,13 @@ func BuildNVML(ctx context.Context, out string, defines ...string) error {
 	return buildStub(ctx, "testdata/nvml.c", out, flags)
 }
 
-// BuildCUDA compiles the stub of CUDA's library in the same way as BuildNVML. faults says what goes wrong, as
-// gpu/cuda/testdata/cuda.c describes; empty: nothing.
+// BuildCUDA is like BuildNVML, but compiles the CUDA stub. faults says what should go wrong, in the format described in
+// gpu/cuda/testdata/cuda.c. If it's empty, everything works.
 func BuildCUDA(ctx context.Context, out, faults string) error {
 	return buildStub(ctx, "../cuda/testdata/cuda.c", out, []string{"-Wl,-soname,libcuda.so.1", "-O2", fmt.Sprintf("-DSTUB_CUDA=%q", faults)})
 }
 
+// buildStub compiles source, which is relative to gpu/nvml, into the shared library out.
 func buildStub(ctx context.Context, source, out string, flags []string) error {
 	dirs, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", "berth/gpu/nvml", "github.com/NVIDIA/go-nvml/pkg/nvml").Output()
 	if err != nil {

@@ -7,19 +7,19 @@ import (
 	"berth/gpu"
 )
 
-// SMIStub is a script that stands in for nvidia-smi. The first lines of the script say how a test controls the script.
+// SMIStub is a script that stands in for nvidia-smi. Its first lines explain how a test controls it.
 //
 //go:embed nvidia-smi.sh
 var SMIStub string
 
-// SetOpeners replaces the result of FindOpeners.
+// SetOpeners sets the PIDs that FindOpeners returns.
 func (f *Fake) SetOpeners(pids ...int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.openers = pids
 }
 
-// FindOpeners returns the processes of SetOpeners.
+// FindOpeners returns the PIDs passed to SetOpeners.
 func (f *Fake) FindOpeners([]gpu.Info) ([]int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -33,11 +33,12 @@ func (f *Fake) OnReset(reset func(context.Context, []gpu.Info) error) {
 	f.reset = reset
 }
 
-// Reset calls the function given to OnReset, and does nothing without such a function.
+// Reset calls the function passed to OnReset, if there is one.
 func (f *Fake) Reset(ctx context.Context, gpus []gpu.Info) error {
 	f.mu.Lock()
 	reset := f.reset
 	f.mu.Unlock()
+
 	if reset == nil {
 		return nil
 	}

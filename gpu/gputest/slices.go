@@ -2,10 +2,10 @@ package gputest
 
 import "berth/gpu"
 
-// a100Slices has the memory in MiB of some MIG profiles of an A100 with 80 GB.
+// a100Slices maps some of the 80 GB A100's MIG profiles to their memory in MiB.
 var a100Slices = map[string]int64{"1g.10gb": 9856, "3g.40gb": 40192, "7g.80gb": 80896}
 
-// NewSlice returns a MIG slice of an A100 with 80 GB, as the driver lists it. The profile is 1g.10gb, 3g.40gb or
+// NewSlice returns a MIG slice of an 80 GB A100, as the driver would list it. profile must be 1g.10gb, 3g.40gb or
 // 7g.80gb.
 func NewSlice(parent gpu.Info, uuid, profile string) gpu.Info {
 	memoryMiB, ok := a100Slices[profile]

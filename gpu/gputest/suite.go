@@ -12,8 +12,8 @@ import (
 	"berth/gpu"
 )
 
-// Suite tests the contract of gpu.Driver. open must return a Reader of the same
-// host each time; the suite closes it.
+// Suite tests that an implementation meets the gpu.Driver contract. Each call to open must return a new Driver for the
+// same host. The suite closes them.
 func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	t.Helper()
 	t.Run("stable across calls and readers", func(t *testing.T) {
@@ -72,7 +72,6 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 		if _, err := reader.Processes(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("processes: error %v, want %v", err, context.Canceled)
 		}
-
 		if _, err := reader.UsedMemory(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("used memory: error %v, want %v", err, context.Canceled)
 		}
@@ -91,9 +90,10 @@ func checkContainers(t *testing.T, driver gpu.Driver) {
 	}
 }
 
-// Problems returns the inconsistencies of an inventory.
+// Problems returns the inconsistencies in an inventory.
 func Problems(inventory gpu.Inventory) []string {
 	problems := sourceProblems(inventory)
+
 	byUUID := map[string]gpu.Info{}
 	for _, d := range inventory.Devices {
 		if _, ok := byUUID[d.UUID]; ok {
@@ -101,6 +101,7 @@ func Problems(inventory gpu.Inventory) []string {
 		}
 		byUUID[d.UUID] = d
 	}
+
 	problems = append(problems, deviceProblems(inventory, byUUID)...)
 	return append(problems, linkProblems(inventory, byUUID)...)
 }
@@ -115,7 +116,6 @@ func sourceProblems(inventory gpu.Inventory) (problems []string) {
 	if len(inventory.Devices) == 0 && inventory.Message == "" {
 		problems = append(problems, "no devices and no explanatory message")
 	}
-
 	if inventory.Source == "none" && len(inventory.Devices) > 0 {
 		problems = append(problems, "inventory has devices but no source")
 	}
@@ -142,7 +142,6 @@ func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (proble
 		if d.MemoryMiB <= 0 {
 			bad("%d MiB of memory", d.MemoryMiB)
 		}
-
 		if d.NUMANode < -1 {
 			bad("NUMA node %d", d.NUMANode)
 		}
@@ -150,7 +149,7 @@ func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (proble
 			bad("simulated is %v in an inventory from %q", d.Simulated, inventory.Source)
 		}
 
-		if d.Parent != "" { // a MIG device has the minor and the address of its GPU
+		if d.Parent != "" { // a MIG device shares its GPU's minor number and PCI address
 			if parent, ok := byUUID[d.Parent]; !ok || parent.Parent != "" {
 				bad("parent %s isn't a physical GPU on this node", d.Parent)
 			}
@@ -163,7 +162,6 @@ func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (proble
 		if other, ok := buses[d.PCIBusID]; ok && d.PCIBusID != "" {
 			bad("PCI address %s is also used by %s", d.PCIBusID, other)
 		}
-
 		minors[d.Minor] = d.UUID
 		buses[d.PCIBusID] = d.UUID
 	}

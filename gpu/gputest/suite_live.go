@@ -15,7 +15,7 @@ import (
 	"berth/gpu"
 )
 
-// testTimeout is the limit for operations that should return at once.
+// testTimeout limits operations that should return immediately.
 const testTimeout = 30 * time.Second
 
 // liveSuite tests samples, processes, events and status.
@@ -25,7 +25,8 @@ func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 		defer closeReader(t, reader)
 
 		inventory := readInventory(t, reader)
-		for range 2 { // the second call isn't affected by changes to the first result
+		// Clearing the first result must not affect the second.
+		for range 2 {
 			samples, err := reader.Samples(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -105,6 +106,7 @@ func checkStatus(t *testing.T, reader gpu.Driver) {
 	}
 }
 
+// checkEventsEnd checks that Events returns when its context expires, and delivers no events afterward.
 func checkEventsEnd(t *testing.T, reader gpu.Driver) {
 	t.Helper()
 	var hasEnded atomic.Bool
@@ -119,6 +121,7 @@ func checkEventsEnd(t *testing.T, reader gpu.Driver) {
 		ctx, cancel := context.WithTimeout(t.Context(), wait)
 		ended := make(chan error, 1)
 		go func() { ended <- reader.Events(ctx, handle) }()
+
 		select {
 		case err := <-ended:
 			if !errors.Is(err, context.DeadlineExceeded) {
@@ -133,7 +136,7 @@ func checkEventsEnd(t *testing.T, reader gpu.Driver) {
 	}
 }
 
-// ratios are quantities from 0 to 1, flags quantities that are either 0 or 1.
+// ratios are the quantities that range from 0 to 1, and flags are those that are either 0 or 1.
 var (
 	ratios = []gpu.Quantity{gpu.Utilization, gpu.MemoryUtilization, gpu.FanSpeed}
 	flags  = []gpu.Quantity{
@@ -142,7 +145,7 @@ var (
 	}
 )
 
-// SampleProblems returns the inconsistencies of samples with an inventory.
+// SampleProblems returns the ways in which samples are invalid or inconsistent with inventory.
 func SampleProblems(inventory gpu.Inventory, samples []gpu.Sample, now time.Time) (problems []string) {
 	seen := map[string]bool{}
 	for _, r := range samples {
@@ -183,7 +186,7 @@ func SampleProblems(inventory gpu.Inventory, samples []gpu.Sample, now time.Time
 	return problems
 }
 
-// ProcessProblems returns the inconsistencies of processes with an inventory.
+// ProcessProblems returns the ways in which processes are invalid or inconsistent with inventory.
 func ProcessProblems(inventory gpu.Inventory, processes []gpu.Process) (problems []string) {
 	type key struct {
 		uuid string
@@ -214,7 +217,7 @@ func ProcessProblems(inventory gpu.Inventory, processes []gpu.Process) (problems
 	return problems
 }
 
-// MemoryProblems returns the inconsistencies of used memory with an inventory.
+// MemoryProblems returns the ways in which uses are invalid or inconsistent with inventory.
 func MemoryProblems(inventory gpu.Inventory, uses []gpu.MemoryUse) (problems []string) {
 	seen := map[string]bool{}
 	for _, use := range uses {

@@ -15,11 +15,11 @@ import (
 	"time"
 )
 
-// child is berthd's handle of a child process that calls NVML. berthd writes requests to the stdin of the process, and
-// reads messages from its stdout. Before the answer to a request, the process announces each step of its work, such as
-// the calls to one GPU. So after a hang or a crash, the latest step names the GPU that is the cause.
+// child is berthd's handle on a child process that calls NVML. berthd writes requests to the process's stdin, and reads
+// messages from its stdout. Before answering a request, the process announces each step of its work, such as the calls
+// to one GPU. After a hang or a crash, the latest step therefore identifies the GPU that caused it.
 //
-// A child goes through the states started → ready → failed → exited, and may skip ready. A child that hangs in the
+// A child goes through the states started → ready → failed → exited, and may skip ready. A child that's stuck in the
 // driver may never exit.
 type child struct {
 	cmd    *exec.Cmd
@@ -27,39 +27,40 @@ type child struct {
 	stderr stderrExcerpt
 
 	ready  chan struct{} // closed when the process has loaded NVML
-	failed chan struct{} // closed by kill: no more answers will come
-	exited chan struct{} // closed after the exit of the process
+	failed chan struct{} // closed by kill, after which no more answers will come
+	exited chan struct{} // closed when the process has exited
 
 	started   time.Time
 	onStepEnd func(step, time.Duration)
 
-	// With these fields, Driver decides whether to replace the child, and what a failure of the child means.
-	load           string      // identifies the kernel driver that was loaded when the child started
-	hasListed      bool        // the child has listed the devices; guarded by Driver.mu
-	hasGPUAnswered atomic.Bool // at least one GPU has answered all calls of a step
+	// Driver uses these fields to decide when to replace the child, and what it means if the child fails.
+	load           string      // the driverLoadID at the time the child started
+	hasListed      bool        // whether the child has listed the devices; guarded by Driver.mu
+	hasGPUAnswered atomic.Bool // whether any GPU has completed a step
 
 	mu            sync.Mutex
 	failureReason error
-	lastID        uint64 // of the latest request
-	pending       map[uint64]*pendingRequest
+	lastID        uint64                     // the latest request's ID
+	pending       map[uint64]*pendingRequest // keyed by request ID
 }
 
-// pendingRequest is a request without an answer.
+// pendingRequest is a request that hasn't been answered yet.
 type pendingRequest struct {
 	answer  chan response
 	current currentStep // guarded by child.mu
 }
 
-// currentStep is the latest step of a request.
+// currentStep is a request's latest step and the time it started.
 type currentStep struct {
 	step
 	began time.Time
 }
 
-// stderrDelay is how long descendants of an exited child may keep its stderr open.
+// stderrDelay is how long an exited child's descendants may keep its stderr open.
 const stderrDelay = time.Second
 
-// startChild starts a child. onStepEnd is called with the duration of each step, and onExit with the cause of the exit.
+// startChild starts a child process. onStepEnd is called with the duration of each completed step, and onExit with the
+// reason that the process exited.
 func startChild(command []string, onStepEnd func(step, time.Duration), onExit func(*child, error)) (*child, error) {
 	if len(command) == 0 {
 		return nil, errors.New("NVML helper command isn't configured")
@@ -77,8 +78,9 @@ func startChild(command []string, onStepEnd func(step, time.Duration), onExit fu
 	c.cmd = exec.Command(command[0], command[1:]...) // #nosec G204 -- the command is berthd itself
 	c.cmd.Stderr = &c.stderr
 	c.cmd.WaitDelay = stderrDelay
-	c.cmd.Env = append(os.Environ(), "GOTRACEBACK=none") // keeps the report of a crash short
+	c.cmd.Env = append(os.Environ(), "GOTRACEBACK=none") // keeps crash reports short
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+
 	started := make(chan error, 1)
 	go c.run(started, onExit)
 	if err := <-started; err != nil {
@@ -87,8 +89,8 @@ func startChild(command []string, onStepEnd func(step, time.Duration), onExit fu
 	return c, nil
 }
 
-// run starts the process, reads its messages, and waits for its exit. run keeps its OS thread, because
-// Pdeathsig is sent when the thread that forked the process ends.
+// run starts the process, reads its messages, and waits for it to exit. It stays on one OS thread, because the kernel
+// sends Pdeathsig when the thread that forked the process exits.
 func (c *child) run(started chan<- error, onExit func(*child, error)) {
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
@@ -106,7 +108,7 @@ func (c *child) run(started chan<- error, onExit func(*child, error)) {
 		return
 	}
 
-	// Read all messages before the exit is reported: the last step message names the GPU that caused a crash.
+	// Read every message before reporting the exit, because the last step identifies the GPU that caused a crash.
 	for messages := json.NewDecoder(stdout); ; {
 		var r response
 		if messages.Decode(&r) != nil {
@@ -115,8 +117,8 @@ func (c *child) run(started chan<- error, onExit func(*child, error)) {
 		c.handle(r)
 	}
 
-	_ = c.cmd.Process.Kill() // a child without stdout is useless
-	_ = c.cmd.Wait()         // error ignored: ProcessState has the exit status
+	_ = c.cmd.Process.Kill() // the child is useless without its stdout, and may have exited already
+	_ = c.cmd.Wait()         // exitError reads the exit status from ProcessState
 	onExit(c, c.exitError())
 	close(c.exited)
 }
@@ -131,12 +133,13 @@ func (c *child) exitError() error {
 	return fmt.Errorf("%w (%s)%s", cause, c.cmd.ProcessState, c.stderr.summary())
 }
 
-// killSignals are the signals that come from other processes or from the kernel's OOM killer, and not from a crash.
+// killSignals are the signals that come from another process or the kernel's OOM killer, rather than from a crash.
 var killSignals = []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP}
 
 func (c *child) pid() int { return c.cmd.Process.Pid }
 
-// handle processes a message of the child: the next step of a request, or its answer. Both end the previous step.
+// handle processes a message from the child, which is either a request's next step or its answer.
+// Either one completes the previous step.
 func (c *child) handle(r response) {
 	p, previous := c.advanceRequest(r)
 	if p == nil {
@@ -144,7 +147,8 @@ func (c *child) handle(r response) {
 	}
 
 	isAnswer := r.Step == nil
-	// Another step with the same GPU proves nothing: the child repeats a step even if its first call hangs.
+
+	// Another step on the same GPU proves nothing, because the child repeats a step even if its first call hangs.
 	if previous.GPU != noGPU && (isAnswer || r.Step.GPU != previous.GPU) {
 		c.hasGPUAnswered.Store(true)
 	}
@@ -155,7 +159,8 @@ func (c *child) handle(r response) {
 	}
 }
 
-// advanceRequest stores the next step of a request, or removes an answered request. p is nil for an unknown request.
+// advanceRequest records a request's next step, or removes the request if r is its answer. It returns the request and
+// its previous step. p is nil if the request is unknown.
 func (c *child) advanceRequest(r response) (p *pendingRequest, previous currentStep) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,7 +197,7 @@ func (c *child) calledGPU() int {
 	return noGPU
 }
 
-// send writes a request, and doesn't wait for the answer.
+// send writes a request without waiting for the answer.
 func (c *child) send(method string, args any) (*pendingRequest, error) {
 	raw, err := json.Marshal(args)
 	if err != nil {
@@ -200,6 +205,7 @@ func (c *child) send(method string, args any) (*pendingRequest, error) {
 	}
 
 	p := &pendingRequest{answer: make(chan response, 1), current: currentStep{step{GPU: noGPU}, time.Now()}}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -216,19 +222,21 @@ func (c *child) send(method string, args any) (*pendingRequest, error) {
 	return p, nil
 }
 
-// kill records the first reason why the child can't be used any more, and sends SIGKILL. kill doesn't wait: a process
-// that hangs in the driver may never exit.
+// kill sends SIGKILL, and records why the child can no longer be used. Only the first reason is kept. kill doesn't
+// wait, because a process that's stuck in the driver may never exit.
 func (c *child) kill(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.failureReason == nil {
 		c.failureReason = reason
 		close(c.failed)
-		_ = c.stdin.Close() // closed already if the process has exited
+		_ = c.stdin.Close() // already closed if the process has exited
 	}
-	_ = c.cmd.Process.Kill()
+	_ = c.cmd.Process.Kill() // the process may have exited already
 }
 
+// failure returns the reason that the child was killed, or nil if it's still usable.
 func (c *child) failure() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

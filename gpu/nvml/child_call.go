@@ -13,8 +13,8 @@ import (
 	"berth/internal/words"
 )
 
-// call sends a request to the child (the process that calls NVML) and waits for the answer, or until ctx ends. slot is
-// a semaphore for one request. If ctx ends first, the slot stays occupied until the request has ended.
+// call sends a request to the NVML child process, and decodes the answer into reply. slot is a semaphore that admits
+// one request at a time. If ctx is done first, call returns, but the slot stays taken until the request finishes.
 func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, args, reply any) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, ar
 	}
 }
 
-// beginCall adds a call to the wait group unless the Driver is closed.
+// beginCall adds a call to d.calls, or returns errClosed if the Driver is closed.
 func (d *Driver) beginCall() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -68,12 +68,12 @@ func (d *Driver) beginCall() error {
 	return nil
 }
 
-// errReplaced is the reason with which replaceChild kills a child. A request that gets this error is sent again, to
-// the next child.
+// errReplaced is the reason that replaceChild gives for killing a child. A request that fails with it is resent to the
+// next child.
 var errReplaced = errors.New("NVML helper process was replaced")
 
-// request sends one request to the child, and starts a child if none is running. If the child hangs or
-// crashes in a call to one GPU, request sends the request again to a new child, which skips that GPU.
+// request sends one request to the child, starting a child if none is running. If the child hangs or crashes while
+// calling a GPU, request retries with a new child that skips that GPU.
 func (d *Driver) request(method string, args any) (*child, json.RawMessage, error) {
 	for {
 		c, err := d.currentChild()
@@ -113,8 +113,8 @@ func (d *Driver) exchange(c *child, method string, args any) (json.RawMessage, e
 	return nil, c.failure()
 }
 
-// awaitAnswer waits for the answer to a request. The child reports each step of the request, such as the calls
-// to one GPU. Each step has its own time limit, so that a host with many GPUs needs no higher limit.
+// awaitAnswer waits for the answer to a request. The child reports each step, such as the calls to one GPU, and each
+// step has its own timeout. That way, a host with many GPUs doesn't need a longer one.
 func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.RawMessage, error) {
 	for {
 		current := c.stepOf(p)
@@ -137,11 +137,12 @@ func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.R
 // stepTimeout returns how long a step of a request may take.
 func (d *Driver) stepTimeout(method string, s step) time.Duration {
 	switch {
-	case s.IsWaiting: // this request waits for another request, and that request has its own time limit
+	case s.IsWaiting:
+		// This request is queued behind another one, which has its own timeout.
 		return math.MaxInt64
 	case s.GPU != noGPU && (s.IsWaking || d.isProbing()):
-		// The driver may be initialising a GPU, for this step or for the probe of a failed GPU in another process.
-		// That initialisation can delay the calls to all GPUs.
+		// The driver may be initializing a GPU, either for this step or for another process that's probing a
+		// failed GPU. That can delay the calls to every GPU.
 		return max(d.cfg.WakeTimeout, d.hangTimeout())
 	case s.GPU == noGPU && method == methodWatch:
 		return d.cfg.WatchInterval + d.hangTimeout()
@@ -149,10 +150,11 @@ func (d *Driver) stepTimeout(method string, s step) time.Duration {
 	return d.hangTimeout()
 }
 
-// recordAnswer updates the status after an answer, which may be an error.
+// recordAnswer updates the driver status with an answer, and returns the answer's result or error.
 func (d *Driver) recordAnswer(c *child, r response) (json.RawMessage, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if c == d.child {
 		d.status.Unresponsive = false
 		d.status.Message = r.Error
@@ -160,13 +162,15 @@ func (d *Driver) recordAnswer(c *child, r response) (json.RawMessage, error) {
 	if r.Error != "" {
 		return nil, fmt.Errorf("GPU driver: %s", r.Error)
 	}
+
 	d.status.LastSuccess = time.Now()
 	return r.Result, nil
 }
 
-// failChild ends a child that hangs or has crashed. index is the GPU that the child was calling, or
-// noGPU. With an index, only that GPU is marked as failed, and the next child starts at once and skips the GPU. With
-// noGPU, the whole driver counts as unresponsive.
+// failChild kills a child that has hung or crashed. index is the GPU that the child was calling, or noGPU.
+//
+// If it was calling a GPU, only that GPU is marked as failed, and the next child starts immediately and skips it.
+// Otherwise, the whole driver counts as unresponsive.
 func (d *Driver) failChild(c *child, reason error, index int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -195,8 +199,8 @@ func (d *Driver) failChild(c *child, reason error, index int) {
 	c.kill(reason)
 }
 
-// replaceChild ends the child, so that the next call starts another child at once. A
-// process that can't be killed gets no more requests. The caller holds mu.
+// replaceChild kills the current child, so that the next call starts a new one immediately. If the old process can't be
+// killed, it just gets no more requests. d.mu must be held.
 func (d *Driver) replaceChild() {
 	if d.child != nil {
 		d.child.kill(errReplaced)
@@ -204,7 +208,7 @@ func (d *Driver) replaceChild() {
 	}
 }
 
-// setUnresponsive updates the status. The caller holds mu.
+// setUnresponsive marks the driver as unresponsive in the status. d.mu must be held.
 func (d *Driver) setUnresponsive(reason error) {
 	d.status.Unresponsive, d.status.Message = true, reason.Error()
 }

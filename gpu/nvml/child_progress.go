@@ -6,25 +6,28 @@ import (
 	"time"
 )
 
-// progress runs in the child process that calls NVML. It tells the parent (berthd) each step of a request before the
-// step begins, and the parent gives each step a time limit. Only one request at a time calls GPUs, so that the parent
-// knows which GPU is the cause of a hang or a crash.
+// progress reports one request's steps from the NVML child process to its parent, berthd. Each step is announced before
+// it starts, and the parent gives each one a timeout. Only one request calls GPUs at a time, so the parent knows which
+// GPU caused a hang or a crash.
 type progress struct {
 	server  *server
-	id      uint64 // of the request
-	calling bool   // the request holds server.gpuMu
+	id      uint64 // the request's ID
+	calling bool   // whether the request holds server.gpuMu
 
-	mu       sync.Mutex // guards the following fields, and the order of the messages
-	current  step
-	cgoCalls int64       // number of the process's calls to C when current was sent
-	timer    *time.Timer // calls repeatStep; nil: the step calls no GPU
+	// mu guards the fields below, and keeps the messages in order.
+	mu      sync.Mutex
+	current step
+	// cgoCalls is how many cgo calls the process had made when current was sent.
+	cgoCalls int64
+	// timer calls repeatStep. It's nil if the current step doesn't call a GPU.
+	timer *time.Timer
 }
 
-// progressInterval is the time between two checks whether a step has begun another call.
+// progressInterval is how often to check whether a step has started another NVML call.
 const progressInterval = 250 * time.Millisecond
 
-// beginGPUCall waits until no other request calls GPUs, and tells the parent which GPU this request calls next.
-// waking says that the driver may have to initialise the GPU, so that the parent allows more time.
+// beginGPUCall waits until no other request is calling GPUs, and tells the parent which GPU this request will call
+// next. waking means that the driver may have to initialize the GPU, so the parent should allow more time.
 func (p *progress) beginGPUCall(gpu int, waking bool) {
 	if !p.calling && !p.server.gpuMu.TryLock() {
 		p.send(step{GPU: noGPU, IsWaiting: true})
@@ -34,7 +37,7 @@ func (p *progress) beginGPUCall(gpu int, waking bool) {
 	p.send(step{GPU: gpu, IsWaking: waking})
 }
 
-// endGPUCalls tells the parent that the request calls no GPU any more, and lets other requests call GPUs.
+// endGPUCalls tells the parent that the request is done calling GPUs, and lets other requests call them.
 func (p *progress) endGPUCalls() {
 	if p.calling {
 		p.calling = false
@@ -43,9 +46,11 @@ func (p *progress) endGPUCalls() {
 	}
 }
 
+// send announces the next step to the parent.
 func (p *progress) send(next step) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.timer != nil {
 		p.timer.Stop()
 	}
@@ -56,12 +61,13 @@ func (p *progress) send(next step) {
 	}
 }
 
-// repeatStep sends the current step again if the step has begun another call to NVML. So the time limit of a step applies to
-// each of its calls, and the parent can distinguish a slow driver from one that hangs. NumCgoCall also counts calls of
-// another request, but only a few, because that request soon waits for server.gpuMu.
+// repeatStep resends the current step if it has started another NVML call. That makes the step's timeout apply to each
+// call separately, so the parent can tell a slow driver from a hung one. NumCgoCall also counts the calls of another
+// request, but there are only a few, because that request soon blocks on server.gpuMu.
 func (p *progress) repeatStep() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.timer == nil {
 		return
 	}
@@ -72,7 +78,7 @@ func (p *progress) repeatStep() {
 	p.timer.Reset(progressInterval)
 }
 
-// beginHostCall restarts the time limit before a call that concerns no GPU.
+// beginHostCall restarts the timeout before a call that doesn't involve a GPU.
 func (p *progress) beginHostCall() {
 	p.endGPUCalls()
 	p.send(step{GPU: noGPU})

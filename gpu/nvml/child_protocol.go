@@ -8,25 +8,26 @@ import (
 	"berth/internal/message"
 )
 
-// Methods of the child (the process that calls NVML), with the types of arguments and result.
+// The methods that the NVML child process serves, with their argument and result types.
 const (
 	methodHello     = "hello"     // settings → nothing; loads NVML
 	methodInventory = "inventory" // nothing → inventoryReply
-	methodSamples   = "samples"   // nothing → []gpu.Reading
+	methodSamples   = "samples"   // nothing → []gpu.Sample
 	methodProcesses = "processes" // nothing → []gpu.Process
 	methodMemory    = "memory"    // nothing → []gpu.MemoryUse
 	methodWatch     = "watch"     // watchArgs → watchReply
 )
 
-// request and response are the messages of the protocol, in JSON. Each request has one
-// response; a later request may be answered first. Before the response, the child
-// sends a response with a Step for each step of the request.
+// request is a JSON message from berthd to the child. Each request gets one answer, but
+// answers may arrive out of order.
 type request struct {
 	ID     uint64          `json:"id"`
 	Method string          `json:"method"`
 	Args   json.RawMessage `json:"args,omitempty"`
 }
 
+// response is a JSON message from the child. The child sends one with Step set for each step of a request, and then one
+// without Step as the answer.
 type response struct {
 	ID     uint64          `json:"id"`
 	Error  string          `json:"error,omitempty"`
@@ -34,14 +35,18 @@ type response struct {
 	Step   *step           `json:"step,omitempty"`
 }
 
-// step is a part of a request. The child reports a step before the step begins, so that
-// the parent knows which GPU is the cause if the child hangs or crashes.
+// step is one part of the work on a request. The child announces each step before starting it, so that the parent knows
+// which GPU is to blame if the child hangs or crashes.
 type step struct {
-	GPU       int  `json:"gpu"`               // index; noGPU: the step calls no GPU
-	IsWaking  bool `json:"waking,omitempty"`  // the driver may have to initialise the GPU first
-	IsWaiting bool `json:"waiting,omitempty"` // the request waits until another request has ended its GPU calls
+	// GPU is the index of the GPU that the step calls, or noGPU.
+	GPU int `json:"gpu"`
+	// IsWaking reports that the driver may have to initialize the GPU first.
+	IsWaking bool `json:"waking,omitempty"`
+	// IsWaiting reports that the request is waiting for another request to finish its GPU calls.
+	IsWaiting bool `json:"waiting,omitempty"`
 }
 
+// noGPU is the GPU index of a step that doesn't call any GPU.
 const noGPU = -1
 
 // settings configure a new child.
@@ -49,7 +54,7 @@ type settings struct {
 	LibraryPath string `json:"library_path,omitempty"`
 	Root        string `json:"root"`
 	Skip        []int  `json:"skip,omitempty"` // indexes of GPUs that the child must not call
-	Only        *int   `json:"only,omitempty"` // index of the only GPU that the child may call
+	Only        *int   `json:"only,omitempty"` // if set, the index of the only GPU that the child may call
 }
 
 // includes reports whether the child may call a GPU.
@@ -60,15 +65,20 @@ func (s *settings) includes(index int) bool {
 	return !slices.Contains(s.Skip, index)
 }
 
+// inventoryReply is the result of methodInventory.
 type inventoryReply struct {
-	Inventory    gpu.Inventory          `json:"inventory"`
-	Count        int                    `json:"count"`            // number of all GPUs, including GPUs that the child must not call
-	Failed       map[int]failure        `json:"failed,omitempty"` // GPUs that can't be read, by index
-	Files        []gpu.DriverFile       `json:"files,omitempty"`  // of the driver, for containers
-	MIGInstances map[string]migInstance `json:"slices,omitempty"` // by UUID
+	Inventory gpu.Inventory `json:"inventory"`
+	// Count is the total number of GPUs, including those that the child must not call.
+	Count int `json:"count"`
+	// Failed holds the errors of the GPUs that couldn't be read, keyed by index.
+	Failed map[int]failure `json:"failed,omitempty"`
+	// Files lists the driver files that containers need.
+	Files        []gpu.DriverFile       `json:"files,omitempty"`
+	MIGInstances map[string]migInstance `json:"slices,omitempty"` // keyed by UUID
 	SwitchPorts  switchPorts            `json:"switch_ports,omitempty"`
-	NVLinks      map[string]gpu.NVLinks `json:"nvlinks,omitempty"` // by UUID
-	CUDAProblem  message.Text           `json:"no_cuda,omitzero"`  // why CUDA can't work in containers, and what to do
+	NVLinks      map[string]gpu.NVLinks `json:"nvlinks,omitempty"` // keyed by UUID
+	// CUDAProblem says why CUDA can't work in containers, and what to do about it. It's empty if CUDA can work.
+	CUDAProblem message.Text `json:"no_cuda,omitzero"`
 }
 
 // failure is an error that NVML returns for a GPU.
@@ -89,5 +99,5 @@ type watchArgs struct {
 
 type watchReply struct {
 	Events []gpu.Event     `json:"events,omitempty"`
-	Failed map[int]failure `json:"failed,omitempty"` // GPUs that the driver has lost, by index
+	Failed map[int]failure `json:"failed,omitempty"` // GPUs that the driver has lost, keyed by index
 }

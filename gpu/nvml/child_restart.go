@@ -8,10 +8,11 @@ import (
 	"berth/gpu"
 )
 
-// currentChild returns the child (the process that calls NVML), and starts a child if there is none. After a failure
-// of the whole driver, no new child starts until the failed child has exited and the back-off has passed.
+// currentChild returns the NVML child process, starting one if necessary. After the whole driver has failed, no new
+// child starts until the failed one has exited and the backoff has elapsed.
 func (d *Driver) currentChild() (*child, error) {
-	load := driverLoadID(d.cfg.Root) // an id that changes when the driver is loaded again
+	load := driverLoadID(d.cfg.Root)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -23,7 +24,7 @@ func (d *Driver) currentChild() (*child, error) {
 	}
 
 	if d.child != nil && d.child.load != load {
-		// The child still has the library of the old driver. GPUs may work with the new one.
+		// The child still has the old driver's library loaded, and failed GPUs may work with the new driver.
 		d.cfg.Log.Info("GPU driver was reloaded", "driver", Detect(d.cfg.Root).Version)
 		d.devices.noteDriverReload()
 		d.replaceChild()
@@ -51,12 +52,12 @@ func (d *Driver) currentChild() (*child, error) {
 	c.load, d.child = load, c
 	set := settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Skip: d.devices.failedIndexes()}
 
-	// Adding to d.calls can't race with the Wait in Close: mu is held, and the Driver isn't closed.
+	// Adding to d.calls can't race with the Wait in Close, because d.mu is held and the Driver isn't closed.
 	d.calls.Go(func() { _ = d.initChild(c, set) })
 	return c, nil
 }
 
-// startProcess starts a process that calls NVML. The caller holds mu.
+// startProcess starts an NVML child process, and adds it to d.processes. d.mu must be held.
 func (d *Driver) startProcess() (*child, error) {
 	c, err := startChild(d.cfg.Command, d.noteDuration, d.childEnded)
 	if err == nil {
@@ -77,7 +78,7 @@ func (d *Driver) initChild(c *child, set settings) error {
 	return err
 }
 
-// childEnded is called after the exit of a child.
+// childEnded handles the exit of a child process. If it was the current child, it delays the start of the next one.
 func (d *Driver) childEnded(c *child, reason error) {
 	if errors.Is(reason, errKilled) {
 		d.replaceKilledChild(c, reason)
@@ -101,13 +102,16 @@ func (d *Driver) childEnded(c *child, reason error) {
 	d.delayRestart()
 }
 
-// replaceKilledChild lets another child answer the requests of a child that was killed, unless children are killed often.
+// replaceKilledChild lets a new child take over the requests of one that was killed, unless children are being killed
+// repeatedly.
 func (d *Driver) replaceKilledChild(c *child, reason error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if c != d.child || c.failure() != nil {
 		return
 	}
+
 	if time.Since(d.failures.lastKill) > d.cfg.MaxBackoff {
 		d.cfg.Log.Warn("restarting NVML helper", "pid", c.pid(), "reason", reason)
 		d.replaceChild()
@@ -115,8 +119,8 @@ func (d *Driver) replaceKilledChild(c *child, reason error) {
 	d.failures.lastKill = time.Now()
 }
 
-// delayRestart doubles the delay before the next start. Only a child that lives for
-// MaxBackoff resets the delay, because a child may answer some calls and crash in others.
+// delayRestart doubles the delay before the next child starts. The delay is reset only when a child survives for
+// MaxBackoff, because a child may answer some calls and crash on others. d.mu must be held.
 func (d *Driver) delayRestart() {
 	d.backoff = min(max(2*d.backoff, d.cfg.MinBackoff), d.cfg.MaxBackoff)
 	d.nextStart = time.Now().Add(d.backoff)

@@ -13,16 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// childGCPercent is low to save memory: every host runs this child process, and it allocates little.
+// childGCPercent is set low to save memory. Every node runs this child process, and it allocates little.
 const childGCPercent = 50
 
-// ChildMain is the main function of Driver's child process. ChildMain answers the
-// requests on stdin until stdin is closed. Only this process loads NVML, which may
-// hang or crash the process at any time.
+// ChildMain is the main function of Driver's child process. It answers requests from stdin until stdin is closed.
+// NVML can hang or crash a process at any time, so this is the only process that loads it.
 func ChildMain(stdin, stdout *os.File) error {
 	debug.SetGCPercent(childGCPercent)
 
-	// NVML may print to stdout, so the answers use another file descriptor.
+	// NVML may print to stdout, so move the answers to another file descriptor and point stdout at stderr.
 	answers, err := unix.FcntlInt(stdout.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("duplicate stdout: %w", err)
@@ -36,25 +35,27 @@ func ChildMain(stdin, stdout *os.File) error {
 	return (&server{out: out}).serve(stdin)
 }
 
-// server answers the requests in the child process. At any time, the parent waits for the
-// answer to at most one methodWatch and one other request.
+// server answers requests in the child process. The parent has at most two requests in flight: one methodWatch, and one
+// of any other method.
 type server struct {
 	outMu sync.Mutex
 	out   io.Writer
 
-	lib      *library // set by hello; after an error of hello, the parent sends no other request
+	// lib and settings are set by hello. If hello fails, the parent sends no further requests.
+	lib      *library
 	settings settings
 
-	gpuMu   sync.Mutex                // held by the request that calls GPUs; see progress
-	devices atomic.Pointer[[]*device] // of the latest list; nil: not listed yet
+	// gpuMu is held by the request that's calling GPUs, so that the parent can blame a hang on the right GPU.
+	gpuMu sync.Mutex
+	// devices caches the latest device list. It's nil until the devices have been listed.
+	devices atomic.Pointer[[]*device]
 
 	watched   watchedDevices
-	portCache portCache   // used by methodInventory only
-	cache     sampleCache // used only by the current request of methodSamples
+	portCache portCache   // used only by methodInventory
+	cache     sampleCache // used only by methodSamples, one request at a time
 }
 
-// serve answers each request in its own goroutine, except hello, which is the first
-// one.
+// serve answers each request in its own goroutine. The exception is hello, which comes first and is answered inline.
 func (s *server) serve(in io.Reader) error {
 	for requests := json.NewDecoder(in); ; {
 		var r request
@@ -65,6 +66,7 @@ func (s *server) serve(in io.Reader) error {
 		if err != nil {
 			return fmt.Errorf("read request: %w", err)
 		}
+
 		if r.Method == methodHello {
 			s.answer(r)
 			continue
@@ -73,6 +75,7 @@ func (s *server) serve(in io.Reader) error {
 	}
 }
 
+// answer handles one request, and sends its result or error to the parent.
 func (s *server) answer(r request) {
 	answer := response{ID: r.ID}
 	p := &progress{server: s, id: r.ID}
@@ -117,6 +120,7 @@ func (s *server) dispatch(r request, p *progress) (any, error) {
 	}
 }
 
+// decodeArgs decodes the request's arguments, and calls f with them.
 func decodeArgs[A, R any](r request, f func(A) (R, error)) (any, error) {
 	var args A
 	if err := json.Unmarshal(r.Args, &args); err != nil {
@@ -125,12 +129,15 @@ func decodeArgs[A, R any](r request, f func(A) (R, error)) (any, error) {
 	return f(args)
 }
 
+// hello stores the settings and loads NVML.
 func (s *server) hello(set settings) (struct{}, error) {
-	nodesErr := makeControlNodes(set.Root) // perhaps NVML works without these device nodes
+	// NVML may work without these device nodes, so a failure to create them is reported only if loading fails too.
+	nodesErr := makeControlNodes(set.Root)
 	lib, err := openLibrary(set.LibraryPath)
 	if err != nil && nodesErr != nil {
 		err = fmt.Errorf("%w (%w)", err, nodesErr)
 	}
+
 	s.settings = set
 	s.lib = lib
 	return struct{}{}, err

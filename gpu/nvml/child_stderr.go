@@ -5,13 +5,14 @@ import (
 	"strings"
 )
 
-// stderrExcerpt keeps the first and the last bytes that the child process, which calls NVML, writes to stderr. They are
-// read only after exec.Cmd.Wait, which waits for the last write.
+// stderrExcerpt keeps the first and last bytes that the NVML child process writes to stderr. It needs no lock, because
+// it's read only after exec.Cmd.Wait, which waits for the last write.
 type stderrExcerpt struct{ first, last []byte }
 
+// maxStderr is how many bytes stderrExcerpt keeps from each end.
 const maxStderr = 1024
 
-// Write never fails.
+// Write implements io.Writer, and never fails.
 func (c *stderrExcerpt) Write(p []byte) (int, error) {
 	c.first = append(c.first, p[:min(len(p), maxStderr-len(c.first))]...)
 	c.last = append(c.last, p...)
@@ -19,14 +20,15 @@ func (c *stderrExcerpt) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// summary returns ": " and the first line of a Go crash report, or else ": " and the last line of stderr. The result is
-// empty if stderr is empty.
+// summary returns the first line of a Go crash report if there is one, and otherwise the last line of stderr. The line
+// is prefixed with ": " for appending to an error message. If stderr is empty, so is the result.
 func (c *stderrExcerpt) summary() string {
 	for line := range strings.Lines(string(c.first)) {
 		if crashLine.MatchString(line) {
 			return ": " + strings.TrimSpace(line)
 		}
 	}
+
 	lines := strings.Split(strings.TrimSpace(string(c.last)), "\n")
 	if last := lines[len(lines)-1]; last != "" {
 		return ": " + last

@@ -21,17 +21,17 @@ func deviceNode(minor int64) gpu.DeviceNode {
 	return gpu.DeviceNode{Path: fmt.Sprintf("/dev/nvidia%d", minor), Major: nvidiaMajor, Minor: minor}
 }
 
-// sharedNodes are needed for every GPU. The kernel assigns the numbers of
-// nvidia-uvm at run time.
+// sharedNodes are the device nodes that a container needs for any GPU. The kernel assigns nvidia-uvm's device numbers
+// at run time.
 var sharedNodes = []string{"/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools"}
 
-// containerDevice is a device for a container, with the root directory of the host.
+// containerDevice builds a gpu.ContainerDevice from the files under root, the host's root directory.
 type containerDevice struct {
 	gpu.ContainerDevice
 	root string
 }
 
-// ContainerDevice implements [gpu.Driver]. Shared nodes and graphics nodes that the host lacks are left out.
+// ContainerDevice implements [gpu.Driver]. It omits shared and graphics device nodes that don't exist on the host.
 func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	d.mu.Lock()
 	latest := &d.devices.latest
@@ -55,6 +55,7 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 		c.Nodes = append(c.Nodes, gpuNode) // the host lacks the node: use the standard numbers
 	}
 
+	// A MIG device also needs its capability nodes. For those, fall back to the numbers in /proc.
 	if info.Parent != "" {
 		for _, file := range mig.capabilities(info.Minor) {
 			if node, ok := capabilityNode(c.root, file); ok && !c.addNode(node.Path) && node.Major != 0 {
@@ -69,13 +70,14 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	return c.ContainerDevice
 }
 
-// addNode adds a device node with the numbers that it has on the host. The result is false if the host has no such
-// node.
+// addNode adds a device node, with the same numbers that it has on the host. It returns false if the host has no such
+// device node.
 func (c *containerDevice) addNode(name string) bool {
 	var stat unix.Stat_t
 	if err := unix.Stat(filepath.Join(c.root, name), &stat); err != nil || stat.Mode&unix.S_IFMT != unix.S_IFCHR {
 		return false
 	}
+
 	c.Nodes = append(c.Nodes, gpu.DeviceNode{
 		Path:  name,
 		Major: int64(unix.Major(stat.Rdev)),
@@ -84,17 +86,17 @@ func (c *containerDevice) addNode(name string) bool {
 	return true
 }
 
-// capabilities returns the capability files of a MIG device in /proc. Each file has the minor number of a device node
-// that a container needs.
+// capabilities returns a MIG device's capability files in /proc, given its GPU's minor number. Each file contains the
+// minor number of a device node that a container needs.
 func (s migInstance) capabilities(minor int64) []string {
 	dir := fmt.Sprintf("proc/driver/nvidia/capabilities/gpu%d/mig/gi%d", minor, s.GPUInstance)
 	return []string{dir + "/access", fmt.Sprintf("%s/ci%d/access", dir, s.ComputeInstance)}
 }
 
-// capabilityNode returns the device node of a capability file in /proc. ok is false if the driver has no such file.
-// The major number is 0 if /proc/devices doesn't list it.
+// capabilityNode returns the device node described by a capability file in /proc. ok is false if there is no such
+// file. The major number is 0 if /proc/devices doesn't list it.
 func capabilityNode(root, file string) (node gpu.DeviceNode, ok bool) {
-	numbers, _ := readNumbers(filepath.Join(root, file))
+	numbers, _ := readNumbers(filepath.Join(root, file)) // an unreadable file leaves ok false
 	minor, ok := numbers["DeviceFileMinor"]
 	return gpu.DeviceNode{
 		Path:  fmt.Sprintf("/dev/nvidia-caps/nvidia-cap%d", minor),
@@ -103,8 +105,7 @@ func capabilityNode(root, file string) (node gpu.DeviceNode, ok bool) {
 	}, ok
 }
 
-// readNumbers returns the numbers in the lines of a file of the driver, such as "DeviceFileMinor: 12", by name. After an
-// error, the map is empty.
+// readNumbers parses a driver file with lines such as "DeviceFileMinor: 12", and returns the numbers keyed by name.
 func readNumbers(file string) (map[string]int64, error) {
 	text, err := os.ReadFile(file)
 	numbers := map[string]int64{}
@@ -117,7 +118,7 @@ func readNumbers(file string) (map[string]int64, error) {
 	return numbers, err
 }
 
-// majorOf returns the major number of a character device driver; 0: the driver isn't loaded.
+// majorOf returns the major number of a character device driver, or 0 if the driver isn't loaded.
 func majorOf(root, driver string) int64 {
 	text, _ := os.ReadFile(filepath.Join(root, "proc/devices"))
 	for line := range strings.Lines(string(text)) {

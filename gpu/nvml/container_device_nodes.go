@@ -29,9 +29,8 @@ const modprobeTimeout = 10 * time.Second
 // makeControlNodes creates the missing device nodes that NVML needs, as nvidia-modprobe
 // does. Many hosts have no service that creates these nodes at boot.
 func makeControlNodes(root string) error {
-	// The driver numbers the GPUs without gaps. Their files in /proc aren't read,
-	// because that can hang.
-	gpus, _ := filepath.Glob(filepath.Join(root, "proc/driver/nvidia/gpus/*"))
+	// The driver numbers the GPUs without gaps, so counting them is enough. Reading their files in /proc can hang.
+	gpus, _ := filepath.Glob(filepath.Join(root, "proc/driver/nvidia/gpus/*")) // the pattern is valid
 	var nodes []gpu.DeviceNode
 	for i := range gpus {
 		nodes = append(nodes, deviceNode(int64(i)))
@@ -44,8 +43,7 @@ func makeControlNodes(root string) error {
 	})...)
 }
 
-// makeUVMNodes loads the kernel module of the device nodes that CUDA needs, and creates the
-// nodes.
+// makeUVMNodes creates the nvidia-uvm device nodes that CUDA needs, loading their kernel module first if necessary.
 func makeUVMNodes(root string) error {
 	if hasNode(root, "/dev/nvidia-uvm") {
 		return nil
@@ -68,14 +66,15 @@ func makeUVMNodes(root string) error {
 		gpu.DeviceNode{Path: "/dev/nvidia-uvm-tools", Major: major, Minor: uvmToolsMinor})
 }
 
-// makeNodes creates missing device nodes with the owner and mode that the driver's parameters name, unless the parameters
-// forbid new nodes.
+// makeNodes creates the device nodes that don't exist yet, with the owner and mode set in the driver's parameters.
+// It fails if those parameters forbid creating device nodes.
 func makeNodes(root string, nodes ...gpu.DeviceNode) error {
 	numbers, err := readNumbers(filepath.Join(root, "proc/driver/nvidia/params"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 
+	// The parameters override these defaults.
 	params := map[string]int64{"ModifyDeviceFiles": 1, "DeviceFileUID": 0, "DeviceFileGID": 0, "DeviceFileMode": 0o666}
 	maps.Copy(params, numbers)
 	if params["ModifyDeviceFiles"] == 0 {

@@ -17,12 +17,11 @@ import (
 	"berth/internal/message"
 )
 
-// openCLFile names the driver's library for programs that use OpenCL.
+// openCLFile tells OpenCL programs the name of the driver's library.
 const openCLFile = "/etc/OpenCL/vendors/nvidia.icd"
 
-// discoverFiles returns the driver's libraries, programs and firmware below root,
-// as found by NVIDIA's container toolkit. Hooks and sockets are excluded. problem
-// says why CUDA can't work in containers, and what to do; empty: CUDA works.
+// discoverFiles returns the driver's libraries, programs and firmware under root, as found by NVIDIA's container
+// toolkit, without hooks or sockets. If CUDA can't work in containers, problem says why and what to do.
 func discoverFiles(root, version string) (files []gpu.DriverFile, problem message.Text) {
 	taken := map[string]bool{}
 	for _, f := range findFiles(root, version) {
@@ -54,11 +53,10 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem messag
 	return files, message.Text{}
 }
 
-// cudaLibraries has the paths at which distributions and NVIDIA's installer place the
-// library of CUDA.
+// cudaLibraries lists the directories where distributions and NVIDIA's installer put libcuda.
 var cudaLibraries = []string{"usr/lib/*-linux-gnu", "usr/lib/*-linux-gnu/nvidia/current", "usr/lib64", "usr/lib", "usr/local/lib"}
 
-// missingCUDA says why no libcuda of the loaded driver's version exists.
+// missingCUDA explains why there is no libcuda that matches the loaded driver's version.
 func missingCUDA(root, version string) message.Text {
 	for _, dir := range cudaLibraries {
 		files, _ := filepath.Glob(filepath.Join(root, dir, "libcuda.so.*.*"))
@@ -68,11 +66,13 @@ func missingCUDA(root, version string) message.Text {
 				Advise(reloadAdvice)
 		}
 	}
+
 	return message.New("CUDA is unavailable: libcuda.so.%s isn't installed", version).
 		Advise("Install the driver's CUDA library (libcuda1 on Debian)")
 }
 
-// findFiles returns the files that nvcdi finds, and none after an error: missingCUDA gives better advice than nvcdi.
+// findFiles returns the driver files that nvcdi finds. If nvcdi fails, it returns no files and drops the error, because
+// missingCUDA gives better advice.
 func findFiles(root, version string) (found []gpu.DriverFile) {
 	quiet := logrus.New()
 	quiet.SetLevel(logrus.ErrorLevel)
@@ -84,7 +84,6 @@ func findFiles(root, version string) (found []gpu.DriverFile) {
 		nvcdi.WithFeatureFlags(nvcdi.FeatureDisableNvsandboxUtils, nvcdi.FeatureDisableIPCDiscoverer),
 		nvcdi.WithLogger(quiet),
 	)
-
 	if err != nil {
 		return nil
 	}
@@ -100,8 +99,8 @@ func findFiles(root, version string) (found []gpu.DriverFile) {
 	return found
 }
 
-// fixedVersion is a stub of NVML for nvcdi. The stub knows only the driver version. Any other
-// call panics, so that nvcdi never loads the real library.
+// fixedVersion is an NVML stub that keeps nvcdi from loading the real library. It knows only the driver version, and
+// any other call panics.
 type fixedVersion struct {
 	nvml.Interface
 	version string
@@ -116,8 +115,8 @@ func (fixedVersion) Shutdown() nvml.Return { return nvml.SUCCESS }
 // SystemGetDriverVersion returns the known version.
 func (k fixedVersion) SystemGetDriverVersion() (string, nvml.Return) { return k.version, nvml.SUCCESS }
 
-// containerMounts returns the mounts of a file. A library is mounted under its
-// soname, because the container has no symlink for the library.
+// containerMounts returns the mounts for a driver file. A library is mounted under its soname, because the container
+// doesn't have the usual symlink to it.
 func containerMounts(f gpu.DriverFile) []gpu.DriverFile {
 	if !strings.Contains(path.Base(f.Target), ".so.") {
 		return []gpu.DriverFile{f}
@@ -136,8 +135,8 @@ func containerMounts(f gpu.DriverFile) []gpu.DriverFile {
 	return mounts
 }
 
-// sonameOf returns the soname of a library, and false if the library is for another
-// architecture.
+// sonameOf returns a library's soname, falling back to its file name. It returns false if the library can't be read or
+// was built for another architecture.
 func sonameOf(file string) (string, bool) {
 	self, err := elf.Open("/proc/self/exe")
 	if err != nil {

@@ -8,16 +8,16 @@ import (
 	"berth/gpu"
 )
 
-// graphicsFiles are the files with which programs find the driver's libraries for OpenGL (EGL), Vulkan and ray
-// tracing. Packages of distributions and NVIDIA's installer use different directories below /etc and /usr/share. The
-// programs of a container look in both.
+// graphicsFiles are the files that programs use to find the driver's libraries for OpenGL (EGL), Vulkan and ray
+// tracing. They're under /etc or /usr/share, depending on whether the driver came from a distribution package or from
+// NVIDIA's installer. Programs in a container look in both.
 var graphicsFiles = []string{
 	"glvnd/egl_vendor.d/*nvidia*.json", "egl/egl_external_platform.d/*nvidia*.json",
 	"vulkan/icd.d/nvidia*.json", "vulkan/implicit_layer.d/nvidia*.json", "nvidia/nvoptix.bin",
 }
 
-// addGraphics adds the files and the device nodes with which programs draw on a GPU without a screen. MIG devices can't
-// draw.
+// addGraphics adds the files and device nodes that programs need for headless rendering. MIG devices can't render, so
+// they get none.
 func (c *containerDevice) addGraphics(info gpu.Info) {
 	if info.Parent != "" {
 		return
@@ -25,12 +25,14 @@ func (c *containerDevice) addGraphics(info gpu.Info) {
 
 	c.addNode("/dev/nvidia-modeset")
 	c.addRenderNodes(info.PCIBusID)
+
 	for _, dir := range []string{"/etc", "/usr/share"} {
 		for _, pattern := range graphicsFiles {
 			found, _ := filepath.Glob(filepath.Join(c.root, dir, pattern)) // the pattern is valid
 			for _, file := range found {
 				if _, err := os.Stat(file); err != nil {
-					continue // a dangling symlink of a removed package; a container with this mount couldn't start
+					// A removed package left a dangling symlink. Mounting it would keep the container from starting.
+					continue
 				}
 				c.Files = append(c.Files, gpu.DriverFile{
 					Source: file,
@@ -41,7 +43,7 @@ func (c *containerDevice) addGraphics(info gpu.Info) {
 	}
 }
 
-// addRenderNodes adds the device nodes in /dev/dri with which programs draw on a single GPU.
+// addRenderNodes adds one GPU's render nodes from /dev/dri.
 func (c *containerDevice) addRenderNodes(pciAddress string) {
 	nodes, _ := filepath.Glob(filepath.Join(pciDir(c.root, pciAddress), "drm/renderD*")) // the pattern is valid
 	for _, node := range nodes {

@@ -17,15 +17,15 @@ import (
 type device struct {
 	nvml.Device
 	info       gpu.Info
-	gpu        int         // index of the GPU
-	mig        migInstance // of a MIG device
-	migEnabled bool        // of a GPU: MIG mode is on
+	gpu        int         // index of the GPU, or of a MIG device's parent GPU
+	mig        migInstance // set only for a MIG device
+	migEnabled bool        // whether this is a GPU in MIG mode
 	memory     memoryKind
 }
 
 const mib = 1 << 20
 
-// listOnce returns the cached devices. If list hasn't succeeded yet, listOnce calls list.
+// listOnce returns the cached devices, listing them first if no listing has succeeded yet.
 func (s *server) listOnce(p *progress) ([]*device, error) {
 	if devices := s.devices.Load(); devices != nil {
 		return *devices, nil
@@ -34,7 +34,7 @@ func (s *server) listOnce(p *progress) ([]*device, error) {
 	return list.devices, err
 }
 
-// readEachDevice returns the results of read for all devices of the latest list.
+// readEachDevice calls read for each device in the latest list, and concatenates the results.
 func readEachDevice[T any](s *server, p *progress, read func(*device) []T) ([]T, error) {
 	devices, err := s.listOnce(p)
 	all := []T{}
@@ -45,15 +45,15 @@ func readEachDevice[T any](s *server, p *progress, read func(*device) []T) ([]T,
 	return all, err
 }
 
-// deviceList has the devices that this process (the child of berthd that loads NVML) may call.
+// deviceList lists the devices that this child process may call.
 type deviceList struct {
 	devices []*device
-	count   int             // of all GPUs
-	failed  map[int]failure // by the index of the GPU
+	count   int             // total number of GPUs, including skipped and failed ones
+	failed  map[int]failure // keyed by GPU index
 }
 
-// list lists and caches the devices. In the first call, the driver initialises the GPUs one after another, which
-// takes a second or more for each GPU without persistence mode.
+// list lists the devices, and caches the result. On the first call, the driver initializes the GPUs one by one, which
+// takes a second or more per GPU unless persistence mode is on.
 func (s *server) list(p *progress) (deviceList, error) {
 	count, ret := s.lib.DeviceGetCount()
 	if ret != nvml.SUCCESS {
@@ -86,8 +86,8 @@ func (s *server) list(p *progress) (deviceList, error) {
 	return l, nil
 }
 
-// readDevice reads the description of a GPU. UUID, name and memory are required. After an error, the device is nil
-// only if the driver has no handle for the index.
+// readDevice reads a GPU's description. The UUID, name and memory size are required, and the rest is optional. On
+// error, the returned device is nil only if the driver has no handle for the index.
 func (s *server) readDevice(index int) (*device, nvml.Return) {
 	handle, ret := s.lib.DeviceGetHandleByIndex(index)
 	if ret != nvml.SUCCESS {
@@ -135,13 +135,13 @@ func pciAddress(pci nvml.PciInfo) string {
 	return fmt.Sprintf("%08X:%02X:%02X.0", pci.Domain, pci.Bus, pci.Device)
 }
 
-// pciDir returns the directory of the kernel for a PCI address. The domain of the address has eight digits,
-// but the kernel leaves out the first four digits if they are zeros.
+// pciDir returns the sysfs directory for a PCI address. The address has an eight-digit domain, but the kernel omits the
+// first four digits if they're zeros.
 func pciDir(root, address string) string {
 	return filepath.Join(root, "sys/bus/pci/devices", strings.TrimPrefix(strings.ToLower(address), "0000"))
 }
 
-// numaNode returns the NUMA node of a PCI address, or -1.
+// numaNode returns the NUMA node of a PCI address, or -1 if it's unknown.
 func numaNode(root, address string) int {
 	text, err := os.ReadFile(filepath.Join(pciDir(root, address), "numa_node"))
 	if err != nil {

@@ -6,17 +6,20 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// infoROMResult is the result of the latest validation of a GPU's InfoROM, the flash memory with its records of errors.
+// infoROMResult is the result of the latest validation of a GPU's InfoROM, the flash memory where it records errors.
 type infoROMResult struct {
 	known, corrupt bool
-	next           time.Time // of the next validation
+	next           time.Time // when the next validation is due
 }
 
-// A validation reads the whole InfoROM from the flash memory, which is slow.
+// Validating an InfoROM reads all of it from flash memory, which is slow.
 const (
-	infoROMInterval        = time.Hour   // as in DCGM
-	corruptInfoROMInterval = time.Minute // so that the fault ends soon after a repair
-	infoROMTimePerRequest  = time.Second // afterwards, the other GPUs wait for the next request
+	// infoROMInterval is the time between validations, and is the same as DCGM's.
+	infoROMInterval = time.Hour
+	// corruptInfoROMInterval is shorter, so that the fault clears soon after a repair.
+	corruptInfoROMInterval = time.Minute
+	// infoROMTimePerRequest limits the time spent on validation. Any remaining GPUs wait for the next request.
+	infoROMTimePerRequest = time.Second
 )
 
 // validateInfoROMs validates the InfoROMs that are due.
@@ -30,7 +33,7 @@ func (s *server) validateInfoROMs(devices []*device, p *progress, now func() tim
 			continue
 		}
 
-		p.beginGPUCall(d.gpu, true /* waking */) // for the longer time limit
+		p.beginGPUCall(d.gpu, true /* waking */) // waking gets the longer timeout
 		ret := d.ValidateInforom()
 		result := infoROMResult{known: ret == nvml.SUCCESS, next: now().Add(infoROMInterval)}
 		if ret == nvml.ERROR_CORRUPTED_INFOROM {

@@ -8,14 +8,13 @@ import (
 	"berth/gpu"
 )
 
-// knownDevices has all devices of the host, including devices that don't answer. It is the content of Config.KnownFile.
+// knownDevices lists all of the host's devices, including unresponsive ones. It's what Config.KnownFile stores.
 type knownDevices struct {
 	Known       []gpu.Info  `json:"devices"`
 	SwitchPorts switchPorts `json:"switch_ports,omitempty"`
 }
 
-// readKnown returns the devices that saveKnown has written before a restart, or no devices if there
-// is no valid file.
+// readKnown returns the devices that saveKnown wrote before a restart, or none if the file is missing or invalid.
 func readKnown(cfg *Config) knownDevices {
 	var file knownDevices
 	text, err := os.ReadFile(cfg.KnownFile)
@@ -25,8 +24,7 @@ func readKnown(cfg *Config) knownDevices {
 	return file
 }
 
-// saveKnown writes the known devices to the file if they have changed. The caller holds mu, so
-// saveKnown skips the slow fsync. That is safe: readKnown ignores a file that a power failure has damaged.
+// saveKnown writes the known devices to Config.KnownFile, and logs any error. d.mu must be held.
 func (d *Driver) saveKnown() {
 	path := d.cfg.KnownFile
 	if path == "" {

@@ -12,27 +12,31 @@ import (
 	"berth/gpu"
 )
 
-// memoryKind says how the memory of a GPU relates to the memory of the host. Only with dedicated memory does the memory
-// in use show what programs have left on a GPU.
+// memoryKind says how a GPU's memory relates to the host's. Only with dedicated memory does the amount in use show what
+// programs have left behind on the GPU.
 type memoryKind int
 
 const (
-	dedicatedMemory  memoryKind = iota
-	numaMemory                  // the kernel manages the GPU's memory as a NUMA node, and puts cached files there: GH200, GB200
-	integratedMemory            // the GPU uses the memory of the host: GB10 (DGX Spark), Jetson
+	// dedicatedMemory belongs to the GPU alone.
+	dedicatedMemory memoryKind = iota
+	// numaMemory is managed by the kernel as a NUMA node, so it also holds cached files (GH200, GB200).
+	numaMemory
+	// integratedMemory is the host's own memory, as on the GB10 (DGX Spark) and Jetson.
+	integratedMemory
 )
 
 var (
-	// integratedTypes matches integrated GPUs, for which some drivers give 0 or the host's memory instead of an error.
+	// integratedTypes matches integrated GPUs. For these, some drivers report 0 or the host's memory size instead
+	// of an error.
 	integratedTypes = regexp.MustCompile(`^(GB10|THOR|ORIN)(-|$)`)
-	// graceTypes matches GPUs beside a Grace processor, for drivers that can't name the NUMA node of a GPU.
+	// graceTypes matches GPUs paired with a Grace CPU. It's needed for drivers that can't report a GPU's NUMA node.
 	graceTypes = regexp.MustCompile(`^G[HB][0-9]00`)
 )
 
-// maxNUMANodes is the limit of Linux.
+// maxNUMANodes is Linux's limit on the number of NUMA nodes.
 const maxNUMANodes = 1024
 
-// describeMemory sets the size and the kind of a GPU's memory.
+// describeMemory fills in the size and kind of a GPU's memory.
 func (s *server) describeMemory(d *device) nvml.Return {
 	memory, ret := d.GetMemoryInfo()
 	if ret == nvml.ERROR_NOT_SUPPORTED || ret == nvml.SUCCESS && integratedTypes.MatchString(d.info.Type) {
@@ -54,6 +58,7 @@ func (s *server) describeMemory(d *device) nvml.Return {
 	return ret
 }
 
+// isNUMANode reports whether the kernel manages the GPU's memory as a NUMA node.
 func (s *server) isNUMANode(d *device) bool {
 	if !s.lib.has("nvmlDeviceGetNumaNodeId") {
 		return false
@@ -62,7 +67,7 @@ func (s *server) isNUMANode(d *device) bool {
 	return ret == nvml.SUCCESS && node < maxNUMANodes
 }
 
-// readIntegratedMemory reads the memory of an integrated GPU. The memory in use is the memory of the GPU's processes.
+// readIntegratedMemory reads an integrated GPU's memory values. The memory in use is the sum over its processes.
 func (s *server) readIntegratedMemory(d *device, v values) nvml.Return {
 	v[gpu.MemoryTotal], v[gpu.MemoryUsed] = float64(d.info.MemoryMiB*mib), 0
 	for _, p := range s.processesOf(d) {
@@ -71,12 +76,14 @@ func (s *server) readIntegratedMemory(d *device, v values) nvml.Return {
 	return nvml.SUCCESS
 }
 
-// ProcessorMemoryMiB returns the memory of the NUMA nodes with processors, on a host whose GPUs are NUMA nodes too. There the
-// kernel's total includes the memory of the GPUs as soon as the driver has initialised them. On other hosts the result is 0.
+// ProcessorMemoryMiB returns the total memory of the NUMA nodes that have CPUs, on a host whose GPUs are NUMA
+// nodes too. On such a host, the kernel's total includes GPU memory once the driver has initialized the GPUs.
+// On other hosts, it returns 0.
 func ProcessorMemoryMiB(root string) (sum int64) {
 	if files, _ := filepath.Glob(filepath.Join(root, "proc/driver/nvidia/gpus/*/numa_status")); len(files) == 0 {
 		return 0
 	}
+
 	nodes, _ := filepath.Glob(filepath.Join(root, "sys/devices/system/node/node[0-9]*"))
 	for _, node := range nodes {
 		if cores, _ := os.ReadFile(filepath.Join(node, "cpulist")); strings.TrimSpace(string(cores)) != "" {
@@ -88,13 +95,13 @@ func ProcessorMemoryMiB(root string) (sum int64) {
 
 var memTotalLine = regexp.MustCompile(`MemTotal: +([0-9]+) kB`)
 
-// memTotalMiB returns the total in a file meminfo of the kernel; 0: unknown.
+// memTotalMiB returns the MemTotal value from one of the kernel's meminfo files, or 0 if it can't be read.
 func memTotalMiB(file string) int64 {
 	text, _ := os.ReadFile(file)
 	found := memTotalLine.FindSubmatch(text)
 	if found == nil {
 		return 0
 	}
-	kib, _ := strconv.ParseInt(string(found[1]), 10, 64)
+	kib, _ := strconv.ParseInt(string(found[1]), 10, 64) // the pattern matches only digits
 	return kib >> 10
 }

@@ -13,8 +13,8 @@ import (
 // maxPCIeLanes is the widest link that PCIe defines.
 const maxPCIeLanes = 32
 
-// readPCIeWidth reads the current and the normal width of the PCIe link. A GPU that saves power may switch lanes off, so
-// a narrow link is reported only if it was measured while the GPU wasn't saving power.
+// readPCIeWidth reads the current and expected width of the PCIe link. A GPU may turn lanes off to save power, so a
+// narrow link is reported only if it was measured while the GPU wasn't saving power.
 func (s *server) readPCIeWidth(d *device, v values) {
 	if !s.lib.hasAll("nvmlDeviceGetCurrPcieLinkWidth", "nvmlDeviceGetMaxPcieLinkWidth") || s.usesC2C(d) {
 		return
@@ -35,16 +35,16 @@ func (s *server) readPCIeWidth(d *device, v values) {
 	}
 }
 
-// minSharedLanes is what a card gets at least if a mainboard divides the lanes of a port among slots and disks.
+// minSharedLanes is the fewest lanes that a card gets when a motherboard splits a port's lanes among slots and disks.
 const minSharedLanes = 4
 
-// wiredLanes returns how many lanes lead to a GPU that works with width lanes. Without a proof of more lanes, the result
-// is width: then the agent notices only a link that becomes narrower.
+// wiredLanes returns how many lanes are wired to a GPU that's currently using width lanes. Without evidence of more
+// lanes, it returns width, in which case the agent notices a link only if it gets narrower.
 func (s *server) wiredLanes(d *device, width int) int {
 	switch slot := slotWidth(s.settings.Root, d.info.PCIBusID); {
 	case d.info.IsWorkstationCard() && width >= minSharedLanes:
 		return width
-	case slot >= width && !s.isInVirtualMachine(d): // a virtual machine invents its slots
+	case slot >= width && !s.isInVirtualMachine(d): // a virtual machine's slots are made up
 		return slot
 	case isBoardModule(d.info.Model):
 		return maxPCIeLanes
@@ -60,16 +60,17 @@ func (s *server) isInVirtualMachine(d *device) bool {
 	return ret == nvml.SUCCESS && (mode == nvml.GPU_VIRTUALIZATION_MODE_PASSTHROUGH || mode == nvml.GPU_VIRTUALIZATION_MODE_VGPU)
 }
 
-// slotWidth returns the number of lanes of the port to which a PCI device is connected; 0: unknown.
+// slotWidth returns the number of lanes on the port that a PCI device is plugged into, or 0 if that's unknown.
 func slotWidth(root, address string) int {
-	// The directory of a device is a link into the directory of its port. filepath.Join would drop the link.
+	// The device's directory is a symlink into its port's directory. filepath.Join would remove the ".." without
+	// following the symlink.
 	text, _ := os.ReadFile(pciDir(root, address) + "/../max_link_width") // #nosec G304 -- a file of the kernel
 	lanes, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	return lanes
 }
 
-// usesC2C reports whether a GPU reaches the processor by NVLink-C2C, as in GH200, GB200 and GB10. Its PCIe link carries
-// no data of programs, and is narrow by design.
+// usesC2C reports whether a GPU is connected to the CPU by NVLink-C2C, as in the GH200, GB200 and GB10. Such a GPU's
+// PCIe link carries no application data, and is narrow by design.
 func (s *server) usesC2C(d *device) bool {
 	if !s.lib.has("nvmlDeviceGetC2cModeInfoV") {
 		return false
@@ -78,7 +79,7 @@ func (s *server) usesC2C(d *device) bool {
 	return ret == nvml.SUCCESS && info.IsC2cEnabled != 0
 }
 
-// savesPower reports whether a GPU is in a performance state below those in which CUDA programs run.
+// savesPower reports whether a GPU is in a lower performance state than those that CUDA programs run in.
 func (s *server) savesPower(d *device) bool {
 	if !s.lib.has("nvmlDeviceGetPerformanceState") {
 		return false

@@ -6,15 +6,14 @@ import (
 	"time"
 )
 
-// maxProbeDoublings limits the delay between two probes of a GPU: with the default
-// MaxBackoff, to about an hour.
+// maxProbeDoublings caps the delay between probes of a GPU, at about an hour with the default MaxBackoff.
 const maxProbeDoublings = 6
 
-// errProbed is the reason with which probe kills its child process at the end.
+// errProbed is the reason that probe gives for killing its child process when it's done.
 var errProbed = errors.New("probe finished")
 
-// startProbes starts a probe for each failed GPU whose back-off has passed. A probe tests in a separate process whether
-// the GPU answers again. The caller holds mu.
+// startProbes starts a probe for each failed GPU whose backoff has elapsed. A probe uses a separate process to test
+// whether the GPU responds again. d.mu must be held.
 func (d *Driver) startProbes() {
 	if d.isClosed() || d.resetting {
 		return
@@ -41,10 +40,11 @@ func (d *Driver) startProbes() {
 	}
 }
 
-// RetryFailed makes the next Inventory probe all failed GPUs.
+// RetryFailed makes the next Inventory call probe all failed GPUs.
 func (d *Driver) RetryFailed() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.devices.filter.Retry()
 	for _, f := range d.devices.failed {
 		f.probes = 0
@@ -52,13 +52,13 @@ func (d *Driver) RetryFailed() {
 	}
 }
 
+// nextProbe returns when to probe a failed GPU next. The delay doubles with each probe.
 func (d *Driver) nextProbe(f *failedGPU) time.Time {
 	return time.Now().Add(d.cfg.MaxBackoff << min(f.probes, maxProbeDoublings))
 }
 
-// probe sends one request of each kind to a process that calls only the failed GPU. If all
-// requests succeed, probe replaces the child process that makes the regular NVML calls, and the new child calls the GPU
-// again.
+// probe tests a failed GPU with c, a child that calls only that GPU. If the GPU has recovered, probe replaces the main
+// child, so that the new one calls the GPU again.
 func (d *Driver) probe(c *child, index int) {
 	err := d.initChild(c, settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Only: &index})
 	for _, r := range []struct {
@@ -92,7 +92,7 @@ func failureIn(result json.RawMessage, index int) error {
 	var reply struct {
 		Failed map[int]failure `json:"failed"`
 	}
-	_ = json.Unmarshal(result, &reply) // error ignored: some results are JSON arrays, which report no failures
+	_ = json.Unmarshal(result, &reply) // fails for results that are JSON arrays, but those report no failures
 	if f, ok := reply.Failed[index]; ok {
 		return errors.New(f.Error)
 	}

@@ -8,14 +8,14 @@ import (
 	"berth/gpu"
 )
 
-// processesOf lists the compute and graphics processes of a device. The processes of a GPU in MIG mode are listed for
-// its MIG devices only.
+// processesOf lists a device's compute and graphics processes. On a GPU in MIG mode, processes are listed only under
+// the MIG devices.
 func (s *server) processesOf(d *device) (processes []gpu.Process) {
 	if d.migEnabled {
 		return nil
 	}
 
-	seen := map[uint32]int{} // index in processes, by PID
+	seen := map[uint32]int{} // maps a PID to its index in processes
 	for _, p := range s.readProcesses(d) {
 		i, ok := seen[p.Pid]
 		if !ok {
@@ -34,13 +34,13 @@ func (s *server) processesOf(d *device) (processes []gpu.Process) {
 	return processes
 }
 
-// listedProcess is an entry in one of the driver's lists of processes.
+// listedProcess is an entry in one of the driver's process lists.
 type listedProcess struct {
 	nvml.ProcessInfo
 	isGraphics bool
 }
 
-// readProcesses returns the lists of all kinds of processes. A process may be in several lists.
+// readProcesses concatenates all of the driver's process lists for a device, so a process may appear more than once.
 func (s *server) readProcesses(d *device) (found []listedProcess) {
 	for _, kind := range []struct {
 		symbol     string
@@ -63,6 +63,7 @@ func (s *server) readProcesses(d *device) (found []listedProcess) {
 	return found
 }
 
+// usedMiB converts a process's memory use to MiB, or returns 0 if the driver doesn't know it.
 func usedMiB(bytes uint64) int64 {
 	if bytes == math.MaxUint64 { // NVML_VALUE_NOT_AVAILABLE
 		return 0

@@ -16,20 +16,21 @@ import (
 	"berth/gpu"
 )
 
-// resetProgram resets GPUs. NVML has no public function for a reset.
+// resetProgram is the program that resets GPUs. NVML has no public function for that.
 const resetProgram = "nvidia-smi"
 
-// resetTimeout limits a reset, and each of the two steps that follow: restoring the persistence mode, and listing the GPUs.
+// resetTimeout limits the reset, and each of the two steps after it: restoring persistence mode and listing the GPUs.
 const resetTimeout = 5 * time.Minute
 
 var errResetHangs = errors.New(resetProgram + " timed out")
 
-// fabricPrograms has the names, as the kernel shortens them, of the programs that keep the NVLinks of all GPUs working.
-// These programs stay during a reset: on Ampere, a GPU behind NVSwitches can be reset alone only while the fabric manager runs.
+// fabricPrograms lists the programs that keep all of the GPUs' NVLinks working, by the truncated names that the kernel
+// reports. They keep running during a reset: on Ampere, a GPU behind NVSwitches can be reset on its own only while the
+// fabric manager is running.
 var fabricPrograms = []string{fabricManagerName, "nvidia-imex"}
 
-// FindOpeners implements [gpu.Driver]. NVML lists only processes that compute or draw, but each open file of a GPU
-// prevents a reset.
+// FindOpeners implements [gpu.Driver]. It searches /proc, because NVML lists only compute and graphics processes,
+// while any open file descriptor for a GPU blocks a reset.
 func (d *Driver) FindOpeners(gpus []gpu.Info) (pids []int, err error) {
 	proc := filepath.Join(d.cfg.Root, "proc")
 	entries, err := os.ReadDir(proc)
@@ -49,10 +50,11 @@ func (d *Driver) FindOpeners(gpus []gpu.Info) (pids []int, err error) {
 	return pids, nil
 }
 
-// hasOpened reports whether the process with a directory in /proc has opened one of the GPUs. hasOpened compares
-// names, because stat would hang on a file of a dead NFS server.
+// hasOpened reports whether the process whose /proc directory is dir has one of the GPUs open. It compares file names,
+// because stat would hang on a file from a dead NFS server.
 func hasOpened(dir string, gpus []gpu.Info) bool {
-	files, _ := os.ReadDir(filepath.Join(dir, "fd")) // error ignored: the process has ended
+	// The errors below mean that the process has exited or closed the file.
+	files, _ := os.ReadDir(filepath.Join(dir, "fd"))
 	for _, file := range files {
 		target, _ := os.Readlink(filepath.Join(dir, "fd", file.Name()))
 		if slices.ContainsFunc(gpus, func(g gpu.Info) bool { return deviceNode(g.Minor).Path == strings.TrimSuffix(target, " (deleted)") }) {
@@ -73,16 +75,16 @@ func (d *Driver) isChild(pid int) bool {
 	return false
 }
 
-// Reset implements [gpu.Driver]. It first ends berthd's child processes that call NVML: they have all GPUs open, which
-// would prevent the reset.
+// Reset implements [gpu.Driver]. It first kills berthd's own NVML child processes, because they have every GPU open
+// and would block the reset.
 func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	d.suspendChildren(ctx)
 	err := resetGPUs(ctx, gpus, resetTimeout)
 	d.mu.Lock()
 	d.resetting = false
 	d.devices.filter.Retry()
-	for _, answer := range d.slow.answers { // an answer from before the reset would bring back the fault
-		answer.at = time.Time{}
+	for _, answer := range d.slow.answers {
+		answer.at = time.Time{} // a cached answer from before the reset would bring the fault back
 	}
 
 	for _, g := range gpus {
@@ -106,8 +108,8 @@ func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	return err
 }
 
-// suspendChildren ends all processes that call NVML, and prevents new processes. A process that hangs in the driver may never
-// exit. Then the reset fails with an error of nvidia-smi.
+// suspendChildren kills all NVML child processes, and keeps new ones from starting. A process that's stuck in the
+// driver may never exit, in which case nvidia-smi will fail to reset the GPU.
 func (d *Driver) suspendChildren(ctx context.Context) {
 	d.mu.Lock()
 	d.resetting = true
@@ -130,9 +132,11 @@ func (d *Driver) suspendChildren(ctx context.Context) {
 	}
 }
 
-// resetGPUs resets GPUs with one command. The persistence mode counts as a user of a GPU, also without its daemon, so
-// the mode is off during the reset. No GPU of the host is monitored meanwhile. To keep this time short, all calls up to
-// the reset share one timeout. The end of ctx interrupts no reset that has begun.
+// resetGPUs resets the GPUs with a single command. Persistence mode counts as a user of a GPU even without its daemon,
+// so it's turned off for the reset.
+//
+// None of the host's GPUs are monitored in the meantime. To keep that gap short, all calls up to and including the
+// reset share one timeout. Canceling ctx doesn't interrupt a reset that has started.
 func resetGPUs(ctx context.Context, gpus []gpu.Info, timeout time.Duration) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -155,15 +159,14 @@ func resetGPUs(ctx context.Context, gpus []gpu.Info, timeout time.Duration) erro
 	_, err := runResetProgram(ctx, "--gpu-reset", "-i", strings.Join(uuids, ","))
 	ctx, cancel = context.WithTimeout(base, timeout)
 	defer cancel()
-
 	for _, uuid := range persistent {
 		_, _ = runResetProgram(ctx, "-pm", "1", "-i", uuid)
 	}
 	return err
 }
 
-// runResetProgram returns the output of resetProgram in one line. The call returns at the end of ctx even if the
-// program hangs in the driver and can't be killed.
+// runResetProgram runs resetProgram, and returns its output as a single line. It returns when ctx is done, even if the
+// program is stuck in the driver and can't be killed.
 func runResetProgram(ctx context.Context, args ...string) (string, error) {
 	var output []byte
 	ended := make(chan error, 1)

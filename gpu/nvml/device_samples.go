@@ -16,31 +16,35 @@ func (s *server) samples(p *progress) ([]gpu.Sample, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.validateInfoROMs(devices, p, time.Now)
 	s.cache.fabricManager.isCurrent = false
 	return readEachDevice(s, p, s.sampleOf)
 }
 
-// sampleCache has the values that this process keeps, because it can't read them with each sample.
+// sampleCache holds values that this process keeps between samples, because they can't be read every time.
 type sampleCache struct {
-	infoROMs      map[string]infoROMResult // by UUID
-	workingWidths map[string]int           // by UUID: latest number of PCIe lanes that was not reduced to save power
+	infoROMs map[string]infoROMResult // keyed by UUID
+	// workingWidths holds each GPU's latest PCIe width that wasn't reduced to save power, keyed by UUID.
+	workingWidths map[string]int
 	fabricManager fabricManager
 }
 
-// sampleOf reads all values of a device. The result is empty if the device is lost or has no values.
+// sampleOf returns one sample with all of a device's values, or none if the device is lost or reports no values.
 func (s *server) sampleOf(d *device) []gpu.Sample {
 	v := values{}
 	if ret := s.readMemory(d, v); ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
 		return nil
 	}
 
-	if d.info.Parent == "" { // a MIG device has only its memory
+	// A MIG device reports only its memory.
+	if d.info.Parent == "" {
 		for _, r := range metricReaders {
 			if s.lib.has(r.symbol) && isLost(r.read(d.Device, v)) {
 				return nil
 			}
 		}
+
 		s.readThrottling(d, v)
 		s.dropUsualThrottling(d, v)
 		s.readHealth(d, v)
@@ -52,23 +56,25 @@ func (s *server) sampleOf(d *device) []gpu.Sample {
 
 	for q, value := range v {
 		if math.IsNaN(value) || math.IsInf(value, 0) {
-			v[q] = -1 // JSON can't encode NaN or Inf; -1 is also recognized as an impossible value
+			v[q] = -1 // JSON can't encode NaN or Inf, and the parent rejects -1 as impossible too
 		}
 	}
 	return []gpu.Sample{{UUID: d.info.UUID, At: time.Now(), Values: v}}
 }
 
-// readHealth reads the settings, the connections and the wear of a GPU.
+// readHealth reads the values that describe a GPU's settings, connections and wear.
 func (s *server) readHealth(d *device, v values) {
 	for _, r := range healthReaders {
 		if s.lib.has(r.symbol) {
 			_ = r.read(d.Device, v) // a value that can't be read is left out
 		}
 	}
+
 	_, hasECC := v[gpu.ECCMode] // without ECC, the InfoROM has no records of faulty memory
 	if result := s.cache.infoROMs[d.info.UUID]; result.known && hasECC {
 		v[gpu.InfoROMCorrupt] = boolValue(result.corrupt)
 	}
+
 	s.readPCIeWidth(d, v)
 	s.readFabric(d, v)
 }
@@ -79,6 +85,7 @@ type metricReader struct {
 	read   func(nvml.Device, values) nvml.Return
 }
 
+// values collects the measurements for one sample.
 type values map[gpu.Quantity]float64
 
 // set stores a value if ret is SUCCESS.
@@ -88,7 +95,7 @@ func (v values) set(q gpu.Quantity, value float64, ret nvml.Return) {
 	}
 }
 
-// NVML's units in base units.
+// Factors that convert NVML's units to base units.
 const (
 	percent   = 1.0 / 100
 	milli     = 1.0 / 1000
@@ -96,6 +103,7 @@ const (
 	kilobyte  = 1000
 )
 
+// metricReaders read a GPU's usage and error counters.
 var metricReaders = []metricReader{
 	{"nvmlDeviceGetUtilizationRates", func(d nvml.Device, v values) nvml.Return {
 		u, ret := d.GetUtilizationRates()
@@ -133,7 +141,7 @@ var metricReaders = []metricReader{
 	{"nvmlDeviceGetFieldValues", readLinkErrors},
 }
 
-// healthReaders read the settings and the wear of a GPU.
+// healthReaders read a GPU's settings and wear.
 var healthReaders = []metricReader{
 	{"nvmlDeviceGetComputeMode", func(d nvml.Device, v values) nvml.Return {
 		mode, ret := d.GetComputeMode()
@@ -163,7 +171,7 @@ var healthReaders = []metricReader{
 	}},
 }
 
-// readValue returns the reader of a single quantity. unit is the unit of the function's result.
+// readValue returns a metricReader for a single quantity. It multiplies read's result by unit to get base units.
 func readValue[T int | uint32 | uint64](symbol string, read func(nvml.Device) (T, nvml.Return), q gpu.Quantity, unit float64) metricReader {
 	return metricReader{symbol, func(d nvml.Device, v values) nvml.Return {
 		value, ret := read(d)
@@ -172,13 +180,13 @@ func readValue[T int | uint32 | uint64](symbol string, read func(nvml.Device) (T
 	}}
 }
 
-// withArgument returns a function of NVML with a fixed argument, such as the kind of a clock.
+// withArgument binds the argument of an NVML function, such as which clock to read.
 func withArgument[A any](read func(nvml.Device, A) (uint32, nvml.Return), argument A) func(nvml.Device) (uint32, nvml.Return) {
 	return func(d nvml.Device) (uint32, nvml.Return) { return read(d, argument) }
 }
 
-// usedMemoryOf reads only the memory in use on a device, because some of the other values take 20 ms each. The result is
-// empty after an error.
+// usedMemoryOf reads only a device's memory use, because some of the other values take 20 ms each. It returns nothing
+// if the read fails, or if the device has no dedicated memory.
 func (s *server) usedMemoryOf(d *device) []gpu.MemoryUse {
 	v := values{}
 	if d.memory != dedicatedMemory || s.readMemory(d, v) != nvml.SUCCESS {
@@ -195,8 +203,8 @@ func (s *server) hasDisplay(d *device) bool {
 	return ret == nvml.SUCCESS && state == nvml.FEATURE_ENABLED
 }
 
-// readMemory prefers GetMemoryInfo_v2, which doesn't count the driver's reserved
-// memory as used.
+// readMemory reads a device's total, used and free memory. It prefers GetMemoryInfo_v2, which doesn't count the
+// driver's reserved memory as used.
 func (s *server) readMemory(d *device, v values) nvml.Return {
 	if d.memory == integratedMemory {
 		return s.readIntegratedMemory(d, v)
@@ -229,11 +237,11 @@ func (s *server) readThrottling(d *device, v values) {
 	}
 }
 
-// maxTargetTemperature is the highest temperature in °C at which workstation cards hold themselves under load.
+// maxTargetTemperature is the highest temperature, in °C, that a workstation card aims to hold under load.
 const maxTargetTemperature = 90
 
-// dropUsualThrottling removes the reasons for lower clocks that are the normal regulation of a workstation card, so that
-// they cause no notice and no alert: the card holds its target temperature, or has no work.
+// dropUsualThrottling clears the throttle reasons that are normal for a workstation card, so that they raise no notice
+// or alert. Such a card lowers its clocks to hold its target temperature, and when it has no work.
 func (s *server) dropUsualThrottling(d *device, v values) {
 	mask := uint64(v[gpu.ThrottleReasons])
 	if mask&(gpu.ThrottledByHeat|gpu.ThrottledByHardware) == 0 || !d.info.IsWorkstationCard() || v[gpu.Temperature] > maxTargetTemperature {
@@ -266,6 +274,7 @@ func readFields(d nvml.Device, v values) nvml.Return {
 	return ret
 }
 
+// fieldValue decodes a field's value. It returns false if the field couldn't be read or has an unknown type.
 func fieldValue(f nvml.FieldValue) (float64, bool) {
 	if nvml.Return(f.NvmlReturn) != nvml.SUCCESS { // #nosec G115 -- the library's own code
 		return 0, false
@@ -294,7 +303,7 @@ func boolValue(b bool) float64 {
 	return 0
 }
 
-// withEntry sets an entry of a map that may be nil.
+// withEntry sets m[key] and returns m, allocating it first if it's nil.
 func withEntry[V any](m map[string]V, key string, value V) map[string]V {
 	if m == nil {
 		m = map[string]V{}

@@ -26,8 +26,8 @@ func (s *server) readSerial(handle nvml.Device) string {
 	return serial
 }
 
-// serialText matches serial numbers. A damaged InfoROM can contain any bytes.
+// serialText matches plausible serial numbers. A damaged InfoROM can contain arbitrary bytes.
 var serialText = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z._-]{0,29}$`)
 
-// isPlaceholder reports whether a text has only zeros, like the value of a field that was never written.
+// isPlaceholder reports whether text is all zeros and separators, like a field that was never written.
 func isPlaceholder(text string) bool { return strings.Trim(text, "0.-") == "" }

@@ -12,35 +12,39 @@ import (
 	"berth/gpu/plausible"
 )
 
-// deviceState is what a Driver knows about the GPUs and MIG devices of the host. The child process that calls NVML lists
-// only the GPUs that answer. deviceState adds the GPUs of earlier lists with a fault for each, because runs may still
-// hold them. Driver.mu guards all fields.
+// deviceState is what a Driver knows about the host's GPUs and MIG devices. The NVML child process lists only the GPUs
+// that respond. deviceState adds back the GPUs from earlier lists, each with a fault, because runs may still hold them.
+// Driver.mu guards all fields.
 type deviceState struct {
-	latest inventoryReply // the child's latest list, without the GPUs that don't answer
-	listed bool           // latest is set
+	latest inventoryReply // the child's latest list, which omits unresponsive GPUs
+	listed bool           // whether latest has been set
+
 	knownDevices
-	saved []byte // the content of Config.KnownFile
-	// driverFault is the reason why the driver can't list the devices; zero: the driver can.
+	saved []byte // what was last written to Config.KnownFile
+
+	// driverFault says why the driver can't list the devices, or is zero if it can.
 	driverFault gpu.Fault
-	hangBegan   time.Time          // of the first call that has hung since the latest list; zero: none
-	failed      map[int]*failedGPU // by index
-	seen        map[string]bool    // UUIDs of GPUs that have answered since the last load of the driver
-	events      []gpu.Event        // for the next call of Events
-	filter      plausible.Filter   // finds impossible values in the answers of the child
+	// hangBegan is the start of the first call that has hung since the latest list, or zero if none has.
+	hangBegan time.Time
+
+	failed map[int]*failedGPU // keyed by GPU index
+	seen   map[string]bool    // UUIDs of the devices that have responded since the driver was last loaded
+	events []gpu.Event        // events waiting to be delivered by Driver.Events
+	filter plausible.Filter   // catches impossible values in the child's answers
 }
 
-// failedGPU is a GPU that doesn't answer. The child doesn't call the GPU. A probe is a separate process that tests
-// whether the GPU answers again.
+// failedGPU is a GPU that has stopped responding. The main child skips it, and a separate process, called a probe,
+// tests whether it responds again.
 type failedGPU struct {
-	fault     gpu.Fault // empty: the GPU works again
-	hangBegan time.Time // zero: the fault is no hang
+	fault     gpu.Fault // zero once the GPU works again
+	hangBegan time.Time // when the call that hung started, or zero if the fault isn't a hang
 	probes    int       // number of probes since the first failure
 	nextProbe time.Time
-	process   *child // of the latest probe
+	process   *child // the latest probe's process
 }
 
-// markFailed stores that a GPU doesn't answer. A GPU keeps its first fault, so that the
-// message doesn't change while the GPU is probed.
+// markFailed records that a GPU isn't responding. A GPU keeps its first fault, so that the message doesn't change while
+// the GPU is being probed.
 func (s *deviceState) markFailed(index int, fault gpu.Fault) {
 	f := s.failed[index]
 	if f == nil {
@@ -54,28 +58,29 @@ func (s *deviceState) markFailed(index int, fault gpu.Fault) {
 	}
 }
 
-// markRecovered stores that a GPU answers again.
+// markRecovered records that a GPU is responding again.
 func (s *deviceState) markRecovered(index int) {
 	s.failed[index].fault = gpu.Fault{}
 	s.failed[index].hangBegan = time.Time{}
 	s.addEvents(gpu.EventRecovered, index)
 }
 
-// forgetFailures makes the next child call all GPUs.
+// forgetFailures clears all GPU and driver failures, so that the next child calls every GPU.
 func (s *deviceState) forgetFailures() {
 	s.driverFault = gpu.Fault{}
 	s.hangBegan = time.Time{}
 	s.failed = map[int]*failedGPU{}
 }
 
-// noteDriverReload is called after the driver was loaded again. GPUs that the next list doesn't have
-// are then forgotten, because a GPU can leave the host while the driver isn't loaded.
+// noteDriverReload resets the state after the driver has been reloaded. GPUs that are missing from the next list are
+// then forgotten, because a GPU can be removed while the driver isn't loaded.
 func (s *deviceState) noteDriverReload() {
 	s.forgetFailures()
 	s.seen = map[string]bool{}
 	s.filter = plausible.Filter{}
 }
 
+// failedIndexes returns the indexes of the GPUs that currently have a fault, in ascending order.
 func (s *deviceState) failedIndexes() (indexes []int) {
 	for _, index := range slices.Sorted(maps.Keys(s.failed)) {
 		if s.failed[index].fault != (gpu.Fault{}) {
@@ -85,6 +90,7 @@ func (s *deviceState) failedIndexes() (indexes []int) {
 	return indexes
 }
 
+// addEvents queues an event for a GPU and for each of its MIG devices.
 func (s *deviceState) addEvents(kind gpu.EventKind, index int) {
 	for _, info := range s.Known {
 		if s.indexOf(&info) == index {
@@ -99,7 +105,7 @@ func (s *deviceState) takeEvents() []gpu.Event {
 	return events
 }
 
-// indexOf returns the index of a device's GPU.
+// indexOf returns the index of a GPU, or of a MIG device's parent GPU.
 func (s *deviceState) indexOf(info *gpu.Info) int {
 	for i := range s.Known {
 		if s.Known[i].UUID == info.Parent {
@@ -109,9 +115,11 @@ func (s *deviceState) indexOf(info *gpu.Info) int {
 	return info.Index
 }
 
-// update stores a new list from the child. The child skips failed GPUs by index, and indexes may change when the number
-// of GPUs changes. So if the number has changed while a GPU is failed, the child may have skipped the wrong GPU. Then
-// update stores only the number, forgets the failures, and returns true.
+// update stores a new list from the child.
+//
+// The child skips failed GPUs by index, and indexes may shift when the number of GPUs changes. If that happens while a
+// GPU is marked as failed, the child may have skipped the wrong one. In that case, update stores only the new count,
+// forgets the failures, and returns true.
 func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	if s.latest.Count != reply.Count {
 		s.filter = plausible.Filter{} // the filter knows GPUs by their indexes too
@@ -131,6 +139,7 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 		s.markFailed(index, f.fault(index))
 	}
 
+	// Keep the devices that are no longer listed, but may still be installed.
 	known := slices.Clone(reply.Inventory.Devices)
 	for _, info := range s.Known {
 		if !containsDevice(known, info.UUID) && s.mayBeInstalled(&info) {
@@ -148,14 +157,12 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	for i := range known {
 		order[known[i].UUID] = s.indexOf(&known[i])
 	}
-
 	slices.SortStableFunc(s.Known, func(a, b gpu.Info) int { return cmp.Compare(order[a.UUID], order[b.UUID]) })
 	return false
 }
 
-// mayBeInstalled reports whether a device that is missing in the latest list may still be in
-// the host. A GPU can't leave a running host. A MIG device was destroyed if its GPU is listed
-// without the MIG device.
+// mayBeInstalled reports whether a device that's missing from the latest list may still be installed. A GPU can't be
+// removed from a running host. A MIG device has been destroyed if its GPU is listed without it.
 func (s *deviceState) mayBeInstalled(info *gpu.Info) bool {
 	if info.Parent != "" && containsDevice(s.latest.Inventory.Devices, info.Parent) {
 		return false
@@ -179,6 +186,7 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 	inventory.Devices = append([]gpu.Info{}, s.Known...)
 	inventory.Links = slices.Clone(inventory.Links)
 	inventory.NVLinks = maps.Clone(inventory.NVLinks)
+
 	for i := range s.Known {
 		if fault := s.faultOf(&s.Known[i]); fault != (gpu.Fault{}) {
 			if inventory.Faults == nil {
@@ -188,12 +196,12 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 		}
 	}
 
+	// A GPU that was never listed has no UUID to attach a fault to, so its problem goes in the message.
 	for _, index := range s.failedIndexes() {
 		if !s.isKnownGPU(index) {
 			inventory.AddMessage(fmt.Sprintf("GPU %d: %s", index, s.failed[index].fault.Message))
 		}
 	}
-
 	causes := s.filter.Causes()
 	for _, index := range slices.Sorted(maps.Keys(causes)) {
 		if !s.isKnownGPU(index) {
@@ -209,7 +217,7 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 	return inventory
 }
 
-// faultOf returns why a known device doesn't work.
+// faultOf returns why a known device doesn't work, or the zero Fault if it does.
 func (s *deviceState) faultOf(info *gpu.Info) gpu.Fault {
 	index := s.indexOf(info)
 	switch f := s.failed[index]; {
@@ -229,7 +237,7 @@ func (s *deviceState) faultOf(info *gpu.Info) gpu.Fault {
 	return gpu.Fault{}
 }
 
-// fault returns the fault of a GPU for which NVML returns an error.
+// fault converts an NVML error into a fault for the GPU with the given index.
 func (f failure) fault(index int) gpu.Fault {
 	if f.IsLost {
 		return faults.Lost(index, f.Error)

@@ -19,36 +19,42 @@ import (
 	"berth/gpu/nvml/faults"
 )
 
-// Config configures a Driver. Durations of 0 mean their default.
+// Config configures a Driver. A zero duration selects the default.
 type Config struct {
-	// Command starts a program that calls ChildMain. berthd uses /proc/self/exe, so
-	// that parent and child have the same version during an upgrade.
+	// Command starts a program that calls ChildMain. berthd uses /proc/self/exe, so that the parent and child are
+	// the same version during an upgrade.
 	Command []string
-	// Root is the directory with /proc, /sys, /dev and the driver's files. Default: "/".
+	// Root is the directory that contains /proc, /sys, /dev and the driver's files. It defaults to "/".
 	Root string
-	// LibraryPath is the file of NVML. Default: libnvidia-ml.so.1 in the loader's
-	// path.
+	// LibraryPath is the path of the NVML library. It defaults to libnvidia-ml.so.1 on the loader's search path.
 	LibraryPath string
-	// KnownFile is the path of a file with the devices of the latest inventory, so that
-	// a GPU that doesn't answer after a restart is still known. Empty: no file.
+	// KnownFile, if set, is where the latest inventory's devices are saved, so that a GPU that doesn't respond
+	// after a restart is still known.
 	KnownFile string
-	// LogPositionFile is the path of a file with the position in the kernel's log, so that no error counts again after a
-	// restart. Empty: no file.
+	// LogPositionFile, if set, is where the position in the kernel log is saved, so that errors aren't counted
+	// again after a restart.
 	LogPositionFile string
-	// Include has the UUIDs of the only usable devices; empty: all. Exclude has the
-	// UUIDs of unusable devices. The UUID of a GPU includes its MIG devices.
+	// Include, if not empty, lists the UUIDs of the only devices that runs may use. Exclude lists devices that
+	// they may not. A GPU's UUID also covers its MIG devices.
 	Include, Exclude []string
 	// Graphics gives containers the files and device nodes for OpenGL and Vulkan.
 	Graphics bool
 
-	CallTimeout   time.Duration // after which the driver counts as slow; default 5 s
-	HangTimeout   time.Duration // after which a call counts as hanging; default 30 s
-	WakeTimeout   time.Duration // for the initialisation of one GPU by the driver; default 1 min
-	WatchInterval time.Duration // between checks for lost devices; default 1 s
-	MinBackoff    time.Duration // before the first restart of a child; default 1 s
-	MaxBackoff    time.Duration // before later restarts, and before the first probe of a failed GPU; default 1 min
+	// CallTimeout is how long a call may take before the driver counts as slow. It defaults to 5 seconds.
+	CallTimeout time.Duration
+	// HangTimeout is how long a call may take before it counts as hung. It defaults to 30 seconds.
+	HangTimeout time.Duration
+	// WakeTimeout is how long the driver may take to initialize one GPU. It defaults to 1 minute.
+	WakeTimeout time.Duration
+	// WatchInterval is the time between checks for lost devices. It defaults to 1 second.
+	WatchInterval time.Duration
+	// MinBackoff is the delay before a failed child is first restarted. It defaults to 1 second.
+	MinBackoff time.Duration
+	// MaxBackoff caps the delay before later restarts, and is also the delay before a failed GPU is first probed.
+	// It defaults to 1 minute.
+	MaxBackoff time.Duration
 
-	Log *slog.Logger // default slog.Default()
+	Log *slog.Logger // defaults to slog.Default()
 }
 
 func (c Config) withDefaults() Config {
@@ -63,39 +69,44 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Driver is the gpu.Driver of NVIDIA. Driver calls NVML in a child
-// process. If the child hangs or crashes in a call to a GPU, this GPU has failed: the
-// next child doesn't call the GPU, until a probe in a process of its own succeeds. On
-// a host without a driver Driver returns no devices and starts no child until a
-// driver is loaded. Driver is safe for concurrent use.
+// Driver is the gpu.Driver for NVIDIA GPUs. It's safe for concurrent use.
+//
+// Driver calls NVML in a child process. If the child hangs or crashes while calling a GPU, that GPU is marked as
+// failed, and later children skip it until a probe in a separate process succeeds. If no kernel driver is loaded,
+// Driver reports no devices, and starts no child until one is.
 type Driver struct {
 	cfg Config
-	// A slot allows one request at a time. Waiting for events blocks in the child,
-	// so it has its own slot.
+
+	// callSlot and watchSlot each admit one request at a time. Waiting for events blocks in the child, so it has
+	// its own slot.
 	callSlot, watchSlot chan struct{}
 	closed              chan struct{}
 	calls               sync.WaitGroup
-	kernelLogMu         sync.Mutex // held by the call of Events that reads the kernel's log
+	kernelLogMu         sync.Mutex // held by the Events call that reads the kernel log
 
-	mu        sync.Mutex
-	child     *child          // nil: not running
-	processes map[*child]bool // the running child, the children of probes, and ended children that haven't exited
-	starts    uint64          // number of children so far, without probes
-	backoff   time.Duration   // latest delay before a restart
-	nextStart time.Time       // end of the back-off
+	mu sync.Mutex
+	// child is the main child process, or nil if none is running.
+	child *child
+	// processes holds every child that hasn't exited: the main child, probes, and children that were killed.
+	processes map[*child]bool
+	starts    uint64        // number of main children started so far
+	backoff   time.Duration // latest delay before a restart
+	nextStart time.Time     // earliest time at which the next child may start
 	status    gpu.DriverStatus
-	listing   chan struct{} // closed at the end of the current inventory; nil: none is running
-	devices   deviceState
-	// resetting keeps children from starting.
+	// listing is closed when the current device listing finishes. It's nil if none is in progress.
+	listing chan struct{}
+	devices deviceState
+	// resetting is set during a GPU reset, and keeps children from starting.
 	resetting bool
 	failures  driverFailures
 	slow      slowness
 }
 
-// NewDriver returns a Driver. The first call starts its child.
+// NewDriver returns a Driver. Its child process starts on first use.
 func NewDriver(cfg Config) *Driver {
 	cfg = cfg.withDefaults()
-	_ = logPosition(&cfg).Create() // logSource reports a file that can't be written
+	_ = logPosition(&cfg).Create() // logSource warns later if the file can't be written
+
 	return &Driver{
 		cfg:       cfg,
 		callSlot:  make(chan struct{}, 1),
@@ -110,6 +121,7 @@ func NewDriver(cfg Config) *Driver {
 // Samples returns the samples of all GPUs and MIG devices.
 func (d *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	samples, err := callDriver[gpu.Sample](ctx, d, methodSamples)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -131,24 +143,28 @@ func (d *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 // listed for its GPU.
 func (d *Driver) Processes(ctx context.Context) ([]gpu.Process, error) {
 	processes, err := callDriver[gpu.Process](ctx, d, methodProcesses)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.devices.filter.Processes(processes), err
 }
 
-// UsedMemory returns the memory in use on all GPUs and MIG devices. It leaves out GPUs whose memory the host's kernel
-// uses too, such as GH200.
+// UsedMemory returns the memory in use on all GPUs and MIG devices. It omits GPUs that share their memory with
+// the host, such as the GH200.
 func (d *Driver) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) {
 	uses, err := callDriver[gpu.MemoryUse](ctx, d, methodMemory)
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.devices.filter.UsedMemory(uses), err
 }
 
+// callDriver calls a method that takes no arguments and returns a list. It returns nothing if no driver is loaded.
 func callDriver[T any](ctx context.Context, d *Driver, method string) ([]T, error) {
 	if !Detect(d.cfg.Root).Loaded {
 		return nil, ctx.Err()
 	}
+
 	var reply []T
 	var err error
 	if wait, slow := d.answerWait(); slow {
@@ -168,16 +184,15 @@ func (d *Driver) Status() gpu.DriverStatus {
 	return status
 }
 
-// closeGrace is how long Close waits for the exit of the killed processes.
+// closeGrace is how long Close waits for the killed processes to exit.
 const closeGrace = 2 * time.Second
 
-// Close kills the child. Calls in progress return an error.
+// Close kills all child processes. Calls that are in progress return an error.
 func (d *Driver) Close() error {
 	d.mu.Lock()
 	if !d.isClosed() {
 		close(d.closed)
 	}
-
 	processes := slices.Collect(maps.Keys(d.processes))
 	d.mu.Unlock()
 

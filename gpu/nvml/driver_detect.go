@@ -22,12 +22,13 @@ const (
 // KernelDriver is the state of the NVIDIA kernel driver.
 type KernelDriver struct {
 	Loaded  bool
-	Version string // such as "550.54.15"; empty: unknown
+	Version string // such as "550.54.15", or empty if unknown
 }
 
-// Detect reports whether the NVIDIA kernel driver is loaded. root is the host's
-// root directory. If a file can't be checked, the driver counts as loaded: simulated GPUs
-// are allowed only without a driver, so that a host never has both real and simulated devices.
+// Detect reports whether the NVIDIA kernel driver is loaded. root is the host's root directory.
+//
+// If a file can't be checked, Detect assumes that the driver is loaded. Simulated GPUs are allowed only without a
+// driver, so this ensures that a host never has both real and simulated devices.
 func Detect(root string) KernelDriver {
 	var driver KernelDriver
 	for _, paths := range []struct{ present, version string }{
@@ -45,8 +46,7 @@ func Detect(root string) KernelDriver {
 	return driver
 }
 
-// driverLoadID identifies the loaded driver. The value changes when the driver is
-// loaded again, also with the same version.
+// driverLoadID identifies the loaded driver. It changes whenever the driver is reloaded, even at the same version.
 func driverLoadID(root string) string {
 	load := Detect(root).Version
 	if info, err := os.Stat(filepath.Join(root, sysModule)); err == nil {
@@ -69,12 +69,12 @@ func readVersion(path string) string {
 	return string(versionNumber.Find(text))
 }
 
-// IsUUID reports whether a text has the form of the UUID of a GPU or a MIG device. ListCommand lists the UUIDs.
+// IsUUID reports whether text looks like the UUID of a GPU or MIG device, as printed by ListCommand.
 func IsUUID(text string) bool {
 	return strings.HasPrefix(text, "GPU-") || strings.HasPrefix(text, "MIG-")
 }
 
-// ListCommand is the command for operators that lists the UUIDs of this host.
+// ListCommand is the command that operators can run to list the UUIDs of the host's devices.
 const ListCommand = "nvidia-smi -L"
 
 // noDriver returns the inventory of a host without a driver.

@@ -8,37 +8,46 @@ import (
 	"berth/internal/message"
 )
 
-// berthd calls NVML in a child process. A failure in a call to one GPU is the fault of that GPU alone. This file decides
-// when failures of children mean that the whole driver has a fault, which all GPUs then show, and when that fault ends.
+// berthd calls NVML in a child process. If the child fails while calling a GPU, only that GPU is blamed. This file
+// decides when child failures mean that the whole driver is at fault, in which case every GPU shows the fault, and when
+// that fault clears.
 
 var (
-	// errNoAnswer is wrapped in the error of a child that hangs.
+	// errNoAnswer is wrapped by the error for a child that hangs.
 	errNoAnswer = errors.New("no response")
-	// errCrashed is wrapped in the error of a child that has ended by itself.
+	// errCrashed is wrapped by the error for a child that exited on its own.
 	errCrashed = errors.New("NVML helper process exited")
-	// errKilled is wrapped in the error of a child that an operator or the kernel has ended. A kill says nothing about
+	// errKilled is wrapped by the error for a child that an operator or the kernel killed, which says nothing about
 	// the driver.
 	errKilled = errors.New("NVML helper process was killed")
 )
 
-// driverFailures has the recent failures of the whole driver. Driver.mu guards all fields.
+// driverFailures tracks recent failures of the whole driver. Driver.mu guards all fields.
 type driverFailures struct {
-	count       int // of failures, each less than failureWindow after the one before
-	last        time.Time
-	lastKill    time.Time // of a child, by an operator or the kernel
-	recovered   time.Time // end of the latest fault
-	isCrashLoop bool      // the hangs or crashes began within failureWindow after the end of the latest fault
-	hungGPUs    int       // number of GPUs that have hung one after another since the latest list
+	// count is the number of consecutive failures, each within failureWindow of the previous one.
+	count int
+	// last is the time of the latest failure.
+	last time.Time
+	// lastKill is when an operator or the kernel last killed a child.
+	lastKill time.Time
+	// recovered is when the latest driver fault cleared.
+	recovered time.Time
+	// isCrashLoop is set if the hangs or crashes resumed within failureWindow of recovering.
+	isCrashLoop bool
+	// hungGPUs is the number of GPUs that have hung in a row since the devices were last listed.
+	hungGPUs int
 }
 
-// maxFailures is the number of failures after which the driver has a fault, even if each child lists the devices.
+// maxFailures is the number of failures at which the driver gets a fault, even if every child manages to list the
+// devices.
 const maxFailures = 3
 
+// failureWindow returns how long a failure or a recovery counts as recent.
 func (d *Driver) failureWindow() time.Duration { return 5 * d.cfg.MaxBackoff }
 
 func (d *Driver) hasJustRecovered() bool { return time.Since(d.failures.recovered) < d.failureWindow() }
 
-// countFailure adds a failure, and returns the number of recent failures. The caller holds mu.
+// countFailure records a failure, and returns the number of recent failures. d.mu must be held.
 func (d *Driver) countFailure() int {
 	if time.Since(d.failures.last) > d.failureWindow() {
 		d.failures.count = 0
@@ -48,8 +57,8 @@ func (d *Driver) countFailure() int {
 	return d.failures.count
 }
 
-// judgeChildFailure sets the fault of the driver after a child has failed outside of a call to a GPU. A single failure of a
-// child that has listed the devices is no fault: the next child decides. The caller holds mu.
+// judgeChildFailure decides whether the driver has a fault after a child has failed outside of a GPU call. An isolated
+// failure of a child that had listed the devices isn't a fault yet, so it's left to the next child. d.mu must be held.
 func (d *Driver) judgeChildFailure(c *child, reason error) {
 	hasHung := errors.Is(reason, errNoAnswer)
 	count := 0 // stays 0 if the child was killed, or couldn't load NVML
@@ -59,11 +68,13 @@ func (d *Driver) judgeChildFailure(c *child, reason error) {
 	if c.hasListed && count < maxFailures {
 		return
 	}
+
 	d.failures.isCrashLoop = count > 0 && (d.failures.isCrashLoop || d.hasJustRecovered())
 	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), hasHung || count > 1)
 }
 
-// countHungGPU is called after a child has failed in a call to a GPU. The caller holds mu.
+// countHungGPU updates the count of GPUs that have hung in a row, after a child has failed in a GPU call.
+// d.mu must be held.
 func (d *Driver) countHungGPU(c *child, reason error) {
 	if c.hasGPUAnswered.Load() {
 		d.failures.hungGPUs = 0
@@ -73,9 +84,9 @@ func (d *Driver) countHungGPU(c *child, reason error) {
 	}
 }
 
-// judgeHungGPUs sets the fault of the driver if two GPUs have hung one after another, and the next GPU is late too.
-// Otherwise the GPUs of a driver that hangs would get their faults one by one, over many minutes. Two GPUs alone aren't
-// enough, because they may share a PCIe switch that has failed. The caller holds mu.
+// judgeHungGPUs blames the whole driver if two GPUs have hung in a row and the next one is late too. Without this, a
+// hung driver's GPUs would fail one by one, over many minutes. Two GPUs alone aren't enough, because they may share a
+// failed PCIe switch. d.mu must be held.
 func (d *Driver) judgeHungGPUs() {
 	c := d.child
 	nextLate := c != nil && !c.hasGPUAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
@@ -84,8 +95,8 @@ func (d *Driver) judgeHungGPUs() {
 	}
 }
 
-// judgeListError sets the fault of the driver after a request for the devices has failed. c is nil if no child was
-// running. The caller holds mu.
+// judgeListError decides whether the driver has a fault after a request to list the devices has failed. c is nil if no
+// child was running. d.mu must be held.
 func (d *Driver) judgeListError(c *child, err error) {
 	switch {
 	case errors.Is(err, errClosed):
@@ -97,12 +108,13 @@ func (d *Driver) judgeListError(c *child, err error) {
 	}
 }
 
-// endDriverFault ends the fault of the driver after a child has listed the devices. In a crash loop, that child must
-// first live for MaxBackoff, which also resets the back-off of restarts. A period without failures alone would prove
-// nothing, because no child runs during the back-off. The caller holds mu.
+// endDriverFault clears the driver's fault after a child has listed the devices. In a crash loop, that child must first
+// survive for MaxBackoff, which also resets the restart backoff. A period without failures wouldn't prove anything on
+// its own, because no child runs during the backoff. d.mu must be held.
 func (d *Driver) endDriverFault(c *child) {
 	d.failures.hungGPUs = 0
 	d.devices.hangBegan = time.Time{}
+
 	stable := !d.failures.isCrashLoop || time.Since(c.started) >= d.cfg.MaxBackoff
 	if d.devices.driverFault == (gpu.Fault{}) || !stable {
 		return
@@ -111,16 +123,18 @@ func (d *Driver) endDriverFault(c *child) {
 	d.devices.driverFault = gpu.Fault{}
 	d.failures.isCrashLoop = false
 	d.failures.recovered = time.Now()
-	for _, f := range d.devices.failed { // the GPU may have failed only because the driver did
+
+	// A GPU may have failed only because the driver did, so probe it right away.
+	for _, f := range d.devices.failed {
 		if f.probes == 0 {
 			f.nextProbe = time.Now()
 		}
 	}
 }
 
-// setDriverFault stores why the driver can't list the devices. broken says that programs can't use the driver either.
-// broken is false if only a new process can't load NVML, as after an upgrade of the driver's files. A broken driver keeps
-// its first message.
+// setDriverFault records why the driver can't list the devices. broken means that programs can't use the driver either.
+// It's false if the only problem is that new processes can't load NVML, as happens after the driver's files are
+// upgraded. A broken driver keeps its first message.
 func (s *deviceState) setDriverFault(text message.Text, broken bool) {
 	switch {
 	case !broken:

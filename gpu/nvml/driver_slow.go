@@ -9,42 +9,43 @@ import (
 )
 
 // A driver is slow if its calls succeed, but take longer than Config.CallTimeout. A slow driver gets more time before a
-// call counts as a hang. Callers don't wait for it: they get a cached answer, or gpu.ErrSlow.
+// call counts as hung. Callers don't wait for it, and instead get a cached answer or gpu.ErrSlow.
 
 const (
-	// slowPeriod is for how long the driver counts as slow after a late answer.
+	// slowPeriod is how long the driver counts as slow after a late answer.
 	slowPeriod = 10 * time.Minute
-	// slowStart is the time after which a driver that hasn't listed the devices counts as slow.
+	// slowStart is how long the first device listing may take before the driver counts as slow.
 	slowStart = time.Minute
-	// maxAnswerAge is for how long an answer of a slow driver takes the place of newer answers.
+	// maxAnswerAge is how long a cached answer from a slow driver may stand in for a fresh one.
 	maxAnswerAge = time.Minute
 )
 
-// slowness has the recent late answers of the driver. Driver.mu guards all fields.
+// slowness tracks the driver's recent late answers. Driver.mu guards all fields.
 type slowness struct {
-	last    time.Time     // of the latest late answer
-	longest time.Duration // of the late answers since the driver is slow
-	answers map[string]*lateAnswer
-	// listingBegan is the time of the latest request for the devices.
+	last    time.Time              // when the latest late answer arrived
+	longest time.Duration          // the longest call since the driver became slow
+	answers map[string]*lateAnswer // keyed by method
+	// listingBegan is when the latest device listing started.
 	listingBegan time.Time
 }
 
-// lateAnswer is the latest answer to a method while the driver is slow.
+// lateAnswer caches the latest answer to one method while the driver is slow.
 type lateAnswer struct {
 	result json.RawMessage
 	at     time.Time
-	done   chan struct{} // closed at the end of the current request; nil: there is none
+	// done is closed when the current request finishes. It's nil if none is in progress.
+	done chan struct{}
 }
 
-// isSlow reports whether the driver works, but has answered late recently, or needs longer than slowStart for the first
-// list. The caller holds mu.
+// isSlow reports whether the driver works, but has either answered late recently or is taking longer than slowStart to
+// list the devices for the first time. d.mu must be held.
 func (d *Driver) isSlow() bool {
 	startLate := !d.devices.listed && d.listing != nil && time.Since(d.slow.listingBegan) > slowStart
 	return (startLate || time.Since(d.slow.last) < slowPeriod) && d.devices.driverFault == gpu.Fault{}
 }
 
-// noteDuration marks the driver as slow if a call took too long. Loading NVML (noGPU) or initialising a GPU (IsWaking)
-// may take longer than other calls. The wait for another request (IsWaiting) doesn't count.
+// noteDuration marks the driver as slow if a step took too long. Loading NVML (noGPU) and initializing a GPU (IsWaking)
+// are allowed more time than other calls. Waiting for another request (IsWaiting) doesn't count.
 func (d *Driver) noteDuration(s step, took time.Duration) {
 	normal := d.cfg.CallTimeout
 	if s.GPU == noGPU || s.IsWaking {
@@ -66,9 +67,7 @@ func (d *Driver) noteDuration(s step, took time.Duration) {
 	d.slow.longest = max(d.slow.longest, took.Round(time.Second))
 }
 
-// hangTimeout returns after which time a call counts as a hang. A driver that has answered late gets more time, so that a
-// late answer doesn't count as a hang. A driver with a fault gets more time too, because its GPUs are out of use anyway.
-// That doesn't apply if the driver has failed again right after a recovery.
+// hangTimeout returns how long a call may take before it counts as hung.
 func (d *Driver) hangTimeout() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -81,8 +80,8 @@ func (d *Driver) hangTimeout() time.Duration {
 	return d.cfg.HangTimeout
 }
 
-// answerWait returns how long a caller waits for an answer before the caller gets an earlier answer, and whether the driver
-// is slow.
+// answerWait returns how long a caller should wait for a fresh answer before settling for a cached one, and whether the
+// driver is slow.
 func (d *Driver) answerWait() (wait time.Duration, slow bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -92,9 +91,8 @@ func (d *Driver) answerWait() (wait time.Duration, slow bool) {
 	return d.cfg.CallTimeout, false
 }
 
-// callSlowDriver waits briefly for an answer, and lets the request go on in the background. Without a new answer, the result
-// is a recent answer, or else gpu.ErrSlow. The memory in use is never taken from an earlier request, because the memory may
-// have belonged to a run that has ended since.
+// callSlowDriver waits briefly for an answer, and then lets the request continue in the background. If no new answer
+// arrives in time, it uses a recent one, or returns gpu.ErrSlow if there is none.
 func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Duration, reply any) error {
 	began := time.Now()
 	answer, done, isNew := d.startLateAnswer(method)
@@ -114,7 +112,8 @@ func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Du
 	return json.Unmarshal(answer.result, reply)
 }
 
-// startLateAnswer sends a request in a goroutine, unless a request with this method is in progress.
+// startLateAnswer sends a request in the background, unless one for the same method is already in progress. done is
+// closed when the request finishes, and isNew reports whether this call started it.
 func (d *Driver) startLateAnswer(method string) (answer *lateAnswer, done <-chan struct{}, isNew bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -122,7 +121,6 @@ func (d *Driver) startLateAnswer(method string) (answer *lateAnswer, done <-chan
 	if d.slow.answers[method] == nil {
 		d.slow.answers[method] = &lateAnswer{}
 	}
-
 	answer = d.slow.answers[method]
 	if answer.done != nil || d.isClosed() {
 		return answer, answer.done, false
@@ -132,9 +130,11 @@ func (d *Driver) startLateAnswer(method string) (answer *lateAnswer, done <-chan
 	d.calls.Go(func() {
 		var result json.RawMessage
 		err := d.call(context.Background(), d.callSlot, method, nil, &result)
+
 		d.mu.Lock()
 		defer d.mu.Unlock()
 
+		// On error, keep the previous answer until it's too old.
 		if err == nil {
 			answer.result = result
 			answer.at = time.Now()

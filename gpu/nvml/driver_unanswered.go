@@ -7,12 +7,13 @@ import (
 	"berth/gpu"
 )
 
-// UnansweredFor implements [gpu.Driver]. The agent holds this time back from billing, because the device may be broken.
-// After a hang, the time counts from the first call that hung, until the device answers again. Otherwise the result is
-// the age of the oldest call that the child process is making to NVML.
+// UnansweredFor implements [gpu.Driver]. The agent withholds this time from billing, because the device may be broken.
+// After a hang, it counts from the first call that hung until the device responds again. Otherwise, it's the age of the
+// child's oldest outstanding NVML call.
 func (d *Driver) UnansweredFor(uuid string) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	since := d.unansweredSince()
 	if at := slices.IndexFunc(d.devices.Known, func(info gpu.Info) bool { return info.UUID == uuid }); at >= 0 {
 		if f := d.devices.failed[d.devices.indexOf(&d.devices.Known[at])]; f != nil && !f.hangBegan.IsZero() {
@@ -22,7 +23,8 @@ func (d *Driver) UnansweredFor(uuid string) time.Duration {
 	return time.Since(since)
 }
 
-// unansweredSince returns when the oldest call without an answer began, or else the present time. The caller holds mu.
+// unansweredSince returns when the oldest outstanding call started, or the current time if there is none.
+// d.mu must be held.
 func (d *Driver) unansweredSince() time.Time {
 	since := time.Now()
 	if !d.devices.hangBegan.IsZero() {
@@ -37,10 +39,11 @@ func (d *Driver) unansweredSince() time.Time {
 
 	for _, p := range d.child.pending {
 		due := p.current.began
-		if p.current.GPU == noGPU { // the call may be the wait for events, which normally takes WatchInterval
+		if p.current.GPU == noGPU {
+			// This call may be waiting for events, which normally takes WatchInterval.
 			due = due.Add(d.cfg.WatchInterval)
 		}
-		// A request with IsWaiting waits for another request, not for NVML.
+		// A request with IsWaiting is waiting for another request, not for NVML.
 		if !p.current.IsWaiting && due.Before(since) {
 			since = due
 		}

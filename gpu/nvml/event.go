@@ -10,12 +10,12 @@ import (
 	"berth/gpu/plausible"
 )
 
-// maxRounds limits how often in a WatchInterval the events of NVML are handled. During a flood of errors, further events
-// wait in the driver, and are combined.
+// maxRounds limits how many batches of NVML events are handled per WatchInterval. During an error storm, further events
+// queue up in the driver and get merged.
 const maxRounds = 10
 
-// Events calls handle for the events of NVML and of the kernel's log, and once for a device that is lost or recovered.
-// Concurrent callers each get a part of the events. Events retries while the driver doesn't answer.
+// Events calls handle for each event from NVML or the kernel log, and once whenever a device is lost or recovers. It
+// keeps retrying while the driver is unresponsive. Concurrent callers each get only some of the events.
 func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	log := &logSource{driver: d, warned: map[string]bool{}}
 	log.disabled = !d.kernelLogMu.TryLock() // only one caller reads the log
@@ -41,7 +41,7 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 		source := batches
 		rounds++
 		if rounds > maxRounds {
-			source = nil // only the next tick ends the wait
+			source = nil // take no more batches until the next tick
 		}
 
 		select {
@@ -54,7 +54,7 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	return cmp.Or(ctx.Err(), errClosed)
 }
 
-// sendEvents sends the events of NVML until ctx ends or the Driver is closed, and then closes the channel.
+// sendEvents sends NVML's events to batches until ctx is done or the Driver is closed, and then closes the channel.
 func (d *Driver) sendEvents(ctx context.Context, batches chan<- []gpu.Event) {
 	defer close(batches)
 	for {
@@ -67,6 +67,7 @@ func (d *Driver) sendEvents(ctx context.Context, batches chan<- []gpu.Event) {
 			batches <- events
 		}
 
+		// After an error, pause before trying again.
 		if err != nil {
 			select {
 			case <-time.After(d.cfg.WatchInterval):
@@ -77,6 +78,8 @@ func (d *Driver) sendEvents(ctx context.Context, batches chan<- []gpu.Event) {
 	}
 }
 
+// waitEvents waits up to WatchInterval for events from NVML, and adds the queued events for lost and recovered devices.
+// It may return events together with an error.
 func (d *Driver) waitEvents(ctx context.Context) ([]gpu.Event, error) {
 	if !Detect(d.cfg.Root).Loaded {
 		return nil, errNotLoaded

@@ -12,29 +12,30 @@ import (
 	"berth/gpu/nvml/kernellog"
 )
 
-// Files of the kernel, relative to the root.
+// Kernel files, relative to the root directory.
 const (
 	kernelLogPath = "dev/kmsg"
 	bootIDPath    = "proc/sys/kernel/random/boot_id"
 )
 
 func logPosition(cfg *Config) kernellog.Position {
-	bootID, _ := os.ReadFile(filepath.Join(cfg.Root, bootIDPath)) // every Linux has the file
+	bootID, _ := os.ReadFile(filepath.Join(cfg.Root, bootIDPath)) // this file always exists on Linux
 	return kernellog.Position{Path: cfg.LogPositionFile, BootID: strings.TrimSpace(string(bootID))}
 }
 
-// logSource turns the errors that the driver writes to the kernel's log (Xid of GPUs, SXid of NVSwitches) into events.
+// logSource turns the errors that the driver writes to the kernel log (Xids for GPUs, SXids
+// for NVSwitches) into events.
 type logSource struct {
 	driver   *Driver
-	log      *kernellog.Log // nil: not opened yet, or unreadable
+	log      *kernellog.Log // nil until the log has been opened successfully
 	disabled bool
-	warned   map[string]bool
-	// hasReports reports that the position in the log must be stored.
+	warned   map[string]bool // warnings that have already been logged
+	// hasReports is set if commit needs to save the log position.
 	hasReports bool
 }
 
-// read returns the events of new reports. The log is opened when the driver has listed the GPUs, because the reports
-// name GPUs by their PCI addresses.
+// read returns the events for any new reports in the log. It doesn't open the log until the driver has listed the GPUs,
+// because reports identify GPUs by PCI address.
 func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 	if s.disabled || !host.listed {
 		return nil
@@ -45,7 +46,8 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 		s.disabled = true
 		s.warnOnce("can't read the kernel log, so NVSwitch errors and GPU errors during berthd restarts will be missed. "+
 			"For help: berth admin doctor", "error", err)
-		s.warnIfNotStored(logPosition(&s.driver.cfg).SkipExisting()) // NVML reports the errors from now on
+		// NVML reports the errors from now on, so don't replay them from the log after a restart.
+		s.warnIfNotStored(logPosition(&s.driver.cfg).SkipExisting())
 		return nil
 	}
 
@@ -69,6 +71,7 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 	return events
 }
 
+// readBatch reads the next batch of reports, opening the log first if necessary.
 func (s *logSource) readBatch() (_ kernellog.Batch, err error) {
 	if cfg := &s.driver.cfg; s.log == nil {
 		if s.log, err = kernellog.Open(filepath.Join(cfg.Root, kernelLogPath), logPosition(cfg)); err != nil {
@@ -78,7 +81,7 @@ func (s *logSource) readBatch() (_ kernellog.Batch, err error) {
 	return s.log.Read()
 }
 
-// commit stores that the events of the latest read are handled.
+// commit saves the log position, once the events from the latest read have been handled.
 func (s *logSource) commit() {
 	if s.hasReports {
 		s.hasReports = false
@@ -105,7 +108,7 @@ func (s *logSource) warnOnce(message string, args ...any) {
 	}
 }
 
-// hostDevices is a copy of a Driver's data about the devices.
+// hostDevices is a snapshot of what a Driver knows about the devices.
 type hostDevices struct {
 	gpu.Inventory
 	listed       bool
@@ -120,7 +123,7 @@ func (d *Driver) copyDevices() *hostDevices {
 	return &hostDevices{gpu.Inventory{Devices: slices.Clone(s.Known)}, s.listed, s.latest.MIGInstances, s.SwitchPorts}
 }
 
-// eventsOf returns an event for each device that a report concerns.
+// eventsOf returns an event for each device that a report affects.
 func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 	if report.Kind == kernellog.FatalSXid {
 		return h.eventsOfSwitch(report)
@@ -138,12 +141,11 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 		Code:        report.Code,
 		IsDuplicate: report.Kind == kernellog.OffTheBus,
 	}
-
 	faults.JudgeEvent(&event, info.Index)
 	faults.JudgeDetails(&event, report.Details, info.Index, info.Capability)
 
-	// A report may name a MIG GPU instance but no compute instance. It then concerns all MIG devices of that GPU
-	// instance. If it is a fault, no MIG device matches, and the whole GPU gets the event.
+	// A report may name a MIG GPU instance but no compute instance. It then affects every MIG device in that GPU
+	// instance, unless it's a fault. In that case no MIG device matches, and the whole GPU gets the event.
 	isOfGPUInstance := report.ComputeInstance == kernellog.None && event.Fault == gpu.Fault{}
 	for _, d := range h.Devices {
 		instance, ok := h.migInstances[d.UUID]
@@ -159,8 +161,9 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 	return events
 }
 
-// eventsOfSwitch returns the event of the GPU at the port of a fatal error. The error concerns all GPUs on switches if
-// the error is fatal to the fabric, or if no GPU is known at the port, as on a link between two switches.
+// eventsOfSwitch returns the events for a fatal NVSwitch error. Usually it affects only the GPU on the failed port. It
+// affects every GPU on a switch if it's fatal to the fabric, or if no GPU is known to be on that port, as with a link
+// between two switches.
 func (h *hostDevices) eventsOfSwitch(report kernellog.Report) (events []gpu.Event) {
 	atPort := h.switchPorts[portName(report.Address, report.Port)]
 	isOneGPU := h.GPUIndex(atPort) >= 0 && !faults.IsFatalToFabric(report.Code)

@@ -11,12 +11,14 @@ import (
 // sameIncident is the longest time between two reports of one error, or between an error and its consequence.
 const sameIncident = time.Minute
 
-// merger combines the events of the kernel's log with the events of NVML. Both sources report most Xid errors.
+// merger combines events from the kernel log with events from NVML. Most Xid errors are reported by both.
 type merger struct {
 	unmatched map[gpuError]surplus
-	lastError map[string]time.Time // by GPU, without faults.CleanupXid
+	// lastError is when each GPU last had an error other than faults.CleanupXid, keyed by UUID.
+	lastError map[string]time.Time
 }
 
+// gpuError identifies one Xid on one GPU.
 type gpuError struct {
 	gpu  string
 	code uint64
@@ -33,10 +35,11 @@ func newMerger() *merger {
 	return &merger{unmatched: map[gpuError]surplus{}, lastError: map[string]time.Time{}}
 }
 
-// merge marks duplicates, and returns one event for all equal events. The log must have been read after NVML, because the
-// driver writes to the log first. So the details in the log decide about an error that both sources report.
+// merge marks duplicates, and collapses identical events into one. The log must have been read after NVML, because the
+// driver writes to the log first. That way, the log's details decide the meaning of an error that both sources report.
 func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now time.Time) []gpu.Event {
 	maps.DeleteFunc(m.unmatched, func(_ gpuError, s surplus) bool { return now.Sub(s.at) > sameIncident })
+
 	var events []gpu.Event
 	for _, e := range fromLog {
 		if !e.IsDuplicate && !e.IsOld {
@@ -47,8 +50,7 @@ func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now t
 
 	for _, e := range fromNVML {
 		e.IsDuplicate = m.match(&e, host, -1, now)
-		// For some Xids, details that only the log has change the meaning. NVML's duplicate lacks them, so it is
-		// dropped.
+		// For some Xids, the meaning depends on details that only the log has. NVML's duplicate lacks them, so drop it.
 		if !e.IsDuplicate || !faults.NeedsDetails(e.Code) {
 			events = append(events, e)
 		}
@@ -58,8 +60,8 @@ func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now t
 	return combineEqual(events)
 }
 
-// match counts an Xid error, and reports whether the other source has already reported the error. sign is +1 for the log,
-// and -1 for NVML.
+// match counts an Xid error, and reports whether the other source has already reported the error. sign is +1 for
+// the log, and -1 for NVML.
 func (m *merger) match(e *gpu.Event, host *gpu.Inventory, sign int, now time.Time) bool {
 	if e.Kind != gpu.EventError {
 		return false
@@ -67,11 +69,11 @@ func (m *merger) match(e *gpu.Event, host *gpu.Inventory, sign int, now time.Tim
 	key := gpuError{host.GPUOf(e.UUID), e.Code}
 	before := m.unmatched[key].count
 	m.unmatched[key] = surplus{before + sign, now}
-	return before*sign < 0
+	return before*sign < 0 // opposite signs mean that the other source was ahead
 }
 
-// silenceCleanups keeps a faults.CleanupXid (the driver has ended a program) from being shown as an error of the
-// program, if another recent error of the GPU is the cause.
+// silenceCleanups keeps a faults.CleanupXid (the driver terminated a program) from being blamed on the program when
+// another recent error on the same GPU caused it.
 func (m *merger) silenceCleanups(events []gpu.Event, host *gpu.Inventory, now time.Time) {
 	for i := range events {
 		e := &events[i]
@@ -89,7 +91,7 @@ func (m *merger) silenceCleanups(events []gpu.Event, host *gpu.Inventory, now ti
 	}
 }
 
-// combineEqual replaces events that differ only in their time by the first of these events.
+// combineEqual collapses events that differ only in their time into the first one, and counts the rest in its Repeats.
 func combineEqual(events []gpu.Event) (combined []gpu.Event) {
 	positions := map[gpu.Event]int{}
 	for _, e := range events {

@@ -9,25 +9,25 @@ import (
 	"berth/gpu/nvml/faults"
 )
 
-// watchedDevices has the devices whose events the driver reports.
+// watchedDevices tracks which devices are registered for NVML events.
 type watchedDevices struct {
-	events     nvml.EventSet // nil: not created
-	registered map[string]bool
+	events     nvml.EventSet   // nil until it's first needed
+	registered map[string]bool // keyed by UUID
 }
 
-// watch waits for events, and then checks which GPUs the driver can't reach any more. In a new process, watch lists the
-// devices first: the driver reports only the events of registered devices.
+// watch waits for events, and then checks which GPUs the driver can no longer reach. In a new process, it lists the
+// devices first, because the driver reports events only for registered devices.
 func (s *server) watch(args watchArgs, p *progress) watchReply {
 	began := time.Now()
 	wait := time.Duration(args.WaitMillis) * time.Millisecond
-	devices, _ := s.listOnce(p) // after an error, watch only waits
+	devices, _ := s.listOnce(p) // on error there are no devices, so watch just waits
 	reply := watchReply{Events: s.collectEvents(devices, wait, p), Failed: map[int]failure{}}
 	if left := wait - time.Since(began); left > 0 && len(reply.Events) == 0 {
 		time.Sleep(left) // without event support the wait returns at once
 	}
 
 	for _, d := range devices {
-		// A device with a parent is a MIG slice. The check of its GPU covers it.
+		// A device with a parent is a MIG slice, and checking its GPU covers it.
 		if d.info.Parent != "" {
 			continue
 		}
@@ -39,8 +39,8 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 	return reply
 }
 
-// collectEvents waits at most for the duration wait until an event arrives. The result has that event, and all further
-// events that are queued already.
+// collectEvents blocks for up to wait until an event arrives. It returns that event, along with any others that are
+// already queued.
 func (s *server) collectEvents(devices []*device, wait time.Duration, p *progress) (events []gpu.Event) {
 	set := s.eventSet(devices, p)
 	if set == nil {
@@ -56,18 +56,17 @@ func (s *server) collectEvents(devices []*device, wait time.Duration, p *progres
 		if event, ok := s.toEvent(devices, data); ok {
 			events = append(events, event)
 		}
-		wait = 0 // then only take events that are ready
+		wait = 0 // from now on, take only events that are already queued
 	}
 	return events
 }
 
-// maxEvents limits the events of one answer, so that watch returns even if the driver reports events without end.
+// maxEvents limits the events in one answer, so that watch returns even if the driver never stops reporting them.
 const maxEvents = 256
 
 const watchedEvents = nvml.EventTypeXidCriticalError | nvml.EventTypeSingleBitEccError | nvml.EventTypeDoubleBitEccError
 
-// eventSet returns the NVML event set with all devices, or nil if the driver
-// doesn't support events.
+// eventSet returns the NVML event set with all GPUs registered, or nil if the driver doesn't support events.
 func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 	if !s.lib.hasAll("nvmlEventSetCreate", "nvmlEventSetFree", "nvmlDeviceRegisterEvents", "nvmlDeviceGetSupportedEventTypes") ||
 		!s.lib.hasAny("nvmlEventSetWait_v2", "nvmlEventSetWait") {
@@ -88,6 +87,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 		if d.info.Parent != "" || w.registered[d.info.UUID] {
 			continue
 		}
+
 		p.beginGPUCall(d.gpu, false /* waking */)
 		supported, ret := d.GetSupportedEventTypes()
 		// A GPU without these events counts as registered too. Only a failed registration is tried again.
@@ -98,9 +98,10 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 	return w.events
 }
 
-// noGPUInstance is NVML's GPU instance id for an event of a whole GPU.
+// noGPUInstance is the GPU instance ID that NVML reports for an event on a whole GPU.
 const noGPUInstance = 0xFFFFFFFF
 
+// toEvent converts an NVML event. It returns false if the event's type or device is unknown.
 func (s *server) toEvent(devices []*device, data nvml.EventData) (gpu.Event, bool) {
 	event := gpu.Event{At: time.Now()}
 	switch data.EventType {
@@ -122,7 +123,7 @@ func (s *server) toEvent(devices []*device, data nvml.EventData) (gpu.Event, boo
 		}
 	}
 
-	// If the error names a MIG device, the event is about that device. Old drivers don't set the ids of MIG devices.
+	// If the error names a MIG device, attribute the event to that device. Old drivers don't set the MIG IDs.
 	if event.Kind == gpu.EventError && data.GpuInstanceId != noGPUInstance && s.lib.has("nvmlEventSetWait_v2") {
 		for _, d := range devices {
 			if d.info.Parent == event.UUID && d.mig.matches(data) {
@@ -135,5 +136,6 @@ func (s *server) toEvent(devices []*device, data nvml.EventData) (gpu.Event, boo
 
 // matches reports whether an event belongs to this MIG device.
 func (s migInstance) matches(data nvml.EventData) bool {
-	return uint32(s.GPUInstance) == data.GpuInstanceId && uint32(s.ComputeInstance) == data.ComputeInstanceId // #nosec G115 -- below ten
+	// #nosec G115 -- below ten
+	return uint32(s.GPUInstance) == data.GpuInstanceId && uint32(s.ComputeInstance) == data.ComputeInstanceId
 }

@@ -39,6 +39,7 @@ func (s *server) inventory(p *progress) (inventoryReply, error) {
 	reply.Inventory.Links, reply.NVLinks = s.links(&list, p)
 	reply.SwitchPorts = s.readSwitchPorts(list.devices, p)
 	p.endGPUCalls()
+
 	reply.Files, reply.CUDAProblem = discoverFiles(s.settings.Root, reply.Inventory.DriverVersion)
 	return reply, nil
 }
@@ -47,10 +48,11 @@ func (s *server) driverVersion() string {
 	if !s.lib.has("nvmlSystemGetDriverVersion") {
 		return ""
 	}
-	version, _ := s.lib.SystemGetDriverVersion()
+	version, _ := s.lib.SystemGetDriverVersion() // on error, the parent uses the kernel module's version
 	return version
 }
 
+// cudaVersion returns the newest CUDA version that the driver supports, such as "12.4", or "" if it's unknown.
 func (s *server) cudaVersion() string {
 	version := 0
 	ret := nvml.ERROR_FUNCTION_NOT_FOUND
@@ -64,5 +66,7 @@ func (s *server) cudaVersion() string {
 	if ret != nvml.SUCCESS {
 		return ""
 	}
+
+	// NVML encodes the version as 1000*major + 10*minor.
 	return fmt.Sprintf("%d.%d", version/1000, version%1000/10)
 }

@@ -10,8 +10,8 @@ import (
 	"berth/gpu"
 )
 
-// Inventory lists the devices in the driver's order, MIG devices after their GPU. Devices
-// that the driver has lost stay in the list.
+// Inventory lists the devices in the driver's order, with MIG devices following their GPU. Devices that the driver has
+// lost stay in the list.
 func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	if err := ctx.Err(); err != nil {
 		return gpu.Inventory{}, err
@@ -29,8 +29,8 @@ func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	return inventory, nil
 }
 
-// listDevices returns all devices that the driver lists or has listed. If the driver needs
-// longer than CallTimeout, the result is the previous list, and the listing continues in the background.
+// listDevices returns all devices that the driver lists now or has listed before. If the driver takes longer than
+// CallTimeout, listDevices returns the previous list and lets the listing continue in the background.
 func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	listed, err := d.startListing()
 	if err != nil {
@@ -51,16 +51,17 @@ func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	defer d.mu.Unlock()
 
 	d.judgeHungGPUs()
-	// errStarting makes the whole node wait for the first list. A slow driver can need many minutes for this list, so in
-	// that case there is no error, and only the GPUs are unusable meanwhile.
+
+	// errStarting makes the whole node wait for the first list. A slow driver can take many minutes to produce it, so
+	// in that case return no error, and leave only the GPUs unusable in the meantime.
 	if !d.devices.listed && d.devices.driverFault == (gpu.Fault{}) && !d.isSlow() {
 		return gpu.Inventory{}, errStarting
 	}
 	return d.devices.inventory(Detect(d.cfg.Root).Version), nil
 }
 
-// startListing starts updateDevices in a goroutine, unless a call is in progress. The
-// channel is closed at the end of the call.
+// startListing runs updateDevices in the background, unless it's already running. The returned channel is closed when
+// it finishes.
 func (d *Driver) startListing() (<-chan struct{}, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -84,8 +85,8 @@ func (d *Driver) startListing() (<-chan struct{}, error) {
 	return d.listing, nil
 }
 
-// updateDevices requests a list of the devices from the child process that calls NVML, and stores the list. It also
-// starts the probes that are due, which test whether a failed GPU answers again.
+// updateDevices asks the NVML child process for the device list, and stores it. It also starts any probes of failed
+// GPUs that are due.
 func (d *Driver) updateDevices() {
 	select {
 	case d.callSlot <- struct{}{}:
@@ -97,8 +98,8 @@ func (d *Driver) updateDevices() {
 	}
 }
 
-// requestList is a single attempt of updateDevices. The result is true if the GPUs were renumbered, so that a new child
-// must list the devices again.
+// requestList makes one attempt to update the device list. It returns true if the GPUs were renumbered, in which case a
+// new child must list them again.
 func (d *Driver) requestList() (again bool) {
 	c, result, err := d.request(methodInventory, nil)
 	var reply inventoryReply
@@ -127,7 +128,8 @@ func (d *Driver) requestList() (again bool) {
 	return false
 }
 
-// errStarting has no numbers that change with time, because the node reports each new text to the cluster.
+// errStarting must not contain numbers that change over time, because the node reports every
+// new message to the cluster.
 var errStarting = fmt.Errorf("%w, which takes a few seconds per GPU. "+
 	"To speed this up, enable persistence mode: systemctl enable --now nvidia-persistenced", gpu.ErrStarting)
 

@@ -14,12 +14,12 @@ import (
 // defaultLibrary is the soname of NVML.
 const defaultLibrary = "libnvidia-ml.so.1"
 
-// library is the loaded NVML. A call to a function that an old driver lacks ends the
-// process with exit code 127, so callers first check with the method has.
+// library is the loaded NVML library. Calling a function that an old driver lacks kills the process with exit code 127,
+// so callers must check with the has method first.
 type library struct{ nvml.Interface }
 
-// openLibrary loads and initializes NVML. After an error the process must be
-// restarted, because the loader never reloads a library of the same name.
+// openLibrary loads and initializes NVML. If it fails, the process must be restarted, because the loader never reloads
+// a library with the same name.
 func openLibrary(path string) (*library, error) {
 	path = cmp.Or(path, defaultLibrary)
 	file := dl.New(path, dl.RTLD_LAZY|dl.RTLD_GLOBAL)
@@ -44,14 +44,14 @@ func openLibrary(path string) (*library, error) {
 	return l, nil
 }
 
-// withKernelLogAdvice returns the message about a driver that doesn't work at all.
+// withKernelLogAdvice returns the message for a driver that doesn't work at all.
 func withKernelLogAdvice(cause string) message.Text {
 	return message.Plain(cause).Advise("Check the kernel log for \"NVRM\" and reboot the node if the driver doesn't recover")
 }
 
 const reloadAdvice = "Reboot the node, or reload the NVIDIA kernel modules after stopping berthd and the node's runs"
 
-// initError adds advice to errors that an operator can solve.
+// initError converts a failure to initialize NVML into an error, with advice if an operator can fix it.
 func initError(ret nvml.Return) error {
 	switch ret {
 	case nvml.ERROR_LIB_RM_VERSION_MISMATCH:
@@ -63,12 +63,13 @@ func initError(ret nvml.Return) error {
 	}
 }
 
-// has reports whether NVML has a function.
+// has reports whether the library exports the named function.
 func (l *library) has(symbol string) bool { return l.Extensions().LookupSymbol(symbol) == nil }
 
-// hasAny reports whether NVML has one of the versions of a function. go-nvml calls the newest version that exists.
+// hasAny reports whether the library exports any of the given versions of a function. go-nvml calls the newest one.
 func (l *library) hasAny(symbols ...string) bool { return slices.ContainsFunc(symbols, l.has) }
 
+// hasAll reports whether the library exports all of the named functions.
 func (l *library) hasAll(symbols ...string) bool {
 	return !slices.ContainsFunc(symbols, func(symbol string) bool { return !l.has(symbol) })
 }

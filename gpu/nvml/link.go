@@ -8,7 +8,7 @@ import (
 	"berth/gpu"
 )
 
-// links returns the links between all GPUs, and the state of the NVLinks of each GPU.
+// links returns the link between each pair of GPUs, and the state of each GPU's NVLinks.
 func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states map[string]gpu.NVLinks) {
 	var gpus []*device
 	for _, d := range list.devices {
@@ -16,7 +16,6 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 			gpus = append(gpus, d)
 		}
 	}
-
 	if len(gpus) < 2 {
 		return nil, nil
 	}
@@ -27,9 +26,9 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 		counts[i] = s.nvlinksOf(d)
 	}
 
-	// A virtual machine may have got its GPUs without their switches or their peers. Then no link is missing. Many
-	// hypervisors hide from the driver, but only a virtual machine has less than a board. The agent still finds links
-	// that used to be up.
+	// A virtual machine may have been given its GPUs without their switches or peers, in which case no link is really
+	// missing. Many hypervisors hide from the driver, but only a virtual machine has less than a full board. The agent
+	// still notices links that used to be up.
 	isAnyUp := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 })
 	if !isAnyUp && (list.count < smallestBoard || s.isInVirtualMachine(gpus[len(gpus)-1])) {
 		for i := range counts {
@@ -52,16 +51,16 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 	return links, linkStates(gpus, counts, list.count)
 }
 
-// nvlinkCounts has the number of NVLinks of a device.
+// nvlinkCounts counts a device's NVLinks.
 type nvlinkCounts struct {
-	direct    map[string]int // to another device, by PCI address
-	viaSwitch int            // to NVSwitches, which connect all devices
-	up, down  int            // all links by their state, wherever they lead
-	hasError  bool           // the state of a link is unknown
+	direct    map[string]int // links straight to another device, keyed by its PCI address
+	viaSwitch int            // links to NVSwitches, which connect all devices
+	up, down  int            // all links by state, wherever they lead
+	hasError  bool           // whether some link's state couldn't be read
 }
 
-// linksTo returns the number of NVLinks to another device. Through switches the
-// device with fewer links is the limit.
+// linksTo returns the number of NVLinks to the device at address. Through switches, the device with fewer links sets
+// the limit.
 func (counts nvlinkCounts) linksTo(other nvlinkCounts, address string) int {
 	return counts.direct[address] + min(counts.viaSwitch, other.viaSwitch)
 }
@@ -101,10 +100,12 @@ func (s *server) nvlinksOf(d *device) nvlinkCounts {
 	return counts
 }
 
+// pcieLink returns how two GPUs are connected over PCIe. If that's unknown, it assumes the most distant kind of link.
 func (s *server) pcieLink(a, b *device) gpu.PCIeLink {
 	if !s.lib.has("nvmlDeviceGetTopologyCommonAncestor") {
 		return gpu.LinkSystem
 	}
+
 	level, ret := a.GetTopologyCommonAncestor(b.Device)
 	if link, ok := pcieLinks[level]; ok && ret == nvml.SUCCESS {
 		return link

@@ -12,7 +12,7 @@ import (
 	"berth/gpu"
 )
 
-// firstRegisteringCapability is the compute capability of Hopper, whose GPUs register with the fabric manager.
+// firstRegisteringCapability is the compute capability of Hopper, the first GPUs that register with the fabric manager.
 const firstRegisteringCapability = 9
 
 // readFabric reads whether the NVSwitches are set up for a GPU. A GPU without switches gets no values.
@@ -21,7 +21,7 @@ func (s *server) readFabric(d *device, v values) {
 	status := nvml.Return(info.Status) // #nosec G115 -- the library's own code
 	switch {
 	case info.State == nvml.GPU_FABRIC_STATE_NOT_SUPPORTED:
-		// Older GPUs have no state. CUDA starts on them only while the fabric manager runs.
+		// Older GPUs report no fabric state. CUDA starts on them only while the fabric manager is running.
 		if capability, err := strconv.ParseFloat(d.info.Capability, 64); err == nil && capability < firstRegisteringCapability {
 			if manager := s.cache.fabricManager.check(s.settings.Root); manager.needed {
 				v[gpu.FabricReady] = boolValue(manager.process != "")
@@ -35,7 +35,7 @@ func (s *server) readFabric(d *device, v values) {
 	}
 }
 
-// fabricInfo returns the state of a GPU's registration with the fabric manager, or the zero value.
+// fabricInfo returns the state of a GPU's registration with the fabric manager, or the zero value if it's unavailable.
 func (s *server) fabricInfo(d *device) nvml.GpuFabricInfo_v2 {
 	if s.lib.has("nvmlDeviceGetGpuFabricInfoV") {
 		if info, ret := d.GetGpuFabricInfoV().V2(); ret == nvml.SUCCESS {
@@ -51,18 +51,18 @@ func (s *server) fabricInfo(d *device) nvml.GpuFabricInfo_v2 {
 }
 
 const (
-	procSwitches      = "proc/driver/nvidia-nvswitch/devices" // has an entry for each NVSwitch
-	fabricManagerName = "nv-fabricmanage"                     // the kernel keeps 15 characters of the name
+	procSwitches      = "proc/driver/nvidia-nvswitch/devices" // contains one entry per NVSwitch
+	fabricManagerName = "nv-fabricmanage"                     // the kernel truncates names to 15 characters
 )
 
-// fabricManager is what the files in /proc say about NVIDIA's fabric manager.
+// fabricManager caches what /proc says about NVIDIA's fabric manager.
 type fabricManager struct {
-	isCurrent bool   // the files were read during this request
-	needed    bool   // the host has NVSwitches
-	process   string // the file with the name of the process; empty: the fabric manager doesn't run
+	isCurrent bool   // whether /proc has been read during the current request
+	needed    bool   // whether the host has NVSwitches
+	process   string // path of the fabric manager's /proc/PID/comm file, or empty if it isn't running
 }
 
-// check reads the files unless the result is current.
+// check refreshes m from /proc, unless it's already current, and returns m.
 func (m *fabricManager) check(root string) *fabricManager {
 	if m.isCurrent {
 		return m
@@ -71,6 +71,8 @@ func (m *fabricManager) check(root string) *fabricManager {
 	switches, _ := os.ReadDir(filepath.Join(root, procSwitches)) // without the directory, the host has no switches
 	m.isCurrent = true
 	m.needed = len(switches) > 0
+
+	// Search for the process only if the one found last time is gone.
 	if m.needed && !isFabricManager(m.process) {
 		names, _ := filepath.Glob(filepath.Join(root, "proc/[0-9]*/comm")) // the pattern is valid
 		m.process = ""
@@ -81,6 +83,7 @@ func (m *fabricManager) check(root string) *fabricManager {
 	return m
 }
 
+// isFabricManager reports whether a /proc/PID/comm file belongs to the fabric manager.
 func isFabricManager(nameFile string) bool {
 	name, err := os.ReadFile(nameFile) // #nosec G304 -- a file of the kernel
 	return err == nil && strings.TrimSpace(string(name)) == fabricManagerName

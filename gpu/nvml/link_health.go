@@ -10,12 +10,12 @@ import (
 	"berth/gpu/nvml/faults"
 )
 
-// NVML says which NVLinks of a GPU are up, but not which should be: a card without a bridge, or a virtual machine with a
-// part of a board, has links that are always down. This file estimates from the model how many links must be up, and
-// reads their error counters. The agent decides whether a GPU has a fault.
+// NVML says which of a GPU's NVLinks are up, but not which ones should be. A card without a bridge, or a virtual
+// machine with only part of a board, has links that are always down. This file estimates from the model how many links
+// must be up, and reads their error counters. The agent decides whether a GPU has a fault.
 
-// boardModels has the GPUs that are modules on a board, which connects their NVLinks, with the number of links that
-// such boards use; 0: the number varies. Cards for PCIe slots have links only with a bridge.
+// boardModels lists the GPUs that are modules on a board, which connects their NVLinks. (PCIe cards have links only if
+// they have a bridge.) links is the number of links that such a board uses, or 0 if it varies.
 var boardModels = []struct {
 	name  *regexp.Regexp
 	links int
@@ -34,10 +34,11 @@ func isBoardModule(model string) bool {
 	return false
 }
 
-// smallestBoard is the least number of GPUs on a board. A virtual machine with fewer GPUs doesn't have all links.
+// smallestBoard is the fewest GPUs that a board has. A virtual machine with fewer GPUs doesn't have all of its links.
 const smallestBoard = 4
 
-// requiredLinks returns how many links of a GPU must be up. With hasWholeBoard, the host has the peers of all links.
+// requiredLinks returns how many of a GPU's links must be up. wholeBoard means that the host has the other end of every
+// link.
 func requiredLinks(model string, counts *nvlinkCounts, hasWholeBoard bool) int {
 	if counts.down == 0 { // also true if a virtual GPU or a setting of the driver hides the links
 		return 0
@@ -55,15 +56,16 @@ func requiredLinks(model string, counts *nvlinkCounts, hasWholeBoard bool) int {
 	return 0
 }
 
-// linkStates returns gpu.Inventory.NVLinks for the GPUs that answer. total is the number of all GPUs of the host.
+// linkStates returns gpu.Inventory.NVLinks for the GPUs that respond. total is the number of GPUs in the host,
+// including those that don't.
 func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu.NVLinks {
 	hasSwitches := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.viaSwitch > 0 })
 	if !hasSwitches && slices.ContainsFunc(gpus, func(d *device) bool { return d.migEnabled }) {
-		return nil // MIG mode turns the links of a GPU off, and so the links that lead to the GPU
+		return nil // MIG mode turns off a GPU's links, and with them its peers' links to it
 	}
 
-	// In a mesh, the GPUs are linked directly, without switches. On a whole board, at least one GPU has all its links up.
-	// If no GPU has, the host has only a part of the board.
+	// In a mesh, the GPUs are linked directly, without switches. On a whole board, at least one GPU has all of its
+	// links up. If none does, the host has only part of the board.
 	isPartOfMesh := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return len(c.direct) > 1 }) &&
 		!slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 && c.down == 0 })
 
@@ -85,8 +87,8 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 		}
 	}
 
-	// Without switches, each neighbour of an unreachable GPU loses some links too. The neighbours still reach each
-	// other, so their links aren't judged.
+	// Without switches, every neighbor of an unreachable GPU loses some links too. The neighbors can still reach each
+	// other, so don't judge their links.
 	for i, d := range gpus {
 		if state := states[d.info.UUID]; isOneCutOff && len(counts[i].direct) > 1 {
 			state.IsUnknown = true
@@ -96,7 +98,7 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 	return states
 }
 
-// isAsleep reports whether a link that isn't active only saves power.
+// isAsleep reports whether an inactive link is just saving power.
 func (s *server) isAsleep(d *device, link int) bool {
 	if !s.lib.has("nvmlDeviceGetFieldValues") {
 		return false
@@ -109,8 +111,7 @@ func (s *server) isAsleep(d *device, link int) bool {
 	return known && state == nvml.NVLINK_STATE_SLEEP
 }
 
-// readLinkErrors reads the error counters of the NVLinks. Blackwell has none of the older totals, and counts the
-// recoveries of each link.
+// readLinkErrors reads the NVLink error counters.
 func readLinkErrors(d nvml.Device, v values) nvml.Return {
 	read := func(q gpu.Quantity, fields ...nvml.FieldValue) bool {
 		sum, known := sumOfFields(d, fields)
@@ -127,6 +128,7 @@ func readLinkErrors(d nvml.Device, v values) nvml.Return {
 		return nvml.SUCCESS
 	}
 
+	// Blackwell has none of those totals, and counts recoveries per link instead.
 	var perLink []nvml.FieldValue
 	for link := range uint32(nvml.NVLINK_MAX_LINKS) {
 		perLink = append(perLink, nvml.FieldValue{
@@ -134,12 +136,11 @@ func readLinkErrors(d nvml.Device, v values) nvml.Return {
 			ScopeId: link,
 		})
 	}
-
 	read(gpu.NVLinkRecoveries, perLink...)
 	return nvml.SUCCESS
 }
 
-// sumOfFields returns the sum of the fields that the GPU has; known is false if the GPU has none.
+// sumOfFields returns the sum of those fields that the GPU supports. known is false if it supports none of them.
 func sumOfFields(d nvml.Device, fields []nvml.FieldValue) (sum float64, known bool) {
 	if d.GetFieldValues(fields) != nvml.SUCCESS {
 		return 0, false

@@ -7,8 +7,8 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// switchPorts has the UUID of the GPU at each port of the NVSwitches, by the result of portName.
-// An error of a switch in the kernel's log names only a port, so this map is needed to find the affected GPU.
+// switchPorts maps each NVSwitch port, as named by portName, to the UUID of the GPU connected to it. A switch error in
+// the kernel log names only a port, so this map is needed to find the affected GPU.
 type switchPorts map[string]string
 
 func portName(switchAddress string, port int) string { return fmt.Sprint(switchAddress, "/", port) }
@@ -22,8 +22,8 @@ func (ports switchPorts) hasGPU(uuid string) bool {
 	return false
 }
 
-// with returns the ports of both maps. The driver doesn't name the port of a link that is down, so the ports of earlier
-// lists stay.
+// with returns the union of both maps, preferring newer. Ports from earlier lists are kept because the driver doesn't
+// report the port of a link that's down.
 func (ports switchPorts) with(newer switchPorts) switchPorts {
 	all := switchPorts{}
 	maps.Copy(all, ports)
@@ -31,19 +31,20 @@ func (ports switchPorts) with(newer switchPorts) switchPorts {
 	return all
 }
 
-// portCache has the ports that the driver has named so far.
+// portCache holds the ports that the driver has reported so far.
 type portCache struct {
 	ports   switchPorts
-	isNamed map[gpuLink]bool
+	isNamed map[gpuLink]bool // links whose port is already known
 }
 
+// gpuLink identifies one of a GPU's NVLinks.
 type gpuLink struct {
 	uuid string
 	link int
 }
 
-// readSwitchPorts returns the ports of all GPUs. The links of a GPU come up one after the other, so each link is asked
-// for until the driver has named its port.
+// readSwitchPorts returns the switch ports of all GPUs. A GPU's links come up one by one, so each call asks again about
+// the links whose port isn't known yet.
 func (s *server) readSwitchPorts(devices []*device, p *progress) switchPorts {
 	if !s.lib.hasAll("nvmlDeviceGetNvLinkState", "nvmlDeviceGetNvLinkRemoteDeviceType", "nvmlDeviceGetNvLinkRemotePciInfo_v2", "nvmlDeviceGetFieldValues") {
 		return nil
@@ -62,9 +63,10 @@ func (s *server) readSwitchPorts(devices []*device, p *progress) switchPorts {
 	return maps.Clone(s.portCache.ports)
 }
 
-// maxPCIDevice is the highest number of a device on a PCI bus.
+// maxPCIDevice is the highest device number on a PCI bus.
 const maxPCIDevice = 31
 
+// addPortsOf looks up the ports of d's active links, skipping those that are already known.
 func (c *portCache) addPortsOf(d *device) {
 	for link := range nvml.NVLINK_MAX_LINKS {
 		key := gpuLink{d.info.UUID, link}
@@ -85,7 +87,7 @@ func (c *portCache) addPortsOf(d *device) {
 
 		remote, ret := d.GetNvLinkRemotePciInfo(link)
 		if ret != nvml.SUCCESS || remote.Device > maxPCIDevice {
-			return // the switches aren't on the PCI bus of this host
+			return // the switches aren't on this host's PCI bus
 		}
 
 		fields := []nvml.FieldValue{{FieldId: nvml.FI_DEV_NVLINK_REMOTE_NVLINK_ID, ScopeId: uint32(link)}} // #nosec G115 -- a small number

@@ -9,8 +9,8 @@ import (
 	"berth/gpu/plausible"
 )
 
-// migDevicesOf lists the MIG devices of a GPU. If MIG is enabled, it also marks the
-// GPU as unusable.
+// migDevicesOf lists a GPU's MIG devices. It also marks the GPU as unusable if MIG is enabled, or if a change of MIG
+// mode is pending.
 func (s *server) migDevicesOf(d *device) (found []*device) {
 	if !s.lib.has("nvmlDeviceGetMigMode") {
 		return nil
@@ -32,7 +32,7 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 
 	d.migEnabled = true
 	if s.lib.hasAll("nvmlDeviceGetMaxMigDeviceCount", "nvmlDeviceGetMigDeviceHandleByIndex") {
-		count, _ := d.GetMaxMigDeviceCount()
+		count, _ := d.GetMaxMigDeviceCount() // on error, there are no indexes to try
 		for i := range min(count, plausible.MaxMIGDevices) {
 			handle, ret := d.GetMigDeviceHandleByIndex(i)
 			if ret != nvml.SUCCESS {
@@ -46,7 +46,9 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 
 	switch {
 	case d.info.Unusable != "":
-	case len(found) > 0: // CUDA can use only its MIG devices
+		// Keep the earlier reason.
+	case len(found) > 0:
+		// CUDA can use only the GPU's MIG devices.
 		d.info.Unusable = "MIG is enabled"
 		d.info.UnusableAdvice = "Use its MIG devices instead"
 	default:
@@ -57,7 +59,7 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 	return found
 }
 
-// readMIGDevice reads the description of a MIG device; nil: the description is incomplete.
+// readMIGDevice reads a MIG device's description, or returns nil if the description is incomplete.
 func (s *server) readMIGDevice(parent *device, handle nvml.Device, index int) *device {
 	uuid, ret := handle.GetUUID()
 	if ret != nvml.SUCCESS {
@@ -85,12 +87,11 @@ func (s *server) readMIGDevice(parent *device, handle nvml.Device, index int) *d
 	return d
 }
 
-// migNamePattern matches the end of a MIG device's name, such as "NVIDIA
-// A100-SXM4-80GB MIG 3g.40gb".
+// migNamePattern captures the profile at the end of a MIG device's name, such as "NVIDIA A100-SXM4-80GB MIG 3g.40gb".
 var migNamePattern = regexp.MustCompile(`(?i)\bMIG ([0-9a-z.+]+)$`)
 
-// migProfile returns the profile of a MIG device, such as "3g.40gb", from its name
-// or else from its attributes.
+// migProfile returns a MIG device's profile, such as "3g.40gb", or "" if it's unknown. It takes the profile from the
+// device's name if possible, and otherwise builds it from the device's attributes.
 func (s *server) migProfile(handle nvml.Device) string {
 	if name, ret := handle.GetName(); ret == nvml.SUCCESS {
 		if found := migNamePattern.FindStringSubmatch(name); found != nil {

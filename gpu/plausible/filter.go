@@ -14,40 +14,47 @@ import (
 	"berth/internal/message"
 )
 
-// Filter remembers, for the devices of a host, the latest values that have passed its checks: the "believed" values. The
-// zero value is ready for use. Start again with it when the driver is reloaded. Filter isn't safe for concurrent use.
+// Filter checks a driver's responses, and remembers the latest values that passed for each of a host's devices. These
+// are called the believed values.
+//
+// The zero value is ready to use. Start over with a new Filter when the driver is reloaded. Filter isn't safe for
+// concurrent use.
 type Filter struct {
-	listed     gpu.Inventory    // the latest result of Inventory
-	identities map[int]identity // of the first possible description of each GPU, by index
-	changes    map[string]change
-	impossible map[int]*impossibleGPU // by index
-	series     map[string]map[gpu.Quantity]*series
+	listed     gpu.Inventory                       // the latest result of Inventory
+	identities map[int]identity                    // taken from each GPU's first valid description, keyed by index
+	changes    map[string]change                   // changes that aren't believed yet, keyed by UUID
+	impossible map[int]*impossibleGPU              // keyed by index
+	series     map[string]map[gpu.Quantity]*series // keyed by UUID
 }
 
-// validUUID matches the UUIDs that can be part of commands, paths and labels of metrics.
+// validUUID matches UUIDs that are safe to use in commands, paths and metric labels.
 var validUUID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9/-]{0,95}$`)
 
-// holdTime is for how long the last believed value replaces values that aren't believed.
+// holdTime is how long the last believed value stands in for rejected ones.
 const holdTime = 30 * time.Second
 
-// noticeHold is for how long a quantity must have possible values until its notice (a warning for operators) ends.
+// noticeHold is how long a quantity's values must be valid again before its notice (a warning for operators) clears.
 var noticeHold = flap.Rule{FirstHold: 10 * time.Minute}
 
-// series has the recent samples of one quantity of one device.
+// series tracks the recent samples of one quantity on one device.
 type series struct {
-	believed        sample    // the latest sample that has passed the filter
-	jumped          sample    // a sample far from believed, which passes only if a later sample confirms it
-	impossibleSince time.Time // zero: the latest value was possible
+	// believed is the latest sample that passed the filter.
+	believed sample
+	// jumped is a sample far from believed. The jump is accepted only if a later sample confirms it.
+	jumped sample
+	// impossibleSince is when the current run of impossible values started, or zero if the latest value was possible.
+	impossibleSince time.Time
 	notice          flap.History
 }
 
-// sample is a value with its time. The zero value is no sample.
+// sample is a value and the time it was measured. The zero value means that there is no sample.
 type sample struct {
 	value float64
 	at    time.Time
 }
 
-// add returns the value to use in place of a new sample; false: the value is unknown.
+// add records a new sample, and returns the value to report for it. It returns false if there is no recent believed
+// value to report.
 func (s *series) add(next sample, l limits, possible bool) (float64, bool) {
 	isJump := !s.believed.at.IsZero() && l.isJump(s.believed.value, next.value)
 	confirmsJump := !s.jumped.at.IsZero() && l.confirms(s.believed.value, s.jumped.value, next.value)
@@ -58,6 +65,7 @@ func (s *series) add(next sample, l limits, possible bool) (float64, bool) {
 	case !isJump, confirmsJump && next.at.Sub(s.jumped.at) >= time.Second:
 		*s = series{believed: next, notice: s.notice}
 	default:
+		// Hold the jump back until a sample at least a second later confirms it.
 		if !confirmsJump {
 			s.jumped = next
 		}
@@ -66,28 +74,32 @@ func (s *series) add(next sample, l limits, possible bool) (float64, bool) {
 	return s.believed.value, !s.believed.at.IsZero() && next.at.Sub(s.believed.at) < holdTime
 }
 
-// updateNotice reports whether the quantity has a notice after its latest sample.
+// updateNotice reports whether the quantity should have a notice after its latest sample.
 func (s *series) updateNotice(now time.Time) bool {
 	return s.notice.Observe(noticeHold, now, !s.impossibleSince.IsZero() && now.Sub(s.impossibleSince) >= holdTime)
 }
 
-// Samples returns the samples with believable values only. For holdTime, the last believed value takes the place of an
-// impossible value or a jump, so that one bad sample ends no idle period and no fault. A device that goes on giving
-// impossible values gets a notice.
+// Samples returns the samples with only their believable values. For up to holdTime, the last believed value stands in
+// for an impossible value or a jump, so that one bad sample doesn't end an idle period or clear a fault. A device that
+// keeps reporting impossible values gets a notice.
 func (f *Filter) Samples(list []gpu.Sample) []gpu.Sample {
 	list = withDistinctUUIDs(list, func(r gpu.Sample) string { return r.UUID })
 	if f.series == nil {
 		f.series = map[string]map[gpu.Quantity]*series{}
 	}
+
+	// Forget the devices that are no longer sampled.
 	maps.DeleteFunc(f.series, func(uuid string, _ map[gpu.Quantity]*series) bool {
 		return !slices.ContainsFunc(list, func(r gpu.Sample) bool { return r.UUID == uuid })
 	})
+
 	for i := range list {
 		f.filterSample(&list[i])
 	}
 	return slices.DeleteFunc(list, func(r gpu.Sample) bool { return len(r.Values) == 0 })
 }
 
+// filterSample replaces r's values with believed ones, and adds a notice if they keep being impossible.
 func (f *Filter) filterSample(r *gpu.Sample) {
 	if f.series[r.UUID] == nil {
 		f.series[r.UUID] = map[gpu.Quantity]*series{}
@@ -116,7 +128,7 @@ func (f *Filter) filterSample(r *gpu.Sample) {
 	}
 }
 
-// memoryOf returns the believed size of a device's memory in MiB; 0: unknown.
+// memoryOf returns the believed size of a device's memory in MiB, or 0 if it's unknown.
 func (f *Filter) memoryOf(uuid string) int64 {
 	if d := findDevice(f.listed.Devices, uuid); d != nil {
 		return d.MemoryMiB
@@ -124,7 +136,7 @@ func (f *Filter) memoryOf(uuid string) int64 {
 	return 0
 }
 
-// isPossibleUse reports whether so much of a device's memory can be in use.
+// isPossibleUse reports whether usedMiB of a device's memory could be in use.
 func (f *Filter) isPossibleUse(uuid string, usedMiB int64) bool {
 	size := f.memoryOf(uuid)
 	return 0 <= usedMiB && usedMiB <= maxMemoryMiB && (size == 0 || usedMiB <= size)
@@ -136,10 +148,11 @@ func (f *Filter) UsedMemory(list []gpu.MemoryUse) []gpu.MemoryUse {
 	return slices.DeleteFunc(list, func(u gpu.MemoryUse) bool { return !f.isPossibleUse(u.UUID, u.UsedMiB) })
 }
 
-// maxPID is the highest process id of Linux.
+// maxPID is the highest process ID that Linux allows.
 const maxPID = 1 << 22
 
-// Processes returns the list without impossible processes. An impossible amount of memory becomes unknown.
+// Processes returns the list without entries that have an impossible PID or UUID. It sets impossible memory use to 0,
+// which means unknown.
 func (f *Filter) Processes(list []gpu.Process) (possible []gpu.Process) {
 	for _, p := range list {
 		if !f.isPossibleUse(p.UUID, p.UsedMiB) {
@@ -157,8 +170,8 @@ func Events(list []gpu.Event) []gpu.Event {
 	return slices.DeleteFunc(list, func(e gpu.Event) bool { return !validUUID.MatchString(e.UUID) || e.Code > math.MaxUint16 })
 }
 
-// withDistinctUUIDs returns the entries with a valid UUID that no other entry has. If two entries have the same UUID,
-// either entry may be wrong.
+// withDistinctUUIDs returns the entries whose UUID is valid and unique. If two entries share a UUID, both are dropped,
+// because either one may be wrong.
 func withDistinctUUIDs[T any](list []T, uuidOf func(T) string) []T {
 	counts := map[string]int{}
 	for _, entry := range list {

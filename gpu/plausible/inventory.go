@@ -13,15 +13,16 @@ import (
 	"berth/gpu/flap"
 )
 
-// A broken driver can list a GPU with nonsense, such as no memory or the UUID of another GPU. Such a description is
-// called impossible, and its cause is a text that says what is wrong. Values that pass the filter are called believed.
+// A broken driver can describe a GPU with nonsense, such as no memory or another GPU's UUID. This file calls such a
+// description impossible, and the message that says what's wrong with it its cause. Values that pass the filter are
+// called believed.
 
-// Limits of an inventory.
+// Limits on an inventory.
 const (
-	MaxGPUs       = 64 // of a host
-	MaxMIGDevices = 8  // of a GPU
+	MaxGPUs       = 64 // per host
+	MaxMIGDevices = 8  // per GPU
 	maxNVLinks    = 256
-	maxMinor      = 253 // device files with higher minor numbers control the whole driver
+	maxMinor      = 253 // device nodes with higher minor numbers control the whole driver
 )
 
 var (
@@ -34,24 +35,27 @@ var (
 // changeTime is how long the driver must report a new memory size or PCI address before the change is believed.
 const changeTime = 5 * time.Minute
 
-// faultHold says how long the description of a GPU must be valid again before its fault ends.
+// faultHold is how long a GPU's description must be valid again before its fault clears.
 var faultHold = flap.Rule{FirstHold: time.Minute}
 
-// identity has the values of a GPU that never change while the driver is loaded and the number of GPUs stays.
+// identity holds the values of a GPU that never change, as long as the driver stays loaded and the number of GPUs stays
+// the same.
 type identity struct {
 	uuid  string
 	minor int64
 }
 
-// impossibleGPU is a GPU whose description was impossible.
+// impossibleGPU tracks a GPU that has had an impossible description.
 type impossibleGPU struct {
-	cause   string // empty: the fault has ended
+	cause   string // empty once the fault has cleared
 	history flap.History
 }
 
-// Inventory replaces the impossible values in a new list of the driver. known has the devices of earlier lists, also from
-// before a restart. A GPU with an impossible description keeps its earlier description, MIG devices and links. Without an
-// earlier description and a valid UUID, the GPU is left out. Causes then returns the reasons.
+// Inventory replaces the impossible values in a new list from the driver. known holds the devices from earlier lists,
+// including those from before a restart.
+//
+// A GPU with an impossible description keeps its earlier description, MIG devices and links. If it has neither an
+// earlier description nor a valid UUID, it's left out. Either way, Causes reports what was wrong.
 func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.Time) {
 	if f.identities == nil {
 		f.identities = map[int]identity{}
@@ -79,6 +83,7 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 			g = f.substitute(groups, causes, i, known)
 		}
 
+		// Leave out a GPU that can't be identified, or whose UUID is already in the list.
 		if len(g.devices) == 0 || findDevice(believed.Devices, g.devices[0].UUID) != nil {
 			continue
 		}
@@ -93,13 +98,14 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 	believed.Links = f.filterLinks(inventory.Links, isReplaced)
 	believed.NVLinks = f.filterNVLinks(inventory.NVLinks, isReplaced, isDisputed)
 	f.listed = believed
+
 	inventory.NVLinks = maps.Clone(believed.NVLinks)
 	inventory.Devices = slices.Clone(believed.Devices)
 	inventory.Links = slices.Clone(believed.Links)
 }
 
-// Causes says what was impossible in the descriptions of GPUs, by index. The text of a cause never changes, and quotes
-// no value from the driver, because each new text is reported to the cluster.
+// Causes returns what was impossible in each GPU's description, keyed by index. A cause never changes while its fault
+// lasts, and never quotes a value from the driver, because every new message is reported to the cluster.
 func (f *Filter) Causes() map[int]string {
 	causes := map[int]string{}
 	for index, g := range f.impossible {
@@ -110,13 +116,15 @@ func (f *Filter) Causes() map[int]string {
 	return causes
 }
 
-// Retry lets the next valid description of a GPU end its fault at once, without the wait of faultHold.
+// Retry lets each GPU's next valid description clear its fault immediately, without waiting for faultHold.
 func (f *Filter) Retry() {
 	for _, g := range f.impossible {
 		g.history = flap.History{}
 	}
 }
 
+// noteCause records what, if anything, is impossible in a GPU's latest description. The GPU keeps its first cause until
+// the fault clears.
 func (f *Filter) noteCause(index int, cause string, now time.Time) {
 	if f.impossible[index] == nil && cause != "" {
 		f.impossible[index] = &impossibleGPU{}
@@ -132,10 +140,10 @@ func (f *Filter) noteCause(index int, cause string, now time.Time) {
 
 // group is a GPU with its MIG devices.
 type group struct {
-	devices []gpu.Info // the GPU first
+	devices []gpu.Info // the GPU comes first
 }
 
-// groupByGPU divides an inventory by the order of its devices, because UUIDs may be wrong.
+// groupByGPU groups each GPU with the MIG devices that follow it. It relies on the order, because UUIDs may be wrong.
 func groupByGPU(inventory *gpu.Inventory) (groups []group) {
 	for _, d := range inventory.Devices {
 		if d.Profile != "" && len(groups) > 0 {
@@ -148,8 +156,8 @@ func groupByGPU(inventory *gpu.Inventory) (groups []group) {
 	return groups
 }
 
-// findCauses returns what is impossible in each group; empty: nothing. Of two GPUs with the same UUID or minor number, the
-// GPU that had the value before is right, or else the first.
+// findCauses returns what is impossible in each group, or "" for a group that's fine. If two GPUs claim the same UUID
+// or minor number, the one that had it before wins, and otherwise the first one does.
 func (f *Filter) findCauses(groups []group, known []gpu.Info) []string {
 	causes := make([]string, len(groups))
 	isTaken := map[any]bool{}
@@ -172,7 +180,7 @@ func (f *Filter) findCauses(groups []group, known []gpu.Info) []string {
 	return causes
 }
 
-// findCause returns what is impossible in a group. isTaken has the UUIDs and minor numbers of other GPUs.
+// findCause returns what is impossible in a group, given the UUIDs and minor numbers that other GPUs have taken.
 func (f *Filter) findCause(g group, isTaken map[any]bool) string {
 	for i, d := range g.devices {
 		of := ""
@@ -203,10 +211,12 @@ func (f *Filter) findCause(g group, isTaken map[any]bool) string {
 
 func isPossibleSize(memoryMiB int64) bool { return 0 < memoryMiB && memoryMiB <= maxMemoryMiB }
 
-// substitute returns the devices that take the place of the group at a position, whose description is impossible; none: the
-// GPU can't be identified.
+// substitute returns the devices to report in place of groups[at], whose description is impossible. The result is empty
+// if the GPU can't be identified.
 func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu.Info) group {
 	d := groups[at].devices[0]
+
+	// A UUID is free if it's valid, and no group with a valid description uses it.
 	isFree := func(uuid string) bool {
 		for i, g := range groups {
 			if causes[i] == "" && findDevice(g.devices, uuid) != nil {
@@ -216,17 +226,18 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 		return validUUID.MatchString(uuid)
 	}
 
+	// Prefer the GPU's entry in the previous result, along with its MIG devices.
 	for _, g := range groupByGPU(&f.listed) {
 		if uuid := g.devices[0].UUID; uuid == f.identities[d.Index].uuid && isFree(uuid) {
 			return g
 		}
 	}
 
+	// Otherwise, look the GPU up among the known devices, by UUID if that can be trusted, and by index if not.
 	old := findDevice(known, d.UUID)
 	if !isFree(d.UUID) {
 		old = findGPU(known, d.Index)
 	}
-
 	switch {
 	case old != nil && old.Parent == "" && isFree(old.UUID):
 		d.UUID = old.UUID
@@ -237,11 +248,11 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 		return group{}
 	}
 
+	// Replace whatever is still impossible with a placeholder.
 	if !validModel.MatchString(d.Model) {
 		d.Model = "unknown"
 		d.Type = "UNKNOWN"
 	}
-
 	if !isPossibleSize(d.MemoryMiB) {
 		d.MemoryMiB = 0
 	}
@@ -251,8 +262,8 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 	return group{devices: []gpu.Info{d}}
 }
 
-// withPlainTexts empties each text of a description that is long or isn't printable. The fields Unusable and
-// UnusableAdvice stay, because they don't come from the driver.
+// withPlainTexts returns d with every string field emptied that's too long or isn't printable. Unusable and
+// UnusableAdvice are left alone, because they don't come from the driver.
 func withPlainTexts(d gpu.Info) gpu.Info {
 	unusable := d.Unusable
 	advice := d.UnusableAdvice
@@ -266,18 +277,18 @@ func withPlainTexts(d gpu.Info) gpu.Info {
 	return d
 }
 
-// change is a description of a device that differs from the believed description.
+// change records a device's new steadyValues, which differ from the believed ones, and when they first appeared.
 type change struct {
 	values string
 	since  time.Time
 }
 
-// steadyValues returns the values of a description that hardly ever change while the driver is loaded.
+// steadyValues encodes the parts of a description that hardly ever change while the driver is loaded.
 func steadyValues(d *gpu.Info) string {
 	return fmt.Sprint(d.MemoryMiB, "/", d.PCIBusID, "/", d.Capability)
 }
 
-// withoutJump returns a description with the earlier steady values, until other values have lasted for changeTime.
+// withoutJump returns d with its previous steady values, until the new ones have lasted for changeTime.
 func (f *Filter) withoutJump(d gpu.Info, now time.Time) gpu.Info {
 	old := findDevice(f.listed.Devices, d.UUID)
 	values := steadyValues(&d)

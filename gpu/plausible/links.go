@@ -7,15 +7,17 @@ import (
 	"berth/gpu"
 )
 
-// A faulty driver can report impossible values. These functions remove such values from the links between GPUs. A GPU is
-// believed if it is in the filtered inventory, and replaced if it is there with a substitute for the driver's impossible
-// description. f.listed is the previous result.
+// A faulty driver can report impossible values, and this file removes them from the links between GPUs. A GPU is
+// believed if it's in the filtered inventory. It's replaced if it's there with a substitute for the driver's impossible
+// description. In both functions, the replaced map has an entry for every believed GPU, and f.listed is the previous
+// result.
 
-// filterLinks returns one link for each pair of believed GPUs. The keys of isReplaced are the UUIDs of all believed GPUs.
-// A replaced GPU keeps its earlier links.
+// filterLinks returns one link for each pair of believed GPUs, sorted by UUID. A replaced GPU keeps its earlier links.
 func (f *Filter) filterLinks(links []gpu.Link, isReplaced map[string]bool) (believed []gpu.Link) {
 	type pair struct{ a, b string }
 	byPair := map[pair]gpu.Link{}
+
+	// The previous links come first, so that new ones overwrite them.
 	for _, l := range slices.Concat(f.listed.Links, links) {
 		_, hasA := isReplaced[l.A]
 		_, hasB := isReplaced[l.B]
@@ -33,8 +35,8 @@ func (f *Filter) filterLinks(links []gpu.Link, isReplaced map[string]bool) (beli
 	return believed
 }
 
-// filterNVLinks returns the states of the links of the believed GPUs. A GPU keeps its earlier state if the new state is
-// impossible, or may belong to another GPU with the same UUID (isDisputed).
+// filterNVLinks returns the NVLink states of the believed GPUs. A GPU keeps its earlier state if it was replaced, if
+// the new state is impossible, or if the new state may belong to another GPU with the same UUID (disputed).
 func (f *Filter) filterNVLinks(states map[string]gpu.NVLinks, isReplaced, isDisputed map[string]bool) (believed map[string]gpu.NVLinks) {
 	for uuid := range isReplaced {
 		state, ok := states[uuid]

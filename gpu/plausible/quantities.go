@@ -6,24 +6,24 @@ import (
 	"berth/gpu"
 )
 
-// limits says which values a quantity can have, and how the values can change.
+// limits says which values a quantity can have, and how quickly they can change.
 type limits struct {
 	least, most float64
-	// leap is the largest change between two samples that is believed at once; 0: any change.
+	// leap is the largest change between two samples that's believed without confirmation, or 0 for no limit.
 	leap float64
-	// isCounter says that the value falls only if the counter is reset, so that no fall is believed at once.
+	// isCounter means that the value falls only when the counter is reset, so every decrease needs confirmation.
 	isCounter bool
-	// isOftenWrong says that healthy GPUs give impossible values too, so that such values cause no notice.
+	// isOftenWrong means that healthy GPUs report impossible values too, so such values raise no notice.
 	isOftenWrong bool
 }
 
-// maxMemoryMiB is far more than any GPU has. Integrated GPUs have all memory of their host.
+// maxMemoryMiB is far more than any GPU has, even an integrated one that has all of its host's memory.
 const maxMemoryMiB = 16 << 20
 
 const mib = 1 << 20
 
-// quantities has the limits of the quantities. The limits are wide: a value beyond them is no measurement of a GPU in a bad
-// state, but an error of the driver.
+// quantities holds the limits for each quantity. They're deliberately wide, so that a value outside them is a driver
+// error rather than a real measurement from a GPU in a bad state.
 var quantities = map[gpu.Quantity]limits{
 	gpu.Utilization:       {most: 1},
 	gpu.MemoryUtilization: {most: 1},
@@ -69,10 +69,10 @@ var quantities = map[gpu.Quantity]limits{
 	gpu.SRAMLimitExceeded:       {most: 1},
 }
 
-// maxExact is the largest number up to which a float64 has all integers.
+// maxExact is the largest number up to which a float64 can represent every integer.
 const maxExact = 1 << 53
 
-// limitsOf returns the limits of a quantity. A quantity without limits of its own can have any value from 0 to maxExact.
+// limitsOf returns a quantity's limits. One that isn't in quantities can have any value from 0 to maxExact.
 func limitsOf(q gpu.Quantity) limits {
 	if l, ok := quantities[q]; ok {
 		return l
@@ -80,11 +80,11 @@ func limitsOf(q gpu.Quantity) limits {
 	return limits{most: maxExact}
 }
 
-// maxPowerFactor is by how much a GPU can exceed its power limit for a moment.
+// maxPowerFactor is the factor by which a GPU can briefly exceed its power limit.
 const maxPowerFactor = 3
 
-// isPossible reports whether a device can have a value together with the other values of the same reading. memoryMiB is
-// the size of the device's memory; 0: unknown.
+// isPossible reports whether a device could have the value values[q], given the other values in the same sample.
+// memoryMiB is the size of the device's memory, or 0 if it's unknown.
 func isPossible(q gpu.Quantity, values map[gpu.Quantity]float64, memoryMiB int64) bool {
 	value := values[q]
 	l := limitsOf(q)
@@ -105,13 +105,13 @@ func isPossible(q gpu.Quantity, values map[gpu.Quantity]float64, memoryMiB int64
 	return true
 }
 
-// isJump reports whether a change of a value needs a second reading before the change is believed.
+// isJump reports whether a change in value needs a second sample before it's believed.
 func (l limits) isJump(from, to float64) bool {
 	return l.isCounter && to < from || l.leap > 0 && math.Abs(to-from) > l.leap
 }
 
-// confirms reports whether the next value makes a jump believable. The value must stay near the new level. A counter may
-// also go on rising, because it can really grow fast.
+// confirms reports whether the next value makes a jump believable. It does if it stays near the new level. A counter
+// may also keep rising, because counters really can grow that fast.
 func (l limits) confirms(believed, jumped, next float64) bool {
 	return !l.isJump(jumped, next) || l.isCounter && believed < jumped && jumped <= next
 }

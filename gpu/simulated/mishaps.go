@@ -8,7 +8,7 @@ import (
 	"berth/internal/message"
 )
 
-// period is a part of a cycle that repeats.
+// period is the part of a repeating cycle that lies between two offsets.
 type period struct{ from, to, cycle time.Duration }
 
 func (p period) contains(age time.Duration) bool { return p.from <= age%p.cycle && age%p.cycle < p.to }
@@ -26,17 +26,17 @@ var simulatedFault = gpu.Fault{
 		Advise("It clears after 10 minutes or a repair. To turn off simulated faults, set simulate_steady = true in the node's config"),
 }
 
-// mishaps makes devices idle and fail from time to time, so that people without GPUs see how berth treats both.
+// mishaps makes devices go idle and fail from time to time, so that people without GPUs can see how berth handles both.
 type mishaps struct {
 	started time.Time
 
 	mu        sync.Mutex
-	heldSince map[string]time.Time // time of the first sample of a held device, by UUID
-	resetAt   map[int]time.Time    // by index
+	heldSince map[string]time.Time // when each held device was first sampled, keyed by UUID
+	resetAt   map[int]time.Time    // when each device was last reset, keyed by index
 }
 
-// EnableMishaps makes held devices idle for some minutes in each half hour, and lets the last of several devices fail for
-// some minutes every two hours. Call EnableMishaps before the first Samples.
+// EnableMishaps makes held devices go idle for a few minutes every half hour. If there are several devices, it also
+// makes the last one fail for a few minutes every two hours. Call it before the first call to Samples.
 func (s *Driver) EnableMishaps() {
 	s.mishaps = &mishaps{started: s.now(), heldSince: map[string]time.Time{}, resetAt: map[int]time.Time{}}
 }
@@ -61,7 +61,8 @@ func (m *mishaps) isIdle(uuid string, held bool, now time.Time) bool {
 	return idlePeriod.contains(now.Sub(m.heldSince[uuid]))
 }
 
-// isBroken reports whether the device with an index is broken. The only device of a host never fails. m may be nil.
+// isBroken reports whether a device is broken, given its index and the number of devices. Only the last device fails,
+// and never if it's the only one. m may be nil.
 func (m *mishaps) isBroken(index, count int, now time.Time) bool {
 	if m == nil || index == 0 || index != count-1 || !faultPeriod.contains(now.Sub(m.started)) {
 		return false
@@ -72,7 +73,7 @@ func (m *mishaps) isBroken(index, count int, now time.Time) bool {
 	return m.resetAt[index].Before(began)
 }
 
-// noteReset ends the current fault of the device with an index. m may be nil.
+// noteReset clears the current fault of the device with the given index. m may be nil.
 func (m *mishaps) noteReset(index int, now time.Time) {
 	if m != nil {
 		m.mu.Lock()

@@ -15,31 +15,31 @@ const MaxCount = 64
 // Simulation configures simulated devices. The zero value means none.
 type Simulation struct {
 	Model Model
-	Count int // 1 … MaxCount
+	Count int // from 1 to MaxCount
 }
 
-// Model has the properties of a simulated device.
+// Model describes a simulated GPU model.
 type Model struct {
-	Name           string // name from the driver, such as "NVIDIA A100-SXM4-80GB"
-	MemoryMiB      int64  // as the driver reports it, sometimes less than advertised
+	Name           string // as the driver reports it, such as "NVIDIA A100-SXM4-80GB"
+	MemoryMiB      int64  // as the driver reports it, which is sometimes less than advertised
 	NVLinkTopology NVLinkTopology
-	NVLinks        int          // between any two devices on an NVSwitch board
-	ClosestPCIe    gpu.PCIeLink // between the two closest devices
+	NVLinks        int          // number of links between any two devices on an NVSwitch board
+	ClosestPCIe    gpu.PCIeLink // PCIe link between the two closest devices
 	// Capability is the CUDA compute capability (developer.nvidia.com/cuda-gpus).
 	Capability string
-	PowerLimit float64 // W, the default limit
-	SMClock    float64 // MHz, maximum
-	MemClock   float64 // MHz
+	PowerLimit float64 // default power limit in watts
+	SMClock    float64 // maximum SM clock in MHz
+	MemClock   float64 // memory clock in MHz
 }
 
-// NVLinkTopology is how the eight devices of a board are connected.
+// NVLinkTopology is how the eight devices on a board are connected.
 type NVLinkTopology int
 
 // The NVLink topologies of the simulated models.
 const (
 	NoNVLink       NVLinkTopology = iota // PCIe cards without NVLink bridges
-	NVSwitch                             // all devices through NVSwitch
-	HybridCubeMesh                       // one or two links to some of the devices (DGX-1V)
+	NVSwitch                             // all devices are connected through NVSwitches
+	HybridCubeMesh                       // each device has one or two links to some of the others (DGX-1V)
 )
 
 // Type returns the canonical type of the model.

@@ -10,8 +10,8 @@ import (
 	"berth/gpu"
 )
 
-// Samples returns simulated samples: high load for devices that a run holds, no load for other devices.
-// Without EnableMishaps, the values depend only on UUID, time, IsHeld and IsIdle.
+// Samples returns simulated samples, which show high load on devices that a run holds, and no load on the others.
+// Without EnableMishaps, the values depend only on the UUID, the time, IsHeld and IsIdle.
 func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -43,19 +43,20 @@ const (
 // Parameters of the simulated load.
 const (
 	reservedMiB   = 450  // memory that the driver keeps
-	idlePower     = 0.15 // of the power limit
-	idleClock     = 0.15 // of the highest clock
+	idlePower     = 0.15 // power draw when idle, as a fraction of the limit
+	idleClock     = 0.15 // SM clock when idle, as a fraction of the maximum
 	idleCelsius   = 31.0
 	workCelsius   = 68.0
-	workUsage     = 0.88 // of the compute units, on average
-	workMemory    = 0.7  // of the memory, on average
-	waveHeight    = 0.1  // amplitude of the utilization
+	workUsage     = 0.88 // average compute utilization under load
+	workMemory    = 0.7  // average fraction of memory in use under load
+	waveHeight    = 0.1  // amplitude of the swings in utilization
 	wavePeriod    = 97 * time.Second
-	waveMemory    = 0.05 // amplitude of the used memory
-	memoryPerWork = 0.45 // memory utilization relative to the utilization of the compute units
+	waveMemory    = 0.05 // amplitude of the swings in memory use
+	memoryPerWork = 0.45 // ratio of memory utilization to compute utilization
 )
 
-// simulatedUse returns the used parts of the compute units and of the memory.
+// simulatedUse returns a device's compute utilization and the fraction of its memory in use. For a held device, both
+// follow sine waves.
 func simulatedUse(uuid string, at time.Time, held bool) (work, memory float64) {
 	phase := phaseOf(uuid)
 	angle := 2 * math.Pi * math.Mod(float64(at.UnixMilli())/float64(wavePeriod.Milliseconds()), 1)
@@ -67,7 +68,8 @@ func simulatedUse(uuid string, at time.Time, held bool) (work, memory float64) {
 	return work, memory
 }
 
-// Values returns the values of a sample of a device that uses parts of its compute units and its memory, from 0 to 1.
+// Values returns the sample values for a device with the given compute utilization and fraction of memory in use,
+// both from 0 to 1.
 func (m Model) Values(uuid string, work, memory float64) map[gpu.Quantity]float64 {
 	total := float64(m.MemoryMiB) * mib
 	used := math.Round(memory * (total - reservedMiB*mib))
@@ -85,7 +87,7 @@ func (m Model) Values(uuid string, work, memory float64) map[gpu.Quantity]float6
 	}
 }
 
-// phaseOf returns a number from 0 to 1 that depends on the device.
+// phaseOf returns a fixed number from 0 to 1 for each device, so that the devices don't all report the same values.
 func phaseOf(uuid string) float64 {
 	h := sha256.Sum256([]byte("phase of " + uuid))
 	return float64(binary.BigEndian.Uint16(h[:])) / math.MaxUint16

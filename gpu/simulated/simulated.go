@@ -26,8 +26,8 @@ const (
 	simulatedCUDA   = "12.4"
 )
 
-// cubeMesh has the number of NVLinks between the devices of a DGX-1V (NVIDIA DGX-1
-// with Tesla V100 System Architecture, figure 4).
+// cubeMesh holds the number of NVLinks between each pair of devices in a DGX-1V. The source is figure 4 of "NVIDIA
+// DGX-1 with Tesla V100 System Architecture".
 var cubeMesh = [perBoard][perBoard]int{
 	{0, 1, 1, 2, 2, 0, 0, 0},
 	{1, 0, 2, 1, 0, 2, 0, 0},
@@ -39,21 +39,22 @@ var cubeMesh = [perBoard][perBoard]int{
 	{0, 0, 0, 1, 2, 1, 2, 0},
 }
 
-// Driver has the simulated devices of a host. Its inventory depends only on the
-// node and the simulation, so UUIDs survive a restart.
+// Driver is a gpu.Driver for a host's simulated devices. Its inventory depends only on the node ID and the Simulation,
+// so UUIDs survive a restart.
 type Driver struct {
-	// IsHeld reports whether a run holds a device, whose samples then show load. nil: no run holds a device.
+	// IsHeld reports whether a run holds a device, in which case its samples show load. If it's nil, no device is held.
 	IsHeld func(uuid string) bool
-	// IsIdle reports whether a held device has nothing to do. It then uses memory, but shows no load. May be nil.
-	IsIdle    func(uuid string) bool
+	// IsIdle reports whether a held device has nothing to do, in which case it uses memory but shows no load.
+	// It may be nil.
+	IsIdle func(uuid string) bool
+
 	inventory gpu.Inventory
 	model     Model
 	now       func() time.Time
-	mishaps   *mishaps // simulated problems of devices; nil: none
+	mishaps   *mishaps // nil unless EnableMishaps has been called
 }
 
-// New returns the simulated devices of a node. UUIDs and PCI addresses are
-// derived from the id of the node.
+// New returns a Driver with a node's simulated devices. Their UUIDs and PCI addresses are derived from the node ID.
 func New(node string, sim Simulation) *Driver {
 	inventory := gpu.Inventory{
 		Source:        "simulated",
@@ -81,7 +82,7 @@ func New(node string, sim Simulation) *Driver {
 	return &Driver{inventory: inventory, model: sim.Model, now: time.Now}
 }
 
-// Select marks devices as unusable like [gpu.Inventory.Select]. Call Select before the first Inventory.
+// Select marks devices as unusable, like [gpu.Inventory.Select]. Call it before the first call to Inventory.
 func (s *Driver) Select(include, exclude []string) {
 	s.inventory.Select(include, exclude)
 }
@@ -125,8 +126,8 @@ func simulatedSerial(node string, index int) string {
 	return fmt.Sprintf("SIM%X%02d", h[:4], index)
 }
 
-// pciBusID derives the first bus number from the node. All numbers are below 256
-// for up to MaxCount devices.
+// pciBusID returns a device's PCI address. The first bus number is derived from the node ID, and every bus number stays
+// below 256 for up to MaxCount devices.
 func pciBusID(node string, index int) string {
 	h := sha256.Sum256([]byte("first bus of node " + node))
 	first := 1 + binary.BigEndian.Uint16(h[:])%32
@@ -155,20 +156,20 @@ func simulatedPCIeLink(model Model, i, j int) gpu.PCIeLink {
 	}
 }
 
-// Processes returns none: no process can use a simulated device.
+// Processes returns nothing, because no process can use a simulated device.
 func (s *Driver) Processes(ctx context.Context) ([]gpu.Process, error) { return nil, ctx.Err() }
 
-// UsedMemory returns none: the memory of simulated devices changes with their holders, not with programs.
+// UsedMemory returns nothing, because a simulated device's memory use depends on its holders rather than on programs.
 func (s *Driver) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) { return nil, ctx.Err() }
 
-// Events waits until ctx ends: simulated devices have no events.
+// Events blocks until ctx is done, because simulated devices have no events.
 func (s *Driver) Events(ctx context.Context, _ func(gpu.Event)) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-// ContainerDevice returns the device node of a single GPU. The node has NVIDIA's name, because programs look for
-// /dev/nvidia*, but it leads to no device.
+// ContainerDevice returns the device node for a single GPU. It has NVIDIA's name, because programs look for
+// /dev/nvidia*, but there is no device behind it.
 func (s *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	return gpu.ContainerDevice{
 		Name: info.UUID,
@@ -180,14 +181,14 @@ func (s *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	}
 }
 
-// DeviceMajor is the major number of simulated GPUs. Linux's list of devices reserves it for sample code, so no driver
-// has it. With NVIDIA's number, a container would get the real GPU that has the same minor number.
+// DeviceMajor is the major number of simulated GPUs. Linux's device list reserves it for sample code, so no driver uses
+// it. With NVIDIA's major number, a container would get the real GPU that has the same minor number.
 const DeviceMajor = 42
 
-// FindOpeners returns none: no process can open a simulated device.
+// FindOpeners returns nothing, because no process can open a simulated device.
 func (s *Driver) FindOpeners([]gpu.Info) ([]int, error) { return nil, nil }
 
-// Reset ends the simulated fault of the devices.
+// Reset clears the devices' simulated faults.
 func (s *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	for _, g := range gpus {
 		s.mishaps.noteReset(g.Index, s.now())
@@ -195,7 +196,7 @@ func (s *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	return ctx.Err()
 }
 
-// RetryFailed does nothing, because the driver always answers for simulated devices.
+// RetryFailed does nothing, because simulated devices always respond.
 func (s *Driver) RetryFailed() {}
 
 // UnansweredFor returns 0.

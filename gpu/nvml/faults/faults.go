@@ -10,27 +10,27 @@ import (
 	"berth/internal/message"
 )
 
-// Lost returns the fault of a GPU that the driver has lost. index is the GPU's index
-// in nvidia-smi; -1: unknown.
+// Lost returns the fault for a GPU that the driver has lost. index is the GPU's index in nvidia-smi, or -1 if unknown.
 func Lost(index int, cause string) gpu.Fault {
 	return newFault(gpu.ReasonLost, gpu.Broken, index, "driver lost contact with GPU INDEX ("+cause+")", adviceResetOrReboot)
 }
 
-// Unresponsive returns the fault of a GPU for which the driver hangs, crashes or
-// returns errors.
+// Unresponsive returns the fault for a GPU whose driver calls hang, crash or return errors.
 func Unresponsive(index int, cause string) gpu.Fault {
 	return newFault(gpu.ReasonUnresponsive, gpu.Broken, index, "GPU INDEX isn't responding ("+cause+")", adviceResetOrReboot)
 }
 
-// Impossible returns the fault of a GPU that the driver describes with a value that no GPU can have. Programs may work
-// there, so the fault has no severity: the runs go on, and no new run starts, whatever the fault policy says.
+// Impossible returns the fault for a GPU whose description contains a value that no GPU can have. Programs
+// may still work on it, so the fault has no severity: current runs continue, and no new ones start,
+// regardless of the fault policy.
 func Impossible(index int, cause string) gpu.Fault {
 	return newFault("impossible_value", "", index, "driver reports "+cause+" for GPU INDEX", adviceResetOrReboot)
 }
 
-// LinkAdvice says what to do about a bad NVLink of a GPU.
+// LinkAdvice says what to do about a GPU's bad NVLink.
 func LinkAdvice(index int) string { return withIndex(adviceCheckLinks.text, index) }
 
+// newFault builds a fault, substituting index for INDEX in the cause and the advice.
 func newFault(reason string, severity gpu.Severity, index int, cause string, do advice) gpu.Fault {
 	return gpu.Fault{Reason: reason, Severity: severity, Text: newText(cause, do.text, index), Repair: do.repair}
 }
@@ -39,8 +39,8 @@ func newText(cause, advice string, index int) message.Text {
 	return message.Plain(withIndex(cause, index)).AdviseFromTable(withIndex(advice, index))
 }
 
-// withIndex replaces INDEX in a text by the GPU's index in nvidia-smi. Without a known index, the
-// text says "the GPU", and the operator must fill in INDEX in the commands.
+// withIndex replaces INDEX in text with the GPU's index in nvidia-smi. If the index is unknown, the text says "the GPU"
+// instead, and the operator has to fill in INDEX in any commands.
 func withIndex(text string, index int) string {
 	if index < 0 {
 		return strings.ReplaceAll(text, "GPU INDEX", "the GPU")
@@ -48,7 +48,7 @@ func withIndex(text string, index int) string {
 	return strings.ReplaceAll(text, "INDEX", strconv.Itoa(index))
 }
 
-// The commands that repair and test a GPU.
+// The commands that repair a GPU.
 const (
 	repairCommand = "`berth admin device repair " + gpu.NodePlaceholder + "/INDEX`"
 	rebootCommand = "`berth admin device repair " + gpu.NodePlaceholder + "/INDEX --reboot`"
@@ -67,7 +67,7 @@ var (
 	adviceCheckPower = advice{"", "Check the GPU's power cables"}
 )
 
-// advice says what to do about a fault: repair is for programs, and text is for people.
+// advice says what to do about a fault, in machine-readable (repair) and human-readable (text) form.
 type advice struct {
 	repair gpu.Repair
 	text   string
@@ -79,7 +79,7 @@ type recoveryAction struct {
 	do       advice
 }
 
-// recoveryActions has the actions by number (NVML_GPU_RECOVERY_ACTION_…).
+// recoveryActions is keyed by NVML's NVML_GPU_RECOVERY_ACTION_… numbers.
 var recoveryActions = map[int]recoveryAction{
 	1: {gpu.Broken, adviceReset},
 	2: {gpu.Broken, adviceRebootHost},

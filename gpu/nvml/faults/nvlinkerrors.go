@@ -6,10 +6,12 @@ import (
 	"berth/gpu"
 )
 
-// Details has the facts about an Xid error (a numbered error of NVIDIA's driver) that appear only in the kernel's log.
+// Details holds the facts about an Xid (a numbered error from NVIDIA's driver) that appear only in the kernel log.
 type Details struct {
-	IsFatal       bool      // the driver has marked this NVLink 5 error as fatal
-	LinkRegisters [7]uint32 // of Xid 74; the bits of all links together
+	// IsFatal reports that the driver marked an NVLink 5 error as fatal.
+	IsFatal bool
+	// LinkRegisters holds the error registers from Xid 74, with the bits of all links ORed together.
+	LinkRegisters [7]uint32
 }
 
 // NeedsDetails reports whether JudgeDetails can change the meaning of an Xid error.
@@ -17,13 +19,14 @@ func NeedsDetails(code uint64) bool { return code == nvlinkXid || isNVLink5Xid(c
 
 func isNVLink5Xid(code uint64) bool { return code >= 144 && code <= 150 }
 
-// hopperCapability is the CUDA compute capability of H100, H200 and GH200.
+// hopperCapability is the CUDA compute capability of the H100, H200 and GH200.
 const hopperCapability = "9.0"
 
-// The bits of Xid 74 on Hopper by their meaning in NVIDIA's catalogue, for each of the seven registers.
+// These masks group the bits in each of Xid 74's seven registers on Hopper, by their meaning in NVIDIA's Xid catalog.
 var (
 	fabricResetBits = [7]uint32{3: bits(18)}
-	linkFaultBits   = [7]uint32{ // parity and ECC errors, bad contacts, bad signals, and consequences of other errors
+	// linkFaultBits covers parity and ECC errors, bad contacts, bad signals, and side effects of other errors.
+	linkFaultBits = [7]uint32{
 		0: bits(1, 4, 5, 8, 9, 12, 16, 17, 20, 21, 22, 24, 28),
 		2: bits(0, 1, 2, 6, 13),
 		3: bits(16, 17),
@@ -39,11 +42,14 @@ func bits(positions ...int) (mask uint32) {
 	return mask
 }
 
-// JudgeDetails corrects the meaning that JudgeEvent has given to an event. index and capability belong to the GPU.
+// JudgeDetails refines JudgeEvent's interpretation of an event, using details from the kernel log. index and capability
+// are the GPU's index and CUDA compute capability.
 func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 	if isNVLink5Xid(e.Code) && details.IsFatal {
 		e.Fault = xidFault{gpu.Broken, "fatal NVLink error", adviceCheckLinks}.of(e.Code, index)
 	}
+
+	// Otherwise, only the registers of Xid 74 on Hopper can change anything.
 	if e.Code != nvlinkXid || capability != hopperCapability || details.LinkRegisters == [7]uint32{} {
 		return
 	}
@@ -58,7 +64,8 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 	switch {
 	case fabricReset != 0:
 		e.Fault = xidFault{gpu.Broken, "NVLink fabric needs a reset", adviceReboot}.of(e.Code, index)
-	case linkFault != 0: // the fault of JudgeEvent stays
+	case linkFault != 0:
+		// Keep the fault that JudgeEvent set.
 	case other != 0:
 		e.Fault, e.Notice = gpu.Fault{}, xidNotice{"non-fatal NVLink error", doIfItReturns}.of(e.Code, index)
 	default:
@@ -66,14 +73,14 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 	}
 }
 
-// IsFatalToFabric reports whether a fatal error of an NVSwitch stops all GPUs, also if the error names one port. The
-// guide of NVIDIA's fabric manager lists these errors as always fatal.
+// IsFatalToFabric reports whether a fatal NVSwitch error stops all GPUs, even if it names a single port. NVIDIA's
+// Fabric Manager guide lists these errors as always fatal.
 func IsFatalToFabric(code uint64) bool {
 	return code == 12020 || code == 22003 || code == 22011 || code >= 23001 && code <= 23017
 }
 
-// OfSwitch returns the fault of a GPU after a fatal error of the NVSwitch at a PCI address. isOwnPort says that the
-// error concerns only the port to which the GPU is connected.
+// OfSwitch returns a GPU's fault after a fatal error in the NVSwitch at the given PCI address. ownPort means that the
+// error affects only the port that this GPU is connected to.
 func OfSwitch(code uint64, address string, index int, isOwnPort bool) gpu.Fault {
 	reason := gpu.ReasonPrefixSwitchError + fmt.Sprint(code)
 	if isOwnPort {

@@ -7,21 +7,22 @@ import (
 	"berth/gpu"
 )
 
-// values are the values of a sample.
+// values holds the measurements in a sample.
 type values = map[gpu.Quantity]float64
 
-// JudgeSample sets the fault and the notices of a sample. A fault keeps new runs off the GPU (with the severity
-// gpu.Worn, present runs go on); a notice only informs. index is the GPU's index in nvidia-smi, and replaces the word
-// INDEX in all texts below. gpu/nvml/DESIGN.md has the source of each rule.
+// JudgeSample sets a sample's fault and notices. A fault keeps new runs off the GPU, although current runs continue if
+// its severity is gpu.Worn. A notice is only informational. index is the GPU's index in nvidia-smi, and replaces the
+// word INDEX in all of the messages below. gpu/nvml/DESIGN.md gives the source of each rule.
 func JudgeSample(r *gpu.Sample, index int) {
 	r.Fault, r.Notices = OfSample(r.Values, index), append(r.Notices, noticesOf(r.Values, index)...)
 }
 
-// OfSample returns the fault with the most effect on runs that the values of a GPU show.
+// OfSample returns the most serious fault that a GPU's values show, or the zero Fault if they show none.
 func OfSample(v values, index int) gpu.Fault {
 	if v[gpu.RemapFailed] == 1 {
 		return newFault(gpu.ReasonRemapFailed, gpu.Broken, index, "memory row remapping failed", adviceReplace)
 	}
+
 	action := actionFault(v, index)
 	if action.Severity.IsBroken() {
 		return action
@@ -29,12 +30,13 @@ func OfSample(v values, index int) gpu.Fault {
 	return cmp.Or(setupFault(v, index), action, memoryFault(v, index), eccModeFault(v, index), fabricFault(v, index), slowdownFault(v, index))
 }
 
-// actionFault returns the fault of a GPU for which the driver recommends a recovery action.
+// actionFault returns a fault if the driver recommends a recovery action for the GPU.
 func actionFault(v values, index int) gpu.Fault {
 	number := int(v[gpu.RecoveryAction])
 	if number == 0 {
 		return gpu.Fault{}
 	}
+
 	action, ok := recoveryActions[number]
 	if !ok {
 		action = recoveryAction{gpu.Broken, advice{"", "Look up this action in NVIDIA's documentation"}}
@@ -50,7 +52,7 @@ var (
 	adviceReturnCard  = advice{"", "Run nvidia-bug-report.sh and ask your vendor to replace the GPU"}
 )
 
-// setupFault returns why no program can start on a GPU whose hardware works.
+// setupFault returns a fault if no program can start on the GPU, even though its hardware works.
 func setupFault(v values, index int) gpu.Fault {
 	switch isReady, hasFabric := v[gpu.FabricReady]; {
 	case hasFabric && isReady == 0:
@@ -63,14 +65,14 @@ func setupFault(v values, index int) gpu.Fault {
 
 var adviceDefaultMode = advice{"", "Run nvidia-smi -c DEFAULT -i INDEX (omit -i to change all GPUs)"}
 
-// The limits of DCGM for the wear of memory.
+// DCGM's limits for memory wear.
 const (
-	maxRetiredPages     = 63  // a GPU with so many pages fails
-	maxUncorrectedPages = 15  // a GPU with more pages fails if their number keeps growing
-	maxUncorrectedRows  = 512 // a GPU with so many rows gets a warning
+	maxRetiredPages     = 63  // DCGM fails a GPU with this many retired pages
+	maxUncorrectedPages = 15  // DCGM fails a GPU with more pages than this if the number keeps growing
+	maxUncorrectedRows  = 512 // DCGM warns about a GPU with this many remapped rows
 )
 
-// memoryFault returns why the memory of a GPU can't be trusted with a new run.
+// memoryFault returns a fault if the GPU's memory can't be trusted with a new run.
 func memoryFault(v values, index int) gpu.Fault {
 	switch {
 	case v[gpu.SRAMLimitExceeded] == 1:
@@ -91,7 +93,7 @@ func memoryFault(v values, index int) gpu.Fault {
 	return gpu.Fault{}
 }
 
-// eccModeFault returns the fault of a GPU whose ECC mode isn't yet the mode that an operator has set.
+// eccModeFault returns a fault if an operator has changed the GPU's ECC mode, but the change hasn't taken effect yet.
 func eccModeFault(v values, index int) gpu.Fault {
 	current, hasCurrent := v[gpu.ECCMode]
 	if next, hasNext := v[gpu.NextECCMode]; !hasCurrent || !hasNext || next == current {
@@ -101,15 +103,14 @@ func eccModeFault(v values, index int) gpu.Fault {
 		advice{gpu.RepairReboot, fmt.Sprintf("Undo the change (nvidia-smi -e %.0f -i INDEX) or reboot the node: %s", current, rebootCommand)})
 }
 
-// fabricProblems has the fields of gpu.FabricHealth (NVML_GPU_FABRIC_HEALTH_MASK_…) by their first bit. A field has two
-// bits, and the value 1 means true.
+// fabricProblems lists the fields of gpu.FabricHealth (NVML_GPU_FABRIC_HEALTH_MASK_…) by bit offset. Each field is two
+// bits wide, and the value 1 means true.
 var fabricProblems = []struct {
 	shift int
 	text  string
 }{{4, "has an unhealthy route"}, {0, "has degraded bandwidth"}, {2, "is recovering a route"}, {6, "is recovering from a timeout"}}
 
-// fabricFault returns the fault of a GPU whose registration with the fabric manager has failed, or whose fabric is
-// unhealthy.
+// fabricFault returns a fault if the GPU failed to register with the fabric manager, or if its fabric is unhealthy.
 func fabricFault(v values, index int) gpu.Fault {
 	problem := ""
 	mask := uint32(v[gpu.FabricHealth])
@@ -133,7 +134,7 @@ func fabricFault(v values, index int) gpu.Fault {
 
 const checkCooling = "Check the fans, air filters and room temperature"
 
-// slowdownFault returns the fault of a GPU whose hardware protects itself by clocks of at most half the normal speed.
+// slowdownFault returns a fault if the GPU's hardware is protecting itself by running at half speed or less.
 func slowdownFault(v values, index int) gpu.Fault {
 	var cause, do string
 	switch mask := uint64(v[gpu.ThrottleReasons]); {
@@ -152,7 +153,7 @@ func slowdownFault(v values, index int) gpu.Fault {
 	return newFault(gpu.ReasonHardwareSlowdown, gpu.Worn, index, "GPU INDEX is throttled to half speed or less ("+cause+")", advice{"", do})
 }
 
-// noticesOf returns the findings that keep no run off a GPU.
+// noticesOf returns the problems that a GPU's values show, but that don't keep runs off it.
 func noticesOf(v values, index int) (notices []gpu.Notice) {
 	add := func(found bool, reason, finding, do string) {
 		if found {

@@ -8,18 +8,19 @@ import (
 	"berth/internal/message"
 )
 
-// xidFault is the fault of a GPU after an Xid error.
-// An Xid is the driver's number for a kind of error. In all texts of this file, INDEX stands for the index of the GPU.
+// An Xid is the driver's number for a kind of error. In all of this file's messages, INDEX stands for the GPU's index.
+
+// xidFault describes the fault that an Xid leaves a GPU with.
 type xidFault struct {
 	severity gpu.Severity
 	what     string
 	do       advice
 }
 
-// xidFaults has the Xid errors of hardware and driver after which a GPU needs an operator. The immediate action in
-// NVIDIA's catalogue (docs.nvidia.com/deploy/xid-errors) is a reset, a reboot or a check of the hardware. The catalogue
-// has no action for 167 and higher numbers. Drivers that report these numbers recommend an action themselves (the
-// recovery action), and berth follows it.
+// xidFaults lists the hardware and driver errors after which a GPU needs an operator. For each, the immediate
+// action in NVIDIA's Xid catalog (docs.nvidia.com/deploy/xid-errors) is a reset, a reboot or a hardware check.
+// The catalog gives no action for 167 and above. Drivers that report those Xids recommend a recovery action
+// themselves, and berth follows it.
 var xidFaults = map[uint64]xidFault{
 	46:  {gpu.Broken, "GPU INDEX stopped processing", adviceReset},
 	48:  {gpu.Broken, "double-bit ECC error", adviceReset},
@@ -50,7 +51,7 @@ var xidFaults = map[uint64]xidFault{
 	182: {gpu.Broken, "GPU INDEX failed to reset", adviceReboot},
 }
 
-// xidNotice is the notice after an Xid error that doesn't prevent runs on the GPU.
+// xidNotice describes the notice for an Xid that doesn't keep runs off the GPU.
 type xidNotice struct{ what, do string }
 
 const (
@@ -59,8 +60,8 @@ const (
 	doIfItReturns = "Contact your hardware vendor if this happens again"
 )
 
-// xidNotices has the Xid errors of the hardware that need no immediate action. 171 and 172 follow Xid 48, whose fault
-// is stored first, so their notices tell which memory has failed.
+// xidNotices lists the hardware errors that need no immediate action. 171 and 172 follow Xid 48, whose fault is
+// recorded first, so it's their notices that say which memory failed.
 var xidNotices = map[uint64]xidNotice{
 	63:  {"faulty memory was marked for remapping", "It will be remapped at the next reset or reboot"},
 	92:  {"high rate of corrected memory errors", doFieldTest},
@@ -76,12 +77,12 @@ var xidNotices = map[uint64]xidNotice{
 	176: {"high rate of corrected PCIe errors", "Reseat GPU INDEX and its riser"},
 }
 
-// harmlessXids has the Xid errors that NVIDIA's catalogue recommends to ignore, or whose number alone doesn't show a
-// fault. 16 and 56 concern only the output to a screen.
+// harmlessXids lists the errors that NVIDIA's catalog says to ignore, or whose number alone doesn't indicate a fault.
+// 16 and 56 affect only display output.
 var harmlessXids = []uint64{14, 16, 37, 38, 44, 56, 66, 67, 106, 107, 108, 137, 141, 144, 145, 146, 147, 148, 149, 150, 152, 153,
 	newActionXid, 162, 163, 164, 165}
 
-// programErrors has the Xid errors that end a program on the GPU. The GPU stays healthy.
+// programErrors lists the errors that terminate a program on the GPU, but leave the GPU healthy.
 var programErrors = map[uint64]string{
 	13:         "your process caused a GPU exception, such as an out-of-bounds access",
 	31:         "your process accessed an invalid GPU memory address",
@@ -92,23 +93,23 @@ var programErrors = map[uint64]string{
 	94:         "a GPU memory error terminated your process; it's safe to restart",
 }
 
-// rareProgramErrors has further Xid errors after which NVIDIA's catalogue recommends to restart the program.
+// rareProgramErrors lists the other errors for which NVIDIA's catalog recommends restarting the program.
 var rareProgramErrors = []uint64{8, 11, 25, 32, 39, 40, 41, 60, 70, 71, 72, 75, 76, 77, 80, 82, 83, 84, 85, 86, 88, 89,
 	96, 97, 98, 99, 100, 101, 102, 103, 104, 105, 126, 127, 128, 129, 130, 131, 132, 133, 134, 135, 139}
 
 const (
-	// CleanupXid reports that the driver has ended the work of a program. Beside another Xid of the GPU, CleanupXid is
-	// only a consequence.
+	// CleanupXid reports that the driver has terminated a program's work. If it comes with another Xid on the same GPU,
+	// it's only a side effect.
 	CleanupXid = 45
-	// nvlinkXid is an error of an NVLink before Blackwell.
+	// nvlinkXid reports an NVLink error on GPUs before Blackwell.
 	nvlinkXid = 74
-	// contextSwitchXid is a timeout that games and browsers cause too.
+	// contextSwitchXid reports a timeout that games and browsers can also cause.
 	contextSwitchXid = 109
-	// newActionXid reports that the recommended recovery action of a GPU has changed.
+	// newActionXid reports that a GPU's recommended recovery action has changed.
 	newActionXid = 154
 )
 
-// JudgeEvent sets the meaning of an event, based on its kind and Xid. index is the GPU's index in nvidia-smi.
+// JudgeEvent fills in what an event means, based on its kind and Xid. index is the GPU's index in nvidia-smi.
 func JudgeEvent(e *gpu.Event, index int) {
 	if e.Kind == gpu.EventDoubleBitECC {
 		e.Fault = newFault(gpu.ReasonDoubleBitECC, gpu.Broken, index, "double-bit ECC error", adviceReset)
@@ -139,7 +140,7 @@ func JudgeEvent(e *gpu.Event, index int) {
 	}
 }
 
-// repetitionNotice returns the notice that a GPU gets if programs of several people in a row have this Xid.
+// repetitionNotice returns the notice that a GPU gets if several users' programs hit this Xid in a row.
 func repetitionNotice(code uint64, index int) gpu.Notice {
 	switch code {
 	case 13, 31:

@@ -8,30 +8,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The limits of the records of one Read. The first Read has room for the largest log that a kernel can have (32 MiB).
+// Limits on the number of records per Read. The first Read's limit covers the largest possible kernel log (32 MiB).
 const (
 	maxRecords      = 20_000
 	maxFirstRecords = 1 << 20
 )
 
-// Log reads the reports of GPU errors, such as Xids, from the kernel's log. It returns each report only once, even if
-// this program is restarted.
+// Log reads GPU error reports, such as Xids, from the kernel log. It returns each report only once, even across
+// restarts of this process.
 type Log struct {
 	reader   *reader
 	parser   parser
 	position Position
 	next     uint64 // sequence number of the first record that Read hasn't returned
-	isRead   bool   // Read was called
+	isRead   bool   // whether a Read has succeeded
 }
 
 // Batch is the result of a Read.
 type Batch struct {
 	Reports []Report
-	IsOld   bool // the records were written before Open
-	HasGap  bool // the kernel has overwritten records since the previous Read
+	IsOld   bool // whether the records were written before Open
+	HasGap  bool // whether the kernel has overwritten unread records since the previous Read
 }
 
-// Open opens the log at path, which is /dev/kmsg on a host.
+// Open opens the log at path, which is normally /dev/kmsg, and resumes from the saved position.
 func Open(path string, position Position) (*Log, error) {
 	r, err := openReader(path)
 	if err != nil {
@@ -40,8 +40,8 @@ func Open(path string, position Position) (*Log, error) {
 	return &Log{reader: r, position: position, next: position.load()}, nil
 }
 
-// Read returns the reports of new records, without reports from before the latest load of the driver. Read doesn't
-// wait. After the reports are handled, the caller calls Commit.
+// Read returns the reports in any new records, without blocking. It drops reports from before the driver was last
+// loaded. Call Commit once the reports have been handled.
 func (l *Log) Read() (Batch, error) {
 	batch := Batch{IsOld: !l.isRead}
 	limit := maxRecords
@@ -49,10 +49,11 @@ func (l *Log) Read() (Batch, error) {
 		limit = maxFirstRecords
 	}
 
+	// Skip the records before first, and track the end of the log in end.
 	first := l.next
 	end := l.next
 	if first == endOfLog {
-		end = 0
+		end = 0 // every record is skipped, so the real end isn't known yet
 	}
 
 	for range limit {
@@ -84,26 +85,26 @@ func (l *Log) Read() (Batch, error) {
 	return batch, nil
 }
 
-// Commit stores that the reports of all earlier calls of Read are handled.
+// Commit records that the reports from all earlier calls to Read have been handled.
 func (l *Log) Commit() error { return l.position.store(l.next) }
 
 // Close closes the log.
 func (l *Log) Close() error { return unix.Close(l.reader.fd) }
 
-// Position is the file with the sequence number of the first record that isn't handled.
+// Position is a file that stores the sequence number of the first unhandled record.
 type Position struct {
-	Path   string // empty: no file
-	BootID string // sequence numbers start again at each boot
+	Path   string // if empty, nothing is stored
+	BootID string // stored too, because sequence numbers start over at each boot
 }
 
-// endOfLog is the position after all records that exist at the next Open.
+// endOfLog is a special position that lies after all of the records that exist at the next Open.
 const endOfLog = 1<<64 - 1
 
-// SkipExisting makes the next Open in this boot skip all records that exist then. The caller has learnt of these errors
-// in another way, and an operator may have repaired the GPUs since.
+// SkipExisting makes the next Open in this boot skip all records that exist by then. Use it when those errors have been
+// reported some other way, since an operator may have repaired the GPUs in the meantime.
 func (p Position) SkipExisting() error { return p.store(endOfLog) }
 
-// Create creates the file if there is none, so that a position can be stored later on a full disk.
+// Create creates the file if it doesn't exist, so that a position can still be stored later if the disk fills up.
 func (p Position) Create() error {
 	if _, err := os.Stat(p.Path); err == nil {
 		return nil
@@ -111,7 +112,7 @@ func (p Position) Create() error {
 	return p.store(0)
 }
 
-// load returns 0 if there is no position of this boot.
+// load returns the stored sequence number, or 0 if none was stored during this boot.
 func (p Position) load() (sequence uint64) {
 	text, _ := os.ReadFile(p.Path) // without the file, the text has no position
 	var bootID string
@@ -121,12 +122,13 @@ func (p Position) load() (sequence uint64) {
 	return sequence
 }
 
-// store overwrites the file in place, which works on a full disk too. The position needs no fsync, because the position
-// is worthless after a crash of the host.
+// store overwrites the file in place, which works even on a full disk. It needs no fsync, because the position is
+// worthless after the host crashes.
 func (p Position) store(sequence uint64) error {
 	if p.Path == "" {
 		return nil
 	}
+
 	file, err := os.OpenFile(p.Path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err

@@ -15,30 +15,32 @@ type Kind int
 
 // The kinds of reports.
 const (
-	Xid          Kind = iota + 1 // an error of a GPU
-	OffTheBus                    // a GPU has fallen off the bus; the driver may log Xid 79 too
-	FatalSXid                    // a fatal error of an NVSwitch
-	driverLoaded                 // ends all earlier errors
+	Xid          Kind = iota + 1 // a GPU error
+	OffTheBus                    // a GPU has fallen off the bus, for which the driver may also log Xid 79
+	FatalSXid                    // a fatal NVSwitch error
+	driverLoaded                 // the driver was loaded, which makes all earlier errors obsolete
 )
 
-// None is the value of a number of a Report that the record doesn't have.
+// None is the value of a numeric Report field that the record doesn't include.
 const None = -1
 
-// Report is an error that the driver has written to the kernel's log.
+// Report is an error that the driver has written to the kernel log.
 type Report struct {
-	Kind    Kind
-	Address string // of the GPU or NVSwitch on the PCI bus, in the form of gpu.Info.PCIBusID
+	Kind Kind
+	// Address is the PCI address of the GPU or NVSwitch, in the same form as gpu.Info.PCIBusID.
+	Address string
 	Code    uint64
-	// GPUInstance and ComputeInstance name the MIG device of an Xid. Port is the port of the NVSwitch of an SXid.
+	// GPUInstance and ComputeInstance identify an Xid's MIG device. Port is an SXid's NVSwitch port.
 	GPUInstance, ComputeInstance, Port int
 	Details                            faults.Details
 }
 
-// Users choose the names of their processes and files, and the kernel logs such names: in the middle of a record, or,
-// with at most 15 bytes, at the beginning. Such a name must not be able to fake an error. So each pattern for a record
-// matches from the first byte, and needs more than 15 bytes.
+// pciAddress captures the domain, bus and device of a PCI address.
 const pciAddress = `([[:xdigit:]]{4,8}):([[:xdigit:]]{2}):([[:xdigit:]]{2})(?:\.[0-7])?`
 
+// Users choose the names of their processes and files, and the kernel logs those names, either in the middle of a
+// record or, truncated to 15 bytes, at the start. To keep a name from faking an error, every pattern for a record is
+// anchored at the first byte, and needs more than 15 bytes to match.
 var (
 	// xidPattern matches, for example, "NVRM: Xid (PCI:0018:3b:00 GPU-I:05 GPU-CI:01): 94,".
 	xidPattern  = regexp.MustCompile(`^NVRM: Xid \((?:PCI:)?` + pciAddress + `(?: GPU-I:(\d{1,3}))?(?: GPU-CI:(\d{1,3}))?\): (\d{1,4}),`)
@@ -48,18 +50,19 @@ var (
 		`(?:[: ]|\\x0a|NVRM:|GPU|has|\(PCI ID: [[:xdigit:]:]+\)|installed in this system)+fallen off the bus`)
 	loadPattern = regexp.MustCompile(`^NVRM: loading NVIDIA UNIX `)
 
-	// The name of the process comes before the details and could imitate them, so the last match counts.
+	// These patterns match an Xid's details. The process name comes before the details and could imitate them, so only
+	// the last match counts.
 	nvlink5Pattern   = regexp.MustCompile(`^.* (Fatal|Non-?fatal) +XC\d+ +i\d+ +Link +-?\d+ +\(0x`)
 	registersPattern = regexp.MustCompile(`(?i)link \d+ ?\(((?:0x[[:xdigit:]]{1,8}[,; ]*){7})\)`)
 )
 
 // parser finds reports in the kernel's records.
 type parser struct {
-	// unfinished has the latest records, if they may be the beginning of a message of several records.
+	// unfinished holds the latest records, in case they're the start of a message that spans several records.
 	unfinished [][]byte
 }
 
-// parse returns the report that a record contains or completes. The Kind is 0 if there is none.
+// parse returns the report that a record contains or completes, or the zero Report if there is none.
 func (p *parser) parse(text []byte) Report {
 	if !bytes.HasPrefix(text, []byte("NVRM: ")) && !bytes.HasPrefix(text, []byte("nvidia-nvswitch")) {
 		return Report{}
@@ -73,7 +76,6 @@ func (p *parser) parse(text []byte) Report {
 			ComputeInstance: number(m[5]),
 			Code:            code(m[6]),
 		}
-
 		if faults.NeedsDetails(r.Code) {
 			r.Details = parseDetails(string(text))
 		}
@@ -89,7 +91,8 @@ func (p *parser) parse(text []byte) Report {
 	return p.parseOffTheBus(text)
 }
 
-// parseOffTheBus matches a record alone, and together with the one or two records of the driver before the record.
+// parseOffTheBus looks for a "fallen off the bus" message, which can span up to three of the driver's records. It tries
+// the record alone first, and then together with the one or two before it.
 func (p *parser) parseOffTheBus(text []byte) Report {
 	const maxRecords, offTheBusXid = 3, 79
 	p.unfinished = append(p.unfinished[max(0, len(p.unfinished)-maxRecords+1):], bytes.Clone(text))
@@ -113,6 +116,7 @@ func (p *parser) parseOffTheBus(text []byte) Report {
 	return Report{}
 }
 
+// parseDetails extracts the NVLink details from an Xid record.
 func parseDetails(text string) (details faults.Details) {
 	if m := nvlink5Pattern.FindStringSubmatch(text); m != nil {
 		details.IsFatal = m[1] == "Fatal"
@@ -126,11 +130,12 @@ func parseDetails(text string) (details faults.Details) {
 	return details
 }
 
-// address returns the address in the first three groups of a match of pciAddress.
+// address formats the PCI address that pciAddress captured in a match's first three groups.
 func address(match [][]byte) string {
 	return strings.ToUpper(fmt.Sprintf("%08s:%s:%s.0", match[1], match[2], match[3]))
 }
 
+// number parses an optional group in a match, and returns None if it's absent.
 func number(digits []byte) int {
 	n, err := strconv.Atoi(string(digits))
 	if err != nil {

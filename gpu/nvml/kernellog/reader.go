@@ -11,16 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// record is an entry of the kernel's log.
+// record is an entry in the kernel log.
 type record struct {
 	sequence uint64
-	text     []byte // the kernel has escaped all unprintable bytes, such as \x0a; valid until the next read
+	// text is valid only until the next read. The kernel escapes unprintable bytes in it, as in \x0a.
+	text []byte
 }
 
-// bufferSize is more than the longest record: the kernel refuses to return a part of a record.
+// bufferSize is larger than the longest record, because the kernel refuses to return a partial record.
 const bufferSize = 16 << 10
 
-// reader returns the records of /dev/kmsg, or of a file of the same format. A reader never waits.
+// reader reads records from /dev/kmsg, or from a file in the same format. It never blocks.
 type reader struct {
 	fd     int
 	read   func(fd int, buffer []byte) (int, error)
@@ -38,7 +39,7 @@ func openReader(path string) (*reader, error) {
 	return &reader{fd: fd, read: unix.Read, buffer: make([]byte, bufferSize)}, nil
 }
 
-// next returns the next record; ok is false at the present end of the log.
+// next returns the next record. ok is false if there are no more records right now.
 func (r *reader) next() (_ record, ok bool, _ error) {
 	for {
 		if line, rest, isWhole := bytes.Cut(r.unread, []byte("\n")); isWhole {
@@ -53,7 +54,8 @@ func (r *reader) next() (_ record, ok bool, _ error) {
 		n, err := r.read(r.fd, r.buffer[kept:])
 		r.unread = r.buffer[:kept+max(n, 0)]
 		switch {
-		case errors.Is(err, unix.EPIPE): // the next read returns the oldest record
+		case errors.Is(err, unix.EPIPE):
+			// Unread records were overwritten. The next read returns the oldest one that's left.
 			r.hasGap = true
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EAGAIN) || err == nil && n == 0:
@@ -64,8 +66,9 @@ func (r *reader) next() (_ record, ok bool, _ error) {
 	}
 }
 
-// parseRecord parses a line "PRIORITY,SEQUENCE,TIME,FLAGS;TEXT". The lines with properties after a record begin with a
-// blank, and are no records. The flags don't matter: the driver writes all its lines as continuations.
+// parseRecord parses a line of the form "PRIORITY,SEQUENCE,TIME,FLAGS;TEXT". It rejects the property lines that can
+// follow a record, which start with a space. It ignores the flags, because the driver writes all of its lines as
+// continuations.
 func parseRecord(line []byte) (_ record, ok bool) {
 	header, text, hasText := bytes.Cut(line, []byte(";"))
 	priorityText, header, _ := bytes.Cut(header, []byte(","))
