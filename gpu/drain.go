@@ -78,7 +78,10 @@ func (d *Device) DescribeDrains() string {
 // DrainDeadline returns the earliest time at which a drain will stop the device's runs, or zero if none will.
 func (d *Device) DrainDeadline() (first time.Time) {
 	for _, drain := range d.Drains {
-		if !drain.Deadline.IsZero() && !drain.DeadlinePassed && !drain.HasEnded(drain.Deadline) && (first.IsZero() || drain.Deadline.Before(first)) {
+		if drain.Deadline.IsZero() || drain.DeadlinePassed || drain.HasEnded(drain.Deadline) {
+			continue
+		}
+		if first.IsZero() || drain.Deadline.Before(first) {
 			first = drain.Deadline
 		}
 	}

@@ -41,7 +41,9 @@ const cudaCompat = "/usr/local/cuda/compat"
 func LibraryDirs(valueOf func(name string) string) []string {
 	majorText, _, _ := strings.Cut(valueOf("CUDA_VERSION"), ".")
 	imageMajor, _ := strconv.Atoi(majorText) // 0 if the image has no CUDA_VERSION
-	if driverMajor, err := strconv.Atoi(valueOf(OwnCUDAVariable)); err == nil && imageMajor > driverMajor {
+
+	driverMajor, err := strconv.Atoi(valueOf(OwnCUDAVariable))
+	if err == nil && imageMajor > driverMajor {
 		return []string{cudaCompat, DriverLibDir}
 	}
 	return []string{DriverLibDir}

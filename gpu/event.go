@@ -39,7 +39,14 @@ type Event struct {
 // IsHardwareError reports whether an event may change the recovery action that the driver recommends
 // for the device.
 func (e *Event) IsHardwareError() bool {
-	return e.Kind == EventDoubleBitECC || e.Kind == EventSwitchError || e.Kind == EventError && (e.ProgramError == Fault{} || e.Notice != Notice{})
+	switch e.Kind {
+	case EventDoubleBitECC, EventSwitchError:
+		return true
+	case EventError:
+		return e.ProgramError == Fault{} || e.Notice != Notice{}
+	default:
+		return false
+	}
 }
 
 // EventKind is the kind of an Event.
@@ -56,4 +63,6 @@ const (
 )
 
 // EventKinds lists all kinds of events.
-var EventKinds = []EventKind{EventError, EventSwitchError, EventSingleBitECC, EventDoubleBitECC, EventLost, EventRecovered}
+var EventKinds = []EventKind{
+	EventError, EventSwitchError, EventSingleBitECC, EventDoubleBitECC, EventLost, EventRecovered,
+}

@@ -67,7 +67,8 @@ func (s Severity) IsWorseThan(other Severity) bool {
 // severity decides. Otherwise, a fault that stops all programs ranks higher, because the policy on_fault = "observe"
 // lets runs ignore the other faults.
 func (f Fault) Outranks(other Fault) bool {
-	if f.StopsAllPrograms() != other.StopsAllPrograms() && !f.Severity.IsBroken() && !other.Severity.IsBroken() {
+	eitherBroken := f.Severity.IsBroken() || other.Severity.IsBroken()
+	if !eitherBroken && f.StopsAllPrograms() != other.StopsAllPrograms() {
 		return f.StopsAllPrograms()
 	}
 	return f.Severity.IsWorseThan(other.Severity)

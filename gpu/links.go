@@ -32,9 +32,9 @@ func PCIeLinks() []PCIeLink {
 // PCIe. An unknown PCIe link and the zero Link get the lowest score. See docs/internals/rules/devices.md.
 func (l Link) Score() int {
 	links := PCIeLinks()
-	steps := 1
-	if at := slices.Index(links, l.PCIe); at >= 0 {
-		steps = len(links) - at
+	closeness := 1
+	if i := slices.Index(links, l.PCIe); i >= 0 {
+		closeness = len(links) - i
 	}
-	return 100*l.NVLink + 10*steps
+	return 100*l.NVLink + 10*closeness
 }

@@ -6,29 +6,43 @@ import (
 	"strings"
 )
 
-// HasMemory reports whether a device has the requested memory. People ask for the size on the data sheet, but the driver
-// reports less: an L40S with "48 GB" has 46 068 MiB.
-func (i *Info) HasMemory(mib int64) bool {
-	return i.MemoryMiB*100 >= mib*minMemoryPercent || mib <= i.nominalGiB()<<10
-}
-
 const (
-	minMemoryPercent  = 97 // of any request is enough, because the driver reserves some memory
-	minNominalPercent = 92 // of the nominal size is left if ECC takes a sixteenth too
+	// minMemoryPercent is how much of a request a device must have to satisfy it. It's below 100 because the
+	// driver reserves some memory.
+	minMemoryPercent = 97
+	// minNominalPercent is how much of its advertised size a card still reports when ECC also takes a sixteenth.
+	minNominalPercent = 92
+
+	mibPerGiB = 1024
 )
 
-// nominalSizes has the usual sizes on data sheets, in GiB.
+// nominalSizes lists the usual sizes on data sheets, in GiB.
 var nominalSizes = []int64{6, 8, 12, 16, 20, 24, 32, 40, 48, 64, 72, 80, 96, 128, 192, 288}
 
-// nominalGiB returns the size under which a GPU is sold, or the size in the name of a MIG profile; 0: unknown.
+// HasMemory reports whether the device satisfies a request for mib of memory. People ask for the size on the data
+// sheet, but the driver reports less: a "48 GB" L40S has 46,068 MiB.
+func (i *Info) HasMemory(mib int64) bool {
+	return i.MemoryMiB*100 >= mib*minMemoryPercent || mib <= i.nominalGiB()*mibPerGiB
+}
+
+// nominalGiB returns a GPU's advertised memory size, or the size in a MIG profile's name. It returns 0 if the size
+// is unknown.
 func (i *Info) nominalGiB() int64 {
-	if name, _, isSlice := strings.Cut(i.Profile, "gb"); isSlice {
-		size, _ := strconv.ParseInt(name[strings.LastIndex(name, ".")+1:], 10, 16)
+	// In a profile such as "3g.40gb", the size is between the last dot and "gb".
+	if name, _, ok := strings.Cut(i.Profile, "gb"); ok {
+		digits := name[strings.LastIndex(name, ".")+1:]
+		size, _ := strconv.ParseInt(digits, 10, 16) // 0 if it isn't a number
 		return size
 	}
-	at := slices.IndexFunc(nominalSizes, func(size int64) bool { return size<<10 >= i.MemoryMiB })
-	if at < 0 || i.MemoryMiB*100 < (nominalSizes[at]<<10)*minNominalPercent {
+
+	// Round up to the next usual size, unless that's too far from what the driver reports.
+	next := slices.IndexFunc(nominalSizes, func(size int64) bool { return size*mibPerGiB >= i.MemoryMiB })
+	if next < 0 {
 		return 0
 	}
-	return nominalSizes[at]
+	size := nominalSizes[next]
+	if i.MemoryMiB*100 < size*mibPerGiB*minNominalPercent {
+		return 0
+	}
+	return size
 }

@@ -10,18 +10,19 @@ import (
 // ShortName returns the name that people use for a device: "gpu-1/3" for GPU 3 on node gpu-1, and "gpu-1/3:0" for that
 // GPU's first MIG slice. onNode lists all of the node's devices. If the index wouldn't lead FindOnHost back to the
 // device, ShortName returns its UUID instead.
-func ShortName(d *Device, host string, onHost []*Device) string {
-	index := indexText(d, gpuIndexes(onHost))
-	if found := FindOnHost(index, onHost); found == nil || found.UUID != d.UUID {
+func ShortName(d *Device, node string, onNode []*Device) string {
+	index := indexText(d, gpuIndexes(onNode))
+	found := FindOnHost(index, onNode)
+	if found == nil || found.UUID != d.UUID {
 		return d.UUID
 	}
-	return host + "/" + index
+	return node + "/" + index
 }
 
 // gpuIndexes returns the index of each whole GPU, keyed by UUID.
-func gpuIndexes(onHost []*Device) map[string]int {
+func gpuIndexes(onNode []*Device) map[string]int {
 	indexes := map[string]int{}
-	for _, d := range onHost {
+	for _, d := range onNode {
 		if d.Parent == "" {
 			indexes[d.UUID] = d.Index
 		}
@@ -39,18 +40,24 @@ func indexText(d *Device, gpuIndexes map[string]int) string {
 
 // FindOnHost returns the device in onNode with the given index ("3", "3:0") or PCI address, or nil if there isn't
 // exactly one. A missing device keeps its last index and address, so devices that the driver lists take precedence.
-func FindOnHost(place string, onHost []*Device) *Device {
-	address := canonicalPCIAddress(place)
-	indexes := gpuIndexes(onHost)
+func FindOnHost(indexOrAddress string, onNode []*Device) *Device {
+	address := canonicalPCIAddress(indexOrAddress)
+	indexes := gpuIndexes(onNode)
+	matches := func(d *Device) bool {
+		if address != "" {
+			return d.Parent == "" && canonicalPCIAddress(d.PCIBusID) == address
+		}
+		return indexText(d, indexes) == indexOrAddress
+	}
+
 	var listed, missing []*Device
-	for _, d := range onHost {
-		hasAddress := address != "" && d.Parent == "" && canonicalPCIAddress(d.PCIBusID) == address
-		hasIndex := address == "" && indexText(d, indexes) == place
-		switch {
-		case !hasAddress && !hasIndex:
-		case d.Missing:
+	for _, d := range onNode {
+		if !matches(d) {
+			continue
+		}
+		if d.Missing {
 			missing = append(missing, d)
-		default:
+		} else {
 			listed = append(listed, d)
 		}
 	}
@@ -66,7 +73,8 @@ func FindOnHost(place string, onHost []*Device) *Device {
 
 // pciAddress matches a PCI address as written by the driver (00000000:3B:00.0), sysfs (0000:3b:00.0), lspci (3b:00.0)
 // or the driver's kernel log messages (0000:3b:00). It captures the domain, and the bus and device.
-var pciAddress = regexp.MustCompile(`^(?:([0-9a-f]{4,8}):([0-9a-f]{2}:[0-9a-f]{2})(?:\.0)?|([0-9a-f]{2}:[0-9a-f]{2})\.0)$`)
+var pciAddress = regexp.MustCompile(
+	`^(?:([0-9a-f]{4,8}):([0-9a-f]{2}:[0-9a-f]{2})(?:\.0)?|([0-9a-f]{2}:[0-9a-f]{2})\.0)$`)
 
 // canonicalPCIAddress normalizes a PCI address so that all of its forms compare equal.
 // It returns "" if text isn't a PCI address.
@@ -75,13 +83,17 @@ func canonicalPCIAddress(text string) string {
 	if m == nil {
 		return ""
 	}
-	return strings.TrimLeft(m[1], "0") + ":" + m[2] + m[3]
+
+	domain := strings.TrimLeft(m[1], "0")
+	busAndDevice := m[2] + m[3] // only one of the two matched
+	return domain + ":" + busAndDevice
 }
 
 // NameOn returns the device's name for use in messages, such as "GPU 3 on gpu-1 (A100-SXM4-80GB)".
-func (i *Info) NameOn(host string) string {
-	if i.Parent != "" { // the index counts the MIG devices of one GPU
-		return fmt.Sprintf("%s on %s (%s)", i.UUID, host, i.Type)
+func (i *Info) NameOn(node string) string {
+	if i.Parent != "" {
+		// A MIG device's index is only unique within its GPU.
+		return fmt.Sprintf("%s on %s (%s)", i.UUID, node, i.Type)
 	}
-	return fmt.Sprintf("GPU %d on %s (%s)", i.Index, host, i.Type)
+	return fmt.Sprintf("GPU %d on %s (%s)", i.Index, node, i.Type)
 }

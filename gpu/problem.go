@@ -95,7 +95,12 @@ func (d *Device) reportedFault() Fault {
 func (d *Device) IsBeingTested() bool { return d.Reason == ReasonChecking }
 
 // IsLost reports whether the driver can't reach the device.
-func (d *Device) IsLost() bool { return d.Missing || d.Health != Healthy && d.Problem().IsAbsence() }
+func (d *Device) IsLost() bool {
+	if d.Missing {
+		return true
+	}
+	return d.Health != Healthy && d.Problem().IsAbsence()
+}
 
 // CanRunWithFault reports whether the device has a hardware or driver fault, but could still be used. That requires
 // that the driver can reach it, and that no process outside of berth is using it.

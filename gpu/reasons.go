@@ -66,9 +66,12 @@ const (
 // NeedsConfirmation reports whether a problem counts only once several samples have shown it. These problems are
 // either normal for a moment, or derived from a reading that can occasionally be wrong.
 func NeedsConfirmation(reason string) bool {
-	return slices.Contains([]string{
-		ReasonHardwareSlowdown, ReasonFabricUnhealthy, ReasonRetiredPagesLimit, ReasonMemoryWear, ReasonMemoryErrors, ReasonTooHot, ReasonPCIeNarrow,
-	}, reason)
+	switch reason {
+	case ReasonHardwareSlowdown, ReasonFabricUnhealthy, ReasonRetiredPagesLimit, ReasonMemoryWear,
+		ReasonMemoryErrors, ReasonTooHot, ReasonPCIeNarrow:
+		return true
+	}
+	return false
 }
 
 // Reasons for which Fault.IsIntended is true.
@@ -86,7 +89,15 @@ const ReasonHeldByOther = "held_by_other"
 
 // IsIntended reports whether the fault is expected, and so needs no warning of its own.
 func (f Fault) IsIntended() bool {
-	return f.Reason == ReasonUnusable || f.Reason == ReasonBlocked || f.Reason == ReasonUnaccepted || IsRoutine(f.Reason) || f.Reason == ReasonDrained
+	switch f.Reason {
+	case ReasonUnusable:
+		// An operator caused it, for example with MIG mode or the node's configuration.
+		return true
+	case ReasonDrained, ReasonBlocked, ReasonUnaccepted:
+		// Drains, orphaned containers and unaccepted hardware already have their own warnings.
+		return true
+	}
+	return IsRoutine(f.Reason)
 }
 
 // IsRoutine reports whether a fault reason stands for a normal wait, which raises no event or warning.

@@ -93,25 +93,25 @@ func (o *RepairOrder) Method() Repair {
 // Describe returns the status message for an active repair. obstacle is what the repair is waiting for, and is used
 // only in RepairWaiting and RepairDraining.
 func (o *RepairOrder) Describe(obstacle string) string {
-	reset := "the GPU"
+	target := "the GPU"
 	if len(o.GPUs) > 1 {
-		reset = strconv.Itoa(len(o.GPUs)) + " NVLink-connected GPUs"
+		target = strconv.Itoa(len(o.GPUs)) + " NVLink-connected GPUs"
 	}
 
-	after := ""
+	rebootCause := ""
 	if o.ResetFailure != "" {
-		after = " (" + o.ResetFailure + ")"
+		rebootCause = " (" + o.ResetFailure + ")"
 	}
 
 	switch o.Step {
 	case RepairWaiting:
-		return "waiting for " + obstacle + " before resetting " + reset
+		return "waiting for " + obstacle + " before resetting " + target
 	case RepairResetting:
-		return "resetting " + reset
+		return "resetting " + target
 	case RepairDraining:
-		return "waiting for " + obstacle + " before rebooting the node" + after
+		return "waiting for " + obstacle + " before rebooting the node" + rebootCause
 	case RepairRebooting:
-		return "rebooting the node" + after
+		return "rebooting the node" + rebootCause
 	}
 	return "running a health check after the " + string(o.Method())
 }
@@ -151,18 +151,24 @@ const firstSeparateReset = 8
 // Ampere, that's every GPU connected to d by NVLink, directly or through other GPUs.
 func ResetGroup(d *Info, links []Link) []string {
 	group := []string{d.UUID}
-	text, _, _ := strings.Cut(d.Capability, ".")
-	if major, err := strconv.Atoi(text); err != nil || major >= firstSeparateReset {
+
+	majorText, _, _ := strings.Cut(d.Capability, ".")
+	major, err := strconv.Atoi(majorText)
+	if err != nil || major >= firstSeparateReset {
 		return group
 	}
 
 	// Search breadth-first, using group as the queue.
 	for i := 0; i < len(group); i++ {
-		for _, l := range links {
-			for _, pair := range [][2]string{{l.A, l.B}, {l.B, l.A}} {
-				if l.NVLink > 0 && pair[0] == group[i] && !slices.Contains(group, pair[1]) {
-					group = append(group, pair[1])
-				}
+		for _, link := range links {
+			if link.NVLink <= 0 {
+				continue
+			}
+			if link.A == group[i] && !slices.Contains(group, link.B) {
+				group = append(group, link.B)
+			}
+			if link.B == group[i] && !slices.Contains(group, link.A) {
+				group = append(group, link.A)
 			}
 		}
 	}
@@ -176,31 +182,46 @@ func (d *Device) NeedsReboot() bool { return d.Missing || d.Repair == RepairRebo
 // It sets Message only if the repair is over.
 func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 	o := *d.RepairOrder
-	if result.Failure == "" && o.Step == RepairTesting && (d.Missing || d.Health != Healthy && !d.IsBeingTested()) {
+
+	// A passed health check doesn't count while the GPU still has a fault.
+	stillFaulty := d.Missing || (d.Health != Healthy && !d.IsBeingTested())
+	if result.Failure == "" && o.Step == RepairTesting && stillFaulty {
 		result.Failure = "GPU is still faulty: " + cmp.Or(d.Brief(), "not listed by the driver")
 		result.MayNeedReboot = true
 	}
 
-	switch {
-	case result.Failure == "" && o.Step == RepairResetting:
-		o.Step = RepairTesting
-	case result.Failure == "" && o.Step == RepairTesting:
-		o.Step, o.Message = RepairSucceeded, "health check passed after the "+string(o.Method())
-		if result.Untested != "" {
-			o.Message = "no faults after the " + string(o.Method()) + ", but the health check was skipped: " + result.Untested
+	if result.Failure == "" {
+		// RepairRebooting doesn't advance here, because only a new boot completes it.
+		switch o.Step {
+		case RepairResetting:
+			o.Step = RepairTesting
+		case RepairTesting:
+			o.Step = RepairSucceeded
+			method := string(o.Method())
+			o.Message = "health check passed after the " + method
+			if result.Untested != "" {
+				o.Message = "no faults after the " + method + ", but the health check was skipped: " + result.Untested
+			}
 		}
-	case result.Failure == "": // only a new boot ends the step rebooting
-	case result.MayNeedReboot && o.MayReboot && !o.DrainsHost && !o.HasRebooted:
+		return o
+	}
+
+	// The step failed. Escalate to a reboot if that's allowed and might help.
+	triedReboot := o.DrainsHost || o.HasRebooted
+	if result.MayNeedReboot && o.MayReboot && !triedReboot {
 		o.Step = RepairDraining
 		o.DrainsHost = true
 		o.ResetFailure = result.Failure
-	default:
-		// The names come from the node, and nextAction puts them into a shell command. So all must be valid names.
-		if !slices.ContainsFunc(result.NeededServices, func(name string) bool { return !IsServiceName(name) }) {
-			o.NeededServices = result.NeededServices
-		}
-		o.Step, o.Message = RepairFailed, result.Failure+". "+o.nextAction(d.UUID, result.MayNeedReboot)
+		return o
 	}
+
+	// The service names come from the node, and nextAction puts them in a shell command, so they must all be valid.
+	invalid := func(name string) bool { return !IsServiceName(name) }
+	if !slices.ContainsFunc(result.NeededServices, invalid) {
+		o.NeededServices = result.NeededServices
+	}
+	o.Step = RepairFailed
+	o.Message = result.Failure + ". " + o.nextAction(d.UUID, result.MayNeedReboot)
 	return o
 }
 
@@ -224,7 +245,9 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 	drains := slices.DeleteFunc(slices.Clone(d.Drains), func(drain Drain) bool { return drain.RepairOf != "" })
 	for _, other := range all {
 		o := other.RepairOrder
-		if affected := o.IsActive() && slices.Contains(o.GPUs, d.UUID) || o.HasFailed() && other.UUID == d.UUID; !affected {
+		beingRepaired := o.IsActive() && slices.Contains(o.GPUs, d.UUID)
+		ownRepairFailed := o.HasFailed() && other.UUID == d.UUID
+		if !beingRepaired && !ownRepairFailed {
 			continue
 		}
 
@@ -241,9 +264,12 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 			drain.Deadline = time.Time{}
 		}
 
-		if i := slices.IndexFunc(d.Drains, func(old Drain) bool { return old.RepairOf == other.UUID }); i >= 0 {
-			drain.Since = d.Drains[i].Since
-			drain.DeadlinePassed = d.Drains[i].DeadlinePassed && d.Drains[i].Deadline.Equal(drain.Deadline)
+		// If this repair was already draining d, carry over that drain's progress.
+		i := slices.IndexFunc(d.Drains, func(old Drain) bool { return old.RepairOf == other.UUID })
+		if i >= 0 {
+			old := d.Drains[i]
+			drain.Since = old.Since
+			drain.DeadlinePassed = old.DeadlinePassed && old.Deadline.Equal(drain.Deadline)
 		}
 		drains = append(drains, drain)
 	}
@@ -262,10 +288,11 @@ func (d *Device) RepairDrain() string {
 
 // repairProblem returns the fault for a device that a repair has drained.
 func (d *Device) repairProblem() Fault {
-	switch o := d.RepairOrder; {
-	case o.HasFailed():
+	o := d.RepairOrder
+	if o.HasFailed() {
 		return Fault{Reason: ReasonRepairFailed, Text: message.New("repair failed").Advise("%s", capitalize(o.Message))}
-	case o.IsActive():
+	}
+	if o.IsActive() {
 		return Fault{
 			Reason: ReasonDrained,
 			Text:   message.New("GPU is being repaired").Advise("%s", capitalize(o.Message)),

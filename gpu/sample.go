@@ -34,28 +34,53 @@ const (
 
 // Quantities that describe a GPU's settings.
 const (
-	ComputeMode             Quantity = "compute_mode"              // one of the Compute constants
-	RequestedPowerLimit     Quantity = "requested_power_limit"     // W, as set by an operator; the hardware may enforce a lower PowerLimit
-	ECCMode                 Quantity = "ecc_mode"                  // 1: memory errors are corrected
-	NextECCMode             Quantity = "next_ecc_mode"             // ECCMode after the next reboot
-	PCIeWidth               Quantity = "pcie_width"                // lanes; for a GPU that saves power: when the GPU last worked
-	PCIeMaxWidth            Quantity = "pcie_max_width"            // lanes that both the card and its slot have
-	FabricReady             Quantity = "fabric_ready"              // 0: the switches between the GPUs aren't set up for this GPU
-	FabricError             Quantity = "fabric_error"              // the driver's code for a failed setup of the switches; 0: none
-	FabricHealth            Quantity = "fabric_health"             // the driver's bit mask
-	RetiredPagesCorrected   Quantity = "retired_pages_corrected"   // memory pages that aren't used any more after corrected errors
-	RetiredPagesUncorrected Quantity = "retired_pages_uncorrected" // memory pages that aren't used any more after uncorrected errors
-	RetirementPending       Quantity = "retirement_pending"        // 1: the retirement of a page waits for a reset
-	RemappedRowsUncorrected Quantity = "remapped_rows_uncorrected" // the part of RemappedRows after uncorrected errors
-	RepairPending           Quantity = "repair_pending"            // 1: a spare memory channel or compute unit waits for a reboot
-	MemoryUnrepairable      Quantity = "memory_unrepairable"       // 1: the GPU has no spare for faulty memory
-	SRAMLimitExceeded       Quantity = "sram_limit_exceeded"       // 1: more uncorrected errors in on-chip memory than the vendor allows
-	InfoROMCorrupt          Quantity = "inforom_corrupt"           // 1: the flash memory with the card's records has a wrong checksum
+	// ComputeMode is 0, ComputeProhibited or ComputeExclusive.
+	ComputeMode Quantity = "compute_mode"
+	// RequestedPowerLimit is the limit that an operator set, in watts. The hardware may enforce a lower PowerLimit.
+	RequestedPowerLimit Quantity = "requested_power_limit"
+	// ECCMode is 1 if memory error correction is on.
+	ECCMode Quantity = "ecc_mode"
+	// NextECCMode is what ECCMode will be after the next reboot.
+	NextECCMode Quantity = "next_ecc_mode"
 )
 
 // Quantities that describe a GPU's connections. The fabric is the set of switches between the GPUs.
 const (
-	ComputeProhibited = 2 // no process
+	// PCIeWidth is the number of lanes in use. While a GPU is saving power, it's the width when the GPU was last busy.
+	PCIeWidth Quantity = "pcie_width"
+	// PCIeMaxWidth is the number of lanes that both the card and its slot support.
+	PCIeMaxWidth Quantity = "pcie_max_width"
+	// FabricReady is 0 if the fabric isn't set up for this GPU.
+	FabricReady Quantity = "fabric_ready"
+	// FabricError is the driver's error code if fabric setup failed, and 0 otherwise.
+	FabricError Quantity = "fabric_error"
+	// FabricHealth is the driver's bit mask for the fabric's health.
+	FabricHealth Quantity = "fabric_health"
+)
+
+// Quantities that describe a GPU's wear.
+const (
+	// RetiredPagesCorrected counts the memory pages taken out of use after corrected errors.
+	RetiredPagesCorrected Quantity = "retired_pages_corrected"
+	// RetiredPagesUncorrected counts the memory pages taken out of use after uncorrected errors.
+	RetiredPagesUncorrected Quantity = "retired_pages_uncorrected"
+	// RetirementPending is 1 if a page retirement is waiting for a reset.
+	RetirementPending Quantity = "retirement_pending"
+	// RemappedRowsUncorrected counts the RemappedRows that were caused by uncorrected errors.
+	RemappedRowsUncorrected Quantity = "remapped_rows_uncorrected"
+	// RepairPending is 1 if the switch to a spare memory channel or compute unit is waiting for a reboot.
+	RepairPending Quantity = "repair_pending"
+	// MemoryUnrepairable is 1 if the GPU has no spare for its faulty memory.
+	MemoryUnrepairable Quantity = "memory_unrepairable"
+	// SRAMLimitExceeded is 1 if on-chip memory has had more uncorrected errors than the vendor allows.
+	SRAMLimitExceeded Quantity = "sram_limit_exceeded"
+	// InfoROMCorrupt is 1 if the flash memory that stores the card's records has a bad checksum.
+	InfoROMCorrupt Quantity = "inforom_corrupt"
+)
+
+// Values of ComputeMode. The default, 0, lets any number of processes use the GPU.
+const (
+	ComputeProhibited = 2 // no process can use the GPU
 	ComputeExclusive  = 3 // one process at a time
 )
 

@@ -1,7 +1,6 @@
 package gpu
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,20 +14,19 @@ func (i *Inventory) Select(include, exclude []string) {
 	for n := range i.Devices {
 		info := &i.Devices[n]
 		listed[info.UUID] = true
-		named := func(uuids []string) bool {
-			return slices.Contains(uuids, info.UUID) || info.Parent != "" && slices.Contains(uuids, info.Parent)
-		}
-
-		reason := ""
-		switch {
-		case named(exclude):
-			reason = "excluded by [gpu] exclude"
-		case len(include) > 0 && !named(include):
-			reason = "not in [gpu] include"
-		default:
+		if info.Unusable != "" {
 			continue
 		}
-		info.Unusable = cmp.Or(info.Unusable, reason)
+
+		in := func(uuids []string) bool {
+			return slices.Contains(uuids, info.UUID) || (info.Parent != "" && slices.Contains(uuids, info.Parent))
+		}
+		switch {
+		case in(exclude):
+			info.Unusable = "excluded by [gpu] exclude"
+		case len(include) > 0 && !in(include):
+			info.Unusable = "not in [gpu] include"
+		}
 	}
 
 	var unknown []string

@@ -10,7 +10,8 @@ import (
 // TypeName returns the canonical GPU type for a model name, whether it comes from the driver or from a user. The
 // result is uppercase and hyphenated, without "NVIDIA" or "Tesla". See docs/internals/rules/units.md.
 func TypeName(model string) string {
-	words := strings.FieldsFunc(strings.ToUpper(model), func(r rune) bool { return unicode.IsSpace(r) || r == '-' || r == '_' })
+	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || r == '-' || r == '_' }
+	words := strings.FieldsFunc(strings.ToUpper(model), isSeparator)
 	for len(words) > 1 && (words[0] == "NVIDIA" || words[0] == "TESLA") {
 		words = words[1:]
 	}
@@ -23,8 +24,13 @@ func TypeKey(name string) string { return strings.ReplaceAll(TypeName(name), "-"
 // Alternatives yields the canonical type names in a request, which is a list of GPU types separated by "|" or commas.
 func Alternatives(request string) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		for item := range strings.FieldsFuncSeq(request, func(r rune) bool { return r == '|' || r == ',' }) {
-			if name := TypeName(item); name != "" && !yield(name) {
+		isSeparator := func(r rune) bool { return r == '|' || r == ',' }
+		for item := range strings.FieldsFuncSeq(request, isSeparator) {
+			name := TypeName(item)
+			if name == "" {
+				continue
+			}
+			if !yield(name) {
 				return
 			}
 		}
@@ -53,20 +59,28 @@ var productLines = []string{"GEFORCE", "QUADRO", "RTX", "GTX", "TITAN"}
 // For example, "A100-80GB" matches "A100-SXM4-80GB", but "80GB" doesn't. A name made only of product lines, such as
 // "RTX", matches all of their models. A name that contains "MIG" doesn't need a model.
 func matchName(name, deviceType string) bool {
-	if rest, ok := strings.CutPrefix(deviceType, name); ok && (rest == "" || rest[0] == '-') {
-		return true // the most frequent case
+	// In the common case, the name is simply the type's leading words.
+	rest, ok := strings.CutPrefix(deviceType, name)
+	if ok && (rest == "" || rest[0] == '-') {
+		return true
 	}
 
-	model := modelIndex(deviceType)
+	modelStart := modelIndex(deviceType)
 	hasModel := NamesMIG(name)
-	hasDetail := false
-	for word := range strings.SplitSeq(strings.ReplaceAll(name, "-GB", "GB"), "-") { // people write "80 GB"
-		begin, end := findWord(deviceType, word)
+	hasDetail := false // whether a word matches something after the model
+
+	name = strings.ReplaceAll(name, "-GB", "GB") // people write "80 GB"
+	for word := range strings.SplitSeq(name, "-") {
+		start, end := findWord(deviceType, word)
 		if end == 0 {
 			return false
 		}
-		hasModel = hasModel || begin <= model && model < end
-		hasDetail = hasDetail || begin > model
+		if start <= modelStart && modelStart < end {
+			hasModel = true
+		}
+		if start > modelStart {
+			hasDetail = true
+		}
 	}
 	return hasModel || !hasDetail
 }
@@ -85,12 +99,12 @@ func modelIndex(deviceType string) int {
 
 // findWord returns the start and end offsets of word in deviceType, or 0, 0 if it isn't there. The word may span
 // several of the type's words, as "RTX4090" does in "RTX-4090".
-func findWord(deviceType, word string) (begin, end int) {
+func findWord(deviceType, word string) (start, end int) {
 	for next := range strings.SplitSeq(deviceType, "-") {
-		if length := spelledLength(deviceType[begin:], word); length > 0 {
-			return begin, begin + length
+		if length := spelledLength(deviceType[start:], word); length > 0 {
+			return start, start + length
 		}
-		begin += len(next) + 1
+		start += len(next) + 1
 	}
 	return 0, 0
 }
@@ -99,16 +113,17 @@ func findWord(deviceType, word string) (begin, end int) {
 // they don't. For "RTX-4090-D" and "RTX4090", it returns 8.
 func spelledLength(text, word string) int {
 	matched := 0
-	for at := range len(text) {
-		switch {
-		case text[at] == '-' && matched == len(word):
-			return at
-		case text[at] == '-':
-		case matched == len(word) || text[at] != word[matched]:
-			return 0
-		default:
-			matched++
+	for i := range len(text) {
+		if text[i] == '-' {
+			if matched == len(word) {
+				return i
+			}
+			continue
 		}
+		if matched == len(word) || text[i] != word[matched] {
+			return 0
+		}
+		matched++
 	}
 
 	if matched < len(word) {

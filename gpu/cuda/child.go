@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -44,7 +45,7 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 	ctx, kill := context.WithCancel(ctx)
 	defer kill()
 
-	args := append(append([]string{}, c.Command[1:]...), test, load.String())
+	args := slices.Concat(c.Command[1:], []string{test, load.String()})
 	cmd := exec.CommandContext(ctx, c.Command[0], args...) // #nosec G204 -- this program
 	cmd.Env = append(os.Environ(), visibleDevices+"="+devices, "GOTRACEBACK=none")
 	var stderr strings.Builder
@@ -52,11 +53,10 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 	cmd.WaitDelay = exitTimeout
 
 	output, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-
 	if err != nil {
+		return answer, inconclusiveError{fmt.Errorf("start health check: %w", err)}
+	}
+	if err := cmd.Start(); err != nil {
 		return answer, inconclusiveError{fmt.Errorf("start health check: %w", err)}
 	}
 
@@ -87,9 +87,10 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 
 // readMessages forwards a child's messages until its output is closed. It skips lines that aren't valid messages.
 func readMessages(output io.Reader, messages chan<- message) {
-	for lines := bufio.NewScanner(output); lines.Scan(); {
+	lines := bufio.NewScanner(output)
+	for lines.Scan() {
 		var next message
-		if json.Unmarshal(lines.Bytes(), &next) == nil {
+		if err := json.Unmarshal(lines.Bytes(), &next); err == nil {
 			messages <- next
 		}
 	}
@@ -99,7 +100,8 @@ func readMessages(output io.Reader, messages chan<- message) {
 // exceeded is the timeout that expired. Otherwise it's 0.
 func awaitEnd(messages <-chan message, timeout time.Duration) (last message, exceeded time.Duration) {
 	last.Step = "starting"
-	for end := time.After(timeout); ; {
+	deadline := time.After(timeout)
+	for {
 		stepTimeout := cmp.Or(last.Timeout, timeout)
 		select {
 		case next, running := <-messages:
@@ -110,7 +112,7 @@ func awaitEnd(messages <-chan message, timeout time.Duration) (last message, exc
 			last = next
 		case <-time.After(stepTimeout):
 			return last, stepTimeout
-		case <-end:
+		case <-deadline:
 			return last, timeout
 		}
 	}
@@ -126,7 +128,9 @@ func explainEnd(answer message, process *os.ProcessState, stderr string) error {
 	case process.ExitCode() == missingSymbolExitCode:
 		return inconclusiveError{fmt.Errorf("CUDA library is missing a required function: %.300s", stderr)}
 	case wasKilled(process):
-		return inconclusiveError{fmt.Errorf("health check was killed while %s. Check the kernel log for \"out of memory\"", answer.Step)}
+		return inconclusiveError{
+			fmt.Errorf("health check was killed while %s. Check the kernel log for \"out of memory\"", answer.Step),
+		}
 	case answer.Step != "" || !process.Success():
 		return fmt.Errorf("CUDA library crashed while %s (%s): %.300s", answer.Step, process, stderr)
 	}

@@ -37,6 +37,8 @@ var harmlessErrors = []int{cudaErrorOutOfMemory, cudaErrorNotPermitted, cudaErro
 
 // compilerErrors mean that the driver's compiler rejected the kernel or isn't available. Programs with precompiled
 // kernels still work.
-var compilerErrors = []int{cudaErrorInvalidImage, cudaErrorNoBinaryForGPU, cudaErrorInvalidPTX, cudaErrorJITCompilerNotFound,
+var compilerErrors = []int{
+	cudaErrorInvalidImage, cudaErrorNoBinaryForGPU, cudaErrorInvalidPTX, cudaErrorJITCompilerNotFound,
 	cudaErrorUnsupportedPTXVersion, cudaErrorJITCompilationDisabled, cudaErrorInvalidSource, cudaErrorFileNotFound,
-	cudaErrorSharedObjectSymbolNotFound, cudaErrorSharedObjectInitFailed}
+	cudaErrorSharedObjectSymbolNotFound, cudaErrorSharedObjectInitFailed,
+}

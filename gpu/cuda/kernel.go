@@ -44,11 +44,11 @@ type linearFunction struct{ factor, increment uint32 }
 // oneRound is the function that each thread of the kernel computes in each round.
 var oneRound = linearFunction{1664525, 1013904223}
 
-func (s linearFunction) apply(x uint32) uint32 { return x*s.factor + s.increment }
+func (f linearFunction) apply(x uint32) uint32 { return x*f.factor + f.increment }
 
 // then returns the function that applies f and then next.
-func (s linearFunction) then(next linearFunction) linearFunction {
-	return linearFunction{s.factor * next.factor, s.increment*next.factor + next.increment}
+func (f linearFunction) then(next linearFunction) linearFunction {
+	return linearFunction{f.factor * next.factor, f.increment*next.factor + next.increment}
 }
 
 // functionOfRounds returns the function that the kernel computes over the given number of rounds.

@@ -55,7 +55,7 @@ import (
 
 // check turns a CUDA result code into an error, with advice if there is any. action completes the phrase "can't …".
 // Codes listed in harmless or harmlessErrors produce an inconclusiveError.
-func check(code C.int, doing string, harmless ...int) error {
+func check(code C.int, action string, harmless ...int) error {
 	if code == 0 {
 		return nil
 	}
@@ -66,7 +66,7 @@ func check(code C.int, doing string, harmless ...int) error {
 		name = C.GoString(text)
 	}
 
-	err := fmt.Errorf("can't %s (%s, CUDA error %d)", doing, name, int(code))
+	err := fmt.Errorf("can't %s (%s, CUDA error %d)", action, name, int(code))
 	if remedy := remedies[int(code)]; remedy != "" {
 		err = fmt.Errorf("%w. %s", err, remedy)
 	}
@@ -85,11 +85,11 @@ func open() (gpus int, err error) {
 			"Install it on the node (libcuda1 on Debian)", C.GoString(problem))}
 	}
 
-	var count C.int
 	if err := check(C.cuInit(0), "initialize CUDA"); err != nil {
 		return 0, err
 	}
 
+	var count C.int
 	err = check(C.cuDeviceGetCount(&count), "count GPUs")
 	return int(count), err
 }
@@ -104,16 +104,18 @@ type device struct {
 
 // openDevice opens a GPU and makes it the calling thread's current device.
 func openDevice(ordinal int) (*device, error) {
-	d, id := &device{}, C.int(0)
+	var id C.int
 	if err := check(C.cuDeviceGet(&id, C.int(ordinal)), "open the GPU"); err != nil {
 		return nil, err
 	}
 
+	d := &device{}
 	code := C.cuDevicePrimaryCtxRetain(&d.context, id)
-	err := check(code, "create a CUDA context")
-	if (code == cudaErrorDeviceUnavailable || code == cudaErrorInvalidDevice) && limitsContexts(id) {
-		return nil, inconclusiveError{err}
-	} else if err != nil {
+	if err := check(code, "create a CUDA context"); err != nil {
+		unavailable := code == cudaErrorDeviceUnavailable || code == cudaErrorInvalidDevice
+		if unavailable && limitsContexts(id) {
+			return nil, inconclusiveError{err}
+		}
 		return nil, err
 	}
 	return d, d.use()
@@ -123,7 +125,8 @@ func openDevice(ordinal int) (*device, error) {
 // unavailable. In the default mode, only a broken one is.
 func limitsContexts(id C.int) bool {
 	var mode C.int
-	return C.cuDeviceGetAttribute(&mode, cuDeviceAttributeComputeMode, id) == 0 && mode != cuComputeModeDefault
+	code := C.cuDeviceGetAttribute(&mode, cuDeviceAttributeComputeMode, id)
+	return code == 0 && mode != cuComputeModeDefault
 }
 
 // use makes d the calling thread's current device.
@@ -162,19 +165,27 @@ func (d *device) allocate(size int) error {
 	if err := check(C.cuMemGetInfo_v2(&free, &total), "read the GPU memory size"); err != nil {
 		return err
 	}
-	// On a GPU that shares the memory of the host, the page cache counts as used. So one block is always tried.
-	for blocks := max(1, min(size, int(free/2))/blockSize); ; blocks /= 2 { // #nosec G115 -- less than 2^63 bytes
+
+	// Always try at least one block: on a GPU that shares the host's memory, the page cache counts as used.
+	size = min(size, int(free/2)) // #nosec G115 -- less than 2^63 bytes
+	blocks := max(1, size/blockSize)
+
+	// Halve the allocation until it fits.
+	for {
 		d.size = blocks * blockSize
-		if code := C.cuMemAlloc_v2(&d.memory, C.size_t(d.size)); code != cudaErrorOutOfMemory || blocks == 1 {
+		code := C.cuMemAlloc_v2(&d.memory, C.size_t(d.size))
+		if code != cudaErrorOutOfMemory || blocks == 1 {
 			return check(code, "allocate GPU memory")
 		}
+		blocks /= 2
 	}
 }
 
 // hostMemory returns one block of pinned (page-locked) host memory, which the device can access by DMA.
 func hostMemory() ([]uint32, error) {
 	var memory unsafe.Pointer
-	if err := check(C.cuMemAllocHost_v2(&memory, blockSize), "allocate pinned host memory", cudaErrorOperatingSystem); err != nil {
+	code := C.cuMemAllocHost_v2(&memory, blockSize)
+	if err := check(code, "allocate pinned host memory", cudaErrorOperatingSystem); err != nil {
 		return nil, err
 	}
 	if memory == nil {
@@ -186,13 +197,15 @@ func hostMemory() ([]uint32, error) {
 // write copies block to the given offset in device memory.
 func (d *device) write(offset int, block []uint32) error {
 	// #nosec G115 -- offsets aren't negative
-	return check(C.cuMemcpyHtoD_v2(d.memory+C.address(offset), unsafe.Pointer(&block[0]), C.size_t(len(block)*wordSize)), "copy to the GPU")
+	code := C.cuMemcpyHtoD_v2(d.memory+C.address(offset), unsafe.Pointer(&block[0]), C.size_t(len(block)*wordSize))
+	return check(code, "copy to the GPU")
 }
 
 // read fills block from the given offset in device memory.
 func (d *device) read(offset int, block []uint32) error {
 	// #nosec G115 -- offsets aren't negative
-	return check(C.cuMemcpyDtoH_v2(unsafe.Pointer(&block[0]), d.memory+C.address(offset), C.size_t(len(block)*wordSize)), "copy from the GPU")
+	code := C.cuMemcpyDtoH_v2(unsafe.Pointer(&block[0]), d.memory+C.address(offset), C.size_t(len(block)*wordSize))
+	return check(code, "copy from the GPU")
 }
 
 // connect enables direct copies to peer. Some pairs of devices don't support them, in which case staged is true and the
@@ -203,7 +216,8 @@ func (d *device) connect(peer *device) (staged bool) {
 
 // copyTo copies size bytes to another device.
 func (d *device) copyTo(peer *device, size int) error {
-	if err := check(C.cuMemcpyPeer(peer.memory, peer.context, d.memory, d.context, C.size_t(size)), "copy to another GPU"); err != nil {
+	code := C.cuMemcpyPeer(peer.memory, peer.context, d.memory, d.context, C.size_t(size))
+	if err := check(code, "copy to another GPU"); err != nil {
 		return err
 	}
 	return check(C.cuCtxSynchronize(), "finish the copy to another GPU")
@@ -212,7 +226,8 @@ func (d *device) copyTo(peer *device, size int) error {
 // advance runs the kernel on the first size bytes of device memory, and waits for it to finish.
 func (d *device) advance(size int, rounds uint32) error {
 	// #nosec G115 -- maxLoadMemory limits the size
-	if err := check(C.launch(d.kernel, d.memory, C.uint(size/wordSize), C.uint(rounds)), "launch a kernel"); err != nil {
+	code := C.launch(d.kernel, d.memory, C.uint(size/wordSize), C.uint(rounds))
+	if err := check(code, "launch a kernel"); err != nil {
 		return err
 	}
 	return check(C.cuCtxSynchronize(), "run a kernel")

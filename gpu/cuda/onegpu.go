@@ -7,13 +7,23 @@ import (
 )
 
 const (
-	wordSize      = 4
-	blockSize     = 64 << 20               // bytes of a copy whose speed is measured
-	maxLoadMemory = 8 << 30                // bytes that a long test uses on the device
-	testRounds    = 1000                   // iterations of the kernel's loop on one block
-	launchTime    = 500 * time.Millisecond // a long test doubles the iterations until a launch takes half of this
-	repetitions   = 4                      // of a measurement, at least; the fastest repetition is the result
-	warmUpTime    = 300 * time.Millisecond // of the measurement of the kernel, because an idle GPU has low clocks
+	// wordSize is the size in bytes of the values that the kernel works on.
+	wordSize = 4
+	// blockSize is the size in bytes of a timed copy.
+	blockSize = 64 << 20
+	// maxLoadMemory is the most device memory that a load test uses, in bytes.
+	maxLoadMemory = 8 << 30
+
+	// testRounds is how many times the kernel loops over one block when its speed is measured.
+	testRounds = 1000
+	// A load test doubles the rounds, up to maxRounds, until a launch takes at least half of launchTime.
+	launchTime = 500 * time.Millisecond
+	maxRounds  = 1 << 30
+
+	// repetitions is the minimum number of times a measurement is repeated. The fastest one is the result.
+	repetitions = 4
+	// warmUpTime is the minimum time spent measuring the kernel, because an idle GPU starts out with low clocks.
+	warmUpTime = 300 * time.Millisecond
 )
 
 // result holds the speeds measured on one GPU, in the same units as gpu.HealthCheck.
@@ -42,12 +52,14 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 		t.block[i] = uint32(i) // #nosec G115 -- less than 2^32 words
 	}
 
-	if r.ToDevice, err = measureSpeed(blockSize, 0, func() error { return t.device.write(0, t.block) }); err != nil {
+	r.ToDevice, err = measureSpeed(blockSize, 0, func() error { return t.device.write(0, t.block) })
+	if err != nil {
 		return r, err
 	}
 
 	clear(t.block)
-	if r.FromDevice, err = measureSpeed(blockSize, 0, func() error { return t.device.read(0, t.block) }); err != nil {
+	r.FromDevice, err = measureSpeed(blockSize, 0, func() error { return t.device.read(0, t.block) })
+	if err != nil {
 		return r, err
 	}
 	if err := t.compare(linearFunction{factor: 1}, 0, "copied"); err != nil {
@@ -55,7 +67,10 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	}
 
 	t.begin("computing")
-	if r.Compute, err = measureSpeed(blockSize/wordSize*testRounds, warmUpTime, func() error { return t.device.advance(blockSize, testRounds) }); err != nil {
+	const multiplications = blockSize / wordSize * testRounds
+	launch := func() error { return t.device.advance(blockSize, testRounds) }
+	r.Compute, err = measureSpeed(multiplications, warmUpTime, launch)
+	if err != nil {
 		return r, err
 	}
 
@@ -89,7 +104,8 @@ func (t *gpuTest) prepare(load time.Duration) error {
 	}
 
 	t.begin("creating a CUDA context")
-	if t.device, err = openDevice(0); err != nil {
+	t.device, err = openDevice(0)
+	if err != nil {
 		return err
 	}
 
@@ -119,13 +135,15 @@ func (t *gpuTest) compute(load time.Duration) error {
 	rounds := uint32(testRounds / (t.device.size / blockSize)) // #nosec G115 -- at most testRounds
 	expected := linearFunction{factor: 1}
 	offset := 0
-	for began := time.Now(); ; {
+
+	start := time.Now()
+	for {
 		launched := time.Now()
 		if err := t.device.advance(t.device.size, rounds); err != nil {
 			return err
 		}
-
 		took := time.Since(launched)
+
 		expected = expected.then(functionOfRounds(rounds))
 		if err := t.device.read(offset, t.block); err != nil {
 			return err
@@ -133,13 +151,13 @@ func (t *gpuTest) compute(load time.Duration) error {
 		if err := t.compare(expected, offset, "computed"); err != nil {
 			return err
 		}
-		if time.Since(began) >= load {
+		if time.Since(start) >= load {
 			return nil
 		}
 
 		offset = (offset + blockSize) % t.device.size
 		if took < launchTime/2 {
-			rounds = min(2*rounds, 1<<30)
+			rounds = min(2*rounds, maxRounds)
 		}
 	}
 }
@@ -148,7 +166,8 @@ func (t *gpuTest) compute(load time.Duration) error {
 // only in the error message.
 func (t *gpuTest) compare(expected linearFunction, offset int, verb string) error {
 	for i, word := range t.block {
-		if want := expected.apply(uint32(i)); word != want { // #nosec G115 -- less than 2^32 words
+		want := expected.apply(uint32(i)) // #nosec G115 -- less than 2^32 words
+		if word != want {
 			return fmt.Errorf("GPU %s a wrong value: memory word %d is %d, expected %d. "+resetOrReplaceAdvice,
 				verb, offset/wordSize+i, word, want)
 		}
@@ -160,12 +179,14 @@ func (t *gpuTest) compare(expected linearFunction, offset int, verb string) erro
 // and the speed is in the same unit, per second.
 func measureSpeed(amount float64, duration time.Duration, action func() error) (int64, error) {
 	fastest := time.Duration(math.MaxInt64)
-	for i, first := 0, time.Now(); i < repetitions || time.Since(first) < duration; i++ {
-		began := time.Now()
+	start := time.Now()
+	for i := 0; i < repetitions || time.Since(start) < duration; i++ {
+		actionStart := time.Now()
 		if err := action(); err != nil {
 			return 0, err
 		}
-		fastest = min(fastest, max(time.Since(began), time.Microsecond))
+		took := max(time.Since(actionStart), time.Microsecond) // avoids dividing by zero
+		fastest = min(fastest, took)
 	}
 	return int64(amount / fastest.Seconds()), nil
 }

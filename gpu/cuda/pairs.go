@@ -25,7 +25,12 @@ const (
 //
 // It first tests all of the GPUs together. Only if that fails does it test them in pairs, to find the GPU at fault.
 func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthCheck) {
-	gpus := slices.DeleteFunc(slices.Clone(c.GPUs), func(uuid string) bool { return results[uuid].Failure != "" || strings.HasPrefix(uuid, "MIG-") })
+	var gpus []string
+	for _, uuid := range c.GPUs {
+		if results[uuid].Failure == "" && !strings.HasPrefix(uuid, "MIG-") {
+			gpus = append(gpus, uuid)
+		}
+	}
 	if len(gpus) < 2 {
 		return
 	}
@@ -35,7 +40,9 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 		pairs = c.testPairs(ctx, gpus)
 	}
 
-	hasFailedPair := slices.ContainsFunc(gpus, func(uuid string) bool { return len(pairs.failedPeers(uuid, gpus)) > 0 })
+	hasFailedPair := slices.ContainsFunc(gpus, func(uuid string) bool {
+		return len(pairs.failedPeers(uuid, gpus)) > 0
+	})
 	for i, uuid := range gpus {
 		result := results[uuid]
 		failedPeers := pairs.failedPeers(uuid, gpus)
@@ -46,28 +53,41 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 		case err == nil:
 			result.ToPeer = speeds[i]
 		case isInconclusive(err):
-			result.Note = strings.TrimPrefix(result.Note+"; couldn't test GPU-to-GPU copies: "+err.Error(), "; ")
+			result.Note = appendNote(result.Note, "couldn't test GPU-to-GPU copies: "+err.Error())
 		case len(failedPeers) > 0:
 			result.FailedPeers = failedPeers
-			result.Failure = strings.ReplaceAll(pairs[newPair(uuid, result.FailedPeers[0])].err.Error(), "\n", " ")
+			first := pairs[newPair(uuid, failedPeers[0])]
+			result.Failure = strings.ReplaceAll(first.err.Error(), "\n", " ")
 		case !hasFailedPair:
-			result.Note = strings.TrimPrefix(result.Note+"; GPU-to-GPU copies work for each pair, but fail when all GPUs are tested together: "+err.Error(), "; ")
+			result.Note = appendNote(result.Note,
+				"GPU-to-GPU copies work for each pair, but fail when all GPUs are tested together: "+err.Error())
 		}
 		results[uuid] = result
 	}
 }
 
-// copyBetween tests copies between GPUs, and returns the speed from each GPU to the next GPU. All pairs get the same error.
+// appendNote adds note to notes, separated by a semicolon.
+func appendNote(notes, note string) string {
+	if notes == "" {
+		return note
+	}
+	return notes + "; " + note
+}
+
+// copyBetween tests copies between the GPUs in a single child process, and returns the speed from each GPU to the next.
+// If the test fails, every pair gets the same error.
 func (c *Config) copyBetween(ctx context.Context, gpus ...string) ([]int64, pairResults, error) {
 	answer, err := c.runChild(ctx, strings.Join(gpus, ","), "peers", 0)
 	if err == nil && len(answer.Peers) != len(gpus) {
-		err = fmt.Errorf("CUDA sees %s, expected %d. Restart berthd on the node", words.Count(len(answer.Peers), "GPU"), len(gpus))
+		err = fmt.Errorf("CUDA sees %s, expected %d. Restart berthd on the node",
+			words.Count(len(answer.Peers), "GPU"), len(gpus))
 	}
 
 	pairs := pairResults{}
 	for j := range gpus {
 		for i := range j {
-			pairs[newPair(gpus[i], gpus[j])] = pairResult{err, slices.Contains(answer.Staged, [2]int{i, j})}
+			staged := slices.Contains(answer.Staged, [2]int{i, j})
+			pairs[newPair(gpus[i], gpus[j])] = pairResult{err: err, staged: staged}
 		}
 	}
 	return answer.Peers, pairs, err
@@ -94,7 +114,9 @@ type pairResults map[pair]pairResult
 func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
 	results := pairResults{}
 	config := Config{Command: c.Command, timeout: pairTimeout}
-	for began := time.Now(); time.Since(began) < searchTimeout && ctx.Err() == nil; {
+
+	start := time.Now()
+	for time.Since(start) < searchTimeout && ctx.Err() == nil {
 		round := results.nextRound(gpus)
 		if len(round) == 0 {
 			break
@@ -103,10 +125,12 @@ func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
 		parts := make([]pairResults, len(round))
 		var tests sync.WaitGroup
 		for i, p := range round {
-			tests.Go(func() { _, parts[i], _ = config.copyBetween(ctx, p[0], p[1]) })
+			tests.Go(func() {
+				_, parts[i], _ = config.copyBetween(ctx, p[0], p[1]) // the pair's result includes the error
+			})
 		}
-
 		tests.Wait()
+
 		for _, part := range parts {
 			maps.Copy(results, part)
 		}
@@ -116,12 +140,16 @@ func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
 
 // nextRound returns untested pairs that have no GPU in common, so that they can be tested at the same time.
 func (r pairResults) nextRound(gpus []string) (round []pair) {
-	isTaken := map[string]bool{}
+	taken := map[string]bool{}
 	for i, a := range gpus {
 		for _, b := range gpus[i+1:] {
-			if _, tested := r[newPair(a, b)]; !tested && !isTaken[a] && !isTaken[b] {
-				round, isTaken[a], isTaken[b] = append(round, newPair(a, b)), true, true
+			p := newPair(a, b)
+			if _, tested := r[p]; tested || taken[a] || taken[b] {
+				continue
 			}
+			round = append(round, p)
+			taken[a] = true
+			taken[b] = true
 		}
 	}
 	return round
@@ -147,5 +175,8 @@ func (r pairResults) isAtFault(uuid string, gpus []string) bool {
 
 // failedPeers returns the GPUs that uuid failed with, leaving out failures for which only the peer is to blame.
 func (r pairResults) failedPeers(uuid string, gpus []string) []string {
-	return slices.DeleteFunc(r.peersWith(uuid, gpus, pairResult.hasFailed), func(peer string) bool { return r.isAtFault(peer, gpus) && !r.isAtFault(uuid, gpus) })
+	failed := r.peersWith(uuid, gpus, pairResult.hasFailed)
+	return slices.DeleteFunc(failed, func(peer string) bool {
+		return r.isAtFault(peer, gpus) && !r.isAtFault(uuid, gpus)
+	})
 }

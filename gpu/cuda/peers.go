@@ -41,11 +41,12 @@ func testPeers(send func(message)) ([]int64, error) {
 			}
 
 			step := message{Step: "copying", Timeout: smallCopyTimeout}
-			if from.connect(devices[j]) {
+			staged := from.connect(devices[j])
+			if staged {
 				step.Staged = [][2]int{{i, j}}
 			}
-
 			send(step)
+
 			seed++
 			if _, err := from.copyAndCompare(devices[j], block[:smallBlockSize/wordSize], seed); err != nil {
 				return nil, err
@@ -55,7 +56,8 @@ func testPeers(send func(message)) ([]int64, error) {
 		// Time a large copy to the next GPU.
 		send(message{Step: "copying", Timeout: largeCopyTimeout})
 		seed++
-		if speeds[i], err = from.copyAndCompare(devices[(i+1)%count], block, seed); err != nil {
+		speeds[i], err = from.copyAndCompare(devices[(i+1)%count], block, seed)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -73,7 +75,8 @@ func openPeers(send func(message)) ([]*device, error) {
 	devices := make([]*device, count)
 	for i := range devices {
 		send(message{Step: fmt.Sprintf("creating CUDA context %d", i)})
-		if devices[i], err = openDevice(i); err != nil {
+		devices[i], err = openDevice(i)
+		if err != nil {
 			return nil, err
 		}
 		if err := devices[i].allocate(blockSize); err != nil {
@@ -98,7 +101,8 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 	}
 
 	size := len(block) * wordSize
-	if speed, err = measureSpeed(float64(size), 0, func() error { return d.copyTo(peer, size) }); err != nil {
+	speed, err = measureSpeed(float64(size), 0, func() error { return d.copyTo(peer, size) })
+	if err != nil {
 		return 0, err
 	}
 
@@ -111,7 +115,7 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 	}
 
 	for i, word := range block {
-		if want := uint32(i) * seed; word != want { // #nosec G115 -- less than 2^32 words
+		if word != uint32(i)*seed { // #nosec G115 -- less than 2^32 words
 			return 0, errors.New("GPU-to-GPU copy corrupted data. If the node has an IOMMU, disable it or PCIe ACS in the BIOS")
 		}
 	}

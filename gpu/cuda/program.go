@@ -1,7 +1,6 @@
 package cuda
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -66,8 +65,13 @@ func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 				Note:        note,
 			}
 
-			if err = cmp.Or(checkSharedMemory(), err); err != nil {
-				check.Failure, check.IsInconclusive = strings.ReplaceAll(err.Error(), "\n", " "), isInconclusive(err)
+			// A problem with /dev/shm is reported in place of the child's error.
+			if shmErr := checkSharedMemory(); shmErr != nil {
+				err = shmErr
+			}
+			if err != nil {
+				check.Failure = strings.ReplaceAll(err.Error(), "\n", " ")
+				check.IsInconclusive = isInconclusive(err)
 			}
 
 			mu.Lock()
@@ -75,8 +79,8 @@ func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 			results[uuid] = check
 		})
 	}
-
 	tests.Wait()
+
 	c.addPeers(ctx, results)
 	return results
 }
@@ -84,7 +88,8 @@ func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 // checkSharedMemory checks /dev/shm, which processes use to exchange data.
 func checkSharedMemory() error {
 	var shm unix.Statfs_t
-	if err := unix.Statfs("/dev/shm", &shm); err != nil || int64(shm.Blocks)*shm.Bsize < minShmMiB<<20 { // #nosec G115 -- less than 2^63 bytes
+	err := unix.Statfs("/dev/shm", &shm)
+	if err != nil || int64(shm.Blocks)*shm.Bsize < minShmMiB<<20 { // #nosec G115 -- less than 2^63 bytes
 		return fmt.Errorf("/dev/shm is missing or smaller than %s. Restart berthd on the node", words.Size(minShmMiB))
 	}
 	return nil
@@ -93,7 +98,8 @@ func checkSharedMemory() error {
 // checkLockedMemory returns a note if processes can't lock all their memory.
 func checkLockedMemory() (note string) {
 	var locked unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked); err != nil || locked.Cur != unix.RLIM_INFINITY {
+	err := unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked)
+	if err != nil || locked.Cur != unix.RLIM_INFINITY {
 		return "InfiniBand needs unlimited locked memory, but berthd is missing CAP_SYS_RESOURCE"
 	}
 	return ""
@@ -114,13 +120,14 @@ func ChildMain(args []string, out io.Writer) error {
 	goruntime.LockOSThread() // CUDA tracks the current device per thread
 	defer goruntime.UnlockOSThread()
 
-	write := json.NewEncoder(out)
+	encoder := json.NewEncoder(out)
+	send := func(m message) {
+		_ = encoder.Encode(m) // if the pipe is closed, the final Encode fails too
+	}
+	test := &gpuTest{begin: func(step string) { send(message{Step: step}) }}
 
-	// The error is ignored: if the pipe is closed, the final Encode fails too.
-	send := func(m message) { _ = write.Encode(m) }
-	begin := func(step string) { send(message{Step: step}) }
 	var answer message
-	switch test := (&gpuTest{begin: begin}); args[0] {
+	switch args[0] {
 	case "one":
 		answer.One, err = test.run(load)
 	case "peers":
@@ -134,5 +141,5 @@ func ChildMain(args []string, out io.Writer) error {
 	if err != nil {
 		answer = message{Failure: err.Error(), IsInconclusive: isInconclusive(err)}
 	}
-	return write.Encode(answer)
+	return encoder.Encode(answer)
 }

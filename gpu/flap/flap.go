@@ -41,11 +41,10 @@ func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
 		h.lastChange = now
 	}
 
-	if seen && !h.inEpisode {
-		h.BeginEpisode(now)
-	}
-
 	if seen {
+		if !h.inEpisode {
+			h.BeginEpisode(now)
+		}
 		h.lastSeen = now
 	} else if now.Sub(h.lastSeen) >= h.Hold(r) {
 		h.inEpisode = false
@@ -56,7 +55,7 @@ func (h *History) Observe(r Rule, now time.Time, seen bool) bool {
 // BeginEpisode counts a recurrence of the problem. Observe calls it as needed, so callers need it only for a problem
 // that changes without going away.
 func (h *History) BeginEpisode(now time.Time) {
-	h.episodes = h.episodes + 1
+	h.episodes++
 	h.inEpisode = true
 	h.lastChange = now
 }
@@ -67,5 +66,6 @@ func (h *History) Hold(r Rule) time.Duration {
 	if h.episodes <= r.FreeEpisodes {
 		return 0
 	}
-	return min(r.FirstHold<<min(h.episodes-r.FreeEpisodes-1, maxDoublings), MaxHold)
+	doublings := min(h.episodes-r.FreeEpisodes-1, maxDoublings)
+	return min(r.FirstHold<<doublings, MaxHold)
 }

@@ -132,7 +132,8 @@ func (f *Fake) checkCall(ctx context.Context) error {
 		return err
 	}
 	if f.err != nil {
-		f.status.Unresponsive, f.status.Message = errors.Is(f.err, gpu.ErrUnresponsive), f.err.Error()
+		f.status.Unresponsive = errors.Is(f.err, gpu.ErrUnresponsive)
+		f.status.Message = f.err.Error()
 		return f.err
 	}
 
@@ -170,9 +171,9 @@ func (f *Fake) Samples(ctx context.Context) ([]gpu.Sample, error) {
 
 	samples := slices.Clone(f.samples)
 	for i := range samples {
-		r := &samples[i]
-		r.Values = maps.Clone(r.Values)
-		faults.JudgeSample(r, f.inventory.GPUIndex(r.UUID))
+		sample := &samples[i]
+		sample.Values = maps.Clone(sample.Values)
+		faults.JudgeSample(sample, f.inventory.GPUIndex(sample.UUID))
 	}
 	return samples, nil
 }
@@ -191,13 +192,17 @@ func (f *Fake) Processes(ctx context.Context) ([]gpu.Process, error) {
 // UsedMemory returns the gpu.MemoryUsed value of each sample that has one.
 func (f *Fake) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) {
 	samples, err := f.Samples(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	var uses []gpu.MemoryUse
-	for _, r := range samples {
-		if used, ok := r.Values[gpu.MemoryUsed]; ok {
-			uses = append(uses, gpu.MemoryUse{UUID: r.UUID, UsedMiB: int64(used) >> 20})
+	for _, sample := range samples {
+		if used, ok := sample.Values[gpu.MemoryUsed]; ok {
+			uses = append(uses, gpu.MemoryUse{UUID: sample.UUID, UsedMiB: int64(used) >> 20})
 		}
 	}
-	return uses, err
+	return uses, nil
 }
 
 // eventBuffer is the number of unhandled events at which Emit blocks.

@@ -23,27 +23,31 @@ func BuildNVML(ctx context.Context, out string, defines ...string) error {
 // BuildCUDA is like BuildNVML, but compiles the CUDA stub. faults says what should go wrong, in the format described in
 // gpu/cuda/testdata/cuda.c. If it's empty, everything works.
 func BuildCUDA(ctx context.Context, out, faults string) error {
-	return buildStub(ctx, "../cuda/testdata/cuda.c", out, []string{"-Wl,-soname,libcuda.so.1", "-O2", fmt.Sprintf("-DSTUB_CUDA=%q", faults)})
+	flags := []string{"-Wl,-soname,libcuda.so.1", "-O2", fmt.Sprintf("-DSTUB_CUDA=%q", faults)}
+	return buildStub(ctx, "../cuda/testdata/cuda.c", out, flags)
 }
 
 // buildStub compiles source, which is relative to gpu/nvml, into the shared library out.
 func buildStub(ctx context.Context, source, out string, flags []string) error {
-	dirs, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", "berth/gpu/nvml", "github.com/NVIDIA/go-nvml/pkg/nvml").Output()
+	list := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}",
+		"berth/gpu/nvml", "github.com/NVIDIA/go-nvml/pkg/nvml")
+	dirs, err := list.Output()
 	if err != nil {
 		return fmt.Errorf("find %s and NVML header: %w", source, err)
 	}
+	packageDir, headerDir, _ := strings.Cut(strings.TrimSpace(string(dirs)), "\n")
 
-	own, header, _ := strings.Cut(strings.TrimSpace(string(dirs)), "\n")
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
 		return err
 	}
 
-	// Looking at the directory also tells the test cache that gcc reads it.
-	if _, err := os.Stat(filepath.Join(own, filepath.Dir(source))); err != nil {
+	// The Stat also tells Go's test cache that the test depends on this directory, which gcc is about to read.
+	if _, err := os.Stat(filepath.Join(packageDir, filepath.Dir(source))); err != nil {
 		return err
 	}
 
-	args := append([]string{"-shared", "-fPIC", "-w", "-I" + header, "-o", out, filepath.Join(own, source)}, flags...)
+	args := []string{"-shared", "-fPIC", "-w", "-I" + headerDir, "-o", out, filepath.Join(packageDir, source)}
+	args = append(args, flags...)
 	if text, err := exec.CommandContext(ctx, "gcc", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("compile %s: %w\n%s", source, err, text)
 	}

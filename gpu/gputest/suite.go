@@ -84,7 +84,8 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 func checkContainers(t *testing.T, driver gpu.Driver) {
 	defer closeReader(t, driver)
 	for _, d := range readInventory(t, driver).Devices {
-		if c := driver.ContainerDevice(d); c.Name != d.UUID || len(c.Nodes) == 0 {
+		c := driver.ContainerDevice(d)
+		if c.Name != d.UUID || len(c.Nodes) == 0 {
 			t.Errorf("device %s in containers: %+v", d.UUID, c)
 		}
 	}
@@ -186,11 +187,12 @@ func linkProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (problems
 			bad("the smaller UUID must come first")
 		}
 
-		if seen[[2]string{l.A, l.B}] {
+		pair := [2]string{l.A, l.B}
+		if seen[pair] {
 			bad("duplicate entry")
 		}
+		seen[pair] = true
 
-		seen[[2]string{l.A, l.B}] = true
 		if l.NVLink < 0 || !slices.Contains(levels, l.PCIe) {
 			bad(fmt.Sprintf("%d NVLinks, PCIe %q", l.NVLink, l.PCIe))
 		}

@@ -95,7 +95,9 @@ func checkStatus(t *testing.T, reader gpu.Driver) {
 		t.Errorf("status after successful call: %+v", status)
 	}
 
-	if answered := !status.LastSuccess.IsZero(); answered != (inventory.Source != "none") {
+	answered := !status.LastSuccess.IsZero()
+	hasDriver := inventory.Source != "none"
+	if answered != hasDriver {
 		t.Errorf("last success at %s with source %q", status.LastSuccess, inventory.Source)
 	} else if answered && (status.LastSuccess.Before(before) || status.LastSuccess.After(time.Now())) {
 		t.Errorf("last success at %s, but call started at %s", status.LastSuccess, before)
@@ -159,8 +161,8 @@ func SampleProblems(inventory gpu.Inventory, samples []gpu.Sample, now time.Time
 		if seen[r.UUID] {
 			bad("duplicate entry")
 		}
-
 		seen[r.UUID] = true
+
 		if r.At.IsZero() || r.At.After(now) {
 			bad("timestamp %s is invalid (now %s)", r.At, now)
 		}
@@ -179,8 +181,10 @@ func SampleProblems(inventory gpu.Inventory, samples []gpu.Sample, now time.Time
 			}
 		}
 
-		if used, total := r.Values[gpu.MemoryUsed]+r.Values[gpu.MemoryFree], r.Values[gpu.MemoryTotal]; used > total {
-			bad("used plus free memory is %v bytes, but total is %v", used, total)
+		usedAndFree := r.Values[gpu.MemoryUsed] + r.Values[gpu.MemoryFree]
+		total := r.Values[gpu.MemoryTotal]
+		if usedAndFree > total {
+			bad("used plus free memory is %v bytes, but total is %v", usedAndFree, total)
 		}
 	}
 	return problems
@@ -228,7 +232,8 @@ func MemoryProblems(inventory gpu.Inventory, uses []gpu.MemoryUse) (problems []s
 		case seen[use.UUID]:
 			problems = append(problems, use.UUID+": duplicate entry")
 		case use.UsedMiB < 0 || use.UsedMiB > inventory.Devices[i].MemoryMiB:
-			problems = append(problems, fmt.Sprintf("%s: %d of %d MiB used", use.UUID, use.UsedMiB, inventory.Devices[i].MemoryMiB))
+			total := inventory.Devices[i].MemoryMiB
+			problems = append(problems, fmt.Sprintf("%s: %d of %d MiB used", use.UUID, use.UsedMiB, total))
 		}
 		seen[use.UUID] = true
 	}

@@ -95,23 +95,17 @@ func (c *child) run(started chan<- error, onExit func(*child, error)) {
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
 
-	stdout, err := c.cmd.StdoutPipe()
-	if err == nil {
-		c.stdin, err = c.cmd.StdinPipe()
-	}
-	if err == nil {
-		err = c.cmd.Start()
-	}
-
+	stdout, err := c.start()
 	started <- err
 	if err != nil {
 		return
 	}
 
 	// Read every message before reporting the exit, because the last step identifies the GPU that caused a crash.
-	for messages := json.NewDecoder(stdout); ; {
+	decoder := json.NewDecoder(stdout)
+	for {
 		var r response
-		if messages.Decode(&r) != nil {
+		if err := decoder.Decode(&r); err != nil {
 			break
 		}
 		c.handle(r)
@@ -123,7 +117,20 @@ func (c *child) run(started chan<- error, onExit func(*child, error)) {
 	close(c.exited)
 }
 
-// exitError says why the process has ended. The error wraps errKilled or errCrashed.
+// start connects the pipes and starts the process.
+func (c *child) start() (stdout io.Reader, err error) {
+	stdout, err = c.cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	c.stdin, err = c.cmd.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	return stdout, c.cmd.Start()
+}
+
+// exitError says why the process exited. The error wraps errKilled or errCrashed.
 func (c *child) exitError() error {
 	cause := errCrashed
 	status, ok := c.cmd.ProcessState.Sys().(syscall.WaitStatus)

@@ -89,10 +89,14 @@ func (d *Driver) request(method string, args any) (*child, json.RawMessage, erro
 			err = c.failure()
 		}
 
-		switch {
-		case errors.Is(err, errReplaced):
+		if errors.Is(err, errReplaced) {
 			continue
-		case err == nil || errors.Is(err, errClosed) || c.failure() == nil: // an error without a failure of the child comes from NVML
+		}
+		if err == nil || errors.Is(err, errClosed) {
+			return c, result, err
+		}
+		if c.failure() == nil {
+			// The child is still fine, so the error came from NVML.
 			return c, result, err
 		}
 		return c, nil, fmt.Errorf("%w: %w", gpu.ErrUnresponsive, err)
@@ -102,15 +106,16 @@ func (d *Driver) request(method string, args any) (*child, json.RawMessage, erro
 // exchange sends a request to a child and returns the answer.
 func (d *Driver) exchange(c *child, method string, args any) (json.RawMessage, error) {
 	p, err := c.send(method, args)
-	if err == nil {
-		return d.awaitAnswer(c, method, p)
+	if err != nil {
+		// The child has probably exited. Wait briefly for its exit status, which explains more than err does.
+		select {
+		case <-c.failed:
+		case <-time.After(d.cfg.CallTimeout):
+			d.failChild(c, err, noGPU)
+		}
+		return nil, c.failure()
 	}
-	select {
-	case <-c.failed: // the exit status of the process explains more than err
-	case <-time.After(d.cfg.CallTimeout):
-		d.failChild(c, err, noGPU)
-	}
-	return nil, c.failure()
+	return d.awaitAnswer(c, method, p)
 }
 
 // awaitAnswer waits for the answer to a request. The child reports each step, such as the calls to one GPU, and each
@@ -124,12 +129,14 @@ func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.R
 			return nil, c.failure()
 		}
 
+		// Wake up at least every CallTimeout, because the next step may have a shorter timeout.
+		recheck := min(d.cfg.CallTimeout, limit-time.Since(current.began))
 		select {
 		case r := <-p.answer:
 			return d.recordAnswer(c, r)
 		case <-c.failed:
 			return nil, c.failure()
-		case <-time.After(min(d.cfg.CallTimeout, limit-time.Since(current.began))): // the next step may have a shorter limit
+		case <-time.After(recheck):
 		}
 	}
 }
@@ -178,20 +185,26 @@ func (d *Driver) failChild(c *child, reason error, index int) {
 	if c.failure() != nil {
 		return
 	}
+	if c != d.child {
+		// A probe or a replaced child doesn't affect the driver's state.
+		c.kill(reason)
+		return
+	}
 
-	if c == d.child && errors.Is(reason, errNoAnswer) {
+	if errors.Is(reason, errNoAnswer) {
 		d.devices.hangBegan = d.unansweredSince()
 	}
 
-	if c == d.child && index != noGPU {
-		d.cfg.Log.Warn("GPU isn't responding; taking it out of service", "index", index, "reason", reason, "pid", c.pid())
+	if index != noGPU {
+		d.cfg.Log.Warn("GPU isn't responding; taking it out of service",
+			"index", index, "reason", reason, "pid", c.pid())
 		d.devices.markFailed(index, faults.Unresponsive(index, reason.Error()))
 		d.countHungGPU(c, reason)
 		d.replaceChild()
 		return
 	}
 
-	if c == d.child && !errors.Is(reason, errClosed) {
+	if !errors.Is(reason, errClosed) {
 		d.cfg.Log.Warn("GPU driver isn't responding", "pid", c.pid(), "reason", reason)
 		d.setUnresponsive(reason)
 		d.judgeChildFailure(c, reason)
@@ -210,5 +223,6 @@ func (d *Driver) replaceChild() {
 
 // setUnresponsive marks the driver as unresponsive in the status. d.mu must be held.
 func (d *Driver) setUnresponsive(reason error) {
-	d.status.Unresponsive, d.status.Message = true, reason.Error()
+	d.status.Unresponsive = true
+	d.status.Message = reason.Error()
 }

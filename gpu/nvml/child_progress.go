@@ -29,12 +29,19 @@ const progressInterval = 250 * time.Millisecond
 // beginGPUCall waits until no other request is calling GPUs, and tells the parent which GPU this request will call
 // next. waking means that the driver may have to initialize the GPU, so the parent should allow more time.
 func (p *progress) beginGPUCall(gpu int, waking bool) {
-	if !p.calling && !p.server.gpuMu.TryLock() {
+	if !p.calling {
+		p.lockGPUs()
+	}
+	p.send(step{GPU: gpu, IsWaking: waking})
+}
+
+// lockGPUs acquires server.gpuMu. If it has to wait, it tells the parent, so that the wait isn't mistaken for a hang.
+func (p *progress) lockGPUs() {
+	if !p.server.gpuMu.TryLock() {
 		p.send(step{GPU: noGPU, IsWaiting: true})
 		p.server.gpuMu.Lock()
 	}
 	p.calling = true
-	p.send(step{GPU: gpu, IsWaking: waking})
 }
 
 // endGPUCalls tells the parent that the request is done calling GPUs, and lets other requests call them.
@@ -54,7 +61,10 @@ func (p *progress) send(next step) {
 	if p.timer != nil {
 		p.timer.Stop()
 	}
-	p.current, p.cgoCalls, p.timer = next, goruntime.NumCgoCall(), nil
+	p.current = next
+	p.cgoCalls = goruntime.NumCgoCall()
+	p.timer = nil
+
 	p.server.send(response{ID: p.id, Step: &next})
 	if next.GPU != noGPU {
 		p.timer = time.AfterFunc(progressInterval, p.repeatStep)
@@ -71,7 +81,9 @@ func (p *progress) repeatStep() {
 	if p.timer == nil {
 		return
 	}
-	if calls := goruntime.NumCgoCall(); calls != p.cgoCalls {
+
+	calls := goruntime.NumCgoCall()
+	if calls != p.cgoCalls {
 		p.cgoCalls = calls
 		p.server.send(response{ID: p.id, Step: &p.current})
 	}

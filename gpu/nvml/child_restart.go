@@ -45,37 +45,44 @@ func (d *Driver) currentChild() (*child, error) {
 		return nil, fmt.Errorf("%w: %w", gpu.ErrUnresponsive, err)
 	}
 
-	if d.starts++; d.starts > 1 {
+	d.starts++
+	if d.starts > 1 {
 		d.status.Restarts++
 	}
 
-	c.load, d.child = load, c
+	c.load = load
+	d.child = c
 	set := settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Skip: d.devices.failedIndexes()}
 
 	// Adding to d.calls can't race with the Wait in Close, because d.mu is held and the Driver isn't closed.
-	d.calls.Go(func() { _ = d.initChild(c, set) })
+	d.calls.Go(func() {
+		_ = d.initChild(c, set) // an error fails the child, and requests get it from there
+	})
 	return c, nil
 }
 
 // startProcess starts an NVML child process, and adds it to d.processes. d.mu must be held.
 func (d *Driver) startProcess() (*child, error) {
 	c, err := startChild(d.cfg.Command, d.noteDuration, d.childEnded)
-	if err == nil {
-		d.processes[c] = true
+	if err != nil {
+		return nil, err
 	}
-	return c, err
+	d.processes[c] = true
+	return c, nil
 }
 
 // initChild sends the settings to a new child, which then loads NVML.
 func (d *Driver) initChild(c *child, set settings) error {
-	_, err := d.exchange(c, methodHello, set)
-	switch {
-	case err == nil:
-		close(c.ready)
-	case c.failure() == nil: // the child lives, but couldn't load NVML; only a new process can try again
-		d.failChild(c, err, noGPU)
+	if _, err := d.exchange(c, methodHello, set); err != nil {
+		if c.failure() == nil {
+			// The child is alive but couldn't load NVML, and only a new process can try again.
+			d.failChild(c, err, noGPU)
+		}
+		return err
 	}
-	return err
+
+	close(c.ready)
+	return nil
 }
 
 // childEnded handles the exit of a child process. If it was the current child, it delays the start of the next one.

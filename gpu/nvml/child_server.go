@@ -32,7 +32,9 @@ func ChildMain(stdin, stdout *os.File) error {
 
 	out := os.NewFile(uintptr(answers), "answers")
 	defer out.Close()
-	return (&server{out: out}).serve(stdin)
+
+	s := &server{out: out}
+	return s.serve(stdin)
 }
 
 // server answers requests in the child process. The parent has at most two requests in flight: one methodWatch, and one
@@ -57,7 +59,8 @@ type server struct {
 
 // serve answers each request in its own goroutine. The exception is hello, which comes first and is answered inline.
 func (s *server) serve(in io.Reader) error {
-	for requests := json.NewDecoder(in); ; {
+	requests := json.NewDecoder(in)
+	for {
 		var r request
 		err := requests.Decode(&r)
 		if errors.Is(err, io.EOF) {
@@ -77,26 +80,27 @@ func (s *server) serve(in io.Reader) error {
 
 // answer handles one request, and sends its result or error to the parent.
 func (s *server) answer(r request) {
-	answer := response{ID: r.ID}
 	p := &progress{server: s, id: r.ID}
 	result, err := s.dispatch(r, p)
 	p.endGPUCalls()
-	if err == nil {
-		answer.Result, err = json.Marshal(result)
+	if err != nil {
+		s.send(response{ID: r.ID, Error: err.Error()})
+		return
 	}
 
+	encoded, err := json.Marshal(result)
 	if err != nil {
-		answer.Error = err.Error()
-		answer.Result = nil
+		s.send(response{ID: r.ID, Error: err.Error()})
+		return
 	}
-	s.send(answer)
+	s.send(response{ID: r.ID, Result: encoded})
 }
 
 func (s *server) send(answer response) {
 	s.outMu.Lock()
 	defer s.outMu.Unlock()
-	if json.NewEncoder(s.out).Encode(answer) != nil {
-		// The parent is gone or would wait for ever.
+	if err := json.NewEncoder(s.out).Encode(answer); err != nil {
+		// Either the parent is gone, or it would wait forever for this message.
 		os.Exit(1)
 	}
 }

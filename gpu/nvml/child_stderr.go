@@ -14,9 +14,13 @@ const maxStderr = 1024
 
 // Write implements io.Writer, and never fails.
 func (c *stderrExcerpt) Write(p []byte) (int, error) {
-	c.first = append(c.first, p[:min(len(p), maxStderr-len(c.first))]...)
+	n := min(len(p), maxStderr-len(c.first))
+	c.first = append(c.first, p[:n]...)
+
 	c.last = append(c.last, p...)
-	c.last = c.last[max(0, len(c.last)-maxStderr):]
+	if len(c.last) > maxStderr {
+		c.last = c.last[len(c.last)-maxStderr:]
+	}
 	return len(p), nil
 }
 

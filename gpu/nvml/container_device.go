@@ -37,29 +37,39 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	latest := &d.devices.latest
 	files := slices.Clone(latest.Files)
 	mig := latest.MIGInstances[info.UUID]
-	cuda, _, _ := strings.Cut(latest.Inventory.CUDAVersion, ".")
+	cudaMajor, _, _ := strings.Cut(latest.Inventory.CUDAVersion, ".")
 	d.mu.Unlock()
 
 	c := containerDevice{gpu.ContainerDevice{Name: info.UUID, Files: files}, d.cfg.Root}
-	// The variable has the driver's major CUDA version, such as "12". An image for a newer version then uses its own
-	// forward-compatibility libraries. Consumer GPUs don't support these libraries.
-	if isConsumer := strings.HasPrefix(info.Type, "GEFORCE") || strings.HasPrefix(info.Type, "TITAN"); !isConsumer && cuda != "" {
-		c.Env = map[string]string{gpu.OwnCUDAVariable: cuda}
+
+	// Tell the container the driver's major CUDA version, such as "12", so that an image built for a newer version
+	// uses its own forward-compatibility libraries. Consumer GPUs don't support those libraries.
+	consumerGPU := strings.HasPrefix(info.Type, "GEFORCE") || strings.HasPrefix(info.Type, "TITAN")
+	if !consumerGPU && cudaMajor != "" {
+		c.Env = map[string]string{gpu.OwnCUDAVariable: cudaMajor}
 	}
 
 	for _, name := range sharedNodes {
 		c.addNode(name)
 	}
 
-	if gpuNode := deviceNode(info.Minor); !c.addNode(gpuNode.Path) {
-		c.Nodes = append(c.Nodes, gpuNode) // the host lacks the node: use the standard numbers
+	// If the GPU's own device node doesn't exist on the host, fall back to the standard numbers.
+	gpuNode := deviceNode(info.Minor)
+	added := c.addNode(gpuNode.Path)
+	if !added {
+		c.Nodes = append(c.Nodes, gpuNode)
 	}
 
 	// A MIG device also needs its capability nodes. For those, fall back to the numbers in /proc.
 	if info.Parent != "" {
 		for _, file := range mig.capabilities(info.Minor) {
-			if node, ok := capabilityNode(c.root, file); ok && !c.addNode(node.Path) && node.Major != 0 {
-				c.Nodes = append(c.Nodes, node) // the host lacks the node: use the numbers from /proc
+			node, ok := capabilityNode(c.root, file)
+			if !ok {
+				continue
+			}
+			added := c.addNode(node.Path)
+			if !added && node.Major != 0 {
+				c.Nodes = append(c.Nodes, node)
 			}
 		}
 	}
@@ -74,7 +84,8 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 // device node.
 func (c *containerDevice) addNode(name string) bool {
 	var stat unix.Stat_t
-	if err := unix.Stat(filepath.Join(c.root, name), &stat); err != nil || stat.Mode&unix.S_IFMT != unix.S_IFCHR {
+	err := unix.Stat(filepath.Join(c.root, name), &stat)
+	if err != nil || stat.Mode&unix.S_IFMT != unix.S_IFCHR {
 		return false
 	}
 
@@ -108,6 +119,10 @@ func capabilityNode(root, file string) (node gpu.DeviceNode, ok bool) {
 // readNumbers parses a driver file with lines such as "DeviceFileMinor: 12", and returns the numbers keyed by name.
 func readNumbers(file string) (map[string]int64, error) {
 	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+
 	numbers := map[string]int64{}
 	for line := range strings.Lines(string(text)) {
 		name, value, _ := strings.Cut(line, ":")
@@ -115,15 +130,20 @@ func readNumbers(file string) (map[string]int64, error) {
 			numbers[name] = n
 		}
 	}
-	return numbers, err
+	return numbers, nil
 }
 
 // majorOf returns the major number of a character device driver, or 0 if the driver isn't loaded.
 func majorOf(root, driver string) int64 {
-	text, _ := os.ReadFile(filepath.Join(root, "proc/devices"))
+	text, err := os.ReadFile(filepath.Join(root, "proc/devices"))
+	if err != nil {
+		return 0
+	}
+
 	for line := range strings.Lines(string(text)) {
-		if fields := strings.Fields(line); len(fields) == 2 && fields[1] == driver {
-			major, _ := strconv.ParseInt(fields[0], 10, 64)
+		fields := strings.Fields(line)
+		if len(fields) == 2 && fields[1] == driver {
+			major, _ := strconv.ParseInt(fields[0], 10, 64) // 0 if it isn't a number
 			return major
 		}
 	}

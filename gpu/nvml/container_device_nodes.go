@@ -35,12 +35,8 @@ func makeControlNodes(root string) error {
 	for i := range gpus {
 		nodes = append(nodes, deviceNode(int64(i)))
 	}
-
-	return makeNodes(root, append(nodes, gpu.DeviceNode{
-		Path:  "/dev/nvidiactl",
-		Major: nvidiaMajor,
-		Minor: controlMinor,
-	})...)
+	nodes = append(nodes, gpu.DeviceNode{Path: "/dev/nvidiactl", Major: nvidiaMajor, Minor: controlMinor})
+	return makeNodes(root, nodes...)
 }
 
 // makeUVMNodes creates the nvidia-uvm device nodes that CUDA needs, loading their kernel module first if necessary.
@@ -57,12 +53,15 @@ func makeUVMNodes(root string) error {
 			reason, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
 			return fmt.Errorf("modprobe nvidia-uvm: %w %s", err, reason)
 		}
-		if major = majorOf(root, "nvidia-uvm"); major == 0 {
+
+		major = majorOf(root, "nvidia-uvm")
+		if major == 0 {
 			return errors.New("nvidia-uvm isn't in /proc/devices after modprobe")
 		}
 	}
 
-	return makeNodes(root, gpu.DeviceNode{Path: "/dev/nvidia-uvm", Major: major, Minor: uvmMinor},
+	return makeNodes(root,
+		gpu.DeviceNode{Path: "/dev/nvidia-uvm", Major: major, Minor: uvmMinor},
 		gpu.DeviceNode{Path: "/dev/nvidia-uvm-tools", Major: major, Minor: uvmToolsMinor})
 }
 
@@ -94,11 +93,16 @@ func makeNodes(root string, nodes ...gpu.DeviceNode) error {
 			continue
 		}
 
-		// The mode isn't an argument of Mknod, because the umask would change the mode.
-		errs = append(errs, os.Chown(path, int(params["DeviceFileUID"]), int(params["DeviceFileGID"])),
-			os.Chmod(path, fs.FileMode(params["DeviceFileMode"])&fs.ModePerm)) // #nosec G115 -- bits of a mode
+		// Set the mode with Chmod, because Mknod would apply the umask to it.
+		mode := fs.FileMode(params["DeviceFileMode"]) & fs.ModePerm // #nosec G115 -- bits of a mode
+		errs = append(errs, os.Chown(path, int(params["DeviceFileUID"]), int(params["DeviceFileGID"])))
+		errs = append(errs, os.Chmod(path, mode))
 	}
 	return errors.Join(errs...)
 }
 
-func hasNode(root, name string) bool { return (&containerDevice{root: root}).addNode(name) }
+// hasNode reports whether a device node exists on the host.
+func hasNode(root, name string) bool {
+	scratch := containerDevice{root: root}
+	return scratch.addNode(name)
+}

@@ -33,13 +33,15 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem messag
 		}
 	}
 
-	if source := filepath.Join(root, openCLFile); taken[gpu.DriverLibDir+"/libnvidia-opencl.so.1"] && !taken[openCLFile] {
+	if taken[gpu.DriverLibDir+"/libnvidia-opencl.so.1"] && !taken[openCLFile] {
+		source := filepath.Join(root, openCLFile)
 		if _, err := os.Stat(source); err == nil {
 			files = append(files, gpu.DriverFile{Source: source, Target: openCLFile})
 		}
 	}
-
 	slices.SortFunc(files, func(a, b gpu.DriverFile) int { return cmp.Compare(a.Target, b.Target) })
+
+	// Check that everything CUDA needs is there.
 	if !taken[gpu.DriverLibDir+"/libcuda.so.1"] {
 		return files, missingCUDA(root, version)
 	}
@@ -48,23 +50,28 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem messag
 			Advise("Run nvidia-modprobe -c 0 -u and check the kernel log for \"nvidia\"")
 	}
 	if !hasNode(root, "/dev/nvidiactl") {
-		return files, message.New("CUDA is unavailable: /dev/nvidiactl is missing").Advise("Run nvidia-modprobe to create it")
+		return files, message.New("CUDA is unavailable: /dev/nvidiactl is missing").
+			Advise("Run nvidia-modprobe to create it")
 	}
 	return files, message.Text{}
 }
 
 // cudaLibraries lists the directories where distributions and NVIDIA's installer put libcuda.
-var cudaLibraries = []string{"usr/lib/*-linux-gnu", "usr/lib/*-linux-gnu/nvidia/current", "usr/lib64", "usr/lib", "usr/local/lib"}
+var cudaLibraries = []string{
+	"usr/lib/*-linux-gnu", "usr/lib/*-linux-gnu/nvidia/current", "usr/lib64", "usr/lib", "usr/local/lib",
+}
 
 // missingCUDA explains why there is no libcuda that matches the loaded driver's version.
 func missingCUDA(root, version string) message.Text {
 	for _, dir := range cudaLibraries {
-		files, _ := filepath.Glob(filepath.Join(root, dir, "libcuda.so.*.*"))
-		for _, file := range files {
-			installed := strings.TrimPrefix(filepath.Base(file), "libcuda.so.")
-			return message.New("CUDA is unavailable: driver library version %s doesn't match kernel module version %s", installed, version).
-				Advise(reloadAdvice)
+		files, _ := filepath.Glob(filepath.Join(root, dir, "libcuda.so.*.*")) // the pattern is valid
+		if len(files) == 0 {
+			continue
 		}
+
+		installed := strings.TrimPrefix(filepath.Base(files[0]), "libcuda.so.")
+		return message.New("CUDA is unavailable: driver library version %s doesn't match kernel module version %s",
+			installed, version).Advise(reloadAdvice)
 	}
 
 	return message.New("CUDA is unavailable: libcuda.so.%s isn't installed", version).
@@ -128,7 +135,8 @@ func containerMounts(f gpu.DriverFile) []gpu.DriverFile {
 	}
 
 	mounts := []gpu.DriverFile{{Source: f.Source, Target: path.Join(gpu.DriverLibDir, soname)}}
-	if plain, _, _ := strings.Cut(soname, ".so."); plain == "libcuda" {
+	name, _, _ := strings.Cut(soname, ".so.")
+	if name == "libcuda" {
 		// Some programs open libcuda.so without a version.
 		mounts = append(mounts, gpu.DriverFile{Source: f.Source, Target: path.Join(gpu.DriverLibDir, "libcuda.so")})
 	}

@@ -37,12 +37,16 @@ func (s *server) listOnce(p *progress) ([]*device, error) {
 // readEachDevice calls read for each device in the latest list, and concatenates the results.
 func readEachDevice[T any](s *server, p *progress, read func(*device) []T) ([]T, error) {
 	devices, err := s.listOnce(p)
+	if err != nil {
+		return nil, err
+	}
+
 	all := []T{}
 	for _, d := range devices {
 		p.beginGPUCall(d.gpu, false /* waking */)
 		all = append(all, read(d)...)
 	}
-	return all, err
+	return all, nil
 }
 
 // deviceList lists the devices that this child process may call.
@@ -95,15 +99,18 @@ func (s *server) readDevice(index int) (*device, nvml.Return) {
 	}
 
 	d := &device{Device: handle, gpu: index, info: gpu.Info{Index: index, Minor: int64(index), Vendor: "NVIDIA"}}
-	if d.info.UUID, ret = handle.GetUUID(); ret != nvml.SUCCESS {
-		return d, ret
-	}
-	if d.info.Model, ret = handle.GetName(); ret != nvml.SUCCESS {
+	d.info.UUID, ret = handle.GetUUID()
+	if ret != nvml.SUCCESS {
 		return d, ret
 	}
 
+	d.info.Model, ret = handle.GetName()
+	if ret != nvml.SUCCESS {
+		return d, ret
+	}
 	d.info.Type = gpu.TypeName(d.info.Model)
-	if ret = s.describeMemory(d); ret != nvml.SUCCESS {
+
+	if ret := s.describeMemory(d); ret != nvml.SUCCESS {
 		return d, ret
 	}
 
@@ -138,7 +145,8 @@ func pciAddress(pci nvml.PciInfo) string {
 // pciDir returns the sysfs directory for a PCI address. The address has an eight-digit domain, but the kernel omits the
 // first four digits if they're zeros.
 func pciDir(root, address string) string {
-	return filepath.Join(root, "sys/bus/pci/devices", strings.TrimPrefix(strings.ToLower(address), "0000"))
+	name := strings.TrimPrefix(strings.ToLower(address), "0000")
+	return filepath.Join(root, "sys/bus/pci/devices", name)
 }
 
 // numaNode returns the NUMA node of a PCI address, or -1 if it's unknown.

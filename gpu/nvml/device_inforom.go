@@ -24,12 +24,14 @@ const (
 
 // validateInfoROMs validates the InfoROMs that are due.
 func (s *server) validateInfoROMs(devices []*device, p *progress, now func() time.Time) {
-	began := now()
+	start := now()
 	for _, d := range devices {
-		if d.info.Parent != "" || !s.lib.has("nvmlDeviceValidateInforom") || now().Sub(began) > infoROMTimePerRequest {
+		if d.info.Parent != "" || !s.lib.has("nvmlDeviceValidateInforom") {
 			continue
 		}
-		if began.Before(s.cache.infoROMs[d.info.UUID].next) {
+		outOfTime := now().Sub(start) > infoROMTimePerRequest
+		due := !start.Before(s.cache.infoROMs[d.info.UUID].next)
+		if outOfTime || !due {
 			continue
 		}
 

@@ -39,8 +39,10 @@ const maxNUMANodes = 1024
 // describeMemory fills in the size and kind of a GPU's memory.
 func (s *server) describeMemory(d *device) nvml.Return {
 	memory, ret := d.GetMemoryInfo()
-	if ret == nvml.ERROR_NOT_SUPPORTED || ret == nvml.SUCCESS && integratedTypes.MatchString(d.info.Type) {
-		d.memory, d.info.MemoryMiB = integratedMemory, memTotalMiB(filepath.Join(s.settings.Root, "proc/meminfo"))
+	integrated := ret == nvml.ERROR_NOT_SUPPORTED || (ret == nvml.SUCCESS && integratedTypes.MatchString(d.info.Type))
+	if integrated {
+		d.memory = integratedMemory
+		d.info.MemoryMiB = memTotalMiB(filepath.Join(s.settings.Root, "proc/meminfo"))
 		d.info.UnifiedMemory = true
 		if strings.HasSuffix(d.info.Model, "(nvgpu)") {
 			d.info.Unusable = "the Jetson Orin driver (nvgpu) isn't supported"
@@ -55,7 +57,7 @@ func (s *server) describeMemory(d *device) nvml.Return {
 	if graceTypes.MatchString(d.info.Type) || s.isNUMANode(d) {
 		d.memory = numaMemory
 	}
-	return ret
+	return nvml.SUCCESS
 }
 
 // isNUMANode reports whether the kernel manages the GPU's memory as a NUMA node.
@@ -69,7 +71,8 @@ func (s *server) isNUMANode(d *device) bool {
 
 // readIntegratedMemory reads an integrated GPU's memory values. The memory in use is the sum over its processes.
 func (s *server) readIntegratedMemory(d *device, v values) nvml.Return {
-	v[gpu.MemoryTotal], v[gpu.MemoryUsed] = float64(d.info.MemoryMiB*mib), 0
+	v[gpu.MemoryTotal] = float64(d.info.MemoryMiB * mib)
+	v[gpu.MemoryUsed] = 0
 	for _, p := range s.processesOf(d) {
 		v[gpu.MemoryUsed] += float64(p.UsedMiB) * mib
 	}
@@ -80,13 +83,16 @@ func (s *server) readIntegratedMemory(d *device, v values) nvml.Return {
 // nodes too. On such a host, the kernel's total includes GPU memory once the driver has initialized the GPUs.
 // On other hosts, it returns 0.
 func ProcessorMemoryMiB(root string) (sum int64) {
-	if files, _ := filepath.Glob(filepath.Join(root, "proc/driver/nvidia/gpus/*/numa_status")); len(files) == 0 {
+	// Glob fails only on an invalid pattern.
+	numaGPUs, _ := filepath.Glob(filepath.Join(root, "proc/driver/nvidia/gpus/*/numa_status"))
+	if len(numaGPUs) == 0 {
 		return 0
 	}
 
 	nodes, _ := filepath.Glob(filepath.Join(root, "sys/devices/system/node/node[0-9]*"))
 	for _, node := range nodes {
-		if cores, _ := os.ReadFile(filepath.Join(node, "cpulist")); strings.TrimSpace(string(cores)) != "" {
+		cpus, _ := os.ReadFile(filepath.Join(node, "cpulist")) // an unreadable list counts as empty
+		if strings.TrimSpace(string(cpus)) != "" {
 			sum += memTotalMiB(filepath.Join(node, "meminfo"))
 		}
 	}
@@ -97,7 +103,11 @@ var memTotalLine = regexp.MustCompile(`MemTotal: +([0-9]+) kB`)
 
 // memTotalMiB returns the MemTotal value from one of the kernel's meminfo files, or 0 if it can't be read.
 func memTotalMiB(file string) int64 {
-	text, _ := os.ReadFile(file)
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return 0
+	}
+
 	found := memTotalLine.FindSubmatch(text)
 	if found == nil {
 		return 0

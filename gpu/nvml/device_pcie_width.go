@@ -20,19 +20,29 @@ func (s *server) readPCIeWidth(d *device, v values) {
 		return
 	}
 
-	savedPower := s.savesPower(d) // the GPU may wake up between two calls
+	// Check the power state both before and after, because it may change between calls.
+	wasSavingPower := s.savesPower(d)
 	width, widthRet := d.GetCurrPcieLinkWidth()
-	normal, normalRet := d.GetMaxPcieLinkWidth()
-	if widthRet != nvml.SUCCESS || normalRet != nvml.SUCCESS || min(width, normal) < 1 || max(width, normal) > maxPCIeLanes {
+	maxWidth, maxWidthRet := d.GetMaxPcieLinkWidth()
+	if widthRet != nvml.SUCCESS || maxWidthRet != nvml.SUCCESS {
+		return
+	}
+	if min(width, maxWidth) < 1 || max(width, maxWidth) > maxPCIeLanes {
 		return
 	}
 
-	if width >= normal || !savedPower && !s.savesPower(d) {
+	reliable := width >= maxWidth || (!wasSavingPower && !s.savesPower(d))
+	if reliable {
 		s.cache.workingWidths = withEntry(s.cache.workingWidths, d.info.UUID, width)
 	}
-	if width, known := s.cache.workingWidths[d.info.UUID]; known {
-		v[gpu.PCIeWidth], v[gpu.PCIeMaxWidth] = float64(width), float64(min(normal, s.wiredLanes(d, width)))
+
+	workingWidth, ok := s.cache.workingWidths[d.info.UUID]
+	if !ok {
+		return
 	}
+	expectedWidth := min(maxWidth, s.wiredLanes(d, workingWidth))
+	v[gpu.PCIeWidth] = float64(workingWidth)
+	v[gpu.PCIeMaxWidth] = float64(expectedWidth)
 }
 
 // minSharedLanes is the fewest lanes that a card gets when a motherboard splits a port's lanes among slots and disks.
@@ -41,7 +51,8 @@ const minSharedLanes = 4
 // wiredLanes returns how many lanes are wired to a GPU that's currently using width lanes. Without evidence of more
 // lanes, it returns width, in which case the agent notices a link only if it gets narrower.
 func (s *server) wiredLanes(d *device, width int) int {
-	switch slot := slotWidth(s.settings.Root, d.info.PCIBusID); {
+	slot := slotWidth(s.settings.Root, d.info.PCIBusID)
+	switch {
 	case d.info.IsWorkstationCard() && width >= minSharedLanes:
 		return width
 	case slot >= width && !s.isInVirtualMachine(d): // a virtual machine's slots are made up
@@ -57,15 +68,21 @@ func (s *server) isInVirtualMachine(d *device) bool {
 		return false
 	}
 	mode, ret := d.GetVirtualizationMode()
-	return ret == nvml.SUCCESS && (mode == nvml.GPU_VIRTUALIZATION_MODE_PASSTHROUGH || mode == nvml.GPU_VIRTUALIZATION_MODE_VGPU)
+	if ret != nvml.SUCCESS {
+		return false
+	}
+	return mode == nvml.GPU_VIRTUALIZATION_MODE_PASSTHROUGH || mode == nvml.GPU_VIRTUALIZATION_MODE_VGPU
 }
 
 // slotWidth returns the number of lanes on the port that a PCI device is plugged into, or 0 if that's unknown.
 func slotWidth(root, address string) int {
 	// The device's directory is a symlink into its port's directory. filepath.Join would remove the ".." without
 	// following the symlink.
-	text, _ := os.ReadFile(pciDir(root, address) + "/../max_link_width") // #nosec G304 -- a file of the kernel
-	lanes, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+	text, err := os.ReadFile(pciDir(root, address) + "/../max_link_width") // #nosec G304 -- a file of the kernel
+	if err != nil {
+		return 0
+	}
+	lanes, _ := strconv.Atoi(strings.TrimSpace(string(text))) // 0 if it isn't a number
 	return lanes
 }
 

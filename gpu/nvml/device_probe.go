@@ -24,7 +24,8 @@ func (d *Driver) startProbes() {
 		if f.nextProbe.IsZero() {
 			f.nextProbe = d.nextProbe(f)
 		}
-		if time.Now().Before(f.nextProbe) || f.process != nil && d.processes[f.process] {
+		stillProbing := f.process != nil && d.processes[f.process]
+		if time.Now().Before(f.nextProbe) || stillProbing {
 			continue
 		}
 
@@ -34,7 +35,8 @@ func (d *Driver) startProbes() {
 			return
 		}
 
-		f.process, f.nextProbe = c, d.nextProbe(f)
+		f.process = c
+		f.nextProbe = d.nextProbe(f)
 		f.probes++
 		d.calls.Go(func() { d.probe(c, index) })
 	}
@@ -54,31 +56,25 @@ func (d *Driver) RetryFailed() {
 
 // nextProbe returns when to probe a failed GPU next. The delay doubles with each probe.
 func (d *Driver) nextProbe(f *failedGPU) time.Time {
-	return time.Now().Add(d.cfg.MaxBackoff << min(f.probes, maxProbeDoublings))
+	delay := d.cfg.MaxBackoff << min(f.probes, maxProbeDoublings)
+	return time.Now().Add(delay)
 }
 
 // probe tests a failed GPU with c, a child that calls only that GPU. If the GPU has recovered, probe replaces the main
 // child, so that the new one calls the GPU again.
 func (d *Driver) probe(c *child, index int) {
-	err := d.initChild(c, settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Only: &index})
-	for _, r := range []struct {
-		method string
-		args   any
-	}{{methodInventory, nil}, {methodSamples, nil}, {methodProcesses, nil}, {methodWatch, watchArgs{}}} {
-		var result json.RawMessage
-		if err == nil {
-			result, err = d.exchange(c, r.method, r.args)
-		}
-		if err == nil {
-			err = failureIn(result, index)
-		}
+	err := d.sendProbeRequests(c, index)
+	c.kill(errProbed)
+	if err != nil {
+		return // the GPU keeps its fault until a later probe succeeds
 	}
 
-	c.kill(errProbed)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if f := d.devices.failed[index]; err != nil || f == nil || f.process != c {
+	// The failure may have been forgotten or replaced while the probe was running.
+	f := d.devices.failed[index]
+	if f == nil || f.process != c {
 		return
 	}
 
@@ -87,7 +83,34 @@ func (d *Driver) probe(c *child, index int) {
 	d.replaceChild()
 }
 
-// failureIn returns the error of a GPU in the result of a request.
+// sendProbeRequests initializes c for one GPU, and sends it one request of each kind. It stops at the first error.
+func (d *Driver) sendProbeRequests(c *child, index int) error {
+	if err := d.initChild(c, settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Only: &index}); err != nil {
+		return err
+	}
+
+	requests := []struct {
+		method string
+		args   any
+	}{
+		{methodInventory, nil},
+		{methodSamples, nil},
+		{methodProcesses, nil},
+		{methodWatch, watchArgs{}},
+	}
+	for _, r := range requests {
+		result, err := d.exchange(c, r.method, r.args)
+		if err != nil {
+			return err
+		}
+		if err := failureIn(result, index); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// failureIn returns the error that a request's result reports for a GPU, if any.
 func failureIn(result json.RawMessage, index int) error {
 	var reply struct {
 		Failed map[int]failure `json:"failed"`

@@ -42,7 +42,7 @@ type listedProcess struct {
 
 // readProcesses concatenates all of the driver's process lists for a device, so a process may appear more than once.
 func (s *server) readProcesses(d *device) (found []listedProcess) {
-	for _, kind := range []struct {
+	kinds := []struct {
 		symbol     string
 		read       func() ([]nvml.ProcessInfo, nvml.Return)
 		isGraphics bool
@@ -50,14 +50,18 @@ func (s *server) readProcesses(d *device) (found []listedProcess) {
 		{"nvmlDeviceGetComputeRunningProcesses", d.GetComputeRunningProcesses, false},
 		{"nvmlDeviceGetGraphicsRunningProcesses", d.GetGraphicsRunningProcesses, true},
 		{"nvmlDeviceGetMPSComputeRunningProcesses", d.GetMPSComputeRunningProcesses, false},
-	} {
+	}
+
+	for _, kind := range kinds {
 		if !s.lib.hasAny(kind.symbol+"_v3", kind.symbol+"_v2", kind.symbol) {
 			continue
 		}
-		if list, ret := kind.read(); ret == nvml.SUCCESS {
-			for _, p := range list {
-				found = append(found, listedProcess{p, kind.isGraphics})
-			}
+		list, ret := kind.read()
+		if ret != nvml.SUCCESS {
+			continue
+		}
+		for _, p := range list {
+			found = append(found, listedProcess{p, kind.isGraphics})
 		}
 	}
 	return found

@@ -40,10 +40,19 @@ func (d *Driver) FindOpeners(gpus []gpu.Info) (pids []int, err error) {
 
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
-		if err != nil || !hasOpened(filepath.Join(proc, entry.Name()), gpus) || d.isChild(pid) {
+		if err != nil {
+			continue // not a process
+		}
+		dir := filepath.Join(proc, entry.Name())
+		if !hasOpened(dir, gpus) || d.isChild(pid) {
 			continue
 		}
-		if name, err := os.ReadFile(filepath.Join(proc, entry.Name(), "comm")); err == nil && !slices.Contains(fabricPrograms, strings.TrimSpace(string(name))) {
+
+		name, err := os.ReadFile(filepath.Join(dir, "comm"))
+		if err != nil {
+			continue // the process has exited
+		}
+		if !slices.Contains(fabricPrograms, strings.TrimSpace(string(name))) {
 			pids = append(pids, pid)
 		}
 	}
@@ -57,8 +66,11 @@ func hasOpened(dir string, gpus []gpu.Info) bool {
 	files, _ := os.ReadDir(filepath.Join(dir, "fd"))
 	for _, file := range files {
 		target, _ := os.Readlink(filepath.Join(dir, "fd", file.Name()))
-		if slices.ContainsFunc(gpus, func(g gpu.Info) bool { return deviceNode(g.Minor).Path == strings.TrimSuffix(target, " (deleted)") }) {
-			return true
+		target = strings.TrimSuffix(target, " (deleted)")
+		for _, g := range gpus {
+			if deviceNode(g.Minor).Path == target {
+				return true
+			}
 		}
 	}
 	return false
@@ -79,17 +91,21 @@ func (d *Driver) isChild(pid int) bool {
 // and would block the reset.
 func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	d.suspendChildren(ctx)
-	err := resetGPUs(ctx, gpus, resetTimeout)
+	resetErr := resetGPUs(ctx, gpus, resetTimeout)
+
+	// Resume monitoring whether or not the reset worked.
 	d.mu.Lock()
 	d.resetting = false
 	d.devices.filter.Retry()
 	for _, answer := range d.slow.answers {
 		answer.at = time.Time{} // a cached answer from before the reset would bring the fault back
 	}
-
-	for _, g := range gpus {
-		if f := d.devices.failed[g.Index]; err == nil && f != nil && f.fault != (gpu.Fault{}) {
-			d.devices.markRecovered(g.Index) // the next child finds out whether the GPU answers
+	if resetErr == nil {
+		for _, g := range gpus {
+			f := d.devices.failed[g.Index]
+			if f != nil && f.fault != (gpu.Fault{}) {
+				d.devices.markRecovered(g.Index) // the next child finds out whether the GPU really responds
+			}
 		}
 	}
 	d.mu.Unlock()
@@ -97,15 +113,18 @@ func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 	defer cancel()
 
-	for range 2 { // the first list may have begun during the reset
-		if listed, err := d.startListing(); err == nil {
-			select {
-			case <-listed:
-			case <-ctx.Done():
-			}
+	// List the devices twice, because the first listing may have started during the reset.
+	for range 2 {
+		listed, err := d.startListing()
+		if err != nil {
+			break // the Driver is closed
+		}
+		select {
+		case <-listed:
+		case <-ctx.Done():
 		}
 	}
-	return err
+	return resetErr
 }
 
 // suspendChildren kills all NVML child processes, and keeps new ones from starting. A process that's stuck in the
@@ -149,20 +168,24 @@ func resetGPUs(ctx context.Context, gpus []gpu.Info, timeout time.Duration) erro
 	var uuids, persistent []string
 	for _, g := range gpus {
 		uuids = append(uuids, g.UUID)
-		// Errors are ignored: a broken GPU may answer nothing but the reset.
-		if mode, _ := runResetProgram(ctx, "--query-gpu=persistence_mode", "--format=csv,noheader", "-i", g.UUID); mode == "Enabled" {
+
+		// Ignore errors, because a broken GPU may respond to nothing but the reset.
+		mode, _ := runResetProgram(ctx, "--query-gpu=persistence_mode", "--format=csv,noheader", "-i", g.UUID)
+		if mode == "Enabled" {
 			_, _ = runResetProgram(ctx, "-pm", "0", "-i", g.UUID)
 			persistent = append(persistent, g.UUID)
 		}
 	}
 
-	_, err := runResetProgram(ctx, "--gpu-reset", "-i", strings.Join(uuids, ","))
+	_, resetErr := runResetProgram(ctx, "--gpu-reset", "-i", strings.Join(uuids, ","))
+
+	// Restore persistence mode even if the reset failed. This is best effort, and doesn't affect the result.
 	ctx, cancel = context.WithTimeout(base, timeout)
 	defer cancel()
 	for _, uuid := range persistent {
 		_, _ = runResetProgram(ctx, "-pm", "1", "-i", uuid)
 	}
-	return err
+	return resetErr
 }
 
 // runResetProgram runs resetProgram, and returns its output as a single line. It returns when ctx is done, even if the
@@ -171,8 +194,9 @@ func runResetProgram(ctx context.Context, args ...string) (string, error) {
 	var output []byte
 	ended := make(chan error, 1)
 	go func() {
+		cmd := exec.CommandContext(ctx, resetProgram, args...) // #nosec G204 -- UUIDs from the driver
 		var err error
-		output, err = exec.CommandContext(ctx, resetProgram, args...).CombinedOutput() // #nosec G204 -- UUIDs from the driver
+		output, err = cmd.CombinedOutput()
 		ended <- err
 	}()
 

@@ -40,7 +40,10 @@ func (s *server) sampleOf(d *device) []gpu.Sample {
 	// A MIG device reports only its memory.
 	if d.info.Parent == "" {
 		for _, r := range metricReaders {
-			if s.lib.has(r.symbol) && isLost(r.read(d.Device, v)) {
+			if !s.lib.has(r.symbol) {
+				continue
+			}
+			if ret := r.read(d.Device, v); isLost(ret) {
 				return nil
 			}
 		}
@@ -111,13 +114,16 @@ var metricReaders = []metricReader{
 		v.set(gpu.MemoryUtilization, float64(u.Memory)*percent, ret)
 		return ret
 	}},
-	readValue("nvmlDeviceGetTemperature", withArgument(nvml.Device.GetTemperature, nvml.TEMPERATURE_GPU), gpu.Temperature, 1),
+	readValue("nvmlDeviceGetTemperature",
+		withArgument(nvml.Device.GetTemperature, nvml.TEMPERATURE_GPU), gpu.Temperature, 1),
 	readValue("nvmlDeviceGetPowerUsage", nvml.Device.GetPowerUsage, gpu.Power, milli),
 	readValue("nvmlDeviceGetEnforcedPowerLimit", nvml.Device.GetEnforcedPowerLimit, gpu.PowerLimit, milli),
 	readValue("nvmlDeviceGetPowerManagementLimit", nvml.Device.GetPowerManagementLimit, gpu.RequestedPowerLimit, milli),
 	readValue("nvmlDeviceGetTotalEnergyConsumption", nvml.Device.GetTotalEnergyConsumption, gpu.Energy, milli),
-	readValue("nvmlDeviceGetClockInfo", withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_SM), gpu.SMClock, megahertz),
-	readValue("nvmlDeviceGetClockInfo", withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_MEM), gpu.MemoryClock, megahertz),
+	readValue("nvmlDeviceGetClockInfo",
+		withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_SM), gpu.SMClock, megahertz),
+	readValue("nvmlDeviceGetClockInfo",
+		withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_MEM), gpu.MemoryClock, megahertz),
 	readValue("nvmlDeviceGetFanSpeed", nvml.Device.GetFanSpeed, gpu.FanSpeed, percent),
 	{"nvmlDeviceGetTotalEccErrors", func(d nvml.Device, v values) nvml.Return {
 		corrected, ret := d.GetTotalEccErrors(nvml.MEMORY_ERROR_TYPE_CORRECTED, nvml.VOLATILE_ECC)
@@ -135,8 +141,10 @@ var metricReaders = []metricReader{
 		return ret
 	}},
 	readValue("nvmlDeviceGetPcieReplayCounter", nvml.Device.GetPcieReplayCounter, gpu.PCIeReplays, 1),
-	readValue("nvmlDeviceGetPcieThroughput", withArgument(nvml.Device.GetPcieThroughput, nvml.PCIE_UTIL_TX_BYTES), gpu.PCIeTX, kilobyte),
-	readValue("nvmlDeviceGetPcieThroughput", withArgument(nvml.Device.GetPcieThroughput, nvml.PCIE_UTIL_RX_BYTES), gpu.PCIeRX, kilobyte),
+	readValue("nvmlDeviceGetPcieThroughput",
+		withArgument(nvml.Device.GetPcieThroughput, nvml.PCIE_UTIL_TX_BYTES), gpu.PCIeTX, kilobyte),
+	readValue("nvmlDeviceGetPcieThroughput",
+		withArgument(nvml.Device.GetPcieThroughput, nvml.PCIE_UTIL_RX_BYTES), gpu.PCIeRX, kilobyte),
 	{"nvmlDeviceGetFieldValues", readFields},
 	{"nvmlDeviceGetFieldValues", readLinkErrors},
 }
@@ -172,7 +180,9 @@ var healthReaders = []metricReader{
 }
 
 // readValue returns a metricReader for a single quantity. It multiplies read's result by unit to get base units.
-func readValue[T int | uint32 | uint64](symbol string, read func(nvml.Device) (T, nvml.Return), q gpu.Quantity, unit float64) metricReader {
+func readValue[T int | uint32 | uint64](
+	symbol string, read func(nvml.Device) (T, nvml.Return), q gpu.Quantity, unit float64,
+) metricReader {
 	return metricReader{symbol, func(d nvml.Device, v values) nvml.Return {
 		value, ret := read(d)
 		v.set(q, float64(value)*unit, ret)
@@ -181,15 +191,21 @@ func readValue[T int | uint32 | uint64](symbol string, read func(nvml.Device) (T
 }
 
 // withArgument binds the argument of an NVML function, such as which clock to read.
-func withArgument[A any](read func(nvml.Device, A) (uint32, nvml.Return), argument A) func(nvml.Device) (uint32, nvml.Return) {
+func withArgument[A any](
+	read func(nvml.Device, A) (uint32, nvml.Return), argument A,
+) func(nvml.Device) (uint32, nvml.Return) {
 	return func(d nvml.Device) (uint32, nvml.Return) { return read(d, argument) }
 }
 
 // usedMemoryOf reads only a device's memory use, because some of the other values take 20 ms each. It returns nothing
 // if the read fails, or if the device has no dedicated memory.
 func (s *server) usedMemoryOf(d *device) []gpu.MemoryUse {
+	if d.memory != dedicatedMemory {
+		return nil
+	}
+
 	v := values{}
-	if d.memory != dedicatedMemory || s.readMemory(d, v) != nvml.SUCCESS {
+	if ret := s.readMemory(d, v); ret != nvml.SUCCESS {
 		return nil
 	}
 	return []gpu.MemoryUse{{UUID: d.info.UUID, UsedMiB: int64(v[gpu.MemoryUsed] / mib), HasDisplay: s.hasDisplay(d)}}
@@ -212,15 +228,17 @@ func (s *server) readMemory(d *device, v values) nvml.Return {
 
 	if s.lib.has("nvmlDeviceGetMemoryInfo_v2") {
 		if m, ret := d.GetMemoryInfo_v2(); ret == nvml.SUCCESS {
-			v[gpu.MemoryTotal], v[gpu.MemoryUsed], v[gpu.MemoryFree] = float64(m.Total), float64(m.Used), float64(m.Free)
+			v[gpu.MemoryTotal] = float64(m.Total)
+			v[gpu.MemoryUsed] = float64(m.Used)
+			v[gpu.MemoryFree] = float64(m.Free)
 			return ret
 		}
 	}
 
 	m, ret := d.GetMemoryInfo()
-	if ret == nvml.SUCCESS {
-		v[gpu.MemoryTotal], v[gpu.MemoryUsed], v[gpu.MemoryFree] = float64(m.Total), float64(m.Used), float64(m.Free)
-	}
+	v.set(gpu.MemoryTotal, float64(m.Total), ret)
+	v.set(gpu.MemoryUsed, float64(m.Used), ret)
+	v.set(gpu.MemoryFree, float64(m.Free), ret)
 	return ret
 }
 
@@ -244,9 +262,13 @@ const maxTargetTemperature = 90
 // or alert. Such a card lowers its clocks to hold its target temperature, and when it has no work.
 func (s *server) dropUsualThrottling(d *device, v values) {
 	mask := uint64(v[gpu.ThrottleReasons])
-	if mask&(gpu.ThrottledByHeat|gpu.ThrottledByHardware) == 0 || !d.info.IsWorkstationCard() || v[gpu.Temperature] > maxTargetTemperature {
+	if mask&(gpu.ThrottledByHeat|gpu.ThrottledByHardware) == 0 {
 		return
 	}
+	if !d.info.IsWorkstationCard() || v[gpu.Temperature] > maxTargetTemperature {
+		return
+	}
+
 	if s.savesPower(d) {
 		mask &^= gpu.ThrottledByHardware
 	}
@@ -255,10 +277,20 @@ func (s *server) dropUsualThrottling(d *device, v values) {
 
 // readFields reads values that have no function of their own in NVML.
 func readFields(d nvml.Device, v values) nvml.Return {
-	quantities := []gpu.Quantity{gpu.MemoryTemperature, gpu.RecoveryAction, gpu.RetiredPagesCorrected, gpu.RetiredPagesUncorrected, gpu.RetirementPending}
+	// The two lists are in the same order.
+	quantities := []gpu.Quantity{
+		gpu.MemoryTemperature,
+		gpu.RecoveryAction,
+		gpu.RetiredPagesCorrected,
+		gpu.RetiredPagesUncorrected,
+		gpu.RetirementPending,
+	}
 	fields := []nvml.FieldValue{
-		{FieldId: nvml.FI_DEV_MEMORY_TEMP}, {FieldId: nvml.FI_DEV_GET_GPU_RECOVERY_ACTION},
-		{FieldId: nvml.FI_DEV_RETIRED_SBE}, {FieldId: nvml.FI_DEV_RETIRED_DBE}, {FieldId: nvml.FI_DEV_RETIRED_PENDING},
+		{FieldId: nvml.FI_DEV_MEMORY_TEMP},
+		{FieldId: nvml.FI_DEV_GET_GPU_RECOVERY_ACTION},
+		{FieldId: nvml.FI_DEV_RETIRED_SBE},
+		{FieldId: nvml.FI_DEV_RETIRED_DBE},
+		{FieldId: nvml.FI_DEV_RETIRED_PENDING},
 	}
 
 	ret := d.GetFieldValues(fields)
@@ -280,7 +312,8 @@ func fieldValue(f nvml.FieldValue) (float64, bool) {
 		return 0, false
 	}
 
-	switch bits := binary.NativeEndian.Uint64(f.Value[:]); nvml.ValueType(f.ValueType) { // #nosec G115 -- one of seven
+	bits := binary.NativeEndian.Uint64(f.Value[:])
+	switch nvml.ValueType(f.ValueType) { // #nosec G115 -- one of seven
 	case nvml.VALUE_TYPE_DOUBLE:
 		return math.Float64frombits(bits), true
 	case nvml.VALUE_TYPE_UNSIGNED_INT:

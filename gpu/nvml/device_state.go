@@ -121,11 +121,11 @@ func (s *deviceState) indexOf(info *gpu.Info) int {
 // GPU is marked as failed, the child may have skipped the wrong one. In that case, update stores only the new count,
 // forgets the failures, and returns true.
 func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
-	if s.latest.Count != reply.Count {
-		s.filter = plausible.Filter{} // the filter knows GPUs by their indexes too
+	countChanged := s.latest.Count != reply.Count
+	if countChanged {
+		s.filter = plausible.Filter{} // the filter also tracks GPUs by index
 	}
-
-	if s.listed && s.latest.Count != reply.Count && len(s.failedIndexes()) > 0 {
+	if s.listed && countChanged && len(s.failedIndexes()) > 0 {
 		s.latest.Count = reply.Count
 		s.forgetFailures()
 		return true
@@ -146,13 +146,14 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 			known = append(known, info)
 		}
 	}
+	s.Known = known
+	s.SwitchPorts = s.SwitchPorts.with(reply.SwitchPorts)
 
 	for _, info := range reply.Inventory.Devices {
 		s.seen[info.UUID] = true
 	}
 
-	s.Known = known
-	s.SwitchPorts = s.SwitchPorts.with(reply.SwitchPorts)
+	// Sort by GPU index. The sort is stable, so MIG devices stay after their GPU.
 	order := map[string]int{}
 	for i := range known {
 		order[known[i].UUID] = s.indexOf(&known[i])
@@ -188,12 +189,14 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 	inventory.NVLinks = maps.Clone(inventory.NVLinks)
 
 	for i := range s.Known {
-		if fault := s.faultOf(&s.Known[i]); fault != (gpu.Fault{}) {
-			if inventory.Faults == nil {
-				inventory.Faults = map[string]gpu.Fault{}
-			}
-			inventory.Faults[s.Known[i].UUID] = fault
+		fault := s.faultOf(&s.Known[i])
+		if fault == (gpu.Fault{}) {
+			continue
 		}
+		if inventory.Faults == nil {
+			inventory.Faults = map[string]gpu.Fault{}
+		}
+		inventory.Faults[s.Known[i].UUID] = fault
 	}
 
 	// A GPU that was never listed has no UUID to attach a fault to, so its problem goes in the message.
@@ -209,10 +212,15 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 		}
 	}
 
-	if len(s.Known) == 0 && !s.listed {
-		inventory.AddMessage(cmp.Or(s.driverFault.Message, slowStartText.Message))
-	} else if len(s.Known) == 0 {
-		inventory.AddMessage(cmp.Or(s.driverFault.Message, "NVIDIA driver found no GPUs"))
+	if len(s.Known) == 0 {
+		switch {
+		case s.driverFault.Message != "":
+			inventory.AddMessage(s.driverFault.Message)
+		case !s.listed:
+			inventory.AddMessage(slowStartText.Message)
+		default:
+			inventory.AddMessage("NVIDIA driver found no GPUs")
+		}
 	}
 	return inventory
 }
@@ -220,7 +228,8 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 // faultOf returns why a known device doesn't work, or the zero Fault if it does.
 func (s *deviceState) faultOf(info *gpu.Info) gpu.Fault {
 	index := s.indexOf(info)
-	switch f := s.failed[index]; {
+	f := s.failed[index]
+	switch {
 	case s.driverFault != gpu.Fault{}:
 		return s.driverFault
 	case !s.listed:

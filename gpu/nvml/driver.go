@@ -130,11 +130,12 @@ func (d *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	}
 
 	for i := range samples {
-		r := &samples[i]
-		if time.Since(r.At) > maxAnswerAge { // an old utilization must not make a run idle
-			delete(r.Values, gpu.Utilization)
+		sample := &samples[i]
+		if time.Since(sample.At) > maxAnswerAge {
+			// A stale utilization reading must not make a run look idle.
+			delete(sample.Values, gpu.Utilization)
 		}
-		faults.JudgeSample(r, d.devices.latest.Inventory.GPUIndex(r.UUID))
+		faults.JudgeSample(sample, d.devices.latest.Inventory.GPUIndex(sample.UUID))
 	}
 	return samples, err
 }
@@ -180,7 +181,8 @@ func (d *Driver) Status() gpu.DriverStatus {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	status := d.status
-	status.DriverLoadID, status.IsSlow = driverLoadID(d.cfg.Root), d.isSlow()
+	status.DriverLoadID = driverLoadID(d.cfg.Root)
+	status.IsSlow = d.isSlow()
 	return status
 }
 
@@ -199,8 +201,8 @@ func (d *Driver) Close() error {
 	for _, c := range processes {
 		c.kill(errClosed)
 	}
-
 	d.calls.Wait()
+
 	deadline := time.After(closeGrace)
 	for _, c := range processes {
 		select {

@@ -30,11 +30,13 @@ type KernelDriver struct {
 // If a file can't be checked, Detect assumes that the driver is loaded. Simulated GPUs are allowed only without a
 // driver, so this ensures that a host never has both real and simulated devices.
 func Detect(root string) KernelDriver {
-	var driver KernelDriver
-	for _, paths := range []struct{ present, version string }{
+	locations := []struct{ present, version string }{
 		{procVersion, procVersion},
 		{sysModule, filepath.Join(sysModule, "version")},
-	} {
+	}
+
+	var driver KernelDriver
+	for _, paths := range locations {
 		if _, err := os.Stat(filepath.Join(root, paths.present)); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -48,13 +50,17 @@ func Detect(root string) KernelDriver {
 
 // driverLoadID identifies the loaded driver. It changes whenever the driver is reloaded, even at the same version.
 func driverLoadID(root string) string {
-	load := Detect(root).Version
-	if info, err := os.Stat(filepath.Join(root, sysModule)); err == nil {
-		if stat, ok := info.Sys().(*syscall.Stat_t); ok {
-			load += fmt.Sprintf("/%d", stat.Ino) // the kernel creates the directory again with each load
-		}
+	id := Detect(root).Version
+
+	// The kernel recreates the module's directory on every load, which gives it a new inode number.
+	info, err := os.Stat(filepath.Join(root, sysModule))
+	if err != nil {
+		return id
 	}
-	return load
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		id += fmt.Sprintf("/%d", stat.Ino)
+	}
+	return id
 }
 
 // versionNumber matches the driver version for both the proprietary and the open

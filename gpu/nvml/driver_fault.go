@@ -60,9 +60,9 @@ func (d *Driver) countFailure() int {
 // judgeChildFailure decides whether the driver has a fault after a child has failed outside of a GPU call. An isolated
 // failure of a child that had listed the devices isn't a fault yet, so it's left to the next child. d.mu must be held.
 func (d *Driver) judgeChildFailure(c *child, reason error) {
-	hasHung := errors.Is(reason, errNoAnswer)
+	hung := errors.Is(reason, errNoAnswer)
 	count := 0 // stays 0 if the child was killed, or couldn't load NVML
-	if hasHung || errors.Is(reason, errCrashed) {
+	if hung || errors.Is(reason, errCrashed) {
 		count = d.countFailure()
 	}
 	if c.hasListed && count < maxFailures {
@@ -70,7 +70,8 @@ func (d *Driver) judgeChildFailure(c *child, reason error) {
 	}
 
 	d.failures.isCrashLoop = count > 0 && (d.failures.isCrashLoop || d.hasJustRecovered())
-	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), hasHung || count > 1)
+	broken := hung || count > 1
+	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), broken)
 }
 
 // countHungGPU updates the count of GPUs that have hung in a row, after a child has failed in a GPU call.
@@ -98,12 +99,20 @@ func (d *Driver) judgeHungGPUs() {
 // judgeListError decides whether the driver has a fault after a request to list the devices has failed. c is nil if no
 // child was running. d.mu must be held.
 func (d *Driver) judgeListError(c *child, err error) {
-	switch {
-	case errors.Is(err, errClosed):
-	case !errors.Is(err, gpu.ErrUnresponsive): // NVML has returned the error
-		d.devices.setDriverFault(message.Plain(err.Error()), d.countFailure() > 1)
-	case c != nil && c == d.child && errors.Is(err, errNoAnswer) && time.Since(d.failures.last) >= d.cfg.CallTimeout:
-		// The child hangs in the kernel and can't be killed, so there will be no next child.
+	if errors.Is(err, errClosed) {
+		return
+	}
+
+	if !errors.Is(err, gpu.ErrUnresponsive) {
+		// NVML itself returned the error.
+		broken := d.countFailure() > 1
+		d.devices.setDriverFault(message.Plain(err.Error()), broken)
+		return
+	}
+
+	// If a hung child is still around well after it was killed, it's stuck in the kernel, and no new child will start.
+	currentChildHung := c != nil && c == d.child && errors.Is(err, errNoAnswer)
+	if currentChildHung && time.Since(d.failures.last) >= d.cfg.CallTimeout {
 		d.devices.setDriverFault(withKernelLogAdvice(c.failure().Error()), true /* broken */)
 	}
 }

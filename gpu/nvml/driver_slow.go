@@ -40,8 +40,11 @@ type lateAnswer struct {
 // isSlow reports whether the driver works, but has either answered late recently or is taking longer than slowStart to
 // list the devices for the first time. d.mu must be held.
 func (d *Driver) isSlow() bool {
-	startLate := !d.devices.listed && d.listing != nil && time.Since(d.slow.listingBegan) > slowStart
-	return (startLate || time.Since(d.slow.last) < slowPeriod) && d.devices.driverFault == gpu.Fault{}
+	if d.devices.driverFault != (gpu.Fault{}) {
+		return false
+	}
+	startingLate := !d.devices.listed && d.listing != nil && time.Since(d.slow.listingBegan) > slowStart
+	return startingLate || time.Since(d.slow.last) < slowPeriod
 }
 
 // noteDuration marks the driver as slow if a step took too long. Loading NVML (noGPU) and initializing a GPU (IsWaking)
@@ -71,10 +74,17 @@ func (d *Driver) noteDuration(s step, took time.Duration) {
 func (d *Driver) hangTimeout() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	switch {
-	case time.Since(d.slow.last) < slowPeriod:
-		return min(max(d.cfg.HangTimeout, 3*d.slow.longest), 4*d.cfg.HangTimeout)
-	case d.devices.driverFault != gpu.Fault{} && (!d.failures.isCrashLoop || !d.hasJustRecovered()):
+
+	// A driver that has answered late gets more time, so that another late answer isn't mistaken for a hang.
+	if time.Since(d.slow.last) < slowPeriod {
+		timeout := max(d.cfg.HangTimeout, 3*d.slow.longest)
+		return min(timeout, 4*d.cfg.HangTimeout)
+	}
+
+	// So does a driver with a fault, because its GPUs are out of service anyway. The exception is a driver that has
+	// failed again right after recovering.
+	relapsed := d.failures.isCrashLoop && d.hasJustRecovered()
+	if d.devices.driverFault != (gpu.Fault{}) && !relapsed {
 		return 2 * d.cfg.HangTimeout
 	}
 	return d.cfg.HangTimeout
@@ -94,7 +104,7 @@ func (d *Driver) answerWait() (wait time.Duration, slow bool) {
 // callSlowDriver waits briefly for an answer, and then lets the request continue in the background. If no new answer
 // arrives in time, it uses a recent one, or returns gpu.ErrSlow if there is none.
 func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Duration, reply any) error {
-	began := time.Now()
+	start := time.Now()
 	answer, done, isNew := d.startLateAnswer(method)
 	select {
 	case <-done:
@@ -106,7 +116,13 @@ func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Du
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if time.Since(answer.at) > maxAnswerAge || method == methodMemory && (!isNew || answer.at.Before(began)) {
+	if time.Since(answer.at) > maxAnswerAge {
+		return gpu.ErrSlow
+	}
+
+	// Never report memory use from an earlier request, because that memory may belong to a run that has since finished.
+	fresh := isNew && !answer.at.Before(start)
+	if method == methodMemory && !fresh {
 		return gpu.ErrSlow
 	}
 	return json.Unmarshal(answer.result, reply)

@@ -15,8 +15,11 @@ func (d *Driver) UnansweredFor(uuid string) time.Duration {
 	defer d.mu.Unlock()
 
 	since := d.unansweredSince()
-	if at := slices.IndexFunc(d.devices.Known, func(info gpu.Info) bool { return info.UUID == uuid }); at >= 0 {
-		if f := d.devices.failed[d.devices.indexOf(&d.devices.Known[at])]; f != nil && !f.hangBegan.IsZero() {
+	i := slices.IndexFunc(d.devices.Known, func(info gpu.Info) bool { return info.UUID == uuid })
+	if i >= 0 {
+		gpuIndex := d.devices.indexOf(&d.devices.Known[i])
+		f := d.devices.failed[gpuIndex]
+		if f != nil && !f.hangBegan.IsZero() {
 			since = f.hangBegan
 		}
 	}

@@ -1,7 +1,6 @@
 package nvml
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -18,8 +17,9 @@ const maxRounds = 10
 // keeps retrying while the driver is unresponsive. Concurrent callers each get only some of the events.
 func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	log := &logSource{driver: d, warned: map[string]bool{}}
-	log.disabled = !d.kernelLogMu.TryLock() // only one caller reads the log
-	if !log.disabled {
+	readsLog := d.kernelLogMu.TryLock() // only one caller reads the kernel log
+	log.disabled = !readsLog
+	if readsLog {
 		defer d.kernelLogMu.Unlock()
 		defer log.close()
 	}
@@ -31,13 +31,15 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	defer ticker.Stop()
 
 	var fromNVML []gpu.Event
-	for rounds, open := 0, true; open; {
+	rounds := 0
+	for {
 		host := d.copyDevices()
-		for _, event := range merger.merge(log.read(host), fromNVML, &host.Inventory, time.Now()) {
+		fromLog := log.read(host)
+		for _, event := range merger.merge(fromLog, fromNVML, &host.Inventory, time.Now()) {
 			handle(event)
 		}
-
 		log.commit()
+
 		source := batches
 		rounds++
 		if rounds > maxRounds {
@@ -45,13 +47,19 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 		}
 
 		select {
-		case fromNVML, open = <-source:
+		case batch, ok := <-source:
+			if !ok {
+				if err := ctx.Err(); err != nil {
+					return err
+				}
+				return errClosed
+			}
+			fromNVML = batch
 		case <-ticker.C:
 			fromNVML = nil
 			rounds = 0
 		}
 	}
-	return cmp.Or(ctx.Err(), errClosed)
 }
 
 // sendEvents sends NVML's events to batches until ctx is done or the Driver is closed, and then closes the channel.

@@ -73,8 +73,10 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 
 // readBatch reads the next batch of reports, opening the log first if necessary.
 func (s *logSource) readBatch() (_ kernellog.Batch, err error) {
-	if cfg := &s.driver.cfg; s.log == nil {
-		if s.log, err = kernellog.Open(filepath.Join(cfg.Root, kernelLogPath), logPosition(cfg)); err != nil {
+	if s.log == nil {
+		cfg := &s.driver.cfg
+		s.log, err = kernellog.Open(filepath.Join(cfg.Root, kernelLogPath), logPosition(cfg))
+		if err != nil {
 			return kernellog.Batch{}, err
 		}
 	}
@@ -97,7 +99,8 @@ func (s *logSource) close() {
 
 func (s *logSource) warnIfNotStored(err error) {
 	if err != nil {
-		s.warnOnce("failed to save kernel log position; old GPU errors may be reported again after a restart", "error", err)
+		s.warnOnce("failed to save kernel log position; old GPU errors may be reported again after a restart",
+			"error", err)
 	}
 }
 
@@ -119,8 +122,13 @@ type hostDevices struct {
 func (d *Driver) copyDevices() *hostDevices {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := &d.devices
-	return &hostDevices{gpu.Inventory{Devices: slices.Clone(s.Known)}, s.listed, s.latest.MIGInstances, s.SwitchPorts}
+
+	return &hostDevices{
+		Inventory:    gpu.Inventory{Devices: slices.Clone(d.devices.Known)},
+		listed:       d.devices.listed,
+		migInstances: d.devices.latest.MIGInstances,
+		switchPorts:  d.devices.SwitchPorts,
+	}
 }
 
 // eventsOf returns an event for each device that a report affects.
@@ -146,10 +154,13 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 
 	// A report may name a MIG GPU instance but no compute instance. It then affects every MIG device in that GPU
 	// instance, unless it's a fault. In that case no MIG device matches, and the whole GPU gets the event.
-	isOfGPUInstance := report.ComputeInstance == kernellog.None && event.Fault == gpu.Fault{}
+	wholeGPUInstance := report.ComputeInstance == kernellog.None && event.Fault == gpu.Fault{}
 	for _, d := range h.Devices {
 		instance, ok := h.migInstances[d.UUID]
-		if ok && d.Parent == info.UUID && instance.GPUInstance == report.GPUInstance && (isOfGPUInstance || instance.ComputeInstance == report.ComputeInstance) {
+		if !ok || d.Parent != info.UUID || instance.GPUInstance != report.GPUInstance {
+			continue
+		}
+		if wholeGPUInstance || instance.ComputeInstance == report.ComputeInstance {
 			event.UUID = d.UUID
 			events = append(events, event)
 		}
@@ -166,11 +177,18 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 // between two switches.
 func (h *hostDevices) eventsOfSwitch(report kernellog.Report) (events []gpu.Event) {
 	atPort := h.switchPorts[portName(report.Address, report.Port)]
-	isOneGPU := h.GPUIndex(atPort) >= 0 && !faults.IsFatalToFabric(report.Code)
-	arePortsKnown := slices.ContainsFunc(h.Devices, func(d gpu.Info) bool { return h.switchPorts.hasGPU(d.UUID) })
+	oneGPU := h.GPUIndex(atPort) >= 0 && !faults.IsFatalToFabric(report.Code)
+	portsKnown := slices.ContainsFunc(h.Devices, func(d gpu.Info) bool { return h.switchPorts.hasGPU(d.UUID) })
+
 	for _, d := range h.Devices {
-		if d.Parent != "" || isOneGPU && d.UUID != atPort || arePortsKnown && !h.switchPorts.hasGPU(d.UUID) {
+		if d.Parent != "" {
 			continue
+		}
+		if oneGPU && d.UUID != atPort {
+			continue
+		}
+		if portsKnown && !h.switchPorts.hasGPU(d.UUID) {
+			continue // this GPU isn't connected to a switch
 		}
 
 		events = append(events, gpu.Event{
@@ -178,7 +196,7 @@ func (h *hostDevices) eventsOfSwitch(report kernellog.Report) (events []gpu.Even
 			Kind:    gpu.EventSwitchError,
 			Code:    report.Code,
 			IsFinal: true,
-			Fault:   faults.OfSwitch(report.Code, report.Address, d.Index, isOneGPU),
+			Fault:   faults.OfSwitch(report.Code, report.Address, d.Index, oneGPU),
 		})
 	}
 	return events

@@ -77,14 +77,20 @@ func (m *merger) match(e *gpu.Event, host *gpu.Inventory, sign int, now time.Tim
 func (m *merger) silenceCleanups(events []gpu.Event, host *gpu.Inventory, now time.Time) {
 	for i := range events {
 		e := &events[i]
-		isCause := e.Fault != gpu.Fault{} || e.ProgramError != gpu.Fault{} && e.Code != faults.CleanupXid
+		programError := e.ProgramError != gpu.Fault{} && e.Code != faults.CleanupXid
+		isCause := e.Fault != gpu.Fault{} || programError
 		if isCause && !e.IsOld {
 			m.lastError[host.GPUOf(e.UUID)] = now
 		}
 	}
 
 	for i := range events {
-		if e := &events[i]; e.Kind == gpu.EventError && e.Code == faults.CleanupXid && now.Sub(m.lastError[host.GPUOf(e.UUID)]) <= sameIncident {
+		e := &events[i]
+		if e.Kind != gpu.EventError || e.Code != faults.CleanupXid {
+			continue
+		}
+		lastError := m.lastError[host.GPUOf(e.UUID)]
+		if now.Sub(lastError) <= sameIncident {
 			e.ProgramError = gpu.Fault{}
 			e.IfRepeated = gpu.Notice{}
 		}

@@ -18,12 +18,15 @@ type watchedDevices struct {
 // watch waits for events, and then checks which GPUs the driver can no longer reach. In a new process, it lists the
 // devices first, because the driver reports events only for registered devices.
 func (s *server) watch(args watchArgs, p *progress) watchReply {
-	began := time.Now()
+	start := time.Now()
 	wait := time.Duration(args.WaitMillis) * time.Millisecond
 	devices, _ := s.listOnce(p) // on error there are no devices, so watch just waits
 	reply := watchReply{Events: s.collectEvents(devices, wait, p), Failed: map[int]failure{}}
-	if left := wait - time.Since(began); left > 0 && len(reply.Events) == 0 {
-		time.Sleep(left) // without event support the wait returns at once
+
+	// If the driver doesn't support events, collectEvents returns immediately, so sleep for the rest of the time.
+	left := wait - time.Since(start)
+	if left > 0 && len(reply.Events) == 0 {
+		time.Sleep(left)
 	}
 
 	for _, d := range devices {
@@ -68,8 +71,9 @@ const watchedEvents = nvml.EventTypeXidCriticalError | nvml.EventTypeSingleBitEc
 
 // eventSet returns the NVML event set with all GPUs registered, or nil if the driver doesn't support events.
 func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
-	if !s.lib.hasAll("nvmlEventSetCreate", "nvmlEventSetFree", "nvmlDeviceRegisterEvents", "nvmlDeviceGetSupportedEventTypes") ||
-		!s.lib.hasAny("nvmlEventSetWait_v2", "nvmlEventSetWait") {
+	canRegister := s.lib.hasAll(
+		"nvmlEventSetCreate", "nvmlEventSetFree", "nvmlDeviceRegisterEvents", "nvmlDeviceGetSupportedEventTypes")
+	if !canRegister || !s.lib.hasAny("nvmlEventSetWait_v2", "nvmlEventSetWait") {
 		return nil
 	}
 
@@ -90,10 +94,13 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 
 		p.beginGPUCall(d.gpu, false /* waking */)
 		supported, ret := d.GetSupportedEventTypes()
-		// A GPU without these events counts as registered too. Only a failed registration is tried again.
-		if ret != nvml.SUCCESS || supported&watchedEvents == 0 || d.RegisterEvents(supported&watchedEvents, w.events) == nvml.SUCCESS {
-			w.registered[d.info.UUID] = true
+		if ret == nvml.SUCCESS && supported&watchedEvents != 0 {
+			if ret := d.RegisterEvents(supported&watchedEvents, w.events); ret != nvml.SUCCESS {
+				continue // try again next time
+			}
 		}
+		// A GPU that doesn't support these events counts as registered too.
+		w.registered[d.info.UUID] = true
 	}
 	return w.events
 }

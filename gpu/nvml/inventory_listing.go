@@ -20,7 +20,8 @@ func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	inventory := noDriver()
 	if Detect(d.cfg.Root).Loaded {
 		var err error
-		if inventory, err = d.listDevices(ctx); err != nil {
+		inventory, err = d.listDevices(ctx)
+		if err != nil {
 			return gpu.Inventory{}, err
 		}
 	}
@@ -69,20 +70,22 @@ func (d *Driver) startListing() (<-chan struct{}, error) {
 	if d.isClosed() {
 		return nil, errClosed
 	}
-
-	if d.listing == nil {
-		listed := make(chan struct{})
-		d.listing = listed
-		d.slow.listingBegan = time.Now()
-		d.calls.Go(func() {
-			d.updateDevices()
-			d.mu.Lock()
-			defer d.mu.Unlock()
-			d.listing = nil
-			close(listed)
-		})
+	if d.listing != nil {
+		return d.listing, nil
 	}
-	return d.listing, nil
+
+	listed := make(chan struct{})
+	d.listing = listed
+	d.slow.listingBegan = time.Now()
+	d.calls.Go(func() {
+		d.updateDevices()
+
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.listing = nil
+		close(listed)
+	})
+	return listed, nil
 }
 
 // updateDevices asks the NVML child process for the device list, and stores it. It also starts any probes of failed
@@ -94,13 +97,18 @@ func (d *Driver) updateDevices() {
 	case <-d.closed:
 		return
 	}
-	for d.requestList() { // a second list follows if the GPUs were renumbered
+
+	for {
+		renumbered := d.requestList()
+		if !renumbered {
+			return
+		}
 	}
 }
 
 // requestList makes one attempt to update the device list. It returns true if the GPUs were renumbered, in which case a
 // new child must list them again.
-func (d *Driver) requestList() (again bool) {
+func (d *Driver) requestList() (renumbered bool) {
 	c, result, err := d.request(methodInventory, nil)
 	var reply inventoryReply
 	if err == nil {
@@ -111,17 +119,21 @@ func (d *Driver) requestList() (again bool) {
 	defer d.mu.Unlock()
 
 	switch {
-	case err == nil && c == d.child: // the answer of a replaced child is out of date
+	case errors.Is(err, gpu.ErrResetting):
+		// Keep the previous list during a reset.
+	case err != nil:
+		d.judgeListError(c, err)
+	case c != d.child:
+		// The child has been replaced, so its answer is out of date.
+	default:
 		c.hasListed = true
-		if d.devices.update(&reply) {
+		renumbered = d.devices.update(&reply)
+		if renumbered {
 			d.replaceChild()
 			return true
 		}
 		d.endDriverFault(c)
 		d.saveKnown()
-	case errors.Is(err, gpu.ErrResetting):
-	case err != nil:
-		d.judgeListError(c, err)
 	}
 
 	d.startProbes()

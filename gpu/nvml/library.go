@@ -27,8 +27,11 @@ func openLibrary(path string) (*library, error) {
 		return nil, fmt.Errorf("load NVML library: %w", err)
 	}
 
-	for _, needed := range []string{"nvmlErrorString", "nvmlShutdown", "nvmlDeviceGetUUID", "nvmlDeviceGetName", "nvmlDeviceGetMemoryInfo"} {
-		if err := file.Lookup(needed); err != nil {
+	required := []string{
+		"nvmlErrorString", "nvmlShutdown", "nvmlDeviceGetUUID", "nvmlDeviceGetName", "nvmlDeviceGetMemoryInfo",
+	}
+	for _, symbol := range required {
+		if err := file.Lookup(symbol); err != nil {
 			return nil, fmt.Errorf("unsupported NVML version in %s: %w", path, err)
 		}
 	}
@@ -46,7 +49,8 @@ func openLibrary(path string) (*library, error) {
 
 // withKernelLogAdvice returns the message for a driver that doesn't work at all.
 func withKernelLogAdvice(cause string) message.Text {
-	return message.Plain(cause).Advise("Check the kernel log for \"NVRM\" and reboot the node if the driver doesn't recover")
+	return message.Plain(cause).
+		Advise("Check the kernel log for \"NVRM\" and reboot the node if the driver doesn't recover")
 }
 
 const reloadAdvice = "Reboot the node, or reload the NVIDIA kernel modules after stopping berthd and the node's runs"
@@ -55,7 +59,8 @@ const reloadAdvice = "Reboot the node, or reload the NVIDIA kernel modules after
 func initError(ret nvml.Return) error {
 	switch ret {
 	case nvml.ERROR_LIB_RM_VERSION_MISMATCH:
-		return fmt.Errorf("%s: the driver was upgraded, but the old kernel module is still loaded. %s", ret.Error(), reloadAdvice)
+		return fmt.Errorf("%s: the driver was upgraded, but the old kernel module is still loaded. %s",
+			ret.Error(), reloadAdvice)
 	case nvml.ERROR_DRIVER_NOT_LOADED:
 		return fmt.Errorf("NVML can't reach the kernel module: %s", ret.Error())
 	default:
@@ -71,7 +76,12 @@ func (l *library) hasAny(symbols ...string) bool { return slices.ContainsFunc(sy
 
 // hasAll reports whether the library exports all of the named functions.
 func (l *library) hasAll(symbols ...string) bool {
-	return !slices.ContainsFunc(symbols, func(symbol string) bool { return !l.has(symbol) })
+	for _, symbol := range symbols {
+		if !l.has(symbol) {
+			return false
+		}
+	}
+	return true
 }
 
 // isLost reports whether a call failed because the driver has lost the device.

@@ -29,8 +29,8 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 	// A virtual machine may have been given its GPUs without their switches or peers, in which case no link is really
 	// missing. Many hypervisors hide from the driver, but only a virtual machine has less than a full board. The agent
 	// still notices links that used to be up.
-	isAnyUp := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 })
-	if !isAnyUp && (list.count < smallestBoard || s.isInVirtualMachine(gpus[len(gpus)-1])) {
+	anyUp := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 })
+	if !anyUp && (list.count < smallestBoard || s.isInVirtualMachine(gpus[len(gpus)-1])) {
 		for i := range counts {
 			counts[i].down = 0
 		}
@@ -67,17 +67,20 @@ func (counts nvlinkCounts) linksTo(other nvlinkCounts, address string) int {
 
 func (s *server) nvlinksOf(d *device) nvlinkCounts {
 	counts := nvlinkCounts{direct: map[string]int{}}
-	if !s.lib.has("nvmlDeviceGetNvLinkState") || !s.lib.hasAny("nvmlDeviceGetNvLinkRemotePciInfo_v2", "nvmlDeviceGetNvLinkRemotePciInfo") {
+	if !s.lib.has("nvmlDeviceGetNvLinkState") ||
+		!s.lib.hasAny("nvmlDeviceGetNvLinkRemotePciInfo_v2", "nvmlDeviceGetNvLinkRemotePciInfo") {
 		return counts
 	}
 
 	for link := range nvml.NVLINK_MAX_LINKS {
 		state, ret := d.GetNvLinkState(link)
 		switch {
-		case ret == nvml.ERROR_NOT_SUPPORTED: // later links may exist
-			continue
+		case ret == nvml.ERROR_NOT_SUPPORTED:
+			continue // later links may still exist
+		case ret == nvml.ERROR_INVALID_ARGUMENT:
+			return counts // there are no more links
 		case ret != nvml.SUCCESS:
-			counts.hasError = ret != nvml.ERROR_INVALID_ARGUMENT // INVALID_ARGUMENT only means that there are no more links
+			counts.hasError = true
 			return counts
 		case state != nvml.FEATURE_ENABLED && !s.isAsleep(d, link):
 			counts.down++
@@ -107,7 +110,10 @@ func (s *server) pcieLink(a, b *device) gpu.PCIeLink {
 	}
 
 	level, ret := a.GetTopologyCommonAncestor(b.Device)
-	if link, ok := pcieLinks[level]; ok && ret == nvml.SUCCESS {
+	if ret != nvml.SUCCESS {
+		return gpu.LinkSystem
+	}
+	if link, ok := pcieLinks[level]; ok {
 		return link
 	}
 	return gpu.LinkSystem

@@ -22,16 +22,22 @@ func (s *server) readFabric(d *device, v values) {
 	switch {
 	case info.State == nvml.GPU_FABRIC_STATE_NOT_SUPPORTED:
 		// Older GPUs report no fabric state. CUDA starts on them only while the fabric manager is running.
-		if capability, err := strconv.ParseFloat(d.info.Capability, 64); err == nil && capability < firstRegisteringCapability {
-			if manager := s.cache.fabricManager.check(s.settings.Root); manager.needed {
-				v[gpu.FabricReady] = boolValue(manager.process != "")
-			}
+		capability, err := strconv.ParseFloat(d.info.Capability, 64)
+		if err != nil || capability >= firstRegisteringCapability {
+			return
 		}
-	case d.migEnabled: // MIG turns the NVLinks off
+		manager := s.cache.fabricManager.check(s.settings.Root)
+		if manager.needed {
+			v[gpu.FabricReady] = boolValue(manager.process != "")
+		}
+	case d.migEnabled:
+		// MIG mode turns the NVLinks off, so there's nothing to report.
 	case info.State == nvml.GPU_FABRIC_STATE_NOT_STARTED || info.State == nvml.GPU_FABRIC_STATE_IN_PROGRESS:
 		v[gpu.FabricReady] = 0
 	case info.State == nvml.GPU_FABRIC_STATE_COMPLETED && status != nvml.ERROR_NOT_SUPPORTED:
-		v[gpu.FabricReady], v[gpu.FabricError], v[gpu.FabricHealth] = 1, float64(info.Status), float64(info.HealthMask)
+		v[gpu.FabricReady] = 1
+		v[gpu.FabricError] = float64(info.Status)
+		v[gpu.FabricHealth] = float64(info.HealthMask)
 	}
 }
 

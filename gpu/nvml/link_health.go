@@ -39,19 +39,19 @@ const smallestBoard = 4
 
 // requiredLinks returns how many of a GPU's links must be up. wholeBoard means that the host has the other end of every
 // link.
-func requiredLinks(model string, counts *nvlinkCounts, hasWholeBoard bool) int {
-	if counts.down == 0 { // also true if a virtual GPU or a setting of the driver hides the links
+func requiredLinks(model string, counts *nvlinkCounts, wholeBoard bool) int {
+	if counts.down == 0 { // also true if a virtual GPU or a driver setting hides the links
 		return 0
 	}
 
 	for _, m := range boardModels {
-		switch {
-		case !m.name.MatchString(model):
-		case hasWholeBoard && counts.up+counts.down == m.links:
-			return m.links
-		default:
-			return 1
+		if !m.name.MatchString(model) {
+			continue
 		}
+		if wholeBoard && counts.up+counts.down == m.links {
+			return m.links
+		}
+		return 1
 	}
 	return 0
 }
@@ -66,31 +66,36 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 
 	// In a mesh, the GPUs are linked directly, without switches. On a whole board, at least one GPU has all of its
 	// links up. If none does, the host has only part of the board.
-	isPartOfMesh := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return len(c.direct) > 1 }) &&
-		!slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 && c.down == 0 })
+	mesh := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return len(c.direct) > 1 })
+	anyFullyUp := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 && c.down == 0 })
+	wholeBoard := hasSwitches || len(gpus) >= smallestBoard
 
 	states := map[string]gpu.NVLinks{}
-	isOneCutOff := len(gpus) < total
+	anyCutOff := len(gpus) < total
 	for i, d := range gpus {
+		if d.migEnabled {
+			continue
+		}
+
 		c := &counts[i]
 		state := gpu.NVLinks{
 			Up:           c.up,
-			IsPartOfMesh: isPartOfMesh,
+			IsPartOfMesh: mesh && !anyFullyUp,
 			IsUnknown:    c.hasError,
 			Advice:       faults.LinkAdvice(d.gpu),
-			Required:     requiredLinks(d.info.Model, c, hasSwitches || len(gpus) >= smallestBoard),
+			Required:     requiredLinks(d.info.Model, c, wholeBoard),
 		}
-
-		if !d.migEnabled {
-			states[d.info.UUID] = state
-			isOneCutOff = isOneCutOff || state.Up == 0 && state.Required > 0
+		states[d.info.UUID] = state
+		if state.Up == 0 && state.Required > 0 {
+			anyCutOff = true
 		}
 	}
 
 	// Without switches, every neighbor of an unreachable GPU loses some links too. The neighbors can still reach each
 	// other, so don't judge their links.
 	for i, d := range gpus {
-		if state := states[d.info.UUID]; isOneCutOff && len(counts[i].direct) > 1 {
+		if anyCutOff && len(counts[i].direct) > 1 {
+			state := states[d.info.UUID]
 			state.IsUnknown = true
 			states[d.info.UUID] = state
 		}
@@ -103,11 +108,12 @@ func (s *server) isAsleep(d *device, link int) bool {
 	if !s.lib.has("nvmlDeviceGetFieldValues") {
 		return false
 	}
-	// #nosec G115 -- below NVLINK_MAX_LINKS
-	state, known := sumOfFields(d.Device, []nvml.FieldValue{{
+
+	field := nvml.FieldValue{
 		FieldId: nvml.FI_DEV_NVLINK_GET_STATE,
-		ScopeId: uint32(link),
-	}})
+		ScopeId: uint32(link), // #nosec G115 -- below NVLINK_MAX_LINKS
+	}
+	state, known := sumOfFields(d.Device, []nvml.FieldValue{field})
 	return known && state == nvml.NVLINK_STATE_SLEEP
 }
 
@@ -121,9 +127,12 @@ func readLinkErrors(d nvml.Device, v values) nvml.Return {
 		return known
 	}
 
-	if read(gpu.NVLinkRecoveries, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_RECOVERY_ERROR_COUNT_TOTAL}) {
+	// GPUs before Blackwell report totals over all links.
+	hasTotals := read(gpu.NVLinkRecoveries, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_RECOVERY_ERROR_COUNT_TOTAL})
+	if hasTotals {
 		read(gpu.NVLinkReplays, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_REPLAY_ERROR_COUNT_TOTAL})
-		read(gpu.NVLinkCRCErrors, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_CRC_FLIT_ERROR_COUNT_TOTAL},
+		read(gpu.NVLinkCRCErrors,
+			nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_CRC_FLIT_ERROR_COUNT_TOTAL},
 			nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_CRC_DATA_ERROR_COUNT_TOTAL})
 		return nvml.SUCCESS
 	}
@@ -142,13 +151,14 @@ func readLinkErrors(d nvml.Device, v values) nvml.Return {
 
 // sumOfFields returns the sum of those fields that the GPU supports. known is false if it supports none of them.
 func sumOfFields(d nvml.Device, fields []nvml.FieldValue) (sum float64, known bool) {
-	if d.GetFieldValues(fields) != nvml.SUCCESS {
+	if ret := d.GetFieldValues(fields); ret != nvml.SUCCESS {
 		return 0, false
 	}
 	for _, f := range fields {
-		value, ok := fieldValue(f)
-		sum = sum + value
-		known = known || ok
+		if value, ok := fieldValue(f); ok {
+			sum += value
+			known = true
+		}
 	}
 	return sum, known
 }

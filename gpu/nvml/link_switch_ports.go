@@ -46,7 +46,8 @@ type gpuLink struct {
 // readSwitchPorts returns the switch ports of all GPUs. A GPU's links come up one by one, so each call asks again about
 // the links whose port isn't known yet.
 func (s *server) readSwitchPorts(devices []*device, p *progress) switchPorts {
-	if !s.lib.hasAll("nvmlDeviceGetNvLinkState", "nvmlDeviceGetNvLinkRemoteDeviceType", "nvmlDeviceGetNvLinkRemotePciInfo_v2", "nvmlDeviceGetFieldValues") {
+	if !s.lib.hasAll("nvmlDeviceGetNvLinkState", "nvmlDeviceGetNvLinkRemoteDeviceType",
+		"nvmlDeviceGetNvLinkRemotePciInfo_v2", "nvmlDeviceGetFieldValues") {
 		return nil
 	}
 
@@ -81,8 +82,10 @@ func (c *portCache) addPortsOf(d *device) {
 		if ret != nvml.SUCCESS || state != nvml.FEATURE_ENABLED {
 			continue
 		}
-		if kind, ret := d.GetNvLinkRemoteDeviceType(link); ret != nvml.SUCCESS || kind != nvml.NVLINK_DEVICE_TYPE_SWITCH {
-			return // the links of a GPU lead either to switches or to GPUs
+
+		kind, ret := d.GetNvLinkRemoteDeviceType(link)
+		if ret != nvml.SUCCESS || kind != nvml.NVLINK_DEVICE_TYPE_SWITCH {
+			return // a GPU's links all lead to switches, or all to other GPUs
 		}
 
 		remote, ret := d.GetNvLinkRemotePciInfo(link)
@@ -90,13 +93,17 @@ func (c *portCache) addPortsOf(d *device) {
 			return // the switches aren't on this host's PCI bus
 		}
 
-		fields := []nvml.FieldValue{{FieldId: nvml.FI_DEV_NVLINK_REMOTE_NVLINK_ID, ScopeId: uint32(link)}} // #nosec G115 -- a small number
-		if d.GetFieldValues(fields) != nvml.SUCCESS {
+		fields := []nvml.FieldValue{{
+			FieldId: nvml.FI_DEV_NVLINK_REMOTE_NVLINK_ID,
+			ScopeId: uint32(link), // #nosec G115 -- a small number
+		}}
+		if ret := d.GetFieldValues(fields); ret != nvml.SUCCESS {
 			continue
 		}
 
 		if port, ok := fieldValue(fields[0]); ok {
-			c.ports[portName(pciAddress(remote), int(port))] = d.info.UUID
+			name := portName(pciAddress(remote), int(port))
+			c.ports[name] = d.info.UUID
 			c.isNamed[key] = true
 		}
 	}

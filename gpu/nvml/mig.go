@@ -53,7 +53,8 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 		d.info.UnusableAdvice = "Use its MIG devices instead"
 	default:
 		d.info.Unusable = "MIG is enabled, but no slices exist"
-		d.info.UnusableAdvice = fmt.Sprintf("Create some (nvidia-smi mig -i %d -cgi … -C) or disable MIG (nvidia-smi -i %d -mig 0)",
+		d.info.UnusableAdvice = fmt.Sprintf(
+			"Create some (nvidia-smi mig -i %d -cgi … -C) or disable MIG (nvidia-smi -i %d -mig 0)",
 			d.info.Index, d.info.Index)
 	}
 	return found
@@ -103,14 +104,15 @@ func (s *server) migProfile(handle nvml.Device) string {
 		return ""
 	}
 
-	a, ret := handle.GetAttributes()
+	attrs, ret := handle.GetAttributes()
 	if ret != nvml.SUCCESS {
 		return ""
 	}
 
-	profile := fmt.Sprintf("%dg.%dgb", a.GpuInstanceSliceCount, (a.MemorySizeMB+1023)/1024)
-	if a.ComputeInstanceSliceCount != a.GpuInstanceSliceCount {
-		profile = fmt.Sprintf("%dc.%s", a.ComputeInstanceSliceCount, profile)
+	memoryGB := (attrs.MemorySizeMB + 1023) / 1024 // rounded up
+	profile := fmt.Sprintf("%dg.%dgb", attrs.GpuInstanceSliceCount, memoryGB)
+	if attrs.ComputeInstanceSliceCount != attrs.GpuInstanceSliceCount {
+		profile = fmt.Sprintf("%dc.%s", attrs.ComputeInstanceSliceCount, profile)
 	}
 	return profile
 }

@@ -58,11 +58,14 @@ type sample struct {
 func (s *series) add(next sample, l limits, possible bool) (float64, bool) {
 	isJump := !s.believed.at.IsZero() && l.isJump(s.believed.value, next.value)
 	confirmsJump := !s.jumped.at.IsZero() && l.confirms(s.believed.value, s.jumped.value, next.value)
+	jumpAccepted := confirmsJump && next.at.Sub(s.jumped.at) >= time.Second
+
 	switch {
-	case !possible && s.impossibleSince.IsZero():
-		s.impossibleSince = next.at
 	case !possible:
-	case !isJump, confirmsJump && next.at.Sub(s.jumped.at) >= time.Second:
+		if s.impossibleSince.IsZero() {
+			s.impossibleSince = next.at
+		}
+	case !isJump || jumpAccepted:
 		*s = series{believed: next, notice: s.notice}
 	default:
 		// Hold the jump back until a sample at least a second later confirms it.
@@ -71,12 +74,15 @@ func (s *series) add(next sample, l limits, possible bool) (float64, bool) {
 		}
 		s.impossibleSince = time.Time{}
 	}
-	return s.believed.value, !s.believed.at.IsZero() && next.at.Sub(s.believed.at) < holdTime
+
+	recent := !s.believed.at.IsZero() && next.at.Sub(s.believed.at) < holdTime
+	return s.believed.value, recent
 }
 
 // updateNotice reports whether the quantity should have a notice after its latest sample.
 func (s *series) updateNotice(now time.Time) bool {
-	return s.notice.Observe(noticeHold, now, !s.impossibleSince.IsZero() && now.Sub(s.impossibleSince) >= holdTime)
+	persistent := !s.impossibleSince.IsZero() && now.Sub(s.impossibleSince) >= holdTime
+	return s.notice.Observe(noticeHold, now, persistent)
 }
 
 // Samples returns the samples with only their believable values. For up to holdTime, the last believed value stands in
@@ -105,17 +111,29 @@ func (f *Filter) filterSample(r *gpu.Sample) {
 		f.series[r.UUID] = map[gpu.Quantity]*series{}
 	}
 
-	all, memoryMiB := f.series[r.UUID], f.memoryOf(r.UUID)
+	byQuantity := f.series[r.UUID]
+	memoryMiB := f.memoryOf(r.UUID)
+
 	values := map[gpu.Quantity]float64{}
 	hasNotice := false
 	for q, value := range r.Values {
-		if all[q] == nil {
-			all[q] = &series{}
+		s := byQuantity[q]
+		if s == nil {
+			s = &series{}
+			byQuantity[q] = s
 		}
-		if believed, ok := all[q].add(sample{value, r.At}, limitsOf(q), isPossible(q, r.Values, memoryMiB)); ok {
+
+		l := limitsOf(q)
+		possible := isPossible(q, r.Values, memoryMiB)
+		believed, ok := s.add(sample{value, r.At}, l, possible)
+		if ok {
 			values[q] = believed
 		}
-		hasNotice = all[q].updateNotice(r.At) && !limitsOf(q).isOftenWrong || hasNotice
+
+		needsNotice := s.updateNotice(r.At)
+		if needsNotice && !l.isOftenWrong {
+			hasNotice = true
+		}
 	}
 
 	r.Values = values
@@ -138,8 +156,11 @@ func (f *Filter) memoryOf(uuid string) int64 {
 
 // isPossibleUse reports whether usedMiB of a device's memory could be in use.
 func (f *Filter) isPossibleUse(uuid string, usedMiB int64) bool {
+	if usedMiB < 0 || usedMiB > maxMemoryMiB {
+		return false
+	}
 	size := f.memoryOf(uuid)
-	return 0 <= usedMiB && usedMiB <= maxMemoryMiB && (size == 0 || usedMiB <= size)
+	return size == 0 || usedMiB <= size
 }
 
 // UsedMemory returns the list without impossible values.
@@ -167,7 +188,9 @@ func (f *Filter) Processes(list []gpu.Process) (possible []gpu.Process) {
 
 // Events returns the list without events that have an impossible UUID or code.
 func Events(list []gpu.Event) []gpu.Event {
-	return slices.DeleteFunc(list, func(e gpu.Event) bool { return !validUUID.MatchString(e.UUID) || e.Code > math.MaxUint16 })
+	return slices.DeleteFunc(list, func(e gpu.Event) bool {
+		return !validUUID.MatchString(e.UUID) || e.Code > math.MaxUint16
+	})
 }
 
 // withDistinctUUIDs returns the entries whose UUID is valid and unique. If two entries share a UUID, both are dropped,
@@ -177,5 +200,8 @@ func withDistinctUUIDs[T any](list []T, uuidOf func(T) string) []T {
 	for _, entry := range list {
 		counts[uuidOf(entry)]++
 	}
-	return slices.DeleteFunc(slices.Clone(list), func(entry T) bool { return counts[uuidOf(entry)] > 1 || !validUUID.MatchString(uuidOf(entry)) })
+	return slices.DeleteFunc(slices.Clone(list), func(entry T) bool {
+		uuid := uuidOf(entry)
+		return counts[uuid] > 1 || !validUUID.MatchString(uuid)
+	})
 }

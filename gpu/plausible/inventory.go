@@ -1,7 +1,6 @@
 package plausible
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -63,23 +62,28 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 		f.impossible = map[int]*impossibleGPU{}
 	}
 
-	for _, version := range []*string{&inventory.DriverVersion, &inventory.CUDAVersion} {
-		if !validVersion.MatchString(*version) {
-			*version = ""
-		}
+	if !validVersion.MatchString(inventory.DriverVersion) {
+		inventory.DriverVersion = ""
+	}
+	if !validVersion.MatchString(inventory.CUDAVersion) {
+		inventory.CUDAVersion = ""
 	}
 
 	groups := groupByGPU(inventory)
-	believed := gpu.Inventory{Devices: []gpu.Info{}}
 	causes := f.findCauses(groups, known)
-	isReplaced := map[string]bool{} // has the UUIDs of all GPUs in believed; true: the description is a substitute
-	isDisputed := map[string]bool{} // has the UUIDs in impossible descriptions, which may belong to other GPUs
+
+	believed := gpu.Inventory{Devices: []gpu.Info{}}
+	// replaced has an entry for every GPU in believed, which is true if its description is a substitute.
+	replaced := map[string]bool{}
+	// disputed holds the UUIDs that appeared in impossible descriptions, and so may belong to other GPUs.
+	disputed := map[string]bool{}
 	for i, g := range groups {
-		f.noteCause(g.devices[0].Index, causes[i], now)
-		if d := &g.devices[0]; causes[i] == "" {
-			f.identities[d.Index] = identity{d.UUID, d.Minor}
+		reported := &g.devices[0]
+		f.noteCause(reported.Index, causes[i], now)
+		if causes[i] == "" {
+			f.identities[reported.Index] = identity{reported.UUID, reported.Minor}
 		} else {
-			isDisputed[d.UUID] = true
+			disputed[reported.UUID] = true
 			g = f.substitute(groups, causes, i, known)
 		}
 
@@ -88,15 +92,16 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 			continue
 		}
 
-		isReplaced[g.devices[0].UUID] = causes[i] != ""
+		replaced[g.devices[0].UUID] = causes[i] != ""
 		for _, d := range g.devices {
-			believed.Devices = append(believed.Devices, f.withoutJump(withPlainTexts(d), now))
+			d = withPlainTexts(d)
+			believed.Devices = append(believed.Devices, f.withoutJump(d, now))
 		}
 	}
 
 	maps.DeleteFunc(f.changes, func(uuid string, _ change) bool { return findDevice(believed.Devices, uuid) == nil })
-	believed.Links = f.filterLinks(inventory.Links, isReplaced)
-	believed.NVLinks = f.filterNVLinks(inventory.NVLinks, isReplaced, isDisputed)
+	believed.Links = f.filterLinks(inventory.Links, replaced)
+	believed.NVLinks = f.filterNVLinks(inventory.NVLinks, replaced, disputed)
 	f.listed = believed
 
 	inventory.NVLinks = maps.Clone(believed.NVLinks)
@@ -126,15 +131,20 @@ func (f *Filter) Retry() {
 // noteCause records what, if anything, is impossible in a GPU's latest description. The GPU keeps its first cause until
 // the fault clears.
 func (f *Filter) noteCause(index int, cause string, now time.Time) {
-	if f.impossible[index] == nil && cause != "" {
-		f.impossible[index] = &impossibleGPU{}
+	g := f.impossible[index]
+	if g == nil {
+		if cause == "" {
+			return
+		}
+		g = &impossibleGPU{}
+		f.impossible[index] = g
 	}
-	switch g := f.impossible[index]; {
-	case g == nil:
-	case g.history.Observe(faultHold, now, cause != ""):
-		g.cause = cmp.Or(g.cause, cause)
-	default:
+
+	active := g.history.Observe(faultHold, now, cause != "")
+	if !active {
 		g.cause = ""
+	} else if g.cause == "" {
+		g.cause = cause
 	}
 }
 
@@ -159,51 +169,66 @@ func groupByGPU(inventory *gpu.Inventory) (groups []group) {
 // findCauses returns what is impossible in each group, or "" for a group that's fine. If two GPUs claim the same UUID
 // or minor number, the one that had it before wins, and otherwise the first one does.
 func (f *Filter) findCauses(groups []group, known []gpu.Info) []string {
-	causes := make([]string, len(groups))
-	isTaken := map[any]bool{}
-	for _, wantsUnchanged := range []bool{true, false} { // two passes: unchanged GPUs take their values first
-		for i, g := range groups {
-			d := &g.devices[0]
-			old := findGPU(known, d.Index)
-			if unchanged := old != nil && old.UUID == d.UUID && old.Minor == d.Minor; unchanged != wantsUnchanged {
-				continue
-			}
+	// Check the unchanged GPUs first, so that they get to keep their values.
+	var unchanged, changed []int
+	for i, g := range groups {
+		d := &g.devices[0]
+		old := findGPU(known, d.Index)
+		if old != nil && old.UUID == d.UUID && old.Minor == d.Minor {
+			unchanged = append(unchanged, i)
+		} else {
+			changed = append(changed, i)
+		}
+	}
 
-			if causes[i] = f.findCause(g, isTaken); causes[i] == "" {
-				isTaken[d.Minor] = true
-				for _, part := range g.devices {
-					isTaken[part.UUID] = true
-				}
-			}
+	causes := make([]string, len(groups))
+	takenUUIDs := map[string]bool{}
+	takenMinors := map[int64]bool{}
+	for _, i := range slices.Concat(unchanged, changed) {
+		g := groups[i]
+		causes[i] = f.findCause(g, takenUUIDs, takenMinors)
+		if causes[i] != "" {
+			continue
+		}
+
+		takenMinors[g.devices[0].Minor] = true
+		for _, d := range g.devices {
+			takenUUIDs[d.UUID] = true
 		}
 	}
 	return causes
 }
 
 // findCause returns what is impossible in a group, given the UUIDs and minor numbers that other GPUs have taken.
-func (f *Filter) findCause(g group, isTaken map[any]bool) string {
+func (f *Filter) findCause(g group, takenUUIDs map[string]bool, takenMinors map[int64]bool) string {
 	for i, d := range g.devices {
-		of := ""
+		where := ""
+		validName := validModel.MatchString(d.Model)
 		if i > 0 {
-			of = " on a MIG device"
+			where = " on a MIG device"
+			validName = validProfile.MatchString(d.Profile)
 		}
 
 		switch {
 		case !validUUID.MatchString(d.UUID):
-			return "an invalid UUID" + of
-		case isTaken[d.UUID] || findDevice(g.devices[:i], d.UUID) != nil:
-			return "a duplicate UUID" + of
-		case i == 0 && !validModel.MatchString(d.Model) || i > 0 && !validProfile.MatchString(d.Profile):
-			return "an invalid name" + of
+			return "an invalid UUID" + where
+		case takenUUIDs[d.UUID] || findDevice(g.devices[:i], d.UUID) != nil:
+			return "a duplicate UUID" + where
+		case !validName:
+			return "an invalid name" + where
 		case !isPossibleSize(d.MemoryMiB):
-			return "an invalid memory size" + of
+			return "an invalid memory size" + where
 		}
 	}
 
-	switch d, old := &g.devices[0], f.identities[g.devices[0].Index]; {
-	case d.Minor < 0 || d.Minor > maxMinor || isTaken[d.Minor]:
+	d := &g.devices[0]
+	if d.Minor < 0 || d.Minor > maxMinor || takenMinors[d.Minor] {
 		return "an invalid minor number"
-	case old != identity{} && old != identity{d.UUID, d.Minor}: // two runs could get the same GPU
+	}
+
+	// If a GPU's identity were allowed to change, two runs could get the same GPU.
+	old := f.identities[d.Index]
+	if old != (identity{}) && old != (identity{d.UUID, d.Minor}) {
 		return "a changed UUID or minor number"
 	}
 	return ""
@@ -228,7 +253,8 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 
 	// Prefer the GPU's entry in the previous result, along with its MIG devices.
 	for _, g := range groupByGPU(&f.listed) {
-		if uuid := g.devices[0].UUID; uuid == f.identities[d.Index].uuid && isFree(uuid) {
+		uuid := g.devices[0].UUID
+		if uuid == f.identities[d.Index].uuid && isFree(uuid) {
 			return g
 		}
 	}
@@ -265,16 +291,18 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 // withPlainTexts returns d with every string field emptied that's too long or isn't printable. Unusable and
 // UnusableAdvice are left alone, because they don't come from the driver.
 func withPlainTexts(d gpu.Info) gpu.Info {
-	unusable := d.Unusable
-	advice := d.UnusableAdvice
-	for v, i := reflect.ValueOf(&d).Elem(), 0; i < v.NumField(); i++ {
-		if field := v.Field(i); field.Kind() == reflect.String && !plainText.MatchString(field.String()) {
+	plain := d
+	fields := reflect.ValueOf(&plain).Elem()
+	for i := range fields.NumField() {
+		field := fields.Field(i)
+		if field.Kind() == reflect.String && !plainText.MatchString(field.String()) {
 			field.SetString("")
 		}
 	}
-	d.Unusable = unusable
-	d.UnusableAdvice = advice
-	return d
+
+	plain.Unusable = d.Unusable
+	plain.UnusableAdvice = d.UnusableAdvice
+	return plain
 }
 
 // change records a device's new steadyValues, which differ from the believed ones, and when they first appeared.

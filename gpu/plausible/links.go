@@ -1,6 +1,7 @@
 package plausible
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -13,34 +14,44 @@ import (
 // result.
 
 // filterLinks returns one link for each pair of believed GPUs, sorted by UUID. A replaced GPU keeps its earlier links.
-func (f *Filter) filterLinks(links []gpu.Link, isReplaced map[string]bool) (believed []gpu.Link) {
+func (f *Filter) filterLinks(links []gpu.Link, replaced map[string]bool) []gpu.Link {
 	type pair struct{ a, b string }
 	byPair := map[pair]gpu.Link{}
 
 	// The previous links come first, so that new ones overwrite them.
 	for _, l := range slices.Concat(f.listed.Links, links) {
-		_, hasA := isReplaced[l.A]
-		_, hasB := isReplaced[l.B]
-		_, hasPair := byPair[pair{l.A, l.B}]
-		valid := hasA && hasB && l.A != l.B && 0 <= l.NVLink && l.NVLink <= maxNVLinks
-		keepsEarlier := hasPair && (isReplaced[l.A] || isReplaced[l.B])
-		if valid && !keepsEarlier {
-			byPair[pair{l.A, l.B}] = l
+		replacedA, believedA := replaced[l.A]
+		replacedB, believedB := replaced[l.B]
+		if !believedA || !believedB || l.A == l.B {
+			continue
 		}
+		if l.NVLink < 0 || l.NVLink > maxNVLinks {
+			continue
+		}
+
+		key := pair{l.A, l.B}
+		_, hasEarlier := byPair[key]
+		if hasEarlier && (replacedA || replacedB) {
+			continue
+		}
+		byPair[key] = l
 	}
 
-	for _, key := range slices.SortedFunc(maps.Keys(byPair), func(x, y pair) int { return slices.Compare([]string{x.a, x.b}, []string{y.a, y.b}) }) {
-		believed = append(believed, byPair[key])
-	}
-	return believed
+	return slices.SortedFunc(maps.Values(byPair), func(x, y gpu.Link) int {
+		return cmp.Or(cmp.Compare(x.A, y.A), cmp.Compare(x.B, y.B))
+	})
 }
 
 // filterNVLinks returns the NVLink states of the believed GPUs. A GPU keeps its earlier state if it was replaced, if
 // the new state is impossible, or if the new state may belong to another GPU with the same UUID (disputed).
-func (f *Filter) filterNVLinks(states map[string]gpu.NVLinks, isReplaced, isDisputed map[string]bool) (believed map[string]gpu.NVLinks) {
-	for uuid := range isReplaced {
+func (f *Filter) filterNVLinks(
+	states map[string]gpu.NVLinks, replaced, disputed map[string]bool,
+) map[string]gpu.NVLinks {
+	var believed map[string]gpu.NVLinks
+	for uuid := range replaced {
 		state, ok := states[uuid]
-		if isReplaced[uuid] || isDisputed[uuid] || state.Up < 0 || state.Up > maxNVLinks {
+		impossible := state.Up < 0 || state.Up > maxNVLinks
+		if replaced[uuid] || disputed[uuid] || impossible {
 			state, ok = f.listed.NVLinks[uuid]
 		}
 		if !ok {

@@ -88,8 +88,12 @@ const maxPowerFactor = 3
 func isPossible(q gpu.Quantity, values map[gpu.Quantity]float64, memoryMiB int64) bool {
 	value := values[q]
 	l := limitsOf(q)
-	if !(l.least <= value && value <= l.most) || value == math.MaxUint32 { // drivers set all bits of a value that isn't available
+	inRange := l.least <= value && value <= l.most // false for NaN
+	if !inRange {
 		return false
+	}
+	if value == math.MaxUint32 {
+		return false // drivers set all bits to mean that a value isn't available
 	}
 
 	switch q {
@@ -97,21 +101,30 @@ func isPossible(q gpu.Quantity, values map[gpu.Quantity]float64, memoryMiB int64
 		limit := values[gpu.PowerLimit]
 		return limit < 1 || value <= maxPowerFactor*limit
 	case gpu.MemoryTotal:
-		return memoryMiB == 0 || math.Abs(value/mib-float64(memoryMiB)) <= float64(memoryMiB)/10
+		// The total must be within 10% of the size in the inventory.
+		size := float64(memoryMiB)
+		return memoryMiB == 0 || math.Abs(value/mib-size) <= size/10
 	case gpu.MemoryUsed, gpu.MemoryFree:
 		total, hasTotal := values[gpu.MemoryTotal]
-		return !hasTotal || value <= total && isPossible(gpu.MemoryTotal, values, memoryMiB)
+		if !hasTotal {
+			return true
+		}
+		return value <= total && isPossible(gpu.MemoryTotal, values, memoryMiB)
 	}
 	return true
 }
 
 // isJump reports whether a change in value needs a second sample before it's believed.
 func (l limits) isJump(from, to float64) bool {
-	return l.isCounter && to < from || l.leap > 0 && math.Abs(to-from) > l.leap
+	if l.isCounter && to < from {
+		return true
+	}
+	return l.leap > 0 && math.Abs(to-from) > l.leap
 }
 
 // confirms reports whether the next value makes a jump believable. It does if it stays near the new level. A counter
 // may also keep rising, because counters really can grow that fast.
 func (l limits) confirms(believed, jumped, next float64) bool {
-	return !l.isJump(jumped, next) || l.isCounter && believed < jumped && jumped <= next
+	keepsRising := l.isCounter && believed < jumped && jumped <= next
+	return keepsRising || !l.isJump(jumped, next)
 }

@@ -11,11 +11,17 @@ import (
 // period is the part of a repeating cycle that lies between two offsets.
 type period struct{ from, to, cycle time.Duration }
 
-func (p period) contains(age time.Duration) bool { return p.from <= age%p.cycle && age%p.cycle < p.to }
+// contains reports whether age, measured from the start of the first cycle, falls within the period.
+func (p period) contains(age time.Duration) bool {
+	offset := age % p.cycle
+	return p.from <= offset && offset < p.to
+}
 
 var (
-	idlePeriod  = period{3 * time.Minute, 10 * time.Minute, 30 * time.Minute} // since a run has got the device
-	faultPeriod = period{10 * time.Minute, 20 * time.Minute, 2 * time.Hour}   // since the start of the driver
+	// idlePeriod is measured from the time that a run got the device.
+	idlePeriod = period{from: 3 * time.Minute, to: 10 * time.Minute, cycle: 30 * time.Minute}
+	// faultPeriod is measured from the time that the driver started.
+	faultPeriod = period{from: 10 * time.Minute, to: 20 * time.Minute, cycle: 2 * time.Hour}
 )
 
 var simulatedFault = gpu.Fault{
@@ -64,20 +70,29 @@ func (m *mishaps) isIdle(uuid string, held bool, now time.Time) bool {
 // isBroken reports whether a device is broken, given its index and the number of devices. Only the last device fails,
 // and never if it's the only one. m may be nil.
 func (m *mishaps) isBroken(index, count int, now time.Time) bool {
-	if m == nil || index == 0 || index != count-1 || !faultPeriod.contains(now.Sub(m.started)) {
+	if m == nil || index == 0 || index != count-1 {
 		return false
 	}
+
+	age := now.Sub(m.started)
+	if !faultPeriod.contains(age) {
+		return false
+	}
+
+	// A reset clears the fault for the rest of this cycle.
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	began := now.Add(faultPeriod.from - now.Sub(m.started)%faultPeriod.cycle)
-	return m.resetAt[index].Before(began)
+	faultStart := now.Add(faultPeriod.from - age%faultPeriod.cycle)
+	return m.resetAt[index].Before(faultStart)
 }
 
 // noteReset clears the current fault of the device with the given index. m may be nil.
 func (m *mishaps) noteReset(index int, now time.Time) {
-	if m != nil {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.resetAt[index] = now
+	if m == nil {
+		return
 	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.resetAt[index] = now
 }

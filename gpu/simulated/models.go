@@ -75,7 +75,8 @@ func Types() []string {
 func Parse(s string) (Simulation, error) {
 	name, number, ok := strings.Cut(strings.TrimSpace(s), ":")
 	if !ok || name == "" {
-		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: expected MODEL:COUNT, e.g. %s:8", s, models[0].Type())
+		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: expected MODEL:COUNT, e.g. %s:8",
+			s, models[0].Type())
 	}
 
 	at := slices.IndexFunc(models, func(m Model) bool { return gpu.Matches(name, &gpu.Info{Type: m.Type()}) })

@@ -22,7 +22,12 @@ func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	for i, d := range s.inventory.Devices {
 		held := s.IsHeld != nil && s.IsHeld(d.UUID)
 		work, memory := simulatedUse(d.UUID, now, held)
-		if s.mishaps.isIdle(d.UUID, held, now) || held && s.IsIdle != nil && s.IsIdle(d.UUID) {
+
+		idle := s.mishaps.isIdle(d.UUID, held, now)
+		if !idle && held && s.IsIdle != nil {
+			idle = s.IsIdle(d.UUID)
+		}
+		if idle {
 			work = 0
 		}
 
@@ -30,7 +35,10 @@ func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 			work = 0
 			samples[i].Fault = simulatedFault
 		}
-		samples[i].UUID, samples[i].At, samples[i].Values = d.UUID, now, s.model.Values(d.UUID, work, memory)
+
+		samples[i].UUID = d.UUID
+		samples[i].At = now
+		samples[i].Values = s.model.Values(d.UUID, work, memory)
 	}
 	return samples, nil
 }
@@ -58,13 +66,15 @@ const (
 // simulatedUse returns a device's compute utilization and the fraction of its memory in use. For a held device, both
 // follow sine waves.
 func simulatedUse(uuid string, at time.Time, held bool) (work, memory float64) {
-	phase := phaseOf(uuid)
-	angle := 2 * math.Pi * math.Mod(float64(at.UnixMilli())/float64(wavePeriod.Milliseconds()), 1)
-	wave := math.Sin(angle + 2*math.Pi*phase)
-	if held {
-		work = workUsage + waveHeight*wave
-		memory = workMemory + waveMemory*math.Sin(3*angle+2*math.Pi*phase)
+	if !held {
+		return 0, 0
 	}
+
+	periods := float64(at.UnixMilli()) / float64(wavePeriod.Milliseconds())
+	angle := 2 * math.Pi * math.Mod(periods, 1)
+	phase := phaseOf(uuid)
+	work = workUsage + waveHeight*math.Sin(angle+2*math.Pi*phase)
+	memory = workMemory + waveMemory*math.Sin(3*angle+2*math.Pi*phase)
 	return work, memory
 }
 

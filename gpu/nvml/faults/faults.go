@@ -12,12 +12,14 @@ import (
 
 // Lost returns the fault for a GPU that the driver has lost. index is the GPU's index in nvidia-smi, or -1 if unknown.
 func Lost(index int, cause string) gpu.Fault {
-	return newFault(gpu.ReasonLost, gpu.Broken, index, "driver lost contact with GPU INDEX ("+cause+")", adviceResetOrReboot)
+	return newFault(gpu.ReasonLost, gpu.Broken, index,
+		"driver lost contact with GPU INDEX ("+cause+")", adviceResetOrReboot)
 }
 
 // Unresponsive returns the fault for a GPU whose driver calls hang, crash or return errors.
 func Unresponsive(index int, cause string) gpu.Fault {
-	return newFault(gpu.ReasonUnresponsive, gpu.Broken, index, "GPU INDEX isn't responding ("+cause+")", adviceResetOrReboot)
+	return newFault(gpu.ReasonUnresponsive, gpu.Broken, index,
+		"GPU INDEX isn't responding ("+cause+")", adviceResetOrReboot)
 }
 
 // Impossible returns the fault for a GPU whose description contains a value that no GPU can have. Programs
@@ -61,9 +63,11 @@ var (
 	adviceRebootHost    = advice{gpu.RepairReboot, "To reboot the node: " + rebootCommand}
 	adviceReboot        = advice{gpu.RepairReboot, doIfItReturns + ". " + adviceRebootHost.text}
 	adviceResetLater    = advice{gpu.RepairReset, "Reset the GPU when convenient: " + repairCommand}
-	adviceReplace       = advice{gpu.RepairReset, "Replace the GPU if this happens again. To reset it: " + repairCommand}
-	adviceCheckLinks    = advice{gpu.RepairReset,
-		"Check the NVLinks on GPU INDEX (nvidia-smi nvlink -s -e -i INDEX) and its peers, then reset it: " + repairCommand}
+	adviceReplace       = advice{gpu.RepairReset,
+		"Replace the GPU if this happens again. To reset it: " + repairCommand}
+	adviceCheckLinks = advice{gpu.RepairReset,
+		"Check the NVLinks on GPU INDEX (nvidia-smi nvlink -s -e -i INDEX) and its peers, then reset it: " +
+			repairCommand}
 	adviceCheckPower = advice{"", "Check the GPU's power cables"}
 )
 
@@ -84,7 +88,8 @@ var recoveryActions = map[int]recoveryAction{
 	1: {gpu.Broken, adviceReset},
 	2: {gpu.Broken, adviceRebootHost},
 	3: {gpu.Worn, advice{"", "Stop all runs on GPUs connected to GPU INDEX over NVLink"}},
-	4: {gpu.Broken, advice{gpu.RepairReset, "Stop all runs on GPUs connected to GPU INDEX over NVLink, then reset it: " + repairCommand}},
+	4: {gpu.Broken, advice{gpu.RepairReset,
+		"Stop all runs on GPUs connected to GPU INDEX over NVLink, then reset it: " + repairCommand}},
 	5: {gpu.Broken, advice{"", "Recover the GPU's IMEX domain"}},
 	6: {gpu.Broken, advice{gpu.RepairReboot, "Reset the GPU's PCIe bus, or reboot the node: " + rebootCommand}},
 	7: {gpu.Broken, advice{gpu.RepairReboot, "Do a full system reset, or reboot the node: " + rebootCommand}},

@@ -67,7 +67,8 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 	case linkFault != 0:
 		// Keep the fault that JudgeEvent set.
 	case other != 0:
-		e.Fault, e.Notice = gpu.Fault{}, xidNotice{"non-fatal NVLink error", doIfItReturns}.of(e.Code, index)
+		e.Fault = gpu.Fault{}
+		e.Notice = xidNotice{"non-fatal NVLink error", doIfItReturns}.of(e.Code, index)
 	default:
 		e.Fault = gpu.Fault{}
 	}
@@ -76,16 +77,18 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 // IsFatalToFabric reports whether a fatal NVSwitch error stops all GPUs, even if it names a single port. NVIDIA's
 // Fabric Manager guide lists these errors as always fatal.
 func IsFatalToFabric(code uint64) bool {
-	return code == 12020 || code == 22003 || code == 22011 || code >= 23001 && code <= 23017
+	return code == 12020 || code == 22003 || code == 22011 || (code >= 23001 && code <= 23017)
 }
 
 // OfSwitch returns a GPU's fault after a fatal error in the NVSwitch at the given PCI address. ownPort means that the
 // error affects only the port that this GPU is connected to.
-func OfSwitch(code uint64, address string, index int, isOwnPort bool) gpu.Fault {
+func OfSwitch(code uint64, address string, index int, ownPort bool) gpu.Fault {
 	reason := gpu.ReasonPrefixSwitchError + fmt.Sprint(code)
-	if isOwnPort {
+	if ownPort {
 		cause := fmt.Sprintf("fatal error on the NVSwitch %s port for GPU INDEX (SXid %d)", address, code)
 		return newFault(reason, gpu.Broken, index, cause, adviceResetOrReboot)
 	}
-	return newFault(reason, gpu.HostDown, index, fmt.Sprintf("fatal error on NVSwitch %s (SXid %d)", address, code), adviceReboot)
+
+	cause := fmt.Sprintf("fatal error on NVSwitch %s (SXid %d)", address, code)
+	return newFault(reason, gpu.HostDown, index, cause, adviceReboot)
 }

@@ -13,8 +13,9 @@ type values = map[gpu.Quantity]float64
 // JudgeSample sets a sample's fault and notices. A fault keeps new runs off the GPU, although current runs continue if
 // its severity is gpu.Worn. A notice is only informational. index is the GPU's index in nvidia-smi, and replaces the
 // word INDEX in all of the messages below. gpu/nvml/DESIGN.md gives the source of each rule.
-func JudgeSample(r *gpu.Sample, index int) {
-	r.Fault, r.Notices = OfSample(r.Values, index), append(r.Notices, noticesOf(r.Values, index)...)
+func JudgeSample(sample *gpu.Sample, index int) {
+	sample.Fault = OfSample(sample.Values, index)
+	sample.Notices = append(sample.Notices, noticesOf(sample.Values, index)...)
 }
 
 // OfSample returns the most serious fault that a GPU's values show, or the zero Fault if they show none.
@@ -27,7 +28,16 @@ func OfSample(v values, index int) gpu.Fault {
 	if action.Severity.IsBroken() {
 		return action
 	}
-	return cmp.Or(setupFault(v, index), action, memoryFault(v, index), eccModeFault(v, index), fabricFault(v, index), slowdownFault(v, index))
+
+	// Take the first of the remaining faults, in order of their effect on runs.
+	return cmp.Or(
+		setupFault(v, index),
+		action,
+		memoryFault(v, index),
+		eccModeFault(v, index),
+		fabricFault(v, index),
+		slowdownFault(v, index),
+	)
 }
 
 // actionFault returns a fault if the driver recommends a recovery action for the GPU.
@@ -41,24 +51,28 @@ func actionFault(v values, index int) gpu.Fault {
 	if !ok {
 		action = recoveryAction{gpu.Broken, advice{"", "Look up this action in NVIDIA's documentation"}}
 	}
-	return newFault(gpu.ReasonRecoveryAction, action.severity, index, fmt.Sprintf("driver recommends recovery action %d", number), action.do)
+	cause := fmt.Sprintf("driver recommends recovery action %d", number)
+	return newFault(gpu.ReasonRecoveryAction, action.severity, index, cause, action.do)
 }
 
 var (
 	adviceStartFabric = advice{"",
 		"Start it with systemctl enable --now nvidia-fabricmanager (run this on the switch trays for NVL72). " +
 			"If that doesn't help, make sure it matches the driver version and check journalctl -u nvidia-fabricmanager"}
-	adviceCheckFabric = advice{gpu.RepairReset, "Check nvidia-smi -q -i INDEX and the Fabric Manager log. " + adviceResetOrReboot.text}
-	adviceReturnCard  = advice{"", "Run nvidia-bug-report.sh and ask your vendor to replace the GPU"}
+	adviceCheckFabric = advice{gpu.RepairReset,
+		"Check nvidia-smi -q -i INDEX and the Fabric Manager log. " + adviceResetOrReboot.text}
+	adviceReturnCard = advice{"", "Run nvidia-bug-report.sh and ask your vendor to replace the GPU"}
 )
 
 // setupFault returns a fault if no program can start on the GPU, even though its hardware works.
 func setupFault(v values, index int) gpu.Fault {
-	switch isReady, hasFabric := v[gpu.FabricReady]; {
-	case hasFabric && isReady == 0:
-		return newFault(gpu.ReasonFabricDown, "", index, "Fabric Manager isn't ready, so CUDA fails with error 802", adviceStartFabric)
-	case v[gpu.ComputeMode] == gpu.ComputeProhibited:
-		return newFault(gpu.ReasonComputeProhibited, "", index, "compute mode is set to Prohibited on GPU INDEX", adviceDefaultMode)
+	if ready, ok := v[gpu.FabricReady]; ok && ready == 0 {
+		return newFault(gpu.ReasonFabricDown, "", index,
+			"Fabric Manager isn't ready, so CUDA fails with error 802", adviceStartFabric)
+	}
+	if v[gpu.ComputeMode] == gpu.ComputeProhibited {
+		return newFault(gpu.ReasonComputeProhibited, "", index,
+			"compute mode is set to Prohibited on GPU INDEX", adviceDefaultMode)
 	}
 	return gpu.Fault{}
 }
@@ -76,19 +90,23 @@ const (
 func memoryFault(v values, index int) gpu.Fault {
 	switch {
 	case v[gpu.SRAMLimitExceeded] == 1:
-		return newFault(gpu.ReasonSRAMLimit, gpu.Worn, index, "GPU INDEX exceeded NVIDIA's limit for uncorrectable SRAM errors", adviceReturnCard)
+		return newFault(gpu.ReasonSRAMLimit, gpu.Worn, index,
+			"GPU INDEX exceeded NVIDIA's limit for uncorrectable SRAM errors", adviceReturnCard)
 	case v[gpu.MemoryUnrepairable] == 1:
-		return newFault(gpu.ReasonMemoryUnrepairable, gpu.Worn, index, "GPU INDEX has unrepairable memory", adviceReturnCard)
+		return newFault(gpu.ReasonMemoryUnrepairable, gpu.Worn, index,
+			"GPU INDEX has unrepairable memory", adviceReturnCard)
 	case v[gpu.RemapPending] == 1:
 		return newFault(gpu.ReasonRemapPending, gpu.Worn, index, "memory row remapping is pending", adviceResetLater)
 	case v[gpu.RetirementPending] == 1:
-		return newFault(gpu.ReasonRetirementPending, gpu.Worn, index, "memory page retirement is pending", adviceResetLater)
+		return newFault(gpu.ReasonRetirementPending, gpu.Worn, index,
+			"memory page retirement is pending", adviceResetLater)
 	case v[gpu.InfoROMCorrupt] == 1:
-		return newFault(gpu.ReasonInfoROMCorrupt, gpu.Worn, index, "InfoROM is corrupted on GPU INDEX",
-			advice{gpu.RepairReset, "If a GPU reset doesn't help, ask your vendor to reflash the InfoROM. " + adviceReset.text})
+		do := advice{gpu.RepairReset,
+			"If a GPU reset doesn't help, ask your vendor to reflash the InfoROM. " + adviceReset.text}
+		return newFault(gpu.ReasonInfoROMCorrupt, gpu.Worn, index, "InfoROM is corrupted on GPU INDEX", do)
 	case v[gpu.RetiredPagesCorrected]+v[gpu.RetiredPagesUncorrected] >= maxRetiredPages:
-		return newFault(gpu.ReasonRetiredPagesLimit, gpu.Worn, index,
-			fmt.Sprintf("GPU INDEX reached NVIDIA's limit of %d retired memory pages", maxRetiredPages), adviceReturnCard)
+		cause := fmt.Sprintf("GPU INDEX reached NVIDIA's limit of %d retired memory pages", maxRetiredPages)
+		return newFault(gpu.ReasonRetiredPagesLimit, gpu.Worn, index, cause, adviceReturnCard)
 	}
 	return gpu.Fault{}
 }
@@ -96,11 +114,14 @@ func memoryFault(v values, index int) gpu.Fault {
 // eccModeFault returns a fault if an operator has changed the GPU's ECC mode, but the change hasn't taken effect yet.
 func eccModeFault(v values, index int) gpu.Fault {
 	current, hasCurrent := v[gpu.ECCMode]
-	if next, hasNext := v[gpu.NextECCMode]; !hasCurrent || !hasNext || next == current {
+	next, hasNext := v[gpu.NextECCMode]
+	if !hasCurrent || !hasNext || next == current {
 		return gpu.Fault{}
 	}
-	return newFault(gpu.ReasonECCModePending, gpu.Worn, index, "ECC mode change on GPU INDEX requires a reboot",
-		advice{gpu.RepairReboot, fmt.Sprintf("Undo the change (nvidia-smi -e %.0f -i INDEX) or reboot the node: %s", current, rebootCommand)})
+
+	do := advice{gpu.RepairReboot,
+		fmt.Sprintf("Undo the change (nvidia-smi -e %.0f -i INDEX) or reboot the node: %s", current, rebootCommand)}
+	return newFault(gpu.ReasonECCModePending, gpu.Worn, index, "ECC mode change on GPU INDEX requires a reboot", do)
 }
 
 // fabricProblems lists the fields of gpu.FabricHealth (NVML_GPU_FABRIC_HEALTH_MASK_…) by bit offset. Each field is two
@@ -108,28 +129,37 @@ func eccModeFault(v values, index int) gpu.Fault {
 var fabricProblems = []struct {
 	shift int
 	text  string
-}{{4, "has an unhealthy route"}, {0, "has degraded bandwidth"}, {2, "is recovering a route"}, {6, "is recovering from a timeout"}}
+}{
+	{4, "has an unhealthy route"},
+	{0, "has degraded bandwidth"},
+	{2, "is recovering a route"},
+	{6, "is recovering from a timeout"},
+}
 
 // fabricFault returns a fault if the GPU failed to register with the fabric manager, or if its fabric is unhealthy.
 func fabricFault(v values, index int) gpu.Fault {
-	problem := ""
-	mask := uint32(v[gpu.FabricHealth])
+	fault := func(problem string) gpu.Fault {
+		return newFault(gpu.ReasonFabricUnhealthy, gpu.Worn, index,
+			"NVLink fabric for GPU INDEX "+problem, adviceCheckFabric)
+	}
+
 	if v[gpu.FabricError] != 0 {
-		problem = "reported a registration failure"
-	} else if mask>>8&0xf > 1 { // bits 8 to 11 rate the configuration; 0: not supported, 1: correct
-		problem = "is misconfigured"
+		return fault("reported a registration failure")
+	}
+
+	// Bits 8 to 11 rate the configuration. 0 means that the rating isn't supported, and 1 that it's correct.
+	mask := uint32(v[gpu.FabricHealth])
+	configuration := (mask >> 8) & 0b1111
+	if configuration > 1 {
+		return fault("is misconfigured")
 	}
 
 	for _, p := range fabricProblems {
-		if problem == "" && mask>>p.shift&3 == 1 {
-			problem = p.text
+		if (mask>>p.shift)&0b11 == 1 {
+			return fault(p.text)
 		}
 	}
-
-	if problem == "" {
-		return gpu.Fault{}
-	}
-	return newFault(gpu.ReasonFabricUnhealthy, gpu.Worn, index, "NVLink fabric for GPU INDEX "+problem, adviceCheckFabric)
+	return gpu.Fault{}
 }
 
 const checkCooling = "Check the fans, air filters and room temperature"
@@ -137,7 +167,8 @@ const checkCooling = "Check the fans, air filters and room temperature"
 // slowdownFault returns a fault if the GPU's hardware is protecting itself by running at half speed or less.
 func slowdownFault(v values, index int) gpu.Fault {
 	var cause, do string
-	switch mask := uint64(v[gpu.ThrottleReasons]); {
+	mask := uint64(v[gpu.ThrottleReasons])
+	switch {
 	case mask&gpu.ThrottledByPowerSupply != 0:
 		cause = "power brake"
 		do = "Check the power supplies, power cables and BMC log"
@@ -150,33 +181,48 @@ func slowdownFault(v values, index int) gpu.Fault {
 	default:
 		return gpu.Fault{}
 	}
-	return newFault(gpu.ReasonHardwareSlowdown, gpu.Worn, index, "GPU INDEX is throttled to half speed or less ("+cause+")", advice{"", do})
+
+	return newFault(gpu.ReasonHardwareSlowdown, gpu.Worn, index,
+		"GPU INDEX is throttled to half speed or less ("+cause+")", advice{"", do})
 }
 
 // noticesOf returns the problems that a GPU's values show, but that don't keep runs off it.
 func noticesOf(v values, index int) (notices []gpu.Notice) {
-	add := func(found bool, reason, finding, do string) {
-		if found {
-			notices = append(notices, gpu.Notice{Reason: reason, Text: newText(finding, do, index)})
-		}
+	add := func(reason, finding, do string) {
+		notices = append(notices, gpu.Notice{Reason: reason, Text: newText(finding, do, index)})
 	}
 
 	width := v[gpu.PCIeWidth]
-	normal := v[gpu.PCIeMaxWidth]
-	add(width > 0 && width < normal, gpu.ReasonPCIeNarrow,
-		fmt.Sprintf("PCIe link is running at x%.0f instead of x%.0f, which slows GPU transfers", width, normal),
-		"Power off the node and reseat the card and its riser")
+	maxWidth := v[gpu.PCIeMaxWidth]
+	if width > 0 && width < maxWidth {
+		add(gpu.ReasonPCIeNarrow,
+			fmt.Sprintf("PCIe link is running at x%.0f instead of x%.0f, which slows GPU transfers", width, maxWidth),
+			"Power off the node and reseat the card and its riser")
+	}
 
-	add(uint64(v[gpu.ThrottleReasons])&gpu.ThrottledByHeat != 0, gpu.ReasonTooHot, "GPU is thermally throttled", checkCooling)
-	add(v[gpu.ComputeMode] == gpu.ComputeExclusive, gpu.ReasonExclusiveProcess,
-		"compute mode is set to Exclusive Process, so runs can't share the GPU", adviceDefaultMode.text)
+	if uint64(v[gpu.ThrottleReasons])&gpu.ThrottledByHeat != 0 {
+		add(gpu.ReasonTooHot, "GPU is thermally throttled", checkCooling)
+	}
 
-	add(v[gpu.ECCUncorrected] > 0, gpu.ReasonMemoryErrors, "uncorrectable memory errors since the driver was loaded", adviceResetLater.text)
-	add(v[gpu.RetiredPagesUncorrected] > maxUncorrectedPages || v[gpu.RemappedRowsUncorrected] >= maxUncorrectedRows, gpu.ReasonMemoryWear,
-		"many memory pages or rows were retired after uncorrectable errors", "Ask your vendor to run field diagnostics")
+	if v[gpu.ComputeMode] == gpu.ComputeExclusive {
+		add(gpu.ReasonExclusiveProcess,
+			"compute mode is set to Exclusive Process, so runs can't share the GPU", adviceDefaultMode.text)
+	}
 
-	// The advice doesn't name berth admin device repair: that command reboots only for a fault, and this is a notice.
-	add(v[gpu.RepairPending] == 1, "spare_pending", "memory channel or compute unit repair is pending",
-		"Drain and reboot the node when convenient")
+	if v[gpu.ECCUncorrected] > 0 {
+		add(gpu.ReasonMemoryErrors, "uncorrectable memory errors since the driver was loaded", adviceResetLater.text)
+	}
+
+	if v[gpu.RetiredPagesUncorrected] > maxUncorrectedPages || v[gpu.RemappedRowsUncorrected] >= maxUncorrectedRows {
+		add(gpu.ReasonMemoryWear,
+			"many memory pages or rows were retired after uncorrectable errors",
+			"Ask your vendor to run field diagnostics")
+	}
+
+	if v[gpu.RepairPending] == 1 {
+		// The advice doesn't suggest "berth admin device repair", because that command reboots only for a fault.
+		add("spare_pending", "memory channel or compute unit repair is pending",
+			"Drain and reboot the node when convenient")
+	}
 	return notices
 }

@@ -79,8 +79,10 @@ var xidNotices = map[uint64]xidNotice{
 
 // harmlessXids lists the errors that NVIDIA's catalog says to ignore, or whose number alone doesn't indicate a fault.
 // 16 and 56 affect only display output.
-var harmlessXids = []uint64{14, 16, 37, 38, 44, 56, 66, 67, 106, 107, 108, 137, 141, 144, 145, 146, 147, 148, 149, 150, 152, 153,
-	newActionXid, 162, 163, 164, 165}
+var harmlessXids = []uint64{
+	14, 16, 37, 38, 44, 56, 66, 67, 106, 107, 108, 137, 141, 144, 145, 146, 147, 148, 149, 150, 152, 153,
+	newActionXid, 162, 163, 164, 165,
+}
 
 // programErrors lists the errors that terminate a program on the GPU, but leave the GPU healthy.
 var programErrors = map[uint64]string{
@@ -94,8 +96,10 @@ var programErrors = map[uint64]string{
 }
 
 // rareProgramErrors lists the other errors for which NVIDIA's catalog recommends restarting the program.
-var rareProgramErrors = []uint64{8, 11, 25, 32, 39, 40, 41, 60, 70, 71, 72, 75, 76, 77, 80, 82, 83, 84, 85, 86, 88, 89,
-	96, 97, 98, 99, 100, 101, 102, 103, 104, 105, 126, 127, 128, 129, 130, 131, 132, 133, 134, 135, 139}
+var rareProgramErrors = []uint64{
+	8, 11, 25, 32, 39, 40, 41, 60, 70, 71, 72, 75, 76, 77, 80, 82, 83, 84, 85, 86, 88, 89,
+	96, 97, 98, 99, 100, 101, 102, 103, 104, 105, 126, 127, 128, 129, 130, 131, 132, 133, 134, 135, 139,
+}
 
 const (
 	// CleanupXid reports that the driver has terminated a program's work. If it comes with another Xid on the same GPU,
@@ -118,13 +122,15 @@ func JudgeEvent(e *gpu.Event, index int) {
 		return
 	}
 
-	e.HasNewAction, e.IfRepeated = e.Code == newActionXid, repetitionNotice(e.Code, index)
-	program := programErrors[e.Code]
+	e.HasNewAction = e.Code == newActionXid
+	e.IfRepeated = repetitionNotice(e.Code, index)
+
+	programError := programErrors[e.Code]
 	if slices.Contains(rareProgramErrors, e.Code) {
-		program = "your process caused a GPU error"
+		programError = "your process caused a GPU error"
 	}
-	if program != "" {
-		e.ProgramError = gpu.Fault{Reason: xidReason(e.Code), Text: message.Plain(withXid(program, e.Code))}
+	if programError != "" {
+		e.ProgramError = gpu.Fault{Reason: xidReason(e.Code), Text: message.Plain(withXid(programError, e.Code))}
 	}
 
 	fault, isFault := xidFaults[e.Code]
@@ -133,9 +139,13 @@ func JudgeEvent(e *gpu.Event, index int) {
 		e.MayBeOfGraphics = e.Code == contextSwitchXid
 	}
 
-	if notice, ok := xidNotices[e.Code]; ok {
+	notice, isNotice := xidNotices[e.Code]
+	if isNotice {
 		e.Notice = notice.of(e.Code, index)
-	} else if program == "" && !isFault && !slices.Contains(harmlessXids, e.Code) {
+	}
+
+	known := programError != "" || isFault || isNotice || slices.Contains(harmlessXids, e.Code)
+	if !known {
 		e.Notice = xidNotice{"unknown GPU error", "Look it up at docs.nvidia.com/deploy/xid-errors"}.of(e.Code, index)
 	}
 }
@@ -147,7 +157,8 @@ func repetitionNotice(code uint64, index int) gpu.Notice {
 		return gpu.Notice{
 			Reason: "xid_13_31_repeated",
 			Text: newText(
-				"consecutive runs by different users hit Xid 13 or 31, which may point to faulty hardware", doDiagnostics, index),
+				"consecutive runs by different users hit Xid 13 or 31, which may point to faulty hardware",
+				doDiagnostics, index),
 		}
 	case CleanupXid:
 		return gpu.Notice{

@@ -70,7 +70,8 @@ func (l *Log) Read() (Batch, error) {
 			continue
 		}
 
-		switch report := l.parser.parse(r.text); report.Kind {
+		report := l.parser.parse(r.text)
+		switch report.Kind {
 		case driverLoaded:
 			batch.Reports = nil
 		case Xid, OffTheBus, FatalSXid:
@@ -114,9 +115,14 @@ func (p Position) Create() error {
 
 // load returns the stored sequence number, or 0 if none was stored during this boot.
 func (p Position) load() (sequence uint64) {
-	text, _ := os.ReadFile(p.Path) // without the file, the text has no position
+	text, err := os.ReadFile(p.Path)
+	if err != nil {
+		return 0
+	}
+
 	var bootID string
-	if _, err := fmt.Sscanf(string(text), "%d %q", &sequence, &bootID); err != nil || bootID != p.BootID {
+	_, err = fmt.Sscanf(string(text), "%d %q", &sequence, &bootID)
+	if err != nil || bootID != p.BootID {
 		return 0
 	}
 	return sequence

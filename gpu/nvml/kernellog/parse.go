@@ -43,9 +43,11 @@ const pciAddress = `([[:xdigit:]]{4,8}):([[:xdigit:]]{2}):([[:xdigit:]]{2})(?:\.
 // anchored at the first byte, and needs more than 15 bytes to match.
 var (
 	// xidPattern matches, for example, "NVRM: Xid (PCI:0018:3b:00 GPU-I:05 GPU-CI:01): 94,".
-	xidPattern  = regexp.MustCompile(`^NVRM: Xid \((?:PCI:)?` + pciAddress + `(?: GPU-I:(\d{1,3}))?(?: GPU-CI:(\d{1,3}))?\): (\d{1,4}),`)
-	sxidPattern = regexp.MustCompile(`^nvidia-nvswitch\d+: SXid \(PCI:` + pciAddress + `\): (\d{1,6}), Fatal,(?: Link (\d{1,3})\b)?`)
-	// offTheBusPattern matches the message of a running driver, and the three lines of a driver that is being loaded.
+	xidPattern = regexp.MustCompile(
+		`^NVRM: Xid \((?:PCI:)?` + pciAddress + `(?: GPU-I:(\d{1,3}))?(?: GPU-CI:(\d{1,3}))?\): (\d{1,4}),`)
+	sxidPattern = regexp.MustCompile(
+		`^nvidia-nvswitch\d+: SXid \(PCI:` + pciAddress + `\): (\d{1,6}), Fatal,(?: Link (\d{1,3})\b)?`)
+	// offTheBusPattern matches both the message from a running driver and the three lines from one that's loading.
 	offTheBusPattern = regexp.MustCompile(`^NVRM: (?:GPU (?:at )?(?:PCI:)?|The NVIDIA GPU )` + pciAddress +
 		`(?:[: ]|\\x0a|NVRM:|GPU|has|\(PCI ID: [[:xdigit:]:]+\)|installed in this system)+fallen off the bus`)
 	loadPattern = regexp.MustCompile(`^NVRM: loading NVIDIA UNIX `)
@@ -94,8 +96,15 @@ func (p *parser) parse(text []byte) Report {
 // parseOffTheBus looks for a "fallen off the bus" message, which can span up to three of the driver's records. It tries
 // the record alone first, and then together with the one or two before it.
 func (p *parser) parseOffTheBus(text []byte) Report {
-	const maxRecords, offTheBusXid = 3, 79
-	p.unfinished = append(p.unfinished[max(0, len(p.unfinished)-maxRecords+1):], bytes.Clone(text))
+	const (
+		maxRecords   = 3
+		offTheBusXid = 79
+	)
+
+	p.unfinished = append(p.unfinished, bytes.Clone(text))
+	if len(p.unfinished) > maxRecords {
+		p.unfinished = p.unfinished[1:]
+	}
 	if !bytes.Contains(text, []byte("fallen off the bus")) {
 		return Report{}
 	}
@@ -103,7 +112,8 @@ func (p *parser) parseOffTheBus(text []byte) Report {
 	records := p.unfinished
 	p.unfinished = nil
 	for first := len(records) - 1; first >= 0; first-- {
-		if m := offTheBusPattern.FindSubmatch(bytes.Join(records[first:], []byte(" "))); m != nil {
+		joined := bytes.Join(records[first:], []byte(" "))
+		if m := offTheBusPattern.FindSubmatch(joined); m != nil {
 			return Report{
 				Kind:            OffTheBus,
 				Address:         address(m),
@@ -121,9 +131,16 @@ func parseDetails(text string) (details faults.Details) {
 	if m := nvlink5Pattern.FindStringSubmatch(text); m != nil {
 		details.IsFatal = m[1] == "Fatal"
 	}
-	for _, link := range registersPattern.FindAllStringSubmatch(text[max(0, strings.LastIndex(text, "NVLink:")):], -1) {
-		for i, digits := range strings.Split(strings.ToLower(link[1]), "0x")[1:] {
-			register, _ := strconv.ParseUint(strings.TrimRight(digits, ",; "), 16, 32) // the pattern has checked the digits
+
+	// Look for registers only after the last "NVLink:", so that a process name can't imitate them.
+	if i := strings.LastIndex(text, "NVLink:"); i >= 0 {
+		text = text[i:]
+	}
+	for _, link := range registersPattern.FindAllStringSubmatch(text, -1) {
+		registers := strings.Split(strings.ToLower(link[1]), "0x")[1:]
+		for i, digits := range registers {
+			digits = strings.TrimRight(digits, ",; ")
+			register, _ := strconv.ParseUint(digits, 16, 32) // the pattern has checked the digits
 			details.LinkRegisters[i] |= uint32(register)
 		}
 	}

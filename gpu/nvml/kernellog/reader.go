@@ -42,26 +42,37 @@ func openReader(path string) (*reader, error) {
 // next returns the next record. ok is false if there are no more records right now.
 func (r *reader) next() (_ record, ok bool, _ error) {
 	for {
-		if line, rest, isWhole := bytes.Cut(r.unread, []byte("\n")); isWhole {
+		if line, rest, found := bytes.Cut(r.unread, []byte("\n")); found {
 			r.unread = rest
-			if next, isRecord := parseRecord(line); isRecord {
+			if next, ok := parseRecord(line); ok {
 				return next, true, nil
 			}
 			continue
 		}
 
-		kept := copy(r.buffer, r.unread) % bufferSize // a line that fills the buffer is dropped
+		// Move any partial line to the front of the buffer, and read more after it.
+		kept := copy(r.buffer, r.unread)
+		if kept == bufferSize {
+			kept = 0 // drop a line that fills the whole buffer
+		}
 		n, err := r.read(r.fd, r.buffer[kept:])
-		r.unread = r.buffer[:kept+max(n, 0)]
+		if n < 0 {
+			n = 0 // read returns -1 on error
+		}
+		r.unread = r.buffer[:kept+n]
+
 		switch {
 		case errors.Is(err, unix.EPIPE):
 			// Unread records were overwritten. The next read returns the oldest one that's left.
 			r.hasGap = true
 		case errors.Is(err, unix.EINTR):
-		case errors.Is(err, unix.EAGAIN) || err == nil && n == 0:
+			// Try again.
+		case errors.Is(err, unix.EAGAIN):
 			return record{}, false, nil
 		case err != nil:
 			return record{}, false, err
+		case n == 0:
+			return record{}, false, nil
 		}
 	}
 }
@@ -70,10 +81,20 @@ func (r *reader) next() (_ record, ok bool, _ error) {
 // follow a record, which start with a space. It ignores the flags, because the driver writes all of its lines as
 // continuations.
 func parseRecord(line []byte) (_ record, ok bool) {
-	header, text, hasText := bytes.Cut(line, []byte(";"))
-	priorityText, header, _ := bytes.Cut(header, []byte(","))
-	sequenceText, _, _ := bytes.Cut(header, []byte(","))
-	_, priorityErr := strconv.ParseUint(string(priorityText), 10, 32)
-	sequence, sequenceErr := strconv.ParseUint(string(sequenceText), 10, 64)
-	return record{sequence, text}, hasText && priorityErr == nil && sequenceErr == nil
+	header, text, ok := bytes.Cut(line, []byte(";"))
+	if !ok {
+		return record{}, false
+	}
+
+	priorityText, rest, _ := bytes.Cut(header, []byte(","))
+	if _, err := strconv.ParseUint(string(priorityText), 10, 32); err != nil {
+		return record{}, false
+	}
+
+	sequenceText, _, _ := bytes.Cut(rest, []byte(","))
+	sequence, err := strconv.ParseUint(string(sequenceText), 10, 64)
+	if err != nil {
+		return record{}, false
+	}
+	return record{sequence, text}, true
 }
