@@ -68,14 +68,14 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 		_ = cmd.Wait()
 	}()
 
-	answer, exceeded := awaitEnd(messages, cmp.Or(c.timeout, childTimeout)+load)
+	answer, exceeded := awaitExit(messages, cmp.Or(c.timeout, childTimeout)+load)
 	if exceeded == 0 {
-		return answer, explainEnd(answer, cmd.ProcessState, strings.TrimSpace(stderr.String()))
+		return answer, explainExit(answer, cmd.ProcessState, strings.TrimSpace(stderr.String()))
 	}
 
 	// The child hung. If it's stuck inside the driver, it won't even exit when killed.
 	kill()
-	if _, exceeded := awaitEnd(messages, exitTimeout); exceeded > 0 {
+	if _, exceeded := awaitExit(messages, exitTimeout); exceeded > 0 {
 		return answer, errors.New("GPU isn't responding and the health check process can't be killed. " +
 			"To reboot the node: berth admin device repair GPU --reboot")
 	}
@@ -96,9 +96,9 @@ func readMessages(output io.Reader, messages chan<- message) {
 	}
 }
 
-// awaitEnd waits for a child to exit, and returns its last message. If the child or one of its steps times out first,
+// awaitExit waits for a child to exit, and returns its last message. If the child or one of its steps times out first,
 // exceeded is the timeout that expired. Otherwise it's 0.
-func awaitEnd(messages <-chan message, timeout time.Duration) (last message, exceeded time.Duration) {
+func awaitExit(messages <-chan message, timeout time.Duration) (last message, exceeded time.Duration) {
 	last.Step = "starting"
 	deadline := time.After(timeout)
 	for {
@@ -118,8 +118,8 @@ func awaitEnd(messages <-chan message, timeout time.Duration) (last message, exc
 	}
 }
 
-// explainEnd returns why the test in a child that has exited failed, or nil if it passed.
-func explainEnd(answer message, process *os.ProcessState, stderr string) error {
+// explainExit returns why the test in a child that has exited failed, or nil if it passed.
+func explainExit(answer message, process *os.ProcessState, stderr string) error {
 	switch {
 	case answer.IsInconclusive:
 		return inconclusiveError{errors.New(answer.Failure)}

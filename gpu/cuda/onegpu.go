@@ -35,9 +35,9 @@ type result struct {
 
 // gpuTest tests the first GPU that's visible to this process.
 type gpuTest struct {
-	device *device
-	block  []uint32          // pinned host memory for copies
-	begin  func(step string) // tells the parent process which step comes next
+	device   *device
+	block    []uint32          // pinned host memory for copies
+	announce func(step string) // tells the parent process which step comes next
 }
 
 // run measures the speed of copies to and from the GPU, and of the kernel. It then keeps the GPU computing for the
@@ -47,7 +47,7 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 		return r, err
 	}
 
-	t.begin("copying")
+	t.announce("copying")
 	for i := range t.block {
 		t.block[i] = uint32(i) // #nosec G115 -- less than 2^32 words
 	}
@@ -66,7 +66,7 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 		return r, err
 	}
 
-	t.begin("computing")
+	t.announce("computing")
 	const multiplications = blockSize / wordSize * testRounds
 	launch := func() error { return t.device.advance(blockSize, testRounds) }
 	r.Compute, err = measureSpeed(multiplications, warmUpTime, launch)
@@ -94,7 +94,7 @@ func (t *gpuTest) readBadAddress() error {
 
 // prepare opens the GPU, compiles the kernel and allocates memory.
 func (t *gpuTest) prepare(load time.Duration) error {
-	t.begin("initializing CUDA")
+	t.announce("initializing CUDA")
 	gpus, err := open()
 	if err != nil {
 		return err
@@ -103,18 +103,18 @@ func (t *gpuTest) prepare(load time.Duration) error {
 		return fmt.Errorf("CUDA sees %d GPUs, expected 1. Restart berthd on the node", gpus)
 	}
 
-	t.begin("creating a CUDA context")
+	t.announce("creating a CUDA context")
 	t.device, err = openDevice(0)
 	if err != nil {
 		return err
 	}
 
-	t.begin("compiling a kernel")
+	t.announce("compiling a kernel")
 	if err := t.device.compile(); err != nil {
 		return err
 	}
 
-	t.begin("allocating memory")
+	t.announce("allocating memory")
 	size := blockSize
 	if load > 0 {
 		size = maxLoadMemory

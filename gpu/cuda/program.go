@@ -124,7 +124,7 @@ func ChildMain(args []string, out io.Writer) error {
 	send := func(m message) {
 		_ = encoder.Encode(m) // if the pipe is closed, the final Encode fails too
 	}
-	test := &gpuTest{begin: func(step string) { send(message{Step: step}) }}
+	test := &gpuTest{announce: func(step string) { send(message{Step: step}) }}
 
 	var answer message
 	switch args[0] {

@@ -27,52 +27,52 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 			t.Errorf("second reader returned a different inventory (-first +second):\n%s", diff)
 		}
 
-		closeReader(t, first)
+		closeDriver(t, first)
 		if diff := cmp.Diff(want, readInventory(t, second)); diff != "" {
 			t.Errorf("closing one reader affected another (-before +after):\n%s", diff)
 		}
-		closeReader(t, second)
+		closeDriver(t, second)
 	})
 
 	t.Run("results are copies", func(t *testing.T) {
-		reader := open(t)
-		defer closeReader(t, reader)
+		driver := open(t)
+		defer closeDriver(t, driver)
 
-		want := readInventory(t, reader)
-		changed := readInventory(t, reader)
+		want := readInventory(t, driver)
+		changed := readInventory(t, driver)
 		want.Devices = slices.Clone(want.Devices)
 		want.Links = slices.Clone(want.Links)
 		clear(changed.Devices)
 		clear(changed.Links)
-		if diff := cmp.Diff(want, readInventory(t, reader)); diff != "" {
+		if diff := cmp.Diff(want, readInventory(t, driver)); diff != "" {
 			t.Errorf("caller's change leaked into the driver (-before +after):\n%s", diff)
 		}
 	})
 
 	t.Run("consistent", func(t *testing.T) {
-		reader := open(t)
-		defer closeReader(t, reader)
-		for _, problem := range Problems(readInventory(t, reader)) {
+		driver := open(t)
+		defer closeDriver(t, driver)
+		for _, problem := range Problems(readInventory(t, driver)) {
 			t.Error(problem)
 		}
 	})
 
 	t.Run("canceled context returns an error", func(t *testing.T) {
-		reader := open(t)
-		defer closeReader(t, reader)
+		driver := open(t)
+		defer closeDriver(t, driver)
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := reader.Inventory(ctx); !errors.Is(err, context.Canceled) {
+		if _, err := driver.Inventory(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("inventory: error %v, want %v", err, context.Canceled)
 		}
-		if _, err := reader.Samples(ctx); !errors.Is(err, context.Canceled) {
+		if _, err := driver.Samples(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("readings: error %v, want %v", err, context.Canceled)
 		}
-		if _, err := reader.Processes(ctx); !errors.Is(err, context.Canceled) {
+		if _, err := driver.Processes(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("processes: error %v, want %v", err, context.Canceled)
 		}
-		if _, err := reader.UsedMemory(ctx); !errors.Is(err, context.Canceled) {
+		if _, err := driver.UsedMemory(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("used memory: error %v, want %v", err, context.Canceled)
 		}
 	})
@@ -82,7 +82,7 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 }
 
 func checkContainers(t *testing.T, driver gpu.Driver) {
-	defer closeReader(t, driver)
+	defer closeDriver(t, driver)
 	for _, d := range readInventory(t, driver).Devices {
 		c := driver.ContainerDevice(d)
 		if c.Name != d.UUID || len(c.Nodes) == 0 {
@@ -200,18 +200,18 @@ func linkProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (problems
 	return problems
 }
 
-func readInventory(t *testing.T, reader gpu.Driver) gpu.Inventory {
+func readInventory(t *testing.T, driver gpu.Driver) gpu.Inventory {
 	t.Helper()
-	inventory, err := reader.Inventory(t.Context())
+	inventory, err := driver.Inventory(t.Context())
 	if err != nil {
 		t.Fatalf("inventory: %v", err)
 	}
 	return inventory
 }
 
-func closeReader(t *testing.T, reader gpu.Driver) {
+func closeDriver(t *testing.T, driver gpu.Driver) {
 	t.Helper()
-	if err := reader.Close(); err != nil {
+	if err := driver.Close(); err != nil {
 		t.Errorf("close: %v", err)
 	}
 }

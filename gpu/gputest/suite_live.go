@@ -21,13 +21,13 @@ const testTimeout = 30 * time.Second
 // liveSuite tests samples, processes, events and status.
 func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	t.Run("samples", func(t *testing.T) {
-		reader := open(t)
-		defer closeReader(t, reader)
+		driver := open(t)
+		defer closeDriver(t, driver)
 
-		inventory := readInventory(t, reader)
+		inventory := readInventory(t, driver)
 		// Clearing the first result must not affect the second.
 		for range 2 {
-			samples, err := reader.Samples(t.Context())
+			samples, err := driver.Samples(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -44,11 +44,11 @@ func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	})
 
 	t.Run("processes", func(t *testing.T) {
-		reader := open(t)
-		defer closeReader(t, reader)
+		driver := open(t)
+		defer closeDriver(t, driver)
 
-		inventory := readInventory(t, reader)
-		processes, err := reader.Processes(t.Context())
+		inventory := readInventory(t, driver)
+		processes, err := driver.Processes(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,11 +59,11 @@ func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	})
 
 	t.Run("used memory", func(t *testing.T) {
-		reader := open(t)
-		defer closeReader(t, reader)
+		driver := open(t)
+		defer closeDriver(t, driver)
 
-		inventory := readInventory(t, reader)
-		uses, err := reader.UsedMemory(t.Context())
+		inventory := readInventory(t, driver)
+		uses, err := driver.UsedMemory(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,23 +74,23 @@ func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	})
 
 	t.Run("events stop when the context is canceled", func(t *testing.T) {
-		reader := open(t)
-		defer closeReader(t, reader)
-		checkEventsEnd(t, reader)
+		driver := open(t)
+		defer closeDriver(t, driver)
+		checkEventsEnd(t, driver)
 	})
 
 	t.Run("status", func(t *testing.T) {
-		reader := open(t)
-		defer closeReader(t, reader)
-		checkStatus(t, reader)
+		driver := open(t)
+		defer closeDriver(t, driver)
+		checkStatus(t, driver)
 	})
 }
 
-func checkStatus(t *testing.T, reader gpu.Driver) {
+func checkStatus(t *testing.T, driver gpu.Driver) {
 	t.Helper()
 	before := time.Now()
-	inventory := readInventory(t, reader)
-	status := reader.Status()
+	inventory := readInventory(t, driver)
+	status := driver.Status()
 	if status.Unresponsive || status.Message != "" || status.Restarts != 0 {
 		t.Errorf("status after successful call: %+v", status)
 	}
@@ -103,26 +103,26 @@ func checkStatus(t *testing.T, reader gpu.Driver) {
 		t.Errorf("last success at %s, but call started at %s", status.LastSuccess, before)
 	}
 
-	if diff := cmp.Diff(inventory, readInventory(t, reader)); diff != "" {
+	if diff := cmp.Diff(inventory, readInventory(t, driver)); diff != "" {
 		t.Errorf("reading the status changed the inventory:\n%s", diff)
 	}
 }
 
 // checkEventsEnd checks that Events returns when its context expires, and delivers no events afterward.
-func checkEventsEnd(t *testing.T, reader gpu.Driver) {
+func checkEventsEnd(t *testing.T, driver gpu.Driver) {
 	t.Helper()
-	var hasEnded atomic.Bool
+	var returned atomic.Bool
 	handle := func(gpu.Event) {
-		if hasEnded.Load() {
+		if returned.Load() {
 			t.Error("received an event after the watch returned")
 		}
 	}
 
 	for _, wait := range []time.Duration{0, 50 * time.Millisecond} {
-		hasEnded.Store(false)
+		returned.Store(false)
 		ctx, cancel := context.WithTimeout(t.Context(), wait)
 		ended := make(chan error, 1)
-		go func() { ended <- reader.Events(ctx, handle) }()
+		go func() { ended <- driver.Events(ctx, handle) }()
 
 		select {
 		case err := <-ended:
@@ -133,7 +133,7 @@ func checkEventsEnd(t *testing.T, reader gpu.Driver) {
 			t.Errorf("still running %s after the context expired", testTimeout)
 		}
 
-		hasEnded.Store(true)
+		returned.Store(true)
 		cancel()
 	}
 }

@@ -34,9 +34,9 @@ type child struct {
 	onStepEnd func(step, time.Duration)
 
 	// Driver uses these fields to decide when to replace the child, and what it means if the child fails.
-	load           string      // the driverLoadID at the time the child started
-	hasListed      bool        // whether the child has listed the devices; guarded by Driver.mu
-	hasGPUAnswered atomic.Bool // whether any GPU has completed a step
+	driverLoad  string      // the driverLoadID at the time the child started
+	listed      bool        // whether the child has listed the devices; guarded by Driver.mu
+	gpuAnswered atomic.Bool // whether any GPU has completed a step
 
 	mu            sync.Mutex
 	failureReason error
@@ -53,7 +53,7 @@ type pendingRequest struct {
 // currentStep is a request's latest step and the time it started.
 type currentStep struct {
 	step
-	began time.Time
+	started time.Time
 }
 
 // stderrDelay is how long an exited child's descendants may keep its stderr open.
@@ -157,10 +157,10 @@ func (c *child) handle(r response) {
 
 	// Another step on the same GPU proves nothing, because the child repeats a step even if its first call hangs.
 	if previous.GPU != noGPU && (isAnswer || r.Step.GPU != previous.GPU) {
-		c.hasGPUAnswered.Store(true)
+		c.gpuAnswered.Store(true)
 	}
 
-	c.onStepEnd(previous.step, time.Since(previous.began)) // locks Driver.mu, so c.mu must not be held
+	c.onStepEnd(previous.step, time.Since(previous.started)) // locks Driver.mu, so c.mu must not be held
 	if isAnswer {
 		p.answer <- r
 	}

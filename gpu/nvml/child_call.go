@@ -124,13 +124,13 @@ func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.R
 	for {
 		current := c.stepOf(p)
 		limit := d.stepTimeout(method, current.step)
-		if time.Since(current.began) >= limit {
+		if time.Since(current.started) >= limit {
 			d.failChild(c, fmt.Errorf("%w to %q within %s", errNoAnswer, method, words.Duration(limit)), current.GPU)
 			return nil, c.failure()
 		}
 
 		// Wake up at least every CallTimeout, because the next step may have a shorter timeout.
-		recheck := min(d.cfg.CallTimeout, limit-time.Since(current.began))
+		recheck := min(d.cfg.CallTimeout, limit-time.Since(current.started))
 		select {
 		case r := <-p.answer:
 			return d.recordAnswer(c, r)
@@ -192,7 +192,7 @@ func (d *Driver) failChild(c *child, reason error, index int) {
 	}
 
 	if errors.Is(reason, errNoAnswer) {
-		d.devices.hangBegan = d.unansweredSince()
+		d.devices.hangStart = d.unansweredSince()
 	}
 
 	if index != noGPU {

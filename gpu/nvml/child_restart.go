@@ -23,7 +23,7 @@ func (d *Driver) currentChild() (*child, error) {
 		return nil, gpu.ErrResetting
 	}
 
-	if d.child != nil && d.child.load != load {
+	if d.child != nil && d.child.driverLoad != load {
 		// The child still has the old driver's library loaded, and failed GPUs may work with the new driver.
 		d.cfg.Log.Info("GPU driver was reloaded", "driver", Detect(d.cfg.Root).Version)
 		d.devices.noteDriverReload()
@@ -50,7 +50,7 @@ func (d *Driver) currentChild() (*child, error) {
 		d.status.Restarts++
 	}
 
-	c.load = load
+	c.driverLoad = load
 	d.child = c
 	set := settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Skip: d.devices.failedIndexes()}
 
@@ -63,7 +63,7 @@ func (d *Driver) currentChild() (*child, error) {
 
 // startProcess starts an NVML child process, and adds it to d.processes. d.mu must be held.
 func (d *Driver) startProcess() (*child, error) {
-	c, err := startChild(d.cfg.Command, d.noteDuration, d.childEnded)
+	c, err := startChild(d.cfg.Command, d.noteDuration, d.childExited)
 	if err != nil {
 		return nil, err
 	}
@@ -85,8 +85,8 @@ func (d *Driver) initChild(c *child, set settings) error {
 	return nil
 }
 
-// childEnded handles the exit of a child process. If it was the current child, it delays the start of the next one.
-func (d *Driver) childEnded(c *child, reason error) {
+// childExited handles the exit of a child process. If it was the current child, it delays the start of the next one.
+func (d *Driver) childExited(c *child, reason error) {
 	if errors.Is(reason, errKilled) {
 		d.replaceKilledChild(c, reason)
 		d.failChild(c, reason, noGPU)

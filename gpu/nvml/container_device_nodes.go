@@ -41,7 +41,7 @@ func makeControlNodes(root string) error {
 
 // makeUVMNodes creates the nvidia-uvm device nodes that CUDA needs, loading their kernel module first if necessary.
 func makeUVMNodes(root string) error {
-	if hasNode(root, "/dev/nvidia-uvm") {
+	if hasDeviceNode(root, "/dev/nvidia-uvm") {
 		return nil
 	}
 
@@ -82,7 +82,7 @@ func makeNodes(root string, nodes ...gpu.DeviceNode) error {
 
 	var errs []error
 	for _, node := range nodes {
-		if hasNode(root, node.Path) {
+		if hasDeviceNode(root, node.Path) {
 			continue
 		}
 
@@ -101,8 +101,8 @@ func makeNodes(root string, nodes ...gpu.DeviceNode) error {
 	return errors.Join(errs...)
 }
 
-// hasNode reports whether a device node exists on the host.
-func hasNode(root, name string) bool {
+// hasDeviceNode reports whether a device node exists on the host.
+func hasDeviceNode(root, name string) bool {
 	scratch := containerDevice{root: root}
 	return scratch.addNode(name)
 }

@@ -49,21 +49,21 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem messag
 		return files, message.New("CUDA is unavailable because /dev/nvidia-uvm can't be created: %v", err).
 			Advise("Run nvidia-modprobe -c 0 -u and check the kernel log for \"nvidia\"")
 	}
-	if !hasNode(root, "/dev/nvidiactl") {
+	if !hasDeviceNode(root, "/dev/nvidiactl") {
 		return files, message.New("CUDA is unavailable: /dev/nvidiactl is missing").
 			Advise("Run nvidia-modprobe to create it")
 	}
 	return files, message.Text{}
 }
 
-// cudaLibraries lists the directories where distributions and NVIDIA's installer put libcuda.
-var cudaLibraries = []string{
+// cudaLibraryDirs lists the directories where distributions and NVIDIA's installer put libcuda.
+var cudaLibraryDirs = []string{
 	"usr/lib/*-linux-gnu", "usr/lib/*-linux-gnu/nvidia/current", "usr/lib64", "usr/lib", "usr/local/lib",
 }
 
 // missingCUDA explains why there is no libcuda that matches the loaded driver's version.
 func missingCUDA(root, version string) message.Text {
-	for _, dir := range cudaLibraries {
+	for _, dir := range cudaLibraryDirs {
 		files, _ := filepath.Glob(filepath.Join(root, dir, "libcuda.so.*.*")) // the pattern is valid
 		if len(files) == 0 {
 			continue

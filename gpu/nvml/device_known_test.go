@@ -13,7 +13,7 @@ func TestFilesWithWrongContent(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`{"devices":[{"uuid":"GPU-1"},{"uuid":1}]}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if hasNode(root, "file") {
+	if hasDeviceNode(root, "file") {
 		t.Error("the file is a device node")
 	}
 	if known := readKnown(&Config{KnownFile: file}); len(known.Known) > 0 {

@@ -44,7 +44,7 @@ func (d *Driver) FindOpeners(gpus []gpu.Info) (pids []int, err error) {
 			continue // not a process
 		}
 		dir := filepath.Join(proc, entry.Name())
-		if !hasOpened(dir, gpus) || d.isChild(pid) {
+		if !hasGPUOpen(dir, gpus) || d.isChild(pid) {
 			continue
 		}
 
@@ -59,9 +59,9 @@ func (d *Driver) FindOpeners(gpus []gpu.Info) (pids []int, err error) {
 	return pids, nil
 }
 
-// hasOpened reports whether the process whose /proc directory is dir has one of the GPUs open. It compares file names,
+// hasGPUOpen reports whether the process whose /proc directory is dir has one of the GPUs open. It compares file names,
 // because stat would hang on a file from a dead NFS server.
-func hasOpened(dir string, gpus []gpu.Info) bool {
+func hasGPUOpen(dir string, gpus []gpu.Info) bool {
 	// The errors below mean that the process has exited or closed the file.
 	files, _ := os.ReadDir(filepath.Join(dir, "fd"))
 	for _, file := range files {

@@ -93,7 +93,7 @@ func TestResetForgetsLateAnswers(t *testing.T) {
 	s := newStub(t, "new")
 	s.installSMI("")
 	d := s.open()
-	answer := &lateAnswer{at: time.Now()}
+	answer := &cachedAnswer{at: time.Now()}
 	d.slow.answers[methodSamples] = answer
 	if err := d.Reset(t.Context(), []gpu.Info{{UUID: "GPU-0"}}); err != nil || !answer.at.IsZero() {
 		t.Errorf("error %v, answer of %v", err, answer.at)

@@ -18,7 +18,7 @@ func (s *server) samples(p *progress) ([]gpu.Sample, error) {
 	}
 
 	s.validateInfoROMs(devices, p, time.Now)
-	s.cache.fabricManager.isCurrent = false
+	s.cache.fabricManager.current = false
 	return readEachDevice(s, p, s.sampleOf)
 }
 

@@ -24,8 +24,8 @@ type deviceState struct {
 
 	// driverFault says why the driver can't list the devices, or is zero if it can.
 	driverFault gpu.Fault
-	// hangBegan is the start of the first call that has hung since the latest list, or zero if none has.
-	hangBegan time.Time
+	// hangStart is the start of the first call that has hung since the latest list, or zero if none has.
+	hangStart time.Time
 
 	failed map[int]*failedGPU // keyed by GPU index
 	seen   map[string]bool    // UUIDs of the devices that have responded since the driver was last loaded
@@ -37,7 +37,7 @@ type deviceState struct {
 // tests whether it responds again.
 type failedGPU struct {
 	fault     gpu.Fault // zero once the GPU works again
-	hangBegan time.Time // when the call that hung started, or zero if the fault isn't a hang
+	hangStart time.Time // when the call that hung started, or zero if the fault isn't a hang
 	probes    int       // number of probes since the first failure
 	nextProbe time.Time
 	process   *child // the latest probe's process
@@ -53,7 +53,7 @@ func (s *deviceState) markFailed(index int, fault gpu.Fault) {
 	}
 	if f.fault == (gpu.Fault{}) {
 		f.fault = fault
-		f.hangBegan = s.hangBegan
+		f.hangStart = s.hangStart
 		s.addEvents(gpu.EventLost, index)
 	}
 }
@@ -61,14 +61,14 @@ func (s *deviceState) markFailed(index int, fault gpu.Fault) {
 // markRecovered records that a GPU is responding again.
 func (s *deviceState) markRecovered(index int) {
 	s.failed[index].fault = gpu.Fault{}
-	s.failed[index].hangBegan = time.Time{}
+	s.failed[index].hangStart = time.Time{}
 	s.addEvents(gpu.EventRecovered, index)
 }
 
 // forgetFailures clears all GPU and driver failures, so that the next child calls every GPU.
 func (s *deviceState) forgetFailures() {
 	s.driverFault = gpu.Fault{}
-	s.hangBegan = time.Time{}
+	s.hangStart = time.Time{}
 	s.failed = map[int]*failedGPU{}
 }
 

@@ -113,7 +113,7 @@ func NewDriver(cfg Config) *Driver {
 		watchSlot: make(chan struct{}, 1),
 		closed:    make(chan struct{}),
 		processes: map[*child]bool{},
-		slow:      slowness{answers: map[string]*lateAnswer{}},
+		slow:      slowness{answers: map[string]*cachedAnswer{}},
 		devices:   deviceState{knownDevices: readKnown(&cfg), failed: map[int]*failedGPU{}, seen: map[string]bool{}},
 	}
 }

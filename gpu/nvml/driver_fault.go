@@ -32,8 +32,8 @@ type driverFailures struct {
 	lastKill time.Time
 	// recovered is when the latest driver fault cleared.
 	recovered time.Time
-	// isCrashLoop is set if the hangs or crashes resumed within failureWindow of recovering.
-	isCrashLoop bool
+	// crashLoop is set if the hangs or crashes resumed within failureWindow of recovering.
+	crashLoop bool
 	// hungGPUs is the number of GPUs that have hung in a row since the devices were last listed.
 	hungGPUs int
 }
@@ -65,11 +65,11 @@ func (d *Driver) judgeChildFailure(c *child, reason error) {
 	if hung || errors.Is(reason, errCrashed) {
 		count = d.countFailure()
 	}
-	if c.hasListed && count < maxFailures {
+	if c.listed && count < maxFailures {
 		return
 	}
 
-	d.failures.isCrashLoop = count > 0 && (d.failures.isCrashLoop || d.hasJustRecovered())
+	d.failures.crashLoop = count > 0 && (d.failures.crashLoop || d.hasJustRecovered())
 	broken := hung || count > 1
 	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), broken)
 }
@@ -77,7 +77,7 @@ func (d *Driver) judgeChildFailure(c *child, reason error) {
 // countHungGPU updates the count of GPUs that have hung in a row, after a child has failed in a GPU call.
 // d.mu must be held.
 func (d *Driver) countHungGPU(c *child, reason error) {
-	if c.hasGPUAnswered.Load() {
+	if c.gpuAnswered.Load() {
 		d.failures.hungGPUs = 0
 	}
 	if errors.Is(reason, errNoAnswer) {
@@ -90,7 +90,7 @@ func (d *Driver) countHungGPU(c *child, reason error) {
 // failed PCIe switch. d.mu must be held.
 func (d *Driver) judgeHungGPUs() {
 	c := d.child
-	nextLate := c != nil && !c.hasGPUAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
+	nextLate := c != nil && !c.gpuAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
 	if d.failures.hungGPUs >= 2 && nextLate {
 		d.devices.setDriverFault(withKernelLogAdvice("multiple GPUs stopped responding"), true /* broken */)
 	}
@@ -117,20 +117,20 @@ func (d *Driver) judgeListError(c *child, err error) {
 	}
 }
 
-// endDriverFault clears the driver's fault after a child has listed the devices. In a crash loop, that child must first
-// survive for MaxBackoff, which also resets the restart backoff. A period without failures wouldn't prove anything on
-// its own, because no child runs during the backoff. d.mu must be held.
-func (d *Driver) endDriverFault(c *child) {
+// clearDriverFault clears the driver's fault after a child has listed the devices. In a crash loop, that child must
+// first survive for MaxBackoff, which also resets the restart backoff. A period without failures wouldn't prove
+// anything on its own, because no child runs during the backoff. d.mu must be held.
+func (d *Driver) clearDriverFault(c *child) {
 	d.failures.hungGPUs = 0
-	d.devices.hangBegan = time.Time{}
+	d.devices.hangStart = time.Time{}
 
-	stable := !d.failures.isCrashLoop || time.Since(c.started) >= d.cfg.MaxBackoff
+	stable := !d.failures.crashLoop || time.Since(c.started) >= d.cfg.MaxBackoff
 	if d.devices.driverFault == (gpu.Fault{}) || !stable {
 		return
 	}
 
 	d.devices.driverFault = gpu.Fault{}
-	d.failures.isCrashLoop = false
+	d.failures.crashLoop = false
 	d.failures.recovered = time.Now()
 
 	// A GPU may have failed only because the driver did, so probe it right away.
@@ -148,7 +148,7 @@ func (s *deviceState) setDriverFault(text message.Text, broken bool) {
 	switch {
 	case !broken:
 		s.driverFault = gpu.Fault{Reason: "driver_failed", Text: text}
-		s.hangBegan = time.Time{}
+		s.hangStart = time.Time{}
 	case !s.driverFault.Severity.IsBroken():
 		s.driverFault = gpu.Fault{
 			Reason:   gpu.ReasonDriverUnresponsive,

@@ -23,7 +23,7 @@ func attachChild(t *testing.T, d *Driver, hasListed bool) *child {
 	}
 	t.Cleanup(func() { _ = input.Close() }) // a failure of the child closes the file too
 	d.child = &child{cmd: &exec.Cmd{Process: &os.Process{Pid: -1}}, stdin: input, failed: make(chan struct{}), pending: map[uint64]*pendingRequest{},
-		onStepEnd: d.noteDuration, started: time.Now(), hasListed: hasListed}
+		onStepEnd: d.noteDuration, started: time.Now(), listed: hasListed}
 	return d.child
 }
 
@@ -38,7 +38,7 @@ func TestFaultOfTheWholeDriver(t *testing.T) {
 		return func(d *Driver) {
 			c := attachChild(t, d, true)
 			time.Sleep(age)
-			d.endDriverFault(c)
+			d.clearDriverFault(c)
 		}
 	}
 	staysAlive := func(d *Driver) {
@@ -182,8 +182,8 @@ func TestProgressWithinAStep(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the step begins", func() bool { return c.stepOf(p).GPU == 0 })
-	first := c.stepOf(p).began
-	eventually(t, "the step is repeated", func() bool { return c.stepOf(p).began.After(first) })
+	first := c.stepOf(p).started
+	eventually(t, "the step is repeated", func() bool { return c.stepOf(p).started.After(first) })
 }
 
 // Nobody waits for a slow driver, and its late answers aren't lost.
@@ -238,7 +238,7 @@ func TestUnansweredTime(t *testing.T) {
 		check("its answer", 0, 0)
 		time.Sleep(70 * time.Second) // after the late call, the limit is a minute
 		check("a hang", 70, 70)
-		d.endDriverFault(attachChild(t, d, true))
+		d.clearDriverFault(attachChild(t, d, true))
 		check("a list of the next child", 70, 0)
 		d.devices.markRecovered(0)
 		check("a probe", 0, 0)

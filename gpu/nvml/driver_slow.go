@@ -22,15 +22,15 @@ const (
 
 // slowness tracks the driver's recent late answers. Driver.mu guards all fields.
 type slowness struct {
-	last    time.Time              // when the latest late answer arrived
-	longest time.Duration          // the longest call since the driver became slow
-	answers map[string]*lateAnswer // keyed by method
-	// listingBegan is when the latest device listing started.
-	listingBegan time.Time
+	last    time.Time                // when the latest late answer arrived
+	longest time.Duration            // the longest call since the driver became slow
+	answers map[string]*cachedAnswer // keyed by method
+	// listingStart is when the latest device listing started.
+	listingStart time.Time
 }
 
-// lateAnswer caches the latest answer to one method while the driver is slow.
-type lateAnswer struct {
+// cachedAnswer is the latest answer to one method while the driver is slow.
+type cachedAnswer struct {
 	result json.RawMessage
 	at     time.Time
 	// done is closed when the current request finishes. It's nil if none is in progress.
@@ -43,7 +43,7 @@ func (d *Driver) isSlow() bool {
 	if d.devices.driverFault != (gpu.Fault{}) {
 		return false
 	}
-	startingLate := !d.devices.listed && d.listing != nil && time.Since(d.slow.listingBegan) > slowStart
+	startingLate := !d.devices.listed && d.listing != nil && time.Since(d.slow.listingStart) > slowStart
 	return startingLate || time.Since(d.slow.last) < slowPeriod
 }
 
@@ -83,7 +83,7 @@ func (d *Driver) hangTimeout() time.Duration {
 
 	// So does a driver with a fault, because its GPUs are out of service anyway. The exception is a driver that has
 	// failed again right after recovering.
-	relapsed := d.failures.isCrashLoop && d.hasJustRecovered()
+	relapsed := d.failures.crashLoop && d.hasJustRecovered()
 	if d.devices.driverFault != (gpu.Fault{}) && !relapsed {
 		return 2 * d.cfg.HangTimeout
 	}
@@ -105,7 +105,7 @@ func (d *Driver) answerWait() (wait time.Duration, slow bool) {
 // arrives in time, it uses a recent one, or returns gpu.ErrSlow if there is none.
 func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Duration, reply any) error {
 	start := time.Now()
-	answer, done, isNew := d.startLateAnswer(method)
+	answer, done, isNew := d.refreshAnswer(method)
 	select {
 	case <-done:
 	case <-time.After(wait):
@@ -128,14 +128,14 @@ func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Du
 	return json.Unmarshal(answer.result, reply)
 }
 
-// startLateAnswer sends a request in the background, unless one for the same method is already in progress. done is
+// refreshAnswer sends a request in the background, unless one for the same method is already in progress. done is
 // closed when the request finishes, and isNew reports whether this call started it.
-func (d *Driver) startLateAnswer(method string) (answer *lateAnswer, done <-chan struct{}, isNew bool) {
+func (d *Driver) refreshAnswer(method string) (answer *cachedAnswer, done <-chan struct{}, isNew bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	if d.slow.answers[method] == nil {
-		d.slow.answers[method] = &lateAnswer{}
+		d.slow.answers[method] = &cachedAnswer{}
 	}
 	answer = d.slow.answers[method]
 	if answer.done != nil || d.isClosed() {

@@ -19,8 +19,8 @@ func (d *Driver) UnansweredFor(uuid string) time.Duration {
 	if i >= 0 {
 		gpuIndex := d.devices.indexOf(&d.devices.Known[i])
 		f := d.devices.failed[gpuIndex]
-		if f != nil && !f.hangBegan.IsZero() {
-			since = f.hangBegan
+		if f != nil && !f.hangStart.IsZero() {
+			since = f.hangStart
 		}
 	}
 	return time.Since(since)
@@ -30,8 +30,8 @@ func (d *Driver) UnansweredFor(uuid string) time.Duration {
 // d.mu must be held.
 func (d *Driver) unansweredSince() time.Time {
 	since := time.Now()
-	if !d.devices.hangBegan.IsZero() {
-		return d.devices.hangBegan
+	if !d.devices.hangStart.IsZero() {
+		return d.devices.hangStart
 	}
 	if d.child == nil || d.child.failure() != nil {
 		return since
@@ -41,7 +41,7 @@ func (d *Driver) unansweredSince() time.Time {
 	defer d.child.mu.Unlock()
 
 	for _, p := range d.child.pending {
-		due := p.current.began
+		due := p.current.started
 		if p.current.GPU == noGPU {
 			// This call may be waiting for events, which normally takes WatchInterval.
 			due = due.Add(d.cfg.WatchInterval)

@@ -76,7 +76,7 @@ func (d *Driver) startListing() (<-chan struct{}, error) {
 
 	listed := make(chan struct{})
 	d.listing = listed
-	d.slow.listingBegan = time.Now()
+	d.slow.listingStart = time.Now()
 	d.calls.Go(func() {
 		d.updateDevices()
 
@@ -126,13 +126,13 @@ func (d *Driver) requestList() (renumbered bool) {
 	case c != d.child:
 		// The child has been replaced, so its answer is out of date.
 	default:
-		c.hasListed = true
+		c.listed = true
 		renumbered = d.devices.update(&reply)
 		if renumbered {
 			d.replaceChild()
 			return true
 		}
-		d.endDriverFault(c)
+		d.clearDriverFault(c)
 		d.saveKnown()
 	}
 

@@ -63,19 +63,19 @@ const (
 
 // fabricManager caches what /proc says about NVIDIA's fabric manager.
 type fabricManager struct {
-	isCurrent bool   // whether /proc has been read during the current request
-	needed    bool   // whether the host has NVSwitches
-	process   string // path of the fabric manager's /proc/PID/comm file, or empty if it isn't running
+	current bool   // whether /proc has been read during the current request
+	needed  bool   // whether the host has NVSwitches
+	process string // path of the fabric manager's /proc/PID/comm file, or empty if it isn't running
 }
 
 // check refreshes m from /proc, unless it's already current, and returns m.
 func (m *fabricManager) check(root string) *fabricManager {
-	if m.isCurrent {
+	if m.current {
 		return m
 	}
 
 	switches, _ := os.ReadDir(filepath.Join(root, procSwitches)) // without the directory, the host has no switches
-	m.isCurrent = true
+	m.current = true
 	m.needed = len(switches) > 0
 
 	// Search for the process only if the one found last time is gone.

@@ -33,8 +33,8 @@ func (ports switchPorts) with(newer switchPorts) switchPorts {
 
 // portCache holds the ports that the driver has reported so far.
 type portCache struct {
-	ports   switchPorts
-	isNamed map[gpuLink]bool // links whose port is already known
+	ports switchPorts
+	known map[gpuLink]bool // links whose port is already known
 }
 
 // gpuLink identifies one of a GPU's NVLinks.
@@ -71,7 +71,7 @@ const maxPCIDevice = 31
 func (c *portCache) addPortsOf(d *device) {
 	for link := range nvml.NVLINK_MAX_LINKS {
 		key := gpuLink{d.info.UUID, link}
-		if c.isNamed[key] {
+		if c.known[key] {
 			continue
 		}
 
@@ -104,7 +104,7 @@ func (c *portCache) addPortsOf(d *device) {
 		if port, ok := fieldValue(fields[0]); ok {
 			name := portName(pciAddress(remote), int(port))
 			c.ports[name] = d.info.UUID
-			c.isNamed[key] = true
+			c.known[key] = true
 		}
 	}
 }

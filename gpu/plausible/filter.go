@@ -131,7 +131,7 @@ func (f *Filter) filterSample(r *gpu.Sample) {
 		}
 
 		needsNotice := s.updateNotice(r.At)
-		if needsNotice && !l.isOftenWrong {
+		if needsNotice && !l.oftenWrong {
 			hasNotice = true
 		}
 	}

@@ -94,7 +94,7 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 
 		replaced[g.devices[0].UUID] = causes[i] != ""
 		for _, d := range g.devices {
-			d = withPlainTexts(d)
+			d = withPlainStrings(d)
 			believed.Devices = append(believed.Devices, f.withoutJump(d, now))
 		}
 	}
@@ -288,9 +288,9 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 	return group{devices: []gpu.Info{d}}
 }
 
-// withPlainTexts returns d with every string field emptied that's too long or isn't printable. Unusable and
+// withPlainStrings returns d with every string field emptied that's too long or isn't printable. Unusable and
 // UnusableAdvice are left alone, because they don't come from the driver.
-func withPlainTexts(d gpu.Info) gpu.Info {
+func withPlainStrings(d gpu.Info) gpu.Info {
 	plain := d
 	fields := reflect.ValueOf(&plain).Elem()
 	for i := range fields.NumField() {

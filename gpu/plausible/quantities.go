@@ -8,13 +8,13 @@ import (
 
 // limits says which values a quantity can have, and how quickly they can change.
 type limits struct {
-	least, most float64
-	// leap is the largest change between two samples that's believed without confirmation, or 0 for no limit.
-	leap float64
-	// isCounter means that the value falls only when the counter is reset, so every decrease needs confirmation.
-	isCounter bool
-	// isOftenWrong means that healthy GPUs report impossible values too, so such values raise no notice.
-	isOftenWrong bool
+	min, max float64
+	// maxJump is the largest change between two samples that's believed without confirmation, or 0 for no limit.
+	maxJump float64
+	// counter means that the value falls only when the counter is reset, so every decrease needs confirmation.
+	counter bool
+	// oftenWrong means that healthy GPUs report impossible values too, so such values raise no notice.
+	oftenWrong bool
 }
 
 // maxMemoryMiB is far more than any GPU has, even an integrated one that has all of its host's memory.
@@ -25,48 +25,48 @@ const mib = 1 << 20
 // quantities holds the limits for each quantity. They're deliberately wide, so that a value outside them is a driver
 // error rather than a real measurement from a GPU in a bad state.
 var quantities = map[gpu.Quantity]limits{
-	gpu.Utilization:       {most: 1},
-	gpu.MemoryUtilization: {most: 1},
-	gpu.MemoryUsed:        {most: maxMemoryMiB * mib},
-	gpu.MemoryFree:        {most: maxMemoryMiB * mib},
-	gpu.MemoryTotal:       {least: mib, most: maxMemoryMiB * mib},
-	gpu.Temperature:       {most: 150, leap: 60},
-	gpu.MemoryTemperature: {most: 150, leap: 60},
-	gpu.Power:             {most: 10e3, isOftenWrong: true}, // many laptops report 752 W
-	gpu.PowerLimit:        {most: 10e3},
-	gpu.Energy:            {most: 1e13, leap: 1e7, isCounter: true},
-	gpu.SMClock:           {most: 100e9},
-	gpu.MemoryClock:       {most: 100e9},
-	gpu.FanSpeed:          {most: 2}, // the speed may exceed the nominal maximum
-	gpu.ECCCorrected:      {most: maxExact, leap: 1e4, isCounter: true},
-	gpu.ECCUncorrected:    {most: maxExact, leap: 1e4, isCounter: true},
-	gpu.RemappedRows:      {most: 1e5, leap: 1e3, isCounter: true},
-	gpu.RemapPending:      {most: 1},
-	gpu.RemapFailed:       {most: 1},
-	gpu.PCIeReplays:       {most: maxExact, leap: 1e6, isCounter: true},
-	gpu.NVLinkRecoveries:  {most: maxExact, leap: 1e6, isCounter: true},
-	gpu.NVLinkReplays:     {most: maxExact, leap: 1e6, isCounter: true},
-	gpu.NVLinkCRCErrors:   {most: maxExact, leap: 1e6, isCounter: true},
-	gpu.PCIeTX:            {most: 1e12},
-	gpu.PCIeRX:            {most: 1e12},
-	gpu.ThrottleReasons:   {most: 1<<24 - 1},
-	gpu.RecoveryAction:    {most: 63},
+	gpu.Utilization:       {max: 1},
+	gpu.MemoryUtilization: {max: 1},
+	gpu.MemoryUsed:        {max: maxMemoryMiB * mib},
+	gpu.MemoryFree:        {max: maxMemoryMiB * mib},
+	gpu.MemoryTotal:       {min: mib, max: maxMemoryMiB * mib},
+	gpu.Temperature:       {max: 150, maxJump: 60},
+	gpu.MemoryTemperature: {max: 150, maxJump: 60},
+	gpu.Power:             {max: 10e3, oftenWrong: true}, // many laptops report 752 W
+	gpu.PowerLimit:        {max: 10e3},
+	gpu.Energy:            {max: 1e13, maxJump: 1e7, counter: true},
+	gpu.SMClock:           {max: 100e9},
+	gpu.MemoryClock:       {max: 100e9},
+	gpu.FanSpeed:          {max: 2}, // the speed may exceed the nominal maximum
+	gpu.ECCCorrected:      {max: maxExact, maxJump: 1e4, counter: true},
+	gpu.ECCUncorrected:    {max: maxExact, maxJump: 1e4, counter: true},
+	gpu.RemappedRows:      {max: 1e5, maxJump: 1e3, counter: true},
+	gpu.RemapPending:      {max: 1},
+	gpu.RemapFailed:       {max: 1},
+	gpu.PCIeReplays:       {max: maxExact, maxJump: 1e6, counter: true},
+	gpu.NVLinkRecoveries:  {max: maxExact, maxJump: 1e6, counter: true},
+	gpu.NVLinkReplays:     {max: maxExact, maxJump: 1e6, counter: true},
+	gpu.NVLinkCRCErrors:   {max: maxExact, maxJump: 1e6, counter: true},
+	gpu.PCIeTX:            {max: 1e12},
+	gpu.PCIeRX:            {max: 1e12},
+	gpu.ThrottleReasons:   {max: 1<<24 - 1},
+	gpu.RecoveryAction:    {max: 63},
 
-	gpu.RequestedPowerLimit:     {most: 10e3},
-	gpu.ECCMode:                 {most: 1},
-	gpu.NextECCMode:             {most: 1},
-	gpu.PCIeWidth:               {most: 64},
-	gpu.PCIeMaxWidth:            {most: 64},
-	gpu.FabricReady:             {most: 1},
-	gpu.InfoROMCorrupt:          {most: 1},
-	gpu.ComputeMode:             {most: 3},
-	gpu.RetiredPagesCorrected:   {most: 1e5, leap: 1e3, isCounter: true},
-	gpu.RetiredPagesUncorrected: {most: 1e5, leap: 1e3, isCounter: true},
-	gpu.RemappedRowsUncorrected: {most: 1e5, leap: 1e3, isCounter: true},
-	gpu.RetirementPending:       {most: 1},
-	gpu.RepairPending:           {most: 1},
-	gpu.MemoryUnrepairable:      {most: 1},
-	gpu.SRAMLimitExceeded:       {most: 1},
+	gpu.RequestedPowerLimit:     {max: 10e3},
+	gpu.ECCMode:                 {max: 1},
+	gpu.NextECCMode:             {max: 1},
+	gpu.PCIeWidth:               {max: 64},
+	gpu.PCIeMaxWidth:            {max: 64},
+	gpu.FabricReady:             {max: 1},
+	gpu.InfoROMCorrupt:          {max: 1},
+	gpu.ComputeMode:             {max: 3},
+	gpu.RetiredPagesCorrected:   {max: 1e5, maxJump: 1e3, counter: true},
+	gpu.RetiredPagesUncorrected: {max: 1e5, maxJump: 1e3, counter: true},
+	gpu.RemappedRowsUncorrected: {max: 1e5, maxJump: 1e3, counter: true},
+	gpu.RetirementPending:       {max: 1},
+	gpu.RepairPending:           {max: 1},
+	gpu.MemoryUnrepairable:      {max: 1},
+	gpu.SRAMLimitExceeded:       {max: 1},
 }
 
 // maxExact is the largest number up to which a float64 can represent every integer.
@@ -77,7 +77,7 @@ func limitsOf(q gpu.Quantity) limits {
 	if l, ok := quantities[q]; ok {
 		return l
 	}
-	return limits{most: maxExact}
+	return limits{max: maxExact}
 }
 
 // maxPowerFactor is the factor by which a GPU can briefly exceed its power limit.
@@ -88,7 +88,7 @@ const maxPowerFactor = 3
 func isPossible(q gpu.Quantity, values map[gpu.Quantity]float64, memoryMiB int64) bool {
 	value := values[q]
 	l := limitsOf(q)
-	inRange := l.least <= value && value <= l.most // false for NaN
+	inRange := l.min <= value && value <= l.max // false for NaN
 	if !inRange {
 		return false
 	}
@@ -116,15 +116,15 @@ func isPossible(q gpu.Quantity, values map[gpu.Quantity]float64, memoryMiB int64
 
 // isJump reports whether a change in value needs a second sample before it's believed.
 func (l limits) isJump(from, to float64) bool {
-	if l.isCounter && to < from {
+	if l.counter && to < from {
 		return true
 	}
-	return l.leap > 0 && math.Abs(to-from) > l.leap
+	return l.maxJump > 0 && math.Abs(to-from) > l.maxJump
 }
 
 // confirms reports whether the next value makes a jump believable. It does if it stays near the new level. A counter
 // may also keep rising, because counters really can grow that fast.
 func (l limits) confirms(believed, jumped, next float64) bool {
-	keepsRising := l.isCounter && believed < jumped && jumped <= next
+	keepsRising := l.counter && believed < jumped && jumped <= next
 	return keepsRising || !l.isJump(jumped, next)
 }

@@ -33,8 +33,9 @@ func Impossible(index int, cause string) gpu.Fault {
 func LinkAdvice(index int) string { return withIndex(adviceCheckLinks.text, index) }
 
 // newFault builds a fault, substituting index for INDEX in the cause and the advice.
-func newFault(reason string, severity gpu.Severity, index int, cause string, do advice) gpu.Fault {
-	return gpu.Fault{Reason: reason, Severity: severity, Text: newText(cause, do.text, index), Repair: do.repair}
+func newFault(reason string, severity gpu.Severity, index int, cause string, remedy advice) gpu.Fault {
+	text := newText(cause, remedy.text, index)
+	return gpu.Fault{Reason: reason, Severity: severity, Text: text, Repair: remedy.repair}
 }
 
 func newText(cause, advice string, index int) message.Text {
@@ -61,7 +62,7 @@ var (
 	adviceReset         = advice{gpu.RepairReset, "To reset the GPU: " + repairCommand}
 	adviceResetOrReboot = advice{gpu.RepairReset, "To reset the GPU, rebooting the node if needed: " + rebootCommand}
 	adviceRebootHost    = advice{gpu.RepairReboot, "To reboot the node: " + rebootCommand}
-	adviceReboot        = advice{gpu.RepairReboot, doIfItReturns + ". " + adviceRebootHost.text}
+	adviceReboot        = advice{gpu.RepairReboot, doIfRepeated + ". " + adviceRebootHost.text}
 	adviceResetLater    = advice{gpu.RepairReset, "Reset the GPU when convenient: " + repairCommand}
 	adviceReplace       = advice{gpu.RepairReset,
 		"Replace the GPU if this happens again. To reset it: " + repairCommand}
@@ -80,7 +81,7 @@ type advice struct {
 // recoveryAction is the meaning of one of NVML's recovery actions.
 type recoveryAction struct {
 	severity gpu.Severity
-	do       advice
+	remedy   advice
 }
 
 // recoveryActions is keyed by NVML's NVML_GPU_RECOVERY_ACTION_… numbers.

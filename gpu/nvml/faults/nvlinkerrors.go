@@ -68,7 +68,7 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 		// Keep the fault that JudgeEvent set.
 	case other != 0:
 		e.Fault = gpu.Fault{}
-		e.Notice = xidNotice{"non-fatal NVLink error", doIfItReturns}.of(e.Code, index)
+		e.Notice = xidNotice{"non-fatal NVLink error", doIfRepeated}.of(e.Code, index)
 	default:
 		e.Fault = gpu.Fault{}
 	}

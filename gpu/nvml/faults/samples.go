@@ -52,7 +52,7 @@ func actionFault(v values, index int) gpu.Fault {
 		action = recoveryAction{gpu.Broken, advice{"", "Look up this action in NVIDIA's documentation"}}
 	}
 	cause := fmt.Sprintf("driver recommends recovery action %d", number)
-	return newFault(gpu.ReasonRecoveryAction, action.severity, index, cause, action.do)
+	return newFault(gpu.ReasonRecoveryAction, action.severity, index, cause, action.remedy)
 }
 
 var (
@@ -101,9 +101,9 @@ func memoryFault(v values, index int) gpu.Fault {
 		return newFault(gpu.ReasonRetirementPending, gpu.Worn, index,
 			"memory page retirement is pending", adviceResetLater)
 	case v[gpu.InfoROMCorrupt] == 1:
-		do := advice{gpu.RepairReset,
+		remedy := advice{gpu.RepairReset,
 			"If a GPU reset doesn't help, ask your vendor to reflash the InfoROM. " + adviceReset.text}
-		return newFault(gpu.ReasonInfoROMCorrupt, gpu.Worn, index, "InfoROM is corrupted on GPU INDEX", do)
+		return newFault(gpu.ReasonInfoROMCorrupt, gpu.Worn, index, "InfoROM is corrupted on GPU INDEX", remedy)
 	case v[gpu.RetiredPagesCorrected]+v[gpu.RetiredPagesUncorrected] >= maxRetiredPages:
 		cause := fmt.Sprintf("GPU INDEX reached NVIDIA's limit of %d retired memory pages", maxRetiredPages)
 		return newFault(gpu.ReasonRetiredPagesLimit, gpu.Worn, index, cause, adviceReturnCard)
@@ -119,9 +119,9 @@ func eccModeFault(v values, index int) gpu.Fault {
 		return gpu.Fault{}
 	}
 
-	do := advice{gpu.RepairReboot,
+	remedy := advice{gpu.RepairReboot,
 		fmt.Sprintf("Undo the change (nvidia-smi -e %.0f -i INDEX) or reboot the node: %s", current, rebootCommand)}
-	return newFault(gpu.ReasonECCModePending, gpu.Worn, index, "ECC mode change on GPU INDEX requires a reboot", do)
+	return newFault(gpu.ReasonECCModePending, gpu.Worn, index, "ECC mode change on GPU INDEX requires a reboot", remedy)
 }
 
 // fabricProblems lists the fields of gpu.FabricHealth (NVML_GPU_FABRIC_HEALTH_MASK_…) by bit offset. Each field is two
@@ -166,30 +166,30 @@ const checkCooling = "Check the fans, air filters and room temperature"
 
 // slowdownFault returns a fault if the GPU's hardware is protecting itself by running at half speed or less.
 func slowdownFault(v values, index int) gpu.Fault {
-	var cause, do string
+	var cause, remedy string
 	mask := uint64(v[gpu.ThrottleReasons])
 	switch {
 	case mask&gpu.ThrottledByPowerSupply != 0:
 		cause = "power brake"
-		do = "Check the power supplies, power cables and BMC log"
+		remedy = "Check the power supplies, power cables and BMC log"
 	case mask&gpu.ThrottledByHardwareHeat != 0:
 		cause = "hardware thermal slowdown"
-		do = checkCooling
+		remedy = checkCooling
 	case mask&gpu.ThrottledByHardware != 0:
 		cause = "hardware slowdown"
-		do = "Check the power supplies and cooling. For details: nvidia-smi -q -d PERFORMANCE -i INDEX"
+		remedy = "Check the power supplies and cooling. For details: nvidia-smi -q -d PERFORMANCE -i INDEX"
 	default:
 		return gpu.Fault{}
 	}
 
 	return newFault(gpu.ReasonHardwareSlowdown, gpu.Worn, index,
-		"GPU INDEX is throttled to half speed or less ("+cause+")", advice{"", do})
+		"GPU INDEX is throttled to half speed or less ("+cause+")", advice{"", remedy})
 }
 
 // noticesOf returns the problems that a GPU's values show, but that don't keep runs off it.
 func noticesOf(v values, index int) (notices []gpu.Notice) {
-	add := func(reason, finding, do string) {
-		notices = append(notices, gpu.Notice{Reason: reason, Text: newText(finding, do, index)})
+	add := func(reason, finding, remedy string) {
+		notices = append(notices, gpu.Notice{Reason: reason, Text: newText(finding, remedy, index)})
 	}
 
 	width := v[gpu.PCIeWidth]

@@ -13,8 +13,8 @@ import (
 // xidFault describes the fault that an Xid leaves a GPU with.
 type xidFault struct {
 	severity gpu.Severity
-	what     string
-	do       advice
+	cause    string
+	remedy   advice
 }
 
 // xidFaults lists the hardware and driver errors after which a GPU needs an operator. For each, the immediate
@@ -52,12 +52,12 @@ var xidFaults = map[uint64]xidFault{
 }
 
 // xidNotice describes the notice for an Xid that doesn't keep runs off the GPU.
-type xidNotice struct{ what, do string }
+type xidNotice struct{ cause, remedy string }
 
 const (
 	doDiagnostics = "Run NVIDIA's diagnostics when GPU INDEX is idle: dcgmi diag -r 3 -i INDEX"
 	doFieldTest   = "Ask your vendor to run field diagnostics on GPU INDEX"
-	doIfItReturns = "Contact your hardware vendor if this happens again"
+	doIfRepeated  = "Contact your hardware vendor if this happens again"
 )
 
 // xidNotices lists the hardware errors that need no immediate action. 171 and 172 follow Xid 48, whose fault is
@@ -65,15 +65,15 @@ const (
 var xidNotices = map[uint64]xidNotice{
 	63:  {"faulty memory was marked for remapping", "It will be remapped at the next reset or reboot"},
 	92:  {"high rate of corrected memory errors", doFieldTest},
-	93:  {"InfoROM reached its write limit", doIfItReturns},
-	94:  {"a process was terminated by a contained memory error", doIfItReturns},
-	121: {"corrected errors on the CPU link (C2C)", doIfItReturns},
+	93:  {"InfoROM reached its write limit", doIfRepeated},
+	94:  {"a process was terminated by a contained memory error", doIfRepeated},
+	121: {"corrected errors on the CPU link (C2C)", doIfRepeated},
 	157: {"failed to retire a faulty hardware unit on GPU INDEX", doFieldTest},
 	160: {"memory channel was marked for repair", "It will be repaired at the next reset or reboot"},
 	161: {"failed to repair a faulty memory channel", doFieldTest},
 	168: {"errors reduced the usable memory on GPU INDEX", doFieldTest},
 	171: {"uncorrectable error in DRAM", "Resetting the GPU will remap the affected row"},
-	172: {"uncorrectable error in SRAM, which can't be remapped", doIfItReturns},
+	172: {"uncorrectable error in SRAM, which can't be remapped", doIfRepeated},
 	176: {"high rate of corrected PCIe errors", "Reseat GPU INDEX and its riser"},
 }
 
@@ -171,11 +171,11 @@ func repetitionNotice(code uint64, index int) gpu.Notice {
 }
 
 func (x xidFault) of(code uint64, index int) gpu.Fault {
-	return newFault(xidReason(code), x.severity, index, withXid(x.what, code), x.do)
+	return newFault(xidReason(code), x.severity, index, withXid(x.cause, code), x.remedy)
 }
 
 func (x xidNotice) of(code uint64, index int) gpu.Notice {
-	return gpu.Notice{Reason: xidReason(code), Text: newText(withXid(x.what, code), x.do, index)}
+	return gpu.Notice{Reason: xidReason(code), Text: newText(withXid(x.cause, code), x.remedy, index)}
 }
 
 func xidReason(code uint64) string { return gpu.ReasonPrefixGPUError + fmt.Sprint(code) }

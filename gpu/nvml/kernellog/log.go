@@ -21,7 +21,7 @@ type Log struct {
 	parser   parser
 	position Position
 	next     uint64 // sequence number of the first record that Read hasn't returned
-	isRead   bool   // whether a Read has succeeded
+	hasRead  bool   // whether a Read has succeeded
 }
 
 // Batch is the result of a Read.
@@ -43,7 +43,7 @@ func Open(path string, position Position) (*Log, error) {
 // Read returns the reports in any new records, without blocking. It drops reports from before the driver was last
 // loaded. Call Commit once the reports have been handled.
 func (l *Log) Read() (Batch, error) {
-	batch := Batch{IsOld: !l.isRead}
+	batch := Batch{IsOld: !l.hasRead}
 	limit := maxRecords
 	if batch.IsOld {
 		limit = maxFirstRecords
@@ -81,7 +81,7 @@ func (l *Log) Read() (Batch, error) {
 
 	batch.HasGap = l.reader.hasGap
 	l.next = end
-	l.isRead = true
+	l.hasRead = true
 	l.reader.hasGap = false
 	return batch, nil
 }
