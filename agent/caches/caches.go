@@ -1,5 +1,5 @@
-// Package caches keeps the disks that jobs see at ~/.cache. A cache is a volume that several runs use at once, that
-// the cluster doesn't track, and that may be deleted whenever no run uses it. See ../DESIGN.md for the rules.
+// Package caches manages the disks that jobs see at ~/.cache. A cache is a volume that several runs can use at once.
+// The cluster doesn't track it, and it may be deleted whenever no run is using it. See ../DESIGN.md for the rules.
 package caches
 
 import (
@@ -22,9 +22,10 @@ import (
 )
 
 const (
-	// mountedMark is a file at the top of a mounted cache. After a power cut it's still there, and other files may be truncated.
+	// mountedMark is a file that exists at the top of a cache while it's mounted. Finding it in an unmounted cache
+	// means that the power was cut, so other files may be truncated.
 	mountedMark = "mounted"
-	// acquireTimeout limits how long a cache delays a start.
+	// acquireTimeout limits how long a cache can delay a run's start.
 	acquireTimeout = 30 * time.Second
 )
 
@@ -36,37 +37,42 @@ var (
 	errUnclean = errors.New("the cache wasn't unmounted cleanly")
 )
 
-// Disk is where a node keeps its caches. The zero value means nowhere.
+// Disk is where a node keeps its caches. The zero value disables caches.
 type Disk struct {
 	Volumes runtime.Volumes // holds nothing but caches
-	MaxMiB  int64           // for all caches together
+	MaxMiB  int64           // limits the total size of all caches
 	FreeMiB func() (int64, error)
-	// OfferedMiB returns how much of the space that caches take comes out of the storage that the node offers to runs.
+	// OfferedMiB returns by how much the storage that the node offers to runs shrinks if caches take up takenMiB.
 	OfferedMiB func(takenMiB int64) int64
 }
 
 // Config configures a Store. All fields are required.
 type Config struct {
 	Disk
-	Dir   string // has a file for each cache, whose modification time is the cache's last use
+	// Dir holds an empty file for each cache. Its modification time is when the cache was last used.
+	Dir   string
 	Locks *locks.Table
 	// PromisedMiB returns how much of the free space the volumes of assigned runs will take.
 	PromisedMiB func(context.Context) (int64, error)
-	IsReady     func() bool // reports whether existing containers have taken their locks
-	Changed     func()      // is called when HeldMiB may have changed
-	Log         *slog.Logger
+	// IsReady reports whether existing containers have taken their locks. Until then, a cache in use may look unused.
+	IsReady func() bool
+	// Changed is called when HeldMiB may have changed.
+	Changed func()
+	Log     *slog.Logger
 }
 
 // Store manages the caches of a node. It's safe for concurrent use.
 type Store struct {
-	cfg      Config
-	turn     keylock.Locks // one key, held to mount, unmount or delete any cache
+	cfg Config
+	// turn is held to mount, unmount or delete any cache. It's a keylock with a single key, rather than a mutex, so
+	// that waiting for it can be canceled.
+	turn     keylock.Locks
 	wake     chan struct{}
 	heldMiB  atomic.Int64
 	orders   atomic.Pointer[model.CacheOrders]
-	answered chan struct{} // signals new orders to a claim
-	fullness func(dir string) float64
-	diskFull atomic.Bool
+	answered chan struct{}            // wakes claim when orders changes
+	fullness func(dir string) float64 // replaced in tests
+	diskFull atomic.Bool              // set by EvictAll
 }
 
 // New returns a Store.
@@ -77,9 +83,11 @@ func New(cfg Config) *Store {
 	return s
 }
 
-// Acquire returns the directory of a cache with as much free space as an empty volume of needMiB, or "" if the node
-// keeps no caches. The cache is in use until the run's locks are released. After an error, the run can do without it.
-// If a damaged cache had to be replaced, Acquire returns both a directory and an error.
+// Acquire mounts a cache for a run and returns its directory, or "" if caches are disabled. The cache has at least as
+// much free space as an empty volume of needMiB, and stays in use until the run's locks are released.
+//
+// An error isn't fatal, since the run can do without a cache. If a damaged cache had to be replaced, Acquire returns
+// both a directory and an error.
 func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir string, err error) {
 	if s.cfg.MaxMiB == 0 {
 		return "", nil
@@ -103,7 +111,6 @@ func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir
 			dir, err = s.mount(ctx, id, needMiB)
 		}
 	}
-
 	if err != nil {
 		return "", err
 	}
@@ -113,6 +120,7 @@ func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir
 	return dir, note
 }
 
+// mount mounts a cache, creating or growing it as needed to have needMiB free. The caller must hold s.turn.
 func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string, err error) {
 	list, err := s.cfg.Volumes.List(ctx)
 	if err != nil {
@@ -133,7 +141,6 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 	} else {
 		dir, size, err = s.allocate(ctx, id, max(size, least), max(size, 2*needMiB))
 	}
-
 	if err != nil {
 		return "", err
 	}
@@ -157,7 +164,8 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 	return dir, os.WriteFile(mark, nil, 0o600)
 }
 
-// allocate mounts an unused cache with the largest size in a range that the disk and the cluster have room for.
+// allocate mounts an unused cache with the largest size between minMiB and maxMiB that both the disk and the scheduler
+// can spare. The caller must hold s.turn.
 func (s *Store) allocate(ctx context.Context, id string, leastMiB, mostMiB int64) (dir string, sizeMiB int64, err error) {
 	u, err := s.measure(ctx)
 	if sizeMiB = min(mostMiB, u.roomMiB); err != nil || sizeMiB < leastMiB {
@@ -169,14 +177,17 @@ func (s *Store) allocate(ctx context.Context, id string, leastMiB, mostMiB int64
 		return "", 0, cmp.Or(err, errNoRoom)
 	}
 
+	// Evict the other idle caches that no longer fit next to this one.
 	u.idle = slices.DeleteFunc(u.idle, func(v runtime.Volume) bool { return v.ID == id })
 	u.roomMiB = u.roomMiB - sizeMiB
 	s.evict(ctx, s.surplus(u))
+
 	dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: sizeMiB})
 	return dir, sizeMiB, err
 }
 
-// fullness returns the used fraction of a filesystem's blocks or inodes, whichever is higher.
+// fullness returns the used fraction of a filesystem's blocks or inodes, whichever is higher. A filesystem that can't
+// be measured counts as full.
 func fullness(dir string) float64 {
 	var fs unix.Statfs_t
 	if unix.Statfs(dir, &fs) != nil {
@@ -189,11 +200,12 @@ func (s *Store) isInUse(id string) bool { return s.cfg.Locks.IsLocked(locks.Cach
 
 func (s *Store) stampPath(id string) string { return filepath.Join(s.cfg.Dir, filepath.Base(id)) }
 
-// touch records a use. After an error, the cache is merely evicted sooner.
+// touch records that a cache was just used. It ignores errors, which only get the cache evicted sooner.
 func (s *Store) touch(id string) {
 	_ = errors.Join(os.MkdirAll(s.cfg.Dir, 0o700), os.WriteFile(s.stampPath(id), nil, 0o600), os.Chtimes(s.stampPath(id), time.Time{}, time.Now()))
 }
 
+// lastUse returns when a cache was last used, or the zero time if that's unknown.
 func (s *Store) lastUse(id string) time.Time {
 	info, err := os.Stat(s.stampPath(id))
 	if err != nil {

@@ -18,7 +18,7 @@ var errNoAnswer = errors.New("timed out reserving its disk space")
 // HeldMiB returns how much of the node's offered storage the scheduler must leave to caches.
 func (s *Store) HeldMiB() int64 { return s.heldMiB.Load() }
 
-// SetOrders passes on the cluster's latest orders. It doesn't block.
+// SetOrders records the cluster's latest instructions for this node's caches. It doesn't block.
 func (s *Store) SetOrders(o model.CacheOrders) {
 	if !reflect.DeepEqual(s.orders.Swap(&o), &o) {
 		retry.Notify(s.answered)
@@ -26,8 +26,8 @@ func (s *Store) SetOrders(o model.CacheOrders) {
 	}
 }
 
-// claim waits until the scheduler counts caches of totalMiB, and returns how much of that it had already given to
-// volumes. The caller holds s.turn.
+// claim asks the scheduler to set aside space for caches that total totalMiB, and waits for it to confirm. It returns
+// how much of that space the scheduler had already given to volumes. The caller must hold s.turn.
 func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err error) {
 	mib := s.offeredMiB(totalMiB)
 	if mib == 0 {
@@ -47,8 +47,8 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 	}
 }
 
-// hold reports whether the scheduler counts mib, and otherwise asks it to. Only one change is under way at a time, or
-// the answer to an earlier claim of the same size could pass for this one's. The caller holds s.turn.
+// hold reports whether the scheduler has set aside exactly mib for caches, and if not, asks it to. The caller must hold
+// s.turn.
 func (s *Store) hold(o *model.CacheOrders, mib int64) bool {
 	if !s.heldMiB.CompareAndSwap(o.CountedMiB, mib) {
 		return false
@@ -59,12 +59,14 @@ func (s *Store) hold(o *model.CacheOrders, mib int64) bool {
 	return o.CountedMiB == mib
 }
 
-// holdMounted keeps a restarted agent's first report from giving away the space of caches in use.
+// holdMounted holds the space of the caches that are already mounted, so that a restarted agent's first report doesn't
+// give it away.
 func (s *Store) holdMounted() {
 	if s.cfg.Volumes == nil {
 		return
 	}
-	list, _ := s.cfg.Volumes.List(context.Background()) // collect tries again
+
+	list, _ := s.cfg.Volumes.List(context.Background()) // if this fails, collect corrects the amount later
 	var mib int64
 	for _, v := range list {
 		if v.Mounted {
@@ -81,6 +83,7 @@ func (s *Store) offeredMiB(takenMiB int64) int64 {
 	return s.cfg.OfferedMiB(takenMiB)
 }
 
+// inUseMiB returns the total size of the caches in list that runs are using.
 func (s *Store) inUseMiB(list []runtime.Volume) (mib int64) {
 	for _, v := range list {
 		if s.isInUse(v.ID) {

@@ -14,18 +14,19 @@ import (
 )
 
 const (
-	interval    = 10 * time.Second
-	maxIdleTime = 14 * 24 * time.Hour
-	maxIdle     = 500 // caches
+	interval    = 10 * time.Second    // how often Run looks for unused caches
+	maxIdleTime = 14 * 24 * time.Hour // how long an unused cache is kept
+	maxIdle     = 500                 // how many unused caches are kept
 )
 
-// usage describes the caches of a node at one moment.
+// usage is a snapshot of a node's caches.
 type usage struct {
 	all, idle []runtime.Volume
-	roomMiB   int64 // for the caches that aren't in use
+	roomMiB   int64 // the space that's left for idle and new caches
 }
 
-// measure gives the caches half of the space that would be spare without them.
+// measure lists the caches and works out their budget. Together they get half of the space that would be spare without
+// them, up to MaxMiB.
 func (s *Store) measure(ctx context.Context) (u usage, err error) {
 	u.all, err = s.cfg.Volumes.List(ctx)
 	promised, promisedErr := s.cfg.PromisedMiB(ctx)
@@ -44,7 +45,8 @@ func (s *Store) measure(ctx context.Context) (u usage, err error) {
 	return u, errors.Join(err, promisedErr, freeErr)
 }
 
-// surplus returns the idle caches that were cleared or have expired, or for which more recently used ones leave no room.
+// surplus returns the idle caches that should be deleted. The most recently used ones get first call on the budget,
+// since they're the most likely to be needed again.
 func (s *Store) surplus(u usage) (ids []string) {
 	used := map[string]time.Time{}
 	for _, v := range u.idle {
@@ -62,7 +64,8 @@ func (s *Store) surplus(u usage) (ids []string) {
 	return ids
 }
 
-// evict deletes caches. The caller holds s.turn.
+// evict deletes the given caches, except for any that a run has started using since they were chosen. The caller must
+// hold s.turn.
 func (s *Store) evict(ctx context.Context, ids []string) {
 	for _, id := range slices.DeleteFunc(ids, s.isInUse) {
 		if err := s.remove(ctx, id); err != nil {
@@ -77,6 +80,7 @@ func (s *Store) trim(ctx context.Context, incomingMiB int64) {
 	if list, _ := s.cfg.Volumes.List(ctx); len(list) == 0 || !s.cfg.IsReady() {
 		return
 	}
+
 	u, err := s.measure(ctx)
 	if u.roomMiB -= incomingMiB / 2; diskFull {
 		u.roomMiB = -1
@@ -86,6 +90,7 @@ func (s *Store) trim(ctx context.Context, incomingMiB int64) {
 	}
 }
 
+// withTurn calls work while holding s.turn. It does nothing if ctx is done before it gets the lock.
 func (s *Store) withTurn(ctx context.Context, work func()) {
 	if unlock, err := s.turn.Lock(ctx, ""); err == nil {
 		defer unlock()
@@ -93,22 +98,24 @@ func (s *Store) withTurn(ctx context.Context, work func()) {
 	}
 }
 
-// Wake must be called when a run has released its locks.
+// Wake makes Run look for unused caches right away. Call it when a run has released its locks.
 func (s *Store) Wake() { retry.Notify(s.wake) }
 
-// EvictAll has all unused caches deleted, because something else has found the disk full.
+// EvictAll deletes every unused cache in the background. Call it when the disk is full.
 func (s *Store) EvictAll() {
 	s.diskFull.Store(true)
 	s.Wake()
 }
 
-// Run unmounts and evicts unused caches until ctx ends.
+// Run unmounts and evicts unused caches until ctx is done.
 func (s *Store) Run(ctx context.Context) {
 	for s.cfg.Volumes != nil && retry.Sleep(ctx, interval, s.wake) {
 		s.collect(ctx)
 	}
 }
 
+// collect unmounts the caches that are no longer in use, returns their space to the scheduler, and evicts those that
+// shouldn't be kept. If the caches can't be listed, it leaves all that to the next call.
 func (s *Store) collect(ctx context.Context) {
 	list, err := s.cfg.Volumes.List(ctx)
 	if err != nil || !s.cfg.IsReady() {
@@ -128,9 +135,11 @@ func (s *Store) collect(ctx context.Context) {
 			s.hold(s.orders.Load(), s.offeredMiB(s.inUseMiB(list)))
 		}
 	})
+
 	s.trim(ctx, 0)
 }
 
+// unmount unmounts a cache, unless a run has started using it again.
 func (s *Store) unmount(ctx context.Context, v runtime.Volume) {
 	err := s.cfg.Volumes.Sync(ctx, v.ID) // slow, so other caches don't wait for it
 	s.withTurn(ctx, func() {
@@ -146,7 +155,7 @@ func (s *Store) unmount(ctx context.Context, v runtime.Volume) {
 	})
 }
 
-// YieldTo returns volumes that evict caches before they take disk space.
+// YieldTo wraps volumes so that mounting or receiving a volume first evicts caches to free up space for it.
 func (s *Store) YieldTo(volumes runtime.Volumes) runtime.Volumes {
 	if s.cfg.Volumes == nil {
 		return volumes
@@ -160,11 +169,13 @@ type evictingVolumes struct {
 }
 
 func (v evictingVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (string, error) {
-	v.store.trim(ctx, 0) // PromisedMiB includes a run's volume
+	v.store.trim(ctx, 0) // PromisedMiB already accounts for a run's volume
 	dir, err := v.Volumes.Mount(ctx, spec)
 	if !errors.Is(err, runtime.ErrNoSpace) {
 		return dir, err
 	}
+
+	// That wasn't enough, so free up more space and try once more.
 	v.store.trim(ctx, spec.SizeMiB)
 	return v.Volumes.Mount(ctx, spec)
 }
