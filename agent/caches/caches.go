@@ -3,7 +3,6 @@
 package caches
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -104,12 +103,18 @@ func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir
 	defer unlock()
 
 	dir, err = s.mount(ctx, id, needMiB)
-	var note error
-	if (errors.Is(err, errUnclean) || errors.Is(err, runtime.ErrCorrupt)) && !s.isInUse(id) {
+
+	// A damaged cache could hand jobs truncated files. Its contents can be downloaded again, so start over with an
+	// empty one, unless another run is using it.
+	var warning error
+	damaged := errors.Is(err, errUnclean) || errors.Is(err, runtime.ErrCorrupt)
+	if damaged && !s.isInUse(id) {
 		s.cfg.Log.Info("replacing a damaged cache", "cache", id, "run", run)
-		if note, err = errEmptied, s.remove(ctx, id); err == nil {
-			dir, err = s.mount(ctx, id, needMiB)
+		if err := s.remove(ctx, id); err != nil {
+			return "", err
 		}
+		warning = errEmptied
+		dir, err = s.mount(ctx, id, needMiB)
 	}
 	if err != nil {
 		return "", err
@@ -117,7 +122,7 @@ func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir
 
 	s.touch(id)
 	s.cfg.Locks.Adopt(run, locks.Cache(id))
-	return dir, note
+	return dir, warning
 }
 
 // mount mounts a cache, creating or growing it as needed to have needMiB free. The caller must hold s.turn.
@@ -132,54 +137,69 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 		old = list[i]
 	}
 
-	// With less than this to spare, a job's first download would lock simultaneous jobs out.
-	least := needMiB + needMiB/4
-	size := old.SizeMiB
+	// Aim for twice the free space that's needed, and insist on a quarter more. With less than that, one job's first
+	// download would lock concurrent jobs out of the cache.
+	minFreeMiB := needMiB + needMiB/4
+	wantFreeMiB := 2 * needMiB
+
+	// A cache can only be resized while no run is using it.
+	sizeMiB := old.SizeMiB
 	busy := s.isInUse(id)
 	if busy {
-		dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: size})
+		dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: sizeMiB})
 	} else {
-		dir, size, err = s.allocate(ctx, id, max(size, least), max(size, 2*needMiB))
+		dir, sizeMiB, err = s.allocate(ctx, id, max(sizeMiB, minFreeMiB), max(sizeMiB, wantFreeMiB))
 	}
 	if err != nil {
 		return "", err
 	}
 
-	mark := filepath.Join(dir, mountedMark)
-	if _, err := os.Lstat(mark); err == nil && !old.Mounted {
+	marker := filepath.Join(dir, mountedMark)
+	if _, err := os.Lstat(marker); err == nil && !old.Mounted {
 		return "", errUnclean
 	}
 
-	// A full cache grows. Deleting single files would leave tools with half a package or model.
-	if used := int64(s.fullness(dir) * float64(size)); old.ID != "" && size-used < needMiB {
+	// Grow a cache that's too full. Deleting individual files would leave tools with half a package or model.
+	existed := old.ID != ""
+	usedMiB := int64(s.fullness(dir) * float64(sizeMiB))
+	if existed && sizeMiB-usedMiB < needMiB {
 		if busy {
 			return "", errBusy
 		}
-		if _, _, err := s.allocate(ctx, id, used+least, used+2*needMiB); errors.Is(err, errNoRoom) {
+
+		_, _, err := s.allocate(ctx, id, usedMiB+minFreeMiB, usedMiB+wantFreeMiB)
+		if errors.Is(err, errNoRoom) {
 			return "", errFull
-		} else if err != nil {
+		}
+		if err != nil {
 			return "", err
 		}
 	}
-	return dir, os.WriteFile(mark, nil, 0o600)
+	return dir, os.WriteFile(marker, nil, 0o600)
 }
 
 // allocate mounts an unused cache with the largest size between minMiB and maxMiB that both the disk and the scheduler
 // can spare. The caller must hold s.turn.
-func (s *Store) allocate(ctx context.Context, id string, leastMiB, mostMiB int64) (dir string, sizeMiB int64, err error) {
+func (s *Store) allocate(ctx context.Context, id string, minMiB, maxMiB int64) (dir string, sizeMiB int64, err error) {
 	u, err := s.measure(ctx)
-	if sizeMiB = min(mostMiB, u.roomMiB); err != nil || sizeMiB < leastMiB {
+	sizeMiB = min(maxMiB, u.roomMiB)
+	if err != nil || sizeMiB < minMiB {
 		return "", 0, errors.Join(errNoRoom, err)
 	}
 
-	excess, err := s.claim(ctx, s.inUseMiB(u.all)+sizeMiB)
-	if sizeMiB -= excess; err != nil || sizeMiB < leastMiB {
-		return "", 0, cmp.Or(err, errNoRoom)
+	// Volumes that the scheduler has already placed come first, and the cache gets what's left.
+	excessMiB, err := s.claim(ctx, s.inUseMiB(u.all)+sizeMiB)
+	if err != nil {
+		return "", 0, err
+	}
+	sizeMiB -= excessMiB
+	if sizeMiB < minMiB {
+		return "", 0, errNoRoom
 	}
 
 	// Evict the other idle caches that no longer fit next to this one.
 	u.idle = slices.DeleteFunc(u.idle, func(v runtime.Volume) bool { return v.ID == id })
-	u.roomMiB = u.roomMiB - sizeMiB
+	u.roomMiB -= sizeMiB
 	s.evict(ctx, s.surplus(u))
 
 	dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: sizeMiB})
@@ -190,10 +210,13 @@ func (s *Store) allocate(ctx context.Context, id string, leastMiB, mostMiB int64
 // be measured counts as full.
 func fullness(dir string) float64 {
 	var fs unix.Statfs_t
-	if unix.Statfs(dir, &fs) != nil {
+	if err := unix.Statfs(dir, &fs); err != nil {
 		return 1
 	}
-	return max(float64(fs.Blocks-fs.Bfree)/float64(max(1, fs.Blocks)), float64(fs.Files-fs.Ffree)/float64(max(1, fs.Files)))
+
+	blocks := float64(fs.Blocks-fs.Bfree) / float64(max(1, fs.Blocks))
+	inodes := float64(fs.Files-fs.Ffree) / float64(max(1, fs.Files))
+	return max(blocks, inodes)
 }
 
 func (s *Store) isInUse(id string) bool { return s.cfg.Locks.IsLocked(locks.Cache(id)) }
@@ -202,7 +225,10 @@ func (s *Store) stampPath(id string) string { return filepath.Join(s.cfg.Dir, fi
 
 // touch records that a cache was just used. It ignores errors, which only get the cache evicted sooner.
 func (s *Store) touch(id string) {
-	_ = errors.Join(os.MkdirAll(s.cfg.Dir, 0o700), os.WriteFile(s.stampPath(id), nil, 0o600), os.Chtimes(s.stampPath(id), time.Time{}, time.Now()))
+	path := s.stampPath(id)
+	_ = os.MkdirAll(s.cfg.Dir, 0o700)
+	_ = os.WriteFile(path, nil, 0o600)
+	_ = os.Chtimes(path, time.Time{}, time.Now())
 }
 
 // lastUse returns when a cache was last used, or the zero time if that's unknown.

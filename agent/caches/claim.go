@@ -19,8 +19,9 @@ var errNoAnswer = errors.New("timed out reserving its disk space")
 func (s *Store) HeldMiB() int64 { return s.heldMiB.Load() }
 
 // SetOrders records the cluster's latest instructions for this node's caches. It doesn't block.
-func (s *Store) SetOrders(o model.CacheOrders) {
-	if !reflect.DeepEqual(s.orders.Swap(&o), &o) {
+func (s *Store) SetOrders(orders model.CacheOrders) {
+	previous := s.orders.Swap(&orders)
+	if !reflect.DeepEqual(previous, &orders) {
 		retry.Notify(s.answered)
 		s.Wake()
 	}
@@ -38,8 +39,10 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 	defer cancel()
 
 	for {
-		if o := s.orders.Load(); s.hold(o, mib) {
-			return o.ExcessMiB, nil
+		orders := s.orders.Load()
+		confirmed := s.hold(orders, mib)
+		if confirmed {
+			return orders.ExcessMiB, nil
 		}
 		if !retry.Sleep(ctx, claimTimeout, s.answered) {
 			return 0, errNoAnswer
@@ -49,14 +52,17 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 
 // hold reports whether the scheduler has set aside exactly mib for caches, and if not, asks it to. The caller must hold
 // s.turn.
-func (s *Store) hold(o *model.CacheOrders, mib int64) bool {
-	if !s.heldMiB.CompareAndSwap(o.CountedMiB, mib) {
+func (s *Store) hold(orders *model.CacheOrders, mib int64) bool {
+	// Wait until the previous change has been confirmed. With several in flight, the confirmation of an earlier claim
+	// for the same size could be mistaken for this one's.
+	if !s.heldMiB.CompareAndSwap(orders.CountedMiB, mib) {
 		return false
 	}
-	if o.CountedMiB != mib {
+	if orders.CountedMiB != mib {
 		s.cfg.Changed()
+		return false
 	}
-	return o.CountedMiB == mib
+	return true
 }
 
 // holdMounted holds the space of the caches that are already mounted, so that a restarted agent's first report doesn't

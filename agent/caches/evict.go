@@ -27,39 +27,48 @@ type usage struct {
 
 // measure lists the caches and works out their budget. Together they get half of the space that would be spare without
 // them, up to MaxMiB.
-func (s *Store) measure(ctx context.Context) (u usage, err error) {
-	u.all, err = s.cfg.Volumes.List(ctx)
-	promised, promisedErr := s.cfg.PromisedMiB(ctx)
-	free, freeErr := s.cfg.FreeMiB()
-	spare := free - promised
-	for _, v := range u.all {
-		spare += v.DiskMiB
+func (s *Store) measure(ctx context.Context) (usage, error) {
+	all, listErr := s.cfg.Volumes.List(ctx)
+	promisedMiB, promisedErr := s.cfg.PromisedMiB(ctx)
+	freeMiB, freeErr := s.cfg.FreeMiB()
+	if err := errors.Join(listErr, promisedErr, freeErr); err != nil {
+		return usage{}, err
+	}
+
+	u := usage{all: all}
+	spareMiB := freeMiB - promisedMiB
+	var inUseMiB int64
+	for _, v := range all {
+		spareMiB += v.DiskMiB
 		if s.isInUse(v.ID) {
-			u.roomMiB -= v.SizeMiB
+			inUseMiB += v.SizeMiB
 		} else {
 			u.idle = append(u.idle, v)
 		}
 	}
 
-	u.roomMiB += min(s.cfg.MaxMiB, spare/2)
-	return u, errors.Join(err, promisedErr, freeErr)
+	u.roomMiB = min(s.cfg.MaxMiB, spareMiB/2) - inUseMiB
+	return u, nil
 }
 
 // surplus returns the idle caches that should be deleted. The most recently used ones get first call on the budget,
 // since they're the most likely to be needed again.
 func (s *Store) surplus(u usage) (ids []string) {
-	used := map[string]time.Time{}
+	lastUse := map[string]time.Time{}
 	for _, v := range u.idle {
-		used[v.ID] = s.lastUse(v.ID)
+		lastUse[v.ID] = s.lastUse(v.ID)
 	}
+	slices.SortFunc(u.idle, func(a, b runtime.Volume) int { return lastUse[b.ID].Compare(lastUse[a.ID]) })
 
-	slices.SortFunc(u.idle, func(a, b runtime.Volume) int { return used[b.ID].Compare(used[a.ID]) })
 	for i, v := range u.idle {
-		if v.DiskMiB > u.roomMiB || i >= maxIdle || time.Since(used[v.ID]) > maxIdleTime || s.orders.Load().IsCleared(v.ID) {
+		overBudget := v.DiskMiB > u.roomMiB || i >= maxIdle
+		expired := time.Since(lastUse[v.ID]) > maxIdleTime
+		clearedByOwner := s.orders.Load().IsCleared(v.ID)
+		if overBudget || expired || clearedByOwner {
 			ids = append(ids, v.ID)
-		} else {
-			u.roomMiB -= v.DiskMiB
+			continue
 		}
+		u.roomMiB -= v.DiskMiB
 	}
 	return ids
 }
@@ -67,35 +76,51 @@ func (s *Store) surplus(u usage) (ids []string) {
 // evict deletes the given caches, except for any that a run has started using since they were chosen. The caller must
 // hold s.turn.
 func (s *Store) evict(ctx context.Context, ids []string) {
-	for _, id := range slices.DeleteFunc(ids, s.isInUse) {
+	unused := slices.DeleteFunc(ids, s.isInUse)
+	for _, id := range unused {
 		if err := s.remove(ctx, id); err != nil {
 			retry.Warn(s.cfg.Log, "failed to delete unused cache; will retry", err, "cache", id)
 		}
 	}
 }
 
-// trim evicts the caches that don't fit once incomingMiB more of the disk are taken.
+// noBudget is a budget that even an empty cache exceeds.
+const noBudget = -1
+
+// trim evicts the caches that won't fit once something else takes up another incomingMiB of the disk. If it can't
+// measure the caches, it deletes nothing.
 func (s *Store) trim(ctx context.Context, incomingMiB int64) {
 	diskFull := s.diskFull.Swap(false)
-	if list, _ := s.cfg.Volumes.List(ctx); len(list) == 0 || !s.cfg.IsReady() {
+
+	list, _ := s.cfg.Volumes.List(ctx) // a lasting error also fails measure
+	if len(list) == 0 || !s.cfg.IsReady() {
 		return
 	}
 
 	u, err := s.measure(ctx)
-	if u.roomMiB -= incomingMiB / 2; diskFull {
-		u.roomMiB = -1
+	if err != nil {
+		return
 	}
-	if ids := s.surplus(u); err == nil && len(ids) > 0 {
+
+	// Caches get half of the spare space, so they give up half of what's coming.
+	u.roomMiB -= incomingMiB / 2
+	if diskFull {
+		u.roomMiB = noBudget
+	}
+
+	if ids := s.surplus(u); len(ids) > 0 {
 		s.withTurn(ctx, func() { s.evict(ctx, ids) })
 	}
 }
 
 // withTurn calls work while holding s.turn. It does nothing if ctx is done before it gets the lock.
 func (s *Store) withTurn(ctx context.Context, work func()) {
-	if unlock, err := s.turn.Lock(ctx, ""); err == nil {
-		defer unlock()
-		work()
+	unlock, err := s.turn.Lock(ctx, "")
+	if err != nil {
+		return
 	}
+	defer unlock()
+	work()
 }
 
 // Wake makes Run look for unused caches right away. Call it when a run has released its locks.
@@ -109,7 +134,10 @@ func (s *Store) EvictAll() {
 
 // Run unmounts and evicts unused caches until ctx is done.
 func (s *Store) Run(ctx context.Context) {
-	for s.cfg.Volumes != nil && retry.Sleep(ctx, interval, s.wake) {
+	if s.cfg.Volumes == nil {
+		return
+	}
+	for retry.Sleep(ctx, interval, s.wake) {
 		s.collect(ctx)
 	}
 }
@@ -131,9 +159,13 @@ func (s *Store) collect(ctx context.Context) {
 	}
 
 	s.withTurn(ctx, func() {
-		if list, err := s.cfg.Volumes.List(ctx); err == nil { // a cache may have been mounted since
-			s.hold(s.orders.Load(), s.offeredMiB(s.inUseMiB(list)))
+		// List the caches again, since one may have been mounted in the meantime.
+		list, err := s.cfg.Volumes.List(ctx)
+		if err != nil {
+			return
 		}
+		neededMiB := s.offeredMiB(s.inUseMiB(list))
+		s.hold(s.orders.Load(), neededMiB)
 	})
 
 	s.trim(ctx, 0)
@@ -141,15 +173,22 @@ func (s *Store) collect(ctx context.Context) {
 
 // unmount unmounts a cache, unless a run has started using it again.
 func (s *Store) unmount(ctx context.Context, v runtime.Volume) {
-	err := s.cfg.Volumes.Sync(ctx, v.ID) // slow, so other caches don't wait for it
+	// Syncing is slow, so do it before taking the lock.
+	syncErr := s.cfg.Volumes.Sync(ctx, v.ID)
+
 	s.withTurn(ctx, func() {
 		if s.isInUse(v.ID) {
 			return
 		}
-		if err == nil {
-			err = os.RemoveAll(filepath.Join(v.Path, mountedMark))
+
+		// If the sync failed, files may be truncated. Leave the marker, so that the next Acquire replaces the cache.
+		var markerErr error
+		if syncErr == nil {
+			markerErr = os.RemoveAll(filepath.Join(v.Path, mountedMark))
 		}
-		if err := errors.Join(err, s.cfg.Volumes.Unmount(ctx, v.ID)); err != nil {
+
+		unmountErr := s.cfg.Volumes.Unmount(ctx, v.ID)
+		if err := errors.Join(syncErr, markerErr, unmountErr); err != nil {
 			retry.Warn(s.cfg.Log, "failed to unmount unused cache", err, "cache", v.ID)
 		}
 	})
@@ -180,7 +219,9 @@ func (v evictingVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (st
 	return v.Volumes.Mount(ctx, spec)
 }
 
-func (v evictingVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64)) error {
+func (v evictingVolumes) Receive(
+	ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64),
+) error {
 	v.store.trim(ctx, spec.SizeMiB)
 	return v.Volumes.Receive(ctx, spec, stream, progress)
 }
