@@ -45,61 +45,76 @@ import (
 	"berth/runtime"
 )
 
-// ClusterClient is the agent's connection to the servers: the local state on a server, the node protocol on a node
-// without the Raft log. Calls may block until their context ends. After an error the agent calls again.
+// ClusterClient is the agent's connection to the servers. On a server it uses the local state, and on a worker it
+// speaks the node protocol. Calls may block until their context is done. The agent retries after an error.
 type ClusterClient interface {
-	// Assignments blocks until the cluster has assignments newer than after, and returns the changes since then or a
-	// snapshot. The zero epoch returns a snapshot at once. An epoch is a position in the Raft log, with the number of
-	// restores of the cluster.
+	// Assignments blocks until the cluster has assignments newer than after, and returns either the changes since then
+	// or a snapshot. If after is zero, it returns a snapshot immediately. An epoch is a position in the Raft log,
+	// together with the number of times the cluster has been restored.
 	Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error)
-	// Report sends a batch of reports; a nil error means that the cluster has
-	// recorded the batch. The cluster skips outdated parts without an error. After
-	// an error the agent sends the whole batch again.
+
+	// Report sends a batch of reports, and returns nil once the cluster has recorded it. The cluster silently skips
+	// outdated parts. After an error, the agent resends the whole batch.
 	Report(ctx context.Context, report model.Report) error
-	// GoAhead asks the leader, after it has verified its leadership, whether a run may start. The answer (the go-ahead)
-	// is valid for model.GoAheadWindow. sent is the time at which the agent sent the request.
+
+	// GoAhead asks the leader whether a run may start. The leader verifies its leadership before it answers. The
+	// answer is valid for model.GoAheadWindow, and sent is the time at which the agent sent the request.
 	GoAhead(ctx context.Context, run string, sent model.BootTimestamp) (model.GoAheadAnswer, error)
-	// Heartbeat reports that the node is alive, with the lifetimes of its runs. A
-	// failed heartbeat isn't repeated, because the next heartbeat is newer.
+
+	// Heartbeat reports that the node is alive, and how long each of its runs has been running. A failed heartbeat
+	// isn't retried, because the next one supersedes it.
 	Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error
-	// ReadUpload returns the bytes of the run's upload from an offset on, at most
-	// model.MaxUploadChunk. An empty result is the end of the upload.
+
+	// ReadUpload returns up to model.MaxUploadChunk bytes of the run's upload, starting at offset. It returns no bytes
+	// at the end of the upload.
 	ReadUpload(ctx context.Context, run string, offset int64) ([]byte, error)
-	// ReadInputs writes the inputs of a run to w as a tar archive. After an error, the archive is incomplete even if it has
-	// an end. With CodeDenied or CodeInvalid, another call would fail too.
+
+	// ReadInputs writes a run's inputs to w as a tar archive. After an error, the archive is incomplete even if it
+	// looks properly terminated. Errors with CodeDenied or CodeInvalid are permanent.
 	ReadInputs(ctx context.Context, run string, w io.Writer) error
-	// ReadBlob returns a part of a blob of an image that this node needs. The part is empty if another node will
-	// have the next bytes later. The error is CodeNotFound if no other node can send the blob.
+
+	// ReadBlob fetches part of an image blob from another node. The part is empty if the next bytes aren't available
+	// yet. The error has CodeNotFound if no other node can send the blob.
 	ReadBlob(ctx context.Context, request model.BlobRequest) (oci.BlobPart, error)
 }
 
-// Intervals, timeouts and limits of the agent.
 const (
-	reconcileInterval  = 10 * time.Second // between lists of the runtime's containers
+	// reconcileInterval is how often the agent lists the runtime's containers.
+	reconcileInterval = 10 * time.Second
+	// defaultMaxLogBytes is the default for Config.MaxLogBytes.
 	defaultMaxLogBytes = 4 << 30
-	hardwareInterval   = 30 * time.Second // between reads of devices and images
-	killTimeout        = 10 * time.Second // a cgroup that still has processes after this time is reported as stuck
-	actionTimeout      = 30 * time.Second // of a runtime call, except Import, Wait, Inspect, Signal and Kill
-	inspectTimeout     = 5 * time.Second  // of Inspect and of SIGTERM: short, because SIGKILL may have to follow
-	startTimeout       = 5 * time.Minute  // limits the retries of a start while registry, disk or network fail
-	prepareTimeout     = 10 * time.Minute // of a volume that is created, checked or resized
-	noSpaceDelay       = 30 * time.Second // between tries on a full disk; long, because each try may refill the disk
-	maxCreateAttempts  = 3                // after so many unknown errors the run fails
-	readyTimeout       = 5 * time.Second  // for how long requests wait for an agent that has just started
+	// hardwareInterval is how often the agent refreshes its lists of devices and images.
+	hardwareInterval = 30 * time.Second
+	// killTimeout is how long processes may survive SIGKILL before they're reported as stuck.
+	killTimeout = 10 * time.Second
+	// actionTimeout limits runtime calls other than Import, Wait, Inspect, Signal and Kill.
+	actionTimeout = 30 * time.Second
+	// inspectTimeout limits Inspect and Signal. It's short because SIGKILL may have to follow.
+	inspectTimeout = 5 * time.Second
+	// startTimeout is how long a start is retried while the registry, disk or network keeps failing.
+	startTimeout = 5 * time.Minute
+	// prepareTimeout limits how long it may take to create, check or resize a volume.
+	prepareTimeout = 10 * time.Minute
+	// noSpaceDelay is the delay between attempts on a full disk. It's long because each attempt may refill the disk.
+	noSpaceDelay = 30 * time.Second
+	// maxCreateAttempts is how many times creating a container may fail for unknown reasons before the run fails.
+	maxCreateAttempts = 3
+	// readyTimeout is how long requests wait for an agent that has just started.
+	readyTimeout = 5 * time.Second
 )
 
-// ClusterLabel is the container label with the id of the cluster.
+// ClusterLabel is the container label that holds the cluster's ID.
 const ClusterLabel = containerspec.LabelCluster
 
-// Agent runs the containers of one host. Call Run once; all other methods are safe
-// for concurrent use.
+// Agent runs the containers of one node. Call Run once; all other methods are safe for concurrent use.
 type Agent struct {
-	clusterVersion atomic.Uint64 // 0: not known yet
+	// clusterVersion is the highest cluster version seen so far, or 0 until a server has sent one.
+	clusterVersion atomic.Uint64
 
-	*runio.Server   // Exec, Dial and Logs
+	*runio.Server   // provides Exec, Dial and Logs
 	*images.Service // pulls and removes images for the cluster
 
-	// Set by New. Each part has its own lock.
+	// These fields are set by New. Each component does its own locking.
 	cfg        Config
 	checkpoint *checkpoint.File
 	reports    *reports.Queue
@@ -115,18 +130,18 @@ type Agent struct {
 	code       *code.Store
 	results    *results.Store
 	packs      *results.Packs
-	samples    *samples.Store // of runs and GPUs
+	samples    *samples.Store
 	meter      *samples.Meter
-	idleRuns   atomic.Pointer[map[string]*model.IdleSample] // by run; nil: not measured yet
+	idleRuns   atomic.Pointer[map[string]*model.IdleSample] // keyed by run ID; nil until the first measurement
 	disk       *hostcheck.Disk
 	shares     *hostcheck.Shares
 	startTest  *hostcheck.StartTest
 	turns      startTurns
 
-	group           *errgroup.Group // all goroutines of the current call of run
+	group           *errgroup.Group // tracks the goroutines started by the current call to run
 	hostCheckNow    chan struct{}   // wakes monitorHost
-	hardwareChanged atomic.Bool     // monitorHost must read the devices at once
-	offline         atomic.Bool     // heartbeats have been failing for offlineAfter
+	hardwareChanged atomic.Bool     // tells monitorHost to refresh the devices right away
+	offline         atomic.Bool     // set once heartbeats have been failing for offlineAfter
 	heartbeatNow    chan struct{}   // wakes sendHeartbeats
 
 	reportedFacts       atomic.Pointer[model.NodeFacts] // nil before the first report
@@ -143,7 +158,7 @@ type Agent struct {
 	stats            Stats
 }
 
-// New creates an Agent. New returns an error when the files in cfg.Dir can't be read.
+// New creates an Agent. It fails if the files in cfg.Dir can't be read.
 func New(cfg Config) (*Agent, error) {
 	cfg.setDefaults()
 	if err := os.MkdirAll(filepath.Join(cfg.Dir, "logs"), 0o700); err != nil {
@@ -193,14 +208,18 @@ func New(cfg Config) (*Agent, error) {
 	return a, nil
 }
 
-// addParts creates the parts that need callbacks into the agent, and so need a to exist first.
+// addParts creates the components that call back into the agent, and so can't be created before it.
 func (a *Agent) addParts() {
 	cfg := &a.cfg
+
+	// Wrap the volumes in layers, so that using a volume also deletes its stale packed results, evicts caches to free
+	// space for it, and respects any move or backup in progress.
 	a.caches = a.newCaches()
 	a.packs = results.NewPacks(filepath.Join(cfg.Dir, "volumes", "results"), cfg.Volumes)
 	cfg.Volumes = a.caches.YieldTo(a.packs)
 	a.transfers = a.newTransfers()
 	cfg.Volumes = a.transfers.GuardedVolumes()
+
 	a.images = images.New(images.Config{
 		Node:        cfg.Facts.Name,
 		Runtime:     cfg.Runtime,
@@ -259,13 +278,14 @@ func (a *Agent) addParts() {
 
 var _ model.NodeService = (*Agent)(nil)
 
-// Run runs the agent until ctx ends and then returns nil; containers keep running.
-// Run returns an error only when the checkpoint (the file agent.json) can't be written, because the agent
-// could then give a device to two runs, or when this berthd is too old for the cluster.
+// Run runs the agent until ctx is done, and then returns nil. Containers keep running.
 //
-// After the cluster was restored or recovered, the agent starts again as after a
-// restart of the daemon: the cluster may have lost reports, and the new assignments
-// decide which containers the agent takes over, and which it leaves running for an operator to decide.
+// It returns an error in only two cases: this berthd is too old for the cluster, or the checkpoint (agent.json) can't
+// be written. Without the checkpoint, the agent could give the same device to two runs.
+//
+// When the cluster is restored or recovered, the agent starts over as if berthd had restarted, because the cluster may
+// have lost reports. The new assignments determine which containers it adopts, and which it leaves running for an
+// operator to decide on.
 func (a *Agent) Run(ctx context.Context) error {
 	for {
 		err := a.run(ctx)
@@ -277,11 +297,13 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 }
 
+// run starts the agent's loops and waits for them to exit.
 func (a *Agent) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	a.group = group
 	a.reportEarlierBoots()
 	a.shares.Announce()
+
 	group.Go(func() error { return a.watchAssignments(ctx) })
 	for _, loop := range []func(context.Context){
 		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure,
@@ -295,12 +317,12 @@ func (a *Agent) run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// LogPath returns the path of the file with the output of a run.
+// LogPath returns the path of a run's log file.
 func (a *Agent) LogPath(run string) string {
 	return filepath.Join(a.cfg.Dir, "logs", filepath.Base(run)+".log")
 }
 
-// IsDeviceHeld reports whether a run of this host holds the device.
+// IsDeviceHeld reports whether a run on this node holds the device.
 func (a *Agent) IsDeviceHeld(device string) bool { return a.checkpoint.IsDeviceHeld(device) }
 
 // CheckGPUHealth implements model.NodeService.
@@ -313,7 +335,7 @@ func (a *Agent) runtimeUnavailable(err error) error {
 		Advise("Try again when `berth admin node ls` shows the node as ready")
 }
 
-// stamp returns the current time of the boot clock.
+// stamp returns the current time on the boot clock.
 func (a *Agent) stamp() model.BootTimestamp {
 	return model.BootTimestamp{BootID: a.cfg.BootID, BoottimeMS: a.cfg.Boottime().Milliseconds()}
 }

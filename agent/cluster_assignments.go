@@ -11,32 +11,35 @@ import (
 	"berth/model"
 )
 
-// clusterView is what the cluster wants from this host, according to the latest accepted model.AssignmentView (a
-// snapshot of the node's assignments, or the changes since an earlier view).
+// clusterView is the state that the cluster wants this node to be in. It's built up from model.AssignmentViews, each
+// of which is either a full snapshot or the changes since the previous one.
 type clusterView struct {
-	received        bool      // a view has arrived since the agent's start or the cluster's last restore
-	at              gpu.Epoch // log position of the view
+	// received is true once the cluster has sent a view. It's cleared when the agent restarts.
+	received        bool
+	at              gpu.Epoch // the view's position in the Raft log
 	clusterID       string
-	assignments     map[string]*model.Assignment // by run
+	assignments     map[string]*model.Assignment // keyed by run ID
 	volumesToDelete []string
 	volumesToTrim   []model.TrimOrder
 	logsToDelete    []string
 	imagesToDelete  []string
-	withdrawnImages []string // digests
-	pinnedImages    []string // digests
+	withdrawnImages []string // image digests
+	pinnedImages    []string // image digests
 	orphansToKill   []string
 	neededUploads   []string
 	unsettledRuns   []string
 	acceptCommand   string
 
-	hasReportedOrphans bool   // since received
-	cachedIncarnation  uint64 // of the assignments that were loaded from the cache; 0: none were
+	// hasReportedOrphans is true once the list of orphans has been sent to the cluster.
+	hasReportedOrphans bool
+	// cachedIncarnation is the incarnation of the assignments loaded from the cache, or 0 if none were loaded.
+	cachedIncarnation uint64
 }
 
 // hasAssignments reports whether the assignments have come from the cluster or from the cache.
 func (v *clusterView) hasAssignments() bool { return v.received || v.cachedIncarnation > 0 }
 
-// watchAssignments keeps the assignments up to date until ctx ends.
+// watchAssignments keeps the assignments up to date until ctx is done.
 func (a *Agent) watchAssignments(ctx context.Context) error {
 	for failures := 0; ctx.Err() == nil; {
 		view, err := a.cfg.Cluster.Assignments(ctx, a.view.at)
@@ -57,7 +60,8 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 			return err
 		}
 
-		// An incarnation above 1 means that the cluster was restored or recovered, so it may not know all volumes here.
+		// An incarnation above 1 means that the cluster was restored or recovered, so it may have forgotten some of
+		// this node's volumes.
 		if !a.view.received && view.At.Incarnation > 1 {
 			a.reportOldVolumes(ctx, &view)
 		}
@@ -77,8 +81,8 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 	return nil
 }
 
-// acceptView applies a view of the assignments. A view older than the last view is
-// refused, because a lagging server must not undo newer orders.
+// acceptView applies view and reports whether it did. It rejects a view that's older than the current one, because a
+// lagging server must not undo newer changes.
 func (a *Agent) acceptView(view model.AssignmentView) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -95,15 +99,14 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	if !view.Snapshot {
 		maps.Copy(next, a.view.assignments)
 	}
-
 	for _, run := range view.Removed {
 		delete(next, run)
 	}
-
 	for i := range view.Upsert {
 		next[view.Upsert[i].Run] = &view.Upsert[i]
 	}
 
+	// Wake the runners that the view affects.
 	for run, r := range a.runners {
 		if slices.Contains(view.KillOrphans, run) && !slices.Contains(a.view.orphansToKill, run) {
 			retry.Notify(r.wake)
@@ -122,6 +125,8 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	a.view.neededUploads = view.Uploads
 	a.view.acceptCommand = view.AcceptCommand
 	a.setTransferOrders(&view.NodeOrders)
+
+	// Wake the garbage collector if it has something new to delete.
 	if !slices.Equal(a.view.volumesToDelete, view.PurgeVolumes) || view.Snapshot {
 		a.view.volumesToDelete = view.PurgeVolumes
 		for _, volume := range view.PurgeVolumes {
@@ -156,12 +161,12 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	return true
 }
 
-// runOrders has the fields of an assignment that tell the agent what to do. When these fields change, a run in back-off
-// is tried again at once. All other changes of an assignment repeat the agent's own reports.
+// runOrders holds the parts of an assignment that tell the agent what to do. When they change, a run that's backing
+// off is retried immediately. Any other change to an assignment only echoes the agent's own reports.
 type runOrders struct {
 	assigned, ended, unreleased bool
 	desired                     model.RunDesired
-	leaseBootID                 string // boot id of the lease's end
+	leaseBootID                 string // identifies the boot clock that the lease's expiry is measured on
 }
 
 func ordersOf(a *model.Assignment) runOrders {
@@ -175,8 +180,8 @@ func ordersOf(a *model.Assignment) runOrders {
 	return o
 }
 
-// AcceptCommand returns the command with which a cluster admin accepts new or changed hardware of this host. The result
-// is empty if all hardware is accepted.
+// AcceptCommand returns the command that a cluster admin must run to accept this node's new or changed hardware, or ""
+// if all of it has been accepted.
 func (a *Agent) AcceptCommand() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -12,12 +12,12 @@ import (
 
 const (
 	heartbeatTimeout      = 2 * model.HeartbeatInterval
-	heartbeatWarnInterval = 5 * time.Minute  // while heartbeats fail
-	saveLifetimeInterval  = 30 * time.Second // between writes of the lifetimes to disk
+	heartbeatWarnInterval = 5 * time.Minute  // how often to warn while heartbeats are failing
+	saveLifetimeInterval  = 30 * time.Second // how often to save the runs' lifetimes to disk
 )
 
-// sendHeartbeats sends a heartbeat with the lifetimes of all runs (the ages of their processes) at every interval until
-// ctx ends. sendHeartbeats also stores the lifetimes on disk, for runs that end while the agent isn't running.
+// sendHeartbeats sends heartbeats until ctx is done. Each one carries the lifetime of every run, which is how long its
+// process has been running. The lifetimes are also saved to disk, in case a run exits while the agent is down.
 func (a *Agent) sendHeartbeats(ctx context.Context) {
 	var lastWarning, lastSaved, lastAnswered time.Duration
 	for ctx.Err() == nil {
@@ -40,6 +40,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 		if a.offline.Store(now-lastAnswered >= offlineAfter); a.offline.Load() {
 			a.stopEndedGangs()
 		}
+
 		retry.Sleep(ctx, model.HeartbeatInterval, a.heartbeatNow)
 	}
 	a.saveLifetimes(a.newHeartbeat().Runs)
@@ -58,7 +59,7 @@ func (a *Agent) sendHeartbeat(ctx context.Context, b model.Heartbeat) error {
 	return a.cfg.Cluster.Heartbeat(ctx, b)
 }
 
-// newHeartbeat returns the live runs with their current lifetimes.
+// newHeartbeat returns a heartbeat that lists the active runs and their current lifetimes.
 func (a *Agent) newHeartbeat() model.Heartbeat {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"berth/model"
 )
 
-// sendReports sends queued reports to the cluster until ctx ends. After a failure it
-// waits for a back-off before the queue sends the batch again.
+// sendReports sends queued reports to the cluster until ctx is done. After a failure, it backs off before it lets the
+// queue resend the batch.
 func (a *Agent) sendReports(ctx context.Context) {
 	failures := 0
 	a.reports.Run(ctx, func(ctx context.Context, batch model.Report) error {
@@ -21,7 +21,6 @@ func (a *Agent) sendReports(ctx context.Context) {
 			a.warn("cluster rejected a report; resending only the valid parts", err)
 			return err
 		}
-
 		if err != nil {
 			failures++
 			a.count(&a.stats.ReportFailures)
@@ -37,8 +36,8 @@ func (a *Agent) sendReports(ctx context.Context) {
 	})
 }
 
-// callCrashPoints lets tests crash the daemon just after the cluster has recorded the start of a run or the release of a
-// GPU.
+// callCrashPoints lets tests crash the daemon just after the cluster has recorded that a run started or that a GPU was
+// released.
 func (a *Agent) callCrashPoints(recorded model.Report) {
 	for _, run := range recorded.Runs {
 		if run.Phase == model.PhaseRunning {

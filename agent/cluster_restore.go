@@ -8,18 +8,18 @@ import (
 	"berth/runtime"
 )
 
-// errRestart makes Agent.Run call reset and start its loops again, within the same process. The agent then has only its
-// checkpoint file, and reports everything to the cluster again.
+// errRestart makes Agent.Run reset the agent and restart its loops, without exiting the process. Only the checkpoint
+// survives, so the agent reports everything to the cluster again.
 var errRestart = errors.New("restarting agent (containers keep running)")
 
-// The reasons for a restart.
+// These errors wrap errRestart with the reason for the restart.
 var (
 	errRestored = fmt.Errorf("cluster was restored; %w", errRestart)
 	errUpgraded = fmt.Errorf("cluster was upgraded; %w", errRestart)
 )
 
-// isRestored reports whether the cluster was restored or recovered since the agent received its last view (the list of
-// this node's assignments). Each restore or recovery raises the number Incarnation.
+// isRestored reports whether view shows that the cluster has been restored or recovered since the agent last received
+// its assignments. Every restore or recovery increments the cluster's incarnation.
 func (a *Agent) isRestored(view *model.AssignmentView) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -27,8 +27,8 @@ func (a *Agent) isRestored(view *model.AssignmentView) bool {
 		(view.Cluster != a.view.clusterID || view.At.Incarnation > max(a.view.at.Incarnation, a.view.cachedIncarnation))
 }
 
-// reset clears everything but the checkpoint. The agent's goroutines have ended, but other packages may call exported
-// methods meanwhile.
+// reset clears everything but the checkpoint. The agent's goroutines must have exited, but other packages may still be
+// calling its exported methods.
 func (a *Agent) reset() {
 	a.checkpoint.ReleaseAllDevices()
 	a.locks.Reset()
@@ -44,7 +44,7 @@ func (a *Agent) reset() {
 	select {
 	case <-a.synced:
 		a.synced = make(chan struct{})
-	default: // callers keep waiting on the same channel
+	default: // still open, so callers can keep waiting on it
 	}
 
 	a.containers = map[string]runtime.State{}

@@ -5,13 +5,15 @@ import (
 	"berth/model"
 )
 
-// The cluster version says which fields all servers know. It rises after an upgrade of the cluster. gate.Version is the
-// highest version that this berthd supports.
+// The cluster version determines which fields every server understands. It goes up after the cluster is upgraded.
+// gate.Version is the highest version that this berthd supports.
 
-// followClusterVersion stores the cluster version that a server has sent with the assignments. When the version rises,
-// the agent restarts and so reports everything again, with the fields that fitReport has left out until then.
+// followClusterVersion records the cluster version that a server sent with the assignments. If the version went up, it
+// returns errUpgraded. That makes the agent restart and report everything again, this time including the fields that
+// fitReport had been removing.
 func (a *Agent) followClusterVersion(version uint64) error {
-	if version > gate.Version { // this agent would ignore parts of its assignments
+	if version > gate.Version {
+		// This agent would silently ignore the parts of its assignments that it doesn't understand.
 		return &gate.NewerDataError{Data: "the cluster state", Version: version}
 	}
 
@@ -30,7 +32,7 @@ func (a *Agent) followClusterVersion(version uint64) error {
 	return nil
 }
 
-// fitReport returns a report without the values that older servers of the cluster don't know.
+// fitReport returns report without the values that the cluster's older servers don't understand.
 func (a *Agent) fitReport(report model.Report) model.Report {
 	if version := a.clusterVersion.Load(); version > 0 {
 		report, _ = gate.Remove(report, version)

@@ -18,72 +18,93 @@ import (
 	"berth/runtime"
 )
 
-// Config configures an Agent. All fields are required unless their comment names a
-// default.
+// Config configures an Agent. Fields are required unless their comments say otherwise.
 type Config struct {
-	// OnClusterVersion gets the cluster version (the version of the data format that all servers know) at the start, and
-	// each higher version; may be nil.
+	// OnClusterVersion is called with the cluster version at startup, and again whenever it goes up. The cluster
+	// version is the newest data format that every server understands. It may be nil.
 	OnClusterVersion func(version uint64)
 
-	Node     string // id of this node
-	BootID   string // of the host's current boot
-	Dir      string // for agent.json, logs/ and notices/
-	CacheDir string // on a tmpfs, for the assignments; empty: no cache
+	Node   string // this node's ID
+	BootID string // identifies the host's current boot
+	Dir    string // holds agent.json, logs/ and notices/
+
+	// CacheDir is a directory on a tmpfs where assignments are cached. If it's empty, they aren't cached.
+	CacheDir string
+
 	Cluster  ClusterClient
 	Runtime  runtime.Runtime
 	Volumes  runtime.Volumes
 	Networks runtime.Networks
-	Guard    Guard // a separate process that ends runs at their deadlines, even while berthd is down
+	Guard    Guard
 	Devices  devices.Config
-	Facts    model.NodeFacts // static part; the agent adds runtime, driver and publish address
-	// Storage returns the disk space for all volumes together in MiB; nil: as in Facts.
+
+	// Facts holds the node's static properties. The agent adds the runtime, the GPU driver and the publish address.
+	Facts model.NodeFacts
+
+	// Storage returns the total disk space for volumes, in MiB. If it's nil, the value in Facts is used.
 	Storage func() (int64, error)
-	// Backups has the backups that this node keeps for others; nil: the store in BackupsDir.
+
+	// Backups stores the backups that this node keeps for other nodes. It defaults to a store in BackupsDir.
 	Backups *backupstore.Dir
-	// DiskSpace returns the space of the disk with the volumes; nil: the space of mounted volumes is
-	// reserved, so that writes of containers succeed even if the disk gets full.
+
+	// DiskSpace measures the disk that holds the volumes. Leave it nil if mounted volumes have their space reserved,
+	// so that containers can still write when the disk fills up.
 	DiskSpace func() (hostcheck.DiskSpace, error)
-	Shares    []model.Share        // shared directories from the configuration, without their state
+
+	Shares    []model.Share        // the configured shared directories, without their status
 	HubCaches []string             // names of the Shares that are Hugging Face caches
-	GangPort  int                  // UDP port for the packets of gangs, for messages
-	RDMA      hostcheck.RDMA       // the zero value gives no run RDMA devices
-	Publish   PublishRange         // host ports for the ports of runs
+	GangPort  int                  // UDP port for traffic within gangs; only used in error messages
+	RDMA      hostcheck.RDMA       // the zero value disables RDMA for all runs
+	Publish   PublishRange         // where to publish the runs' ports
 	Boottime  func() time.Duration // reads CLOCK_BOOTTIME
 	Log       *slog.Logger
 
-	// ProcessStart and CgroupsOf default to the functions of package guard.
+	// ProcessStart and CgroupsOf default to guard.ProcessStart and guard.CgroupsOf.
 	ProcessStart func(pid int) (uint64, error)
 	CgroupsOf    func(pid int) ([]string, error)
 
-	// ServeAPI serves a run's container until ctx ends, and closes the listener. It may be nil.
+	// ServeAPI serves berth's API to a run's container until ctx is done, and closes the listener. It may be nil.
 	ServeAPI func(ctx context.Context, run, owner string, l net.Listener) error
-	// IsOnlyHost reports whether the cluster has no other host. Then no host needs the compressed layers of pulled
-	// images.
+
+	// IsOnlyHost reports whether this is the cluster's only node. If so, the compressed layers of pulled images don't
+	// have to be kept for other nodes.
 	IsOnlyHost func() bool
-	// GangAddress returns this host's IP address for the traffic between the members of gangs; nil: as in Facts.
+
+	// GangAddress returns the IP address that this node uses for traffic between a gang's ranks. If it's nil, the
+	// value in Facts is used.
 	GangAddress func() string
+
 	// DNSProblem returns why containers can't resolve names, or the zero value if they can. It may be nil.
 	DNSProblem func() message.Text
-	// DiskProblem returns a warning if the disk of the data directory is nearly full, or "". It may be nil.
+
+	// DiskProblem returns a warning if the data directory's disk is nearly full, and "" otherwise. It may be nil.
 	DiskProblem func() string
-	// Warnings returns the answer of Agent.Warnings. It may be nil.
+
+	// Warnings supplies the result of Agent.Warnings. It may be nil.
 	Warnings func() []model.StatusWarning
-	// Interfaces returns the interface with the gang address, and a faster interface (see model.NodeFacts). It may be nil.
+
+	// Interfaces returns the network interface that has the gang address, and a faster one if there is any. It may be
+	// nil.
 	Interfaces func(gangAddress string) (used, faster model.NetworkInterface, err error)
 
-	Caches      caches.Disk        // the zero value gives no job a cache
-	Images      gc.ImagePolicy     // the zero value keeps all images
-	MaxLogBytes int64              // size of the output of all ended runs together; 0: 4 GiB
-	Crash       func(point string) // called at each point at which a test may crash the daemon (crash.go); may be nil
+	Caches caches.Disk    // the zero value disables job caches
+	Images gc.ImagePolicy // the zero value keeps all images
+
+	// MaxLogBytes limits the total size of the logs of finished runs. It defaults to 4 GiB.
+	MaxLogBytes int64
+
+	// Crash is called at each of the points in crash.go, so that tests can crash the daemon there. It may be nil.
+	Crash func(point string)
 }
 
-// PublishRange is the address and the range of host ports at which the ports of
-// runs are published.
+// PublishRange is the host address and port range where runs' ports are published.
 type PublishRange struct {
-	Address func() string // a run keeps the address of its start
-	// Replace returns the address to which the ports at an earlier address were moved before this start; may be nil.
-	Replace     func(address string) string
-	First, Last int // of the range, inclusive
+	// Address returns the current address. A run keeps the address that it started with.
+	Address func() string
+	// Replace maps an old address to the one that its ports were moved to before the agent started. It may be nil.
+	Replace func(address string) string
+	// First and Last are the bounds of the port range, inclusive.
+	First, Last int
 }
 
 func (c *Config) setDefaults() {
@@ -103,11 +124,12 @@ func (c *Config) setDefaults() {
 type Settings struct {
 	Shares      []model.Share
 	HubCaches   []string
-	Tolerate    []string // names of processes that may use GPUs beside runs, in addition to desktops
+	Tolerate    []string // names of processes, besides desktops, that may share GPUs with runs
 	Images      gc.ImagePolicy
 	MaxLogBytes int64
 
-	RefusesMemberImages bool // this node stores no images that members of workspaces have imported
+	// RefusesMemberImages keeps this node from storing images imported by workspace members.
+	RefusesMemberImages bool
 }
 
 // Reconfigure applies new settings. Running containers keep their shared directories.

@@ -12,7 +12,7 @@ const (
 	crashAfterStart        = "after-start"
 	crashAfterStartSaved   = "after-start-kept"     // the start time is on disk
 	crashAfterProbe        = "after-probe"          // the container is ready, but the cluster doesn't know yet
-	crashAfterRunning      = "after-running-report" // recorded by the cluster
+	crashAfterRunning      = "after-running-report" // the cluster has recorded that the run is running
 	crashBeforeTerm        = "before-term"
 	crashAfterTerm         = "after-term"
 	crashBeforeKill        = "before-kill"
@@ -25,15 +25,15 @@ const (
 	crashBeforeUnmount     = "before-unmount"
 	crashAfterUnmount      = "after-unmount"
 	crashBeforeRelease     = "before-release"
-	crashAfterRelease      = "after-release" // recorded by the cluster
+	crashAfterRelease      = "after-release" // the cluster has recorded the release
 
 	crashAfterDeadlineSet   = "after-guard"      // the guard has stored the deadline
 	crashAfterDeadlineSaved = "after-guard-kept" // the deadline is in agent.json too
 	crashBeforeExpiry       = "before-expiry"    // the deadline is reached
 )
 
-// CrashPoints lists the crash points of a run with a volume, a network and a probe,
-// in the order in which its start and stop pass them.
+// CrashPoints returns the crash points that a run with a volume, a network and a probe passes as it starts and stops,
+// in order.
 func CrashPoints() []string {
 	return []string{
 		crashAfterMount, crashAfterAttach, crashBeforeGoAhead, crashAfterGoAhead,

@@ -9,24 +9,23 @@ import (
 	"berth/model"
 )
 
-// Limits of the check of a run's GPUs before its start.
+// A run's GPUs are checked just before it starts.
 const (
 	deviceCheckTimeout  = 15 * time.Second
-	deviceCheckValidity = 30 * time.Second
-	maxDeviceChecks     = 2 // after this many failed checks, the run starts unchecked
+	deviceCheckValidity = 30 * time.Second // how long a check's result can be relied on
+	maxDeviceChecks     = 2                // after this many failed attempts, the run starts unchecked
 )
 
 // errDriverSlow reports that the driver didn't answer before deviceCheckTimeout.
 var errDriverSlow = errors.New("GPU driver timed out")
 
-// needsDeviceCheck reports whether the GPUs of the run must be checked before its start.
+// needsDeviceCheck reports whether the run's GPUs must be checked before it can start.
 func (in *input) needsDeviceCheck() bool {
 	at := in.progress.devicesCheckedAt
 	return len(in.assignment.Devices) > 0 && (at == 0 || in.now-at > deviceCheckValidity)
 }
 
-// checkDevices starts a task that checks whether the GPUs of the run can be used. If not, the run goes back to the
-// queue.
+// checkDevices starts a task that checks whether the run's GPUs are usable. If they aren't, the run is requeued.
 func (r *runner) checkDevices(ctx context.Context, in input) {
 	a := r.agent
 	assignment := in.assignment

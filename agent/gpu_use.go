@@ -2,21 +2,21 @@ package agent
 
 import "time"
 
-// gpuUse says whether the GPUs of a run can work and do work.
-// The agent reports for billing how long each run has lived, and how much of that time its GPUs were broken or idle.
+// gpuUse describes whether a run's GPUs are healthy and busy. For billing, the agent reports how long each run has been
+// running, and for how much of that time its GPUs were broken or idle.
 type gpuUse struct {
-	broken      bool          // the run needs all its GPUs, so one broken GPU is enough
-	idle, total int           // number of GPUs
-	unanswered  time.Duration // for how long a call to the driver has had no answer
+	broken      bool          // true if any GPU is broken, since the run needs all of them
+	idle, total int           // numbers of GPUs
+	unanswered  time.Duration // how long the driver has been unresponsive
 }
 
-// maxUndecidedTime limits the time that isn't reported while a call to the driver has no answer. If the driver hangs, the
+// maxUndecidedTime limits how much run time goes unreported while the driver is unresponsive. If the driver hangs, the
 // agent marks its GPUs as broken within this time.
 const maxUndecidedTime = 5 * time.Minute
 
-// decidedMS returns how much of a running process's age can be reported now. While a call to the driver has no answer,
-// the agent doesn't know whether the GPUs work, so that time is left out. The cluster never takes a charge back, so the
-// rest is reported later: as broken time if a GPU gets a fault, or else as used time.
+// decidedMS returns how much of a running process's age can be reported now. While the driver is unresponsive, the
+// agent can't tell whether the GPUs work, and the cluster never refunds a charge. So that time is withheld and reported
+// later: as broken time if a GPU turns out to be faulty, and as used time otherwise.
 func (use gpuUse) decidedMS(ageMS int64) int64 {
 	if use.broken {
 		return ageMS
@@ -26,9 +26,7 @@ func (use gpuUse) decidedMS(ageMS int64) int64 {
 	return max(ageMS-min(use.unanswered, maxUndecidedTime).Milliseconds(), min(ageMS, 1))
 }
 
-// addLifetime raises the lifetime of a process to livedMS. Depending on use, the added time counts as broken or idle
-// time of the GPUs. The first known lifetime counts as used, because this agent may have adopted a container that had
-// run before.
+// addLifetime advances the process's lifetime to livedMS. Depending on use, the added time counts as broken or idle.
 func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
 	added := livedMS - s.livedMS
 	switch {
@@ -41,8 +39,8 @@ func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
 	s.livedMS = max(s.livedMS, livedMS)
 }
 
-// gpuUseOf returns the present use of a run's GPUs. A GPU whose utilization is unknown counts as used.
-// The caller holds Agent.mu.
+// gpuUseOf returns the current state of a run's GPUs. A GPU with unknown utilization counts as busy. The caller must
+// hold a.mu.
 func (a *Agent) gpuUseOf(run string) (use gpuUse) {
 	assignment := a.view.assignments[run]
 	if assignment == nil {

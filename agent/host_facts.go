@@ -9,7 +9,7 @@ import (
 	"berth/runtime"
 )
 
-// reportFacts reports the properties of this host if they have changed.
+// reportFacts reports this node's properties to the cluster, if they have changed since the last report.
 func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *hostReport) (err error) {
 	facts := a.cfg.Facts
 	facts.BootID, facts.PublishAddress = a.cfg.BootID, a.cfg.Publish.Address()
@@ -44,6 +44,7 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	facts.GPUMessage = inventory.Message
 	facts.DriverVersion = inventory.DriverVersion
 	facts.CUDAVersion = inventory.CUDAVersion
+
 	if last.facts == nil || *last.facts != facts {
 		last.facts = &facts
 		a.reportedFacts.Store(&facts)
@@ -52,13 +53,12 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	return nil
 }
 
-// addInterfaces sets the network interfaces in facts, from facts.GangAddress. After an error the earlier values stay,
-// because the cluster warns when a node newly reports a faster interface than the one that gangs use. If the values
-// disappeared and came back, the warning would be repeated.
+// addInterfaces fills in the network interfaces for facts.GangAddress.
 func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 	if a.cfg.Interfaces == nil {
 		return
 	}
+
 	used, faster, err := a.cfg.Interfaces(facts.GangAddress)
 	if err != nil {
 		a.warn("failed to list network interfaces", err)
@@ -68,10 +68,10 @@ func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 	facts.FasterInterface = faster
 }
 
-// Facts returns the properties of this host as they were last reported.
+// Facts returns this node's properties as last reported, or the configured ones before the first report.
 func (a *Agent) Facts() *model.NodeFacts { return cmp.Or(a.reportedFacts.Load(), &a.cfg.Facts) }
 
-// Warnings returns the problems that only this host knows.
+// Warnings returns the problems that only this node knows about.
 func (a *Agent) Warnings(context.Context) ([]model.StatusWarning, error) {
 	if a.cfg.Warnings == nil {
 		return nil, nil

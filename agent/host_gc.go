@@ -8,7 +8,6 @@ import (
 	"berth/model"
 )
 
-// newCollector returns the garbage collector of this host.
 func (a *Agent) newCollector() *gc.Collector {
 	return gc.New(gc.Config{
 		LogDir:        filepath.Join(a.cfg.Dir, "logs"),
@@ -41,8 +40,8 @@ func (a *Agent) newCollector() *gc.Collector {
 	})
 }
 
-// deletionOrders returns what the cluster orders to delete, and false until
-// assignments and containers are known.
+// deletionOrders returns what the cluster wants deleted. The second result is false until both the assignments and the
+// containers have been loaded, since until then anything might still be in use.
 func (a *Agent) deletionOrders() (gc.Orders, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

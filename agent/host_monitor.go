@@ -12,15 +12,16 @@ import (
 	"berth/runtime"
 )
 
-// hostReport is the last reported state of this host; nil fields: not reported yet.
+// hostReport is what the agent last told the cluster about this node. A field is nil until it has been reported.
 type hostReport struct {
-	facts             *model.NodeFacts
-	readiness         *model.Readiness
-	hardwareCheckedAt time.Duration // last successful read of devices and images; 0: never
+	facts     *model.NodeFacts
+	readiness *model.Readiness
+	// hardwareCheckedAt is when the devices and images were last listed successfully, or 0 if they never were.
+	hardwareCheckedAt time.Duration
 }
 
-// monitorHost checks runtime and devices at every interval and reports changes.
-// After a failure it checks again sooner.
+// monitorHost periodically checks the container runtime and the devices, and reports any changes. It checks more often
+// while the node isn't ready.
 func (a *Agent) monitorHost(ctx context.Context) {
 	var reported hostReport
 	for failures := 0; ctx.Err() == nil; {
@@ -55,7 +56,9 @@ func (a *Agent) monitorHost(ctx context.Context) {
 			a.cfg.Log.Info("node readiness changed", "ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
 		}
 
-		a.startTest.SetFault(&readiness) // after the report, so that a requeued run isn't placed here again
+		// Do this after the report, so that a run that's requeued because of the fault isn't placed here again.
+		a.startTest.SetFault(&readiness)
+
 		wait := reconcileInterval
 		if readiness.Ready {
 			failures = 0
@@ -67,14 +70,13 @@ func (a *Agent) monitorHost(ctx context.Context) {
 	}
 }
 
-// checkHardwareNow makes monitorHost read the devices without a delay.
+// checkHardwareNow makes monitorHost refresh the devices right away.
 func (a *Agent) checkHardwareNow() {
 	a.hardwareChanged.Store(true)
 	retry.Notify(a.hostCheckNow)
 }
 
-// checkHost checks runtime, devices and images once, and returns whether this node
-// can start runs.
+// checkHost checks the runtime, devices and images once, and returns whether this node can start runs.
 func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -144,10 +146,10 @@ func notReadyForRuntime(err error) model.Readiness {
 	}
 }
 
-// samplesTimeout leaves time for the checks that follow, so that a GPU driver that hangs isn't taken for a runtime that hangs.
+// samplesTimeout leaves time for the checks that follow, so that a hung GPU driver isn't mistaken for a hung runtime.
 const samplesTimeout = actionTimeout / 3
 
-// checkHardware updates the devices and their health, and reports changed properties of this host.
+// checkHardware refreshes the devices and their health, and reports any changes to the node's properties.
 func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *hostReport) error {
 	inventory, err := a.devices.Update(ctx)
 	if err != nil || inventory == nil {

@@ -11,12 +11,11 @@ import (
 	"berth/runtime"
 )
 
-// hostRuns answers the questions of the packages gc, devices and runio about the runs of this host. It implements their
-// interfaces Runs, so that these methods aren't in the API of Agent.
+// hostRuns gives the gc, devices and runio packages access to this node's runs, by implementing their Runs interfaces.
+// It's a separate type to keep these methods out of Agent's API.
 type hostRuns struct{ agent *Agent }
 
-// IsManaged reports whether the agent has a runner (here: the goroutine that manages one run), an assignment or a
-// container with this id.
+// IsManaged reports whether the agent has a runner, an assignment or a container with this ID.
 func (r hostRuns) IsManaged(id string) bool {
 	a := r.agent
 	a.mu.Lock()
@@ -24,7 +23,7 @@ func (r hostRuns) IsManaged(id string) bool {
 	return a.runners[id] != nil || a.view.assignments[id] != nil || a.containers[id] != ""
 }
 
-// HasContainer reports whether the run may still write output or results.
+// HasContainer reports whether the run has a container or may still get one, and so may still write output or results.
 func (r hostRuns) HasContainer(run string) bool {
 	a := r.agent
 	a.mu.Lock()
@@ -34,7 +33,7 @@ func (r hostRuns) HasContainer(run string) bool {
 	return a.containers[run] != "" || w != nil && w.containerState != "" || assignment != nil && !assignment.Phase.IsTerminal()
 }
 
-// UsesImage reports whether an assignment has the image, by digest or by reference.
+// UsesImage reports whether any assignment refers to the image, by digest or by reference.
 func (r hostRuns) UsesImage(image runtime.Image) bool {
 	r.agent.mu.Lock()
 	defer r.agent.mu.Unlock()
@@ -46,7 +45,7 @@ func (r hostRuns) UsesImage(image runtime.Image) bool {
 	return false
 }
 
-// WaitUntilSynced waits until an agent that has just started knows its runs.
+// WaitUntilSynced waits for an agent that has just started to load its runs. It gives up after readyTimeout.
 func (r hostRuns) WaitUntilSynced(ctx context.Context) error {
 	a := r.agent
 	a.mu.Lock()
@@ -72,7 +71,7 @@ func (r hostRuns) WaitUntilSynced(ctx context.Context) error {
 		Advise("Try again shortly")
 }
 
-// CheckRunning returns an API error unless the container of the run is running.
+// CheckRunning returns an API error unless the run's container is running.
 func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 	if err := r.WaitUntilSynced(ctx); err != nil {
 		return err
@@ -111,7 +110,7 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 		Advise("Try again once it's running")
 }
 
-// Redact removes the secrets of a run from an error.
+// Redact removes a run's secrets from err.
 func (r hostRuns) Redact(run string, err error) error {
 	a := r.agent
 	a.mu.Lock()
@@ -140,7 +139,7 @@ func (r hostRuns) HasLogWriter(run string) bool {
 	return r.agent.containerState(run) != "" && (w == nil || !w.logComplete)
 }
 
-// containerState returns the latest known state of a run's container; empty: no container. The caller holds mu.
+// containerState returns the last known state of a run's container, or "" if it has none. The caller must hold a.mu.
 func (a *Agent) containerState(run string) runtime.State {
 	if r := a.runners[run]; r != nil {
 		return r.containerState
@@ -148,7 +147,7 @@ func (a *Agent) containerState(run string) runtime.State {
 	return a.containers[run]
 }
 
-// OwnsCgroup reports whether a cgroup belongs to a container of this agent.
+// OwnsCgroup reports whether a cgroup belongs to one of this agent's containers.
 func (r hostRuns) OwnsCgroup(cgroup string) bool {
 	a := r.agent
 	a.mu.Lock()
@@ -168,11 +167,12 @@ func (r hostRuns) OwnsCgroup(cgroup string) bool {
 	return false
 }
 
-// PlacedOn returns a run that the cluster has placed on the device, or "".
+// PlacedOn returns a run that the cluster has placed on the device, or "" if there is none.
 func (r hostRuns) PlacedOn(device string) string {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for run, assignment := range a.view.assignments {
 		if assignment.HasDevice(device) {
 			return run
@@ -181,11 +181,12 @@ func (r hostRuns) PlacedOn(device string) string {
 	return ""
 }
 
-// WithGPUs returns the runs that have GPUs, in the order of their ids.
+// WithGPUs returns the assignments that have GPUs, sorted by run ID.
 func (r hostRuns) WithGPUs() (list []*model.Assignment) {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, assignment := range a.view.assignments {
 		if len(assignment.Devices) > 0 {
 			list = append(list, assignment)
@@ -195,9 +196,8 @@ func (r hostRuns) WithGPUs() (list []*model.Assignment) {
 	return list
 }
 
-// TakeProgramError returns the assignment of a run if a GPU error that a program has caused should be reported for the
-// run now. The result is nil if such an error was reported recently, or if the run is being stopped: the driver reports
-// the end of a stopped program as an error too.
+// TakeProgramError decides whether to report a GPU error that a run's own process caused. If so, it returns the run's
+// assignment, and otherwise nil. It allows one report per model.ProgramErrorInterval for each run.
 func (r hostRuns) TakeProgramError(run string) *model.Assignment {
 	a := r.agent
 	a.mu.Lock()
@@ -211,10 +211,11 @@ func (r hostRuns) TakeProgramError(run string) *model.Assignment {
 	return assignment
 }
 
-// runningContainers returns the ids of all running containers; the value is true if the container must stop.
+// runningContainers maps the ID of each running container to whether it's being stopped.
 func (a *Agent) runningContainers() map[string]bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	mustStop := map[string]bool{}
 	for id, r := range a.runners {
 		if r.containerState == runtime.StateRunning {

@@ -45,7 +45,7 @@ func (a *Agent) StopForShutdown(ctx context.Context, limit time.Duration) error 
 	return errors.Join(errs...)
 }
 
-// shutdownRunner returns a runner without a loop that knows how far a container's stop has come.
+// shutdownRunner returns a runner for stopping c, which picks up where any earlier stop left off. Its loop never runs.
 func (a *Agent) shutdownRunner(c *runtime.Container) *runner {
 	r := &runner{agent: a, run: c.ID, container: c}
 	r.progress.lifecycle = a.checkpoint.Lifecycle(c.ID, a.cfg.BootID)
@@ -64,6 +64,8 @@ func (a *Agent) shutdownRunner(c *runtime.Container) *runner {
 	return r
 }
 
+// stopForShutdown sends the container its stop signal, and kills it if it hasn't exited after its grace period or
+// limit, whichever is shorter.
 func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error {
 	a := r.agent
 	in := r.input()
@@ -71,8 +73,8 @@ func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error
 	killAt := min(in.killAt(), in.now+limit)
 	grace := max(0, killAt-in.now)
 
-	// This also cancels the SIGTERM that the guard would send when the lease runs out, which nobody renews any more. A
-	// second SIGTERM makes some programs abort.
+	// Setting the deadline also cancels the SIGTERM that the guard would send when the lease, which is no longer being
+	// renewed, runs out. A second SIGTERM makes some programs abort.
 	sentByGuard := r.setGraceDeadline(ctx, in)
 
 	waitCtx, cancel := context.WithTimeout(ctx, grace)

@@ -11,19 +11,19 @@ import (
 	"berth/runtime"
 )
 
-// A run can have two deadlines: the end of its lease, and of its max_duration. The earlier one counts. A deadline has a
-// time for SIGTERM (Term) and for SIGKILL (Kill), in ms on the boot clock; Kill 0 means no deadline. The agent enforces
-// the deadline, and so does the guard, a separate process that outlives berthd. This file only computes; lease_guard.go acts.
+// A run can have two deadlines, and the earlier one applies. One is the expiry of its lease, which is how long it may
+// keep running without contacting the cluster. The other comes from its max_duration.
+//
+// A deadline consists of a time for SIGTERM (Term) and a time for SIGKILL (Kill), in milliseconds on the boot clock.
+// If Kill is 0, there is no deadline. Both the agent and the guard, a separate process that outlives berthd, enforce
+// deadlines. This file only computes them, and lease_guard.go registers them with the guard.
 
-// startSlack is added to max_duration until the start time is known: twice the
-// longest time that a start may take.
+// startSlack is added to max_duration until the start time is known. It's twice as long as a start may take.
 const startSlack = 2 * actionTimeout
 
 func (in *input) nowMS() int64 { return in.now.Milliseconds() }
 
-// wantedDeadlines returns the deadlines that the run should have now: the end of its lease (the time that the run may
-// live without contact to the cluster), and the end of its max_duration. The end of a lease moves earlier only if the
-// cluster says that it was shortened, and an end on the clock of another boot is ignored.
+// wantedDeadlines returns the deadlines that the run should have now.
 func (in *input) wantedDeadlines() (lease, maxDuration checkpoint.Deadline) {
 	a := in.assignment
 	stored := &in.progress.lifecycle
@@ -49,8 +49,7 @@ func (in *input) wantedDeadlines() (lease, maxDuration checkpoint.Deadline) {
 	return lease, maxDuration
 }
 
-// awaitsLease reports whether the run can't start yet because its lease isn't
-// granted or is about to end.
+// awaitsLease reports whether the run can't start yet, because its lease hasn't been granted or is about to expire.
 func (in *input) awaitsLease() bool {
 	if in.assignment.Lease == nil {
 		return false
@@ -59,7 +58,7 @@ func (in *input) awaitsLease() bool {
 	return lease.Kill == 0 || in.nowMS() >= lease.Term
 }
 
-// needsDeadlineUpdate reports whether the guard doesn't have the wanted deadlines.
+// needsDeadlineUpdate reports whether the guard's copy of the deadline is out of date, or may be missing.
 func (in *input) needsDeadlineUpdate() bool {
 	l := &in.progress.lifecycle
 	lease, maxDuration := in.wantedDeadlines()
@@ -67,7 +66,7 @@ func (in *input) needsDeadlineUpdate() bool {
 	return lease != l.Lease || maxDuration != l.Max || in.progress.guard.deadlineUnknown && end.Kill != 0
 }
 
-// needsGuardQuery reports whether the agent must read the guard's entry of the run.
+// needsGuardQuery reports whether the agent must fetch the guard's entry for the run.
 func (in *input) needsGuardQuery() bool {
 	p := &in.progress
 	end, _ := p.lifecycle.Deadline()
@@ -76,23 +75,21 @@ func (in *input) needsGuardQuery() bool {
 	return (end.Kill != 0 || ended && limited) && !p.guard.queried && p.end == nil
 }
 
-// isDeadlineReached reports whether the run must end now: the time has come, or the
-// guard has already signalled the run.
+// isDeadlineReached reports whether the run must stop now, because its time is up or the guard has already signaled it.
 func (in *input) isDeadlineReached() bool {
 	end, _ := in.progress.lifecycle.Deadline()
 	e := in.progress.guard.entry
 	return end.Kill != 0 && (in.nowMS() >= end.Term || e != nil && (e.Termed != 0 || e.Killed != 0))
 }
 
-// isOverdue reports whether the next deadline is reached. Then the agent acts at once, even during the pause after a
-// failed action.
+// isOverdue reports whether nextDeadline has passed. If so, the agent acts immediately, even while it's backing off
+// after a failed action.
 func (in *input) isOverdue() bool {
 	next := in.nextDeadline()
 	return next != 0 && in.now >= next
 }
 
-// nextDeadline returns the time at which the agent must act on the run's deadline;
-// 0: never.
+// nextDeadline returns when the agent must next signal the run to enforce its deadline, or 0 if it doesn't have to.
 func (in *input) nextDeadline() time.Duration {
 	p := &in.progress
 	end, _ := p.lifecycle.Deadline()
@@ -115,9 +112,8 @@ func (in *input) killAt() time.Duration {
 	return at
 }
 
-// wasEndedByGuard reports whether the guard has ended the run's process. Without an
-// answer of the guard, a process that ended after its deadline counts as ended by
-// the guard.
+// wasEndedByGuard reports whether the guard stopped the run's process. If the guard's entry isn't available, it
+// assumes so for any process that exited after its deadline.
 func (in *input) wasEndedByGuard() bool {
 	const inaccuracy = 100 // ms; the runtime reports the exit on the wall clock
 	p := &in.progress
@@ -129,21 +125,22 @@ func (in *input) wasEndedByGuard() bool {
 	return first != 0 && (p.exitedMS == 0 || p.exitedMS+inaccuracy >= first)
 }
 
-// wasEndedBeforeStart reports whether the guard killed the container before its
-// process started, because the start took longer than the lease.
+// wasEndedBeforeStart reports whether the guard killed the container before its process started, because the start
+// took longer than the lease.
 func (in *input) wasEndedBeforeStart() bool {
 	c := in.container
 	return c != nil && c.State == runtime.StateExited && c.StartedAt.IsZero() && in.progress.lifecycle.StartedMS == 0 &&
 		in.assignment.Desired != model.RunDesiredStopped && in.wasEndedByGuard()
 }
 
-// expiryReport returns the end of a run that has reached its deadline.
+// expiryReport returns the final report for a run that has reached its deadline.
 func (in *input) expiryReport() *model.RunReport {
 	a := in.assignment
 	if _, reason := in.progress.lifecycle.Deadline(); reason == model.ReasonMaxDuration {
 		return newEndReport(a, model.PhaseFailed, model.ReasonMaxDuration, fmt.Sprintf(
 			"reached max duration (%s)", words.Seconds(a.Spec.MaxDuration)))
 	}
+
 	message := "reached its deadline before the cluster could grant more time"
 	if a.Lease != nil && !a.Lease.PaidUntil.IsZero() {
 		message += " (paid until " + words.ExactTime(a.Lease.PaidUntil) + ")"

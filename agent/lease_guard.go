@@ -12,25 +12,21 @@ import (
 	"berth/runtime"
 )
 
-// The runner of a run (the goroutine that manages it) stores the run's deadline twice: first with the guard, a separate
-// process, and then in the agent's checkpoint file. The deadline is the end of the lease (Lease: how long the run may
-// live without contact to the cluster) or of max_duration (Max), whichever is earlier. Term and Kill are its times for
-// SIGTERM and SIGKILL, in ms on the boot clock; Kill 0 means no deadline.
+// A runner stores its run's deadline twice: first with the guard, and then in the agent's checkpoint. The comment at
+// the top of lease_deadline.go explains what a deadline is.
 
-// Guard ends runs at their deadline, even while this process is paused or dead. Its
-// implementation is guard.Client. After a nil error of Set or Stop the deadline is
-// stored.
+// Guard is a separate process that stops runs at their deadlines, even while berthd is paused or dead. guard.Client
+// implements it. When Set or Stop returns nil, the deadline has been stored.
 type Guard interface {
-	// Set stores a deadline. The error is guard.ErrEarlier if the guard has a later
-	// deadline for the same run.
+	// Set stores a deadline. It returns guard.ErrEarlier if the guard already has a later one for the same run.
 	Set(ctx context.Context, d guard.Deadline) error
-	// Stop stores a deadline, even if the stored deadline is later.
+	// Stop stores a deadline, even if the guard already has a later one.
 	Stop(ctx context.Context, d guard.Deadline) error
-	// Clear removes the deadline of a run, if there is one.
+	// Clear removes a run's deadline, if it has one.
 	Clear(ctx context.Context, run string) error
-	// ThawLater thaws the cgroups of a run after guard.ThawDelay.
+	// ThawLater thaws a run's cgroups after guard.ThawDelay.
 	ThawLater(ctx context.Context, run string, cgroups []string) error
-	// List returns the stored deadlines with their outcome.
+	// List returns the stored deadlines, and what the guard has done about each.
 	List(ctx context.Context) ([]guard.Entry, error)
 }
 
@@ -57,19 +53,18 @@ func (r *runner) setDeadline(ctx context.Context, in input) error {
 
 	next.Lease, next.Max = in.wantedDeadlines()
 	err := r.sendDeadline(ctx, in, &next)
-	if errors.Is(err, guard.ErrEarlier) { // the lease was extended before a restore or a crash of this agent
+	if errors.Is(err, guard.ErrEarlier) {
+		// The lease was extended before the cluster was restored or this agent crashed. Use the guard's deadline.
 		var entry *guard.Entry
 		if entry, err = a.guardEntry(ctx, r.run); entry != nil {
 			next.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
 		}
 	}
-
 	if err != nil {
 		r.handleGuardError(in, err)
 		return nil
 	}
 
-	// Crash has an effect only in tests.
 	a.cfg.Crash(crashAfterDeadlineSet)
 	p.guard.deadlineUnknown = false
 	p.guard.failures = 0
@@ -82,7 +77,7 @@ func (r *runner) setDeadline(ctx context.Context, in input) error {
 	return nil
 }
 
-// sendDeadline sends the earlier deadline of next to the guard, or clears the guard's entry if next has no deadline.
+// sendDeadline sends the guard the earlier of next's two deadlines, or clears the guard's entry if next has neither.
 func (r *runner) sendDeadline(ctx context.Context, in input, next *checkpoint.Lifecycle) error {
 	a := r.agent
 	end, _ := next.Deadline()
@@ -104,8 +99,8 @@ func (r *runner) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 	return a.cfg.Guard.Set(ctx, d)
 }
 
-// newGuardDeadline returns the guard's form of a deadline, with the cgroups of the
-// container.
+// newGuardDeadline converts a deadline to the guard's format, which also identifies the container's process and
+// cgroups.
 func (r *runner) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, error) {
 	d := guard.Deadline{
 		Run:    r.run,
@@ -120,17 +115,15 @@ func (r *runner) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, erro
 	if d.Started, err = r.agent.cfg.ProcessStart(d.Pid); err == nil {
 		d.Cgroups, err = r.agent.cfg.CgroupsOf(d.Pid)
 	}
-
-	if err != nil { // the process has ended
-		r.containerStale = true
+	if err != nil {
+		r.containerStale = true // the process has exited
 		return d, fmt.Errorf("read container cgroups: %w", err)
 	}
 	return d, nil
 }
 
-// handleGuardError schedules another try. Before the start the run fails after
-// startTimeout. Later the agent tries without limit, while the old deadline stays
-// in force.
+// handleGuardError schedules a retry after the guard failed to store a deadline. A run that hasn't started fails after
+// startTimeout. For one that has, the agent retries forever, and the old deadline stays in force.
 func (r *runner) handleGuardError(in input, err error) {
 	a := r.agent
 	p := &r.progress
@@ -151,6 +144,7 @@ func (r *runner) handleGuardError(in input, err error) {
 	r.retryGuard(err)
 }
 
+// retryGuard backs off from calling the guard. Unlike retryLater, it doesn't delay the run's other actions.
 func (r *runner) retryGuard(err error) {
 	p := &r.progress
 	p.guard.failures++
@@ -160,8 +154,7 @@ func (r *runner) retryGuard(err error) {
 	}
 }
 
-// queryGuard reads the guard's entry of the run: its deadline, and whether the
-// guard has signalled the run.
+// queryGuard fetches the guard's entry for the run, which holds its deadline and whether the guard has signaled it.
 func (r *runner) queryGuard(ctx context.Context, in input) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
@@ -180,6 +173,7 @@ func (r *runner) queryGuard(ctx context.Context, in input) {
 	p.guard.failures = 0
 	p.guard.retryAt = 0
 	p.guard.entry = entry
+
 	stored, _ := p.lifecycle.Deadline()
 	p.guard.deadlineUnknown = entry == nil || entry.Kill < stored.Kill
 	switch {
@@ -193,7 +187,7 @@ func (r *runner) queryGuard(ctx context.Context, in input) {
 	}
 }
 
-// guardEntry returns the guard's entry of the run in this boot, or nil.
+// guardEntry returns the guard's entry for the run in the current boot, or nil if there is none.
 func (a *Agent) guardEntry(ctx context.Context, run string) (*guard.Entry, error) {
 	entries, err := a.cfg.Guard.List(ctx)
 	if err != nil {
@@ -207,8 +201,8 @@ func (a *Agent) guardEntry(ctx context.Context, run string) (*guard.Entry, error
 	return nil, nil
 }
 
-// setGraceDeadline makes the guard kill the run at the end of its grace period, in case the agent dies earlier. termed
-// reports whether the guard has already sent SIGTERM: a second SIGTERM makes some programs abort.
+// setGraceDeadline tells the guard to kill the run when its grace period is over, in case the agent dies before then.
+// It reports whether the guard has already sent SIGTERM, since a second one makes some programs abort.
 func (r *runner) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 	a := r.agent
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -238,8 +232,8 @@ func (r *runner) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 	return entry != nil && entry.Termed != 0
 }
 
-// clearDeadline removes the guard's entry of a run without a container. After a
-// failure the garbage collection removes the entry.
+// clearDeadline removes the guard's entry for a run that no longer has a container. If that fails, the garbage
+// collector removes it later.
 func (r *runner) clearDeadline(ctx context.Context) {
 	p := &r.progress
 	if end, _ := p.lifecycle.Deadline(); end.Kill == 0 && p.stop.graceStart == 0 && p.guard.entry == nil && !p.guard.killedBeforeStart {

@@ -7,23 +7,31 @@ import (
 	"berth/model"
 )
 
-// The lifetime of a run is the time for which its process has run; the cluster charges for it. Two goroutines need it:
-// the runner of the run has it in progress.lifecycle, which is saved to disk, and the heartbeats have it in processInfo.
+// A run's lifetime is how long its process has been running, which is what the cluster charges for. It's kept in two
+// places, because two goroutines need it. The runner uses progress.lifecycle, which is saved to disk, and the heartbeat
+// loop uses processInfo.
 
-// processInfo is the state of a run's process for the heartbeat. Guarded by
-// Agent.mu.
+// processInfo is what the heartbeat loop knows about a run's process. It's guarded by Agent.mu.
 type processInfo struct {
-	startedMS  int64            // on the clock of this boot; 0: not started
-	livedMS    int64            // time for which the process is known to have run
-	unused     model.UnusedTime // parts of livedMS in which GPUs were idle or broken
-	pid        int              // 0: not running
-	leaseEndMS int64            // when the guard process kills the run unless its lease is renewed; 0: never
-	startTicks uint64           // from /proc/PID/stat, so that a reused pid isn't mistaken for the process
+	// startedMS is when the process started on this boot's clock, or 0 if it hasn't.
+	startedMS int64
+	// livedMS is how long the process is known to have run.
+	livedMS int64
+	// unused is how much of livedMS the GPUs spent idle or broken.
+	unused model.UnusedTime
+	// pid is 0 unless the process is running.
+	pid int
+	// leaseEndMS is when the guard will kill the run unless its lease is renewed, or 0 if it won't.
+	leaseEndMS int64
+	// startTicks is the start time from /proc/PID/stat. It keeps a reused PID from being mistaken for the process.
+	startTicks uint64
 }
 
-// lifetimeAt returns how long a runner's process had lived at a time. Recent time in which the GPU driver hasn't answered
-// is reported later: a GPU may turn out to be broken, and the cluster never takes a charge back. lifetimeAt checks that
-// the process still exists, so that the lifetime is never too long. The caller holds Agent.mu.
+// lifetimeAt advances the lifetime of r's process to the boot clock time atMS, and returns it. To avoid overcharging,
+// it first checks that the process still exists. It also withholds recent time during which the GPU driver was
+// unresponsive, because a GPU may turn out to be broken and the cluster never refunds a charge.
+//
+// The caller must hold a.mu.
 func (a *Agent) lifetimeAt(r *runner, at int64) int64 {
 	s := &r.process
 	if s.startedMS == 0 || s.pid == 0 {
@@ -36,8 +44,8 @@ func (a *Agent) lifetimeAt(r *runner, at int64) int64 {
 	return s.livedMS
 }
 
-// publishProcess copies the state of the run's process to w.process, which the heartbeats read. In the other direction,
-// publishProcess copies the lifetime that the heartbeats have measured to the run's lifecycle.
+// publishProcess copies the state of the run's process to r.process, for the heartbeat loop to read. It also copies
+// the lifetime that the heartbeat loop has measured back to the run's lifecycle.
 func (r *runner) publishProcess() {
 	a := r.agent
 	l := &r.progress.lifecycle
@@ -56,6 +64,7 @@ func (r *runner) publishProcess() {
 		next.startTicks = r.process.startTicks
 		switch {
 		case r.container == nil || r.container.Pid == 0:
+			// The process has exited. If the exit time is known, it gives the exact lifetime.
 			next.pid = 0
 			if r.progress.exitedMS != 0 { // the exact end is known
 				lived := max(0, r.progress.exitedMS-l.StartedMS)
@@ -63,6 +72,7 @@ func (r *runner) publishProcess() {
 				next.livedMS = lived
 			}
 		case r.container.Pid != r.process.pid:
+			// This process hasn't been seen before.
 			ticks, err := a.cfg.ProcessStart(r.container.Pid)
 			next.pid = r.container.Pid
 			next.startTicks = ticks
@@ -76,8 +86,8 @@ func (r *runner) publishProcess() {
 	l.Unused = next.unused
 }
 
-// saveLifetimes stores the lifetimes of runs on disk. A failure is only logged: the lifetimes matter only for runs
-// whose exact end is unknown.
+// saveLifetimes saves the runs' lifetimes to disk. A failure is only logged, because the saved values only matter for
+// runs whose exit time is unknown.
 func (a *Agent) saveLifetimes(runs []model.RunLifetime) {
 	if err := a.checkpoint.SaveLifetimes(runs); err != nil {
 		a.warn("failed to save run durations", err)
@@ -91,8 +101,8 @@ func (r *runner) saveLifecycle(l checkpoint.Lifecycle) error {
 	return r.agent.checkpoint.SaveLifecycle(r.run, r.progress.lifecycle)
 }
 
-// recordStart stores when the run's process started. A zero time means now. An error means that the checkpoint can't be
-// written.
+// recordStart records when the run's process started, unless that's already known. A zero time means now. It returns
+// an error only if the checkpoint can't be written.
 func (r *runner) recordStart(at time.Time) error {
 	a := r.agent
 	l := r.progress.lifecycle
@@ -113,13 +123,13 @@ func (r *runner) recordStart(at time.Time) error {
 	return r.saveLifecycle(l)
 }
 
-// toBootClock converts a time to the boot clock; a time in the future becomes now.
+// toBootClock converts a wall clock time to the boot clock. A time in the future becomes now.
 func (r *runner) toBootClock(at time.Time) time.Duration {
 	now := r.agent.cfg.Boottime()
 	return min(now, now-time.Since(at))
 }
 
-// livedMS returns how long the run's process has lived, rounded down.
+// livedMS returns the run's lifetime, rounded down.
 func (in *input) livedMS() int64 {
 	p := &in.progress
 	switch l := &p.lifecycle; {

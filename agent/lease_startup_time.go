@@ -11,28 +11,30 @@ import (
 	"berth/model/oci"
 )
 
-// startup measures the time before the start of a run's process, which the cluster charges and limits (model/billing_startup.go).
+// startup measures how long a run takes to get its process started. The cluster limits that time and charges for it,
+// by the rules in model/billing_startup.go.
 type startup struct {
-	counting   bool
+	counting   bool // whether time currently counts toward elapsed
 	elapsed    time.Duration
-	pulledMiB  int64        // of the image and the inputs
-	inputBytes atomic.Int64 // received by the latest try; needs no lock
+	pulledMiB  int64        // how much of the image and the inputs has been downloaded
+	inputBytes atomic.Int64 // how much of the inputs the latest attempt has received; needs no lock
 }
 
-// hostDelays are the reasons of a delayed start that the user of the run can't cause.
+// hostDelays are the reasons for a delayed start that are the node's fault, not the user's.
 var hostDelays = []string{
 	reasonRuntimeDown, reasonRuntimeInsecure, reasonGPUDown, reasonGPUStarting, reasonAwaitingTest, reasonDeviceBusy, reasonNoGuard,
 	reasonNoShare, reasonNoAddress, hostcheck.ReasonNetworkFailed, hostcheck.ReasonVolumeFailed,
 }
 
-// isStartingUp reports whether a run that should start has no process yet, and the host isn't the cause of the delay.
+// isStartingUp reports whether the run is accruing startup time: its first process has yet to start, and the node isn't
+// to blame for the delay.
 func (in *input) isStartingUp() bool {
 	return in.assignment != nil && !in.getsNoNewContainer() && !in.isRestarting() && !in.awaitsVolume() &&
 		in.assignment.GangWait != model.GangAwaitsVolumes && !slices.Contains(hostDelays, in.progress.reason)
 }
 
-// addStartupTime adds the interval of an answered heartbeat to the runs that are starting up. Other time doesn't
-// count, because no run can start without the leader.
+// addStartupTime adds elapsed to every run that's starting up. It's only called after a successful heartbeat. Time
+// spent offline doesn't count, because no run can start without the leader.
 func (a *Agent) addStartupTime(elapsed time.Duration) {
 	pulls, pulledMiB := a.images.RunPulls(), map[oci.Scope]int64{} // by owner, because the pulls of one owner wait for each other
 	a.mu.Lock()

@@ -13,6 +13,7 @@ import (
 // A berthd that restarts while it's cut off still has to look after its runs, so the agent caches their assignments in
 // Config.CacheDir. The cache holds secrets and is valid for one boot only, so it belongs on a tmpfs.
 
+// cachedAssignment is the format of a file in the cache.
 type cachedAssignment struct {
 	BootID     string            `json:"boot_id"`
 	Cluster    string            `json:"cluster"`
@@ -53,8 +54,8 @@ func (a *Agent) cachePath(run string) string {
 }
 
 func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.Assignment) error {
-	if assignment.Phase.CanBecome(model.PhaseStarting) { // it can't start without the leader
-		return nil
+	if assignment.Phase.CanBecome(model.PhaseStarting) {
+		return nil // the run hasn't started, and it can't without the leader
 	}
 
 	c := cachedAssignment{
@@ -64,7 +65,6 @@ func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.As
 		Assignment: *assignment,
 		Secrets:    map[string][]byte{},
 	}
-
 	for name, secret := range assignment.Secrets {
 		c.Secrets[name] = []byte(secret.Reveal())
 	}

@@ -8,11 +8,12 @@ import (
 	"berth/model"
 )
 
-// offlineAfter is how long heartbeats must fail before the agent takes over from the cluster. It outlasts an election.
+// offlineAfter is how long heartbeats must fail before the agent starts acting on its own. It's longer than a leader
+// election takes.
 const offlineAfter = 10 * time.Second
 
-// stopEndedGangs stops this node's ranks of each gang that one of them has ended, as the cluster would. Otherwise
-// they'd sit idle, and be billed, until the link is back.
+// stopEndedGangs does the cluster's job while the node is offline: if a rank on this node has exited and that ends its
+// gang, it stops the gang's other local ranks. Otherwise they'd sit idle, and be billed, until the node reconnects.
 func (a *Agent) stopEndedGangs() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -33,7 +34,7 @@ func (a *Agent) stopEndedGangs() {
 	}
 }
 
-// gangStopReason returns why a rank's end stops the other ranks, or "" if it doesn't. Both arguments may be nil.
+// gangStopReason returns why a rank's exit stops the other ranks, or "" if it doesn't. Both arguments may be nil.
 func gangStopReason(rank *model.Assignment, end *model.RunReport) (reason, message string) {
 	switch {
 	case rank == nil || rank.Gang == nil || end == nil:

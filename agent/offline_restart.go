@@ -16,7 +16,8 @@ import (
 // leaderPollInterval is how often a run that's waiting for a local restart tries to reach the leader.
 const leaderPollInterval = 2 * time.Second
 
-// stepRestart handles a run whose process has exited with the result end. ok is false if the run should just end.
+// stepRestart returns the next action toward a local restart of a run whose process has exited, as described by end.
+// If ok is false, the run should simply finish.
 func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 	p := &in.progress
 	if !in.mayRestart(end) {
@@ -36,7 +37,8 @@ func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 	return action{do: doRestart, end: end}, true
 }
 
-// mayRestart reports whether the process exited on its own in this boot, and the policy calls for a restart.
+// mayRestart reports whether the run qualifies for a local restart: its policy calls for one, the leader hasn't
+// answered, and the process exited on its own during this boot.
 func (in *input) mayRestart(end *model.RunReport) bool {
 	a := in.assignment
 	p := &in.progress
@@ -44,7 +46,7 @@ func (in *input) mayRestart(end *model.RunReport) bool {
 		p.end == nil && p.lifecycle.StartedMS != 0 && p.lifecycle.BootID == in.bootID
 }
 
-// nextRestart returns the number that a restart would have toward the restart limit, and when it's due.
+// nextRestart returns what the run's restart count would be after another restart, and when that restart is due.
 func (in *input) nextRestart() (count int, due time.Duration) {
 	l := &in.progress.lifecycle
 	ranLong := milliseconds(in.processAgeMS()) >= model.RestartCountResetAfter
@@ -52,7 +54,7 @@ func (in *input) nextRestart() (count int, due time.Duration) {
 	return count, milliseconds(l.StartedMS+in.livedMS()) + delay
 }
 
-// processAgeMS returns how long the run's latest process has lived.
+// processAgeMS returns how long the run's latest process has been running, not counting any before a local restart.
 func (in *input) processAgeMS() int64 { return in.livedMS() - in.progress.lifecycle.Restarts.EarlierMS }
 
 // isRestarting reports whether a local restart has been decided, and its process has yet to start.
@@ -66,6 +68,7 @@ func (r *runner) findLeader(ctx context.Context) {
 	a := r.agent
 	ctx, cancel := context.WithTimeout(ctx, model.GoAheadWindow)
 	defer cancel()
+
 	if _, err := a.cfg.Cluster.GoAhead(ctx, r.run, a.stamp()); err != nil {
 		r.progress.leaderMissedAt = a.cfg.Boottime()
 		return
@@ -73,8 +76,8 @@ func (r *runner) findLeader(ctx context.Context) {
 	r.progress.hasFoundLeader = true
 }
 
-// restart records a local restart. The next steps delete the old container and start a new one. An error means that the
-// checkpoint can't be written.
+// restart records a local restart. The next steps delete the old container and start a new one. It returns an error
+// only if the checkpoint can't be written.
 func (r *runner) restart(end *model.RunReport, in input) error {
 	p := &r.progress
 	l := r.progress.lifecycle

@@ -24,8 +24,8 @@ func (a *Agent) reportEarlierBoots() {
 	a.reports.Add(report)
 }
 
-// reportUnsettled reports the run time of the cluster's unsettled runs, once their containers are gone. The caller
-// holds a.mu.
+// reportUnsettled reports the run time of unsettled runs, which are those that ended without a final report. It skips
+// the ones that still have a container. The caller must hold a.mu.
 func (a *Agent) reportUnsettled() {
 	runs := slices.DeleteFunc(slices.Clone(a.view.unsettledRuns), func(run string) bool { return a.containerState(run) != "" })
 	if len(runs) > 0 { // this list replaces any that's still in the queue
@@ -33,6 +33,7 @@ func (a *Agent) reportUnsettled() {
 	}
 }
 
+// finalLifetimes returns the longest lifetime that the checkpoint has recorded for each of the runs.
 func (a *Agent) finalLifetimes(runs []string) (all []model.RunLifetime) {
 	for _, run := range runs {
 		l := a.checkpoint.Lifecycle(run, a.cfg.BootID)

@@ -10,9 +10,8 @@ import (
 	"berth/runtime"
 )
 
-// reconcile starts the missing runners: one for each assignment and each container. Here a runner is the goroutine that
-// manages one run, and an assignment is a run that the cluster has placed on this node. Before both lists are known,
-// reconcile does nothing, because every run would look unstarted or every container orphaned.
+// reconcile starts a runner for every assignment and every container that doesn't have one. It does nothing until both
+// lists have been loaded, because every run would look unstarted or every container would look orphaned.
 func (a *Agent) reconcile(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -32,12 +31,14 @@ func (a *Agent) reconcile(ctx context.Context) {
 		a.group.Go(func() error { return r.runLoop(ctx) })
 	}
 
+	// The rest needs assignments that came from the cluster, not from the cache.
 	if !a.view.received {
 		return
 	}
 
 	a.reportFirstOrphans()
 	a.reportUnsettled()
+
 	select {
 	case <-a.synced:
 	default:
@@ -45,7 +46,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 	}
 }
 
-// newRunner returns a runner with the progress that the agent's checkpoint file has for the run. The caller holds mu.
+// newRunner returns a runner that resumes from the run's progress in the checkpoint. The caller must hold a.mu.
 func (a *Agent) newRunner(run string) *runner {
 	state := a.containers[run]
 	r := &runner{
@@ -58,25 +59,30 @@ func (a *Agent) newRunner(run string) *runner {
 		containerStale: state != "",
 	}
 
-	// An earlier agent may have left a network and a mounted volume.
+	// An earlier agent may have left the network attached and the volume mounted.
 	r.progress.networkAttached, r.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))
 	r.progress.end, r.progress.stop.graceStart = a.checkpoint.End(run), a.checkpoint.GraceStart(run, a.cfg.BootID)
 	r.progress.lifecycle = a.checkpoint.Lifecycle(run, a.cfg.BootID)
 	r.process.livedMS = r.progress.lifecycle.LivedMS
 	r.process.unused = r.progress.lifecycle.Unused
-	r.progress.guard.deadlineUnknown = true // until the guard, the process that enforces deadlines, is queried
+
+	// Until it has been queried, there's no telling whether the guard still has the run's deadline.
+	r.progress.guard.deadlineUnknown = true
 	return r
 }
 
-// retireRunner removes a runner that has neither assignment nor container.
-// retireRunner returns false when a new assignment has arrived meanwhile.
+// retireRunner removes a runner that has neither an assignment nor a container. If a new assignment has arrived in the
+// meantime, it keeps the runner and returns false.
 func (a *Agent) retireRunner(r *runner) bool {
 	a.setOrphan(r.run, nil)
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.view.assignments[r.run] != nil {
 		return false
 	}
+
 	a.checkpoint.ReleaseDevices(r.run)
 	a.locks.Unlock(r.run)
 	delete(a.runners, r.run)
@@ -84,12 +90,11 @@ func (a *Agent) retireRunner(r *runner) bool {
 	return true
 }
 
-// updateContainers stores the runtime's list of containers. Workers with a
-// different state of their container inspect the container again.
+// updateContainers records the runtime's list of containers. Any runner that disagrees with it about the state of its
+// container is told to inspect the container again.
 func (a *Agent) updateContainers(list []runtime.Container) {
 	if !a.containersListed {
-		// The devices of found containers are marked as held before a run can
-		// reserve them.
+		// Mark the existing containers' devices as held before any run can reserve them.
 		for i := range list {
 			a.adoptResources(&list[i])
 		}

@@ -20,11 +20,15 @@ func (r *runner) updateAPI(ctx context.Context, in *input) {
 	}
 }
 
+// startAPI serves the API in the background, and reopens the port after any failure. The returned function stops it
+// and waits for it to finish.
 func (r *runner) startAPI(ctx context.Context, owner string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	cfg := &r.agent.cfg
 	log := r.runLog()
 	done := make(chan struct{})
+
+	// Make the first attempt before returning, so that the port is open by the time the process starts.
 	listener, err := cfg.Networks.Listen(ctx, r.run, model.InsidePort)
 	r.agent.group.Go(func() error {
 		defer close(done)
@@ -36,7 +40,8 @@ func (r *runner) startAPI(ctx context.Context, owner string) (stop func()) {
 				return nil
 			}
 
-			if failures == 1 { // a program may have taken the port while berthd was down
+			// A process in the container may have taken the port while berthd was down.
+			if failures == 1 {
 				log.Warn("failed to serve the API in the container; will retry", "error", err)
 			}
 			listener, err = cfg.Networks.Listen(ctx, r.run, model.InsidePort)

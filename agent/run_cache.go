@@ -25,7 +25,7 @@ func (a *Agent) newCaches() *caches.Store {
 	})
 }
 
-// promisedMiB returns the disk space that the volumes of active runs have yet to take.
+// promisedMiB returns how much more disk space the volumes of active runs can still grow into.
 func (a *Agent) promisedMiB(ctx context.Context) (mib int64, err error) {
 	sizes := map[string]int64{}
 	a.mu.Lock()
@@ -46,7 +46,7 @@ func (a *Agent) promisedMiB(ctx context.Context) (mib int64, err error) {
 	return mib, nil
 }
 
-// mountCache adds the run's cache to r, or the reason why the run has to do without it.
+// mountCache adds the run's cache to resources, or records why the run has to do without it.
 func (p *preparer) mountCache(ctx context.Context, r *containerspec.Resources) {
 	if id := p.assignment.Cache; id != "" {
 		var err error
@@ -56,14 +56,17 @@ func (p *preparer) mountCache(ctx context.Context, r *containerspec.Resources) {
 	}
 }
 
+// noteCacheProblem adds any trouble with the run's cache to the status message that its user will see.
 func (r *runner) noteCacheProblem(created runtime.Created) {
 	problem := r.progress.resources.CacheProblem
 	if r.progress.resources.Cache != "" {
+		// The cache was mounted, so this problem is only a warning. But the runtime may have been unable to use it.
 		if problem != "" {
 			r.progress.runningNotes += "; " + problem
 		}
 		problem = created.CacheProblem
 	}
+
 	if problem != "" {
 		r.runLog().Info("starting without a cache", "reason", problem)
 		r.progress.runningNotes += "; ~/.cache won't be kept: " + problem

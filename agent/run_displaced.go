@@ -5,9 +5,9 @@ import (
 	"berth/model"
 )
 
-// hasDisplacedContainer reports whether the container was created before a restore of the cluster, and the restored
-// cluster has placed the same run again. The run can't have a second container. The incarnation is a counter of the
-// cluster that rises with each restore from a backup.
+// hasDisplacedContainer reports whether the container predates a restore of the cluster, which has since placed the
+// same run again. That's a conflict, because a run can't have two containers. Every restore increments the cluster's
+// incarnation.
 func (in *input) hasDisplacedContainer() bool {
 	if in.assignment == nil || in.container == nil {
 		return false
@@ -16,8 +16,8 @@ func (in *input) hasDisplacedContainer() bool {
 	return err == nil && placement.Epoch.Incarnation < in.assignment.Epoch.Incarnation
 }
 
-// stepDisplaced ends the run but leaves its container alone. The container becomes an orphan (a container without an
-// assignment) once the cluster has recorded the end.
+// stepDisplaced fails the run but leaves its old container alone, for an operator to decide on. Once the cluster has
+// recorded the failure, the container becomes an orphan, which is a container without an assignment.
 func stepDisplaced(in input) action {
 	p := &in.progress
 	a := in.assignment

@@ -16,8 +16,8 @@ import (
 
 const sigkillExitCode = 128 + int(syscall.SIGKILL)
 
-// endReport returns how the run ended. endReport returns nil when the cluster has
-// already recorded an end, or when the container will be created again.
+// endReport returns the run's final report. It returns nil if the cluster has already recorded the run as finished, or
+// if the container will be created again.
 func endReport(in input) *model.RunReport {
 	decided := decideEnd(in)
 	if decided == nil {
@@ -55,7 +55,6 @@ func decideEnd(in input) *model.RunReport {
 		return exitReport(&in, in.container.Exit)
 	case a.Desired == model.RunDesiredStopped:
 		return newEndReport(a, model.PhaseStopped, stopReason(a), cmp.Or(a.StopMessage, "stopped"))
-	// The guard is the process on each node that ends runs at their deadlines.
 	case in.getsNoNewContainer() && in.wasEndedByGuard():
 		return in.expiryReport()
 	case in.getsNoNewContainer():
@@ -65,7 +64,7 @@ func decideEnd(in input) *model.RunReport {
 	return nil
 }
 
-// exitReport derives the end of a run from the exit status of its process.
+// exitReport derives a run's final report from the exit status of its process.
 func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 	a, lifetime := in.assignment, milliseconds(in.processAgeMS())
 	var end *model.RunReport
@@ -117,8 +116,8 @@ func newEndReport(a *model.Assignment, phase model.Phase, reason, message string
 
 func stopReason(a *model.Assignment) string { return cmp.Or(a.StopReason, reasonStopped) }
 
-// exitMeanings explains the exit codes that have the same meaning for nearly all programs: the codes of
-// shells, and 128 plus the number of the signal that ended the process.
+// exitMeanings explains the exit codes that mean the same thing for nearly all programs: those that shells use, and
+// those that stand for a signal.
 var exitMeanings = map[int]string{
 	1:   "application error",
 	126: "command isn't executable",
@@ -130,7 +129,7 @@ var exitMeanings = map[int]string{
 	143: "terminated (SIGTERM), but not by berth",
 }
 
-// exitMessage explains the exit code of a process that failed and that berth hadn't stopped.
+// exitMessage explains the exit code of a process that failed on its own, without being stopped by berth.
 func exitMessage(a *model.Assignment, code int, lifetime time.Duration) string {
 	meaning := exitMeanings[code]
 	if signal := unix.SignalName(unix.Signal(code - 128)); meaning == "" && signal != "" {

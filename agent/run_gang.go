@@ -11,17 +11,16 @@ import (
 	"berth/runtime"
 )
 
-// A gang is a group of runs that start together, such as a training on several hosts. Each rank creates its container
-// and reports that it waits. When all wait, the cluster lets them ping each other. When all have got answers, the
-// cluster empties Assignment.GangWait, and the processes start.
+// A gang is a group of runs, called ranks, that start together, such as a training job that spans several nodes. Each
+// rank creates its container and reports that it's waiting. Once all of them are, the cluster tells them to ping each
+// other. Once they've all gotten replies, the cluster clears Assignment.GangWait, and the processes start.
 
-// pingTimeout is how long a rank of a gang pings ranks that don't answer. The time is longer than the leader needs to
-// notice a dead host, so that the cluster can distinguish a dead host from a blocked port.
+// pingTimeout is how long a rank keeps pinging ranks that don't reply. It's longer than the leader takes to notice a
+// dead node, so that the cluster can tell a dead node from a blocked port.
 const pingTimeout = 15 * time.Second
 
-// stepAwaitGang handles a rank of a gang whose container is created, and whose process must not start yet. The run's
-// deadline isn't set yet, so the wait doesn't count toward its max duration. The run also doesn't count toward the limit
-// on simultaneous starts (startTurns), so it delays no other run.
+// stepAwaitGang handles a rank that has its container but must wait for the others. Its deadline isn't set yet, so the
+// wait doesn't count toward its max duration. It doesn't hold a slot in startTurns either, so it delays no other run.
 func stepAwaitGang(in input) action {
 	p := &in.progress
 	switch reason, _ := in.gangReason(); {
@@ -32,13 +31,13 @@ func stepAwaitGang(in input) action {
 	case p.reason != reason:
 		return action{do: doAwaitGang}
 	case len(in.assignment.Devices) > 0:
-		// Wake up when the latest check of the GPUs has expired, to check them again.
+		// Wake up when the last GPU check expires, to repeat it.
 		return action{do: doNothing, until: p.devicesCheckedAt + deviceCheckValidity + time.Millisecond}
 	}
 	return action{do: doNothing}
 }
 
-// gangReason returns what a waiting rank reports. The reason tells the cluster which wait the rank has finished.
+// gangReason returns the status that a waiting rank reports. The reason tells the cluster how far the rank has gotten.
 func (in *input) gangReason() (reason, message string) {
 	if in.progress.hasReachedGang {
 		return model.ReasonGangConnected, "connected; waiting for the other ranks to connect"
@@ -46,7 +45,7 @@ func (in *input) gangReason() (reason, message string) {
 	return model.ReasonWaitingForGang, "ready; waiting for the other ranks"
 }
 
-// awaitGang executes an action of stepAwaitGang.
+// awaitGang reports that the rank is waiting for the others.
 func (r *runner) awaitGang(ctx context.Context, do verb, in input) {
 	if do == doPingGang {
 		r.pingGang(ctx, in.assignment.Gang)
@@ -70,9 +69,11 @@ func (r *runner) pingGang(ctx context.Context, gang *model.AssignedGang) {
 	})
 }
 
+// finishPing handles the result of pingGang.
 func (r *runner) finishPing(in input, unreachable []runtime.UnreachableRank, err error) {
 	switch {
-	case in.assignment.GangWait == "": // the gang has started: this node had reported the answers before a restart of berthd
+	case in.assignment.GangWait == "":
+		// The gang has already started, because this node reported the replies before berthd restarted.
 	case err != nil:
 		r.failOrRetry(in, "ping gang", &failure{
 			err:     err,
@@ -104,7 +105,7 @@ func firstCause(unreachable []runtime.UnreachableRank) (ranks []int, droppedMTU 
 	return ranks, droppedMTU
 }
 
-// explainUnreachable names the first rank that doesn't answer, and says what to do.
+// explainUnreachable returns a message that names the first unreachable rank and says what to do about it.
 func explainUnreachable(gang *model.AssignedGang, ranks []int, droppedMTU, port int) string {
 	own := gang.Ranks[gang.Rank]
 	peer := gang.Ranks[ranks[0]]
@@ -112,6 +113,7 @@ func explainUnreachable(gang *model.AssignedGang, ranks []int, droppedMTU, port 
 	if len(ranks) > 1 {
 		who += " and " + words.Count(len(ranks)-1, "other rank")
 	}
+
 	if peer.Node == own.Node {
 		return fmt.Sprintf("%s can't reach %s on the same node (%s). Ask a cluster admin to check the berthd log there", own.Name, who, own.Node)
 	}

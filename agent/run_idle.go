@@ -8,16 +8,16 @@ import (
 	"berth/model"
 )
 
-// The cores of a run are busy if the run has used busyCores on average for busySpan, or half of its cores if that is less.
-// An idle Jupyter or VS Code server uses some percent of a core, with short peaks.
+// A run's CPUs count as busy if it has averaged busyCores over busySpan, or half of its cores if that's less. For
+// comparison, an idle Jupyter or VS Code server uses a few percent of a core, with short spikes.
 const (
 	busyCores = 0.25
 	busySpan  = time.Minute
 )
 
-// reportIdleRuns updates a.idleRuns. It tells the cluster which runs with an idle timeout have become idle, and which
-// idle runs are used again. A run is in use while one of its GPUs is in use, its cores are busy, or its connections have
-// traffic. A job is also in use while it writes files or log lines.
+// reportIdleRuns updates a.idleRuns, and tells the cluster which runs with an idle timeout have become idle or active
+// again. A run is active while it uses any of its GPUs, its CPUs are busy, or its connections carry traffic. A job is
+// also active while it writes files or log lines.
 func (a *Agent) reportIdleRuns(list []gpu.Sample) {
 	byGPU := map[string]gpu.Sample{}
 	for _, sample := range list {
@@ -38,18 +38,21 @@ func (a *Agent) reportIdleRuns(list []gpu.Sample) {
 			changes = append(changes, model.RunIdle{Run: run, Epoch: assignment.Epoch, IsIdle: isIdle})
 		}
 	}
+
 	a.idleRuns.Store(&idleRuns)
 	if len(changes) > 0 {
 		a.reports.Add(model.Report{Idle: &changes})
 	}
 }
 
-// measureIdleRun returns the use of a run whose GPUs are all idle; nil: the run has no GPUs, or uses one of them.
+// measureIdleRun describes what else, if anything, a run is doing while all of its GPUs are idle. It returns nil if the
+// run is using a GPU, or has none.
 func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gpu.Sample) *model.IdleSample {
 	if len(assignment.Devices) == 0 {
 		return nil
 	}
 
+	// Find when the last of the run's GPUs went idle.
 	earlier := a.idleSampleOf(assignment.Run)
 	idle := &model.IdleSample{}
 	for _, d := range assignment.Devices {
@@ -69,6 +72,7 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 		}
 	}
 
+	// Look for other signs of activity.
 	cores := a.coresInUse(assignment.Run)
 	switch {
 	case cores > 0 && cores >= min(busyCores, float64(assignment.Resources.CPUMilli)/2000):
@@ -104,8 +108,8 @@ func (a *Agent) coresInUse(run string) float64 {
 	return a.samples.Mean(run, model.RunCPU, busySpan)
 }
 
-// isWriting reports whether a run is a job that has just written to a file or to its log, as a slow download does. Other
-// runs don't count, because a forgotten notebook keeps saving itself and logging the polls of its page.
+// isWriting reports whether the run is a job that has recently written to a file or its log, as a slow download does.
+// Other kinds of runs don't count, because a forgotten notebook keeps autosaving and logging its web page's polling.
 func (a *Agent) isWriting(assignment *model.Assignment) bool {
 	return assignment.Kind == model.KindJob && time.Since(a.meter.LastWrite(assignment.Run)) < busySpan
 }

@@ -22,10 +22,10 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// The inputs of a run are the results of the jobs that it has waited for. Each run gets them anew, in a directory of its
-// disk that is deleted at the end of the run.
+// A run's inputs are the results of the jobs that it depends on. Each run gets a fresh copy, in a directory on its disk
+// that's deleted when the run finishes.
 
-// fetchInputs unpacks the inputs on the mounted disk of the run. received counts the bytes of the archive.
+// fetchInputs unpacks the inputs onto the run's mounted disk. It counts the archive's bytes in received.
 func (p *preparer) fetchInputs(ctx context.Context, image string, resources *containerspec.Resources, received *atomic.Int64) *failure {
 	if p.isRestart { // the first process's inputs are still there, if it had any
 		dir := filepath.Join(resources.Disk, runtime.DiskInputs)
@@ -54,6 +54,7 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 		f.reason = model.ReasonDiskFull
 		f.message = fmt.Sprintf("node %s is too low on disk space for the inputs", p.agent.cfg.Facts.Name)
 	case errors.Is(err, runtime.ErrNoSpace):
+		// Suggest a size that also fits the inputs, rounded up to a whole GiB.
 		const gib = 1024
 		f.permanent, f.message = true, "inputs don't fit on the "+words.Size(size)+" volume"
 		needed := size + max(p.assignment.InputsMiB, received.Load()>>20)
@@ -67,16 +68,17 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 	return f
 }
 
-// noteSkippedInputs warns in a run's log, before its container exists, if the inputs in dir lack some of the results.
+// noteSkippedInputs adds a warning to the run's log if some results were left out of the inputs in dir. It's called
+// before the run's container exists.
 func (r *runner) noteSkippedInputs(dir string) {
 	file, err := os.OpenInRoot(dir, archive.SkippedListName)
-	if err != nil { // nothing was skipped
-		return
+	if err != nil {
+		return // nothing was skipped
 	}
 	defer file.Close()
 
 	const maxRead = 4 << 10
-	list, _ := io.ReadAll(io.LimitReader(file, maxRead)) // error ignored: a part will do
+	list, _ := io.ReadAll(io.LimitReader(file, maxRead)) // a partial list is enough for the warning
 	first, others, _ := strings.Cut(string(list), "\n")
 	if others != "" {
 		first += " (and more; see $BERTH_INPUTS/" + archive.SkippedListName + ")"
@@ -84,7 +86,7 @@ func (r *runner) noteSkippedInputs(dir string) {
 	logwriter.Note(r.agent.LogPath(r.run), "warning: $BERTH_INPUTS is missing "+words.Sanitize(first))
 }
 
-// makeInputsDir returns an empty directory for the inputs on a disk, and its owner.
+// makeInputsDir creates an empty inputs directory on disk, and returns it along with its owner.
 func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (dir string, user runtime.User, err error) {
 	if p.agent.disk.IsFull() {
 		return "", user, errHostDiskFull
@@ -102,8 +104,8 @@ func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (dir s
 	return dir, user, err
 }
 
-// unpackInputs unpacks the archive that the cluster sends. An archive can break off between two files, so
-// only the cluster's answer proves that the inputs are complete.
+// unpackInputs streams the inputs from the cluster and unpacks them into dir. An archive that's cut off between two
+// files still unpacks cleanly, so only the result of ReadInputs proves that the inputs are complete.
 func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.User, received *atomic.Int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -111,7 +113,7 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 	reader, writer := io.Pipe()
 	received.Store(0)
 
-	// Zeros need no space on the disk, so a hostile node could send them without an end.
+	// Zeros take no space on disk, so without a limit a hostile node could send them forever.
 	limited := &limitedWriter{
 		to:         writer,
 		written:    received,
@@ -163,7 +165,7 @@ func unpackAs(owner runtime.User, dir string, from io.Reader) error {
 	return fmt.Errorf("%w: %.500s", runtime.ErrInvalid, err.Error())
 }
 
-// limitedWriter fails after a number of bytes, or when the host's disk is full.
+// limitedWriter is a writer that fails once it has exceeded limit bytes, or when the host's disk is full.
 type limitedWriter struct {
 	to         io.Writer
 	written    *atomic.Int64
@@ -190,7 +192,8 @@ func removeInputs(ctx context.Context, disk string) error {
 	return tenantfiles.RemoveAll(ctx, top, runtime.DiskInputs)
 }
 
-// freeInputs deletes the inputs on a volume whose run has ended. A failure doesn't delay the end of the run.
+// freeInputs deletes the inputs from a volume after its run has finished, since the next run gets a fresh copy. A
+// failure is only logged, so that it doesn't hold up the run's cleanup.
 func (a *Agent) freeInputs(ctx context.Context, volume string) {
 	v, err := a.cfg.Volumes.Inspect(ctx, volume)
 	if v.Mounted {

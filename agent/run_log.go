@@ -8,8 +8,8 @@ import (
 	"berth/runtime"
 )
 
-// runLog returns the logger for the lines that tell what happens to a run. Each line has all names of the run, so that
-// one grep finds all lines.
+// runLog returns the logger for events in the run's life. Every line carries all of the run's identifiers, so that a
+// grep for any of them finds the whole story.
 func (r *runner) runLog() *slog.Logger {
 	log := r.agent.cfg.Log.With("run", r.run)
 	if a := r.lastAssignment; a != nil {
@@ -38,8 +38,8 @@ func (r *runner) logEnd(end *model.RunReport) {
 	log.Info("run finished", "lived", milliseconds(end.LivedMS).String(), "message", end.Message)
 }
 
-// logEndByCluster logs the end of a run whose end this node doesn't report, because the cluster has ended the run
-// already, as after the node was cut off.
+// logEndByCluster logs that a run has finished when the cluster decided so first, for example while the node was cut
+// off. The node sends no final report in that case.
 func (r *runner) logEndByCluster(in input) {
 	end := model.RunReport{
 		Phase:   model.PhaseLost,

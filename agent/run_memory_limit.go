@@ -7,14 +7,15 @@ import (
 	"berth/model"
 )
 
-// overuse is the node's own count of a run's time over a limit on GPU memory. With it, a node that is cut off warns and
-// stops the run just as the cluster would.
+// overuse is the node's own count of how long a run has been over its GPU memory limit. It lets a node that's cut off
+// warn and stop the run just as the cluster would.
 type overuse struct {
 	model.Overuse
-	warning *model.Warning // nil: within the limits
+	warning *model.Warning // nil while the run is within its limit
 }
 
-// CountOveruse implements devices.Runs.
+// CountOveruse implements devices.Runs. It records the latest check of a run's GPU memory, where a nil warning means
+// that the run is within its limit, and returns the run's total time over the limit.
 func (r hostRuns) CountOveruse(run string, warning *model.Warning) (totalMS int64) {
 	r.agent.mu.Lock()
 	defer r.agent.mu.Unlock()
@@ -34,8 +35,8 @@ func (r hostRuns) CountOveruse(run string, warning *model.Warning) (totalMS int6
 	return w.overuse.TotalMS
 }
 
-// enforceOveruse adds the node's warning to the input, unless the cluster's has arrived, and ends a run whose time is up.
-// The caller holds Agent.mu.
+// enforceOveruse warns a run that's over its GPU memory limit, and stops it once its time is up. The caller must hold
+// Agent.mu.
 func (r *runner) enforceOveruse(in *input) {
 	warning := r.overuse.warning
 	if warning == nil || in.assignment == nil || !in.isRunning() {

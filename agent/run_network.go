@@ -17,8 +17,8 @@ import (
 	"berth/runtime"
 )
 
-// attachNetwork attaches the network of the run. moved has the new host ports of
-// all ports whose old host port is used by another program.
+// attachNetwork attaches the run's network. If another process has taken some of the run's host ports, it picks new
+// ones and returns them in moved, keyed by port name.
 func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, resources *containerspec.Resources) (f *failure, moved map[string]int) {
 	var err error
 	if p.rdma, err = p.agent.cfg.RDMA.DevicesFor(p.assignment.Gang); err != nil {
@@ -62,8 +62,7 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 	})
 }
 
-// reportMovedAddress reports the ports of a running run again if they have moved to another address of the host. It does
-// nothing if this agent has already reported the run (progress.phase is set), because that report had the new address.
+// reportMovedAddress reports a running run's ports again if they've moved to a new address of this node.
 func (r *runner) reportMovedAddress(in *input) {
 	if in.assignment == nil || r.progress.phase != "" || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
 		return
@@ -74,11 +73,12 @@ func (r *runner) reportMovedAddress(in *input) {
 	}
 }
 
-// gangSpec returns the gang of a run in the form of the runtime; nil: the run has no gang.
+// gangSpec converts a run's gang to the runtime's format. It returns nil if gang is nil.
 func gangSpec(gang *model.AssignedGang) *runtime.GangSpec {
 	if gang == nil {
 		return nil
 	}
+
 	spec := &runtime.GangSpec{Rank: gang.Rank}
 	for _, m := range gang.Ranks {
 		host, _ := netip.ParseAddr(m.Address) // the state has checked the address; the empty address becomes the zero value
@@ -87,8 +87,9 @@ func gangSpec(gang *model.AssignedGang) *runtime.GangSpec {
 	return spec
 }
 
-// attachWithOtherPorts retries after ErrPortTaken, without knowing which port is taken. Each try replaces one host
-// port, and the last try replaces all. The map has the changed host ports by port name.
+// attachWithOtherPorts retries an attach that failed with ErrPortTaken. The error doesn't say which port is taken, so
+// it tries replacing each host port on its own, and finally all of them. It returns the ones that changed, keyed by
+// port name.
 func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int, takenErr error) (runtime.Attachment, map[string]int, error) {
 	var tries [][]string
 	for _, port := range p.assignment.Spec.Ports {
@@ -96,7 +97,6 @@ func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int
 			tries = append(tries, []string{port.Name})
 		}
 	}
-
 	if len(tries) > 1 {
 		tries = append(tries, slices.Concat(tries...))
 	}
@@ -120,7 +120,7 @@ func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int
 	return runtime.Attachment{}, nil, takenErr
 }
 
-// hostPorts returns the host ports of the run's published ports.
+// hostPorts allocates a host port for each of the run's published ports, and returns them keyed by port name.
 func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, error) {
 	if len(p.assignment.Spec.Ports) == 0 {
 		return nil, nil
@@ -154,7 +154,7 @@ func explainNetworkError(node string, err error) *failure {
 	return f
 }
 
-// publishedPorts returns the published ports of a run in the form of the runtime.
+// publishedPorts converts a run's published ports to the runtime's format.
 func publishedPorts(a *model.Assignment, address string, host map[string]int) ([]runtime.PublishedPort, error) {
 	var list []runtime.PublishedPort
 	for _, port := range a.Spec.Ports {

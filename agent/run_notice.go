@@ -39,11 +39,11 @@ func (n notice) encode() string {
 	return string(text) + "\n"
 }
 
-// warningNotice returns the notice of a run that isn't stopping.
+// warningNotice returns the notice for a run that isn't stopping, which holds only its warnings.
 func warningNotice(a *model.Assignment) string { return notice{Warnings: a.Warnings}.encode() }
 
-// expiryNotice returns the notice for the time when the run reaches its deadline. The guard, a separate process that
-// enforces deadlines, writes this notice when it sends SIGTERM.
+// expiryNotice returns the notice to show when the run reaches its deadline. The guard, a separate process that
+// enforces deadlines, writes it when it sends SIGTERM.
 func (r *runner) expiryNotice(in *input, end checkpoint.Deadline) string {
 	e := in.expiryReport()
 	n := notice{
@@ -53,6 +53,8 @@ func (r *runner) expiryNotice(in *input, end checkpoint.Deadline) string {
 	if text := n.encode(); len(text) <= guard.MaxNotice {
 		return text
 	}
+
+	// The notice is too long for the guard, so leave out the warnings.
 	n.Warnings = nil
 	return n.encode()
 }
@@ -74,6 +76,7 @@ func keysText(a *model.Assignment) string { return strings.Join(a.AuthorizedKeys
 // writeFiles writes the files that a running container can read: its notice and the SSH keys.
 func (r *runner) writeFiles(a *model.Assignment) {
 	r.writeNotice(warningNotice(a))
+
 	r.progress.keysText = keysText(a)
 	path := filepath.Join(filepath.Dir(r.agent.noticePath(r.run)), containerspec.AuthorizedKeysName)
 	if err := replaceNoticeFile(path, r.progress.keysText); err != nil {
@@ -81,7 +84,7 @@ func (r *runner) writeFiles(a *model.Assignment) {
 	}
 }
 
-// writeGangFiles writes the files that list the hosts of a gang, for one of its members.
+// writeGangFiles writes the hostfiles that tell a rank where the rest of its gang is.
 func (r *runner) writeGangFiles(a *model.Assignment) error {
 	for name, text := range containerspec.GangFiles(a) {
 		if err := replaceNoticeFile(filepath.Join(filepath.Dir(r.agent.noticePath(r.run)), name), text); err != nil {
@@ -91,7 +94,7 @@ func (r *runner) writeGangFiles(a *model.Assignment) error {
 	return nil
 }
 
-// writeNotice writes the notice of the run. A failure is only logged.
+// writeNotice replaces the run's notice. A failure is only logged.
 func (r *runner) writeNotice(text string) {
 	r.progress.noticeText = text
 	if err := replaceNoticeFile(r.agent.noticePath(r.run), text); err != nil {
@@ -99,8 +102,7 @@ func (r *runner) writeNotice(text string) {
 	}
 }
 
-// replaceNoticeFile replaces a file atomically. The file is readable for every user
-// of the container.
+// replaceNoticeFile atomically replaces a file, and makes it readable by every user in the container.
 func replaceNoticeFile(path, text string) error {
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o755); err != nil { // #nosec G301 -- only root can enter the parent directory
@@ -121,7 +123,7 @@ func replaceNoticeFile(path, text string) error {
 		err = os.Rename(file.Name(), path)
 	}
 	if err != nil {
-		_ = os.Remove(file.Name())
+		_ = os.Remove(file.Name()) // removeNotice deletes any leftovers with the directory
 	}
 	return err
 }

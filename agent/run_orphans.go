@@ -9,10 +9,9 @@ import (
 	"berth/runtime"
 )
 
-// stepOrphan handles an orphan: a container without an assignment. When in doubt, the agent quarantines the container:
-// it reports the container to the cluster and leaves it running. A running container is killed only if an operator
-// orders that, or if the leader confirms that the run has ended. The leader's answer counts only if its log has reached
-// the position at which the run was placed (placement.Epoch).
+// stepOrphan handles an orphan, which is a container without an assignment. It may hold somebody's work, so when in
+// doubt the agent quarantines it: it reports the container to the cluster and leaves it running. A running container
+// is only killed if an operator asks for that, or if the leader confirms that its run is over.
 func stepOrphan(in input) action {
 	placement, err := containerspec.ParseLabels(in.container)
 	answer := in.progress.goAhead
@@ -38,6 +37,7 @@ func stepOrphan(in input) action {
 	return stepStop(in)
 }
 
+// quarantineOrphan returns the action that quarantines the container, unless it's already quarantined for that reason.
 func (in *input) quarantineOrphan(reason string) action {
 	if in.progress.orphanReason == reason {
 		return action{do: doNothing}
@@ -45,11 +45,13 @@ func (in *input) quarantineOrphan(reason string) action {
 	return action{do: doQuarantine, reason: reason}
 }
 
-// setOrphan adds a container to the quarantine, or removes the container if orphan is nil, and reports the new list. A
-// quarantined container has no assignment, and keeps running until an operator decides.
+// setOrphan adds a container to the list of quarantined orphans, or removes it if orphan is nil, and reports the new
+// list.
 func (a *Agent) setOrphan(container string, orphan *model.Orphan) {
+	// Hold the lock while reporting, so that reports are queued in the same order as the changes.
 	a.mu.Lock()
-	defer a.mu.Unlock() // reports keep the order of the changes
+	defer a.mu.Unlock()
+
 	_, wasOrphan := a.orphans[container]
 	if orphan == nil {
 		delete(a.orphans, container)
@@ -61,7 +63,7 @@ func (a *Agent) setOrphan(container string, orphan *model.Orphan) {
 	}
 }
 
-// reportOrphans reports the whole quarantine. The caller holds Agent.mu.
+// reportOrphans reports the full list of quarantined orphans. The caller must hold a.mu.
 func (a *Agent) reportOrphans() {
 	all := make([]model.Orphan, 0, len(a.orphans))
 	for _, id := range slices.Sorted(maps.Keys(a.orphans)) {
@@ -71,11 +73,11 @@ func (a *Agent) reportOrphans() {
 	a.reports.Add(model.Report{Orphans: &all})
 }
 
-// reportOrphan quarantines a container without an assignment: the container is reported to the cluster, and keeps
-// running until an operator decides. An error means that the checkpoint can't be written.
+// reportOrphan quarantines the runner's container: it's reported to the cluster, and keeps running until an operator
+// decides what to do. It returns an error only if the checkpoint can't be written.
 func (r *runner) reportOrphan(reason string) error {
 	r.progress.orphanReason = reason
-	placement, _ := containerspec.ParseLabels(r.container)
+	placement, _ := containerspec.ParseLabels(r.container) // even after an error, the valid labels are filled in
 	r.agent.cfg.Log.Warn("found orphaned container; it will keep running until an admin stops it",
 		"container", r.run, "reason", reason, "cluster", placement.Cluster)
 
@@ -88,12 +90,12 @@ func (r *runner) reportOrphan(reason string) error {
 		Instance:  placement.Instance,
 		Volume:    placement.Volume,
 	}
-
 	if len(placement.Devices) > 0 {
 		o.Milli = placement.Devices[0].Milli
 	}
 
-	if r.container.State == runtime.StateRunning { // the lifetime counts from here if the container is adopted later
+	// Record the start time, so that the lifetime is right if the container is adopted later.
+	if r.container.State == runtime.StateRunning {
 		if err := r.recordStart(r.container.StartedAt); err != nil {
 			return err
 		}
@@ -104,8 +106,9 @@ func (r *runner) reportOrphan(reason string) error {
 	return nil
 }
 
-// reportFirstOrphans reports the quarantine, even if it is empty, as soon as each container is assigned or quarantined.
-// A restored cluster may list containers that are gone, and keep runs off their GPUs. The caller holds Agent.mu.
+// reportFirstOrphans sends the first list of orphans as soon as every container is either assigned or quarantined. It
+// does so even if the list is empty, because a restored cluster may remember orphans that are gone, and keep runs off
+// their GPUs. The caller must hold a.mu.
 func (a *Agent) reportFirstOrphans() {
 	if a.view.hasReportedOrphans {
 		return

@@ -18,22 +18,23 @@ import (
 	"berth/runtime"
 )
 
-// preparer mounts the volume and attaches the network of one run. The methods may run concurrently with the runner (the
-// goroutine that manages the run), so they don't use the state of the runner.
+// preparer mounts a run's volume and attaches its network. Its methods run concurrently with the runner's loop, so they
+// must not touch the runner's state.
 type preparer struct {
 	agent      *Agent
 	run        string
 	assignment *model.Assignment
-	isRestart  bool
-	address    string       // for published ports
+	isRestart  bool         // whether this is a local restart
+	address    string       // where to publish the run's ports
 	rdma       runtime.RDMA // set by attachNetwork
 }
 
-// prepareResources starts a task that mounts the volume and attaches the network in parallel. An error means that the
-// checkpoint (the agent's state file, which has the host ports) can't be written.
+// prepareResources locks the run's resources, allocates its host ports, and starts a task that mounts the volume and
+// attaches the network in parallel. It returns an error only if the checkpoint can't be written.
 func (r *runner) prepareResources(ctx context.Context, in input) error {
 	a := r.agent
 	assignment := in.assignment
+
 	a.mu.Lock()
 	r.waitsForLock = true // set before TryLock, so that no unlock is missed
 	a.mu.Unlock()
@@ -115,7 +116,7 @@ func (r *runner) finishPreparing(in input, resources *containerspec.Resources, m
 			name, port, r.agent.cfg.Facts.Name)
 		r.runLog().Warn("published port is in use by another process; assigned a new one", "port", name, "host_port", port)
 		r.reportDelay(in, reasonPortMoved, message)
-		r.progress.runningNotes += "; " + message // repeated when the run is running, where its user sees it
+		r.progress.runningNotes += "; " + message // repeat it once the run is running, so that the user sees it
 	}
 
 	failures = slices.DeleteFunc(failures, func(f *failure) bool { return f == nil })
@@ -138,18 +139,20 @@ func (r *runner) handlePrepareError(in input, f *failure) {
 	case errors.Is(f.err, errNoImageUser) && runtime.IsUnavailable(f.err):
 		r.retryRuntime(in, f.err)
 	case errors.Is(f.err, errNoImageUser) && errors.Is(f.err, runtime.ErrNotFound):
-		r.progress.image = "" // the image was removed: find or pull it again
+		r.progress.image = "" // the image was removed, so find or pull it again
 		r.failOrRetry(in, "read image user", f)
-	case f.reason == model.ReasonHostNotReady: // back to the queue; the scheduler gets fresh data about this host
+	case f.reason == model.ReasonHostNotReady:
+		// Requeue the run, and give the scheduler fresh data about this node.
 		r.agent.checkHardwareNow()
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
 	case f.canHostBeCause():
 		if fault := r.agent.startTest.Fault(); fault != nil {
-			// No container can start on this host. The run goes back to the queue, and uses up no restart.
+			// No container can start on this node. Requeue the run, which doesn't use up one of its restarts.
 			r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonHostNotReady, fault.Message)
 			return
 		}
-		// Test whether any container can start on this host. A later try finds the result above.
+
+		// Test whether any container can start on this node. The next attempt picks up the result above.
 		r.agent.startTest.Require()
 		retry.Notify(r.agent.hostCheckNow)
 		r.failOrRetry(in, "prepare", f)
@@ -158,7 +161,7 @@ func (r *runner) handlePrepareError(in input, f *failure) {
 	}
 }
 
-// findShares adds the run's shared directories to r. findShares fails if a directory can't be used.
+// findShares adds the run's shared directories to resources. It fails if any of them is unavailable.
 func (p *preparer) findShares(r *containerspec.Resources) *failure {
 	for _, m := range p.assignment.Spec.Shares {
 		share := p.agent.shares.Find(m.Name)

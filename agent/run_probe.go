@@ -22,15 +22,15 @@ import (
 	"berth/runtime"
 )
 
-// Limits of the readiness probe.
+// Limits for the readiness probe.
 const (
-	probeTimeout   = 5 * time.Second  // of one request
-	maxProbeHeader = 64 << 10         // bytes of a response header
-	probeSlack     = 30 * time.Second // added to the timeout of the probe, for the last request
+	probeTimeout   = 5 * time.Second  // per request
+	maxProbeHeader = 64 << 10         // maximum size of the response headers, in bytes
+	probeSlack     = 30 * time.Second // extra time for the last request to finish
 )
 
-// probeInterval returns the delay between two requests. The delay is short at
-// first, so that a fast server is ready at once, and longer for a slow server.
+// probeInterval returns the delay before the next request. It starts short, so that a fast server is reported as ready
+// right away, and grows for a slow one.
 func probeInterval(waited time.Duration) time.Duration {
 	switch {
 	case waited < 2*time.Second:
@@ -43,8 +43,7 @@ func probeInterval(waited time.Duration) time.Duration {
 	return time.Second
 }
 
-// startProbe starts a task that probes the container until it is ready or the
-// timeout of the probe is over.
+// startProbe starts a task that probes the container until it's ready or the probe times out.
 func (r *runner) startProbe(ctx context.Context, in input) {
 	a, assignment, p := r.agent, in.assignment, *in.assignment.Spec.Probe
 	timeout := time.Duration(cmp.Or(p.Timeout, model.DefaultProbeTimeout)) * time.Second
@@ -78,7 +77,7 @@ func describeProbe(p model.Probe) string {
 	return fmt.Sprintf("port %s to respond to GET %s", p.Port, p.HTTPPath)
 }
 
-// prober asks the container of one run whether it is ready.
+// prober checks whether a run's container is ready.
 type prober struct {
 	networks   runtime.Networks
 	boottime   func() time.Duration
@@ -86,8 +85,8 @@ type prober struct {
 	secrets    map[string]model.Secret
 }
 
-// untilReady sends requests until the container is ready or the deadline is over,
-// but at least one. The result is nil or the error of the last request.
+// untilReady probes the container until it's ready or the deadline has passed, and always at least once. It returns
+// the result of the last attempt.
 func (p *prober) untilReady(ctx context.Context, deadline time.Duration) error {
 	start := p.boottime()
 	for {
@@ -130,7 +129,7 @@ func (p *prober) once(ctx context.Context) error {
 			MaxResponseHeaderBytes: maxProbeHeader,
 			TLSClientConfig:        &tls.Config{InsecureSkipVerify: true}, // #nosec G402 -- loopback of the container; only the status is read
 		},
-		// A redirect counts as an answer and isn't followed.
+		// A redirect shows that the server is up, so don't follow it.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 
@@ -141,7 +140,7 @@ func (p *prober) once(ctx context.Context) error {
 
 	response, err := client.Do(request)
 	if err != nil {
-		return errors.Unwrap(err) // the error is always a url.Error, whose URL may contain a secret
+		return errors.Unwrap(err) // strip the url.Error, because the URL may contain a secret
 	}
 
 	_, _ = io.CopyN(io.Discard, response.Body, maxProbeHeader) // so that the server can finish a short page
@@ -152,6 +151,7 @@ func (p *prober) once(ctx context.Context) error {
 	return nil
 }
 
+// probeURL returns the URL for an HTTP probe, with any references to secrets in its path expanded.
 func probeURL(a *model.Assignment, secrets map[string]model.Secret) string {
 	p := a.Spec.Probe
 	scheme := "http"

@@ -9,64 +9,95 @@ import (
 	"berth/model"
 )
 
-// progress records what this agent has done for a run. A new agent loads end,
-// graceStart and lifecycle from the checkpoint (its state file); everything else starts empty. Times
-// are on the boot clock, and 0 means "not yet".
+// progress records what this agent has done for a run. After a restart, the agent loads end, stop.graceStart and
+// lifecycle from the checkpoint, and everything else starts out empty. Times are on the boot clock, and are 0 until
+// the event has happened.
 type progress struct {
-	phase            model.Phase              // last reported
-	reason           string                   // reported with phase
-	image            string                   // local reference of the image
-	devicesReserved  bool                     // the reservation is in the checkpoint
-	devicesCheckedAt time.Duration            // latest check of the GPUs before the start
-	resources        *containerspec.Resources // nil: not prepared
-	runningNotes     string                   // for the message of the running run, such as new host ports
-	networkAttached  bool                     // also true if an earlier agent may have attached the network
-	mountedDisk      string                   // disk that may be mounted for the run
-	hasReachedGang   bool                     // all other members have answered the pings
-	goAheadAskedAt   time.Duration            // when the agent last asked for the permission to start
-	goAhead          *model.GoAheadAnswer
-	leaderMissedAt   time.Duration // latest failure to reach the leader since the process exited
-	hasFoundLeader   bool          // since the process exited, so a restart is up to the cluster
-	lifecycle        checkpoint.Lifecycle
-	guard            guardProgress
-	exitedMS         int64  // end of the process, ms on the boot clock; 0: running or unknown
-	noticeText       string // current content of the container's notice.json
-	keysText         string // current content of the file authorized_keys
-	exitWatched      bool   // a goroutine waits for the exit
-	stop             stopProgress
-	stuckReported    bool
-	end              *model.RunReport // decided end of the run
-	endSent          bool
-	release          releaseProgress
-	orphanReason     string        // why the container has no assignment and is left running for an operator
-	retryAt          time.Duration // end of the back-off
+	// phase and reason are the status that was last reported to the cluster.
+	phase  model.Phase
+	reason string
+
+	// image is the local reference to the run's image, or empty until it has been found or pulled.
+	image string
+	// devicesReserved is true once the checkpoint has reserved the run's devices.
+	devicesReserved bool
+	// devicesCheckedAt is when the GPUs were last checked before the start.
+	devicesCheckedAt time.Duration
+	// resources is what the container needs from the host, or nil until that has been prepared.
+	resources *containerspec.Resources
+	// runningNotes is appended to the status message once the run is running, for example to mention new host ports.
+	runningNotes string
+	// networkAttached is true if the network may be attached, whether by this agent or an earlier one.
+	networkAttached bool
+	// mountedDisk is the ID of the disk that may be mounted for the run, or empty if there is none.
+	mountedDisk string
+	// hasReachedGang is true once all the other ranks in the run's gang have replied to its pings.
+	hasReachedGang bool
+
+	// goAheadAskedAt is when the agent last asked the leader for permission to start, and goAhead is the answer.
+	goAheadAskedAt time.Duration
+	goAhead        *model.GoAheadAnswer
+
+	// leaderMissedAt is when the agent last failed to reach the leader after the process exited.
+	leaderMissedAt time.Duration
+	// hasFoundLeader is true if the leader has answered since the process exited. Any restart is then up to the
+	// cluster.
+	hasFoundLeader bool
+
+	lifecycle checkpoint.Lifecycle
+	guard     guardProgress
+
+	// exitedMS is when the process exited, or 0 if it's still running or the time is unknown.
+	exitedMS int64
+	// noticeText and keysText are the current contents of the container's notice.json and authorized_keys.
+	noticeText string
+	keysText   string
+	// exitWatched is true while a goroutine is waiting for the process to exit.
+	exitWatched bool
+
+	stop          stopProgress
+	stuckReported bool
+	// end is the run's final report, once its outcome has been decided. Setting it makes the runner stop the run.
+	end     *model.RunReport
+	endSent bool
+	release releaseProgress
+
+	// orphanReason is why the container was quarantined, or empty if it wasn't.
+	orphanReason string
+	// retryAt is when the current backoff is over.
+	retryAt time.Duration
 }
 
-// guardProgress is what the agent knows about the guard's entry of a run. The guard is a separate process that kills
-// runs at their deadline.
+// guardProgress is what the agent knows about a run's entry in the guard, the separate process that kills runs at
+// their deadlines.
 type guardProgress struct {
-	queried           bool         // since the exit of the process or the start of this agent
-	entry             *guard.Entry // result of the query; nil: none
-	deadlineUnknown   bool         // the guard may not have the deadline
-	killedBeforeStart bool         // the guard killed the container before its start
-	failures          int          // in a row
-	retryAt           time.Duration
+	// queried is true if the agent has fetched the entry. It's cleared when the process exits.
+	queried bool
+	// entry is the result of that query, or nil if the guard has no entry.
+	entry *guard.Entry
+	// deadlineUnknown is true if the guard may not have the run's deadline.
+	deadlineUnknown bool
+	// killedBeforeStart is true if the guard killed the container before its process started.
+	killedBeforeStart bool
+	// failures counts consecutive failed calls to the guard, and retryAt is when to try again.
+	failures int
+	retryAt  time.Duration
 }
 
-// stopProgress is the progress of the end of a container.
+// stopProgress tracks how far the agent has gotten in stopping a container.
 type stopProgress struct {
 	orderedAt    time.Duration // when this agent learned that the cluster wants the run stopped
-	graceStart   time.Duration // first attempt to send SIGTERM
-	termSent     bool          // by this agent
-	killedAt     time.Duration // first SIGKILL
+	graceStart   time.Duration // when the agent first tried to send SIGTERM
+	termSent     bool          // whether this agent has sent SIGTERM
+	killedAt     time.Duration // when the agent first sent SIGKILL
 	nextKillAt   time.Duration
 	deleteFailed bool
 }
 
-// releaseProgress is the progress of the release of a run's devices.
+// releaseProgress tracks how far the agent has gotten in releasing a run's devices.
 type releaseProgress struct {
 	done          bool
-	failedAt      time.Duration         // first failure
-	reported      string                // error, as reported
-	orphanDevices []model.DeviceRelease // to release after an orphan was removed
+	failedAt      time.Duration         // when the current step first failed
+	reported      string                // the last error that was reported to the cluster
+	orphanDevices []model.DeviceRelease // the devices of a deleted orphan, which has no assignment to list them
 }

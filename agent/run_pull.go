@@ -10,18 +10,18 @@ import (
 	"berth/runtime"
 )
 
-// pullTimeout limits one pull. The next pull continues with the layers that are
-// complete.
+// pullTimeout limits a single attempt to pull an image. The next attempt reuses the layers that were completed.
 const pullTimeout = 24 * time.Hour
 
-// checkTimeout limits the check and local repair of an image.
+// checkTimeout limits how long it may take to check an image and repair it locally.
 const checkTimeout = time.Hour
 
-// ensureImage looks for the image on this host and starts a pull if it is missing.
-// actionCtx limits the search, and ctx limits the pull.
+// ensureImage looks for the run's image on this node, and starts pulling it if it's missing. The lookup uses actionCtx,
+// and the pull uses ctx.
 func (r *runner) ensureImage(ctx, actionCtx context.Context, in input) {
 	spec := in.assignment.Spec
 	r.reportPhase(in, model.PhasePulling, reasonPulling, "checking for image "+spec.Image)
+
 	reference, err := r.agent.images.Find(actionCtx, images.OwnerOf(in.assignment), spec.Image, spec.ImageDigest)
 	switch {
 	case errors.Is(err, images.ErrMissing):
@@ -48,6 +48,7 @@ func (r *runner) checkImage(ctx context.Context, reference, digest string) {
 	})
 }
 
+// retryRuntime reports that the container runtime is down, and schedules a retry.
 func (r *runner) retryRuntime(in input, err error) {
 	r.reportDelay(in, reasonRuntimeDown, "node's container runtime isn't responding: "+r.redact(err).Error())
 	r.retryLater("fetch image", err)
@@ -56,13 +57,15 @@ func (r *runner) retryRuntime(in input, err error) {
 // pullImage starts a task that pulls the image from its registry.
 func (r *runner) pullImage(ctx context.Context, in input) {
 	assignment := in.assignment
-	r.progress.reason = "" // otherwise reportDelay skips the report: ensureImage has used the same reason
+	r.progress.reason = "" // ensureImage used the same reason, so reportDelay would skip this report
 	r.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image)
+
 	r.startTask(ctx, &r.prepareTask, pullTimeout, func(ctx context.Context) func(input) {
 		start := time.Now()
 		reference, doneBytes, err := r.agent.images.PullForRun(ctx, assignment)
 		if err != nil {
 			return func(in input) {
+				// An attempt that got further than any before it restarts the backoff and the retry timeout.
 				if doneBytes > r.pulledBytes {
 					r.pulledBytes = doneBytes
 					r.resetFailures()
@@ -76,7 +79,7 @@ func (r *runner) pullImage(ctx context.Context, in input) {
 	})
 }
 
-// setImage stores the local reference of the run's image.
+// setImage records the local reference to the run's image.
 func (r *runner) setImage(reference string) {
 	r.resetFailures()
 	r.progress.image = reference
@@ -91,8 +94,7 @@ func (r *runner) handlePullError(in input, err error) {
 	r.failOrRetry(in, "pull", &failure{reason: f.Reason, message: f.Message, err: f.Err, permanent: f.IsPermanent})
 }
 
-// handleMissingImage is called when the image was removed after ensureImage. The
-// runner looks for the image again.
+// handleMissingImage handles an image that was removed after ensureImage found it, by making the runner look again.
 func (r *runner) handleMissingImage(in input, err error) {
 	r.progress.image = ""
 	r.agent.images.Forget()

@@ -1,6 +1,6 @@
 package agent
 
-// Reasons that the agent reports with the phase of a run. Reasons that other packages act on are in model.
+// Reasons that the agent reports along with a run's phase. Those that other packages act on are defined in model.
 const (
 	reasonPulling  = "pulling_image"
 	reasonStarting = "starting"
@@ -11,10 +11,10 @@ const (
 	reasonNotReady        = "not_ready"
 	reasonInUse           = "in_use" // another run or task still uses the volume or the ports
 	reasonDeleting        = "deleting_files"
-	reasonPortMoved       = "port_moved" // another program has taken the old host port
+	reasonPortMoved       = "port_moved" // another process has taken the old host port
 	reasonNoSpace         = "no_space"
 	reasonImageInvalid    = "image_invalid"
-	reasonNoShare         = "share_unavailable" // a shared directory of the node can't be used
+	reasonNoShare         = "share_unavailable" // one of the node's shared directories can't be used
 	reasonUploadFailed    = "upload_failed"
 	reasonUpload          = "copying_upload"
 	reasonInputs          = "copying_inputs"
@@ -22,7 +22,7 @@ const (
 	reasonNoPort          = "no_port"
 	reasonNoAddress       = "no_address"
 	reasonStaleEpoch      = "stale_epoch"
-	reasonDisplaced       = "displaced" // the node has a container of this run from before a restore
+	reasonDisplaced       = "displaced" // the run still has a container from before a cluster restore
 	reasonDeviceBusy      = "device_busy"
 	reasonRuntimeDown     = "runtime_unavailable"
 	reasonRuntimeInsecure = "runtime_insecure"
@@ -31,8 +31,8 @@ const (
 	reasonUnkillable      = "unkillable"
 	reasonTermFailed      = "term_failed"
 	reasonKilled          = "killed"
-	reasonContainerLeft   = "container_left" // the processes have ended, but the container can't be deleted
+	reasonContainerLeft   = "container_left" // the processes have exited, but the container can't be deleted
 	reasonAwaitingTest    = "waiting_for_gpu_test"
 	reasonAwaitingLease   = "waiting_for_lease"
-	reasonNoGuard         = "guard_unavailable" // the guard is the process that ends runs at their deadline
+	reasonNoGuard         = "guard_unavailable" // berth-guard, which enforces deadlines, isn't responding
 )

@@ -16,10 +16,10 @@ import (
 	"berth/runtime"
 )
 
-// After its container is gone, a run releases its network, its disk, and last its GPUs. Each action is repeated until it
-// succeeds, and meanwhile no other run gets the GPUs. cfg.Crash marks the points for crash tests.
+// Once its container is gone, a run releases its network, then its disk, and finally its GPUs. Each step is retried
+// until it succeeds, and until then no other run gets the GPUs. Calls to cfg.Crash only have an effect in tests.
 
-// detachNetwork detaches the network of a run without a container.
+// detachNetwork detaches the network of a run that no longer has a container.
 func (r *runner) detachNetwork(ctx context.Context, in input) {
 	a := r.agent
 	a.cfg.Crash(crashBeforeDetach)
@@ -36,8 +36,7 @@ func (r *runner) detachNetwork(ctx context.Context, in input) {
 	r.unlockIfUnused()
 }
 
-// unmountDisk unmounts the volume of the run, unless another run already uses the
-// volume, or deletes the temporary disk of the run. The call may take long, because
+// unmountDisk unmounts the run's volume, or deletes its disk if that's temporary. It can take a long time, because
 // unused blocks are returned to the host.
 func (r *runner) unmountDisk(ctx context.Context, in input) {
 	a := r.agent
@@ -88,22 +87,21 @@ func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 	}
 }
 
-// unlockIfUnused releases the locks of the run once its network and volume are
-// gone.
+// unlockIfUnused releases the run's locks once its network is detached and its volume is unmounted.
 func (r *runner) unlockIfUnused() {
 	if !r.progress.networkAttached && r.progress.mountedDisk == "" {
 		r.agent.unlock(r.run)
 	}
 }
 
-// releaseDevices releases the devices of a run without a container, after the
-// driver shows no process of the run on them.
+// releaseDevices releases the devices of a run that no longer has a container, once the driver shows none of the run's
+// processes on them.
 func (r *runner) releaseDevices(ctx context.Context, in input) {
 	a := r.agent
 	a.cfg.Crash(crashBeforeRelease)
 	releases := r.heldDevices(in)
 
-	// If a process has run, the GPUs' memory must be free too. A container that belongs to no known run may have had one.
+	// If a process has run, the GPUs' memory must be free too. Assume that one has if there's no assignment.
 	hasRun := in.assignment == nil || r.progress.lifecycle.StartedMS != 0 || in.isRestarting()
 	if err := a.devices.CheckUnused(ctx, r.run, releases, hasRun); errors.Is(err, gpu.ErrResetting) {
 		r.retryLater("release devices", err) // the devices aren't stuck
@@ -129,13 +127,14 @@ func (r *runner) heldDevices(in input) []model.DeviceRelease {
 	return r.progress.release.orphanDevices
 }
 
-// retryRelease schedules another try. After the timeout it reports the devices as
-// stuck, with err as the reason.
+// retryRelease schedules a retry of a failed cleanup step. Once the step has been failing for timeout, it also reports
+// the run's devices as stuck, with err as the reason.
 func (r *runner) retryRelease(in input, action string, err error, timeout time.Duration) {
 	p := &r.progress
 	now := r.agent.cfg.Boottime()
 	p.release.failedAt = cmp.Or(p.release.failedAt, now)
 	r.retryLater(action, err)
+
 	text := message.Plain(r.redact(err).Error())
 	if fault, ok := errors.AsType[devices.FaultError](err); ok {
 		text = fault.Text
@@ -160,7 +159,7 @@ func (r *runner) reportStuckDevices(releases []model.DeviceRelease, text message
 	r.agent.reports.Add(model.Report{Released: releases})
 }
 
-// releasesOf returns the releases of a run's devices.
+// releasesOf returns a DeviceRelease for each of a run's devices.
 func releasesOf(run string, epoch gpu.Epoch, devices []model.DeviceAllocation) []model.DeviceRelease {
 	releases := make([]model.DeviceRelease, len(devices))
 	for i, d := range devices {

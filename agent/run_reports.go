@@ -9,21 +9,20 @@ import (
 	"berth/runtime"
 )
 
-// reportPhase reports that the run has reached a phase, unless it is already in
-// this phase or a later one.
+// reportPhase reports that the run has reached phase, unless it's already there or further along.
 func (r *runner) reportPhase(in input, phase model.Phase, reason, message string) {
 	if in.phase().CanBecome(phase) {
 		r.queueReport(in.assignment, phase, reason, message)
 	}
 }
 
-// reportDelay reports why the run doesn't leave its phase.
+// reportDelay reports what's holding the run up in its current phase.
 func (r *runner) reportDelay(in input, reason, message string) {
 	r.reportReason(in, model.PhasePulling, reason, message)
 }
 
-// reportReason reports a reason in the given or a later phase, unless it was the
-// last reported reason. For a terminal run reportReason does nothing.
+// reportReason reports a reason along with phase, or with the run's current phase if that's later. It does nothing if
+// the same status was just reported, or if the run has finished.
 func (r *runner) reportReason(in input, phase model.Phase, reason, message string) {
 	if in.assignment == nil || in.phase().IsTerminal() {
 		return
@@ -36,6 +35,7 @@ func (r *runner) reportReason(in input, phase model.Phase, reason, message strin
 	}
 }
 
+// queueReport queues a status report for the run, and logs the status if it has changed.
 func (r *runner) queueReport(a *model.Assignment, phase model.Phase, reason, message string) {
 	if r.progress.phase != phase || r.progress.reason != reason {
 		r.runLog().Info("run status changed", "phase", phase, "reason", reason, "message", message)
@@ -63,7 +63,8 @@ func (r *runner) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 	r.agent.reports.Add(model.Report{Runs: []model.RunReport{run}})
 }
 
-// reportEndAndFaults reports the end of a run after the faults of its GPUs, which may have caused the end.
+// reportEndAndFaults sends the run's final report. Any faults on its GPUs are reported first, because they may have
+// caused it to fail.
 func (r *runner) reportEndAndFaults(ctx context.Context, end *model.RunReport, in input) {
 	if end.Phase == model.PhaseFailed {
 		r.agent.images.Suspect(in.assignment.Spec.ImageDigest)
@@ -89,14 +90,17 @@ func (r *runner) reportEndAndVolume(ctx context.Context, end model.RunReport, a 
 	}
 }
 
+// reportEnd logs and queues the run's final report.
 func (r *runner) reportEnd(end *model.RunReport) {
 	r.progress.end = end
 	r.progress.endSent = true
 	r.progress.phase = end.Phase
 	r.progress.reason = end.Reason
+
 	r.logEnd(end)
 	r.agent.count(&r.agent.stats.Ends)
 	r.agent.reports.Add(model.Report{Runs: []model.RunReport{*end}})
+
 	r.agent.mu.Lock()
 	r.reportedEnd = end
 	r.agent.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"berth/runtime"
 )
 
-// measure measures GPUs and runs until ctx ends, and reports idle runs, resource pressure, and overuse of GPU memory.
+// measure samples GPUs and runs until ctx is done, and reports idle runs, resource pressure and GPU memory overuse.
 func (a *Agent) measure(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -33,16 +33,17 @@ func (a *Agent) measure(ctx context.Context) {
 			a.devices.CheckOveruse(ctx)
 		}
 	})
+
 	a.meter.Run(ctx, a.reportIdleRuns)
 }
 
-// Samples returns the latest samples of this host's devices.
+// Samples returns the latest samples of this node's devices.
 func (a *Agent) Samples(ctx context.Context) ([]gpu.Sample, error) { return a.meter.Samples(ctx) }
 
 // LatestSamples is like Samples, but never waits for the driver. It returns nil if there are no recent samples.
 func (a *Agent) LatestSamples() []gpu.Sample { return a.meter.Latest() }
 
-// RunSamples returns the latest measurements of all running containers, in order of run.
+// RunSamples returns the latest measurements of all running containers, sorted by run ID.
 func (a *Agent) RunSamples(context.Context) ([]model.RunSample, error) {
 	list := a.meter.RunSamples()
 	for i := range list {
@@ -51,8 +52,8 @@ func (a *Agent) RunSamples(context.Context) ([]model.RunSample, error) {
 	return list, nil
 }
 
-// MetricsHistory returns the measurements of a run or a GPU in the last hour. The result is empty for a
-// run without a running container.
+// MetricsHistory returns the last hour of measurements for a run or a GPU. The result is empty for a run without a
+// running container.
 func (a *Agent) MetricsHistory(_ context.Context, id string) (model.MetricsHistory, error) {
 	a.mu.Lock()
 	var devices []string
@@ -88,6 +89,7 @@ func (a *Agent) running() []samples.Running {
 func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for run, r := range a.runners {
 		assignment := a.view.assignments[run]
 		if assignment != nil && assignment.Phase == model.PhaseRunning && assignment.Desired == model.RunDesiredRunning &&

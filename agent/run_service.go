@@ -10,8 +10,8 @@ import (
 	"berth/model"
 )
 
-// drainTimeouts says, by stop reason, how long open requests can delay a service's SIGTERM. Other stops have a deadline
-// that someone relies on.
+// drainTimeouts limits how long open requests can delay a service's SIGTERM, by stop reason. Stops for other reasons
+// aren't delayed, because someone is relying on their deadline.
 var drainTimeouts = map[string]time.Duration{
 	model.ReasonIdle:             10 * time.Minute, // when OpenAI's clients give up
 	model.ReasonRestartRequested: time.Minute,
@@ -19,21 +19,23 @@ var drainTimeouts = map[string]time.Duration{
 
 const drainPollInterval = 50 * time.Millisecond
 
+// noteStopOrder records when the runner first saw that the cluster wants the run stopped. Draining is timed from then.
 func (r *runner) noteStopOrder(in *input) {
 	if in.assignment != nil && in.assignment.Desired == model.RunDesiredStopped && r.progress.stop.orderedAt == 0 {
 		r.progress.stop.orderedAt, in.progress.stop.orderedAt = in.now, in.now
 	}
 }
 
-// isDraining reports whether a stopping service is still finishing its requests. It never outlasts the run's paid time.
+// isDraining reports whether a stopping service is still finishing its open requests. Draining never outlasts the
+// run's deadline.
 func (in *input) isDraining() bool {
 	p := &in.progress
 	return in.openRequests > 0 && in.assignment != nil && p.end == nil && p.stop.graceStart == 0 && !in.isDeadlineReached() &&
 		in.now < p.stop.orderedAt+drainTimeouts[in.assignment.StopReason]
 }
 
-// AdmitRequest implements runio.Runs. A runner reads the open requests under the same lock as its assignment, so a
-// request is either refused here or waited for.
+// AdmitRequest implements runio.Runs. It refuses requests to a service that's stopping. A runner reads the number of
+// open requests under the same lock as its assignment, so every request is either refused here or waited for.
 func (r hostRuns) AdmitRequest(run string) error {
 	a := r.agent
 	a.mu.Lock()
@@ -46,7 +48,9 @@ func (r hostRuns) AdmitRequest(run string) error {
 		return model.Errorf(model.CodeUnavailable, "service is stopping")
 	}
 
-	if assignment.IsIdle && a.OpenRequests(run) == 1 { // the next sample could be too late to prevent a needless sleep
+	// Tell the cluster right away that an idle service is back in use. The next sample could come too late to keep it
+	// from being put to sleep.
+	if assignment.IsIdle && a.OpenRequests(run) == 1 {
 		a.reports.Add(model.Report{Idle: &[]model.RunIdle{{Run: run, Epoch: assignment.Epoch}}})
 	}
 	return nil
@@ -59,8 +63,9 @@ func (a *Agent) AwaitsRequests(device string) bool {
 	})
 }
 
-// measureIdleService is measureIdleRun for a service. Busy CPUs don't count, because some model servers spin while they
-// wait. Neither does a GPU whose load is unknown or may be a neighbor's: requests show reliably when a service is needed.
+// measureIdleService is like measureIdleRun, but for a service. Busy CPUs don't count as activity, because some model
+// servers spin while they wait. Neither does a GPU whose load is unknown or may be a neighbor's, since requests are a
+// reliable sign that a service is needed.
 func (a *Agent) measureIdleService(assignment *model.Assignment, list []gpu.Sample) *model.IdleSample {
 	for _, s := range list {
 		_, known := s.Values[gpu.Utilization]

@@ -17,16 +17,17 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// These are the actions with which a runner (here: the goroutine of one run) starts its run; the function step chooses
-// them one at a time. A failed action returns no error: it schedules another try, or ends the run by setting
-// progress.end. cfg.Crash marks the points for crash tests.
+// This file holds the actions that start a run, which step chooses one at a time. An action that fails doesn't return
+// an error. Instead, it schedules a retry, or fails the run by setting progress.end. Calls to cfg.Crash only have an
+// effect in tests.
 
-// errDevicesUnknown reports that the runtime hasn't got the devices of this host
-// yet.
+// errDevicesUnknown reports that the runtime hasn't been told about this node's devices yet.
 var errDevicesUnknown = errors.New("node's devices haven't been detected yet")
 
 const messageCreated = "container created"
 
+// reserveDevices reserves the run's devices in the checkpoint, so that no other run can take them. It returns an error
+// only if the checkpoint can't be written.
 func (r *runner) reserveDevices(in input) error {
 	if len(in.assignment.Devices) > 0 && !r.agent.devices.IsConfigured() {
 		r.reportDelay(in, reasonGPUDown, "waiting for the node's GPU driver to respond")
@@ -58,8 +59,8 @@ func (r *runner) reserveDevices(in input) error {
 	return nil
 }
 
-// askGoAhead asks the leader whether the run may start, or, for a container without an assignment, whether its run has
-// ended. The answer is valid for GoAheadWindow after the request was sent.
+// askGoAhead asks the leader whether the run may start. For a container without an assignment, the same call asks
+// whether its run is over. The answer is valid for model.GoAheadWindow from when the request was sent.
 func (r *runner) askGoAhead(ctx context.Context, in input) {
 	a := r.agent
 	if in.assignment != nil {
@@ -90,6 +91,7 @@ func (r *runner) askGoAhead(ctx context.Context, in input) {
 	}
 }
 
+// createContainer creates the run's container, without starting its process.
 func (r *runner) createContainer(ctx context.Context, in input) {
 	a := r.agent
 	a.cfg.Crash(crashBeforeCreate)
@@ -104,19 +106,22 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 	spec := containerspec.New(in.clusterID, r.progress.image, a.LogPath(r.run), in.assignment, r.progress.resources)
 	spec.OwnCores, spec.NUMANodes = true, a.devices.NUMANodes(spec.Devices)
 	a.checkpoint.SetIdentity(r.run, identityOf(in.assignment))
-	if in.isRestarting() && spec.Root == runtime.RootSetAside { // the first container has done that
+
+	// The run's first container has already set the old root filesystem aside. Whatever is there now was written by
+	// this run, so a local restart keeps it.
+	if in.isRestarting() && spec.Root == runtime.RootSetAside {
 		spec.Root = runtime.RootKeep
 	}
 
 	created, err := a.cfg.Runtime.Create(ctx, spec)
 	if err != nil {
-		r.progress.resources = nil // prepared again: volume or network may be gone
+		r.progress.resources = nil // prepare them again, since the volume or network may be gone
 		r.handleCreateError(in, err)
 		return
 	}
 
 	r.failures = 0
-	r.progress.guard.deadlineUnknown = true // if the guard has an entry, the entry is for an earlier container
+	r.progress.guard.deadlineUnknown = true // any entry that the guard has is for an earlier container
 	r.setContainer(&runtime.Container{
 		ID:         r.run,
 		Image:      spec.Image,
@@ -133,13 +138,13 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 		r.progress.runningNotes += "; GPU peer-to-peer copies fail on this node, so " + gpu.NoDirectCopiesVariable +
 			"=1 is the default and non-NCCL copies must go through the CPU"
 	}
-
 	r.noteCacheProblem(created)
 	if created.HasPreviousFiles {
 		r.progress.runningNotes += "; files from before the image change or reset are in " + runtime.PreviousPath
 	}
 }
 
+// handleCreateError schedules a retry or fails the run, depending on why its container couldn't be created.
 func (r *runner) handleCreateError(in input, err error) {
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
@@ -155,8 +160,8 @@ func (r *runner) handleCreateError(in input, err error) {
 		r.reportDelay(in, reasonRuntimeDown, "waiting for the node's container runtime to respond")
 		r.retryLater("create", err)
 	default:
-		// The id may belong to a container that the agent hasn't seen yet, or to
-		// leftovers that Inspect doesn't show.
+		// If the ID is taken, it may belong to a container that the agent hasn't seen yet, or to leftovers that
+		// Inspect doesn't show.
 		r.containerStale = errors.Is(err, runtime.ErrExists)
 		if r.createFailures++; r.createFailures == maxCreateAttempts || errors.Is(err, runtime.ErrInvalid) {
 			r.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonCreateFailed,
@@ -167,8 +172,8 @@ func (r *runner) handleCreateError(in input, err error) {
 	}
 }
 
-// startContainer starts the process of the container. actionCtx limits the call, ctx the wait for the exit. An error
-// means that the checkpoint can't be written.
+// startContainer starts the container's process. The call to the runtime uses actionCtx, and the goroutine that waits
+// for the process to exit uses ctx. It returns an error only if the checkpoint can't be written.
 func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := r.agent
 	a.cfg.Crash(crashBeforeStart)
@@ -185,11 +190,10 @@ func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error 
 	}
 
 	a.count(&a.stats.Starts)
-
-	// This keeps adoptContainer from counting the container as taken over from an earlier agent.
-	r.wasAdopted = true
+	r.wasAdopted = true // so that adoptContainer doesn't count it as taken over from an earlier agent
 	r.failures = 0
 	a.cfg.Crash(crashAfterStart)
+
 	c := *r.container
 	c.State = runtime.StateRunning
 	c.Pid = process.Pid
@@ -207,7 +211,8 @@ func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error 
 
 // reportRunning reports the run as running, unless a readiness probe must succeed first.
 func (r *runner) reportRunning(in input) {
-	if r.progress.resources == nil { // an earlier daemon has mounted the volume, and may have crashed before its report
+	// Without resources, it was an earlier agent that mounted the volume, and it may have crashed before reporting it.
+	if r.progress.resources == nil {
 		r.agent.reportNewVolume(in.assignment)
 	}
 	switch {
@@ -219,8 +224,8 @@ func (r *runner) reportRunning(in input) {
 	}
 }
 
-// adoptContainer takes over a running container. If no start time was saved, the runtime's start time counts, or else
-// now. An error means that the checkpoint can't be written.
+// adoptContainer takes over a container that's already running. If no start time was saved, it uses the runtime's, or
+// failing that the current time. It returns an error only if the checkpoint can't be written.
 func (r *runner) adoptContainer(ctx context.Context, in input) error {
 	r.watchExit(ctx)
 	if in.assignment == nil {

@@ -8,25 +8,27 @@ import (
 	"berth/internal/retry"
 )
 
-// longestTurn is the time after which a slow start no longer counts against maxStarts.
+// longestTurn is how long a run may hold a start slot. After that, a slow start no longer counts against maxStarts.
 const longestTurn = 5 * time.Second
 
-// startTurns limits how many runs start at the same time. A turn is the permission of one run to start. If a hundred
-// runs started together, the first would be ready as late as the last. The next turn belongs to the user with the
-// fewest turns at present, so that the many runs of one user can't delay the runs of others. The runs of a user start
-// in the order of their arrival.
+// startTurns limits how many runs start at the same time, by handing out a fixed number of slots. If a hundred runs
+// started together, the first would be ready no sooner than the last.
+//
+// A free slot goes to the user who currently holds the fewest, so that one user's many runs can't delay everyone
+// else's. Each user's runs start in the order in which they arrived.
 type startTurns struct {
-	maxStarts int // number of runs that may have a turn at a time
+	maxStarts int // number of slots
 
 	mu    sync.Mutex
-	queue []turn
+	queue []turn // in order of arrival
 }
 
-// turn is the queue entry of a run that has a turn or waits for a turn. A runner is the goroutine that manages one run.
+// turn is the queue entry for a run that holds a slot or is waiting for one.
 type turn struct {
 	runner *runner
 	user   string
-	began  time.Duration // on the boot clock; 0: the run waits
+	// began is when the run got its slot, on the boot clock, or 0 while it's waiting.
+	began time.Duration
 }
 
 // take reports whether a run of a user may go on with its start. If not, the runner calls take again when leave wakes
@@ -86,7 +88,7 @@ func (s *startTurns) isAmongNext(at, free int, busy map[string]int) bool {
 	return false
 }
 
-// leave removes a run from the queue and wakes the runs that wait.
+// leave removes r from the queue, which frees its slot if it has one, and wakes the waiting runners.
 func (s *startTurns) leave(r *runner) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,8 +106,8 @@ func (s *startTurns) leave(r *runner) {
 	}
 }
 
-// hasTurn reports whether the runner can execute an action now; see take. Only actions that load the host before the
-// run is running need a turn.
+// hasTurn acquires or releases the runner's start slot, as its next action requires, and reports whether the action
+// can go ahead. If it can't, the runner should try again by retryAt.
 func (r *runner) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration) {
 	turns := &r.agent.turns
 	switch next {
@@ -115,7 +117,7 @@ func (r *runner) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration)
 		return true, 0
 	}
 
-	// All other actions end the turn, unless the run's volume and network are still being prepared in the background.
+	// Any other action frees the slot, unless the run's volume and network are still being prepared in the background.
 	if !in.preparing {
 		turns.leave(r)
 	}

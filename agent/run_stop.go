@@ -16,17 +16,18 @@ import (
 	"berth/runtime/logwriter"
 )
 
-// terminate sends the container's stop signal: SIGTERM, or the STOPSIGNAL of an image whose own init runs as PID 1. The
-// grace period starts with the first attempt and is stored on disk, so that neither an unavailable runtime nor a restart
-// of the daemon extends the grace period. An error means that the checkpoint, the agent's file on disk, can't be
-// written.
+// terminate sends the container its stop signal: SIGTERM, or the image's STOPSIGNAL if the image's own init runs as
+// PID 1. It returns an error only if the checkpoint can't be written.
 func (r *runner) terminate(ctx context.Context, in input) error {
 	a := r.agent
 	p := &r.progress
 	grace := in.stopGrace()
+
+	// The grace period starts with the first attempt and is saved to disk, so that neither an unavailable runtime nor a
+	// restart of berthd extends it.
 	if p.stop.graceStart == 0 {
-		// p.end says how the agent has decided to end the run. Save it first: otherwise, after a crash, the next agent
-		// would let the container run on.
+		// If it was the agent's own decision to stop the run, save that first. Otherwise, after a crash, the next agent
+		// would let the container keep running.
 		if p.end != nil {
 			if err := a.checkpoint.SaveEnd(*p.end); err != nil {
 				return err
@@ -38,7 +39,7 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 		p.stop.graceStart = a.cfg.Boottime()
 	}
 
-	a.cfg.Crash(crashBeforeTerm) // only tests crash at such points
+	a.cfg.Crash(crashBeforeTerm)
 	r.writeStopNotice(in)
 	// The guard, a separate process, kills the run after the grace period even if the agent dies. If the guard has
 	// already sent SIGTERM, no second one is sent, because that makes some programs abort.
@@ -60,13 +61,12 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 		return nil
 	}
 
-	// ErrNotRunning means that the main process has ended. Other processes may still live; SIGKILL ends them after the
-	// grace period.
+	// ErrNotRunning only means that the main process has exited. Any others get SIGKILL after the grace period.
 	r.recordTermSent(in)
 	return nil
 }
 
-// recordTermSent records and reports a SIGTERM.
+// recordTermSent records that SIGTERM has been sent, and reports the run as stopping.
 func (r *runner) recordTermSent(in input) {
 	r.failures = 0
 	r.progress.stop.termSent = true
@@ -75,12 +75,12 @@ func (r *runner) recordTermSent(in input) {
 	r.reportReason(in, model.PhaseStopping, reason, message)
 }
 
-// explainStop returns for the user why the run is stopping.
+// explainStop returns the reason and message that tell the user why the run is stopping.
 func (r *runner) explainStop(in input) (reason, message string) {
 	p := &r.progress
 	left := min(in.stopGrace(), r.killAt()-p.stop.graceStart).Round(time.Second)
 
-	// A container without an assignment belongs to no run, as after the restore of a snapshot: it is "in quarantine".
+	// Without an assignment, this is a quarantined container, such as one left over from before a cluster restore.
 	reason = "restored"
 	cause := "quarantined container stopped by an admin"
 	if in.assignment != nil {
@@ -88,6 +88,7 @@ func (r *runner) explainStop(in input) (reason, message string) {
 		cause = in.assignment.StopMessage
 	}
 
+	// The agent's own reason for stopping the run takes precedence.
 	if p.end != nil {
 		reason = p.end.Reason
 		cause = p.end.Message
@@ -100,8 +101,7 @@ func (r *runner) explainStop(in input) (reason, message string) {
 	return reason, message
 }
 
-// writeStopNotice tells the container why it is stopping and when it will be
-// killed.
+// writeStopNotice tells the container why it's being stopped and when it will be killed.
 func (r *runner) writeStopNotice(in input) {
 	reason, message := r.explainStop(in)
 	r.writeNotice(notice{
@@ -110,9 +110,7 @@ func (r *runner) writeStopNotice(in input) {
 	}.encode())
 }
 
-// killContainer sends SIGKILL to the container's cgroup and waits for up to
-// killTimeout until the cgroup is empty. A nil error of Kill means that no process
-// is left, even if the runtime doesn't answer afterwards.
+// killContainer sends SIGKILL to the container's cgroup, and waits up to killTimeout for the cgroup to empty.
 func (r *runner) killContainer(ctx context.Context, in input) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
@@ -120,6 +118,7 @@ func (r *runner) killContainer(ctx context.Context, in input) {
 	a, p, now := r.agent, &r.progress, r.agent.cfg.Boottime()
 	p.stop.killedAt = cmp.Or(p.stop.killedAt, now)
 	p.stop.nextKillAt = now + killTimeout
+
 	a.cfg.Crash(crashBeforeKill)
 	a.count(&a.stats.Kills)
 	err := a.cfg.Runtime.Kill(ctx, r.run)
@@ -131,6 +130,8 @@ func (r *runner) killContainer(ctx context.Context, in input) {
 
 	r.failures = 0
 	a.cfg.Crash(crashAfterKill)
+
+	// Kill succeeded, so no process is left. Record the exit now, in case the runtime stops responding.
 	c := *r.container
 	c.State = runtime.StateExited
 	c.Pid = 0
@@ -142,15 +143,16 @@ func (r *runner) killContainer(ctx context.Context, in input) {
 	}
 }
 
-// deleteContainer deletes a container without a live process. The end of its run is stored and reported first, so that
-// nobody waits for the deletion. An error means that the checkpoint can't be written.
+// deleteContainer deletes a container that has no running process. The run's final report is saved and sent first, so
+// that nobody has to wait for the deletion. It returns an error only if the checkpoint can't be written.
 func (r *runner) deleteContainer(ctx context.Context, next action, in input) error {
 	a := r.agent
 	if err := r.saveEnd(ctx, next.end, in); err != nil {
 		return err
 	}
 
-	// A container that seems unstarted may be starting after a timeout. Only an attempt to delete it tells.
+	// A container that looks unstarted may actually be starting, if a call to Start timed out. Only an attempt to
+	// delete it can tell, so its report has to wait for one.
 	if next.end != nil && in.owesEndReport() && (r.container.State == runtime.StateExited || r.progress.stop.deleteFailed) {
 		r.reportEndAndFaults(ctx, next.end, in)
 	}
@@ -172,8 +174,10 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 	r.progress.release.failedAt = 0
 	r.clearDeadline(ctx)
 	a.removeNotice(r.run)
+
+	// An orphan's labels are the only record of its devices, so remember them for releaseDevices.
 	if in.assignment == nil {
-		placement, _ := containerspec.ParseLabels(r.container)
+		placement, _ := containerspec.ParseLabels(r.container) // even after an error, the valid labels are filled in
 		r.progress.release.orphanDevices = releasesOf(r.run, placement.Epoch, placement.Devices)
 		a.count(&a.stats.Reaped)
 	}
@@ -183,8 +187,8 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 	return nil
 }
 
-// saveEnd stores all that must outlive a container. end is nil if the cluster has ended the run, or if it continues in a
-// new container.
+// saveEnd saves everything that must outlive the container. The report end is nil if the cluster has already ended the
+// run, or if the run will continue in a new container.
 func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -194,7 +198,8 @@ func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 		if err := r.agent.checkpoint.SaveEnd(*end); err != nil {
 			return err
 		}
-	} else { // the cluster may have ended the run without knowing how long it ran
+	} else {
+		// The cluster may have ended the run without knowing how long it ran.
 		r.agent.saveLifetimes([]model.RunLifetime{{
 			Run:     r.run,
 			LivedMS: in.livedMS(),
@@ -212,8 +217,9 @@ func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 	return nil
 }
 
-// syncOutput waits for the last lines of a run's log, and makes the log and the run's files durable, so that a power cut
-// can't leave a finished job without its results. A failing disk doesn't keep the run from ending.
+// syncOutput waits for the last lines of the run's log, and then syncs the log and the run's files, so that a power
+// cut can't leave a finished job without its results. Errors are only logged, so that a failing disk can't keep the
+// run from finishing.
 func (r *runner) syncOutput(ctx context.Context) {
 	a := r.agent
 	if r.container.State == runtime.StateExited && logwriter.Finish(ctx, a.LogPath(r.run)) {
@@ -221,6 +227,7 @@ func (r *runner) syncOutput(ctx context.Context) {
 			logwriter.NoteKilledWriter(a.LogPath(r.run))
 		}
 		r.noteOutsideLinks(ctx)
+
 		a.mu.Lock()
 		r.logComplete = true
 		a.mu.Unlock()
@@ -235,12 +242,12 @@ func (r *runner) syncOutput(ctx context.Context) {
 	}
 }
 
-// deleteTimeout is how long a container may resist deletion before its GPUs count as stuck. It outlasts a volume move's
-// retries, because a job doesn't wait for a volume that a stuck run holds.
+// deleteTimeout is how long deleting a container may keep failing before its GPUs count as stuck. It's longer than a
+// volume move keeps retrying, because a job doesn't wait for a volume that a stuck run holds.
 const deleteTimeout = 10 * time.Minute
 
-// handleDeleteError reports why the container can't be deleted and schedules
-// another try. The devices stay held until then.
+// handleDeleteError reports why the container can't be deleted, and schedules a retry. The run keeps its devices until
+// the deletion succeeds.
 func (r *runner) handleDeleteError(in input, err error) {
 	r.containerStale = true
 	r.progress.stop.deleteFailed = true
@@ -253,8 +260,8 @@ func (r *runner) handleDeleteError(in input, err error) {
 	r.retryLater("delete", err)
 }
 
-// reportStuck handles a run whose processes survive SIGKILL: reportStuck reports the devices as stuck, and reports the
-// end of the run unless that was already done. The agent keeps trying to kill the run.
+// reportStuck handles a run whose processes have survived SIGKILL. It reports the devices as stuck, and sends the run's
+// final report if that's still due. The agent keeps trying to kill the processes.
 func (r *runner) reportStuck(in input) {
 	text := message.New("processes are still running %s after SIGKILL, probably because a device or disk failed",
 		words.Duration(killTimeout)).Advise("The devices stay allocated until the processes exit or the node reboots")
@@ -267,7 +274,7 @@ func (r *runner) reportStuck(in input) {
 		r.reportEnd(&stuck)
 	}
 
-	placement, _ := containerspec.ParseLabels(r.container)
+	placement, _ := containerspec.ParseLabels(r.container) // even after an error, the valid labels are filled in
 	r.reportStuckDevices(releasesOf(r.run, placement.Epoch, placement.Devices), text)
 }
 

@@ -81,8 +81,8 @@ func (p *preparer) provideUpload(ctx context.Context, image string, resources *c
 	}
 }
 
-// addUploadOnce adds the upload to the disk, unless an earlier run has done so. That run may have changed the files, even
-// if the cluster never heard that it started.
+// addUploadOnce adds the upload to the disk, unless an earlier run already has. Adding it again could overwrite changes
+// made by that run, which may have started even if the cluster never heard about it.
 func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader) error {
 	if p.assignment.Spec.Upload == nil {
 		return p.openCode(ctx, image, resources)
@@ -99,6 +99,7 @@ func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *c
 	if text, _ := os.ReadFile(markPath); string(text) == mark { // #nosec G304 -- users can't write there
 		return p.openCode(ctx, image, resources)
 	}
+
 	if err := p.addUpload(ctx, image, resources, archive); err != nil {
 		return err
 	}
@@ -109,7 +110,8 @@ func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *c
 	return nil
 }
 
-// addUpload shares the code of a job on a new disk. Anything else gets a private copy.
+// addUpload adds the upload to the disk. A job on a new disk shares one unpacked copy with other jobs if it can. Any
+// other run gets a private copy.
 func (p *preparer) addUpload(ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader) error {
 	if p.agent.disk.IsFull() { // the files may be much larger than the archive
 		return errHostDiskFull
@@ -157,6 +159,7 @@ func (p *preparer) openCode(ctx context.Context, image string, resources *contai
 	if _, err := os.Lstat(filepath.Join(resources.Disk, runtime.DiskUpload)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, p.assignment.Spec.ImageDigest)
 	if err == nil {
 		resources.Code, err = p.agent.code.Open(ctx, code.Disk{ID: p.diskSpec().ID, Dir: resources.Disk}, &user)
@@ -164,15 +167,15 @@ func (p *preparer) openCode(ctx context.Context, image string, resources *contai
 	return err
 }
 
-// uploadReader reads the upload of a run from the cluster.
+// uploadReader streams a run's upload from the cluster.
 type uploadReader struct {
 	ctx      context.Context
 	cluster  ClusterClient
 	run      string
 	offset   int64
 	progress resume.Progress
-	data     []byte // received from the cluster, and not read yet
-	err      error  // of the last request to the cluster
+	data     []byte // received from the cluster, but not read yet
+	err      error  // the error from the last failed request to the cluster
 }
 
 func (r *uploadReader) Read(p []byte) (int, error) {

@@ -14,8 +14,8 @@ import (
 	"berth/runtime"
 )
 
-// runner manages one run, or one container without a run. Each runner has its own goroutine, so that a slow runtime call
-// delays no other run. It is a part of the agent, not a worker node.
+// runner manages one run, or one container without an assignment. Each runner has its own goroutine, so that a slow
+// runtime call doesn't delay other runs.
 type runner struct {
 	agent       *Agent
 	run         string
@@ -41,19 +41,19 @@ type runner struct {
 
 	// Used by the loop only.
 	container       *runtime.Container
-	lastAssignment  *model.Assignment // kept after the assignment is gone; may be nil
-	containerStale  bool              // the container must be inspected
+	lastAssignment  *model.Assignment // kept after the assignment is gone; nil if there never was one
+	containerStale  bool              // whether the container must be inspected again
 	progress        progress
-	failures        int // in a row
+	failures        int // consecutive failed actions
 	createFailures  int
-	inspectFailures int           // in a row
-	wasAdopted      bool          // this agent has started the container, or has found it running
-	inspectAt       time.Duration // end of the back-off of Inspect
-	pulledBytes     int64         // the furthest that a failed pull got
-	failingSince    time.Duration // first of the current failures before a start; 0: none
-	prepareTask     *task         // pulls the image, or prepares the resources
+	inspectFailures int           // consecutive failed calls to Inspect
+	wasAdopted      bool          // whether this agent has started the container or found it running
+	inspectAt       time.Duration // when to retry a failed Inspect
+	pulledBytes     int64         // the furthest that a failed pull has gotten
+	failingSince    time.Duration // when the start began failing, or 0 if it isn't failing
+	prepareTask     *task         // pulls the image or prepares the resources
 	probeTask       *task
-	stopAPI         func() // nil: the container has no API
+	stopAPI         func() // nil unless berth's API is being served in the container
 }
 
 // exitResult is the result of the runtime's Wait.
@@ -62,10 +62,9 @@ type exitResult struct {
 	err  error
 }
 
-// runLoop executes actions until the run is gone or ctx ends. Its error is fatal to
-// the agent.
+// runLoop executes actions until the run is gone or ctx is done. Any error that it returns is fatal to the agent.
 func (r *runner) runLoop(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx) // ends the goroutine of watchExit
+	ctx, cancel := context.WithCancel(ctx) // canceling stops the goroutine started by watchExit
 	defer cancel()
 	defer r.agent.turns.leave(r)
 
@@ -94,9 +93,11 @@ func (r *runner) runLoop(ctx context.Context) error {
 	return nil
 }
 
-// observe inspects the container if necessary and returns the next input of step.
+// observe brings the runner up to date, inspecting the container if necessary, and returns the next input for step.
 func (r *runner) observe(ctx context.Context) input {
 	a := r.agent
+
+	// Pick up what other goroutines have left for this runner.
 	a.mu.Lock()
 	assignment := a.view.assignments[r.run]
 	if r.ordersChanged {
@@ -119,7 +120,7 @@ func (r *runner) observe(ctx context.Context) input {
 		r.inspect(ctx)
 	}
 
-	// An orphan is a container without a run in the cluster. With an assignment, the container is no orphan any more.
+	// A quarantined container that has gotten an assignment is no longer an orphan.
 	if assignment != nil && r.progress.orphanReason != "" {
 		r.progress.orphanReason = ""
 		a.setOrphan(r.run, nil)
@@ -139,13 +140,14 @@ func (r *runner) observe(ctx context.Context) input {
 	r.startup.counting = in.isStartingUp()
 	a.mu.Unlock()
 
+	// A backup may have paused the container, which would keep it from handling SIGTERM.
 	if in.isRunning() && (in.assignment == nil || in.mustStop()) {
-		a.transfers.EndBackup(r.progress.mountedDisk) // a paused container couldn't handle its SIGTERM
+		a.transfers.EndBackup(r.progress.mountedDisk)
 	}
 	return in
 }
 
-// input returns the input of step from what is known now.
+// input returns the input for step, from what the runner already knows.
 func (r *runner) input() input {
 	a := r.agent
 	a.mu.Lock()
@@ -166,26 +168,26 @@ func (r *runner) input() input {
 	}
 }
 
-// rememberSecrets stores the secrets of an assignment for redact.
+// rememberSecrets saves an assignment's secrets, so that they can be redacted from errors.
 func (r *runner) rememberSecrets(a *model.Assignment) {
 	if len(a.Secrets) == 0 && a.Login == nil {
 		return
 	}
+
 	secrets := map[string]model.Secret{}
 	maps.Copy(secrets, a.Secrets)
 	if a.Login != nil {
-		secrets["registry password"] = a.Login.Password // the space keeps this key apart from names of variables
+		// The space in the key keeps it from colliding with a variable name.
+		secrets["registry password"] = a.Login.Password
 	}
 	r.secrets = secrets
 }
 
-// redact removes the secrets of the run from an error. Runtimes quote the
-// environment of a container that can't start, so every reported or logged runtime
-// error must be redacted.
+// redact removes the run's secrets from err. Runtimes quote the environment of a container that can't start, so every
+// runtime error must be redacted before it's reported or logged.
 func (r *runner) redact(err error) error { return redact.Error(err, r.secrets) }
 
-// inspect reads the container from the runtime. After a failure the container stays
-// stale until the next try.
+// inspect fetches the container's state from the runtime. After a failure, the state stays stale until the next try.
 func (r *runner) inspect(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
@@ -208,8 +210,7 @@ func (r *runner) inspect(ctx context.Context) {
 	r.inspectAt = 0
 }
 
-// setContainer stores the state of the container. Without a container, the progress
-// that belongs to a container is reset.
+// setContainer records the container's state. If c is nil, it resets the progress that was tied to the old container.
 func (r *runner) setContainer(c *runtime.Container) {
 	p := &r.progress
 	if c == nil || c.State == runtime.StateExited && (r.container == nil || r.container.State != c.State) {
@@ -238,11 +239,12 @@ func (r *runner) setContainer(c *runtime.Container) {
 	r.logComplete = r.logComplete && state == runtime.StateExited
 	r.hasRun = r.hasRun || state == runtime.StateRunning || state == runtime.StateExited
 	r.agent.mu.Unlock()
+
 	r.agent.disk.Wake()
 }
 
-// wait returns when something has changed, when the container must be inspected, or
-// when the boot clock reaches until (0: never).
+// wait blocks until something changes, it's time to inspect the container again, or the boot clock reaches until. An
+// until of 0 is ignored.
 func (r *runner) wait(ctx context.Context, until time.Duration) {
 	var due <-chan time.Time
 	if until = earliest(until, r.inspectAt); until != 0 {
@@ -276,12 +278,13 @@ func (r *runner) handleExit(end exitResult) {
 	}
 }
 
-// watchExit starts a goroutine that waits for the exit of the container's process.
+// watchExit starts a goroutine that waits for the container's process to exit.
 func (r *runner) watchExit(ctx context.Context) {
 	r.progress.exitWatched = true
 	r.agent.group.Go(func() error {
 		exit, err := r.agent.cfg.Runtime.Wait(ctx, r.run)
-		if err != nil { // avoids a busy loop while the runtime is down
+		if err != nil {
+			// Avoid a busy loop while the runtime is down.
 			retry.Sleep(ctx, retry.MinBackoff, nil)
 		}
 		select {
@@ -292,15 +295,15 @@ func (r *runner) watchExit(ctx context.Context) {
 	})
 }
 
-// retryLater starts a back-off after a failure.
+// retryLater logs a failed action and backs off before the next one.
 func (r *runner) retryLater(action string, err error) {
 	r.failures++
 	r.progress.retryAt = r.agent.cfg.Boottime() + retry.Backoff(r.failures)
 	r.logFailure(action, err)
 }
 
-// logFailure logs a failure. If the runtime is unavailable it also wakes
-// monitorHost, which reports the node as not ready.
+// logFailure logs a failed action. If the runtime is unavailable, it also wakes monitorHost, which reports the node as
+// not ready.
 func (r *runner) logFailure(action string, err error) {
 	retry.Warn(r.runLog(), "run action failed; will retry", r.redact(err), "action", action)
 	if errors.Is(err, runtime.ErrUnavailable) {

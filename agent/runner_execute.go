@@ -6,8 +6,8 @@ import (
 	"berth/model"
 )
 
-// execute carries out the action that the function step has chosen for a run. The next call of step sees the outcome. An
-// error means that the checkpoint (the agent's state file) can't be written, which is fatal to the agent.
+// execute carries out the action that step has chosen. The next call to step sees the outcome. It returns an error only
+// if the checkpoint can't be written, which is fatal to the agent.
 func (r *runner) execute(ctx context.Context, next action, in input) error {
 	actionCtx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()

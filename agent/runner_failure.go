@@ -12,13 +12,13 @@ import (
 	"berth/runtime"
 )
 
-// failure is the reason why a part of a start failed.
+// failure describes why one of the steps of starting a run failed.
 type failure struct {
 	reason    string
-	message   string // for people
-	advice    string // a sentence that follows the message and the error; optional
+	message   string // shown to the user, followed by err
+	advice    string // an optional sentence on what to do, shown last
 	err       error
-	permanent bool // another try would fail too
+	permanent bool // whether retrying is pointless
 }
 
 // withAdvice appends the failure's advice to a message.
@@ -26,11 +26,12 @@ func (f *failure) withAdvice(text string) string {
 	return message.Plain(text).Advise("%s", f.advice).Message
 }
 
-// failOrRetry schedules another try, or fails the run when the failure is permanent
-// or has lasted for startTimeout.
+// failOrRetry schedules a retry, or fails the run if the failure is permanent or has lasted for startTimeout.
 func (r *runner) failOrRetry(in input, action string, f *failure) {
 	now := r.agent.cfg.Boottime()
-	if r.failingSince == 0 || r.agent.offline.Load() { // an outage doesn't use up the retries
+
+	// Time spent offline doesn't count toward the timeout.
+	if r.failingSince == 0 || r.agent.offline.Load() {
 		r.failingSince = now
 	}
 
@@ -46,6 +47,8 @@ func (r *runner) failOrRetry(in input, action string, f *failure) {
 	default:
 		r.reportDelay(in, f.reason, f.withAdvice(fmt.Sprintf("%s (retrying for up to %s)", text, words.Duration(startTimeout))))
 		r.retryLater(action, f.err)
+
+		// On a full disk, free up space by deleting the images and caches that no run is using.
 		if errors.Is(f.err, runtime.ErrNoSpace) {
 			r.agent.collector.RemoveImages()
 			r.agent.caches.EvictAll()
@@ -56,7 +59,7 @@ func (r *runner) failOrRetry(in input, action string, f *failure) {
 
 func (r *runner) resetFailures() { r.failures, r.failingSince = 0, 0 }
 
-// canHostBeCause reports whether other runs may fail in the same way on this host.
+// canHostBeCause reports whether the host may be at fault, in which case other runs would fail the same way.
 func (f *failure) canHostBeCause() bool {
 	return !f.permanent && (f.reason == hostcheck.ReasonNetworkFailed || f.reason == hostcheck.ReasonVolumeFailed)
 }

@@ -13,10 +13,10 @@ func locksOf(a *model.Assignment) []string {
 	return lockNames(a.Run, a.Instance, containerspec.DiskID(a.Run, containerspec.VolumeID(a)))
 }
 
-// adoptResources marks the devices, the network, the ports and the disk of an existing container as held by the
-// container. The result is the id of the disk.
+// adoptResources records that an existing container holds its devices, network, ports, disk and cache. It returns the
+// disk's ID.
 func (a *Agent) adoptResources(c *runtime.Container) (disk string) {
-	placement, _ := containerspec.ParseLabels(c)
+	placement, _ := containerspec.ParseLabels(c) // even after an error, the valid labels are filled in
 	disk = containerspec.DiskID(c.ID, placement.Volume)
 	a.checkpoint.AdoptDevices(c.ID, placement.Devices)
 	a.locks.Adopt(c.ID, lockNames(c.ID, placement.Instance, disk)...)
@@ -26,7 +26,7 @@ func (a *Agent) adoptResources(c *runtime.Container) (disk string) {
 	return disk
 }
 
-// mayUseDisk reports whether a container may be using a disk.
+// mayUseDisk reports whether a container may be using a disk. Until the containers have been listed, any disk may be.
 func (a *Agent) mayUseDisk(id string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -41,21 +41,22 @@ func lockNames(run, instance, disk string) []string {
 	return names
 }
 
-// unlock releases all resources of a run, and wakes the deletions and runs that may
-// wait for them.
+// unlock releases all of a run's locks, and wakes any deletions and other runs that may be waiting for them.
 func (a *Agent) unlock(run string) {
 	a.locks.Unlock(run)
 	a.caches.Wake()
+
 	a.mu.Lock()
 	hasOrders := len(a.view.volumesToDelete)+len(a.view.volumesToTrim)+len(a.view.logsToDelete) > 0
 	a.mu.Unlock()
 	if hasOrders {
 		a.collector.Wake()
 	}
+
 	a.retryWaitingRuns()
 }
 
-// retryWaitingRuns makes the runs that wait for a lock try again.
+// retryWaitingRuns makes the runs that are waiting for a lock try again.
 func (a *Agent) retryWaitingRuns() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -5,17 +5,16 @@ import (
 	"time"
 )
 
-// task is long work, such as a pull, that runs in its own goroutine, so that the runner can handle a stop meanwhile. In
-// this package, a runner is the loop that manages one run.
+// task is slow work, such as a pull, that runs in its own goroutine so that the runner stays free to handle a stop.
 type task struct {
-	slot     **task // the field of the runner that has the task until its end
+	slot     **task // the runner's field that points to this task until it finishes
 	cancel   context.CancelFunc
-	canceled bool           // by the loop
-	finish   func(in input) // stores the result
+	canceled bool           // set by abort
+	finish   func(in input) // applies the result
 }
 
-// startTask stores a new task in slot and runs work in a goroutine. work returns the function with which the loop
-// stores the result.
+// startTask runs work in a goroutine, and stores the new task in slot. To hand its result back, work returns a function
+// that the runner calls on its own goroutine.
 func (r *runner) startTask(ctx context.Context, slot **task, timeout time.Duration, work func(context.Context) (finish func(in input))) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	t := &task{slot: slot, cancel: cancel}
@@ -28,7 +27,7 @@ func (r *runner) startTask(ctx context.Context, slot **task, timeout time.Durati
 	})
 }
 
-// finishTask frees the slot of a task that has ended, and stores the result if the run still needs it.
+// finishTask clears a finished task's slot, and applies its result if the run still needs it.
 func (r *runner) finishTask(t *task) {
 	*t.slot = nil
 	if in := r.input(); !t.canceled && in.assignment != nil && !in.mustStop() {
@@ -36,7 +35,7 @@ func (r *runner) finishTask(t *task) {
 	}
 }
 
-// abort cancels a task; a nil task is allowed.
+// abort cancels the task. It does nothing if t is nil.
 func (t *task) abort() {
 	if t != nil {
 		t.canceled = true
@@ -44,7 +43,7 @@ func (t *task) abort() {
 	}
 }
 
-// abortTasks cancels the tasks that the run doesn't need any more.
+// abortTasks cancels the tasks that the run no longer needs.
 func (r *runner) abortTasks(in *input) {
 	mustStop := in.assignment == nil || in.mustStop()
 	if mustStop {

@@ -14,8 +14,8 @@ import (
 	"berth/runtime/resultfiles"
 )
 
-// Errors for the users of a file container that must end. A file container is a short-lived container through which
-// users copy files from and to the disk of a stopped instance.
+// These errors tell users why a file container was stopped or couldn't be opened. A file container is a short-lived
+// container through which users copy files to and from a stopped instance's disk.
 var (
 	errCopyDisplaced = model.Errorf(model.CodeConflict, "copy interrupted: the instance is starting").Advise("Try again once it's running")
 	errDiskDeleted   = model.Errorf(model.CodeConflict, "copy interrupted: the volume is being deleted")
@@ -46,7 +46,7 @@ func (a *Agent) newFileContainers() *filecontainer.Server {
 	})
 }
 
-// OpenDisk implements model.NodeService. The methods below accept its result in place of the id of a run.
+// OpenDisk implements model.NodeService. The methods below accept its result in place of a run ID.
 func (a *Agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string, err error) {
 	if err := (hostRuns{a}).WaitUntilSynced(ctx); err != nil {
 		return "", err
@@ -68,7 +68,8 @@ func (a *Agent) checkVolumeCanOpen(volume string) error {
 	return nil
 }
 
-// CopyFrom implements model.NodeService.
+// CopyFrom implements model.NodeService. It reads a finished job's results directly if it can, and otherwise goes
+// through a container.
 func (a *Agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
 	name := cmp.Or(path, runtime.ResultsPath)
 	err := a.files.ReadResults(ctx, run, name, func(ctx context.Context, results *resultfiles.Tree) error {
@@ -77,18 +78,18 @@ func (a *Agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) err
 	if !errors.Is(err, resultfiles.ErrNeedsContainer) {
 		return err
 	}
+
 	return a.files.Use(ctx, run, func(ctx context.Context) error {
 		return a.Server.CopyFrom(ctx, run, path, w)
 	})
 }
 
-// ListFiles implements model.NodeService.
+// ListFiles implements model.NodeService. Like CopyFrom, it only uses a container if it has to.
 func (a *Agent) ListFiles(ctx context.Context, run, path string) (l *listing.Listing, err error) {
 	err = a.files.ReadResults(ctx, run, path, func(_ context.Context, results *resultfiles.Tree) error {
 		l, err = results.List(path)
 		return err
 	})
-
 	if !errors.Is(err, resultfiles.ErrNeedsContainer) {
 		return l, err
 	}
@@ -110,7 +111,8 @@ func (a *Agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 	})
 }
 
-// SaveImage implements model.NodeService. A start, a move or a deletion of the volume ends a file container, and so the save.
+// SaveImage implements model.NodeService. Saving from a file container fails if the instance starts, or if its volume
+// is moved or deleted, because each of those stops the container.
 func (a *Agent) SaveImage(ctx context.Context, order model.SaveOrder) (saved model.SavedImage, err error) {
 	err = a.files.Use(ctx, order.Container, func(ctx context.Context) error {
 		if err := (hostRuns{a}).CheckRunning(ctx, order.Container); err != nil {

@@ -14,8 +14,8 @@ import (
 	"berth/runtime"
 )
 
-// This file answers somebody on site. It uses only the checkpoint and the runtime, so it works without assignments, and
-// before Agent.Run.
+// This file serves users who are logged in to the node itself. It relies only on the checkpoint and the runtime, so it
+// works without assignments, and before Agent.Run is called.
 
 func identityOf(a *model.Assignment) model.RunIdentity {
 	return model.RunIdentity{
@@ -28,7 +28,8 @@ func identityOf(a *model.Assignment) model.RunIdentity {
 	}
 }
 
-// LocalRuns returns the runs that have had a container here and whose end the cluster hasn't recorded, oldest first.
+// LocalRuns returns the runs that have had a container on this node, oldest first. It leaves out those that the cluster
+// has recorded as finished.
 func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
@@ -45,7 +46,8 @@ func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
 	return list
 }
 
-// localPhase returns an empty phase if the runtime doesn't answer.
+// localPhase works out a run's phase without the cluster. The phase is empty if that takes an answer from the runtime
+// and the runtime isn't responding.
 func (a *Agent) localPhase(ctx context.Context, run string) (phase model.Phase, message string) {
 	c, err := a.cfg.Runtime.Inspect(ctx, run)
 	switch end := a.checkpoint.End(run); {
@@ -79,7 +81,7 @@ func (a *Agent) LocalLogs(ctx context.Context, run string, spec model.LogSpec, w
 	return runio.New(runio.Config{Node: a.cfg.Facts.Name, Runs: runs, LogPath: a.LogPath}).Logs(ctx, run, spec, w)
 }
 
-// localRuns replaces the answers of hostRuns that need assignments.
+// localRuns overrides the methods of hostRuns that need assignments.
 type localRuns struct {
 	hostRuns
 	hasEnded func(run string) bool

@@ -2,18 +2,18 @@ package agent
 
 import "time"
 
-// Stats counts the work of an agent since New.
+// Stats counts what an agent has done since it was created.
 type Stats struct {
-	Starts         uint64 // started containers
-	Adoptions      uint64 // running containers that the agent has found and taken over
-	Ends           uint64 // reported ends of runs
+	Starts         uint64 // containers started
+	Adoptions      uint64 // running containers found and taken over
+	Ends           uint64 // runs reported as finished
 	Kills          uint64 // SIGKILLs sent to cgroups
-	Reaped         uint64 // removed containers without an assignment
-	GoAheads       uint64 // answers of the leader to ClusterClient.GoAhead (may a run start?)
-	Reports        uint64 // batches recorded by the cluster
-	ReportFailures uint64 // failed batches, which were sent again
-	Runs           int    // current number of runs, and of containers whose runs aren't known yet
-	Orphans        int    // containers without an assignment, left running for an operator
+	Reaped         uint64 // containers removed that had no assignment
+	GoAheads       uint64 // answers received from ClusterClient.GoAhead
+	Reports        uint64 // report batches recorded by the cluster
+	ReportFailures uint64 // report batches that failed and were resent
+	Runs           int    // current number of runs, including containers whose runs aren't known yet
+	Orphans        int    // current number of containers left running without an assignment
 
 	Pulls    uint64        // completed pulls of images that runs were waiting for
 	PullTime time.Duration // total duration of those pulls
@@ -36,8 +36,8 @@ func (a *Agent) count(counter *uint64) {
 	*counter++
 }
 
-// countPull records a completed pull. The run's phase can't tell whether there was one, because every run is in the
-// phase pulling while it's being prepared.
+// countPull records a completed pull. Pulls can't be counted from phases, because every run passes through the pulling
+// phase while it's being prepared, even if the node already has its image.
 func (a *Agent) countPull(took time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

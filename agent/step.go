@@ -11,26 +11,26 @@ import (
 
 // input is everything that step depends on.
 type input struct {
-	assignment     *model.Assignment  // nil: none
-	container      *runtime.Container // nil: none
-	clusterID      string             // of the assignments
-	bootID         string             // of this host
-	containerStale bool               // the runtime doesn't answer, and container is the last known state
-	killOrphan     bool               // an operator has ordered to end this container, which has no run
-	preparing      bool               // a task pulls the image or prepares the resources
-	probing        bool               // a task probes the container
-	openRequests   int                // to a service
+	assignment     *model.Assignment  // nil if the run isn't assigned to this node
+	container      *runtime.Container // nil if the run has no container
+	clusterID      string             // the cluster that the assignments came from
+	bootID         string             // identifies the host's current boot
+	containerStale bool               // the runtime isn't responding, so container is only the last known state
+	killOrphan     bool               // an operator has asked to kill this container, which has no assignment
+	preparing      bool               // a background task is pulling the image or preparing resources
+	probing        bool               // a background task is probing the container
+	openRequests   int                // how many requests the run is serving, if it's a service
 	progress       progress
-	now            time.Duration // on the boot clock, never 0
+	now            time.Duration // the time on the boot clock, which is never 0
 }
 
 // verb is the kind of an action.
 type verb string
 
-// The verbs, in the usual order of a run. The guard is a separate process that ends runs at their deadline, even while
-// berthd is down.
+// The verbs are listed in the order in which a run usually goes through them. The guard is a separate process that
+// stops runs at their deadlines, even while berthd is down.
 const (
-	doNothing          verb = "nothing" // until something changes or action.until is reached
+	doNothing          verb = "nothing" // wait until something changes or action.until is reached
 	doPull             verb = "pull"
 	doAwaitVolume      verb = "await-volume"
 	doReserveDevices   verb = "reserve-devices"
@@ -44,9 +44,9 @@ const (
 	doAnnounceStart    verb = "announce-start"
 	doSetDeadline      verb = "set-deadline" // send the deadline to the guard
 	doStart            verb = "start"
-	doAdopt            verb = "adopt" // begin to watch a container that is running already
+	doAdopt            verb = "adopt" // start watching a container that's already running
 	doQueryGuard       verb = "query-guard"
-	doWriteNotice      verb = "write-notice" // update the files with warnings and SSH keys in the container
+	doWriteNotice      verb = "write-notice" // update the container's warnings and SSH keys
 	doExpire           verb = "expire"
 	doProbe            verb = "probe"
 	doFindLeader       verb = "find-leader"
@@ -60,20 +60,24 @@ const (
 	doUnmount          verb = "unmount"
 	doRelease          verb = "release"
 	doReleaseUnstarted verb = "release-unstarted"
-	doQuarantine       verb = "quarantine" // report a container without a run, and leave it running
+	doQuarantine       verb = "quarantine" // report a container without an assignment, and leave it running
 	doForget           verb = "forget"
 )
 
 // action is the next thing to do for a run.
 type action struct {
-	do     verb
-	until  time.Duration    // of doNothing: call step again at this time; 0: only after a change
-	end    *model.RunReport // of doDelete and doReportEnd: how the run ended; nil: not decided
-	reason string           // of doQuarantine
+	do verb
+	// until is when to call step again after doNothing. If it's 0, the runner waits until something changes.
+	until time.Duration
+	// end describes how the run or its process ended, for doDelete, doReportEnd and doRestart. It's nil if there's
+	// nothing to report.
+	end *model.RunReport
+	// reason is why the container is an orphan, for doQuarantine.
+	reason string
 }
 
-// step returns the next action for one run. step is a pure function and works from
-// any state, including the state after a crash of an agent.
+// step returns the next action for one run. It's a pure function that works from any state, including whatever a
+// crashed agent left behind.
 func step(in input) action {
 	p := &in.progress
 	switch {
@@ -87,7 +91,7 @@ func step(in input) action {
 		return stepCleanUp(in)
 	case in.assignment == nil:
 		return stepOrphan(in)
-	case in.hasDisplacedContainer(): // the container is from before a restore, and the run was placed again since
+	case in.hasDisplacedContainer(): // the container predates a cluster restore, and the run was placed again since
 		return stepDisplaced(in)
 	case in.container == nil && in.getsNoNewContainer():
 		return stepGone(in)
@@ -99,7 +103,7 @@ func step(in input) action {
 	return stepWanted(in)
 }
 
-// stepStart handles a wanted run without a container.
+// stepStart handles a run that should be running but has no container yet.
 func stepStart(in input) action {
 	switch p := &in.progress; {
 	case p.image == "":
@@ -122,7 +126,7 @@ func stepStart(in input) action {
 	return action{do: doCreate}
 }
 
-// stepWanted handles a wanted run with a container.
+// stepWanted handles a run that should be running and has a container.
 func stepWanted(in input) action {
 	switch in.container.State {
 	case runtime.StateRunning:
@@ -173,8 +177,8 @@ func stepRunning(in input) action {
 	return action{do: doNothing, until: in.nextDeadline()}
 }
 
-// stepAwaitLease handles a run that is ready to start but has no lease: the time, granted by the cluster, that the run
-// may live without contact to the cluster.
+// stepAwaitLease handles a run that's ready to start, but is waiting for the cluster to grant it a lease. A lease is
+// the time for which a run may keep going without contacting the cluster.
 func stepAwaitLease(in input) action {
 	if in.progress.reason != reasonAwaitingLease {
 		return action{do: doAwaitLease}
@@ -182,8 +186,7 @@ func stepAwaitLease(in input) action {
 	return action{do: doNothing}
 }
 
-// stepEnded handles a run whose process has exited. The guard is queried first,
-// because the guard may have ended the process.
+// stepEnded handles a run whose process has exited. It asks the guard first, because the guard may have stopped it.
 func stepEnded(in input) action {
 	if in.needsGuardQuery() {
 		return stepQueryGuard(in)
@@ -195,7 +198,7 @@ func stepEnded(in input) action {
 	return action{do: doDelete, end: end}
 }
 
-// stepQueryGuard queries the guard after the back-off of earlier queries.
+// stepQueryGuard queries the guard, once the backoff from any failed queries is over.
 func stepQueryGuard(in input) action {
 	if retryAt := in.progress.guard.retryAt; in.now < retryAt {
 		return action{do: doNothing, until: retryAt}
@@ -203,7 +206,7 @@ func stepQueryGuard(in input) action {
 	return action{do: doQueryGuard}
 }
 
-// earliest returns the earlier of two times; 0 means none.
+// earliest returns the earlier of two times, ignoring one that's 0.
 func earliest(a, b time.Duration) time.Duration {
 	if a == 0 || b != 0 && b < a {
 		return b
@@ -211,8 +214,8 @@ func earliest(a, b time.Duration) time.Duration {
 	return a
 }
 
-// gracefulReasons are the reasons for which a run that this agent has decided to end still gets SIGTERM and its grace
-// period.
+// gracefulReasons are the reasons for which the agent, when it decides to stop a run itself, still gives it SIGTERM and
+// a grace period.
 var gracefulReasons = map[string]bool{
 	reasonNotReady:              true,
 	model.ReasonLeaseExpired:    true,
@@ -223,9 +226,8 @@ var gracefulReasons = map[string]bool{
 	model.ReasonOverMemoryLimit: true,
 }
 
-// stepStop handles a container that must be removed. A run that the cluster considers live gets SIGTERM and its grace
-// period first. A run that has ended for the cluster, or has failed for any reason but gracefulReasons, is killed at
-// once. An unavailable runtime delays neither the end of the grace period nor SIGKILL.
+// stepStop handles a container that must be removed. If the run gets a grace period, it's sent SIGTERM first, and
+// otherwise it's killed immediately. An unavailable runtime neither extends the grace period nor delays SIGKILL.
 func stepStop(in input) action {
 	p := &in.progress
 	mayTerm := in.getsGracePeriod()
@@ -251,7 +253,8 @@ func stepStop(in input) action {
 	return action{do: doNothing, until: p.stop.nextKillAt}
 }
 
-// getsGracePeriod reports whether a container that must stop may still end by itself after SIGTERM.
+// getsGracePeriod reports whether a container that must stop gets a chance to exit on its own after SIGTERM. A run
+// doesn't if the cluster already considers it finished, or if it failed for a reason outside of gracefulReasons.
 func (in *input) getsGracePeriod() bool {
 	p := &in.progress
 	switch {
@@ -263,7 +266,7 @@ func (in *input) getsGracePeriod() bool {
 	return !in.assignment.Phase.IsTerminal()
 }
 
-// stepGone handles a terminal run without a container.
+// stepGone handles a run that has no container and won't get another.
 func stepGone(in input) action {
 	p := &in.progress
 	a := in.assignment
@@ -282,7 +285,7 @@ func stepGone(in input) action {
 	return action{do: doNothing}
 }
 
-// stepCleanUp handles a run with neither assignment nor container.
+// stepCleanUp handles a run that has neither an assignment nor a container.
 func stepCleanUp(in input) action {
 	switch p := &in.progress; {
 	case p.networkAttached:
@@ -300,14 +303,14 @@ func (in *input) isRunning() bool {
 	return in.container != nil && in.container.State == runtime.StateRunning
 }
 
-// mustStop reports whether the run must not have a running container any more.
+// mustStop reports whether the cluster or the agent has decided that the run must stop.
 func (in *input) mustStop() bool {
 	a := in.assignment
 	return a.Desired == model.RunDesiredStopped || a.Phase.IsTerminal() || in.progress.end != nil
 }
 
-// getsNoNewContainer reports whether the run gets no new container. Except for a local restart, a run starts only once:
-// if its container is missing after that, the run has ended without the agent noticing.
+// getsNoNewContainer reports whether it's too late to create a container for the run. Apart from local restarts, a run
+// starts only once. If its container is missing after that, the run has ended without the agent noticing.
 func (in *input) getsNoNewContainer() bool {
 	if in.isRestarting() {
 		return in.mustStop() || in.assignment.RestartPolicy == nil // without a policy, the assignment has no command
@@ -316,7 +319,7 @@ func (in *input) getsNoNewContainer() bool {
 	return in.mustStop() || phase == model.PhaseRunning || phase == model.PhaseStopping || in.progress.lifecycle.StartedMS != 0
 }
 
-// awaitsVolume reports whether the volume of the run is still on its way to this node.
+// awaitsVolume reports whether the run's volume is still on its way to this node.
 func (in *input) awaitsVolume() bool {
 	return in.assignment.Volume != nil && in.assignment.Volume.IsIncoming
 }
@@ -326,12 +329,12 @@ func (in *input) needsProbe() bool {
 	return in.assignment.Spec.Probe != nil && in.phase().CanBecome(model.PhaseRunning)
 }
 
-// owesEndReport reports whether the cluster still has to be told when the run ends.
+// owesEndReport reports whether the cluster is still expecting the run's final report.
 func (in *input) owesEndReport() bool {
 	return in.assignment != nil && !in.assignment.Phase.IsTerminal() && !in.progress.endSent
 }
 
-// phase returns the later of the cluster's phase and the reported phase.
+// phase returns the phase that the cluster has recorded or the one that the agent last reported, whichever is later.
 func (in *input) phase() model.Phase {
 	if in.assignment.Phase.CanBecome(in.progress.phase) {
 		return in.progress.phase
@@ -339,20 +342,22 @@ func (in *input) phase() model.Phase {
 	return in.assignment.Phase
 }
 
-// mayStart reports whether the run has a go-ahead (the leader's permission to start) that is still valid, or
-// needs none.
+// mayStart reports whether the run has a valid go-ahead, which is the leader's permission to start. A local restart
+// doesn't need one.
 func (in *input) mayStart() bool {
 	p := &in.progress
 	return in.isRestarting() || p.goAhead != nil && p.goAhead.Start && in.now-p.goAheadAskedAt <= model.GoAheadWindow
 }
 
-// stopGrace returns the time between SIGTERM and SIGKILL. A quarantined container has the time with which it was created.
+// stopGrace returns the time between SIGTERM and SIGKILL. A quarantined container gets the grace period that it was
+// created with.
 func (in *input) stopGrace() time.Duration {
 	var seconds int64
 	if in.assignment != nil {
 		seconds = in.assignment.Spec.StopGrace
 	} else if in.killOrphan && in.container != nil {
-		seconds, _ = strconv.ParseInt(in.container.Labels[containerspec.LabelStopGrace], 10, 64) // 0 without the label
+		// A container without the label gets no grace period.
+		seconds, _ = strconv.ParseInt(in.container.Labels[containerspec.LabelStopGrace], 10, 64)
 	}
 	return time.Duration(seconds) * time.Second
 }

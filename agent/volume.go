@@ -14,19 +14,19 @@ import (
 	"berth/runtime"
 )
 
-// errNoImageUser reports that the user of the image is unknown. This user must own the results directory of the volume.
+// errNoImageUser reports that the image's user couldn't be determined. That user must own the volume's results
+// directory.
 var errNoImageUser = errors.New("can't determine the image's user")
 
-// errVolumeLost reports that a volume is missing, although the cluster has recorded that the volume exists on this
-// host.
+// errVolumeLost reports that a volume is missing, even though the cluster has recorded it as being on this node.
 var errVolumeLost = errors.New("disk file is missing")
 
 func (r *runner) reportVolumeIncoming(in input) {
 	r.reportDelay(in, model.ReasonVolumeIncoming, "moving the volume to node "+r.agent.cfg.Facts.Name)
 }
 
-// mountDisk mounts the volume of the run, and creates the volume if it is new. A run without a volume gets a temporary
-// disk, so that no run writes to the disk of the host.
+// mountDisk mounts the run's volume, creating it if it's new. A run without a volume gets a temporary disk instead, so
+// that no run writes to the host's filesystem.
 func (p *preparer) mountDisk(ctx context.Context, image string, resources *containerspec.Resources) *failure {
 	id := containerspec.VolumeID(p.assignment)
 	disk := p.diskSpec()
@@ -54,6 +54,7 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 		f.reason = reasonImageInvalid
 		f.message = "can't use image " + p.assignment.Spec.Image
 	case errors.Is(err, errVolumeLost):
+		// The volume is gone, so tell the cluster. Its packed results go too, since a pack must not outlive its volume.
 		f.err = errors.Join(err, p.agent.packs.Delete(id))
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
 		f.permanent = true
@@ -72,7 +73,7 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 	return f
 }
 
-// diskSpec describes the volume of the run, or its temporary disk.
+// diskSpec describes the run's volume, or its temporary disk.
 func (p *preparer) diskSpec() runtime.VolumeSpec {
 	return runtime.VolumeSpec{
 		ID:      containerspec.DiskID(p.run, containerspec.VolumeID(p.assignment)),
@@ -80,6 +81,7 @@ func (p *preparer) diskSpec() runtime.VolumeSpec {
 	}
 }
 
+// tryMount does the work of mountDisk, and fills in resources.Disk and resources.Results.
 func (p *preparer) tryMount(ctx context.Context, image string, resources *containerspec.Resources) error {
 	a := p.assignment
 	volumes := p.agent.cfg.Volumes
@@ -89,6 +91,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 		return err
 	}
 
+	// Mount creates a missing volume. If the volume should already exist, that would hide the loss of the user's data.
 	if a.Volume.OnDisk {
 		if _, err := volumes.Inspect(ctx, a.Volume.ID); errors.Is(err, runtime.ErrNotFound) {
 			return errVolumeLost
@@ -114,7 +117,8 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 
 	resources.Disk = dir
 	results, err := makeUserDir(resultsDir(dir), user)
-	if err != nil { // the run starts all the same, so that its user can free space or remove a file in the way
+	if err != nil {
+		// Start the run anyway, so that its user can free up space or remove a file that's in the way.
 		p.agent.warn("failed to create results directory", err, "run", p.run, "volume", a.Volume.ID)
 	}
 
@@ -122,16 +126,15 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 	return nil
 }
 
-// reportNewVolume reports that the mounted volume of a run exists, unless the cluster has recorded the volume as
-// OnDisk.
+// reportNewVolume tells the cluster that a run's volume now exists, unless it already knows.
 func (a *Agent) reportNewVolume(run *model.Assignment) {
 	if id := containerspec.VolumeID(run); id != "" && !run.Volume.OnDisk {
 		a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, OnDisk: true}}})
 	}
 }
 
-// makeUserDir creates a directory at the top of a disk, unless an earlier run has created it, and gives it to the image's
-// user. Containers can't replace the directory, because they don't see its parent.
+// makeUserDir creates a directory at the top of a disk, unless an earlier run already has, and makes user its owner.
+// Containers can't replace the directory, because they can't see its parent.
 func makeUserDir(dir string, user runtime.User) (string, error) {
 	err := os.Mkdir(dir, 0o700)
 	if err == nil {
@@ -140,6 +143,7 @@ func makeUserDir(dir string, user runtime.User) (string, error) {
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return "", err
 	}
+
 	if info, err := os.Lstat(dir); err != nil || !info.IsDir() {
 		return "", errors.Join(fmt.Errorf("%s isn't a directory", dir), err)
 	}

@@ -12,13 +12,13 @@ import (
 	"berth/model"
 )
 
-// A cluster that was restored from a backup doesn't know the volumes that were created after the backup. So the host
-// keeps a label for each volume, a small file that names the owner, and reports the labels after a restore. The
-// incarnation is a counter of the cluster that rises with each restore.
+// A cluster that was restored from a backup doesn't know about the volumes created since that backup. So the node
+// keeps a label for each volume, a small file that names its owner, and reports the labels after a restore. Each label
+// also records the cluster's incarnation, a counter that goes up with every restore.
 
 func volumeLabelPath(dir, volume string) string { return filepath.Join(dir, "volume-labels", volume) }
 
-// saveVolumeLabel stores whose volume a run has mounted.
+// saveVolumeLabel writes the label for the volume that a run has mounted.
 func saveVolumeLabel(dir string, a *model.Assignment) error {
 	return writeVolumeLabel(dir, a.Volume.ID, model.VolumeLabel{
 		Workspace:   a.Workspace,
@@ -60,8 +60,8 @@ func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView
 		}
 
 		report := model.VolumeReport{ID: v.ID, Found: &label}
-		// IdleMiB is the disk space of an unused volume. It is at least 1, because 0 means that a run may use the volume.
 		if !v.Mounted {
+			// Report at least 1 MiB, because 0 means that a run may be using the volume.
 			report.IdleMiB = max(1, v.DiskMiB)
 		}
 		a.reports.Add(model.Report{Volumes: []model.VolumeReport{report}})

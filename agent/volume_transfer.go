@@ -12,8 +12,8 @@ import (
 	"berth/runtime"
 )
 
-// BackupsDir returns the directory below Config.Dir with the backups that a node keeps for other nodes. The backups count as
-// storage, so they are on the disk of the volumes.
+// BackupsDir returns the directory under Config.Dir where a node keeps backups for other nodes. Backups count against
+// the node's storage, so they're on the same disk as the volumes.
 func BackupsDir(dir string) string { return filepath.Join(dir, "volumes", "backups") }
 
 // Disks implements model.NodeService.
@@ -35,7 +35,8 @@ func (a *Agent) newTransfers() *disktransfer.Service {
 	})
 }
 
-// setTransferOrders passes on the orders, and ends the file containers of moving volumes.
+// setTransferOrders tells the transfer service which volumes to send and receive. It stops the file containers of
+// volumes that are moving, since a move blocks writes.
 func (a *Agent) setTransferOrders(orders *model.NodeOrders) {
 	a.transfers.SetOrders(orders.SendVolumes, orders.ReceiveVolumes)
 	for _, order := range orders.SendVolumes {
@@ -45,7 +46,8 @@ func (a *Agent) setTransferOrders(orders *model.NodeOrders) {
 	}
 }
 
-// pauseFor returns the function that pauses the run on a volume; nil: no run is running there, or the run must stop.
+// pauseFor returns a function that pauses the run that's using a volume. It returns nil if no run is running there, or
+// if the run is being stopped.
 func (a *Agent) pauseFor(volume string) runtime.Pause {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -63,10 +65,11 @@ func (a *Agent) pauseFor(volume string) runtime.Pause {
 	return nil
 }
 
-// scheduleThaw lets the guard end the pause of a run, in case this process dies.
+// scheduleThaw asks the guard to resume a paused run later, in case berthd dies before it can.
 func (a *Agent) scheduleThaw(ctx context.Context, run string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	container, err := a.cfg.Runtime.Inspect(ctx, run)
 	if err != nil {
 		return err
