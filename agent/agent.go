@@ -144,18 +144,27 @@ type Agent struct {
 	offline         atomic.Bool     // set once heartbeats have been failing for offlineAfter
 	heartbeatNow    chan struct{}   // wakes sendHeartbeats
 
-	reportedFacts       atomic.Pointer[model.NodeFacts] // nil before the first report
-	hubCaches           atomic.Pointer[[]string]        // see Config.HubCaches
-	refusesMemberImages atomic.Bool                     // this host stores no images that members of workspaces have imported
+	// reportedFacts holds the facts last sent to the cluster, or nil before the first report.
+	reportedFacts atomic.Pointer[model.NodeFacts]
 
-	mu               sync.Mutex               // guards all fields below, and the fields of the runners that say so
-	view             clusterView              // the latest assignments and orders
-	containersListed bool                     // since the agent's start or the cluster's last restore
-	containers       map[string]runtime.State // as the runtime listed them last
-	runners          map[string]*runner       // by run or container
-	synced           chan struct{}            // closed once every assignment and every container has a runner
-	orphans          map[string]model.Orphan  // containers without an assignment, left running for an operator
-	stats            Stats
+	// These fields hold the current values of the Settings with the same names.
+	hubCaches           atomic.Pointer[[]string]
+	refusesMemberImages atomic.Bool
+
+	// mu guards the fields below, and the runner fields that are marked as guarded by it.
+	mu   sync.Mutex
+	view clusterView
+	// containersListed is true once the runtime has listed its containers. It's cleared when the agent restarts.
+	containersListed bool
+	// containers is the runtime's latest listing, keyed by container ID.
+	containers map[string]runtime.State
+	// runners is keyed by run ID, which is also the ID of the run's container.
+	runners map[string]*runner
+	// synced is closed once every assignment and every container has a runner.
+	synced chan struct{}
+	// orphans holds the containers without an assignment that were left running for an operator to decide on.
+	orphans map[string]model.Orphan
+	stats   Stats
 }
 
 // New creates an Agent. It fails if the files in cfg.Dir can't be read.
@@ -174,13 +183,13 @@ func New(cfg Config) (*Agent, error) {
 		file.MovePorts(cfg.Publish.Replace)
 	}
 
-	store, err := uploads.Open(filepath.Join(cfg.Dir, "uploads"))
+	uploadStore, err := uploads.Open(filepath.Join(cfg.Dir, "uploads"))
 	if err != nil {
 		return nil, err
 	}
 
 	a := &Agent{
-		uploads:      store,
+		uploads:      uploadStore,
 		backups:      cmp.Or(cfg.Backups, backupstore.NewDir(BackupsDir(cfg.Dir))),
 		cfg:          cfg,
 		checkpoint:   file,
@@ -198,7 +207,8 @@ func New(cfg Config) (*Agent, error) {
 		orphans:      map[string]model.Orphan{},
 	}
 
-	if a.code, err = code.New(code.Config{Dir: filepath.Join(cfg.Dir, "code"), IsLocked: a.mayUseDisk, Log: cfg.Log}); err != nil {
+	a.code, err = code.New(code.Config{Dir: filepath.Join(cfg.Dir, "code"), IsLocked: a.mayUseDisk, Log: cfg.Log})
+	if err != nil {
 		return nil, err
 	}
 
@@ -231,7 +241,9 @@ func (a *Agent) addParts() {
 
 	a.results = results.New(a.LogPath)
 	a.Service = images.NewService(a.images)
-	a.collector, a.files = a.newCollector(), a.newFileContainers()
+	a.collector = a.newCollector()
+	a.files = a.newFileContainers()
+
 	a.devices = devices.New(cfg.Devices, devices.Host{
 		Name:       cfg.Facts.Name,
 		BootID:     cfg.BootID,
@@ -305,10 +317,23 @@ func (a *Agent) run(ctx context.Context) error {
 	a.shares.Announce()
 
 	group.Go(func() error { return a.watchAssignments(ctx) })
-	for _, loop := range []func(context.Context){
-		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure,
-		a.collector.Run, a.caches.Run, a.code.Run, a.images.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run, a.transfers.Run,
-	} {
+
+	loops := []func(context.Context){
+		a.monitorHost,
+		a.sendHeartbeats,
+		a.sendReports,
+		a.measure,
+		a.collector.Run,
+		a.caches.Run,
+		a.code.Run,
+		a.images.Run,
+		a.files.Run,
+		a.devices.Run,
+		a.shares.Run,
+		a.disk.Run,
+		a.transfers.Run,
+	}
+	for _, loop := range loops {
 		group.Go(func() error {
 			loop(ctx)
 			return nil
@@ -326,12 +351,15 @@ func (a *Agent) LogPath(run string) string {
 func (a *Agent) IsDeviceHeld(device string) bool { return a.checkpoint.IsDeviceHeld(device) }
 
 // CheckGPUHealth implements model.NodeService.
-func (a *Agent) CheckGPUHealth(ctx context.Context, request model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
+func (a *Agent) CheckGPUHealth(
+	ctx context.Context, request model.HealthCheckRequest,
+) ([]model.DeviceHealthCheck, error) {
 	return a.devices.HealthCheck(ctx, request)
 }
 
 func (a *Agent) runtimeUnavailable(err error) error {
-	return model.Errorf(model.CodeUnavailable, "container runtime on node %s isn't responding: %v", a.cfg.Facts.Name, err).
+	return model.Errorf(model.CodeUnavailable,
+		"container runtime on node %s isn't responding: %v", a.cfg.Facts.Name, err).
 		Advise("Try again when `berth admin node ls` shows the node as ready")
 }
 

@@ -41,7 +41,8 @@ func (v *clusterView) hasAssignments() bool { return v.received || v.cachedIncar
 
 // watchAssignments keeps the assignments up to date until ctx is done.
 func (a *Agent) watchAssignments(ctx context.Context) error {
-	for failures := 0; ctx.Err() == nil; {
+	failures := 0
+	for ctx.Err() == nil {
 		view, err := a.cfg.Cluster.Assignments(ctx, a.view.at)
 		if err != nil {
 			failures++
@@ -87,7 +88,9 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	if a.view.clusterID == view.Cluster && view.At.Less(a.view.at) || !a.view.received && !view.Snapshot {
+	outdated := a.view.clusterID == view.Cluster && view.At.Less(a.view.at)
+	missingSnapshot := !a.view.received && !view.Snapshot
+	if outdated || missingSnapshot {
 		return false
 	}
 	if !a.checkpoint.AcceptView(view.Cluster, view.At) {
@@ -112,7 +115,9 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 			retry.Notify(r.wake)
 		}
 		if next[run] != a.view.assignments[run] {
-			r.ordersChanged = r.ordersChanged || ordersOf(next[run]) != ordersOf(a.view.assignments[run])
+			if ordersOf(next[run]) != ordersOf(a.view.assignments[run]) {
+				r.ordersChanged = true
+			}
 			retry.Notify(r.wake)
 		}
 	}
@@ -157,7 +162,11 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	}
 
 	a.view.unsettledRuns = view.UnsettledRuns
-	a.checkpoint.RetainRuns(func(run string) bool { return next[run] != nil || slices.Contains(view.UnsettledRuns, run) })
+
+	// Forget the runs that the cluster won't ask about again.
+	a.checkpoint.RetainRuns(func(run string) bool {
+		return next[run] != nil || slices.Contains(view.UnsettledRuns, run)
+	})
 	return true
 }
 

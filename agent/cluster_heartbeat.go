@@ -21,14 +21,15 @@ const (
 func (a *Agent) sendHeartbeats(ctx context.Context) {
 	var lastWarning, lastSaved, lastAnswered time.Duration
 	for ctx.Err() == nil {
-		b := a.newHeartbeat()
+		heartbeat := a.newHeartbeat()
 		now := a.cfg.Boottime()
 		if lastSaved == 0 || now >= lastSaved+saveLifetimeInterval {
 			lastSaved = now
-			a.saveLifetimes(b.Runs)
+			a.saveLifetimes(heartbeat.Runs)
 		}
 
-		if err := a.sendHeartbeat(ctx, b); err == nil {
+		err := a.sendHeartbeat(ctx, heartbeat)
+		if err == nil {
 			a.addStartupTime(min(now-lastAnswered, model.HeartbeatInterval))
 			lastWarning = 0
 			lastAnswered = now
@@ -37,7 +38,9 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 			a.warn("heartbeat failed, so leases aren't being renewed; will retry", err)
 		}
 
-		if a.offline.Store(now-lastAnswered >= offlineAfter); a.offline.Load() {
+		offline := now-lastAnswered >= offlineAfter
+		a.offline.Store(offline)
+		if offline {
 			a.stopEndedGangs()
 		}
 
@@ -49,14 +52,18 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 // needsHeartbeat reports whether a view calls for an immediate heartbeat. A snapshot marks first contact, so earlier
 // heartbeats may have failed. And the leader needs a heartbeat to convert a lease's end to this boot's clock.
 func (a *Agent) needsHeartbeat(view *model.AssignmentView) bool {
-	return view.Snapshot ||
-		slices.ContainsFunc(view.Upsert, func(as model.Assignment) bool { return as.Lease != nil && as.Lease.End.BootID != a.cfg.BootID })
+	if view.Snapshot {
+		return true
+	}
+	return slices.ContainsFunc(view.Upsert, func(assignment model.Assignment) bool {
+		return assignment.Lease != nil && assignment.Lease.End.BootID != a.cfg.BootID
+	})
 }
 
-func (a *Agent) sendHeartbeat(ctx context.Context, b model.Heartbeat) error {
+func (a *Agent) sendHeartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	return a.cfg.Cluster.Heartbeat(ctx, b)
+	return a.cfg.Cluster.Heartbeat(ctx, heartbeat)
 }
 
 // newHeartbeat returns a heartbeat that lists the active runs and their current lifetimes.
@@ -64,15 +71,16 @@ func (a *Agent) newHeartbeat() model.Heartbeat {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	b := model.Heartbeat{Node: a.cfg.Node, Stamp: a.stamp()}
+	heartbeat := model.Heartbeat{Node: a.cfg.Node, Stamp: a.stamp()}
 	for _, run := range slices.Sorted(maps.Keys(a.runners)) {
-		if assignment := a.view.assignments[run]; assignment == nil || assignment.Phase.IsTerminal() {
+		assignment := a.view.assignments[run]
+		if assignment == nil || assignment.Phase.IsTerminal() {
 			continue
 		}
 
 		r := a.runners[run]
-		lived := a.lifetimeAt(r, b.Stamp.BoottimeMS)
-		b.Runs = append(b.Runs, model.RunLifetime{
+		lived := a.lifetimeAt(r, heartbeat.Stamp.BoottimeMS)
+		heartbeat.Runs = append(heartbeat.Runs, model.RunLifetime{
 			Run:       run,
 			LivedMS:   lived,
 			EndMS:     r.process.leaseEndMS,
@@ -80,5 +88,5 @@ func (a *Agent) newHeartbeat() model.Heartbeat {
 			PulledMiB: r.startup.pulledMiB,
 		})
 	}
-	return b
+	return heartbeat
 }

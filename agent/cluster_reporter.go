@@ -14,7 +14,9 @@ func (a *Agent) sendReports(ctx context.Context) {
 	failures := 0
 	a.reports.Run(ctx, func(ctx context.Context, batch model.Report) error {
 		batch = batch.WithinLimits()
-		batch.Node, batch.Stamp = a.cfg.Node, a.stamp()
+		batch.Node = a.cfg.Node
+		batch.Stamp = a.stamp()
+
 		err := a.cfg.Cluster.Report(ctx, a.fitReport(batch))
 		if reports.IsRefusal(err) {
 			a.count(&a.stats.ReportFailures)

@@ -23,8 +23,12 @@ var (
 func (a *Agent) isRestored(view *model.AssignmentView) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.view.hasAssignments() &&
-		(view.Cluster != a.view.clusterID || view.At.Incarnation > max(a.view.at.Incarnation, a.view.cachedIncarnation))
+
+	if !a.view.hasAssignments() {
+		return false
+	}
+	knownIncarnation := max(a.view.at.Incarnation, a.view.cachedIncarnation)
+	return view.Cluster != a.view.clusterID || view.At.Incarnation > knownIncarnation
 }
 
 // reset clears everything but the checkpoint. The agent's goroutines must have exited, but other packages may still be

@@ -21,8 +21,9 @@ var errDriverSlow = errors.New("GPU driver timed out")
 
 // needsDeviceCheck reports whether the run's GPUs must be checked before it can start.
 func (in *input) needsDeviceCheck() bool {
-	at := in.progress.devicesCheckedAt
-	return len(in.assignment.Devices) > 0 && (at == 0 || in.now-at > deviceCheckValidity)
+	checkedAt := in.progress.devicesCheckedAt
+	due := checkedAt == 0 || in.now-checkedAt > deviceCheckValidity
+	return len(in.assignment.Devices) > 0 && due
 }
 
 // checkDevices starts a task that checks whether the run's GPUs are usable. If they aren't, the run is requeued.
@@ -40,9 +41,11 @@ func (r *runner) checkDevices(ctx context.Context, in input) {
 
 // finishDeviceCheck stores the result of checkDevices.
 func (r *runner) finishDeviceCheck(in input, fault gpu.Fault, err error) {
-	// During the reset of one GPU, no GPU of the host can be read. The run waits for its end, whatever maxDeviceChecks
-	// says.
-	if errors.Is(err, gpu.ErrResetting) || err != nil && r.failures < maxDeviceChecks-1 {
+	// While one GPU is being reset, none of the node's GPUs can be queried. The run waits for the reset to finish,
+	// regardless of maxDeviceChecks.
+	resetting := errors.Is(err, gpu.ErrResetting)
+	attemptsLeft := r.failures < maxDeviceChecks-1
+	if err != nil && (resetting || attemptsLeft) {
 		r.retryLater("check GPUs", err)
 		return
 	}

@@ -21,20 +21,27 @@ func (use gpuUse) decidedMS(ageMS int64) int64 {
 	if use.broken {
 		return ageMS
 	}
-	// Return at least 1 ms. After a lifetime of 0, addLifetime would count the time that is left out here as used, even
-	// if the GPUs turn out to be broken.
-	return max(ageMS-min(use.unanswered, maxUndecidedTime).Milliseconds(), min(ageMS, 1))
+
+	withheldMS := min(use.unanswered, maxUndecidedTime).Milliseconds()
+
+	// Report at least 1 ms. After a lifetime of 0, addLifetime would count the withheld time as used, even if the GPUs
+	// turned out to be broken.
+	floorMS := min(ageMS, 1)
+	return max(ageMS-withheldMS, floorMS)
 }
 
 // addLifetime advances the process's lifetime to livedMS. Depending on use, the added time counts as broken or idle.
 func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
 	added := livedMS - s.livedMS
-	switch {
-	case added <= 0 || s.livedMS == 0:
-	case use.broken:
-		s.unused.BrokenMS += added
-	case use.total > 0:
-		s.unused.IdleMS += added * int64(use.idle) / int64(use.total)
+
+	// The first measurement always counts as used, because the agent may have adopted a container that had been
+	// running for a while.
+	if added > 0 && s.livedMS != 0 {
+		if use.broken {
+			s.unused.BrokenMS += added
+		} else if use.total > 0 {
+			s.unused.IdleMS += added * int64(use.idle) / int64(use.total)
+		}
 	}
 	s.livedMS = max(s.livedMS, livedMS)
 }

@@ -10,9 +10,10 @@ import (
 )
 
 // reportFacts reports this node's properties to the cluster, if they have changed since the last report.
-func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *hostReport) (err error) {
+func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *hostReport) error {
 	facts := a.cfg.Facts
-	facts.BootID, facts.PublishAddress = a.cfg.BootID, a.cfg.Publish.Address()
+	facts.BootID = a.cfg.BootID
+	facts.PublishAddress = a.cfg.Publish.Address()
 	facts.Runtime = info.Name + " " + info.Version
 	facts.Weakness = info.Weakness
 	if info.Runc != "" {
@@ -20,9 +21,11 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	}
 
 	if a.cfg.Storage != nil {
-		if facts.StorageMiB, err = a.cfg.Storage(); err != nil {
+		storageMiB, err := a.cfg.Storage()
+		if err != nil {
 			return err
 		}
+		facts.StorageMiB = storageMiB
 	}
 
 	if a.cfg.GangAddress != nil {
@@ -62,14 +65,21 @@ func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 	used, faster, err := a.cfg.Interfaces(facts.GangAddress)
 	if err != nil {
 		a.warn("failed to list network interfaces", err)
-		used, faster = a.Facts().GangInterface, a.Facts().FasterInterface
+
+		// Keep the previous values. The cluster warns whenever a node starts reporting a faster interface than the
+		// one that gangs use, so clearing them for a moment would repeat the warning.
+		previous := a.Facts()
+		used = previous.GangInterface
+		faster = previous.FasterInterface
 	}
 	facts.GangInterface = used
 	facts.FasterInterface = faster
 }
 
 // Facts returns this node's properties as last reported, or the configured ones before the first report.
-func (a *Agent) Facts() *model.NodeFacts { return cmp.Or(a.reportedFacts.Load(), &a.cfg.Facts) }
+func (a *Agent) Facts() *model.NodeFacts {
+	return cmp.Or(a.reportedFacts.Load(), &a.cfg.Facts)
+}
 
 // Warnings returns the problems that only this node knows about.
 func (a *Agent) Warnings(context.Context) ([]model.StatusWarning, error) {

@@ -45,12 +45,14 @@ func (a *Agent) newCollector() *gc.Collector {
 func (a *Agent) deletionOrders() (gc.Orders, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return gc.Orders{
+
+	orders := gc.Orders{
 		Volumes:         a.view.volumesToDelete,
 		Trims:           a.view.volumesToTrim,
 		Logs:            a.view.logsToDelete,
 		Images:          a.view.imagesToDelete,
 		WithdrawnImages: a.view.withdrawnImages,
 		PinnedImages:    a.view.pinnedImages,
-	}, a.view.received && a.containersListed
+	}
+	return orders, a.view.received && a.containersListed
 }

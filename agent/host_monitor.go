@@ -24,7 +24,8 @@ type hostReport struct {
 // while the node isn't ready.
 func (a *Agent) monitorHost(ctx context.Context) {
 	var reported hostReport
-	for failures := 0; ctx.Err() == nil; {
+	failures := 0
+	for ctx.Err() == nil {
 		readiness := a.checkHost(ctx, &reported)
 		if readiness.Ready {
 			readiness = a.disk.Readiness()
@@ -53,7 +54,8 @@ func (a *Agent) monitorHost(ctx context.Context) {
 			}
 
 			a.reports.Add(report)
-			a.cfg.Log.Info("node readiness changed", "ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
+			a.cfg.Log.Info("node readiness changed",
+				"ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
 		}
 
 		// Do this after the report, so that a run that's requeued because of the fault isn't placed here again.
@@ -88,9 +90,9 @@ func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness
 
 	ready := model.Readiness{Ready: true}
 	now := a.cfg.Boottime()
-	hasChanged := a.hardwareChanged.Swap(false)
-	readsDevices := hasChanged || last.hardwareCheckedAt == 0 || now >= last.hardwareCheckedAt+hardwareInterval
-	if readsDevices {
+	changed := a.hardwareChanged.Swap(false)
+	hardwareDue := changed || last.hardwareCheckedAt == 0 || now >= last.hardwareCheckedAt+hardwareInterval
+	if hardwareDue {
 		if err := a.checkHardware(ctx, info, last); err != nil {
 			ready = notReadyForGPU(err)
 		}
@@ -106,15 +108,18 @@ func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness
 	if err != nil {
 		return notReadyForRuntime(err)
 	}
-	if list, err = a.files.RemoveLeftovers(ctx, list); err != nil {
+	list, err = a.files.RemoveLeftovers(ctx, list)
+	if err != nil {
 		return notReadyForRuntime(err)
 	}
-	if list, err = a.devices.RemoveLeftoverTest(ctx, list); err != nil {
+	list, err = a.devices.RemoveLeftoverTest(ctx, list)
+	if err != nil {
 		return notReadyForRuntime(err)
 	}
-
 	a.updateContainers(list)
-	if readsDevices { // after updateContainers, so that processes of runs aren't taken for processes outside of berth
+
+	// This must follow updateContainers, or the runs' own processes would be mistaken for foreign ones.
+	if hardwareDue {
 		if err := a.devices.FindForeignUse(ctx); err != nil {
 			a.warn("failed to check for other processes on GPUs", err)
 		}

@@ -16,28 +16,36 @@ import (
 type hostRuns struct{ agent *Agent }
 
 // IsManaged reports whether the agent has a runner, an assignment or a container with this ID.
-func (r hostRuns) IsManaged(id string) bool {
-	a := r.agent
+func (n hostRuns) IsManaged(id string) bool {
+	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.runners[id] != nil || a.view.assignments[id] != nil || a.containers[id] != ""
 }
 
 // HasContainer reports whether the run has a container or may still get one, and so may still write output or results.
-func (r hostRuns) HasContainer(run string) bool {
-	a := r.agent
+func (n hostRuns) HasContainer(run string) bool {
+	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	w := a.runners[run]
+
+	if a.containers[run] != "" {
+		return true
+	}
+	if r := a.runners[run]; r != nil && r.containerState != "" {
+		return true
+	}
 	assignment := a.view.assignments[run]
-	return a.containers[run] != "" || w != nil && w.containerState != "" || assignment != nil && !assignment.Phase.IsTerminal()
+	return assignment != nil && !assignment.Phase.IsTerminal()
 }
 
 // UsesImage reports whether any assignment refers to the image, by digest or by reference.
-func (r hostRuns) UsesImage(image runtime.Image) bool {
-	r.agent.mu.Lock()
-	defer r.agent.mu.Unlock()
-	for _, assignment := range r.agent.view.assignments {
+func (n hostRuns) UsesImage(image runtime.Image) bool {
+	a := n.agent
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	for _, assignment := range a.view.assignments {
 		if assignment.Spec.ImageDigest == image.Digest || assignment.Spec.Image == image.Reference {
 			return true
 		}
@@ -46,8 +54,8 @@ func (r hostRuns) UsesImage(image runtime.Image) bool {
 }
 
 // WaitUntilSynced waits for an agent that has just started to load its runs. It gives up after readyTimeout.
-func (r hostRuns) WaitUntilSynced(ctx context.Context) error {
-	a := r.agent
+func (n hostRuns) WaitUntilSynced(ctx context.Context) error {
+	a := n.agent
 	a.mu.Lock()
 	synced := a.synced
 	a.mu.Unlock()
@@ -72,36 +80,39 @@ func (r hostRuns) WaitUntilSynced(ctx context.Context) error {
 }
 
 // CheckRunning returns an API error unless the run's container is running.
-func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
-	if err := r.WaitUntilSynced(ctx); err != nil {
+func (n hostRuns) CheckRunning(ctx context.Context, run string) error {
+	if err := n.WaitUntilSynced(ctx); err != nil {
 		return err
 	}
 
-	a := r.agent
-	// A helper container that serves the files of an ended run counts as running.
+	// A file container, which serves the files of a finished run, counts as running.
+	a := n.agent
 	if a.files.IsOpen(run) {
 		return nil
 	}
 
 	a.mu.Lock()
-	assignment, known := a.view.assignments[run], a.containerState(run)
+	assignment := a.view.assignments[run]
+	state := a.containerState(run)
 	a.mu.Unlock()
 
-	if known == runtime.StateCreated { // the program already runs and prints while the runner waits for the answer to its start
+	// The process can be running and printing output before the runner's call to Start returns, so ask the runtime.
+	if state == runtime.StateCreated {
 		if c, err := a.cfg.Runtime.Inspect(ctx, run); err == nil {
-			known = c.State
+			state = c.State
 		}
 	}
 
 	switch {
-	case assignment == nil && known == "":
+	case assignment == nil && state == "":
 		return model.Errorf(model.CodeNotFound, "run %s not found on node %s", run, a.cfg.Facts.Name)
-	case known == runtime.StateRunning && a.disk.IsFull():
-		return model.Errorf(model.CodeUnavailable, "container is frozen because node %s is out of disk space", a.cfg.Facts.Name).
+	case state == runtime.StateRunning && a.disk.IsFull():
+		return model.Errorf(model.CodeUnavailable,
+			"container is frozen because node %s is out of disk space", a.cfg.Facts.Name).
 			Advise("It will resume once space has been freed")
-	case known == runtime.StateRunning:
+	case state == runtime.StateRunning:
 		return a.disk.WaitUntilResumed(ctx, run) // no command can start in a paused container
-	case known == runtime.StateExited || assignment == nil || assignment.Phase.IsTerminal():
+	case state == runtime.StateExited || assignment == nil || assignment.Phase.IsTerminal():
 		return model.Errorf(model.CodeConflict, "run has already finished").
 			Advise("Start the instance again")
 	}
@@ -111,8 +122,8 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 }
 
 // Redact removes a run's secrets from err.
-func (r hostRuns) Redact(run string, err error) error {
-	a := r.agent
+func (n hostRuns) Redact(run string, err error) error {
+	a := n.agent
 	a.mu.Lock()
 	var secrets map[string]model.Secret
 	if r := a.runners[run]; r != nil {
@@ -123,20 +134,31 @@ func (r hostRuns) Redact(run string, err error) error {
 }
 
 // HasEnded reports whether the run's process has exited, or will never start.
-func (r hostRuns) HasEnded(run string) bool {
-	a := r.agent
+func (n hostRuns) HasEnded(run string) bool {
+	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	assignment, w, known := a.view.assignments[run], a.runners[run], a.containerState(run)
-	return (known == "" || known == runtime.StateExited) && (assignment == nil || assignment.Phase.IsTerminal() || w == nil || w.hasRun)
+
+	if state := a.containerState(run); state != "" && state != runtime.StateExited {
+		return false
+	}
+
+	assignment := a.view.assignments[run]
+	r := a.runners[run]
+	return assignment == nil || assignment.Phase.IsTerminal() || r == nil || r.hasRun
 }
 
 // HasLogWriter reports whether the run's log may still get more output.
-func (r hostRuns) HasLogWriter(run string) bool {
-	r.agent.mu.Lock()
-	defer r.agent.mu.Unlock()
-	w := r.agent.runners[run]
-	return r.agent.containerState(run) != "" && (w == nil || !w.logComplete)
+func (n hostRuns) HasLogWriter(run string) bool {
+	a := n.agent
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.containerState(run) == "" {
+		return false
+	}
+	r := a.runners[run]
+	return r == nil || !r.logComplete
 }
 
 // containerState returns the last known state of a run's container, or "" if it has none. The caller must hold a.mu.
@@ -148,8 +170,8 @@ func (a *Agent) containerState(run string) runtime.State {
 }
 
 // OwnsCgroup reports whether a cgroup belongs to one of this agent's containers.
-func (r hostRuns) OwnsCgroup(cgroup string) bool {
-	a := r.agent
+func (n hostRuns) OwnsCgroup(cgroup string) bool {
+	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -168,8 +190,8 @@ func (r hostRuns) OwnsCgroup(cgroup string) bool {
 }
 
 // PlacedOn returns a run that the cluster has placed on the device, or "" if there is none.
-func (r hostRuns) PlacedOn(device string) string {
-	a := r.agent
+func (n hostRuns) PlacedOn(device string) string {
+	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -182,8 +204,8 @@ func (r hostRuns) PlacedOn(device string) string {
 }
 
 // WithGPUs returns the assignments that have GPUs, sorted by run ID.
-func (r hostRuns) WithGPUs() (list []*model.Assignment) {
-	a := r.agent
+func (n hostRuns) WithGPUs() (list []*model.Assignment) {
+	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -198,16 +220,25 @@ func (r hostRuns) WithGPUs() (list []*model.Assignment) {
 
 // TakeProgramError decides whether to report a GPU error that a run's own process caused. If so, it returns the run's
 // assignment, and otherwise nil. It allows one report per model.ProgramErrorInterval for each run.
-func (r hostRuns) TakeProgramError(run string) *model.Assignment {
-	a := r.agent
+func (n hostRuns) TakeProgramError(run string) *model.Assignment {
+	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	w, assignment, now := a.runners[run], a.view.assignments[run], a.cfg.Boottime()
-	if w == nil || assignment == nil || !w.hasRun || assignment.Desired == model.RunDesiredStopped ||
-		w.programErrorAt != 0 && now-w.programErrorAt < model.ProgramErrorInterval {
+
+	r := a.runners[run]
+	assignment := a.view.assignments[run]
+	now := a.cfg.Boottime()
+	if r == nil || assignment == nil || !r.hasRun {
 		return nil
 	}
-	w.programErrorAt = now
+	if assignment.Desired == model.RunDesiredStopped {
+		return nil // the driver also reports an error when berth stops a process
+	}
+	if r.programErrorAt != 0 && now-r.programErrorAt < model.ProgramErrorInterval {
+		return nil
+	}
+
+	r.programErrorAt = now
 	return assignment
 }
 

@@ -81,15 +81,18 @@ func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error
 	defer cancel()
 	if !sentByGuard && !r.progress.stop.termSent {
 		r.writeShutdownNotice(in, killAt)
-		// The run keeps its grace period even if this fails, as in any other stop.
-		if err := a.cfg.Runtime.Signal(waitCtx, r.run, r.container.StopSignal); err != nil && !errors.Is(err, runtime.ErrNotRunning) {
+		err := a.cfg.Runtime.Signal(waitCtx, r.run, r.container.StopSignal)
+		if err != nil && !errors.Is(err, runtime.ErrNotRunning) {
+			// The run still gets its grace period, as in any other stop.
 			a.warn("failed to send SIGTERM for node shutdown", err, "run", r.run)
 		}
 	}
 
 	if _, err := a.cfg.Runtime.Wait(waitCtx, r.run); err != nil {
-		<-waitCtx.Done() // if the runtime has failed, the program may still be saving its work
-		a.cfg.Log.Warn("run didn't exit in time for node shutdown; sending SIGKILL", "run", r.run, "grace", words.Duration(grace))
+		// If Wait failed because the runtime is down, the process may still be saving its work.
+		<-waitCtx.Done()
+		a.cfg.Log.Warn("run didn't exit in time for node shutdown; sending SIGKILL",
+			"run", r.run, "grace", words.Duration(grace))
 
 		killCtx, cancel := context.WithTimeout(ctx, killTimeout)
 		defer cancel()

@@ -25,28 +25,52 @@ func (in *input) nowMS() int64 { return in.now.Milliseconds() }
 
 // wantedDeadlines returns the deadlines that the run should have now.
 func (in *input) wantedDeadlines() (lease, maxDuration checkpoint.Deadline) {
-	a := in.assignment
-	stored := &in.progress.lifecycle
-	if l := a.Lease; l != nil {
-		lease = stored.Lease
-		if l.End.BootID == in.bootID && (l.End.BoottimeMS > lease.Kill || l.IsShortened && l.End.BoottimeMS < lease.Kill) {
-			lease = checkpoint.Deadline{Term: l.GraceStartMS(a.Spec.StopGrace), Kill: l.End.BoottimeMS}
-		}
+	return in.leaseDeadline(), in.maxDurationDeadline()
+}
+
+// leaseDeadline returns the deadline that the run's lease implies, or the zero value if it has no lease.
+func (in *input) leaseDeadline() checkpoint.Deadline {
+	lease := in.assignment.Lease
+	if lease == nil {
+		return checkpoint.Deadline{}
 	}
 
-	if limit := a.Spec.MaxDuration * 1000; limit > 0 {
-		started := cmp.Or(stored.FirstStartedMS, stored.StartedMS)
-		maxDuration.Kill = started + limit
-		if started == 0 {
-			latest := in.nowMS() + actionTimeout.Milliseconds() + limit // latest end if Start is called now
-			maxDuration.Kill = stored.Max.Kill                          // an earlier estimate stays while it is late enough
-			if maxDuration.Kill < latest {
-				maxDuration.Kill = in.nowMS() + startSlack.Milliseconds() + limit
-			}
-		}
-		maxDuration.Term = maxDuration.Kill - a.Spec.MaxDurationGrace().Milliseconds()
+	// An expiry that was measured on another boot's clock means nothing on this one.
+	stored := in.progress.lifecycle.Lease
+	if lease.End.BootID != in.bootID {
+		return stored
 	}
-	return lease, maxDuration
+
+	// The deadline only moves earlier if the cluster says that it shortened the lease.
+	extended := lease.End.BoottimeMS > stored.Kill
+	shortened := lease.IsShortened && lease.End.BoottimeMS < stored.Kill
+	if !extended && !shortened {
+		return stored
+	}
+	return checkpoint.Deadline{Term: lease.GraceStartMS(in.assignment.Spec.StopGrace), Kill: lease.End.BoottimeMS}
+}
+
+// maxDurationDeadline returns the deadline that the run's max_duration implies, or the zero value if it has none.
+func (in *input) maxDurationDeadline() checkpoint.Deadline {
+	spec := &in.assignment.Spec
+	limitMS := spec.MaxDuration * 1000
+	if limitMS <= 0 {
+		return checkpoint.Deadline{}
+	}
+
+	stored := &in.progress.lifecycle
+	startedMS := cmp.Or(stored.FirstStartedMS, stored.StartedMS)
+	kill := startedMS + limitMS
+	if startedMS == 0 {
+		// The process hasn't started, so estimate. Keep the previous estimate for as long as it would leave the run
+		// its full time even after the slowest possible start.
+		kill = stored.Max.Kill
+		needed := in.nowMS() + actionTimeout.Milliseconds() + limitMS
+		if kill < needed {
+			kill = in.nowMS() + startSlack.Milliseconds() + limitMS
+		}
+	}
+	return checkpoint.Deadline{Term: kill - spec.MaxDurationGrace().Milliseconds(), Kill: kill}
 }
 
 // awaitsLease reports whether the run can't start yet, because its lease hasn't been granted or is about to expire.
@@ -54,32 +78,46 @@ func (in *input) awaitsLease() bool {
 	if in.assignment.Lease == nil {
 		return false
 	}
-	lease, _ := in.wantedDeadlines()
+	lease := in.leaseDeadline()
 	return lease.Kill == 0 || in.nowMS() >= lease.Term
 }
 
 // needsDeadlineUpdate reports whether the guard's copy of the deadline is out of date, or may be missing.
 func (in *input) needsDeadlineUpdate() bool {
-	l := &in.progress.lifecycle
+	stored := &in.progress.lifecycle
 	lease, maxDuration := in.wantedDeadlines()
-	end, _ := l.Deadline()
-	return lease != l.Lease || maxDuration != l.Max || in.progress.guard.deadlineUnknown && end.Kill != 0
+	if lease != stored.Lease || maxDuration != stored.Max {
+		return true
+	}
+	deadline, _ := stored.Deadline()
+	return deadline.Kill != 0 && in.progress.guard.deadlineUnknown
 }
 
 // needsGuardQuery reports whether the agent must fetch the guard's entry for the run.
 func (in *input) needsGuardQuery() bool {
 	p := &in.progress
-	end, _ := p.lifecycle.Deadline()
-	ended := in.container == nil || in.container.State == runtime.StateExited
+	if p.guard.queried || p.end != nil {
+		return false
+	}
+	if deadline, _ := p.lifecycle.Deadline(); deadline.Kill != 0 {
+		return true
+	}
+
+	// Even if the agent has no deadline on record, the guard may have stopped a run that has a time limit.
+	exited := in.container == nil || in.container.State == runtime.StateExited
 	limited := in.assignment.Lease != nil || in.assignment.Spec.MaxDuration > 0
-	return (end.Kill != 0 || ended && limited) && !p.guard.queried && p.end == nil
+	return exited && limited
 }
 
 // isDeadlineReached reports whether the run must stop now, because its time is up or the guard has already signaled it.
 func (in *input) isDeadlineReached() bool {
-	end, _ := in.progress.lifecycle.Deadline()
-	e := in.progress.guard.entry
-	return end.Kill != 0 && (in.nowMS() >= end.Term || e != nil && (e.Termed != 0 || e.Killed != 0))
+	deadline, _ := in.progress.lifecycle.Deadline()
+	if deadline.Kill == 0 {
+		return false
+	}
+	entry := in.progress.guard.entry
+	signaled := entry != nil && (entry.Termed != 0 || entry.Killed != 0)
+	return signaled || in.nowMS() >= deadline.Term
 }
 
 // isOverdue reports whether nextDeadline has passed. If so, the agent acts immediately, even while it's backing off
@@ -92,22 +130,23 @@ func (in *input) isOverdue() bool {
 // nextDeadline returns when the agent must next signal the run to enforce its deadline, or 0 if it doesn't have to.
 func (in *input) nextDeadline() time.Duration {
 	p := &in.progress
-	end, _ := p.lifecycle.Deadline()
-	switch {
-	case end.Kill == 0 || in.assignment == nil || in.assignment.Phase.IsTerminal() || !in.isRunning() || p.stop.killedAt != 0:
+	deadline, _ := p.lifecycle.Deadline()
+	active := in.assignment != nil && !in.assignment.Phase.IsTerminal() && in.isRunning()
+	if deadline.Kill == 0 || !active || p.stop.killedAt != 0 {
 		return 0
-	case !in.mustStop():
-		return milliseconds(end.Term)
 	}
-	return milliseconds(end.Kill)
+	if !in.mustStop() {
+		return milliseconds(deadline.Term)
+	}
+	return milliseconds(deadline.Kill)
 }
 
 // killAt returns when a stopping run is killed: at the end of its grace period or at its deadline, whichever is
 // earlier.
 func (in *input) killAt() time.Duration {
 	at := in.progress.stop.graceStart + in.stopGrace()
-	if end, _ := in.progress.lifecycle.Deadline(); end.Kill != 0 {
-		at = min(at, milliseconds(end.Kill))
+	if deadline, _ := in.progress.lifecycle.Deadline(); deadline.Kill != 0 {
+		at = min(at, milliseconds(deadline.Kill))
 	}
 	return at
 }
@@ -115,30 +154,39 @@ func (in *input) killAt() time.Duration {
 // wasEndedByGuard reports whether the guard stopped the run's process. If the guard's entry isn't available, it
 // assumes so for any process that exited after its deadline.
 func (in *input) wasEndedByGuard() bool {
-	const inaccuracy = 100 // ms; the runtime reports the exit on the wall clock
+	// The runtime reports the exit time on the wall clock, so the comparisons allow for some error.
+	const toleranceMS = 100
+
 	p := &in.progress
 	if p.guard.entry == nil {
-		end, _ := p.lifecycle.Deadline()
-		return end.Kill != 0 && p.exitedMS != 0 && p.exitedMS+inaccuracy >= end.Term
+		deadline, _ := p.lifecycle.Deadline()
+		return deadline.Kill != 0 && p.exitedMS != 0 && p.exitedMS+toleranceMS >= deadline.Term
 	}
-	first := cmp.Or(p.guard.entry.Termed, p.guard.entry.Killed)
-	return first != 0 && (p.exitedMS == 0 || p.exitedMS+inaccuracy >= first)
+
+	firstSignalMS := cmp.Or(p.guard.entry.Termed, p.guard.entry.Killed)
+	if firstSignalMS == 0 {
+		return false
+	}
+	return p.exitedMS == 0 || p.exitedMS+toleranceMS >= firstSignalMS
 }
 
 // wasEndedBeforeStart reports whether the guard killed the container before its process started, because the start
 // took longer than the lease.
 func (in *input) wasEndedBeforeStart() bool {
 	c := in.container
-	return c != nil && c.State == runtime.StateExited && c.StartedAt.IsZero() && in.progress.lifecycle.StartedMS == 0 &&
-		in.assignment.Desired != model.RunDesiredStopped && in.wasEndedByGuard()
+	if c == nil || c.State != runtime.StateExited {
+		return false
+	}
+	neverStarted := c.StartedAt.IsZero() && in.progress.lifecycle.StartedMS == 0
+	return neverStarted && in.assignment.Desired != model.RunDesiredStopped && in.wasEndedByGuard()
 }
 
 // expiryReport returns the final report for a run that has reached its deadline.
 func (in *input) expiryReport() *model.RunReport {
 	a := in.assignment
 	if _, reason := in.progress.lifecycle.Deadline(); reason == model.ReasonMaxDuration {
-		return newEndReport(a, model.PhaseFailed, model.ReasonMaxDuration, fmt.Sprintf(
-			"reached max duration (%s)", words.Seconds(a.Spec.MaxDuration)))
+		message := fmt.Sprintf("reached max duration (%s)", words.Seconds(a.Spec.MaxDuration))
+		return newEndReport(a, model.PhaseFailed, model.ReasonMaxDuration, message)
 	}
 
 	message := "reached its deadline before the cluster could grant more time"

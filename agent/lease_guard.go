@@ -30,15 +30,20 @@ type Guard interface {
 	List(ctx context.Context) ([]guard.Entry, error)
 }
 
-// maxGuardQueries is the number of failed queries after which the agent reports the end of a run without knowing
-// whether the guard has ended the run.
-const maxGuardQueries = 5
+const (
+	// maxGuardQueries is how many queries may fail before the agent reports a run's exit without knowing whether the
+	// guard caused it.
+	maxGuardQueries = 5
 
-// graceSlack is the delay between the end of a run's grace period and the guard's SIGKILL. The agent normally kills the
-// run first.
-const graceSlack = time.Second
+	// guardWarnEvery is the number of consecutive guard failures between warnings.
+	guardWarnEvery = 100
 
-// setDeadline stores the deadline of the run with the guard and then in the checkpoint. An error means that the
+	// graceSlack is how long after a run's grace period the guard sends SIGKILL. The agent normally kills the run
+	// first.
+	graceSlack = time.Second
+)
+
+// setDeadline stores the run's deadline with the guard, and then in the checkpoint. It returns an error only if the
 // checkpoint can't be written.
 func (r *runner) setDeadline(ctx context.Context, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
@@ -56,7 +61,8 @@ func (r *runner) setDeadline(ctx context.Context, in input) error {
 	if errors.Is(err, guard.ErrEarlier) {
 		// The lease was extended before the cluster was restored or this agent crashed. Use the guard's deadline.
 		var entry *guard.Entry
-		if entry, err = a.guardEntry(ctx, r.run); entry != nil {
+		entry, err = a.guardEntry(ctx, r.run)
+		if entry != nil {
 			next.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
 		}
 	}
@@ -80,20 +86,24 @@ func (r *runner) setDeadline(ctx context.Context, in input) error {
 // sendDeadline sends the guard the earlier of next's two deadlines, or clears the guard's entry if next has neither.
 func (r *runner) sendDeadline(ctx context.Context, in input, next *checkpoint.Lifecycle) error {
 	a := r.agent
-	end, _ := next.Deadline()
-	if end.Kill == 0 {
+	deadline, _ := next.Deadline()
+	if deadline.Kill == 0 {
 		return a.cfg.Guard.Clear(ctx, r.run)
 	}
 
-	d, err := r.newGuardDeadline(end)
+	d, err := r.newGuardDeadline(deadline)
 	if err != nil {
 		return err
 	}
 
+	in.progress.lifecycle = *next // so that the notice describes the new deadline
+	d.Notice = a.noticePath(r.run)
+	d.NoticeText = r.expiryNotice(&in, deadline)
+
+	// Only Stop can move a deadline earlier. That's needed for a shortened lease, and for max_duration, which is just
+	// an estimate until the process starts.
 	shortened := in.assignment.Lease != nil && in.assignment.Lease.IsShortened
-	in.progress.lifecycle = *next
-	d.Notice, d.NoticeText = a.noticePath(r.run), r.expiryNotice(&in, end)
-	if end.Kill == next.Max.Kill || shortened { // Stop allows an earlier time: Max is only an estimate until the process starts
+	if shortened || deadline.Kill == next.Max.Kill {
 		return a.cfg.Guard.Stop(ctx, d)
 	}
 	return a.cfg.Guard.Set(ctx, d)
@@ -101,18 +111,19 @@ func (r *runner) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 
 // newGuardDeadline converts a deadline to the guard's format, which also identifies the container's process and
 // cgroups.
-func (r *runner) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, error) {
+func (r *runner) newGuardDeadline(deadline checkpoint.Deadline) (guard.Deadline, error) {
 	d := guard.Deadline{
 		Run:    r.run,
 		BootID: r.agent.cfg.BootID,
-		Term:   max(0, end.Term),
-		Kill:   max(1, end.Kill),
+		Term:   max(0, deadline.Term),
+		Kill:   max(1, deadline.Kill),
 		Pid:    r.container.Pid,
 		Signal: r.container.StopSignal,
 	}
 
 	var err error
-	if d.Started, err = r.agent.cfg.ProcessStart(d.Pid); err == nil {
+	d.Started, err = r.agent.cfg.ProcessStart(d.Pid)
+	if err == nil {
 		d.Cgroups, err = r.agent.cfg.CgroupsOf(d.Pid)
 	}
 	if err != nil {
@@ -149,7 +160,7 @@ func (r *runner) retryGuard(err error) {
 	p := &r.progress
 	p.guard.failures++
 	p.guard.retryAt = r.agent.cfg.Boottime() + retry.Backoff(p.guard.failures)
-	if p.guard.failures == 1 || p.guard.failures%100 == 0 {
+	if p.guard.failures == 1 || p.guard.failures%guardWarnEvery == 0 {
 		r.agent.warn("berth-guard isn't responding; will retry", err, "run", r.run, "tries", p.guard.failures)
 	}
 }
@@ -164,7 +175,9 @@ func (r *runner) queryGuard(ctx context.Context, in input) {
 	if err != nil {
 		r.retryGuard(err)
 		if p.guard.failures >= maxGuardQueries && !in.isRunning() {
-			p.guard.queried, p.guard.entry = true, nil // the report of the end doesn't wait any longer
+			// Give up, so that the run's exit can be reported.
+			p.guard.queried = true
+			p.guard.entry = nil
 		}
 		return
 	}
@@ -176,13 +189,20 @@ func (r *runner) queryGuard(ctx context.Context, in input) {
 
 	stored, _ := p.lifecycle.Deadline()
 	p.guard.deadlineUnknown = entry == nil || entry.Kill < stored.Kill
-	switch {
-	case !in.isRunning():
-		// Emptied is when the last process was gone after the guard's SIGKILL.
-		if entry != nil && entry.Emptied != 0 && (p.exitedMS == 0 || entry.Emptied < p.exitedMS) {
+	if entry == nil {
+		return
+	}
+
+	if !in.isRunning() {
+		// If the guard killed the run, Emptied is when its last process disappeared.
+		if entry.Emptied != 0 && (p.exitedMS == 0 || entry.Emptied < p.exitedMS) {
 			p.exitedMS = entry.Emptied
 		}
-	case entry != nil && entry.Kill > stored.Kill && p.lifecycle.Lease.Kill != 0: // a crash came between the guard's write and the agent's
+		return
+	}
+
+	// If the guard has a later deadline, the agent crashed after it sent a renewal and before it saved it.
+	if entry.Kill > stored.Kill && p.lifecycle.Lease.Kill != 0 {
 		p.lifecycle.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
 	}
 }
@@ -203,7 +223,16 @@ func (a *Agent) guardEntry(ctx context.Context, run string) (*guard.Entry, error
 
 // setGraceDeadline tells the guard to kill the run when its grace period is over, in case the agent dies before then.
 // It reports whether the guard has already sent SIGTERM, since a second one makes some programs abort.
-func (r *runner) setGraceDeadline(ctx context.Context, in input) (termed bool) {
+func (r *runner) setGraceDeadline(ctx context.Context, in input) (termSent bool) {
+	termSent, err := r.sendGraceDeadline(ctx, in)
+	if err != nil {
+		r.agent.warn("failed to register grace period with berth-guard; it won't be enforced if berthd exits",
+			err, "run", r.run)
+	}
+	return termSent
+}
+
+func (r *runner) sendGraceDeadline(ctx context.Context, in input) (termSent bool, err error) {
 	a := r.agent
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -215,28 +244,31 @@ func (r *runner) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 	}
 
 	d, err := r.newGuardDeadline(checkpoint.Deadline{Kill: kill})
-	if err == nil {
-		err = a.cfg.Guard.Stop(ctx, d)
+	if err != nil {
+		return false, err
 	}
-	if err == nil && stored.Kill == 0 {
-		return false
+	if err := a.cfg.Guard.Stop(ctx, d); err != nil {
+		return false, err
 	}
 
-	var entry *guard.Entry
-	if err == nil {
-		entry, err = a.guardEntry(ctx, r.run)
+	// The guard can only have sent SIGTERM if the run already had a deadline.
+	if stored.Kill == 0 {
+		return false, nil
 	}
+	entry, err := a.guardEntry(ctx, r.run)
 	if err != nil {
-		a.warn("failed to register grace period with berth-guard; it won't be enforced if berthd exits", err, "run", r.run)
+		return false, err
 	}
-	return entry != nil && entry.Termed != 0
+	return entry != nil && entry.Termed != 0, nil
 }
 
 // clearDeadline removes the guard's entry for a run that no longer has a container. If that fails, the garbage
 // collector removes it later.
 func (r *runner) clearDeadline(ctx context.Context) {
 	p := &r.progress
-	if end, _ := p.lifecycle.Deadline(); end.Kill == 0 && p.stop.graceStart == 0 && p.guard.entry == nil && !p.guard.killedBeforeStart {
+	deadline, _ := p.lifecycle.Deadline()
+	mayHaveEntry := deadline.Kill != 0 || p.stop.graceStart != 0 || p.guard.entry != nil || p.guard.killedBeforeStart
+	if !mayHaveEntry {
 		return
 	}
 	if err := r.agent.cfg.Guard.Clear(ctx, r.run); err != nil {

@@ -32,42 +32,48 @@ type processInfo struct {
 // unresponsive, because a GPU may turn out to be broken and the cluster never refunds a charge.
 //
 // The caller must hold a.mu.
-func (a *Agent) lifetimeAt(r *runner, at int64) int64 {
-	s := &r.process
-	if s.startedMS == 0 || s.pid == 0 {
-		return s.livedMS
+func (a *Agent) lifetimeAt(r *runner, atMS int64) int64 {
+	process := &r.process
+	if process.startedMS == 0 || process.pid == 0 {
+		return process.livedMS
 	}
-	if ticks, err := a.cfg.ProcessStart(s.pid); err == nil && ticks == s.startTicks {
-		use := a.gpuUseOf(r.run)
-		s.addLifetime(use.decidedMS(at-s.startedMS), use)
+
+	ticks, err := a.cfg.ProcessStart(process.pid)
+	if err != nil || ticks != process.startTicks {
+		return process.livedMS // the process has exited
 	}
-	return s.livedMS
+
+	use := a.gpuUseOf(r.run)
+	process.addLifetime(use.decidedMS(atMS-process.startedMS), use)
+	return process.livedMS
 }
 
 // publishProcess copies the state of the run's process to r.process, for the heartbeat loop to read. It also copies
 // the lifetime that the heartbeat loop has measured back to the run's lifecycle.
 func (r *runner) publishProcess() {
 	a := r.agent
-	l := &r.progress.lifecycle
+	lifecycle := &r.progress.lifecycle
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	l.LivedMS = max(l.LivedMS, r.process.livedMS)
-	next := processInfo{livedMS: l.LivedMS, unused: r.process.unused}
-	if l.BootID == a.cfg.BootID && !r.progress.guard.deadlineUnknown {
-		next.leaseEndMS = l.Lease.Kill
+	lifecycle.LivedMS = max(lifecycle.LivedMS, r.process.livedMS)
+	next := processInfo{livedMS: lifecycle.LivedMS, unused: r.process.unused}
+
+	sameBoot := lifecycle.BootID == a.cfg.BootID
+	if sameBoot && !r.progress.guard.deadlineUnknown {
+		next.leaseEndMS = lifecycle.Lease.Kill
 	}
 
-	if l.BootID == a.cfg.BootID && l.StartedMS != 0 {
-		next.startedMS = l.StartedMS
+	if sameBoot && lifecycle.StartedMS != 0 {
+		next.startedMS = lifecycle.StartedMS
 		next.pid = r.process.pid
 		next.startTicks = r.process.startTicks
 		switch {
 		case r.container == nil || r.container.Pid == 0:
 			// The process has exited. If the exit time is known, it gives the exact lifetime.
 			next.pid = 0
-			if r.progress.exitedMS != 0 { // the exact end is known
-				lived := max(0, r.progress.exitedMS-l.StartedMS)
+			if r.progress.exitedMS != 0 {
+				lived := max(0, r.progress.exitedMS-lifecycle.StartedMS)
 				next.addLifetime(lived, a.gpuUseOf(r.run))
 				next.livedMS = lived
 			}
@@ -83,7 +89,7 @@ func (r *runner) publishProcess() {
 	}
 
 	r.process = next
-	l.Unused = next.unused
+	lifecycle.Unused = next.unused
 }
 
 // saveLifetimes saves the runs' lifetimes to disk. A failure is only logged, because the saved values only matter for
@@ -105,22 +111,25 @@ func (r *runner) saveLifecycle(l checkpoint.Lifecycle) error {
 // an error only if the checkpoint can't be written.
 func (r *runner) recordStart(at time.Time) error {
 	a := r.agent
-	l := r.progress.lifecycle
-	if l.StartedMS != 0 {
+	lifecycle := r.progress.lifecycle
+	if lifecycle.StartedMS != 0 {
 		return nil
 	}
 
-	l.BootID = a.cfg.BootID
+	lifecycle.BootID = a.cfg.BootID
 	start := a.cfg.Boottime()
 	if !at.IsZero() {
 		start = r.toBootClock(at)
 	}
 
-	l.StartedMS = (start + time.Millisecond - 1).Milliseconds() // rounded up, so that a part of a millisecond isn't charged
-	l.StartedMS -= l.Restarts.EarlierMS
+	// Round up, so that a fraction of a millisecond isn't charged. After a local restart, backdate the start so that
+	// the lifetime includes the earlier processes.
+	startMS := (start + time.Millisecond - 1).Milliseconds()
+	lifecycle.StartedMS = startMS - lifecycle.Restarts.EarlierMS
+
 	r.progress.exitedMS = 0
 	r.logStart()
-	return r.saveLifecycle(l)
+	return r.saveLifecycle(lifecycle)
 }
 
 // toBootClock converts a wall clock time to the boot clock. A time in the future becomes now.
@@ -132,15 +141,16 @@ func (r *runner) toBootClock(at time.Time) time.Duration {
 // livedMS returns the run's lifetime, rounded down.
 func (in *input) livedMS() int64 {
 	p := &in.progress
-	switch l := &p.lifecycle; {
-	case l.StartedMS == 0 || l.BootID != in.bootID:
-		return l.LivedMS
+	lifecycle := &p.lifecycle
+	switch {
+	case lifecycle.StartedMS == 0 || lifecycle.BootID != in.bootID:
+		return lifecycle.LivedMS
 	case p.exitedMS != 0:
-		return max(0, p.exitedMS-l.StartedMS)
+		return max(0, p.exitedMS-lifecycle.StartedMS)
 	case in.isRunning():
-		return max(0, in.nowMS()-l.StartedMS)
+		return max(0, in.nowMS()-lifecycle.StartedMS)
 	default:
-		return l.LivedMS
+		return lifecycle.LivedMS
 	}
 }
 

@@ -22,24 +22,41 @@ type startup struct {
 
 // hostDelays are the reasons for a delayed start that are the node's fault, not the user's.
 var hostDelays = []string{
-	reasonRuntimeDown, reasonRuntimeInsecure, reasonGPUDown, reasonGPUStarting, reasonAwaitingTest, reasonDeviceBusy, reasonNoGuard,
-	reasonNoShare, reasonNoAddress, hostcheck.ReasonNetworkFailed, hostcheck.ReasonVolumeFailed,
+	reasonRuntimeDown,
+	reasonRuntimeInsecure,
+	reasonGPUDown,
+	reasonGPUStarting,
+	reasonAwaitingTest,
+	reasonDeviceBusy,
+	reasonNoGuard,
+	reasonNoShare,
+	reasonNoAddress,
+	hostcheck.ReasonNetworkFailed,
+	hostcheck.ReasonVolumeFailed,
 }
 
 // isStartingUp reports whether the run is accruing startup time: its first process has yet to start, and the node isn't
 // to blame for the delay.
 func (in *input) isStartingUp() bool {
-	return in.assignment != nil && !in.getsNoNewContainer() && !in.isRestarting() && !in.awaitsVolume() &&
-		in.assignment.GangWait != model.GangAwaitsVolumes && !slices.Contains(hostDelays, in.progress.reason)
+	if in.assignment == nil || in.getsNoNewContainer() || in.isRestarting() {
+		return false
+	}
+	if in.awaitsVolume() || in.assignment.GangWait == model.GangAwaitsVolumes {
+		return false
+	}
+	return !slices.Contains(hostDelays, in.progress.reason)
 }
 
 // addStartupTime adds elapsed to every run that's starting up. It's only called after a successful heartbeat. Time
 // spent offline doesn't count, because no run can start without the leader.
 func (a *Agent) addStartupTime(elapsed time.Duration) {
-	pulls, pulledMiB := a.images.RunPulls(), map[oci.Scope]int64{} // by owner, because the pulls of one owner wait for each other
+	pulls := a.images.RunPulls()
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
+	// Track pull progress by owner, because one owner's pulls wait for each other.
+	pulledMiB := map[oci.Scope]int64{}
 	for run, pull := range pulls {
 		if assignment := a.view.assignments[run]; assignment != nil {
 			owner := images.OwnerOf(assignment)
@@ -48,10 +65,16 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 	}
 
 	for run, r := range a.runners {
-		if s, assignment := &r.startup, a.view.assignments[run]; s.counting && assignment != nil {
-			s.elapsed += elapsed
-			s.pulledMiB = max(s.pulledMiB, pulledMiB[images.OwnerOf(assignment)]+s.inputBytes.Load()>>20)
-			r.process.unused.StartupMS = max(0, s.elapsed-model.FreeStartupTime).Milliseconds()
+		s := &r.startup
+		assignment := a.view.assignments[run]
+		if !s.counting || assignment == nil {
+			continue
 		}
+
+		imageMiB := pulledMiB[images.OwnerOf(assignment)]
+		inputsMiB := s.inputBytes.Load() >> 20
+		s.pulledMiB = max(s.pulledMiB, imageMiB+inputsMiB)
+		s.elapsed += elapsed
+		r.process.unused.StartupMS = max(0, s.elapsed-model.FreeStartupTime).Milliseconds()
 	}
 }

@@ -45,7 +45,8 @@ func (a *Agent) cacheView(view *model.AssignmentView) {
 	}
 
 	if err != nil {
-		a.warn("failed to cache assignments; if berthd restarts offline, it won't restart runs", errors.Join(err, os.RemoveAll(dir)))
+		err = errors.Join(err, os.RemoveAll(dir))
+		a.warn("failed to cache assignments; if berthd restarts offline, it won't restart runs", err)
 	}
 }
 
@@ -69,11 +70,11 @@ func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.As
 		c.Secrets[name] = []byte(secret.Reveal())
 	}
 
-	text, err := json.Marshal(c)
+	data, err := json.Marshal(c)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(a.cachePath(assignment.Run), text, 0o600)
+	return os.WriteFile(a.cachePath(assignment.Run), data, 0o600)
 }
 
 // useCachedAssignments falls back to the cache if the agent has no assignments yet.
@@ -87,9 +88,13 @@ func (a *Agent) useCachedAssignments() {
 
 	files, _ := os.ReadDir(a.cfg.CacheDir) // there may be no cache
 	for _, file := range files {
+		// Skip files that are unreadable, damaged or left over from an earlier boot.
+		data, err := os.ReadFile(filepath.Join(a.cfg.CacheDir, file.Name()))
+		if err != nil {
+			continue
+		}
 		var c cachedAssignment
-		text, err := os.ReadFile(filepath.Join(a.cfg.CacheDir, file.Name()))
-		if err != nil || json.Unmarshal(text, &c) != nil || c.BootID != a.cfg.BootID {
+		if err := json.Unmarshal(data, &c); err != nil || c.BootID != a.cfg.BootID {
 			continue
 		}
 

@@ -26,7 +26,8 @@ func (a *Agent) stopEndedGangs() {
 		}
 
 		for _, other := range a.runners {
-			if rank := a.view.assignments[other.run]; other.gangStop == nil && isSameGang(ended, rank) {
+			rank := a.view.assignments[other.run]
+			if other.gangStop == nil && isSameGang(ended, rank) {
 				other.gangStop = newEndReport(rank, model.PhaseStopped, reason, message)
 				retry.Notify(other.wake)
 			}
@@ -36,16 +37,25 @@ func (a *Agent) stopEndedGangs() {
 
 // gangStopReason returns why a rank's exit stops the other ranks, or "" if it doesn't. Both arguments may be nil.
 func gangStopReason(rank *model.Assignment, end *model.RunReport) (reason, message string) {
-	switch {
-	case rank == nil || rank.Gang == nil || end == nil:
-	case end.Phase != model.PhaseSucceeded || rank.Gang.HasLauncher && rank.Gang.Rank > 0:
-		return model.ReasonGangRankEnded, fmt.Sprintf("rank %d ended (%s): %s", rank.Gang.Rank, end.Phase, end.Message)
-	case rank.Gang.HasLauncher:
+	if rank == nil || rank.Gang == nil || end == nil {
+		return "", ""
+	}
+
+	// In a gang with a launcher, the other ranks must outlive it, so even a clean exit stops the gang.
+	gang := rank.Gang
+	exitedBeforeLauncher := gang.HasLauncher && gang.Rank > 0
+	if end.Phase != model.PhaseSucceeded || exitedBeforeLauncher {
+		return model.ReasonGangRankEnded, fmt.Sprintf("rank %d ended (%s): %s", gang.Rank, end.Phase, end.Message)
+	}
+	if gang.HasLauncher {
 		return model.ReasonLauncherEnded, "rank 0 finished successfully"
 	}
 	return "", ""
 }
 
 func isSameGang(rank, other *model.Assignment) bool {
-	return other != nil && other.Gang != nil && other.Epoch == rank.Epoch && other.Gang.Ranks[0] == rank.Gang.Ranks[0]
+	if other == nil || other.Gang == nil {
+		return false
+	}
+	return other.Epoch == rank.Epoch && other.Gang.Ranks[0] == rank.Gang.Ranks[0]
 }

@@ -26,36 +26,53 @@ func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 
 	count, due := in.nextRestart()
 	deadline, _ := p.lifecycle.Deadline()
-	switch nextPoll := p.leaderMissedAt + leaderPollInterval; {
-	case in.assignment.RestartPolicy.IsExceededBy(count), deadline.Kill != 0 && max(due, in.now) >= milliseconds(deadline.Term):
+	pastDeadline := deadline.Kill != 0 && max(due, in.now) >= milliseconds(deadline.Term)
+	if in.assignment.RestartPolicy.IsExceededBy(count) || pastDeadline {
 		return action{}, false
-	case p.leaderMissedAt == 0 || in.now < due && in.now >= nextPoll:
-		return action{do: doFindLeader}, true
-	case in.now < due:
-		return action{do: doNothing, until: min(due, nextPoll)}, true
 	}
-	return action{do: doRestart, end: end}, true
+
+	// Try to reach the leader at least once, and keep trying until the restart is due.
+	nextPoll := p.leaderMissedAt + leaderPollInterval
+	switch {
+	case p.leaderMissedAt == 0:
+		return action{do: doFindLeader}, true
+	case in.now >= due:
+		return action{do: doRestart, end: end}, true
+	case in.now >= nextPoll:
+		return action{do: doFindLeader}, true
+	}
+	return action{do: doNothing, until: min(due, nextPoll)}, true
 }
 
 // mayRestart reports whether the run qualifies for a local restart: its policy calls for one, the leader hasn't
 // answered, and the process exited on its own during this boot.
 func (in *input) mayRestart(end *model.RunReport) bool {
-	a := in.assignment
+	policy := in.assignment.RestartPolicy
+	if end == nil || policy == nil || !policy.ShouldRestart(end.Phase) {
+		return false
+	}
+
 	p := &in.progress
-	return end != nil && a.RestartPolicy != nil && a.RestartPolicy.ShouldRestart(end.Phase) && !p.hasFoundLeader &&
-		p.end == nil && p.lifecycle.StartedMS != 0 && p.lifecycle.BootID == in.bootID
+	stoppedByAgent := p.end != nil
+	startedThisBoot := p.lifecycle.StartedMS != 0 && p.lifecycle.BootID == in.bootID
+	return !p.hasFoundLeader && !stoppedByAgent && startedThisBoot
 }
 
 // nextRestart returns what the run's restart count would be after another restart, and when that restart is due.
 func (in *input) nextRestart() (count int, due time.Duration) {
-	l := &in.progress.lifecycle
+	lifecycle := &in.progress.lifecycle
+	previous := cmp.Or(lifecycle.Restarts.Count, in.assignment.Restarts)
 	ranLong := milliseconds(in.processAgeMS()) >= model.RestartCountResetAfter
-	count, delay := model.CountRestart(in.assignment.Kind, cmp.Or(l.Restarts.Count, in.assignment.Restarts), ranLong)
-	return count, milliseconds(l.StartedMS+in.livedMS()) + delay
+	count, delay := model.CountRestart(in.assignment.Kind, previous, ranLong)
+
+	exitedAt := milliseconds(lifecycle.StartedMS + in.livedMS())
+	return count, exitedAt + delay
 }
 
 // processAgeMS returns how long the run's latest process has been running, not counting any before a local restart.
-func (in *input) processAgeMS() int64 { return in.livedMS() - in.progress.lifecycle.Restarts.EarlierMS }
+func (in *input) processAgeMS() int64 {
+	return in.livedMS() - in.progress.lifecycle.Restarts.EarlierMS
+}
 
 // isRestarting reports whether a local restart has been decided, and its process has yet to start.
 func (in *input) isRestarting() bool {
@@ -80,17 +97,19 @@ func (r *runner) findLeader(ctx context.Context) {
 // only if the checkpoint can't be written.
 func (r *runner) restart(end *model.RunReport, in input) error {
 	p := &r.progress
-	l := r.progress.lifecycle
 	count, _ := in.nextRestart()
-	l.Restarts = model.LocalRestarts{
-		Total:     l.Restarts.Total + 1,
+
+	lifecycle := p.lifecycle
+	lifecycle.Restarts = model.LocalRestarts{
+		Total:     lifecycle.Restarts.Total + 1,
 		Count:     count,
 		EarlierMS: in.livedMS(),
 		LastExit:  end.Message,
 	}
-
-	l.FirstStartedMS, l.StartedMS, l.LivedMS = cmp.Or(l.FirstStartedMS, l.StartedMS), 0, in.livedMS()
-	if err := r.saveLifecycle(l); err != nil {
+	lifecycle.FirstStartedMS = cmp.Or(lifecycle.FirstStartedMS, lifecycle.StartedMS)
+	lifecycle.StartedMS = 0
+	lifecycle.LivedMS = in.livedMS()
+	if err := r.saveLifecycle(lifecycle); err != nil {
 		return err
 	}
 
@@ -105,5 +124,6 @@ func (r *runner) restart(end *model.RunReport, in input) error {
 // reportRestarted reports that a run is running again after a local restart.
 func (r *runner) reportRestarted(in input) {
 	restarts := words.Count(r.progress.lifecycle.Restarts.Total, "time")
-	r.queueReport(in.assignment, model.PhaseRunning, reasonRunning, model.MessageRunning+"; restarted "+restarts+" while the node was offline")
+	message := model.MessageRunning + "; restarted " + restarts + " while the node was offline"
+	r.queueReport(in.assignment, model.PhaseRunning, reasonRunning, message)
 }

@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"slices"
-
 	"berth/model"
 )
 
@@ -27,21 +25,36 @@ func (a *Agent) reportEarlierBoots() {
 // reportUnsettled reports the run time of unsettled runs, which are those that ended without a final report. It skips
 // the ones that still have a container. The caller must hold a.mu.
 func (a *Agent) reportUnsettled() {
-	runs := slices.DeleteFunc(slices.Clone(a.view.unsettledRuns), func(run string) bool { return a.containerState(run) != "" })
-	if len(runs) > 0 { // this list replaces any that's still in the queue
-		a.reports.Add(model.Report{Lifetimes: a.finalLifetimes(append(runs, a.checkpoint.RunsOfEarlierBoots(a.cfg.BootID)...))})
+	var runs []string
+	for _, run := range a.view.unsettledRuns {
+		if a.containerState(run) == "" {
+			runs = append(runs, run)
+		}
 	}
+	if len(runs) == 0 {
+		return
+	}
+
+	// This list replaces any that's still queued, so it must repeat the runs from reportEarlierBoots.
+	runs = append(runs, a.checkpoint.RunsOfEarlierBoots(a.cfg.BootID)...)
+	a.reports.Add(model.Report{Lifetimes: a.finalLifetimes(runs)})
 }
 
 // finalLifetimes returns the longest lifetime that the checkpoint has recorded for each of the runs.
 func (a *Agent) finalLifetimes(runs []string) (all []model.RunLifetime) {
 	for _, run := range runs {
-		l := a.checkpoint.Lifecycle(run, a.cfg.BootID)
-		if end := a.checkpoint.End(run); end != nil && end.LivedMS > l.LivedMS {
-			l.LivedMS = end.LivedMS
-			l.Unused = end.Unused
+		lifecycle := a.checkpoint.Lifecycle(run, a.cfg.BootID)
+		lifetime := model.RunLifetime{
+			Run:      run,
+			LivedMS:  lifecycle.LivedMS,
+			Unused:   lifecycle.Unused,
+			Restarts: lifecycle.Restarts.Count,
 		}
-		all = append(all, model.RunLifetime{Run: run, LivedMS: l.LivedMS, Unused: l.Unused, Restarts: l.Restarts.Count})
+		if end := a.checkpoint.End(run); end != nil && end.LivedMS > lifetime.LivedMS {
+			lifetime.LivedMS = end.LivedMS
+			lifetime.Unused = end.Unused
+		}
+		all = append(all, lifetime)
 	}
 	return all
 }

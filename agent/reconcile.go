@@ -20,7 +20,8 @@ func (a *Agent) reconcile(ctx context.Context) {
 		return
 	}
 
-	runs := slices.Concat(slices.Collect(maps.Keys(a.view.assignments)), slices.Collect(maps.Keys(a.containers)))
+	runs := slices.Collect(maps.Keys(a.view.assignments))
+	runs = slices.AppendSeq(runs, maps.Keys(a.containers))
 	slices.Sort(runs)
 	for _, run := range slices.Compact(runs) {
 		if a.runners[run] != nil {
@@ -60,8 +61,11 @@ func (a *Agent) newRunner(run string) *runner {
 	}
 
 	// An earlier agent may have left the network attached and the volume mounted.
-	r.progress.networkAttached, r.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))
-	r.progress.end, r.progress.stop.graceStart = a.checkpoint.End(run), a.checkpoint.GraceStart(run, a.cfg.BootID)
+	r.progress.networkAttached = true
+	r.progress.mountedDisk = containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))
+
+	r.progress.end = a.checkpoint.End(run)
+	r.progress.stop.graceStart = a.checkpoint.GraceStart(run, a.cfg.BootID)
 	r.progress.lifecycle = a.checkpoint.Lifecycle(run, a.cfg.BootID)
 	r.process.livedMS = r.progress.lifecycle.LivedMS
 	r.process.unused = r.progress.lifecycle.Unused

@@ -47,5 +47,9 @@ func (r *runner) startAPI(ctx context.Context, owner string) (stop func()) {
 			listener, err = cfg.Networks.Listen(ctx, r.run, model.InsidePort)
 		}
 	})
-	return func() { cancel(); <-done }
+
+	return func() {
+		cancel()
+		<-done
+	}
 }

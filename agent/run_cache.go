@@ -47,12 +47,17 @@ func (a *Agent) promisedMiB(ctx context.Context) (mib int64, err error) {
 }
 
 // mountCache adds the run's cache to resources, or records why the run has to do without it.
-func (p *preparer) mountCache(ctx context.Context, r *containerspec.Resources) {
-	if id := p.assignment.Cache; id != "" {
-		var err error
-		if r.Cache, err = p.agent.caches.Acquire(ctx, p.run, id, containerspec.DiskMiB(p.assignment)); err != nil {
-			r.CacheProblem = err.Error()
-		}
+func (p *preparer) mountCache(ctx context.Context, resources *containerspec.Resources) {
+	id := p.assignment.Cache
+	if id == "" {
+		return
+	}
+
+	// Acquire returns both a directory and an error if it had to replace a damaged cache.
+	dir, err := p.agent.caches.Acquire(ctx, p.run, id, containerspec.DiskMiB(p.assignment))
+	resources.Cache = dir
+	if err != nil {
+		resources.CacheProblem = err.Error()
 	}
 }
 

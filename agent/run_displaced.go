@@ -23,11 +23,8 @@ func stepDisplaced(in input) action {
 	a := in.assignment
 	switch {
 	case !a.Phase.IsTerminal() && !p.endSent:
-		return action{
-			do: doReportEnd,
-			end: newEndReport(a, model.PhaseFailed, reasonDisplaced,
-				"this run's old container (from before the cluster restore) is still on the node. For details: berth admin node orphans"),
-		}
+		const message = "this run's old container (from before the cluster restore) is still on the node. For details: berth admin node orphans"
+		return action{do: doReportEnd, end: newEndReport(a, model.PhaseFailed, reasonDisplaced, message)}
 	case a.Phase.IsTerminal() && a.Unreleased && !p.release.done:
 		return action{do: doReleaseUnstarted}
 	}

@@ -14,7 +14,12 @@ import (
 	"berth/runtime"
 )
 
-const sigkillExitCode = 128 + int(syscall.SIGKILL)
+// A process that's killed by a signal gets the exit code signalExitBase plus the signal's number.
+const (
+	signalExitBase  = 128
+	sigkillExitCode = signalExitBase + int(syscall.SIGKILL)
+	sigbusExitCode  = signalExitBase + int(unix.SIGBUS)
+)
 
 // endReport returns the run's final report. It returns nil if the cluster has already recorded the run as finished, or
 // if the container will be created again.
@@ -26,8 +31,10 @@ func endReport(in input) *model.RunReport {
 
 	end := *decided
 	end.LocalRestarts = in.progress.lifecycle.Restarts
-	if in.isRestarting() && (end.Reason == model.ReasonGPUNotReady || end.Reason == model.ReasonHostNotReady) {
-		// the cluster requeues a refused start only if no process ever ran
+
+	// The cluster only requeues a refused start if no process ever ran, so a refused local restart is a failure.
+	refused := end.Reason == model.ReasonGPUNotReady || end.Reason == model.ReasonHostNotReady
+	if refused && in.isRestarting() {
 		end.Phase = model.PhaseFailed
 	}
 
@@ -36,21 +43,31 @@ func endReport(in input) *model.RunReport {
 		end.Unused = in.progress.lifecycle.Unused
 	}
 
-	if c := in.container; end.ExitCode == nil && c != nil && c.State == runtime.StateExited && c.Exit.Known {
-		end.ExitCode = &c.Exit.Code
-		end.OOM = c.Exit.OOM
+	if end.ExitCode == nil && in.hasExitStatus() {
+		end.ExitCode = &in.container.Exit.Code
+		end.OOM = in.container.Exit.OOM
 	}
 	return &end
 }
 
-// decideEnd returns the phase, the reason and the message for endReport.
+// hasExitStatus reports whether the container has exited and the runtime knows its exit status.
+func (in *input) hasExitStatus() bool {
+	c := in.container
+	return c != nil && c.State == runtime.StateExited && c.Exit.Known
+}
+
+// decideEnd chooses the phase, reason and message for endReport.
 func decideEnd(in input) *model.RunReport {
 	a := in.assignment
 	switch {
 	case in.progress.end != nil:
 		return in.progress.end
-	case a == nil || a.Phase.IsTerminal() || in.wasEndedBeforeStart(), in.isRestarting() && !in.getsNoNewContainer():
-		return nil
+	case a == nil || a.Phase.IsTerminal():
+		return nil // the cluster already considers the run finished
+	case in.wasEndedBeforeStart():
+		return nil // the container will be created again
+	case in.isRestarting() && !in.getsNoNewContainer():
+		return nil // the run continues in a new container
 	case in.container != nil && in.container.State == runtime.StateExited:
 		return exitReport(&in, in.container.Exit)
 	case a.Desired == model.RunDesiredStopped:
@@ -66,7 +83,12 @@ func decideEnd(in input) *model.RunReport {
 
 // exitReport derives a run's final report from the exit status of its process.
 func exitReport(in *input, exit runtime.Exit) *model.RunReport {
-	a, lifetime := in.assignment, milliseconds(in.processAgeMS())
+	a := in.assignment
+	lifetime := milliseconds(in.processAgeMS())
+
+	// The kernel killed a process for lack of memory, but the main process survived to exit with an error of its own.
+	childOOM := exit.OOM && exit.Known && exit.Code != sigkillExitCode && exit.Code != 0
+
 	var end *model.RunReport
 	switch {
 	case a.Desired == model.RunDesiredStopped:
@@ -76,14 +98,15 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 		}
 	case in.wasEndedByGuard():
 		end = in.expiryReport()
-	case exit.OOM && exit.Known && exit.Code != sigkillExitCode && exit.Code != 0:
+	case childOOM:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonChildOOM, fmt.Sprintf(
 			"out of memory (limit %s): a child process was killed, "+
 				"then the run exited with code %d after %s. Request more with --memory",
 			words.Size(a.Resources.MemoryMiB), exit.Code, words.Duration(lifetime)))
 	case exit.OOM && (exit.Code != 0 || !exit.Known):
 		end = newEndReport(a, model.PhaseFailed, model.ReasonOOM, fmt.Sprintf(
-			"out of memory (limit %s) after %s. Request more with --memory", words.Size(a.Resources.MemoryMiB), words.Duration(lifetime)))
+			"out of memory (limit %s) after %s. Request more with --memory",
+			words.Size(a.Resources.MemoryMiB), words.Duration(lifetime)))
 	case !exit.Known:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
 			"exit status unknown; the node or container runtime may have restarted")
@@ -95,12 +118,14 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 		end = newEndReport(a, model.PhaseFailed, model.ReasonStorageFull, fmt.Sprintf(
 			"exit code %d after %s: %s", exit.Code, words.Duration(lifetime), pressure.DescribeDisk(a, exit.Disk)))
 	case exit.Code == 0:
-		end = newEndReport(a, model.PhaseSucceeded, model.ReasonExited, fmt.Sprintf("exit code 0 after %s", words.Duration(lifetime)))
+		end = newEndReport(a, model.PhaseSucceeded, model.ReasonExited, fmt.Sprintf(
+			"exit code 0 after %s", words.Duration(lifetime)))
 		if exit.PidsExceeded {
 			end.Message += fmt.Sprintf("; hit the process and thread limit (%d)", a.Spec.MaxPids(a.Resources.CPUMilli))
 		}
 		if exit.OOM {
-			end.Message += fmt.Sprintf("; a child process ran out of memory (limit %s)", words.Size(a.Resources.MemoryMiB))
+			limit := words.Size(a.Resources.MemoryMiB)
+			end.Message += fmt.Sprintf("; a child process ran out of memory (limit %s)", limit)
 		}
 	default:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonExited, exitMessage(a, exit.Code, lifetime))
@@ -132,7 +157,8 @@ var exitMeanings = map[int]string{
 // exitMessage explains the exit code of a process that failed on its own, without being stopped by berth.
 func exitMessage(a *model.Assignment, code int, lifetime time.Duration) string {
 	meaning := exitMeanings[code]
-	if signal := unix.SignalName(unix.Signal(code - 128)); meaning == "" && signal != "" {
+	signal := unix.SignalName(unix.Signal(code - signalExitBase))
+	if meaning == "" && signal != "" {
 		meaning = "killed by " + signal
 	}
 
@@ -140,8 +166,9 @@ func exitMessage(a *model.Assignment, code int, lifetime time.Duration) string {
 	if meaning != "" {
 		text += ": " + meaning
 	}
-	if code == 128+int(unix.SIGBUS) {
-		text += fmt.Sprintf(". Try a larger --shm-size (currently %s)", words.Size(a.Spec.ShmSize(a.Resources.MemoryMiB)))
+	if code == sigbusExitCode {
+		shmMiB := a.Spec.ShmSize(a.Resources.MemoryMiB)
+		text += fmt.Sprintf(". Try a larger --shm-size (currently %s)", words.Size(shmMiB))
 	}
 	return text
 }

@@ -23,7 +23,8 @@ const pingTimeout = 15 * time.Second
 // wait doesn't count toward its max duration. It doesn't hold a slot in startTurns either, so it delays no other run.
 func stepAwaitGang(in input) action {
 	p := &in.progress
-	switch reason, _ := in.gangReason(); {
+	reason, _ := in.gangReason()
+	switch {
 	case in.needsDeviceCheck():
 		return action{do: doCheckDevices}
 	case in.assignment.GangWait == model.GangAwaitsPings && !p.hasReachedGang:
@@ -46,11 +47,7 @@ func (in *input) gangReason() (reason, message string) {
 }
 
 // awaitGang reports that the rank is waiting for the others.
-func (r *runner) awaitGang(ctx context.Context, do verb, in input) {
-	if do == doPingGang {
-		r.pingGang(ctx, in.assignment.Gang)
-		return
-	}
+func (r *runner) awaitGang(in input) {
 	reason, message := in.gangReason()
 	r.reportDelay(in, reason, message)
 }
@@ -115,7 +112,8 @@ func explainUnreachable(gang *model.AssignedGang, ranks []int, droppedMTU, port 
 	}
 
 	if peer.Node == own.Node {
-		return fmt.Sprintf("%s can't reach %s on the same node (%s). Ask a cluster admin to check the berthd log there", own.Name, who, own.Node)
+		return fmt.Sprintf("%s can't reach %s on the same node (%s). Ask a cluster admin to check the berthd log there",
+			own.Name, who, own.Node)
 	}
 
 	if droppedMTU > 0 {

@@ -18,9 +18,9 @@ const (
 // reportIdleRuns updates a.idleRuns, and tells the cluster which runs with an idle timeout have become idle or active
 // again. A run is active while it uses any of its GPUs, its CPUs are busy, or its connections carry traffic. A job is
 // also active while it writes files or log lines.
-func (a *Agent) reportIdleRuns(list []gpu.Sample) {
+func (a *Agent) reportIdleRuns(gpuSamples []gpu.Sample) {
 	byGPU := map[string]gpu.Sample{}
-	for _, sample := range list {
+	for _, sample := range gpuSamples {
 		byGPU[sample.UUID] = sample
 	}
 
@@ -28,14 +28,17 @@ func (a *Agent) reportIdleRuns(list []gpu.Sample) {
 	var changes []model.RunIdle
 	for _, assignment := range a.running() {
 		run := assignment.Run
-		idle := a.measureIdleRun(assignment.Assignment, byGPU)
+		sample := a.measureIdleRun(assignment.Assignment, byGPU)
 		if assignment.Spec.IsService() {
-			idle = a.measureIdleService(assignment.Assignment, list)
+			sample = a.measureIdleService(assignment.Assignment, gpuSamples)
 		}
-		idleRuns[run] = idle
-		isIdle := idle != nil && idle.Use == "" && time.Since(idle.UnusedSince) >= assignment.Spec.IdleWarningAfter()
-		if assignment.Spec.WatchesIdleness() && isIdle != assignment.IsIdle && len(changes) < model.MaxReportChanges {
-			changes = append(changes, model.RunIdle{Run: run, Epoch: assignment.Epoch, IsIdle: isIdle})
+		idleRuns[run] = sample
+
+		unused := sample != nil && sample.Use == ""
+		idle := unused && time.Since(sample.UnusedSince) >= assignment.Spec.IdleWarningAfter()
+		changed := assignment.Spec.WatchesIdleness() && idle != assignment.IsIdle
+		if changed && len(changes) < model.MaxReportChanges {
+			changes = append(changes, model.RunIdle{Run: run, Epoch: assignment.Epoch, IsIdle: idle})
 		}
 	}
 
@@ -74,8 +77,9 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 
 	// Look for other signs of activity.
 	cores := a.coresInUse(assignment.Run)
+	allocatedCores := float64(assignment.Resources.CPUMilli) / 1000
 	switch {
-	case cores > 0 && cores >= min(busyCores, float64(assignment.Resources.CPUMilli)/2000):
+	case cores > 0 && cores >= min(busyCores, allocatedCores/2):
 		idle.Use = model.UseOfCores
 	case a.HasTraffic(assignment.Run):
 		idle.Use = model.UseOfConnections

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"archive/tar"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +25,11 @@ import (
 // that's deleted when the run finishes.
 
 // fetchInputs unpacks the inputs onto the run's mounted disk. It counts the archive's bytes in received.
-func (p *preparer) fetchInputs(ctx context.Context, image string, resources *containerspec.Resources, received *atomic.Int64) *failure {
-	if p.isRestart { // the first process's inputs are still there, if it had any
+func (p *preparer) fetchInputs(
+	ctx context.Context, image string, resources *containerspec.Resources, received *atomic.Int64,
+) *failure {
+	// After a local restart, the first process's inputs are still there, if it had any.
+	if p.isRestart {
 		dir := filepath.Join(resources.Disk, runtime.DiskInputs)
 		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
 			resources.Inputs = dir
@@ -39,16 +41,22 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 	}
 
 	dir, user, err := p.makeInputsDir(ctx, image, resources.Disk)
-	if err == nil {
-		err = p.unpackInputs(ctx, dir, user, received)
+	if err != nil {
+		return p.explainInputsError(err, received.Load())
+	}
+	if err := p.unpackInputs(ctx, dir, user, received); err != nil {
+		return p.explainInputsError(err, received.Load())
 	}
 
+	resources.Inputs = dir
+	return nil
+}
+
+// explainInputsError converts an error from fetching the inputs to a failure that the user can act on.
+func (p *preparer) explainInputsError(err error, receivedBytes int64) *failure {
 	f := &failure{err: err, reason: model.ReasonInputsFailed, message: "can't fetch inputs"}
 	refusal, fromCluster := errors.AsType[*model.Error](err)
-	switch size := p.diskSpec().SizeMiB; {
-	case err == nil:
-		resources.Inputs = dir
-		return nil
+	switch {
 	case errors.Is(err, errHostDiskFull):
 		f.err = runtime.ErrNoSpace
 		f.reason = model.ReasonDiskFull
@@ -56,9 +64,14 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 	case errors.Is(err, runtime.ErrNoSpace):
 		// Suggest a size that also fits the inputs, rounded up to a whole GiB.
 		const gib = 1024
-		f.permanent, f.message = true, "inputs don't fit on the "+words.Size(size)+" volume"
-		needed := size + max(p.assignment.InputsMiB, received.Load()>>20)
-		f.err, f.advice = runtime.ErrNoSpace, fmt.Sprintf("Try again with --storage %s", words.FlagSize((needed+gib-1)/gib*gib))
+		sizeMiB := p.diskSpec().SizeMiB
+		neededMiB := sizeMiB + max(p.assignment.InputsMiB, receivedBytes>>20)
+		suggestedMiB := (neededMiB + gib - 1) / gib * gib
+
+		f.err = runtime.ErrNoSpace
+		f.permanent = true
+		f.message = "inputs don't fit on the " + words.Size(sizeMiB) + " volume"
+		f.advice = fmt.Sprintf("Try again with --storage %s", words.FlagSize(suggestedMiB))
 	case fromCluster:
 		f.permanent = refusal.Code == model.CodeDenied || refusal.Code == model.CodeInvalid
 		f.err = errors.New(refusal.Message)
@@ -93,10 +106,12 @@ func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (dir s
 	}
 
 	user, err = p.agent.cfg.Runtime.ImageUser(ctx, image, p.assignment.Spec.ImageDigest)
-	if err == nil {
-		err = removeInputs(ctx, disk)
-	}
 	if err != nil {
+		return "", user, err
+	}
+
+	// Inputs are only copies, so anything that an earlier run or attempt left behind can go.
+	if err := removeInputs(ctx, disk); err != nil {
 		return "", user, err
 	}
 
@@ -121,48 +136,59 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 		isDiskFull: p.agent.disk.IsFull,
 	}
 
-	answer := make(chan error, 1)
+	fetchDone := make(chan error, 1)
 	go func() {
-		answer <- p.agent.cfg.Cluster.ReadInputs(ctx, p.run, limited)
+		fetchDone <- p.agent.cfg.Cluster.ReadInputs(ctx, p.run, limited)
 		_ = writer.Close() // never fails
 	}()
 
-	err := unpackAs(owner, dir, reader)
-	if err == nil {
-		_, _ = io.Copy(io.Discard, reader) // ends with the answer
-	} else if len(answer) == 0 { // the cluster isn't the cause
+	unpackErr := unpackAs(owner, dir, reader)
+	if unpackErr != nil && len(fetchDone) == 0 {
+		// The fetch is still going, so it didn't cause the error. Abort it.
 		cancel()
 		_ = reader.Close() // never fails
-		<-answer           //nolint:errcheck // it only reports the cancellation
-		return err
+		<-fetchDone        //nolint:errcheck // it only reports the cancellation
+		return unpackErr
+	}
+	if unpackErr == nil {
+		// Drain the pipe, so that the fetch can finish. Any error shows up in its result.
+		_, _ = io.Copy(io.Discard, reader)
 	}
 
-	if cause := <-answer; received.Load() > limited.limit {
+	fetchErr := <-fetchDone
+	switch {
+	case received.Load() > limited.limit:
 		return runtime.ErrNoSpace
-	} else if cause != nil && p.agent.disk.IsFull() {
+	case fetchErr != nil && p.agent.disk.IsFull():
 		return errHostDiskFull
-	} else if cause != nil {
-		return cause
+	case fetchErr != nil:
+		return fetchErr
 	}
-	return err
+	return unpackErr
 }
 
 // unpackAs unpacks an untrusted archive into a directory that no container is using.
 func unpackAs(owner runtime.User, dir string, from io.Reader) error {
-	var skipped error // the server has already left out such entries
+	// The server has already left out the entries that can't be unpacked, so having to skip one is an error.
+	var skipErr error
 	_, err := archive.Unpack(from, dir, archive.Options{
 		IsCaseSensitive: true, // volumes are ext4 without casefold
 		Owner:           &archive.Owner{UID: int(owner.UID), GID: int(owner.GID)},
-		Skip:            func(entry *tar.Header, reason string) { skipped = fmt.Errorf("%q: %s", entry.Name, reason) },
+		Skip: func(entry *tar.Header, reason string) {
+			skipErr = fmt.Errorf("%q: %s", entry.Name, reason)
+		},
 	})
+	if err == nil {
+		err = skipErr
+	}
 
-	switch err = cmp.Or(err, skipped); {
-	case err == nil:
-		return nil
-	case errors.Is(err, syscall.ENOSPC):
+	if errors.Is(err, syscall.ENOSPC) {
 		return runtime.ErrNoSpace
 	}
-	return fmt.Errorf("%w: %.500s", runtime.ErrInvalid, err.Error())
+	if err != nil {
+		return fmt.Errorf("%w: %.500s", runtime.ErrInvalid, err.Error())
+	}
+	return nil
 }
 
 // limitedWriter is a writer that fails once it has exceeded limit bytes, or when the host's disk is full.
@@ -200,6 +226,7 @@ func (a *Agent) freeInputs(ctx context.Context, volume string) {
 		err = removeInputs(ctx, v.Path)
 	}
 	if err != nil && !errors.Is(err, runtime.ErrNotFound) {
-		a.warn("failed to delete inputs from finished run; will retry the next time a run uses the volume", err, "volume", volume)
+		a.warn("failed to delete inputs from finished run; will retry the next time a run uses the volume",
+			err, "volume", volume)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"berth/model"
-	"berth/runtime"
 )
 
 // runLog returns the logger for events in the run's life. Every line carries all of the run's identifiers, so that a
@@ -51,8 +50,8 @@ func (r *runner) logEndByCluster(in input) {
 	if in.assignment != nil {
 		end.Phase = in.assignment.Phase
 	}
-	if c := in.container; c != nil && c.State == runtime.StateExited && c.Exit.Known {
-		end.ExitCode = &c.Exit.Code
+	if in.hasExitStatus() {
+		end.ExitCode = &in.container.Exit.Code
 	}
 	r.logEnd(&end)
 }

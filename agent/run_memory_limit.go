@@ -16,23 +16,27 @@ type overuse struct {
 
 // CountOveruse implements devices.Runs. It records the latest check of a run's GPU memory, where a nil warning means
 // that the run is within its limit, and returns the run's total time over the limit.
-func (r hostRuns) CountOveruse(run string, warning *model.Warning) (totalMS int64) {
-	r.agent.mu.Lock()
-	defer r.agent.mu.Unlock()
+func (n hostRuns) CountOveruse(run string, warning *model.Warning) (totalMS int64) {
+	n.agent.mu.Lock()
+	defer n.agent.mu.Unlock()
 
-	w := r.agent.runners[run]
-	if w == nil || warning == nil && w.overuse.warning == nil {
+	r := n.agent.runners[run]
+	if r == nil {
+		return 0
+	}
+	wasOver := r.overuse.warning != nil
+	if !wasOver && warning == nil {
 		return 0
 	}
 
 	now := time.Now()
-	w.overuse = overuse{w.overuse.Advance(w.overuse.warning != nil, now), warning}
+	r.overuse = overuse{Overuse: r.overuse.Advance(wasOver, now), warning: warning}
 	if warning != nil {
-		warning.EndsAt = now.Add(w.overuse.Left()).UTC().Truncate(time.Second)
+		warning.EndsAt = now.Add(r.overuse.Left()).UTC().Truncate(time.Second)
 	}
 
-	retry.Notify(w.wake)
-	return w.overuse.TotalMS
+	retry.Notify(r.wake)
+	return r.overuse.TotalMS
 }
 
 // enforceOveruse warns a run that's over its GPU memory limit, and stops it once its time is up. The caller must hold
@@ -43,7 +47,9 @@ func (r *runner) enforceOveruse(in *input) {
 		return
 	}
 
-	if warnings := model.Warnings(in.assignment.Warnings); warnings.OfOveruse() == nil {
+	// Add the node's own warning until the cluster's arrives. The assignment is shared, so change a copy.
+	warnings := model.Warnings(in.assignment.Warnings)
+	if warnings.OfOveruse() == nil {
 		in.assignment = new(*in.assignment)
 		in.assignment.Warnings = warnings.With(*warning)
 	}

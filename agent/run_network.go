@@ -19,9 +19,12 @@ import (
 
 // attachNetwork attaches the run's network. If another process has taken some of the run's host ports, it picks new
 // ones and returns them in moved, keyed by port name.
-func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, resources *containerspec.Resources) (f *failure, moved map[string]int) {
+func (p *preparer) attachNetwork(
+	ctx context.Context, hostPorts map[string]int, resources *containerspec.Resources,
+) (f *failure, moved map[string]int) {
 	var err error
-	if p.rdma, err = p.agent.cfg.RDMA.DevicesFor(p.assignment.Gang); err != nil {
+	p.rdma, err = p.agent.cfg.RDMA.DevicesFor(p.assignment.Gang)
+	if err != nil {
 		return &failure{
 			err:       err,
 			reason:    model.ReasonHostNotReady,
@@ -44,11 +47,11 @@ func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, 
 	return nil, moved
 }
 
-func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.Attachment, error) {
+func (p *preparer) tryAttach(ctx context.Context, hostPorts map[string]int) (runtime.Attachment, error) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 
-	ports, err := publishedPorts(p.assignment, p.address, host)
+	ports, err := publishedPorts(p.assignment, p.address, hostPorts)
 	if err != nil {
 		return runtime.Attachment{}, err
 	}
@@ -64,9 +67,13 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 
 // reportMovedAddress reports a running run's ports again if they've moved to a new address of this node.
 func (r *runner) reportMovedAddress(in *input) {
-	if in.assignment == nil || r.progress.phase != "" || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
+	if in.assignment == nil || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
 		return
 	}
+	if r.progress.phase != "" {
+		return // this agent has already reported the run, and that report had the new address
+	}
+
 	if address := r.agent.checkpoint.MovedAddress(in.assignment); address != "" {
 		r.queueReport(in.assignment, model.PhaseRunning, reasonRunning,
 			model.MessageRunning+"; ports moved to the node's new address "+address)
@@ -80,9 +87,10 @@ func gangSpec(gang *model.AssignedGang) *runtime.GangSpec {
 	}
 
 	spec := &runtime.GangSpec{Rank: gang.Rank}
-	for _, m := range gang.Ranks {
-		host, _ := netip.ParseAddr(m.Address) // the state has checked the address; the empty address becomes the zero value
-		spec.Ranks = append(spec.Ranks, runtime.GangRank{Name: m.Name, Host: host, VNI: m.VNI})
+	for _, rank := range gang.Ranks {
+		// The cluster has validated the address, so parsing only fails if it's empty. That yields the zero value.
+		host, _ := netip.ParseAddr(rank.Address)
+		spec.Ranks = append(spec.Ranks, runtime.GangRank{Name: rank.Name, Host: host, VNI: rank.VNI})
 	}
 	return spec
 }
@@ -90,7 +98,9 @@ func gangSpec(gang *model.AssignedGang) *runtime.GangSpec {
 // attachWithOtherPorts retries an attach that failed with ErrPortTaken. The error doesn't say which port is taken, so
 // it tries replacing each host port on its own, and finally all of them. It returns the ones that changed, keyed by
 // port name.
-func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int, takenErr error) (runtime.Attachment, map[string]int, error) {
+func (p *preparer) attachWithOtherPorts(
+	ctx context.Context, hostPorts map[string]int, takenErr error,
+) (runtime.Attachment, map[string]int, error) {
 	var tries [][]string
 	for _, port := range p.assignment.Spec.Ports {
 		if port.IsPublished() {
@@ -102,7 +112,7 @@ func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int
 	}
 
 	for _, names := range tries {
-		other, err := p.hostPorts(checkpoint.PortConflict{Assigned: host, Taken: names})
+		other, err := p.hostPorts(checkpoint.PortConflict{Assigned: hostPorts, Taken: names})
 		if err != nil {
 			return runtime.Attachment{}, nil, err
 		}
@@ -110,7 +120,7 @@ func (p *preparer) attachWithOtherPorts(ctx context.Context, host map[string]int
 		attachment, err := p.tryAttach(ctx, other)
 		if err == nil {
 			moved := maps.Clone(other)
-			maps.DeleteFunc(moved, func(name string, port int) bool { return host[name] == port })
+			maps.DeleteFunc(moved, func(name string, port int) bool { return hostPorts[name] == port })
 			return attachment, moved, nil
 		}
 		if !errors.Is(err, runtime.ErrPortTaken) {
@@ -127,14 +137,11 @@ func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, 
 	}
 
 	publish := p.agent.cfg.Publish
-	return p.agent.checkpoint.AllocatePorts(p.assignment,
-		checkpoint.PortRange{
-			Address: p.address,
-			First:   publish.First,
-			Last:    publish.Last,
-		}, conflict, func(owner string) bool {
-			return p.agent.locks.IsLocked(locks.Instance(owner), locks.Network(owner))
-		})
+	portRange := checkpoint.PortRange{Address: p.address, First: publish.First, Last: publish.Last}
+	inUse := func(owner string) bool {
+		return p.agent.locks.IsLocked(locks.Instance(owner), locks.Network(owner))
+	}
+	return p.agent.checkpoint.AllocatePorts(p.assignment, portRange, conflict, inUse)
 }
 
 func explainNetworkError(node string, err error) *failure {
@@ -155,7 +162,7 @@ func explainNetworkError(node string, err error) *failure {
 }
 
 // publishedPorts converts a run's published ports to the runtime's format.
-func publishedPorts(a *model.Assignment, address string, host map[string]int) ([]runtime.PublishedPort, error) {
+func publishedPorts(a *model.Assignment, address string, hostPorts map[string]int) ([]runtime.PublishedPort, error) {
 	var list []runtime.PublishedPort
 	for _, port := range a.Spec.Ports {
 		if !port.IsPublished() {
@@ -163,9 +170,10 @@ func publishedPorts(a *model.Assignment, address string, host map[string]int) ([
 		}
 		number, err := strconv.Atoi(port.Number)
 		if err != nil {
-			return nil, fmt.Errorf("template port %s isn't a number (got %q): %w", port.Name, port.Number, runtime.ErrInvalid)
+			return nil, fmt.Errorf("template port %s isn't a number (got %q): %w",
+				port.Name, port.Number, runtime.ErrInvalid)
 		}
-		list = append(list, runtime.PublishedPort{HostIP: address, HostPort: host[port.Name], Container: number})
+		list = append(list, runtime.PublishedPort{HostIP: address, HostPort: hostPorts[port.Name], Container: number})
 	}
 	return list, nil
 }

@@ -44,11 +44,15 @@ func warningNotice(a *model.Assignment) string { return notice{Warnings: a.Warni
 
 // expiryNotice returns the notice to show when the run reaches its deadline. The guard, a separate process that
 // enforces deadlines, writes it when it sends SIGTERM.
-func (r *runner) expiryNotice(in *input, end checkpoint.Deadline) string {
-	e := in.expiryReport()
+func (r *runner) expiryNotice(in *input, deadline checkpoint.Deadline) string {
+	report := in.expiryReport()
 	n := notice{
 		Warnings: in.assignment.Warnings,
-		Stopping: &stopNotice{Reason: e.Reason, Message: e.Message, KillAt: r.toWallClock(milliseconds(end.Kill))},
+		Stopping: &stopNotice{
+			Reason:  report.Reason,
+			Message: report.Message,
+			KillAt:  r.toWallClock(milliseconds(deadline.Kill)),
+		},
 	}
 	if text := n.encode(); len(text) <= guard.MaxNotice {
 		return text
@@ -66,11 +70,16 @@ func (r *runner) toWallClock(at time.Duration) time.Time {
 
 func (a *Agent) noticesDir() string { return filepath.Join(a.cfg.Dir, "notices") }
 
-func (a *Agent) noticePath(run string) string {
-	return filepath.Join(a.noticesDir(), filepath.Base(run), containerspec.NoticeName)
+// noticeDir returns the directory that the run's container sees at /run/berth.
+func (a *Agent) noticeDir(run string) string {
+	return filepath.Join(a.noticesDir(), filepath.Base(run))
 }
 
-// keysText returns the file authorized_keys of a run. The text always ends with a line break, even without keys.
+func (a *Agent) noticePath(run string) string {
+	return filepath.Join(a.noticeDir(run), containerspec.NoticeName)
+}
+
+// keysText returns the contents of a run's authorized_keys file. It always ends with a newline, even without keys.
 func keysText(a *model.Assignment) string { return strings.Join(a.AuthorizedKeys, "\n") + "\n" }
 
 // writeFiles writes the files that a running container can read: its notice and the SSH keys.
@@ -78,7 +87,7 @@ func (r *runner) writeFiles(a *model.Assignment) {
 	r.writeNotice(warningNotice(a))
 
 	r.progress.keysText = keysText(a)
-	path := filepath.Join(filepath.Dir(r.agent.noticePath(r.run)), containerspec.AuthorizedKeysName)
+	path := filepath.Join(r.agent.noticeDir(r.run), containerspec.AuthorizedKeysName)
 	if err := replaceNoticeFile(path, r.progress.keysText); err != nil {
 		r.agent.warn("failed to write SSH keys for run", err, "run", r.run)
 	}
@@ -87,7 +96,8 @@ func (r *runner) writeFiles(a *model.Assignment) {
 // writeGangFiles writes the hostfiles that tell a rank where the rest of its gang is.
 func (r *runner) writeGangFiles(a *model.Assignment) error {
 	for name, text := range containerspec.GangFiles(a) {
-		if err := replaceNoticeFile(filepath.Join(filepath.Dir(r.agent.noticePath(r.run)), name), text); err != nil {
+		path := filepath.Join(r.agent.noticeDir(r.run), name)
+		if err := replaceNoticeFile(path, text); err != nil {
 			return fmt.Errorf("write gang hostfile: %w", err)
 		}
 	}
@@ -129,7 +139,7 @@ func replaceNoticeFile(path, text string) error {
 }
 
 func (a *Agent) removeNotice(run string) {
-	if err := os.RemoveAll(filepath.Dir(a.noticePath(run))); err != nil {
+	if err := os.RemoveAll(a.noticeDir(run)); err != nil {
 		a.warn("failed to remove run's /run/berth directory; will retry", err, "run", run)
 	}
 }

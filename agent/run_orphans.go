@@ -13,21 +13,31 @@ import (
 // doubt the agent quarantines it: it reports the container to the cluster and leaves it running. A running container
 // is only killed if an operator asks for that, or if the leader confirms that its run is over.
 func stepOrphan(in input) action {
-	placement, err := containerspec.ParseLabels(in.container)
-	answer := in.progress.goAhead
-	switch {
-	case in.killOrphan && in.progress.orphanReason != "": // an operator can only mean a container that is in quarantine
+	// An operator's request can only refer to a container that's already in quarantine.
+	if in.killOrphan && in.progress.orphanReason != "" {
 		return stepStop(in)
-	case err != nil:
+	}
+
+	placement, err := containerspec.ParseLabels(in.container)
+	if err != nil {
 		return in.quarantineOrphan("not_ours")
-	case placement.Cluster != in.clusterID:
+	}
+	if placement.Cluster != in.clusterID {
 		return in.quarantineOrphan("other_cluster")
-	case answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch):
+	}
+
+	// Ask the leader about the run. Its answer only counts if its log has reached the entry that placed the run.
+	answer := in.progress.goAhead
+	if answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch) {
 		return action{do: doAskGoAhead}
-	// A lower incarnation means that the cluster was restored or recovered after the run was placed.
-	case placement.Epoch.Incarnation < answer.At.Incarnation && in.container.State == runtime.StateExited:
-		return stepStop(in) // nothing is left to adopt, and the container would block its GPUs and its volume
-	case placement.Epoch.Incarnation < answer.At.Incarnation:
+	}
+
+	restoredSincePlacement := placement.Epoch.Incarnation < answer.At.Incarnation
+	switch {
+	case restoredSincePlacement && in.container.State == runtime.StateExited:
+		// There's nothing left to adopt, and keeping the container would tie up its GPUs and its volume.
+		return stepStop(in)
+	case restoredSincePlacement:
 		return in.quarantineOrphan("earlier_incarnation")
 	case !answer.Known:
 		return in.quarantineOrphan("unknown_run")
@@ -81,7 +91,7 @@ func (r *runner) reportOrphan(reason string) error {
 	r.agent.cfg.Log.Warn("found orphaned container; it will keep running until an admin stops it",
 		"container", r.run, "reason", reason, "cluster", placement.Cluster)
 
-	o := model.Orphan{
+	orphan := model.Orphan{
 		Container: r.run,
 		Cluster:   placement.Cluster,
 		Epoch:     placement.Epoch,
@@ -91,7 +101,7 @@ func (r *runner) reportOrphan(reason string) error {
 		Volume:    placement.Volume,
 	}
 	if len(placement.Devices) > 0 {
-		o.Milli = placement.Devices[0].Milli
+		orphan.Milli = placement.Devices[0].Milli
 	}
 
 	// Record the start time, so that the lifetime is right if the container is adopted later.
@@ -99,10 +109,10 @@ func (r *runner) reportOrphan(reason string) error {
 		if err := r.recordStart(r.container.StartedAt); err != nil {
 			return err
 		}
-		o.Started = model.BootTimestamp{BootID: r.agent.cfg.BootID, BoottimeMS: r.progress.lifecycle.StartedMS}
+		orphan.Started = model.BootTimestamp{BootID: r.agent.cfg.BootID, BoottimeMS: r.progress.lifecycle.StartedMS}
 	}
 
-	r.agent.setOrphan(r.run, &o)
+	r.agent.setOrphan(r.run, &orphan)
 	return nil
 }
 
@@ -114,7 +124,8 @@ func (a *Agent) reportFirstOrphans() {
 		return
 	}
 	for id := range a.containers {
-		if _, isOrphan := a.orphans[id]; !isOrphan && a.view.assignments[id] == nil {
+		_, quarantined := a.orphans[id]
+		if !quarantined && a.view.assignments[id] == nil {
 			return
 		}
 	}

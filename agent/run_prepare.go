@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"berth/agent/checkpoint"
@@ -39,16 +40,17 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 	r.waitsForLock = true // set before TryLock, so that no unlock is missed
 	a.mu.Unlock()
 
-	// If a file container (which serves file copies of a stopped instance) holds the volume, end it.
-	other := a.locks.TryLock(r.run, locksOf(assignment)...)
-	if a.files.Close(other, errCopyDisplaced) {
+	// A file container, which serves copies from a stopped instance's volume, has to make way for the run.
+	holder := a.locks.TryLock(r.run, locksOf(assignment)...)
+	wasFileContainer := a.files.Close(holder, errCopyDisplaced)
+	if wasFileContainer {
 		r.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
 		return nil
 	}
 
-	if other != "" {
-		r.reportDelay(in, reasonInUse, fmt.Sprintf("waiting for %s to release the volume or ports", other))
-		r.retryLater("prepare", fmt.Errorf("in use by %s", other))
+	if holder != "" {
+		r.reportDelay(in, reasonInUse, fmt.Sprintf("waiting for %s to release the volume or ports", holder))
+		r.retryLater("prepare", fmt.Errorf("in use by %s", holder))
 		return nil
 	}
 
@@ -72,57 +74,76 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 			err:     err,
 		})
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 
-	r.progress.networkAttached, r.progress.mountedDisk = true, containerspec.DiskID(r.run, containerspec.VolumeID(assignment))
-	image := r.progress.image
+	// Even a failed attempt can leave the network attached or the disk mounted, so both need cleaning up from here on.
+	r.progress.networkAttached = true
+	r.progress.mountedDisk = containerspec.DiskID(r.run, containerspec.VolumeID(assignment))
+
+	// Tell the user what has to be copied, and allow extra time for it.
+	copyMiB := assignment.InputsMiB
 	if upload := assignment.Spec.Upload; upload != nil {
-		r.reportDelay(in, reasonUpload, fmt.Sprintf("copying uploaded files to the volume (%s compressed)", words.Bytes(upload.Size)))
+		copyMiB += upload.Size >> 20
+		message := fmt.Sprintf("copying uploaded files to the volume (%s compressed)", words.Bytes(upload.Size))
+		r.reportDelay(in, reasonUpload, message)
 	}
 	if assignment.InputsMiB > 0 && r.progress.reason != model.ReasonInputsFailed {
 		r.reportDelay(in, reasonInputs, "copying results from upstream jobs to the volume")
 	}
+	timeout := prepareTimeout + time.Duration(copyMiB)*resume.MaxTimePerMiB
 
-	mib := assignment.InputsMiB + cmp.Or(assignment.Spec.Upload, &model.Upload{}).Size>>20
-	timeout := prepareTimeout + time.Duration(mib)*resume.MaxTimePerMiB
+	image := r.progress.image
 	r.startTask(ctx, &r.prepareTask, timeout, func(ctx context.Context) func(input) {
 		var resources containerspec.Resources
 		var volumeFailure *failure
 		var mounting sync.WaitGroup
 		mounting.Go(func() {
-			if volumeFailure = p.mountDisk(ctx, image, &resources); volumeFailure == nil {
-				volumeFailure = p.provideUpload(ctx, image, &resources)
-			}
-			if volumeFailure == nil {
-				volumeFailure = p.fetchInputs(ctx, image, &resources, &r.startup.inputBytes)
-			}
+			volumeFailure = p.prepareDisk(ctx, image, &resources, &r.startup.inputBytes)
 		})
 
 		networkFailure, moved := p.attachNetwork(ctx, ports, &resources)
 		shareFailure := p.findShares(&resources)
 		p.mountCache(ctx, &resources)
 		mounting.Wait()
-		return func(in input) { r.finishPreparing(in, &resources, moved, volumeFailure, networkFailure, shareFailure) }
+
+		return func(in input) {
+			r.finishPreparing(in, &resources, moved, volumeFailure, networkFailure, shareFailure)
+		}
 	})
 	return nil
 }
 
-// finishPreparing stores the result of prepareResources.
-func (r *runner) finishPreparing(in input, resources *containerspec.Resources, moved map[string]int, failures ...*failure) {
+// prepareDisk mounts the run's disk, and puts its uploaded files and its inputs on it.
+func (p *preparer) prepareDisk(
+	ctx context.Context, image string, resources *containerspec.Resources, inputBytes *atomic.Int64,
+) *failure {
+	if f := p.mountDisk(ctx, image, resources); f != nil {
+		return f
+	}
+	if f := p.provideUpload(ctx, image, resources); f != nil {
+		return f
+	}
+	return p.fetchInputs(ctx, image, resources, inputBytes)
+}
+
+// finishPreparing handles the result of prepareResources. Each step that succeeded passes a nil failure.
+func (r *runner) finishPreparing(
+	in input, resources *containerspec.Resources, moved map[string]int, failures ...*failure,
+) {
 	for name, port := range moved {
 		message := fmt.Sprintf("port %s moved to %d because another process on node %s is using the previous port",
 			name, port, r.agent.cfg.Facts.Name)
-		r.runLog().Warn("published port is in use by another process; assigned a new one", "port", name, "host_port", port)
+		r.runLog().Warn("published port is in use by another process; assigned a new one",
+			"port", name, "host_port", port)
 		r.reportDelay(in, reasonPortMoved, message)
 		r.progress.runningNotes += "; " + message // repeat it once the run is running, so that the user sees it
 	}
 
-	failures = slices.DeleteFunc(failures, func(f *failure) bool { return f == nil })
-	if len(failures) > 0 {
-		permanent := slices.IndexFunc(failures, func(f *failure) bool { return f.permanent })
-		r.handlePrepareError(in, failures[max(0, permanent)])
+	if f := worstFailure(failures); f != nil {
+		r.handlePrepareError(in, f)
 		return
 	}
 
@@ -134,6 +155,17 @@ func (r *runner) finishPreparing(in input, resources *containerspec.Resources, m
 	r.progress.resources = resources
 }
 
+// worstFailure returns the first permanent failure, or else the first that isn't nil. It returns nil if all are nil.
+func worstFailure(failures []*failure) *failure {
+	for _, f := range failures {
+		if f != nil && f.permanent {
+			return f
+		}
+	}
+	return cmp.Or(failures...)
+}
+
+// handlePrepareError retries, requeues or fails the run, depending on the cause of f.
 func (r *runner) handlePrepareError(in input, f *failure) {
 	switch {
 	case errors.Is(f.err, errNoImageUser) && runtime.IsUnavailable(f.err):
@@ -162,26 +194,26 @@ func (r *runner) handlePrepareError(in input, f *failure) {
 }
 
 // findShares adds the run's shared directories to resources. It fails if any of them is unavailable.
-func (p *preparer) findShares(r *containerspec.Resources) *failure {
-	for _, m := range p.assignment.Spec.Shares {
-		share := p.agent.shares.Find(m.Name)
+func (p *preparer) findShares(resources *containerspec.Resources) *failure {
+	for _, mount := range p.assignment.Spec.Shares {
+		share := p.agent.shares.Find(mount.Name)
 		if share.Problem != "" {
 			return &failure{
 				reason:  reasonNoShare,
-				message: fmt.Sprintf("share %s is unavailable on node %s", m.Name, p.agent.cfg.Facts.Name),
+				message: fmt.Sprintf("share %s is unavailable on node %s", mount.Name, p.agent.cfg.Facts.Name),
 				err:     errors.New(share.Problem),
 			}
 		}
 
-		r.Shares = append(r.Shares, runtime.Mount{
+		resources.Shares = append(resources.Shares, runtime.Mount{
 			Source:   share.Path,
-			Target:   m.Target,
+			Target:   mount.Target,
 			ReadOnly: share.ReadOnly,
 			Share:    true,
 		})
 
-		if slices.Contains(*p.agent.hubCaches.Load(), m.Name) {
-			r.HubCaches = append(r.HubCaches, m.Target)
+		if slices.Contains(*p.agent.hubCaches.Load(), mount.Name) {
+			resources.HubCaches = append(resources.HubCaches, mount.Target)
 		}
 	}
 	return nil

@@ -45,27 +45,32 @@ func probeInterval(waited time.Duration) time.Duration {
 
 // startProbe starts a task that probes the container until it's ready or the probe times out.
 func (r *runner) startProbe(ctx context.Context, in input) {
-	a, assignment, p := r.agent, in.assignment, *in.assignment.Spec.Probe
-	timeout := time.Duration(cmp.Or(p.Timeout, model.DefaultProbeTimeout)) * time.Second
+	a := r.agent
+	spec := *in.assignment.Spec.Probe
+	timeout := time.Duration(cmp.Or(spec.Timeout, model.DefaultProbeTimeout)) * time.Second
 	r.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
-		"container started; waiting for %s (timeout %s)", describeProbe(p), words.Duration(timeout)))
+		"container started; waiting for %s (timeout %s)", describeProbe(spec), words.Duration(timeout)))
 
-	l := &in.progress.lifecycle
-	elapsed := max(0, a.cfg.Boottime()-milliseconds(l.StartedMS+l.Restarts.EarlierMS)) // the timeout counts from the start of the process
-	left := max(timeout-elapsed, 0)
-	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: assignment, secrets: r.secrets}
+	// The timeout counts from when the current process started.
+	lifecycle := &in.progress.lifecycle
+	startedAt := milliseconds(lifecycle.StartedMS + lifecycle.Restarts.EarlierMS)
+	elapsed := max(0, a.cfg.Boottime()-startedAt)
+	left := max(0, timeout-elapsed)
+
+	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: in.assignment, secrets: r.secrets}
 	r.startTask(ctx, &r.probeTask, left+probeSlack, func(ctx context.Context) func(input) {
-		last := probe.untilReady(ctx, a.cfg.Boottime()+left)
-		if last == nil {
-			a.cfg.Crash(crashAfterProbe)
+		if err := probe.untilReady(ctx, a.cfg.Boottime()+left); err != nil {
 			return func(in input) {
-				r.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+r.progress.runningNotes)
+				message := fmt.Sprintf("timed out after %s waiting for %s (last error: %v)",
+					words.Duration(timeout), describeProbe(spec), err)
+				message = redact.Text(message, r.secrets)
+				r.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, message)
 			}
 		}
 
+		a.cfg.Crash(crashAfterProbe)
 		return func(in input) {
-			r.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, redact.Text(fmt.Sprintf(
-				"timed out after %s waiting for %s (last error: %v)", words.Duration(timeout), describeProbe(p), last), r.secrets))
+			r.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+r.progress.runningNotes)
 		}
 	})
 }
@@ -116,10 +121,11 @@ func (p *prober) once(ctx context.Context) error {
 
 	if probe.HTTPPath == "" {
 		conn, err := dial(ctx, "", "")
-		if err == nil {
-			conn.Close()
+		if err != nil {
+			return err
 		}
-		return err
+		conn.Close()
+		return nil
 	}
 
 	client := http.Client{
@@ -163,8 +169,9 @@ func probeURL(a *model.Assignment, secrets map[string]model.Secret) string {
 
 	escaped := map[string]model.Secret{}
 	for name, secret := range secrets {
-		// This encoding is valid in a path and in a query.
-		escaped[name] = model.NewSecret(strings.ReplaceAll(url.QueryEscape(secret.Reveal()), "+", "%20"))
+		// Unlike "+", "%20" means a space in both a path and a query.
+		value := url.QueryEscape(secret.Reveal())
+		escaped[name] = model.NewSecret(strings.ReplaceAll(value, "+", "%20"))
 	}
 	return scheme + "://127.0.0.1:" + p.Port + containerspec.ExpandSecrets(p.HTTPPath, escaped)
 }

@@ -38,7 +38,8 @@ func (r *runner) ensureImage(ctx, actionCtx context.Context, in input) {
 // checkImage starts a task that checks a local image, and pulls it again if it can't be repaired otherwise.
 func (r *runner) checkImage(ctx context.Context, reference, digest string) {
 	r.startTask(ctx, &r.prepareTask, checkTimeout, func(taskCtx context.Context) func(input) {
-		switch err := r.agent.images.Check(taskCtx, reference, digest); {
+		err := r.agent.images.Check(taskCtx, reference, digest)
+		switch {
 		case errors.Is(err, images.ErrMissing):
 			return func(in input) { r.pullImage(ctx, in) }
 		case err != nil:
@@ -99,7 +100,9 @@ func (r *runner) handleMissingImage(in input, err error) {
 	r.progress.image = ""
 	r.agent.images.Forget()
 	r.agent.images.Suspect(in.assignment.Spec.ImageDigest)
-	if r.createFailures++; r.createFailures == maxCreateAttempts {
+
+	r.createFailures++
+	if r.createFailures == maxCreateAttempts {
 		r.handlePullError(in, err)
 		return
 	}

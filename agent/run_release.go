@@ -41,21 +41,15 @@ func (r *runner) detachNetwork(ctx context.Context, in input) {
 func (r *runner) unmountDisk(ctx context.Context, in input) {
 	a := r.agent
 	id := r.progress.mountedDisk
-	// TryLock returns the other owner of the lock, or "" on success.
-	if a.locks.TryLock(r.run, locks.Volume(id)) == "" {
+
+	// If another run is already using the volume, leave it mounted.
+	holder := a.locks.TryLock(r.run, locks.Volume(id))
+	if holder == "" {
 		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 		defer cancel()
 
 		a.cfg.Crash(crashBeforeUnmount)
-		release := a.cfg.Volumes.Unmount
-		if containerspec.IsTemporary(id) {
-			release = a.cfg.Volumes.Remove
-		} else {
-			a.freeInputs(ctx, id)
-			r.packResults(ctx, id)
-		}
-
-		if err := release(ctx, id); err != nil {
+		if err := r.releaseDisk(ctx, id); err != nil {
 			r.retryRelease(in, "unmount volume", fmt.Errorf("can't unmount volume %s: %w", id, err), killTimeout)
 			return
 		}
@@ -72,19 +66,43 @@ func (r *runner) unmountDisk(ctx context.Context, in input) {
 	r.unlockIfUnused()
 }
 
-// reportIdleVolume reports the space that an unmounted volume occupies. The cluster can give the rest of the volume's
-// size to other runs.
+// releaseDisk unmounts a volume, or deletes a temporary disk. The run must hold the disk's lock.
+func (r *runner) releaseDisk(ctx context.Context, id string) error {
+	a := r.agent
+
+	// A temporary disk is scratch space for a run that has no volume, so nothing on it is meant to outlive the run.
+	if containerspec.IsTemporary(id) {
+		return a.cfg.Volumes.Remove(ctx, id)
+	}
+
+	a.freeInputs(ctx, id)
+	r.packResults(ctx, id)
+	return a.cfg.Volumes.Unmount(ctx, id)
+}
+
+// reportIdleVolume reports how much space an unmounted volume actually takes, so that the cluster can give the rest of
+// its size to other runs.
 func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 	if containerspec.IsTemporary(id) {
 		return
 	}
-	switch v, err := a.cfg.Volumes.Inspect(ctx, id); {
-	case errors.Is(err, runtime.ErrNotFound):
-	case err != nil:
-		a.warn("failed to read disk usage of unmounted volume; keeping the full volume size reserved", err, "volume", id)
-	case !v.Mounted:
-		a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, OnDisk: true, IdleMiB: max(1, v.DiskMiB)}}})
+
+	v, err := a.cfg.Volumes.Inspect(ctx, id)
+	if errors.Is(err, runtime.ErrNotFound) {
+		return
 	}
+	if err != nil {
+		a.warn("failed to read disk usage of unmounted volume; keeping the full volume size reserved",
+			err, "volume", id)
+		return
+	}
+	if v.Mounted {
+		return
+	}
+
+	// Report at least 1 MiB, because 0 means that a run may be using the volume.
+	report := model.VolumeReport{ID: id, OnDisk: true, IdleMiB: max(1, v.DiskMiB)}
+	a.reports.Add(model.Report{Volumes: []model.VolumeReport{report}})
 }
 
 // unlockIfUnused releases the run's locks once its network is detached and its volume is unmounted.
@@ -103,10 +121,12 @@ func (r *runner) releaseDevices(ctx context.Context, in input) {
 
 	// If a process has run, the GPUs' memory must be free too. Assume that one has if there's no assignment.
 	hasRun := in.assignment == nil || r.progress.lifecycle.StartedMS != 0 || in.isRestarting()
-	if err := a.devices.CheckUnused(ctx, r.run, releases, hasRun); errors.Is(err, gpu.ErrResetting) {
-		r.retryLater("release devices", err) // the devices aren't stuck
+	err := a.devices.CheckUnused(ctx, r.run, releases, hasRun)
+	if errors.Is(err, gpu.ErrResetting) {
+		r.retryLater("release devices", err) // a reset in progress doesn't mean that the devices are stuck
 		return
-	} else if err != nil {
+	}
+	if err != nil {
 		r.retryRelease(in, "release devices", err, killTimeout)
 		return
 	}
@@ -139,10 +159,12 @@ func (r *runner) retryRelease(in input, action string, err error, timeout time.D
 	if fault, ok := errors.AsType[devices.FaultError](err); ok {
 		text = fault.Text
 	}
-
 	text = text.Advise("The node will keep trying to release the GPUs")
+
 	releases := r.heldDevices(in)
-	if now-p.release.failedAt < timeout || len(releases) == 0 || p.release.reported == text.Message {
+	stuck := len(releases) > 0 && now-p.release.failedAt >= timeout
+	alreadyReported := p.release.reported == text.Message
+	if !stuck || alreadyReported {
 		return
 	}
 

@@ -43,7 +43,8 @@ func (r *runner) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 
 	r.progress.phase = phase
 	r.progress.reason = reason
-	run := model.RunReport{
+
+	report := model.RunReport{
 		Run:           a.Run,
 		Epoch:         a.Epoch,
 		Phase:         phase,
@@ -53,40 +54,42 @@ func (r *runner) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 	}
 
 	r.agent.mu.Lock()
-	run.LivedMS = r.agent.lifetimeAt(r, r.agent.cfg.Boottime().Milliseconds())
-	run.Unused = r.process.unused
+	nowMS := r.agent.cfg.Boottime().Milliseconds()
+	report.LivedMS = r.agent.lifetimeAt(r, nowMS)
+	report.Unused = r.process.unused
 	r.agent.mu.Unlock()
 
 	if phase == model.PhaseRunning {
-		run.Access = r.agent.checkpoint.AccessInfo(a)
+		report.Access = r.agent.checkpoint.AccessInfo(a)
 	}
-	r.agent.reports.Add(model.Report{Runs: []model.RunReport{run}})
+	r.agent.reports.Add(model.Report{Runs: []model.RunReport{report}})
 }
 
 // reportEndAndFaults sends the run's final report. Any faults on its GPUs are reported first, because they may have
 // caused it to fail.
 func (r *runner) reportEndAndFaults(ctx context.Context, end *model.RunReport, in input) {
+	a := r.agent
 	if end.Phase == model.PhaseFailed {
-		r.agent.images.Suspect(in.assignment.Spec.ImageDigest)
+		a.images.Suspect(in.assignment.Spec.ImageDigest)
 	}
-	r.agent.devices.ReportFaults(ctx, end, in.assignment.Devices)
-	r.agent.devices.TestAfterEnd(ctx, end, in.assignment)
+	a.devices.ReportFaults(ctx, end, in.assignment.Devices)
+	a.devices.TestAfterEnd(ctx, end, in.assignment)
+
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
-	r.reportEndAndVolume(ctx, *end, in.assignment)
-}
 
-// reportEndAndVolume reports the end of a run. If the run hasn't mounted its volume, the reports also free the storage
-// that the cluster has promised to the volume.
-func (r *runner) reportEndAndVolume(ctx context.Context, end model.RunReport, a *model.Assignment) {
-	id := containerspec.VolumeID(a)
-	if id != "" && !a.Volume.OnDisk {
-		_, err := r.agent.cfg.Volumes.Inspect(ctx, id)
-		end.HasNoVolume = errors.Is(err, runtime.ErrNotFound)
+	// If the run never created its volume, say so, so that the cluster frees the storage that it set aside.
+	report := *end
+	volume := containerspec.VolumeID(in.assignment)
+	if volume != "" && !in.assignment.Volume.OnDisk {
+		_, err := a.cfg.Volumes.Inspect(ctx, volume)
+		report.HasNoVolume = errors.Is(err, runtime.ErrNotFound)
 	}
-	r.reportEnd(&end)
-	if id != "" && r.progress.mountedDisk == "" { // otherwise the report follows the unmount
-		r.agent.reportIdleVolume(ctx, id)
+	r.reportEnd(&report)
+
+	// A volume that's still mounted is reported later, by unmountDisk.
+	if volume != "" && r.progress.mountedDisk == "" {
+		a.reportIdleVolume(ctx, volume)
 	}
 }
 

@@ -29,8 +29,9 @@ func (a *Agent) measure(ctx context.Context) {
 	})
 
 	watching.Go(func() {
-		for ; ctx.Err() == nil; retry.Sleep(ctx, samples.Interval, nil) {
+		for ctx.Err() == nil {
 			a.devices.CheckOveruse(ctx)
+			retry.Sleep(ctx, samples.Interval, nil)
 		}
 	})
 
@@ -70,16 +71,17 @@ func (a *Agent) running() []samples.Running {
 	defer a.mu.Unlock()
 
 	var list []samples.Running
-	for run, w := range a.runners {
+	for run, r := range a.runners {
 		assignment := a.view.assignments[run]
-		if assignment == nil || w.containerState != runtime.StateRunning {
+		if assignment == nil || r.containerState != runtime.StateRunning {
 			continue
 		}
-		r := samples.Running{Assignment: assignment}
-		if w.process.startedMS != 0 {
-			r.Started = time.Now().Add(milliseconds(w.process.startedMS) - a.cfg.Boottime())
+
+		entry := samples.Running{Assignment: assignment}
+		if r.process.startedMS != 0 {
+			entry.Started = time.Now().Add(milliseconds(r.process.startedMS) - a.cfg.Boottime())
 		}
-		list = append(list, r)
+		list = append(list, entry)
 	}
 	return list
 }
@@ -92,8 +94,13 @@ func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
 
 	for run, r := range a.runners {
 		assignment := a.view.assignments[run]
-		if assignment != nil && assignment.Phase == model.PhaseRunning && assignment.Desired == model.RunDesiredRunning &&
-			r.containerState == runtime.StateRunning && !r.stopping {
+		if assignment == nil {
+			continue
+		}
+
+		runningInCluster := assignment.Phase == model.PhaseRunning && assignment.Desired == model.RunDesiredRunning
+		runningHere := r.containerState == runtime.StateRunning && !r.stopping
+		if runningInCluster && runningHere {
 			list = append(list, assignment)
 		}
 	}

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -21,27 +20,35 @@ const drainPollInterval = 50 * time.Millisecond
 
 // noteStopOrder records when the runner first saw that the cluster wants the run stopped. Draining is timed from then.
 func (r *runner) noteStopOrder(in *input) {
-	if in.assignment != nil && in.assignment.Desired == model.RunDesiredStopped && r.progress.stop.orderedAt == 0 {
-		r.progress.stop.orderedAt, in.progress.stop.orderedAt = in.now, in.now
+	stopRequested := in.assignment != nil && in.assignment.Desired == model.RunDesiredStopped
+	if stopRequested && r.progress.stop.orderedAt == 0 {
+		r.progress.stop.orderedAt = in.now
+		in.progress.stop.orderedAt = in.now
 	}
 }
 
 // isDraining reports whether a stopping service is still finishing its open requests. Draining never outlasts the
 // run's deadline.
 func (in *input) isDraining() bool {
+	if in.openRequests <= 0 || in.assignment == nil {
+		return false
+	}
+
 	p := &in.progress
-	return in.openRequests > 0 && in.assignment != nil && p.end == nil && p.stop.graceStart == 0 && !in.isDeadlineReached() &&
-		in.now < p.stop.orderedAt+drainTimeouts[in.assignment.StopReason]
+	if p.end != nil || p.stop.graceStart != 0 || in.isDeadlineReached() {
+		return false
+	}
+	return in.now < p.stop.orderedAt+drainTimeouts[in.assignment.StopReason]
 }
 
 // AdmitRequest implements runio.Runs. It refuses requests to a service that's stopping. A runner reads the number of
 // open requests under the same lock as its assignment, so every request is either refused here or waited for.
-func (r hostRuns) AdmitRequest(run string) error {
-	a := r.agent
+func (n hostRuns) AdmitRequest(run string) error {
+	a := n.agent
 	a.mu.Lock()
 	assignment := a.view.assignments[run]
-	w := a.runners[run]
-	stopping := assignment == nil || w == nil || w.stopping || assignment.Desired == model.RunDesiredStopped
+	r := a.runners[run]
+	stopping := assignment == nil || r == nil || r.stopping || assignment.Desired == model.RunDesiredStopped
 	a.mu.Unlock()
 
 	if stopping {
@@ -66,10 +73,11 @@ func (a *Agent) AwaitsRequests(device string) bool {
 // measureIdleService is like measureIdleRun, but for a service. Busy CPUs don't count as activity, because some model
 // servers spin while they wait. Neither does a GPU whose load is unknown or may be a neighbor's, since requests are a
 // reliable sign that a service is needed.
-func (a *Agent) measureIdleService(assignment *model.Assignment, list []gpu.Sample) *model.IdleSample {
-	for _, s := range list {
-		_, known := s.Values[gpu.Utilization]
-		if assignment.HasDevice(s.UUID) && known && s.IdleSince.IsZero() && !assignment.Resources.IsShared() {
+func (a *Agent) measureIdleService(assignment *model.Assignment, gpuSamples []gpu.Sample) *model.IdleSample {
+	for _, sample := range gpuSamples {
+		_, known := sample.Values[gpu.Utilization]
+		busy := known && sample.IdleSince.IsZero()
+		if busy && assignment.HasDevice(sample.UUID) && !assignment.Resources.IsShared() {
 			return nil
 		}
 	}
@@ -78,11 +86,10 @@ func (a *Agent) measureIdleService(assignment *model.Assignment, list []gpu.Samp
 		return nil
 	}
 
-	idle := *cmp.Or(a.idleSampleOf(assignment.Run), &model.IdleSample{
-		GPUsIdleSince: time.Now(),
-		UnusedSince:   time.Now(),
-	})
-
+	idle := model.IdleSample{GPUsIdleSince: time.Now(), UnusedSince: time.Now()}
+	if earlier := a.idleSampleOf(assignment.Run); earlier != nil {
+		idle = *earlier
+	}
 	if used := a.LastUse(assignment.Run); used.After(idle.UnusedSince) {
 		idle.UnusedSince = used
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"berth/agent/checkpoint"
@@ -80,7 +79,8 @@ func (r *runner) askGoAhead(ctx context.Context, in input) {
 
 	a.count(&a.stats.GoAheads)
 	r.progress.goAhead = &answer
-	if in.assignment == nil && answer.Ended || answer.Start {
+	orphanEnded := in.assignment == nil && answer.Ended
+	if answer.Start || orphanEnded {
 		r.failures = 0
 	} else {
 		r.retryLater("request permission to start", fmt.Errorf("deferred: %s", words.Reason(answer.Reason)))
@@ -101,10 +101,13 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 		return
 	}
 
-	r.progress.resources.NoticeDir = filepath.Dir(a.noticePath(r.run))
-	r.progress.resources.AvoidsDirectCopies = a.devices.MustAvoidDirectCopies(containerspec.UUIDs(in.assignment.Devices))
-	spec := containerspec.New(in.clusterID, r.progress.image, a.LogPath(r.run), in.assignment, r.progress.resources)
-	spec.OwnCores, spec.NUMANodes = true, a.devices.NUMANodes(spec.Devices)
+	resources := r.progress.resources
+	resources.NoticeDir = a.noticeDir(r.run)
+	resources.AvoidsDirectCopies = a.devices.MustAvoidDirectCopies(containerspec.UUIDs(in.assignment.Devices))
+
+	spec := containerspec.New(in.clusterID, r.progress.image, a.LogPath(r.run), in.assignment, resources)
+	spec.OwnCores = true
+	spec.NUMANodes = a.devices.NUMANodes(spec.Devices)
 	a.checkpoint.SetIdentity(r.run, identityOf(in.assignment))
 
 	// The run's first container has already set the old root filesystem aside. Whatever is there now was written by
@@ -132,9 +135,10 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 		StopSignal: created.StopSignal,
 		CreatedAt:  time.Now(),
 	})
-
 	a.cfg.Crash(crashAfterCreate)
-	if r.progress.resources.AvoidsDirectCopies {
+
+	// Collect notes for the status message that the user will see once the run is running.
+	if resources.AvoidsDirectCopies {
 		r.progress.runningNotes += "; GPU peer-to-peer copies fail on this node, so " + gpu.NoDirectCopiesVariable +
 			"=1 is the default and non-NCCL copies must go through the CPU"
 	}
@@ -153,7 +157,8 @@ func (r *runner) handleCreateError(in input, err error) {
 		r.reportDelay(in, reasonRuntimeInsecure, "waiting for the node's container runtime to be updated: "+err.Error())
 		r.retryLater("create", err)
 	case errors.Is(err, tenantfiles.ErrIncomplete):
-		r.reportDelay(in, reasonDeleting, "preparing the volume (deleting or changing ownership of files from an earlier run)")
+		r.reportDelay(in, reasonDeleting,
+			"preparing the volume (deleting or changing ownership of files from an earlier run)")
 		r.retryLater("create", err)
 	case runtime.IsUnavailable(err):
 		r.containerStale = true
@@ -163,7 +168,8 @@ func (r *runner) handleCreateError(in input, err error) {
 		// If the ID is taken, it may belong to a container that the agent hasn't seen yet, or to leftovers that
 		// Inspect doesn't show.
 		r.containerStale = errors.Is(err, runtime.ErrExists)
-		if r.createFailures++; r.createFailures == maxCreateAttempts || errors.Is(err, runtime.ErrInvalid) {
+		r.createFailures++
+		if r.createFailures == maxCreateAttempts || errors.Is(err, runtime.ErrInvalid) {
 			r.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonCreateFailed,
 				"can't create the container: "+r.redact(err).Error())
 			return
@@ -215,13 +221,15 @@ func (r *runner) reportRunning(in input) {
 	if r.progress.resources == nil {
 		r.agent.reportNewVolume(in.assignment)
 	}
-	switch {
-	case in.needsProbe():
-	case r.progress.lifecycle.Restarts.Total > 0:
-		r.reportRestarted(in)
-	default:
-		r.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageRunning+r.progress.runningNotes)
+
+	if in.needsProbe() {
+		return
 	}
+	if r.progress.lifecycle.Restarts.Total > 0 {
+		r.reportRestarted(in)
+		return
+	}
+	r.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageRunning+r.progress.runningNotes)
 }
 
 // adoptContainer takes over a container that's already running. If no start time was saved, it uses the runtime's, or
@@ -234,13 +242,14 @@ func (r *runner) adoptContainer(ctx context.Context, in input) error {
 	if err := r.recordStart(r.container.StartedAt); err != nil {
 		return err
 	}
-
-	if !in.mustStop() {
-		if !r.wasAdopted {
-			r.wasAdopted = true
-			r.agent.count(&r.agent.stats.Adoptions)
-		}
-		r.reportRunning(in)
+	if in.mustStop() {
+		return nil
 	}
+
+	if !r.wasAdopted {
+		r.wasAdopted = true
+		r.agent.count(&r.agent.stats.Adoptions)
+	}
+	r.reportRunning(in)
 	return nil
 }

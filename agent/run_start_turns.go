@@ -31,95 +31,113 @@ type turn struct {
 	began time.Duration
 }
 
-// take reports whether a run of a user may go on with its start. If not, the runner calls take again when leave wakes
-// the runner, or at the latest at askAgain (on the boot clock).
-func (s *startTurns) take(r *runner, user string, now time.Duration) (ok bool, askAgain time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (e turn) isWaiting() bool { return e.began == 0 }
 
-	at := slices.IndexFunc(s.queue, func(t turn) bool { return t.runner == r })
-	if at < 0 {
-		at = len(s.queue)
-		s.queue = append(s.queue, turn{runner: r, user: user})
+// take queues r if it's new, and reports whether it holds a slot. If it doesn't, the runner should try again when it's
+// woken, or at retryAt on the boot clock, whichever comes first.
+func (l *startTurns) take(r *runner, user string, now time.Duration) (ok bool, retryAt time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	index := l.indexOf(r)
+	if index < 0 {
+		index = len(l.queue)
+		l.queue = append(l.queue, turn{runner: r, user: user})
 	}
-
-	if s.queue[at].began != 0 {
+	if !l.queue[index].isWaiting() {
 		return true, 0
 	}
 
-	free, busy := s.maxStarts, map[string]int{} // busy has the number of turns of each user
-	for _, t := range s.queue {
-		if end := t.began + longestTurn; t.began != 0 && now < end {
-			busy[t.user]++
+	// Count the slots in use, and find when the first of them expires.
+	free := l.maxStarts
+	heldByUser := map[string]int{}
+	for _, entry := range l.queue {
+		expiresAt := entry.began + longestTurn
+		if !entry.isWaiting() && now < expiresAt {
+			heldByUser[entry.user]++
 			free--
-			askAgain = earliest(askAgain, end)
+			retryAt = earliest(retryAt, expiresAt)
 		}
 	}
 
-	if !s.isAmongNext(at, free, busy) {
-		// A run ahead in the queue may take a turn later. If that turn expires, nothing wakes this runner, so it asks
-		// again after longestTurn at the latest.
-		return false, earliest(askAgain, now+longestTurn)
+	if !l.isAmongNext(index, free, heldByUser) {
+		// A run that's ahead in the queue may get a slot later. Nothing wakes this runner if that slot expires, so it
+		// must try again within longestTurn.
+		return false, earliest(retryAt, now+longestTurn)
 	}
 
-	s.queue[at].began = now
+	l.queue[index].began = now
 	return true, 0
 }
 
-// isAmongNext reports whether the waiting run s.queue[at] gets one of the free turns. busy has the number of current
-// turns of each user; isAmongNext changes busy.
-func (s *startTurns) isAmongNext(at, free int, busy map[string]int) bool {
-	isNext := make([]bool, len(s.queue))
-	for ; free > 0; free-- {
+// indexOf returns r's position in the queue, or -1 if it isn't queued.
+func (l *startTurns) indexOf(r *runner) int {
+	return slices.IndexFunc(l.queue, func(entry turn) bool { return entry.runner == r })
+}
+
+// isAmongNext reports whether the waiting run at l.queue[index] would get a slot if all the free ones were handed out
+// now. It modifies heldByUser, which counts the slots that each user holds.
+func (l *startTurns) isAmongNext(index, free int, heldByUser map[string]int) bool {
+	chosen := make([]bool, len(l.queue))
+	for range free {
+		// Choose the waiting run whose user holds the fewest slots. The earliest arrival wins a tie.
 		next := -1
-		for i, t := range s.queue {
-			if t.began == 0 && !isNext[i] && (next < 0 || busy[t.user] < busy[s.queue[next].user]) {
+		for i, entry := range l.queue {
+			if !entry.isWaiting() || chosen[i] {
+				continue
+			}
+			if next < 0 || heldByUser[entry.user] < heldByUser[l.queue[next].user] {
 				next = i
 			}
 		}
 
-		if next < 0 || next == at {
-			return next == at
+		if next < 0 {
+			return false
+		}
+		if next == index {
+			return true
 		}
 
-		isNext[next] = true
-		busy[s.queue[next].user]++
+		chosen[next] = true
+		heldByUser[l.queue[next].user]++
 	}
 	return false
 }
 
 // leave removes r from the queue, which frees its slot if it has one, and wakes the waiting runners.
-func (s *startTurns) leave(r *runner) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (l *startTurns) leave(r *runner) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	i := slices.IndexFunc(s.queue, func(t turn) bool { return t.runner == r })
+	i := l.indexOf(r)
 	if i < 0 {
 		return
 	}
 
-	s.queue = slices.Delete(s.queue, i, i+1)
-	for _, t := range s.queue {
-		if t.began == 0 {
-			retry.Notify(t.runner.wake)
+	l.queue = slices.Delete(l.queue, i, i+1)
+	for _, entry := range l.queue {
+		if entry.isWaiting() {
+			retry.Notify(entry.runner.wake)
 		}
 	}
 }
 
 // hasTurn acquires or releases the runner's start slot, as its next action requires, and reports whether the action
 // can go ahead. If it can't, the runner should try again by retryAt.
-func (r *runner) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration) {
-	turns := &r.agent.turns
+func (r *runner) hasTurn(next verb, in *input) (ok bool, retryAt time.Duration) {
+	limiter := &r.agent.turns
 	switch next {
 	case doPrepare, doCreate:
-		return turns.take(r, in.assignment.Owner, in.now)
-	case doCheckDevices, doAskGoAhead, doAnnounceStart, doSetDeadline, doStart: // these actions neither need a turn nor end it
+		// These are the steps of a start that put load on the host.
+		return limiter.take(r, in.assignment.Owner, in.now)
+	case doCheckDevices, doAskGoAhead, doAnnounceStart, doSetDeadline, doStart:
+		// These steps don't need a slot, but a run that has one keeps it.
 		return true, 0
 	}
 
 	// Any other action frees the slot, unless the run's volume and network are still being prepared in the background.
 	if !in.preparing {
-		turns.leave(r)
+		limiter.leave(r)
 	}
 	return true, 0
 }

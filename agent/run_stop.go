@@ -41,9 +41,11 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 
 	a.cfg.Crash(crashBeforeTerm)
 	r.writeStopNotice(in)
-	// The guard, a separate process, kills the run after the grace period even if the agent dies. If the guard has
-	// already sent SIGTERM, no second one is sent, because that makes some programs abort.
-	if sentByGuard := r.setGraceDeadline(ctx, r.input()); sentByGuard {
+
+	// The guard, a separate process, kills the run after the grace period even if the agent dies. If it has already
+	// sent SIGTERM, don't send another, because that makes some programs abort.
+	sentByGuard := r.setGraceDeadline(ctx, r.input())
+	if sentByGuard {
 		r.recordTermSent(in)
 		return nil
 	}
@@ -52,7 +54,9 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 	defer cancel()
 
 	err := a.cfg.Runtime.Signal(ctx, r.run, r.container.StopSignal)
-	r.containerStale = r.containerStale || err != nil
+	if err != nil {
+		r.containerStale = true
+	}
 	if err != nil && !errors.Is(err, runtime.ErrNotRunning) {
 		r.reportReason(in, model.PhaseStopping, reasonTermFailed,
 			fmt.Sprintf("can't send SIGTERM (%s); sending SIGKILL in %s", r.redact(err), words.Duration(grace)))
@@ -83,9 +87,11 @@ func (r *runner) explainStop(in input) (reason, message string) {
 	// Without an assignment, this is a quarantined container, such as one left over from before a cluster restore.
 	reason = "restored"
 	cause := "quarantined container stopped by an admin"
+	assignment := &model.Assignment{}
 	if in.assignment != nil {
-		reason = stopReason(in.assignment)
-		cause = in.assignment.StopMessage
+		assignment = in.assignment
+		reason = stopReason(assignment)
+		cause = assignment.StopMessage
 	}
 
 	// The agent's own reason for stopping the run takes precedence.
@@ -94,7 +100,7 @@ func (r *runner) explainStop(in input) (reason, message string) {
 		cause = p.end.Message
 	}
 
-	message = fmt.Sprintf("sent %s, will send SIGKILL in %s", cmp.Or(in.assignment, &model.Assignment{}).Spec.StopSignalName(), words.Duration(left))
+	message = fmt.Sprintf("sent %s, will send SIGKILL in %s", assignment.Spec.StopSignalName(), words.Duration(left))
 	if cause != "" {
 		message = cause + "; " + message
 	}
@@ -104,10 +110,15 @@ func (r *runner) explainStop(in input) (reason, message string) {
 // writeStopNotice tells the container why it's being stopped and when it will be killed.
 func (r *runner) writeStopNotice(in input) {
 	reason, message := r.explainStop(in)
-	r.writeNotice(notice{
-		Warnings: cmp.Or(in.assignment, &model.Assignment{}).Warnings,
-		Stopping: &stopNotice{Reason: reason, Message: message, KillAt: r.toWallClock(r.killAt())},
-	}.encode())
+	n := notice{Stopping: &stopNotice{
+		Reason:  reason,
+		Message: message,
+		KillAt:  r.toWallClock(r.killAt()),
+	}}
+	if in.assignment != nil {
+		n.Warnings = in.assignment.Warnings
+	}
+	r.writeNotice(n.encode())
 }
 
 // killContainer sends SIGKILL to the container's cgroup, and waits up to killTimeout for the cgroup to empty.
@@ -115,7 +126,9 @@ func (r *runner) killContainer(ctx context.Context, in input) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 
-	a, p, now := r.agent, &r.progress, r.agent.cfg.Boottime()
+	a := r.agent
+	p := &r.progress
+	now := a.cfg.Boottime()
 	p.stop.killedAt = cmp.Or(p.stop.killedAt, now)
 	p.stop.nextKillAt = now + killTimeout
 
@@ -153,7 +166,8 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 
 	// A container that looks unstarted may actually be starting, if a call to Start timed out. Only an attempt to
 	// delete it can tell, so its report has to wait for one.
-	if next.end != nil && in.owesEndReport() && (r.container.State == runtime.StateExited || r.progress.stop.deleteFailed) {
+	canReport := r.container.State == runtime.StateExited || r.progress.stop.deleteFailed
+	if canReport && next.end != nil && in.owesEndReport() {
 		r.reportEndAndFaults(ctx, next.end, in)
 	}
 
@@ -166,7 +180,8 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 		return nil
 	}
 
-	if next.end == nil && (in.assignment == nil || in.assignment.Phase.IsTerminal()) {
+	endedByCluster := in.assignment == nil || in.assignment.Phase.IsTerminal()
+	if next.end == nil && endedByCluster {
 		r.logEndByCluster(in)
 	}
 
@@ -222,9 +237,16 @@ func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 // run from finishing.
 func (r *runner) syncOutput(ctx context.Context) {
 	a := r.agent
-	if r.container.State == runtime.StateExited && logwriter.Finish(ctx, a.LogPath(r.run)) {
-		if r.container.Exit.Known { // otherwise, the run's reason explains it
-			logwriter.NoteKilledWriter(a.LogPath(r.run))
+	logPath := a.LogPath(r.run)
+
+	complete := false
+	if r.container.State == runtime.StateExited {
+		complete = logwriter.Finish(ctx, logPath)
+	}
+	if complete {
+		// If the exit status is unknown, the run's reason already explains why the log may be cut short.
+		if r.container.Exit.Known {
+			logwriter.NoteKilledWriter(logPath)
 		}
 		r.noteOutsideLinks(ctx)
 
@@ -233,7 +255,7 @@ func (r *runner) syncOutput(ctx context.Context) {
 		a.mu.Unlock()
 	}
 
-	err := logwriter.Sync(a.LogPath(r.run))
+	err := logwriter.Sync(logPath)
 	if id := r.progress.mountedDisk; id != "" && !containerspec.IsTemporary(id) {
 		err = errors.Join(err, a.cfg.Volumes.Sync(ctx, id))
 	}
@@ -252,7 +274,9 @@ func (r *runner) handleDeleteError(in input, err error) {
 	r.containerStale = true
 	r.progress.stop.deleteFailed = true
 	err = fmt.Errorf("can't remove the container: %w", err)
-	if r.progress.endSent || in.assignment != nil && in.assignment.Phase.IsTerminal() {
+
+	endedByCluster := in.assignment != nil && in.assignment.Phase.IsTerminal()
+	if r.progress.endSent || endedByCluster {
 		r.retryRelease(in, "delete", err, deleteTimeout)
 		return
 	}
@@ -267,8 +291,13 @@ func (r *runner) reportStuck(in input) {
 		words.Duration(killTimeout)).Advise("The devices stay allocated until the processes exit or the node reboots")
 	p := &r.progress
 	p.stuckReported = true
-	if a := in.assignment; in.owesEndReport() {
-		stuck := *cmp.Or(p.end, newEndReport(a, model.PhaseFailed, reasonUnkillable, text.Message))
+
+	if in.owesEndReport() {
+		end := p.end
+		if end == nil {
+			end = newEndReport(in.assignment, model.PhaseFailed, reasonUnkillable, text.Message)
+		}
+		stuck := *end
 		stuck.LivedMS = in.livedMS()
 		stuck.Unused = in.progress.lifecycle.Unused
 		r.reportEnd(&stuck)

@@ -47,7 +47,8 @@ func (a *Agent) removeUploads() {
 // provideUpload makes the run's uploaded files appear in its data directory.
 func (p *preparer) provideUpload(ctx context.Context, image string, resources *containerspec.Resources) *failure {
 	archive := &uploadReader{ctx: ctx, cluster: p.agent.cfg.Cluster, run: p.run}
-	switch err := p.addUploadOnce(ctx, image, resources, archive); {
+	err := p.addUploadOnce(ctx, image, resources, archive)
+	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, errHostDiskFull), errors.Is(err, code.ErrNoRoom):
@@ -83,20 +84,25 @@ func (p *preparer) provideUpload(ctx context.Context, image string, resources *c
 
 // addUploadOnce adds the upload to the disk, unless an earlier run already has. Adding it again could overwrite changes
 // made by that run, which may have started even if the cluster never heard about it.
-func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader) error {
+func (p *preparer) addUploadOnce(
+	ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader,
+) error {
 	if p.assignment.Spec.Upload == nil {
 		return p.openCode(ctx, image, resources)
 	}
 
-	markPath := filepath.Join(resources.Disk, runtime.DiskUploadMark)
-	mark := p.assignment.Instance + " " + p.assignment.Spec.Upload.ID
+	// A marker file on the disk records which upload has been added.
+	markerPath := filepath.Join(resources.Disk, runtime.DiskUploadMark)
+	marker := p.assignment.Instance + " " + p.assignment.Spec.Upload.ID
 	if _, _, isTask := model.SplitTaskRef(p.assignment.Instance); isTask {
-		// The id of an array's task changes when the array gets another owner. The mark doesn't need this id, because
-		// the disk never moves to another instance.
-		mark = p.assignment.Spec.Upload.ID
+		// An array task's ID changes when the array changes owners. The marker can do without it, because a task's disk
+		// never moves to another instance.
+		marker = p.assignment.Spec.Upload.ID
 	}
 
-	if text, _ := os.ReadFile(markPath); string(text) == mark { // #nosec G304 -- users can't write there
+	// A marker that can't be read counts as missing.
+	existing, _ := os.ReadFile(markerPath) // #nosec G304 -- users can't write there
+	if string(existing) == marker {
 		return p.openCode(ctx, image, resources)
 	}
 
@@ -104,7 +110,7 @@ func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *c
 		return err
 	}
 
-	if err := durablefile.Write(markPath, []byte(mark)); err != nil {
+	if err := durablefile.Write(markerPath, []byte(marker)); err != nil {
 		p.agent.warn("failed to mark upload as unpacked", err, "run", p.run)
 	}
 	return nil
@@ -112,16 +118,26 @@ func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *c
 
 // addUpload adds the upload to the disk. A job on a new disk shares one unpacked copy with other jobs if it can. Any
 // other run gets a private copy.
-func (p *preparer) addUpload(ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader) error {
-	if p.agent.disk.IsFull() { // the files may be much larger than the archive
+func (p *preparer) addUpload(
+	ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader,
+) error {
+	// Don't start on a full disk, since the files may be much larger than the archive.
+	if p.agent.disk.IsFull() {
 		return errHostDiskFull
 	}
 
-	if _, err := os.Lstat(filepath.Join(resources.Disk, runtime.DiskData)); errors.Is(err, fs.ErrNotExist) && p.assignment.Kind == model.KindJob {
+	_, statErr := os.Lstat(filepath.Join(resources.Disk, runtime.DiskData))
+	newDisk := errors.Is(statErr, fs.ErrNotExist)
+	if newDisk && p.assignment.Kind == model.KindJob {
 		err := p.shareCode(ctx, image, resources, archive)
-		if err == nil || archive.err != nil || ctx.Err() != nil {
-			return err
+		if err == nil {
+			return nil
 		}
+		if archive.err != nil || ctx.Err() != nil {
+			return err // a private copy would fail the same way
+		}
+
+		// Rewind the archive, and fall back to a private copy.
 		p.agent.cfg.Log.Info("can't share uploaded files; unpacking a private copy", "run", p.run, "reason", err)
 		resources.Code = ""
 		archive.offset = 0
@@ -131,26 +147,31 @@ func (p *preparer) addUpload(ctx context.Context, image string, resources *conta
 	if err := p.openCode(ctx, image, resources); err != nil {
 		return err
 	}
-	return p.agent.files.Unpack(ctx, p.assignment, image, &containerspec.Resources{Disk: resources.Disk, Code: resources.Code}, archive)
+	target := &containerspec.Resources{Disk: resources.Disk, Code: resources.Code}
+	return p.agent.files.Unpack(ctx, p.assignment, image, target, archive)
 }
 
-func (p *preparer) shareCode(ctx context.Context, image string, resources *containerspec.Resources, archive io.Reader) error {
-	a, disk := p.assignment, p.diskSpec()
+// shareCode adds the upload to the node's store of shared code, and sets resources.Code to the shared copy.
+func (p *preparer) shareCode(
+	ctx context.Context, image string, resources *containerspec.Resources, archive io.Reader,
+) error {
+	a := p.assignment
 	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, a.Spec.ImageDigest)
 	if err != nil {
 		return err
 	}
 
+	disk := p.diskSpec()
 	job, _, _ := model.SplitTaskRef(a.Instance)
-	resources.Code, err = p.agent.code.Add(ctx, code.Disk{ID: disk.ID, Dir: resources.Disk},
-		code.Upload{
-			ID:       a.Spec.Upload.ID,
-			Size:     a.Spec.Upload.Size,
-			Archive:  archive,
-			Job:      job,
-			Owner:    user,
-			MaxBytes: disk.SizeMiB << 20,
-		})
+	upload := code.Upload{
+		ID:       a.Spec.Upload.ID,
+		Size:     a.Spec.Upload.Size,
+		Archive:  archive,
+		Job:      job,
+		Owner:    user,
+		MaxBytes: disk.SizeMiB << 20,
+	}
+	resources.Code, err = p.agent.code.Add(ctx, code.Disk{ID: disk.ID, Dir: resources.Disk}, upload)
 	return err
 }
 
@@ -161,9 +182,10 @@ func (p *preparer) openCode(ctx context.Context, image string, resources *contai
 	}
 
 	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, p.assignment.Spec.ImageDigest)
-	if err == nil {
-		resources.Code, err = p.agent.code.Open(ctx, code.Disk{ID: p.diskSpec().ID, Dir: resources.Disk}, &user)
+	if err != nil {
+		return err
 	}
+	resources.Code, err = p.agent.code.Open(ctx, code.Disk{ID: p.diskSpec().ID, Dir: resources.Disk}, &user)
 	return err
 }
 
@@ -180,11 +202,7 @@ type uploadReader struct {
 
 func (r *uploadReader) Read(p []byte) (int, error) {
 	if len(r.data) == 0 {
-		data, err := r.cluster.ReadUpload(r.ctx, r.run, r.offset)
-		for model.CodeOf(err) == model.CodeUnavailable && r.progress.AwaitRetry(r.ctx) { // the server has lost its source
-			data, err = r.cluster.ReadUpload(r.ctx, r.run, r.offset)
-		}
-
+		data, err := r.fetch()
 		if err != nil {
 			r.err = err
 			return 0, err
@@ -194,10 +212,24 @@ func (r *uploadReader) Read(p []byte) (int, error) {
 		}
 
 		r.progress.Note()
-		r.data, r.offset = data, r.offset+int64(len(data))
+		r.data = data
+		r.offset += int64(len(data))
 	}
 
 	n := copy(p, r.data)
 	r.data = r.data[n:]
 	return n, nil
+}
+
+// fetch requests the next chunk. It retries for a while if the server has lost its source for the upload.
+func (r *uploadReader) fetch() ([]byte, error) {
+	for {
+		data, err := r.cluster.ReadUpload(r.ctx, r.run, r.offset)
+		if model.CodeOf(err) != model.CodeUnavailable {
+			return data, err
+		}
+		if !r.progress.AwaitRetry(r.ctx) {
+			return data, err
+		}
+	}
 }

@@ -23,23 +23,37 @@ type runner struct {
 	exitResults chan exitResult
 	doneTasks   chan *task
 
-	// Guarded by Agent.mu.
-	ordersChanged     bool                    // new orders from the cluster, or a released lock: skip the back-off
-	stateContradicted bool                    // the runtime lists another state than containerState
-	containerState    runtime.State           // empty: no container
-	hasRun            bool                    // the container is or was running
-	logComplete       bool                    // the container has exited, and its log writer is done
-	waitsForLock      bool                    // another run or task holds a lock that this run needs
-	stopping          bool                    // the cluster or this agent has decided to stop the run
-	secrets           map[string]model.Secret // kept here because the assignment drops them once the run is running
-	reportedEnd       *model.RunReport
-	gangStop          *model.RunReport // set by stopEndedGangs
-	process           processInfo
-	startup           startup
-	overuse           overuse
-	programErrorAt    time.Duration // latest reported error of a program, on the boot clock; 0: none
+	// The following fields are guarded by Agent.mu.
 
-	// Used by the loop only.
+	// ordersChanged cuts the current backoff short. It's set when the cluster wants something new from the run, or when
+	// a lock has been released.
+	ordersChanged bool
+	// stateContradicted is set when the runtime's list of containers disagrees with containerState.
+	stateContradicted bool
+	// containerState is empty if the run has no container.
+	containerState runtime.State
+	// hasRun is true if the container is or ever was running.
+	hasRun bool
+	// logComplete is true once the container has exited and its log writer has finished.
+	logComplete bool
+	// waitsForLock is true while someone else holds a lock that this run needs.
+	waitsForLock bool
+	// stopping is true once the cluster or this agent has decided to stop the run.
+	stopping bool
+	// secrets is kept for redacting errors, because the assignment drops the secrets once the run is running.
+	secrets map[string]model.Secret
+	// reportedEnd is the run's final report, once it has been queued.
+	reportedEnd *model.RunReport
+	// gangStop is set by stopEndedGangs to stop the run while the node is offline.
+	gangStop *model.RunReport
+	process  processInfo
+	startup  startup
+	overuse  overuse
+	// programErrorAt is when a GPU error caused by the run was last reported, on the boot clock, or 0 if none was.
+	programErrorAt time.Duration
+
+	// The following fields are only used by the runner's own goroutine.
+
 	container       *runtime.Container
 	lastAssignment  *model.Assignment // kept after the assignment is gone; nil if there never was one
 	containerStale  bool              // whether the container must be inspected again
@@ -71,9 +85,11 @@ func (r *runner) runLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
 		in := r.observe(ctx)
 		next := step(in)
-		// Only a limited number of runs may start at the same time. The others wait for their turn.
-		if ok, askAgain := r.hasTurn(next.do, &in); !ok {
-			r.wait(ctx, askAgain)
+
+		// Only a limited number of runs may start at the same time.
+		admitted, retryAt := r.hasTurn(next.do, &in)
+		if !admitted {
+			r.wait(ctx, retryAt)
 			continue
 		}
 
@@ -103,16 +119,17 @@ func (r *runner) observe(ctx context.Context) input {
 	if r.ordersChanged {
 		r.progress.retryAt = 0
 		r.failures = 0
+		r.ordersChanged = false
 	}
-
-	r.containerStale = r.containerStale || r.stateContradicted
-	r.ordersChanged = false
-	r.stateContradicted = false
+	if r.stateContradicted {
+		r.containerStale = true
+		r.stateContradicted = false
+	}
 	if assignment != nil {
 		r.rememberSecrets(assignment)
 	}
-	if r.containerState == runtime.StateRunning {
-		r.progress.end = cmp.Or(r.progress.end, r.gangStop)
+	if r.containerState == runtime.StateRunning && r.progress.end == nil {
+		r.progress.end = r.gangStop
 	}
 	a.mu.Unlock()
 
@@ -213,13 +230,16 @@ func (r *runner) inspect(ctx context.Context) {
 // setContainer records the container's state. If c is nil, it resets the progress that was tied to the old container.
 func (r *runner) setContainer(c *runtime.Container) {
 	p := &r.progress
-	if c == nil || c.State == runtime.StateExited && (r.container == nil || r.container.State != c.State) {
-		// The guard, a separate process that ends runs at their deadlines, may have ended this run: ask it again.
+
+	// If the process is gone, the guard may have stopped it at its deadline, so ask the guard again.
+	wasExited := r.container != nil && r.container.State == runtime.StateExited
+	justExited := c != nil && c.State == runtime.StateExited && !wasExited
+	if c == nil || justExited {
 		p.guard.queried = false
 	}
 
 	r.container = c
-	state := runtime.State("")
+	var state runtime.State
 	if c == nil {
 		p.devicesReserved = false
 		p.exitWatched = false
@@ -231,7 +251,8 @@ func (r *runner) setContainer(c *runtime.Container) {
 		if state == runtime.StateExited && c.Exit.Known {
 			p.exitedMS = r.toBootClock(c.Exit.At).Milliseconds()
 		}
-		p.networkAttached, p.mountedDisk = true, r.agent.adoptResources(c)
+		p.networkAttached = true
+		p.mountedDisk = r.agent.adoptResources(c)
 	}
 
 	r.agent.mu.Lock()
@@ -247,7 +268,8 @@ func (r *runner) setContainer(c *runtime.Container) {
 // until of 0 is ignored.
 func (r *runner) wait(ctx context.Context, until time.Duration) {
 	var due <-chan time.Time
-	if until = earliest(until, r.inspectAt); until != 0 {
+	until = earliest(until, r.inspectAt)
+	if until != 0 {
 		due = time.After(until - r.agent.cfg.Boottime())
 	}
 
@@ -255,16 +277,16 @@ func (r *runner) wait(ctx context.Context, until time.Duration) {
 	case <-ctx.Done():
 	case <-r.wake:
 	case <-due:
-	case end := <-r.exitResults:
-		r.handleExit(end)
+	case result := <-r.exitResults:
+		r.handleExit(result)
 	case done := <-r.doneTasks:
 		r.finishTask(done)
 	}
 }
 
-func (r *runner) handleExit(end exitResult) {
+func (r *runner) handleExit(result exitResult) {
 	r.progress.exitWatched = false
-	if end.err != nil {
+	if result.err != nil {
 		r.containerStale = true
 		return
 	}
@@ -273,7 +295,7 @@ func (r *runner) handleExit(end exitResult) {
 		c := *r.container
 		c.State = runtime.StateExited
 		c.Pid = 0
-		c.Exit = end.exit
+		c.Exit = result.exit
 		r.setContainer(&c)
 	}
 }

@@ -29,8 +29,10 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 		r.createContainer(actionCtx, in)
 	case doAwaitLease:
 		r.reportDelay(in, reasonAwaitingLease, "ready; waiting for the cluster to approve the start")
-	case doAwaitGang, doPingGang:
-		r.awaitGang(ctx, next.do, in)
+	case doAwaitGang:
+		r.awaitGang(in)
+	case doPingGang:
+		r.pingGang(ctx, in.assignment.Gang)
 	case doAnnounceStart:
 		r.reportPhase(in, model.PhaseStarting, reasonStarting, messageCreated)
 	case doSetDeadline:
@@ -48,15 +50,6 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 		r.progress.end = in.expiryReport()
 	case doProbe:
 		r.startProbe(ctx, in)
-	default:
-		return r.executeEnd(ctx, actionCtx, next, in)
-	}
-	return nil
-}
-
-// executeEnd is execute for the actions that end a process, and those that follow.
-func (r *runner) executeEnd(ctx, actionCtx context.Context, next action, in input) error {
-	switch next.do {
 	case doFindLeader:
 		r.findLeader(ctx)
 	case doRestart:

@@ -34,18 +34,20 @@ func (r *runner) failOrRetry(in input, action string, f *failure) {
 	if r.failingSince == 0 || r.agent.offline.Load() {
 		r.failingSince = now
 	}
+	failingFor := now - r.failingSince
 
 	text := redact.Text(fmt.Sprintf("%s: %v", f.message, f.err), r.secrets)
 	switch {
 	case f.permanent:
 		r.logFailure(action, f.err)
 		r.progress.end = newEndReport(in.assignment, model.PhaseFailed, f.reason, f.withAdvice(text))
-	case now-r.failingSince >= startTimeout:
+	case failingFor >= startTimeout:
 		r.logFailure(action, f.err)
-		r.progress.end = newEndReport(in.assignment, model.PhaseFailed, f.reason,
-			f.withAdvice(fmt.Sprintf("%s (gave up after %s)", text, words.Duration(now-r.failingSince))))
+		text = fmt.Sprintf("%s (gave up after %s)", text, words.Duration(failingFor))
+		r.progress.end = newEndReport(in.assignment, model.PhaseFailed, f.reason, f.withAdvice(text))
 	default:
-		r.reportDelay(in, f.reason, f.withAdvice(fmt.Sprintf("%s (retrying for up to %s)", text, words.Duration(startTimeout))))
+		text = fmt.Sprintf("%s (retrying for up to %s)", text, words.Duration(startTimeout))
+		r.reportDelay(in, f.reason, f.withAdvice(text))
 		r.retryLater(action, f.err)
 
 		// On a full disk, free up space by deleting the images and caches that no run is using.
@@ -57,9 +59,15 @@ func (r *runner) failOrRetry(in input, action string, f *failure) {
 	}
 }
 
-func (r *runner) resetFailures() { r.failures, r.failingSince = 0, 0 }
+func (r *runner) resetFailures() {
+	r.failures = 0
+	r.failingSince = 0
+}
 
 // canHostBeCause reports whether the host may be at fault, in which case other runs would fail the same way.
 func (f *failure) canHostBeCause() bool {
-	return !f.permanent && (f.reason == hostcheck.ReasonNetworkFailed || f.reason == hostcheck.ReasonVolumeFailed)
+	if f.permanent {
+		return false
+	}
+	return f.reason == hostcheck.ReasonNetworkFailed || f.reason == hostcheck.ReasonVolumeFailed
 }

@@ -47,9 +47,9 @@ func (a *Agent) unlock(run string) {
 	a.caches.Wake()
 
 	a.mu.Lock()
-	hasOrders := len(a.view.volumesToDelete)+len(a.view.volumesToTrim)+len(a.view.logsToDelete) > 0
+	pendingDeletions := len(a.view.volumesToDelete) + len(a.view.volumesToTrim) + len(a.view.logsToDelete)
 	a.mu.Unlock()
-	if hasOrders {
+	if pendingDeletions > 0 {
 		a.collector.Wake()
 	}
 

@@ -15,7 +15,9 @@ type task struct {
 
 // startTask runs work in a goroutine, and stores the new task in slot. To hand its result back, work returns a function
 // that the runner calls on its own goroutine.
-func (r *runner) startTask(ctx context.Context, slot **task, timeout time.Duration, work func(context.Context) (finish func(in input))) {
+func (r *runner) startTask(
+	ctx context.Context, slot **task, timeout time.Duration, work func(context.Context) (finish func(in input)),
+) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	t := &task{slot: slot, cancel: cancel}
 	*slot = t
@@ -30,7 +32,8 @@ func (r *runner) startTask(ctx context.Context, slot **task, timeout time.Durati
 // finishTask clears a finished task's slot, and applies its result if the run still needs it.
 func (r *runner) finishTask(t *task) {
 	*t.slot = nil
-	if in := r.input(); !t.canceled && in.assignment != nil && !in.mustStop() {
+	in := r.input()
+	if !t.canceled && in.assignment != nil && !in.mustStop() {
 		t.finish(in)
 	}
 }

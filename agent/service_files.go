@@ -17,10 +17,14 @@ import (
 // These errors tell users why a file container was stopped or couldn't be opened. A file container is a short-lived
 // container through which users copy files to and from a stopped instance's disk.
 var (
-	errCopyDisplaced = model.Errorf(model.CodeConflict, "copy interrupted: the instance is starting").Advise("Try again once it's running")
-	errDiskDeleted   = model.Errorf(model.CodeConflict, "copy interrupted: the volume is being deleted")
-	errDiskGone      = model.Errorf(model.CodeConflict, "volume just moved to another node or is being deleted").Advise("Try again")
-	errHostDiskFull  = model.Errorf(model.CodeUnavailable, "node's disk is full").Advise("Try again once space has been freed")
+	errCopyDisplaced = model.Errorf(model.CodeConflict,
+		"copy interrupted: the instance is starting").Advise("Try again once it's running")
+	errDiskDeleted = model.Errorf(model.CodeConflict,
+		"copy interrupted: the volume is being deleted")
+	errDiskGone = model.Errorf(model.CodeConflict,
+		"volume just moved to another node or is being deleted").Advise("Try again")
+	errHostDiskFull = model.Errorf(model.CodeUnavailable,
+		"node's disk is full").Advise("Try again once space has been freed")
 )
 
 func (a *Agent) newFileContainers() *filecontainer.Server {
@@ -61,8 +65,10 @@ func (a *Agent) checkVolumeCanOpen(volume string) error {
 	if err := a.transfers.CheckNotMoving(volume); err != nil {
 		return err
 	}
-	// The sender of the request may not know yet that the volume has moved. Changes to the old file would be lost.
-	if orders, _ := a.deletionOrders(); slices.Contains(orders.Volumes, volume) {
+
+	// The caller may not know yet that the volume has moved. Any changes to the old copy would be lost.
+	orders, _ := a.deletionOrders()
+	if slices.Contains(orders.Volumes, volume) {
 		return errDiskGone
 	}
 	return nil
@@ -85,20 +91,20 @@ func (a *Agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) err
 }
 
 // ListFiles implements model.NodeService. Like CopyFrom, it only uses a container if it has to.
-func (a *Agent) ListFiles(ctx context.Context, run, path string) (l *listing.Listing, err error) {
+func (a *Agent) ListFiles(ctx context.Context, run, path string) (files *listing.Listing, err error) {
 	err = a.files.ReadResults(ctx, run, path, func(_ context.Context, results *resultfiles.Tree) error {
-		l, err = results.List(path)
+		files, err = results.List(path)
 		return err
 	})
 	if !errors.Is(err, resultfiles.ErrNeedsContainer) {
-		return l, err
+		return files, err
 	}
 
 	err = a.files.Use(ctx, run, func(ctx context.Context) error {
-		l, err = a.Server.ListFiles(ctx, run, path)
+		files, err = a.Server.ListFiles(ctx, run, path)
 		return err
 	})
-	return l, err
+	return files, err
 }
 
 // CopyTo implements model.NodeService.
@@ -122,7 +128,8 @@ func (a *Agent) SaveImage(ctx context.Context, order model.SaveOrder) (saved mod
 		return err
 	})
 	if errors.Is(err, errCopyDisplaced) || errors.Is(err, errDiskDeleted) {
-		err = model.Errorf(model.CodeConflict, "image wasn't saved: the instance was started or deleted during the save")
+		err = model.Errorf(model.CodeConflict,
+			"image wasn't saved: the instance was started or deleted during the save")
 	}
 	return saved, err
 }

@@ -36,12 +36,15 @@ func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
 
 	identities := a.checkpoint.Identities()
 	for _, run := range slices.Sorted(maps.Keys(identities)) {
-		r := model.LocalRun{RunIdentity: identities[run], Run: run}
-		r.Phase, r.Message = a.localPhase(ctx, run)
-		if l := a.checkpoint.Lifecycle(run, a.cfg.BootID); l.BootID == a.cfg.BootID && l.StartedMS != 0 {
-			r.StartedAt = time.Now().Add(milliseconds(l.StartedMS) - a.cfg.Boottime()).UTC().Truncate(time.Second)
+		local := model.LocalRun{RunIdentity: identities[run], Run: run}
+		local.Phase, local.Message = a.localPhase(ctx, run)
+
+		lifecycle := a.checkpoint.Lifecycle(run, a.cfg.BootID)
+		if lifecycle.BootID == a.cfg.BootID && lifecycle.StartedMS != 0 {
+			startedAt := time.Now().Add(milliseconds(lifecycle.StartedMS) - a.cfg.Boottime())
+			local.StartedAt = startedAt.UTC().Truncate(time.Second)
 		}
-		list = append(list, r)
+		list = append(list, local)
 	}
 	return list
 }
@@ -50,7 +53,8 @@ func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
 // and the runtime isn't responding.
 func (a *Agent) localPhase(ctx context.Context, run string) (phase model.Phase, message string) {
 	c, err := a.cfg.Runtime.Inspect(ctx, run)
-	switch end := a.checkpoint.End(run); {
+	end := a.checkpoint.End(run)
+	switch {
 	case c.State == runtime.StateRunning && end != nil:
 		return model.PhaseStopping, end.Message
 	case c.State == runtime.StateRunning:
@@ -73,12 +77,17 @@ func (a *Agent) localPhase(ctx context.Context, run string) (phase model.Phase, 
 
 // LocalLogs is like Logs, but doesn't wait for the cluster.
 func (a *Agent) LocalLogs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
-	runs := localRuns{hostRuns{a}, func(run string) bool {
+	hasEnded := func(run string) bool {
 		phase, _ := a.localPhase(ctx, run)
 		_, known := a.checkpoint.Identities()[run]
 		return phase.IsTerminal() || !known
-	}}
-	return runio.New(runio.Config{Node: a.cfg.Facts.Name, Runs: runs, LogPath: a.LogPath}).Logs(ctx, run, spec, w)
+	}
+	server := runio.New(runio.Config{
+		Node:    a.cfg.Facts.Name,
+		Runs:    localRuns{hostRuns{a}, hasEnded},
+		LogPath: a.LogPath,
+	})
+	return server.Logs(ctx, run, spec, w)
 }
 
 // localRuns overrides the methods of hostRuns that need assignments.

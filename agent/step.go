@@ -105,7 +105,8 @@ func step(in input) action {
 
 // stepStart handles a run that should be running but has no container yet.
 func stepStart(in input) action {
-	switch p := &in.progress; {
+	p := &in.progress
+	switch {
 	case p.image == "":
 		return action{do: doPull}
 	case in.awaitsVolume() && p.reason != model.ReasonVolumeIncoming:
@@ -132,29 +133,35 @@ func stepWanted(in input) action {
 	case runtime.StateRunning:
 		return stepRunning(in)
 	case runtime.StateCreated:
-		switch {
-		case in.container.Pid == 0, in.progress.guard.killedBeforeStart:
-			// A crash or the guard has left the container without a task, so the container can't start.
-			return action{do: doDelete, end: endReport(in)}
-		case in.awaitsLease():
-			return stepAwaitLease(in)
-		case in.assignment.GangWait != "":
-			return stepAwaitGang(in)
-		case in.phase().CanBecome(model.PhaseStarting):
-			return action{do: doAnnounceStart}
-		case in.assignment.Phase.CanBecome(model.PhaseStarting): // until it has recorded the start, the cluster may move the run
-			return action{do: doNothing}
-		case !in.mayStart():
-			return action{do: doAskGoAhead}
-		case in.needsDeadlineUpdate():
-			return action{do: doSetDeadline}
-		}
-		return action{do: doStart}
+		return stepCreated(in)
 	}
 	return stepEnded(in)
 }
 
-// stepRunning handles a wanted run with a live process.
+// stepCreated handles a run whose container has been created but not started.
+func stepCreated(in input) action {
+	switch {
+	case in.container.Pid == 0 || in.progress.guard.killedBeforeStart:
+		// A crash or the guard has left the container without a process, so it can't be started.
+		return action{do: doDelete, end: endReport(in)}
+	case in.awaitsLease():
+		return stepAwaitLease(in)
+	case in.assignment.GangWait != "":
+		return stepAwaitGang(in)
+	case in.phase().CanBecome(model.PhaseStarting):
+		return action{do: doAnnounceStart}
+	case in.assignment.Phase.CanBecome(model.PhaseStarting):
+		// Wait for the cluster to record that the run is starting. Until then, it may still move the run.
+		return action{do: doNothing}
+	case !in.mayStart():
+		return action{do: doAskGoAhead}
+	case in.needsDeadlineUpdate():
+		return action{do: doSetDeadline}
+	}
+	return action{do: doStart}
+}
+
+// stepRunning handles a run that's running and should keep running.
 func stepRunning(in input) action {
 	p := &in.progress
 	mustAskGuard := in.needsGuardQuery() || in.needsDeadlineUpdate()
@@ -167,7 +174,7 @@ func stepRunning(in input) action {
 		return action{do: doQueryGuard}
 	case in.needsDeadlineUpdate() && in.now >= p.guard.retryAt:
 		return action{do: doSetDeadline}
-	case p.noticeText != warningNotice(in.assignment), p.keysText != keysText(in.assignment):
+	case p.noticeText != warningNotice(in.assignment) || p.keysText != keysText(in.assignment):
 		return action{do: doWriteNotice}
 	case in.needsProbe() && !in.probing:
 		return action{do: doProbe}
@@ -208,10 +215,13 @@ func stepQueryGuard(in input) action {
 
 // earliest returns the earlier of two times, ignoring one that's 0.
 func earliest(a, b time.Duration) time.Duration {
-	if a == 0 || b != 0 && b < a {
+	if a == 0 {
 		return b
 	}
-	return a
+	if b == 0 {
+		return a
+	}
+	return min(a, b)
 }
 
 // gracefulReasons are the reasons for which the agent, when it decides to stop a run itself, still gives it SIGTERM and
@@ -230,22 +240,26 @@ var gracefulReasons = map[string]bool{
 // otherwise it's killed immediately. An unavailable runtime neither extends the grace period nor delays SIGKILL.
 func stepStop(in input) action {
 	p := &in.progress
-	mayTerm := in.getsGracePeriod()
+	graceful := in.getsGracePeriod()
 	graceEnd := in.killAt()
+	inGracePeriod := in.now < graceEnd
+	needsTerm := p.stop.graceStart == 0 || (inGracePeriod && !p.stop.termSent)
+	survivedKill := p.stop.killedAt != 0 && in.now >= p.stop.killedAt+killTimeout
+
 	switch {
 	case in.container.State == runtime.StateExited && in.assignment != nil:
 		return stepEnded(in)
 	case in.container.State != runtime.StateRunning:
 		return action{do: doDelete, end: endReport(in)}
-	case p.stop.killedAt != 0 && !p.stuckReported && in.now >= p.stop.killedAt+killTimeout:
+	case survivedKill && !p.stuckReported:
 		return action{do: doReportStuck}
 	case !p.exitWatched && !in.containerStale:
 		return action{do: doAdopt}
-	case mayTerm && in.isDraining():
+	case graceful && in.isDraining():
 		return action{do: doNothing, until: in.now + drainPollInterval}
-	case mayTerm && (p.stop.graceStart == 0 || !p.stop.termSent && in.now < graceEnd):
+	case graceful && needsTerm:
 		return action{do: doTerm}
-	case mayTerm && in.now < graceEnd:
+	case graceful && inGracePeriod:
 		return action{do: doNothing, until: graceEnd}
 	case in.now >= p.stop.nextKillAt:
 		return action{do: doKill}
@@ -257,10 +271,13 @@ func stepStop(in input) action {
 // doesn't if the cluster already considers it finished, or if it failed for a reason outside of gracefulReasons.
 func (in *input) getsGracePeriod() bool {
 	p := &in.progress
-	switch {
-	case p.stop.killedAt != 0, in.isOverdue(), p.end != nil && !gracefulReasons[p.end.Reason]:
+	if p.stop.killedAt != 0 || in.isOverdue() {
 		return false
-	case in.assignment == nil:
+	}
+	if p.end != nil && !gracefulReasons[p.end.Reason] {
+		return false
+	}
+	if in.assignment == nil {
 		return in.stopGrace() > 0
 	}
 	return !in.assignment.Phase.IsTerminal()
@@ -287,7 +304,8 @@ func stepGone(in input) action {
 
 // stepCleanUp handles a run that has neither an assignment nor a container.
 func stepCleanUp(in input) action {
-	switch p := &in.progress; {
+	p := &in.progress
+	switch {
 	case p.networkAttached:
 		return action{do: doDetach}
 	case p.mountedDisk != "":
@@ -312,11 +330,15 @@ func (in *input) mustStop() bool {
 // getsNoNewContainer reports whether it's too late to create a container for the run. Apart from local restarts, a run
 // starts only once. If its container is missing after that, the run has ended without the agent noticing.
 func (in *input) getsNoNewContainer() bool {
+	if in.mustStop() {
+		return true
+	}
 	if in.isRestarting() {
-		return in.mustStop() || in.assignment.RestartPolicy == nil // without a policy, the assignment has no command
+		// Without a restart policy, the assignment no longer includes the command to run.
+		return in.assignment.RestartPolicy == nil
 	}
 	phase := in.phase()
-	return in.mustStop() || phase == model.PhaseRunning || phase == model.PhaseStopping || in.progress.lifecycle.StartedMS != 0
+	return phase == model.PhaseRunning || phase == model.PhaseStopping || in.progress.lifecycle.StartedMS != 0
 }
 
 // awaitsVolume reports whether the run's volume is still on its way to this node.
@@ -345,8 +367,12 @@ func (in *input) phase() model.Phase {
 // mayStart reports whether the run has a valid go-ahead, which is the leader's permission to start. A local restart
 // doesn't need one.
 func (in *input) mayStart() bool {
+	if in.isRestarting() {
+		return true
+	}
 	p := &in.progress
-	return in.isRestarting() || p.goAhead != nil && p.goAhead.Start && in.now-p.goAheadAskedAt <= model.GoAheadWindow
+	granted := p.goAhead != nil && p.goAhead.Start
+	return granted && in.now-p.goAheadAskedAt <= model.GoAheadWindow
 }
 
 // stopGrace returns the time between SIGTERM and SIGKILL. A quarantined container gets the grace period that it was

@@ -28,17 +28,17 @@ func (r *runner) reportVolumeIncoming(in input) {
 // mountDisk mounts the run's volume, creating it if it's new. A run without a volume gets a temporary disk instead, so
 // that no run writes to the host's filesystem.
 func (p *preparer) mountDisk(ctx context.Context, image string, resources *containerspec.Resources) *failure {
+	err := p.tryMount(ctx, image, resources)
+	if err == nil {
+		p.agent.cfg.Crash(crashAfterMount)
+		return nil
+	}
+
 	id := containerspec.VolumeID(p.assignment)
 	disk := p.diskSpec()
 	name := "the volume"
 	if id == "" {
 		name = "a temporary volume"
-	}
-
-	err := p.tryMount(ctx, image, resources)
-	if err == nil {
-		p.agent.cfg.Crash(crashAfterMount)
-		return nil
 	}
 
 	node := p.agent.cfg.Facts.Name
@@ -59,7 +59,8 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
 		f.permanent = true
 		f.reason = model.ReasonVolumeLost
-		f.message = fmt.Sprintf("volume on node %s was lost, and won't be replaced with an empty one automatically", node)
+		f.message = fmt.Sprintf(
+			"volume on node %s was lost, and won't be replaced with an empty one automatically", node)
 	case errors.Is(err, runtime.ErrNoSpace):
 		f.reason = reasonNoSpace
 		f.message = fmt.Sprintf("not enough disk space on node %s for %s (%s)", node, name, words.Size(disk.SizeMiB))
@@ -93,9 +94,11 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 
 	// Mount creates a missing volume. If the volume should already exist, that would hide the loss of the user's data.
 	if a.Volume.OnDisk {
-		if _, err := volumes.Inspect(ctx, a.Volume.ID); errors.Is(err, runtime.ErrNotFound) {
+		_, err := volumes.Inspect(ctx, a.Volume.ID)
+		if errors.Is(err, runtime.ErrNotFound) {
 			return errVolumeLost
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 	}

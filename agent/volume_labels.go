@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,11 +30,29 @@ func saveVolumeLabel(dir string, a *model.Assignment) error {
 }
 
 func writeVolumeLabel(dir, volume string, label model.VolumeLabel) error {
-	text, err := json.Marshal(label)
-	return errors.Join(err, os.MkdirAll(volumeLabelPath(dir, ""), 0o700), durablefile.Update(volumeLabelPath(dir, volume), text))
+	data, err := json.Marshal(label)
+	if err != nil {
+		return err
+	}
+
+	labelsDir := volumeLabelPath(dir, "")
+	if err := os.MkdirAll(labelsDir, 0o700); err != nil {
+		return err
+	}
+	return durablefile.Update(volumeLabelPath(dir, volume), data)
 }
 
-// removeVolumeLabels removes the labels of the volumes that a report calls deleted.
+func readVolumeLabel(dir, volume string) (model.VolumeLabel, error) {
+	var label model.VolumeLabel
+	data, err := os.ReadFile(volumeLabelPath(dir, volume))
+	if err != nil {
+		return label, err
+	}
+	err = json.Unmarshal(data, &label)
+	return label, err
+}
+
+// removeVolumeLabels removes the labels of the volumes that r reports as deleted.
 func removeVolumeLabels(dir string, r model.Report) {
 	for _, v := range r.Volumes {
 		if v.Deleted {
@@ -52,10 +69,12 @@ func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView
 	}
 
 	for _, v := range list {
-		var label model.VolumeLabel
-		text, err := os.ReadFile(volumeLabelPath(a.cfg.Dir, v.ID))
-		if err != nil || json.Unmarshal(text, &label) != nil || label.Incarnation >= view.At.Incarnation ||
-			slices.Contains(view.PurgeVolumes, v.ID) {
+		label, err := readVolumeLabel(a.cfg.Dir, v.ID)
+		if err != nil {
+			continue // without a label, there's no owner to report
+		}
+		mountedSinceRestore := label.Incarnation >= view.At.Incarnation
+		if mountedSinceRestore || slices.Contains(view.PurgeVolumes, v.ID) {
 			continue
 		}
 

@@ -31,7 +31,9 @@ func (a *Agent) newTransfers() *disktransfer.Service {
 		Crash:           a.cfg.Crash,
 		WaitUntilSynced: hostRuns{a}.WaitUntilSynced,
 		PauseFor:        a.pauseFor,
-		SaveLabel:       func(o model.ReceiveOrder) error { return writeVolumeLabel(a.cfg.Dir, o.File, o.Label) },
+		SaveLabel: func(order model.ReceiveOrder) error {
+			return writeVolumeLabel(a.cfg.Dir, order.File, order.Label)
+		},
 	})
 }
 
@@ -53,13 +55,17 @@ func (a *Agent) pauseFor(volume string) runtime.Pause {
 	defer a.mu.Unlock()
 
 	for run, r := range a.runners {
-		if r.containerState == runtime.StateRunning && !r.stopping && containerspec.VolumeID(a.view.assignments[run]) == volume {
-			return func(ctx context.Context) (func(), error) {
-				if err := a.scheduleThaw(ctx, run); err != nil {
-					a.warn("failed to notify berth-guard of container pause; the container will stay paused if berthd exits", err, "run", run)
-				}
-				return a.disk.Pause(ctx, run)
+		active := r.containerState == runtime.StateRunning && !r.stopping
+		if !active || containerspec.VolumeID(a.view.assignments[run]) != volume {
+			continue
+		}
+
+		return func(ctx context.Context) (func(), error) {
+			if err := a.scheduleThaw(ctx, run); err != nil {
+				a.warn("failed to notify berth-guard of container pause; the container will stay paused if berthd exits",
+					err, "run", run)
 			}
+			return a.disk.Pause(ctx, run)
 		}
 	}
 	return nil
