@@ -21,15 +21,15 @@ import (
 )
 
 const (
-	// mountedMark is a file that exists at the top of a cache while it's mounted. Finding it in an unmounted cache
+	// mountedMarker is a file that exists at the top of a cache while it's mounted. Finding it in an unmounted cache
 	// means that the power was cut, so other files may be truncated.
-	mountedMark = "mounted"
+	mountedMarker = "mounted"
 	// acquireTimeout limits how long a cache can delay a run's start.
 	acquireTimeout = 30 * time.Second
 )
 
 var (
-	errNoRoom  = errors.New("the node is low on disk space")
+	errNoSpace = errors.New("the node is low on disk space")
 	errBusy    = errors.New("the cache has less free space than --storage, and other jobs are using it")
 	errFull    = errors.New("the cache is full and the node has no room to expand it (to empty it: berth cache clear)")
 	errEmptied = errors.New("~/.cache was emptied after a power cut or disk error")
@@ -63,20 +63,20 @@ type Config struct {
 // Store manages the caches of a node. It's safe for concurrent use.
 type Store struct {
 	cfg Config
-	// turn is held to mount, unmount or delete any cache. It's a keylock with a single key, rather than a mutex, so
+	// lock is held to mount, unmount or delete any cache. It's a keylock with a single key, rather than a mutex, so
 	// that waiting for it can be canceled.
-	turn     keylock.Locks
-	wake     chan struct{}
-	heldMiB  atomic.Int64
-	orders   atomic.Pointer[model.CacheOrders]
-	answered chan struct{}            // wakes claim when orders changes
-	fullness func(dir string) float64 // replaced in tests
-	diskFull atomic.Bool              // set by EvictAll
+	lock          keylock.Locks
+	wake          chan struct{}
+	heldMiB       atomic.Int64
+	orders        atomic.Pointer[model.CacheOrders]
+	ordersChanged chan struct{}            // wakes claim when orders changes
+	fullness      func(dir string) float64 // replaced in tests
+	diskFull      atomic.Bool              // set by EvictAll
 }
 
 // New returns a Store.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, wake: make(chan struct{}, 1), answered: make(chan struct{}, 1), fullness: fullness}
+	s := &Store{cfg: cfg, wake: make(chan struct{}, 1), ordersChanged: make(chan struct{}, 1), fullness: fullness}
 	s.orders.Store(&model.CacheOrders{})
 	s.holdMounted()
 	return s
@@ -95,7 +95,7 @@ func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir
 	ctx, cancel := context.WithTimeout(ctx, acquireTimeout)
 	defer cancel()
 
-	unlock, err := s.turn.Lock(ctx, "")
+	unlock, err := s.lock.Lock(ctx, "")
 	if err != nil {
 		return "", err
 	}
@@ -125,7 +125,7 @@ func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir
 	return dir, warning
 }
 
-// mount mounts a cache, creating or growing it as needed to have needMiB free. The caller must hold s.turn.
+// mount mounts a cache, creating or growing it as needed to have needMiB free. The caller must hold s.lock.
 func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string, err error) {
 	list, err := s.cfg.Volumes.List(ctx)
 	if err != nil {
@@ -154,7 +154,7 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 		return "", err
 	}
 
-	marker := filepath.Join(dir, mountedMark)
+	marker := filepath.Join(dir, mountedMarker)
 	if _, err := os.Lstat(marker); err == nil && !old.Mounted {
 		return "", errUnclean
 	}
@@ -168,7 +168,7 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 		}
 
 		_, _, err := s.allocate(ctx, id, usedMiB+minFreeMiB, usedMiB+wantFreeMiB)
-		if errors.Is(err, errNoRoom) {
+		if errors.Is(err, errNoSpace) {
 			return "", errFull
 		}
 		if err != nil {
@@ -179,12 +179,12 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 }
 
 // allocate mounts an unused cache with the largest size between minMiB and maxMiB that both the disk and the scheduler
-// can spare. The caller must hold s.turn.
+// can spare. The caller must hold s.lock.
 func (s *Store) allocate(ctx context.Context, id string, minMiB, maxMiB int64) (dir string, sizeMiB int64, err error) {
 	u, err := s.measure(ctx)
-	sizeMiB = min(maxMiB, u.roomMiB)
+	sizeMiB = min(maxMiB, u.budgetMiB)
 	if err != nil || sizeMiB < minMiB {
-		return "", 0, errors.Join(errNoRoom, err)
+		return "", 0, errors.Join(errNoSpace, err)
 	}
 
 	// Volumes that the scheduler has already placed come first, and the cache gets what's left.
@@ -194,13 +194,13 @@ func (s *Store) allocate(ctx context.Context, id string, minMiB, maxMiB int64) (
 	}
 	sizeMiB -= excessMiB
 	if sizeMiB < minMiB {
-		return "", 0, errNoRoom
+		return "", 0, errNoSpace
 	}
 
 	// Evict the other idle caches that no longer fit next to this one.
 	u.idle = slices.DeleteFunc(u.idle, func(v runtime.Volume) bool { return v.ID == id })
-	u.roomMiB -= sizeMiB
-	s.evict(ctx, s.surplus(u))
+	u.budgetMiB -= sizeMiB
+	s.evict(ctx, s.evictable(u))
 
 	dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: sizeMiB})
 	return dir, sizeMiB, err
@@ -221,11 +221,11 @@ func fullness(dir string) float64 {
 
 func (s *Store) isInUse(id string) bool { return s.cfg.Locks.IsLocked(locks.Cache(id)) }
 
-func (s *Store) stampPath(id string) string { return filepath.Join(s.cfg.Dir, filepath.Base(id)) }
+func (s *Store) lastUsePath(id string) string { return filepath.Join(s.cfg.Dir, filepath.Base(id)) }
 
 // touch records that a cache was just used. It ignores errors, which only get the cache evicted sooner.
 func (s *Store) touch(id string) {
-	path := s.stampPath(id)
+	path := s.lastUsePath(id)
 	_ = os.MkdirAll(s.cfg.Dir, 0o700)
 	_ = os.WriteFile(path, nil, 0o600)
 	_ = os.Chtimes(path, time.Time{}, time.Now())
@@ -233,7 +233,7 @@ func (s *Store) touch(id string) {
 
 // lastUse returns when a cache was last used, or the zero time if that's unknown.
 func (s *Store) lastUse(id string) time.Time {
-	info, err := os.Stat(s.stampPath(id))
+	info, err := os.Stat(s.lastUsePath(id))
 	if err != nil {
 		return time.Time{}
 	}
@@ -244,5 +244,5 @@ func (s *Store) remove(ctx context.Context, id string) error {
 	if err := s.cfg.Volumes.Remove(ctx, id); err != nil {
 		return err
 	}
-	return os.RemoveAll(s.stampPath(id))
+	return os.RemoveAll(s.lastUsePath(id))
 }

@@ -120,8 +120,8 @@ func TestCacheTakesNoPromisedSpace(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.run("a")
 		n.promised = 80
-		if _, err := n.Acquire(n.t.Context(), "b", "b", 10); !errors.Is(err, errNoRoom) {
-			t.Errorf("got %v, want errNoRoom", err)
+		if _, err := n.Acquire(n.t.Context(), "b", "b", 10); !errors.Is(err, errNoSpace) {
+			t.Errorf("got %v, want errNoSpace", err)
 		}
 		n.want("a")
 	})
@@ -149,7 +149,7 @@ func (n *node) wantError(id string, needMiB int64, want error) {
 func TestCacheTakesOnlyWhatTheSchedulerCounts(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.excess = 15
-		n.wantError("a", 10, errNoRoom)
+		n.wantError("a", 10, errNoSpace)
 		n.want("")
 		n.excess = 5
 		n.collect(n.t.Context())

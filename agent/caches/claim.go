@@ -22,13 +22,13 @@ func (s *Store) HeldMiB() int64 { return s.heldMiB.Load() }
 func (s *Store) SetOrders(orders model.CacheOrders) {
 	previous := s.orders.Swap(&orders)
 	if !reflect.DeepEqual(previous, &orders) {
-		retry.Notify(s.answered)
+		retry.Notify(s.ordersChanged)
 		s.Wake()
 	}
 }
 
 // claim asks the scheduler to set aside space for caches that total totalMiB, and waits for it to confirm. It returns
-// how much of that space the scheduler had already given to volumes. The caller must hold s.turn.
+// how much of that space the scheduler had already given to volumes. The caller must hold s.lock.
 func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err error) {
 	mib := s.offeredMiB(totalMiB)
 	if mib == 0 {
@@ -40,19 +40,19 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 
 	for {
 		orders := s.orders.Load()
-		confirmed := s.hold(orders, mib)
+		confirmed := s.tryHold(orders, mib)
 		if confirmed {
 			return orders.ExcessMiB, nil
 		}
-		if !retry.Sleep(ctx, claimTimeout, s.answered) {
+		if !retry.Sleep(ctx, claimTimeout, s.ordersChanged) {
 			return 0, errNoAnswer
 		}
 	}
 }
 
-// hold reports whether the scheduler has set aside exactly mib for caches, and if not, asks it to. The caller must hold
-// s.turn.
-func (s *Store) hold(orders *model.CacheOrders, mib int64) bool {
+// tryHold reports whether the scheduler has set aside exactly mib for caches, and if not, asks it to. The caller must
+// hold s.lock.
+func (s *Store) tryHold(orders *model.CacheOrders, mib int64) bool {
 	// Wait until the previous change has been confirmed. With several in flight, the confirmation of an earlier claim
 	// for the same size could be mistaken for this one's.
 	if !s.heldMiB.CompareAndSwap(orders.CountedMiB, mib) {

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	interval    = 10 * time.Second    // how often Run looks for unused caches
-	maxIdleTime = 14 * 24 * time.Hour // how long an unused cache is kept
-	maxIdle     = 500                 // how many unused caches are kept
+	collectInterval = 10 * time.Second    // how often Run looks for unused caches
+	maxIdleTime     = 14 * 24 * time.Hour // how long an unused cache is kept
+	maxIdleCaches   = 500                 // how many unused caches are kept
 )
 
 // usage is a snapshot of a node's caches.
 type usage struct {
 	all, idle []runtime.Volume
-	roomMiB   int64 // the space that's left for idle and new caches
+	budgetMiB int64 // the space that's left for idle and new caches
 }
 
 // measure lists the caches and works out their budget. Together they get half of the space that would be spare without
@@ -47,13 +47,13 @@ func (s *Store) measure(ctx context.Context) (usage, error) {
 		}
 	}
 
-	u.roomMiB = min(s.cfg.MaxMiB, spareMiB/2) - inUseMiB
+	u.budgetMiB = min(s.cfg.MaxMiB, spareMiB/2) - inUseMiB
 	return u, nil
 }
 
-// surplus returns the idle caches that should be deleted. The most recently used ones get first call on the budget,
+// evictable returns the idle caches that should be deleted. The most recently used ones get first call on the budget,
 // since they're the most likely to be needed again.
-func (s *Store) surplus(u usage) (ids []string) {
+func (s *Store) evictable(u usage) (ids []string) {
 	lastUse := map[string]time.Time{}
 	for _, v := range u.idle {
 		lastUse[v.ID] = s.lastUse(v.ID)
@@ -61,20 +61,20 @@ func (s *Store) surplus(u usage) (ids []string) {
 	slices.SortFunc(u.idle, func(a, b runtime.Volume) int { return lastUse[b.ID].Compare(lastUse[a.ID]) })
 
 	for i, v := range u.idle {
-		overBudget := v.DiskMiB > u.roomMiB || i >= maxIdle
+		overBudget := v.DiskMiB > u.budgetMiB || i >= maxIdleCaches
 		expired := time.Since(lastUse[v.ID]) > maxIdleTime
 		clearedByOwner := s.orders.Load().IsCleared(v.ID)
 		if overBudget || expired || clearedByOwner {
 			ids = append(ids, v.ID)
 			continue
 		}
-		u.roomMiB -= v.DiskMiB
+		u.budgetMiB -= v.DiskMiB
 	}
 	return ids
 }
 
 // evict deletes the given caches, except for any that a run has started using since they were chosen. The caller must
-// hold s.turn.
+// hold s.lock.
 func (s *Store) evict(ctx context.Context, ids []string) {
 	unused := slices.DeleteFunc(ids, s.isInUse)
 	for _, id := range unused {
@@ -103,19 +103,19 @@ func (s *Store) trim(ctx context.Context, incomingMiB int64) {
 	}
 
 	// Caches get half of the spare space, so they give up half of what's coming.
-	u.roomMiB -= incomingMiB / 2
+	u.budgetMiB -= incomingMiB / 2
 	if diskFull {
-		u.roomMiB = noBudget
+		u.budgetMiB = noBudget
 	}
 
-	if ids := s.surplus(u); len(ids) > 0 {
-		s.withTurn(ctx, func() { s.evict(ctx, ids) })
+	if ids := s.evictable(u); len(ids) > 0 {
+		s.withLock(ctx, func() { s.evict(ctx, ids) })
 	}
 }
 
-// withTurn calls work while holding s.turn. It does nothing if ctx is done before it gets the lock.
-func (s *Store) withTurn(ctx context.Context, work func()) {
-	unlock, err := s.turn.Lock(ctx, "")
+// withLock calls work while holding s.lock. It does nothing if ctx is done before it gets the lock.
+func (s *Store) withLock(ctx context.Context, work func()) {
+	unlock, err := s.lock.Lock(ctx, "")
 	if err != nil {
 		return
 	}
@@ -137,7 +137,7 @@ func (s *Store) Run(ctx context.Context) {
 	if s.cfg.Volumes == nil {
 		return
 	}
-	for retry.Sleep(ctx, interval, s.wake) {
+	for retry.Sleep(ctx, collectInterval, s.wake) {
 		s.collect(ctx)
 	}
 }
@@ -158,14 +158,14 @@ func (s *Store) collect(ctx context.Context) {
 		}
 	}
 
-	s.withTurn(ctx, func() {
+	s.withLock(ctx, func() {
 		// List the caches again, since one may have been mounted in the meantime.
 		list, err := s.cfg.Volumes.List(ctx)
 		if err != nil {
 			return
 		}
 		neededMiB := s.offeredMiB(s.inUseMiB(list))
-		s.hold(s.orders.Load(), neededMiB)
+		s.tryHold(s.orders.Load(), neededMiB)
 	})
 
 	s.trim(ctx, 0)
@@ -176,7 +176,7 @@ func (s *Store) unmount(ctx context.Context, v runtime.Volume) {
 	// Syncing is slow, so do it before taking the lock.
 	syncErr := s.cfg.Volumes.Sync(ctx, v.ID)
 
-	s.withTurn(ctx, func() {
+	s.withLock(ctx, func() {
 		if s.isInUse(v.ID) {
 			return
 		}
@@ -184,7 +184,7 @@ func (s *Store) unmount(ctx context.Context, v runtime.Volume) {
 		// If the sync failed, files may be truncated. Leave the marker, so that the next Acquire replaces the cache.
 		var markerErr error
 		if syncErr == nil {
-			markerErr = os.RemoveAll(filepath.Join(v.Path, mountedMark))
+			markerErr = os.RemoveAll(filepath.Join(v.Path, mountedMarker))
 		}
 
 		unmountErr := s.cfg.Volumes.Unmount(ctx, v.ID)
