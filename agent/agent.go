@@ -115,28 +115,28 @@ type Agent struct {
 	*images.Service // pulls and removes images for the cluster
 
 	// These fields are set by New. Each component does its own locking.
-	cfg        Config
-	checkpoint *checkpoint.File
-	reports    *reports.Queue
-	locks      *locks.Table
-	caches     *caches.Store
-	collector  *gc.Collector
-	devices    *devices.Manager
-	images     *images.Store
-	files      *filecontainer.Server
-	transfers  *disktransfer.Service
-	backups    *backupstore.Dir
-	uploads    *uploads.Store
-	code       *code.Store
-	results    *results.Store
-	packs      *results.Packs
-	samples    *samples.Store
-	meter      *samples.Meter
-	idleRuns   atomic.Pointer[map[string]*model.IdleSample] // keyed by run ID; nil until the first measurement
-	disk       *hostcheck.Disk
-	shares     *hostcheck.Shares
-	startTest  *hostcheck.StartTest
-	turns      startTurns
+	cfg          Config
+	checkpoint   *checkpoint.File
+	reports      *reports.Queue
+	locks        *locks.Table
+	caches       *caches.Store
+	collector    *gc.Collector
+	devices      *devices.Manager
+	images       *images.Store
+	files        *filecontainer.Server
+	transfers    *disktransfer.Service
+	backups      *backupstore.Dir
+	uploads      *uploads.Store
+	code         *code.Store
+	results      *results.Store
+	packs        *results.Packs
+	samples      *samples.Store
+	meter        *samples.Meter
+	idleRuns     atomic.Pointer[map[string]*model.IdleSample] // keyed by run ID; nil until the first measurement
+	disk         *hostcheck.Disk
+	shares       *hostcheck.Shares
+	startTest    *hostcheck.StartTest
+	startLimiter startLimiter
 
 	group           *errgroup.Group // tracks the goroutines started by the current call to run
 	hostCheckNow    chan struct{}   // wakes monitorHost
@@ -200,7 +200,7 @@ func New(cfg Config) (*Agent, error) {
 		hostCheckNow: make(chan struct{}, 1),
 		heartbeatNow: make(chan struct{}, 1),
 		synced:       make(chan struct{}),
-		turns:        startTurns{maxStarts: max(2, goruntime.NumCPU())},
+		startLimiter: startLimiter{maxStarts: max(2, goruntime.NumCPU())},
 		view:         clusterView{assignments: map[string]*model.Assignment{}},
 		containers:   map[string]runtime.State{},
 		runners:      map[string]*runner{},
@@ -214,12 +214,12 @@ func New(cfg Config) (*Agent, error) {
 
 	a.refusesMemberImages.Store(cfg.Facts.RefusesMemberImages)
 	a.hubCaches.Store(&cfg.HubCaches)
-	a.addParts()
+	a.initComponents()
 	return a, nil
 }
 
-// addParts creates the components that call back into the agent, and so can't be created before it.
-func (a *Agent) addParts() {
+// initComponents creates the components that call back into the agent, and so can't be created before it.
+func (a *Agent) initComponents() {
 	cfg := &a.cfg
 
 	// Wrap the volumes in layers, so that using a volume also deletes its stale packed results, evicts caches to free
@@ -251,7 +251,7 @@ func (a *Agent) addParts() {
 		Boottime:   cfg.Boottime,
 		Log:        cfg.Log,
 		Runtime:    cfg.Runtime,
-		Runs:       hostRuns{a},
+		Runs:       nodeRuns{a},
 		Checkpoint: a.checkpoint,
 		Reports:    a.reports,
 		Samples:    a.samples,
@@ -280,7 +280,7 @@ func (a *Agent) addParts() {
 
 	a.Server = runio.New(runio.Config{
 		Node:        cfg.Facts.Name,
-		Runs:        hostRuns{a},
+		Runs:        nodeRuns{a},
 		Runtime:     cfg.Runtime,
 		Networks:    cfg.Networks,
 		LogPath:     a.LogPath,
@@ -363,8 +363,8 @@ func (a *Agent) runtimeUnavailable(err error) error {
 		Advise("Try again when `berth admin node ls` shows the node as ready")
 }
 
-// stamp returns the current time on the boot clock.
-func (a *Agent) stamp() model.BootTimestamp {
+// bootTimestamp returns the current time on the boot clock.
+func (a *Agent) bootTimestamp() model.BootTimestamp {
 	return model.BootTimestamp{BootID: a.cfg.BootID, BoottimeMS: a.cfg.Boottime().Milliseconds()}
 }
 

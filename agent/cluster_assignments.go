@@ -30,8 +30,8 @@ type clusterView struct {
 	unsettledRuns   []string
 	acceptCommand   string
 
-	// hasReportedOrphans is true once the list of orphans has been sent to the cluster.
-	hasReportedOrphans bool
+	// orphansReported is true once the list of orphans has been sent to the cluster.
+	orphansReported bool
 	// cachedIncarnation is the incarnation of the assignments loaded from the cache, or 0 if none were loaded.
 	cachedIncarnation uint64
 }
@@ -115,8 +115,8 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 			retry.Notify(r.wake)
 		}
 		if next[run] != a.view.assignments[run] {
-			if ordersOf(next[run]) != ordersOf(a.view.assignments[run]) {
-				r.ordersChanged = true
+			if intentOf(next[run]) != intentOf(a.view.assignments[run]) {
+				r.retryNow = true
 			}
 			retry.Notify(r.wake)
 		}
@@ -170,19 +170,19 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	return true
 }
 
-// runOrders holds the parts of an assignment that tell the agent what to do. When they change, a run that's backing
+// runIntent holds the parts of an assignment that tell the agent what to do. When they change, a run that's backing
 // off is retried immediately. Any other change to an assignment only echoes the agent's own reports.
-type runOrders struct {
+type runIntent struct {
 	assigned, ended, unreleased bool
 	desired                     model.RunDesired
 	leaseBootID                 string // identifies the boot clock that the lease's expiry is measured on
 }
 
-func ordersOf(a *model.Assignment) runOrders {
+func intentOf(a *model.Assignment) runIntent {
 	if a == nil {
-		return runOrders{}
+		return runIntent{}
 	}
-	o := runOrders{assigned: true, ended: a.Phase.IsTerminal(), unreleased: a.Unreleased, desired: a.Desired}
+	o := runIntent{assigned: true, ended: a.Phase.IsTerminal(), unreleased: a.Unreleased, desired: a.Desired}
 	if a.Lease != nil {
 		o.leaseBootID = a.Lease.End.BootID
 	}

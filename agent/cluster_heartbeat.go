@@ -71,7 +71,7 @@ func (a *Agent) newHeartbeat() model.Heartbeat {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	heartbeat := model.Heartbeat{Node: a.cfg.Node, Stamp: a.stamp()}
+	heartbeat := model.Heartbeat{Node: a.cfg.Node, Stamp: a.bootTimestamp()}
 	for _, run := range slices.Sorted(maps.Keys(a.runners)) {
 		assignment := a.view.assignments[run]
 		if assignment == nil || assignment.Phase.IsTerminal() {

@@ -15,9 +15,9 @@ func (a *Agent) sendReports(ctx context.Context) {
 	a.reports.Run(ctx, func(ctx context.Context, batch model.Report) error {
 		batch = batch.WithinLimits()
 		batch.Node = a.cfg.Node
-		batch.Stamp = a.stamp()
+		batch.Stamp = a.bootTimestamp()
 
-		err := a.cfg.Cluster.Report(ctx, a.fitReport(batch))
+		err := a.cfg.Cluster.Report(ctx, a.downgradeReport(batch))
 		if reports.IsRefusal(err) {
 			a.count(&a.stats.ReportFailures)
 			a.warn("cluster rejected a report; resending only the valid parts", err)

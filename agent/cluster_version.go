@@ -10,7 +10,7 @@ import (
 
 // followClusterVersion records the cluster version that a server sent with the assignments. If the version went up, it
 // returns errUpgraded. That makes the agent restart and report everything again, this time including the fields that
-// fitReport had been removing.
+// downgradeReport had been removing.
 func (a *Agent) followClusterVersion(version uint64) error {
 	if version > gate.Version {
 		// This agent would silently ignore the parts of its assignments that it doesn't understand.
@@ -32,8 +32,8 @@ func (a *Agent) followClusterVersion(version uint64) error {
 	return nil
 }
 
-// fitReport returns report without the values that the cluster's older servers don't understand.
-func (a *Agent) fitReport(report model.Report) model.Report {
+// downgradeReport returns report without the values that the cluster's older servers don't understand.
+func (a *Agent) downgradeReport(report model.Report) model.Report {
 	if version := a.clusterVersion.Load(); version > 0 {
 		report, _ = gate.Remove(report, version)
 	}

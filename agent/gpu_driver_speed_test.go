@@ -180,19 +180,19 @@ func TestTimeWithoutAnswerIsHeldBack(t *testing.T) {
 		wait("a driver that answers", time.Minute, time.Minute)
 		since.Store(new(time.Now()))
 		wait("a late call", time.Minute, time.Minute)
-		wait("neither an answer nor a fault", maxUndecidedTime, 2*time.Minute)
+		wait("neither an answer nor a fault", maxWithheldTime, 2*time.Minute)
 		since.Store(nil)
-		wait("an answer", time.Minute, 3*time.Minute+maxUndecidedTime)
+		wait("an answer", time.Minute, 3*time.Minute+maxWithheldTime)
 
 		since.Store(new(time.Now()))
-		wait("a hang", time.Minute, 3*time.Minute+maxUndecidedTime)
+		wait("a hang", time.Minute, 3*time.Minute+maxWithheldTime)
 		h.setFault(t, 0, gputest.LostFault(0))
 		c.stop("run-1", "user_stop") // before the next heartbeat
 		advance(time.Minute)
 		if end := c.runState("run-1").end; end.Unused.BrokenMS < time.Minute.Milliseconds() {
 			t.Errorf("the end: %+v", end)
 		}
-		check("the reports of the stop", charged.Load(), 3*time.Minute+maxUndecidedTime)
+		check("the reports of the stop", charged.Load(), 3*time.Minute+maxWithheldTime)
 		d.stop(t)
 		c.check(t)
 	})

@@ -5,24 +5,24 @@ import "time"
 // gpuUse describes whether a run's GPUs are healthy and busy. For billing, the agent reports how long each run has been
 // running, and for how much of that time its GPUs were broken or idle.
 type gpuUse struct {
-	broken      bool          // true if any GPU is broken, since the run needs all of them
-	idle, total int           // numbers of GPUs
-	unanswered  time.Duration // how long the driver has been unresponsive
+	broken          bool          // true if any GPU is broken, since the run needs all of them
+	idle, total     int           // numbers of GPUs
+	unresponsiveFor time.Duration // how long the driver has been unresponsive
 }
 
-// maxUndecidedTime limits how much run time goes unreported while the driver is unresponsive. If the driver hangs, the
+// maxWithheldTime limits how much run time goes unreported while the driver is unresponsive. If the driver hangs, the
 // agent marks its GPUs as broken within this time.
-const maxUndecidedTime = 5 * time.Minute
+const maxWithheldTime = 5 * time.Minute
 
-// decidedMS returns how much of a running process's age can be reported now. While the driver is unresponsive, the
+// reportableMS returns how much of a running process's age can be reported now. While the driver is unresponsive, the
 // agent can't tell whether the GPUs work, and the cluster never refunds a charge. So that time is withheld and reported
 // later: as broken time if a GPU turns out to be faulty, and as used time otherwise.
-func (use gpuUse) decidedMS(ageMS int64) int64 {
+func (use gpuUse) reportableMS(ageMS int64) int64 {
 	if use.broken {
 		return ageMS
 	}
 
-	withheldMS := min(use.unanswered, maxUndecidedTime).Milliseconds()
+	withheldMS := min(use.unresponsiveFor, maxWithheldTime).Milliseconds()
 
 	// Report at least 1 ms. After a lifetime of 0, addLifetime would count the withheld time as used, even if the GPUs
 	// turned out to be broken.
@@ -58,7 +58,7 @@ func (a *Agent) gpuUseOf(run string) (use gpuUse) {
 	acceptsFaults := a.cfg.Facts.OnFault.AcceptsFaults(assignment.Spec.OnFault)
 	for _, d := range assignment.Devices {
 		use.broken = use.broken || a.devices.IsBroken(d.UUID, acceptsFaults)
-		use.unanswered = max(use.unanswered, a.devices.UnansweredFor(d.UUID))
+		use.unresponsiveFor = max(use.unresponsiveFor, a.devices.UnansweredFor(d.UUID))
 		if a.meter.IsIdle(d.UUID) {
 			use.idle++
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // reportFacts reports this node's properties to the cluster, if they have changed since the last report.
-func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *hostReport) error {
+func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *nodeReport) error {
 	facts := a.cfg.Facts
 	facts.BootID = a.cfg.BootID
 	facts.PublishAddress = a.cfg.Publish.Address()

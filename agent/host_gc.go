@@ -16,7 +16,7 @@ func (a *Agent) newCollector() *gc.Collector {
 		Volumes:       a.cfg.Volumes,
 		Networks:      a.cfg.Networks,
 		Locks:         a.locks,
-		Runs:          hostRuns{a},
+		Runs:          nodeRuns{a},
 		Boottime:      a.cfg.Boottime,
 		Log:           a.cfg.Log,
 		Images:        a.cfg.Images,

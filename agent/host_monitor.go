@@ -12,8 +12,8 @@ import (
 	"berth/runtime"
 )
 
-// hostReport is what the agent last told the cluster about this node. A field is nil until it has been reported.
-type hostReport struct {
+// nodeReport is what the agent last told the cluster about this node. A field is nil until it has been reported.
+type nodeReport struct {
 	facts     *model.NodeFacts
 	readiness *model.Readiness
 	// hardwareCheckedAt is when the devices and images were last listed successfully, or 0 if they never were.
@@ -23,7 +23,7 @@ type hostReport struct {
 // monitorHost periodically checks the container runtime and the devices, and reports any changes. It checks more often
 // while the node isn't ready.
 func (a *Agent) monitorHost(ctx context.Context) {
-	var reported hostReport
+	var reported nodeReport
 	failures := 0
 	for ctx.Err() == nil {
 		readiness := a.checkHost(ctx, &reported)
@@ -79,7 +79,7 @@ func (a *Agent) checkHardwareNow() {
 }
 
 // checkHost checks the runtime, devices and images once, and returns whether this node can start runs.
-func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness {
+func (a *Agent) checkHost(ctx context.Context, last *nodeReport) model.Readiness {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 
@@ -155,7 +155,7 @@ func notReadyForRuntime(err error) model.Readiness {
 const samplesTimeout = actionTimeout / 3
 
 // checkHardware refreshes the devices and their health, and reports any changes to the node's properties.
-func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *hostReport) error {
+func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *nodeReport) error {
 	inventory, err := a.devices.Update(ctx)
 	if err != nil || inventory == nil {
 		return err

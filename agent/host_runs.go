@@ -11,12 +11,12 @@ import (
 	"berth/runtime"
 )
 
-// hostRuns gives the gc, devices and runio packages access to this node's runs, by implementing their Runs interfaces.
+// nodeRuns gives the gc, devices and runio packages access to this node's runs, by implementing their Runs interfaces.
 // It's a separate type to keep these methods out of Agent's API.
-type hostRuns struct{ agent *Agent }
+type nodeRuns struct{ agent *Agent }
 
 // IsManaged reports whether the agent has a runner, an assignment or a container with this ID.
-func (n hostRuns) IsManaged(id string) bool {
+func (n nodeRuns) IsManaged(id string) bool {
 	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -24,7 +24,7 @@ func (n hostRuns) IsManaged(id string) bool {
 }
 
 // HasContainer reports whether the run has a container or may still get one, and so may still write output or results.
-func (n hostRuns) HasContainer(run string) bool {
+func (n nodeRuns) HasContainer(run string) bool {
 	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -40,7 +40,7 @@ func (n hostRuns) HasContainer(run string) bool {
 }
 
 // UsesImage reports whether any assignment refers to the image, by digest or by reference.
-func (n hostRuns) UsesImage(image runtime.Image) bool {
+func (n nodeRuns) UsesImage(image runtime.Image) bool {
 	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -54,7 +54,7 @@ func (n hostRuns) UsesImage(image runtime.Image) bool {
 }
 
 // WaitUntilSynced waits for an agent that has just started to load its runs. It gives up after readyTimeout.
-func (n hostRuns) WaitUntilSynced(ctx context.Context) error {
+func (n nodeRuns) WaitUntilSynced(ctx context.Context) error {
 	a := n.agent
 	a.mu.Lock()
 	synced := a.synced
@@ -80,7 +80,7 @@ func (n hostRuns) WaitUntilSynced(ctx context.Context) error {
 }
 
 // CheckRunning returns an API error unless the run's container is running.
-func (n hostRuns) CheckRunning(ctx context.Context, run string) error {
+func (n nodeRuns) CheckRunning(ctx context.Context, run string) error {
 	if err := n.WaitUntilSynced(ctx); err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (n hostRuns) CheckRunning(ctx context.Context, run string) error {
 }
 
 // Redact removes a run's secrets from err.
-func (n hostRuns) Redact(run string, err error) error {
+func (n nodeRuns) Redact(run string, err error) error {
 	a := n.agent
 	a.mu.Lock()
 	var secrets map[string]model.Secret
@@ -134,7 +134,7 @@ func (n hostRuns) Redact(run string, err error) error {
 }
 
 // HasEnded reports whether the run's process has exited, or will never start.
-func (n hostRuns) HasEnded(run string) bool {
+func (n nodeRuns) HasEnded(run string) bool {
 	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -149,7 +149,7 @@ func (n hostRuns) HasEnded(run string) bool {
 }
 
 // HasLogWriter reports whether the run's log may still get more output.
-func (n hostRuns) HasLogWriter(run string) bool {
+func (n nodeRuns) HasLogWriter(run string) bool {
 	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -170,7 +170,7 @@ func (a *Agent) containerState(run string) runtime.State {
 }
 
 // OwnsCgroup reports whether a cgroup belongs to one of this agent's containers.
-func (n hostRuns) OwnsCgroup(cgroup string) bool {
+func (n nodeRuns) OwnsCgroup(cgroup string) bool {
 	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -190,7 +190,7 @@ func (n hostRuns) OwnsCgroup(cgroup string) bool {
 }
 
 // PlacedOn returns a run that the cluster has placed on the device, or "" if there is none.
-func (n hostRuns) PlacedOn(device string) string {
+func (n nodeRuns) PlacedOn(device string) string {
 	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -204,7 +204,7 @@ func (n hostRuns) PlacedOn(device string) string {
 }
 
 // WithGPUs returns the assignments that have GPUs, sorted by run ID.
-func (n hostRuns) WithGPUs() (list []*model.Assignment) {
+func (n nodeRuns) WithGPUs() (list []*model.Assignment) {
 	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -220,7 +220,7 @@ func (n hostRuns) WithGPUs() (list []*model.Assignment) {
 
 // TakeProgramError decides whether to report a GPU error that a run's own process caused. If so, it returns the run's
 // assignment, and otherwise nil. It allows one report per model.ProgramErrorInterval for each run.
-func (n hostRuns) TakeProgramError(run string) *model.Assignment {
+func (n nodeRuns) TakeProgramError(run string) *model.Assignment {
 	a := n.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -16,7 +16,7 @@ func TestHasContainer(t *testing.T) {
 	}{{nil, "", false}, {nil, runtime.StateExited, true}, {wanted(model.PhasePulling), "", true}, {wanted(model.PhaseFailed), "", false}} {
 		r := newIdleRunner(t, test.assignment)
 		r.containerState = test.state
-		if got := (hostRuns{r.agent}).HasContainer(r.run); got != test.want {
+		if got := (nodeRuns{r.agent}).HasContainer(r.run); got != test.want {
 			t.Errorf("%+v: %t", test, got)
 		}
 	}
@@ -25,7 +25,7 @@ func TestHasContainer(t *testing.T) {
 func TestImageOfAnAssignmentIsInUse(t *testing.T) {
 	a := wanted(model.PhasePulling)
 	a.Spec.ImageDigest = "1"
-	runs := hostRuns{newIdleRunner(t, a).agent}
+	runs := nodeRuns{newIdleRunner(t, a).agent}
 	for image, want := range map[runtime.Image]bool{{Reference: "demo", Digest: "2"}: true,
 		{Reference: "x", Digest: "1"}: true, {Reference: "x", Digest: "2"}: false} {
 		if runs.UsesImage(image) != want {

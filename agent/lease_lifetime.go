@@ -44,7 +44,7 @@ func (a *Agent) lifetimeAt(r *runner, atMS int64) int64 {
 	}
 
 	use := a.gpuUseOf(r.run)
-	process.addLifetime(use.decidedMS(atMS-process.startedMS), use)
+	process.addLifetime(use.reportableMS(atMS-process.startedMS), use)
 	return process.livedMS
 }
 

@@ -20,8 +20,8 @@ type startup struct {
 	inputBytes atomic.Int64 // how much of the inputs the latest attempt has received; needs no lock
 }
 
-// hostDelays are the reasons for a delayed start that are the node's fault, not the user's.
-var hostDelays = []string{
+// nodeDelayReasons are the reasons for a delayed start that are the node's fault, not the user's.
+var nodeDelayReasons = []string{
 	reasonRuntimeDown,
 	reasonRuntimeInsecure,
 	reasonGPUDown,
@@ -44,7 +44,7 @@ func (in *input) isStartingUp() bool {
 	if in.awaitsVolume() || in.assignment.GangWait == model.GangAwaitsVolumes {
 		return false
 	}
-	return !slices.Contains(hostDelays, in.progress.reason)
+	return !slices.Contains(nodeDelayReasons, in.progress.reason)
 }
 
 // addStartupTime adds elapsed to every run that's starting up. It's only called after a successful heartbeat. Time

@@ -20,7 +20,7 @@ const leaderPollInterval = 2 * time.Second
 // If ok is false, the run should simply finish.
 func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 	p := &in.progress
-	if !in.mayRestart(end) {
+	if !in.canRestart(end) {
 		return action{}, false
 	}
 
@@ -44,9 +44,9 @@ func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 	return action{do: doNothing, until: min(due, nextPoll)}, true
 }
 
-// mayRestart reports whether the run qualifies for a local restart: its policy calls for one, the leader hasn't
+// canRestart reports whether the run qualifies for a local restart: its policy calls for one, the leader hasn't
 // answered, and the process exited on its own during this boot.
-func (in *input) mayRestart(end *model.RunReport) bool {
+func (in *input) canRestart(end *model.RunReport) bool {
 	policy := in.assignment.RestartPolicy
 	if end == nil || policy == nil || !policy.ShouldRestart(end.Phase) {
 		return false
@@ -55,7 +55,7 @@ func (in *input) mayRestart(end *model.RunReport) bool {
 	p := &in.progress
 	stoppedByAgent := p.end != nil
 	startedThisBoot := p.lifecycle.StartedMS != 0 && p.lifecycle.BootID == in.bootID
-	return !p.hasFoundLeader && !stoppedByAgent && startedThisBoot
+	return !p.leaderFound && !stoppedByAgent && startedThisBoot
 }
 
 // nextRestart returns what the run's restart count would be after another restart, and when that restart is due.
@@ -86,11 +86,11 @@ func (r *runner) findLeader(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, model.GoAheadWindow)
 	defer cancel()
 
-	if _, err := a.cfg.Cluster.GoAhead(ctx, r.run, a.stamp()); err != nil {
+	if _, err := a.cfg.Cluster.GoAhead(ctx, r.run, a.bootTimestamp()); err != nil {
 		r.progress.leaderMissedAt = a.cfg.Boottime()
 		return
 	}
-	r.progress.hasFoundLeader = true
+	r.progress.leaderFound = true
 }
 
 // restart records a local restart. The next steps delete the old container and start a new one. It returns an error

@@ -116,7 +116,7 @@ func (a *Agent) updateContainers(list []runtime.Container) {
 
 	for run, r := range a.runners {
 		if r.containerState != a.containers[run] {
-			r.stateContradicted = true
+			r.stateMismatch = true
 			retry.Notify(r.wake)
 		}
 	}

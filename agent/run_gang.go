@@ -20,14 +20,14 @@ import (
 const pingTimeout = 15 * time.Second
 
 // stepAwaitGang handles a rank that has its container but must wait for the others. Its deadline isn't set yet, so the
-// wait doesn't count toward its max duration. It doesn't hold a slot in startTurns either, so it delays no other run.
+// wait doesn't count toward its max duration. It doesn't hold a slot in startLimiter either, so it delays no other run.
 func stepAwaitGang(in input) action {
 	p := &in.progress
 	reason, _ := in.gangReason()
 	switch {
 	case in.needsDeviceCheck():
 		return action{do: doCheckDevices}
-	case in.assignment.GangWait == model.GangAwaitsPings && !p.hasReachedGang:
+	case in.assignment.GangWait == model.GangAwaitsPings && !p.gangReached:
 		return action{do: doPingGang}
 	case p.reason != reason:
 		return action{do: doAwaitGang}
@@ -40,7 +40,7 @@ func stepAwaitGang(in input) action {
 
 // gangReason returns the status that a waiting rank reports. The reason tells the cluster how far the rank has gotten.
 func (in *input) gangReason() (reason, message string) {
-	if in.progress.hasReachedGang {
+	if in.progress.gangReached {
 		return model.ReasonGangConnected, "connected; waiting for the other ranks to connect"
 	}
 	return model.ReasonWaitingForGang, "ready; waiting for the other ranks"
@@ -86,7 +86,7 @@ func (r *runner) finishPing(in input, unreachable []runtime.UnreachableRank, err
 		r.progress.end = end
 	default:
 		r.resetFailures()
-		r.progress.hasReachedGang = true
+		r.progress.gangReached = true
 	}
 }
 

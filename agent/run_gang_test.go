@@ -65,12 +65,12 @@ func TestRankWaitsForItsGang(t *testing.T) {
 	})
 }
 
-// Waiting ranks have no turn, and the start of a rank needs none.
-func TestRanksAndTurns(t *testing.T) {
+// A waiting rank holds no start slot, and doesn't need one to start its process.
+func TestRanksAndStartSlots(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c, d := h.cluster, h.startDaemon("")
 		advance(time.Second)
-		runs := make([]string, d.turns.maxStarts+1)
+		runs := make([]string, d.startLimiter.maxStarts+1)
 		for i := range runs {
 			runs[i] = fmt.Sprint("run-", i)
 			c.place(runs[i], asRank)
@@ -78,11 +78,11 @@ func TestRanksAndTurns(t *testing.T) {
 		advance(time.Second)
 		for _, run := range runs {
 			c.wantWaiting(t, run, model.ReasonWaitingForGang)
-			d.turns.take(&runner{}, "", h.boottime()) // a slow start of another run
+			d.startLimiter.tryAcquire(&runner{}, "", h.boottime()) // a slow start of another run
 		}
 		c.setGangWait(runs[0], "")
 		if r := c.runState(runs[0]); r.Phase != model.PhaseRunning {
-			t.Errorf("the member is %s while other runs have all turns", r.Phase)
+			t.Errorf("the member is %s while other runs hold all start slots", r.Phase)
 		}
 		d.stop(t)
 		c.check(t)

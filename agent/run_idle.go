@@ -61,7 +61,7 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 	for _, d := range assignment.Devices {
 		sample := byGPU[d.UUID]
 		since := sample.IdleSince
-		if since.IsZero() && a.isLoadOfNeighbor(assignment.Run, sample) {
+		if since.IsZero() && a.isNeighborLoad(assignment.Run, sample) {
 			since = sample.At
 			if earlier != nil {
 				since = earlier.GPUsIdleSince
@@ -93,10 +93,10 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 	return idle
 }
 
-// isLoadOfNeighbor reports whether another run on a shared GPU explains its utilization, which the driver reports only
+// isNeighborLoad reports whether another run on a shared GPU explains its utilization, which the driver reports only
 // for the whole GPU. A program needs CPU time to feed a GPU, so the load is attributed to the run that uses the most.
 // Otherwise a colleague's training would keep a forgotten notebook running, at its owner's expense.
-func (a *Agent) isLoadOfNeighbor(run string, sample gpu.Sample) bool {
+func (a *Agent) isNeighborLoad(run string, sample gpu.Sample) bool {
 	if _, known := sample.Values[gpu.Utilization]; !known {
 		return false
 	}

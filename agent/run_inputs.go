@@ -29,7 +29,7 @@ func (p *preparer) fetchInputs(
 	ctx context.Context, image string, resources *containerspec.Resources, received *atomic.Int64,
 ) *failure {
 	// After a local restart, the first process's inputs are still there, if it had any.
-	if p.isRestart {
+	if p.restarting {
 		dir := filepath.Join(resources.Disk, runtime.DiskInputs)
 		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
 			resources.Inputs = dir
@@ -130,10 +130,10 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 
 	// Zeros take no space on disk, so without a limit a hostile node could send them forever.
 	limited := &limitedWriter{
-		to:         writer,
-		written:    received,
-		limit:      2 * p.diskSpec().SizeMiB << 20,
-		isDiskFull: p.agent.disk.IsFull,
+		to:       writer,
+		written:  received,
+		limit:    2 * p.diskSpec().SizeMiB << 20,
+		diskFull: p.agent.disk.IsFull,
 	}
 
 	fetchDone := make(chan error, 1)
@@ -193,17 +193,17 @@ func unpackAs(owner runtime.User, dir string, from io.Reader) error {
 
 // limitedWriter is a writer that fails once it has exceeded limit bytes, or when the host's disk is full.
 type limitedWriter struct {
-	to         io.Writer
-	written    *atomic.Int64
-	limit      int64
-	isDiskFull func() bool
+	to       io.Writer
+	written  *atomic.Int64
+	limit    int64
+	diskFull func() bool
 }
 
 func (w *limitedWriter) Write(p []byte) (int, error) {
 	if w.written.Add(int64(len(p))) > w.limit {
 		return 0, runtime.ErrNoSpace
 	}
-	if w.isDiskFull() {
+	if w.diskFull() {
 		return 0, errHostDiskFull
 	}
 	return w.to.Write(p)

@@ -16,7 +16,7 @@ type overuse struct {
 
 // CountOveruse implements devices.Runs. It records the latest check of a run's GPU memory, where a nil warning means
 // that the run is within its limit, and returns the run's total time over the limit.
-func (n hostRuns) CountOveruse(run string, warning *model.Warning) (totalMS int64) {
+func (n nodeRuns) CountOveruse(run string, warning *model.Warning) (totalMS int64) {
 	n.agent.mu.Lock()
 	defer n.agent.mu.Unlock()
 

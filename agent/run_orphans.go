@@ -79,7 +79,7 @@ func (a *Agent) reportOrphans() {
 	for _, id := range slices.Sorted(maps.Keys(a.orphans)) {
 		all = append(all, a.orphans[id])
 	}
-	a.view.hasReportedOrphans = true
+	a.view.orphansReported = true
 	a.reports.Add(model.Report{Orphans: &all})
 }
 
@@ -120,7 +120,7 @@ func (r *runner) reportOrphan(reason string) error {
 // does so even if the list is empty, because a restored cluster may remember orphans that are gone, and keep runs off
 // their GPUs. The caller must hold a.mu.
 func (a *Agent) reportFirstOrphans() {
-	if a.view.hasReportedOrphans {
+	if a.view.orphansReported {
 		return
 	}
 	for id := range a.containers {

@@ -25,7 +25,7 @@ type preparer struct {
 	agent      *Agent
 	run        string
 	assignment *model.Assignment
-	isRestart  bool         // whether this is a local restart
+	restarting bool         // whether this is a local restart
 	address    string       // where to publish the run's ports
 	rdma       runtime.RDMA // set by attachNetwork
 }
@@ -37,12 +37,12 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 	assignment := in.assignment
 
 	a.mu.Lock()
-	r.waitsForLock = true // set before TryLock, so that no unlock is missed
+	r.waitingForLock = true // set before TryLock, so that no unlock is missed
 	a.mu.Unlock()
 
 	// A file container, which serves copies from a stopped instance's volume, has to make way for the run.
 	holder := a.locks.TryLock(r.run, locksOf(assignment)...)
-	wasFileContainer := a.files.Close(holder, errCopyDisplaced)
+	wasFileContainer := a.files.Close(holder, errInstanceStarting)
 	if wasFileContainer {
 		r.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
 		return nil
@@ -55,14 +55,14 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 	}
 
 	a.mu.Lock()
-	r.waitsForLock = false
+	r.waitingForLock = false
 	a.mu.Unlock()
 
 	p := &preparer{
 		agent:      a,
 		run:        r.run,
 		assignment: assignment,
-		isRestart:  in.isRestarting(),
+		restarting: in.isRestarting(),
 		address:    a.cfg.Publish.Address(),
 	}
 
@@ -177,7 +177,7 @@ func (r *runner) handlePrepareError(in input, f *failure) {
 		// Requeue the run, and give the scheduler fresh data about this node.
 		r.agent.checkHardwareNow()
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
-	case f.canHostBeCause():
+	case f.couldBeHostFault():
 		if fault := r.agent.startTest.Fault(); fault != nil {
 			// No container can start on this node. Requeue the run, which doesn't use up one of its restarts.
 			r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonHostNotReady, fault.Message)

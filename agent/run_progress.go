@@ -31,8 +31,8 @@ type progress struct {
 	networkAttached bool
 	// mountedDisk is the ID of the disk that may be mounted for the run, or empty if there is none.
 	mountedDisk string
-	// hasReachedGang is true once all the other ranks in the run's gang have replied to its pings.
-	hasReachedGang bool
+	// gangReached is true once all the other ranks in the run's gang have replied to its pings.
+	gangReached bool
 
 	// goAheadAskedAt is when the agent last asked the leader for permission to start, and goAhead is the answer.
 	goAheadAskedAt time.Duration
@@ -40,9 +40,9 @@ type progress struct {
 
 	// leaderMissedAt is when the agent last failed to reach the leader after the process exited.
 	leaderMissedAt time.Duration
-	// hasFoundLeader is true if the leader has answered since the process exited. Any restart is then up to the
+	// leaderFound is true if the leader has answered since the process exited. Any restart is then up to the
 	// cluster.
-	hasFoundLeader bool
+	leaderFound bool
 
 	lifecycle checkpoint.Lifecycle
 	guard     guardProgress
@@ -86,7 +86,7 @@ type guardProgress struct {
 
 // stopProgress tracks how far the agent has gotten in stopping a container.
 type stopProgress struct {
-	orderedAt    time.Duration // when this agent learned that the cluster wants the run stopped
+	requestedAt  time.Duration // when this agent learned that the cluster wants the run stopped
 	graceStart   time.Duration // when the agent first tried to send SIGTERM
 	termSent     bool          // whether this agent has sent SIGTERM
 	killedAt     time.Duration // when the agent first sent SIGKILL

@@ -17,7 +17,7 @@ import (
 
 // RunMetrics implements model.NodeService.
 func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error) {
-	if err := (hostRuns{a}).WaitUntilSynced(ctx); err != nil {
+	if err := (nodeRuns{a}).WaitUntilSynced(ctx); err != nil {
 		return nil, err
 	}
 	runOn := map[string]string{} // by volume

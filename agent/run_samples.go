@@ -21,7 +21,7 @@ func (a *Agent) measure(ctx context.Context) {
 
 	watching.Go(func() {
 		pressure.Watch(ctx, pressure.Config{
-			Runs:     a.runsWithoutStop,
+			Runs:     a.runsNotStopping,
 			Measure:  a.cfg.Runtime.ResourcePressure,
 			Report:   a.reports.Add,
 			Boottime: a.cfg.Boottime,
@@ -86,9 +86,9 @@ func (a *Agent) running() []samples.Running {
 	return list
 }
 
-// runsWithoutStop returns the runs that are running, according to both the cluster and this node, and aren't being
+// runsNotStopping returns the runs that are running, according to both the cluster and this node, and aren't being
 // stopped.
-func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
+func (a *Agent) runsNotStopping() (list []*model.Assignment) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 

@@ -18,12 +18,13 @@ var drainTimeouts = map[string]time.Duration{
 
 const drainPollInterval = 50 * time.Millisecond
 
-// noteStopOrder records when the runner first saw that the cluster wants the run stopped. Draining is timed from then.
-func (r *runner) noteStopOrder(in *input) {
+// noteStopRequest records when the runner first saw that the cluster wants the run stopped. Draining is timed from
+// then.
+func (r *runner) noteStopRequest(in *input) {
 	stopRequested := in.assignment != nil && in.assignment.Desired == model.RunDesiredStopped
-	if stopRequested && r.progress.stop.orderedAt == 0 {
-		r.progress.stop.orderedAt = in.now
-		in.progress.stop.orderedAt = in.now
+	if stopRequested && r.progress.stop.requestedAt == 0 {
+		r.progress.stop.requestedAt = in.now
+		in.progress.stop.requestedAt = in.now
 	}
 }
 
@@ -38,12 +39,12 @@ func (in *input) isDraining() bool {
 	if p.end != nil || p.stop.graceStart != 0 || in.isDeadlineReached() {
 		return false
 	}
-	return in.now < p.stop.orderedAt+drainTimeouts[in.assignment.StopReason]
+	return in.now < p.stop.requestedAt+drainTimeouts[in.assignment.StopReason]
 }
 
 // AdmitRequest implements runio.Runs. It refuses requests to a service that's stopping. A runner reads the number of
 // open requests under the same lock as its assignment, so every request is either refused here or waited for.
-func (n hostRuns) AdmitRequest(run string) error {
+func (n nodeRuns) AdmitRequest(run string) error {
 	a := n.agent
 	a.mu.Lock()
 	assignment := a.view.assignments[run]

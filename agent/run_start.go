@@ -70,7 +70,7 @@ func (r *runner) askGoAhead(ctx context.Context, in input) {
 	defer cancel()
 
 	r.progress.goAheadAskedAt = a.cfg.Boottime()
-	answer, err := a.cfg.Cluster.GoAhead(ctx, r.run, a.stamp())
+	answer, err := a.cfg.Cluster.GoAhead(ctx, r.run, a.bootTimestamp())
 	if err != nil {
 		r.progress.goAhead = nil
 		r.retryLater("request permission to start", err)

@@ -8,41 +8,41 @@ import (
 	"berth/internal/retry"
 )
 
-// longestTurn is how long a run may hold a start slot. After that, a slow start no longer counts against maxStarts.
-const longestTurn = 5 * time.Second
+// maxSlotTime is how long a run may hold a start slot. After that, a slow start no longer counts against maxStarts.
+const maxSlotTime = 5 * time.Second
 
-// startTurns limits how many runs start at the same time, by handing out a fixed number of slots. If a hundred runs
+// startLimiter limits how many runs start at the same time, by handing out a fixed number of slots. If a hundred runs
 // started together, the first would be ready no sooner than the last.
 //
 // A free slot goes to the user who currently holds the fewest, so that one user's many runs can't delay everyone
 // else's. Each user's runs start in the order in which they arrived.
-type startTurns struct {
+type startLimiter struct {
 	maxStarts int // number of slots
 
 	mu    sync.Mutex
-	queue []turn // in order of arrival
+	queue []startEntry // in order of arrival
 }
 
-// turn is the queue entry for a run that holds a slot or is waiting for one.
-type turn struct {
+// startEntry is the queue entry for a run that holds a slot or is waiting for one.
+type startEntry struct {
 	runner *runner
 	user   string
-	// began is when the run got its slot, on the boot clock, or 0 while it's waiting.
-	began time.Duration
+	// acquiredAt is when the run got its slot, on the boot clock, or 0 while it's waiting.
+	acquiredAt time.Duration
 }
 
-func (e turn) isWaiting() bool { return e.began == 0 }
+func (e startEntry) isWaiting() bool { return e.acquiredAt == 0 }
 
-// take queues r if it's new, and reports whether it holds a slot. If it doesn't, the runner should try again when it's
-// woken, or at retryAt on the boot clock, whichever comes first.
-func (l *startTurns) take(r *runner, user string, now time.Duration) (ok bool, retryAt time.Duration) {
+// tryAcquire queues r if it's new, and reports whether it holds a slot. If it doesn't, the runner should try again when
+// it's woken, or at retryAt on the boot clock, whichever comes first.
+func (l *startLimiter) tryAcquire(r *runner, user string, now time.Duration) (ok bool, retryAt time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	index := l.indexOf(r)
 	if index < 0 {
 		index = len(l.queue)
-		l.queue = append(l.queue, turn{runner: r, user: user})
+		l.queue = append(l.queue, startEntry{runner: r, user: user})
 	}
 	if !l.queue[index].isWaiting() {
 		return true, 0
@@ -52,7 +52,7 @@ func (l *startTurns) take(r *runner, user string, now time.Duration) (ok bool, r
 	free := l.maxStarts
 	heldByUser := map[string]int{}
 	for _, entry := range l.queue {
-		expiresAt := entry.began + longestTurn
+		expiresAt := entry.acquiredAt + maxSlotTime
 		if !entry.isWaiting() && now < expiresAt {
 			heldByUser[entry.user]++
 			free--
@@ -62,22 +62,22 @@ func (l *startTurns) take(r *runner, user string, now time.Duration) (ok bool, r
 
 	if !l.isAmongNext(index, free, heldByUser) {
 		// A run that's ahead in the queue may get a slot later. Nothing wakes this runner if that slot expires, so it
-		// must try again within longestTurn.
-		return false, earliest(retryAt, now+longestTurn)
+		// must try again within maxSlotTime.
+		return false, earliest(retryAt, now+maxSlotTime)
 	}
 
-	l.queue[index].began = now
+	l.queue[index].acquiredAt = now
 	return true, 0
 }
 
 // indexOf returns r's position in the queue, or -1 if it isn't queued.
-func (l *startTurns) indexOf(r *runner) int {
-	return slices.IndexFunc(l.queue, func(entry turn) bool { return entry.runner == r })
+func (l *startLimiter) indexOf(r *runner) int {
+	return slices.IndexFunc(l.queue, func(entry startEntry) bool { return entry.runner == r })
 }
 
 // isAmongNext reports whether the waiting run at l.queue[index] would get a slot if all the free ones were handed out
 // now. It modifies heldByUser, which counts the slots that each user holds.
-func (l *startTurns) isAmongNext(index, free int, heldByUser map[string]int) bool {
+func (l *startLimiter) isAmongNext(index, free int, heldByUser map[string]int) bool {
 	chosen := make([]bool, len(l.queue))
 	for range free {
 		// Choose the waiting run whose user holds the fewest slots. The earliest arrival wins a tie.
@@ -104,8 +104,8 @@ func (l *startTurns) isAmongNext(index, free int, heldByUser map[string]int) boo
 	return false
 }
 
-// leave removes r from the queue, which frees its slot if it has one, and wakes the waiting runners.
-func (l *startTurns) leave(r *runner) {
+// release removes r from the queue, which frees its slot if it has one, and wakes the waiting runners.
+func (l *startLimiter) release(r *runner) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -122,14 +122,14 @@ func (l *startTurns) leave(r *runner) {
 	}
 }
 
-// hasTurn acquires or releases the runner's start slot, as its next action requires, and reports whether the action
-// can go ahead. If it can't, the runner should try again by retryAt.
-func (r *runner) hasTurn(next verb, in *input) (ok bool, retryAt time.Duration) {
-	limiter := &r.agent.turns
+// updateStartSlot acquires or releases the runner's start slot, as its next action requires, and reports whether the
+// action can go ahead. If it can't, the runner should try again by retryAt.
+func (r *runner) updateStartSlot(next verb, in *input) (ok bool, retryAt time.Duration) {
+	limiter := &r.agent.startLimiter
 	switch next {
 	case doPrepare, doCreate:
 		// These are the steps of a start that put load on the host.
-		return limiter.take(r, in.assignment.Owner, in.now)
+		return limiter.tryAcquire(r, in.assignment.Owner, in.now)
 	case doCheckDevices, doAskGoAhead, doAnnounceStart, doSetDeadline, doStart:
 		// These steps don't need a slot, but a run that has one keeps it.
 		return true, 0
@@ -137,7 +137,7 @@ func (r *runner) hasTurn(next verb, in *input) (ok bool, retryAt time.Duration) 
 
 	// Any other action frees the slot, unless the run's volume and network are still being prepared in the background.
 	if !in.preparing {
-		limiter.leave(r)
+		limiter.release(r)
 	}
 	return true, 0
 }

@@ -33,7 +33,7 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 				return err
 			}
 		}
-		if err := a.checkpoint.SaveGraceStart(r.run, a.stamp()); err != nil {
+		if err := a.checkpoint.SaveGraceStart(r.run, a.bootTimestamp()); err != nil {
 			return err
 		}
 		p.stop.graceStart = a.cfg.Boottime()

@@ -25,19 +25,19 @@ type runner struct {
 
 	// The following fields are guarded by Agent.mu.
 
-	// ordersChanged cuts the current backoff short. It's set when the cluster wants something new from the run, or when
+	// retryNow cuts the current backoff short. It's set when the cluster wants something new from the run, or when
 	// a lock has been released.
-	ordersChanged bool
-	// stateContradicted is set when the runtime's list of containers disagrees with containerState.
-	stateContradicted bool
+	retryNow bool
+	// stateMismatch is set when the runtime's list of containers disagrees with containerState.
+	stateMismatch bool
 	// containerState is empty if the run has no container.
 	containerState runtime.State
 	// hasRun is true if the container is or ever was running.
 	hasRun bool
 	// logComplete is true once the container has exited and its log writer has finished.
 	logComplete bool
-	// waitsForLock is true while someone else holds a lock that this run needs.
-	waitsForLock bool
+	// waitingForLock is true while someone else holds a lock that this run needs.
+	waitingForLock bool
 	// stopping is true once the cluster or this agent has decided to stop the run.
 	stopping bool
 	// secrets is kept for redacting errors, because the assignment drops the secrets once the run is running.
@@ -80,14 +80,14 @@ type exitResult struct {
 func (r *runner) runLoop(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx) // canceling stops the goroutine started by watchExit
 	defer cancel()
-	defer r.agent.turns.leave(r)
+	defer r.agent.startLimiter.release(r)
 
 	for ctx.Err() == nil {
 		in := r.observe(ctx)
 		next := step(in)
 
 		// Only a limited number of runs may start at the same time.
-		admitted, retryAt := r.hasTurn(next.do, &in)
+		admitted, retryAt := r.updateStartSlot(next.do, &in)
 		if !admitted {
 			r.wait(ctx, retryAt)
 			continue
@@ -116,14 +116,14 @@ func (r *runner) observe(ctx context.Context) input {
 	// Pick up what other goroutines have left for this runner.
 	a.mu.Lock()
 	assignment := a.view.assignments[r.run]
-	if r.ordersChanged {
+	if r.retryNow {
 		r.progress.retryAt = 0
 		r.failures = 0
-		r.ordersChanged = false
+		r.retryNow = false
 	}
-	if r.stateContradicted {
+	if r.stateMismatch {
 		r.containerStale = true
-		r.stateContradicted = false
+		r.stateMismatch = false
 	}
 	if assignment != nil {
 		r.rememberSecrets(assignment)
@@ -146,7 +146,7 @@ func (r *runner) observe(ctx context.Context) input {
 	r.publishProcess()
 	in := r.input()
 	r.lastAssignment = cmp.Or(in.assignment, r.lastAssignment)
-	r.noteStopOrder(&in)
+	r.noteStopRequest(&in)
 	r.abortTasks(&in)
 	r.updateAPI(ctx, &in)
 	r.reportMovedAddress(&in)
@@ -245,7 +245,7 @@ func (r *runner) setContainer(c *runtime.Container) {
 		p.exitWatched = false
 		p.stop = stopProgress{}
 		p.guard.killedBeforeStart = false
-		p.hasReachedGang = false
+		p.gangReached = false
 	} else {
 		state = c.State
 		if state == runtime.StateExited && c.Exit.Known {

@@ -64,8 +64,8 @@ func (r *runner) resetFailures() {
 	r.failingSince = 0
 }
 
-// canHostBeCause reports whether the host may be at fault, in which case other runs would fail the same way.
-func (f *failure) canHostBeCause() bool {
+// couldBeHostFault reports whether the host may be at fault, in which case other runs would fail the same way.
+func (f *failure) couldBeHostFault() bool {
 	if f.permanent {
 		return false
 	}

@@ -61,8 +61,8 @@ func (a *Agent) retryWaitingRuns() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, r := range a.runners {
-		if r.waitsForLock {
-			r.ordersChanged = true
+		if r.waitingForLock {
+			r.retryNow = true
 			retry.Notify(r.wake)
 		}
 	}

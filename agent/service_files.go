@@ -17,7 +17,7 @@ import (
 // These errors tell users why a file container was stopped or couldn't be opened. A file container is a short-lived
 // container through which users copy files to and from a stopped instance's disk.
 var (
-	errCopyDisplaced = model.Errorf(model.CodeConflict,
+	errInstanceStarting = model.Errorf(model.CodeConflict,
 		"copy interrupted: the instance is starting").Advise("Try again once it's running")
 	errDiskDeleted = model.Errorf(model.CodeConflict,
 		"copy interrupted: the volume is being deleted")
@@ -52,7 +52,7 @@ func (a *Agent) newFileContainers() *filecontainer.Server {
 
 // OpenDisk implements model.NodeService. The methods below accept its result in place of a run ID.
 func (a *Agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string, err error) {
-	if err := (hostRuns{a}).WaitUntilSynced(ctx); err != nil {
+	if err := (nodeRuns{a}).WaitUntilSynced(ctx); err != nil {
 		return "", err
 	}
 	return a.files.Open(ctx, disk)
@@ -121,13 +121,13 @@ func (a *Agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 // is moved or deleted, because each of those stops the container.
 func (a *Agent) SaveImage(ctx context.Context, order model.SaveOrder) (saved model.SavedImage, err error) {
 	err = a.files.Use(ctx, order.Container, func(ctx context.Context) error {
-		if err := (hostRuns{a}).CheckRunning(ctx, order.Container); err != nil {
+		if err := (nodeRuns{a}).CheckRunning(ctx, order.Container); err != nil {
 			return err
 		}
 		saved, err = a.SaveContainer(ctx, order)
 		return err
 	})
-	if errors.Is(err, errCopyDisplaced) || errors.Is(err, errDiskDeleted) {
+	if errors.Is(err, errInstanceStarting) || errors.Is(err, errDiskDeleted) {
 		err = model.Errorf(model.CodeConflict,
 			"image wasn't saved: the instance was started or deleted during the save")
 	}

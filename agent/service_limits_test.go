@@ -105,7 +105,7 @@ func TestStartWaitsForTheDeletionOfFiles(t *testing.T) {
 		repeat(3*maxCreateAttempts, func() { h.FailNext("Create", tenantfiles.ErrIncomplete) })
 		d := h.startRun(t, nil)
 		advance(10 * time.Minute)
-		if err := (hostRuns{d.Agent}).CheckRunning(t.Context(), "run-1"); err != nil {
+		if err := (nodeRuns{d.Agent}).CheckRunning(t.Context(), "run-1"); err != nil {
 			t.Error(err)
 		}
 		d.stop(t)

@@ -84,15 +84,15 @@ func (a *Agent) LocalLogs(ctx context.Context, run string, spec model.LogSpec, w
 	}
 	server := runio.New(runio.Config{
 		Node:    a.cfg.Facts.Name,
-		Runs:    localRuns{hostRuns{a}, hasEnded},
+		Runs:    localRuns{nodeRuns{a}, hasEnded},
 		LogPath: a.LogPath,
 	})
 	return server.Logs(ctx, run, spec, w)
 }
 
-// localRuns overrides the methods of hostRuns that need assignments.
+// localRuns overrides the methods of nodeRuns that need assignments.
 type localRuns struct {
-	hostRuns
+	nodeRuns
 	hasEnded func(run string) bool
 }
 

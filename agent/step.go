@@ -121,7 +121,7 @@ func stepStart(in input) action {
 		return stepAwaitLease(in)
 	case in.needsDeviceCheck():
 		return action{do: doCheckDevices}
-	case !in.mayStart():
+	case !in.canStart():
 		return action{do: doAskGoAhead}
 	}
 	return action{do: doCreate}
@@ -153,7 +153,7 @@ func stepCreated(in input) action {
 	case in.assignment.Phase.CanBecome(model.PhaseStarting):
 		// Wait for the cluster to record that the run is starting. Until then, it may still move the run.
 		return action{do: doNothing}
-	case !in.mayStart():
+	case !in.canStart():
 		return action{do: doAskGoAhead}
 	case in.needsDeadlineUpdate():
 		return action{do: doSetDeadline}
@@ -364,9 +364,9 @@ func (in *input) phase() model.Phase {
 	return in.assignment.Phase
 }
 
-// mayStart reports whether the run has a valid go-ahead, which is the leader's permission to start. A local restart
+// canStart reports whether the run has a valid go-ahead, which is the leader's permission to start. A local restart
 // doesn't need one.
-func (in *input) mayStart() bool {
+func (in *input) canStart() bool {
 	if in.isRestarting() {
 		return true
 	}

@@ -44,7 +44,7 @@ func TestFullDiskFreezesContainers(t *testing.T) {
 		check(2048, true)
 		check(1024, false)
 		check(1023, false, "run-1", "run-2", "run-3")
-		err := hostRuns{d.Agent}.CheckRunning(t.Context(), "run-1")
+		err := nodeRuns{d.Agent}.CheckRunning(t.Context(), "run-1")
 		if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "node alpha is out of disk space") {
 			t.Errorf("CheckRunning of a frozen container: %v", err)
 		}

@@ -29,7 +29,7 @@ func (a *Agent) newTransfers() *disktransfer.Service {
 		Locks:           a.locks,
 		Log:             a.cfg.Log,
 		Crash:           a.cfg.Crash,
-		WaitUntilSynced: hostRuns{a}.WaitUntilSynced,
+		WaitUntilSynced: nodeRuns{a}.WaitUntilSynced,
 		PauseFor:        a.pauseFor,
 		SaveLabel: func(order model.ReceiveOrder) error {
 			return writeVolumeLabel(a.cfg.Dir, order.File, order.Label)

@@ -222,7 +222,7 @@ func TestPauseAndFullDisk(t *testing.T) {
 		h.cluster.orderTransfer(false)
 		release := h.volumes.Block("Pause")
 		backedUp := beginCall(d.transfer)
-		exec := beginCall(func() error { return hostRuns{d.Agent}.CheckRunning(t.Context(), "run-1") })
+		exec := beginCall(func() error { return nodeRuns{d.Agent}.CheckRunning(t.Context(), "run-1") })
 		for _, percent := range []int64{100, 0, 100} {
 			used.Store(percent)
 			advance(time.Second)
