@@ -7,8 +7,8 @@ import (
 	"berth/model"
 )
 
-// CreateInstance creates an instance. With Start the same log entry also checks limits and budgets and creates the first
-// run, which waits for the scheduler. If the start is refused, or no node could ever run it, the instance isn't created.
+// CreateInstance creates an instance. If Start is set, the same log entry checks limits and budgets and queues the
+// first run. If the start is rejected, or no node could ever run it, the instance isn't created.
 type CreateInstance struct {
 	ID             string                        `cbor:"1,keyasint"`
 	Workspace      string                        `cbor:"2,keyasint"`
@@ -20,21 +20,26 @@ type CreateInstance struct {
 	Resources      model.Resources               `cbor:"8,keyasint"`
 	Kind           model.RunKind                 `cbor:"9,keyasint"`
 	Spec           model.RunSpec                 `cbor:"10,keyasint"`
-	model.Policies `cbor:"22,keyasint,omitzero"` // an empty restart mode is replaced by the default of the kind
+	model.Policies `cbor:"22,keyasint,omitzero"` // the default restart mode depends on Kind
 	ToBeDeletedAt  time.Time                     `cbor:"12,keyasint,omitzero"`
 	Start          bool                          `cbor:"14,keyasint,omitempty"`
-	Run            string                        `cbor:"15,keyasint,omitempty"` // id of the first run
-	Volume         string                        `cbor:"18,keyasint,omitempty"` // id of a detached volume, or of a backup, that the instance gets
-	LocalFolder    model.LocalFolder             `cbor:"21,keyasint,omitzero"`
-	Overrides      *model.Overrides              `cbor:"1094,keyasint,omitempty"`
-	Impossible     *model.Error                  `cbor:"23,keyasint,omitempty"`  // why no node could ever run the first run; nil: one could
-	After          []model.Dependency            `cbor:"200,keyasint,omitempty"` // by name or id
-	JobArray       *model.ArraySpec              `cbor:"180,keyasint,omitempty"` // the instance is an array, which always starts
-	Budget         *int64                        `cbor:"181,keyasint,omitempty"`
-	WebUsers       []string                      `cbor:"310,keyasint,omitempty"`
+	Run            string                        `cbor:"15,keyasint,omitempty"` // ID for the first run
+	// Volume is the ID of a detached volume to attach or a backup to restore, if any.
+	Volume      string            `cbor:"18,keyasint,omitempty"`
+	LocalFolder model.LocalFolder `cbor:"21,keyasint,omitzero"`
+	Overrides   *model.Overrides  `cbor:"1094,keyasint,omitempty"`
+	// Impossible explains why no node could ever satisfy the request. It is nil if some node could.
+	Impossible *model.Error `cbor:"23,keyasint,omitempty"`
+	// After lists the jobs to wait for, by name or ID.
+	After []model.Dependency `cbor:"200,keyasint,omitempty"`
+	// JobArray makes the instance an array. It requires Start.
+	JobArray *model.ArraySpec `cbor:"180,keyasint,omitempty"`
+	Budget   *int64           `cbor:"181,keyasint,omitempty"`
+	WebUsers []string         `cbor:"310,keyasint,omitempty"`
 
 	HasDefaultFailover bool `cbor:"850,keyasint,omitempty"`
-	// Ranks makes the job, or each of its tasks, a gang. It has the ID for each rank's first run; tasks derive their own.
+	// Ranks makes the job, or each of its tasks, a gang. It holds the ID for each rank's first run. The tasks of an
+	// array derive their own run IDs.
 	Ranks []string `cbor:"931,keyasint,omitempty"`
 	// HasLauncher makes rank 0 the only rank that runs the command.
 	HasLauncher bool `cbor:"340,keyasint,omitempty"`
@@ -44,6 +49,7 @@ func (c *CreateInstance) apply(t *entryTx) error {
 	if err := c.create(t); err != nil {
 		return err
 	}
+
 	inst := instances.Get(t, "id", c.ID)
 	t.dependencies.followNewJob(inst)
 	t.runs.resetIdleParent(inst)
@@ -139,6 +145,7 @@ func (c *CreateInstance) Gang() model.Gang {
 	return model.Gang{Size: len(c.Ranks), HasLauncher: c.HasLauncher && len(c.Ranks) > 0}
 }
 
+// start queues the new instance's first run if c.Start is set. For a gang, it creates and starts every rank.
 func (c *CreateInstance) start(t *entryTx, inst *model.Instance) error {
 	switch {
 	case !c.Start && inst.HasParts():

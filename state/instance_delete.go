@@ -10,11 +10,12 @@ import (
 	"berth/model"
 )
 
-// DeleteInstance deletes an instance. The row is deleted when its run has finished.
+// DeleteInstance deletes an instance. Its row remains until its run has finished.
 type DeleteInstance struct {
 	ID string `cbor:"1,keyasint"`
-	// IsFinal deletes the backups too if the storage policy is delete, as the API of exalsius promises. If the volume had
-	// another policy within the last week, they stay: otherwise two requests could erase any volume.
+	// IsFinal also deletes the backups if the storage policy is "delete", as the exalsius API promises. The backups are
+	// kept if the volume had a different policy within the last week. Otherwise, anyone who can change the policy could
+	// erase a volume for good with two requests.
 	IsFinal bool `cbor:"720,keyasint,omitempty"`
 }
 
@@ -40,7 +41,6 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 			t.instances.put(&n)
 		}
 	}
-
 	t.instances.delete(instances.Get(t, "id", c.ID), why)
 	return nil
 }
@@ -51,15 +51,17 @@ const reasonDeleted = "deleted"
 // delete marks an instance as deleted, detaches its volume and stops its run.
 func (t instanceRules) delete(inst *model.Instance, why string) { t.deleteFor(inst, "", why) }
 
-// deleteFor is delete with a reason for the event.
+// deleteFor is like delete, but also records a reason code in the event.
 func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	t.dependencies.loseResults(inst)
+
 	n := *inst
 	n.Desired = model.DesiredDeleted
 	n.NextRun = ""
 	n.NextUser = ""
 	n.DeletedAt = t.at
 	n.Warning = nil
+
 	message := "instance " + n.Name + " " + why
 	t.retention.releaseFiles(&n)
 	if fate := t.volumes.detach(&n); fate != "" {
@@ -68,8 +70,10 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 
 	t.put(&n)
 	t.addEventOf("instance.deleted", &n, reason, message)
+
 	switch {
-	case n.IsGang(): // updateGang deletes the ranks
+	case n.IsGang():
+		// updateGang deletes the ranks.
 	case t.isLive(&n):
 		t.runs.stop(t.latestRun(&n), reasonDeleted, "instance deleted")
 	default:
@@ -77,7 +81,7 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	}
 }
 
-// checkLifetime refuses a time of deletion in the past.
+// checkLifetime rejects a deletion time in the past.
 func (t instanceRules) checkLifetime(inst *model.Instance) error {
 	if at := inst.ToBeDeletedAt; !at.IsZero() && !at.After(t.at) {
 		return model.InvalidField("to_be_deleted_at", "%s is in the past (current time: %s)", words.ExactTime(at), words.ExactTime(t.at))
@@ -85,8 +89,8 @@ func (t instanceRules) checkLifetime(inst *model.Instance) error {
 	return nil
 }
 
-// instanceDueAt returns when a Tick, the command for work that is due at a certain time, has to warn of the deletion of
-// an instance, or to delete it.
+// instanceDueAt returns when a Tick must next warn that the instance is about to expire, or delete it. It returns the
+// zero time if neither is needed.
 func instanceDueAt(i *model.Instance) time.Time {
 	switch {
 	case i.ToBeDeletedAt.IsZero() || i.Desired == model.DesiredDeleted || i.IsPart():
@@ -97,8 +101,8 @@ func instanceDueAt(i *model.Instance) time.Time {
 	return i.ToBeDeletedAt
 }
 
-// tick warns of the deletion of an instance, or deletes it. An instance whose time of deletion has passed
-// without a warning is warned now, and is deleted after endWarning.
+// tick warns that an instance is about to expire, or deletes it. An instance is never deleted without notice: if its
+// deletion time has passed with no warning, it gets one now and the deletion is postponed by endWarning.
 func (t instanceRules) tick(i *model.Instance) {
 	late := !i.ToBeDeletedAt.After(t.at)
 	if late && i.Warning != nil {

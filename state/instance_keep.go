@@ -9,12 +9,15 @@ import (
 	"berth/model"
 )
 
-// KeepInstance postpones whichever automatic ends an instance has: its lifetime, the retention of a job, and the idle stop
-// of its current run. It applies to all ranks of a gang. Only Undo can bring an end forward.
+// KeepInstance postpones whichever of these apply to an instance: its scheduled deletion, its expiry as a finished job,
+// and the idle stop of its current run. It covers all ranks of a gang. Only Undo can make any of them happen sooner.
 type KeepInstance struct {
-	ID    string    `cbor:"1,keyasint"`
-	Until time.Time `cbor:"2,keyasint,omitzero"`  // zero: no deletion at all, and no idle stop for model.DefaultIdleKeep
-	Undo  bool      `cbor:"3,keyasint,omitempty"` // restores the retention and the idle timeout, but not an earlier lifetime
+	ID string `cbor:"1,keyasint"`
+	// Until is how long to keep the instance. If it is zero, the instance is never deleted automatically, and its idle
+	// stop is postponed by model.DefaultIdleKeep.
+	Until time.Time `cbor:"2,keyasint,omitzero"`
+	// Undo restores the normal retention and idle timeout. It doesn't restore an earlier ToBeDeletedAt.
+	Undo bool `cbor:"3,keyasint,omitempty"`
 }
 
 func (c *KeepInstance) apply(t *entryTx) error {
@@ -64,7 +67,7 @@ func (t *entryTx) checkKeepTime(until time.Time, isUndo bool) error {
 	return nil
 }
 
-// runsWithIdleTimeout returns the runs of some instances that an idle timeout may still stop.
+// runsWithIdleTimeout returns those latest runs of the given instances that an idle timeout could still stop.
 func (t *entryTx) runsWithIdleTimeout(all []*model.Instance) (found []*model.Run) {
 	for _, inst := range all {
 		if run := t.latestRun(inst); run != nil && !run.Phase.IsTerminal() && run.Desired != model.RunDesiredStopped && run.Spec.IdleTimeout > 0 {
@@ -74,10 +77,12 @@ func (t *entryTx) runsWithIdleTimeout(all []*model.Instance) (found []*model.Run
 	return found
 }
 
-// keepRuns postpones the idle stop of runs as far as the limits allow. A time beyond the limits is an error, unless it may
-// be meant for the deletion of the instance.
+// keepRuns postpones the idle stop of the given runs as far as the limits allow. Asking for more is an error, unless
+// hasDeletion is set: then the requested time may be meant for the instance's deletion instead.
 func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.Run, hasDeletion bool) error {
 	until := cmp.Or(c.Until, t.at.Add(model.DefaultIdleKeep)).UTC()
+
+	// Find the latest time allowed, and which limit sets it.
 	latest := t.at.Add(model.MaxIdleTimeout * time.Second)
 	limit := "the max idle timeout is " + words.Seconds(model.MaxIdleTimeout)
 	for _, run := range idle {
@@ -116,8 +121,8 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 	return nil
 }
 
-// postponeDeletion changes the lifetime and the retention of one instance. retentionRules.updateAll then derives the expiry,
-// which always leaves time for a warning.
+// postponeDeletion updates an instance's lifetime and retention. retentionRules.updateAll later computes the new
+// expiry, always leaving time for a warning.
 func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 	n := *old
 	until := c.Until.UTC()
@@ -129,6 +134,7 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 		n.Expiry = model.Expiry{EndedAt: old.EndedAt}
 		what = "reverted to the default retention"
 	case c.Undo:
+		// There is nothing to undo.
 	case until.IsZero():
 		n.Keep = isJob
 		n.ToBeDeletedAt = time.Time{}
@@ -149,11 +155,13 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 	t.addEventOf("instance.extended", &n, "", fmt.Sprintf("instance %s %s (requested by %s)", n.Name, what, t.env.Principal))
 }
 
-// KeepVolume postpones the deletion of a detached volume. Only Undo can bring it forward.
+// KeepVolume postpones the deletion of a detached volume. Only Undo can make it happen sooner.
 type KeepVolume struct {
-	ID    string    `cbor:"1,keyasint"`
-	Until time.Time `cbor:"2,keyasint,omitzero"`  // zero: until a user deletes the volume
-	Undo  bool      `cbor:"3,keyasint,omitempty"` // limits the retention to model.DefaultStoragePolicy, counted from now
+	ID string `cbor:"1,keyasint"`
+	// Until is how long to keep the volume. If it is zero, the volume is kept until a user deletes it.
+	Until time.Time `cbor:"2,keyasint,omitzero"`
+	// Undo limits the retention to model.DefaultStoragePolicy, counted from now.
+	Undo bool `cbor:"3,keyasint,omitempty"`
 }
 
 func (c *KeepVolume) apply(t *entryTx) error {
@@ -187,8 +195,8 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	return nil
 }
 
-// retention returns the storage policy and the deletion time that a volume has after the command. The policy must cover
-// Until too, because it applies again after a change of owner or the return of the volume's node.
+// retention returns the volume's new storage policy and deletion time. The policy must cover Until too, because it is
+// applied again when the volume changes owner or its node comes back.
 func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, purgeAt time.Time) {
 	policy = v.Policy
 	purgeAt = v.PurgeAt

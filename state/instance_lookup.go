@@ -9,20 +9,22 @@ import (
 	"berth/state/memdb"
 )
 
-// Lookup says who uses a name, and where. It's the only place that decides which instance a name means.
+// Lookup resolves instance names for one user. It's the only place that decides which instance a name refers to.
 type Lookup struct {
 	Workspace string
 	User      string
-	Scope     string // the user's repository, as in model.LocalFolder; empty: outside of any
+	// Scope is the repository that the user is working in (see model.LocalFolder), or empty if there is none.
+	Scope string
 	// HidesPaths keeps the user's local directories out of errors.
 	HidesPaths bool
 }
 
-// Find returns the instance that NAME or OWNER/NAME means. Both results are nil if the owner doesn't use the name.
+// Find returns the instance that ref refers to. ref is NAME or OWNER/NAME. Both results are nil if the owner has no
+// instance with that name.
 //
-// Inside a repository, a name means that repository's job, or else something that belongs to no repository. Outside,
-// it must be unique, unless its newest holder belongs to no repository. A colleague may work in a fork, so her names
-// fall back to the rule for outside.
+// Inside a repository, a name refers to that repository's job, or failing that, to an instance that belongs to no
+// repository. Outside a repository, the name must be unique, unless the newest instance with that name belongs to no
+// repository. A colleague may be working in a fork, so their names fall back to the second rule.
 func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error) {
 	owner, name := model.SplitOwnedRef(ref)
 	owner = cmp.Or(owner, l.User)
@@ -34,7 +36,9 @@ func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error
 		return own, nil
 	}
 
-	if slices.ContainsFunc(all, func(i *model.Instance) bool { return i.Parent == "" }) { // a container can't make its owner's names ambiguous
+	// Prefer instances that weren't submitted from inside a container, so that a container can't make its owner's
+	// names ambiguous.
+	if slices.ContainsFunc(all, func(i *model.Instance) bool { return i.Parent == "" }) {
 		all = slices.DeleteFunc(all, func(i *model.Instance) bool { return i.Parent != "" })
 	}
 
@@ -45,14 +49,15 @@ func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error
 		return nil, model.Errorf(model.CodeNotFound, "this repository has no job named %q", name).
 			Advise("For another repository's job, change to its directory or use its ID: %s", l.describe(in, all))
 	}
+
 	if newest := all[len(all)-1]; len(all) == 1 || newest.JobScope() == "" {
 		return newest, nil
 	}
-
 	return nil, model.Errorf(model.CodeConflict, "%s is ambiguous: the name is used in %d places", ref, len(all)).
 		Advise("Change to the job's directory, or use its ID: %s", l.describe(in, all))
 }
 
+// describe lists the candidates for an error message, newest first.
 func (l Lookup) describe(in memdb.Reader, all []*model.Instance) string {
 	var choices []string
 	for _, inst := range slices.Backward(all) {
@@ -73,6 +78,7 @@ func instancesOrTasksOf(in memdb.Reader, workspace, owner, name string) (all []*
 	if !isTask {
 		return instancesOf(in, workspace, owner, name)
 	}
+
 	for _, array := range instancesOf(in, workspace, owner, arrayName) {
 		if task := InstanceOrTask(in, array.ID+name[len(arrayName):]); task != nil {
 			all = append(all, task)
@@ -81,11 +87,13 @@ func instancesOrTasksOf(in memdb.Reader, workspace, owner, name string) (all []*
 	return all
 }
 
+// inScope returns the first of the instances that belongs to the given repository, or nil.
 func inScope(all []*model.Instance, scope string) *model.Instance {
 	return memdb.First(memdb.Filter(slices.Values(all), func(i *model.Instance) bool { return i.LocalFolder.Scope == scope }))
 }
 
-// withUniqueName makes the commands in a text about an instance safe to run in any directory.
+// withUniqueName rewrites the berth commands in text to use the instance's ID if its name is ambiguous, so that they
+// are safe to run from any directory.
 func withUniqueName(in memdb.Reader, inst *model.Instance, text string) string {
 	if inst == nil || inst.JobScope() == "" || !strings.Contains(text, "berth ") {
 		return text

@@ -10,32 +10,33 @@ import (
 	"berth/state/memdb"
 )
 
-// The name of an instance is unique among the instances of its owner in a workspace. An ended job gives its name up for
-// the owner's next instance, and is renamed: train becomes train-v1, and the next train becomes train-v2. Each
-// repository has its own job names (model.Instance.CanShareName), and Lookup decides which job a name means.
+// Instance names are unique per owner and workspace. When an owner reuses the name of a finished job, that job is
+// renamed: train becomes train-v1, and the next train becomes train-v2. Each repository has its own job names (see
+// model.Instance.CanShareName), and Lookup decides which job a name refers to.
 
-// instancesNamed returns the instances of all owners with a name. Deleted ones are left out.
+// instancesNamed returns every owner's instances with the given name, except deleted ones.
 func instancesNamed(in memdb.Reader, workspace, name string) []*model.Instance {
 	return slices.Collect(instances.Scan(in, "name", workspace, name))
 }
 
-// instancesOf returns an owner's instances with a name, oldest first.
+// instancesOf returns one owner's instances with the given name, oldest first.
 func instancesOf(in memdb.Reader, workspace, owner, name string) []*model.Instance {
 	return slices.Collect(instances.Scan(in, "name", workspace, name, owner))
 }
 
-// nameHolders returns the instances that prevent another one from having a name.
+// nameHolders returns the instances that would conflict with inst if it had the given name.
 func nameHolders(in memdb.Reader, inst *model.Instance, name string) []*model.Instance {
 	return slices.DeleteFunc(instancesOf(in, inst.Workspace, inst.Owner, name), inst.CanShareName)
 }
 
-// InstancesNamed returns the instances of all owners with a name. A task of an array, such as
-// train_3, is found even if only its array is stored.
+// InstancesNamed returns every owner's instances with the given name. It finds an array task, such as train_3, even if
+// the task has no row of its own.
 func (v View) InstancesNamed(workspaceID, name string) (all []*model.Instance) {
 	arrayName, _, isTask := model.SplitTaskRef(name)
 	if !isTask {
 		return instancesNamed(v, workspaceID, name)
 	}
+
 	for array := range instances.Scan(v, "name", workspaceID, arrayName) {
 		if job := InstanceOrTask(v, array.ID+name[len(arrayName):]); job != nil {
 			all = append(all, job)
@@ -44,13 +45,14 @@ func (v View) InstancesNamed(workspaceID, name string) (all []*model.Instance) {
 	return all
 }
 
-// InstanceByName returns the one of InstancesNamed that has had the name first, or nil. So the result is the same for
-// all callers, as the address of a page requires.
+// InstanceByName returns the instance that took the name first, or nil. Unlike Lookup.Find, it gives every caller the
+// same result, which URLs depend on.
 func (v View) InstanceByName(workspaceID, name string) *model.Instance {
 	return memdb.First(memdb.Filter(slices.Values(v.InstancesNamed(workspaceID, name)), func(i *model.Instance) bool { return !i.IsNamesake }))
 }
 
-// ColleagueNameError is the error for a name alone that only colleagues use. named isn't empty.
+// ColleagueNameError returns the error for an unqualified name that matches only other users' instances. named lists
+// those instances and must not be empty.
 func ColleagueNameError(name string, named []*model.Instance) *model.Error {
 	var refs []string
 	for _, inst := range named {
@@ -60,7 +62,8 @@ func ColleagueNameError(name string, named []*model.Instance) *model.Error {
 		Advise("If you meant another user's instance or job, use %s", shortList(slices.Compact(refs)))
 }
 
-// claimName gives a name to an instance that gets a new name or a new owner, and that the caller writes afterwards.
+// claimName frees up inst.Name for an instance that is getting a new name or owner. It modifies inst, which the caller
+// must then write.
 func (t instanceRules) claimName(inst *model.Instance) (err error) {
 	if inst.EarlierJobs, err = t.freeName(inst, inst.Name); err != nil {
 		return err
@@ -70,12 +73,13 @@ func (t instanceRules) claimName(inst *model.Instance) (err error) {
 			return err
 		}
 	}
+
 	inst.IsNamesake = t.isNamesake(inst)
 	return nil
 }
 
-// namesUsedBy returns a name, followed by the names that an instance's ranks would have under it. The names of tasks
-// can't collide with anything.
+// namesUsedBy returns name, followed by the names that inst's ranks would have if inst had that name. Task names are
+// left out because they can't collide with anything.
 func namesUsedBy(inst *model.Instance, name string) []string {
 	names := []string{name}
 	for rank := 0; inst.IsGang() && rank < inst.Size; rank++ {
@@ -84,7 +88,7 @@ func namesUsedBy(inst *model.Instance, name string) []string {
 	return names
 }
 
-// findNameConflict returns an instance of the same owner that prevents an instance from having a name, or nil.
+// findNameConflict returns an instance that would conflict with inst or its ranks if inst had the given name, or nil.
 func findNameConflict(in memdb.Reader, inst *model.Instance, name string) (taken *model.Instance) {
 	for _, name := range namesUsedBy(inst, name) {
 		taken = cmp.Or(taken, cmp.Or(nameHolders(in, inst, name)...))
@@ -92,16 +96,16 @@ func findNameConflict(in memdb.Reader, inst *model.Instance, name string) (taken
 	return taken
 }
 
-// isNamesake reports whether another instance has had the name of an instance first. A child never gets the address that
-// goes with a name, which its owner would trust.
+// isNamesake reports whether inst must do without the URL for its name, usually because another instance took the name
+// first. An instance submitted from inside a container never gets the URL, because its owner would trust that address.
 func (t instanceRules) isNamesake(inst *model.Instance) bool {
 	hasAddress := func(other *model.Instance) bool { return other.ID != inst.ID && !other.IsNamesake }
 	return inst.Parent != "" || t.reservationOf(inst, addressKey(inst.Name)) != nil ||
 		memdb.Count(instances.Scan(t, "name", inst.Workspace, inst.Name), hasAddress) > 0
 }
 
-// freeName renames the ended job that has a name which its owner wants for another instance, and returns the number in
-// the job's new name; 0: the name was free. All other holders of the name cause an error.
+// freeName makes name available to inst by renaming the finished job that has it. It returns the version number in that
+// job's new name, or 0 if the name was already free. It fails if anything other than a finished job has the name.
 func (t instanceRules) freeName(inst *model.Instance, name string) (number int, err error) {
 	for _, old := range nameHolders(t, inst, name) {
 		switch {
@@ -115,7 +119,7 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 	return number, nil
 }
 
-// retireName renames an ended job, and returns the number in its new name.
+// retireName renames a finished job to NAME-vNUMBER and returns the number.
 func (t instanceRules) retireName(old *model.Instance) (number int) {
 	name := old.Name
 	number = old.EarlierJobs + 1
@@ -127,12 +131,14 @@ func (t instanceRules) retireName(old *model.Instance) (number int) {
 	n.Name = earlierName(name, number)
 	n.EarlierJobs = 0
 	t.putWithParts(old, &n)
+
 	t.addEventOf("instance.updated", &n, "", "job "+name+" renamed to "+n.Name+" because its name was reused")
 	t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s (its files and results are kept)", name, n.Name)
 	return number
 }
 
-// earlierName returns the name for an ended job that gives up its name. The result has room for the rank of a gang's rank.
+// earlierName returns the new name for a finished job whose name is being reused. It truncates name as needed to leave
+// space for the version and for a rank suffix.
 func earlierName(name string, number int) string {
 	suffix := fmt.Sprintf("-v%d", number)
 	return strings.TrimRight(name[:min(len(name), model.MaxInstanceName-len(suffix)-len("-63"))], "-") + suffix
@@ -149,7 +155,7 @@ func (t volumeRules) followName(old, n *model.Instance) {
 	}
 }
 
-// nameTakenError says that the owner of a new instance uses its name already.
+// nameTakenError returns the error for when inst can't have a name because old already has it.
 func (t instanceRules) nameTakenError(old, inst *model.Instance) error {
 	status := strings.ToLower(string(old.Status))
 	if dir := old.LocalFolder.Path; dir != "" && dir != inst.LocalFolder.Path {

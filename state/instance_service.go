@@ -9,8 +9,8 @@ import (
 	"berth/model"
 )
 
-// WakeService starts a sleeping service for someone who may call it. The run is the owner's, and so is subject to the
-// owner's limits and budgets. For a service that isn't sleeping, nothing changes.
+// WakeService starts a sleeping service on behalf of someone who is allowed to call it. The run belongs to the
+// service's owner and counts toward the owner's limits and budgets. It does nothing if the service isn't sleeping.
 type WakeService struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -28,13 +28,14 @@ func (c *WakeService) apply(t *entryTx) error {
 	}
 
 	t.addEventOf("instance.woken", inst, "", "service "+inst.Name+" woken by a request from "+caller.Principal)
+
+	// Act as the owner while starting the run.
 	defer func() { t.env.Caller = caller }()
 	t.env.Caller = Caller{Principal: inst.Owner, Role: model.RoleMember}
 	return t.runs.start(inst, t.derivedID())
 }
 
-// MayCall reports whether an instance is a service that a caller may send requests to. A services-only key doesn't carry
-// an admin's right to enter other people's instances, and a blocked user can't spend other people's budgets.
+// MayCall reports whether inst is a service that the caller may send requests to.
 func (v View) MayCall(by Caller, inst *model.Instance) bool {
 	role := v.RoleOf(by, inst.Workspace)
 	if role == "" || !inst.Spec.IsService() {
@@ -47,11 +48,12 @@ func (v View) MayCall(by Caller, inst *model.Instance) bool {
 	return inst.Owner == by.Principal || inst.IsSharedWith(by.Principal) || role.IsManager() && (key == nil || !key.ServicesOnly)
 }
 
-// Services returns a workspace's services by name.
+// Services returns a workspace's services, sorted by name.
 func (v View) Services(workspaceID string) iter.Seq[*model.Instance] {
 	return instances.Scan(v.txn, "service", workspaceID)
 }
 
+// applyServiceIdle records a node's report of whether a service is idle.
 func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 	var since time.Time
 	if idle {
@@ -60,8 +62,8 @@ func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 	t.setUnusedSince(run, since)
 }
 
-// setUnusedSince records when a service's run was last used, or with the zero time, that it's in use. Unlike other idle
-// runs, it gets no warning, because sleep loses nothing.
+// setUnusedSince records when a service was last used. The zero time means that it's in use now. Unlike other idle
+// runs, a service gets no warning, because nothing is lost when it sleeps.
 func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 	n := *run
 	n.UnusedSince = since
@@ -72,7 +74,8 @@ func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 	t.put(&n)
 }
 
-// putToSleep stops a service's run at its idle timeout, unless its node may have been unable to report new activity.
+// putToSleep stops a service that has reached its idle timeout, unless its node may have been unable to report new
+// activity.
 func (t runRules) putToSleep(run *model.Run) {
 	switch {
 	case !nodes.Get(t, "id", run.Node).Reachable, t.view().hasBusyChildren(run):
@@ -84,7 +87,7 @@ func (t runRules) putToSleep(run *model.Run) {
 	}
 }
 
-// describeSleep returns the message of a service that sleeps after run.
+// describeSleep returns the status message for a sleeping service, given its last run.
 func describeSleep(run *model.Run) string {
 	text := cmp.Or(run.StopMessage, run.Message) + "; the next request starts it"
 	if !run.Times.Running.IsZero() {
@@ -93,14 +96,14 @@ func describeSleep(run *model.Run) string {
 	return text
 }
 
-// MayGetRoomSoon reports whether a queued service may start within minutes, although no forecast can say so: a run on its
-// node is on its way out, or is a service that gives way once it's idle.
+// MayGetRoomSoon reports whether a queued service might start within minutes, even though no forecast says so. That's
+// the case if a run on its node is stopping, or is a service that can be preempted as soon as it's idle.
 func (v View) MayGetRoomSoon(waiting *model.Run) bool {
+	// Look at the node where the service last ran, or at all nodes if it has never been placed.
 	last := v.Run(waiting.Replaces)
 	for last != nil && last.Node == "" {
 		last = v.Run(last.Replaces)
 	}
-
 	nearby := runs.Scan(v.txn, "node")
 	if last != nil {
 		nearby = v.NodeRuns(last.Node)

@@ -8,21 +8,23 @@ import (
 	"berth/model"
 )
 
-// Clients keep sending requests to a service's name and models after it's deleted or renamed. So those names stay
-// reserved for their last owner, or a colleague could take them and read the requests.
+// Clients keep sending requests to a service's name and models after it's deleted or renamed. Those names therefore
+// stay reserved for their last owner. Otherwise a colleague could take them over and read the requests.
 const (
 	nameReservationTime = 30 * 24 * time.Hour
-	maxReservedNames    = 128 // per owner, so nobody can push out someone else's
+	maxReservedNames    = 128 // per owner, so that nobody can evict someone else's reservations
 )
 
+// addressKey and modelKey return the model.ReservedName.Key for a service name and a model name.
 func addressKey(name string) string { return "address " + name }
 func modelKey(name string) string   { return "model " + name }
 
-// routedNames returns the keys of the names that lead to a service. inst may be nil.
+// routedNames returns the reservation keys of all names that route requests to inst, which may be nil.
 func routedNames(inst *model.Instance) (names []string) {
 	if inst == nil || !inst.Spec.IsService() || inst.Desired == model.DesiredDeleted {
 		return nil
 	}
+
 	if !inst.IsNamesake {
 		names = append(names, addressKey(inst.Name))
 	}
@@ -32,7 +34,8 @@ func routedNames(inst *model.Instance) (names []string) {
 	return names
 }
 
-// reserveReleasedNames follows each write of an instance. old may be nil.
+// reserveReleasedNames reserves the names that a service has just given up, and drops reservations that are no longer
+// needed. It runs after every write of an instance. old is nil for a new instance.
 func (t instanceRules) reserveReleasedNames(old, n *model.Instance) {
 	had := routedNames(old)
 	has := routedNames(n)
@@ -46,6 +49,7 @@ func (t instanceRules) reserveReleasedNames(old, n *model.Instance) {
 		all = append(all, model.ReservedName{Key: name, Owner: old.Owner, Until: t.at.Add(nameReservationTime)})
 	}
 
+	// Drop names that are in use, expired reservations, and each owner's oldest ones beyond the limit.
 	counts := map[string]int{}
 	all = slices.DeleteFunc(append(all, w.ReservedNames...), func(r model.ReservedName) bool {
 		counts[r.Owner]++
@@ -59,11 +63,13 @@ func (t instanceRules) reserveReleasedNames(old, n *model.Instance) {
 	}
 }
 
-// reservationOf returns what keeps the caller from giving a name to an instance, or nil. Admins can assign any name.
+// reservationOf returns the reservation that prevents the caller from giving inst the name with this key, or nil.
+// Workspace admins can assign any name.
 func (t instanceRules) reservationOf(inst *model.Instance, key string) *model.ReservedName {
 	if inst.Kind == model.KindJob && len(inst.Spec.Ports) == 0 { // it can't receive requests
 		return nil
 	}
+
 	for _, r := range t.workspace(inst.Workspace).ReservedNames {
 		if r.Key == key && r.Until.After(t.at) && r.Owner != t.env.Principal && !roleOf(t, t.env.Caller, inst.Workspace).IsManager() {
 			return &r
@@ -72,7 +78,7 @@ func (t instanceRules) reservationOf(inst *model.Instance, key string) *model.Re
 	return nil
 }
 
-// checkModels keeps model names unique within a workspace.
+// checkModels rejects a model name that another service in the workspace serves, or that is reserved for someone else.
 func (t instanceRules) checkModels(inst *model.Instance) error {
 	for _, name := range inst.Spec.Models {
 		for other := range t.view().Services(inst.Workspace) {

@@ -5,8 +5,7 @@ import (
 	"berth/model"
 )
 
-// deriveStatus returns the status of an instance, with a reason. The status follows from the
-// desired state and the latest run.
+// deriveStatus computes an instance's status from its desired state and its latest run, which may be nil.
 func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason, message string) {
 	switch {
 	case inst.Desired == model.DesiredDeleted:
@@ -20,7 +19,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	reason = run.Reason
 	message = run.Message
 
-	// NextRun is set while a restart that a user has asked for waits for the end of the old runs.
+	// NextRun is set while a restart requested by a user waits for the old runs to finish.
 	switch stopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
 	case stopping && inst.NextRun != "":
 		return model.StatusPending, "restarting", "waiting for the old container to exit"

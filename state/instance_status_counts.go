@@ -7,17 +7,19 @@ import (
 	"berth/state/memdb"
 )
 
-// statusCounts has the numbers of runs and of instances, so that nobody reads all ended jobs to count them. Tasks and
+// statusCounts counts runs and instances by status, so that readers don't have to scan every finished job. Tasks and
 // ranks count as runs, but not as instances.
 var statusCounts = memdb.NewTable("statuses", func(c *statusCount) []byte {
 	return memdb.Key(c.table, c.Workspace, c.Owner, string(c.Kind), c.Status)
 })
 
 type statusCount struct {
-	table string // empty: no row is counted
+	// table names the table whose rows are counted. It is empty for a row that isn't counted.
+	table string
 	model.StatusCount
 }
 
+// statusCountOf returns the counter that a row belongs to, with a Count of zero.
 func statusCountOf(row any) statusCount {
 	switch r := row.(type) {
 	case *model.Run:
@@ -35,7 +37,7 @@ func statusCountOf(row any) statusCount {
 	return statusCount{}
 }
 
-// updateStatusCounts updates the counts after a write; nil stands for no row.
+// updateStatusCounts updates the counts after a write. before is nil for a new row, and after is nil for a deleted one.
 func updateStatusCounts(txn *memdb.Txn, before, after any) {
 	if from, to := statusCountOf(before), statusCountOf(after); from != to {
 		addStatusCount(txn, from, -1)
@@ -60,12 +62,12 @@ func addStatusCount(txn *memdb.Txn, of statusCount, more int) {
 	statusCounts.Put(txn, &c)
 }
 
-// RunCounts returns the numbers of a workspace's runs by kind and phase. The counts have no owner.
+// RunCounts returns the number of runs in a workspace for each kind and phase. Owner is always empty.
 func (v View) RunCounts(workspaceID string) iter.Seq[*model.StatusCount] {
 	return v.statusCounts(runs.Name, workspaceID)
 }
 
-// InstanceCounts returns the numbers of a workspace's instances by owner, kind and model.Instance.JobStatus.
+// InstanceCounts returns the number of instances in a workspace for each owner, kind and model.Instance.JobStatus.
 func (v View) InstanceCounts(workspaceID string) iter.Seq[*model.StatusCount] {
 	return v.statusCounts(instances.Name, workspaceID)
 }

@@ -15,19 +15,21 @@ import (
 // TransferInstance transfers a stopped instance, with its volume and its private image, to another member of the
 // workspace. Only the workspace's owners and admins can use it.
 //
-// The new owner gets a new instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and
-// the logins to its web apps (such as Jupyter), aren't transferred. The new instance is stopped. It has no secrets or SSH
-// keys of the old owner and no published ports, and only its owner may open its web apps and read its results. An array
-// or a gang is transferred with all its tasks or ranks.
+// The new owner gets a new instance, and the old one is deleted. Its runs, logs, costs and web app logins (such as
+// Jupyter's) therefore stay behind. The new instance is stopped, has no published ports, and has none of the old
+// owner's secrets or SSH keys. Only the new owner can open its web apps and read its results. An array or a gang is
+// transferred with all its tasks or ranks.
 type TransferInstance struct {
 	ID    string `cbor:"1,keyasint"`
 	To    string `cbor:"2,keyasint"`
 	NewID string `cbor:"3,keyasint"`
-	// The server renders the template again, without the values of the old owner (model.Template.RenderForNewOwner).
+	// Variables, Env and Secrets come from rendering the template again without the old owner's values (see
+	// model.Template.RenderForNewOwner).
 	Variables map[string]string             `cbor:"4,keyasint,omitempty"`
 	Env       []process.EnvVar              `cbor:"5,keyasint,omitempty"`
 	Secrets   map[string]model.SealedSecret `cbor:"6,keyasint,omitempty"`
-	// ImageDigest is the private image that a node has stored for the new owner, if he needs one (View.PlanImageTransfer).
+	// ImageDigest identifies the private image that a node has stored for the new owner, if one is needed (see
+	// View.PlanImageTransfer).
 	ImageDigest string `cbor:"7,keyasint,omitempty"`
 }
 
@@ -51,7 +53,7 @@ func (c *TransferInstance) apply(t *entryTx) error {
 		return err
 	}
 
-	// A transfer can't make a job of the new owner give up its name, or share it.
+	// A transfer must not rename one of the new owner's jobs, or make its name ambiguous.
 	for _, name := range namesUsedBy(n, n.Name) {
 		if len(instancesOf(t, n.Workspace, n.Owner, name)) > 0 {
 			return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, name).
@@ -82,22 +84,26 @@ func (c *TransferInstance) apply(t *entryTx) error {
 	return t.checkSpaceOfNewOwner(n)
 }
 
-// replace deletes an instance, and writes the instance of the new owner, which gets the volumes.
+// replace deletes old and writes n, the new owner's instance, which takes over the volumes.
 func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 	n.Desired = model.DesiredStopped
 	n.Volume = old.Volume
 	n.FromBackup = old.FromBackup
 	n.Spec.Upload = old.Spec.Upload
-	if old.Code != nil { // drop the uploaded archive: it may have files that the previous owner has deleted from the volume
+	if old.Code != nil {
+		// Drop the uploaded archive. It may contain files that the old owner has since deleted from the volume.
 		n.Code = &model.Upload{}
 		n.Spec.Upload = nil
 	}
 
 	t.dependencies.loseResults(old)
 	t.volumes.transferLeftBehind(old, n)
+
+	// Delete the old instance without its volume, so that the storage policy isn't applied to the files.
 	withoutVolume := *old
 	withoutVolume.Volume = ""
 	t.instances.delete(&withoutVolume, "transferred to "+c.To+" by "+t.env.Principal)
+
 	n.IsNamesake = t.instances.isNamesake(n)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
 		given := *v
@@ -111,9 +117,8 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 	t.instances.put(n)
 }
 
-// followOwnershipTransfer makes the instances that depend on a job (--after) depend on the new owner's new job. Nothing changes if
-// the old job has succeeded. A dependent that is waiting now also keeps the old job, if the end of that job meets its
-// condition.
+// followOwnershipTransfer points the dependents of a transferred job at its replacement, newID. Nothing changes if the
+// old job succeeded. A waiting dependent also keeps the old job if that job already meets its condition.
 func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID string) {
 	id := job.ID
 	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
@@ -130,7 +135,7 @@ func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID stri
 	}
 }
 
-// transferLeftBehind transfers the volumes that a job has left on other nodes, and the volumes of the tasks of an array.
+// transferLeftBehind transfers a job's detached volumes: those it left on other nodes, and those of an array's tasks.
 func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", old.ID) {
 		if v.Detached && !v.Purging {
@@ -150,7 +155,7 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 	}
 }
 
-// newInstance returns the instance of the new owner. Fields that aren't named here aren't transferred.
+// newInstance builds the new owner's instance. Fields that aren't listed here aren't transferred.
 func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.Instance {
 	n := &model.Instance{
 		ID:                 c.NewID,
@@ -185,15 +190,16 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 		n.Budget = new(max(1, *old.Budget-t.books().JobAccount(old.ID).Spent))
 	}
 
-	// A priority above 0 isn't transferred, because only a cluster admin may grant it.
 	n.Template.Variables = c.Variables
-	n.Priority = min(old.Priority, 0)
+	n.Priority = min(old.Priority, 0) // only a cluster admin can grant more
 	n.Spec.Env = c.Env
 	n.Spec.Secrets = nil
 	n.Spec.WebAccess = model.WebOwner
 	n.ResultsAccess = model.ResultsOwner
-	n.Spec.API = ""                    // the old owner's code must not act for the new owner
-	if n.Spec.Cache != model.NoCache { // the old owner's code must not reach a cache of the new owner
+
+	// The old owner's code must not act as the new owner or reach the new owner's caches.
+	n.Spec.API = ""
+	if n.Spec.Cache != model.NoCache {
 		n.Spec.Cache = ""
 	}
 
@@ -216,7 +222,7 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 	return n
 }
 
-// renameImage changes the name of a new instance's image, also in the template variable that has chosen the image.
+// renameImage changes a new instance's image name, both in its spec and in the template variable that selected it.
 func renameImage(n *model.Instance, image string) {
 	variables := maps.Clone(n.Template.Variables)
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
@@ -229,7 +235,7 @@ func renameImage(n *model.Instance, image string) {
 	n.Spec.Image = image
 }
 
-// describeLeftBehind tells the previous owner which settings the new owner doesn't get. Empty: the new owner gets all settings.
+// describeLeftBehind returns a notice listing the settings that weren't transferred, or "" if all of them were.
 func describeLeftBehind(old, n *model.Instance) string {
 	var names []string
 	for _, c := range old.ChangesTo(n) {
@@ -238,13 +244,14 @@ func describeLeftBehind(old, n *model.Instance) string {
 	for _, name := range slices.Sorted(maps.Keys(old.Secrets)) {
 		names = append(names, "var "+name)
 	}
+
 	if len(names) == 0 {
 		return ""
 	}
 	return "these settings weren't transferred from " + old.Owner + " to " + n.Owner + ": " + shortList(names)
 }
 
-// checkTransferable refuses the transfer of an instance that is in use.
+// checkTransferable rejects the transfer of an instance that is in use.
 func (t instanceRules) checkTransferable(inst *model.Instance) error {
 	switch run := t.latestRun(inst); {
 	case inst.JobArray != nil && !inst.JobArray.HasEnded():
@@ -257,8 +264,8 @@ func (t instanceRules) checkTransferable(inst *model.Instance) error {
 	return nil
 }
 
-// TransferVolumeOwnership transfers a detached volume to another member of the workspace. Only the workspace's owners and
-// admins can use it. The retention time counts from now.
+// TransferVolumeOwnership transfers a detached volume to another member of the workspace, and restarts its retention
+// period. Only the workspace's owners and admins can use it.
 type TransferVolumeOwnership struct {
 	ID string `cbor:"1,keyasint"`
 	To string `cbor:"2,keyasint"`
@@ -294,7 +301,7 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	n.Job = ""
 	n.ShowsBackup = ""
 	n.Scope = ""
-	if n.Policy == model.PolicyWithJob {
+	if n.Policy == model.PolicyWithJob { // the volume no longer has a job to expire with
 		n.Policy = model.DefaultStoragePolicy
 	}
 	fate := t.volumes.setPurgeTime(&n)
@@ -312,8 +319,8 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	return t.checkSpaceOfNewOwner(&n)
 }
 
-// checkNewOwner checks that the caller can make a user the owner of an object. Nobody asks the new owner, who then pays
-// for the object, has it in his quotas, and reaches it by its name. So a member can't do that to a colleague.
+// checkNewOwner checks that the caller can make user the owner of x. The new owner isn't asked, yet pays for the
+// object, has it count toward their quotas, and may reach it by name. Ordinary members therefore can't transfer.
 func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 	o := x.Ownership()
 	w := t.workspace(o.Workspace)
@@ -336,8 +343,9 @@ func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 	return nil
 }
 
-// isMemberWithoutConsent reports whether neither a user nor a cluster admin has agreed to a membership or to its workspace.
-// Where anybody can create a workspace, a member could otherwise become a colleague's admin by adding him to hers.
+// isMemberWithoutConsent reports whether m was added to a user-created workspace without being asked, and has no
+// instances there. If anyone can create a workspace, a user could otherwise become a colleague's admin just by adding
+// them to one.
 func isMemberWithoutConsent(in memdb.Reader, w *model.Workspace, m *model.Member) bool {
 	if w.CreatedBy == "" || !m.IsUnsolicited {
 		return false
@@ -351,8 +359,8 @@ func isMemberWithoutConsent(in memdb.Reader, w *model.Workspace, m *model.Member
 	return true
 }
 
-// checkSpaceOfNewOwner refuses a transfer after which the new owner uses more than half of their space in the state.
-// Nobody asks the new owner, so transfers must leave space for their own work.
+// checkSpaceOfNewOwner rejects a transfer that leaves the new owner using more than half of their quota in the cluster
+// state. The new owner isn't asked, so transfers must leave space for their own work.
 func (t *entryTx) checkSpaceOfNewOwner(row any) error {
 	s := spaceUseOf(row)
 	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {

@@ -13,23 +13,25 @@ import (
 	"berth/state/billing"
 )
 
-// UpdateInstance changes the settings of an instance. A nil or unset field stays as it is. model.InstanceFields says
-// which fields can change, and which of them an active run gets. The parts of a job change together.
+// UpdateInstance changes an instance's settings. Nil and unset fields are left alone. model.InstanceFields lists which
+// fields can change, and which of those apply to an active run. A job's tasks and ranks change along with it.
 type UpdateInstance struct {
 	ID            string                    `cbor:"1,keyasint"`
-	ToBeDeletedAt model.Optional[time.Time] `cbor:"2,keyasint,omitzero"` // null: the instance isn't deleted by time
+	ToBeDeletedAt model.Optional[time.Time] `cbor:"2,keyasint,omitzero"` // null cancels the scheduled deletion
 	Name          *string                   `cbor:"3,keyasint,omitempty"`
 	Description   *string                   `cbor:"4,keyasint,omitempty"`
-	Project       *string                   `cbor:"5,keyasint,omitempty"` // id; empty: none
+	Project       *string                   `cbor:"5,keyasint,omitempty"` // a project ID, or "" for no project
 	Resources     model.ResourceRequest     `cbor:"6,keyasint,omitzero"`
 	Spec          model.Spec                `cbor:"7,keyasint,omitzero"`
 	Policies      model.PolicyRequest       `cbor:"8,keyasint,omitzero"`
 	After         *[]model.Dependency       `cbor:"200,keyasint,omitempty"`
 	Budget        model.Optional[int64]     `cbor:"180,keyasint,omitzero"`
-	Impossible    *model.Error              `cbor:"210,keyasint,omitempty"` // why no node could ever run the new resources; nil: one could
-	WebUsers      *[]string                 `cbor:"310,keyasint,omitempty"`
-	Keep          *bool                     `cbor:"600,keyasint,omitempty"`
-	MaxParallel   *int                      `cbor:"815,keyasint,omitempty"` // of an array; 0: no limit
+	// Impossible explains why no node could ever provide the new resources. It is nil if some node could.
+	Impossible *model.Error `cbor:"210,keyasint,omitempty"`
+	WebUsers   *[]string    `cbor:"310,keyasint,omitempty"`
+	Keep       *bool        `cbor:"600,keyasint,omitempty"`
+	// MaxParallel limits how many of an array's tasks run at once. Zero means no limit.
+	MaxParallel *int `cbor:"815,keyasint,omitempty"`
 }
 
 func (c *UpdateInstance) apply(t *entryTx) error {
@@ -57,14 +59,16 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 	return nil
 }
 
-// change checks the changes of one instance, and writes the instance.
+// change validates the update and writes the instance.
 func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	w := t.workspace(old.Workspace)
 	n := c.merge(old, w)
 	changed := old.ChangedFields(n)
+
+	// Setting the failover time to its current value still turns a default into an explicit choice.
 	n.HasDefaultFailover = old.HasDefaultFailover && c.Policies.FailoverAfter == nil
 	if n.HasDefaultFailover != old.HasDefaultFailover && len(changed) == 0 {
-		t.instances.putWithParts(old, n) // the same time, but now by choice
+		t.instances.putWithParts(old, n)
 	}
 
 	err := cmp.Or(t.instances.checkChangeable(old, n, changed), n.Validate(), w.CheckTimeLimits(&c.Spec, n.Resources.GPUCount),
@@ -75,7 +79,6 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	case n.Resources != old.Resources && c.Impossible != nil: // a pending run would fail, and a restart would end a working run
 		return c.Impossible
 	}
-
 	if err := t.instances.checkNextGPUs(old, n); err != nil {
 		return err
 	}
@@ -110,8 +113,8 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	return nil
 }
 
-// chargeOwnerForNextRuns follows a change. Whoever asks for a restart pays for it, but not for settings that the owner
-// changes afterward.
+// chargeOwnerForNextRuns makes the owner pay for any pending restart if the owner has just changed the settings.
+// Whoever requests a restart pays for it, but not for settings that the owner chose afterward.
 func (t instanceRules) chargeOwnerForNextRuns(inst *model.Instance) {
 	for _, m := range StoredContainers(t, inst) {
 		if n := *m; n.NextRun != "" && t.env.Principal == n.Owner {
@@ -121,9 +124,9 @@ func (t instanceRules) chargeOwnerForNextRuns(inst *model.Instance) {
 	}
 }
 
-// checkNextGPUs checks the limits when an instance with an active run asks for more GPUs. A check at the restart would be
-// too late, because the restart first ends the working run. GPUs that a limit never allows are refused. GPUs that a limit
-// doesn't allow now cause a notice.
+// checkNextGPUs checks the limits when an instance with an active run asks for more GPUs. Checking at the restart would
+// be too late, because the working run has been stopped by then. A request that the limits can never allow is rejected.
+// One that only exceeds them right now gets a notice.
 func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 	run := t.latestRun(old)
 	if run == nil || !run.Phase.IsActive() || n.Resources.GPUMilli() <= old.Resources.GPUMilli() {
@@ -143,8 +146,8 @@ func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 	return nil
 }
 
-// NextRequest returns a pending run with the settings that an instance would have after the command. The result is nil
-// if the command doesn't change the resources, or if the state will refuse the resources.
+// NextRequest returns a pending run with the settings that the instance would have after the update. It returns nil if
+// the update leaves the resources unchanged or makes them invalid.
 func (c *UpdateInstance) NextRequest(v View) *model.Run {
 	old := v.Instance(c.ID)
 	if old == nil {
@@ -167,8 +170,8 @@ func (c *UpdateInstance) NextRequest(v View) *model.Run {
 	}
 }
 
-// merge returns a copy of an instance with the changes. An instance that gets its first GPU gets the idle timeout of
-// the workspace, as a new instance does. An instance without GPUs has no idle timeout.
+// merge returns a copy of old with the update applied. An instance that gets its first GPU also gets the workspace's
+// default idle timeout, as a new instance would. One that loses its GPUs loses its idle timeout.
 func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.Instance {
 	n := *old
 	n.Name = *cmp.Or(c.Name, &n.Name)
@@ -205,8 +208,8 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	return &n
 }
 
-// overrides returns the changes that a replacement of the instance keeps. Without them, recreating an instance would
-// undo a change, and could reopen a port that was made private.
+// overrides returns the changes to carry over if the instance is recreated. Without them, recreating it would undo the
+// update, and could reopen a port that was made private.
 func (c *UpdateInstance) overrides() *model.Overrides {
 	o := &model.Overrides{
 		Spec:           c.Spec,
@@ -218,13 +221,13 @@ func (c *UpdateInstance) overrides() *model.Overrides {
 		HasProject:     c.Project != nil,
 	}
 
-	o.Spec.Ports = nil // only their access can change
+	o.Spec.Ports = nil // only port access can change, and PortAccess records that
 	o.Spec.WebAccess = ""
 	return o
 }
 
-// idleTimeoutAfterChange returns the idle timeout of an instance after a change that doesn't set one. The workspace's
-// default comes and goes with the GPUs, and with the published ports of a job.
+// idleTimeoutAfterChange returns the idle timeout to use after an update that doesn't set one. Whether the workspace's
+// default applies depends on the instance's GPUs and, for a job, on its published ports.
 func idleTimeoutAfterChange(w *model.Workspace, old, n *model.Instance) int64 {
 	hadDefault := old.Spec.GetsDefaultIdleTimeout(old.Kind, old.Resources.GPUCount)
 	getsDefault := n.Spec.GetsDefaultIdleTimeout(n.Kind, n.Resources.GPUCount)
@@ -242,8 +245,8 @@ func idleTimeoutAfterChange(w *model.Workspace, old, n *model.Instance) int64 {
 	}
 }
 
-// checkIdleTimeout checks the idle timeout only if the command changes it or the GPUs. An instance can inherit a timeout
-// that has no effect from its template, and a client may send that value back.
+// checkIdleTimeout validates the idle timeout, but only if it or the GPU count changes. An instance can inherit a
+// timeout that has no effect from its template, and a client may send that value back.
 func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
 	if n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.Resources.GPUCount == old.Resources.GPUCount {
 		return nil
@@ -251,8 +254,8 @@ func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
 	return c.Spec.CheckIdleTimeout(&n.Spec, n.Resources.GPUCount)
 }
 
-// checkChangeable refuses changes that the instance doesn't allow, or that the caller may not make.
-// n is the instance with the changes.
+// checkChangeable rejects changes that don't apply to the instance, or that the caller isn't allowed to make. n is the
+// updated instance.
 func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.InstanceField) error {
 	for _, field := range changed {
 		switch {
@@ -278,11 +281,12 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 	return nil
 }
 
+// opensPort reports whether n has a public port that wasn't public in old.
 func opensPort(old, n *model.Instance) bool {
 	return slices.ContainsFunc(n.Spec.PublicPorts(), func(name string) bool { return !slices.Contains(old.Spec.PublicPorts(), name) })
 }
 
-// checkUpdate checks the changed fields of an instance by the rules for a new instance.
+// checkUpdate applies the rules for a new instance to the fields that have changed.
 func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	w := t.workspace(n.Workspace)
 	for _, rank := range gangRanks(t, old) {
@@ -301,9 +305,8 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	return cmp.Or(append(problems, t.checkChangeAtPriority(old, n))...)
 }
 
-// checkChangeAtPriority refuses a priority above 0 that no cluster admin has granted. An admin grants a priority for
-// certain resources and a certain time, so only cluster admins may then change Resources, Preemptible, MaxDuration,
-// IdleTimeout and the number of jobs at a time.
+// checkChangeAtPriority rejects a priority above 0 that no cluster admin has granted. An admin grants a priority for
+// specific resources and time limits, so from then on only cluster admins can change those.
 func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 	denial := t.checkPriority(n.Priority)
 	switch {
@@ -313,12 +316,13 @@ func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 		n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.TimeoutRestarts <= old.TimeoutRestarts:
 		return nil
 	}
+
 	return t.deniedError(fmt.Sprintf(
 		"%s has elevated priority (%d), so only cluster admins can change its resources, time limits or preemptibility",
 		old.Name, old.Priority)).Advise("Ask a cluster admin, or also set the priority to 0")
 }
 
-// checkProject refuses a project that isn't in the workspace. An empty id means no project.
+// checkProject rejects a project that isn't in the workspace. An empty id means no project.
 func (t instanceRules) checkProject(w *model.Workspace, id string) error {
 	if p := projects.Get(t, "id", id); id != "" && (p == nil || p.Workspace != w.ID) {
 		return model.InvalidField("project", "%.40q not found in workspace %s", id, w.Slug).Advise("To list projects: `berth project ls`")
@@ -326,7 +330,7 @@ func (t instanceRules) checkProject(w *model.Workspace, id string) error {
 	return nil
 }
 
-// addUpdateEvents reports a new time of deletion, and the names of the other changed fields.
+// addUpdateEvents adds one event for a new deletion time, and one that lists all other changed fields.
 func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.InstanceField) {
 	var names []string
 	for _, field := range changed {
@@ -347,8 +351,8 @@ func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.I
 	}
 }
 
-// changeRuns gives the runs of changed instances the settings that the runs can take now. The runs of a gang get
-// another max duration together or not at all.
+// changeRuns updates the current runs of a gang, or of a single instance, with the settings that can take effect right
+// away. Either all ranks get a new max duration or none does.
 func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 	blocker := ""
 	for _, inst := range gang {
@@ -369,10 +373,12 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 
 		n := old.WithSettingsOf(inst)
 		n.HasBudget = inst.Budget != nil
-		if blocker != "" || c.Spec.MaxDuration == nil { // other changes must not apply a max duration refused earlier
+		if blocker != "" || c.Spec.MaxDuration == nil {
+			// An unrelated update must not apply a max duration that was blocked earlier.
 			n.Spec.MaxDuration = old.Spec.MaxDuration
 		}
-		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil { // only the next run has no GPUs
+		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil {
+			// Only the next run loses its GPUs, so this one keeps its idle timeout.
 			n.Spec.IdleTimeout = old.Spec.IdleTimeout
 		}
 
@@ -391,9 +397,10 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 	return nil
 }
 
-// changePending writes a pending run with new settings. The run keeps its id, and so its age in the queue.
+// changePending writes a pending run with new settings. The run keeps its ID, and with it its age in the queue.
 func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
-	if t.env.Principal == inst.Owner { // the owner pays: another user may have asked only for the old settings
+	// The owner pays from now on, because another user who started the run only agreed to the old settings.
+	if t.env.Principal == inst.Owner {
 		n.User = inst.Owner
 	}
 
@@ -408,7 +415,7 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 		n.OverdueSince = t.at.Add(model.OverdueAfter)
 	}
 
-	if needsOtherPlace { // the right to reclaim GPUs is checked again
+	if needsOtherPlace { // the run must qualify again to preempt others
 		n.Guaranteed = false
 		if n.IsPreempting() {
 			n.Reason = model.ReasonWaitingForPlacement
@@ -425,8 +432,8 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	return nil
 }
 
-// changeActive writes an active run with new settings, and removes the warnings that followed from the old settings. The
-// warnings come back later if the run still ends soon.
+// changeActive writes an active run with new settings, and clears the warnings that the old settings caused. They come
+// back later if the run is still about to be stopped.
 func (t runRules) changeActive(old, n *model.Run) {
 	t.books().RaiseGrace(n.ID, n.Spec.StopGrace)
 	if n.Spec.MaxDuration != old.Spec.MaxDuration {
@@ -435,7 +442,8 @@ func (t runRules) changeActive(old, n *model.Run) {
 		n.Warnings = n.Warnings.Without(model.ReasonAnyBudget).Without(model.ReasonMaxDuration)
 	}
 
-	// Under a limit only the node withdraws the warning. Otherwise each change of the timeout would postpone the stop.
+	// If the workspace limits the idle timeout, only the node can withdraw the warning. Otherwise a user could postpone
+	// the stop forever by changing the timeout.
 	if n.Spec.IdleTimeout != old.Spec.IdleTimeout && t.workspace(n.Workspace).Limits.IdleTimeout == nil {
 		n.Warnings = n.Warnings.Without(model.ReasonIdle)
 	}
@@ -446,13 +454,14 @@ func (t runRules) changeActive(old, n *model.Run) {
 	}
 }
 
-// ChangesAtNextStart returns the settings of an instance that its active run doesn't have.
+// ChangesAtNextStart returns the instance's settings that won't take effect until its active run is restarted.
 func (v View) ChangesAtNextStart(inst *model.Instance) []model.Change {
-	// A meter counts the cost of an active run. Without a meter, there is no such run.
+	// Only active runs have a meter.
 	m := billing.Meters.Get(v, inst.Run)
 	if m == nil {
 		return nil
 	}
+
 	failoverAfter := int(m.FailoverMS / 1000)
 	if inst.HasDefaultFailover {
 		failoverAfter = inst.FailoverAfter

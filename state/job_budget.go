@@ -9,12 +9,14 @@ import (
 
 // A job's own budget never refills, so a job that has used it up ends instead of waiting in the queue.
 
-// isOutOfBudget reports whether a pending run is denied by its job's budget, with no reserved money left to come back.
+// isOutOfBudget reports whether a pending run is blocked by its job's budget for good.
 func (t runRules) isOutOfBudget(run *model.Run) bool {
-	// The reason may be older than the last release of money.
+	// Check the budget again, because money may have been released since the reason was set.
 	return run.Phase == model.PhasePending && run.Reason == string(model.CodeJobBudget) && t.exceedsBudget(run)
 }
 
+// exceedsBudget reports whether the job's budget can't pay for the run, and has no reserved money that could still be
+// released.
 func (t runRules) exceedsBudget(run *model.Run) bool {
 	q := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	q.quote.OtherRanksRate = q.quote.Rate * int64(max(0, run.Size-1))
@@ -27,7 +29,7 @@ func (t instanceRules) describeExhaustedBudget(job *model.Instance) string {
 		words.Money(t.books().JobAccount(job.ID).Spent), job.Name)
 }
 
-// checkBudgetLeft refuses to start a finished job that its budget would end again at once.
+// checkBudgetLeft refuses to restart a finished job if its budget would stop it again immediately.
 func (t instanceRules) checkBudgetLeft(job *model.Instance) error {
 	if job.Budget == nil || !job.IsEndedJob() {
 		return nil
@@ -46,7 +48,7 @@ func (t instanceRules) checkBudgetLeft(job *model.Instance) error {
 		Advise("To raise the budget and continue: `berth start %s --budget AMOUNT`", job.Name)
 }
 
-// checkBudgetChange refuses a budget below what the job has spent or reserved.
+// checkBudgetChange rejects a budget below what the job has already spent and reserved.
 func (t instanceRules) checkBudgetChange(n *model.Instance) error {
 	if n.Budget == nil {
 		return nil

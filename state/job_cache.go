@@ -10,8 +10,8 @@ import (
 	"berth/state/memdb"
 )
 
-// The cluster doesn't know which caches exist. It only names them, and a cache whose name has changed is never used
-// again. So clearing also works for nodes that are down.
+// The cluster doesn't track which caches exist. It only assigns their IDs, and clears a cache by changing its ID so
+// that the old one is never used again. That way, clearing also works for nodes that are down.
 
 // cacheClear records a user's latest ClearCaches.
 type cacheClear struct {
@@ -22,7 +22,7 @@ type cacheClear struct {
 
 var cacheClears = memdb.NewTable(TopicCacheClears, func(c *cacheClear) []byte { return memdb.Key(c.Workspace, c.User) })
 
-// ClearCaches gives the caller's later jobs in a workspace empty caches.
+// ClearCaches makes the caller's future jobs in a workspace start with empty caches.
 type ClearCaches struct {
 	Workspace string `cbor:"1,keyasint"`
 }
@@ -58,13 +58,16 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 	return fmt.Sprintf("%s-%s-%.16x", cleared.owner(), cleared.generation(), hash)
 }
 
+// owner returns the first part of a cache ID, which identifies the workspace and user.
 func (c *cacheClear) owner() string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(memdb.Key(c.Workspace, c.User)))
 }
 
+// generation returns the second part of a cache ID, which changes with every ClearCaches.
 func (c *cacheClear) generation() string { return strconv.FormatUint(c.Index, 36) }
 
-// CacheGenerations returns model.CacheOrders.Generations, which changes only with TopicCacheClears.
+// CacheGenerations returns the current cache generation of every user who has cleared their caches, for
+// model.CacheOrders.Generations. The result only changes along with TopicCacheClears.
 func (v View) CacheGenerations() map[string]string {
 	var generations map[string]string
 	for c := range cacheClears.Scan(v, "id") {
@@ -76,7 +79,7 @@ func (v View) CacheGenerations() map[string]string {
 	return generations
 }
 
-// cacheSpace answers a node's claim of storage for its caches.
+// cacheSpace tells a node how much storage is counted for its caches, and how much of that it must free for volumes.
 func (v View) cacheSpace(n *model.Node) (o model.CacheOrders) {
 	if o.CountedMiB = n.Facts.CacheMiB; o.CountedMiB > 0 {
 		o.ExcessMiB = min(o.CountedMiB, max(0, UsedCapacity(v, n).StorageMiB-n.Facts.StorageMiB))

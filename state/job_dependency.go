@@ -10,26 +10,28 @@ import (
 	"berth/state/memdb"
 )
 
-// An instance with dependencies (Instance.After) is a dependent. Its pending run stays out of the queue until all
-// dependencies are met (Run.AwaitsDependencies); an array creates no tasks until then (Array.WaitReason). A failed
-// dependency doesn't end the wait: the dependent gets the reason dependency_failed, and can still start if the failed job
-// is run again. A queued run leaves the queue again whenever its inputs become unavailable.
+// A dependent is an instance that waits for other jobs (Instance.After). Its pending run stays out of the queue until
+// all dependencies are met (Run.AwaitsDependencies). An array creates no tasks until then (Array.WaitReason).
+//
+// A failed dependency doesn't end the wait. The dependent gets the reason dependency_failed, and can still start if the
+// failed job is rerun. A queued run leaves the queue again whenever its inputs become unavailable.
 
-// dependencyLink leads from a job to one of its dependents. Every write of an instance updates the links. Snapshots
-// don't contain the links, so a restore computes them again.
+// dependencyLink points from a job to one of its dependents. Every write of an instance updates the links. They aren't
+// stored in snapshots, so a restore rebuilds them.
 type dependencyLink struct{ Job, Dependent string }
 
 var dependencyLinks = memdb.NewTable("dependency_links", func(l *dependencyLink) []byte { return memdb.Key(l.Job, l.Dependent) })
 
-// linkKey returns the Job of a dependency's link.
+// linkKey returns the dependencyLink.Job for d. That's the job's ID, unless d tracks a deleted job by its name.
 func linkKey(d model.Dependency) string { return cmp.Or(d.FreedName, d.ID) }
 
-// freedName returns Dependency.FreedName for a job. Another repository can have a job with the same name.
+// freedName returns the Dependency.FreedName for a job. It includes the repository, because job names are only unique
+// within one.
 func freedName(job *model.Instance) string {
 	return strings.Join([]string{job.Workspace, job.Owner, job.LocalFolder.Scope, job.Name}, "/")
 }
 
-// updateLinks updates the links after the dependencies of a dependent were written.
+// updateLinks updates a dependent's links after its dependencies change from before to after.
 func updateLinks(txn *memdb.Txn, dependent string, before, after []model.Dependency) {
 	if slices.Equal(before, after) {
 		return
@@ -42,8 +44,7 @@ func updateLinks(txn *memdb.Txn, dependent string, before, after []model.Depende
 	}
 }
 
-// resolveDependencies finds the jobs that a request names for a dependent. A dependency that the dependent has already
-// stays as it is, so that a client can send back the list that it has read, even if a job in the list was deleted.
+// resolveDependencies looks up the requested jobs for a dependent and merges duplicates.
 func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested []model.Dependency) (all []model.Dependency, err error) {
 	if len(requested) > model.MaxDependencies {
 		return nil, model.InvalidField("after", "too many dependencies (got %d, max %d)", len(requested), model.MaxDependencies).
@@ -63,8 +64,10 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 			return nil, err
 		}
 
+		// If the user pins a job that has been replaced, keep its old name. That's the input directory that the
+		// dependent's command reads.
 		if at := indexOfDependency(dependent.After, d.ID); at >= 0 && dependent.After[at].ReplacedBy != "" {
-			d.Job = dependent.After[at].Job // the user pins the older job, and the command still reads the same folder
+			d.Job = dependent.After[at].Job
 		}
 
 		d.Condition = condition
@@ -74,6 +77,7 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 				Advise("To wait until it stops, use --after %s:any", d.Job)
 		}
 
+		// If a job is listed twice, the stricter condition wins.
 		if at := indexOfDependency(all, d.ID); at < 0 {
 			all = append(all, d)
 		} else if condition == model.AfterOK {
@@ -87,8 +91,9 @@ func indexOfDependency(all []model.Dependency, id string) int {
 	return slices.IndexFunc(all, func(d model.Dependency) bool { return d.ID == id })
 }
 
-// findDependency returns a dependency, without a condition, on the instance or gang with a name or an id. A name alone
-// means a job of the dependent's owner. Jobs of other workspaces get the same error as unknown jobs.
+// findDependency returns a dependency, with no condition set, on the instance or gang that ref names. ref is a name or
+// an ID. An unqualified name refers to a job of the dependent's owner. Jobs in other workspaces get the same error as
+// unknown jobs.
 func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (model.Dependency, error) {
 	workspace := dependent.Workspace
 	_, name := model.SplitOwnedRef(ref)
@@ -120,12 +125,12 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 			Advise("Dependencies must be in the same workspace. To list jobs: `berth ps -a`")
 	}
 
-	inst = gangOf(in, inst) // ranks end together
+	inst = gangOf(in, inst) // ranks finish together, so depend on the whole gang
 	return model.Dependency{Job: inst.Name, ID: inst.ID, NeedsResults: hasResultsFor(in, inst.ID, dependent.Owner)}, nil
 }
 
-// BindDependencies gives a new instance the dependencies of a request. The message says what the instance would wait
-// for; empty: for nothing. An instance that could never start is refused.
+// BindDependencies resolves the requested dependencies and stores them in a new instance. It returns a message saying
+// what the instance would wait for, or "" if it wouldn't wait. It fails if the instance could never start.
 func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.Dependency) (message string, err error) {
 	if inst.After, err = resolveDependencies(in, inst, requested); err != nil {
 		return "", err
@@ -148,14 +153,14 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	return "", refusal.Advise("Choose a different job for --after")
 }
 
-// bind is BindDependencies for a command.
+// bind is like BindDependencies, but also sets a notice if the instance won't be allowed to read a job's results.
 func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency) error {
 	_, err := BindDependencies(t, inst, requested)
 	t.noteClosedJobs(inst)
 	return err
 }
 
-// checkStart refuses the start of an instance that has a failed dependency, or would exceed model.MaxAwaitingInstances.
+// checkStart refuses to start an instance that has a failed dependency, or would exceed model.MaxAwaitingInstances.
 func (t dependencyRules) checkStart(inst *model.Instance) error {
 	switch reason, why := explainDependencies(t, inst); reason {
 	case model.ReasonDependencyFailed:
@@ -166,7 +171,7 @@ func (t dependencyRules) checkStart(inst *model.Instance) error {
 	return nil
 }
 
-// checkAwaitingInstances refuses one more waiting instance if its owner has model.MaxAwaitingInstances already.
+// checkAwaitingInstances fails if inst's owner already has model.MaxAwaitingInstances waiting for dependencies.
 func (t dependencyRules) checkAwaitingInstances(inst *model.Instance) error {
 	if n := countRows(instances.Scan(t, "awaiting", inst.Workspace, inst.Owner)); n >= model.MaxAwaitingInstances {
 		return model.Errorf(model.CodeConflict, "limit reached: user %s already has %d jobs waiting on dependencies", inst.Owner, n).
@@ -175,22 +180,23 @@ func (t dependencyRules) checkAwaitingInstances(inst *model.Instance) error {
 	return nil
 }
 
-// holdArray lets an array that a user starts wait for its dependencies. An array that waits already, or has tasks in
-// the queue or on nodes, stays as it is. The caller owns the copy of the array, and writes it.
+// holdArray makes an array that is being started wait for its dependencies. It does nothing if the array is already
+// waiting, or has queued or running tasks. It modifies inst.JobArray, which the caller must have copied and must write.
 func (t dependencyRules) holdArray(inst *model.Instance) error {
 	if inst.AwaitsDependencies() || memdb.First(storedTasks(t, inst.ID)) != nil {
 		return nil
 	}
+
 	reason, why := explainDependencies(t, inst)
 	inst.JobArray.WaitReason = reason
 	inst.JobArray.WaitMessage = why.Message
 	return t.checkStart(inst)
 }
 
-// hold keeps a new run out of the queue while a dependency of its instance isn't met. The caller writes the run.
+// hold keeps a new run out of the queue if its instance has unmet dependencies. The caller must write the run.
 func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 	if reason, why := explainDependencies(t, inst); reason != "" {
-		// update sets the reason of a failed dependency, together with the event.
+		// Even if a dependency has failed, leave it to update to say so, because update also adds the event.
 		run.AwaitsDependencies = true
 		run.Reason = model.ReasonWaitingForDependency
 		run.Message = why.Message
@@ -198,8 +204,8 @@ func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 	}
 }
 
-// replace gives an instance other dependencies, and returns the changed instance. A
-// pending run follows the new dependencies at once.
+// replace sets new dependencies for an instance and returns the updated instance. They apply to a pending run
+// immediately.
 func (t dependencyRules) replace(inst *model.Instance, requested []model.Dependency) (*model.Instance, error) {
 	after, err := resolveDependencies(t, inst, requested)
 	if err != nil || slices.Equal(after, inst.After) {
@@ -214,6 +220,7 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 	t.instances.put(&n)
 	t.noteClosedJobs(&n)
 	t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": dependencies changed by "+t.env.Principal)
+
 	for _, rank := range gangRanks(t, &n) {
 		if err := t.leaveQueue(rank); err != nil {
 			return nil, err
@@ -222,7 +229,7 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 	return instances.Get(t, "id", inst.ID), nil
 }
 
-// leaveQueue takes the pending run of an instance out of the queue if a new dependency isn't met.
+// leaveQueue takes an instance's pending run out of the queue if a new dependency isn't met.
 func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 	if reason, _ := explainDependencies(t, inst); reason != "" && memdb.First(storedTasks(t, inst.ID)) != nil {
 		return model.Errorf(model.CodeConflict, "can't add dependencies: array %s already has queued or running tasks", inst.Name).
@@ -242,12 +249,12 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 		return err
 	}
 
-	t.setWait(run, model.ReasonWaitingForDependency, why) // as in hold
+	t.setWait(run, model.ReasonWaitingForDependency, why) // as in hold, update reports a failed dependency
 	return nil
 }
 
-// checkNoCycle refuses dependencies by which an instance would wait for itself. A new instance needs no such check,
-// because no other instance waits for a new instance.
+// checkNoCycle rejects dependencies that would make an instance wait for itself. New instances don't need this check,
+// because nothing depends on them yet.
 func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Dependency) error {
 	self, name := inst.ID, inst.JobName()
 	follows := map[string]bool{self: true} // the instance, and its direct and indirect dependents
@@ -270,7 +277,7 @@ func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Depend
 	return nil
 }
 
-// keepResult copies the name and the result of a deleted instance into its dependents.
+// keepResult records a deleted instance's name and outcome in its dependents.
 func (t dependencyRules) keepResult(inst *model.Instance) {
 	id := inst.ID
 	_, isSuccess := resultOf(t, inst)
@@ -288,7 +295,8 @@ func (t dependencyRules) keepResult(inst *model.Instance) {
 	}
 }
 
-// dependencyFacts has the fields of an instance on which the states and messages of dependencies depend.
+// dependencyFacts holds the instance fields that can affect the state or message of a dependency. noteInstance compares
+// them to ignore irrelevant writes.
 type dependencyFacts struct {
 	name, owner, run, reason, message string
 	status                            model.Status
@@ -318,8 +326,8 @@ func dependencyFactsOf(i *model.Instance) dependencyFacts {
 	return f
 }
 
-// noteInstance updates the links after an instance was written, and notes the dependents that the change concerns. nil
-// stands for no row.
+// noteInstance queues the dependents that a write affects for updateAll. before is nil for a new row, and after is nil
+// for a deleted one.
 func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
 	before = cmp.Or(before, &noInstance)
@@ -361,7 +369,8 @@ func latestRunsOf(in memdb.Reader, inst *model.Instance) (all []*model.Run) {
 	return all
 }
 
-// update holds back the parts of a dependent that have yet to be placed, releases them, or updates why they wait.
+// update makes the unplaced runs or tasks of a dependent match its dependencies. It holds them back, releases them, or
+// refreshes the reason they're waiting.
 func (t dependencyRules) update(inst *model.Instance) {
 	a, run, was := inst.JobArray, t.latestRun(inst), ""
 	pending := run != nil && run.Phase == model.PhasePending
@@ -424,5 +433,5 @@ func (t dependencyRules) release(run *model.Run) {
 	t.runs.setWaiting(&n, reason, "dependencies satisfied")
 }
 
-// idTimeLength is the length of the part of an id that has the time.
+// idTimeLength is the length of the timestamp at the start of an ID.
 const idTimeLength = len("01234567-89ab")

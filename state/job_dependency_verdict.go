@@ -11,19 +11,23 @@ import (
 	"berth/state/memdb"
 )
 
-// A dependent is an instance that waits for other jobs (--after): for their success (AfterOK), or for any end (AfterAny).
+// A dependent is an instance that waits for other jobs (--after) to succeed (AfterOK) or just to finish (AfterAny).
 // This file decides whether each dependency is met, waiting or failed, and explains the result to the user.
 
-// verdict is a dependency with its present state, and with the present name of its job.
+// verdict is a dependency with its current state and its job's current name filled in.
 type verdict struct {
 	model.Dependency
-	job     *model.Instance // the instance that has caused the state; nil: the job is deleted, or no single instance
-	problem string          // such as "was canceled"; empty: no problem, or the job itself has a failed dependency
-	command string          // the command with which the owner of the job solves the problem; empty: none
+	// job is the instance responsible for the state. It is nil if the dependency is met or the job has been deleted.
+	job *model.Instance
+	// problem completes a sentence about the job, as in "was canceled". It is empty if nothing is wrong, or if the job
+	// is itself blocked by a failed dependency.
+	problem string
+	// command is what the job's owner can run to fix the problem, or empty if there is no such command.
+	command string
 }
 
-// judgeDependency returns the state of a dependency. The log entry that ends a run also creates the next run if the job
-// restarts. So if the latest run of a job has ended, its result is final.
+// judgeDependency returns the current state of a dependency. If a job restarts, its next run is created by the same log
+// entry that ends the previous one. So once its latest run has finished, its outcome is final.
 func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	job := instances.Get(in, "id", d.ID)
 	if d.IsDeleted = job == nil; job != nil {
@@ -48,7 +52,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 		return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
 	case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
 		return result(model.DependencyFailed, job, "", "")
-	case needsSuccess && hasUnsuccessfulJobs(job): // known before the end of the array
+	case needsSuccess && hasUnsuccessfulJobs(job): // no need to wait for the rest of the array
 		return result(model.DependencyFailed, job, "has failed or canceled tasks", "berth start "+job.Name)
 	case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
 		return result(model.DependencyFailed, job, "is set to always restart", "berth set "+job.Name+" --restart on-failure")
@@ -60,20 +64,22 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	return result(model.DependencyMet, nil, "", "")
 }
 
-// resultOf reports whether an instance or an array has ended, and whether it has succeeded.
+// resultOf reports whether an instance or array has finished, and whether it succeeded.
 func resultOf(in memdb.Reader, job *model.Instance) (hasEnded, isSuccess bool) {
 	if a := job.JobArray; a != nil {
 		return a.HasEnded(), a.Counts.Succeeded == a.Counts.Total
 	}
+
 	run := runs.Get(in, "id", job.Run)
 	return run != nil && run.Phase.IsTerminal(), run != nil && run.Phase == model.PhaseSucceeded
 }
 
+// hasUnsuccessfulJobs reports whether job is an array with failed or canceled tasks.
 func hasUnsuccessfulJobs(job *model.Instance) bool {
 	return job.JobArray != nil && job.JobArray.Counts.Failed+job.JobArray.Counts.Cancelled > 0
 }
 
-// describeEnd says how a run has ended without success.
+// describeEnd describes how an unsuccessful run ended, in the form of verdict.problem.
 func describeEnd(run *model.Run) string {
 	switch {
 	case run.Phase == model.PhaseLost:
@@ -88,7 +94,7 @@ func describeEnd(run *model.Run) string {
 	return "failed (" + words.Reason(run.Reason) + ")"
 }
 
-// remedy returns what the owner of a dependent can do about the problem of a job.
+// remedy tells owner, who owns the dependent, how to get the problem fixed.
 func (v *verdict) remedy(owner string) string {
 	if v.job.Owner != owner {
 		return "ask " + v.job.Owner + " to run " + v.command
@@ -96,7 +102,8 @@ func (v *verdict) remedy(owner string) string {
 	return "run " + v.command
 }
 
-// judgeDependencies returns the state of each dependency, and the first failed dependency; nil: none has failed.
+// judgeDependencies returns a verdict for each of a dependent's dependencies. failed is the first one that has failed,
+// or nil if none has.
 func judgeDependencies(in memdb.Reader, dependent *model.Instance) (all []verdict, failed *verdict) {
 	for _, d := range gangOf(in, dependent).After {
 		v := judgeInput(in, judgeDependency(in, d), d.Job, dependent.Owner, all)
@@ -108,9 +115,7 @@ func judgeDependencies(in memdb.Reader, dependent *model.Instance) (all []verdic
 	return all, failed
 }
 
-// explainDependencies returns why a dependent can't start; the reason is empty if all dependencies are met. The message
-// of a failed dependency names both the waiting and the failed job. So if C waits for B, and B for the failed job A, C
-// can show the message of B.
+// explainDependencies returns why a dependent can't start. The reason is empty if all dependencies are met.
 func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason string, why message.Text) {
 	all, failed := judgeDependencies(in, dependent)
 	switch {
@@ -131,11 +136,11 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason str
 		Advise("To unblock it, %s (or drop the dependency: %s)", remedy, set(model.NoDependencies))
 }
 
-// maxNamedJobs is the number of jobs that a message names.
+// maxNamedJobs is the maximum number of jobs to name in a message.
 const maxNamedJobs = 4
 
-// listDependencies returns the value of --after that names the dependencies again, without the met dependencies
-// on deleted jobs.
+// listDependencies formats dependencies as a value for --after, or returns a placeholder if there are too many. It
+// omits deleted jobs whose condition was met.
 func listDependencies(all []verdict) string {
 	var items []string
 	for _, v := range all {
@@ -149,7 +154,7 @@ func listDependencies(all []verdict) string {
 	return strings.Join(items, ",")
 }
 
-// explainWait says which dependencies aren't met yet; the reason is empty if all are met.
+// explainWait describes the dependencies that aren't met yet. The reason is empty if all are met.
 func explainWait(all []verdict, owner string) (reason string, why message.Text) {
 	var ends []string
 	hint := ""
@@ -184,7 +189,7 @@ func explainWait(all []verdict, owner string) (reason string, why message.Text) 
 	return model.ReasonWaitingForDependency, message.Plain("waiting for "+list).Advise("%s", hint)
 }
 
-// DescribeDependencies returns the dependencies of an instance with their present states, and with the present names of their jobs.
+// DescribeDependencies returns an instance's dependencies with their current states and job names.
 func DescribeDependencies(in memdb.Reader, dependent *model.Instance) (all []model.Dependency) {
 	verdicts, _ := judgeDependencies(in, dependent)
 	for _, v := range verdicts {

@@ -10,13 +10,12 @@ import (
 	"berth/state/memdb"
 )
 
-// A volume is on the disk of one node, so the next run of its instance normally waits for this node. Failover is the
-// exception: if the node is out of use, the automatic restart of a job leaves the volume behind, and starts elsewhere
-// with a new volume. The volume is replaced only when the run is placed on another node, so a job that finds no other
-// node keeps it.
+// A volume lives on one node's disk, so an instance's next run normally waits for that node. Failover is the exception.
+// If the node is out of service, a job's automatic restart leaves the volume behind and starts elsewhere with a new
+// one. The volume isn't replaced until the run is placed on another node, so a job that finds no other node keeps it.
 
-// whyVolumeIsLeft says why a pending run doesn't wait for the node of its volume, as the end of a sentence about the
-// node; empty: the run waits.
+// whyVolumeIsLeft returns why a pending run may leave its volume behind, as a phrase about the volume's node, such as
+// "is fenced". It returns "" if the run must wait for that node.
 func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	if !isPendingJobRestart(run) && (!isPendingJobRerun(run) || !awaitsLostNode(in, run)) {
 		return ""
@@ -33,8 +32,7 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	switch {
 	case node == nil:
 		return "was removed from the cluster"
-	// Fenced means that an operator has confirmed that no run is left on the host.
-	case !node.FencedAt.IsZero():
+	case !node.FencedAt.IsZero(): // an operator has confirmed that the node is off
 		return "is fenced"
 	case !FailsOver(in, run), awaitsNextMove(in, run, v):
 		return ""
@@ -54,30 +52,30 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	return ""
 }
 
-// movesBeforeFailover is how often the move of a job's volume may fail before the job goes on without its files.
+// movesBeforeFailover is how many times moving a job's volume may fail before the job continues without its files.
 const movesBeforeFailover = 3
 
-// awaitsNextMove reports whether a pending run follows a failed move of its volume, which may still succeed.
+// awaitsNextMove reports whether the previous run failed to move the volume, and another attempt could still succeed.
 func awaitsNextMove(in memdb.Reader, run *model.Run, v *model.Volume) bool {
 	previous := runs.Get(in, "id", run.Replaces)
 	return previous != nil && previous.Reason == model.ReasonMoveFailed && v.MoveFailure != nil && v.MoveFailure.Count < movesBeforeFailover &&
 		whySourceIsUnusable(in, v) == "" && hasMoveTarget(in, v)
 }
 
-// isPendingJobRestart reports whether a run of a job is pending, and was created by the restart policy. CountedForMonth
-// shows that: a restart has it set from the beginning, so that it doesn't count against the monthly limit on runs. No
-// other pending run has it set.
+// isPendingJobRestart reports whether run is a pending job run that the restart policy created. Those are the only
+// pending runs with CountedForMonth set. They have it from the start, so that they don't count against the monthly run
+// limit.
 func isPendingJobRestart(run *model.Run) bool {
 	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
 }
 
-// isPendingJobRerun is isPendingJobRestart, and also true if a person has started the job again, or has started a gang.
+// isPendingJobRerun is like isPendingJobRestart, but also includes a job that a user has started again, and any gang.
 func isPendingJobRerun(run *model.Run) bool {
 	return isPendingJobRestart(run) || run.Kind == model.KindJob && run.Phase == model.PhasePending && (run.Replaces != "" || run.Group != "")
 }
 
-// replaceableVolume returns the volume of a run if the instance is a job and the volume was created for this job; nil:
-// the run has no volume, or the volume may have a person's work.
+// replaceableVolume returns the run's volume if it was created for this job, and nil otherwise. Any other volume may
+// hold someone's work, so it is never left behind.
 func replaceableVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	if v := instanceVolume(in, run); v != nil && v.Job != "" {
 		return v
@@ -85,18 +83,19 @@ func replaceableVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	return nil
 }
 
-// FailsOver reports whether the restart of an active run leaves the volume behind if the node is drained or lacks
-// working GPUs.
+// FailsOver reports whether an active run would leave its volume behind and restart elsewhere if its node were drained
+// or ran out of working GPUs.
 func FailsOver(in memdb.Reader, run *model.Run) bool {
 	return replaceableVolume(in, run) != nil && instances.Get(in, "id", run.Instance).HasFailover()
 }
 
-// failoverDueAt returns when the node with the volume of a run has been unreachable, or not ready, for the failover time
-// (Instance.FailoverAfter); zero: the node works, or the run doesn't fail over.
+// failoverDueAt returns when the node with the run's volume will have been unreachable or not ready for
+// Instance.FailoverAfter. It returns the zero time if the node is healthy or the run doesn't fail over.
 func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	if !FailsOver(in, run) {
 		return time.Time{}
 	}
+
 	inst := instances.Get(in, "id", run.Instance)
 	node := nodes.Get(in, "id", instanceVolume(in, run).Node)
 	if node == nil || node.Reachable && node.Ready {
@@ -105,12 +104,12 @@ func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	return node.Since.Add(time.Duration(inst.FailoverAfter) * time.Second)
 }
 
-// isFailoverAhead reports whether the state has yet to record that the time "due" has passed (see tickFailover).
+// isFailoverAhead reports whether tickFailover has yet to record that the failover time, due, has passed.
 func isFailoverAhead(run *model.Run, due time.Time) bool {
 	return due.After(run.Times.Created) && due.After(run.FailoverCheckedAt)
 }
 
-// nextFailover returns the pending run with the earliest end of a failover time, and the time of this end; nil: no such run.
+// nextFailover returns the pending run whose failover is due next, and when. next is nil if there is none.
 func nextFailover(in memdb.Reader) (next *model.Run, at time.Time) {
 	for run := range runs.Scan(in, "restarting") {
 		if due := failoverDueAt(in, run); isPendingJobRestart(run) && isFailoverAhead(run, due) && (next == nil || due.Before(at)) {
@@ -128,9 +127,9 @@ func (t runRules) tickFailover(run *model.Run) {
 	t.put(&n)
 }
 
-// lacksWorkingGPUs reports whether a GPU of the previous run is broken or drained, and the other GPUs of the node are
-// too few for the run and for the ranks of its gang with volumes on the node. The result is false if the previous run
-// was lost, as in a reboot: then missing GPUs may still appear.
+// lacksWorkingGPUs reports whether one of the previous run's GPUs is broken or drained, and the node has too few others
+// for this run and any other ranks with volumes there. It returns false if the previous run was lost, as in a reboot,
+// because missing GPUs may still reappear.
 func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	previous := runs.Get(in, "id", run.Replaces)
 	if previous == nil || previous.Phase == model.PhaseLost || blamedGPUOf(in, previous) == nil && drainedGPUOf(in, previous) == nil {
@@ -159,15 +158,16 @@ func MayFollowGang(in memdb.Reader, run *model.Run) bool {
 	return slices.ContainsFunc(gangRanks(in, instances.Get(in, "id", run.Instance)), func(m *model.Instance) bool {
 		other := *runs.Get(in, "id", m.Run)
 		if awaitsVolume(in, &other) {
-			// This entry has placed the rank already. Judge it as it was before, because a move for lack of room doesn't count.
+			// This entry has already placed the rank. Evaluate it as if it were still pending, because a move for lack
+			// of capacity doesn't count.
 			other.Phase = model.PhasePending
 		}
 		return other.ReplacedVolume != "" || whyVolumeIsLeft(in, &other) != ""
 	})
 }
 
-// isReleasing reports whether the GPUs of an ended run will soon be free: a node confirms the release, or reports a GPU
-// as stuck, only some time after the end of the run. run may be nil.
+// isReleasing reports whether a finished run's GPUs will be free soon. It takes a while after a run ends for its node
+// to confirm the release or report a GPU as stuck. run may be nil.
 func isReleasing(in memdb.Reader, run *model.Run) bool {
 	return run != nil && slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool {
 		d := devices.Get(in, "id", a.UUID)

@@ -10,27 +10,31 @@ import (
 	"berth/state/memdb"
 )
 
-// The inputs of a dependent are the results of the jobs that it waits for. The node of a run gets them before the start.
-// A dependency with NeedsResults fails when the results are deleted or closed, so that no run lacks inputs unnoticed.
+// A dependent's inputs are the results of the jobs it waits for. Its node fetches them before starting the run. A
+// dependency with NeedsResults fails if the results are deleted or made private, so that no run silently starts without
+// its inputs.
 
-// Input is a job whose results a run gets.
+// Input is a job whose results are given to a run.
 type Input struct {
-	Folder string          // in $BERTH_INPUTS
+	Folder string          // the name of its directory in $BERTH_INPUTS
 	Job    *model.Instance // a single job, an array or a whole gang
 }
 
-// hasResultsFor reports whether a job exists, and has a directory with results that a user may read.
+// hasResultsFor reports whether a job exists and has a results directory that user may read.
 func hasResultsFor(in memdb.Reader, id, user string) bool {
 	job := instances.Get(in, "id", id)
 	return job != nil && job.CanHaveResults() && IsOpenTo(in, user, job)
 }
 
-// judgeInput adds to the verdict of a dependency whether its dependent gets the results. earlier has the verdicts of the
-// dependencies before it. A folder has the name that the job had in the request, because the dependent's command uses it.
+// judgeInput extends v with whether the dependent's owner gets the job's results, and in which directory. earlier holds
+// the verdicts for the preceding dependencies. name is the job's name when the dependency was requested. The directory
+// keeps that name, because the dependent's command refers to it.
 func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdict) verdict {
 	job := instances.Get(in, "id", v.ID)
 	v.IsClosed = job != nil && job.CanHaveResults() && job.Owner != owner && job.ResultsAccess != model.ResultsMembers
+
 	if !v.AreResultsLost && hasResultsFor(in, v.ID, owner) {
+		// Add a number if the directory name is taken. Job names can't contain underscores, so that can't collide.
 		v.Input = name
 		for n := 2; slices.ContainsFunc(earlier, func(other verdict) bool { return other.Input == v.Input }); n++ {
 			v.Input = fmt.Sprintf("%s_%d", name, n) // no job has an underscore in its name
@@ -62,8 +66,8 @@ func lacksInputs(in memdb.Reader, dependent *model.Instance) bool {
 	return slices.ContainsFunc(all, func(v verdict) bool { return v.isInput() && v.State != model.DependencyMet })
 }
 
-// InputsOf returns the inputs of a run, and the owner for whom they are read. An error with CodeDenied says why the run
-// must not start: its dependencies were met when it was placed, but the results have changed since.
+// InputsOf returns a run's inputs and the user on whose behalf they are read. It returns an error with CodeDenied if
+// the run must not start, because the results have changed since it was placed.
 func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error) {
 	dependent := v.Instance(cmp.Or(run.JobID(), run.Instance))
 	if dependent == nil {
@@ -86,15 +90,16 @@ func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error)
 	return inputs, dependent.Owner, nil
 }
 
-// InputsMiB returns an upper bound for the size of a run's inputs: the space of the disks with the results. The result
-// is 0 if the run's node needn't ask for inputs.
+// InputsMiB returns an upper bound on the size of a run's inputs, based on the volumes that hold the results. Zero
+// tells the run's node that it doesn't need to ask for inputs.
 func (v View) InputsMiB(run *model.Run) (mib int64) {
 	inputs, _, err := v.InputsOf(run)
 	if err != nil {
-		return 1 // the node asks, and reports the error
+		return 1 // make the node ask, so that it reports the error
 	}
+
 	for _, input := range inputs {
-		mib++
+		mib++ // keep the total above zero even if the job has no volumes
 		for _, volume := range v.VolumesOf(input.Job.Workspace, input.Job.ID) {
 			mib += volume.PromisedMiB()
 		}
@@ -102,7 +107,7 @@ func (v View) InputsMiB(run *model.Run) (mib int64) {
 	return mib
 }
 
-// whyInputsAreOffline names an input of a run that's on an unreachable node which may come back, or returns "".
+// whyInputsAreOffline describes an input that is on an unreachable node that may come back, or returns "".
 func whyInputsAreOffline(v View, run *model.Run) string {
 	inputs, _, _ := v.InputsOf(run) // the run's node reports the error
 	for _, input := range inputs {
@@ -115,12 +120,13 @@ func whyInputsAreOffline(v View, run *model.Run) string {
 	return ""
 }
 
-// whyInputsHaveChanged names an input that has changed since a run was placed, or returns "".
+// whyInputsHaveChanged describes an input that has changed since the run was placed, or returns "".
 func (t runRules) whyInputsHaveChanged(run *model.Run) string {
 	inputs, _, err := t.view().InputsOf(run)
 	if err != nil {
 		return model.ErrorOf(err).Brief()
 	}
+
 	for _, input := range inputs {
 		if ended := input.Job.Since; ended.After(run.Times.Assigned) && !ended.After(t.at) { // the clock may have been reset
 			return input.Job.Name + " has new results"
@@ -153,7 +159,7 @@ func wasRequeuedForInputs(run *model.Run) bool {
 	return run != nil && run.Phase == model.PhaseStopped && run.Reason == model.ReasonInputsFailed
 }
 
-// noteClosedJobs tells the caller of the first job whose results a dependent doesn't get because they are closed.
+// noteClosedJobs sets a notice about the first job whose results the dependent won't get because they are private.
 func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	all, _ := judgeDependencies(t, dependent)
 	if at := slices.IndexFunc(all, func(v verdict) bool { return v.IsClosed }); at >= 0 {
@@ -163,7 +169,8 @@ func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	}
 }
 
-// loseResults marks the dependencies on a job that is being deleted or transferred, if the job has a disk.
+// loseResults records in a job's dependents that its results are gone, because it is being deleted or transferred. It
+// does nothing if none of the job's volumes could hold data.
 func (t dependencyRules) loseResults(job *model.Instance) {
 	id := job.ID
 	if memdb.First(dependencyLinks.Scan(t, "id", id)) == nil || !slices.ContainsFunc(t.view().VolumesOf(job.Workspace, job.ID), (*model.Volume).MayHaveData) {
@@ -182,7 +189,8 @@ func (t dependencyRules) loseResults(job *model.Instance) {
 	}
 }
 
-// findUnfinishedDependent returns a dependent that needs the results of a job for a start or a restart; nil: there is none.
+// findUnfinishedDependent returns a dependent that satisfies match and still needs the job's results to start or
+// restart. It returns nil if there is none.
 func (t dependencyRules) findUnfinishedDependent(job *model.Instance, counts func(*model.Instance) bool) *model.Instance {
 	id := job.ID
 	for link := range dependencyLinks.Scan(t, "id", id) {
@@ -195,11 +203,11 @@ func (t dependencyRules) findUnfinishedDependent(job *model.Instance, counts fun
 	return nil
 }
 
-// inputRetention is how much longer an expired job is kept each time that its results are still needed.
+// inputRetention is how long a job's expiry is postponed each time its results turn out to be still needed.
 const inputRetention = 24 * time.Hour
 
-// isNeededByOwner reports whether an unfinished dependent of the same owner needs the results of a job. The dependents of
-// colleagues don't count, because they could keep the owner's disks for ever.
+// isNeededByOwner reports whether an unfinished dependent with the same owner needs a job's results. Colleagues'
+// dependents don't count, because they could tie up the owner's disk space forever.
 func (t dependencyRules) isNeededByOwner(job *model.Instance) bool {
 	return t.findUnfinishedDependent(job, func(dependent *model.Instance) bool { return dependent.Owner == job.Owner }) != nil
 }

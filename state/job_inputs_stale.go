@@ -25,6 +25,7 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 		if d.IsUsed = d.IsUsed || hasRun; !d.IsUsed || d.IsStale {
 			continue
 		}
+
 		why := whyResultsAreStale(t, inst, *d)
 		if d.IsStale = why != ""; d.IsStale && (inst.Status == model.StatusRunning || inst.Status == model.StatusPending) {
 			t.result.Notice = why
@@ -40,6 +41,7 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 	return instances.Get(t, "id", inst.ID)
 }
 
+// hasReadInputs reports whether a dependent, or any of its tasks or ranks, has started and so has seen its inputs.
 func hasReadInputs(in memdb.Reader, inst *model.Instance) bool {
 	return inst.JobArray != nil && inst.JobArray.Counts.Succeeded > 0 ||
 		slices.ContainsFunc(latestRunsOf(in, inst), func(r *model.Run) bool { return hasStarted(r) || r.ExitCode != nil })
@@ -57,7 +59,7 @@ func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependenc
 	}
 }
 
-// whyResultsAreStale says why the results that a job has produced so far are out of date for a dependent, or returns "".
+// whyResultsAreStale explains why the results that a dependent gets from d are out of date, or returns "".
 func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Dependency) string {
 	if d.FreedName != "" && d.ReplacedBy != "" {
 		return fmt.Sprintf("%s uses the results of a deleted job, which was replaced by %s", dependent.Name, d.ReplacedBy)
@@ -79,8 +81,8 @@ func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Depe
 	return ""
 }
 
-// renew returns a copy of a dependent that a user is starting, which depends on the newest jobs. The caller writes it,
-// and gets a notice if any inputs remain stale. keepsTasks is true if only part of an array runs again.
+// renew prepares a dependent that a user is starting. It returns a copy that depends on the newest jobs, which the
+// caller must write, and sets a notice if any inputs remain stale. keepsTasks is true if only part of an array reruns.
 func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Instance {
 	if gang := gangOf(t, inst); gang != inst && inst.Rank == 0 && len(gang.After) > 0 {
 		t.instances.put(t.renew(gang, false))
@@ -126,7 +128,6 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 		}
 		return freedName(job) == d.FreedName || job.LocalFolder.Scope == dependent.LocalFolder.Scope
 	})
-
 	if at < 0 {
 		return false
 	}
@@ -140,7 +141,7 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	}
 
 	if old != nil {
-		next.Job = d.Job // the folder in $BERTH_INPUTS
+		next.Job = d.Job // keep the directory name in $BERTH_INPUTS
 	}
 
 	next.Condition = d.Condition
@@ -150,12 +151,13 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	return true
 }
 
-// followNewJob updates the dependents of the job whose name a new job has taken.
+// followNewJob handles a new job that reuses a name, by updating the dependents of the job that had the name before.
 func (t dependencyRules) followNewJob(job *model.Instance) {
 	if job.Kind != model.KindJob {
 		return
 	}
 
+	// The previous job may have been deleted.
 	for link := range dependencyLinks.Scan(t, "id", freedName(job)) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
@@ -163,6 +165,7 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 		t.instances.put(&n)
 	}
 
+	// Or it may have been renamed.
 	if job.EarlierJobs == 0 {
 		return
 	}

@@ -9,8 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A job is tasks × ranks (model.Shape). The job's row has the name, settings, budget, dependencies and expiry. Tasks and
-// ranks, its parts, have rows for their runs and volumes. Settings flow down (putWithParts), and status flows up (updateJobs).
+// A job consists of one or more tasks, each with one or more ranks (model.Shape). These are the job's parts. The job's
+// own row holds the name, settings, budget, dependencies and expiry. Its parts have rows for their runs and volumes.
+// Settings flow down to the parts (putWithParts), and status flows up to the job (updateJobs).
 
 // storedParts returns the ranks of a gang, or the tasks of an array that have rows.
 func storedParts(in memdb.Reader, inst *model.Instance) []*model.Instance {
@@ -42,13 +43,13 @@ func JobOf(in memdb.Reader, inst *model.Instance) *model.Instance {
 	return cmp.Or(instances.Get(in, "id", inst.JobID()), inst)
 }
 
-// requireWhole is require for commands that don't apply to a single task or rank.
+// requireWhole is like require, for commands that don't apply to a single task or rank.
 func (t instanceRules) requireWhole(id string) (*model.Instance, error) {
 	inst, err := t.require(id)
 	return inst, cmp.Or(t.refusePart(id), err)
 }
 
-// refusePart returns an error if the ID is that of a task or rank that the caller can see.
+// refusePart returns an error if id identifies a task or rank that the caller can see.
 func (t instanceRules) refusePart(id string) error {
 	if part := InstanceOrTask(t, id); part != nil && part.IsPart() && t.isMemberOf(part.Workspace) {
 		return model.Errorf(model.CodeConflict, "%s is part of job %s and can only be stopped or started", part.Name, part.JobName()).
@@ -76,7 +77,7 @@ func (t instanceRules) putWithParts(old, n *model.Instance) {
 	}
 }
 
-// noteInstance queues the rows that must follow a write. after is nil for a deleted row.
+// noteInstance queues the gangs, jobs and arrays that a write affects for updateJobs. after is nil for a deleted row.
 func (t instanceRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
 	newlyDeleted := before != nil && before.Desired != inst.Desired && inst.Desired == model.DesiredDeleted
@@ -86,10 +87,12 @@ func (t instanceRules) noteInstance(before, after *model.Instance) {
 	if inst.IsPendingJob() && !inst.IsPart() && inst.JobArray == nil && inst.Reason == string(model.CodeJobBudget) {
 		t.unfundedJobs.add(inst.ID)
 	}
+
 	t.arrays.noteInstance(inst)
 }
 
-// updateJobs brings gangs, arrays and dependents up to date after a command. Each can change the others.
+// updateJobs brings gangs, arrays and dependents up to date after a command. Each can change the others, so it loops
+// until no work is left.
 func (t instanceRules) updateJobs() {
 	for t.stopGangs(); ; t.stopGangs() {
 		switch {

@@ -13,24 +13,24 @@ import (
 	"berth/state/memdb"
 )
 
-// An ended job is deleted with its disks, logs and results after the retention time of its workspace. The job's "clock"
-// (model.Expiry) has the times of the end, of the warning and of the deletion. No command sets the clock: after each
-// command, updateAll derives it from the status of the job. The leader's command Tick then warns
-// and deletes.
+// A finished job is deleted, along with its volumes, logs and results, after its workspace's retention period. The
+// job's model.Expiry records when it finished, when to warn its owner, and when to delete it. Commands don't have to
+// maintain the expiry: updateAll derives it from the job's status after each one. Tick then sends the warning and
+// deletes the job.
 
-// noteInstance notes a written or deleted job for updateAll, if the write can change a clock.
+// noteInstance queues a written or deleted job for updateAll if its expiry may need to change.
 func (t retentionRules) noteInstance(inst *model.Instance) {
 	if inst.Kind == model.KindJob && !inst.IsPart() && (hasRunAndEnded(inst) || !inst.EndedAt.IsZero()) {
 		t.staleJobs.add(inst.ID)
 	}
 }
 
-// hasRunAndEnded is IsEndedJob without the jobs that were never started.
+// hasRunAndEnded is like IsEndedJob, but excludes jobs that were never started.
 func hasRunAndEnded(job *model.Instance) bool {
 	return job.IsEndedJob() && (job.Run != "" || job.JobArray != nil)
 }
 
-// updateAll starts and stops the clocks of the jobs that this entry has touched.
+// updateAll sets or clears the expiry of each job that this entry has touched.
 func (t retentionRules) updateAll() {
 	for len(t.staleJobs.ids) > 0 {
 		switch job := instances.Get(t, "id", t.staleJobs.next()); {
@@ -40,19 +40,21 @@ func (t retentionRules) updateAll() {
 		case isExemptFromExpiry(job):
 			t.put(job, model.Expiry{EndedAt: job.Since})
 		case job.ExpiresAt.IsZero() || job.Since.After(job.EndedAt) || job.KeptUntil.After(job.ExpiresAt):
+			// The job has no expiry yet, has finished again since, or has been kept for longer.
 			t.put(job, t.expiryAfter(job, job.Since, time.Time{}))
 		}
 	}
 }
 
-// isExemptFromExpiry reports whether an ended job doesn't expire. The job of a removed user stays until it is given to
-// another user, since a warning would reach nobody.
+// isExemptFromExpiry reports whether the retention period doesn't apply to a finished job. That's true if its owner has
+// chosen to keep it or has set a deletion time. A removed user's job also stays until it is transferred, because a
+// warning wouldn't reach anyone.
 func isExemptFromExpiry(job *model.Instance) bool {
 	return job.Keep || !job.ToBeDeletedAt.IsZero() || strings.HasPrefix(job.Owner, model.FormerUserPrefix)
 }
 
-// expiryAfter returns the clock of a job that has ended at a time. The deletion is at least the warning time from now, so
-// that the owner can react.
+// expiryAfter returns the expiry for a job that finished at end. The job is deleted no earlier than notBefore, and no
+// earlier than one warning period from now, so that its owner has time to react.
 func (t retentionRules) expiryAfter(job *model.Instance, end, notBefore time.Time) model.Expiry {
 	r := t.workspace(job.Workspace).Retention
 	due := latestOf(end.Add(r.Duration()), job.KeptUntil)
@@ -63,6 +65,7 @@ func (t retentionRules) expiryAfter(job *model.Instance, end, notBefore time.Tim
 	}
 }
 
+// put writes the job with expiry e, if that changes anything.
 func (t retentionRules) put(job *model.Instance, e model.Expiry) {
 	if !e.EndedAt.Equal(job.EndedAt) || !e.ExpiresAt.Equal(job.ExpiresAt) || !e.WarnAt.Equal(job.WarnAt) {
 		n := *job
@@ -71,8 +74,8 @@ func (t retentionRules) put(job *model.Instance, e model.Expiry) {
 	}
 }
 
-// followWorkspace applies the new retention of a workspace to its ended jobs, and returns a notice for the caller. A
-// shorter retention deletes nothing within PurgeWarning, so that a mistake can be corrected.
+// followWorkspace applies a workspace's new retention period to its finished jobs, and returns a notice for the caller.
+// Shortening the period deletes nothing new within model.PurgeWarning, so that there is time to correct a mistake.
 func (t retentionRules) followWorkspace(id string) (notice string) {
 	t.volumes.shortenProtection(t.workspace(id))
 	earlier := 0
@@ -94,8 +97,8 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 	return fmt.Sprintf("%s will now be deleted sooner (as early as %s)", words.Count(earlier, "finished job"), words.Time(first))
 }
 
-// repeatWarnings forgets all warnings of deletions, after a restore or a recovery. So the warnings are sent again: a user
-// may have reacted, such as with berth keep, and the log entry of that command may be lost.
+// repeatWarnings resets all deletion warnings after a restore or recovery, so that they are sent again. A user may have
+// responded to a warning, for example with berth keep, in a log entry that has now been lost.
 func (t retentionRules) repeatWarnings() {
 	for inst := range instances.Scan(t, "id") {
 		if inst.ExpiresSoon() {
@@ -116,7 +119,8 @@ func (t retentionRules) repeatWarnings() {
 	}
 }
 
-// jobDueAt returns when a Tick has to warn of the expiry of a job, or to delete the job; zero: never.
+// jobDueAt returns when a Tick must next warn that the job is about to expire, or delete it. It returns the zero time
+// if neither is needed.
 func jobDueAt(job *model.Instance) time.Time {
 	if job.Desired == model.DesiredDeleted {
 		return time.Time{}
@@ -124,7 +128,8 @@ func jobDueAt(job *model.Instance) time.Time {
 	return earliestKnown(job.WarnAt, job.ExpiresAt)
 }
 
-// tick warns of the expiry of a job, or deletes the job. A job stays while its owner's dependents need its results.
+// tick warns that a job is about to expire, or deletes it if the warning has been sent. The deletion is postponed while
+// the owner's other jobs still need its results.
 func (t retentionRules) tick(job *model.Instance) {
 	switch {
 	case !job.ExpiresSoon():
@@ -136,8 +141,8 @@ func (t retentionRules) tick(job *model.Instance) {
 	}
 }
 
-// warn tells the owner of a job about its expiry. The same message covers the owner's jobs whose warnings would follow
-// within the warning time, so a person with thousands of jobs gets one message a week.
+// warn tells a job's owner that it is about to expire. The same message covers the owner's other jobs that would get a
+// warning within one warning period, so someone with thousands of jobs gets one message a week.
 func (t retentionRules) warn(first *model.Instance) {
 	horizon := t.at.Add(t.workspace(first.Workspace).Retention.WarningTime())
 	var names []string
@@ -154,8 +159,8 @@ func (t retentionRules) warn(first *model.Instance) {
 	t.addEventOf("instance.expires_soon", first, "", describeExpiry(names, len(names), from))
 }
 
-// ExpiringJobs returns a warning for each owner in a workspace who was told that jobs are deleted soon, with the first of
-// these jobs.
+// ExpiringJobs yields one pair for each owner in the workspace who has been warned about expiring jobs: the first job
+// to expire, and the text of the warning.
 func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string] {
 	return func(yield func(*model.Instance, string) bool) {
 		for first := range memdb.ScanHeads(instances, v, "warned", 1, func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }, workspaceID) {
@@ -167,8 +172,8 @@ func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string
 	}
 }
 
-// firstExpiringJobs returns the sorted names of an owner's jobs that are deleted first, and the number of all that are
-// deleted soon.
+// firstExpiringJobs returns the sorted names of an owner's next few jobs to expire, and the total number of jobs that
+// the owner has been warned about.
 func firstExpiringJobs(v View, workspaceID, owner string) (names []string, count int) {
 	count = instances.Count(v, "warned", workspaceID, owner)
 	for job := range instances.Scan(v, "warned", workspaceID, owner) {
@@ -180,7 +185,8 @@ func firstExpiringJobs(v View, workspaceID, owner string) (names []string, count
 	return names, count
 }
 
-// describeExpiry returns the warning about a number of jobs, of which the first is deleted at a time. names needn't be complete.
+// describeExpiry returns the warning that count jobs will be deleted, starting at from. names may list only some of
+// them.
 func describeExpiry(names []string, count int, from time.Time) string {
 	if count == 1 {
 		return fmt.Sprintf("job %s and its files, logs and results will be deleted on %s. To keep it: berth keep %[1]s",
@@ -190,25 +196,28 @@ func describeExpiry(names []string, count int, from time.Time) string {
 		"To keep a job: berth keep NAME", shortListOf(names, count), words.Time(from))
 }
 
-// expire deletes an ended job, whose files are deleted now. reason and why are for the event.
+// expire deletes a finished job and its files right away. reason and why go into the event.
 func (t retentionRules) expire(job *model.Instance, reason, why string) {
 	n := *job
 	n.ExpiresAt = t.at
 	t.instances.deleteFor(&n, reason, why)
-	t.instances.updateGang(n.ID) // now, so that the same Tick expires the logs of its ranks
+
+	// Update the gang now, so that the same Tick also expires the logs of its ranks.
+	t.instances.updateGang(n.ID)
 }
 
-// filesExpireAt returns until when the files of a job that is deleted now are kept at most.
+// filesExpireAt returns how long to keep the files of a job that is being deleted now: until the job would have
+// expired, or for one retention period if it has no expiry.
 func (t retentionRules) filesExpireAt(job *model.Instance) time.Time {
 	return cmp.Or(gangOf(t, job).ExpiresAt, t.at.Add(t.workspace(job.Workspace).Retention.Duration()))
 }
 
-// releaseFiles sets separate deletion times for the logs of a deleted job, and for the volumes that it has left on other
-// nodes.
+// releaseFiles gives a deleted job's logs, and the volumes it left on other nodes, deletion times of their own.
 func (t retentionRules) releaseFiles(job *model.Instance) {
 	for run := range runs.Scan(t, "held", job.ID) {
 		t.runs.releaseLog(run, t.filesExpireAt(job))
 	}
+
 	for v := range volumes.Scan(t, "job", job.ID) {
 		if v.Policy == model.PolicyWithJob && !v.Purging && v.Array == "" {
 			t.volumes.release(v, job)
@@ -219,11 +228,13 @@ func (t retentionRules) releaseFiles(job *model.Instance) {
 	}
 }
 
-// PruneJobs deletes ended jobs now, as the end of their retention would. Jobs that are gone already are ignored.
+// PruneJobs deletes finished jobs now, as if their retention period had ended. It ignores jobs that are already gone.
 type PruneJobs struct {
-	Workspace string    `cbor:"1,keyasint"`
-	Jobs      []string  `cbor:"2,keyasint"`          // IDs
-	EndedBy   time.Time `cbor:"3,keyasint,omitzero"` // refuse jobs that have ended after this time; zero: no limit
+	Workspace string   `cbor:"1,keyasint"`
+	Jobs      []string `cbor:"2,keyasint"` // job IDs
+	// EndedBy, if set, rejects jobs that finished after this time. It protects a job that was rerun after it was
+	// selected.
+	EndedBy time.Time `cbor:"3,keyasint,omitzero"`
 }
 
 func (c *PruneJobs) apply(t *entryTx) error {
@@ -247,6 +258,7 @@ func (c *PruneJobs) apply(t *entryTx) error {
 	return nil
 }
 
+// checkPrunable rejects a job whose files may still be wanted, because it is unfinished, was rerun, or is being kept.
 func (c *PruneJobs) checkPrunable(job *model.Instance, now time.Time) error {
 	switch {
 	case job.EndedAt.IsZero():

@@ -17,7 +17,7 @@ var nodes = &memdb.Table[model.Node]{
 	Name: "nodes",
 	Indexes: []memdb.Index[model.Node]{
 		{Name: "id", Key: func(n *model.Node) []byte { return memdb.Key(n.ID) }},
-		// due: by the time at which a Tick has something to do
+		// The due index orders nodes by when a Tick must enforce their drain deadline.
 		{Name: "due", Key: func(n *model.Node) []byte { return dueKey(nodeDueAt(n), n.ID) }},
 		{Name: "unreachable", Key: func(n *model.Node) []byte { return memdb.KeyIf(!n.Reachable, n.ID) }},
 		{Name: "lost", Key: func(n *model.Node) []byte { return dueKey(lostNodeDueAt(n), n.ID) }},
@@ -26,12 +26,12 @@ var nodes = &memdb.Table[model.Node]{
 	},
 }
 
-// UpdateNode changes the settings of a node that decide which runs may start there. Active runs go on.
+// UpdateNode changes the settings that control which runs may start on a node. Active runs aren't affected.
 type UpdateNode struct {
 	Node         string            `cbor:"1,keyasint"`
 	SetLabels    map[string]string `cbor:"2,keyasint,omitempty"`
-	RemoveLabels []string          `cbor:"3,keyasint,omitempty"` // keys
-	NoRuns       *bool             `cbor:"4,keyasint,omitempty"` // nil: unchanged
+	RemoveLabels []string          `cbor:"3,keyasint,omitempty"` // label keys
+	NoRuns       *bool             `cbor:"4,keyasint,omitempty"` // left unchanged if nil
 }
 
 func (c *UpdateNode) apply(t *entryTx) error {
@@ -62,7 +62,7 @@ func (c *UpdateNode) apply(t *entryTx) error {
 	return nil
 }
 
-// changeLabels returns the labels after the command; nil: none.
+// changeLabels returns a copy of old with the command's changes applied, or nil if no labels remain.
 func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, error) {
 	labels := map[string]string{}
 	maps.Copy(labels, old)
@@ -83,7 +83,8 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 	return labels, model.ValidateNodeLabels("set_labels", labels)
 }
 
-// describeExcluded says which runs and volumes are on a node that their instances may not use any more; empty: none.
+// describeExcluded returns a notice about the runs and instances that are on a node they may no longer use, or "" if
+// there are none.
 func describeExcluded(in memdb.Reader, n *model.Node) string {
 	var parts, names []string
 	if count := memdb.Count(runs.Scan(in, "node", n.ID), func(r *model.Run) bool { return r.Phase.IsActive() && !mayRunOn(in, r, n) }); count > 0 {
@@ -109,7 +110,7 @@ func describeExcluded(in memdb.Reader, n *model.Node) string {
 	return "node " + n.Name + ": " + strings.Join(parts, "; ")
 }
 
-// SetReachable notes whether the leader receives heartbeats from a node.
+// SetReachable records whether the leader is receiving a node's heartbeats.
 type SetReachable struct {
 	Node      string `cbor:"1,keyasint"`
 	Reachable bool   `cbor:"2,keyasint,omitempty"`
@@ -129,13 +130,13 @@ func (c *SetReachable) apply(t *entryTx) error {
 	n.Since = t.at
 	n.ModifyIndex = t.index
 	nodes.Put(t, &n)
+
 	e := model.Event{
 		Type:    "node.reachable",
 		Object:  n.ID,
 		Node:    n.ID,
 		Message: "node " + n.Name + " is reachable again",
 	}
-
 	if !c.Reachable {
 		e.Type = "node.unreachable"
 		e.Reason = model.ReasonNodeUnreachable
@@ -160,7 +161,7 @@ func isOffline(n *model.Node) bool {
 	return n != nil && !n.Reachable && !n.IsLost && n.FencedAt.IsZero()
 }
 
-// briefOutage matches resume.MaxOutage.
+// briefOutage is how long an interrupted transfer can still resume. It matches resume.MaxOutage.
 const briefOutage = 90 * time.Second
 
 // IsBrieflyAway reports whether a node is unreachable, but its transfers can still resume. n may be nil.
@@ -168,7 +169,7 @@ func IsBrieflyAway(n *model.Node, now time.Time) bool {
 	return isOffline(n) && now.Sub(n.Since) < briefOutage
 }
 
-// HasSeveralNodes reports whether the cluster has another node to which a run could fail over.
+// HasSeveralNodes reports whether the cluster has more than one node, so that runs could fail over.
 func (v View) HasSeveralNodes() bool {
 	return memdb.First(nodes.Scan(v.txn, "id")) != nodes.Last(v.txn)
 }
@@ -179,15 +180,16 @@ func (t nodeRules) put(n *model.Node) {
 	nodes.Put(t, n)
 }
 
-// restore keeps the present nodes, removed nodes and join tokens during a restore. A server
-// that joined after the snapshot is still a Raft voter, a node removed since then must stay
-// out, and a token that was used since then must not be valid again.
+// restore carries the current nodes, removed nodes and join tokens over into a restored state. A server that joined
+// after the snapshot is still a Raft voter, a node removed since then must stay out, and a token used since then must
+// not become valid again.
 func (t nodeRules) restore(present View) {
 	for current := range present.Nodes() {
 		n := *current
 		t.restorer.markUnreported(&n)
 		t.put(&n)
-		// Fenced: an operator has declared that the host is off, so the snapshot's runs there have ended.
+
+		// An operator has declared a fenced node to be off, so any runs that the snapshot shows there have ended.
 		if !n.FencedAt.IsZero() {
 			t.endRuns(&n, model.ReasonNodeFenced, "node "+n.Name+" was fenced after the restored snapshot was taken")
 		}
@@ -207,7 +209,7 @@ func (t nodeRules) restore(present View) {
 	}
 }
 
-// require returns the node that a command names.
+// require returns the node with the given ID, and records it as the object of the command's result.
 func (t nodeRules) require(id string) (*model.Node, error) {
 	n := nodes.Get(t, "id", id)
 	if n == nil {
@@ -216,10 +218,12 @@ func (t nodeRules) require(id string) (*model.Node, error) {
 		}
 		return nil, model.Errorf(model.CodeNotFound, "node %.40q not found", id).Advise("To list nodes: `berth admin node ls`")
 	}
+
 	t.result.Object = n.ID
 	return n, nil
 }
 
+// nodeName returns the name of a current or removed node, or id if the node is unknown.
 func nodeName(in memdb.Reader, id string) string {
 	if n := nodes.Get(in, "id", id); n != nil {
 		return n.Name

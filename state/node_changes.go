@@ -8,17 +8,16 @@ import (
 	"berth/model"
 )
 
-// nodeChangesSize is how many changes of nodes are in memory. A reader that is further behind must read all nodes
-// again.
+// nodeChangesSize is how many node changes are kept in memory. A reader that falls further behind must reread all
+// nodes.
 const nodeChangesSize = 4096
 
-// nodeChanges has the latest changes of nodes: of the node itself, its devices, runs or
-// volumes. With this list the scheduler reads one changed node instead of a thousand. The list
-// isn't part of the state: after a start it is empty.
+// nodeChanges is a ring buffer of recent changes to nodes and their devices, runs and volumes. It lets the scheduler
+// reread one changed node instead of a thousand. It isn't replicated, and is empty after a restart.
 type nodeChanges struct {
 	mu   sync.Mutex
 	ring [nodeChangesSize]nodeChange
-	next uint64 // number of all changes so far
+	next uint64 // total number of changes added so far
 }
 
 type nodeChange struct {
@@ -26,12 +25,13 @@ type nodeChange struct {
 	node  string
 }
 
-// add stores the changes of an entry. Call add before the commit of the entry, so that every view that contains the
-// entry finds the changes here.
+// add records the nodes that a log entry changed. Call it before committing the entry, so that every view that includes
+// the entry finds its changes here.
 func (c *nodeChanges) add(index uint64, nodes []string) {
 	if len(nodes) == 0 {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, node := range nodes {
@@ -40,8 +40,8 @@ func (c *nodeChanges) add(index uint64, nodes []string) {
 	}
 }
 
-// since returns the nodes that have changed after an index. ok is false if older changes are
-// already overwritten.
+// since returns the nodes that changed after the given log index. ok is false if some of those changes have already
+// been overwritten.
 func (c *nodeChanges) since(index uint64) (nodes []string, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,15 +63,15 @@ func (c *nodeChanges) since(index uint64) (nodes []string, ok bool) {
 	return nodes, true
 }
 
-// ChangeCursor is a position in the changes of a state, for View.ChangedNodes.
+// ChangeCursor marks how far a caller of View.ChangedNodes has read.
 type ChangeCursor struct {
 	changes *nodeChanges
 	index   uint64
 }
 
-// ChangedNodes returns the nodes that differ between this view and the view of a cursor, in
-// themselves or in their devices, runs or volumes, and the cursor of this view. It may also return
-// nodes that have changed since this view. If ok is false, any node may differ.
+// ChangedNodes returns the nodes that differ between this view and the one that the cursor came from, along with a
+// cursor for this view. A node differs if it or any of its devices, runs or volumes does. The list may also include
+// nodes that changed after this view. If ok is false, any node may differ.
 func (v View) ChangedNodes(since ChangeCursor) (nodes []string, now ChangeCursor, ok bool) {
 	now = ChangeCursor{v.db.changes, v.Index()}
 	if since.changes != now.changes {
@@ -81,7 +81,7 @@ func (v View) ChangedNodes(since ChangeCursor) (nodes []string, now ChangeCursor
 	return nodes, now, ok
 }
 
-// noteNodeChange adds the node of a row to the changed nodes of the entry.
+// noteNodeChange adds the nodes that a row belongs to to this entry's changed nodes.
 func (t *entryTx) noteNodeChange(row any) {
 	var node string
 	switch row := row.(type) {

@@ -7,9 +7,8 @@ import (
 	"berth/model"
 )
 
-// CordonNode stops the placement of new runs on a node, or allows new runs again. Runs on the node go on. Allowing new
-// runs also removes two other blocks: a fence (an operator's confirmation that no run is left on the host), and the
-// record of other nodes that gangs couldn't reach from this node (FailedPaths).
+// CordonNode stops or resumes the placement of new runs on a node. Active runs aren't affected. Uncordoning also lifts
+// a fence, and clears the record of which other nodes gangs couldn't reach from this one (FailedPaths).
 type CordonNode struct {
 	Node string `cbor:"1,keyasint"`
 	On   bool   `cbor:"2,keyasint,omitempty"`
@@ -25,7 +24,7 @@ func (c *CordonNode) apply(t *entryTx) error {
 			Advise("To cancel the drain: `berth admin node undrain %s`", old.Name)
 	}
 
-	suspended := old.CordonReason != "" // the cluster has cordoned the node, because runs fail there
+	suspended := old.CordonReason != "" // cordoned automatically, because runs kept failing there
 	liftsOtherBlocks := !c.On && (!old.FencedAt.IsZero() || len(old.FailedPaths) > 0)
 	if old.Cordoned == c.On && !suspended && !liftsOtherBlocks {
 		return nil
@@ -52,12 +51,12 @@ func (c *CordonNode) apply(t *entryTx) error {
 	return nil
 }
 
-// DrainNode empties a node. New runs go to other nodes. Runs on the node have some time to end,
-// then they are stopped and start again elsewhere if possible. Off ends the drain.
+// DrainNode empties a node. New runs go elsewhere. Active runs get some time to finish, after which they are stopped
+// and, if possible, restarted on other nodes. Off cancels the drain.
 type DrainNode struct {
 	Node    string `cbor:"1,keyasint"`
 	Off     bool   `cbor:"2,keyasint,omitempty"`
-	Seconds int64  `cbor:"3,keyasint,omitempty"` // until the runs are stopped; 0: stop them now
+	Seconds int64  `cbor:"3,keyasint,omitempty"` // how long runs get to finish; zero stops them now
 	Volumes bool   `cbor:"4,keyasint,omitempty"` // also move all volumes to other nodes
 }
 
@@ -72,7 +71,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	}
 
 	n := *old
-	n.IsDrainedForRepair = false // the drain of an operator stays after the repair
+	n.IsDrainedForRepair = false // an operator's drain outlasts a repair
 	n.DrainsVolumes = !c.Off && (c.Volumes || old.DrainsVolumes)
 	if c.Off {
 		if old.Draining {
@@ -93,6 +92,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	n.DrainDeadline = t.at.Add(time.Duration(c.Seconds) * time.Second)
 	n.DrainDeadlinePassed = false
 	t.nodes.put(&n)
+
 	until := "now"
 	if c.Seconds > 0 {
 		until = "at " + words.Time(n.DrainDeadline)
@@ -105,8 +105,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	return nil
 }
 
-// nodeDueAt returns when a Tick (the leader's command for work that is due) has to stop the runs of a drained node;
-// zero: never.
+// nodeDueAt returns when a Tick must stop the runs on a draining node, or the zero time if it doesn't have to.
 func nodeDueAt(n *model.Node) time.Time {
 	if !n.Draining || n.DrainDeadlinePassed {
 		return time.Time{}
@@ -114,12 +113,13 @@ func nodeDueAt(n *model.Node) time.Time {
 	return n.DrainDeadline
 }
 
-// enforceDrainDeadline stops the remaining runs of a drained node. The desired state of their instances stays "running", so
-// instances.afterRunEnded starts them on other nodes.
+// enforceDrainDeadline stops the remaining runs on a draining node. Their instances keep the desired state "running",
+// so instanceRules.afterRunEnded restarts them on other nodes.
 func (t nodeRules) enforceDrainDeadline(old *model.Node) {
 	n := *old
 	n.DrainDeadlinePassed = true
 	t.put(&n)
+
 	for run := range runs.Scan(t, "node", n.ID) {
 		if run.Phase.IsActive() {
 			t.runs.stop(run, model.ReasonNodeDrained, "drain deadline reached on node "+n.Name)

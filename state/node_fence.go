@@ -2,8 +2,8 @@ package state
 
 import "berth/model"
 
-// FenceNode records an operator's statement that a host is off and its runs have ended. A node whose heartbeats still
-// reach the leader can't be fenced.
+// FenceNode records an operator's assurance that a node is powered off and its runs have ended. A node can't be fenced
+// while the leader still receives its heartbeats.
 type FenceNode struct {
 	Node string `cbor:"1,keyasint"`
 }
@@ -20,7 +20,7 @@ func (c *FenceNode) apply(t *entryTx) error {
 				"`berth admin node ls` shows it as unreachable (about 10s)", old.Name)
 	}
 	if !old.FencedAt.IsZero() {
-		return nil // no run was placed there since the first fence
+		return nil // already fenced, and nothing has been placed there since
 	}
 
 	n := *old
@@ -35,8 +35,8 @@ func (c *FenceNode) apply(t *entryTx) error {
 	return nil
 }
 
-// endRuns ends all runs of a host that is or was off, and frees its devices. A device that a container without a run
-// uses (n.Orphans) stays blocked, since the container may be there again when the host is back.
+// endRuns marks all active runs on a powered-off node as lost, and frees its devices. Devices used by orphaned
+// containers stay blocked, because those containers may still be there when the node comes back.
 func (t nodeRules) endRuns(n *model.Node, reason, message string) {
 	for run := range runs.Scan(t, "node", n.ID) {
 		if run.Phase.IsActive() {
@@ -45,6 +45,7 @@ func (t nodeRules) endRuns(n *model.Node, reason, message string) {
 	}
 
 	t.books().ReleaseUnsettled(n.ID)
+
 	for old := range devices.Scan(t, "node", n.ID) {
 		d := *old
 		d.Holders = nil

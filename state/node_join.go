@@ -12,19 +12,18 @@ import (
 	"berth/state/memdb"
 )
 
-// AdmitNode adds a host to the cluster and uses a join token up. The server that the host has
-// asked proposes the command, after the host has proved that it has the private key of Key. If
-// the answer was lost and the host asks again with the same key and token, the answer is the
-// same and the token isn't used again.
+// AdmitNode adds a node to the cluster and consumes one use of a join token. The server that the node contacted
+// proposes it, once the node has proved that it holds the private key for Key. If the response is lost and the node
+// retries with the same key and token, it gets the same response, and the token isn't consumed again.
 type AdmitNode struct {
-	Token   string `cbor:"1,keyasint"` // id of the join token
-	Secret  string `cbor:"2,keyasint"` // hash of the secret that the host sent
+	Token   string `cbor:"1,keyasint"` // ID of the join token
+	Secret  string `cbor:"2,keyasint"` // hash of the secret that the node sent
 	Node    string `cbor:"3,keyasint"`
 	Name    string `cbor:"4,keyasint"`
 	Role    string `cbor:"5,keyasint"`
 	Address string `cbor:"6,keyasint,omitempty"`
-	Key     string `cbor:"7,keyasint"` // hash of the host's public key
-	// From is the IP address of the connection, as the server has seen it.
+	Key     string `cbor:"7,keyasint"` // hash of the node's public key
+	// From is the IP address that the server saw the node connect from.
 	From string `cbor:"8,keyasint,omitempty"`
 }
 
@@ -41,6 +40,8 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	}
 
 	t.nodes.removeReplaced(c.Node, c.Name)
+
+	// Record the use of the token.
 	used := *token
 	used.UsesLeft = used.UsesLeft - 1
 	used.ModifyIndex = t.index
@@ -69,16 +70,15 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	}
 
 	switch {
-	// A host that joins again as the same node keeps its labels, and the hardware that cluster admins have accepted for
-	// it. The new token adds neither.
 	case old != nil:
+		// A node that rejoins keeps its labels and the hardware that admins have accepted. The new token adds neither.
 		n = *old
 	case c.Role == model.NodeWorker:
 		n.Offers = &model.Offers{Unreported: model.AllReportParts}
 	}
 
-	// Cancel an admin's order to make this worker a server. Servers have the keys for all secrets, and a host that has
-	// only shown a worker's join token must not get them.
+	// Cancel a pending promotion to server if the key has changed. Servers hold the keys to all secrets, and a machine
+	// that has only presented a worker's join token must not get them.
 	if n.NextRole == model.NodeServer && n.Key != c.Key {
 		n.NextRole = ""
 		n.RoleProblem = "the node rejoined with a new key, so its role must be set again"
@@ -95,13 +95,13 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	return nil
 }
 
-// isRepeated reports whether the host has joined with this token before.
+// isRepeated reports whether this is a retry by a node that has already joined with this token.
 func (c *AdmitNode) isRepeated(token *model.JoinToken, old *model.Node) bool {
 	return old != nil && old.Key == c.Key && old.Role == c.Role && slices.Contains(token.Nodes, c.Node)
 }
 
-// CheckJoin returns why a host can't join at a time. A server calls CheckJoin before it proposes the command, so that
-// clients without a valid token can't fill the Raft log.
+// CheckJoin returns an error if the node can't join at the given time. Servers call it before proposing the command, so
+// that clients without a valid token can't fill the Raft log.
 func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 	token, err := findJoinToken(in, c, at)
 	if err != nil {
@@ -128,8 +128,8 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 		Advise("To create a new one: `berth admin cluster token create`")
 }
 
-// findJoinToken returns the join token of a host if the token is valid at a time. Callers
-// without the secret get no information about the token.
+// findJoinToken returns the token that the node presented, if it's valid at the given time. Callers without the secret
+// learn nothing about the token.
 func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToken, error) {
 	token := tokens.Get(in, "id", c.Token)
 	const createAnother = "To create a new one: `berth admin cluster token create`"
@@ -138,8 +138,8 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 		return nil, model.Errorf(model.CodeDenied, "invalid join token").
 			Advise("Check that you copied the whole token and that it's for this cluster. " + createAnother)
 	case !token.RevokedAt.IsZero():
-		return nil, model.Errorf(model.CodeDenied, "join token %s was revoked at %s", token.ID, words.Time(token.RevokedAt)).
-			Advise(createAnother)
+		return nil, model.Errorf(model.CodeDenied, "join token %s was revoked at %s",
+			token.ID, words.Time(token.RevokedAt)).Advise(createAnother)
 	case !token.ExpiresAt.After(at):
 		return nil, model.Errorf(model.CodeDenied, "join token %s expired at %s (cluster time is %s)", token.ID,
 			words.ExactTime(token.ExpiresAt), words.ExactTime(at)).Advise(createAnother)
@@ -154,8 +154,7 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 	return token, nil
 }
 
-// checkJoiningHost checks what a host says about itself; old is the node that already has this
-// id, or nil.
+// checkJoiningHost validates what a joining node says about itself. old is the existing node with the same ID, or nil.
 func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	if err := checkNotRemoved(in, c.Node); err != nil {
 		return err
@@ -187,11 +186,11 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	return checkNodeName(in, c.Node, c.Name)
 }
 
-// resetKey takes the place of the hash of a node's key after ResetNodeKey.
+// resetKey is stored in place of a node's key hash after ResetNodeKey.
 const resetKey = "reset"
 
-// ResetNodeKey refuses the present key of a node, and lets its host join again as the same node with a join token and
-// a new key: the host has lost its key, or somebody else may have the key.
+// ResetNodeKey revokes a node's current key, and lets the machine rejoin as the same node with a join token and a new
+// key. Use it when the key has been lost or may have been stolen.
 type ResetNodeKey struct {
 	Node string `cbor:"1,keyasint"`
 }
@@ -201,6 +200,7 @@ func (c *ResetNodeKey) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+
 	n := *old
 	n.Key = resetKey
 	t.nodes.put(&n)
@@ -208,12 +208,13 @@ func (c *ResetNodeKey) apply(t *entryTx) error {
 	return nil
 }
 
-// checkNodeName refuses a name that could mean another node. Operators name nodes by name or id,
-// so a node can't have the id of another node as its name, nor the reverse.
+// checkNodeName rejects a name that could refer to another node. Operators refer to nodes by name or ID, so one node's
+// name must not match another's ID either.
 func checkNodeName(in memdb.Reader, node, name string) error {
 	if err := model.ValidateNodeName("name", name); err != nil {
 		return err
 	}
+
 	for n := range nodes.Scan(in, "id") {
 		if n.ID != node && (strings.EqualFold(n.Name, name) || strings.EqualFold(n.ID, name) || strings.EqualFold(n.Name, node)) {
 			return model.Errorf(model.CodeExists, "node %s already exists (ID %s)", n.Name, n.ID).
@@ -223,8 +224,8 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 	return nil
 }
 
-// chooseName returns the name that a node gets when it asks for the name "wanted". A worker keeps the name with which
-// it joined. A server may take any free name.
+// chooseName returns the name to give a node that asks for wanted. A worker keeps the name it joined with. A server can
+// take any free name.
 func (t nodeRules) chooseName(n *model.Node, wanted string) string {
 	fixed := n.Role == model.NodeWorker && n.Name != ""
 	if wanted == n.Name || fixed || checkNodeName(t, n.ID, wanted) != nil {
@@ -233,14 +234,14 @@ func (t nodeRules) chooseName(n *model.Node, wanted string) string {
 	return wanted
 }
 
-// IdentifyNode stores what a server says about itself. AdmitNode isn't enough: the first server of a cluster never
-// joins, and the address of a server may change.
+// IdentifyNode stores what a server says about itself. AdmitNode isn't enough, because a cluster's first server never
+// joins, and a server's address may change.
 type IdentifyNode struct {
 	Node    string `cbor:"1,keyasint"`
-	Name    string `cbor:"2,keyasint,omitempty"` // empty: unchanged
+	Name    string `cbor:"2,keyasint,omitempty"` // left unchanged if empty
 	Role    string `cbor:"3,keyasint"`
-	Address string `cbor:"4,keyasint,omitempty"` // empty: other nodes can't connect to the server
-	Key     string `cbor:"5,keyasint,omitempty"` // empty: unchanged
+	Address string `cbor:"4,keyasint,omitempty"` // empty if other nodes can't connect to the server
+	Key     string `cbor:"5,keyasint,omitempty"` // left unchanged if empty
 }
 
 func (c *IdentifyNode) apply(t *entryTx) error {
@@ -284,11 +285,11 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 	}
 
 	t.nodes.put(&n)
+
 	at := "with no reachable address"
 	if n.Address != "" {
 		at = "at " + n.Address
 	}
-
 	t.addEventOf("node.identified", &n, "", "node "+n.Name+" registered as a "+n.Role+" "+at)
 	return nil
 }

@@ -11,20 +11,20 @@ import (
 	"berth/state/memdb"
 )
 
-// tokens has the join tokens. Invalid tokens stay for a while, so that their users are told why
-// they were refused.
+// tokens holds the join tokens. Invalid ones are kept for a while, so that anyone who tries one can be told why it was
+// rejected.
 var tokens = memdb.NewTable("tokens", func(j *model.JoinToken) []byte { return memdb.Key(j.ID) })
 
 // tokenRetention is how long an expired join token is stored.
 const tokenRetention = 30 * 24 * time.Hour
 
-// CreateToken creates a join token. The state gets only a hash of the secret.
+// CreateToken creates a join token. Only a hash of its secret is stored.
 type CreateToken struct {
 	ID         string            `cbor:"1,keyasint"`
 	Role       string            `cbor:"2,keyasint"`
 	Hash       string            `cbor:"3,keyasint"`
-	Uses       int               `cbor:"4,keyasint,omitempty"` // 0: model.DefaultJoinTokenUses
-	TTLSeconds int64             `cbor:"5,keyasint,omitempty"` // 0: model.DefaultJoinTokenTTL
+	Uses       int               `cbor:"4,keyasint,omitempty"` // defaults to model.DefaultJoinTokenUses
+	TTLSeconds int64             `cbor:"5,keyasint,omitempty"` // defaults to model.DefaultJoinTokenTTL
 	Labels     map[string]string `cbor:"530,keyasint,omitempty"`
 	NoRuns     bool              `cbor:"531,keyasint,omitempty"`
 }
@@ -79,7 +79,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 	return nil
 }
 
-// RevokeToken makes a join token invalid. Nodes that joined with the token stay.
+// RevokeToken invalidates a join token. Nodes that joined with it stay in the cluster.
 type RevokeToken struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -90,6 +90,7 @@ func (c *RevokeToken) apply(t *entryTx) error {
 		return model.Errorf(model.CodeNotFound, "join token %.40q not found", c.ID).
 			Advise("To list tokens: `berth admin cluster token ls`")
 	}
+
 	t.result.Object = old.ID
 	if old.RevokedAt.IsZero() {
 		t.nodes.revokeToken(old)
@@ -105,8 +106,8 @@ func (t nodeRules) revokeToken(old *model.JoinToken) {
 	t.addEventOf("token.revoked", &n, "", "join token "+n.ID+" revoked by "+t.env.Principal)
 }
 
-// revokeTokens revokes each join token for which isRevoked is true, and returns the number of revoked
-// tokens. Tokens that are used up are revoked too, because their hosts can repeat the join.
+// revokeTokens revokes the join tokens that satisfy match, and returns how many it revoked. That includes tokens with
+// no uses left, because the nodes that used them can still repeat their join.
 func (t nodeRules) revokeTokens(isRevoked func(*model.JoinToken) bool) (count int) {
 	for j := range tokens.Scan(t, "id") {
 		if j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at) && isRevoked(j) {
@@ -117,8 +118,8 @@ func (t nodeRules) revokeTokens(isRevoked func(*model.JoinToken) bool) (count in
 	return count
 }
 
-// Token returns a join token, also an invalid one; nil when there is none.
+// Token returns the join token with the given ID, even if it's no longer valid, or nil if there is none.
 func (v View) Token(id string) *model.JoinToken { return tokens.Get(v.txn, "id", id) }
 
-// Tokens returns all join tokens by id, also invalid ones.
+// Tokens returns all join tokens in ID order, including invalid ones.
 func (v View) Tokens() iter.Seq[*model.JoinToken] { return tokens.Scan(v.txn, "id") }

@@ -11,8 +11,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A lost node is a fenced node whose disk isn't expected back. Each of its instances continues from its last backup at its
-// next start. Nothing is deleted: a node that does come back keeps the volumes that weren't replaced, and offers the others.
+// A lost node is a fenced node whose disk isn't expected back. Each of its instances continues from its latest backup
+// the next time it starts. Nothing is deleted, in case the node does come back. It then keeps the volumes that weren't
+// replaced, and offers the others to their owners.
 
 // RestoreNode declares an unreachable or removed node lost.
 type RestoreNode struct {
@@ -37,8 +38,9 @@ func (c *RestoreNode) apply(t *entryTx) error {
 	return nil
 }
 
-// lose marks all nodes before it ends any run, because the end of a run may restart a whole gang.
+// lose marks nodes as lost, ends their runs, and lets pending runs continue from backups.
 func (t nodeRules) lose(ids []string, trustsBackups bool) {
+	// Mark all the nodes before ending any run, because ending a run may restart a whole gang.
 	for _, id := range ids {
 		if old := nodes.Get(t, "id", id); old != nil && !old.IsLost {
 			n := *old
@@ -64,9 +66,11 @@ func (t nodeRules) lose(ids []string, trustsBackups bool) {
 	t.volumes.continuePendingRuns()
 }
 
+// trustBackups allows servers to restore a volume's backups even though a worker made them. That includes the backup
+// that the volume was itself restored from.
 func (t volumeRules) trustBackups(v *model.Volume) {
 	all := slices.Collect(t.view().Backups(v.ID))
-	if origin := backups.Get(t, "id", v.RestoredFrom); origin != nil { // the volume had these files
+	if origin := backups.Get(t, "id", v.RestoredFrom); origin != nil {
 		all = append(all, origin)
 	}
 	for _, c := range all {
@@ -83,7 +87,7 @@ func isNodeLost(in memdb.Reader, id string) bool {
 	return cmp.Or(removedNodes.Get(in, "id", id), &removedNode{}).IsLost
 }
 
-// awaitsLostNode reports whether a run is pending, and its volume is on a lost node.
+// awaitsLostNode reports whether a run is pending and its volume is on a lost node.
 func awaitsLostNode(in memdb.Reader, run *model.Run) bool {
 	if run.Phase != model.PhasePending {
 		return false
@@ -98,8 +102,8 @@ func (t volumeRules) continuePendingRuns() {
 	}
 }
 
-// continueFromBackup lets a pending run start from the last backup if its volume is on a lost node. A job with a volume
-// of its own is left to nextResume.
+// continueFromBackup makes a pending run start from the latest backup if its volume is on a lost node. A job whose
+// volume was created for it is handled by nextResume instead.
 func (t volumeRules) continueFromBackup(run *model.Run) {
 	if !awaitsLostNode(t, run) || whyVolumeIsLeft(t, run) != "" || run.Group != "" {
 		return
@@ -119,8 +123,8 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 	t.addEventOf("instance.restored", &inst, "", message)
 }
 
-// BackupToContinueFrom returns the backup with the latest files of a volume, or nil. Until a restored volume has a backup, the one that it came from counts,
-// unless the volume was transferred.
+// BackupToContinueFrom returns the backup with a volume's most recent files, or nil. A restored volume with no backup
+// of its own falls back to the one it was restored from, unless that now belongs to a different owner.
 func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 	isAvailable := func(b *model.Backup) bool { return b.IsUsable() && !isNodeLost(in, b.Target) }
 	if own := newestBackup(in, v.Subject(), isAvailable); own != nil {
@@ -134,15 +138,16 @@ func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 	return nil
 }
 
-// noteReturn ends the loss of a node that has reported. The caller writes n.
+// noteReturn clears the lost flag of a node that has reported again. The caller must write n.
 func noteReturn(n *model.Node) {
-	if n.IsLost && n.Reason == reasonRestored { // only the end of a wait has fenced it, and it isn't ready yet
+	// If the node hasn't been ready since a restore, it was only fenced because the wait for it timed out.
+	if n.IsLost && n.Reason == reasonRestored {
 		n.FencedAt = time.Time{}
 	}
 	n.IsLost = false
 }
 
-// lostNodeDueAt returns when a Tick removes a node; zero: never.
+// lostNodeDueAt returns when a Tick must remove a lost node, or the zero time if the node isn't lost or is reachable.
 func lostNodeDueAt(n *model.Node) time.Time {
 	if !n.IsLost || n.Reachable {
 		return time.Time{}
@@ -155,11 +160,12 @@ func (t nodeRules) removeLost(n *model.Node) {
 	t.addEventOf("node.removed", n, "", "lost node "+n.Name+" removed from the cluster")
 }
 
-// isReplacedBy reports whether a new node takes the place of a lost node, and so may have its GPUs.
+// isReplacedBy reports whether a new node with this ID and name replaces a lost node, and so may have the same GPUs.
 func isReplacedBy(lost *model.Node, id, name string) bool {
 	return lost.IsLost && !lost.Reachable && lost.ID != id && strings.EqualFold(lost.Name, name)
 }
 
+// removeReplaced removes any lost node that a new node with this ID and name replaces.
 func (t nodeRules) removeReplaced(id, name string) {
 	for n := range nodes.Scan(t, "id") {
 		if isReplacedBy(n, id, name) {
@@ -168,7 +174,7 @@ func (t nodeRules) removeReplaced(id, name string) {
 	}
 }
 
-// RemovedNodeID returns the id of the latest removed node with a name or an id; empty: there is none.
+// RemovedNodeID returns the ID of the most recently removed node whose name or ID is ref, or "" if there is none.
 func (v View) RemovedNodeID(ref string) string {
 	all := slices.Collect(memdb.Filter(removedNodes.Scan(v, "id"), func(d *removedNode) bool { return d.Node == ref || d.Name == ref }))
 	if len(all) == 0 {
@@ -177,7 +183,8 @@ func (v View) RemovedNodeID(ref string) string {
 	return slices.MaxFunc(all, func(a, b *removedNode) int { return a.At.Compare(b.At) }).Node
 }
 
-// WhyServersRefuse is ServerRefusesDisk for an instance. If the worker is gone, it names the decision about only that node.
+// WhyServersRefuse explains why a server won't accept an instance's files from a worker. That's normally
+// ServerRefusesDisk. If the worker is gone, it instead names the command that trusts just that worker's backups.
 func WhyServersRefuse(in memdb.Reader, inst *model.Instance) string {
 	v := volumes.Get(in, "id", inst.Volume)
 	if c := backups.Get(in, "id", inst.FromBackup); c != nil {

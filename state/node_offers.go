@@ -10,14 +10,14 @@ import (
 	"berth/state/fit"
 )
 
-// A node gets the secrets of its runs, so a compromised worker could attract secrets by reporting hardware that it doesn't
-// have. Each piece of hardware and each setting that lets more runs fit is therefore only an "offer". An offer waits until
-// a cluster admin or the policy AutoAccept accepts it. Runs use only accepted offers.
+// A node receives the secrets of its runs, so a compromised worker could attract secrets by reporting hardware that it
+// doesn't have. Any hardware or setting that lets more runs fit is therefore only an "offer". Runs can't use it until
+// a cluster admin or the AutoAccept policy has accepted it.
 
 // AcceptNode lets runs use the new or changed hardware of a worker.
 type AcceptNode struct {
 	Node string `cbor:"1,keyasint"`
-	// IfIndex is the WaitingIndex of the offers that the caller has seen; 0: any offers.
+	// IfIndex is the WaitingIndex of the offers that the caller reviewed. If it is zero, any offers are accepted.
 	IfIndex uint64 `cbor:"2,keyasint,omitempty"`
 }
 
@@ -30,11 +30,12 @@ func (c *AcceptNode) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't accept hardware on node %s: it has changed since you reviewed it", n.Name).
 			Advise("To review it: `berth admin node get %s`", n.Name)
 	}
+
 	t.nodes.acceptOffers(n, "by "+t.env.Principal)
 	return nil
 }
 
-// acceptOffers accepts all waiting offers of a worker. by says in the event who has accepted them.
+// acceptOffers accepts all of a worker's waiting offers. by goes into the event, as in "by alice" or "automatically".
 func (t nodeRules) acceptOffers(n *model.Node, by string) {
 	t.addAcceptedEvent(n, by, n.Offers.Waiting)
 	t.storeOffers(n, *n.Offers, model.AllReportParts)
@@ -45,7 +46,8 @@ func (t nodeRules) addAcceptedEvent(n *model.Node, by string, offers []model.Off
 		fmt.Sprintf("hardware on node %s accepted %s: %s", n.Name, by, shortList(model.DescribeOffers(offers))))
 }
 
-// reviewOffers compares a worker with its accepted offers, after the report was applied to the node and its devices.
+// reviewOffers compares what a worker has reported with its accepted offers. Call it after applying the report to the
+// node and its devices.
 func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	// A report with only the readiness counts too: a restore brings back old rows of devices, and the node gets runs
 	// again after such a report.
@@ -63,8 +65,8 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		offers.Shares = n.Shares
 	}
 
-	// The hardware with which a worker joins is accepted automatically. It arrives in parts, such as the GPUs and the
-	// shared directories. A worker could hold a part back to get later hardware accepted. So each part is accepted in
+	// The hardware that a worker joins with is accepted automatically. It is reported in parts, such as the GPUs and
+	// the shared directories, and a worker could hold one back to get later hardware accepted. So each part is accepted
 	// this way only once, within JoiningTime, and only until the worker is ready.
 	var first model.ReportParts
 	if policy != model.AutoAcceptNever && !t.at.After(n.CreatedAt.Add(model.JoiningTime)) {
@@ -92,8 +94,8 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	}
 }
 
-// storeOffers accepts the offers from some parts of a worker's reports. Then storeOffers writes the node and its devices
-// so that runs fit only on accepted hardware, and returns the new row of the node.
+// storeOffers accepts the offers that come from the report parts in accept. It then writes the node and its devices so
+// that runs fit only on accepted hardware, and returns the updated node.
 func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept model.ReportParts) *model.Node {
 	n, own := *old, slices.Collect(devices.Scan(t, "node", old.ID))
 	present := fit.OffersOf(offers.Facts, offers.Shares, own)
@@ -125,12 +127,13 @@ func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept mode
 	return &n
 }
 
-// revokeGPU ends the acceptance of a GPU that has left its node for good.
+// revokeGPU removes the accepted offers for a GPU that has left its node for good.
 func (t nodeRules) revokeGPU(d *gpu.Device) {
 	old := nodes.Get(t, "id", d.Node)
 	if old.Offers == nil {
 		return
 	}
+
 	n := *old
 	offers := *old.Offers
 	offers.Accepted = slices.DeleteFunc(slices.Clone(offers.Accepted), func(o model.Offer) bool { return o.GPU == d.UUID })

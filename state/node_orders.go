@@ -6,12 +6,12 @@ import (
 	"berth/state/billing"
 )
 
-// NodeOrders returns what a node has to do apart from its runs.
+// NodeOrders returns everything that a node must do other than its runs.
 func (v View) NodeOrders(node string) model.NodeOrders {
 	orders := model.NodeOrders{ClearedDevices: map[string]gpu.Epoch{}, TestOrders: map[string]gpu.TestOrder{}}
 	orders.RepairOrders = map[string]gpu.RepairOrder{}
 	for d := range v.NodeDevices(node) {
-		// Cleared is the log position of the latest "berth admin device clear", which ends the past faults of a device.
+		// Cleared is the log position of the latest "berth admin device clear", which dismisses earlier faults.
 		if d.Cleared != (gpu.Epoch{}) {
 			orders.ClearedDevices[d.UUID] = d.Cleared
 		}
@@ -29,7 +29,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		orders.UnsettledRuns = append(orders.UnsettledRuns, m.Run)
 	}
 
-	// Orphans are containers that belong to no run. An operator orders their end with "berth admin node reap".
+	// These are the orphaned containers that an operator has asked to kill with "berth admin node reap".
 	for r := range reapOrders.Scan(v, "id", node) {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}
@@ -62,7 +62,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 	return orders
 }
 
-// isPinnedOn reports whether an instance that may start on a node needs the image with this digest.
+// isPinnedOn reports whether an instance that could start on the node needs the image with this digest.
 func (v View) isPinnedOn(node, digest string) bool {
 	for inst := range instances.Scan(v, "image", digest) {
 		if volume := v.Volume(inst.Volume); volume == nil && !inst.IsGang() || volume != nil && volume.Node == node {

@@ -10,15 +10,16 @@ import (
 	"berth/state/memdb"
 )
 
-// AdoptOrphan makes an orphan the latest run of its instance again. An orphan is a container whose run the cluster
-// doesn't know, for example after a restore from a backup. It is quarantined: it keeps running until an operator decides.
-// The container keeps its process, its devices and its data. The run counts for limits and budgets from this log entry
-// on.
+// AdoptOrphan makes an orphan its instance's latest run again. An orphan is a container whose run the cluster doesn't
+// know about, for example after a restore. It is quarantined, which means that it keeps running until an operator
+// decides what to do with it.
+//
+// An adopted container keeps its process, devices and data. Its run counts toward limits and budgets from this log
+// entry on.
 type AdoptOrphan struct {
 	Node      string `cbor:"1,keyasint"`
 	Container string `cbor:"2,keyasint"`
-	// Stamp is the time of the node's latest heartbeat on the node's boot clock. The time that the process ran before
-	// Stamp isn't charged.
+	// Stamp is the time of the node's latest heartbeat, on the node's boot clock. Run time before that isn't charged.
 	Stamp *model.BootTimestamp `cbor:"3,keyasint,omitempty"`
 }
 
@@ -84,8 +85,8 @@ func (t orphanRules) require(n *model.Node, container string) (*model.Orphan, er
 	return &n.Orphans[i], nil
 }
 
-// instanceToAdopt returns the instance that a quarantined container belongs to, or why the
-// container can't be its run. A pending run of the instance is ended.
+// instanceToAdopt returns the instance that a quarantined container belongs to, or an error if the container can't
+// become its run. If the instance has a pending run, it ends that run.
 func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Instance, error) {
 	refuse := func(code model.Code, format string, args ...any) (*model.Instance, error) {
 		return nil, model.Errorf(code, "can't adopt container %s: %s", o.Container, fmt.Sprintf(format, args...))
@@ -124,8 +125,8 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	return instances.Get(t, "id", inst.ID), nil
 }
 
-// mismatch returns how the volume or the devices of a container differ from what a run of its
-// instance would have; empty: they don't.
+// mismatch describes how a container's volume or devices differ from what its instance requests, or returns "" if they
+// match.
 func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) string {
 	r := &run.Resources
 	volume := VolumeOf(t, run)
@@ -149,21 +150,22 @@ func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) str
 	return ""
 }
 
-// remove deletes a container from the quarantine, so that its devices are free for runs.
+// remove takes an adopted container out of quarantine, which unblocks its devices.
 func (t orphanRules) remove(old *model.Node, o *model.Orphan) {
 	n := *old
 	n.Orphans = slices.DeleteFunc(slices.Clone(old.Orphans), func(x model.Orphan) bool { return x.Container == o.Container })
 	n.ModifyIndex = t.index
 	nodes.Put(t, &n)
+
 	t.devices.setBlocked(n.ID, n.Orphans)
 	t.addEventOf("node.adopted", &n, "", "quarantined container "+o.Container+" on node "+n.Name+" adopted by "+t.env.Principal)
 }
 
-// reapOrders has the commands that the nodes have not carried out yet.
+// reapOrders holds the ReapOrphan commands that nodes haven't carried out yet.
 var reapOrders = memdb.NewTable("reaps", func(r *ReapOrphan) []byte { return memdb.Key(r.Node, r.Container) })
 
-// ReapOrphan tells a node to end a quarantined container. The order is deleted when the node
-// reports that the container is gone.
+// ReapOrphan tells a node to kill a quarantined container. The request is kept until the node reports that the
+// container is gone.
 type ReapOrphan struct {
 	Node      string `cbor:"1,keyasint"`
 	Container string `cbor:"2,keyasint"`
@@ -186,7 +188,7 @@ func (c *ReapOrphan) apply(t *entryTx) error {
 	return nil
 }
 
-// pruneReapOrders deletes the orders for containers that the node doesn't have any more.
+// pruneReapOrders deletes the reap requests for containers that are no longer on the node.
 func (t orphanRules) pruneReapOrders(n *model.Node) {
 	for r := range reapOrders.Scan(t, "id", n.ID) {
 		if !slices.ContainsFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == r.Container }) {
@@ -196,8 +198,8 @@ func (t orphanRules) pruneReapOrders(n *model.Node) {
 	}
 }
 
-// setBlocked marks the devices that quarantined containers use. The order in which a node
-// reports devices and containers doesn't matter.
+// setBlocked marks the node's devices that quarantined containers are using, and unmarks the rest. It doesn't matter
+// whether the node reports its devices or its containers first.
 func (t deviceRules) setBlocked(node string, orphans []model.Orphan) {
 	by := map[string]string{}
 	for _, o := range orphans {

@@ -13,11 +13,11 @@ import (
 	"berth/state/memdb"
 )
 
-// A pool is the nodes with the same value of the label pool. A pool that any workspace lists in Workspace.Pools is
-// closed: only the workspaces that list it start runs there. In this list, label.Open stands for all nodes outside of
-// closed pools.
+// A pool is the set of nodes that have the same value for the label "pool". Once any workspace lists a pool in
+// Workspace.Pools, the pool is closed: only the workspaces that list it can start runs there. In that list, label.Open
+// stands for all nodes that aren't in a closed pool.
 
-// NodeRuleOf returns which nodes a run of a workspace may use. An unknown workspace has no pools.
+// NodeRuleOf returns the rule for which nodes a workspace's run may use. An unknown workspace has no pools.
 func NodeRuleOf(in memdb.Reader, workspace string, r *model.Resources) fit.NodeRule {
 	var pools []string
 	if w := workspaces.Get(in, "id", workspace); w != nil {
@@ -30,20 +30,22 @@ func mayRunOn(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	return NodeRuleOf(in, run.Workspace, &run.Resources).Allows(node)
 }
 
-// closedPools returns the sorted pools that workspaces name. Of the workspaces with equal pools, closedPools reads only one.
+// closedPools returns the pools that any workspace lists, sorted.
 func closedPools(in memdb.Reader) (pools []string) {
+	// Many workspaces can have the same list of pools, so read just one workspace for each distinct list.
 	w := memdb.First(workspaces.Scan(in, "pools"))
 	for w != nil {
 		pools = append(pools, w.Pools...)
 		nextKey := strings.Join(w.Pools, ",") + " " // sorts just after all workspaces with these pools
 		w = memdb.First(workspaces.ScanFrom(in, "pools", nextKey))
 	}
+
 	slices.Sort(pools)
 	return slices.DeleteFunc(slices.Compact(pools), func(pool string) bool { return pool == label.Open })
 }
 
-// changePools gives a workspace other pools. An unchanged value needs no permission, so a client can send the answer of a
-// GET back.
+// changePools sets a workspace's pools, unless wanted is nil. Leaving them unchanged needs no permission, so that a
+// client can send back what it has read.
 func (t workspaceRules) changePools(w *model.Workspace, wanted *[]string) error {
 	if wanted == nil {
 		return nil
@@ -61,7 +63,8 @@ func (t workspaceRules) changePools(w *model.Workspace, wanted *[]string) error 
 	return nil
 }
 
-// describePoolChange names the effects of new pools of a workspace that an operator may not expect; empty: none.
+// describePoolChange describes the effects of a workspace's new pools that an operator might not expect, or returns ""
+// if there are none.
 func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
 	var all []fit.NodeSettings
 	for n := range nodes.Scan(in, "id") {
@@ -89,7 +92,8 @@ func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
 	return strings.Join(parts, "; ")
 }
 
-// openedPools returns the pools that are open after the change of a workspace. old is the row before the change.
+// openedPools returns the pools that a workspace used to list and that no workspace lists now. old is the workspace
+// before the change.
 func openedPools(in memdb.Reader, old *model.Workspace) []string {
 	closed := closedPools(in)
 	return slices.DeleteFunc(slices.Clone(old.Pools), func(pool string) bool { return pool == label.Open || slices.Contains(closed, pool) })
@@ -99,7 +103,8 @@ func describeOpenedPool(pool string) string {
 	return fmt.Sprintf("pool %s is now open to all workspaces", pool)
 }
 
-// releasePools is called after a workspace was archived. Only a cluster admin may open a pool to all workspaces this way.
+// releasePools reports the pools that archiving a workspace has opened to everyone. It fails if there are any and the
+// caller isn't a cluster admin. Call it after writing the archived workspace.
 func (t workspaceRules) releasePools(old *model.Workspace) error {
 	var parts []string
 	for _, pool := range openedPools(t, old) {
@@ -113,9 +118,8 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 	return nil
 }
 
-// checkGuaranteeInPools refuses the number of GPUs that is guaranteed to a workspace if the nodes that the workspace may
-// use have too few GPUs. The guarantees of the workspaces that can use no other nodes count too. w may differ from the
-// row of the workspace.
+// checkGuaranteeInPools rejects a workspace's GPU guarantee if the nodes it may use have too few GPUs to cover it. w
+// doesn't have to be stored yet.
 func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 	closed := closedPools(in)
 	others := int64(0)
@@ -134,7 +138,7 @@ func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 	return nil
 }
 
-// countGPUs counts the whole GPUs of some nodes.
+// countGPUs counts the whole GPUs on the nodes that satisfy match.
 func countGPUs(in memdb.Reader, isCounted func(*model.Node) bool) (n int64) {
 	for node := range memdb.Filter(nodes.Scan(in, "id"), isCounted) {
 		n += int64(memdb.Count(devices.Scan(in, "node", node.ID), IsWholeGPU))

@@ -8,8 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// RemoveNode removes a node from the cluster for good. The node must have no runs. Its volumes
-// are lost with the node if the caller allows that.
+// RemoveNode removes a node from the cluster for good. The node must have no runs. If removing it would lose data, the
+// caller must set LoseVolumes.
 type RemoveNode struct {
 	Node        string `cbor:"1,keyasint"`
 	LoseVolumes bool   `cbor:"2,keyasint,omitempty"`
@@ -23,16 +23,18 @@ func (c *RemoveNode) apply(t *entryTx) error {
 	if err := t.nodes.checkRemoval(n, c.LoseVolumes); err != nil {
 		return err
 	}
+
 	t.nodes.drop(n)
 	t.addEventOf("node.removed", n, "", "node "+n.Name+" removed from the cluster by "+t.env.Principal)
 	return nil
 }
 
-// drop deletes a node without active runs, its devices and its volumes, and refuses its id from
-// now on.
+// drop deletes a node and its devices, gives up its volumes, and bars its ID from being used again. The node must have
+// no active runs.
 func (t nodeRules) drop(n *model.Node) {
 	t.forgetStore(n.ID)
 	t.runs.settleAll(n.ID)
+
 	for v := range volumes.Scan(t, "incoming") {
 		if v.Node == n.ID {
 			t.volumes.cancelMove(v, "the node was removed from the cluster")
@@ -58,7 +60,7 @@ func (t nodeRules) drop(n *model.Node) {
 	removedNodes.Put(t, &removedNode{Node: n.ID, Name: n.Name, At: t.at, IsLost: n.IsLost})
 }
 
-// checkRemoval returns what prevents the removal of a node, and how to solve that.
+// checkRemoval returns an error, with advice, if the node can't be removed.
 func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	if isStayingServer(n) && memdb.Count(nodes.Scan(t, "id"), isStayingServer) == 1 {
 		return model.Errorf(model.CodeConflict, "can't remove node %s: it's the only server", n.Name).
@@ -78,6 +80,7 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 			Advise("Wait until `berth admin device ls` shows them as free, or power off the node and fence it")
 	}
 
+	// Removing a node loses the data on it, so the operator has to agree to that explicitly.
 	if loseVolumes {
 		return nil
 	}
@@ -96,8 +99,7 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	return nil
 }
 
-// describeOn returns the volumes with data on a node, also those that no instance uses any more, by the names of their
-// instances and with their sizes.
+// describeOn lists the name and size of each volume that has data on a node, including detached volumes.
 func (t volumeRules) describeOn(node string) (all []string) {
 	for v := range volumes.Scan(t, "node", node) {
 		if v.OnDisk {
@@ -107,10 +109,7 @@ func (t volumeRules) describeOn(node string) (all []string) {
 	return all
 }
 
-// drop deals with a volume whose node is removed. If an instance has its data on the volume,
-// the volume is marked as lost and the instance waits for a decision of its owner. A volume with backups
-// stays as lost too, because its owner and its storage policy apply to the backups. So does the volume of an array's
-// member, so that a download of the results names the loss. Other volumes are deleted.
+// drop handles a volume whose node is being removed. It either marks the volume as lost or deletes its row.
 func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 	t.cancelOpenBackup(v.Subject())
 	if v.KeepsBackups() {
@@ -122,6 +121,7 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 		n := *v
 		n.AwaitsMember, n.TrimIndex = false, 0 // a member that starts again gets a new volume
 		if n.AwaitsNode {
+			// The node isn't coming back, so the retention period starts now.
 			n.AwaitsNode = false
 			n.PurgeAt, _ = model.PurgeTime(n.Policy, t.at)
 		}
@@ -147,12 +147,12 @@ type removedNode struct {
 	Node   string    `cbor:"1,keyasint"`
 	Name   string    `cbor:"2,keyasint,omitempty"`
 	At     time.Time `cbor:"3,keyasint"`
-	IsLost bool      `cbor:"710,keyasint,omitempty"` // as in model.Node
+	IsLost bool      `cbor:"710,keyasint,omitempty"` // copied from model.Node.IsLost
 }
 
 var removedNodes = memdb.NewTable("departures", func(d *removedNode) []byte { return memdb.Key(d.Node) })
 
-// checkNotRemoved refuses the id of a removed node.
+// checkNotRemoved rejects the ID of a removed node.
 func checkNotRemoved(in memdb.Reader, node string) error {
 	d := removedNodes.Get(in, "id", node)
 	if d == nil {

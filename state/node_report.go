@@ -9,15 +9,14 @@ import (
 	"berth/model"
 )
 
-// Reports can arrive out of order. Report.Stamp orders them: the boot id of the host, and the time since this boot. A
-// report is "late" if a newer report of the same boot was applied before.
+// Reports can arrive out of order. They are ordered by Report.Stamp, which holds the node's boot ID and the time since
+// that boot. A report is "late" if a newer one from the same boot has already been applied.
 
-// maxPastBoots is how many earlier boot ids of a node are stored, to recognise late reports.
+// maxPastBoots is how many of a node's earlier boot IDs are stored, so that reports from those boots can be rejected.
 const maxPastBoots = 8
 
-// Report is a message of a node's agent about the host, its devices, runs and volumes. A report
-// may be applied twice. Parts about another node, or about an earlier placement, change
-// nothing.
+// Report is an update from a node's agent about the node and its devices, runs and volumes. It is safe to apply twice.
+// Anything it says about another node or an earlier placement is ignored.
 type Report struct {
 	model.Report `cbor:"1,keyasint"`
 }
@@ -31,10 +30,10 @@ func (c *Report) apply(t *entryTx) error {
 	}
 
 	t.runs.applyFinalTimes(&c.Report)
+
 	old := nodes.Get(t, "id", c.Node)
 	if old != nil && slices.Contains(old.PastBoots, c.Stamp.BootID) {
-		// A report of an earlier boot would look like a reboot, and would free the devices of
-		// active runs.
+		// A report from an earlier boot would look like a reboot, and would free the devices of active runs.
 		return model.Errorf(model.CodeConflict, "stale report from previous boot %s of node %s (current boot is %s)",
 			c.Stamp.BootID, c.Node, old.Stamp.BootID)
 	}
@@ -47,7 +46,6 @@ func (c *Report) apply(t *entryTx) error {
 				t.runs.applyGPUMemory(c.Node, &(*c.GPUMemory)[i])
 			}
 		}
-
 		if c.Idle != nil {
 			for i := range *c.Idle {
 				t.runs.applyIdle(c.Node, &(*c.Idle)[i])
@@ -55,12 +53,11 @@ func (c *Report) apply(t *entryTx) error {
 		}
 	}
 
-	// The following parts are applied even if a newer report was applied before, since the node may send them only
-	// once. A part about a run is ignored if its epoch, which identifies the placement, isn't the current one.
+	// The remaining parts apply even if the report is late, because the node may send them only once. Anything about a
+	// run is ignored unless its epoch matches the run's current placement.
 	for i := range c.ProgramErrors {
 		t.runs.applyProgramError(c.Node, &c.ProgramErrors[i])
 	}
-
 	for i := range c.Runs {
 		t.runs.applyReport(c.Node, &c.Runs[i], late)
 	}
@@ -69,11 +66,9 @@ func (c *Report) apply(t *entryTx) error {
 	for i := range c.Released {
 		t.devices.release(c.Node, &c.Released[i])
 	}
-
 	for i := range c.Volumes {
 		t.volumes.applyReport(c.Node, &c.Volumes[i], late)
 	}
-
 	for _, id := range c.Expired {
 		t.runs.markLogDeleted(c.Node, id)
 	}
@@ -82,12 +77,13 @@ func (c *Report) apply(t *entryTx) error {
 	return nil
 }
 
-// applyFinalTimes applies what a node knows about runs that are over. After a reboot, that must come before the rest of
-// the report, which declares all active runs lost: a job may have finished while the node was cut off.
+// applyFinalTimes applies what a node reports about runs that have already ended. After a reboot, this must come before
+// the rest of the report, which marks all active runs as lost. A job may have finished while the node was unreachable.
 func (t runRules) applyFinalTimes(r *model.Report) {
 	for _, lifetime := range r.Lifetimes {
 		t.applyLifetime(r.Node, lifetime)
 	}
+
 	for i := range r.Runs {
 		if r.Runs[i].IsFromEarlierBoot && cmp.Or(runs.Get(t, "id", r.Runs[i].Run), &model.Run{}).Kind == model.KindJob {
 			t.applyReport(r.Node, &r.Runs[i], false)
@@ -95,7 +91,7 @@ func (t runRules) applyFinalTimes(r *model.Report) {
 	}
 }
 
-// applyHostReport applies the parts of a report about the node and its devices.
+// applyHostReport applies the parts of a report that describe the node and its devices.
 func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
 	t.applyReport(old, r)
 	if old != nil && r.Facts != nil && r.Facts.DriverVersion != old.Facts.DriverVersion {
@@ -115,15 +111,15 @@ func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
 	}
 
 	if r.Orphans != nil || r.Devices != nil {
-		// Orphans are containers without a known run. Their devices are blocked for new runs.
+		// Keep new runs off the devices that orphaned containers are using.
 		t.devices.setBlocked(r.Node, nodes.Get(t, "id", r.Node).Orphans)
 	}
 
-	// A worker's "offers" are the hardware that it reports. Runs use only the offers that the cluster has accepted.
+	// A worker's hardware must be accepted before runs can use it.
 	t.reviewOffers(nodes.Get(t, "id", r.Node), r)
 }
 
-// applyReport updates the row of a node. The first report of the cluster's first server creates
+// applyReport updates a node's row. old is nil only for the first report from the cluster's first server, which creates
 // the row.
 func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	n := model.Node{ID: r.Node, Role: model.NodeServer, Reachable: true, CreatedAt: t.at}
@@ -132,12 +128,13 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 
 	noteReturn(&n)
+
+	// After a boot, whatever the node reported earlier is out of date.
 	first := old == nil || old.Stamp == model.BootTimestamp{}
 	rebooted := !first && old.Stamp.BootID != r.Stamp.BootID
 	if first || rebooted { // reports of an earlier boot are out of date
 		n.Ready, n.Reason, n.Text, n.Since = false, "starting", message.New(agentStarting), t.at
 	}
-
 	if rebooted {
 		n.Orphans = nil
 		n.FencedAt = time.Time{}
@@ -149,15 +146,15 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	n.Stamp = r.Stamp
 	n.UpdatedAt = t.at
 	n.ModifyIndex = t.index
+
+	// A report may leave out any of these parts.
 	if r.BasicFacts != nil {
 		t.setBasicFacts(&n, r.BasicFacts)
 	}
-
 	if r.Facts != nil {
 		t.setFacts(&n, r.Facts)
 		n.RDMAWorkspaces = r.RDMAWorkspaces
 	}
-
 	if r.Devices != nil {
 		n.Links = r.Devices.Links
 	}
@@ -167,7 +164,6 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	if r.Orphans != nil {
 		n.Orphans = *r.Orphans
 	}
-
 	if r.Shares != nil {
 		n.Shares = *r.Shares
 	}
@@ -175,6 +171,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	if r.Ready != nil && (n.Ready != r.Ready.Ready || n.Reason != r.Ready.Reason || n.Message != r.Ready.Message) {
 		n.Ready, n.Reason, n.Since = r.Ready.Ready, r.Ready.Reason, t.at
 		n.Text = withSafeCommand(t, n.ID, r.Ready.Text)
+
 		kind := "node.not_ready"
 		if n.Ready {
 			kind = "node.ready"
@@ -183,7 +180,8 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 
 	nodes.Put(t, &n)
-	if rebooted { // no process of the earlier boot is left
+
+	if rebooted { // no process from the earlier boot has survived
 		t.addEventOf("node.rebooted", &n, "new_boot_id", "node "+n.Name+" rebooted; any active runs were lost")
 		t.endRuns(&n, model.ReasonNodeRebooted, "node "+n.Name+" rebooted")
 		t.runs.settleAll(n.ID)
@@ -195,21 +193,22 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 }
 
-// setFacts replaces the facts of a node, and adds events about problems that have begun or ended.
+// setFacts replaces a node's facts, and adds events for problems that have appeared or cleared.
 func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
 	t.addDiskEvent(n, facts.DiskProblem)
+
 	knownFaster := n.Facts.FasterInterface.Name
 	n.Name = t.chooseName(n, facts.Name)
 	n.Facts = *facts
 	n.Facts.Name = n.Name
 	n.Facts.DNSProblem = withSafeCommand(t, n.ID, facts.DNSProblem)
+
 	if faster := facts.FasterInterface.Name; faster != "" && faster != knownFaster {
 		t.addEventOf("node.faster_interface", n, "", n.Facts.GangNetworkProblem().Message)
 	}
 }
 
-// setBasicFacts names a node that has no name yet. It also sets the node's versions. For a worker it sets them in
-// Offers.Facts too (the facts as reported), because Node.Facts is derived from there.
+// setBasicFacts records a node's versions, and names the node if it has no name yet.
 func (t nodeRules) setBasicFacts(n *model.Node, v *model.BasicFacts) {
 	if n.Name == "" {
 		n.Name = t.chooseName(n, v.Name)
@@ -226,7 +225,8 @@ func (t nodeRules) setBasicFacts(n *model.Node, v *model.BasicFacts) {
 	}
 }
 
-// addDiskEvent reports that the disk of a node is nearly full, or has space again. n has the facts before the report.
+// addDiskEvent adds an event when a node's disk becomes nearly full or has free space again. n must still have the
+// facts from before the report.
 func (t nodeRules) addDiskEvent(n *model.Node, problem string) {
 	switch wasLow := n.Facts.DiskProblem != ""; {
 	case !wasLow && problem != "":
@@ -236,5 +236,5 @@ func (t nodeRules) addDiskEvent(n *model.Node, problem string) {
 	}
 }
 
-// agentStarting is the status of a node until its agent reports that it is ready.
+// agentStarting is a node's status message until its agent reports that it's ready.
 const agentStarting = "waiting for berthd to report ready"

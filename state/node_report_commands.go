@@ -11,27 +11,32 @@ import (
 	"berth/state/memdb"
 )
 
-// A node's message about a problem can suggest a command, which the web UI offers to admins for copying. A compromised node
-// must not use this to get other commands run, so only tests and repairs of its own hardware are stored as commands.
+// When a node reports a problem, it can suggest a command, which the web UI offers admins to copy. A compromised node
+// must not be able to trick them into running anything else, so the command is only stored if it tests, repairs or
+// clears the node's own hardware.
 
-// nodeCommand matches the allowed commands that name a node. The group is the name.
+// nodeCommand matches the allowed commands that take a node name, and captures the name.
 var nodeCommand = regexp.MustCompile(`^berth admin (?:node check|device repair) ([^ /]+)(?:/\d+)?(?: --reboot)?$`)
 
+// isAboutOwnHardware reports whether command is one that the node is allowed to suggest.
 func isAboutOwnHardware(in memdb.Reader, node, command string) bool {
 	lastWord := command[strings.LastIndex(command, " ")+1:]
 	if command == "berth admin device clear "+lastWord {
 		d := devices.Get(in, "id", lastWord)
 		return d != nil && d.Node == node
 	}
+
 	match := nodeCommand.FindStringSubmatch(command)
 	return match != nil && match[1] == nodeName(in, node)
 }
 
-// withSafeCommand returns a message of a node as it is stored: its command has the name of the node, or is removed.
+// withSafeCommand prepares a node's message for storage. It fills in the node's name, and drops the suggested command
+// if it isn't allowed.
 func withSafeCommand(in memdb.Reader, node string, text message.Text) message.Text {
 	if text.Command == "" {
 		return text
 	}
+
 	text = text.Fill(gpu.NodePlaceholder, nodeName(in, node))
 	if !isAboutOwnHardware(in, node, text.Command) {
 		text.Command = ""
@@ -39,7 +44,7 @@ func withSafeCommand(in memdb.Reader, node string, text message.Text) message.Te
 	return text
 }
 
-// healthWithSafeCommands applies withSafeCommand to a copy of a report about a GPU.
+// healthWithSafeCommands returns a copy of a GPU health report with withSafeCommand applied to all its messages.
 func healthWithSafeCommands(in memdb.Reader, node string, h model.DeviceHealth) model.DeviceHealth {
 	h.Text = withSafeCommand(in, node, h.Text)
 	h.Notices = slices.Clone(h.Notices)

@@ -8,8 +8,8 @@ import (
 	"berth/model"
 )
 
-// SetNodeRole orders that a worker becomes a server, or a server a worker. The node keeps its role until PromoteNode
-// or DemoteNode. If Role is the role that the node has already, the command cancels an earlier order.
+// SetNodeRole requests that a worker become a server, or a server a worker. The role doesn't change until PromoteNode
+// or DemoteNode. Requesting the node's current role cancels an earlier request.
 type SetNodeRole struct {
 	Node string `cbor:"1,keyasint"`
 	Role string `cbor:"2,keyasint"`
@@ -47,7 +47,7 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 	return nil
 }
 
-// HasLeftServers reports whether a node was removed from the cluster, or has stopped being a server.
+// HasLeftServers reports whether a node has been removed from the cluster or demoted to a worker.
 func (v View) HasLeftServers(node string) bool {
 	n := v.Node(node)
 	return removedNodes.Get(v.txn, "id", node) != nil || n != nil && !isServer(n) && !n.DemotedAt.IsZero()
@@ -55,10 +55,10 @@ func (v View) HasLeftServers(node string) bool {
 
 func isServer(n *model.Node) bool { return n.Role == model.NodeServer }
 
-// isStayingServer reports whether a node is a server without an order to become a worker.
+// isStayingServer reports whether a node is a server with no demotion pending.
 func isStayingServer(n *model.Node) bool { return isServer(n) && n.NextRole == "" }
 
-// checkDemotion returns an error unless most of the servers that stay are reachable.
+// checkDemotion returns an error unless a majority of the remaining servers are reachable.
 func (t nodeRules) checkDemotion(leaving *model.Node) error {
 	staying := 0
 	unreachable := []string{}
@@ -84,16 +84,16 @@ func (t nodeRules) checkDemotion(leaving *model.Node) error {
 	return nil
 }
 
-// PromoteNode makes a worker a server after SetNodeRole, when the host asks for the cluster's secret keys. If the host
-// has a problem, the order ends instead.
+// PromoteNode completes a promotion requested with SetNodeRole. It is proposed when the worker asks for the cluster's
+// secret keys. If the worker reports a problem, the promotion is canceled instead.
 type PromoteNode struct {
 	Node    string `cbor:"1,keyasint"`
-	Key     string `cbor:"2,keyasint"` // hash of the host's public key
+	Key     string `cbor:"2,keyasint"` // hash of the node's public key
 	Address string `cbor:"3,keyasint,omitempty"`
-	Problem string `cbor:"4,keyasint,omitempty"` // why the host can't be a server
+	Problem string `cbor:"4,keyasint,omitempty"` // why the node can't be a server
 }
 
-// maxRoleProblem limits PromoteNode.Problem in characters, because the text comes from a worker.
+// maxRoleProblem is how many characters of PromoteNode.Problem are stored. The text comes from an untrusted worker.
 const maxRoleProblem = 300
 
 func (c *PromoteNode) apply(t *entryTx) error {
@@ -123,11 +123,13 @@ func (c *PromoteNode) apply(t *entryTx) error {
 	return nil
 }
 
+// promote makes a worker a server and returns the updated node.
 func (t nodeRules) promote(old *model.Node, address string) *model.Node {
-	// New hardware of a worker (its Offers) gets no runs until a cluster admin accepts it. Servers need no acceptance.
+	// Only a worker's hardware needs an admin's approval, so accept whatever is still waiting.
 	if old.HasWaitingHardware() {
 		t.acceptOffers(old, "on promotion to server")
 	}
+
 	n := *nodes.Get(t, "id", old.ID)
 	n.Role = model.NodeServer
 	n.NextRole = ""
@@ -137,8 +139,8 @@ func (t nodeRules) promote(old *model.Node, address string) *model.Node {
 	return &n
 }
 
-// DemoteNode makes a server a worker after SetNodeRole, when the server has left Raft's configuration. No cluster admin
-// has to accept the hardware that the node has now.
+// DemoteNode completes a demotion requested with SetNodeRole, once the server has left the Raft configuration. The
+// node's current hardware is accepted automatically.
 type DemoteNode struct {
 	Node string `cbor:"1,keyasint"`
 }
@@ -151,6 +153,7 @@ func (c *DemoteNode) apply(t *entryTx) error {
 	if old.NextRole != model.NodeWorker {
 		return model.Errorf(model.CodeConflict, "no pending demotion for node %s", old.Name)
 	}
+
 	t.nodes.demote(old)
 	return nil
 }

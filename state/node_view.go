@@ -14,12 +14,10 @@ import (
 	"berth/state/memdb"
 )
 
-// DescribeNode returns a node as the API shows it, with the runs on the node, and with what
-// will happen to them if the node is drained, unreachable or fenced (an operator has declared that the host is off).
+// DescribeNode returns a copy of a node as the API shows it. That includes its runs, and what will happen to them if
+// the node is draining, unreachable or fenced.
 func (v View) DescribeNode(n *model.Node) *model.Node {
 	shown := *n
-
-	// New or changed hardware waits until a cluster admin accepts it.
 	shown.Waiting = n.WaitingHardware()
 	for r := range v.NodeRuns(n.ID) {
 		shown.Runs = append(shown.Runs, v.describeNodeRun(n, r))
@@ -34,13 +32,13 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 		shown.OneGPU = new(part.Grant(model.Resources{GPUCount: 1, StorageMiB: model.DefaultStorageMiB}))
 	}
 
-	// Orphans are containers without a run. Reaping means that their end has been ordered.
+	// Mark the orphaned containers that an operator has asked to kill.
 	shown.Orphans = slices.Clone(n.Orphans)
 	for i := range shown.Orphans {
 		shown.Orphans[i].Reaping = reapOrders.Get(v, "id", n.ID, shown.Orphans[i].Container) != nil
 	}
 
-	if !n.Reachable { // the last report of the node is out of date
+	if !n.Reachable { // the node's last report is out of date
 		shown.Reason = model.ReasonNodeUnreachable
 		shown.Message = "no heartbeat (the node is down, its network is down, or berthd isn't running)"
 	}
@@ -77,7 +75,7 @@ func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 	return x
 }
 
-// afterDrain returns what follows when a drain stops a run, as restarter.restartDrained decides.
+// afterDrain predicts what happens to an instance after a drain stops its run. It mirrors restarter.restartDrained.
 func (v View) afterDrain(inst *model.Instance, run *model.Run) model.AfterStop {
 	switch {
 	case inst.Desired != model.DesiredRunning || !inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost):
@@ -88,7 +86,7 @@ func (v View) afterDrain(inst *model.Instance, run *model.Run) model.AfterStop {
 	return model.AfterStopMoves
 }
 
-// drainOutlook returns what a drain waits for; empty: the node isn't drained.
+// drainOutlook describes what a drain is waiting for, or returns "" if the node isn't draining.
 func (v View) drainOutlook(n *model.Node) string {
 	if !n.Draining {
 		return ""
@@ -107,8 +105,8 @@ func (v View) drainOutlook(n *model.Node) string {
 	return "no runs left"
 }
 
-// unreachableOutlook returns what will happen to the runs of an unreachable node; empty: the node
-// is reachable.
+// unreachableOutlook describes what will happen to the runs on a lost, fenced or unreachable node. For any other node
+// it returns "". n.Runs must be filled in.
 func unreachableOutlook(n *model.Node) string {
 	if n.IsLost {
 		return "instances will resume from their backups; the node will be removed at " +
@@ -149,8 +147,7 @@ func unreachableOutlook(n *model.Node) string {
 	return since + "; " + cmp.Or(strings.Join(fate, ", "), "no active runs")
 }
 
-// countActiveAndReleasing counts the active runs of a node, and the ended runs whose devices the node hasn't
-// released.
+// countActiveAndReleasing counts a node's active runs, and its finished runs whose devices it hasn't released yet.
 func countActiveAndReleasing(in memdb.Reader, node string) (live, releasing int) {
 	for r := range runs.Scan(in, "node", node) {
 		if r.Phase.IsActive() {
@@ -162,8 +159,8 @@ func countActiveAndReleasing(in memdb.Reader, node string) (live, releasing int)
 	return live, releasing
 }
 
-// UnreachableMessage returns since when the node of an instance's run is unreachable, and what
-// will happen to the run; empty: the node is reachable.
+// UnreachableMessage says how long an instance's node has been unreachable, and what will happen to its run. It returns
+// "" unless the instance has an active run on an unreachable node.
 func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message string) {
 	run := v.Run(inst.Run)
 	if run == nil || !run.Phase.IsActive() {
@@ -188,7 +185,7 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 	return fmt.Sprintf("node %s has been unreachable since %s. %s", n.Name, words.Time(n.Since), fate)
 }
 
-// AdviseWithoutNode tells the owner of an instance with an UnreachableMessage what to do.
+// AdviseWithoutNode returns the advice that goes with an UnreachableMessage.
 func (v View) AdviseWithoutNode(inst *model.Instance) string {
 	advice := "A stop or restart can't reach the container, which is billed until it actually stops. " +
 		"The run is then marked lost once the node has been unreachable for " + words.Duration(abandonAfter)
@@ -206,7 +203,8 @@ func countedForm(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
+// Node returns the node with the given ID, or nil.
 func (v View) Node(id string) *model.Node { return nodes.Get(v.txn, "id", id) }
 
-// Nodes returns all nodes by id.
+// Nodes returns all nodes in ID order.
 func (v View) Nodes() iter.Seq[*model.Node] { return nodes.Scan(v.txn, "id") }

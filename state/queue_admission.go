@@ -12,26 +12,33 @@ import (
 	"berth/state/memdb"
 )
 
-// Admission decides whether the limits, budgets and kill switches let a run start (checkAdmission). It is checked when a
-// user asks for the start, and again at the placement.
+// Admission decides whether limits, budgets and kill switches allow a run to start. It is checked when a user requests
+// the start, and again when the run is placed.
 
 // admissionRequest asks whether a user's run may start in a workspace.
 type admissionRequest struct {
 	workspace *model.Workspace
 	user      string
 	at        time.Time
-	quote     billing.Quote // price of the run; zero while the run has no node
-	// The budgets must pay for at least minGrantMS milliseconds of the run.
-	minGrantMS    int64
-	needs         RunTotals
-	gangSize      int          // number of runs with these needs that start together; 0: the run starts alone
-	counted       bool         // the run is in the monthly count of runs already
-	countsWaiting bool         // waiting interactive runs count as active, so that users can't queue more runs than may run
-	leaving       []*model.Run // active runs that end before the run starts, each once
-	exempt        bool         // the run starts in its own reservation, so the limits on runs and GPUs at a time don't apply
+	// quote is the run's price. It is zero until a node has been chosen.
+	quote billing.Quote
+	// minGrantMS is the least run time that the budgets must be able to pay for, in milliseconds.
+	minGrantMS int64
+	needs      RunTotals
+	// gangSize is how many runs with these needs start together, or 0 if the run isn't part of a gang.
+	gangSize int
+	// counted is true if the run has already been counted toward the monthly run limit.
+	counted bool
+	// countsWaiting counts queued interactive runs as active, so that users can't queue more than they may run.
+	countsWaiting bool
+	// leaving lists active runs that will end before this one starts. It must not contain duplicates.
+	leaving []*model.Run
+	// exempt is true if the run starts in its own reservation, where limits on concurrent runs and GPUs don't apply.
+	exempt bool
 }
 
-// newAdmissionRequest returns the request for a waiting run at a suggested place.
+// newAdmissionRequest returns the request to start a pending run on the suggested node and devices. s is nil if none
+// have been chosen yet.
 func newAdmissionRequest(in memdb.Reader, run *model.Run, s *Suggestion, at time.Time) admissionRequest {
 	q := quoteFor(in, &run.Resources, s)
 	q.Job = run.BudgetID()
@@ -51,8 +58,8 @@ func newAdmissionRequest(in memdb.Reader, run *model.Run, s *Suggestion, at time
 	}
 }
 
-// checkAdmission checks the rules of docs/internals/rules/admission.md in the order given there, and
-// returns the first that fails.
+// checkAdmission checks the rules in docs/internals/rules/admission.md, in the order given there, and returns the first
+// denial.
 func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *model.Error {
 	if denial := checkBlocked(in, q.workspace, q.user); denial != nil {
 		return denial
@@ -75,7 +82,7 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 			}
 		}
 
-		// Waiting runs count only for the limits within a workspace, not for the limits of the cluster.
+		// Queued runs count toward a workspace's limits, but not toward the cluster's.
 		if q.countsWaiting && s.Workspace != "" {
 			held = held.plus(CountRuns(in, s, RunsWaiting).RunTotals)
 		}
@@ -83,7 +90,7 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 	})
 }
 
-// checkBlocked checks the rules that block every start of a user.
+// checkBlocked checks the rules that prevent a user from starting anything at all.
 func checkBlocked(in memdb.Reader, w *model.Workspace, user string) *model.Error {
 	if denial := cmp.Or(checkArchived(w), checkKillSwitch(in, w)); denial != nil {
 		return denial
@@ -102,7 +109,7 @@ func checkArchived(w *model.Workspace) *model.Error {
 	return model.Errorf(model.CodeWorkspaceArchived, "can't start runs: workspace %s was archived on %s", w.Slug, words.Time(w.ArchivedAt))
 }
 
-// admit checks the admission rules for this entry. A denial counts in the workspace's usage.
+// admit is like checkAdmission, but also notes a denial so that it can be counted in the workspace's usage.
 func (t *entryTx) admit(q admissionRequest) *model.Error {
 	denial := checkAdmission(t, t.books(), q)
 	if denial != nil {
@@ -111,14 +118,14 @@ func (t *entryTx) admit(q admissionRequest) *model.Error {
 	return denial
 }
 
-// CheckAdmission returns why the next entry would refuse to place a pending run at a suggested
-// place; nil: no rule prevents the start. While the run has no place (s is nil), its price is
-// unknown: a budget then denies the start only if it has all been spent.
+// CheckAdmission returns why a pending run would be denied the suggested placement right now, or nil if it would be
+// admitted. If s is nil, the run's price is unknown, so a budget denies it only if nothing is left.
 func (v View) CheckAdmission(run *model.Run, s *Suggestion, now time.Time) *model.Error {
 	return checkAdmission(v.txn, v.Costs(now).Books, newAdmissionRequest(v.txn, run, s, v.effectiveTime(now)))
 }
 
-// IsAdmittedWithout reports whether a run or gang would be admitted to its places once some active runs have ended.
+// IsAdmittedWithout reports whether a run or gang would be admitted with these placements after the active runs in
+// leaving have ended.
 func (v View) IsAdmittedWithout(ranks []Placement, leaving []*model.Run, now time.Time) bool {
 	run := v.Run(ranks[0].Run)
 	q := newAdmissionRequest(v.txn, run, &ranks[0].Suggestion, v.effectiveTime(now))
@@ -129,7 +136,8 @@ func (v View) IsAdmittedWithout(ranks []Placement, leaving []*model.Run, now tim
 	return checkAdmission(v.txn, v.booksWithout(leaving, q.at), q) == nil
 }
 
-// booksWithout returns the books after some runs have stopped. A run on an unreachable node keeps its money.
+// booksWithout returns the billing books as they would be after the runs in leaving have stopped. A run on an
+// unreachable node keeps the money reserved for it.
 func (v View) booksWithout(leaving []*model.Run, at time.Time) *billing.Books {
 	return billing.ReadWithout(v, at, slices.DeleteFunc(slices.Clone(leaving), func(r *model.Run) bool {
 		node := v.Node(r.Node)
@@ -137,9 +145,9 @@ func (v View) booksWithout(leaving []*model.Run, at time.Time) *billing.Books {
 	}))
 }
 
-// findAffordablePlace returns a place (a node and GPUs, whether in use or not) whose price the budgets pay for a new
-// run. If all places are too expensive, the result is one of these places, so that admission refuses the run at once.
-// The result is nil if no budget applies, or if no node has the requested GPUs.
+// findAffordablePlace returns a node and GPUs, free or not, at a price that the budgets can pay for a new run. If every
+// candidate is too expensive, it returns one of them, so that admission rejects the run right away. It returns nil if
+// no budget applies, or if no node has the requested GPUs.
 func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 	if !run.HasBudget && !t.books().HasBudget(run.Workspace, run.User) {
 		return nil
@@ -168,9 +176,9 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 	return place
 }
 
-// waitsForCommittedMoney reports whether a new run is denied only because the budgets keep money for active jobs. The
-// kept money pays for each job until its max duration. Most jobs end earlier and free the rest, so an interactive run
-// waits instead of being refused.
+// waitsForCommittedMoney reports whether a denied run would be admitted if it weren't for the money committed to active
+// jobs. A commitment covers a job's whole max duration. Most jobs finish earlier and release the rest, so an
+// interactive run waits instead of being rejected.
 func (t runRules) waitsForCommittedMoney(q admissionRequest) bool {
 	q.quote.IgnoresCommitments = true
 	q.quote.Run = nil

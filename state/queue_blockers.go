@@ -10,19 +10,20 @@ import (
 	"berth/state/memdb"
 )
 
-// A blocker is an active run that holds what a pending run waits for. Its owner is told; nothing here stops a run.
+// A blocker is an active run that holds resources a pending run is waiting for. Its owner gets a notice. Nothing in
+// this file stops a run.
 
-// MaxBlockers is the largest number of runs whose owners are told of one waiting run.
+// MaxBlockers is the maximum number of blockers recorded for one pending run.
 const MaxBlockers = 64
 
-// Pauses between two notices (messages to the owner of a blocker). If the next waiting run belongs to the same user as
-// the previous one, the pause is noticeInterval; otherwise it is minNoticeInterval.
+// These limit how often a blocker's owner gets a new notice. noticeInterval applies if the next waiting run belongs to
+// the same user as the previous one, and minNoticeInterval if it belongs to someone else.
 const (
 	noticeInterval    = 24 * time.Hour
 	minNoticeInterval = time.Hour
 )
 
-// setBlockers stores which runs are in the way of a pending run, and tells their owners.
+// setBlockers records which runs are blocking a pending run, and notifies their owners.
 func (t placer) setBlockers(id string, blockers []string) {
 	waiting := runs.Get(t, "id", id)
 	if waiting.Phase != model.PhasePending {
@@ -61,7 +62,8 @@ func (t placer) setBlockers(id string, blockers []string) {
 	}
 }
 
-// nextNotice returns the notice that a run in the way of a waiting run gets now; nil: nothing changes. blocker may be nil.
+// nextNotice returns the notice that blocker should now have about waiting, or nil if nothing changes. blocker may be
+// nil.
 func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *model.Notice {
 	if blocker == nil || !blocker.Phase.IsActive() {
 		return nil
@@ -73,7 +75,7 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 		return next
 	}
 
-	// The notice stays with the run that it names while that run waits.
+	// A notice keeps naming the same run for as long as that run is blocked.
 	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID {
 		return nil
 	}
@@ -89,20 +91,21 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 		return nil
 	}
 
-	// Another run waits now, but the next message isn't due yet.
+	// A different run is waiting now, but it's too soon to notify the owner again.
 	return &model.Notice{Run: waiting.ID, User: old.User, At: old.At}
 }
 
-// HasDueNotices reports whether the owner of a run in the way of a waiting run must be told something now.
+// HasDueNotices reports whether any of a waiting run's blockers needs a new or updated notice.
 func HasDueNotices(in memdb.Reader, waiting *model.Run, now time.Time) bool {
 	return slices.ContainsFunc(waiting.Blockers, func(id string) bool { return nextNotice(in, runs.Get(in, "id", id), waiting, now) != nil })
 }
 
-// waitingBehind returns the waiting run that the latest notice of a blocker names; nil: the blocker isn't in its way now.
+// waitingBehind returns the run named in a blocker's latest notice, or nil if that run is no longer blocked by it.
 func waitingBehind(in memdb.Reader, blocker *model.Run) *model.Run {
 	if blocker.Notice == nil || !blocker.Phase.IsActive() {
 		return nil
 	}
+
 	waiting := runs.Get(in, "id", blocker.Notice.Run)
 	if waiting == nil || waiting.Phase != model.PhasePending || !slices.Contains(waiting.Blockers, blocker.ID) {
 		return nil
@@ -110,8 +113,8 @@ func waitingBehind(in memdb.Reader, blocker *model.Run) *model.Run {
 	return waiting
 }
 
-// InTheWayMessage names the run that waits for a blocker; empty: no run waits. canSee reports whether the reader may see
-// the names in a workspace.
+// InTheWayMessage describes the run that is waiting for a blocker, or returns "" if there is none. canSee reports
+// whether the reader may see the names in a workspace.
 func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace string) bool) string {
 	waiting := waitingBehind(in, blocker)
 	if waiting == nil {

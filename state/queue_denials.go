@@ -6,24 +6,26 @@ import (
 	"berth/state/memdb"
 )
 
-// denialCount counts the starts that admission (the check of limits and budgets before a start) has denied in a
-// workspace on a UTC day.
+// denialCount counts the starts in a workspace that were denied for one reason, such as a limit or budget, on one UTC
+// day.
 type denialCount struct {
-	Workspace string     `cbor:"1,keyasint"`
-	Day       model.Day  `cbor:"2,keyasint"` // 0: the sum of all old days, see foldDenials
-	Code      model.Code `cbor:"3,keyasint"`
-	Count     int64      `cbor:"4,keyasint"`
+	Workspace string `cbor:"1,keyasint"`
+	// Day is 0 in the row that foldDenials sums old days into.
+	Day   model.Day  `cbor:"2,keyasint"`
+	Code  model.Code `cbor:"3,keyasint"`
+	Count int64      `cbor:"4,keyasint"`
 }
 
 var denials = memdb.NewTable("denials", func(d *denialCount) []byte {
 	return memdb.Key(d.Workspace, billing.DayKey(d.Day), string(d.Code))
 })
 
-// countDenial counts a denied start. Errors that aren't from admission don't count.
+// countDenial counts a denied start. It ignores errors that didn't come from admission.
 func (t *entryTx) countDenial(workspace string, code model.Code) {
 	if workspace == "" || !code.IsAdmission() {
 		return
 	}
+
 	n := denialCount{Workspace: workspace, Day: model.DayOf(t.at), Code: code}
 	if old := denials.Get(t, "id", workspace, billing.DayKey(n.Day), string(code)); old != nil {
 		n.Count = old.Count
@@ -32,7 +34,8 @@ func (t *entryTx) countDenial(workspace string, code model.Code) {
 	denials.Put(t, &n)
 }
 
-// Denials returns how often admission has refused a start in a workspace on a day; 0: on all days.
+// Denials returns how many starts were denied in a workspace on the given day, by error code. If day is 0, it covers
+// all days.
 func (m Costs) Denials(workspace string, day model.Day) map[model.Code]int64 {
 	all := map[model.Code]int64{}
 	for d := range denials.Scan(m, "id", workspace) {

@@ -9,10 +9,10 @@ import (
 	"berth/state/memdb"
 )
 
-// A long queue consists of few groups: runs of one user that ask for the same, and wait for the same reason. As long as
-// the first runs of a group wait, the scheduler needn't read the others.
+// Even a long queue usually has only a few groups. A group is one user's runs that request the same resources and wait
+// for the same reason. As long as the first runs in a group can't start, the scheduler doesn't need to read the rest.
 
-// queueGroupKey returns the beginning of a pending run's key in the index "live", which is equal for its whole group.
+// queueGroupKey returns the prefix of a pending run's key in the "live" index. All runs in a group share it.
 func queueGroupKey(r *model.Run) []byte {
 	alone := ""
 	if r.Group != "" || r.HasBudget && r.Array == "" || r.Replaces != "" || r.PlaceReserved || !r.OverdueSince.IsZero() || len(r.Blockers) > 0 {
@@ -30,19 +30,19 @@ func queueGroupKey(r *model.Run) []byte {
 	return memdb.Key(r.Workspace, RunsWaiting, sum.Sum64())
 }
 
-// QueueGroupOf returns a text that is equal for the pending runs of a group.
+// QueueGroupOf returns an opaque key that identifies a pending run's group.
 func QueueGroupOf(r *model.Run) string { return string(queueGroupKey(r)) }
 
 // CountPendingRuns returns the number of PendingRuns without reading them.
 func (v View) CountPendingRuns() int { return runs.Count(v, "pending") }
 
-// CountPendingRunsIn is CountPendingRuns for a workspace.
+// CountPendingRunsIn is like CountPendingRuns, but for one workspace.
 func (v View) CountPendingRunsIn(workspaceID string) int {
 	return runs.Count(v, "live", workspaceID, RunsWaiting)
 }
 
-// FirstPendingRuns returns the oldest n of PendingRuns in each group, in no useful order. The second value is true for
-// the last returned run of a group with more runs.
+// FirstPendingRuns yields the oldest n pending runs of each group, in no particular order. The second value is true for
+// the last run yielded from a group that has more.
 func (v View) FirstPendingRuns(n int) iter.Seq2[*model.Run, bool] {
 	return func(yield func(*model.Run, bool) bool) {
 		for w := range v.Workspaces("") {

@@ -10,11 +10,11 @@ import (
 	"berth/state/memdb"
 )
 
-// A guarantee is a number of GPUs that a workspace owns. GPUs that its runs hold beyond this number are "borrowed": a
-// workspace below its own guarantee may reclaim them, which stops these runs. Run.Guaranteed marks the runs within the
-// guarantee. They keep the mark until their end, unless the guarantee is lowered.
+// A guarantee is a number of GPUs that a workspace owns. Any GPUs that it uses beyond that are "borrowed", and a
+// workspace that is below its own guarantee may preempt the runs that use them. Run.Guaranteed marks the runs within
+// the guarantee. They keep the mark until they end, unless the guarantee is lowered.
 
-// GuaranteedGPUs returns the sum of the guarantees of all workspaces.
+// GuaranteedGPUs returns the sum of all workspaces' guarantees.
 func GuaranteedGPUs(in memdb.Reader) (sum int64) {
 	for w := range workspaces.Scan(in, "guaranteed") {
 		sum += *w.Limits.GuaranteedGPUs
@@ -22,17 +22,18 @@ func GuaranteedGPUs(in memdb.Reader) (sum int64) {
 	return sum
 }
 
-// IsWholeGPU reports whether a device counts as one of the cluster's GPUs. MIG slices, missing GPUs, and new GPUs that no
-// cluster admin has accepted don't count.
+// IsWholeGPU reports whether a device counts as one of the cluster's GPUs. MIG slices, missing GPUs, and new GPUs that
+// no cluster admin has accepted don't count.
 func IsWholeGPU(d *gpu.Device) bool { return d.Parent == "" && !d.Missing && !d.Unaccepted }
 
-// GuaranteeLeft returns the thousandths of GPUs that further runs of a workspace may reclaim: the guarantee minus the
-// GPUs of all active runs, and minus the GPUs that pending runs are reclaiming already.
+// GuaranteeLeft returns how much more a workspace may preempt, in thousandths of a GPU. That's its guarantee, minus the
+// GPUs of its active runs and those that its pending runs are already preempting.
 func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
 	left := workspaces.Get(in, "id", workspace).GuaranteedMilli()
 	if left == 0 {
 		return 0
 	}
+
 	for r := range runs.Scan(in, "guaranteed", workspace) {
 		if !r.Phase.IsActive() {
 			left -= r.Resources.GPUMilli()
@@ -41,7 +42,7 @@ func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
 	return max(0, left-CountRuns(in, RunScope{Workspace: workspace}, RunsActive).Resources.GPUMilli)
 }
 
-// lendersOf returns, for each other workspace with a guarantee, the nodes on which it can reclaim GPUs.
+// lendersOf returns one rule for each other workspace that has a guarantee, matching the nodes where it can preempt.
 func lendersOf(in memdb.Reader, workspace string) (lenders []fit.NodeRule) {
 	for w := range workspaces.Scan(in, "guaranteed") {
 		if w.ID != workspace {
@@ -51,7 +52,7 @@ func lendersOf(in memdb.Reader, workspace string) (lenders []fit.NodeRule) {
 	return lenders
 }
 
-// isWithinReach reports whether a rule allows the node of an active run, or of another rank of its gang.
+// isWithinReach reports whether any of the rules allows the node of an active run, or of another rank in its gang.
 func isWithinReach(in memdb.Reader, run *model.Run, rules ...fit.NodeRule) bool {
 	isAllowed := func(rank model.PlacedRank) bool {
 		node := nodes.Get(in, "id", rank.Node)
@@ -60,18 +61,20 @@ func isWithinReach(in memdb.Reader, run *model.Run, rules ...fit.NodeRule) bool 
 	return isAllowed(model.PlacedRank{Node: run.Node}) || slices.ContainsFunc(run.Ranks, isAllowed)
 }
 
-// isExposedTo reports whether a lender could need a run's GPUs. Under a cluster limit, that goes for GPUs on any node.
+// isExposedTo reports whether one of the lenders could need a run's GPUs. If the cluster has a limit, that's true on
+// any node.
 func isExposedTo(in memdb.Reader, run *model.Run, lenders []fit.NodeRule) bool {
 	return len(lenders) > 0 && (isWithinReach(in, run, lenders...) || hasClusterLimit(in))
 }
 
-// IsBorrowed reports whether another workspace, or a waiting run that the run has passed, may reclaim the GPUs of a run.
+// IsBorrowed reports whether a run can be preempted, either by another workspace or by a queued run that it overtook.
 func IsBorrowed(in memdb.Reader, run *model.Run) bool {
 	const anyOtherWorkspace = ""
 	return run.MustYieldGPUsTo(anyOtherWorkspace) && isExposedTo(in, run, lendersOf(in, run.Workspace)) || isOvertaking(in, run)
 }
 
-// GuaranteeUsageOf returns the guaranteed and the borrowed GPUs of a workspace's runs; nil: no workspace has a guarantee.
+// GuaranteeUsageOf returns how many guaranteed and borrowed GPUs a workspace is using. It returns nil if no workspace
+// in the cluster has a guarantee.
 func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage {
 	lenders := lendersOf(in, w.ID)
 	if lenders == nil && w.GuaranteedMilli() == 0 {
@@ -89,15 +92,17 @@ func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage
 	return u
 }
 
-// noteGuaranteeChange remembers the workspace of a written row, if the write may change which runs are guaranteed.
+// noteGuaranteeChange queues a row's workspace for applyGuarantees, if the write could change which runs are
+// guaranteed.
 func (t *entryTx) noteGuaranteeChange(was, row any) {
 	workspace := ""
 	switch n := row.(type) {
 	case *model.Workspace:
 		workspace = n.ID
 	case *model.Run:
-		old, _ := was.(*model.Run)
-		// A stop counts too: the rest of a gang may fit into the guarantee.
+		old, _ := was.(*model.Run) // nil for a new run
+
+		// Stopping a run counts too, because the rest of its gang may then fit within the guarantee.
 		stopped := old != nil && old.Desired != n.Desired
 		wasActive := old != nil && old.Phase.IsActive()
 		changesGPUUse := n.Resources.GPUCount > 0 && (stopped || n.Phase.IsActive() != wasActive)
@@ -120,7 +125,8 @@ func (t runRules) applyGuarantees() {
 			first := gang[0]
 			needs := first.Resources.GPUMilli() * int64(len(gang))
 
-			// A pending run or gang stays within the guarantee only while all its runs wait for borrowed GPUs to come back.
+			// A pending run or gang stays within the guarantee only while all its ranks are waiting for borrowed GPUs
+			// to be returned.
 			preempting := len(gang) == max(1, first.Size) &&
 				!slices.ContainsFunc(gang, func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForBorrowedGPUs })
 
@@ -137,8 +143,9 @@ func (t runRules) applyGuarantees() {
 	t.staleGuarantees = nil
 }
 
-// competingRuns returns the runs that compete for the guarantee of a workspace, each gang as one item: first the
-// guaranteed runs, then the other active runs with GPUs if includesOthers is set. Runs that were placed earlier come first.
+// competingRuns returns the runs that compete for a workspace's guarantee, grouped by gang, in order of precedence.
+// Guaranteed runs come first, active before pending. If includesOthers is set, the other active runs with GPUs follow.
+// Ties go to the run that was placed first.
 func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs [][]*model.Run) {
 	all := slices.Collect(runs.Scan(t, "guaranteed", workspace))
 	if includesOthers {
@@ -158,12 +165,11 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 		}
 		return 0
 	}
-
 	slices.SortStableFunc(all, func(a, b *model.Run) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), a.Times.Assigned.Compare(b.Times.Assigned))
 	})
 
-	positions := map[string]int{} // in gangs, by group
+	positions := map[string]int{} // maps Run.Group to an index in gangs
 	for _, r := range all {
 		if at, known := positions[r.Group]; known && r.Group != "" {
 			gangs[at] = append(gangs[at], r)
@@ -179,6 +185,7 @@ func (t runRules) setGuaranteed(run *model.Run, is bool) {
 	if run.Guaranteed == is {
 		return
 	}
+
 	n := *run
 	n.Guaranteed = is
 	if is && n.Warnings.Of(model.ReasonGPUsReclaimed) != nil {

@@ -13,37 +13,39 @@ import (
 	"berth/state/memdb"
 )
 
-// A restart by a user keeps the place of the run: its node, GPUs, cores and memory, and its share of the limits. The
-// state decides who has this right (Instance.KeptPlace), and the scheduler gives the place to nobody else.
-// The next run is created only after the end of the old run. Until then it is "promised": Instance.NextRun has its id.
+// When a user restarts an instance, it keeps its place: its node, GPUs, CPUs and memory, and its share of the limits.
+// The state decides which instances qualify (Instance.KeptPlace), and the scheduler gives their places to nobody else.
+// The next run isn't created until the old one has ended. Until then it is "promised": Instance.NextRun holds its ID.
 
-// keptPlaceSlack is the time that a node has to release and test the GPUs of a restart.
+// keptPlaceSlack is how long a node has to release and test the GPUs during a restart.
 const keptPlaceSlack = 3 * time.Minute
 
-// The start-up of each run costs nothing for a while, so a series of restarts could hold a place without paying. The series loses
-// the place when its free time exceeds its charged time by maxFreeHold. Each restart counts with at least minFreeHold.
+// The first part of each run's startup is free, so repeated restarts could hold a place without paying for it. A series
+// of restarts loses its place once its free time exceeds its charged time by maxFreeHold. Each restart counts as at
+// least minFreeHold of free time.
 const (
 	maxFreeHold = 3 * time.Minute
 	minFreeHold = 5 * time.Second
 )
 
-// freeHoldAfter returns Run.FreeHoldMS for the restart of an ended run: the unpaid time of the series so far, minus its
-// charged time.
+// freeHoldAfter returns the Run.FreeHoldMS for the run that replaces old: the free time that the series of restarts has
+// had so far, minus its charged time.
 func freeHoldAfter(old *model.Run) int64 {
 	free := old.Times.Ended.Sub(old.Times.Assigned) - time.Duration(old.ChargedMS)*time.Millisecond
 	return max(0, old.FreeHoldMS+min(max(free, minFreeHold), model.FreeStartupTime).Milliseconds()-old.ChargedMS)
 }
 
-// restartInPlace stops the run of an instance, or the runs of its gang, and promises the next runs. The next run of the
-// named instance gets the given id.
+// restartInPlace stops an instance's run, or all the runs of its gang, and promises the next ones. named is the
+// instance that the user asked to restart, and runID is the ID for its next run.
 func (t instanceRules) restartInPlace(named *model.Instance, run, digest string) error {
 	ranks := gangRanks(t, named)
+
+	// A gang keeps its place only if every rank can.
 	obstacle := ""
 	err := t.eachRank(named, run, func(m *model.Instance, id string) error {
 		obstacle = cmp.Or(obstacle, t.whyPlaceIsLost(m, t.latestRun(m)))
 		return t.promiseNextRun(m, id, digest)
 	})
-
 	if err != nil {
 		return err
 	}
@@ -63,8 +65,7 @@ func (t instanceRules) restartInPlace(named *model.Instance, run, digest string)
 	return nil
 }
 
-// whyPlaceIsLost returns why the next run of an instance has no right to the place of a run; empty: it has the right. The
-// max duration begins again, so the caller must be allowed to give more time to the present run.
+// whyPlaceIsLost returns why an instance's next run can't keep the place of its current run, or "" if it can.
 func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) string {
 	if !isActiveAndNotStopping(run) {
 		return "not all ranks are running"
@@ -95,7 +96,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	return t.view().MaxDurationBlocker(run, max(total, run.Spec.MaxDuration+1), t.env.Caller, t.at)
 }
 
-// hasRoomToGrow reports whether a node has the cores and the memory for the next resources of an active run.
+// hasRoomToGrow reports whether a node has enough CPU and memory to restart an active run with the resources in next.
 func hasRoomToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model.Resources) bool {
 	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node)).Plus(fit.CapacityOf(&run.Resources))
 	if next.GPUCount == 0 { // GPUs that the run gives up take their part along
@@ -110,9 +111,9 @@ func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {
 	return next.GPUCount > old.GPUCount || next.GPUCount > 0 && next.MilliPerGPU() > old.MilliPerGPU()
 }
 
-// needsKeptPlace reports whether a changed instance still has the right to its kept place. The right ends when the next
-// run is placed, is canceled, or waits for more than the release of its GPUs and its volume. The right also ends with
-// settings that whyPlaceIsLost hasn't checked.
+// needsKeptPlace reports whether an instance that is being written still keeps its place. It loses the place when its
+// next run is placed or canceled, or waits for anything but the release of its GPUs and volume. It also loses it if
+// its GPUs or max duration change, because whyPlaceIsLost checked only the old settings.
 func (t instanceRules) needsKeptPlace(inst *model.Instance, latest *model.Run) bool {
 	kept := runs.Get(t, "id", inst.KeptPlace)
 	stored := instances.Get(t, "id", inst.ID)
@@ -123,8 +124,8 @@ func (t instanceRules) needsKeptPlace(inst *model.Instance, latest *model.Run) b
 		slices.Contains([]string{model.ReasonWaitingForPlacement, model.ReasonWaitingForKeptPlace, reasonVolume}, latest.Reason)
 }
 
-// startPromisedRuns creates the promised run of an instance, or the promised runs of a gang, once all ranks have ended.
-// If one rank has lost its promise, no rank starts.
+// startPromisedRuns creates the promised runs of an instance or gang, once all the old runs have ended. If any rank's
+// promise has been canceled, no rank starts.
 func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 	hasPromise := func(m *model.Instance) bool { return m.NextRun != "" }
 	if !slices.ContainsFunc(ranks, hasPromise) || slices.ContainsFunc(ranks, t.isLive) {
@@ -158,7 +159,7 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 			}
 		}
 
-		if old.Node == "" { // the restart of a waiting run keeps its age in the queue
+		if old.Node == "" { // a run that was restarted while queued keeps its age in the queue
 			run.QueueKey = cmp.Or(old.QueueKey, old.ID)
 		}
 
@@ -167,8 +168,8 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 	}
 }
 
-// KeptPlaces returns the ended runs whose places are kept for the next runs of their instances. A place is kept for
-// keptPlaceSlack plus the grace time of a stop, because the other ranks of a gang may need that long to end.
+// KeptPlaces returns the finished runs whose places are being kept for their instances' next runs. A place is kept for
+// keptPlaceSlack plus the stop grace period, because the other ranks of a gang may take that long to stop.
 func (v View) KeptPlaces(now time.Time) (ended []*model.Run) {
 	for inst := range instances.Scan(v, "keptplace") {
 		run := runs.Get(v, "id", inst.KeptPlace)

@@ -8,14 +8,15 @@ import (
 	"berth/state/memdb"
 )
 
-// The bound on being passed (model/queue_overtaking.go) has two marks. A waiting run gets Run.OverdueSince, and a run that is placed
-// while a larger run is overdue gets Run.OvertookAt. queue_preempt.go warns and stops such runs.
+// There is a limit to how long smaller runs can overtake a queued run (see model/queue_overtaking.go). A run that has
+// waited long enough gets Run.OverdueSince. A run that is placed while a larger one is overdue gets Run.OvertookAt,
+// which allows queue_preempt.go to warn and stop it later.
 
-// MayBecomeOverdue reports whether a pending run becomes overdue now.
+// MayBecomeOverdue reports whether a pending run can become overdue now.
 //
-// An overdue run goes before the fair share. So a user gets at most one in each model.OverdueAfter. If the previous one has
-// started and has at least as many GPUs, this time counts from its end. Otherwise a series of large jobs would keep a host
-// for ever.
+// Overdue runs take precedence over fair share, so each user gets at most one per model.OverdueAfter. If the user's
+// previous one has started and has at least as many GPUs, that period counts from when it ends. Otherwise a series of
+// large jobs could hold a node forever.
 func MayBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 	if !HasWaitedLong(run, now) {
 		return false
@@ -23,6 +24,7 @@ func MayBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 
 	isRecent := func(at time.Time) bool { return now.Sub(at) < model.OverdueAfter }
 	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) }
+
 	for _, other := range overdueRunsOf(in, run.User) {
 		hasHadTurn := other.Node != "" && (other.Phase.IsActive() || isRecent(other.Times.Ended))
 		if isRecent(other.OverdueSince) || hasHadTurn && gpuMilli(other) >= gpuMilli(run) {
@@ -32,12 +34,13 @@ func MayBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 	return true
 }
 
-// endOtherOverdueRuns makes the other waiting runs of a user ordinary runs again, when an overdue run of the user starts.
-// Otherwise the user could collect overdue runs behind one of her own runs, and then start one after another.
+// endOtherOverdueRuns clears the overdue status of a user's other queued runs when one of their overdue runs is placed.
+// Otherwise a user could build up overdue runs behind one of their own, and then start them back to back.
 func (t placer) endOtherOverdueRuns(placed *model.Run) {
 	if placed.OverdueSince.IsZero() {
 		return
 	}
+
 	for _, other := range overdueRunsOf(t, placed.User) {
 		if other.Phase == model.PhasePending && !other.IsOfSameJob(placed) {
 			n := *other
@@ -47,23 +50,24 @@ func (t placer) endOtherOverdueRuns(placed *model.Run) {
 	}
 }
 
-// HasWaitedLong is the part of MayBecomeOverdue that doesn't depend on the other runs of the user.
+// HasWaitedLong is the part of MayBecomeOverdue that doesn't depend on the user's other runs.
 func HasWaitedLong(run *model.Run, now time.Time) bool {
 	return now.Sub(run.Since) >= model.OverdueAfter && run.OverdueSince.IsZero() && !isHeldByItself(run) && !run.NotBefore.After(now)
 }
 
-// isHeldByItself reports whether a pending run waits for something that the stop of other runs wouldn't change.
+// isHeldByItself reports whether a pending run is waiting for something that stopping other runs wouldn't fix.
 func isHeldByItself(run *model.Run) bool {
 	code := model.Code(run.Reason)
 	return run.AwaitsDependencies || run.Reason == model.ReasonRestartBackoff || code.IsImpossible() ||
 		code.IsAdmission() && code != model.CodeConcurrency
 }
 
-// markOverdue makes a pending run overdue, with its gang, if the rule allows that.
+// markOverdue makes a pending run and the rest of its gang overdue, if MayBecomeOverdue allows it.
 func (t placer) markOverdue(run *model.Run) {
 	if !MayBecomeOverdue(t, run, t.at) {
 		return
 	}
+
 	for _, rank := range t.view().StartsWith(run) {
 		n := *rank
 		n.OverdueSince = t.at
@@ -73,12 +77,13 @@ func (t placer) markOverdue(run *model.Run) {
 		"moved to the front of the queue after waiting "+words.Duration(t.at.Sub(run.Since))+"; runs that overtake it can now be preempted")
 }
 
-// isBound reports whether a run waits, and others pass it only on borrowed GPUs.
+// isBound reports whether r is a queued run that others can overtake only on borrowed GPUs, because it is overdue or
+// has an elevated priority.
 func isBound(r *model.Run) bool {
 	return r.Phase == model.PhasePending && (!r.OverdueSince.IsZero() || r.Priority > 0) && !isHeldByItself(r)
 }
 
-// boundKey is the key of the index of such runs. Overdue runs come first.
+// boundKey returns a run's key in the "bound" index, which lists the runs that satisfy isBound, overdue ones first.
 func boundKey(r *model.Run) []byte {
 	if !isBound(r) {
 		return nil
@@ -102,12 +107,14 @@ func hasBoundRun(in memdb.Reader, matches func(waiting *model.Run) bool) bool {
 	return false
 }
 
-// noteOvertaking sets OvertookAt of a run that is being placed, if the run passes a larger run for which it must make room. A
-// run that was overdue itself makes room only for runs that were overdue before. The caller writes n.
+// noteOvertaking sets OvertookAt on a run that is being placed, if it overtakes a larger run that it must later yield
+// to. A run that was itself overdue yields only to runs that became overdue earlier. The caller must write n.
 func (t placer) noteOvertaking(n *model.Run) {
 	if !n.OvertookAt.IsZero() {
 		return
 	}
+
+	// HasOvertaken depends on OvertookAt, so set it first, and clear it again if no run was overtaken.
 	n.OvertookAt = earliestKnown(n.OverdueSince, t.at)
 	isOvertaken := func(waiting *model.Run) bool {
 		return n.HasOvertaken(waiting) && isLarger(waiting, n) && competesWith(t, n, waiting)
@@ -117,8 +124,8 @@ func (t placer) noteOvertaking(n *model.Run) {
 	}
 }
 
-// competesWith reports whether a new run can delay a waiting run. If runs that won't make room fill a limit of the waiting
-// run, only a run under this limit can.
+// competesWith reports whether a new run could delay a waiting one. That's normally true. But if the waiting run is
+// blocked by a limit that is used up by runs that won't yield, only a run under that same limit can delay it.
 func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 	if model.Code(waiting.Reason) != model.CodeConcurrency {
 		return true
@@ -145,12 +152,12 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 	return !filled
 }
 
-// IsInOwnReservation reports whether all GPUs of an active run belong to active reservations of its user or workspace.
+// IsInOwnReservation reports whether all of an active run's GPUs are currently reserved for its user or workspace.
 func IsInOwnReservation(in memdb.Reader, run *model.Run, now time.Time) bool {
 	return len(run.Devices) > 0 && isExemptFromLimits(in, run, run.Devices, now)
 }
 
-// isOvertaking reports whether an active run must make room for a run that still waits.
+// isOvertaking reports whether an active run must yield to a run that it overtook and that is still queued.
 func isOvertaking(in memdb.Reader, run *model.Run) bool {
 	return !run.OvertookAt.IsZero() && hasBoundRun(in, func(waiting *model.Run) bool {
 		return run.HasOvertaken(waiting) && (model.Code(waiting.Reason) == model.CodeConcurrency || run.Warnings.Of(model.ReasonGPUsReclaimed) != nil ||

@@ -15,7 +15,8 @@ import (
 	"berth/state/memdb"
 )
 
-// PlaceRuns places a batch of pending runs. The admission rules, such as limits and budgets, are checked again for each.
+// PlaceRuns applies the scheduler's suggestions for a batch of pending runs. It checks admission (limits, budgets and
+// so on) again for each run.
 type PlaceRuns struct {
 	Placements []Placement `cbor:"1,keyasint"`
 }
@@ -24,38 +25,46 @@ type PlaceRuns struct {
 type Placement struct {
 	Run        string     `cbor:"1,keyasint"`
 	Suggestion Suggestion `cbor:"2,keyasint"`
-	Revision   int        `cbor:"210,keyasint,omitempty"` // of the run, as the scheduler has read the run
+	// Revision is the revision of the run that the scheduler based its suggestion on.
+	Revision int `cbor:"210,keyasint,omitempty"`
 }
 
 // SuggestionKind is what the scheduler has decided for a pending run.
 type SuggestionKind uint8
 
 const (
-	SuggestPlace    SuggestionKind = 0 // start on Node with Devices
-	SuggestWait     SuggestionKind = 1 // stay in the queue, with Reason and Message
-	SuggestFail     SuggestionKind = 2 // no node could ever run it: fail with Reason and Message, or wait if it's a restart
-	SuggestMakeRoom SuggestionKind = 3 // stop Victims on Ground, and wait for Node and Devices with Message
-	SuggestOverdue  SuggestionKind = 5 // become overdue
+	// SuggestPlace starts the run on Node with Devices.
+	SuggestPlace SuggestionKind = 0
+	// SuggestWait leaves the run in the queue, with Reason and Message.
+	SuggestWait SuggestionKind = 1
+	// SuggestFail says that no node could ever run it. The run fails with Reason and Message, unless it's a restart.
+	SuggestFail SuggestionKind = 2
+	// SuggestMakeRoom preempts Victims for PreemptReason. The run waits for Node and Devices, with Message.
+	SuggestMakeRoom SuggestionKind = 3
+	// SuggestOverdue marks the run as overdue.
+	SuggestOverdue SuggestionKind = 5
 )
 
-// Suggestion is the scheduler's decision for a run. Apply checks it again, and leaves the run pending if it doesn't hold.
+// Suggestion is the scheduler's decision for a run. PlaceRuns checks it again, and leaves the run pending if it's no
+// longer valid.
 type Suggestion struct {
 	Kind    SuggestionKind           `cbor:"900,keyasint,omitempty"`
 	Node    string                   `cbor:"1,keyasint,omitempty"`
 	Devices []model.DeviceAllocation `cbor:"2,keyasint,omitempty"`
 	Reason  string                   `cbor:"3,keyasint,omitempty"`
 	Message string                   `cbor:"4,keyasint,omitempty"`
-	// Stamp is the time of the node's latest heartbeat on the node's boot clock. The first lease (the time that the run
-	// may live without contact to the cluster) counts from this time. Without a stamp the lease begins with its next
-	// renewal, and the run starts only then.
-	Stamp         *model.BootTimestamp `cbor:"6,keyasint,omitempty"`
-	PlaceReserved bool                 `cbor:"7,keyasint,omitempty"` // the run waits, and resources are kept free for it
-	// Victims has run IDs. It's empty if the runs in the way are already stopping.
+	// Stamp is the time of the node's latest heartbeat, on the node's boot clock. The run's first lease, which is how
+	// long it may continue without contacting the cluster, counts from then. If Stamp is nil, the run doesn't start
+	// until the lease is next renewed.
+	Stamp *model.BootTimestamp `cbor:"6,keyasint,omitempty"`
+	// PlaceReserved is true if the run must wait, but resources are being kept free for it.
+	PlaceReserved bool `cbor:"7,keyasint,omitempty"`
+	// Victims lists the IDs of the runs to preempt. It is empty if the runs in the way are already stopping.
 	Victims       []string            `cbor:"8,keyasint,omitempty"`
 	PreemptReason model.PreemptReason `cbor:"901,keyasint,omitempty"`
-	// IsBackfill says that the run gets a place that is reserved for another run, because the run has a max duration.
+	// IsBackfill is true if the run's max duration lets it use resources that are reserved for another run.
 	IsBackfill bool `cbor:"210,keyasint,omitempty"`
-	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
+	// Blockers lists the IDs of the active runs that a waiting run is blocked by. Their owners are notified.
 	Blockers []string `cbor:"150,keyasint,omitempty"`
 }
 
@@ -65,11 +74,14 @@ func (c *PlaceRuns) apply(t *entryTx) error {
 		count := t.placer.applyNext(rest)
 		rest = rest[count:]
 	}
-	t.calendar.updateRuns() // a run that starts before a reservation knows from the beginning when it has to make room
+
+	// A run placed ahead of a reservation must know from the start when it will have to give way.
+	t.calendar.updateRuns()
 	return nil
 }
 
-// applyNext applies the first placement, or the first placements if they belong to one gang, and returns their number.
+// applyNext applies the first placement, together with any that follow it for the same gang. It returns how many
+// placements it consumed.
 func (t placer) applyNext(placements []Placement) (count int) {
 	if run := t.pendingRun(&placements[0]); run != nil && placements[0].Suggestion.Kind == SuggestOverdue {
 		t.markOverdue(run)
@@ -90,6 +102,8 @@ func (t placer) applyNext(placements []Placement) (count int) {
 	return 1
 }
 
+// admitAndApply applies a suggestion if the run passes admission. Otherwise the run waits, with the denial as its
+// reason.
 func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 	request := newAdmissionRequest(t, run, s, t.at)
 	sparing := s.Kind == SuggestWait && s.Reason == model.ReasonCrashLoop // it could otherwise make room under a limit
@@ -98,6 +112,7 @@ func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 		t.setBlockers(run.ID, nil)
 		return
 	}
+
 	t.apply(run, s, request.quote)
 	t.setBlockers(run.ID, s.Blockers)
 }
@@ -111,8 +126,8 @@ func (t placer) withoutOutdated(placements []Placement) []Placement {
 	})
 }
 
-// pendingRun returns the run of a placement. It returns nil if the run isn't pending any more,
-// if the run waits for dependencies, or if its restart is delayed.
+// pendingRun returns the run that a placement is for. It returns nil if the run is no longer pending, is waiting for
+// dependencies, or is in restart backoff.
 func (t placer) pendingRun(p *Placement) *model.Run {
 	run := runs.Get(t, "id", p.Run)
 	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies || run.NotBefore.After(t.at) {
@@ -121,9 +136,7 @@ func (t placer) pendingRun(p *Placement) *model.Run {
 	return run
 }
 
-// apply applies a suggestion to a pending run. If a suggestion says that no node could ever run
-// it, a first run fails, but a restart waits: its instance ran here before, and after a boot a
-// driver may load late.
+// apply carries out a suggestion for an admitted run.
 func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 	switch {
 	case s.Kind == SuggestPlace:
@@ -137,15 +150,14 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 	}
 }
 
-// FailsRun reports whether the suggestion ends a run that no node could ever take. The restart of a failed or lost run
-// waits instead.
+// FailsRun reports whether the suggestion fails the run because no node could ever run it. An automatic restart waits
+// instead, because its instance has run here before, and a driver may simply be slow to load after a reboot.
 func (s *Suggestion) FailsRun(run *model.Run) bool {
 	return s.Kind == SuggestFail && run.Restarts == 0 && run.Losses == 0 && run.Timeouts == 0
 }
 
-// place assigns an admitted run to a node and devices, or returns why the run can't be placed there. All runs with a
-// container are placed by this function. The same entry fixes the price of the run and reserves the money for its first
-// lease.
+// place assigns an admitted run to a node and devices, or returns why it can't be placed there. Every run with a
+// container is placed through this function. It also fixes the run's price and reserves the money for its first lease.
 func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string) {
 	node := nodes.Get(t, "id", s.Node)
 	if node == nil {
@@ -164,7 +176,7 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 		return reason, message
 	}
 
-	// The epoch is the position of the placement in the Raft log. An adopted run takes over an existing container.
+	// The epoch is the placement's position in the Raft log. An adopted run keeps the epoch of its existing container.
 	epoch := cmp.Or(run.Epoch, t.epoch()) // an adopted run keeps the epoch of its container
 	if reason, message = t.devices.reserve(run, node, s.Devices, epoch); reason != "" {
 		return reason, message
@@ -174,8 +186,8 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 	return "", ""
 }
 
-// assign adds a run to the monthly count, grants its first lease and marks the run as assigned. The devices are already
-// reserved.
+// assign marks a run as assigned to a node. The caller must already have reserved its devices. volume is nil if the run
+// has none.
 func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billing.Quote, epoch gpu.Epoch, volume *model.Volume) {
 	n := *run
 	n.Node = node.ID
@@ -189,6 +201,8 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	n.PlaceReserved = false
 	n.Blockers = nil
 	n.RequiresLogin = t.cluster().RequiresLogin
+
+	// Count the run, grant its first lease, and attach its volume.
 	t.countMonthlyRun(&n)
 	t.books().Start(billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q), s.Stamp, node.Stamp.BootID)
 	if volume != nil {
@@ -209,10 +223,11 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", message)
 }
 
+// reasonShare is the reason given to a run that is waiting for a shared directory to become available.
 const reasonShare = "waiting_for_share"
 
-// checkNode returns why a run doesn't fit on a node, GPUs aside; empty: it fits. volume
-// is the volume that the run would have there.
+// checkNode returns why a run doesn't fit on a node, apart from its GPUs. The reason is empty if it fits. volume is the
+// volume that the run would use there.
 func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume) (reason, message string) {
 	f := &node.Facts
 	used := UsedCapacity(t, node)
@@ -240,6 +255,8 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})
 	shareProblem, share := fit.SharesOf(workspaces.Get(t, "id", run.Workspace), run.Spec.Shares).Check(node.Shares)
 	problems |= shareProblem
+
+	// Report only the first problem.
 	switch {
 	case !mayRunOn(t, run, node):
 		return "waiting_for_node", "node " + node.Name + " " + NodeRuleOf(t, run.Workspace, r).Describe(fit.SettingsOf(node))
@@ -273,8 +290,8 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	return "", ""
 }
 
-// addedStorage returns by how many MiB a run raises the storage promised on its node.
-// An existing volume already counts with the space that it occupies.
+// addedStorage returns how much more storage a node commits to by taking a run, in MiB. If the run's volume is already
+// on the node, only its growth counts.
 func addedStorage(in memdb.Reader, run *model.Run, volume *model.Volume) (mib int64) {
 	if volume != nil && volume.Incoming != nil {
 		return volume.SizeMiB
@@ -290,9 +307,9 @@ func CountNodeRuns(in memdb.Reader, node string) int {
 	return memdb.Count(runs.Scan(in, "node", node), func(r *model.Run) bool { return r.Phase.IsActive() })
 }
 
-// UsedCapacity returns what the active runs, their caches and the volumes of a node use. A run without
-// a volume uses the storage that it asked for. Detached volumes count, lost volumes don't. A moving
-// volume counts on both nodes, and backups count on their backup node once they exceed its reserve.
+// UsedCapacity returns the resources used by a node's active runs, caches, volumes and backups. A run without a volume
+// uses the storage that it requested. Detached volumes count, but lost ones don't. A volume that is being moved counts
+// on both nodes. Backups count only as far as they exceed the node's backup reserve.
 func UsedCapacity(in memdb.Reader, n *model.Node) (used fit.Capacity) {
 	node := n.ID
 	stored := StorageOn(in, node)
