@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"time"
 
 	"berth/model"
@@ -106,28 +105,46 @@ func (c *CreateInstance) create(t *entryTx) error {
 	inst.Parent = t.env.Instance
 	inst.LocalFolder.Scope = t.view().NameScope(t.env.Run, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
-	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority),
-		t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After),
-		t.view().CheckNotWithdrawn(inst.Spec.Image, inst.Spec.ImageDigest))
 
-	if err := cmp.Or(t.checkNewChild(inst, c.Volume), err); err != nil { // first, so a token doesn't learn which secrets exist
+	// Both errors are held back until after checkNewChild. Its error must win, so that a caller inside a container
+	// can't probe which secrets exist, and it needs the dependencies to be bound already.
+	settingsErr := t.instances.prepareNewSettings(inst)
+	bindErr := t.dependencies.bind(inst, c.After)
+	if err := t.checkNewChild(inst, c.Volume); err != nil {
 		return err
 	}
-	if err := cmp.Or(t.instances.checkLogin(&model.RunSpec{}, &inst.Spec), t.instances.checkWebUsers(w, &model.Instance{}, inst)); err != nil {
+	if settingsErr != nil {
+		return settingsErr
+	}
+	if bindErr != nil {
+		return bindErr
+	}
+
+	if err := t.view().CheckNotWithdrawn(inst.Spec.Image, inst.Spec.ImageDigest); err != nil {
 		return err
 	}
-	if err := cmp.Or(t.instances.claimName(inst), t.instances.checkModels(inst)); err != nil {
+	if err := t.instances.checkLogin(&model.RunSpec{}, &inst.Spec); err != nil {
 		return err
 	}
-	if c.Start && c.Impossible != nil { // a failed instance would only hold the name
+	if err := t.instances.checkWebUsers(w, &model.Instance{}, inst); err != nil {
+		return err
+	}
+	if err := t.instances.claimName(inst); err != nil {
+		return err
+	}
+	if err := t.instances.checkModels(inst); err != nil {
+		return err
+	}
+
+	// An instance that can never run would do nothing but take up its name.
+	if c.Start && c.Impossible != nil {
 		return c.Impossible
 	}
 
-	if c.Volume != "" && inst.Size > 0 {
-		return model.InvalidField("volume", "can't be set for a gang; each rank gets its own volume")
-	}
-
 	if c.Volume != "" {
+		if inst.Size > 0 {
+			return model.InvalidField("volume", "can't be set for a gang; each rank gets its own volume")
+		}
 		if err := t.volumes.attachDetached(inst, c.Volume); err != nil {
 			return err
 		}
@@ -138,6 +155,24 @@ func (c *CreateInstance) create(t *entryTx) error {
 	t.workspaces.acceptMembership(w)
 	t.addEventOf("instance.created", inst, "", "instance "+inst.Name+" created from template "+inst.Template.Name)
 	return c.start(t, inst)
+}
+
+// prepareNewSettings validates the settings of a new instance, and gives its SSH keys the same restrictions as the
+// caller's credential.
+func (t instanceRules) prepareNewSettings(inst *model.Instance) error {
+	if err := inst.Validate(); err != nil {
+		return err
+	}
+	if err := t.checkLifetime(inst); err != nil {
+		return err
+	}
+	if err := t.checkPriority(inst.Priority); err != nil {
+		return err
+	}
+	if err := t.checkSecrets(inst); err != nil {
+		return err
+	}
+	return t.confineSSHKeys(inst)
 }
 
 // Gang returns the gang settings of the new job.

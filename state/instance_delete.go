@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -20,8 +19,11 @@ type DeleteInstance struct {
 }
 
 func (c *DeleteInstance) apply(t *entryTx) error {
+	if err := t.instances.refusePart(c.ID); err != nil {
+		return err
+	}
 	inst, err := t.instances.requireOrDeleting(c.ID)
-	if err = cmp.Or(t.instances.refusePart(c.ID), err); err != nil {
+	if err != nil {
 		return err
 	}
 
@@ -31,25 +33,39 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 	}
 
 	why := "deleted by " + t.env.Principal
-	for _, rank := range gangRanks(t, inst) {
-		n := *rank
-		if v := volumes.Get(t, "id", n.Volume); c.IsFinal && v != nil && v.Policy == "delete" {
-			detached := *v
-			detached.Detached = true
-			n.Volume = ""
-			t.volumes.purge(&detached, "its instance was "+why)
-			t.instances.put(&n)
-		}
+	if c.IsFinal {
+		t.instances.purgeDeletableVolumes(inst, why)
 	}
 	t.instances.delete(instances.Get(t, "id", c.ID), why)
 	return nil
+}
+
+// purgeDeletableVolumes detaches and purges the volumes of inst and its ranks whose storage policy is "delete". Any
+// other policy means that the owner wants the files to outlive the instance.
+func (t instanceRules) purgeDeletableVolumes(inst *model.Instance, why string) {
+	for _, rank := range gangRanks(t, inst) {
+		v := volumes.Get(t, "id", rank.Volume)
+		if v == nil || v.Policy != "delete" {
+			continue
+		}
+
+		detached := *v
+		detached.Detached = true
+		t.volumes.purge(&detached, "its instance was "+why)
+
+		updated := *rank
+		updated.Volume = ""
+		t.put(&updated)
+	}
 }
 
 // reasonDeleted is the stop reason of a run whose instance is deleted.
 const reasonDeleted = "deleted"
 
 // delete marks an instance as deleted, detaches its volume and stops its run.
-func (t instanceRules) delete(inst *model.Instance, why string) { t.deleteFor(inst, "", why) }
+func (t instanceRules) delete(inst *model.Instance, why string) {
+	t.deleteFor(inst, "", why)
+}
 
 // deleteFor is like delete, but also records a reason code in the event.
 func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
@@ -84,7 +100,8 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 // checkLifetime rejects a deletion time in the past.
 func (t instanceRules) checkLifetime(inst *model.Instance) error {
 	if at := inst.ToBeDeletedAt; !at.IsZero() && !at.After(t.at) {
-		return model.InvalidField("to_be_deleted_at", "%s is in the past (current time: %s)", words.ExactTime(at), words.ExactTime(t.at))
+		return model.InvalidField("to_be_deleted_at", "%s is in the past (current time: %s)",
+			words.ExactTime(at), words.ExactTime(t.at))
 	}
 	return nil
 }
@@ -125,6 +142,7 @@ func (t instanceRules) tick(i *model.Instance) {
 	}
 
 	t.putWithParts(i, &n)
-	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason,
-		fmt.Sprintf("instance %s will be deleted at %s%s. %s", n.Name, words.Time(n.ToBeDeletedAt), why, n.Warning.Advice))
+	text := fmt.Sprintf("instance %s will be deleted at %s%s. %s",
+		n.Name, words.Time(n.ToBeDeletedAt), why, n.Warning.Advice)
+	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, text)
 }

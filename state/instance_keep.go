@@ -23,7 +23,10 @@ type KeepInstance struct {
 func (c *KeepInstance) apply(t *entryTx) error {
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
-		return cmp.Or(t.instances.refusePart(c.ID), err)
+		if partErr := t.instances.refusePart(c.ID); partErr != nil {
+			return partErr
+		}
+		return err
 	}
 	if err := t.checkKeepTime(c.Until, c.Undo); err != nil {
 		return err
@@ -34,15 +37,17 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	switch {
 	case len(idle) > 0:
 		t.result.Run = idle[0].ID
-		err = c.keepRuns(t, inst, idle, hasDeletion)
+		if err := c.keepRuns(t, inst, idle, hasDeletion); err != nil {
+			return err
+		}
 	case inst.IsPart():
-		err = t.instances.refusePart(c.ID)
-	case !hasDeletion && inst.Spec.IdleTimeout > 0 && !c.Until.IsZero(): // the owner has probably missed the idle stop
-		err = model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).Advise("To start it: `berth start %s`", inst.Name)
-	}
-
-	if err != nil {
-		return err
+		if err := t.instances.refusePart(c.ID); err != nil {
+			return err
+		}
+	case !hasDeletion && inst.Spec.IdleTimeout > 0 && !c.Until.IsZero():
+		// The owner probably meant to prevent an idle stop that has already happened.
+		return model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).
+			Advise("To start it: `berth start %s`", inst.Name)
 	}
 
 	if !inst.IsPart() {
@@ -54,15 +59,17 @@ func (c *KeepInstance) apply(t *entryTx) error {
 }
 
 // checkKeepTime rejects a time in the past or beyond the longest retention.
-func (t *entryTx) checkKeepTime(until time.Time, isUndo bool) error {
+func (t *entryTx) checkKeepTime(until time.Time, undo bool) error {
 	switch {
 	case until.IsZero():
-	case isUndo:
+		return nil
+	case undo:
 		return model.InvalidField("until", "can't be combined with undo")
 	case !until.After(t.at):
 		return model.InvalidField("until", "%s is in the past", words.ExactTime(until))
 	case until.After(t.at.AddDate(0, 0, model.MaxRetentionDays)):
-		return model.InvalidField("until", "%s is too far in the future (max %d days)", words.ExactTime(until), model.MaxRetentionDays)
+		return model.InvalidField("until", "%s is too far in the future (max %d days)",
+			words.ExactTime(until), model.MaxRetentionDays)
 	}
 	return nil
 }
@@ -70,7 +77,11 @@ func (t *entryTx) checkKeepTime(until time.Time, isUndo bool) error {
 // runsWithIdleTimeout returns those latest runs of the given instances that an idle timeout could still stop.
 func (t *entryTx) runsWithIdleTimeout(all []*model.Instance) (found []*model.Run) {
 	for _, inst := range all {
-		if run := t.latestRun(inst); run != nil && !run.Phase.IsTerminal() && run.Desired != model.RunDesiredStopped && run.Spec.IdleTimeout > 0 {
+		run := t.latestRun(inst)
+		if run == nil || run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
+			continue
+		}
+		if run.Spec.IdleTimeout > 0 {
 			found = append(found, run)
 		}
 	}
@@ -88,13 +99,17 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 	for _, run := range idle {
 		if deadline := t.view().keepDeadline(run, t.at); !deadline.IsZero() && deadline.Before(latest) {
 			w := t.workspace(run.Workspace)
-			latest, limit = deadline, fmt.Sprintf("workspace %s limits the idle timeout to %s", w.Slug, words.Seconds(*w.Limits.IdleTimeout))
+			latest = deadline
+			limit = fmt.Sprintf("workspace %s limits the idle timeout to %s",
+				w.Slug, words.Seconds(*w.Limits.IdleTimeout))
 		}
 	}
 
 	if until.After(latest) && !c.Undo {
-		text := fmt.Sprintf("%s can only stay idle until %s because %s", inst.TaskName(), words.ExactTime(latest), limit)
-		if !hasDeletion && (!c.Until.IsZero() || !latest.After(t.at)) {
+		text := fmt.Sprintf("%s can only stay idle until %s because %s",
+			inst.TaskName(), words.ExactTime(latest), limit)
+		canShorten := c.Until.IsZero() && latest.After(t.at) // only the default time is shortened to fit
+		if !hasDeletion && !canShorten {
 			return model.InvalidField("until", "%s", text)
 		}
 		until = latest
@@ -127,7 +142,8 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 	n := *old
 	until := c.Until.UTC()
 	what := "will be kept until " + words.Time(c.Until)
-	switch isJob := old.Kind == model.KindJob; {
+	isJob := old.Kind == model.KindJob
+	switch {
 	case c.Undo && old.IsKeptAt(t.at):
 		n.Keep = false
 		n.KeptUntil = time.Time{}
@@ -145,14 +161,17 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 		n.KeptUntil = latestOf(old.KeptUntil, until)
 	}
 
-	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
-		n.Warning = nil
-	} else if n.Keep == old.Keep && n.KeptUntil.Equal(old.KeptUntil) {
+	sameLifetime := n.ToBeDeletedAt.Equal(old.ToBeDeletedAt)
+	if sameLifetime && n.Keep == old.Keep && n.KeptUntil.Equal(old.KeptUntil) {
 		return
+	}
+	if !sameLifetime {
+		n.Warning = nil
 	}
 
 	t.instances.putWithParts(old, &n)
-	t.addEventOf("instance.extended", &n, "", fmt.Sprintf("instance %s %s (requested by %s)", n.Name, what, t.env.Principal))
+	t.addEventOf("instance.extended", &n, "",
+		fmt.Sprintf("instance %s %s (requested by %s)", n.Name, what, t.env.Principal))
 }
 
 // KeepVolume postpones the deletion of a detached volume. Only Undo can make it happen sooner.
@@ -166,22 +185,30 @@ type KeepVolume struct {
 
 func (c *KeepVolume) apply(t *entryTx) error {
 	v, err := t.volumes.requireDetached(c.ID)
-	if err = cmp.Or(err, t.checkKeepTime(c.Until, c.Undo)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := t.checkKeepTime(c.Until, c.Undo); err != nil {
 		return err
 	}
 
-	switch array, _, _ := model.SplitTaskRef(v.Name); {
+	switch {
 	case v.Array != "":
-		return model.Errorf(model.CodeConflict, "volume %s expires with its array", v.ID).Advise("To keep the array: `berth keep %s`", array)
+		array, _, _ := model.SplitTaskRef(v.Name)
+		return model.Errorf(model.CodeConflict, "volume %s expires with its array", v.ID).
+			Advise("To keep the array: `berth keep %s`", array)
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
-	case v.Policy == model.PolicyWithJob && !c.Until.IsZero(): // its deletion has no time yet, so any time might be earlier
-		return model.Errorf(model.CodeConflict, "volume %s expires with its job", v.ID).Advise("To keep the job: `berth keep %s`", v.Name)
+	case v.Policy == model.PolicyWithJob && !c.Until.IsZero():
+		// The volume has no deletion time yet, so setting one could delete it sooner than its job would.
+		return model.Errorf(model.CodeConflict, "volume %s expires with its job", v.ID).
+			Advise("To keep the job: `berth keep %s`", v.Name)
 	}
 
 	t.result.Object = v.ID
 	n := *v
-	if n.Policy, n.PurgeAt = c.retention(v, t.at); n.Policy == v.Policy && n.PurgeAt.Equal(v.PurgeAt) {
+	n.Policy, n.PurgeAt = c.retention(v, t.at)
+	if n.Policy == v.Policy && n.PurgeAt.Equal(v.PurgeAt) {
 		return nil
 	}
 
@@ -190,33 +217,41 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	n.PurgeAnnounced = v.PurgeAnnounced && n.PurgeAt.Equal(v.PurgeAt)
 	t.volumes.protectBackups(&n)
 	t.volumes.put(&n)
-	end := cmp.Or(words.Time(cmp.Or(n.PurgeAt, c.Until)), "someone deletes it")
-	t.addEventOf("volume.retained", &n, "", fmt.Sprintf("volume for %s will be kept until %s (requested by %s)", n.Name, end, t.env.Principal))
+
+	keptUntil := cmp.Or(n.PurgeAt, c.Until)
+	end := cmp.Or(words.Time(keptUntil), "someone deletes it")
+	t.addEventOf("volume.retained", &n, "",
+		fmt.Sprintf("volume for %s will be kept until %s (requested by %s)", n.Name, end, t.env.Principal))
 	return nil
 }
 
 // retention returns the volume's new storage policy and deletion time. The policy must cover Until too, because it is
 // applied again when the volume changes owner or its node comes back.
 func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, purgeAt time.Time) {
-	policy = v.Policy
-	purgeAt = v.PurgeAt
-	byPolicy, immediate := model.PurgeTime(v.Policy, now)
-	switch byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, now); {
-	case c.Undo && v.AwaitsNode: // the retention starts when the node returns
-		return model.DefaultStoragePolicy, purgeAt
-	case c.Undo && v.Policy != model.PolicyWithJob && isLaterEnd(v.PurgeAt, byDefault):
-		return model.DefaultStoragePolicy, byDefault
-	case c.Undo:
-		return policy, purgeAt
-	case c.Until.IsZero():
+	if c.Undo {
+		// Undo can make the deletion happen sooner, but no sooner than the default policy would.
+		byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, now)
+		switch {
+		case v.AwaitsNode: // the retention period starts when the node comes back
+			return model.DefaultStoragePolicy, v.PurgeAt
+		case v.Policy != model.PolicyWithJob && isLaterEnd(v.PurgeAt, byDefault):
+			return model.DefaultStoragePolicy, byDefault
+		}
+		return v.Policy, v.PurgeAt
+	}
+	if c.Until.IsZero() {
 		return "retain", time.Time{}
 	}
 
+	policy = v.Policy
+	byPolicy, immediate := model.PurgeTime(v.Policy, now)
 	if immediate || isLaterEnd(c.Until, byPolicy) {
 		const day = 24 * time.Hour
-		policy = fmt.Sprintf("retain:%d", (c.Until.Sub(now)+day-1)/day)
+		days := (c.Until.Sub(now) + day - 1) / day // rounded up
+		policy = fmt.Sprintf("retain:%d", days)
 	}
 
+	purgeAt = v.PurgeAt
 	if isLaterEnd(c.Until, purgeAt) {
 		purgeAt = c.Until.UTC()
 	}

@@ -43,8 +43,10 @@ func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error
 	}
 
 	if l.Scope != "" && owner == l.User {
-		if at := slices.IndexFunc(all, func(i *model.Instance) bool { return i.JobScope() == "" }); at >= 0 {
-			return all[at], nil
+		for _, inst := range all {
+			if inst.JobScope() == "" {
+				return inst, nil
+			}
 		}
 		return nil, model.Errorf(model.CodeNotFound, "this repository has no job named %q", name).
 			Advise("For another repository's job, change to its directory or use its ID: %s", l.describe(in, all))
@@ -89,7 +91,12 @@ func instancesOrTasksOf(in memdb.Reader, workspace, owner, name string) (all []*
 
 // inScope returns the first of the instances that belongs to the given repository, or nil.
 func inScope(all []*model.Instance, scope string) *model.Instance {
-	return memdb.First(memdb.Filter(slices.Values(all), func(i *model.Instance) bool { return i.LocalFolder.Scope == scope }))
+	for _, inst := range all {
+		if inst.LocalFolder.Scope == scope {
+			return inst
+		}
+	}
+	return nil
 }
 
 // withUniqueName rewrites the berth commands in text to use the instance's ID if its name is ambiguous, so that they
@@ -98,7 +105,8 @@ func withUniqueName(in memdb.Reader, inst *model.Instance, text string) string {
 	if inst == nil || inst.JobScope() == "" || !strings.Contains(text, "berth ") {
 		return text
 	}
-	if slices.ContainsFunc(instancesOf(in, inst.Workspace, inst.Owner, inst.JobName()), inst.CanShareName) {
+	sameName := instancesOf(in, inst.Workspace, inst.Owner, inst.JobName())
+	if slices.ContainsFunc(sameName, inst.CanShareName) {
 		return inst.WithID(text)
 	}
 	return text

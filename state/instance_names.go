@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -48,7 +47,12 @@ func (v View) InstancesNamed(workspaceID, name string) (all []*model.Instance) {
 // InstanceByName returns the instance that took the name first, or nil. Unlike Lookup.Find, it gives every caller the
 // same result, which URLs depend on.
 func (v View) InstanceByName(workspaceID, name string) *model.Instance {
-	return memdb.First(memdb.Filter(slices.Values(v.InstancesNamed(workspaceID, name)), func(i *model.Instance) bool { return !i.IsNamesake }))
+	for _, inst := range v.InstancesNamed(workspaceID, name) {
+		if !inst.IsNamesake {
+			return inst
+		}
+	}
+	return nil
 }
 
 // ColleagueNameError returns the error for an unqualified name that matches only other users' instances. named lists
@@ -65,10 +69,13 @@ func ColleagueNameError(name string, named []*model.Instance) *model.Error {
 // claimName frees up inst.Name for an instance that is getting a new name or owner. It modifies inst, which the caller
 // must then write.
 func (t instanceRules) claimName(inst *model.Instance) (err error) {
-	if inst.EarlierJobs, err = t.freeName(inst, inst.Name); err != nil {
+	inst.EarlierJobs, err = t.freeName(inst, inst.Name)
+	if err != nil {
 		return err
 	}
-	for _, name := range namesUsedBy(inst, inst.Name)[1:] {
+
+	rankNames := namesUsedBy(inst, inst.Name)[1:]
+	for _, name := range rankNames {
 		if _, err := t.freeName(inst, name); err != nil {
 			return err
 		}
@@ -82,39 +89,46 @@ func (t instanceRules) claimName(inst *model.Instance) (err error) {
 // left out because they can't collide with anything.
 func namesUsedBy(inst *model.Instance, name string) []string {
 	names := []string{name}
-	for rank := 0; inst.IsGang() && rank < inst.Size; rank++ {
+	if !inst.IsGang() {
+		return names
+	}
+	for rank := range inst.Size {
 		names = append(names, model.RankRef(name, rank))
 	}
 	return names
 }
 
 // findNameConflict returns an instance that would conflict with inst or its ranks if inst had the given name, or nil.
-func findNameConflict(in memdb.Reader, inst *model.Instance, name string) (taken *model.Instance) {
-	for _, name := range namesUsedBy(inst, name) {
-		taken = cmp.Or(taken, cmp.Or(nameHolders(in, inst, name)...))
+func findNameConflict(in memdb.Reader, inst *model.Instance, name string) *model.Instance {
+	for _, used := range namesUsedBy(inst, name) {
+		if holders := nameHolders(in, inst, used); len(holders) > 0 {
+			return holders[0]
+		}
 	}
-	return taken
+	return nil
 }
 
 // isNamesake reports whether inst must do without the URL for its name, usually because another instance took the name
 // first. An instance submitted from inside a container never gets the URL, because its owner would trust that address.
 func (t instanceRules) isNamesake(inst *model.Instance) bool {
+	if inst.Parent != "" || t.reservationOf(inst, addressKey(inst.Name)) != nil {
+		return true
+	}
 	hasAddress := func(other *model.Instance) bool { return other.ID != inst.ID && !other.IsNamesake }
-	return inst.Parent != "" || t.reservationOf(inst, addressKey(inst.Name)) != nil ||
-		memdb.Count(instances.Scan(t, "name", inst.Workspace, inst.Name), hasAddress) > 0
+	return memdb.Count(instances.Scan(t, "name", inst.Workspace, inst.Name), hasAddress) > 0
 }
 
 // freeName makes name available to inst by renaming the finished job that has it. It returns the version number in that
 // job's new name, or 0 if the name was already free. It fails if anything other than a finished job has the name.
 func (t instanceRules) freeName(inst *model.Instance, name string) (number int, err error) {
 	for _, old := range nameHolders(t, inst, name) {
-		switch {
-		case old.ID == inst.ID:
-		case old.IsPart() || !old.IsEndedJob():
-			return 0, t.nameTakenError(old, inst)
-		default:
-			number = t.retireName(old)
+		if old.ID == inst.ID {
+			continue
 		}
+		if old.IsPart() || !old.IsEndedJob() {
+			return 0, t.nameTakenError(old, inst)
+		}
+		number = t.retireName(old)
 	}
 	return number, nil
 }
@@ -141,15 +155,21 @@ func (t instanceRules) retireName(old *model.Instance) (number int) {
 // space for the version and for a rank suffix.
 func earlierName(name string, number int) string {
 	suffix := fmt.Sprintf("-v%d", number)
-	return strings.TrimRight(name[:min(len(name), model.MaxInstanceName-len(suffix)-len("-63"))], "-") + suffix
+	maxLen := model.MaxInstanceName - len(suffix) - len("-63")
+	if len(name) > maxLen {
+		name = name[:maxLen]
+	}
+	return strings.TrimRight(name, "-") + suffix
 }
 
 // followName renames the volumes that were created for a renamed job.
 func (t volumeRules) followName(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", n.ID) {
-		if number, hasName := strings.CutPrefix(v.Name, old.Name); hasName && (number == "" || number[0] == '_') {
+		// A volume is named after the job, or after one of its tasks, as in train_3.
+		taskSuffix, ok := strings.CutPrefix(v.Name, old.Name)
+		if ok && (taskSuffix == "" || taskSuffix[0] == '_') {
 			renamed := *v
-			renamed.Name = n.Name + number
+			renamed.Name = n.Name + taskSuffix
 			t.put(&renamed)
 		}
 	}
@@ -169,9 +189,11 @@ func (t instanceRules) nameTakenError(old, inst *model.Instance) error {
 
 	switch {
 	case old.Owner != t.env.Principal:
-		return model.Errorf(model.CodeExists, "%s already has an instance named %s", old.Owner, old.Name).Advise("Rename one of them")
+		return model.Errorf(model.CodeExists, "%s already has an instance named %s", old.Owner, old.Name).
+			Advise("Rename one of them")
 	case old.IsPart():
-		return model.Errorf(model.CodeExists, "name %s is already used by a rank of your multi-node job %s", old.Name, old.JobName()).Advise("Choose another name")
+		return model.Errorf(model.CodeExists, "name %s is already used by a rank of your multi-node job %s",
+			old.Name, old.JobName()).Advise("Choose another name")
 	case old.Kind == model.KindJob:
 		return model.Errorf(model.CodeExists, "job %s already exists and hasn't finished (%s)", old.Name, status).
 			Advise("Choose another name, or stop it first: `berth stop %s --wait`", ref)

@@ -41,11 +41,21 @@ func (v View) MayCall(by Caller, inst *model.Instance) bool {
 	if role == "" || !inst.Spec.IsService() {
 		return false
 	}
-	if m := members.Get(v, "id", inst.Workspace, by.Principal); m != nil && m.Blocked && inst.Owner != by.Principal {
+	if inst.Owner == by.Principal {
+		return true
+	}
+
+	// A blocked user must not spend other people's budgets.
+	if m := members.Get(v, "id", inst.Workspace, by.Principal); m != nil && m.Blocked {
 		return false
 	}
+	if inst.IsSharedWith(by.Principal) {
+		return true
+	}
+
+	// A services-only key doesn't carry an admin's right to access other people's instances.
 	key := v.Key(by.Key)
-	return inst.Owner == by.Principal || inst.IsSharedWith(by.Principal) || role.IsManager() && (key == nil || !key.ServicesOnly)
+	return role.IsManager() && (key == nil || !key.ServicesOnly)
 }
 
 // Services returns a workspace's services, sorted by name.
@@ -68,7 +78,8 @@ func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 	n := *run
 	n.UnusedSince = since
 	n.IdleWarningTerm = t.term
-	if n.IsIdleInBusyGang = !since.IsZero() && t.view().hasBusyChildren(run); n.IsIdleInBusyGang {
+	n.IsIdleInBusyGang = !since.IsZero() && t.view().hasBusyChildren(run)
+	if n.IsIdleInBusyGang {
 		n.UnusedSince = time.Time{}
 	}
 	t.put(&n)
@@ -77,14 +88,20 @@ func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 // putToSleep stops a service that has reached its idle timeout, unless its node may have been unable to report new
 // activity.
 func (t runRules) putToSleep(run *model.Run) {
-	switch {
-	case !nodes.Get(t, "id", run.Node).Reachable, t.view().hasBusyChildren(run):
+	node := nodes.Get(t, "id", run.Node)
+	if !node.Reachable || t.view().hasBusyChildren(run) {
 		t.setUnusedSince(run, time.Time{})
-	case run.IdleWarningTerm != t.term:
-		t.setUnusedSince(run, t.at.Add(time.Minute-time.Duration(run.Spec.IdleTimeout)*time.Second))
-	default:
-		t.stop(run, model.ReasonIdle, "no requests for "+words.Seconds(run.Spec.IdleTimeout))
+		return
 	}
+
+	// The leader has changed since the node reported the service idle, so give the node one more minute.
+	if run.IdleWarningTerm != t.term {
+		timeout := time.Duration(run.Spec.IdleTimeout) * time.Second
+		t.setUnusedSince(run, t.at.Add(time.Minute-timeout))
+		return
+	}
+
+	t.stop(run, model.ReasonIdle, "no requests for "+words.Seconds(run.Spec.IdleTimeout))
 }
 
 // describeSleep returns the status message for a sleeping service, given its last run.
@@ -110,8 +127,10 @@ func (v View) MayGetRoomSoon(waiting *model.Run) bool {
 	}
 
 	for r := range nearby {
-		givesWay := r.Spec.IsService() && r.Preemptible && r.Priority <= waiting.Priority
-		if (givesWay || r.Desired == model.RunDesiredStopped) && (len(r.Devices) > 0 || waiting.Resources.GPUCount == 0) && v.Node(r.Node).Reachable {
+		preemptibleService := r.Spec.IsService() && r.Preemptible && r.Priority <= waiting.Priority
+		endsSoon := preemptibleService || r.Desired == model.RunDesiredStopped
+		wouldHelp := len(r.Devices) > 0 || waiting.Resources.GPUCount == 0
+		if endsSoon && wouldHelp && v.Node(r.Node).Reachable {
 			return !model.Code(waiting.Reason).IsOfBudget()
 		}
 	}

@@ -36,22 +36,23 @@ func routedNames(inst *model.Instance) (names []string) {
 
 // reserveReleasedNames reserves the names that a service has just given up, and drops reservations that are no longer
 // needed. It runs after every write of an instance. old is nil for a new instance.
-func (t instanceRules) reserveReleasedNames(old, n *model.Instance) {
+func (t instanceRules) reserveReleasedNames(old, updated *model.Instance) {
 	had := routedNames(old)
-	has := routedNames(n)
+	has := routedNames(updated)
 	if slices.Equal(had, has) {
 		return
 	}
 
-	w := *t.workspace(n.Workspace)
+	w := *t.workspace(updated.Workspace)
 	var all []model.ReservedName // newest first
 	for _, name := range had {
 		all = append(all, model.ReservedName{Key: name, Owner: old.Owner, Until: t.at.Add(nameReservationTime)})
 	}
+	all = append(all, w.ReservedNames...)
 
 	// Drop names that are in use, expired reservations, and each owner's oldest ones beyond the limit.
 	counts := map[string]int{}
-	all = slices.DeleteFunc(append(all, w.ReservedNames...), func(r model.ReservedName) bool {
+	all = slices.DeleteFunc(all, func(r model.ReservedName) bool {
 		counts[r.Owner]++
 		return slices.Contains(has, r.Key) || r.Until.Before(t.at) || counts[r.Owner] > maxReservedNames
 	})
@@ -71,7 +72,8 @@ func (t instanceRules) reservationOf(inst *model.Instance, key string) *model.Re
 	}
 
 	for _, r := range t.workspace(inst.Workspace).ReservedNames {
-		if r.Key == key && r.Until.After(t.at) && r.Owner != t.env.Principal && !roleOf(t, t.env.Caller, inst.Workspace).IsManager() {
+		reservedForOther := r.Key == key && r.Until.After(t.at) && r.Owner != t.env.Principal
+		if reservedForOther && !roleOf(t, t.env.Caller, inst.Workspace).IsManager() {
 			return &r
 		}
 	}
@@ -83,13 +85,15 @@ func (t instanceRules) checkModels(inst *model.Instance) error {
 	for _, name := range inst.Spec.Models {
 		for other := range t.view().Services(inst.Workspace) {
 			if other.ID != inst.ID && slices.Contains(other.Spec.Models, name) {
-				return model.Errorf(model.CodeConflict, "model %q is already served by %s (owned by %s)", name, other.Name, other.Owner).
+				return model.Errorf(model.CodeConflict, "model %q is already served by %s (owned by %s)",
+					name, other.Name, other.Owner).
 					Advise("Choose another name with --models, and have your server use it too")
 			}
 		}
 
 		if r := t.reservationOf(inst, modelKey(name)); r != nil {
-			return model.Errorf(model.CodeConflict, "model %q is reserved until %s for %s, who served it last", name, words.Time(r.Until), r.Owner).
+			return model.Errorf(model.CodeConflict, "model %q is reserved until %s for %s, who served it last",
+				name, words.Time(r.Until), r.Owner).
 				Advise("Choose another name, or ask a workspace admin to set --models on your service")
 		}
 	}

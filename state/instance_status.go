@@ -20,7 +20,8 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	message = run.Message
 
 	// NextRun is set while a restart requested by a user waits for the old runs to finish.
-	switch stopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
+	stopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal()
+	switch {
 	case stopping && inst.NextRun != "":
 		return model.StatusPending, "restarting", "waiting for the old container to exit"
 	case inst.NextRun != "":

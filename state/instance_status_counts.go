@@ -39,23 +39,27 @@ func statusCountOf(row any) statusCount {
 
 // updateStatusCounts updates the counts after a write. before is nil for a new row, and after is nil for a deleted one.
 func updateStatusCounts(txn *memdb.Txn, before, after any) {
-	if from, to := statusCountOf(before), statusCountOf(after); from != to {
+	from := statusCountOf(before)
+	to := statusCountOf(after)
+	if from != to {
 		addStatusCount(txn, from, -1)
 		addStatusCount(txn, to, 1)
 	}
 }
 
-func addStatusCount(txn *memdb.Txn, of statusCount, more int) {
-	if of.table == "" {
+// addStatusCount adds delta to a counter, and deletes the counter if it reaches zero.
+func addStatusCount(txn *memdb.Txn, key statusCount, delta int) {
+	if key.table == "" {
 		return
 	}
 
-	c := of
+	c := key
 	if old := statusCounts.Get(txn, "id", c.table, c.Workspace, c.Owner, string(c.Kind), c.Status); old != nil {
 		c = *old
 	}
 
-	if c.Count += more; c.Count == 0 {
+	c.Count += delta
+	if c.Count == 0 {
 		statusCounts.Delete(txn, &c)
 		return
 	}

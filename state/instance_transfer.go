@@ -62,7 +62,8 @@ func (c *TransferInstance) apply(t *entryTx) error {
 	}
 	leftBehind := describeLeftBehind(old, n)
 
-	image, err := t.transferImage(oci.Scope{Workspace: old.Workspace, Owner: old.Owner}, old.Spec.ImageDigest, c.ImageDigest, c.To)
+	oldScope := oci.Scope{Workspace: old.Workspace, Owner: old.Owner}
+	image, err := t.transferImage(oldScope, old.Spec.ImageDigest, c.ImageDigest, c.To)
 	if err != nil {
 		return err
 	}
@@ -128,30 +129,35 @@ func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID stri
 	for link := range dependencyLinks.Scan(t, "id", id) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
-		if d := &n.After[indexOfDependency(n.After, id)]; !n.AwaitsDependencies() || judgeDependency(t, *d).State != model.DependencyMet {
-			d.ID = newID
-			t.instances.put(&n)
+		d := &n.After[indexOfDependency(n.After, id)]
+		if n.AwaitsDependencies() && judgeDependency(t, *d).State == model.DependencyMet {
+			continue
 		}
+
+		d.ID = newID
+		t.instances.put(&n)
 	}
 }
 
 // transferLeftBehind transfers a job's detached volumes: those it left on other nodes, and those of an array's tasks.
 func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", old.ID) {
-		if v.Detached && !v.Purging {
-			given := *v
-			given.Instance = n.ID
-			given.Job = n.ID
-			given.Owner = n.Owner
-			given.Scope = ""
-			if v.Array != "" {
-				given.Instance = n.ID + strings.TrimPrefix(v.Instance, old.ID)
-				given.Array = n.ID
-			}
-
-			t.put(&given)
-			t.transferBackups(v, &given)
+		if !v.Detached || v.Purging {
+			continue
 		}
+
+		given := *v
+		given.Instance = n.ID
+		given.Job = n.ID
+		given.Owner = n.Owner
+		given.Scope = ""
+		if v.Array != "" {
+			given.Instance = n.ID + strings.TrimPrefix(v.Instance, old.ID)
+			given.Array = n.ID
+		}
+
+		t.put(&given)
+		t.transferBackups(v, &given)
 	}
 }
 
@@ -186,8 +192,10 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 		n.JobArray.StopMessage = ""
 	}
 
-	if old.Budget != nil { // the account of the new job begins at 0
-		n.Budget = new(max(1, *old.Budget-t.books().JobAccount(old.ID).Spent))
+	// The new job's spending starts at zero, so it gets only what is left of the budget.
+	if old.Budget != nil {
+		left := *old.Budget - t.books().JobAccount(old.ID).Spent
+		n.Budget = new(max(1, left))
 	}
 
 	n.Template.Variables = c.Variables
@@ -204,18 +212,21 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 	}
 
 	n.Spec.Ports = slices.Clone(old.Spec.Ports)
-	n.Spec.Command = slices.Clone(old.Spec.Command)
-	n.Spec.Entrypoint = slices.Clone(old.Spec.Entrypoint)
 	for i := range n.Spec.Ports {
 		n.Spec.Ports[i].Publish = false
 	}
 
+	// The template may have put the old owner's SSH key into the command line. Remove it.
+	n.Spec.Command = slices.Clone(old.Spec.Command)
+	n.Spec.Entrypoint = slices.Clone(old.Spec.Entrypoint)
 	for _, name := range slices.Sorted(maps.Keys(old.Template.Variables)) {
-		if key := old.Template.Variables[name]; model.IsPublicKey(key) && c.Variables[name] == "" { // the command may contain the previous owner's SSH key
-			for _, words := range [][]string{n.Spec.Command, n.Spec.Entrypoint} {
-				for i := range words {
-					words[i] = strings.ReplaceAll(words[i], key, "")
-				}
+		value := old.Template.Variables[name]
+		if !model.IsPublicKey(value) || c.Variables[name] != "" {
+			continue
+		}
+		for _, args := range [][]string{n.Spec.Command, n.Spec.Entrypoint} {
+			for i := range args {
+				args[i] = strings.ReplaceAll(args[i], value, "")
 			}
 		}
 	}
@@ -253,7 +264,8 @@ func describeLeftBehind(old, n *model.Instance) string {
 
 // checkTransferable rejects the transfer of an instance that is in use.
 func (t instanceRules) checkTransferable(inst *model.Instance) error {
-	switch run := t.latestRun(inst); {
+	run := t.latestRun(inst)
+	switch {
 	case inst.JobArray != nil && !inst.JobArray.HasEnded():
 		return model.Errorf(model.CodeConflict, "can't transfer array %s until it finishes", inst.Name).
 			Advise("To stop it now: `berth stop %s --wait`", inst.Name)
@@ -278,15 +290,19 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	switch err := t.checkNewOwner(v, c.To); {
-	case err != nil:
+	if err := t.checkNewOwner(v, c.To); err != nil {
 		return err
+	}
+
+	switch {
 	case v.Array != "":
-		return model.Errorf(model.CodeConflict, "can't transfer volume %s: it belongs to an array task and will be deleted with the array", v.ID).
+		return model.Errorf(model.CodeConflict,
+			"can't transfer volume %s: it belongs to an array task and will be deleted with the array", v.ID).
 			Advise("To download the results: `berth job results %s`", v.Name)
 	case !v.Detached:
 		return model.Errorf(model.CodeConflict, "volume %s is attached to instance %s", v.ID, v.Name).
-			Advise("To transfer the instance with its files: `berth transfer %s --to %s`", v.Name, model.ShellWord(c.To))
+			Advise("To transfer the instance with its files: `berth transfer %s --to %s`",
+				v.Name, model.ShellWord(c.To))
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	}
@@ -329,15 +345,18 @@ func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 			Advise("Ask one of them. To list members and their roles: `berth member ls`")
 	}
 
-	switch m := members.Get(t, "id", w.ID, user); {
+	m := members.Get(t, "id", w.ID, user)
+	switch {
 	case w.IsArchived():
 		return model.Errorf(model.CodeConflict, "can't transfer ownership: workspace %s is archived", w.Slug)
 	case user == "" || m == nil || m.Role == "":
-		return model.InvalidField("to", "%.40q isn't a member of workspace %s. To list members: berth member ls", user, w.Slug)
+		return model.InvalidField("to", "%.40q isn't a member of workspace %s. To list members: berth member ls",
+			user, w.Slug)
 	case user == o.Owner:
 		return model.Errorf(model.CodeConflict, "%s already belongs to %s", o.Object, user)
 	case !t.env.isClusterAdmin() && user != t.env.Principal && isMemberWithoutConsent(t, w, m):
-		return model.Errorf(model.CodeDenied, "can't transfer ownership: %s hasn't used workspace %s yet", user, w.Slug).
+		return model.Errorf(model.CodeDenied, "can't transfer ownership: %s hasn't used workspace %s yet",
+			user, w.Slug).
 			Advise("Ask %s to create an instance or job there first, or ask a cluster admin to run the command", user)
 	}
 	return nil
@@ -363,8 +382,10 @@ func isMemberWithoutConsent(in memdb.Reader, w *model.Workspace, m *model.Member
 // state. The new owner isn't asked, so transfers must leave space for their own work.
 func (t *entryTx) checkSpaceOfNewOwner(row any) error {
 	s := spaceUseOf(row)
-	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {
-		return model.Errorf(model.CodeConflict, "can't transfer to %s: they already have too many %s", s.user, limit.what).
+	used, limit := spaceOf(t, s, s.user)
+	if used.Bytes > limit.bytes/2 {
+		return model.Errorf(model.CodeConflict, "can't transfer to %s: they already have too many %s",
+			s.user, limit.what).
 			Advise("Ask %s to delete some", s.user)
 	}
 	return nil

@@ -36,11 +36,15 @@ type UpdateInstance struct {
 
 func (c *UpdateInstance) apply(t *entryTx) error {
 	old, err := t.instances.requireWhole(c.ID)
-	if err == nil && c.After != nil {
-		old, err = t.dependencies.replace(old, *c.After)
-	}
 	if err != nil {
 		return err
+	}
+
+	if c.After != nil {
+		old, err = t.dependencies.replace(old, *c.After)
+		if err != nil {
+			return err
+		}
 	}
 	if c.MaxParallel != nil && old.JobArray == nil {
 		return model.InvalidField("max_parallel", "only applies to arrays, and %s isn't one", old.Name)
@@ -71,12 +75,27 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		t.instances.putWithParts(old, n)
 	}
 
-	err := cmp.Or(t.instances.checkChangeable(old, n, changed), n.Validate(), w.CheckTimeLimits(&c.Spec, n.Resources.GPUCount),
-		c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
-	switch {
-	case err != nil || len(changed) == 0:
+	if err := t.instances.checkChangeable(old, n, changed); err != nil {
 		return err
-	case n.Resources != old.Resources && c.Impossible != nil: // a pending run would fail, and a restart would end a working run
+	}
+	if err := n.Validate(); err != nil {
+		return err
+	}
+	if err := w.CheckTimeLimits(&c.Spec, n.Resources.GPUCount); err != nil {
+		return err
+	}
+	if err := c.checkIdleTimeout(old, n); err != nil {
+		return err
+	}
+	if err := t.instances.checkUpdate(old, n); err != nil {
+		return err
+	}
+	if len(changed) == 0 {
+		return nil
+	}
+
+	// With resources that no node can provide, a pending run would fail, and a restart would kill a working run.
+	if n.Resources != old.Resources && c.Impossible != nil {
 		return c.Impossible
 	}
 	if err := t.instances.checkNextGPUs(old, n); err != nil {
@@ -96,10 +115,13 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		n.WebAccessChangedBy = t.keys.peopleBehindCaller()
 	}
 
-	n.IsChangedByOwner = n.IsChangedByOwner || t.env.Principal == n.Owner
-	if t.env.Principal == n.Owner && n.JobArray != nil { // another user may have started it with the old settings
-		n.JobArray = n.JobArray.Clone()
-		n.JobArray.User = n.Owner
+	if t.env.Principal == n.Owner {
+		n.IsChangedByOwner = true
+		if n.JobArray != nil {
+			// Another user may have started the array, but only with the old settings.
+			n.JobArray = n.JobArray.Clone()
+			n.JobArray.User = n.Owner
+		}
 	}
 
 	if n.HasFailover() && !old.HasFailover() && n.RestartPolicy.Mode == model.RestartNever {
@@ -116,8 +138,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 // chargeOwnerForNextRuns makes the owner pay for any pending restart if the owner has just changed the settings.
 // Whoever requests a restart pays for it, but not for settings that the owner chose afterward.
 func (t instanceRules) chargeOwnerForNextRuns(inst *model.Instance) {
-	for _, m := range StoredContainers(t, inst) {
-		if n := *m; n.NextRun != "" && t.env.Principal == n.Owner {
+	for _, container := range StoredContainers(t, inst) {
+		if container.NextRun != "" && t.env.Principal == container.Owner {
+			n := *container
 			n.NextUser = n.Owner
 			t.put(&n)
 		}
@@ -174,14 +197,24 @@ func (c *UpdateInstance) NextRequest(v View) *model.Run {
 // default idle timeout, as a new instance would. One that loses its GPUs loses its idle timeout.
 func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.Instance {
 	n := *old
-	n.Name = *cmp.Or(c.Name, &n.Name)
-	n.Description = *cmp.Or(c.Description, &n.Description)
-	n.Project = *cmp.Or(c.Project, &n.Project)
-	if c.ToBeDeletedAt.Set {
-		n.ToBeDeletedAt = cmp.Or(c.ToBeDeletedAt.Value, &time.Time{}).UTC()
+	if c.Name != nil {
+		n.Name = *c.Name
 	}
-
-	n.Keep = *cmp.Or(c.Keep, &n.Keep)
+	if c.Description != nil {
+		n.Description = *c.Description
+	}
+	if c.Project != nil {
+		n.Project = *c.Project
+	}
+	if c.ToBeDeletedAt.Set {
+		n.ToBeDeletedAt = time.Time{}
+		if at := c.ToBeDeletedAt.Value; at != nil {
+			n.ToBeDeletedAt = at.UTC()
+		}
+	}
+	if c.Keep != nil {
+		n.Keep = *c.Keep
+	}
 	if c.Budget.Set {
 		n.Budget = c.Budget.Value
 	}
@@ -232,11 +265,13 @@ func idleTimeoutAfterChange(w *model.Workspace, old, n *model.Instance) int64 {
 	hadDefault := old.Spec.GetsDefaultIdleTimeout(old.Kind, old.Resources.GPUCount)
 	getsDefault := n.Spec.GetsDefaultIdleTimeout(n.Kind, n.Resources.GPUCount)
 	losesGPUs := old.Resources.GPUCount > 0 && n.Resources.GPUCount == 0
+	timeout := n.Spec.IdleTimeout
+	losesDefault := hadDefault && !getsDefault && timeout == w.DefaultIdleTimeout
 
-	switch timeout := n.Spec.IdleTimeout; {
+	switch {
 	case n.Spec.IsService():
 		return timeout
-	case losesGPUs, hadDefault && !getsDefault && timeout == w.DefaultIdleTimeout:
+	case losesGPUs || losesDefault:
 		return 0
 	case getsDefault && !hadDefault && timeout == 0:
 		return w.DefaultIdleTimeout
@@ -283,37 +318,69 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 
 // opensPort reports whether n has a public port that wasn't public in old.
 func opensPort(old, n *model.Instance) bool {
-	return slices.ContainsFunc(n.Spec.PublicPorts(), func(name string) bool { return !slices.Contains(old.Spec.PublicPorts(), name) })
+	for _, name := range n.Spec.PublicPorts() {
+		if !slices.Contains(old.Spec.PublicPorts(), name) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkUpdate applies the rules for a new instance to the fields that have changed.
 func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	w := t.workspace(n.Workspace)
-	for _, rank := range gangRanks(t, old) {
-		if v := volumes.Get(t, "id", rank.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
-			return shrinkError(v.SizeMiB, n.Resources.StorageMiB)
+	if size := n.Resources.StorageMiB; size != old.Resources.StorageMiB {
+		for _, rank := range gangRanks(t, old) {
+			if v := volumes.Get(t, "id", rank.Volume); v != nil && size < v.SizeMiB {
+				return shrinkError(v.SizeMiB, size)
+			}
 		}
 	}
 
-	problems := []error{t.checkBudgetChange(n), t.checkWebUsers(w, old, n), t.checkLogin(&old.Spec, &n.Spec), t.checkModels(n), checkChangedChild(t, old, n)}
+	if err := t.checkBudgetChange(n); err != nil {
+		return err
+	}
+	if err := t.checkWebUsers(w, old, n); err != nil {
+		return err
+	}
+	if err := t.checkLogin(&old.Spec, &n.Spec); err != nil {
+		return err
+	}
+	if err := t.checkModels(n); err != nil {
+		return err
+	}
+	if err := checkChangedChild(t, old, n); err != nil {
+		return err
+	}
+
 	if n.Project != old.Project {
-		problems = append(problems, t.checkProject(w, n.Project))
+		if err := t.checkProject(w, n.Project); err != nil {
+			return err
+		}
 	}
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
-		problems = append(problems, t.checkLifetime(n))
+		if err := t.checkLifetime(n); err != nil {
+			return err
+		}
 	}
-	return cmp.Or(append(problems, t.checkChangeAtPriority(old, n))...)
+	return t.checkChangeAtPriority(old, n)
 }
 
 // checkChangeAtPriority rejects a priority above 0 that no cluster admin has granted. An admin grants a priority for
 // specific resources and time limits, so from then on only cluster admins can change those.
 func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 	denial := t.checkPriority(n.Priority)
-	switch {
-	case denial == nil || n.Priority != old.Priority:
+	if denial == nil || n.Priority != old.Priority {
 		return denial
-	case n.Resources == old.Resources && n.Preemptible == old.Preemptible && n.JobArray.MaxParallel() == old.JobArray.MaxParallel() &&
-		n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.TimeoutRestarts <= old.TimeoutRestarts:
+	}
+
+	withinGrant := n.Resources == old.Resources &&
+		n.Preemptible == old.Preemptible &&
+		n.JobArray.MaxParallel() == old.JobArray.MaxParallel() &&
+		n.Spec.MaxDuration == old.Spec.MaxDuration &&
+		n.Spec.IdleTimeout == old.Spec.IdleTimeout &&
+		n.TimeoutRestarts <= old.TimeoutRestarts
+	if withinGrant {
 		return nil
 	}
 
@@ -324,8 +391,12 @@ func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 
 // checkProject rejects a project that isn't in the workspace. An empty id means no project.
 func (t instanceRules) checkProject(w *model.Workspace, id string) error {
-	if p := projects.Get(t, "id", id); id != "" && (p == nil || p.Workspace != w.ID) {
-		return model.InvalidField("project", "%.40q not found in workspace %s", id, w.Slug).Advise("To list projects: `berth project ls`")
+	if id == "" {
+		return nil
+	}
+	if p := projects.Get(t, "id", id); p == nil || p.Workspace != w.ID {
+		return model.InvalidField("project", "%.40q not found in workspace %s", id, w.Slug).
+			Advise("To list projects: `berth project ls`")
 	}
 	return nil
 }
@@ -334,20 +405,23 @@ func (t instanceRules) checkProject(w *model.Workspace, id string) error {
 func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.InstanceField) {
 	var names []string
 	for _, field := range changed {
-		switch {
-		case field.Name == "name":
+		switch field.Name {
+		case "name":
 			names = append(names, "name (was "+old.Name+")")
-		case field.Name != "to_be_deleted_at":
-			names = append(names, words.Field(field.Name))
-		case n.ToBeDeletedAt.IsZero():
-			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" no longer expires (changed by "+t.env.Principal+")")
+		case "to_be_deleted_at":
+			expiry := " no longer expires (changed by "
+			if !n.ToBeDeletedAt.IsZero() {
+				expiry = " now expires at " + words.Time(n.ToBeDeletedAt) + " (changed by "
+			}
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+expiry+t.env.Principal+")")
 		default:
-			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" now expires at "+words.Time(n.ToBeDeletedAt)+" (changed by "+t.env.Principal+")")
+			names = append(names, words.Field(field.Name))
 		}
 	}
 
 	if len(names) > 0 {
-		t.addEventOf("instance.updated", n, "", "instance "+n.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
+		t.addEventOf("instance.updated", n, "",
+			"instance "+n.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
 	}
 }
 
@@ -356,7 +430,8 @@ func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.I
 func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 	blocker := ""
 	for _, inst := range gang {
-		if run := t.latestRun(inst); run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredRunning {
+		run := t.latestRun(inst)
+		if run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredRunning {
 			blocker = cmp.Or(blocker, t.view().MaxDurationBlocker(run, inst.Spec.MaxDuration, t.env.Caller, t.at))
 		}
 	}
@@ -390,7 +465,9 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 		n.Revision++
 		if old.Phase != model.PhasePending {
 			t.runs.changeActive(old, n)
-		} else if err := t.runs.changePending(inst, old, n); err != nil {
+			continue
+		}
+		if err := t.runs.changePending(inst, old, n); err != nil {
 			return err
 		}
 	}
@@ -410,8 +487,10 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 		n.PlaceReserved = false
 	}
 
-	// The bound begins again. Otherwise the owner could stop the same runs again and again, and never start.
-	if !n.OverdueSince.IsZero() && (asksForMore || needsOtherPlace && old.IsPreempting()) {
+	// Start the wait for overdue status over. Otherwise the owner could preempt the same runs again and again without
+	// ever starting.
+	restartsWait := asksForMore || (needsOtherPlace && old.IsPreempting())
+	if restartsWait && !n.OverdueSince.IsZero() {
 		n.OverdueSince = t.at.Add(model.OverdueAfter)
 	}
 
@@ -422,8 +501,10 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 		}
 	}
 
-	if n.Kind == model.KindInteractive && ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli {
-		if denial := t.view().checkLimitsWithout(n, old); denial != nil { // as at a start: only jobs wait for a limit
+	// As when starting, only jobs can wait for a limit. An interactive instance is rejected instead.
+	moreGPUs := ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli
+	if n.Kind == model.KindInteractive && moreGPUs {
+		if denial := t.view().checkLimitsWithout(n, old); denial != nil {
 			return denial
 		}
 	}
@@ -438,7 +519,9 @@ func (t runRules) changeActive(old, n *model.Run) {
 	t.books().RaiseGrace(n.ID, n.Spec.StopGrace)
 	if n.Spec.MaxDuration != old.Spec.MaxDuration {
 		t.books().SetMaxDuration(n.ID, n.Spec.MaxDuration)
-		n.IsEndPostponed = n.IsEndPostponed || !nodes.Get(t, "id", n.Node).Reachable // the node keeps the old limit
+		if !nodes.Get(t, "id", n.Node).Reachable { // the node still enforces the old limit
+			n.IsEndPostponed = true
+		}
 		n.Warnings = n.Warnings.Without(model.ReasonAnyBudget).Without(model.ReasonMaxDuration)
 	}
 

@@ -30,21 +30,31 @@ func (v View) PendingJobs(workspaceID string) iter.Seq[*model.Instance] {
 // NewestInstances returns a workspace's instances, newest first. If text isn't empty, it returns only undeleted
 // instances whose name contains text: exact matches first, then the rest in reverse name order.
 func (v View) NewestInstances(workspaceID, text string) iter.Seq[*model.Instance] {
-	if text != "" {
-		return func(yield func(*model.Instance) bool) {
-			for exact := range instances.Scan(v.txn, "name", workspaceID, text) {
-				if !yield(exact) {
-					return
-				}
+	if text == "" {
+		return instances.ScanBackward(v.txn, "workspace", workspaceID)
+	}
+
+	return func(yield func(*model.Instance) bool) {
+		for exact := range instances.Scan(v.txn, "name", workspaceID, text) {
+			if !yield(exact) {
+				return
 			}
-			memdb.Filter(memdb.Search(instances, v.txn, "name", text, workspaceID), func(i *model.Instance) bool { return i.Name != text })(yield)
+		}
+		for inst := range memdb.Search(instances, v.txn, "name", text, workspaceID) {
+			if inst.Name == text {
+				continue
+			}
+			if !yield(inst) {
+				return
+			}
 		}
 	}
-	return instances.ScanBackward(v.txn, "workspace", workspaceID)
 }
 
 // WarnedInstances returns the instances whose owners have been warned that they are about to expire.
 func (v View) WarnedInstances() iter.Seq[*model.Instance] {
-	due := takeWhile(instances.Scan(v.txn, "due"), func(i *model.Instance) bool { return !instanceDueAt(i).After(v.At().Add(endWarning)) })
+	due := takeWhile(instances.Scan(v.txn, "due"), func(i *model.Instance) bool {
+		return !instanceDueAt(i).After(v.At().Add(endWarning))
+	})
 	return memdb.Filter(due, func(i *model.Instance) bool { return i.Warning != nil })
 }

@@ -18,10 +18,15 @@ func (t runRules) isOutOfBudget(run *model.Run) bool {
 // exceedsBudget reports whether the job's budget can't pay for the run, and has no reserved money that could still be
 // released.
 func (t runRules) exceedsBudget(run *model.Run) bool {
-	q := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
-	q.quote.OtherRanksRate = q.quote.Rate * int64(max(0, run.Size-1))
-	denial := t.books().CheckBudgets(run.Workspace, run.User, q.quote, q.minGrantMS)
-	return denial != nil && denial.Code == model.CodeJobBudget && t.books().JobAccount(run.JobID()).Reserved == 0
+	req := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
+	otherRanks := max(0, run.Size-1)
+	req.quote.OtherRanksRate = req.quote.Rate * int64(otherRanks)
+
+	denial := t.books().CheckBudgets(run.Workspace, run.User, req.quote, req.minGrantMS)
+	if denial == nil || denial.Code != model.CodeJobBudget {
+		return false
+	}
+	return t.books().JobAccount(run.JobID()).Reserved == 0
 }
 
 func (t instanceRules) describeExhaustedBudget(job *model.Instance) string {
@@ -53,9 +58,12 @@ func (t instanceRules) checkBudgetChange(n *model.Instance) error {
 	if n.Budget == nil {
 		return nil
 	}
-	if a := t.books().JobAccount(n.ID); *n.Budget < a.Spent+a.Reserved {
-		return model.InvalidField("budget_micro_usd", "must cover the %s already spent and the %s reserved for active runs (got %s)",
-			words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), words.ExactMoney(*n.Budget)).
+
+	account := t.books().JobAccount(n.ID)
+	if *n.Budget < account.Spent+account.Reserved {
+		return model.InvalidField("budget_micro_usd",
+			"must cover the %s already spent and the %s reserved for active runs (got %s)",
+			words.ExactMoney(account.Spent), words.ExactMoney(account.Reserved), words.ExactMoney(*n.Budget)).
 			Advise("To stop the job: `berth stop %s`", n.Name)
 	}
 	return nil

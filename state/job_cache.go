@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"strconv"
@@ -20,7 +19,9 @@ type cacheClear struct {
 	Index     uint64 `cbor:"3,keyasint"`
 }
 
-var cacheClears = memdb.NewTable(TopicCacheClears, func(c *cacheClear) []byte { return memdb.Key(c.Workspace, c.User) })
+var cacheClears = memdb.NewTable(TopicCacheClears, func(c *cacheClear) []byte {
+	return memdb.Key(c.Workspace, c.User)
+})
 
 // ClearCaches makes the caller's future jobs in a workspace start with empty caches.
 type ClearCaches struct {
@@ -48,10 +49,18 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 		scope = "inside " + inst.Parent + " " + scope
 	}
 
-	cleared := cmp.Or(cacheClears.Get(v.txn, "id", inst.Workspace, inst.Owner), &cacheClear{Workspace: inst.Workspace, User: inst.Owner})
+	cleared := cacheClears.Get(v.txn, "id", inst.Workspace, inst.Owner)
+	if cleared == nil {
+		cleared = &cacheClear{Workspace: inst.Workspace, User: inst.Owner}
+	}
+
 	changes := []uint64{run.Epoch.Incarnation}
 	for _, from := range []string{scopeCluster, inst.Workspace} {
-		changes = append(changes, cmp.Or(removedUsers.Get(v.txn, "id", inst.Owner, from), &removedUser{}).Index)
+		var removedAt uint64
+		if removed := removedUsers.Get(v.txn, "id", inst.Owner, from); removed != nil {
+			removedAt = removed.Index
+		}
+		changes = append(changes, removedAt)
 	}
 
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %d", inst.Workspace, inst.Owner, scope, changes))
@@ -80,9 +89,11 @@ func (v View) CacheGenerations() map[string]string {
 }
 
 // cacheSpace tells a node how much storage is counted for its caches, and how much of that it must free for volumes.
-func (v View) cacheSpace(n *model.Node) (o model.CacheOrders) {
-	if o.CountedMiB = n.Facts.CacheMiB; o.CountedMiB > 0 {
-		o.ExcessMiB = min(o.CountedMiB, max(0, UsedCapacity(v, n).StorageMiB-n.Facts.StorageMiB))
+func (v View) cacheSpace(n *model.Node) model.CacheOrders {
+	orders := model.CacheOrders{CountedMiB: n.Facts.CacheMiB}
+	if orders.CountedMiB > 0 {
+		overcommitted := max(0, UsedCapacity(v, n).StorageMiB-n.Facts.StorageMiB)
+		orders.ExcessMiB = min(orders.CountedMiB, overcommitted)
 	}
-	return o
+	return orders
 }

@@ -20,7 +20,9 @@ import (
 // stored in snapshots, so a restore rebuilds them.
 type dependencyLink struct{ Job, Dependent string }
 
-var dependencyLinks = memdb.NewTable("dependency_links", func(l *dependencyLink) []byte { return memdb.Key(l.Job, l.Dependent) })
+var dependencyLinks = memdb.NewTable("dependency_links", func(l *dependencyLink) []byte {
+	return memdb.Key(l.Job, l.Dependent)
+})
 
 // linkKey returns the dependencyLink.Job for d. That's the job's ID, unless d tracks a deleted job by its name.
 func linkKey(d model.Dependency) string { return cmp.Or(d.FreedName, d.ID) }
@@ -45,22 +47,24 @@ func updateLinks(txn *memdb.Txn, dependent string, before, after []model.Depende
 }
 
 // resolveDependencies looks up the requested jobs for a dependent and merges duplicates.
-func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested []model.Dependency) (all []model.Dependency, err error) {
+func resolveDependencies(
+	in memdb.Reader, dependent *model.Instance, requested []model.Dependency,
+) ([]model.Dependency, error) {
 	if len(requested) > model.MaxDependencies {
-		return nil, model.InvalidField("after", "too many dependencies (got %d, max %d)", len(requested), model.MaxDependencies).
+		return nil, model.InvalidField("after", "too many dependencies (got %d, max %d)",
+			len(requested), model.MaxDependencies).
 			Advise("Use a single array as the dependency, or chain the dependencies through intermediate jobs")
 	}
 
+	var all []model.Dependency
 	for _, r := range requested {
 		condition := cmp.Or(r.Condition, model.AfterOK)
 		if condition != model.AfterOK && condition != model.AfterAny {
 			return nil, model.InvalidField("after", "condition must be ok or any (got %.40q)", r.Condition)
 		}
 
-		var d model.Dependency
-		if at := indexOfDependency(dependent.After, r.ID); at >= 0 && (r.Job == "" || r.Job == judgeDependency(in, dependent.After[at]).Job) {
-			d = dependent.After[at]
-		} else if d, err = findDependency(in, dependent, cmp.Or(r.Job, r.ID)); err != nil {
+		d, err := keepOrFindDependency(in, dependent, r)
+		if err != nil {
 			return nil, err
 		}
 
@@ -72,8 +76,11 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 
 		d.Condition = condition
 		carryOverUse(in, dependent, &d)
-		if job := instances.Get(in, "id", d.ID); condition == model.AfterOK && job != nil && job.Kind != model.KindJob {
-			return nil, model.InvalidField("after", "%s is an interactive instance, so it never succeeds or fails", d.Job).
+
+		job := instances.Get(in, "id", d.ID)
+		if condition == model.AfterOK && job != nil && job.Kind != model.KindJob {
+			return nil, model.InvalidField("after", "%s is an interactive instance, so it never succeeds or fails",
+				d.Job).
 				Advise("To wait until it stops, use --after %s:any", d.Job)
 		}
 
@@ -85,6 +92,18 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 		}
 	}
 	return all, nil
+}
+
+// keepOrFindDependency resolves one requested dependency. If the dependent already has it, it is returned as is. That
+// lets a client send back a list it has read, even if a job in the list has since been deleted.
+func keepOrFindDependency(in memdb.Reader, dependent *model.Instance, r model.Dependency) (model.Dependency, error) {
+	if at := indexOfDependency(dependent.After, r.ID); at >= 0 {
+		existing := dependent.After[at]
+		if r.Job == "" || r.Job == judgeDependency(in, existing).Job {
+			return existing, nil
+		}
+	}
+	return findDependency(in, dependent, cmp.Or(r.Job, r.ID))
 }
 
 func indexOfDependency(all []model.Dependency, id string) int {
@@ -104,7 +123,6 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 
 	inst := instances.Get(in, "id", ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
-		var refusal *model.Error
 		lookup := Lookup{
 			Workspace:  workspace,
 			User:       dependent.Owner,
@@ -112,16 +130,19 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 			HidesPaths: dependent.Parent != "",
 		}
 
-		if inst, refusal = lookup.Find(in, ref); refusal != nil {
-			return model.Dependency{}, model.InvalidField("after", "%s", refusal.Message)
+		found, err := lookup.Find(in, ref)
+		if err != nil {
+			return model.Dependency{}, model.InvalidField("after", "%s", err.Message)
 		}
+		inst = found
 	}
 
-	if named := instancesNamed(in, workspace, ref); inst == nil && len(named) > 0 {
-		return model.Dependency{}, model.InvalidField("after", "%s", ColleagueNameError(ref, named).Message)
-	}
 	if inst == nil {
-		return model.Dependency{}, model.InvalidField("after", "job %.60q not found in workspace %s", ref, workspaces.Get(in, "id", workspace).Slug).
+		if named := instancesNamed(in, workspace, ref); len(named) > 0 {
+			return model.Dependency{}, model.InvalidField("after", "%s", ColleagueNameError(ref, named).Message)
+		}
+		slug := workspaces.Get(in, "id", workspace).Slug
+		return model.Dependency{}, model.InvalidField("after", "job %.60q not found in workspace %s", ref, slug).
 			Advise("Dependencies must be in the same workspace. To list jobs: `berth ps -a`")
 	}
 
@@ -132,7 +153,8 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 // BindDependencies resolves the requested dependencies and stores them in a new instance. It returns a message saying
 // what the instance would wait for, or "" if it wouldn't wait. It fails if the instance could never start.
 func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.Dependency) (message string, err error) {
-	if inst.After, err = resolveDependencies(in, inst, requested); err != nil {
+	inst.After, err = resolveDependencies(in, inst, requested)
+	if err != nil {
 		return "", err
 	}
 
@@ -148,7 +170,8 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	case failed.problem == "":
 		return "", refusal.Advise("To see why: `berth get %s`", failed.job.Name)
 	case failed.command != "":
-		return "", refusal.Advise("Use --after %s:any to accept any outcome, or first %s", failed.Job, withUniqueName(in, failed.job, failed.remedy(inst.Owner)))
+		remedy := withUniqueName(in, failed.job, failed.remedy(inst.Owner))
+		return "", refusal.Advise("Use --after %s:any to accept any outcome, or first %s", failed.Job, remedy)
 	}
 	return "", refusal.Advise("Choose a different job for --after")
 }
@@ -162,9 +185,11 @@ func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency
 
 // checkStart refuses to start an instance that has a failed dependency, or would exceed model.MaxAwaitingInstances.
 func (t dependencyRules) checkStart(inst *model.Instance) error {
-	switch reason, why := explainDependencies(t, inst); reason {
+	reason, why := explainDependencies(t, inst)
+	switch reason {
 	case model.ReasonDependencyFailed:
-		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.JobName(), why.Brief()).Advise("%s", why.Advice)
+		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.JobName(), why.Brief()).
+			Advise("%s", why.Advice)
 	case model.ReasonWaitingForDependency:
 		return t.checkAwaitingInstances(inst)
 	}
@@ -173,8 +198,10 @@ func (t dependencyRules) checkStart(inst *model.Instance) error {
 
 // checkAwaitingInstances fails if inst's owner already has model.MaxAwaitingInstances waiting for dependencies.
 func (t dependencyRules) checkAwaitingInstances(inst *model.Instance) error {
-	if n := countRows(instances.Scan(t, "awaiting", inst.Workspace, inst.Owner)); n >= model.MaxAwaitingInstances {
-		return model.Errorf(model.CodeConflict, "limit reached: user %s already has %d jobs waiting on dependencies", inst.Owner, n).
+	waiting := countRows(instances.Scan(t, "awaiting", inst.Workspace, inst.Owner))
+	if waiting >= model.MaxAwaitingInstances {
+		return model.Errorf(model.CodeConflict, "limit reached: user %s already has %d jobs waiting on dependencies",
+			inst.Owner, waiting).
 			Advise("Cancel some, or wait for them to start")
 	}
 	return nil
@@ -208,8 +235,11 @@ func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 // immediately.
 func (t dependencyRules) replace(inst *model.Instance, requested []model.Dependency) (*model.Instance, error) {
 	after, err := resolveDependencies(t, inst, requested)
-	if err != nil || slices.Equal(after, inst.After) {
+	if err != nil {
 		return inst, err
+	}
+	if slices.Equal(after, inst.After) {
+		return inst, nil
 	}
 	if err := t.checkNoCycle(inst, after); err != nil {
 		return nil, err
@@ -231,18 +261,18 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 
 // leaveQueue takes an instance's pending run out of the queue if a new dependency isn't met.
 func (t dependencyRules) leaveQueue(inst *model.Instance) error {
-	if reason, _ := explainDependencies(t, inst); reason != "" && memdb.First(storedTasks(t, inst.ID)) != nil {
-		return model.Errorf(model.CodeConflict, "can't add dependencies: array %s already has queued or running tasks", inst.Name).
+	reason, why := explainDependencies(t, inst)
+	if reason == "" {
+		return nil
+	}
+	if memdb.First(storedTasks(t, inst.ID)) != nil {
+		return model.Errorf(model.CodeConflict, "can't add dependencies: array %s already has queued or running tasks",
+			inst.Name).
 			Advise("Run `berth stop %s --wait`, retry this command, then run `berth start %s`", inst.Name, inst.Name)
 	}
 
 	run := t.latestRun(inst)
 	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies {
-		return nil
-	}
-
-	reason, why := explainDependencies(t, inst)
-	if reason == "" {
 		return nil
 	}
 	if err := t.checkAwaitingInstances(inst); err != nil {
@@ -256,21 +286,23 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 // checkNoCycle rejects dependencies that would make an instance wait for itself. New instances don't need this check,
 // because nothing depends on them yet.
 func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Dependency) error {
-	self, name := inst.ID, inst.JobName()
-	follows := map[string]bool{self: true} // the instance, and its direct and indirect dependents
-	for todo := []string{self}; len(todo) > 0; todo = todo[1:] {
+	// Collect the instance and everything that depends on it, directly or indirectly.
+	downstream := map[string]bool{inst.ID: true}
+	for todo := []string{inst.ID}; len(todo) > 0; todo = todo[1:] {
 		for link := range dependencyLinks.Scan(t, "id", todo[0]) {
-			if id := link.Dependent; !follows[id] {
-				follows[id] = true
+			if id := link.Dependent; !downstream[id] {
+				downstream[id] = true
 				todo = append(todo, id)
 			}
 		}
 	}
 
+	name := inst.JobName()
 	for _, d := range after {
-		if d.ID == self {
+		if d.ID == inst.ID {
 			return model.InvalidField("after", "%s can't depend on itself", name)
-		} else if follows[d.ID] {
+		}
+		if downstream[d.ID] {
 			return model.InvalidField("after", "dependency cycle: %s already depends on %s", d.Job, name)
 		}
 	}
@@ -280,13 +312,16 @@ func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Depend
 // keepResult records a deleted instance's name and outcome in its dependents.
 func (t dependencyRules) keepResult(inst *model.Instance) {
 	id := inst.ID
-	_, isSuccess := resultOf(t, inst)
+	_, succeeded := resultOf(t, inst)
 	for link := range dependencyLinks.Scan(t, "id", id) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
 		d := &n.After[indexOfDependency(n.After, id)]
 		d.Job = inst.JobName()
-		d.IsLost = d.IsLost || !isSuccess
+		d.IsLost = d.IsLost || !succeeded
+
+		// If the dependent has used results that are now gone, track the job's name, so that a new job with that name
+		// can take its place.
 		hasLink := dependencyLinks.Get(t, "id", freedName(inst), n.ID) != nil
 		if d.IsUsed && d.AreResultsLost && !hasLink {
 			d.FreedName = freedName(inst)
@@ -332,37 +367,43 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
 	before = cmp.Or(before, &noInstance)
 	after = cmp.Or(after, &noInstance)
-	hasChanged := dependencyFactsOf(before) != dependencyFactsOf(after)
-	if hasChanged && len(after.After) > 0 || !slices.Equal(before.After, after.After) {
+	changed := dependencyFactsOf(before) != dependencyFactsOf(after)
+
+	// The instance may itself be a dependent.
+	if (changed && len(after.After) > 0) || !slices.Equal(before.After, after.After) {
 		t.staleDependents.add(inst.ID)
 	}
-	if hasChanged && inst.Array != "" {
+	if !changed {
+		return
+	}
+
+	if inst.Array != "" {
 		t.staleDependents.add(inst.Array)
 	}
-
-	if hasChanged {
-		for link := range dependencyLinks.Scan(t, "id", inst.ID) {
-			t.staleDependents.add(link.Dependent)
-		}
+	for link := range dependencyLinks.Scan(t, "id", inst.ID) {
+		t.staleDependents.add(link.Dependent)
 	}
 }
 
+// noInstance stands in for a missing row. It must not be modified.
 var noInstance model.Instance
 
-// updateAll updates the waiting dependents that this entry affects, and their dependents. It is called after the command,
-// when the restarts of ended runs exist.
+// updateAll updates the dependents that this entry affects, and then theirs in turn. It runs after the command, so that
+// any runs that are restarted automatically already exist.
 func (t dependencyRules) updateAll() {
 	for len(t.staleDependents.ids) > 0 {
-		if inst := instances.Get(t, "id", t.staleDependents.next()); inst != nil {
-			t.update(t.trackInputs(inst))
+		id := t.staleDependents.next()
+		if inst := instances.Get(t, "id", id); inst != nil {
+			inst = t.trackInputs(inst)
+			t.update(inst)
 		}
 	}
 }
 
-// latestRunsOf returns the latest run of an instance, or those of its stored tasks and ranks.
+// latestRunsOf returns an instance's latest run, or the latest runs of its stored tasks and ranks.
 func latestRunsOf(in memdb.Reader, inst *model.Instance) (all []*model.Run) {
-	for _, m := range StoredContainers(in, inst) {
-		if run := runs.Get(in, "id", m.Run); run != nil {
+	for _, container := range StoredContainers(in, inst) {
+		if run := runs.Get(in, "id", container.Run); run != nil {
 			all = append(all, run)
 		}
 	}
@@ -372,28 +413,32 @@ func latestRunsOf(in memdb.Reader, inst *model.Instance) (all []*model.Run) {
 // update makes the unplaced runs or tasks of a dependent match its dependencies. It holds them back, releases them, or
 // refreshes the reason they're waiting.
 func (t dependencyRules) update(inst *model.Instance) {
-	a, run, was := inst.JobArray, t.latestRun(inst), ""
-	pending := run != nil && run.Phase == model.PhasePending
-	if a != nil {
-		was = a.WaitReason
-		pending = a.Counts.Waiting > 0 && a.StopReason == "" && inst.Desired == model.DesiredRunning
-	} else if pending && run.AwaitsDependencies {
-		was = run.Reason
+	// Find out whether anything is still to be placed, and why it was held back so far, if it was.
+	array := inst.JobArray
+	latest := t.latestRun(inst)
+	pending := latest != nil && latest.Phase == model.PhasePending
+	oldReason := ""
+	if array != nil {
+		oldReason = array.WaitReason
+		pending = array.Counts.Waiting > 0 && array.StopReason == "" && inst.Desired == model.DesiredRunning
+	} else if pending && latest.AwaitsDependencies {
+		oldReason = latest.Reason
 	}
 
-	if was == "" && (!pending || !lacksInputs(t, inst)) {
+	// Once released, a dependent is only held back again if it loses an input before it is placed.
+	if oldReason == "" && (!pending || !lacksInputs(t, inst)) {
 		return
 	}
 
-	reason := ""
-	why := message.Text{}
+	var reason string
+	var why message.Text
 	if pending {
 		reason, why = explainDependencies(t, inst)
 	}
 
-	if a != nil && (reason != was || why.Message != a.WaitMessage) {
+	if array != nil && (reason != oldReason || why.Message != array.WaitMessage) {
 		n := *inst
-		n.JobArray = a.Clone()
+		n.JobArray = array.Clone()
 		n.JobArray.WaitReason = reason
 		n.JobArray.WaitMessage = why.Message
 		t.instances.put(&n)
@@ -403,8 +448,10 @@ func (t dependencyRules) update(inst *model.Instance) {
 		t.setWait(run, reason, why)
 	}
 
-	t.instances.updateGang(inst.ID) // its own dependents may be next
-	if reason == model.ReasonDependencyFailed && was != reason {
+	// Update a gang's status now, because its own dependents may be next.
+	t.instances.updateGang(inst.ID)
+
+	if reason == model.ReasonDependencyFailed && oldReason != reason {
 		t.addEventOf("instance.never_starts", inst, reason, why.Message)
 	}
 }
@@ -425,7 +472,11 @@ func (t dependencyRules) setWait(run *model.Run, reason string, why message.Text
 // release puts a run at the end of the queue. The wait for dependencies doesn't count as time in the queue.
 func (t dependencyRules) release(run *model.Run) {
 	n := *run
-	n.AwaitsDependencies, n.QueueKey, n.Times.Created, n.Since = false, t.derivedID()[:idTimeLength], t.at, t.at
+	n.AwaitsDependencies = false
+	n.QueueKey = t.derivedID()[:idTimeLength]
+	n.Times.Created = t.at
+	n.Since = t.at
+
 	reason := model.ReasonWaitingForPlacement
 	if n.NotBefore.After(t.at) {
 		reason = model.ReasonRestartBackoff

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
@@ -30,7 +29,8 @@ type verdict struct {
 // entry that ends the previous one. So once its latest run has finished, its outcome is final.
 func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	job := instances.Get(in, "id", d.ID)
-	if d.IsDeleted = job == nil; job != nil {
+	d.IsDeleted = job == nil
+	if job != nil {
 		d.Job = job.Name
 	}
 
@@ -47,31 +47,39 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 		return result(model.DependencyMet, nil, "", "")
 	}
 
-	switch hasEnded, isSuccess := resultOf(in, job); {
+	ended, succeeded := resultOf(in, job)
+	restartsForever := job.Desired == model.DesiredRunning &&
+		job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}
+	switch {
 	case job.Attempts == 0 && job.JobArray == nil:
 		return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
 	case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
 		return result(model.DependencyFailed, job, "", "")
 	case needsSuccess && hasUnsuccessfulJobs(job): // no need to wait for the rest of the array
 		return result(model.DependencyFailed, job, "has failed or canceled tasks", "berth start "+job.Name)
-	case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
-		return result(model.DependencyFailed, job, "is set to always restart", "berth set "+job.Name+" --restart on-failure")
-	case !hasEnded:
+	case needsSuccess && !ended && restartsForever:
+		command := "berth set " + job.Name + " --restart on-failure"
+		return result(model.DependencyFailed, job, "is set to always restart", command)
+	case !ended:
 		return result(model.DependencyWaiting, job, "", "")
-	case needsSuccess && !isSuccess:
-		return result(model.DependencyFailed, job, describeEnd(runs.Get(in, "id", job.Run)), "berth start "+job.Name)
+	case needsSuccess && !succeeded:
+		run := runs.Get(in, "id", job.Run)
+		return result(model.DependencyFailed, job, describeEnd(run), "berth start "+job.Name)
 	}
 	return result(model.DependencyMet, nil, "", "")
 }
 
 // resultOf reports whether an instance or array has finished, and whether it succeeded.
-func resultOf(in memdb.Reader, job *model.Instance) (hasEnded, isSuccess bool) {
+func resultOf(in memdb.Reader, job *model.Instance) (ended, succeeded bool) {
 	if a := job.JobArray; a != nil {
 		return a.HasEnded(), a.Counts.Succeeded == a.Counts.Total
 	}
 
 	run := runs.Get(in, "id", job.Run)
-	return run != nil && run.Phase.IsTerminal(), run != nil && run.Phase == model.PhaseSucceeded
+	if run == nil {
+		return false, false
+	}
+	return run.Phase.IsTerminal(), run.Phase == model.PhaseSucceeded
 }
 
 // hasUnsuccessfulJobs reports whether job is an array with failed or canceled tasks.
@@ -118,22 +126,29 @@ func judgeDependencies(in memdb.Reader, dependent *model.Instance) (all []verdic
 // explainDependencies returns why a dependent can't start. The reason is empty if all dependencies are met.
 func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason string, why message.Text) {
 	all, failed := judgeDependencies(in, dependent)
-	switch {
-	case failed == nil:
+	if failed == nil {
 		return explainWait(all, dependent.Owner)
-	case failed.problem == "":
-		return model.ReasonDependencyFailed, message.Split(failed.job.Message, cmp.Or(runs.Get(in, "id", failed.job.Run), &model.Run{}).Advice)
+	}
+
+	// The job is itself blocked by a failed dependency. Its message names both the waiting job and the failed one, so
+	// it can be passed down the chain unchanged.
+	if failed.problem == "" {
+		advice := ""
+		if run := runs.Get(in, "id", failed.job.Run); run != nil {
+			advice = run.Advice
+		}
+		return model.ReasonDependencyFailed, message.Split(failed.job.Message, advice)
 	}
 
 	name := dependent.JobName()
-	set := func(jobs string) string { return "berth set " + name + " --after " + jobs }
-	remedy := fmt.Sprintf("resubmit %s and run %s", failed.Job, set(listDependencies(all)))
+	setAfter := func(jobs string) string { return "berth set " + name + " --after " + jobs }
+	remedy := fmt.Sprintf("resubmit %s and run %s", failed.Job, setAfter(listDependencies(all)))
 	if failed.command != "" {
 		remedy = failed.remedy(dependent.Owner)
 	}
 
 	return model.ReasonDependencyFailed, message.New("%s depends on %s, which %s", name, failed.Job, failed.problem).
-		Advise("To unblock it, %s (or drop the dependency: %s)", remedy, set(model.NoDependencies))
+		Advise("To unblock it, %s (or drop the dependency: %s)", remedy, setAfter(model.NoDependencies))
 }
 
 // maxNamedJobs is the maximum number of jobs to name in a message.

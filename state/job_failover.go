@@ -17,7 +17,9 @@ import (
 // whyVolumeIsLeft returns why a pending run may leave its volume behind, as a phrase about the volume's node, such as
 // "is fenced". It returns "" if the run must wait for that node.
 func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
-	if !isPendingJobRestart(run) && (!isPendingJobRerun(run) || !awaitsLostNode(in, run)) {
+	// A job that was started by hand only gives up its files if their node is lost.
+	eligible := isPendingJobRestart(run) || (isPendingJobRerun(run) && awaitsLostNode(in, run))
+	if !eligible {
 		return ""
 	}
 
@@ -28,13 +30,16 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 
 	node := nodes.Get(in, "id", v.Node)
 	due := failoverDueAt(in, run)
-	isTimeOver := !due.IsZero() && !isFailoverAhead(run, due)
+	timedOut := !due.IsZero() && !isFailoverAhead(run, due)
 	switch {
 	case node == nil:
 		return "was removed from the cluster"
 	case !node.FencedAt.IsZero(): // an operator has confirmed that the node is off
 		return "is fenced"
-	case !FailsOver(in, run), awaitsNextMove(in, run, v):
+	case !FailsOver(in, run):
+		// The remaining problems may be temporary, so only a job with failover gives up its files for them.
+		return ""
+	case awaitsNextMove(in, run, v): // the files may still be saved
 		return ""
 	case v.IsLost():
 		return "lost the volume"
@@ -42,9 +47,9 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 		return "isn't accepting new runs"
 	case !mayRunOn(in, run, node):
 		return NodeRuleOf(in, run.Workspace, &run.Resources).Describe(fit.SettingsOf(node))
-	case isTimeOver && node.Reachable:
+	case timedOut && node.Reachable:
 		return "isn't ready"
-	case isTimeOver:
+	case timedOut:
 		return "is unreachable"
 	case lacksWorkingGPUs(in, run, node):
 		return "doesn't have enough healthy GPUs"
@@ -58,8 +63,13 @@ const movesBeforeFailover = 3
 // awaitsNextMove reports whether the previous run failed to move the volume, and another attempt could still succeed.
 func awaitsNextMove(in memdb.Reader, run *model.Run, v *model.Volume) bool {
 	previous := runs.Get(in, "id", run.Replaces)
-	return previous != nil && previous.Reason == model.ReasonMoveFailed && v.MoveFailure != nil && v.MoveFailure.Count < movesBeforeFailover &&
-		whySourceIsUnusable(in, v) == "" && hasMoveTarget(in, v)
+	if previous == nil || previous.Reason != model.ReasonMoveFailed {
+		return false
+	}
+	if v.MoveFailure == nil || v.MoveFailure.Count >= movesBeforeFailover {
+		return false
+	}
+	return whySourceIsUnusable(in, v) == "" && hasMoveTarget(in, v)
 }
 
 // isPendingJobRestart reports whether run is a pending job run that the restart policy created. Those are the only
@@ -71,7 +81,10 @@ func isPendingJobRestart(run *model.Run) bool {
 
 // isPendingJobRerun is like isPendingJobRestart, but also includes a job that a user has started again, and any gang.
 func isPendingJobRerun(run *model.Run) bool {
-	return isPendingJobRestart(run) || run.Kind == model.KindJob && run.Phase == model.PhasePending && (run.Replaces != "" || run.Group != "")
+	if run.Kind != model.KindJob || run.Phase != model.PhasePending {
+		return false
+	}
+	return isPendingJobRestart(run) || run.Replaces != "" || run.Group != ""
 }
 
 // replaceableVolume returns the run's volume if it was created for this job, and nil otherwise. Any other volume may
@@ -98,7 +111,7 @@ func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 
 	inst := instances.Get(in, "id", run.Instance)
 	node := nodes.Get(in, "id", instanceVolume(in, run).Node)
-	if node == nil || node.Reachable && node.Ready {
+	if node == nil || (node.Reachable && node.Ready) {
 		return time.Time{}
 	}
 	return node.Since.Add(time.Duration(inst.FailoverAfter) * time.Second)
@@ -112,7 +125,11 @@ func isFailoverAhead(run *model.Run, due time.Time) bool {
 // nextFailover returns the pending run whose failover is due next, and when. next is nil if there is none.
 func nextFailover(in memdb.Reader) (next *model.Run, at time.Time) {
 	for run := range runs.Scan(in, "restarting") {
-		if due := failoverDueAt(in, run); isPendingJobRestart(run) && isFailoverAhead(run, due) && (next == nil || due.Before(at)) {
+		due := failoverDueAt(in, run)
+		if !isPendingJobRestart(run) || !isFailoverAhead(run, due) {
+			continue
+		}
+		if next == nil || due.Before(at) {
 			next = run
 			at = due
 		}
@@ -132,31 +149,43 @@ func (t runRules) tickFailover(run *model.Run) {
 // because missing GPUs may still reappear.
 func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	previous := runs.Get(in, "id", run.Replaces)
-	if previous == nil || previous.Phase == model.PhaseLost || blamedGPUOf(in, previous) == nil && drainedGPUOf(in, previous) == nil {
+	if previous == nil || previous.Phase == model.PhaseLost {
+		return false
+	}
+	if blamedGPUOf(in, previous) == nil && drainedGPUOf(in, previous) == nil {
 		return false
 	}
 
-	ranks := memdb.Count(slices.Values(gangRanks(in, instances.Get(in, "id", run.Instance))), func(m *model.Instance) bool {
-		v := volumes.Get(in, "id", m.Volume)
-		return v != nil && v.Node == node.ID
-	})
+	inst := instances.Get(in, "id", run.Instance)
+	ranksOnNode := 0
+	for _, rank := range gangRanks(in, inst) {
+		if v := volumes.Get(in, "id", rank.Volume); v != nil && v.Node == node.ID {
+			ranksOnNode++
+		}
+	}
 
 	working := memdb.Count(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool {
 		return d.Problem().Severity == "" && !d.IsDrained() && fit.CheckHardware(&d.Info, &run.Resources) == 0
 	})
-	return int64(working)*gpu.MilliPerDevice < int64(ranks)*run.Resources.GPUMilli()
+	return int64(working)*gpu.MilliPerDevice < int64(ranksOnNode)*run.Resources.GPUMilli()
 }
 
 // MayFollowGang reports whether a pending rank of a gang may leave its volume behind because another rank does.
 // Otherwise the gang would wait for the nodes of the surviving ranks, which other runs may have taken.
 func MayFollowGang(in memdb.Reader, run *model.Run) bool {
 	v := replaceableVolume(in, run)
-	if run.Group == "" || !isPendingJobRestart(run) || v == nil || awaitsNextMove(in, run, v) || isReleasing(in, runs.Get(in, "id", run.Replaces)) {
+	if run.Group == "" || !isPendingJobRestart(run) || v == nil {
 		return false
 	}
 
-	return slices.ContainsFunc(gangRanks(in, instances.Get(in, "id", run.Instance)), func(m *model.Instance) bool {
-		other := *runs.Get(in, "id", m.Run)
+	// Don't give up the files while a move could still save them, or the rank's old GPUs are about to become free.
+	if awaitsNextMove(in, run, v) || isReleasing(in, runs.Get(in, "id", run.Replaces)) {
+		return false
+	}
+
+	inst := instances.Get(in, "id", run.Instance)
+	return slices.ContainsFunc(gangRanks(in, inst), func(rank *model.Instance) bool {
+		other := *runs.Get(in, "id", rank.Run)
 		if awaitsVolume(in, &other) {
 			// This entry has already placed the rank. Evaluate it as if it were still pending, because a move for lack
 			// of capacity doesn't count.
@@ -169,8 +198,16 @@ func MayFollowGang(in memdb.Reader, run *model.Run) bool {
 // isReleasing reports whether a finished run's GPUs will be free soon. It takes a while after a run ends for its node
 // to confirm the release or report a GPU as stuck. run may be nil.
 func isReleasing(in memdb.Reader, run *model.Run) bool {
-	return run != nil && slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool {
-		d := devices.Get(in, "id", a.UUID)
-		return d != nil && slices.ContainsFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run.ID && !h.Stuck })
-	})
+	if run == nil {
+		return false
+	}
+
+	releasing := func(h gpu.Holder) bool { return h.Run == run.ID && !h.Stuck }
+	for _, allocation := range run.Devices {
+		d := devices.Get(in, "id", allocation.UUID)
+		if d != nil && slices.ContainsFunc(d.Holders, releasing) {
+			return true
+		}
+	}
+	return false
 }

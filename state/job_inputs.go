@@ -36,20 +36,25 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 	if !v.AreResultsLost && hasResultsFor(in, v.ID, owner) {
 		// Add a number if the directory name is taken. Job names can't contain underscores, so that can't collide.
 		v.Input = name
-		for n := 2; slices.ContainsFunc(earlier, func(other verdict) bool { return other.Input == v.Input }); n++ {
-			v.Input = fmt.Sprintf("%s_%d", name, n) // no job has an underscore in its name
+		taken := func(other verdict) bool { return other.Input == v.Input }
+		for n := 2; slices.ContainsFunc(earlier, taken); n++ {
+			v.Input = fmt.Sprintf("%s_%d", name, n)
 		}
 	}
 
+	if !v.NeedsResults || v.State == model.DependencyFailed {
+		return v
+	}
 	switch {
-	case !v.NeedsResults || v.State == model.DependencyFailed:
 	case v.AreResultsLost:
 		v.State = model.DependencyFailed
 		v.job = nil
 		v.problem = "was deleted or transferred along with its results"
 		v.command = ""
 	case v.IsClosed:
-		v.State, v.job, v.problem = model.DependencyFailed, job, "has results that only "+job.Owner+" can read"
+		v.State = model.DependencyFailed
+		v.job = job
+		v.problem = "has results that only " + job.Owner + " can read"
 		v.command = "berth set " + v.Job + " --access results=members"
 	}
 	return v
@@ -57,7 +62,7 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 
 // isInput reports whether the dependent gets the job's results, or can't start without them.
 func (v verdict) isInput() bool {
-	return v.Input != "" || v.NeedsResults && v.State == model.DependencyFailed
+	return v.Input != "" || (v.NeedsResults && v.State == model.DependencyFailed)
 }
 
 // lacksInputs reports whether some of a dependent's inputs are incomplete or unavailable.
@@ -76,11 +81,13 @@ func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error)
 
 	all, _ := judgeDependencies(v, dependent)
 	for _, d := range all {
-		switch {
-		case !d.isInput():
-		case d.State == model.DependencyMet:
-			inputs = append(inputs, Input{d.Input, v.Instance(d.ID)})
-		case d.State == model.DependencyWaiting:
+		if !d.isInput() {
+			continue
+		}
+		switch d.State {
+		case model.DependencyMet:
+			inputs = append(inputs, Input{Folder: d.Input, Job: v.Instance(d.ID)})
+		case model.DependencyWaiting:
 			return nil, "", model.Errorf(model.CodeDenied, "%s was restarted, so its results are incomplete", d.Job)
 		default:
 			_, why := explainDependencies(v, dependent)
@@ -128,7 +135,9 @@ func (t runRules) whyInputsHaveChanged(run *model.Run) string {
 	}
 
 	for _, input := range inputs {
-		if ended := input.Job.Since; ended.After(run.Times.Assigned) && !ended.After(t.at) { // the clock may have been reset
+		// Ignore a finish time in the future, which is possible after a clock reset.
+		ended := input.Job.Since
+		if ended.After(run.Times.Assigned) && !ended.After(t.at) {
 			return input.Job.Name + " has new results"
 		}
 	}
@@ -138,13 +147,16 @@ func (t runRules) whyInputsHaveChanged(run *model.Run) string {
 // requeueForInputs ends a run that's about to start with outdated inputs, or can't fetch them during an outage, and
 // reports whether it did. The next run waits for them without holding GPUs.
 func (t runRules) requeueForInputs(run *model.Run, r *model.RunReport) bool {
-	hasFailed := r.Reason == model.ReasonInputsFailed
-	if !hasFailed && r.Phase != model.PhaseStarting || !isPreparing(run) || !hasNeverStarted(t, run) {
+	fetchFailed := r.Reason == model.ReasonInputsFailed
+	if !fetchFailed && r.Phase != model.PhaseStarting {
+		return false
+	}
+	if !isPreparing(run) || !hasNeverStarted(t, run) {
 		return false
 	}
 
 	why := t.whyInputsHaveChanged(run)
-	if why == "" && hasFailed {
+	if why == "" && fetchFailed {
 		why = whyInputsAreOffline(t.view(), run)
 	}
 	if why == "" {
@@ -162,10 +174,15 @@ func wasRequeuedForInputs(run *model.Run) bool {
 // noteClosedJobs sets a notice about the first job whose results the dependent won't get because they are private.
 func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	all, _ := judgeDependencies(t, dependent)
-	if at := slices.IndexFunc(all, func(v verdict) bool { return v.IsClosed }); at >= 0 {
+	for _, v := range all {
+		if !v.IsClosed {
+			continue
+		}
+		owner := instances.Get(t, "id", v.ID).Owner
 		t.result.Notice = fmt.Sprintf("%s won't get the results of %s unless %s grants access before the run starts. "+
 			"Ask them to run: berth set %[2]s --access results=members",
-			dependent.Name, all[at].Job, instances.Get(t, "id", all[at].ID).Owner)
+			dependent.Name, v.Job, owner)
+		return
 	}
 }
 
@@ -173,11 +190,16 @@ func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 // does nothing if none of the job's volumes could hold data.
 func (t dependencyRules) loseResults(job *model.Instance) {
 	id := job.ID
-	if memdb.First(dependencyLinks.Scan(t, "id", id)) == nil || !slices.ContainsFunc(t.view().VolumesOf(job.Workspace, job.ID), (*model.Volume).MayHaveData) {
+	if memdb.First(dependencyLinks.Scan(t, "id", id)) == nil {
+		return
+	}
+	jobVolumes := t.view().VolumesOf(job.Workspace, job.ID)
+	if !slices.ContainsFunc(jobVolumes, (*model.Volume).MayHaveData) {
 		return
 	}
 
-	if waiting := t.findUnfinishedDependent(job, func(*model.Instance) bool { return true }); waiting != nil {
+	anyDependent := func(*model.Instance) bool { return true }
+	if waiting := t.findUnfinishedDependent(job, anyDependent); waiting != nil {
 		t.result.Notice = fmt.Sprintf("%s can no longer start: it needs the results of %s", waiting.Name, job.Name)
 	}
 
@@ -191,12 +213,15 @@ func (t dependencyRules) loseResults(job *model.Instance) {
 
 // findUnfinishedDependent returns a dependent that satisfies match and still needs the job's results to start or
 // restart. It returns nil if there is none.
-func (t dependencyRules) findUnfinishedDependent(job *model.Instance, counts func(*model.Instance) bool) *model.Instance {
-	id := job.ID
-	for link := range dependencyLinks.Scan(t, "id", id) {
+func (t dependencyRules) findUnfinishedDependent(
+	job *model.Instance, match func(*model.Instance) bool,
+) *model.Instance {
+	for link := range dependencyLinks.Scan(t, "id", job.ID) {
 		dependent := instances.Get(t, "id", link.Dependent)
-		hasEnded, _ := resultOf(t, dependent)
-		if dependent.After[indexOfDependency(dependent.After, id)].NeedsResults && dependent.Desired == model.DesiredRunning && !hasEnded && counts(dependent) {
+		d := dependent.After[indexOfDependency(dependent.After, job.ID)]
+		ended, _ := resultOf(t, dependent)
+		unfinished := dependent.Desired == model.DesiredRunning && !ended
+		if d.NeedsResults && unfinished && match(dependent) {
 			return dependent
 		}
 	}
@@ -209,5 +234,6 @@ const inputRetention = 24 * time.Hour
 // isNeededByOwner reports whether an unfinished dependent with the same owner needs a job's results. Colleagues'
 // dependents don't count, because they could tie up the owner's disk space forever.
 func (t dependencyRules) isNeededByOwner(job *model.Instance) bool {
-	return t.findUnfinishedDependent(job, func(dependent *model.Instance) bool { return dependent.Owner == job.Owner }) != nil
+	sameOwner := func(dependent *model.Instance) bool { return dependent.Owner == job.Owner }
+	return t.findUnfinishedDependent(job, sameOwner) != nil
 }

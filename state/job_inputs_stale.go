@@ -22,12 +22,17 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 	n.After = slices.Clone(n.After)
 	for i := range n.After {
 		d := &n.After[i]
-		if d.IsUsed = d.IsUsed || hasRun; !d.IsUsed || d.IsStale {
+		d.IsUsed = d.IsUsed || hasRun
+		if !d.IsUsed || d.IsStale {
 			continue
 		}
 
 		why := whyResultsAreStale(t, inst, *d)
-		if d.IsStale = why != ""; d.IsStale && (inst.Status == model.StatusRunning || inst.Status == model.StatusPending) {
+		if why == "" {
+			continue
+		}
+		d.IsStale = true
+		if inst.Status == model.StatusRunning || inst.Status == model.StatusPending {
 			t.result.Notice = why
 			t.addEventOf("instance.inputs_stale", inst, "", why)
 		}
@@ -43,17 +48,30 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 
 // hasReadInputs reports whether a dependent, or any of its tasks or ranks, has started and so has seen its inputs.
 func hasReadInputs(in memdb.Reader, inst *model.Instance) bool {
-	return inst.JobArray != nil && inst.JobArray.Counts.Succeeded > 0 ||
-		slices.ContainsFunc(latestRunsOf(in, inst), func(r *model.Run) bool { return hasStarted(r) || r.ExitCode != nil })
+	if inst.JobArray != nil && inst.JobArray.Counts.Succeeded > 0 {
+		return true
+	}
+	return slices.ContainsFunc(latestRunsOf(in, inst), func(r *model.Run) bool {
+		return hasStarted(r) || r.ExitCode != nil
+	})
 }
 
 // carryOverUse sets IsUsed and IsStale in a requested dependency. Changing --after doesn't change what a job has read.
 func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependency) {
-	switch at := indexOfDependency(dependent.After, d.ID); {
-	case at >= 0 && dependent.After[at].ReplacedBy == "": // otherwise the user is choosing the older job on purpose
-		d.IsUsed = dependent.After[at].IsUsed
-		d.IsStale = dependent.After[at].IsStale
-	case at < 0 && d.NeedsResults && dependent.ID != "" && (dependent.HasStaleInputs() || hasReadInputs(in, dependent)):
+	if at := indexOfDependency(dependent.After, d.ID); at >= 0 {
+		// If the job has been replaced, the user is choosing the older one on purpose, so it isn't stale.
+		if existing := dependent.After[at]; existing.ReplacedBy == "" {
+			d.IsUsed = existing.IsUsed
+			d.IsStale = existing.IsStale
+		}
+		return
+	}
+
+	// The dependency is new. If the dependent has already run, it did so without these results.
+	if !d.NeedsResults || dependent.ID == "" {
+		return
+	}
+	if dependent.HasStaleInputs() || hasReadInputs(in, dependent) {
 		d.IsUsed = true
 		d.IsStale = true
 	}
@@ -62,7 +80,8 @@ func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependenc
 // whyResultsAreStale explains why the results that a dependent gets from d are out of date, or returns "".
 func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Dependency) string {
 	if d.FreedName != "" && d.ReplacedBy != "" {
-		return fmt.Sprintf("%s uses the results of a deleted job, which was replaced by %s", dependent.Name, d.ReplacedBy)
+		return fmt.Sprintf("%s uses the results of a deleted job, which was replaced by %s",
+			dependent.Name, d.ReplacedBy)
 	}
 	if !hasResultsFor(in, d.ID, dependent.Owner) {
 		return ""
@@ -84,17 +103,25 @@ func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Depe
 // renew prepares a dependent that a user is starting. It returns a copy that depends on the newest jobs, which the
 // caller must write, and sets a notice if any inputs remain stale. keepsTasks is true if only part of an array reruns.
 func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Instance {
-	if gang := gangOf(t, inst); gang != inst && inst.Rank == 0 && len(gang.After) > 0 {
-		t.instances.put(t.renew(gang, false))
+	// A gang's dependencies are stored in its own row. Renew them once, along with rank 0.
+	gang := gangOf(t, inst)
+	if gang != inst && inst.Rank == 0 && len(gang.After) > 0 {
+		renewed := t.renew(gang, false)
+		t.instances.put(renewed)
 	}
 
 	n := *inst
 	n.After = slices.Clone(n.After)
 	for i := range n.After {
 		d := &n.After[i]
-		d.IsUsed = d.IsUsed && keepsTasks
-		d.IsStale = d.IsStale && keepsTasks
-		if name := d.ReplacedBy; t.followReplacement(&n, d) {
+		if !keepsTasks {
+			d.IsUsed = false
+			d.IsStale = false
+		}
+
+		name := d.ReplacedBy
+		followed := t.followReplacement(&n, d)
+		if followed {
 			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", n.Name, name)
 		}
 	}
@@ -133,7 +160,11 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	}
 
 	next, err := findDependency(t, dependent, named[at].ID)
-	if err != nil || indexOfDependency(dependent.After, next.ID) >= 0 || t.checkNoCycle(dependent, []model.Dependency{next}) != nil {
+	if err != nil {
+		return false // keep the old job
+	}
+	duplicate := indexOfDependency(dependent.After, next.ID) >= 0
+	if duplicate || t.checkNoCycle(dependent, []model.Dependency{next}) != nil {
 		return false
 	}
 	if job := named[at]; job.Kind != model.KindJob || job.Owner != dependent.Owner {
@@ -161,7 +192,8 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 	for link := range dependencyLinks.Scan(t, "id", freedName(job)) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
-		n.After[slices.IndexFunc(n.After, func(d model.Dependency) bool { return d.FreedName == link.Job })].ReplacedBy = model.OwnedRef(job.Owner, job.Name)
+		at := slices.IndexFunc(n.After, func(d model.Dependency) bool { return d.FreedName == link.Job })
+		n.After[at].ReplacedBy = model.OwnedRef(job.Owner, job.Name)
 		t.instances.put(&n)
 	}
 
@@ -169,8 +201,8 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 	if job.EarlierJobs == 0 {
 		return
 	}
-
-	old := inScope(instancesOf(t, job.Workspace, job.Owner, earlierName(job.Name, job.EarlierJobs)), job.LocalFolder.Scope)
+	oldName := earlierName(job.Name, job.EarlierJobs)
+	old := inScope(instancesOf(t, job.Workspace, job.Owner, oldName), job.LocalFolder.Scope)
 	if old == nil {
 		return
 	}
@@ -184,8 +216,16 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 		n.After = slices.Clone(n.After)
 		d := &n.After[indexOfDependency(n.After, link.Job)]
 		d.ReplacedBy = model.OwnedRef(job.Owner, job.Name)
-		if (n.AwaitsDependencies() || !d.IsUsed && d.NeedsResults && !n.IsEndedJob()) && t.followReplacement(&n, d) {
-			t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s; its dependents now wait for the new job", job.Name, old.Name)
+
+		// Dependents that haven't started switch to the new job right away.
+		hasYetToRead := !d.IsUsed && d.NeedsResults && !n.IsEndedJob()
+		followed := false
+		if n.AwaitsDependencies() || hasYetToRead {
+			followed = t.followReplacement(&n, d)
+		}
+		if followed {
+			t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s; its dependents now wait for the new job",
+				job.Name, old.Name)
 			t.addEventOf("instance.updated", &n, "", n.Name+" now depends on the new job "+job.Name)
 		}
 		t.instances.put(&n)

@@ -45,14 +45,17 @@ func JobOf(in memdb.Reader, inst *model.Instance) *model.Instance {
 
 // requireWhole is like require, for commands that don't apply to a single task or rank.
 func (t instanceRules) requireWhole(id string) (*model.Instance, error) {
-	inst, err := t.require(id)
-	return inst, cmp.Or(t.refusePart(id), err)
+	if err := t.refusePart(id); err != nil {
+		return nil, err
+	}
+	return t.require(id)
 }
 
 // refusePart returns an error if id identifies a task or rank that the caller can see.
 func (t instanceRules) refusePart(id string) error {
 	if part := InstanceOrTask(t, id); part != nil && part.IsPart() && t.isMemberOf(part.Workspace) {
-		return model.Errorf(model.CodeConflict, "%s is part of job %s and can only be stopped or started", part.Name, part.JobName()).
+		return model.Errorf(model.CodeConflict, "%s is part of job %s and can only be stopped or started",
+			part.Name, part.JobName()).
 			Advise("To change or delete it, specify the whole job (%s)", part.JobName())
 	}
 	return nil
@@ -81,10 +84,12 @@ func (t instanceRules) putWithParts(old, n *model.Instance) {
 func (t instanceRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
 	newlyDeleted := before != nil && before.Desired != inst.Desired && inst.Desired == model.DesiredDeleted
-	if inst.Group != "" || inst.IsGang() && newlyDeleted {
+	if inst.Group != "" || (inst.IsGang() && newlyDeleted) {
 		t.staleGangs.add(cmp.Or(inst.Group, inst.ID))
 	}
-	if inst.IsPendingJob() && !inst.IsPart() && inst.JobArray == nil && inst.Reason == string(model.CodeJobBudget) {
+
+	blockedByBudget := inst.IsPendingJob() && inst.Reason == string(model.CodeJobBudget)
+	if blockedByBudget && !inst.IsPart() && inst.JobArray == nil {
 		t.unfundedJobs.add(inst.ID)
 	}
 
@@ -94,12 +99,16 @@ func (t instanceRules) noteInstance(before, after *model.Instance) {
 // updateJobs brings gangs, arrays and dependents up to date after a command. Each can change the others, so it loops
 // until no work is left.
 func (t instanceRules) updateJobs() {
-	for t.stopGangs(); ; t.stopGangs() {
+	for {
+		t.stopGangs()
+
 		switch {
 		case len(t.staleGangs.ids) > 0:
 			t.updateGang(t.staleGangs.next())
 		case len(t.unfundedJobs.ids) > 0:
-			if job := instances.Get(t, "id", t.unfundedJobs.next()); job != nil && t.runs.isOutOfBudget(t.latestRun(job)) {
+			id := t.unfundedJobs.next()
+			job := instances.Get(t, "id", id)
+			if job != nil && t.runs.isOutOfBudget(t.latestRun(job)) {
 				t.stop(job, string(model.CodeJobBudget), t.describeExhaustedBudget(job))
 			}
 		case len(t.staleArrays) > 0:

@@ -20,7 +20,10 @@ import (
 
 // noteInstance queues a written or deleted job for updateAll if its expiry may need to change.
 func (t retentionRules) noteInstance(inst *model.Instance) {
-	if inst.Kind == model.KindJob && !inst.IsPart() && (hasRunAndEnded(inst) || !inst.EndedAt.IsZero()) {
+	if inst.Kind != model.KindJob || inst.IsPart() {
+		return
+	}
+	if hasRunAndEnded(inst) || !inst.EndedAt.IsZero() {
 		t.staleJobs.add(inst.ID)
 	}
 }
@@ -33,9 +36,14 @@ func hasRunAndEnded(job *model.Instance) bool {
 // updateAll sets or clears the expiry of each job that this entry has touched.
 func (t retentionRules) updateAll() {
 	for len(t.staleJobs.ids) > 0 {
-		switch job := instances.Get(t, "id", t.staleJobs.next()); {
-		case job == nil || job.Desired == model.DesiredDeleted:
-		case !hasRunAndEnded(job):
+		id := t.staleJobs.next()
+		job := instances.Get(t, "id", id)
+		if job == nil || job.Desired == model.DesiredDeleted {
+			continue
+		}
+
+		switch {
+		case !hasRunAndEnded(job): // it has been started again
 			t.put(job, model.Expiry{})
 		case isExemptFromExpiry(job):
 			t.put(job, model.Expiry{EndedAt: job.Since})
@@ -67,34 +75,41 @@ func (t retentionRules) expiryAfter(job *model.Instance, end, notBefore time.Tim
 
 // put writes the job with expiry e, if that changes anything.
 func (t retentionRules) put(job *model.Instance, e model.Expiry) {
-	if !e.EndedAt.Equal(job.EndedAt) || !e.ExpiresAt.Equal(job.ExpiresAt) || !e.WarnAt.Equal(job.WarnAt) {
-		n := *job
-		n.Expiry = e
-		t.instances.putWithParts(job, &n)
+	if e.EndedAt.Equal(job.EndedAt) && e.ExpiresAt.Equal(job.ExpiresAt) && e.WarnAt.Equal(job.WarnAt) {
+		return
 	}
+
+	n := *job
+	n.Expiry = e
+	t.instances.putWithParts(job, &n)
 }
 
 // followWorkspace applies a workspace's new retention period to its finished jobs, and returns a notice for the caller.
 // Shortening the period deletes nothing new within model.PurgeWarning, so that there is time to correct a mistake.
 func (t retentionRules) followWorkspace(id string) (notice string) {
 	t.volumes.shortenProtection(t.workspace(id))
-	earlier := 0
-	first := time.Time{}
+
+	earlier := 0 // number of jobs that now expire sooner
+	var first time.Time
 	for job := range instances.Scan(t, "workspace", id) {
 		if jobDueAt(job).IsZero() {
 			continue
 		}
-		e := t.expiryAfter(job, job.EndedAt, earliest(job.ExpiresAt, t.at.Add(model.PurgeWarning)))
+
+		notBefore := earliest(job.ExpiresAt, t.at.Add(model.PurgeWarning))
+		e := t.expiryAfter(job, job.EndedAt, notBefore)
 		t.put(job, e)
 		if e.ExpiresAt.Before(job.ExpiresAt) {
-			earlier, first = earlier+1, earliestKnown(first, e.ExpiresAt)
+			earlier++
+			first = earliestKnown(first, e.ExpiresAt)
 		}
 	}
 
 	if earlier == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s will now be deleted sooner (as early as %s)", words.Count(earlier, "finished job"), words.Time(first))
+	return fmt.Sprintf("%s will now be deleted sooner (as early as %s)",
+		words.Count(earlier, "finished job"), words.Time(first))
 }
 
 // repeatWarnings resets all deletion warnings after a restore or recovery, so that they are sent again. A user may have
@@ -145,14 +160,22 @@ func (t retentionRules) tick(job *model.Instance) {
 // warning within one warning period, so someone with thousands of jobs gets one message a week.
 func (t retentionRules) warn(first *model.Instance) {
 	horizon := t.at.Add(t.workspace(first.Workspace).Retention.WarningTime())
+	dueSoon := takeWhile(instances.Scan(t, "expiring"), func(job *model.Instance) bool {
+		return !jobDueAt(job).After(horizon)
+	})
+
 	var names []string
 	var from time.Time
-	for job := range takeWhile(instances.Scan(t, "expiring"), func(job *model.Instance) bool { return !jobDueAt(job).After(horizon) }) {
-		if job.Workspace == first.Workspace && job.Owner == first.Owner && !job.ExpiresSoon() {
-			e := model.Expiry{EndedAt: job.EndedAt, ExpiresAt: latestOf(job.ExpiresAt, horizon)}
-			t.put(job, e)
-			names, from = append(names, job.Name), earliestKnown(from, e.ExpiresAt)
+	for job := range dueSoon {
+		if job.Workspace != first.Workspace || job.Owner != first.Owner || job.ExpiresSoon() {
+			continue
 		}
+
+		// Clearing WarnAt marks the job as warned. Every job gets a full warning period.
+		e := model.Expiry{EndedAt: job.EndedAt, ExpiresAt: latestOf(job.ExpiresAt, horizon)}
+		t.put(job, e)
+		names = append(names, job.Name)
+		from = earliestKnown(from, e.ExpiresAt)
 	}
 
 	slices.Sort(names)
@@ -162,8 +185,9 @@ func (t retentionRules) warn(first *model.Instance) {
 // ExpiringJobs yields one pair for each owner in the workspace who has been warned about expiring jobs: the first job
 // to expire, and the text of the warning.
 func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string] {
+	byOwner := func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }
 	return func(yield func(*model.Instance, string) bool) {
-		for first := range memdb.ScanHeads(instances, v, "warned", 1, func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }, workspaceID) {
+		for first := range memdb.ScanHeads(instances, v, "warned", 1, byOwner, workspaceID) {
 			names, count := firstExpiringJobs(v, workspaceID, first.Owner)
 			if !yield(first, describeExpiry(names, count, first.ExpiresAt)) {
 				return
@@ -177,7 +201,8 @@ func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string
 func firstExpiringJobs(v View, workspaceID, owner string) (names []string, count int) {
 	count = instances.Count(v, "warned", workspaceID, owner)
 	for job := range instances.Scan(v, "warned", workspaceID, owner) {
-		if names = append(names, job.Name); len(names) == shortListLength {
+		names = append(names, job.Name)
+		if len(names) == shortListLength {
 			break
 		}
 	}
@@ -219,9 +244,16 @@ func (t retentionRules) releaseFiles(job *model.Instance) {
 	}
 
 	for v := range volumes.Scan(t, "job", job.ID) {
-		if v.Policy == model.PolicyWithJob && !v.Purging && v.Array == "" {
+		if v.Purging {
+			continue
+		}
+
+		switch {
+		case v.Array == "" && v.Policy == model.PolicyWithJob:
 			t.volumes.release(v, job)
-		} else if n := *v; v.Array != "" && !v.Purging && hasBackup(t, v) { // it's deleted after the array's row
+		case v.Array != "" && hasBackup(t, v):
+			// A task's volume is deleted once the array's row is gone, so only its backups need protecting here.
+			n := *v
 			t.volumes.protectBackups(&n)
 			t.volumes.put(&n)
 		}
@@ -246,12 +278,22 @@ func (c *PruneJobs) apply(t *entryTx) error {
 	}
 
 	for _, id := range c.Jobs {
-		if job := instances.Get(t, "id", id); job != nil && job.Desired != model.DesiredDeleted && job.Workspace == c.Workspace {
-			if err := cmp.Or(checkOwner(t, t.env.Caller, job), t.instances.refusePart(id), c.checkPrunable(job, t.at)); err != nil {
-				return err
-			}
-			t.retention.expire(job, "", "deleted along with its files by "+t.env.Principal)
+		job := instances.Get(t, "id", id)
+		if job == nil || job.Desired == model.DesiredDeleted || job.Workspace != c.Workspace {
+			continue
 		}
+
+		if err := checkOwner(t, t.env.Caller, job); err != nil {
+			return err
+		}
+		if err := t.instances.refusePart(id); err != nil {
+			return err
+		}
+		if err := c.checkPrunable(job, t.at); err != nil {
+			return err
+		}
+
+		t.retention.expire(job, "", "deleted along with its files by "+t.env.Principal)
 	}
 
 	t.result.Object = c.Workspace
@@ -262,9 +304,11 @@ func (c *PruneJobs) apply(t *entryTx) error {
 func (c *PruneJobs) checkPrunable(job *model.Instance, now time.Time) error {
 	switch {
 	case job.EndedAt.IsZero():
-		return model.Errorf(model.CodeConflict, "%s isn't a finished job", job.Name).Advise("Select the jobs again and retry")
+		return model.Errorf(model.CodeConflict, "%s isn't a finished job", job.Name).
+			Advise("Select the jobs again and retry")
 	case !c.EndedBy.IsZero() && job.EndedAt.After(c.EndedBy):
-		return model.Errorf(model.CodeConflict, "job %s was rerun after it was selected", job.Name).Advise("Select the jobs again and retry")
+		return model.Errorf(model.CodeConflict, "job %s was rerun after it was selected", job.Name).
+			Advise("Select the jobs again and retry")
 	case job.IsKeptAt(now):
 		return model.Errorf(model.CodeConflict, "job %s is protected from pruning", job.Name).
 			Advise("To remove the protection: `berth keep %s --undo`", job.Name)

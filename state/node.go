@@ -21,8 +21,10 @@ var nodes = &memdb.Table[model.Node]{
 		{Name: "due", Key: func(n *model.Node) []byte { return dueKey(nodeDueAt(n), n.ID) }},
 		{Name: "unreachable", Key: func(n *model.Node) []byte { return memdb.KeyIf(!n.Reachable, n.ID) }},
 		{Name: "lost", Key: func(n *model.Node) []byte { return dueKey(lostNodeDueAt(n), n.ID) }},
-		// suspicious: the nodes that get new runs although several runs in a row have failed there
-		{Name: "suspicious", Key: func(n *model.Node) []byte { return memdb.KeyIf(n.RunFailures.AreSuspicious() && !n.Cordoned, n.ID) }},
+		// The suspicious index lists nodes that still accept runs even though several in a row have failed there.
+		{Name: "suspicious", Key: func(n *model.Node) []byte {
+			return memdb.KeyIf(n.RunFailures.AreSuspicious() && !n.Cordoned, n.ID)
+		}},
 	},
 }
 
@@ -41,8 +43,11 @@ func (c *UpdateNode) apply(t *entryTx) error {
 	}
 
 	n := *old
-	n.NoRuns = *cmp.Or(c.NoRuns, &old.NoRuns)
-	if n.Labels, err = c.changeLabels(old.Labels); err != nil {
+	if c.NoRuns != nil {
+		n.NoRuns = *c.NoRuns
+	}
+	n.Labels, err = c.changeLabels(old.Labels)
+	if err != nil {
 		return err
 	}
 	if n.NoRuns == old.NoRuns && maps.Equal(n.Labels, old.Labels) {
@@ -50,7 +55,9 @@ func (c *UpdateNode) apply(t *entryTx) error {
 	}
 
 	t.nodes.put(&n)
-	message := fmt.Sprintf("node %s updated by %s (labels: %s)", n.Name, t.env.Principal, cmp.Or(label.Format(n.Labels), "none"))
+
+	labels := cmp.Or(label.Format(n.Labels), "none")
+	message := fmt.Sprintf("node %s updated by %s (labels: %s)", n.Name, t.env.Principal, labels)
 	if n.NoRuns {
 		message += "; scheduling disabled"
 	} else if old.NoRuns {
@@ -86,15 +93,27 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 // describeExcluded returns a notice about the runs and instances that are on a node they may no longer use, or "" if
 // there are none.
 func describeExcluded(in memdb.Reader, n *model.Node) string {
-	var parts, names []string
-	if count := memdb.Count(runs.Scan(in, "node", n.ID), func(r *model.Run) bool { return r.Phase.IsActive() && !mayRunOn(in, r, n) }); count > 0 {
-		parts = append(parts, fmt.Sprintf("%s no longer eligible for this node but will keep running (to stop all runs: berth admin node drain %s)",
+	var parts []string
+	count := memdb.Count(runs.Scan(in, "node", n.ID), func(r *model.Run) bool {
+		return r.Phase.IsActive() && !mayRunOn(in, r, n)
+	})
+	if count > 0 {
+		parts = append(parts, fmt.Sprintf(
+			"%s no longer eligible for this node but will keep running (to stop all runs: berth admin node drain %s)",
 			countedForm(count, "run is", "runs are"), n.Name))
 	}
 
-	for v := range memdb.Filter(volumes.Scan(in, "lasting"), func(v *model.Volume) bool { return v.Node == n.ID }) {
-		if inst := instances.Get(in, "id", v.Instance); inst != nil && !v.Detached &&
-			inst.Kind != model.KindJob && !NodeRuleOf(in, inst.Workspace, &inst.Resources).Allows(n) {
+	// Interactive instances are tied to the node by their volumes.
+	var names []string
+	for v := range volumes.Scan(in, "lasting") {
+		if v.Node != n.ID || v.Detached {
+			continue
+		}
+		inst := instances.Get(in, "id", v.Instance)
+		if inst == nil || inst.Kind == model.KindJob {
+			continue
+		}
+		if !NodeRuleOf(in, inst.Workspace, &inst.Resources).Allows(n) {
 			names = append(names, inst.Name)
 		}
 	}
@@ -142,8 +161,8 @@ func (c *SetReachable) apply(t *entryTx) error {
 		e.Reason = model.ReasonNodeUnreachable
 		e.Message = "node " + n.Name + " is unreachable; its runs continue, but those with a budget will stop unless the node reconnects in time"
 	}
-
 	t.addEvent(e)
+
 	if c.Reachable {
 		t.volumes.offerReturned(&n)
 	} else {
@@ -195,12 +214,12 @@ func (t nodeRules) restore(present View) {
 		}
 	}
 
-	for d := range removedNodes.Scan(present.txn, "id") {
-		if restored := nodes.Get(t, "id", d.Node); restored != nil {
+	for removed := range removedNodes.Scan(present.txn, "id") {
+		if restored := nodes.Get(t, "id", removed.Node); restored != nil {
 			t.endRuns(restored, "restored", "node "+restored.Name+" was removed after the restored snapshot was taken")
 			t.drop(restored)
 		}
-		removedNodes.Put(t, d)
+		removedNodes.Put(t, removed)
 	}
 
 	tokens.DeleteAll(t, "id")
@@ -216,7 +235,8 @@ func (t nodeRules) require(id string) (*model.Node, error) {
 		if err := checkNotRemoved(t, id); err != nil {
 			return nil, err
 		}
-		return nil, model.Errorf(model.CodeNotFound, "node %.40q not found", id).Advise("To list nodes: `berth admin node ls`")
+		return nil, model.Errorf(model.CodeNotFound, "node %.40q not found", id).
+			Advise("To list nodes: `berth admin node ls`")
 	}
 
 	t.result.Object = n.ID
@@ -228,8 +248,8 @@ func nodeName(in memdb.Reader, id string) string {
 	if n := nodes.Get(in, "id", id); n != nil {
 		return n.Name
 	}
-	if d := removedNodes.Get(in, "id", id); d != nil {
-		return d.Name
+	if removed := removedNodes.Get(in, "id", id); removed != nil {
+		return removed.Name
 	}
 	return id
 }

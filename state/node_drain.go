@@ -67,7 +67,8 @@ func (c *DrainNode) apply(t *entryTx) error {
 	}
 	if c.Off && old.IsDrainedForRepair {
 		return model.Errorf(model.CodeConflict, "node %s is drained for a GPU repair", old.Name).
-			Advise("Find the GPU with `berth admin device ls --node %s`, then run `berth admin device repair GPU --cancel`", old.Name)
+			Advise("Find the GPU with `berth admin device ls --node %s`, then run `berth admin device repair GPU --cancel`",
+				old.Name)
 	}
 
 	n := *old
@@ -84,8 +85,10 @@ func (c *DrainNode) apply(t *entryTx) error {
 		return nil
 	}
 
-	if most := int64(model.MaxDrainTimeout.Seconds()); c.Seconds < 0 || c.Seconds > most {
-		return model.InvalidField("deadline_seconds", "%s", words.OutOfRange("deadline_seconds", c.Seconds, 0, most))
+	maxSeconds := int64(model.MaxDrainTimeout.Seconds())
+	if c.Seconds < 0 || c.Seconds > maxSeconds {
+		problem := words.OutOfRange("deadline_seconds", c.Seconds, 0, maxSeconds)
+		return model.InvalidField("deadline_seconds", "%s", problem)
 	}
 
 	n.Draining = true
@@ -97,8 +100,9 @@ func (c *DrainNode) apply(t *entryTx) error {
 	if c.Seconds > 0 {
 		until = "at " + words.Time(n.DrainDeadline)
 	}
+	t.addEventOf("node.draining", &n, "",
+		"draining node "+n.Name+" (requested by "+t.env.Principal+"); runs will be stopped "+until)
 
-	t.addEventOf("node.draining", &n, "", "draining node "+n.Name+" (requested by "+t.env.Principal+"); runs will be stopped "+until)
 	if c.Seconds == 0 {
 		t.nodes.enforceDrainDeadline(&n)
 	}

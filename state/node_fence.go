@@ -15,7 +15,8 @@ func (c *FenceNode) apply(t *entryTx) error {
 	}
 
 	if old.Reachable {
-		return model.Errorf(model.CodeConflict, "can't fence node %s: it's still reachable and may have active runs", old.Name).
+		return model.Errorf(model.CodeConflict, "can't fence node %s: it's still reachable and may have active runs",
+			old.Name).
 			Advise("To stop its runs, use `berth admin node drain %s`. Before fencing the node, power it off and wait until "+
 				"`berth admin node ls` shows it as unreachable (about 10s)", old.Name)
 	}
@@ -26,7 +27,9 @@ func (c *FenceNode) apply(t *entryTx) error {
 	n := *old
 	n.FencedAt = t.at
 	t.nodes.put(&n)
-	t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" fenced by "+t.env.Principal+"; its runs are marked lost")
+	t.addEventOf("node.fenced", &n, model.ReasonNodeFenced,
+		"node "+n.Name+" fenced by "+t.env.Principal+"; its runs are marked lost")
+
 	for v := range volumes.Scan(t, "node", n.ID) {
 		t.volumes.offerWithdrawnBackup(v)
 	}

@@ -43,7 +43,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 
 	// Record the use of the token.
 	used := *token
-	used.UsesLeft = used.UsesLeft - 1
+	used.UsesLeft--
 	used.ModifyIndex = t.index
 	used.Nodes = append(slices.Clone(used.Nodes), c.Node)
 	from := ""
@@ -56,8 +56,8 @@ func (c *AdmitNode) apply(t *entryTx) error {
 		})
 		from = " from " + c.From
 	}
-
 	tokens.Put(t, &used)
+
 	n := model.Node{
 		ID:        c.Node,
 		Reachable: true,
@@ -66,7 +66,8 @@ func (c *AdmitNode) apply(t *entryTx) error {
 		Since:     t.at,
 		Labels:    token.Labels,
 		NoRuns:    token.NoRuns,
-		Text:      message.New("waiting for the node's first report").Advise("Check that berthd is running on the node"),
+		Text: message.New("waiting for the node's first report").
+			Advise("Check that berthd is running on the node"),
 	}
 
 	switch {
@@ -121,7 +122,8 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 
 	last := ""
 	if len(token.Hosts) > 0 {
-		last = " (last used by " + token.Hosts[len(token.Hosts)-1].String() + "; if you don't recognize that node, the token was stolen)"
+		lastHost := token.Hosts[len(token.Hosts)-1]
+		last = " (last used by " + lastHost.String() + "; if you don't recognize that node, the token was stolen)"
 	}
 
 	return model.Errorf(model.CodeDenied, "join token %s has no uses left%s", token.ID, last).
@@ -148,7 +150,8 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 			"join token %s can't be used from %s: it was created with an IP-restricted API key", token.ID, c.From).
 			Advise("Create a new one on a server: `berth admin cluster token create`")
 	case token.Role != c.Role:
-		return nil, model.Errorf(model.CodeDenied, "join token %s is for a %s, but this node is joining as %.40q", token.ID, token.Role, c.Role).
+		return nil, model.Errorf(model.CodeDenied, "join token %s is for a %s, but this node is joining as %.40q",
+			token.ID, token.Role, c.Role).
 			Advise("Join as a %s, or create a new token: `berth admin cluster token create`", token.Role)
 	}
 	return token, nil
@@ -170,17 +173,21 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	case len(c.From) > model.MaxName:
 		return model.InvalidField("from", "too long (%d characters, max %d)", len(c.From), model.MaxName)
 	case c.Role == model.NodeServer && c.Address == "":
-		return model.InvalidField("address", "a server needs an address that other nodes can reach. Set one, or join as a worker")
+		return model.InvalidField("address",
+			"a server needs an address that other nodes can reach. Set one, or join as a worker")
 	case old != nil && old.Key != c.Key && old.Key != resetKey:
 		return model.Errorf(model.CodeConflict, "node %s (%s) already joined with a different key", old.Name, old.ID).
 			Advise("If this machine is a clone of that node, run berthd clear --move-files here and join again. "+
-				"If it's the same node and lost its key, run '`berth admin node reset-key %s`' on a server and join again", old.Name)
+				"If it's the same node and lost its key, run '`berth admin node reset-key %s`' on a server and join again",
+				old.Name)
 	case old != nil && old.Role != c.Role:
 		return model.Errorf(model.CodeConflict, "node %s is already a %s in this cluster", old.Name, old.Role).
 			Advise("To make it a %s, run '`berth admin node set %s --role %s`' on a server", c.Role, old.Name, c.Role)
 	}
 
-	if memdb.Count(nodes.Scan(in, "id"), func(n *model.Node) bool { return isReplacedBy(n, c.Node, c.Name) }) > 0 {
+	// A node that replaces a lost one takes over its name, so the name doesn't have to be free.
+	replaced := func(n *model.Node) bool { return isReplacedBy(n, c.Node, c.Name) }
+	if memdb.Count(nodes.Scan(in, "id"), replaced) > 0 {
 		return model.ValidateNodeName("name", c.Name)
 	}
 	return checkNodeName(in, c.Node, c.Name)
@@ -204,7 +211,8 @@ func (c *ResetNodeKey) apply(t *entryTx) error {
 	n := *old
 	n.Key = resetKey
 	t.nodes.put(&n)
-	t.addEventOf("node.identified", &n, "", "key for node "+n.Name+" reset by "+t.env.Principal+"; the node must rejoin")
+	t.addEventOf("node.identified", &n, "",
+		"key for node "+n.Name+" reset by "+t.env.Principal+"; the node must rejoin")
 	return nil
 }
 
@@ -216,9 +224,13 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 	}
 
 	for n := range nodes.Scan(in, "id") {
-		if n.ID != node && (strings.EqualFold(n.Name, name) || strings.EqualFold(n.ID, name) || strings.EqualFold(n.Name, node)) {
+		if n.ID == node {
+			continue
+		}
+		if strings.EqualFold(n.Name, name) || strings.EqualFold(n.ID, name) || strings.EqualFold(n.Name, node) {
 			return model.Errorf(model.CodeExists, "node %s already exists (ID %s)", n.Name, n.ID).
-				Advise("Choose a different name, or remove the old node if this machine replaces it: `berth admin node remove %s`", n.ID)
+				Advise("Choose a different name, or remove the old node if this machine replaces it: `berth admin node remove %s`",
+					n.ID)
 		}
 	}
 	return nil
@@ -258,7 +270,8 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 
 	old := nodes.Get(t, "id", c.Node)
 	if old != nil && old.Role != c.Role {
-		return model.Errorf(model.CodeConflict, "node %s is registered as a %s and can't start as a %s", old.Name, old.Role, c.Role)
+		return model.Errorf(model.CodeConflict, "node %s is registered as a %s and can't start as a %s",
+			old.Name, old.Role, c.Role)
 	}
 
 	t.result.Object = c.Node

@@ -32,24 +32,31 @@ type CreateToken struct {
 func (c *CreateToken) apply(t *entryTx) error {
 	uses := cmp.Or(c.Uses, model.DefaultJoinTokenUses)
 	ttl := cmp.Or(c.TTLSeconds, int64(model.DefaultJoinTokenTTL.Seconds()))
-	most := int64(model.MaxJoinTokenTTL.Seconds())
+	maxTTL := int64(model.MaxJoinTokenTTL.Seconds())
 	switch {
 	case !isNodeRole(c.Role):
 		return invalidRole(c.Role)
 	case uses < 1 || uses > model.MaxJoinTokenUses:
 		return model.InvalidField("uses", "must be between 1 and %d (got %d)", model.MaxJoinTokenUses, c.Uses)
-	case ttl < 1 || ttl > most:
-		return model.InvalidField("ttl_seconds", "%s", words.OutOfRange("ttl_seconds", c.TTLSeconds, 1, most))
+	case ttl < 1 || ttl > maxTTL:
+		return model.InvalidField("ttl_seconds", "%s", words.OutOfRange("ttl_seconds", c.TTLSeconds, 1, maxTTL))
 	case c.Hash == "":
 		return model.InvalidField("hash", "is required")
 	}
-
-	b := model.Restrictions{ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second)}
-	if err := cmp.Or(model.ValidateNodeLabels("labels", c.Labels), t.keys.confine("the join token", &b),
-		checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID))); err != nil {
+	if err := model.ValidateNodeLabels("labels", c.Labels); err != nil {
 		return err
 	}
 
+	// The token inherits the restrictions of the caller's credential.
+	restrictions := model.Restrictions{ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second)}
+	if err := t.keys.confine("the join token", &restrictions); err != nil {
+		return err
+	}
+	if err := checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID)); err != nil {
+		return err
+	}
+
+	// Clean up tokens that expired long ago.
 	for old := range tokens.Scan(t, "id") {
 		if old.ExpiresAt.Add(tokenRetention).Before(t.at) {
 			tokens.Delete(t, old)
@@ -61,10 +68,10 @@ func (c *CreateToken) apply(t *entryTx) error {
 		Role:        c.Role,
 		Hash:        c.Hash,
 		UsesLeft:    uses,
-		ExpiresAt:   b.ExpiresAt,
-		AllowedIPs:  b.AllowedIPs,
-		IssuedWith:  b.IssuedWith,
-		IssuedBy:    b.IssuedBy,
+		ExpiresAt:   restrictions.ExpiresAt,
+		AllowedIPs:  restrictions.AllowedIPs,
+		IssuedWith:  restrictions.IssuedWith,
+		IssuedBy:    restrictions.IssuedBy,
 		Labels:      c.Labels,
 		NoRuns:      c.NoRuns,
 		CreatedBy:   t.env.Principal,
@@ -108,10 +115,10 @@ func (t nodeRules) revokeToken(old *model.JoinToken) {
 
 // revokeTokens revokes the join tokens that satisfy match, and returns how many it revoked. That includes tokens with
 // no uses left, because the nodes that used them can still repeat their join.
-func (t nodeRules) revokeTokens(isRevoked func(*model.JoinToken) bool) (count int) {
-	for j := range tokens.Scan(t, "id") {
-		if j.RevokedAt.IsZero() && j.ExpiresAt.After(t.at) && isRevoked(j) {
-			t.revokeToken(j)
+func (t nodeRules) revokeTokens(match func(*model.JoinToken) bool) (count int) {
+	for token := range tokens.Scan(t, "id") {
+		if token.RevokedAt.IsZero() && token.ExpiresAt.After(t.at) && match(token) {
+			t.revokeToken(token)
 			count++
 		}
 	}

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -27,11 +26,15 @@ func (c *RestoreNode) apply(t *entryTx) error {
 		n := *removed
 		n.IsLost = true
 		removedNodes.Put(t, &n)
-	} else if n, err := t.nodes.require(c.Node); err != nil {
-		return err
-	} else if n.Reachable {
-		return model.Errorf(model.CodeConflict, "node %s is still reachable", n.Name).
-			Advise("To move its volumes to other nodes: `berth admin node drain %s --volumes`", n.Name)
+	} else {
+		n, err := t.nodes.require(c.Node)
+		if err != nil {
+			return err
+		}
+		if n.Reachable {
+			return model.Errorf(model.CodeConflict, "node %s is still reachable", n.Name).
+				Advise("To move its volumes to other nodes: `berth admin node drain %s --volumes`", n.Name)
+		}
 	}
 
 	t.nodes.lose([]string{c.Node}, c.TrustBackups)
@@ -47,7 +50,8 @@ func (t nodeRules) lose(ids []string, trustsBackups bool) {
 			n.IsLost = true
 			n.FencedAt = t.at
 			t.put(&n)
-			t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" marked as lost; restoring its instances from backups")
+			t.addEventOf("node.fenced", &n, model.ReasonNodeFenced,
+				"node "+n.Name+" marked as lost; restoring its instances from backups")
 		}
 
 		for v := range volumes.Scan(t, "node", id) {
@@ -73,8 +77,9 @@ func (t volumeRules) trustBackups(v *model.Volume) {
 	if origin := backups.Get(t, "id", v.RestoredFrom); origin != nil {
 		all = append(all, origin)
 	}
-	for _, c := range all {
-		n := *c
+
+	for _, b := range all {
+		n := *b
 		n.IsFromWorker = false
 		backups.Put(t, &n)
 	}
@@ -84,7 +89,8 @@ func isNodeLost(in memdb.Reader, id string) bool {
 	if n := nodes.Get(in, "id", id); n != nil {
 		return n.IsLost
 	}
-	return cmp.Or(removedNodes.Get(in, "id", id), &removedNode{}).IsLost
+	removed := removedNodes.Get(in, "id", id)
+	return removed != nil && removed.IsLost
 }
 
 // awaitsLostNode reports whether a run is pending and its volume is on a lost node.
@@ -110,13 +116,14 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 	}
 
 	inst := *instances.Get(t, "id", run.Instance)
-	from := BackupToContinueFrom(t, instanceVolume(t, run))
+	v := instanceVolume(t, run)
+	from := BackupToContinueFrom(t, v)
 	if from == nil {
 		return
 	}
 
 	message := "restoring instance " + inst.Name + " from the backup taken at " + words.Time(from.CreatedAt) +
-		" because node " + nodeName(t, instanceVolume(t, run).Node) + " was lost"
+		" because node " + nodeName(t, v.Node) + " was lost"
 	t.setAside(&inst)
 	inst.FromBackup = from.ID
 	t.instances.put(&inst)
@@ -130,12 +137,16 @@ func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 	if own := newestBackup(in, v.Subject(), isAvailable); own != nil {
 		return own
 	}
-	if b := backups.Get(in, "id", v.RestoredFrom); b != nil && isAvailable(b) {
-		if origin := volumes.Get(in, "id", b.Subject.ID); origin != nil && origin.Owner == v.Owner && !origin.Purging {
-			return b
-		}
+
+	b := backups.Get(in, "id", v.RestoredFrom)
+	if b == nil || !isAvailable(b) {
+		return nil
 	}
-	return nil
+	origin := volumes.Get(in, "id", b.Subject.ID)
+	if origin == nil || origin.Owner != v.Owner || origin.Purging {
+		return nil
+	}
+	return b
 }
 
 // noteReturn clears the lost flag of a node that has reported again. The caller must write n.
@@ -176,21 +187,34 @@ func (t nodeRules) removeReplaced(id, name string) {
 
 // RemovedNodeID returns the ID of the most recently removed node whose name or ID is ref, or "" if there is none.
 func (v View) RemovedNodeID(ref string) string {
-	all := slices.Collect(memdb.Filter(removedNodes.Scan(v, "id"), func(d *removedNode) bool { return d.Node == ref || d.Name == ref }))
-	if len(all) == 0 {
+	var latest *removedNode
+	for removed := range removedNodes.Scan(v, "id") {
+		if removed.Node != ref && removed.Name != ref {
+			continue
+		}
+		if latest == nil || removed.At.After(latest.At) {
+			latest = removed
+		}
+	}
+
+	if latest == nil {
 		return ""
 	}
-	return slices.MaxFunc(all, func(a, b *removedNode) int { return a.At.Compare(b.At) }).Node
+	return latest.Node
 }
 
 // WhyServersRefuse explains why a server won't accept an instance's files from a worker. That's normally
 // ServerRefusesDisk. If the worker is gone, it instead names the command that trusts just that worker's backups.
 func WhyServersRefuse(in memdb.Reader, inst *model.Instance) string {
 	v := volumes.Get(in, "id", inst.Volume)
-	if c := backups.Get(in, "id", inst.FromBackup); c != nil {
-		v = volumes.Get(in, "id", c.Subject.ID)
+	if b := backups.Get(in, "id", inst.FromBackup); b != nil {
+		v = volumes.Get(in, "id", b.Subject.ID)
 	}
-	if v == nil || cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Reachable {
+	if v == nil {
+		return ServerRefusesDisk
+	}
+
+	if node := nodes.Get(in, "id", v.Node); node != nil && node.Reachable {
 		return ServerRefusesDisk
 	}
 	return "is a server and won't restore a lost worker's backups until an admin runs berth admin node restore " +

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -23,11 +22,15 @@ type AcceptNode struct {
 
 func (c *AcceptNode) apply(t *entryTx) error {
 	n, err := t.nodes.require(c.Node)
-	if err != nil || !n.HasWaitingHardware() {
+	if err != nil {
 		return err
 	}
+	if !n.HasWaitingHardware() {
+		return nil
+	}
 	if c.IfIndex != 0 && c.IfIndex != n.Offers.WaitingIndex {
-		return model.Errorf(model.CodeConflict, "can't accept hardware on node %s: it has changed since you reviewed it", n.Name).
+		return model.Errorf(model.CodeConflict,
+			"can't accept hardware on node %s: it has changed since you reviewed it", n.Name).
 			Advise("To review it: `berth admin node get %s`", n.Name)
 	}
 
@@ -42,20 +45,27 @@ func (t nodeRules) acceptOffers(n *model.Node, by string) {
 }
 
 func (t nodeRules) addAcceptedEvent(n *model.Node, by string, offers []model.Offer) {
-	t.addEventOf("node.hardware_accepted", n, "",
-		fmt.Sprintf("hardware on node %s accepted %s: %s", n.Name, by, shortList(model.DescribeOffers(offers))))
+	list := shortList(model.DescribeOffers(offers))
+	t.addEventOf("node.hardware_accepted", n, "", fmt.Sprintf("hardware on node %s accepted %s: %s", n.Name, by, list))
 }
 
 // reviewOffers compares what a worker has reported with its accepted offers. Call it after applying the report to the
 // node and its devices.
 func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
-	// A report with only the readiness counts too: a restore brings back old rows of devices, and the node gets runs
-	// again after such a report.
-	if n.Role != model.NodeWorker || r.Parts() == 0 && r.Ready == nil {
+	if n.Role != model.NodeWorker {
 		return
 	}
 
-	old := *cmp.Or(n.Offers, &model.Offers{})
+	// Even a report that contains only readiness needs a review. A restore brings back old device rows, and such a
+	// report is enough for the node to get runs again.
+	if r.Parts() == 0 && r.Ready == nil {
+		return
+	}
+
+	var old model.Offers
+	if n.Offers != nil {
+		old = *n.Offers
+	}
 	offers := old
 	policy := t.cluster().AutoAccept
 	if r.Facts != nil {
@@ -79,11 +89,14 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	}
 
 	n = t.storeOffers(n, offers, first)
-	if joined := fit.NewAccepted(old.Accepted).Uncovered(n.Offers.Accepted); len(joined) > 0 {
+	joined := fit.NewAccepted(old.Accepted).Uncovered(n.Offers.Accepted)
+	if len(joined) > 0 {
 		t.addAcceptedEvent(n, "on join", joined)
 	}
 
-	added := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), fit.NewAccepted(old.Waiting).Covers)
+	// Announce only the offers that weren't already waiting.
+	wasWaiting := fit.NewAccepted(old.Waiting).Covers
+	added := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), wasWaiting)
 	switch {
 	case n.HasWaitingHardware() && policy == model.AutoAcceptAlways:
 		t.acceptOffers(n, "automatically")
@@ -97,30 +110,32 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 // storeOffers accepts the offers that come from the report parts in accept. It then writes the node and its devices so
 // that runs fit only on accepted hardware, and returns the updated node.
 func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept model.ReportParts) *model.Node {
-	n, own := *old, slices.Collect(devices.Scan(t, "node", old.ID))
-	present := fit.OffersOf(offers.Facts, offers.Shares, own)
+	nodeDevices := slices.Collect(devices.Scan(t, "node", old.ID))
+	current := fit.OffersOf(offers.Facts, offers.Shares, nodeDevices)
 	if accept != 0 {
-		more := slices.DeleteFunc(slices.Clone(present), func(o model.Offer) bool { return o.Kind.Part()&accept == 0 })
-		offers.Accepted = fit.Accept(offers.Accepted, more, present)
+		more := slices.DeleteFunc(slices.Clone(current), func(o model.Offer) bool { return o.Kind.Part()&accept == 0 })
+		offers.Accepted = fit.Accept(offers.Accepted, more, current)
 	}
 
 	accepted := fit.NewAccepted(offers.Accepted)
-	if waiting := accepted.Uncovered(present); !slices.Equal(waiting, offers.Waiting) {
+	if waiting := accepted.Uncovered(current); !slices.Equal(waiting, offers.Waiting) {
 		offers.Waiting = waiting
 		offers.WaitingIndex = t.index
 	}
 
-	n.Offers, n.Shares = &offers, accepted.LimitShares(offers.Shares)
+	n := *old
+	n.Offers = &offers
+	n.Shares = accepted.LimitShares(offers.Shares)
 	if offers.Facts != nil {
 		n.Facts = accepted.LimitFacts(*offers.Facts)
 	}
-
 	t.put(&n)
-	uncovered := accepted.UncoveredDevices(own)
-	for _, d := range own {
+
+	uncovered := accepted.UncoveredDevices(nodeDevices)
+	for _, d := range nodeDevices {
 		if !d.Missing && d.Unaccepted != uncovered[d.UUID] {
 			changed := *d
-			changed.Unaccepted = !d.Unaccepted
+			changed.Unaccepted = uncovered[d.UUID]
 			t.devices.put(&changed)
 		}
 	}
@@ -136,7 +151,9 @@ func (t nodeRules) revokeGPU(d *gpu.Device) {
 
 	n := *old
 	offers := *old.Offers
-	offers.Accepted = slices.DeleteFunc(slices.Clone(offers.Accepted), func(o model.Offer) bool { return o.GPU == d.UUID })
+	offers.Accepted = slices.DeleteFunc(slices.Clone(offers.Accepted), func(o model.Offer) bool {
+		return o.GPU == d.UUID
+	})
 	n.Offers = &offers
 	t.put(&n)
 }

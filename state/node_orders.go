@@ -8,8 +8,12 @@ import (
 
 // NodeOrders returns everything that a node must do other than its runs.
 func (v View) NodeOrders(node string) model.NodeOrders {
-	orders := model.NodeOrders{ClearedDevices: map[string]gpu.Epoch{}, TestOrders: map[string]gpu.TestOrder{}}
-	orders.RepairOrders = map[string]gpu.RepairOrder{}
+	orders := model.NodeOrders{
+		ClearedDevices: map[string]gpu.Epoch{},
+		TestOrders:     map[string]gpu.TestOrder{},
+		RepairOrders:   map[string]gpu.RepairOrder{},
+	}
+
 	for d := range v.NodeDevices(node) {
 		// Cleared is the log position of the latest "berth admin device clear", which dismisses earlier faults.
 		if d.Cleared != (gpu.Epoch{}) {
@@ -34,29 +38,32 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}
 
-	if n := v.Node(node); n != nil {
-		orders.Caches = v.cacheSpace(n)
-		// The servers keep the archives that users have uploaded for their instances.
-		if n.Role == model.NodeServer {
-			for _, upload := range NeededUploads(v) {
-				orders.Uploads = append(orders.Uploads, upload.ID)
-			}
-		}
+	n := v.Node(node)
+	if n == nil {
+		return orders
+	}
+	orders.Caches = v.cacheSpace(n)
 
-		// New or changed hardware gets no runs until a cluster admin runs this command.
-		if n.HasWaitingHardware() {
-			orders.AcceptCommand = "berth admin node accept " + n.Name
+	// Servers store the archives that users have uploaded for their instances.
+	if n.Role == model.NodeServer {
+		for _, upload := range NeededUploads(v) {
+			orders.Uploads = append(orders.Uploads, upload.ID)
 		}
+	}
 
-		for _, image := range n.Images {
-			if v.isObsolete(image) {
-				orders.DeleteImages = append(orders.DeleteImages, image.Reference)
-			}
-			if v.WithdrawnImage(image.Digest) != nil {
-				orders.WithdrawnImages = append(orders.WithdrawnImages, image.Digest)
-			} else if image.Pulled && v.isPinnedOn(node, image.Digest) {
-				orders.PinnedImages = append(orders.PinnedImages, image.Digest)
-			}
+	// New or changed hardware gets no runs until a cluster admin runs this command.
+	if n.HasWaitingHardware() {
+		orders.AcceptCommand = "berth admin node accept " + n.Name
+	}
+
+	for _, image := range n.Images {
+		if v.isObsolete(image) {
+			orders.DeleteImages = append(orders.DeleteImages, image.Reference)
+		}
+		if v.WithdrawnImage(image.Digest) != nil {
+			orders.WithdrawnImages = append(orders.WithdrawnImages, image.Digest)
+		} else if image.Pulled && v.isPinnedOn(node, image.Digest) {
+			orders.PinnedImages = append(orders.PinnedImages, image.Digest)
 		}
 	}
 	return orders
@@ -65,7 +72,13 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 // isPinnedOn reports whether an instance that could start on the node needs the image with this digest.
 func (v View) isPinnedOn(node, digest string) bool {
 	for inst := range instances.Scan(v, "image", digest) {
-		if volume := v.Volume(inst.Volume); volume == nil && !inst.IsGang() || volume != nil && volume.Node == node {
+		volume := v.Volume(inst.Volume)
+		if volume != nil && volume.Node == node {
+			return true
+		}
+
+		// Without a volume, an instance could start anywhere. A gang's own row doesn't count, only its ranks do.
+		if volume == nil && !inst.IsGang() {
 			return true
 		}
 	}

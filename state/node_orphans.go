@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -29,57 +28,67 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 		return err
 	}
 
-	o, err := t.orphans.require(n, c.Container)
+	orphan, err := t.orphans.require(n, c.Container)
 	if err != nil {
 		return err
 	}
 
-	inst, err := t.orphans.instanceToAdopt(n, o)
+	inst, err := t.orphans.instanceToAdopt(n, orphan)
 	if err != nil {
 		return err
 	}
 	if err := checkOwnerIsPresent(inst); err != nil {
 		return err
 	}
-	if c.Stamp == nil || c.Stamp.BootID != o.Started.BootID {
-		return model.Errorf(model.CodeUnavailable, "no recent heartbeat from node %s", n.Name).Advise("Try again when it's reachable")
+	if c.Stamp == nil || c.Stamp.BootID != orphan.Started.BootID {
+		return model.Errorf(model.CodeUnavailable, "no recent heartbeat from node %s", n.Name).
+			Advise("Try again when it's reachable")
 	}
 
-	volume := cmp.Or(volumeOfFile(t, o.Volume), &model.Volume{ID: o.Volume}).ID
-	inst = t.volumes.returnFound(inst, n.ID, volume)
-	run := t.runs.next(inst, o.Container)
+	volumeID := orphan.Volume
+	if v := volumeOfFile(t, orphan.Volume); v != nil {
+		volumeID = v.ID
+	}
+	inst = t.volumes.returnFound(inst, n.ID, volumeID)
+
+	// Build a run and a placement that describe the container as it is.
+	run := t.runs.next(inst, orphan.Container)
 	run.User = inst.Owner
-	run.Volume = volume
-	run.Epoch = o.Epoch
-	run.Spec.MaxDuration = inst.Spec.MaxDuration // the limit of the workspace could end the old container without a warning
-	s := &Suggestion{Node: n.ID, Stamp: c.Stamp}
-	for _, uuid := range o.Devices {
-		s.Devices = append(s.Devices, model.DeviceAllocation{UUID: uuid, Milli: o.Milli})
+	run.Volume = volumeID
+	run.Epoch = orphan.Epoch
+	// Ignore the workspace's max duration, which could stop a long-running container without warning.
+	run.Spec.MaxDuration = inst.Spec.MaxDuration
+
+	placement := &Suggestion{Node: n.ID, Stamp: c.Stamp}
+	for _, uuid := range orphan.Devices {
+		placement.Devices = append(placement.Devices, model.DeviceAllocation{UUID: uuid, Milli: orphan.Milli})
+	}
+	if why := t.orphans.mismatch(run, placement.Devices); why != "" {
+		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", orphan.Container, why)
 	}
 
-	if why := t.orphans.mismatch(run, s.Devices); why != "" {
-		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", o.Container, why)
-	}
-
-	request := newAdmissionRequest(t, run, s, t.at)
+	request := newAdmissionRequest(t, run, placement, t.at)
 	if denial := t.admit(request); denial != nil {
 		return denial
 	}
 
-	t.orphans.remove(n, o)
-	t.runs.add(inst, run, fmt.Sprintf("quarantined container adopted as run %d of instance %s by %s", run.Attempt, inst.Name, t.env.Principal))
-	if reason, message := t.placer.place(run, s, request.quote); reason != "" {
-		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", o.Container, message)
+	// Lift the quarantine first, so that the run can be placed on the container's devices.
+	t.orphans.remove(n, orphan)
+	t.runs.add(inst, run, fmt.Sprintf("quarantined container adopted as run %d of instance %s by %s",
+		run.Attempt, inst.Name, t.env.Principal))
+	if reason, message := t.placer.place(run, placement, request.quote); reason != "" {
+		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", orphan.Container, message)
 	}
 
-	t.books().Adopt(run.ID, c.Stamp.BoottimeMS-o.Started.BoottimeMS)
+	t.books().Adopt(run.ID, c.Stamp.BoottimeMS-orphan.Started.BoottimeMS)
 	return nil
 }
 
 func (t orphanRules) require(n *model.Node, container string) (*model.Orphan, error) {
 	i := slices.IndexFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == container })
 	if i < 0 {
-		return nil, model.Errorf(model.CodeNotFound, "quarantined container %.80q not found on node %s", container, n.Name).
+		return nil, model.Errorf(model.CodeNotFound, "quarantined container %.80q not found on node %s",
+			container, n.Name).
 			Advise("To list quarantined containers: `berth admin node orphans %s`", n.Name)
 	}
 	return &n.Orphans[i], nil
@@ -105,18 +114,22 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 		return refuse(model.CodeConflict, "it's being terminated")
 	case o.Started.BootID == "":
 		return refuse(model.CodeUnavailable,
-			"it isn't running, or node %s hasn't reported it since the cluster was restored. Try again in a moment", n.Name)
+			"it isn't running, or node %s hasn't reported it since the cluster was restored. Try again in a moment",
+			n.Name)
 	case inst == nil || inst.Desired == model.DesiredDeleted:
 		return refuse(model.CodeConflict, "its instance no longer exists. %s", advice)
 	case inst.Group != "":
-		return refuse(model.CodeConflict, "%s is part of a gang, whose ranks must start together. %s", inst.Name, advice)
+		return refuse(model.CodeConflict,
+			"%s is part of a gang, whose ranks must start together. %s", inst.Name, advice)
 	case runs.Get(t, "id", o.Container) != nil:
-		return refuse(model.CodeConflict, "its run is already marked as finished. To start a new one: berth start %s", inst.Name)
+		return refuse(model.CodeConflict,
+			"its run is already marked as finished. To start a new one: berth start %s", inst.Name)
 	}
 
 	run := t.latestRun(inst)
 	if run != nil && run.Phase.IsActive() {
-		return refuse(model.CodeConflict, "instance %s already has an active run (%s). Stop it first", inst.Name, run.Phase)
+		return refuse(model.CodeConflict,
+			"instance %s already has an active run (%s). Stop it first", inst.Name, run.Phase)
 	}
 
 	if run != nil && run.Phase == model.PhasePending {
@@ -136,7 +149,8 @@ func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) str
 			milli += a.Milli
 		}
 		return fmt.Sprintf("it uses %s on %s, but its instance requests %s on %s",
-			words.GPUs(int64(milli)), words.Count(len(held), "device"), words.GPUs(int64(r.GPUCount*r.MilliPerGPU())), words.Count(r.GPUCount, "device"))
+			words.GPUs(int64(milli)), words.Count(len(held), "device"),
+			words.GPUs(int64(r.GPUCount*r.MilliPerGPU())), words.Count(r.GPUCount, "device"))
 	}
 
 	switch {
@@ -153,12 +167,15 @@ func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) str
 // remove takes an adopted container out of quarantine, which unblocks its devices.
 func (t orphanRules) remove(old *model.Node, o *model.Orphan) {
 	n := *old
-	n.Orphans = slices.DeleteFunc(slices.Clone(old.Orphans), func(x model.Orphan) bool { return x.Container == o.Container })
+	n.Orphans = slices.DeleteFunc(slices.Clone(old.Orphans), func(other model.Orphan) bool {
+		return other.Container == o.Container
+	})
 	n.ModifyIndex = t.index
 	nodes.Put(t, &n)
 
 	t.devices.setBlocked(n.ID, n.Orphans)
-	t.addEventOf("node.adopted", &n, "", "quarantined container "+o.Container+" on node "+n.Name+" adopted by "+t.env.Principal)
+	t.addEventOf("node.adopted", &n, "",
+		"quarantined container "+o.Container+" on node "+n.Name+" adopted by "+t.env.Principal)
 }
 
 // reapOrders holds the ReapOrphan commands that nodes haven't carried out yet.
@@ -180,11 +197,13 @@ func (c *ReapOrphan) apply(t *entryTx) error {
 		return err
 	}
 
-	if reapOrders.Get(t, "id", c.Node, c.Container) == nil {
-		reapOrders.Put(t, c)
-		t.addEventOf("node.reaping", n, "",
-			fmt.Sprintf("terminating quarantined container %s on node %s (requested by %s)", c.Container, n.Name, t.env.Principal))
+	if reapOrders.Get(t, "id", c.Node, c.Container) != nil {
+		return nil
 	}
+
+	reapOrders.Put(t, c)
+	t.addEventOf("node.reaping", n, "", fmt.Sprintf("terminating quarantined container %s on node %s (requested by %s)",
+		c.Container, n.Name, t.env.Principal))
 	return nil
 }
 
@@ -201,17 +220,17 @@ func (t orphanRules) pruneReapOrders(n *model.Node) {
 // setBlocked marks the node's devices that quarantined containers are using, and unmarks the rest. It doesn't matter
 // whether the node reports its devices or its containers first.
 func (t deviceRules) setBlocked(node string, orphans []model.Orphan) {
-	by := map[string]string{}
+	blockedBy := map[string]string{} // keyed by device UUID
 	for _, o := range orphans {
 		for _, uuid := range o.Devices {
-			by[uuid] = o.Container
+			blockedBy[uuid] = o.Container
 		}
 	}
 
 	for d := range devices.Scan(t, "node", node) {
-		if d.Blocked != by[d.UUID] {
+		if d.Blocked != blockedBy[d.UUID] {
 			n := *d
-			n.Blocked = by[d.UUID]
+			n.Blocked = blockedBy[d.UUID]
 			t.put(&n)
 		}
 	}

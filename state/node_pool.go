@@ -73,12 +73,15 @@ func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
 
 	var parts []string
 	for _, pool := range w.Pools {
-		switch {
-		case pool == label.Open || slices.Contains(old.Pools, pool):
-		case !slices.ContainsFunc(all, func(n fit.NodeSettings) bool { return n.Labels[label.Pool] == pool }):
-			parts = append(parts, fmt.Sprintf("pool %s has no nodes yet (%s)", pool, fit.DescribePools(all)))
-		default:
+		if pool == label.Open || slices.Contains(old.Pools, pool) {
+			continue
+		}
+
+		inPool := func(n fit.NodeSettings) bool { return n.Labels[label.Pool] == pool }
+		if slices.ContainsFunc(all, inPool) {
 			parts = append(parts, fmt.Sprintf("pool %s is now restricted to the workspaces assigned to it", pool))
+		} else {
+			parts = append(parts, fmt.Sprintf("pool %s has no nodes yet (%s)", pool, fit.DescribePools(all)))
 		}
 	}
 
@@ -96,7 +99,9 @@ func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
 // before the change.
 func openedPools(in memdb.Reader, old *model.Workspace) []string {
 	closed := closedPools(in)
-	return slices.DeleteFunc(slices.Clone(old.Pools), func(pool string) bool { return pool == label.Open || slices.Contains(closed, pool) })
+	return slices.DeleteFunc(slices.Clone(old.Pools), func(pool string) bool {
+		return pool == label.Open || slices.Contains(closed, pool)
+	})
 }
 
 func describeOpenedPool(pool string) string {
@@ -110,7 +115,8 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 	for _, pool := range openedPools(t, old) {
 		if !t.env.isClusterAdmin() {
 			return t.deniedError(fmt.Sprintf(
-				"only a cluster admin can archive or delete workspace %s, since that would open pool %s to all workspaces", old.Slug, pool))
+				"only a cluster admin can archive or delete workspace %s, since that would open pool %s to all workspaces",
+				old.Slug, pool))
 		}
 		parts = append(parts, describeOpenedPool(pool))
 	}
@@ -122,25 +128,35 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 // doesn't have to be stored yet.
 func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 	closed := closedPools(in)
-	others := int64(0)
 	own := fit.NewNodeRule("", w.Pools, closed)
+
+	// Add up the guarantees of other workspaces that have no GPUs outside these nodes.
+	var others int64
 	for other := range workspaces.Scan(in, "guaranteed") {
+		if other.ID == w.ID {
+			continue
+		}
 		rule := fit.NewNodeRule("", other.Pools, closed)
-		if other.ID != w.ID && countGPUs(in, func(n *model.Node) bool { return rule.Allows(n) && !own.Allows(n) }) == 0 {
+		elsewhere := func(n *model.Node) bool { return rule.Allows(n) && !own.Allows(n) }
+		if countGPUs(in, elsewhere) == 0 {
 			others += other.GuaranteedMilli() / gpu.MilliPerDevice
 		}
 	}
 
-	if n, total := w.GuaranteedMilli()/gpu.MilliPerDevice, countGPUs(in, own.Allows); n > 0 && others+n > total {
-		return model.InvalidField("guaranteed_gpus", "can't guarantee that many GPUs (%d): this workspace's nodes have %s, with %d guaranteed to "+
-			"other workspaces. Use at most %d, or add a pool", n, words.Count(int(total), "GPU"), others, max(0, total-others))
+	wanted := w.GuaranteedMilli() / gpu.MilliPerDevice
+	total := countGPUs(in, own.Allows)
+	if wanted > 0 && others+wanted > total {
+		return model.InvalidField("guaranteed_gpus",
+			"can't guarantee that many GPUs (%d): this workspace's nodes have %s, with %d guaranteed to "+
+				"other workspaces. Use at most %d, or add a pool",
+			wanted, words.Count(int(total), "GPU"), others, max(0, total-others))
 	}
 	return nil
 }
 
 // countGPUs counts the whole GPUs on the nodes that satisfy match.
-func countGPUs(in memdb.Reader, isCounted func(*model.Node) bool) (n int64) {
-	for node := range memdb.Filter(nodes.Scan(in, "id"), isCounted) {
+func countGPUs(in memdb.Reader, match func(*model.Node) bool) (n int64) {
+	for node := range memdb.Filter(nodes.Scan(in, "id"), match) {
 		n += int64(memdb.Count(devices.Scan(in, "node", node.ID), IsWholeGPU))
 	}
 	return n

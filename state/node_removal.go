@@ -47,9 +47,9 @@ func (t nodeRules) drop(n *model.Node) {
 
 	obsoleteFiles.DeleteAll(t, "id", n.ID)
 	devices.DeleteAll(t, "node", n.ID)
-
-	// Delete the node's open orders to end containers that belong to no run.
 	reapOrders.DeleteAll(t, "id", n.ID)
+
+	// The logs that were on the node are gone with it.
 	for r := range runs.Scan(t, "expiring", n.ID) {
 		updated := *r
 		updated.Log = model.LogDeleted
@@ -67,16 +67,18 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 			Advise("Add another server first: `berth admin cluster token create --role server`")
 	}
 
-	live, releasing := countActiveAndReleasing(t, n.ID)
+	active, releasing := countActiveAndReleasing(t, n.ID)
 	switch {
-	case live > 0 && !n.Reachable:
-		return model.Errorf(model.CodeConflict, "node %s is unreachable and has %s", n.Name, words.Count(live, "active run")).
+	case active > 0 && !n.Reachable:
+		return model.Errorf(model.CodeConflict, "node %s is unreachable and has %s",
+			n.Name, words.Count(active, "active run")).
 			Advise("If it's powered off, fence it first: `berth admin node fence %s`", n.Name)
-	case live > 0:
-		return model.Errorf(model.CodeConflict, "node %s has %s", n.Name, words.Count(live, "active run")).
+	case active > 0:
+		return model.Errorf(model.CodeConflict, "node %s has %s", n.Name, words.Count(active, "active run")).
 			Advise("Drain it first: `berth admin node drain %s --now --wait`", n.Name)
 	case releasing > 0:
-		return model.Errorf(model.CodeConflict, "node %s is still releasing GPUs from %s", n.Name, words.Count(releasing, "finished run")).
+		return model.Errorf(model.CodeConflict, "node %s is still releasing GPUs from %s",
+			n.Name, words.Count(releasing, "finished run")).
 			Advise("Wait until `berth admin device ls` shows them as free, or power off the node and fence it")
 	}
 
@@ -94,7 +96,8 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 			n.Name, words.Count(len(left), "volume"), shortList(left)).Advise(advice, n.Name)
 	}
 	if lost := describeOnlyCopies(t, n.ID, t.at); len(lost) > 0 {
-		return model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, shortList(lost)).Advise(advice, n.Name)
+		return model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, shortList(lost)).
+			Advise(advice, n.Name)
 	}
 	return nil
 }
@@ -117,9 +120,10 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 		return
 	}
 
-	if v.MayHaveData() && (!v.Detached || !v.Purging && (hasBackup(t, v) || v.Array != "")) {
+	if v.MayHaveData() && t.isKeptAsLost(v) {
 		n := *v
-		n.AwaitsMember, n.TrimIndex = false, 0 // a member that starts again gets a new volume
+		n.AwaitsMember = false // an array task that starts again gets a new volume
+		n.TrimIndex = 0
 		if n.AwaitsNode {
 			// The node isn't coming back, so the retention period starts now.
 			n.AwaitsNode = false
@@ -137,12 +141,31 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 	t.removeFromInstance(v)
 	volumes.Delete(t, v)
 	if v.MayHaveData() {
-		t.addEventOf("volume.lost", v, model.ReasonVolumeLost, "detached volume "+v.Name+" was lost when node "+node.Name+" was removed")
+		t.addEventOf("volume.lost", v, model.ReasonVolumeLost,
+			"detached volume "+v.Name+" was lost when node "+node.Name+" was removed")
 	}
 }
 
-// removedNode is the permanent record of a node that was removed from the cluster. Reports of
-// such a node are refused.
+// isKeptAsLost reports whether a volume's row is still needed after its data has been lost with its node.
+func (t volumeRules) isKeptAsLost(v *model.Volume) bool {
+	switch {
+	case !v.Detached:
+		// Its instance must wait for the owner to decide what to do, not start over with an empty volume.
+		return true
+	case v.Purging:
+		// It was being deleted anyway.
+		return false
+	case hasBackup(t, v):
+		// Its owner and storage policy still apply to the backups.
+		return true
+	default:
+		// Downloading an array's results must report which task's files were lost.
+		return v.Array != ""
+	}
+}
+
+// removedNode is the permanent record of a node that was removed from the cluster. Reports from such a node are
+// rejected.
 type removedNode struct {
 	Node   string    `cbor:"1,keyasint"`
 	Name   string    `cbor:"2,keyasint,omitempty"`
@@ -154,11 +177,11 @@ var removedNodes = memdb.NewTable("departures", func(d *removedNode) []byte { re
 
 // checkNotRemoved rejects the ID of a removed node.
 func checkNotRemoved(in memdb.Reader, node string) error {
-	d := removedNodes.Get(in, "id", node)
-	if d == nil {
+	removed := removedNodes.Get(in, "id", node)
+	if removed == nil {
 		return nil
 	}
 	return model.Errorf(model.CodeDenied, "node %s (%s) was removed from the cluster at %s, and its ID can't be reused",
-		d.Name, d.Node, words.Time(d.At)).
+		removed.Name, removed.Node, words.Time(removed.At)).
 		Advise("To join as a new node, stop berthd on that machine, run berthd clear --move-files, then start berthd and join again")
 }

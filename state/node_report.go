@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -25,7 +24,10 @@ func (c *Report) apply(t *entryTx) error {
 	if t.env.Role != model.RoleNode || t.env.Principal != c.Node {
 		return t.deniedError("a node can only report its own status")
 	}
-	if err := cmp.Or(c.Validate(), checkNotRemoved(t, c.Node)); err != nil {
+	if err := c.Validate(); err != nil {
+		return err
+	}
+	if err := checkNotRemoved(t, c.Node); err != nil {
 		return err
 	}
 
@@ -61,8 +63,8 @@ func (c *Report) apply(t *entryTx) error {
 	for i := range c.Runs {
 		t.runs.applyReport(c.Node, &c.Runs[i], late)
 	}
-
 	t.runs.advanceGangs(c.Node)
+
 	for i := range c.Released {
 		t.devices.release(c.Node, &c.Released[i])
 	}
@@ -85,8 +87,12 @@ func (t runRules) applyFinalTimes(r *model.Report) {
 	}
 
 	for i := range r.Runs {
-		if r.Runs[i].IsFromEarlierBoot && cmp.Or(runs.Get(t, "id", r.Runs[i].Run), &model.Run{}).Kind == model.KindJob {
-			t.applyReport(r.Node, &r.Runs[i], false)
+		report := &r.Runs[i]
+		if !report.IsFromEarlierBoot {
+			continue
+		}
+		if run := runs.Get(t, "id", report.Run); run != nil && run.Kind == model.KindJob {
+			t.applyReport(r.Node, report, false)
 		}
 	}
 }
@@ -132,15 +138,20 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	// After a boot, whatever the node reported earlier is out of date.
 	first := old == nil || old.Stamp == model.BootTimestamp{}
 	rebooted := !first && old.Stamp.BootID != r.Stamp.BootID
-	if first || rebooted { // reports of an earlier boot are out of date
-		n.Ready, n.Reason, n.Text, n.Since = false, "starting", message.New(agentStarting), t.at
+	if first || rebooted {
+		n.Ready = false
+		n.Reason = "starting"
+		n.Text = message.New(agentStarting)
+		n.Since = t.at
 	}
 	if rebooted {
 		n.Orphans = nil
 		n.FencedAt = time.Time{}
 		resumeNode(&n)
-		past := append(slices.Clone(n.PastBoots), old.Stamp.BootID)
-		n.PastBoots = past[max(0, len(past)-maxPastBoots):]
+		n.PastBoots = append(slices.Clone(n.PastBoots), old.Stamp.BootID)
+		if extra := len(n.PastBoots) - maxPastBoots; extra > 0 {
+			n.PastBoots = n.PastBoots[extra:]
+		}
 	}
 
 	n.Stamp = r.Stamp
@@ -169,7 +180,9 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 
 	if r.Ready != nil && (n.Ready != r.Ready.Ready || n.Reason != r.Ready.Reason || n.Message != r.Ready.Message) {
-		n.Ready, n.Reason, n.Since = r.Ready.Ready, r.Ready.Reason, t.at
+		n.Ready = r.Ready.Ready
+		n.Reason = r.Ready.Reason
+		n.Since = t.at
 		n.Text = withSafeCommand(t, n.ID, r.Ready.Text)
 
 		kind := "node.not_ready"
@@ -209,26 +222,31 @@ func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
 }
 
 // setBasicFacts records a node's versions, and names the node if it has no name yet.
-func (t nodeRules) setBasicFacts(n *model.Node, v *model.BasicFacts) {
+func (t nodeRules) setBasicFacts(n *model.Node, basic *model.BasicFacts) {
 	if n.Name == "" {
-		n.Name = t.chooseName(n, v.Name)
+		n.Name = t.chooseName(n, basic.Name)
 	}
 
-	n.Facts.Version = v.Version
-	n.Facts.ClusterVersion = v.ClusterVersion
+	n.Facts.Version = basic.Version
+	n.Facts.ClusterVersion = basic.ClusterVersion
+
+	// A worker's Facts are derived from Offers.Facts, so update those too.
 	if n.Offers != nil && n.Offers.Facts != nil {
-		offers := *n.Offers
 		facts := *n.Offers.Facts
-		facts.Version = v.Version
-		facts.ClusterVersion = v.ClusterVersion
-		offers.Facts, n.Offers = &facts, &offers
+		facts.Version = basic.Version
+		facts.ClusterVersion = basic.ClusterVersion
+
+		offers := *n.Offers
+		offers.Facts = &facts
+		n.Offers = &offers
 	}
 }
 
 // addDiskEvent adds an event when a node's disk becomes nearly full or has free space again. n must still have the
 // facts from before the report.
 func (t nodeRules) addDiskEvent(n *model.Node, problem string) {
-	switch wasLow := n.Facts.DiskProblem != ""; {
+	wasLow := n.Facts.DiskProblem != ""
+	switch {
 	case !wasLow && problem != "":
 		t.addEventOf("node.disk_low", n, "", problem)
 	case wasLow && problem == "":

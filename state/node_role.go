@@ -20,37 +20,44 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-
-	n := *old
-	news := " will become a "
-	n.NextRole = c.Role
-	n.RoleProblem = ""
-	switch {
-	case !isNodeRole(c.Role):
+	if !isNodeRole(c.Role) {
 		return invalidRole(c.Role)
+	}
+
+	nextRole := c.Role
+	verb := " will become a "
+	switch {
 	case c.Role == old.Role:
-		n.NextRole = ""
-		news = " will remain a "
+		nextRole = ""
+		verb = " will remain a "
 	case c.Role == model.NodeWorker:
-		err = t.nodes.checkDemotion(old)
+		if err := t.nodes.checkDemotion(old); err != nil {
+			return err
+		}
 	case !old.Reachable:
-		err = model.Errorf(model.CodeConflict, "can't make node %s a server: it's unreachable", old.Name).
+		return model.Errorf(model.CodeConflict, "can't make node %s a server: it's unreachable", old.Name).
 			Advise("Start berthd on the node first")
 	}
 
-	if err != nil || n.NextRole == old.NextRole && old.RoleProblem == "" {
-		return err
+	if nextRole == old.NextRole && old.RoleProblem == "" {
+		return nil
 	}
 
+	n := *old
+	n.NextRole = nextRole
+	n.RoleProblem = ""
 	t.nodes.put(&n)
-	t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+news+c.Role+" (requested by "+t.env.Principal+")")
+	t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+verb+c.Role+" (requested by "+t.env.Principal+")")
 	return nil
 }
 
 // HasLeftServers reports whether a node has been removed from the cluster or demoted to a worker.
 func (v View) HasLeftServers(node string) bool {
+	if removedNodes.Get(v.txn, "id", node) != nil {
+		return true
+	}
 	n := v.Node(node)
-	return removedNodes.Get(v.txn, "id", node) != nil || n != nil && !isServer(n) && !n.DemotedAt.IsZero()
+	return n != nil && !isServer(n) && !n.DemotedAt.IsZero()
 }
 
 func isServer(n *model.Node) bool { return n.Role == model.NodeServer }
@@ -102,24 +109,30 @@ func (c *PromoteNode) apply(t *entryTx) error {
 		return err
 	}
 	if old.NextRole != model.NodeServer || old.Key != c.Key {
-		return model.Errorf(model.CodeDenied, "node %s isn't being promoted to server, or its key doesn't match", old.Name)
+		return model.Errorf(model.CodeDenied, "node %s isn't being promoted to server, or its key doesn't match",
+			old.Name)
 	}
 
 	problem := c.Problem
-	if _, err := model.NormalizeServerAddresses("address", []string{c.Address}); err != nil && problem == "" {
-		problem = model.ErrorOf(err).Message
+	if problem == "" {
+		if _, err := model.NormalizeServerAddresses("address", []string{c.Address}); err != nil {
+			problem = model.ErrorOf(err).Message
+		}
 	}
 
 	if problem != "" {
+		printable := strings.Join(strings.FieldsFunc(problem, unicode.IsControl), " ")
 		n := *old
-		n.NextRole, n.RoleProblem = "", fmt.Sprintf("%.*s", maxRoleProblem, strings.Join(strings.FieldsFunc(problem, unicode.IsControl), " "))
+		n.NextRole = ""
+		n.RoleProblem = fmt.Sprintf("%.*s", maxRoleProblem, printable)
 		t.nodes.put(&n)
 		t.addEventOf("node.role_ordered", &n, "", "couldn't promote node "+n.Name+" to server: "+n.RoleProblem)
 		return nil
 	}
 
 	n := t.nodes.promote(old, c.Address)
-	t.addEventOf("node.role_changed", n, "", "node "+n.Name+" is now a server at "+n.Address+" and can decrypt all secrets")
+	t.addEventOf("node.role_changed", n, "",
+		"node "+n.Name+" is now a server at "+n.Address+" and can decrypt all secrets")
 	return nil
 }
 
@@ -164,7 +177,9 @@ func (t nodeRules) demote(old *model.Node) {
 	n.NextRole = ""
 	n.Address = ""
 	n.DemotedAt = t.at
-	worker := t.storeOffers(&n, model.Offers{Facts: new(old.Facts), Shares: old.Shares}, model.AllReportParts)
+
+	offers := model.Offers{Facts: new(old.Facts), Shares: old.Shares}
+	worker := t.storeOffers(&n, offers, model.AllReportParts)
 	t.addEventOf("node.role_changed", worker, "", "node "+n.Name+" is now a worker")
 }
 

@@ -25,7 +25,9 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 
 	if !n.NoRuns {
 		free := fit.NodeCapacity(&n.Facts).Minus(UsedCapacity(v, n)) // negative if the capacity was lowered
-		shown.Free, shown.FreeWithoutGPUs = model.FreeCapacity(free.AtLeastZero()), model.FreeCapacity(free.Minus(keptForGPUs(v, n)).AtLeastZero())
+		freeWithoutGPUs := free.Minus(keptForGPUs(v, n))
+		shown.Free = model.FreeCapacity(free.AtLeastZero())
+		shown.FreeWithoutGPUs = model.FreeCapacity(freeWithoutGPUs.AtLeastZero())
 	}
 
 	if part := gpuPartOf(v, n); part.GPUs > 0 {
@@ -49,7 +51,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 
 func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 	hasDisk := r.Volume != ""
-	x := model.NodeRun{
+	shown := model.NodeRun{
 		Run:       r.ID,
 		Instance:  r.Instance,
 		Workspace: r.Workspace,
@@ -61,26 +63,28 @@ func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 
 	inst := v.Instance(r.Instance)
 	if inst != nil {
-		x.Name = inst.Name
+		shown.Name = inst.Name
+	}
+	if !r.Phase.IsActive() {
+		return shown
 	}
 
-	if inst != nil && n.Reachable && r.Phase.IsActive() {
-		x.EndsAt, _ = inst.EarliestEnd(r)
-		x.AfterStop = v.afterDrain(inst, r)
+	if !n.Reachable {
+		shown.EndsAt = v.OfflineDeadline(r)
+	} else if inst != nil {
+		shown.EndsAt, _ = inst.EarliestEnd(r)
+		shown.AfterStop = v.afterDrain(inst, r)
 	}
-
-	if !n.Reachable && r.Phase.IsActive() {
-		x.EndsAt = v.OfflineDeadline(r)
-	}
-	return x
+	return shown
 }
 
 // afterDrain predicts what happens to an instance after a drain stops its run. It mirrors restarter.restartDrained.
 func (v View) afterDrain(inst *model.Instance, run *model.Run) model.AfterStop {
-	switch {
-	case inst.Desired != model.DesiredRunning || !inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost):
+	policy := inst.RestartPolicy.WithDefault(inst.Kind)
+	if inst.Desired != model.DesiredRunning || !policy.ShouldRestart(model.PhaseLost) {
 		return model.AfterStopNone
-	case run.Volume != "" && !FailsOver(v, run) && !hasMoveTarget(v, v.Volume(run.Volume)):
+	}
+	if run.Volume != "" && !FailsOver(v, run) && !hasMoveTarget(v, v.Volume(run.Volume)) {
 		return model.AfterStopWaits
 	}
 	return model.AfterStopMoves
@@ -92,13 +96,14 @@ func (v View) drainOutlook(n *model.Node) string {
 		return ""
 	}
 
-	switch live, releasing := countActiveAndReleasing(v, n.ID); {
-	case live > 0 && n.DrainDeadline.IsZero():
-		return "waiting for " + words.Count(live, "run") + " to finish before rebooting to repair a GPU"
-	case live > 0 && !n.DrainDeadlinePassed:
-		return fmt.Sprintf("%s will be stopped at %s", words.Count(live, "run"), words.Time(n.DrainDeadline))
-	case live > 0:
-		return "stopping " + words.Count(live, "run")
+	active, releasing := countActiveAndReleasing(v, n.ID)
+	switch {
+	case active > 0 && n.DrainDeadline.IsZero():
+		return "waiting for " + words.Count(active, "run") + " to finish before rebooting to repair a GPU"
+	case active > 0 && !n.DrainDeadlinePassed:
+		return fmt.Sprintf("%s will be stopped at %s", words.Count(active, "run"), words.Time(n.DrainDeadline))
+	case active > 0:
+		return "stopping " + words.Count(active, "run")
 	case releasing > 0:
 		return "releasing GPUs from " + words.Count(releasing, "run")
 	}
@@ -113,50 +118,56 @@ func unreachableOutlook(n *model.Node) string {
 			words.Time(n.FencedAt.Add(model.LostNodeLifetime)) + " unless it comes back"
 	}
 	if !n.FencedAt.IsZero() {
-		return fmt.Sprintf("fenced since %s (schedulable again after a reboot or berth admin node uncordon %s)", words.Time(n.FencedAt), n.Name)
+		return fmt.Sprintf("fenced since %s (schedulable again after a reboot or berth admin node uncordon %s)",
+			words.Time(n.FencedAt), n.Name)
 	}
 	if n.Reachable {
 		return ""
 	}
 
-	since := "no heartbeat since " + words.Time(n.Since)
-	var lasting, ending int
-	var last model.NodeRun
+	// Count the active runs with and without a deadline.
+	var withDeadline, withoutDeadline int
+	var lastDeadline time.Time
 	for _, r := range n.Runs {
-		switch {
-		case !r.Phase.IsActive():
-		case r.EndsAt.IsZero():
-			lasting++
-		default:
-			ending++
-			if r.EndsAt.After(last.EndsAt) {
-				last = r
-			}
+		if !r.Phase.IsActive() {
+			continue
+		}
+		if r.EndsAt.IsZero() {
+			withoutDeadline++
+			continue
+		}
+
+		withDeadline++
+		if r.EndsAt.After(lastDeadline) {
+			lastDeadline = r.EndsAt
 		}
 	}
 
 	var fate []string
-	if ending > 0 {
-		fate = append(fate, fmt.Sprintf("%s will stop by %s (when the time prepaid from the budget runs out)", words.Count(ending, "run"), words.Time(last.EndsAt)))
+	if withDeadline > 0 {
+		fate = append(fate, fmt.Sprintf("%s will stop by %s (when the time prepaid from the budget runs out)",
+			words.Count(withDeadline, "run"), words.Time(lastDeadline)))
+	}
+	if withoutDeadline > 0 {
+		fate = append(fate, fmt.Sprintf(
+			"%s may still be active (if the node is powered off: berth admin node fence %s)",
+			words.Count(withoutDeadline, "run"), n.Name))
 	}
 
-	if lasting > 0 {
-		fate = append(fate, fmt.Sprintf("%s may still be active (if the node is powered off: berth admin node fence %s)",
-			words.Count(lasting, "run"), n.Name))
-	}
+	since := "no heartbeat since " + words.Time(n.Since)
 	return since + "; " + cmp.Or(strings.Join(fate, ", "), "no active runs")
 }
 
 // countActiveAndReleasing counts a node's active runs, and its finished runs whose devices it hasn't released yet.
-func countActiveAndReleasing(in memdb.Reader, node string) (live, releasing int) {
+func countActiveAndReleasing(in memdb.Reader, node string) (active, releasing int) {
 	for r := range runs.Scan(in, "node", node) {
 		if r.Phase.IsActive() {
-			live++
+			active++
 		} else {
 			releasing++
 		}
 	}
-	return live, releasing
+	return active, releasing
 }
 
 // UnreachableMessage says how long an instance's node has been unreachable, and what will happen to its run. It returns
@@ -173,14 +184,16 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 	}
 
 	fate := "The instance may still be running"
-	if deadline := v.OfflineDeadline(run); v.isPastOfflineDeadline(run, now) {
+	deadline := v.OfflineDeadline(run)
+	if v.isPastOfflineDeadline(run, now) {
 		fate = "The run ended no later than " + words.Time(deadline) + ", but its outcome isn't known yet"
 	} else if !deadline.IsZero() {
 		fate = "Unless it reconnects, the node stops the instance by " + words.Time(deadline)
 	}
 
 	if v.ExpirableLease(run.ID) == nil {
-		fate += ". If the node is powered off, a cluster admin can fence it (berth admin node fence " + n.Name + ") so the instance can start elsewhere"
+		fate += ". If the node is powered off, a cluster admin can fence it (berth admin node fence " + n.Name +
+			") so the instance can start elsewhere"
 	}
 	return fmt.Sprintf("node %s has been unreachable since %s. %s", n.Name, words.Time(n.Since), fate)
 }
@@ -189,7 +202,10 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 func (v View) AdviseWithoutNode(inst *model.Instance) string {
 	advice := "A stop or restart can't reach the container, which is billed until it actually stops. " +
 		"The run is then marked lost once the node has been unreachable for " + words.Duration(abandonAfter)
-	if volume := v.Volume(inst.Volume); volume != nil && volume.OnDisk && inst.Array == "" && inst.Desired != model.DesiredDeleted {
+
+	volume := v.Volume(inst.Volume)
+	hasFiles := volume != nil && volume.OnDisk
+	if hasFiles && inst.Array == "" && inst.Desired != model.DesiredDeleted {
 		advice += ". The volume is on that node, so wait for it to come back, or " + AdviseRestore(v, volume)
 	}
 	return advice

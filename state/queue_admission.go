@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -40,21 +39,26 @@ type admissionRequest struct {
 // newAdmissionRequest returns the request to start a pending run on the suggested node and devices. s is nil if none
 // have been chosen yet.
 func newAdmissionRequest(in memdb.Reader, run *model.Run, s *Suggestion, at time.Time) admissionRequest {
-	q := quoteFor(in, &run.Resources, s)
-	q.Job = run.BudgetID()
-	q.Run = run
+	quote := quoteFor(in, &run.Resources, s)
+	quote.Job = run.BudgetID()
+	quote.Run = run
+
+	var allocations []model.DeviceAllocation
+	if s != nil {
+		allocations = s.Devices
+	}
+
 	inst := instances.Get(in, "id", run.Instance)
-	place := cmp.Or(s, &Suggestion{})
 	return admissionRequest{
 		workspace:  workspaces.Get(in, "id", run.Workspace),
 		user:       run.User,
 		at:         at,
-		quote:      q,
-		minGrantMS: billing.NewMeter(run, inst, q).MinGrantMS(),
+		quote:      quote,
+		minGrantMS: billing.NewMeter(run, inst, quote).MinGrantMS(),
 		needs:      runTotalsOf(&run.Resources),
 		gangSize:   run.Size,
 		counted:    run.CountedForMonth,
-		exempt:     isExemptFromLimits(in, run, place.Devices, at),
+		exempt:     isExemptFromLimits(in, run, allocations, at),
 	}
 }
 
@@ -70,8 +74,11 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 	if denial := books.CheckBudgets(q.workspace.ID, q.user, q.quote, q.minGrantMS); denial != nil {
 		return denial
 	}
-	if denial := checkMonthlyRuns(in, q); denial != nil || q.exempt {
+	if denial := checkMonthlyRuns(in, q); denial != nil {
 		return denial
+	}
+	if q.exempt {
+		return nil
 	}
 
 	return checkActiveLimits(in, q.workspace, q.user, q.needs, func(s RunScope) RunTotals {
@@ -92,7 +99,10 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 
 // checkBlocked checks the rules that prevent a user from starting anything at all.
 func checkBlocked(in memdb.Reader, w *model.Workspace, user string) *model.Error {
-	if denial := cmp.Or(checkArchived(w), checkKillSwitch(in, w)); denial != nil {
+	if denial := checkArchived(w); denial != nil {
+		return denial
+	}
+	if denial := checkKillSwitch(in, w); denial != nil {
 		return denial
 	}
 	if m := members.Get(in, "id", w.ID, user); m != nil && m.Blocked {
@@ -106,7 +116,8 @@ func checkArchived(w *model.Workspace) *model.Error {
 	if !w.IsArchived() {
 		return nil
 	}
-	return model.Errorf(model.CodeWorkspaceArchived, "can't start runs: workspace %s was archived on %s", w.Slug, words.Time(w.ArchivedAt))
+	return model.Errorf(model.CodeWorkspaceArchived, "can't start runs: workspace %s was archived on %s",
+		w.Slug, words.Time(w.ArchivedAt))
 }
 
 // admit is like checkAdmission, but also notes a denial so that it can be counted in the workspace's usage.
@@ -121,7 +132,8 @@ func (t *entryTx) admit(q admissionRequest) *model.Error {
 // CheckAdmission returns why a pending run would be denied the suggested placement right now, or nil if it would be
 // admitted. If s is nil, the run's price is unknown, so a budget denies it only if nothing is left.
 func (v View) CheckAdmission(run *model.Run, s *Suggestion, now time.Time) *model.Error {
-	return checkAdmission(v.txn, v.Costs(now).Books, newAdmissionRequest(v.txn, run, s, v.effectiveTime(now)))
+	q := newAdmissionRequest(v.txn, run, s, v.effectiveTime(now))
+	return checkAdmission(v.txn, v.Costs(now).Books, q)
 }
 
 // IsAdmittedWithout reports whether a run or gang would be admitted with these placements after the active runs in
@@ -139,10 +151,11 @@ func (v View) IsAdmittedWithout(ranks []Placement, leaving []*model.Run, now tim
 // booksWithout returns the billing books as they would be after the runs in leaving have stopped. A run on an
 // unreachable node keeps the money reserved for it.
 func (v View) booksWithout(leaving []*model.Run, at time.Time) *billing.Books {
-	return billing.ReadWithout(v, at, slices.DeleteFunc(slices.Clone(leaving), func(r *model.Run) bool {
+	stoppable := slices.DeleteFunc(slices.Clone(leaving), func(r *model.Run) bool {
 		node := v.Node(r.Node)
 		return node == nil || !node.Reachable
-	}))
+	})
+	return billing.ReadWithout(v, at, stoppable)
 }
 
 // findAffordablePlace returns a node and GPUs, free or not, at a price that the budgets can pay for a new run. If every
@@ -155,7 +168,8 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 
 	r := &run.Resources
 	volume := VolumeOf(t, run)
-	for node := range memdb.Filter(nodes.Scan(t, "id"), NodeRuleOf(t, run.Workspace, r).Allows) {
+	rule := NodeRuleOf(t, run.Workspace, r)
+	for node := range memdb.Filter(nodes.Scan(t, "id"), rule.Allows) {
 		s := &Suggestion{Node: node.ID}
 		for d := range devices.Scan(t, "node", node.ID) {
 			if len(s.Devices) < r.GPUCount && !d.Missing && fit.CheckHardware(&d.Info, r) == 0 {
@@ -163,7 +177,10 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 			}
 		}
 
-		if len(s.Devices) < r.GPUCount || volume != nil && volume.Node != node.ID && !MayMove(t, volume, t.at) {
+		if len(s.Devices) < r.GPUCount {
+			continue
+		}
+		if volume != nil && volume.Node != node.ID && !MayMove(t, volume, t.at) {
 			continue
 		}
 

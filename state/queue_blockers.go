@@ -30,15 +30,17 @@ func (t placer) setBlockers(id string, blockers []string) {
 		return
 	}
 
-	blockers = blockers[:min(len(blockers), MaxBlockers)]
+	if len(blockers) > MaxBlockers {
+		blockers = blockers[:MaxBlockers]
+	}
 	if !slices.Equal(waiting.Blockers, blockers) {
 		n := *waiting
 		n.Blockers = blockers
 		t.runs.put(&n)
 	}
 
-	for _, id := range blockers {
-		blocker := runs.Get(t, "id", id)
+	for _, blockerID := range blockers {
+		blocker := runs.Get(t, "id", blockerID)
 		notice := nextNotice(t, blocker, waiting, t.at)
 		if notice == nil {
 			continue
@@ -47,18 +49,22 @@ func (t placer) setBlockers(id string, blockers []string) {
 		n := *blocker
 		n.Notice = notice
 		t.runs.put(&n)
-		if old := blocker.Notice; old == nil || old.User != notice.User || !old.At.Equal(notice.At) {
-			message := InTheWayMessage(t, &n, func(workspace string) bool { return workspace == n.Workspace })
-			t.addEvent(model.Event{
-				Type:      "instance.in_the_way",
-				Object:    n.Instance,
-				Workspace: n.Workspace,
-				Instance:  n.Instance,
-				Run:       n.ID,
-				Node:      n.Node,
-				Message:   message,
-			})
+
+		// Don't notify the owner again if the notice only names a different waiting run.
+		if old := blocker.Notice; old != nil && old.User == notice.User && old.At.Equal(notice.At) {
+			continue
 		}
+
+		sameWorkspace := func(workspace string) bool { return workspace == n.Workspace }
+		t.addEvent(model.Event{
+			Type:      "instance.in_the_way",
+			Object:    n.Instance,
+			Workspace: n.Workspace,
+			Instance:  n.Instance,
+			Run:       n.ID,
+			Node:      n.Node,
+			Message:   InTheWayMessage(t, &n, sameWorkspace),
+		})
 	}
 }
 
@@ -82,12 +88,12 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 
 	sameRun := old.Run == waiting.ID
 	elapsed := now.Sub(old.At)
-	isDueForOtherUser := old.User != waiting.User && elapsed >= minNoticeInterval
-	isDueForOtherRun := !sameRun && elapsed >= noticeInterval
-	switch {
-	case isDueForOtherUser, isDueForOtherRun:
+	dueForOtherUser := old.User != waiting.User && elapsed >= minNoticeInterval
+	dueForOtherRun := !sameRun && elapsed >= noticeInterval
+	if dueForOtherUser || dueForOtherRun {
 		return next
-	case sameRun:
+	}
+	if sameRun {
 		return nil
 	}
 
@@ -97,7 +103,13 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 
 // HasDueNotices reports whether any of a waiting run's blockers needs a new or updated notice.
 func HasDueNotices(in memdb.Reader, waiting *model.Run, now time.Time) bool {
-	return slices.ContainsFunc(waiting.Blockers, func(id string) bool { return nextNotice(in, runs.Get(in, "id", id), waiting, now) != nil })
+	for _, id := range waiting.Blockers {
+		blocker := runs.Get(in, "id", id)
+		if nextNotice(in, blocker, waiting, now) != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // waitingBehind returns the run named in a blocker's latest notice, or nil if that run is no longer blocked by it.
@@ -122,16 +134,16 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	}
 
 	who := "a run in another workspace"
-	name := instanceName(in, blocker)
-	needs := GrantOn(in, blocker.Node, waiting.Resources)
 	if canSee(waiting.Workspace) {
 		who = fmt.Sprintf("%s (%s)", instanceName(in, waiting), waiting.User)
 	}
 
+	needs := GrantOn(in, blocker.Node, waiting.Resources)
 	what := words.Count(needs.GPUCount, "GPU")
 	switch {
 	case waiting.Reason == "waiting_for_cpu":
-		what = words.Count(int((needs.CPUMilli+999)/1000), "CPU")
+		cpus := (needs.CPUMilli + 999) / 1000 // rounded up
+		what = words.Count(int(cpus), "CPU")
 	case waiting.Reason == "waiting_for_memory":
 		what = words.Size(needs.MemoryMiB) + " of memory"
 	case waiting.Reason == "waiting_for_storage":
@@ -143,5 +155,7 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	if waiting.Size > 0 {
 		what += fmt.Sprintf(" per rank (%d ranks)", waiting.Size)
 	}
-	return fmt.Sprintf("%s is blocking %s, which has been waiting for %s since %s", name, who, what, words.Time(waiting.Since))
+
+	return fmt.Sprintf("%s is blocking %s, which has been waiting for %s since %s",
+		instanceName(in, blocker), who, what, words.Time(waiting.Since))
 }

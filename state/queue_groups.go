@@ -14,18 +14,27 @@ import (
 
 // queueGroupKey returns the prefix of a pending run's key in the "live" index. All runs in a group share it.
 func queueGroupKey(r *model.Run) []byte {
-	alone := ""
-	if r.Group != "" || r.HasBudget && r.Array == "" || r.Replaces != "" || r.PlaceReserved || !r.OverdueSince.IsZero() || len(r.Blockers) > 0 {
-		alone = r.ID
+	// A run that the scheduler must consider individually gets a group of its own.
+	hasOwnBudget := r.HasBudget && r.Array == ""
+	hasQueueState := r.PlaceReserved || !r.OverdueSince.IsZero() || len(r.Blockers) > 0
+	uniqueID := ""
+	if r.Group != "" || r.Replaces != "" || hasOwnBudget || hasQueueState {
+		uniqueID = r.ID
 	}
 
 	needs := &r.Resources
-	sum := fnv.New64a()
-	text := memdb.Key(alone, r.User, string(r.Kind), r.Array, r.Reason, r.Message, needs.GPUVendor, needs.GPUType, needs.NodeSelector)
-	for _, n := range []int64{int64(r.Priority), needs.GPUMilli(), needs.GPUMemoryMiB, needs.CPUMilli, needs.MemoryMiB, needs.StorageMiB, r.Spec.MaxDuration} {
-		text = append(strconv.AppendInt(text, n, 10), ' ')
+	text := memdb.Key(uniqueID, r.User, string(r.Kind), r.Array, r.Reason, r.Message,
+		needs.GPUVendor, needs.GPUType, needs.NodeSelector)
+	numbers := []int64{
+		int64(r.Priority), needs.GPUMilli(), needs.GPUMemoryMiB, needs.CPUMilli, needs.MemoryMiB, needs.StorageMiB,
+		r.Spec.MaxDuration,
+	}
+	for _, n := range numbers {
+		text = strconv.AppendInt(text, n, 10)
+		text = append(text, ' ')
 	}
 
+	sum := fnv.New64a()
 	_, _ = sum.Write(text) // never fails
 	return memdb.Key(r.Workspace, RunsWaiting, sum.Sum64())
 }

@@ -39,7 +39,8 @@ func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
 			left -= r.Resources.GPUMilli()
 		}
 	}
-	return max(0, left-CountRuns(in, RunScope{Workspace: workspace}, RunsActive).Resources.GPUMilli)
+	left -= CountRuns(in, RunScope{Workspace: workspace}, RunsActive).Resources.GPUMilli
+	return max(0, left)
 }
 
 // lendersOf returns one rule for each other workspace that has a guarantee, matching the nodes where it can preempt.
@@ -54,11 +55,15 @@ func lendersOf(in memdb.Reader, workspace string) (lenders []fit.NodeRule) {
 
 // isWithinReach reports whether any of the rules allows the node of an active run, or of another rank in its gang.
 func isWithinReach(in memdb.Reader, run *model.Run, rules ...fit.NodeRule) bool {
-	isAllowed := func(rank model.PlacedRank) bool {
-		node := nodes.Get(in, "id", rank.Node)
+	isAllowed := func(nodeID string) bool {
+		node := nodes.Get(in, "id", nodeID)
 		return node != nil && slices.ContainsFunc(rules, func(rule fit.NodeRule) bool { return rule.Allows(node) })
 	}
-	return isAllowed(model.PlacedRank{Node: run.Node}) || slices.ContainsFunc(run.Ranks, isAllowed)
+
+	if isAllowed(run.Node) {
+		return true
+	}
+	return slices.ContainsFunc(run.Ranks, func(rank model.PlacedRank) bool { return isAllowed(rank.Node) })
 }
 
 // isExposedTo reports whether one of the lenders could need a run's GPUs. If the cluster has a limit, that's true on
@@ -70,7 +75,10 @@ func isExposedTo(in memdb.Reader, run *model.Run, lenders []fit.NodeRule) bool {
 // IsBorrowed reports whether a run can be preempted, either by another workspace or by a queued run that it overtook.
 func IsBorrowed(in memdb.Reader, run *model.Run) bool {
 	const anyOtherWorkspace = ""
-	return run.MustYieldGPUsTo(anyOtherWorkspace) && isExposedTo(in, run, lendersOf(in, run.Workspace)) || isOvertaking(in, run)
+	if run.MustYieldGPUsTo(anyOtherWorkspace) && isExposedTo(in, run, lendersOf(in, run.Workspace)) {
+		return true
+	}
+	return isOvertaking(in, run)
 }
 
 // GuaranteeUsageOf returns how many guaranteed and borrowed GPUs a workspace is using. It returns nil if no workspace
@@ -127,8 +135,9 @@ func (t runRules) applyGuarantees() {
 
 			// A pending run or gang stays within the guarantee only while all its ranks are waiting for borrowed GPUs
 			// to be returned.
-			preempting := len(gang) == max(1, first.Size) &&
-				!slices.ContainsFunc(gang, func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForBorrowedGPUs })
+			hasAllRanks := len(gang) == max(1, first.Size)
+			hasOtherReason := func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForBorrowedGPUs }
+			preempting := hasAllRanks && !slices.ContainsFunc(gang, hasOtherReason)
 
 			fits := (first.Phase.IsActive() || preempting) && needs <= left
 			if fits {
@@ -156,7 +165,7 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 		}
 	}
 
-	rank := func(r *model.Run) int {
+	precedence := func(r *model.Run) int {
 		switch {
 		case !r.Guaranteed:
 			return 2
@@ -166,7 +175,7 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 		return 0
 	}
 	slices.SortStableFunc(all, func(a, b *model.Run) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), a.Times.Assigned.Compare(b.Times.Assigned))
+		return cmp.Or(cmp.Compare(precedence(a), precedence(b)), a.Times.Assigned.Compare(b.Times.Assigned))
 	})
 
 	positions := map[string]int{} // maps Run.Group to an index in gangs
@@ -181,15 +190,17 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 	return gangs
 }
 
-func (t runRules) setGuaranteed(run *model.Run, is bool) {
-	if run.Guaranteed == is {
+// setGuaranteed updates Run.Guaranteed. A run that becomes guaranteed is no longer preempted.
+func (t runRules) setGuaranteed(run *model.Run, guaranteed bool) {
+	if run.Guaranteed == guaranteed {
 		return
 	}
 
 	n := *run
-	n.Guaranteed = is
-	if is && n.Warnings.Of(model.ReasonGPUsReclaimed) != nil {
-		t.withdrawWarning(&n, model.ReasonGPUsReclaimed, "preemption canceled: the run is now within the workspace's GPU guarantee")
+	n.Guaranteed = guaranteed
+	if guaranteed && n.Warnings.Of(model.ReasonGPUsReclaimed) != nil {
+		t.withdrawWarning(&n, model.ReasonGPUsReclaimed,
+			"preemption canceled: the run is now within the workspace's GPU guarantee")
 		return
 	}
 	t.put(&n)

@@ -31,20 +31,23 @@ const (
 // freeHoldAfter returns the Run.FreeHoldMS for the run that replaces old: the free time that the series of restarts has
 // had so far, minus its charged time.
 func freeHoldAfter(old *model.Run) int64 {
-	free := old.Times.Ended.Sub(old.Times.Assigned) - time.Duration(old.ChargedMS)*time.Millisecond
-	return max(0, old.FreeHoldMS+min(max(free, minFreeHold), model.FreeStartupTime).Milliseconds()-old.ChargedMS)
+	held := old.Times.Ended.Sub(old.Times.Assigned)
+	free := held - time.Duration(old.ChargedMS)*time.Millisecond
+	free = max(free, minFreeHold)
+	free = min(free, model.FreeStartupTime)
+	return max(0, old.FreeHoldMS+free.Milliseconds()-old.ChargedMS)
 }
 
 // restartInPlace stops an instance's run, or all the runs of its gang, and promises the next ones. named is the
 // instance that the user asked to restart, and runID is the ID for its next run.
-func (t instanceRules) restartInPlace(named *model.Instance, run, digest string) error {
+func (t instanceRules) restartInPlace(named *model.Instance, runID, digest string) error {
 	ranks := gangRanks(t, named)
 
 	// A gang keeps its place only if every rank can.
 	obstacle := ""
-	err := t.eachRank(named, run, func(m *model.Instance, id string) error {
-		obstacle = cmp.Or(obstacle, t.whyPlaceIsLost(m, t.latestRun(m)))
-		return t.promiseNextRun(m, id, digest)
+	err := t.eachRank(named, runID, func(rank *model.Instance, id string) error {
+		obstacle = cmp.Or(obstacle, t.whyPlaceIsLost(rank, t.latestRun(rank)))
+		return t.promiseNextRun(rank, id, digest)
 	})
 	if err != nil {
 		return err
@@ -54,13 +57,13 @@ func (t instanceRules) restartInPlace(named *model.Instance, run, digest string)
 		t.result.Notice = named.TaskName() + " will be requeued and may have to wait: " + obstacle
 	}
 
-	for _, m := range ranks {
+	for _, rank := range ranks {
 		if obstacle == "" {
-			n := *instances.Get(t, "id", m.ID)
-			n.KeptPlace = m.Run
+			n := *instances.Get(t, "id", rank.ID)
+			n.KeptPlace = rank.Run
 			t.put(&n)
 		}
-		t.runs.stop(t.latestRun(m), model.ReasonRestartRequested, "restart requested by "+t.env.Principal)
+		t.runs.stop(t.latestRun(rank), model.ReasonRestartRequested, "restart requested by "+t.env.Principal)
 	}
 	return nil
 }
@@ -73,7 +76,9 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 
 	w := t.workspace(inst.Workspace)
 	inst = inst.WithTimeLimits(w)
-	switch node, limit := nodes.Get(t, "id", run.Node), w.Limits.MaxDuration; {
+	node := nodes.Get(t, "id", run.Node)
+	limit := w.Limits.MaxDuration
+	switch {
 	case needsMoreGPUs(inst, run):
 		return "it now needs more GPUs"
 	case !hasRoomToGrow(t, node, run, GrantOn(t, node.ID, inst.Resources)):
@@ -86,21 +91,29 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 		return "it was restarted too many times in quick succession"
 	case limit != nil && heldTime(run, t.at) >= time.Duration(*limit)*time.Second:
 		return "it reached the workspace's max duration (" + words.Seconds(*limit) + ")"
-	case run.Spec.MaxDuration == 0:
-		return ""
-	case inst.Spec.MaxDuration == 0:
-		return t.view().MaxDurationBlocker(run, 0, t.env.Caller, t.at)
 	}
 
-	total := int64(t.at.Sub(run.Times.Assigned)/time.Second) + inst.Spec.MaxDuration
-	return t.view().MaxDurationBlocker(run, max(total, run.Spec.MaxDuration+1), t.env.Caller, t.at)
+	// A restart resets the max duration, so the caller must be allowed to extend the current run by that much.
+	if run.Spec.MaxDuration == 0 {
+		return ""
+	}
+	var extended int64 // in seconds; zero means unlimited
+	if inst.Spec.MaxDuration != 0 {
+		elapsed := int64(t.at.Sub(run.Times.Assigned) / time.Second)
+		extended = max(elapsed+inst.Spec.MaxDuration, run.Spec.MaxDuration+1) // always count as an extension
+	}
+	return t.view().MaxDurationBlocker(run, extended, t.env.Caller, t.at)
 }
 
 // hasRoomToGrow reports whether a node has enough CPU and memory to restart an active run with the resources in next.
 func hasRoomToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model.Resources) bool {
-	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node)).Plus(fit.CapacityOf(&run.Resources))
-	if next.GPUCount == 0 { // GPUs that the run gives up take their part along
-		free = free.Minus(keptFrom(in, node, &next, run)).Minus(gpuPartOf(in, node).UsedBy(&run.Resources))
+	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node))
+	free = free.Plus(fit.CapacityOf(&run.Resources))
+
+	// A run without GPUs can't use the CPU and memory set aside for GPUs, including the GPUs that it's giving up.
+	if next.GPUCount == 0 {
+		free = free.Minus(keptFrom(in, node, &next, run))
+		free = free.Minus(gpuPartOf(in, node).UsedBy(&run.Resources))
 	}
 	return next.CPUMilli <= free.CPUMilli && next.MemoryMiB <= free.MemoryMiB
 }
@@ -108,7 +121,7 @@ func hasRoomToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model
 func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {
 	old := &run.Resources
 	next := &inst.Resources
-	return next.GPUCount > old.GPUCount || next.GPUCount > 0 && next.MilliPerGPU() > old.MilliPerGPU()
+	return next.GPUCount > old.GPUCount || (next.GPUCount > 0 && next.MilliPerGPU() > old.MilliPerGPU())
 }
 
 // needsKeptPlace reports whether an instance that is being written still keeps its place. It loses the place when its
@@ -117,27 +130,40 @@ func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {
 func (t instanceRules) needsKeptPlace(inst *model.Instance, latest *model.Run) bool {
 	kept := runs.Get(t, "id", inst.KeptPlace)
 	stored := instances.Get(t, "id", inst.ID)
-	if kept == nil || stored == nil || needsMoreGPUs(inst, kept) || inst.Spec.MaxDuration != stored.Spec.MaxDuration {
+	if kept == nil || stored == nil {
 		return false
 	}
-	return inst.NextRun != "" || latest.Phase == model.PhasePending &&
-		slices.Contains([]string{model.ReasonWaitingForPlacement, model.ReasonWaitingForKeptPlace, reasonVolume}, latest.Reason)
+	if needsMoreGPUs(inst, kept) || inst.Spec.MaxDuration != stored.Spec.MaxDuration {
+		return false
+	}
+
+	if inst.NextRun != "" {
+		return true
+	}
+	if latest.Phase != model.PhasePending {
+		return false
+	}
+	switch latest.Reason {
+	case model.ReasonWaitingForPlacement, model.ReasonWaitingForKeptPlace, reasonVolume:
+		return true
+	}
+	return false
 }
 
 // startPromisedRuns creates the promised runs of an instance or gang, once all the old runs have ended. If any rank's
 // promise has been canceled, no rank starts.
 func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
-	hasPromise := func(m *model.Instance) bool { return m.NextRun != "" }
+	hasPromise := func(rank *model.Instance) bool { return rank.NextRun != "" }
 	if !slices.ContainsFunc(ranks, hasPromise) || slices.ContainsFunc(ranks, t.isLive) {
 		return
 	}
 
-	canceled := slices.ContainsFunc(ranks, func(m *model.Instance) bool {
-		return m.NextRun == "" || t.runs.checkNewID(m.NextRun) != nil // another run may have got the id
+	canceled := slices.ContainsFunc(ranks, func(rank *model.Instance) bool {
+		return rank.NextRun == "" || t.runs.checkNewID(rank.NextRun) != nil // another run may have taken the ID
 	})
 
-	for _, m := range ranks {
-		next := *m
+	for _, rank := range ranks {
+		next := *rank
 		next.NextRun = ""
 		next.NextUser = ""
 		if canceled {
@@ -145,16 +171,17 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 			continue
 		}
 
-		run := t.runs.next(&next, m.NextRun)
-		run.User = cmp.Or(m.NextUser, run.User)
-		old := t.latestRun(m)
-		if m.KeptPlace != "" {
-			// A restart begins the max duration again, and the owner can repeat that. So the scheduler can't rely on the
-			// end.
+		run := t.runs.next(&next, rank.NextRun)
+		run.User = cmp.Or(rank.NextUser, run.User)
+
+		old := t.latestRun(rank)
+		if rank.KeptPlace != "" {
+			// Each restart resets the max duration, and the owner can keep restarting, so the scheduler can't rely on
+			// when the run will end.
 			run.IsEndPostponed = old.IsEndPostponed || old.Spec.MaxDuration > 0
 			run.FreeHoldMS = freeHoldAfter(old)
 			run.OvertookAt = old.OvertookAt
-			if t.workspace(m.Workspace).Limits.MaxDuration != nil {
+			if t.workspace(rank.Workspace).Limits.MaxDuration != nil {
 				run.EarlierHoldMS = heldTime(old, t.at).Milliseconds()
 			}
 		}
@@ -173,7 +200,10 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 func (v View) KeptPlaces(now time.Time) (ended []*model.Run) {
 	for inst := range instances.Scan(v, "keptplace") {
 		run := runs.Get(v, "id", inst.KeptPlace)
-		if run != nil && run.Phase.IsTerminal() && now.Sub(run.Times.Ended).Abs() < stopGrace(run)+keptPlaceSlack {
+		if run == nil || !run.Phase.IsTerminal() {
+			continue
+		}
+		if now.Sub(run.Times.Ended).Abs() < stopGrace(run)+keptPlaceSlack {
 			ended = append(ended, run)
 		}
 	}

@@ -26,8 +26,11 @@ func MayBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) }
 
 	for _, other := range overdueRunsOf(in, run.User) {
-		hasHadTurn := other.Node != "" && (other.Phase.IsActive() || isRecent(other.Times.Ended))
-		if isRecent(other.OverdueSince) || hasHadTurn && gpuMilli(other) >= gpuMilli(run) {
+		if isRecent(other.OverdueSince) {
+			return false
+		}
+		ranRecently := other.Node != "" && (other.Phase.IsActive() || isRecent(other.Times.Ended))
+		if ranRecently && gpuMilli(other) >= gpuMilli(run) {
 			return false
 		}
 	}
@@ -52,14 +55,19 @@ func (t placer) endOtherOverdueRuns(placed *model.Run) {
 
 // HasWaitedLong is the part of MayBecomeOverdue that doesn't depend on the user's other runs.
 func HasWaitedLong(run *model.Run, now time.Time) bool {
-	return now.Sub(run.Since) >= model.OverdueAfter && run.OverdueSince.IsZero() && !isHeldByItself(run) && !run.NotBefore.After(now)
+	if now.Sub(run.Since) < model.OverdueAfter || !run.OverdueSince.IsZero() {
+		return false
+	}
+	return !isHeldByItself(run) && !run.NotBefore.After(now)
 }
 
 // isHeldByItself reports whether a pending run is waiting for something that stopping other runs wouldn't fix.
 func isHeldByItself(run *model.Run) bool {
+	if run.AwaitsDependencies || run.Reason == model.ReasonRestartBackoff {
+		return true
+	}
 	code := model.Code(run.Reason)
-	return run.AwaitsDependencies || run.Reason == model.ReasonRestartBackoff || code.IsImpossible() ||
-		code.IsAdmission() && code != model.CodeConcurrency
+	return code.IsImpossible() || (code.IsAdmission() && code != model.CodeConcurrency)
 }
 
 // markOverdue makes a pending run and the rest of its gang overdue, if MayBecomeOverdue allows it.
@@ -73,14 +81,17 @@ func (t placer) markOverdue(run *model.Run) {
 		n.OverdueSince = t.at
 		t.runs.put(&n)
 	}
+
+	waited := words.Duration(t.at.Sub(run.Since))
 	t.addEventOf("run.waiting", run, run.Reason,
-		"moved to the front of the queue after waiting "+words.Duration(t.at.Sub(run.Since))+"; runs that overtake it can now be preempted")
+		"moved to the front of the queue after waiting "+waited+"; runs that overtake it can now be preempted")
 }
 
 // isBound reports whether r is a queued run that others can overtake only on borrowed GPUs, because it is overdue or
 // has an elevated priority.
 func isBound(r *model.Run) bool {
-	return r.Phase == model.PhasePending && (!r.OverdueSince.IsZero() || r.Priority > 0) && !isHeldByItself(r)
+	hasPrecedence := !r.OverdueSince.IsZero() || r.Priority > 0
+	return r.Phase == model.PhasePending && hasPrecedence && !isHeldByItself(r)
 }
 
 // boundKey returns a run's key in the "bound" index, which lists the runs that satisfy isBound, overdue ones first.
@@ -88,21 +99,29 @@ func boundKey(r *model.Run) []byte {
 	if !isBound(r) {
 		return nil
 	}
-	rank := "1"
+
+	order := "1"
 	if r.OverdueSince.IsZero() {
-		rank = "2"
+		order = "2"
 	}
-	return memdb.Key(rank, r.ID)
+	return memdb.Key(order, r.ID)
 }
 
-// hasBoundRun reports whether a waiting run that others pass only on borrowed GPUs matches. It reads a limited number of runs,
-// because each placement asks, and thousands of jobs can have a priority.
+// maxBoundRunsChecked limits the work that hasBoundRun does. It is called for every placement, and thousands of jobs
+// can have an elevated priority.
+const maxBoundRunsChecked = 256
+
+// hasBoundRun reports whether any of the first maxBoundRunsChecked runs in the "bound" index satisfies matches.
 func hasBoundRun(in memdb.Reader, matches func(waiting *model.Run) bool) bool {
-	left := 256
+	checked := 0
 	for waiting := range runs.Scan(in, "bound") {
-		if left--; left < 0 || matches(waiting) {
-			return left >= 0
+		if checked == maxBoundRunsChecked {
+			return false
 		}
+		if matches(waiting) {
+			return true
+		}
+		checked++
 	}
 	return false
 }
@@ -133,23 +152,26 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 
 	var needs RunTotals
 	needs.Add(&waiting.Resources, int64(max(1, waiting.Size)))
-	filled := false
-	for _, l := range activeLimitsOf(in, workspaces.Get(in, "id", waiting.Workspace), waiting.User) {
-		held := CountRuns(in, l.scope, RunsActive).plus(needs)
+
+	blockedByOtherLimit := false
+	w := workspaces.Get(in, "id", waiting.Workspace)
+	for _, limit := range activeLimitsOf(in, w, waiting.User) {
+		// Work out the usage if the waiting run started and all the runs that overtook it were preempted.
+		held := CountRuns(in, limit.scope, RunsActive).plus(needs)
 		for r := range runs.Scan(in, "overtaking") {
-			if l.scope.includes(r) && r.HasOvertaken(waiting) {
+			if limit.scope.includes(r) && r.HasOvertaken(waiting) {
 				held.Add(&r.Resources, -1)
 			}
 		}
 
-		if held.milli(l.Limit) > l.value*1000 {
-			if l.scope.includes(run) {
+		if held.milli(limit.Limit) > limit.value*1000 {
+			if limit.scope.includes(run) {
 				return true
 			}
-			filled = true
+			blockedByOtherLimit = true
 		}
 	}
-	return !filled
+	return !blockedByOtherLimit
 }
 
 // IsInOwnReservation reports whether all of an active run's GPUs are currently reserved for its user or workspace.
@@ -159,8 +181,20 @@ func IsInOwnReservation(in memdb.Reader, run *model.Run, now time.Time) bool {
 
 // isOvertaking reports whether an active run must yield to a run that it overtook and that is still queued.
 func isOvertaking(in memdb.Reader, run *model.Run) bool {
-	return !run.OvertookAt.IsZero() && hasBoundRun(in, func(waiting *model.Run) bool {
-		return run.HasOvertaken(waiting) && (model.Code(waiting.Reason) == model.CodeConcurrency || run.Warnings.Of(model.ReasonGPUsReclaimed) != nil ||
-			isWithinReach(in, run, NodeRuleOf(in, waiting.Workspace, &waiting.Resources)))
+	if run.OvertookAt.IsZero() {
+		return false
+	}
+
+	return hasBoundRun(in, func(waiting *model.Run) bool {
+		if !run.HasOvertaken(waiting) {
+			return false
+		}
+
+		// The run's node doesn't matter if the other run is waiting for a limit, or preemption has already begun.
+		waitsForLimit := model.Code(waiting.Reason) == model.CodeConcurrency
+		if waitsForLimit || run.Warnings.Of(model.ReasonGPUsReclaimed) != nil {
+			return true
+		}
+		return isWithinReach(in, run, NodeRuleOf(in, waiting.Workspace, &waiting.Resources))
 	})
 }

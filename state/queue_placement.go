@@ -106,8 +106,12 @@ func (t placer) applyNext(placements []Placement) (count int) {
 // reason.
 func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 	request := newAdmissionRequest(t, run, s, t.at)
-	sparing := s.Kind == SuggestWait && s.Reason == model.ReasonCrashLoop // it could otherwise make room under a limit
-	if denial := t.admit(request); denial != nil && (!sparing || denial.Code != model.CodeConcurrency) {
+	denial := t.admit(request)
+
+	// A run held back for crash looping keeps that reason. If it were waiting for a concurrency limit instead, it could
+	// preempt other runs under that limit.
+	crashLooping := s.Kind == SuggestWait && s.Reason == model.ReasonCrashLoop
+	if denial != nil && (!crashLooping || denial.Code != model.CodeConcurrency) {
 		t.runs.setWaitingReason(run, string(denial.Code), denial.Text, false)
 		t.setBlockers(run.ID, nil)
 		return
@@ -140,7 +144,8 @@ func (t placer) pendingRun(p *Placement) *model.Run {
 func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 	switch {
 	case s.Kind == SuggestPlace:
-		if reason, message := t.place(run, s, q); reason != "" {
+		reason, message := t.place(run, s, q)
+		if reason != "" {
 			t.runs.setWaiting(run, reason, message)
 		}
 	case s.FailsRun(run):
@@ -169,16 +174,19 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 	if reason != "" {
 		return reason, message
 	}
-	if reason, message = t.checkNode(node, run, volume); reason != "" {
+	reason, message = t.checkNode(node, run, volume)
+	if reason != "" {
 		return reason, message
 	}
-	if reason, message = t.calendar.check(run, node, s.Devices); reason != "" {
+	reason, message = t.calendar.check(run, node, s.Devices)
+	if reason != "" {
 		return reason, message
 	}
 
 	// The epoch is the placement's position in the Raft log. An adopted run keeps the epoch of its existing container.
-	epoch := cmp.Or(run.Epoch, t.epoch()) // an adopted run keeps the epoch of its container
-	if reason, message = t.devices.reserve(run, node, s.Devices, epoch); reason != "" {
+	epoch := cmp.Or(run.Epoch, t.epoch())
+	reason, message = t.devices.reserve(run, node, s.Devices, epoch)
+	if reason != "" {
 		return reason, message
 	}
 
@@ -188,7 +196,9 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 
 // assign marks a run as assigned to a node. The caller must already have reserved its devices. volume is nil if the run
 // has none.
-func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billing.Quote, epoch gpu.Epoch, volume *model.Volume) {
+func (t placer) assign(
+	run *model.Run, node *model.Node, s *Suggestion, q billing.Quote, epoch gpu.Epoch, volume *model.Volume,
+) {
 	n := *run
 	n.Node = node.ID
 	n.Devices = s.Devices
@@ -204,23 +214,25 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 
 	// Count the run, grant its first lease, and attach its volume.
 	t.countMonthlyRun(&n)
-	t.books().Start(billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q), s.Stamp, node.Stamp.BootID)
+	meter := billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q)
+	t.books().Start(meter, s.Stamp, node.Stamp.BootID)
 	if volume != nil {
 		t.volumes.attach(volume, &n)
-	}
-
-	message := "placed on " + node.Name
-	if len(n.Devices) > 0 {
-		message += " with " + words.Count(len(n.Devices), "GPU")
 	}
 
 	n.Phase = model.PhaseAssigned
 	n.Times.Assigned = t.at
 	t.endOtherOverdueRuns(&n)
-	if t.noteOvertaking(&n); isOvertaking(t, &n) {
-		message += "; overtook a larger queued run and will be preempted when that run can start"
+	t.noteOvertaking(&n)
+
+	status := "placed on " + node.Name
+	if len(n.Devices) > 0 {
+		status += " with " + words.Count(len(n.Devices), "GPU")
 	}
-	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", message)
+	if isOvertaking(t, &n) {
+		status += "; overtook a larger queued run and will be preempted when that run can start"
+	}
+	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", status)
 }
 
 // reasonShare is the reason given to a run that is waiting for a shared directory to become available.
@@ -229,37 +241,45 @@ const reasonShare = "waiting_for_share"
 // checkNode returns why a run doesn't fit on a node, apart from its GPUs. The reason is empty if it fits. volume is the
 // volume that the run would use there.
 func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume) (reason, message string) {
-	f := &node.Facts
+	facts := &node.Facts
+	needs := &run.Resources
 	used := UsedCapacity(t, node)
-	r := &run.Resources
-	adds := fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, StorageMiB: addedStorage(t, run, volume)}
-	users := "runs"
-	previous := runs.Get(t, "id", instances.Get(t, "id", run.Instance).KeptPlace)
-	adopted := run.Epoch != (gpu.Epoch{}) // its container uses the node already
-	if kept := keptFrom(t, node, r, previous); kept != (fit.Capacity{}) && !adopted {
+	adds := fit.Capacity{
+		CPUMilli:   needs.CPUMilli,
+		MemoryMiB:  needs.MemoryMiB,
+		StorageMiB: addedStorage(t, run, volume),
+	}
+
+	// Capacity set aside for the node's GPUs counts as used, unless the run is adopted and so is already on the node.
+	adopted := run.Epoch != (gpu.Epoch{})
+	inst := instances.Get(t, "id", run.Instance)
+	previous := runs.Get(t, "id", inst.KeptPlace)
+	usedBy := "runs"
+	if kept := keptFrom(t, node, needs, previous); kept != (fit.Capacity{}) && !adopted {
 		used = used.Plus(kept)
-		users = "runs (including capacity set aside for GPUs)"
+		usedBy = "runs (including capacity set aside for GPUs)"
 	}
 
-	n := fit.Node{
+	candidate := fit.Node{
 		Status:     fit.NodeStatus(node),
-		SharesGPUs: f.Sharing != "",
+		SharesGPUs: facts.Sharing != "",
 		Runs:       CountNodeRuns(t, node.ID),
-		Free:       fit.NodeCapacity(f).Minus(used),
+		Free:       fit.NodeCapacity(facts).Minus(used),
+	}
+	if needs.GPUCount == 0 && !adopted {
+		candidate.Runs += gpuPartOf(t, node).KeptRuns(needs)
 	}
 
-	if r.GPUCount == 0 && !adopted {
-		n.Runs += gpuPartOf(t, node).KeptRuns(r)
-	}
-
-	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})
-	shareProblem, share := fit.SharesOf(workspaces.Get(t, "id", run.Workspace), run.Spec.Shares).Check(node.Shares)
+	problems := candidate.Check(&fit.Run{Adds: adds, GPUMilli: needs.MilliPerGPU()})
+	w := workspaces.Get(t, "id", run.Workspace)
+	shareProblem, share := fit.SharesOf(w, run.Spec.Shares).Check(node.Shares)
 	problems |= shareProblem
 
 	// Report only the first problem.
 	switch {
 	case !mayRunOn(t, run, node):
-		return "waiting_for_node", "node " + node.Name + " " + NodeRuleOf(t, run.Workspace, r).Describe(fit.SettingsOf(node))
+		why := NodeRuleOf(t, run.Workspace, needs).Describe(fit.SettingsOf(node))
+		return "waiting_for_node", "node " + node.Name + " " + why
 	case problems&fit.NodeUnreachable != 0:
 		return model.ReasonNodeUnreachable, "node " + node.Name + " is unreachable"
 	case problems&fit.NodeNotReady != 0:
@@ -269,23 +289,27 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	case problems&(fit.NodeCordoned|fit.NodeDraining) != 0:
 		return "node_cordoned", "node " + node.Name + " is cordoned or draining"
 	case problems&fit.ShareMissing != 0:
-		return reasonShare, fmt.Sprintf("share %s isn't available to this workspace on node %s. To list shares: berth share ls",
+		return reasonShare, fmt.Sprintf(
+			"share %s isn't available to this workspace on node %s. To list shares: berth share ls",
 			share.Name, node.Name)
 	case problems&fit.ShareUnavailable != 0:
 		return reasonShare, fmt.Sprintf("share %s is unavailable on node %s: %s", share.Name, node.Name, share.Problem)
 	case problems&fit.SharingOff != 0:
-		return "gpu_sharing_off", "GPU sharing is off on node " + node.Name + ". Request whole GPUs, or set [gpu] sharing on the node"
+		return "gpu_sharing_off", "GPU sharing is off on node " + node.Name +
+			". Request whole GPUs, or set [gpu] sharing on the node"
 	case problems&fit.NodeFull != 0:
 		return "waiting_for_node", fmt.Sprintf("node %s is at its run limit (%d)", node.Name, fit.MaxRuns)
 	case problems&fit.CPU != 0:
 		return "waiting_for_cpu", fmt.Sprintf("node %s has %s, but its %s would need a total of %s",
-			node.Name, words.Cores(f.CPUMilli), users, words.Cores(used.CPUMilli+adds.CPUMilli))
+			node.Name, words.Cores(facts.CPUMilli), usedBy, words.Cores(used.CPUMilli+adds.CPUMilli))
 	case problems&fit.Memory != 0:
-		has, sum := words.Sizes(f.MemoryMiB, used.MemoryMiB+adds.MemoryMiB)
-		return "waiting_for_memory", fmt.Sprintf("node %s has %s of memory, but its %s would need a total of %s", node.Name, has, users, sum)
+		has, total := words.Sizes(facts.MemoryMiB, used.MemoryMiB+adds.MemoryMiB)
+		return "waiting_for_memory", fmt.Sprintf("node %s has %s of memory, but its %s would need a total of %s",
+			node.Name, has, usedBy, total)
 	case problems&fit.Storage != 0:
-		has, sum := words.Sizes(f.StorageMiB, used.StorageMiB+adds.StorageMiB)
-		return "waiting_for_storage", fmt.Sprintf("node %s has %s of storage, but its volumes and %s would need a total of %s", node.Name, has, users, sum)
+		has, total := words.Sizes(facts.StorageMiB, used.StorageMiB+adds.StorageMiB)
+		return "waiting_for_storage", fmt.Sprintf(
+			"node %s has %s of storage, but its volumes and %s would need a total of %s", node.Name, has, usedBy, total)
 	}
 	return "", ""
 }
@@ -296,7 +320,8 @@ func addedStorage(in memdb.Reader, run *model.Run, volume *model.Volume) (mib in
 	if volume != nil && volume.Incoming != nil {
 		return volume.SizeMiB
 	}
-	if old := instanceVolume(in, run); volume != nil && old != nil && old.ID == volume.ID {
+	old := instanceVolume(in, run)
+	if volume != nil && old != nil && old.ID == volume.ID {
 		return volume.SizeMiB - old.PromisedMiB()
 	}
 	return run.Resources.StorageMiB
