@@ -4,7 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"runtime"
+	goruntime "runtime"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -28,7 +28,7 @@ func TestKeysStayIfLogCannotBeMoved(t *testing.T) {
 	moved := make(chan error)
 	go func() {
 		// Root ignores permissions, so act as another user. The locked thread exits with the goroutine.
-		runtime.LockOSThread()
+		goruntime.LockOSThread()
 		_ = unix.Setfsuid(4242) // has no effect unless the test runs as root
 		_, err := moveOldCluster(".")
 		moved <- err

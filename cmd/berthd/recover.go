@@ -80,7 +80,7 @@ func recoverCluster(cmd *cobra.Command, cfg config.Config, yes bool) (err error)
 // confirm asks the user a yes-or-no question and returns an error unless the answer is yes.
 func confirm(cmd *cobra.Command, question string) error {
 	console := prompt.Console{Stdin: cmd.InOrStdin(), Stderr: cmd.OutOrStdout(), Interrupted: cmd.Context().Done()}
-	if err := console.Confirm(question); err != nil {
+	if err := console.Confirm("%s", question); err != nil {
 		return message.Errorf("aborted; nothing was changed").Advise("Use --yes to skip the prompt")
 	}
 	return nil

@@ -43,7 +43,7 @@ var insertions = []insertion{
 	{"cmd/berth/commands/root.go", "admin.ClusterStatusCommand(a),", "greetCommand(a),"},
 
 	{"model/node_facts.go", "type NodeFacts struct {", gatedField("Color")},
-	{"cmd/berthd/host.go", "ClusterVersion: gate.Version,", `Color: "green",`},
+	{"cmd/berthd/host.go", "gate.Version,", `Color: "green",`},
 }
 
 func gatedField(name string) string {
