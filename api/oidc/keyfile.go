@@ -12,14 +12,13 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// fileKeys reads public keys from a file with a JSON web key set, and reads the file again
-// after a change.
+// fileKeys holds the public keys in a JSON Web Key Set file, and reloads them when the file changes.
 type fileKeys struct {
 	path string
 
 	mu         sync.Mutex
 	loaded     *oidc.StaticKeySet
-	modifiedAt time.Time // of the file that loaded comes from
+	modifiedAt time.Time // the file's modification time when it was loaded
 }
 
 // VerifySignature implements oidc.KeySet.
@@ -31,7 +30,7 @@ func (f *fileKeys) VerifySignature(ctx context.Context, token string) ([]byte, e
 	return keys.VerifySignature(ctx, token)
 }
 
-// current returns the last good keys when the file has become invalid.
+// current returns the keys in the file. If the file has become unreadable or invalid, it returns the last good keys.
 func (f *fileKeys) current() (*oidc.StaticKeySet, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

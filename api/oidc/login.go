@@ -14,20 +14,24 @@ import (
 	"berth/model"
 )
 
-// Login implements access.LoginProvider: it signs browsers in. All methods are safe for concurrent use.
+// Login implements access.LoginProvider for browser sign-in. All methods are safe for concurrent use.
 type Login struct {
 	verifier *Verifier
 	config   LoginConfig
 }
 
-// LoginConfig says how berth is registered at the provider.
+// LoginConfig describes how berth is registered with the identity provider.
 type LoginConfig struct {
-	ClientID   string
-	SecretFile string   // file with the client's secret; empty: a public client, which PKCE protects
-	Scopes     []string // must contain openid
+	ClientID string
+
+	// SecretFile is the file that holds the client secret. If it's empty, berth is a public client that relies on PKCE.
+	SecretFile string
+
+	Scopes []string // must include "openid"
 }
 
-// NewLogin returns the sign-in at the issuer of a verifier. It doesn't contact the issuer.
+// NewLogin returns a Login for the verifier's issuer. It checks that the client secret is readable, but doesn't contact
+// the issuer.
 func NewLogin(v *Verifier, c LoginConfig) (*Login, error) {
 	l := &Login{v, c}
 	_, err := l.secret()
@@ -37,7 +41,7 @@ func NewLogin(v *Verifier, c LoginConfig) (*Login, error) {
 // Host implements access.LoginProvider.
 func (l *Login) Host() string { return l.verifier.Host() }
 
-// Host returns the host of the issuer, with its port; empty: there is no issuer.
+// Host returns the issuer's host and port, or "" if no issuer is configured.
 func (v *Verifier) Host() string {
 	u, err := url.Parse(v.c.Issuer)
 	if err != nil {
@@ -46,7 +50,7 @@ func (v *Verifier) Host() string {
 	return u.Host
 }
 
-// secret reads the file at each sign-in, so that a new secret works without a restart.
+// secret returns the client secret. It reads the file every time, so that rotating the secret needs no restart.
 func (l *Login) secret() (string, error) {
 	if l.config.SecretFile == "" {
 		return "", nil

@@ -20,8 +20,8 @@ import (
 	"berth/model"
 )
 
-// Config selects the accepted tokens and the claims that berth reads. Audience is required, and
-// either Issuer or JWKSFile.
+// Config determines which tokens berth accepts and which claims it reads. It needs an Audience, and an Issuer or a
+// JWKSFile.
 type Config struct {
 	Issuer   string // URL of the provider; with JWKSFile, only the token's issuer is compared
 	JWKSFile string // file with public keys; empty: the keys of Issuer
@@ -39,21 +39,21 @@ type Config struct {
 type Verifier struct {
 	c    Config
 	http *http.Client
-	keys oidc.KeySet // of JWKSFile; nil: the issuer has the keys
+	keys oidc.KeySet // the keys in JWKSFile, or nil if they come from the issuer
 
-	// discovery guards provider, and is held during the request to the issuer. Tokens don't need it with JWKSFile.
+	// discovery guards provider, and is held while it's being fetched.
 	discovery sync.Mutex
-	provider  *oidc.Provider // configuration of the issuer; nil: not read yet
+	provider  *oidc.Provider // the issuer's configuration, or nil if it hasn't been fetched yet
 }
 
-// fetchTimeout limits requests to the issuer. A caller's request waits meanwhile.
+// fetchTimeout limits requests to the issuer. It's short because a client's request is waiting.
 const fetchTimeout = 5 * time.Second
 
-// algorithms are the accepted signatures. All use a public key: with a shared key, any client
-// of the issuer could sign tokens.
+// algorithms lists the accepted signature algorithms. They're all asymmetric, because with a shared key, any of the
+// issuer's clients could forge tokens.
 var algorithms = []string{oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA}
 
-// New doesn't contact the issuer, which may be down while a server starts.
+// New returns a Verifier. It doesn't contact the issuer, which may be down while a server starts.
 func New(c Config) (*Verifier, error) {
 	switch {
 	case c.Issuer == "" && c.JWKSFile == "":
@@ -74,7 +74,7 @@ func New(c Config) (*Verifier, error) {
 	return v, nil
 }
 
-// verifier returns a go-oidc verifier that checks only signatures and times. The method verify compares issuer and
+// verifier returns a go-oidc verifier that only checks signatures and validity periods. verify checks the issuer and
 // audience itself, to give better error messages.
 func (v *Verifier) verifier(ctx context.Context) (*oidc.IDTokenVerifier, error) {
 	config := &oidc.Config{
@@ -95,13 +95,15 @@ func (v *Verifier) verifier(ctx context.Context) (*oidc.IDTokenVerifier, error) 
 	return provider.Verifier(config), nil // the provider caches its keys
 }
 
-// discover returns the issuer's configuration, which is read once.
+// discover returns the issuer's configuration, fetching it on first use.
 func (v *Verifier) discover(ctx context.Context) (*oidc.Provider, error) {
 	v.discovery.Lock()
 	defer v.discovery.Unlock()
+
 	if v.provider != nil {
 		return v.provider, nil
 	}
+
 	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), v.http), v.c.Issuer)
 	if err != nil {
 		return nil, issuerError(v.c.Issuer, err)
@@ -114,8 +116,8 @@ func issuerError(issuer string, err error) error {
 	return model.Errorf(model.CodeUnavailable, "can't verify sign-ins or tokens: no valid response from identity provider %s: %v", issuer, err)
 }
 
-// Verify returns the user of a token. An invalid token gives CodeUnauthorized, an unreachable
-// issuer CodeUnavailable.
+// Verify returns the identity in a token. It fails with CodeUnauthorized if the token is invalid, and with
+// CodeUnavailable if the issuer is unreachable.
 func (v *Verifier) Verify(ctx context.Context, token string) (access.TokenClaims, error) {
 	t, err := v.verify(ctx, token, v.c.Audience)
 	if err != nil {
@@ -124,7 +126,7 @@ func (v *Verifier) Verify(ctx context.Context, token string) (access.TokenClaims
 	return v.identityOf(t)
 }
 
-// verify checks signature, times, issuer and audience of a token.
+// verify checks a token's signature, validity period, issuer and audience.
 func (v *Verifier) verify(ctx context.Context, token, audience string) (*oidc.IDToken, error) {
 	verifier, err := v.verifier(ctx)
 	if err != nil {
@@ -136,7 +138,8 @@ func (v *Verifier) verify(ctx context.Context, token, audience string) (*oidc.ID
 	switch {
 	case errors.As(err, &expired):
 		return nil, tokenError("expired at %s", words.ExactTime(expired.Expiry))
-	case err != nil && strings.Contains(err.Error(), "fetching keys"): // go-oidc 3.21 has no error type for this; see TestIssuerWithoutKeys
+	case err != nil && strings.Contains(err.Error(), "fetching keys"):
+		// go-oidc 3.21 has no error type for this. TestIssuerWithoutKeys notices if the message changes.
 		return nil, issuerError(v.c.Issuer, err)
 	case err != nil:
 		return nil, tokenError("%s", strings.TrimPrefix(err.Error(), "oidc: "))
@@ -174,7 +177,7 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 		return identity, nil
 	}
 
-	// A token without this claim would give access to all workspaces of the user.
+	// Reject a token without the claim, because it would grant access to all of the user's workspaces.
 	named := claimStrings(claims[v.c.WorkspaceClaim])
 	if len(named) != 1 || named[0] == "" {
 		return access.TokenClaims{}, tokenError("missing workspace claim %s (auth.workspace_claim)", v.c.WorkspaceClaim)
@@ -190,11 +193,12 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 	return identity, nil
 }
 
-// userPrefix separates the users of the provider from all other names in the cluster: logins on hosts such as root,
-// users with API keys, programs with service keys, nodes.
+// userPrefix keeps the provider's usernames from colliding with the cluster's other principals: Unix accounts such as
+// root, users with API keys, service keys and nodes.
 const userPrefix = "oidc:"
 
-// userOf returns the name in berth of a token's user: a verified e-mail address as it is, any other name with userPrefix.
+// userOf returns the berth username for a token's claims. A verified email address is used as is. Any other name gets
+// userPrefix.
 func (v *Verifier) userOf(claims map[string]any) (string, error) {
 	claim := v.c.UserClaim
 	names := claimStrings(claims[claim])
@@ -214,7 +218,7 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 		}
 	}
 
-	// The JSON decoder turns all invalid characters into unicode.ReplacementChar, so two users could get the same name.
+	// The JSON decoder turns every invalid character into unicode.ReplacementChar, which could give two users one name.
 	isHidden := func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar }
 	if model.ValidateUser(user) != nil || strings.ContainsFunc(user, isHidden) || strings.TrimSpace(names[0]) != names[0] {
 		return "", tokenError("username %+.80q in claim %s is too long or contains invisible characters", names[0], claim)
@@ -222,7 +226,7 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 	return user, nil
 }
 
-// claimStrings returns the texts of a claim that is a text or a list.
+// claimStrings returns the strings in a claim, which can be a single string or a list.
 func claimStrings(claim any) []string {
 	switch c := claim.(type) {
 	case string:
