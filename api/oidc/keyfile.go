@@ -35,22 +35,29 @@ func (f *fileKeys) current() (*oidc.StaticKeySet, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	info, err := os.Stat(f.path)
-	if err == nil && f.loaded != nil && info.ModTime().Equal(f.modifiedAt) {
-		return f.loaded, nil
-	}
-
-	var next *oidc.StaticKeySet
-	if err == nil {
-		next, err = readKeys(f.path)
-	}
-	if err == nil {
-		f.loaded, f.modifiedAt = next, info.ModTime()
-	}
-	if f.loaded == nil {
+	if err := f.reloadIfChanged(); err != nil && f.loaded == nil {
 		return nil, fmt.Errorf("load token signing keys: %w", err)
 	}
 	return f.loaded, nil
+}
+
+// reloadIfChanged reads the file unless it's already loaded. The caller must hold f.mu.
+func (f *fileKeys) reloadIfChanged() error {
+	info, err := os.Stat(f.path)
+	if err != nil {
+		return err
+	}
+	if f.loaded != nil && info.ModTime().Equal(f.modifiedAt) {
+		return nil
+	}
+
+	keys, err := readKeys(f.path)
+	if err != nil {
+		return err
+	}
+	f.loaded = keys
+	f.modifiedAt = info.ModTime()
+	return nil
 }
 
 func readKeys(path string) (*oidc.StaticKeySet, error) {
@@ -66,7 +73,9 @@ func readKeys(path string) (*oidc.StaticKeySet, error) {
 
 	keys := &oidc.StaticKeySet{}
 	for _, k := range set.Keys {
-		if public := k.Public().Key; public != nil && k.Use != "enc" { // nil: a symmetric key
+		// Symmetric keys have no public part, and encryption keys don't sign.
+		public := k.Public().Key
+		if public != nil && k.Use != "enc" {
 			keys.PublicKeys = append(keys.PublicKeys, public)
 		}
 	}

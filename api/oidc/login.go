@@ -33,7 +33,7 @@ type LoginConfig struct {
 // NewLogin returns a Login for the verifier's issuer. It checks that the client secret is readable, but doesn't contact
 // the issuer.
 func NewLogin(v *Verifier, c LoginConfig) (*Login, error) {
-	l := &Login{v, c}
+	l := &Login{verifier: v, config: c}
 	_, err := l.secret()
 	return l, err
 }
@@ -69,13 +69,17 @@ func (l *Login) client(ctx context.Context, redirect string) (*oauth2.Config, er
 	}
 
 	secret, err := l.secret()
+	if err != nil {
+		return nil, err
+	}
+
 	return &oauth2.Config{
 		ClientID:     l.config.ClientID,
 		ClientSecret: secret,
 		Endpoint:     provider.Endpoint(),
 		RedirectURL:  redirect,
 		Scopes:       l.config.Scopes,
-	}, err
+	}, nil
 }
 
 // LoginURL implements access.LoginProvider.
@@ -99,13 +103,13 @@ func (l *Login) FinishLogin(ctx context.Context, f access.LoginFlow, code string
 		return access.TokenClaims{}, model.Errorf(model.CodeUnauthorized, "%s rejected the sign-in: %v", l.Host(), err)
 	}
 
-	text, _ := tokens.Extra("id_token").(string) // an empty text is refused below
-	t, err := l.verifier.verify(ctx, text, l.config.ClientID)
-	switch {
-	case err != nil:
+	rawToken, _ := tokens.Extra("id_token").(string) // verify rejects an empty token
+	token, err := l.verifier.verify(ctx, rawToken, l.config.ClientID)
+	if err != nil {
 		return access.TokenClaims{}, err
-	case t.Nonce != f.Nonce:
+	}
+	if token.Nonce != f.Nonce {
 		return access.TokenClaims{}, tokenError("nonce doesn't match this sign-in")
 	}
-	return l.verifier.identityOf(t)
+	return l.verifier.identityOf(token)
 }

@@ -23,16 +23,29 @@ import (
 // Config determines which tokens berth accepts and which claims it reads. It needs an Audience, and an Issuer or a
 // JWKSFile.
 type Config struct {
-	Issuer   string // URL of the provider; with JWKSFile, only the token's issuer is compared
-	JWKSFile string // file with public keys; empty: the keys of Issuer
-	Audience string // required audience of tokens
+	// Issuer is the provider's URL. Tokens must name it as their issuer.
+	Issuer string
 
-	UserClaim      string // empty: sub
-	WorkspaceClaim string // claim with the id or slug of the user's only workspace; empty: users see all their workspaces
-	RoleClaim      string // claim with the user's role in that workspace: a text or a list of texts
-	AdminRole      string // value of RoleClaim that makes a cluster admin; empty: no token does
+	// JWKSFile is a file of public keys to verify tokens with. If it's empty, the keys are fetched from Issuer.
+	JWKSFile string
 
-	Now func() time.Time // nil: time.Now
+	// Audience is the audience that tokens must be issued for.
+	Audience string
+
+	// UserClaim is the claim that identifies the user. It defaults to "sub".
+	UserClaim string
+
+	// WorkspaceClaim is the claim with the ID or slug of the only workspace that a token is valid for. If it's empty,
+	// tokens are valid for all of the user's workspaces.
+	WorkspaceClaim string
+
+	// RoleClaim is the claim with the user's role in that workspace, as a string or a list of strings.
+	RoleClaim string
+
+	// AdminRole is the value of RoleClaim that makes the user a cluster admin. If it's empty, no token does.
+	AdminRole string
+
+	Now func() time.Time // defaults to time.Now
 }
 
 // Verifier implements access.TokenVerifier. All methods are safe for concurrent use.
@@ -51,7 +64,12 @@ const fetchTimeout = 5 * time.Second
 
 // algorithms lists the accepted signature algorithms. They're all asymmetric, because with a shared key, any of the
 // issuer's clients could forge tokens.
-var algorithms = []string{oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA}
+var algorithms = []string{
+	oidc.RS256, oidc.RS384, oidc.RS512,
+	oidc.ES256, oidc.ES384, oidc.ES512,
+	oidc.PS256, oidc.PS384, oidc.PS512,
+	oidc.EdDSA,
+}
 
 // New returns a Verifier. It doesn't contact the issuer, which may be down while a server starts.
 func New(c Config) (*Verifier, error) {
@@ -220,8 +238,10 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 
 	// The JSON decoder turns every invalid character into unicode.ReplacementChar, which could give two users one name.
 	isHidden := func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar }
-	if model.ValidateUser(user) != nil || strings.ContainsFunc(user, isHidden) || strings.TrimSpace(names[0]) != names[0] {
-		return "", tokenError("username %+.80q in claim %s is too long or contains invisible characters", names[0], claim)
+	hasHidden := strings.ContainsFunc(user, isHidden) || strings.TrimSpace(names[0]) != names[0]
+	if model.ValidateUser(user) != nil || hasHidden {
+		return "", tokenError("username %+.80q in claim %s is too long or contains invisible characters",
+			names[0], claim)
 	}
 	return user, nil
 }
