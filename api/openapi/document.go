@@ -27,7 +27,8 @@ var securitySchemes = map[string]*huma.SecurityScheme{
 	"apiKey": {Type: "apiKey", In: "header", Name: "X-Api-Key", Description: "API key, for clients that can't send an Authorization header"},
 }
 
-// Publish returns the document for clients. registered stays unchanged, because huma validates requests with its schemas.
+// Publish returns the document that clients see. It doesn't modify registered, because huma validates requests against
+// its schemas.
 func Publish(registered *huma.OpenAPI) *huma.OpenAPI {
 	schemas := newSchemaSet(registered)
 	doc := &huma.OpenAPI{
@@ -57,7 +58,7 @@ func Publish(registered *huma.OpenAPI) *huma.OpenAPI {
 	return doc
 }
 
-// operationsOf returns all operations in order of path.
+// operationsOf returns all operations, sorted by path.
 func operationsOf(doc *huma.OpenAPI) (all []*huma.Operation) {
 	for _, path := range slices.Sorted(maps.Keys(doc.Paths)) {
 		item := doc.Paths[path]
@@ -66,6 +67,7 @@ func operationsOf(doc *huma.OpenAPI) (all []*huma.Operation) {
 	return slices.DeleteFunc(all, func(op *huma.Operation) bool { return op == nil })
 }
 
+// publishOperation returns the published form of an operation. It clones the parts that it changes.
 func publishOperation(op huma.Operation, schemas *schemaSet) *huma.Operation {
 	op.Summary, op.Description = splitSummary(op.Summary, op.Description)
 	op.Parameters = slices.Clone(op.Parameters)
@@ -98,6 +100,7 @@ func splitSummary(summary, description string) (string, string) {
 	return first, description
 }
 
+// publishParameter returns a copy of p that isn't nullable and has its schema's description.
 func publishParameter(p huma.Param) *huma.Param {
 	s := *p.Schema
 	p.Description = cmp.Or(p.Description, s.Description)
@@ -107,7 +110,7 @@ func publishParameter(p huma.Param) *huma.Param {
 	return &p
 }
 
-// publishResponse removes the header ETag from answers that have no modify index.
+// publishResponse returns the published form of a response. Only objects with a modify index keep the ETag header.
 func publishResponse(r huma.Response, schemas *schemaSet) *huma.Response {
 	r.Headers = maps.Clone(r.Headers)
 	for name, h := range r.Headers {
@@ -137,7 +140,7 @@ func answerSchema(op *huma.Operation) *huma.Schema {
 	return op.Responses["200"].Content[jsonType].Schema
 }
 
-// resolve returns the schema to which s refers, or s itself if s is no reference.
+// resolve returns the schema that s refers to, or s itself if it isn't a reference.
 func resolve(registry huma.Registry, s *huma.Schema) *huma.Schema {
 	if s.Ref == "" {
 		return s
@@ -145,9 +148,9 @@ func resolve(registry huma.Registry, s *huma.Schema) *huma.Schema {
 	return registry.SchemaFromRef(s.Ref)
 }
 
-// AcceptAnswers lets clients edit the answer of a GET, and send it back to the same path with PUT or PATCH. For that, the
-// schema of the request gets the properties that only the answer has, as read-only properties. The handler never sees
-// these properties, because the Go type of the request has no fields for them.
+// AcceptAnswers lets clients edit a GET response and send it back to the same path with PUT or PATCH. To that end, it
+// adds the properties that only the response has to the request schema, as read-only properties. Handlers never see
+// them, because the request's Go type has no fields for them.
 func AcceptAnswers(registered *huma.OpenAPI) {
 	registry := registered.Components.Schemas
 	for _, op := range operationsOf(registered) {
@@ -160,8 +163,8 @@ func AcceptAnswers(registered *huma.OpenAPI) {
 	}
 }
 
-// addReadOnly adds the properties of an answer to a request. An inner object gets only the properties with the tag
-// readOnly, because several answers share the schemas of inner objects, and use only some of the properties.
+// addReadOnly adds a response's properties to a request schema. Nested objects only get the properties that are tagged
+// readOnly, because their schemas are shared by several responses that each use only some of the properties.
 func addReadOnly(registry huma.Registry, request, answer *huma.Schema, isOutermost bool) {
 	for name, p := range answer.Properties {
 		switch own := request.Properties[name]; {
@@ -175,6 +178,6 @@ func addReadOnly(registry huma.Registry, request, answer *huma.Schema, isOutermo
 	request.PrecomputeMessages()
 }
 
-// answerKey is the name of a schema extension. In a read-only property of a request, the extension holds the schema of
-// the answer from which the property comes.
+// answerKey names the schema extension that points from a request's read-only property to the response schema that the
+// property came from.
 const answerKey = "answer"

@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// ForClients returns the body of a response as the document describes it: without the fields with the tag api:"-", and
-// with empty lists and maps where encoding/json would write null. It copies the parts that it changes, because the body
-// may contain rows of the state.
+// ForClients makes a response body match the document. It clears the fields tagged api:"-", and replaces nil slices and
+// maps, which encoding/json would write as null, with empty ones. It copies whatever it changes, because the body may
+// contain rows of the cluster state.
 func ForClients(body any) any {
 	if body == nil {
 		return nil
@@ -16,17 +16,18 @@ func ForClients(body any) any {
 	return filled.Interface()
 }
 
-// isInternal reports whether a field is only for the JSON that nodes exchange. Such a field needs omitempty or omitzero.
+// isInternal reports whether a field is only meant for the JSON that nodes exchange. Such a field must also be tagged
+// omitempty or omitzero.
 func isInternal(f reflect.StructField) bool { return f.Tag.Get("api") == "-" }
 
-// normalize returns v without nil lists, nil maps and internal fields, and whether the result is a changed copy.
+// normalize returns v without nil slices, nil maps and internal fields, and reports whether the result is a copy.
 func normalize(v reflect.Value) (reflect.Value, bool) {
 	switch kind := v.Kind(); {
 	case kind == reflect.Struct:
 		return normalizeParts(v, visitedFields(v.Type()), reflect.Value.Field)
 	case kind == reflect.Pointer && !v.IsNil():
 		if target, isCopy := normalize(v.Elem()); isCopy {
-			return target.Addr(), true // copies of structs have an address
+			return target.Addr(), true // shallowCopy returns addressable structs
 		}
 	case kind == reflect.Map && v.IsNil():
 		return reflect.MakeMap(v.Type()), true
@@ -49,7 +50,8 @@ func normalize(v reflect.Value) (reflect.Value, bool) {
 	return v, false
 }
 
-// normalizeParts is normalize for some fields of a struct or items of a list.
+// normalizeParts normalizes the given fields of a struct or elements of a slice, copying v before the first change.
+// part returns the field or element at an index.
 func normalizeParts(v reflect.Value, indexes []int, part func(reflect.Value, int) reflect.Value) (_ reflect.Value, isCopy bool) {
 	for _, i := range indexes {
 		if v.Kind() == reflect.Struct && v.Field(i).IsZero() && canBeAbsent(v.Type().Field(i)) {
@@ -61,7 +63,6 @@ func normalizeParts(v reflect.Value, indexes []int, part func(reflect.Value, int
 			filled = reflect.Zero(filled.Type())
 			changed = true
 		}
-
 		if !changed {
 			continue
 		}
@@ -84,12 +85,12 @@ func shallowCopy(v reflect.Value) reflect.Value {
 	return c
 }
 
-// mayChange reports whether a value of the type can be or contain a list or a map that JSON shows as null, or an
+// mayChange reports whether normalize could change a value of type t, because it is or contains a slice, a map or an
 // internal field.
 func mayChange(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Slice:
-		return t.Elem().Kind() != reflect.Uint8 // bytes are no list in JSON
+		return t.Elem().Kind() != reflect.Uint8 // JSON encodes bytes as a string
 	case reflect.Map:
 		return true
 	case reflect.Pointer:
@@ -103,7 +104,7 @@ func mayChange(t reflect.Type) bool {
 // visitedFieldsByType caches the results of visitedFields.
 var visitedFieldsByType sync.Map
 
-// visitedFields returns the indexes of the fields of a struct that normalize must visit. The struct must not contain itself.
+// visitedFields returns the indexes of the struct fields that normalize must visit. The struct must not be recursive.
 func visitedFields(t reflect.Type) (indexes []int) {
 	if known, ok := visitedFieldsByType.Load(t); ok {
 		return known.([]int)
@@ -112,7 +113,7 @@ func visitedFields(t reflect.Type) (indexes []int) {
 	for f := range t.Fields() {
 		content := f.Type
 		if kind := content.Kind(); canBeAbsent(f) && (kind == reflect.Slice || kind == reflect.Map) {
-			content = content.Elem() // the list itself is never null
+			content = content.Elem() // an empty one is omitted, so only its elements matter
 		}
 		if f.IsExported() && f.Tag.Get("json") != "-" && (isInternal(f) || mayChange(content)) {
 			indexes = append(indexes, f.Index[0])

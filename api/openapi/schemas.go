@@ -15,9 +15,9 @@ import (
 	"berth/model"
 )
 
-// schemaSet converts the schemas that huma has made from Go types (registered) to the schemas of the document
-// (published). huma has one schema for each struct. The document may need two, because requests and answers differ in
-// which properties are required or may be null. The document also has a named schema for each enum.
+// schemaSet converts the schemas that huma generates from Go types into those of the published document. huma has one
+// schema per struct, but the document may need two, because requests and responses differ in which properties are
+// required or nullable. The document also has a named schema for each enum.
 type schemaSet struct {
 	registered, published huma.Registry
 	answers               map[string]*huma.Schema // by name; only the objects that answers contain
@@ -28,10 +28,11 @@ const refPrefix = "#/components/schemas/"
 // modulePrefix starts the import path of every berth package.
 var modulePrefix = strings.TrimSuffix(reflect.TypeFor[model.Error]().PkgPath(), "model")
 
-// NewRegistry returns a registry that gives the schemas the names of the document.
+// NewRegistry returns a registry that names schemas the way the published document does.
 func NewRegistry() huma.Registry { return huma.NewMapRegistry(refPrefix, schemaName) }
 
-// schemaName returns the name of a Go type, except for generic types and for types whose names need their package.
+// schemaName returns the schema name for a Go type. That's the type's own name, unless the type is generic or its name
+// would be unclear without its package.
 func schemaName(t reflect.Type, hint string) string {
 	t = deref(t)
 	name := huma.DefaultSchemaNamer(t, hint)
@@ -62,7 +63,7 @@ func deref(t reflect.Type) reflect.Type {
 // Values returns the constants of a string type, or nil for other types.
 func Values(t reflect.Type) []string { return enums[t.PkgPath()+"."+t.Name()] }
 
-// direction says whether a schema describes a part of a request or of an answer.
+// direction says whether a schema is part of a request or a response.
 type direction bool
 
 const (
@@ -70,10 +71,13 @@ const (
 	inRequest direction = true
 )
 
-// newSchemaSet publishes the schemas of all answers. The schemas of requests follow with their operations.
+// newSchemaSet returns a schemaSet that has published all response schemas. Request schemas are published later, along
+// with their operations.
 func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 	s := &schemaSet{registered: doc.Components.Schemas, published: NewRegistry(), answers: map[string]*huma.Schema{}}
-	skipped := map[string]bool{} // the schemas of requests and of internal fields
+
+	// skipped collects the schemas used by internal fields and by requests.
+	skipped := map[string]bool{}
 	for name, schema := range s.registered.Map() {
 		for property, f := range fieldsOf(deref(s.registered.TypeFromRef(refPrefix + name))) {
 			if isInternal(f) {
@@ -91,7 +95,7 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 		}
 	}
 
-	// The remaining schemas are those of errors and of the messages of websockets, and huma's unused error types.
+	// That leaves errors and WebSocket messages, which are published, and huma's own unused error types, which aren't.
 	for name := range s.registered.Map() {
 		if ref := refPrefix + name; !skipped[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), modulePrefix) {
 			s.publishObject(ref, inAnswer)
@@ -100,7 +104,7 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 	return s
 }
 
-// findReferences adds all references below a schema to found. The schema may be nil.
+// findReferences adds the references in a schema and its children to found. The schema may be nil.
 func (s *schemaSet) findReferences(schema *huma.Schema, found map[string]bool) {
 	if schema == nil {
 		return
@@ -113,13 +117,14 @@ func (s *schemaSet) findReferences(schema *huma.Schema, found map[string]bool) {
 	}
 }
 
-// convert returns the published form of a schema. t is the Go type of the value; nil: unknown.
+// convert returns the published form of a schema. t is the value's Go type, or nil if that's unknown.
 func (s *schemaSet) convert(from *huma.Schema, t reflect.Type, d direction) *huma.Schema {
 	to := *from
 	switch t = deref(t); {
 	case to.Ref != "":
 		to.Ref = s.publishObject(to.Ref, d)
 	case t == nil:
+		// The remaining cases depend on the type.
 	case t == reflect.TypeFor[json.RawMessage]():
 		to.Type = huma.TypeObject
 		to.AdditionalProperties = true
@@ -148,15 +153,15 @@ func enumOf(t reflect.Type) (values []any) {
 	return values
 }
 
-// publishEnum adds the schema of a string type with constants, and returns the reference.
+// publishEnum publishes the schema of a string type that has constants, and returns a reference to it.
 func (s *schemaSet) publishEnum(t reflect.Type) string {
 	name := schemaName(t, "")
 	s.published.Map()[name] = &huma.Schema{Type: huma.TypeString, Enum: enumOf(t)}
 	return refPrefix + name
 }
 
-// publishObject adds the schema of a struct, and returns the reference. If requests and answers have the same struct with
-// different rules, the name of the schema for requests ends in Input.
+// publishObject publishes the schema of a struct, and returns a reference to it. If the struct has different rules in
+// requests and responses, the request schema's name ends in "Input".
 func (s *schemaSet) publishObject(ref string, d direction) string {
 	name := strings.TrimPrefix(ref, refPrefix)
 	answer := s.answers[name]
@@ -174,7 +179,7 @@ func (s *schemaSet) publishObject(ref string, d direction) string {
 		name += "Input"
 	}
 
-	// Only requests forbid unknown properties: a client must accept the answers of later versions.
+	// Only requests forbid unknown properties, because clients must accept responses from later versions.
 	if d == inRequest {
 		object.AdditionalProperties = false
 	}
@@ -183,6 +188,7 @@ func (s *schemaSet) publishObject(ref string, d direction) string {
 	return refPrefix + name
 }
 
+// convertObject returns the published form of a struct's schema.
 func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 	from := s.registered.SchemaFromRef(ref)
 	t := s.registered.TypeFromRef(ref)
@@ -194,6 +200,7 @@ func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 		answer, fromAnswer := p.Extensions[answerKey].(*huma.Schema)
 		switch {
 		case isInternal(f):
+			// Clients never see the field.
 		case fromAnswer:
 			to.Properties[name] = s.readOnlyProperty(answer, name)
 		case isInLayer(f, t):
@@ -207,7 +214,7 @@ func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 	return to
 }
 
-// commonDescriptions describe properties that many objects have. The tag doc of a field takes precedence.
+// commonDescriptions describes properties that many objects have. A field's doc tag takes precedence.
 var commonDescriptions = map[string]string{
 	"workspace":    "workspace ID",
 	"project":      "project ID",
@@ -221,7 +228,7 @@ var commonDescriptions = map[string]string{
 	"message":      "human-readable message",
 }
 
-// readOnlyProperty returns a read-only copy of a property of an answer, for the schema of a request (see AcceptAnswers).
+// readOnlyProperty returns a read-only copy of a response's property, for a request schema that AcceptAnswers extended.
 func (s *schemaSet) readOnlyProperty(answer *huma.Schema, name string) *huma.Schema {
 	for answerName, published := range s.answers {
 		if s.registered.Map()[answerName] == answer {
@@ -241,22 +248,22 @@ func (s *schemaSet) convertField(from *huma.Schema, f reflect.StructField, d dir
 		to.ReadOnly, to.Nullable = false, to.Nullable && !canBeAbsent(f)
 	}
 
+	// The tags "least" and "most" give an option's range. Zero is always valid, so the minimum must not exclude it.
 	if most, err := strconv.ParseFloat(f.Tag.Get("most"), 64); err == nil {
-		least, _ := strconv.ParseFloat(f.Tag.Get("least"), 64) // 0 without the tag
-		// The tags "least" and "most" give the range of an option. 0 is always valid, so the minimum must not exclude it.
+		least, _ := strconv.ParseFloat(f.Tag.Get("least"), 64) // zero if the tag is missing
 		to.Minimum = cmp.Or(to.Minimum, new(min(least, 0)))
 		to.Maximum = &most
 	}
 	return to
 }
 
-// canBeAbsent reports whether encoding/json leaves a field out if the field has no value.
+// canBeAbsent reports whether encoding/json omits the field when it's empty.
 func canBeAbsent(f reflect.StructField) bool {
 	_, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 	return strings.Contains(options, "omitempty") || strings.Contains(options, "omitzero")
 }
 
-// isRequired reports whether each answer has a field, or whether each request must have the field.
+// isRequired reports whether every response has the field, or whether every request must have it.
 func isRequired(f reflect.StructField, d direction) bool {
 	switch {
 	case d == inAnswer:
@@ -268,16 +275,16 @@ func isRequired(f reflect.StructField, d direction) bool {
 	return !canBeAbsent(f)
 }
 
-// layers names the structs that can set the options of an instance. An option with the tag in:"template" or in:"request"
-// is allowed only in that struct.
+// layers names the structs that can set an instance's options. An option tagged in:"template" or in:"request" is only
+// allowed in that struct.
 var layers = map[reflect.Type]string{
 	reflect.TypeFor[model.Template]():              "template",
 	reflect.TypeFor[model.CreateInstanceRequest](): "request",
 }
 
-// isInLayer reports whether the schema of the struct t shows the field f. Several structs (layers) embed all options of
-// an instance, but each allows only some. The tags of an option decide: "in" names its only layer, "change" marks it as
-// changeable later, and "see" says who may read it.
+// isInLayer reports whether field f appears in the schema of struct t. Several structs embed all instance options, but
+// each allows only some of them, depending on the option's tags: "in" names the only layer that may set it, "change"
+// marks it as changeable later, and "see" says who may read it.
 func isInLayer(f reflect.StructField, t reflect.Type) bool {
 	if t == reflect.TypeFor[model.UpdateInstanceRequest]() { // the state refuses the other options, with a clearer error than huma's
 		return f.Tag.Get("change") != ""
@@ -288,7 +295,7 @@ func isInLayer(f reflect.StructField, t reflect.Type) bool {
 	return f.Tag.Get("in") == "" || layers[t] == "" || layers[t] == f.Tag.Get("in")
 }
 
-// fieldsOf returns the fields of a struct by their names in JSON, including the fields of embedded structs.
+// fieldsOf returns a struct's fields keyed by their JSON names, including the fields of embedded structs.
 func fieldsOf(t reflect.Type) map[string]reflect.StructField {
 	fields := map[string]reflect.StructField{}
 	for f := range t.Fields() {
