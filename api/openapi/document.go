@@ -24,7 +24,12 @@ const description = `berth runs GPU instances and jobs on your own machines.
 
 var securitySchemes = map[string]*huma.SecurityScheme{
 	"bearer": {Type: "http", Scheme: "bearer", Description: "API key (berth key create) or identity provider token"},
-	"apiKey": {Type: "apiKey", In: "header", Name: "X-Api-Key", Description: "API key, for clients that can't send an Authorization header"},
+	"apiKey": {
+		Type:        "apiKey",
+		In:          "header",
+		Name:        "X-Api-Key",
+		Description: "API key, for clients that can't send an Authorization header",
+	},
 }
 
 // Publish returns the document that clients see. It doesn't modify registered, because huma validates requests against
@@ -116,7 +121,9 @@ func publishResponse(r huma.Response, schemas *schemaSet) *huma.Response {
 	for name, h := range r.Headers {
 		r.Headers[name] = publishParameter(*h)
 	}
-	if body := r.Content[jsonType]; body == nil || resolve(schemas.registered, body.Schema).Properties["modify_index"] == nil {
+
+	body := r.Content[jsonType]
+	if body == nil || resolve(schemas.registered, body.Schema).Properties["modify_index"] == nil {
 		delete(r.Headers, "ETag")
 	}
 	return &r
@@ -132,8 +139,8 @@ func requestSchema(op *huma.Operation) *huma.Schema {
 	return op.RequestBody.Content[jsonType].Schema
 }
 
-// answerSchema returns the schema of an operation's JSON answer with status 200, or nil. op may be nil.
-func answerSchema(op *huma.Operation) *huma.Schema {
+// responseSchema returns the schema of an operation's 200 response if that's JSON, or else nil. op may be nil.
+func responseSchema(op *huma.Operation) *huma.Schema {
 	if op == nil || op.Responses["200"] == nil || op.Responses["200"].Content[jsonType] == nil {
 		return nil
 	}
@@ -155,9 +162,14 @@ func AcceptAnswers(registered *huma.OpenAPI) {
 	registry := registered.Components.Schemas
 	for _, op := range operationsOf(registered) {
 		request := requestSchema(op)
-		answer := answerSchema(op)
-		object := answerSchema(registered.Paths[op.Path].Get)
-		if request != nil && answer != nil && object != nil && answer.Ref == object.Ref {
+		response := responseSchema(op)
+		object := responseSchema(registered.Paths[op.Path].Get)
+		if request == nil || response == nil || object == nil {
+			continue
+		}
+
+		// An operation that returns the same object as the path's GET is an update of that object.
+		if response.Ref == object.Ref {
 			addReadOnly(registry, resolve(registry, request), resolve(registry, object), true)
 		}
 	}
@@ -165,14 +177,15 @@ func AcceptAnswers(registered *huma.OpenAPI) {
 
 // addReadOnly adds a response's properties to a request schema. Nested objects only get the properties that are tagged
 // readOnly, because their schemas are shared by several responses that each use only some of the properties.
-func addReadOnly(registry huma.Registry, request, answer *huma.Schema, isOutermost bool) {
-	for name, p := range answer.Properties {
-		switch own := request.Properties[name]; {
+func addReadOnly(registry huma.Registry, request, response *huma.Schema, topLevel bool) {
+	for name, p := range response.Properties {
+		own := request.Properties[name]
+		switch {
 		case own != nil && own.Ref != "" && p.Ref != "":
 			addReadOnly(registry, resolve(registry, own), resolve(registry, p), false)
-		case own == nil && (isOutermost || p.ReadOnly):
-			// The schema has no type, so huma accepts every value.
-			request.Properties[name] = &huma.Schema{ReadOnly: true, Extensions: map[string]any{answerKey: answer}}
+		case own == nil && (topLevel || p.ReadOnly):
+			// The schema has no type, so huma accepts any value.
+			request.Properties[name] = &huma.Schema{ReadOnly: true, Extensions: map[string]any{answerKey: response}}
 		}
 	}
 	request.PrecomputeMessages()

@@ -22,7 +22,8 @@ func isInternal(f reflect.StructField) bool { return f.Tag.Get("api") == "-" }
 
 // normalize returns v without nil slices, nil maps and internal fields, and reports whether the result is a copy.
 func normalize(v reflect.Value) (reflect.Value, bool) {
-	switch kind := v.Kind(); {
+	kind := v.Kind()
+	switch {
 	case kind == reflect.Struct:
 		return normalizeParts(v, visitedFields(v.Type()), reflect.Value.Field)
 	case kind == reflect.Pointer && !v.IsNil():
@@ -52,7 +53,9 @@ func normalize(v reflect.Value) (reflect.Value, bool) {
 
 // normalizeParts normalizes the given fields of a struct or elements of a slice, copying v before the first change.
 // part returns the field or element at an index.
-func normalizeParts(v reflect.Value, indexes []int, part func(reflect.Value, int) reflect.Value) (_ reflect.Value, isCopy bool) {
+func normalizeParts(
+	v reflect.Value, indexes []int, part func(reflect.Value, int) reflect.Value,
+) (_ reflect.Value, isCopy bool) {
 	for _, i := range indexes {
 		if v.Kind() == reflect.Struct && v.Field(i).IsZero() && canBeAbsent(v.Type().Field(i)) {
 			continue
@@ -115,7 +118,9 @@ func visitedFields(t reflect.Type) (indexes []int) {
 		if kind := content.Kind(); canBeAbsent(f) && (kind == reflect.Slice || kind == reflect.Map) {
 			content = content.Elem() // an empty one is omitted, so only its elements matter
 		}
-		if f.IsExported() && f.Tag.Get("json") != "-" && (isInternal(f) || mayChange(content)) {
+
+		encoded := f.IsExported() && f.Tag.Get("json") != "-"
+		if encoded && (isInternal(f) || mayChange(content)) {
 			indexes = append(indexes, f.Index[0])
 		}
 	}

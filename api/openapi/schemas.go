@@ -19,8 +19,9 @@ import (
 // schema per struct, but the document may need two, because requests and responses differ in which properties are
 // required or nullable. The document also has a named schema for each enum.
 type schemaSet struct {
-	registered, published huma.Registry
-	answers               map[string]*huma.Schema // by name; only the objects that answers contain
+	registered huma.Registry           // huma's schemas
+	published  huma.Registry           // the document's schemas
+	answers    map[string]*huma.Schema // the published objects that appear in responses, keyed by name
 }
 
 const refPrefix = "#/components/schemas/"
@@ -36,7 +37,9 @@ func NewRegistry() huma.Registry { return huma.NewMapRegistry(refPrefix, schemaN
 func schemaName(t reflect.Type, hint string) string {
 	t = deref(t)
 	name := huma.DefaultSchemaNamer(t, hint)
-	switch pkg := path.Base(t.PkgPath()); {
+	pkg := path.Base(t.PkgPath())
+
+	switch {
 	case t == reflect.TypeFor[model.LimitValues]():
 		return "Limits"
 	case t == reflect.TypeFor[model.LimitChanges]():
@@ -79,7 +82,8 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 	// skipped collects the schemas used by internal fields and by requests.
 	skipped := map[string]bool{}
 	for name, schema := range s.registered.Map() {
-		for property, f := range fieldsOf(deref(s.registered.TypeFromRef(refPrefix + name))) {
+		t := deref(s.registered.TypeFromRef(refPrefix + name))
+		for property, f := range fieldsOf(t) {
 			if isInternal(f) {
 				s.findReferences(schema.Properties[property], skipped)
 			}
@@ -97,7 +101,8 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 
 	// That leaves errors and WebSocket messages, which are published, and huma's own unused error types, which aren't.
 	for name := range s.registered.Map() {
-		if ref := refPrefix + name; !skipped[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), modulePrefix) {
+		ref := refPrefix + name
+		if !skipped[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), modulePrefix) {
 			s.publishObject(ref, inAnswer)
 		}
 	}
@@ -120,7 +125,9 @@ func (s *schemaSet) findReferences(schema *huma.Schema, found map[string]bool) {
 // convert returns the published form of a schema. t is the value's Go type, or nil if that's unknown.
 func (s *schemaSet) convert(from *huma.Schema, t reflect.Type, d direction) *huma.Schema {
 	to := *from
-	switch t = deref(t); {
+	t = deref(t)
+
+	switch {
 	case to.Ref != "":
 		to.Ref = s.publishObject(to.Ref, d)
 	case t == nil:
@@ -131,7 +138,8 @@ func (s *schemaSet) convert(from *huma.Schema, t reflect.Type, d direction) *hum
 	case t == reflect.TypeFor[model.Day]():
 		to.Format = "date"
 	case t.Kind() == reflect.Slice && to.Items != nil:
-		to.Nullable, to.Items = false, s.convert(to.Items, t.Elem(), d)
+		to.Nullable = false
+		to.Items = s.convert(to.Items, t.Elem(), d)
 	case t.Kind() == reflect.Map:
 		to.AdditionalProperties = s.convert(to.AdditionalProperties.(*huma.Schema), t.Elem(), d)
 		if Values(t.Key()) != nil {
@@ -243,9 +251,9 @@ func (s *schemaSet) readOnlyProperty(answer *huma.Schema, name string) *huma.Sch
 func (s *schemaSet) convertField(from *huma.Schema, f reflect.StructField, d direction) *huma.Schema {
 	to := s.convert(from, f.Type, d)
 	if d == inAnswer {
-		// Generators of clients make read-only properties optional, so the properties of answers aren't marked as
-		// read-only.
-		to.ReadOnly, to.Nullable = false, to.Nullable && !canBeAbsent(f)
+		// Client generators make read-only properties optional, so nothing in a response is marked read-only.
+		to.ReadOnly = false
+		to.Nullable = to.Nullable && !canBeAbsent(f)
 	}
 
 	// The tags "least" and "most" give an option's range. Zero is always valid, so the minimum must not exclude it.
@@ -265,12 +273,13 @@ func canBeAbsent(f reflect.StructField) bool {
 
 // isRequired reports whether every response has the field, or whether every request must have it.
 func isRequired(f reflect.StructField, d direction) bool {
-	switch {
-	case d == inAnswer:
-	case f.Tag.Get("required") != "":
-		return f.Tag.Get("required") == "true"
-	case f.Tag.Get("default") != "" || f.Tag.Get("readOnly") != "":
-		return false
+	if d == inRequest {
+		if required := f.Tag.Get("required"); required != "" {
+			return required == "true"
+		}
+		if f.Tag.Get("default") != "" || f.Tag.Get("readOnly") != "" {
+			return false
+		}
 	}
 	return !canBeAbsent(f)
 }
@@ -286,13 +295,20 @@ var layers = map[reflect.Type]string{
 // each allows only some of them, depending on the option's tags: "in" names the only layer that may set it, "change"
 // marks it as changeable later, and "see" says who may read it.
 func isInLayer(f reflect.StructField, t reflect.Type) bool {
-	if t == reflect.TypeFor[model.UpdateInstanceRequest]() { // the state refuses the other options, with a clearer error than huma's
-		return f.Tag.Get("change") != ""
+	changeable := f.Tag.Get("change") != ""
+
+	// The state rejects updates of the other options, with a clearer error than huma's.
+	if t == reflect.TypeFor[model.UpdateInstanceRequest]() {
+		return changeable
 	}
-	if t == reflect.TypeFor[model.Instance]() && f.Tag.Get("see") != "" { // a field of model.ChangeableOptions
-		return f.Tag.Get("change") != "" && f.Tag.Get("see") == "members"
+
+	// In an instance, the fields with a "see" tag are those of model.ChangeableOptions.
+	if t == reflect.TypeFor[model.Instance]() && f.Tag.Get("see") != "" {
+		return changeable && f.Tag.Get("see") == "members"
 	}
-	return f.Tag.Get("in") == "" || layers[t] == "" || layers[t] == f.Tag.Get("in")
+
+	onlyIn := f.Tag.Get("in")
+	return onlyIn == "" || layers[t] == "" || layers[t] == onlyIn
 }
 
 // fieldsOf returns a struct's fields keyed by their JSON names, including the fields of embedded structs.
