@@ -23,8 +23,8 @@ import (
 // bodyTimeout is the time that a client has to send the whole body.
 const bodyTimeout = 30 * time.Second
 
-// normalizeHeaders rewrites the headers with media types and content codings, so that later code can compare texts: the
-// names are in lower case and have no parameters. No parameter matters, because JSON is always UTF-8.
+// normalizeHeaders lowercases the media types and content codings in h and strips their parameters, so that later code
+// can compare them as strings. None of the parameters matter, because JSON is always UTF-8.
 func normalizeHeaders(h http.Header) {
 	for _, name := range []string{"Content-Type", "Content-Encoding", "Accept", "Accept-Encoding"} {
 		if lines := h.Values(name); lines != nil {
@@ -35,11 +35,11 @@ func normalizeHeaders(h http.Header) {
 
 var (
 	quotedText = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
-	// zeroWeight matches the parameter with which a client refuses an item of a list.
+	// zeroWeight matches the parameter q=0, which marks a list item as unacceptable.
 	zeroWeight = regexp.MustCompile(`(?:^|;)\s*q=0(?:\.0*)?\s*(?:;|$)`)
 )
 
-// listedNames returns the names in the value of a header, without the names that the client refuses.
+// listedNames returns the names in a comma-separated header value, except those marked as unacceptable.
 func listedNames(value string) (names []string) {
 	for item := range strings.SplitSeq(quotedText.ReplaceAllString(strings.ToLower(value), ""), ",") {
 		name, parameters, _ := strings.Cut(item, ";")
@@ -50,12 +50,12 @@ func listedNames(value string) (names []string) {
 	return names
 }
 
-// maxPadding is the largest number of bytes that are added to a compressed response. The padding hides small
-// differences of the size, from which an attacker could guess parts of a response.
+// maxPadding is the most bytes of random padding added to a compressed response. Padding hides small differences in
+// size, from which an attacker could guess parts of the response.
 const maxPadding = 32
 
-// withCompression compresses responses of 1 KiB or more with gzip, for clients that accept gzip. The ETag stays the
-// same, because an ETag names a version of an object. api.View.MarkSecret turns the compression off for a response.
+// withCompression gzips responses of 1 KiB or more for clients that accept it. The ETag doesn't change, because it
+// identifies a version of the object. api.View.MarkSecret turns off compression for a response.
 func withCompression(h http.Handler) http.Handler {
 	wrap, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false), gzhttp.RandomJitter(maxPadding, 0, true))
 	if err != nil {
@@ -64,8 +64,8 @@ func withCompression(h http.Handler) http.Handler {
 	return wrap(h)
 }
 
-// prepareBody reads the whole body before the handler runs, so that a slow client can't block a handler, unless the
-// route has a streamed body. It also reads the idempotency key.
+// prepareBody reads the whole body before the handler runs, so that a slow client can't block a handler. Routes that
+// stream their body are exempt. It also reads the idempotency key.
 func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string) (err error) {
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		return nil
@@ -93,7 +93,6 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 		} else {
 			req.Body, err = readBody(w, r)
 		}
-
 		if err != nil {
 			return err
 		}
@@ -104,16 +103,16 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 	return req.ReadIdempotencyKey(w, r)
 }
 
-// readBody returns the body, which is never nil. The limit of the size applies before and after decompression.
+// readBody reads and decompresses the body, and never returns a nil one. The size limit applies both before and after
+// decompression.
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	limit := int64(api.MaxBody)
 	if access.IsSignIn(r.URL.Path) {
 		limit = access.MaxSignInBody
 	}
 
-	control := http.NewResponseController(w)
-
 	// Connections without deadlines, such as test recorders, return an error here.
+	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(bodyTimeout))
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	_ = control.SetReadDeadline(time.Time{})

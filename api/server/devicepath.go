@@ -7,12 +7,12 @@ import (
 	"berth/api"
 )
 
-// deviceNamePath matches a path that names a GPU as NODE/INDEX or NODE/PCI-ADDRESS, with a slash that isn't escaped, such
-// as /berth/v1/devices/gpu-1/0 or /berth/v1/devices/gpu-1/00000000:07:00.0. The two groups are the parts before and after
-// that slash.
+// deviceNamePath matches a path that names a GPU as NODE/INDEX or NODE/PCI-ADDRESS without escaping the slash, such as
+// /berth/v1/devices/gpu-1/0 or /berth/v1/devices/gpu-1/00000000:07:00.0. The two groups capture what comes before and
+// after that slash.
 var deviceNamePath = regexp.MustCompile(`^(` + api.BasePath + `/devices/[^/]+)/((?:\d+|[^/]*(?::|%3[aA])[^/]*)(?:/.*)?)$`)
 
-// withDeviceNames escapes the slash in the name of a GPU, so that the name is one segment of the path.
+// withDeviceNames escapes the slash in a GPU's name, so that the name is a single path segment.
 func withDeviceNames(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if m := deviceNamePath.FindStringSubmatch(r.URL.EscapedPath()); m != nil {

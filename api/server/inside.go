@@ -16,10 +16,11 @@ import (
 // maxInsideConnections limits the connections of one container. Further ones wait.
 const maxInsideConnections = 512
 
-// runHeader tells a server which container a forwarded request comes from. It only counts if a worker sets it.
+// runHeader tells a server which run's container a forwarded request came from. It's only trusted from workers.
 const runHeader = "X-Berth-Run"
 
-// ServeInside serves a listener in a run's network namespace. When ctx ends, it closes the listener and its connections.
+// ServeInside serves the API on a listener in a run's network namespace. When ctx is done, it closes the listener and
+// its connections.
 func (a *API) ServeInside(ctx context.Context, run, owner string, l net.Listener) error {
 	s := a.Server(a.withOwnerShare(owner, a.InsideHandler(run)))
 	s.BaseContext = func(net.Listener) context.Context { return ctx }

@@ -12,7 +12,8 @@ import (
 	"berth/model/stream"
 )
 
-// registerLocal registers the routes that tell somebody on site about this node's runs. They aren't part of the published API.
+// registerLocal registers the routes that show this node's runs to an operator on the node itself. They aren't part of
+// the published API.
 func (a *API) registerLocal(mux *http.ServeMux) {
 	if a.LocalView == nil {
 		return
@@ -24,8 +25,8 @@ func (a *API) registerLocal(mux *http.ServeMux) {
 	mux.Handle("GET /local/runs/{run}/logs", a.forLocalAdmin(a.writeLocalLogs))
 }
 
-// forLocalAdmin admits only those who can read all logs of this node anyway: the users of a server's control socket, and
-// root on a worker. It admits no API key, because a node that is cut off can't know whether the key was revoked.
+// forLocalAdmin only admits callers who can read all of this node's logs anyway: users of a server's control socket,
+// and root on a worker. It doesn't accept API keys, because a disconnected node can't know whether a key was revoked.
 func (a *API) forLocalAdmin(handle func(http.ResponseWriter, *http.Request) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, err := access.PrincipalOf(r.Context())
@@ -57,7 +58,6 @@ func (a *API) writeLocalLogs(w http.ResponseWriter, r *http.Request) error {
 		Follow:     query.Get("follow") == "true",
 		Timestamps: query.Get("timestamps") == "true",
 	}
-
 	spec, err := lines.LogSpec(a.Now())
 	if err != nil {
 		return err

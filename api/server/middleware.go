@@ -15,8 +15,8 @@ import (
 	"berth/model"
 )
 
-// withRequest wraps a mux. The wrapper authenticates the caller, limits the rate and the body,
-// writes the log, and responds to unknown paths with a problem whose message ends in unknownPath.
+// withRequest wraps a mux with what every request needs: authentication, rate and body limits, compression and logging.
+// unknownPath is the message for paths that the mux doesn't have.
 func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 	compressed := withCompression(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -35,7 +35,8 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 		w.Header().Set("X-Request-Id", req.ID)
 		_, callerErr := access.PrincipalOf(r.Context())
 		if callerErr != nil && r.ContentLength != 0 && r.ProtoMajor == 1 {
-			w.Header().Set("Connection", "close") // else http.Server would read the body before it answers
+			// Otherwise, http.Server would read the rest of the body before it responds.
+			w.Header().Set("Connection", "close")
 		}
 
 		recorder := &statusRecorder{ResponseWriter: w}
@@ -45,7 +46,6 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 		if isCompletion(mux, r, req.Dialect) {
 			r = r.WithContext(access.WithCompletion(r.Context()))
 		}
-
 		if err := a.Gate.Limit(r); err != nil {
 			api.WriteError(recorder, r, err)
 			return
@@ -83,8 +83,8 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 			return
 		}
 
-		// Streams aren't compressed, because their handlers decide when bytes are sent. The pages of the sign-in aren't
-		// compressed, because they contain secret codes, which the compressed size could help to guess.
+		// Streams aren't compressed, because their handlers decide when bytes are sent. Neither are sign-in pages,
+		// because the compressed size could help an attacker guess the secret codes in them.
 		if a.HasStreamedResponse(pattern) || pattern == transferRoute || access.IsSignIn(r.URL.Path) {
 			mux.ServeHTTP(recorder, r)
 			return
@@ -98,7 +98,7 @@ func wantsEventStream(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.URL.Path == api.BasePath+"/events" && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 }
 
-// routeOf removes the method from a pattern of the mux.
+// routeOf returns a mux pattern without its method.
 func routeOf(pattern string) string {
 	if _, path, ok := strings.Cut(pattern, " "); ok {
 		return path
@@ -123,8 +123,7 @@ func isLongLived(r *http.Request, pattern string) bool {
 		r.URL.Query().Get("follow") == "true" || r.Header.Get("Upgrade") != ""
 }
 
-// finishRequest writes the log line of a request. A panic of the handler becomes a response
-// with status 500.
+// finishRequest logs a request, and turns a panic in its handler into a 500 response. It must be deferred.
 func (a *API) finishRequest(w *statusRecorder, r *http.Request, start time.Time) {
 	defer w.reportDone()
 	logRequest := func(level slog.Level, what string, more ...any) {
@@ -156,7 +155,7 @@ func (a *API) finishRequest(w *statusRecorder, r *http.Request, start time.Time)
 type statusRecorder struct {
 	http.ResponseWriter
 	status int
-	done   func(status int) // nil: Observe wasn't called
+	done   func(status int) // reports the request to the metrics, or is nil if it isn't measured
 }
 
 func (o *statusRecorder) reportDone() {

@@ -8,8 +8,8 @@ import (
 	"berth/internal/connlimit"
 )
 
-// withProxy turns a request from the operator's reverse proxy back into the request of the client, with the client's
-// address, and then calls next. Requests of unknown local proxies are refused.
+// withProxy restores the client's original request, including its address, from one that came through the operator's
+// reverse proxy. It rejects requests from local proxies that aren't configured.
 func (a *API) withProxy(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		original, err := a.Gate.ResolveProxy(r)
@@ -19,7 +19,7 @@ func (a *API) withProxy(next http.Handler) http.Handler {
 			w.Header().Set("X-Request-Id", req.ID)
 			api.WriteError(w, r.WithContext(api.WithRequest(r.Context(), req)), err)
 		case access.IsProxied(original.Context()):
-			// Many clients share a connection of the proxy, so the limits count each request instead of the connection.
+			// Many clients share each of the proxy's connections, so the limits count requests instead.
 			connlimit.ServeShared(next, w, original)
 		default:
 			next.ServeHTTP(w, original)
@@ -27,7 +27,7 @@ func (a *API) withProxy(next http.Handler) http.Handler {
 	})
 }
 
-// earlyRequest describes a request for errors that occur before the middleware withRequest has described it.
+// earlyRequest describes a request for errors that occur before it reaches withRequest.
 func (a *API) earlyRequest(r *http.Request) *api.Request {
 	_, path := cutWorkspacePrefix(r.URL.Path)
 	req := &api.Request{ID: requestID(r), Path: r.URL.EscapedPath(), Dialect: a.DialectOf(path)}

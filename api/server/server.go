@@ -23,7 +23,7 @@ import (
 type API struct {
 	*api.Service
 	handler     http.Handler
-	ownerShares sync.Map // see withOwnerShare
+	ownerShares sync.Map // the semaphores of withOwnerShare, keyed by username
 }
 
 var nativeRoutes = sync.OnceValue(func() *api.Routes {
@@ -33,7 +33,7 @@ var nativeRoutes = sync.OnceValue(func() *api.Routes {
 	})
 })
 
-// New registers all routes. It starts nothing.
+// New returns an API with all routes registered. It doesn't start any goroutines.
 func New(c api.Config) (*API, error) {
 	s, err := api.NewService(c)
 	if err != nil {
@@ -84,24 +84,23 @@ func New(c api.Config) (*API, error) {
 	return a, nil
 }
 
-// Run writes the last use of API keys to the Raft log from time to time, until ctx ends.
+// Run periodically records in the Raft log when each API key was last used, until ctx is done.
 func (a *API) Run(ctx context.Context) error { return a.Gate.Run(ctx) }
 
-// Handler returns the handler of all routes. The caller comes from the request's context
-// (WithPrincipal) or from a credential in the request.
+// Handler returns the handler for all routes. It identifies the caller from the request's context (WithPrincipal) or
+// from a credential in the request.
 func (a *API) Handler() http.Handler { return a.handler }
 
-// Limits of an HTTP server. There is no write timeout, since event streams and long polls last
-// long: each write to a stream has its own deadline. The package connlimit limits the requests of
-// callers who aren't known.
+// These are the HTTP server's limits. There is no write timeout, because event streams and long polls stay open.
+// Instead, each write to a stream has its own deadline. Package connlimit limits anonymous callers.
 const (
 	headerTimeout = 10 * time.Second
 	idleTimeout   = 2 * time.Minute
 	maxHeader     = 64 << 10
 )
 
-// Server returns an HTTP server for a handler of this API. Shutdown of any such server ends all
-// long polls and streams of the API.
+// Server returns an HTTP server for one of this API's handlers. Shutting down any such server ends all of the API's
+// long polls and streams.
 func (a *API) Server(h http.Handler) *http.Server {
 	s := &http.Server{
 		Handler:           connlimit.CountRequests(connlimit.LimitUnreadBody(h)),
@@ -115,8 +114,7 @@ func (a *API) Server(h http.Handler) *http.Server {
 	return s
 }
 
-// Wait returns after the end of all websockets. http.Server.Shutdown doesn't wait for
-// websockets.
+// Wait blocks until all WebSockets are closed, which http.Server.Shutdown doesn't wait for.
 func (a *API) Wait(ctx context.Context) error {
 	ended := make(chan struct{})
 	go func() { a.Streams.Wait(); close(ended) }()
@@ -128,22 +126,24 @@ func (a *API) Wait(ctx context.Context) error {
 	}
 }
 
-// RemoteHandler is Handler for clients on other hosts. There, /metrics needs a key too.
+// RemoteHandler is like Handler, but for clients on other machines. They also need a key for /metrics.
 func (a *API) RemoteHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a.handler.ServeHTTP(w, r.WithContext(access.WithRemoteClient(r.Context())))
 	})
 }
 
-// ForwardedHandler is RemoteHandler for requests that workers pass on. A worker sends the address
-// of the client in X-Forwarded-For. From other clients, this header has no effect.
+// ForwardedHandler is like RemoteHandler, but for requests that workers forward. It trusts the client address in
+// X-Forwarded-For, which the other handlers ignore.
 func (a *API) ForwardedHandler() http.Handler {
 	remote := a.RemoteHandler()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if client := r.Header.Get("X-Forwarded-For"); client != "" { // absent: a client of the worker's control socket
-			r = r.WithContext(r.Context())
+		// The header is missing if the client used the worker's control socket.
+		if client := r.Header.Get("X-Forwarded-For"); client != "" {
+			r = r.WithContext(r.Context()) // a shallow copy
 			r.RemoteAddr = net.JoinHostPort(client, "0")
 		}
+
 		if run := r.Header.Get(runHeader); run != "" {
 			r = r.WithContext(access.WithRun(r.Context(), run))
 		}

@@ -47,7 +47,8 @@ func refuseBaseURL(w http.ResponseWriter, r *http.Request) {
 	api.WriteError(w, r, model.Errorf(model.CodeNotFound, "models aren't served at this path").Advise("Use a base URL that ends in %s/v1", model.ModelsPath))
 }
 
-// divert sends matching requests to a proxy for containers, so that they never reach the API. route labels their metrics.
+// divert sends matching requests to a proxy for containers, so that they never reach the API. route is their label in
+// the metrics.
 func (a *API) divert(route string, matches func(*http.Request) bool, proxy http.HandlerFunc, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !matches(r) {

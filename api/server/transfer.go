@@ -14,8 +14,8 @@ const transferRoute = "GET " + api.BasePath + resume.APIPath
 // Beyond these limits, the CLI sends plain requests.
 const maxTransfers, maxTransfersPerUser = 64, 8
 
-// registerTransfers accepts resumable connections from the CLI, and passes the uploads and downloads in them to routes. They
-// inherit nothing but the client's address, so each one is authenticated and limited like any other request.
+// registerTransfers accepts resumable connections from the CLI, and passes the uploads and downloads inside them to
+// routes. Those only inherit the client's address, so each is authenticated and limited like any other request.
 func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
 	transfers := &resume.Server{
 		Config:           resume.Config{Timeout: resume.APITimeout},
@@ -45,6 +45,7 @@ func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
 				http.NotFound(w, r)
 				return
 			}
+
 			r.RemoteAddr = outer.RemoteAddr
 			r.TLS = outer.TLS
 			routes.ServeHTTP(w, r)

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// unknownRouteProblem returns status 405 when the path exists for other methods, otherwise 404.
+// unknownRouteProblem returns a 405 problem if the path exists for other methods, and a 404 problem otherwise.
 func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Request, unknownPath string) *api.Problem {
 	probe := &headerRecorder{header: http.Header{}}
 	mux.ServeHTTP(probe, r)
@@ -18,12 +18,13 @@ func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Requ
 		}
 		return api.NewProblem(http.StatusNotFound, model.CodeNotFound, r.URL.Path+": "+unknownPath, nil)
 	}
+
 	allow := probe.header.Get("Allow")
 	w.Header().Set("Allow", allow)
 	return api.NewProblem(probe.status, model.CodeMalformed, "method "+r.Method+" not allowed on "+r.URL.Path+" (allowed: "+allow+")", nil)
 }
 
-// headerRecorder discards the body of a response.
+// headerRecorder records a response's status and headers, and discards its body.
 type headerRecorder struct {
 	header http.Header
 	status int

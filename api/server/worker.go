@@ -13,13 +13,13 @@ import (
 	"berth/model"
 )
 
-// serveWorker registers the routes of a worker, which has no replicated state. The worker forwards three kinds of
-// requests to a server: requests with a credential, sign-ins of browsers, and requests for the web application of an
-// instance (IsWebApp). All other requests only get information about this host.
+// serveWorker registers the routes of a worker, which has no copy of the cluster state. The worker forwards three kinds
+// of requests to a server: those with a credential, browser sign-ins, and those for a web app or service. It handles
+// the rest itself, and can only tell them about this node.
 func (a *API) serveWorker() {
 	mux := http.NewServeMux()
 	a.registerHealth(mux, func(context.Context) error {
-		// The worker isn't ready while it reaches no server, or has new hardware that a cluster admin must accept first.
+		// A worker isn't ready while it can't reach a server, or has new hardware that an admin must accept.
 		for _, w := range a.WorkerStatus().Warnings {
 			if w.Code == model.WarningNoServer || w.Code == model.WarningHardwareWaiting {
 				return model.Errorf(model.CodeUnavailable, "%s", w.Message)
@@ -41,6 +41,7 @@ func (a *API) serveWorker() {
 	own := withWorkspacePrefix(a.withRequest(mux, "a worker's control socket only supports the status, ps and logs commands. "+
 		"Set BERTH_TOKEN to have requests forwarded to a server, or run the command on a server"))
 	servers := a.proxyToServer()
+
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if needsServer := !localPaths[r.URL.Path] && access.HasCredential(r); needsServer || a.isForContainer(r) || access.IsSignIn(r.URL.Path) {
 			servers.ServeHTTP(w, r)
@@ -50,18 +51,18 @@ func (a *API) serveWorker() {
 	}))
 }
 
-// localPaths are served by every host itself, also by workers.
+// localPaths lists the paths that every node serves itself, even a worker.
 var localPaths = map[string]bool{"/livez": true, "/readyz": true, "/version": true, "/metrics": true}
 
-// errNotAPI means that a response has no request id, which every response of the API has.
+// errNotAPI means that a response lacks the request ID that all API responses have.
 var errNotAPI = errors.New("the server's API isn't ready, or the server runs an older version")
 
-// maxForwarded is the largest number of requests that a worker forwards at a time. The session
-// with a server allows twice as many streams, so that the worker's own requests never wait.
+// maxForwarded is the most requests that a worker forwards at once. Its session with a server allows twice as many
+// streams, so the worker's own requests never have to wait.
 const maxForwarded = 512
 
-// proxyToServer passes requests with an API key from a worker to a server. The worker's own
-// identity isn't passed on: a local user of a worker has no rights in the cluster.
+// proxyToServer returns a handler that forwards requests from a worker to a server. It doesn't pass on the worker's own
+// identity, because a local user on a worker has no rights in the cluster.
 func (a *API) proxyToServer() http.Handler {
 	slots := make(chan struct{}, maxForwarded)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -109,7 +110,7 @@ func (a *API) proxyToServer() http.Handler {
 				p.Out.Header.Set("X-Request-Id", req.ID)
 			},
 			Transport:     transport,
-			FlushInterval: -1, // events and logs are sent at once
+			FlushInterval: -1, // send events and logs immediately
 			ModifyResponse: func(res *http.Response) error {
 				if res.Header.Get("X-Request-Id") == "" {
 					return errNotAPI

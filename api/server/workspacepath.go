@@ -20,8 +20,8 @@ func cutWorkspacePrefix(path string) (workspace, rest string) {
 	return workspace, "/" + rest
 }
 
-// withWorkspacePrefix removes api.WorkspacePrefix from the path of a request, and tells next which workspace the prefix
-// has named.
+// withWorkspacePrefix strips api.WorkspacePrefix and the workspace from a request's path, and selects that workspace
+// for next.
 func withWorkspacePrefix(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		escaped, rest := cutWorkspacePrefix(r.URL.EscapedPath())
@@ -30,14 +30,16 @@ func withWorkspacePrefix(next http.Handler) http.Handler {
 			return
 		}
 
-		workspace, _ := url.PathUnescape(escaped) // EscapedPath returns valid escapes
+		workspace, _ := url.PathUnescape(escaped) // EscapedPath only returns valid escapes
 		r = r.Clone(api.WithAddressedWorkspace(r.Context(), workspace))
 		r.URL.Path, _ = url.PathUnescape(rest)
 		r.URL.RawPath = rest
+
 		switch {
 		case rest == "/":
 			http.Redirect(w, r, access.WorkspacePage(workspace), http.StatusFound)
-		case strings.HasPrefix(rest, "/ui/"): // the web page works only without the prefix
+		case strings.HasPrefix(rest, "/ui/"):
+			// The web UI only works without the prefix.
 			http.Redirect(w, r, r.URL.RequestURI(), http.StatusFound)
 		default:
 			if r.Header.Get("X-Berth-Workspace") == "" {
@@ -48,7 +50,7 @@ func withWorkspacePrefix(next http.Handler) http.Handler {
 	})
 }
 
-// locationPrefixer puts a prefix before the path in the header Location, so that a redirect stays in the workspace.
+// locationPrefixer adds a prefix to the path in the Location header, so that redirects stay in the workspace.
 type locationPrefixer struct {
 	http.ResponseWriter
 	prefix string
