@@ -28,7 +28,8 @@ const bodyTimeout = 30 * time.Second
 func normalizeHeaders(h http.Header) {
 	for _, name := range []string{"Content-Type", "Content-Encoding", "Accept", "Accept-Encoding"} {
 		if lines := h.Values(name); lines != nil {
-			h.Set(name, strings.Join(listedNames(strings.Join(lines, ",")), ","))
+			names := listedNames(strings.Join(lines, ","))
+			h.Set(name, strings.Join(names, ","))
 		}
 	}
 }
@@ -41,9 +42,13 @@ var (
 
 // listedNames returns the names in a comma-separated header value, except those marked as unacceptable.
 func listedNames(value string) (names []string) {
-	for item := range strings.SplitSeq(quotedText.ReplaceAllString(strings.ToLower(value), ""), ",") {
+	// Quoted parameters can contain commas and semicolons.
+	value = quotedText.ReplaceAllString(strings.ToLower(value), "")
+
+	for item := range strings.SplitSeq(value, ",") {
 		name, parameters, _ := strings.Cut(item, ";")
-		if name = strings.TrimSpace(name); name != "" && !zeroWeight.MatchString(parameters) {
+		name = strings.TrimSpace(name)
+		if name != "" && !zeroWeight.MatchString(parameters) {
 			names = append(names, name)
 		}
 	}
@@ -75,9 +80,10 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 	streamed := a.IsStreamed(pattern)
 	codings := []string{"identity", "gzip", "x-gzip"}
 	if streamed {
-		codings = codings[:1] // an archive has its own compression
-		// The response isn't compressed. A read of the body may continue after the handler, and sets deadlines through the
-		// ResponseWriter. The compressing ResponseWriter would belong to another request by then.
+		codings = []string{"identity"} // archives have their own compression
+
+		// Don't compress the response either. A read of the body can outlive the handler, and sets deadlines through
+		// the ResponseWriter. By then, a pooled compressing ResponseWriter would belong to another request.
 		r.Header.Del("Accept-Encoding")
 	}
 
@@ -116,12 +122,17 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	_ = control.SetReadDeadline(time.Now().Add(bodyTimeout))
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	_ = control.SetReadDeadline(time.Time{})
-	if err == nil && len(body) > 0 && strings.HasSuffix(r.Header.Get("Content-Encoding"), "gzip") {
-		var plain *gzip.Reader
-		if plain, err = gzip.NewReader(bytes.NewReader(body)); err == nil {
-			body, err = io.ReadAll(http.MaxBytesReader(w, plain, limit))
-		}
+
+	compressed := strings.HasSuffix(r.Header.Get("Content-Encoding"), "gzip")
+	if err != nil || len(body) == 0 || !compressed {
+		return checkBody(body, err)
 	}
+
+	plain, err := gzip.NewReader(bytes.NewReader(body))
+	if err != nil {
+		return checkBody(nil, err)
+	}
+	body, err = io.ReadAll(http.MaxBytesReader(w, plain, limit))
 	return checkBody(body, err)
 }
 
@@ -135,7 +146,8 @@ func checkBody(body []byte, err error) ([]byte, error) {
 	case err != nil:
 		return nil, model.Errorf(model.CodeMalformed, "can't read request body: %v", err)
 	case !model.IsWithinJSONDepth(body):
-		return nil, model.Errorf(model.CodeMalformed, "request body is nested too deeply (max %d levels)", model.MaxJSONDepth)
+		return nil, model.Errorf(model.CodeMalformed,
+			"request body is nested too deeply (max %d levels)", model.MaxJSONDepth)
 	}
 	return body, nil
 }

@@ -10,7 +10,8 @@ import (
 // deviceNamePath matches a path that names a GPU as NODE/INDEX or NODE/PCI-ADDRESS without escaping the slash, such as
 // /berth/v1/devices/gpu-1/0 or /berth/v1/devices/gpu-1/00000000:07:00.0. The two groups capture what comes before and
 // after that slash.
-var deviceNamePath = regexp.MustCompile(`^(` + api.BasePath + `/devices/[^/]+)/((?:\d+|[^/]*(?::|%3[aA])[^/]*)(?:/.*)?)$`)
+var deviceNamePath = regexp.MustCompile(
+	`^(` + api.BasePath + `/devices/[^/]+)/((?:\d+|[^/]*(?::|%3[aA])[^/]*)(?:/.*)?)$`)
 
 // withDeviceNames escapes the slash in a GPU's name, so that the name is a single path segment.
 func withDeviceNames(next http.Handler) http.Handler {

@@ -40,7 +40,8 @@ func (a *API) readBodyWithout(w http.ResponseWriter, r *http.Request, fields []s
 	filter := &fieldFilter{discard: fields, kept: []byte{}}
 	err := a.copyLargeBody(filter, w, r)
 	if errors.Is(err, errKeptTooLarge) {
-		detail := fmt.Sprintf("request body too large (max %s, not counting %s)", words.Bytes(api.MaxBody), strings.Join(fields, ", "))
+		detail := fmt.Sprintf("request body too large (max %s, not counting %s)",
+			words.Bytes(api.MaxBody), strings.Join(fields, ", "))
 		return nil, api.NewProblem(http.StatusRequestEntityTooLarge, model.CodeMalformed, detail, nil)
 	}
 	return checkBody(filter.kept, err)

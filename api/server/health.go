@@ -14,7 +14,10 @@ import (
 
 // registerHealth registers the health, version and metrics endpoints. checkReady returns why this node isn't ready.
 func (a *API) registerHealth(mux *http.ServeMux, checkReady func(context.Context) error) {
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, map[string]string{"status": "alive"}) })
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, map[string]string{"status": "alive"})
+	})
+
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		if err := checkReady(r.Context()); err != nil {
 			api.WriteError(w, r, err)

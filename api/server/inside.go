@@ -25,7 +25,9 @@ func (a *API) ServeInside(ctx context.Context, run, owner string, l net.Listener
 	s := a.Server(a.withOwnerShare(owner, a.InsideHandler(run)))
 	s.BaseContext = func(net.Listener) context.Context { return ctx }
 	defer func() { _ = s.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
+	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
+	defer stop()
+
 	return s.Serve(netutil.LimitListener(l, maxInsideConnections))
 }
 

@@ -30,16 +30,19 @@ func (a *API) registerLocal(mux *http.ServeMux) {
 func (a *API) forLocalAdmin(handle func(http.ResponseWriter, *http.Request) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, err := access.PrincipalOf(r.Context())
-		switch {
-		case err != nil:
-		case access.HasCredential(r) || a.Cluster == nil && caller.User != "root":
-			err = model.Errorf(model.CodeDenied, "only root can view this node's runs locally").
-				Advise("Use sudo, or set BERTH_TOKEN to ask a server about your own runs")
-		default:
-			err = handle(w, r)
+		if err != nil {
+			api.WriteError(w, r, err)
+			return
 		}
 
-		if err != nil {
+		onWorker := a.Cluster == nil
+		if access.HasCredential(r) || (onWorker && caller.User != "root") {
+			api.WriteError(w, r, model.Errorf(model.CodeDenied, "only root can view this node's runs locally").
+				Advise("Use sudo, or set BERTH_TOKEN to ask a server about your own runs"))
+			return
+		}
+
+		if err := handle(w, r); err != nil {
 			api.WriteError(w, r, err)
 		}
 	})
@@ -67,7 +70,10 @@ func (a *API) writeLocalLogs(w http.ResponseWriter, r *http.Request) error {
 	defer stop()
 
 	response := &stream.Response{Writer: w, ContentType: "text/plain; charset=utf-8"}
-	if err := a.ShutdownError(a.LocalLogs(ctx, r.PathValue("run"), spec, response)); !response.End(model.ErrorOf(err)) {
+	err = a.ShutdownError(a.LocalLogs(ctx, r.PathValue("run"), spec, response))
+
+	// If the stream hasn't started, the caller can still send an ordinary error response.
+	if !response.End(model.ErrorOf(err)) {
 		return err
 	}
 	return nil

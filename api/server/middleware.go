@@ -57,12 +57,14 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 		}
 
 		_, pattern := mux.Handler(r)
-		isStream := a.IsStreamed(pattern) || isLongLived(r, pattern) ||
-			req.Dialect != nil && slices.Contains(req.Dialect.Streams, routeOf(pattern))
+		route := routeOf(pattern)
+		dialectStream := req.Dialect != nil && slices.Contains(req.Dialect.Streams, route)
+		isStream := a.IsStreamed(pattern) || isLongLived(r, pattern) || dialectStream
+		recorder.done = a.Observe(route, r.Method, isStream)
 
-		recorder.done = a.Observe(routeOf(pattern), r.Method, isStream)
-		needsCaller := a.Cluster != nil && (req.Dialect != nil || strings.HasPrefix(routeOf(pattern), api.BasePath))
-		if needsCaller && callerErr != nil { // the body isn't read, and validation errors aren't shown
+		// Reject anonymous callers before reading the body, so that they don't even see validation errors.
+		needsCaller := a.Cluster != nil && (req.Dialect != nil || strings.HasPrefix(route, api.BasePath))
+		if needsCaller && callerErr != nil {
 			api.WriteError(recorder, r, callerErr)
 			return
 		}
@@ -95,7 +97,9 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 
 // wantsEventStream reports whether GET /events must respond with a stream instead of a list.
 func wantsEventStream(r *http.Request) bool {
-	return r.Method == http.MethodGet && r.URL.Path == api.BasePath+"/events" && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+	return r.Method == http.MethodGet &&
+		r.URL.Path == api.BasePath+"/events" &&
+		strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 }
 
 // routeOf returns a mux pattern without its method.
@@ -126,10 +130,14 @@ func isLongLived(r *http.Request, pattern string) bool {
 // finishRequest logs a request, and turns a panic in its handler into a 500 response. It must be deferred.
 func (a *API) finishRequest(w *statusRecorder, r *http.Request, start time.Time) {
 	defer w.reportDone()
-	logRequest := func(level slog.Level, what string, more ...any) {
-		if a.Log.Enabled(r.Context(), level) { // building the attributes is slow compared with a small request
-			a.Log.With("request_id", api.RequestOf(r.Context()).ID, "method", r.Method, "path", r.URL.Path).Log(r.Context(), level, what, more...)
+
+	logRequest := func(level slog.Level, message string, attrs ...any) {
+		// Building the attributes is slow compared with a small request.
+		if !a.Log.Enabled(r.Context(), level) {
+			return
 		}
+		log := a.Log.With("request_id", api.RequestOf(r.Context()).ID, "method", r.Method, "path", r.URL.Path)
+		log.Log(r.Context(), level, message, attrs...)
 	}
 
 	if p := recover(); p != nil {
@@ -177,11 +185,15 @@ func (o *statusRecorder) Write(p []byte) (int, error) {
 // Unwrap lets http.ResponseController flush and set deadlines.
 func (o *statusRecorder) Unwrap() http.ResponseWriter { return o.ResponseWriter }
 
-// requestID accepts the client's id when the id is short and printable.
+// maxRequestID is the length of the longest request ID that a client may choose.
+const maxRequestID = 128
+
+// requestID returns the client's request ID if it's short and printable, or else a new one.
 func requestID(r *http.Request) string {
-	header := r.Header.Get("X-Request-Id")
-	if header != "" && len(header) <= 128 && !strings.ContainsFunc(header, func(c rune) bool { return c <= ' ' || c > '~' }) {
-		return header
+	id := r.Header.Get("X-Request-Id")
+	isUnprintable := func(c rune) bool { return c <= ' ' || c > '~' }
+	if id == "" || len(id) > maxRequestID || strings.ContainsFunc(id, isUnprintable) {
+		return api.NewID()
 	}
-	return api.NewID()
+	return id
 }

@@ -48,11 +48,8 @@ func New(c api.Config) (*API, error) {
 		WriteError: api.WriteError,
 		StatusOf:   func(err error) int { return api.ProblemOf(err).Status },
 		FindWorkspace: func(r *http.Request, caller access.Principal) (*model.Workspace, error) {
-			return (&api.View{
-				View:    s.Cluster.View(),
-				Service: s,
-				Caller:  caller,
-			}).FindWorkspace(r.Header.Get("X-Berth-Workspace"))
+			view := &api.View{View: s.Cluster.View(), Service: s, Caller: caller}
+			return view.FindWorkspace(r.Header.Get("X-Berth-Workspace"))
 		},
 		ObserveServiceRequest: s.ObserveServiceRequest,
 		ExpectedStart: func(v state.View, run string) (time.Time, bool) {
@@ -80,7 +77,13 @@ func New(c api.Config) (*API, error) {
 	s.Gate.Register(mux)
 	routes := a.withRequest(mux, "path not found. For all paths, see GET /openapi.json")
 	a.registerTransfers(mux, routes)
-	a.handler = a.withProxy(a.withWebApps(withWorkspacePrefix(a.withServicePaths(withDeviceNames(routes)))))
+
+	// A request passes through these from the bottom up.
+	a.handler = withDeviceNames(routes)
+	a.handler = a.withServicePaths(a.handler)
+	a.handler = withWorkspacePrefix(a.handler)
+	a.handler = a.withWebApps(a.handler)
+	a.handler = a.withProxy(a.handler)
 	return a, nil
 }
 
@@ -117,7 +120,11 @@ func (a *API) Server(h http.Handler) *http.Server {
 // Wait blocks until all WebSockets are closed, which http.Server.Shutdown doesn't wait for.
 func (a *API) Wait(ctx context.Context) error {
 	ended := make(chan struct{})
-	go func() { a.Streams.Wait(); close(ended) }()
+	go func() {
+		a.Streams.Wait()
+		close(ended)
+	}()
+
 	select {
 	case <-ended:
 		return nil

@@ -13,13 +13,15 @@ import (
 // proxyErrors is the format of berth's own errors where a container normally answers. It adds the field that OpenAI's
 // and Anthropic's clients display.
 var proxyErrors = &api.Dialect{ErrorResponse: func(p *api.Problem) *api.ErrorResponse {
+	type body struct {
+		*api.Problem
+		Summary map[string]any `json:"error"`
+	}
+	summary := map[string]any{"message": p.Detail, "type": "berth_error", "code": p.Code}
 	return &api.ErrorResponse{
 		Status:    p.Status,
 		MediaType: p.ContentType(""),
-		Body: struct {
-			*api.Problem
-			Summary map[string]any `json:"error"`
-		}{p, map[string]any{"message": p.Detail, "type": "berth_error", "code": p.Code}},
+		Body:      body{Problem: p, Summary: summary},
 	}
 }}
 
@@ -36,20 +38,27 @@ func (a *API) withWebApps(next http.Handler) http.Handler {
 
 // withServicePaths serves services by instance or model name.
 func (a *API) withServicePaths(next http.Handler) http.Handler {
-	next = a.divert("service", func(r *http.Request) bool { return openAIPath.MatchString(r.URL.Path) }, refuseBaseURL, next)
-	return a.divert("service", func(r *http.Request) bool { return access.IsServicePath(r.URL.Path) }, a.Gate.ServeServicePath, next)
+	hasWrongBaseURL := func(r *http.Request) bool { return openAIPath.MatchString(r.URL.Path) }
+	isForService := func(r *http.Request) bool { return access.IsServicePath(r.URL.Path) }
+
+	next = a.divert("service", hasWrongBaseURL, refuseBaseURL, next)
+	return a.divert("service", isForService, a.Gate.ServeServicePath, next)
 }
 
 // openAIPath matches the requests of a client whose base URL lacks model.ModelsPath.
 var openAIPath = regexp.MustCompile(`^(/v1)?/(chat/completions|completions|embeddings|messages|responses)$|^/v1/models$`)
 
 func refuseBaseURL(w http.ResponseWriter, r *http.Request) {
-	api.WriteError(w, r, model.Errorf(model.CodeNotFound, "models aren't served at this path").Advise("Use a base URL that ends in %s/v1", model.ModelsPath))
+	err := model.Errorf(model.CodeNotFound, "models aren't served at this path").
+		Advise("Use a base URL that ends in %s/v1", model.ModelsPath)
+	api.WriteError(w, r, err)
 }
 
 // divert sends matching requests to a proxy for containers, so that they never reach the API. route is their label in
 // the metrics.
-func (a *API) divert(route string, matches func(*http.Request) bool, proxy http.HandlerFunc, next http.Handler) http.Handler {
+func (a *API) divert(
+	route string, matches func(*http.Request) bool, proxy http.HandlerFunc, next http.Handler,
+) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !matches(r) {
 			next.ServeHTTP(w, r)
@@ -69,7 +78,8 @@ func (a *API) divert(route string, matches func(*http.Request) bool, proxy http.
 
 // expectedStart implements access.API.ExpectedStart.
 func expectedStart(v *api.View, run string) (at time.Time, queued bool) {
-	for row := range v.ForecastQueue(func(r *model.Run) (name, owner string) { return r.ID, r.User }) {
+	identify := func(r *model.Run) (name, owner string) { return r.ID, r.User }
+	for row := range v.ForecastQueue(identify) {
 		if row.Run.ID == run {
 			return row.Describe(row.Run, row.Position).StartsAt, true
 		}

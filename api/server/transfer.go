@@ -11,8 +11,11 @@ import (
 
 const transferRoute = "GET " + api.BasePath + resume.APIPath
 
-// Beyond these limits, the CLI sends plain requests.
-const maxTransfers, maxTransfersPerUser = 64, 8
+// These limit the number of resumable connections. Beyond them, the CLI falls back to plain requests.
+const (
+	maxTransfers        = 64
+	maxTransfersPerUser = 8
+)
 
 // registerTransfers accepts resumable connections from the CLI, and passes the uploads and downloads inside them to
 // routes. Those only inherit the client's address, so each is authenticated and limited like any other request.
@@ -32,16 +35,19 @@ func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
 
 		ctx, cancel := context.WithCancel(access.WithRemoteClient(context.Background()))
 		defer cancel()
-		defer context.AfterFunc(a.Shutdown, cancel)()
+		stop := context.AfterFunc(a.Shutdown, cancel)
+		defer stop()
 
 		conn := transfers.Accept(ctx, w, outer, caller.User)
 		if conn == nil {
 			return
 		}
 
-		conn.Serve(a.Server(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		inner := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			// A reverse proxy can't see these requests, so they mustn't reach the rest of the API.
-			if _, pattern := mux.Handler(r); !a.IsStreamed(pattern) && !a.HasStreamedResponse(pattern) || r.Header.Get("Upgrade") != "" {
+			_, pattern := mux.Handler(r)
+			isTransfer := a.IsStreamed(pattern) || a.HasStreamedResponse(pattern)
+			if !isTransfer || r.Header.Get("Upgrade") != "" {
 				http.NotFound(w, r)
 				return
 			}
@@ -49,6 +55,7 @@ func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
 			r.RemoteAddr = outer.RemoteAddr
 			r.TLS = outer.TLS
 			routes.ServeHTTP(w, r)
-		})))
+		})
+		conn.Serve(a.Server(inner))
 	})
 }

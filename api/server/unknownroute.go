@@ -21,7 +21,8 @@ func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Requ
 
 	allow := probe.header.Get("Allow")
 	w.Header().Set("Allow", allow)
-	return api.NewProblem(probe.status, model.CodeMalformed, "method "+r.Method+" not allowed on "+r.URL.Path+" (allowed: "+allow+")", nil)
+	detail := "method " + r.Method + " not allowed on " + r.URL.Path + " (allowed: " + allow + ")"
+	return api.NewProblem(probe.status, model.CodeMalformed, detail, nil)
 }
 
 // headerRecorder records a response's status and headers, and discards its body.

@@ -38,12 +38,14 @@ func (a *API) serveWorker() {
 		writeJSON(w, openapi.ForClients(a.WorkerStatus()))
 	})
 
-	own := withWorkspacePrefix(a.withRequest(mux, "a worker's control socket only supports the status, ps and logs commands. "+
-		"Set BERTH_TOKEN to have requests forwarded to a server, or run the command on a server"))
+	const unknownPath = "a worker's control socket only supports the status, ps and logs commands. " +
+		"Set BERTH_TOKEN to have requests forwarded to a server, or run the command on a server"
+	own := withWorkspacePrefix(a.withRequest(mux, unknownPath))
 	servers := a.proxyToServer()
 
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if needsServer := !localPaths[r.URL.Path] && access.HasCredential(r); needsServer || a.isForContainer(r) || access.IsSignIn(r.URL.Path) {
+		needsServer := !localPaths[r.URL.Path] && access.HasCredential(r)
+		if needsServer || a.isForContainer(r) || access.IsSignIn(r.URL.Path) {
 			servers.ServeHTTP(w, r)
 			return
 		}
@@ -103,7 +105,7 @@ func (a *API) proxyToServer() http.Handler {
 
 		// Without full duplex, Go reads a whole upload before the client sees an early error.
 		_ = http.NewResponseController(w).EnableFullDuplex()
-		(&httputil.ReverseProxy{
+		proxy := &httputil.ReverseProxy{
 			Rewrite: func(p *httputil.ProxyRequest) {
 				p.SetXForwarded()
 				p.Out.Header.Set(runHeader, access.RunOf(ctx))
@@ -121,6 +123,7 @@ func (a *API) proxyToServer() http.Handler {
 				return nil
 			},
 			ErrorHandler: fail,
-		}).ServeHTTP(w, r)
+		}
+		proxy.ServeHTTP(w, r)
 	})
 }

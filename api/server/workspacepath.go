@@ -45,7 +45,7 @@ func withWorkspacePrefix(next http.Handler) http.Handler {
 			if r.Header.Get("X-Berth-Workspace") == "" {
 				r.Header.Set("X-Berth-Workspace", workspace)
 			}
-			next.ServeHTTP(&locationPrefixer{w, api.WorkspacePrefix + escaped}, r)
+			next.ServeHTTP(&locationPrefixer{ResponseWriter: w, prefix: api.WorkspacePrefix + escaped}, r)
 		}
 	})
 }
