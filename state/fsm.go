@@ -2,8 +2,9 @@
 // uses no clock, randomness or I/O, so the same log produces identical bytes on every server. All hard invariants are
 // enforced here, where writes are serialized. See DESIGN.md for how an entry is applied.
 //
-// Start with fsm_commands.go, fsm_apply.go and fsm_transaction.go. Stored rows are immutable, so rules modify a copy and write
-// that. runs is a table, and t.runs holds its rules; for example, t.runs.put also updates the run's instance.
+// Start with fsm_commands.go, fsm_apply.go, fsm_transaction.go and fsm_followup.go. Stored rows are immutable, so rules
+// modify a copy and write that. runs is a table, and t.runs holds its rules; for example, t.runs.put also updates the
+// run's instance.
 package state
 
 import (

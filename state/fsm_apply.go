@@ -220,17 +220,5 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		t.position.UrgentIndex = t.index
 	}
 
-	t.volumes.cancelUselessMoves()
-	t.devices.advanceRepairs()
-	t.instances.cancelWithdrawnStarts()
-	t.instances.updateJobs()
-	t.retention.updateAll()
-	t.dropReplacedImages()
-	if err := t.checkSpace(); err != nil {
-		return err
-	}
-
-	t.runs.applyGuarantees()
-	t.runs.updatePlaceWarnings()
-	return nil
+	return t.followUp()
 }

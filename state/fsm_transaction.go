@@ -1,11 +1,9 @@
 package state
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"time"
 
 	"berth/internal/message"
@@ -29,23 +27,11 @@ type entryTx struct {
 	auditClass auditClass // empty: the audit records of the caller have no limit
 
 	// Collected while the command is applied, and dropped if the command is refused:
-	result          Result
-	events          []model.Event
-	changedNodes    []string
-	grown           []spaceUse     // of rows that this entry has added or made larger, for checkSpace
-	openBooks       *billing.Books // cached budgets and totals; see entryTx.books
-	deletedRows     []any          // instances, volumes and reservations, for the notifications about their deletion
-	derivedIDs      uint64         // number of ids from derivedID
-	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateAll
-	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
-	staleGangs      idQueue        // gangs whose ranks the entry has written, for updateJobs
-	unfundedJobs    idQueue        // pending jobs that their own budget has denied, for updateJobs
-	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
-	staleJobs       idQueue        // jobs that may have ended or started again, for retentionRules.updateAll
-	staleImages     idQueue        // digests of images that an instance has stopped using, for dropReplacedImages
-	withdrawnStarts idQueue        // instances that have got a run with a withdrawn image, for cancelWithdrawnStarts
-	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees
-	staleWarnings   []string       // ids of nodes, for runRules.updatePlaceWarnings
+	workLists
+	result     Result
+	events     []model.Event
+	openBooks  *billing.Books // cached budgets and totals; see entryTx.books
+	derivedIDs uint64         // number of ids from derivedID
 
 	// Set by the command, and read after the command has returned:
 	deniedWorkspace string       // in which admission has refused the command
@@ -82,38 +68,6 @@ func (t *entryTx) DeleteRow(in memdb.AnyTable, row any) (was any) {
 		t.noteWrite(in, was, nil)
 	}
 	return was
-}
-
-// noteWrite follows each write. It updates the derived tables, and notes what must be brought up to date after the
-// command. was is nil for a new row, and row is nil for a deleted one.
-func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
-	// checkSpace refuses a command whose rows in t.grown exceed a space limit. Usage and ledger entries are exempt: they
-	// record the costs at the end of a run or of a paid call, and no limit may prevent such an end.
-	if s := updateDerived(t.Txn, was, row); s.kind != "" && to != billing.UsageSums && to != billing.Ledger && !slices.Contains(t.grown, s) {
-		t.grown = append(t.grown, s)
-	}
-
-	if to == instances {
-		old := rowAs[model.Instance](was)
-		now := rowAs[model.Instance](row)
-		t.dependencies.noteInstance(old, now)
-		t.instances.noteInstance(old, now)
-		t.noteImageUse(neededDigest(old), neededDigest(now))
-		t.retention.noteInstance(cmp.Or(now, old))
-	}
-
-	if to == backups {
-		t.noteImageUse(imageOfBackup(rowAs[model.Backup](was)), imageOfBackup(rowAs[model.Backup](row)))
-	}
-
-	t.noteGuaranteeChange(was, row)
-	t.noteWarningChange(was, row)
-	if row == nil && (to == instances || to == volumes || to == reservations) {
-		t.deletedRows = append(t.deletedRows, was)
-	}
-
-	t.noteNodeChange(was)
-	t.noteNodeChange(row)
 }
 
 // The rules of the state are methods of these types, one type for each kind of object. Each has
